@@ -1,0 +1,108 @@
+// The orders in which the operations of a history may have taken effect. Redis has three rules:
+//
+// 1. The operations of a connection take effect in their order.
+// 2. An operation takes effect before every operation that is sent after its reply.
+// 3. When a key has an element, its longest blocked client is served before anything else happens.
+//
+// Each of the EXCUSES relaxes a rule, and has a line in docs/concepts/guarantees.md.
+
+import type { History, Operation } from './history.ts';
+import { awaitedKeysOf, keysOf, type State } from './redis-model.ts';
+
+/** Maps each excuse to the words with which its line in the guarantees begins. */
+export const EXCUSES = {
+  'plain-pipeline': 'Consecutive plain commands run side by side.',
+  'unfinished-set': 'A plain `SET` appears gradually.',
+  'racing-set': 'A plain `SET` does not wait for commands that race with it.',
+  'reserved-key': 'Across groups, a blocked client is served a moment after the push.',
+} as const;
+
+export type Excuse = keyof typeof EXCUSES;
+
+export function listExcuses(keyspace: { isLinearizable: boolean; isSpread: boolean }): Excuse[] {
+  const excuses: Excuse[] = keyspace.isSpread ? ['reserved-key'] : [];
+  if (!keyspace.isLinearizable) excuses.push('plain-pipeline', 'unfinished-set', 'racing-set');
+  return excuses;
+}
+
+export class OrderRules {
+  readonly #history: History;
+  readonly #excuses: ReadonlySet<Excuse>;
+
+  constructor(history: History, excuses: readonly Excuse[]) {
+    this.#history = history;
+    this.#excuses = new Set(excuses);
+  }
+
+  /** Applies the first two rules. */
+  mustPrecede(earlier: Operation, later: Operation): boolean {
+    const excuses = this.#excuses;
+    const between = this.#listPipelined(earlier, later);
+    if (between.length === 0 && earlier.repliedAt > later.sentAt) return false;
+    const set = this.#findSetOf(earlier);
+    if (excuses.has('unfinished-set') && set && race(set, earlier)) {
+      if (later.sentAt < set.repliedAt) return false;
+    }
+    if (shareKey(earlier, later)) return true;
+    if (excuses.has('plain-pipeline') && between.length > 0 && between.every(isPlain)) return false;
+    return !(excuses.has('racing-set') && set && this.#hasRivalUntil(set, later));
+  }
+
+  /** Applies the third rule. `blocked` has the clients that still wait, the longest first. */
+  overtakesBlocked(next: Operation, blocked: readonly Operation[], state: State): boolean {
+    const readyKeys = blocked.flatMap(awaitedKeysOf).filter((key) => state.has(key));
+    if (readyKeys.length === 0) return false;
+    if (this.#excuses.has('reserved-key')) {
+      const commands = next.commands.filter(([name]) => name !== 'RPUSH');
+      return !isBlocking(next) && keysOf({ commands }).some((key) => readyKeys.includes(key));
+    }
+    return !readyKeys.some((key) => {
+      return blocked.find((each) => awaitedKeysOf(each).includes(key)) === next;
+    });
+  }
+
+  /** Returns the part of a pipeline from `first` to `last`, or nothing if there is no such part. */
+  #listPipelined(first: Operation, last: Operation): History {
+    if (first === last || first.connection !== last.connection) return [];
+    if (first.sentAt !== last.sentAt) return [];
+    return this.#history.slice(this.#history.indexOf(first), this.#history.indexOf(last) + 1);
+  }
+
+  /** Returns the operation if it is a plain SET, or the plain SET whose value it has got. */
+  #findSetOf(operation: Operation): Operation | undefined {
+    if (isPlainSet(operation)) return operation;
+    if (!isPlain(operation)) return undefined;
+    return this.#history.find((set) => isPlainSet(set) && set.commands[0]![2] === operation.reply);
+  }
+
+  /** Whether a command for the leader races with the SET, and still runs when `later` is sent. */
+  #hasRivalUntil(set: Operation, later: Operation): boolean {
+    return this.#history.some((rival) => {
+      if (!race(set, rival) || rival.repliedAt < later.sentAt) return false;
+      // A plain command may go to the leader together with the rest of its pipeline.
+      return this.#history.some((each) => each.sentAt === rival.sentAt && !isPlain(each));
+    });
+  }
+}
+
+function isPlainSet({ commands: [words], isTransaction }: Operation): boolean {
+  return !isTransaction && words![0] === 'SET' && words!.length === 3;
+}
+
+function isPlain(operation: Operation): boolean {
+  return isPlainSet(operation) || (!operation.isTransaction && operation.commands[0]![0] === 'GET');
+}
+
+function isBlocking({ commands: [words], isTransaction }: Operation): boolean {
+  return !isTransaction && (words![0] === 'BLPOP' || words![0] === 'BLMOVE');
+}
+
+function shareKey(a: Operation, b: Operation): boolean {
+  const keys = keysOf(a);
+  return keysOf(b).some((key) => keys.includes(key));
+}
+
+function race(a: Operation, b: Operation): boolean {
+  const overlap = a.sentAt < b.repliedAt && b.sentAt < a.repliedAt;
+  return overlap && a.connection !== b.connection && shareKey(a, b);
+}
