@@ -69,6 +69,12 @@ const SORTED_SET: DataSet = {
   },
 };
 
+/** In an empty list, the pushes and pops of a batch would cancel out, and nothing be replicated. */
+const BACKLOG: DataSet = {
+  count: 50,
+  write: () => request(['LPUSH', 'jobs', ...repeat(100, () => [VALUE])], isCount),
+};
+
 export const COMMAND_KINDS = {
   get: {
     count: 80_000,
@@ -136,6 +142,7 @@ export const COMMAND_KINDS = {
   },
   list: {
     count: 12_000,
+    dataSet: BACKLOG,
     create() {
       const pop = request(['RPOP', 'jobs'], isValue);
       return { ...pop, text: command('LPUSH', 'jobs', VALUE) + pop.text, commandCount: 2 };

@@ -1,5 +1,6 @@
-// Sends a fixed number of commands to a three-node cluster, and counts what each of them costs.
+// Sends a fixed number of commands to a cluster, and counts what each of them costs.
 // Unlike rates, heap bytes and bytes between nodes hardly depend on the load of the machine.
+// Frames and syncs do, because a slower node has larger batches.
 
 import { type RunningCluster, startCluster } from '../../test/support/cluster-fixture.ts';
 import { until } from '../../test/support/until.ts';
@@ -15,6 +16,7 @@ import type { CommandKind, DataSet } from './command-kinds.ts';
 import { INSPECTOR_FLAG, NodeInspector } from './node-inspector.ts';
 
 export const CONNECTIONS = 50;
+export const REPLICAS = 3;
 const ATTEMPTS_MAX = 4;
 /** The warm-up has this many times the number of measured operations. */
 const WARM_UP_FACTOR = 2;
@@ -22,13 +24,27 @@ const WARM_UP_FACTOR = 2;
 export const ROLES = ['leader', 'follower'] as const;
 export type Role = (typeof ROLES)[number];
 
+export const ENTRY_POINTS = [...ROLES, 'all'] as const;
+
+const METRICS = {
+  frames: 'kvorum_peer_frames_total{result="sent"}',
+  syncs: 'kvorum_engine_syncs_total',
+  commands: 'kvorum_leader_commands_total',
+  batches: 'kvorum_leader_turns_total',
+} as const;
+
 export interface MeterOptions {
+  readonly nodes: number;
+  readonly memory: string;
+}
+
+export interface Load {
+  readonly kind: CommandKind;
   readonly pipeline: number;
-  /** The node to which the clients connect. */
-  readonly connect: Role;
+  /** The nodes to which the clients connect. They do not route by slot. */
+  readonly connect: (typeof ENTRY_POINTS)[number];
   /** The factor by which the number of operations is multiplied. */
   readonly scale: number;
-  readonly memory: string;
 }
 
 export interface NodeCost {
@@ -38,25 +54,28 @@ export interface NodeCost {
 }
 
 export interface Cost extends Record<Role, NodeCost> {
+  /** These counts cover all nodes. */
   readonly peerBytes: number;
+  readonly frames: number;
+  readonly syncs: number;
+  /** The mean number of commands in a batch of a leader; 0 if no leader was needed. */
+  readonly batchSize: number;
 }
 
 export class CostMeter {
   readonly #cluster: RunningCluster;
   readonly #inspectors: readonly NodeInspector[];
-  readonly #options: MeterOptions;
   readonly #written = new Set<DataSet>();
   readonly #random = seededRandom('cost');
 
-  static async start(options: MeterOptions): Promise<CostMeter> {
-    const flags = ['--memory', options.memory];
-    const cluster = await startCluster({ nodes: 3, flags, runtimeFlags: [INSPECTOR_FLAG] });
+  static async start({ memory, nodes }: MeterOptions): Promise<CostMeter> {
+    const flags = ['--memory', memory];
+    const cluster = await startCluster({ nodes, flags, runtimeFlags: [INSPECTOR_FLAG] });
     try {
       for (const node of cluster.nodes) await node.untilRebuilt();
       return new CostMeter(
         cluster,
         await Promise.all(cluster.nodes.map(NodeInspector.connect)),
-        options,
       );
     } catch (error) {
       await cluster.stop();
@@ -67,11 +86,9 @@ export class CostMeter {
   private constructor(
     cluster: RunningCluster,
     inspectors: readonly NodeInspector[],
-    options: MeterOptions,
   ) {
     this.#cluster = cluster;
     this.#inspectors = inspectors;
-    this.#options = options;
   }
 
   stop(): Promise<void> {
@@ -79,10 +96,10 @@ export class CostMeter {
   }
 
   /** Writes the data set, and lets V8 optimize the code. */
-  async warmUp(kind: CommandKind): Promise<void> {
-    await this.#writeDataSet(kind);
+  async warmUp(load: Load): Promise<void> {
+    await this.#writeDataSet(load.kind);
     for (let round = 0; round < WARM_UP_FACTOR; round++) {
-      await this.send(kind, await this.findRoles());
+      await this.send(load, await this.findRoles());
     }
   }
 
@@ -90,30 +107,37 @@ export class CostMeter {
    * Returns the cost of one successful operation; on a busy machine, the nodes reject some.
    * Measures again after an election, or if most operations have failed.
    */
-  async measure(kind: CommandKind): Promise<Cost> {
+  async measure(load: Load): Promise<Cost> {
     for (let attempt = 1; ; attempt++) {
       const roles = await this.findRoles();
+      const metricsBefore = await this.#readMetrics();
       const peerBytesBefore = await this.#readPeerBytes();
       const endOnLeader = await startCounting(roles.leader);
       const endOnFollower = await startCounting(roles.follower);
-      const { done: count, failed, lastError } = await this.send(kind, roles);
+      const { done: count, failed, lastError } = await this.send(load, roles);
       let problem = failed > count ? lastError : undefined;
       const leader = await endOnLeader(count);
       const follower = await endOnFollower(count);
       const peerBytes = ((await this.#readPeerBytes()) - peerBytesBefore) / count;
+      const metrics = await this.#readMetrics();
+      const growthOf = (name: string) => sumMetric(metrics, name) - sumMetric(metricsBefore, name);
+      const frames = growthOf(METRICS.frames) / count;
+      const syncs = growthOf(METRICS.syncs) / count;
+      const batchSize = growthOf(METRICS.commands) / Math.max(1, growthOf(METRICS.batches));
       if ((await this.findRoles()).leader !== roles.leader) problem = 'the leader changed';
       if (peerBytes <= 0) problem = 'a connection between nodes closed';
-      if (problem === undefined) return { leader, follower, peerBytes };
+      if (problem === undefined) return { leader, follower, peerBytes, frames, syncs, batchSize };
       if (attempt === ATTEMPTS_MAX) throw new Error(`${attempt} measurements failed: ${problem}`);
     }
   }
 
   /** Sends the operations of one measurement. */
-  async send(kind: CommandKind, roles: Record<Role, NodeInspector>): Promise<LoadFigures> {
-    const { pipeline, connect, scale } = this.#options;
+  async send(load: Load, roles: Record<Role, NodeInspector>): Promise<LoadFigures> {
+    const { kind, pipeline, connect, scale } = load;
     const choose = (count: number) => uniform(count, this.#random);
     const workload = take(Math.ceil(kind.count * scale), () => kind.create(choose));
-    const endpoint = { ports: [roles[connect].node.port] };
+    const nodes = connect === 'all' ? this.#cluster.nodes : [roles[connect].node];
+    const endpoint = { ports: nodes.map(({ port }) => port) };
     const { figures } = await runClosedLoop(endpoint, workload, {
       connections: CONNECTIONS,
       pipeline,
@@ -122,13 +146,14 @@ export class CostMeter {
     return figures;
   }
 
+  /** With several replica groups, these are the first node that leads a group, and another node. */
   async findRoles(): Promise<Record<Role, NodeInspector>> {
     let leaders: NodeInspector[] = [];
-    await until('one node is the leader', async () => {
+    await until('a node is the leader', async () => {
       const flags = await Promise.all(this.#inspectors.map(isLeader));
       leaders = this.#inspectors.filter((_, index) => flags[index]);
       if (leaders.length === 0) await this.#causeElection();
-      return leaders.length === 1;
+      return this.#inspectors.length > REPLICAS ? leaders.length > 0 : leaders.length === 1;
     });
     const leader = leaders[0] as NodeInspector;
     return { leader, follower: this.#inspectors.find((each) => each !== leader) as NodeInspector };
@@ -146,6 +171,10 @@ export class CostMeter {
     await writeAll({ ports: [leader.node.port] }, { ...dataSet, pipeline: 16 });
   }
 
+  async #readMetrics(): Promise<string> {
+    return (await Promise.all(this.#inspectors.map(fetchMetrics))).join('\n');
+  }
+
   async #readPeerBytes(): Promise<number> {
     let bytes = 0;
     for (const inspector of this.#inspectors) bytes += await inspector.readPeerBytes();
@@ -153,9 +182,19 @@ export class CostMeter {
   }
 }
 
-async function isLeader({ node }: NodeInspector): Promise<boolean> {
+async function fetchMetrics({ node }: NodeInspector): Promise<string> {
   const response = await fetch(`${node.httpUrl}/metrics`, { headers: { connection: 'close' } });
-  return /^kvorum_groups_led\S* [1-9]/m.test(await response.text());
+  return await response.text();
+}
+
+function sumMetric(metrics: string, name: string): number {
+  const lines = metrics.split('\n').filter((line) => line.startsWith(`${name} `));
+  if (lines.length === 0) throw new Error(`the nodes do not report ${name}`);
+  return lines.reduce((sum, line) => sum + Number(line.slice(name.length)), 0);
+}
+
+async function isLeader(inspector: NodeInspector): Promise<boolean> {
+  return sumMetric(await fetchMetrics(inspector), 'kvorum_groups_led') > 0;
 }
 
 /** Returns the function that ends the counting, and divides by the number of operations. */

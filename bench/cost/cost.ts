@@ -1,4 +1,4 @@
-// npm run bench -- cost: prints the heap bytes, the bytes between nodes and the CPU time of each
+// npm run bench -- cost: prints the heap bytes, the traffic, the syncs and the CPU time of each
 // kind of command, and where the heap bytes and the CPU time are spent.
 
 import { parseArgs } from 'node:util';
@@ -6,7 +6,7 @@ import { showProgress } from '../../scripts/progress.js';
 import { fixed, table } from '../cluster/markdown.ts';
 import { UsageError } from '../usage-error.ts';
 import { COMMAND_KINDS, type KindName } from './command-kinds.ts';
-import { CONNECTIONS, type Cost, CostMeter, ROLES } from './cost-meter.ts';
+import { CONNECTIONS, type Cost, CostMeter, ENTRY_POINTS, REPLICAS, ROLES } from './cost-meter.ts';
 import { cpuSamples, GROUPINGS, heapSamples, type Sample, sumShares } from './profile-shares.ts';
 
 const NAMES = Object.keys(COMMAND_KINDS) as KindName[];
@@ -18,7 +18,8 @@ export const USAGE = `[KIND …] [options]
   --cpu             also lists where the main thread spends its time; a busy machine
                     overstates the share of system calls
   --profile leader  the node that is profiled: leader or follower
-  --connect leader  the node to which the clients connect: leader or follower
+  --connect leader  the node to which the clients connect: leader, follower or all
+  --nodes 3         with more nodes, each leads a group and forwards most commands
   --pipeline 16     the number of operations that a connection sends at once
   --scale 1         multiplies the number of operations; CPU times settle at about 5
   --memory 1gb      the memory of each node`;
@@ -28,6 +29,7 @@ const OPTIONS = {
   cpu: { type: 'boolean', default: false },
   profile: { type: 'string', default: 'leader' },
   connect: { type: 'string', default: 'leader' },
+  nodes: { type: 'string', default: '3' },
   pipeline: { type: 'string', default: '16' },
   scale: { type: 'string', default: '1' },
   memory: { type: 'string', default: '1gb' },
@@ -41,6 +43,9 @@ const HEADER = [
   'follower: heap bytes',
   'main thread, µs',
   'bytes between nodes',
+  'frames',
+  'syncs',
+  'commands in a batch',
 ];
 
 export async function run(print: (line: string) => void, args: readonly string[]): Promise<void> {
@@ -50,10 +55,10 @@ export async function run(print: (line: string) => void, args: readonly string[]
   try {
     for (const name of options.names) {
       const endProgress = showProgress(name, () => 'measuring');
-      const kind = COMMAND_KINDS[name];
+      const load = { ...options, kind: COMMAND_KINDS[name] };
       const cost = await meter
-        .warmUp(kind)
-        .then(() => meter.measure(kind))
+        .warmUp(load)
+        .then(() => meter.measure(load))
         .finally(() => endProgress('done'));
       rows.push(formatCost(name, cost));
       if (options.top === 0) continue;
@@ -62,8 +67,10 @@ export async function run(print: (line: string) => void, args: readonly string[]
   } finally {
     await meter.stop();
   }
+  const { connect, nodes, pipeline } = options;
+  const target = connect === 'all' ? `all ${nodes} nodes` : `a ${connect} among ${nodes} nodes`;
   print(
-    `Per operation; ${CONNECTIONS} connections to the ${options.connect}, P=${options.pipeline}\n`,
+    `Per operation; ${CONNECTIONS} connections to ${target}, P=${pipeline}\n`,
   );
   for (const line of table(rows)) print(line);
 }
@@ -80,7 +87,8 @@ function parseOptions(args: readonly string[]) {
     top: parseNumber('--top', values.top, 0),
     cpu: values.cpu,
     profile: parseChoice('--profile', values.profile, ROLES),
-    connect: parseChoice('--connect', values.connect, ROLES),
+    connect: parseChoice('--connect', values.connect, ENTRY_POINTS),
+    nodes: Math.floor(parseNumber('--nodes', values.nodes, REPLICAS)),
     pipeline: parseNumber('--pipeline', values.pipeline, 1),
     scale: parseNumber('--scale', values.scale, 0.01),
     memory: values.memory,
@@ -107,10 +115,10 @@ async function profile(
   meter: CostMeter,
   name: KindName,
   cost: Cost,
-  { top, cpu, profile: role }: ReturnType<typeof parseOptions>,
+  { top, cpu, profile: role, ...load }: ReturnType<typeof parseOptions>,
 ): Promise<string[]> {
   const roles = await meter.findRoles();
-  const work = () => meter.send(COMMAND_KINDS[name], roles);
+  const work = () => meter.send({ ...load, kind: COMMAND_KINDS[name] }, roles);
   const { heapBytes, mainThreadUs } = cost[role];
   const allocations = heapSamples(await roles[role].profileHeap(work));
   const lines = formatShares(`${name}: heap bytes of the ${role}`, allocations, top, (share) =>
@@ -138,7 +146,8 @@ function formatShares(
   });
 }
 
-function formatCost(name: KindName, { leader, follower, peerBytes }: Cost): string[] {
+function formatCost(name: KindName, cost: Cost): string[] {
+  const { leader, follower, peerBytes, frames, syncs, batchSize } = cost;
   return [
     name,
     fixed(leader.heapBytes),
@@ -147,5 +156,8 @@ function formatCost(name: KindName, { leader, follower, peerBytes }: Cost): stri
     fixed(follower.heapBytes),
     fixed(follower.mainThreadUs, 1),
     fixed(peerBytes),
+    fixed(frames, 3),
+    fixed(syncs, 3),
+    fixed(batchSize, 1),
   ];
 }
