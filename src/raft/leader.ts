@@ -176,14 +176,14 @@ function reachedByMajority(
   positionOf: (member: Progress) => number,
 ): number {
   const majority = majorityOf(raft.id.members, view);
-  const members = [own, ...followers];
   // For a few members, counting is much cheaper than sorting.
   let highest = 0;
-  for (const member of members) {
-    const position = positionOf(member);
-    let count = 0;
-    for (const other of members) if (positionOf(other) >= position) count += 1;
-    if (count >= majority) highest = Math.max(highest, position);
+  for (let at = 0; at <= followers.length; at++) {
+    const position = positionOf(followers[at] ?? own);
+    if (position <= highest) continue;
+    let count = Number(positionOf(own) >= position);
+    for (const other of followers) if (positionOf(other) >= position) count += 1;
+    if (count >= majority) highest = position;
   }
   return Math.min(highest, raft.committed);
 }

@@ -68,6 +68,7 @@ export function copiesOf({ id, leader }: Raft, position: number, view: View): Me
   const { followers, own } = leader as Leader;
   const members = membersWith(leader as Leader, position);
   const majority = majorityOf(id.members, view);
+  if (members.length >= majority) return members;
   for (const each of [own, ...followers]) {
     const isMarking = each.applied < position && shownBy(each) >= position;
     if (isMarking && members.length < majority) members.push(each.member);

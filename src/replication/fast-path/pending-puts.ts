@@ -7,7 +7,7 @@
 // that is known, batches accept no request for the key. A put also shares the outcome of a later
 // put that has overtaken it. Without these rules, each put of a hot key would need its own round.
 
-import { SLOT_COUNT } from '../../base/ids.ts';
+import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { compareDots, type Dot } from '../../causality/dot.ts';
 import type { PlainObject } from '../../causality/plain-object.ts';
 import type { WriteOutcome } from '../../protocol/request.ts';
@@ -18,7 +18,7 @@ export interface PendingBatch {
   readonly firstDot: Dot;
   readonly firstSequence: number;
   mayShareKeysWith(other: this): boolean;
-  resumeLast(names: ReadonlySet<string>): Iterable<string>;
+  resumeLast(names: ReadonlySet<string>, slots: ReadonlySet<Slot>): Iterable<string>;
   whenFinished(): Promise<void>;
 }
 
@@ -121,12 +121,13 @@ export class PendingPuts {
    * Continues the last pending put of each given key as an individual write, unless that put has
    * already left its batch.
    */
-  resume(names: Iterable<string>): void {
-    const wanted = new Set(names);
+  resume(keys: readonly { readonly name: string; readonly slot: Slot }[]): void {
+    const wanted = new Set(keys.map(({ name }) => name));
+    const slots = new Set(keys.map(({ slot }) => slot));
     for (const name of this.#resumed.keys()) wanted.delete(name);
     for (const batch of [...this.#batches].reverse()) {
       if (wanted.size === 0) return;
-      for (const name of batch.resumeLast(wanted)) wanted.delete(name);
+      for (const name of batch.resumeLast(wanted, slots)) wanted.delete(name);
     }
   }
 

@@ -260,17 +260,19 @@ export class PutBatch implements RelayableCall, PendingWrite {
 
   /**
    * Continues the last put of each of these keys as an individual write, unless it has already left
-   * the batch. Returns the keys that were found.
+   * the batch. Returns the keys that were found. `slots` has the slots of the keys.
    */
-  resumeLast(names: ReadonlySet<string>): Iterable<string> {
+  resumeLast(names: ReadonlySet<string>, slots: ReadonlySet<Slot>): Iterable<string> {
     const last = new Map<string, number>();
-    for (const { key, index } of this.#readItems()) {
+    for (const item = this.#readItems(); item.next(); ) {
+      const { index, key } = item;
+      // One conflict searches all pending batches, so the other puts must not cost a name each.
+      if (!slots.has(key.slot)) continue;
       const name = nameOf(key);
       if (names.has(name) && !this.#unbatched?.has(index)) last.set(name, index);
     }
     if (last.size === 0) return [];
-    const wanted = new Set(last.values());
-    for (const item of this.#readItems()) if (wanted.has(item.index)) this.#resume(item);
+    this.#resumeEach(new Set(last.values()));
     return last.keys();
   }
 
@@ -414,7 +416,8 @@ export class PutBatch implements RelayableCall, PendingWrite {
   }
 
   #recordOvertaking(): void {
-    for (const { index, key, value } of this.#readItems()) {
+    for (const item = this.#readItems(); item.next(); ) {
+      const { index, key, value } = item;
       if (this.#unbatched?.has(index)) continue;
       const object = decodeObject(value.view());
       const known = { dot: firstSibling(object).dot, context: object.context, previous: undefined };
@@ -447,17 +450,18 @@ export class PutBatch implements RelayableCall, PendingWrite {
     if (this.#isDecided) {
       // The clients already have their replies. All that remains is to store hints for unreachable
       // members.
-      for (const item of this.#readItems()) if (wanted.has(item.index)) this.#resume(item);
+      this.#resumeEach(wanted);
       return;
     }
     const puts = [];
-    for (const { index, key, value } of this.#readItems()) {
+    for (const item = this.#readItems(); item.next(); ) {
+      const { index, key, value } = item;
       if (!wanted.has(index)) continue;
       const name = nameOf(key);
       const { dot } = firstSibling(decodeObject(value.view()));
-      puts.push({ index, name, dot, later: openPuts.laterThan(name, dot) });
+      puts.push({ index, name, slot: key.slot, dot, later: openPuts.laterThan(name, dot) });
     }
-    openPuts.resume(puts.filter(({ later }) => later === undefined).map(({ name }) => name));
+    openPuts.resume(puts.filter(({ later }) => later === undefined));
     for (const { index, name, dot, later } of puts) {
       if (this.#unbatched?.has(index)) continue;
       this.#addUnbatched(index, undefined);
@@ -472,6 +476,12 @@ export class PutBatch implements RelayableCall, PendingWrite {
   #addUnbatched(index: number, stray: UnbatchedPut): void {
     this.#unbatched ??= new Map();
     this.#unbatched.set(index, stray);
+  }
+
+  #resumeEach(indexes: ReadonlySet<number>): void {
+    for (const item = this.#readItems(); item.next(); ) {
+      if (indexes.has(item.index)) this.#resume(item);
+    }
   }
 
   /** Continues the current item as an individual write. */
@@ -497,10 +507,8 @@ export class PutBatch implements RelayableCall, PendingWrite {
     this.#correctWith(index, outcome);
   }
 
-  /** Yields the items in order, reusing one reader object. */
-  *#readItems(): Iterable<ItemReader> {
-    const reader = new ItemReader(this.#options.keyspace.number, this.items.view());
-    while (reader.next()) yield reader;
+  #readItems(): ItemReader {
+    return new ItemReader(this.#options.keyspace.number, this.items.view());
   }
 
   /** Resolves when the puts that were added so far are as durable as the keyspace requires. */

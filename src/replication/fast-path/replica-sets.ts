@@ -55,6 +55,8 @@ export interface Rules {
   readonly setOfSlot: Uint16Array;
   /** Maps a signature of what a set's slots have in common to the index of the set. */
   readonly setNamed: Map<string, number>;
+  /** The same by the array of primaries, which many slots share, while no other member matters. */
+  readonly setOfPrimaries: Map<readonly MemberIndex[], number>;
 }
 
 /**
@@ -159,6 +161,7 @@ export class ReplicaSets {
       sets: [undefined, undefined],
       setOfSlot: new Uint16Array(SLOT_COUNT),
       setNamed: new Map(),
+      setOfPrimaries: new Map(),
     };
   }
 
@@ -170,6 +173,9 @@ export class ReplicaSets {
     const holders = view.holders(keyspace, slot);
     const isMoving = holders !== primaries;
     const absent = holders.filter((member) => this.#isAbsent(member));
+    const hasOnlyPrimaries = !isMoving && absent.length === 0;
+    const known = hasOnlyPrimaries ? rules.setOfPrimaries.get(primaries) : undefined;
+    if (known !== undefined) return known;
     const fallbacks = absent.map(
       (member) => this.#fallbacksFor(keyspace, slot, member).next().value,
     );
@@ -181,6 +187,7 @@ export class ReplicaSets {
       index = rules.sets.push(this.#createSet(rules, slot, absent)) - 1;
       rules.setNamed.set(name, index);
     }
+    if (hasOnlyPrimaries) rules.setOfPrimaries.set(primaries, index);
     return index;
   }
 

@@ -454,7 +454,9 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
         this.#unknownReadBytes >>> 1,
       );
     }
-    this.#setOther(reply, corrected);
+    // A forwarded SET nearly always gets the reply that was prepared for it.
+    const isPrepared = corrected === OK && (state & (WRITE + KV)) === WRITE;
+    if (!isPrepared) this.#setOther(reply, corrected);
     this.#finish(reply);
   }
 
