@@ -73,20 +73,14 @@ export class CostMeter {
     const cluster = await startCluster({ nodes, flags, runtimeFlags: [INSPECTOR_FLAG] });
     try {
       for (const node of cluster.nodes) await node.untilRebuilt();
-      return new CostMeter(
-        cluster,
-        await Promise.all(cluster.nodes.map(NodeInspector.connect)),
-      );
+      return new CostMeter(cluster, await Promise.all(cluster.nodes.map(NodeInspector.connect)));
     } catch (error) {
       await cluster.stop();
       throw error;
     }
   }
 
-  private constructor(
-    cluster: RunningCluster,
-    inspectors: readonly NodeInspector[],
-  ) {
+  private constructor(cluster: RunningCluster, inspectors: readonly NodeInspector[]) {
     this.#cluster = cluster;
     this.#inspectors = inspectors;
   }

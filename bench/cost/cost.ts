@@ -69,9 +69,7 @@ export async function run(print: (line: string) => void, args: readonly string[]
   }
   const { connect, nodes, pipeline } = options;
   const target = connect === 'all' ? `all ${nodes} nodes` : `a ${connect} among ${nodes} nodes`;
-  print(
-    `Per operation; ${CONNECTIONS} connections to ${target}, P=${pipeline}\n`,
-  );
+  print(`Per operation; ${CONNECTIONS} connections to ${target}, P=${pipeline}\n`);
   for (const line of table(rows)) print(line);
 }
 

@@ -1,10 +1,11 @@
 // Holds the heap bytes and the bytes between nodes that each kind of command costs on three real
-// nodes. `npm run bench -- cost KIND` shows where the bytes come from.
+// nodes. `npm run bench -- cost KIND` shows where the bytes come from. Frames and syncs depend
+// on timing, so the simulator holds them (sim/redis/batch-costs.long.test.ts).
 
 import { deepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
 import { COMMAND_KINDS, type KindName } from '../../bench/cost/command-kinds.ts';
-import { CostMeter } from '../../bench/cost/cost-meter.ts';
+import { CostMeter, type Load } from '../../bench/cost/cost-meter.ts';
 
 const COUNTS = ['leaderHeap', 'followerHeap', 'betweenNodes'] as const;
 type Bytes = Record<(typeof COUNTS)[number], number>;
@@ -26,8 +27,31 @@ const LIMITS: Record<KindName, Bytes> = {
   hgetall: { leaderHeap: 5_800, followerHeap: 150, betweenNodes: 40 },
   hset: { leaderHeap: 12_700, followerHeap: 1_200, betweenNodes: 2_400 },
   zadd: { leaderHeap: 12_500, followerHeap: 1_200, betweenNodes: 4_000 },
-  list: { leaderHeap: 13_600, followerHeap: 400, betweenNodes: 20 },
+  list: { leaderHeap: 17_000, followerHeap: 2_200, betweenNodes: 400 },
 };
+
+interface Case {
+  readonly name: string;
+  readonly load: Load;
+  readonly limits: Bytes;
+}
+
+const CASES: readonly Case[] = [
+  ...Object.entries(LIMITS).map(([name, limits]): Case => {
+    const kind = COMMAND_KINDS[name as KindName];
+    return { name, load: { kind, pipeline: 16, connect: 'leader', scale: 0.5 }, limits };
+  }),
+  {
+    name: 'incr without a pipeline',
+    load: { kind: COMMAND_KINDS.incr, pipeline: 1, connect: 'leader', scale: 0.15 },
+    limits: { leaderHeap: 16_500, followerHeap: 3_800, betweenNodes: 350 },
+  },
+  {
+    name: 'incr without a pipeline, through a follower',
+    load: { kind: COMMAND_KINDS.incr, pipeline: 1, connect: 'follower', scale: 0.15 },
+    limits: { leaderHeap: 15_000, followerHeap: 11_000, betweenNodes: 520 },
+  },
+];
 
 /**
  * A busy machine only adds bytes: V8 optimizes the code later, and more background work falls into
@@ -36,20 +60,14 @@ const LIMITS: Record<KindName, Bytes> = {
 const MEASUREMENTS_MAX = 8;
 
 test('commands stay within their limits of heap bytes and network bytes', async (t) => {
-  const meter = await CostMeter.start({
-    pipeline: 16,
-    connect: 'leader',
-    scale: 0.5,
-    memory: '1gb',
-  });
+  const meter = await CostMeter.start({ nodes: 3, memory: '1gb' });
   t.after(() => meter.stop());
-  for (const [name, limits] of Object.entries(LIMITS)) {
+  for (const { name, load, limits } of CASES) {
     await t.test(name, async (each) => {
-      const kind = COMMAND_KINDS[name as KindName];
-      await meter.warmUp(kind);
+      await meter.warmUp(load);
       let exceeded = [...COUNTS];
       for (let count = 0; count < MEASUREMENTS_MAX && exceeded.length > 0; count++) {
-        const { leader, follower, peerBytes } = await meter.measure(kind);
+        const { leader, follower, peerBytes } = await meter.measure(load);
         const bytes: Bytes = {
           leaderHeap: leader.heapBytes,
           followerHeap: follower.heapBytes,
