@@ -1,6 +1,6 @@
 // The flags of Node.js for processes that run simulations. They minimize the total processor time,
-// whereas the defaults of V8 assume idle cores and favour short pauses and a small heap. The compile
-// cache is separate for each set of flags, so tests and mutants use the same set.
+// whereas the defaults of V8 assume idle cores and favour short pauses and a small heap. The
+// compile cache is separate for each set of flags, so tests and mutants use the same set.
 
 export const SIMULATION_FLAGS = [
   '--single-threaded-gc',
