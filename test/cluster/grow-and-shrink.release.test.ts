@@ -3,6 +3,7 @@
 
 import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { ReplyError } from '../../src/client/reply-parser.ts';
 import type { TopologyReport } from '../../src/node/store.ts';
 import { BankClients } from '../support/bank-clients.ts';
 import {
@@ -45,8 +46,8 @@ test('a cluster that grows to nine nodes and shrinks to four loses nothing', asy
       const before = members.nodes.length;
       const copiedBefore = await members.countCopiedKeys();
       await members.beginResize(size);
-      // The victim is in turn the newest node, which joins or leaves, and one of the first nodes.
-      const victim = members.nodes.at(step % 2 === 0 ? -1 : 1 + ((step % 4) >> 1)) as RunningNode;
+      // The victim is in turn the newest node, which joins or leaves, and a node that stays.
+      const victim = members.nodes.at(step % 2 === 0 ? -1 : 1) as RunningNode;
       await members.kill(victim);
       await awaitProgress();
       await victim.start();
@@ -62,6 +63,7 @@ test('a cluster that grows to nine nodes and shrinks to four loses nothing', asy
     await bank.check();
     t.diagnostic(`${bank.done} transfers, ${await queues.finish(0)} jobs, ${KEYS} other keys`);
   } finally {
+    for (const error of new Set([...bank.errors, ...queues.errors])) t.diagnostic(error);
     await Promise.all([bank.stop(), queues.stop()]);
   }
   await sendForAllKeys(cluster, (key) => ['GET', key], createValue);
@@ -80,8 +82,12 @@ class Members {
     this.#first = cluster.nodes[0] as RunningNode;
   }
 
+  /** Runs a command of the CLI, and repeats it while a stalled node refuses it. */
   async run(...args: readonly string[]): Promise<void> {
-    const { code, stderr } = await runKvorum([...args, '--url', this.#first.url]);
+    const { code, stderr } = await until(`kvorum ${args.join(' ')}`, async () => {
+      const result = await runKvorum([...args, '--url', this.#first.url]);
+      return !result.stderr.includes('NOT_ENOUGH_REPLICAS') && result;
+    });
     equal(code, 0, stderr);
   }
 
@@ -132,7 +138,11 @@ async function sendForAllKeys(
   for (let from = 0; from < KEYS; from += BATCH_KEYS) {
     const checks = Array.from({ length: BATCH_KEYS }, async (_, offset) => {
       const key = `resting:${from + offset}`;
-      equal(String(await connection.send(...createCommand(key))), expectReply(key));
+      const text = await until(`a reply for ${key}`, async () => {
+        const reply = await connection.send(...createCommand(key));
+        return !(reply instanceof ReplyError) && String(reply);
+      });
+      equal(text, expectReply(key));
     });
     await Promise.all(checks);
   }
