@@ -4,6 +4,7 @@ import { deepEqual, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { longTest, seedsFrom } from '../../test/support/inputs/test-repeats.ts';
+import { onlyFaults } from '../faults/fault-profile.ts';
 import { COMMIT_ACROSS_GROUPS, Coverage } from '../runs/coverage.ts';
 import type { Report } from '../runs/scenario.ts';
 import { runSerial } from './serial-run.ts';
@@ -19,6 +20,15 @@ function expectProof({ coverage, findings, seed }: Report, flags: string): void 
 test('transactions across groups are strictly serializable under faults', async () => {
   for (const seed of seedsFrom(3, 1))
     expectProof(await runSerial(seed, { isSpread: true }), '--serial');
+});
+
+longTest('transactions across groups stay serializable while leaderships move', async () => {
+  const faultProfile = onlyFaults('hasLeaderTransfers');
+  const { coverage, findings } = await runSerial(1, { isSpread: true, faultProfile });
+  deepEqual(findings, []);
+  for (const name of [COMMIT_ACROSS_GROUPS, 'a leadership is transferred']) {
+    ok((coverage[name] ?? 0) > 10, `${name}: ${coverage[name]} times`);
+  }
 });
 
 longTest('collections and queues across groups stay intact under faults', async () => {
