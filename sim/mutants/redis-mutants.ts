@@ -176,10 +176,8 @@ const MUTANTS: readonly Mutant[] = [
     name: 'keyspace events stay on the node of the writer',
     oracle: /^not delivered:/,
     file: 'src/server/resp/notify/keyspace-events.ts',
-    text:
-      "this.#store.servers.broadcast(encodeServerRequest({ kind: 'events', messages: " +
-      'this.#pending }));',
-    becomes: '',
+    text: 'this.#remoteSubscribers.route(this.#pending)',
+    becomes: '[]',
   },
   {
     name: 'BCAST does not ask for the keys that expire',
