@@ -3,6 +3,8 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { afterEach, test } from 'node:test';
+import { PARALLEL_BYTES_MAX } from '../../src/leader/cross-group/batch-commit.ts';
+import { NO_TERM } from '../../src/leader/proposals/term-check.ts';
 import { LOCK_LEASE_MS } from '../../src/protocol/messages/commit-messages.ts';
 import { longTest } from '../../test/support/inputs/test-repeats.ts';
 import { ReplyError, type Value } from '../redis/redis-client.ts';
@@ -11,8 +13,8 @@ import { type Commands, CommitScenario, expectSuccess } from './test-commit-scen
 
 /** A transaction with one of these words takes this long, half of it before its commands. */
 const RUN_MS = { lingering: 400, outlasting: 1.5 * LOCK_LEASE_MS };
-/** Gives a group the largest writes, which makes it the home group. */
-const PADDING = 'p'.repeat(2_000);
+/** Gives a group large writes, which makes it the home group. */
+const PADDING = 'p'.repeat(PARALLEL_BYTES_MAX);
 
 const scenario = await CommitScenario.begin({
   runMsOf: (bytes) => Object.entries(RUN_MS).find(([word]) => bytes.includes(word))?.[1] ?? 0,
@@ -87,14 +89,14 @@ test('a pipeline does not pass a key that stays locked', async () => {
   await scenario.hold('commit', 'inquire');
   expectSuccess(await world.settle(first));
   // Commits are held, so this key is readable only if it is in the home group of its batch.
-  const third = a + PADDING;
+  const third = `${a}third`;
   const keys = [`${a}1`, `${b}2`, third, `${b}locked`, `${a}last`, `${b}last`];
   const pipeline = scenario.request(
     home.follower,
-    keys.map((key) => ['INCR', key]),
+    keys.map((key) => (key === third ? ['APPEND', key, PADDING] : ['INCR', key])),
   );
   await world.runFor(600);
-  deepEqual(await scenario.run(home.leader, 'MGET', third, `${a}last`), ['1', null]);
+  deepEqual(await scenario.run(home.leader, 'MGET', third, `${a}last`), [PADDING, null]);
   scenario.release();
   equal(await world.settle(pipeline), 1);
   deepEqual(await readBoth('locked'), ['1', '2']);
@@ -160,7 +162,7 @@ test('a transaction runs once if the answer to its decision is lost for good', a
 });
 
 test('a copy into a group without a majority fails, and the coordinator goes on', async () => {
-  const elements = Array.from({ length: 30 }, () => PADDING);
+  const elements = Array.from({ length: 30 }, () => 'e'.repeat(2_000));
   equal(await scenario.run(coordinator, 'RPUSH', `${a}source`, ...elements), 30);
   for (const name of [participant.follower, participant.third]) world.network.isolate(name);
   // With REPLACE, the copy needs an id for its pages before it uses the destination key.
@@ -171,9 +173,23 @@ test('a copy into a group without a majority fails, and the coordinator goes on'
   deepEqual(await world.settle(transact(copy)), [1]);
 });
 
+test('a coordinator does not accept reads unless a majority confirms each term', async () => {
+  scenario.isLost = (request, _from, to) => {
+    const isFollower = to === participant.follower || to === participant.third;
+    return isFollower && request.kind === 'log-check' && request.term === NO_TERM;
+  };
+  const reply = transact([['EXISTS', a, b]]);
+  equal(await world.settle(Promise.race([reply, world.sleep(100)])), undefined);
+  scenario.isLost = () => false;
+  deepEqual(await world.settle(reply), [2]);
+});
+
 longTest('a leader without a majority does not confirm the reads of a transaction', async () => {
   const own = await CommitScenario.begin();
   const { follower, third } = own.participant;
+  // While a member is down, the coordinator leaves the check of the terms to the leaders.
+  own.cluster.crash(own.home.follower);
+  await own.world.runFor(5_000);
   const reads = [['MULTI'], ['GET', own.a], ['GET', own.b], ['EXEC']];
   const reply = own.request(own.coordinator, reads);
   await own.delay('validate');

@@ -6,6 +6,7 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
+import { PARALLEL_BYTES_MAX } from '../../src/leader/cross-group/batch-commit.ts';
 import type { CommitRequest } from '../../src/protocol/messages/commit-messages.ts';
 import { decodeCommands } from '../../src/protocol/messages/log-commands.ts';
 import type { Request } from '../../src/protocol/messages/messages.ts';
@@ -118,10 +119,10 @@ export class CommitScenario extends KeyspaceScenario {
     return this.world.settle(this.request(node, [words]));
   }
 
-  /** Begins to move 1 from a to b. The padding gives the group of a the larger writes. */
+  /** Begins to move 1 from a to b. The padding makes the group of a the home group. */
   transfer(more: Commands = [], node = this.coordinator): Promise<Value> {
     const { a, b } = this;
-    const paddingBytes = 8_000 + 2 * more.flat().join().length;
+    const paddingBytes = PARALLEL_BYTES_MAX + 2 * more.flat().join().length;
     const padding = ['SET', `${a}padding`, 'p'.repeat(paddingBytes)];
     return this.request(node, [['MULTI'], ['DECR', a], ['INCR', b], ...more, padding, ['EXEC']]);
   }
@@ -204,7 +205,7 @@ export class CommitScenario extends KeyspaceScenario {
   }
 }
 
-function stepsIn(request: Request): Step[] {
+export function stepsIn(request: Request): Step[] {
   if (request.kind !== 'log-execute') return [];
   return decodeCommands(request.commands).flatMap(({ command }) => {
     return command.kind === 'commit' ? [command.request.kind] : [];

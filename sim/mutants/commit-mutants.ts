@@ -60,19 +60,19 @@ export const COMMIT_MUTANTS: readonly Mutant[] = [
   {
     name: 'an intent is aborted while its home group is silent',
     file: COORDINATOR,
-    text: "if (response === 'no')",
-    becomes: "if (response === 'no' || response === 'unknown')",
+    text: "answers.includes('no')",
+    becomes: "answers.includes('no') || answers.includes('unknown')",
   },
   {
     name: 'an undecided intent is committed',
     file: COORDINATOR,
-    text: "if (response === 'yes')",
-    becomes: "if (response === 'yes' || response === 'undecided')",
+    text: "answers.includes('yes')",
+    becomes: "answers.includes('yes') || answers.includes('undecided')",
   },
   {
     name: 'a decision is not recovered',
     file: COORDINATOR,
-    text: 'return yield* complete(group, record);',
+    text: 'return yield* complete([group], record);',
     becomes: 'return;',
   },
   {
@@ -150,7 +150,7 @@ export const COMMIT_MUTANTS: readonly Mutant[] = [
   {
     name: 'a forgotten decision stays in the log',
     file: PARTICIPANT,
-    text: "{ answer: 'yes', record: { kind: 'end', id } } :",
+    text: "{ answer: 'yes', records: [{ kind: 'end', id }] } :",
     becomes: 'YES :',
   },
   {
@@ -224,5 +224,71 @@ export const COMMIT_MUTANTS: readonly Mutant[] = [
     file: OPEN_RECORDS,
     text: 'findOpenRecords(entries, applied)',
     becomes: 'findOpenRecords(entries)',
+  },
+  {
+    name: 'nobody checks the term of a validating leader',
+    file: COORDINATOR,
+    text: "{ group, request: { kind: 'check-term', id, grant } },",
+    becomes: '',
+  },
+  {
+    name: 'a parallel commit counts an unexecuted prepare as a vote',
+    file: COORDINATOR,
+    text: " || votes.includes('unexecuted')",
+    becomes: '',
+  },
+  {
+    name: 'a parallel commit aborts after a lost vote',
+    file: COORDINATOR,
+    text: "? 'unknown' : 'committed'",
+    becomes: "? 'aborted' : 'committed'",
+  },
+  {
+    name: 'a parallel commit succeeds after a lost vote',
+    file: COORDINATOR,
+    text: "votes.includes('unknown')",
+    becomes: 'false',
+  },
+  {
+    name: 'an intent is committed when any peer is prepared',
+    file: COORDINATOR,
+    text: 'answers.every(',
+    becomes: 'answers.some(',
+  },
+  {
+    name: 'an intent asks only its first peer',
+    file: COORDINATOR,
+    text: 'peers.map((peer)',
+    becomes: '[home].map((peer)',
+  },
+  {
+    name: 'a prepared group reports its transaction as aborted',
+    file: PARTICIPANT,
+    text: "{ answer: 'prepared' }",
+    becomes: 'NO',
+  },
+  {
+    name: 'a parallel commit logs no decision',
+    file: PARTICIPANT,
+    text: 'records.push(decision);',
+    becomes: '',
+  },
+  {
+    name: 'an aborted parallel commit leaves a decision',
+    file: PARTICIPANT,
+    text: " && outcome === 'commit')",
+    becomes: ')',
+  },
+  {
+    name: 'a transaction that never waits wounds',
+    file: PARTICIPANT,
+    text: '(neverWaits || ',
+    becomes: '(',
+  },
+  {
+    name: 'a transaction that never waits is wounded',
+    file: PARTICIPANT,
+    text: ' || this.#active.get(other.id)?.neverWaits',
+    becomes: '',
   },
 ];

@@ -66,7 +66,7 @@ export const COORDINATION_MUTANTS: readonly Mutant[] = [
   {
     name: 'a leader validates reads without confirming its term',
     file: 'src/leader/execution/commit-requests.ts',
-    text: "request.kind === 'validate' || ",
+    text: 'isValidating || ',
     becomes: '',
   },
   {
@@ -90,7 +90,7 @@ export const COORDINATION_MUTANTS: readonly Mutant[] = [
   {
     name: 'a coordinator pops for a client that has left during its wait for a lock',
     file: 'src/leader/cross-group/coordinated-batch.ts',
-    text: 'proposal.isCancelled && this.#options.waitsForLocks',
+    text: "proposal.isCancelled && this.#options.lockWait === 'until-free'",
     becomes: 'false',
   },
   {
@@ -114,7 +114,7 @@ export const COORDINATION_MUTANTS: readonly Mutant[] = [
   {
     name: 'the commands that wait for different keys share a batch',
     file: 'src/leader/cross-group/coordination.ts',
-    text: 'nameOfSlotKey(key)',
+    text: 'nameOfSlotKey(awaitedKey)',
     becomes: 'String()',
   },
   {
@@ -122,5 +122,35 @@ export const COORDINATION_MUTANTS: readonly Mutant[] = [
     file: 'src/leader/locking/participation.ts',
     text: 'engine.wouldStall(bytes, changeCount)',
     becomes: 'false',
+  },
+  {
+    name: 'clients of different groups share a transaction',
+    file: 'src/leader/cross-group/batch-plan.ts',
+    text: 'Map.groupBy(batches, ({ groups }) => {',
+    becomes: "Map.groupBy(batches, ({ groups }) => { return '';",
+  },
+  {
+    name: 'a script takes other clients into a further group',
+    file: 'src/leader/cross-group/coordination.ts',
+    text: 'plan.isMerged ?',
+    becomes: 'false ?',
+  },
+  {
+    name: 'a batch of unrelated clients waits for a lock',
+    file: 'src/leader/locking/participation.ts',
+    text: 'if (request.neverWaits) return',
+    becomes: 'if (false) return',
+  },
+  {
+    name: 'the vote of a parallel commit is not remembered',
+    file: 'src/leader/locking/participation.ts',
+    text: 'isVote || (takesEffect',
+    becomes: '(takesEffect',
+  },
+  {
+    name: 'one member confirms a term to a coordinator',
+    file: 'src/leader/proposals/term-check.ts',
+    text: 'group.isMajority(responses)',
+    becomes: 'true',
   },
 ];

@@ -68,7 +68,7 @@ test('a transaction within one group costs as much as on three nodes', async () 
   equal(countCommits(), 0);
 });
 
-test('the reply follows two syncs in sequence, and none if nothing is written', async () => {
+test('the reply follows one sync, and none if nothing is written', async () => {
   const syncMs = 8;
   const countSyncs = async (name: string, keys: readonly string[]) => {
     await six.world.runFor(10_000);
@@ -85,10 +85,36 @@ test('the reply follows two syncs in sequence, and none if nothing is written', 
   };
   await countSyncs('INCR', spread);
   setSyncMs(six, syncMs);
-  // With more participants, the sync of one group would wait for that of another on the same disk.
-  const counts = [await countSyncs('INCR', spread.slice(0, 2)), await countSyncs('GET', spread)];
+  // With a common member, the sync of one group would wait for that of the other on the same disk.
+  const [first = ''] = spread;
+  const members = six.primaries.get(first) ?? [];
+  const [second = ''] = six.keysWhere((others) => !others.some((name) => members.includes(name)));
+  const counts = [await countSyncs('INCR', [first, second]), await countSyncs('GET', spread)];
   setSyncMs(six, 0.3);
-  deepEqual(counts, [2, 0]);
+  deepEqual(counts, [1, 0]);
+});
+
+test('a transaction takes four round trips, and three if nothing is written', async () => {
+  const { cluster, world } = six;
+  const delayMs = 10;
+  world.network.setQuality({ delayMsMin: delayMs, delayMsMean: 0, tailChance: 0 });
+  const countRoundTrips = async (name: string) => {
+    const commands = spread.map((key) => [name, key]);
+    const counts: number[] = [];
+    for (const node of cluster.names) {
+      // The first transaction finds the leaders. Each further one follows without a pause.
+      for (let round = 0; round < 3; round++) {
+        const startMs = world.nowMs;
+        ok(Array.isArray(await world.settle(startTransaction(six, node, commands))));
+        if (round > 0) counts.push(Math.round((world.nowMs - startMs) / (2 * delayMs)));
+      }
+      await world.runFor(300);
+    }
+    return Math.max(...counts);
+  };
+  const counts = [await countRoundTrips('INCR'), await countRoundTrips('GET')];
+  setSyncMs(six, 0.3);
+  deepEqual(counts, [4, 3]);
 });
 
 test('the transactions of one node share their commits', async () => {

@@ -3,7 +3,8 @@
 //
 //            lock          prepare              commit, abort
 //   (none) ───────► active ───────► intent ───────────────────► (none)
-//                     │    decide               forget
+//                     │               │ commit, if it is parallel
+//                     │    decide     ▼         forget
 //                     ├───────────► decision ─────────────────► (none)
 //                     └── validate, abort, wounded, lease over ► (none)
 //
@@ -12,6 +13,7 @@
 //
 // The caller logs the effects in their order, or ends the term. It sends an answer only when all
 // effects so far are committed, and a majority has confirmed the term since the request arrived.
+// For a request with `skipsTermCheck`, the coordinator gets that confirmation.
 
 import { assert } from '../base/assert.ts';
 import type { Slot } from '../base/ids.ts';
@@ -45,8 +47,8 @@ export interface ParticipantView {
 
 export interface Effect {
   readonly answer: Answer;
-  readonly record?: CommitRecord | undefined;
-  /** The objects that take effect, in the same entry as the record. */
+  readonly records?: readonly CommitRecord[] | undefined;
+  /** The objects that take effect, in the same entry as the records. */
   readonly writes?: Buffer | undefined;
 }
 
@@ -60,10 +62,15 @@ interface Active {
   readonly grant: Grant;
   readonly holder: LockHolder;
   readonly keys: SlotKey[];
+  readonly neverWaits: boolean;
 }
 
 const YES: Effect = { answer: 'yes' };
 const NO: Effect = { answer: 'no' };
+
+export function termOfGrant(grant: Grant): number {
+  return Number.parseInt(grant, 10);
+}
 
 export class Participant {
   readonly #view: ParticipantView;
@@ -114,11 +121,24 @@ export class Participant {
     if (active === undefined) return undefined;
     const { grant, holder, keys } = active;
     const obstacles = request.keys.map((key) => {
-      const obstacle = this.#locks.acquire(holder, this.#view.nameOf(key));
+      const obstacle = this.#acquire(active, this.#view.nameOf(key));
       if (holder.names.length > keys.length) keys.push(key);
       return obstacle;
     });
     return { grant, obstacles };
+  }
+
+  #acquire({ holder, neverWaits }: Active, name: string): LockHolder | undefined {
+    const other = this.#locks.holderOf(name);
+    if (other !== undefined && other !== holder) {
+      if (neverWaits || this.#active.get(other.id)?.neverWaits) return other;
+    }
+    return this.#locks.acquire(holder, name);
+  }
+
+  /** Whether the next releaseEnded() releases the locks of this holder. */
+  hasEnded(holder: LockHolder): boolean {
+    return this.#ended.includes(holder);
   }
 
   /** After the answer `yes` to any request but `inquire`, the transaction needs no lease. */
@@ -146,10 +166,11 @@ export class Participant {
         return this.#resolve(id, request.kind);
       case 'inquire':
         if (this.#decisions.has(id)) return YES;
+        if (this.#intents.has(id)) return { answer: 'prepared' };
         // Without its grant, which is never given again, the transaction cannot be decided.
         return this.#find({ id, grant: undefined }) === undefined ? NO : { answer: 'undecided' };
       case 'forget':
-        return this.#decisions.delete(id) ? { answer: 'yes', record: { kind: 'end', id } } : YES;
+        return this.#decisions.delete(id) ? { answer: 'yes', records: [{ kind: 'end', id }] } : YES;
     }
   }
 
@@ -179,7 +200,8 @@ export class Participant {
     if (request.grant !== undefined) return undefined;
     this.#grantCount += 1;
     const grant = `${this.#view.term}.${this.#grantCount}`;
-    const active: Active = { grant, holder: this.#locks.open(request), keys: [] };
+    const { neverWaits = false } = request;
+    const active: Active = { grant, holder: this.#locks.open(request), keys: [], neverWaits };
     this.#active.set(request.id, active);
     return active;
   }
@@ -207,7 +229,7 @@ export class Participant {
   }
 
   #prepare(request: PrepareRequest): Effect {
-    const { id, home, writes } = request;
+    const { id, home, peers, writes } = request;
     if (this.#intents.has(id)) return YES;
     const active = this.#confirm(request);
     if (active === undefined) return NO;
@@ -220,9 +242,10 @@ export class Participant {
       term: this.#view.term,
       keys: active.keys,
       writes,
+      ...(peers && { peers }),
     };
     this.#intents.set(id, { intent, holder: active.holder });
-    return { answer: 'yes', record: intent };
+    return { answer: 'yes', records: [intent] };
   }
 
   #decide(request: DecideRequest): Effect {
@@ -240,7 +263,7 @@ export class Participant {
       participants,
     };
     this.#decisions.set(id, decision);
-    return { answer: 'yes', record: decision, writes };
+    return { answer: 'yes', records: [decision], writes };
   }
 
   #resolve(id: TransactionId, outcome: 'commit' | 'abort'): Effect {
@@ -252,6 +275,14 @@ export class Participant {
     // A transaction that has read its keys before a flush is ordered before that flush.
     const takesEffect = outcome === 'commit' && intent.term > this.#view.flushedTerm();
     const writes = takesEffect ? intent.writes : undefined;
-    return { answer: 'yes', record: { kind: 'end', id }, writes };
+    const records: CommitRecord[] = [{ kind: 'end', id }];
+    const { epoch, loggedMs, peers } = intent;
+    // A peer that finds neither an intent nor a decision here would abort.
+    if (peers !== undefined && outcome === 'commit') {
+      const decision: Decision = { kind: 'decision', id, epoch, loggedMs, participants: peers };
+      this.#decisions.set(id, decision);
+      records.push(decision);
+    }
+    return { answer: 'yes', records, writes };
   }
 }

@@ -130,7 +130,7 @@ export class ReplicatedLog implements LeaderPath {
     const settle = (group: Group) => pass(group, SETTLE);
     context.replica.marks.passBarrier = (id, above) => pass(groups.named(id), { ...SETTLE, above });
     const allHotPages = new HotPages(context);
-    const calls = new CommitCalls(context.view, groups, (command, request) =>
+    const calls = new CommitCalls(context, groups, (command, request) =>
       this.#run(command, request),
     );
     const shared = {

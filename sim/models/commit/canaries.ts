@@ -7,20 +7,21 @@ import type { OracleName } from './oracles.ts';
 export const CANARIES: Readonly<Record<OracleName, Coordinator>> = {
   'no progress': {
     ...COORDINATOR,
-    decide: ({ id, parts }) => decide({ id, parts: parts.map((part) => ({ ...part, grant: '' })) }),
+    decide: ({ parts, ...rest }) =>
+      decide({ ...rest, parts: parts.map((part) => ({ ...part, grant: '' })) }),
   },
   'left over': { ...COORDINATOR, recover: (_, { id }) => abort(id, []) },
   'not atomic': {
     ...COORDINATOR,
-    decide: ({ id, parts }) => decide({ id, parts: parts.slice(1) }),
+    decide: ({ parts, ...rest }) => decide({ ...rest, parts: parts.slice(1) }),
   },
   // The keys that are only read are unlocked too early, which allows write skew.
   'not strictly serializable': {
     ...COORDINATOR,
-    *decide({ id, parts }) {
+    *decide({ parts, ...rest }) {
       const read = parts.filter(({ writes }) => writes.length === 0).map(({ group }) => group);
-      yield* abort(id, read);
-      return yield* decide({ id, parts: parts.filter(({ writes }) => writes.length > 0) });
+      yield* abort(rest.id, read);
+      return yield* decide({ ...rest, parts: parts.filter(({ writes }) => writes.length > 0) });
     },
   },
 };

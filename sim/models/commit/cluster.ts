@@ -18,7 +18,17 @@ export interface Setup {
   readonly programs: readonly Program[];
   /** Whether all transactions have the same age, so that their ids break the tie. */
   readonly hasEqualAges?: boolean;
+  /** The indexes of the programs that do not use a parallel commit. */
+  readonly sequential?: readonly number[];
+  /** The indexes of the programs whose first attempt waits for no lock. */
+  readonly nonWaiting?: readonly number[];
   readonly coordinator?: Coordinator | undefined;
+}
+
+interface Attempt {
+  readonly index: number;
+  readonly neverWaits: boolean;
+  readonly operation: Operation;
 }
 
 type Shares = Map<Group, { readonly grant: Grant; readonly values: Values }>;
@@ -105,11 +115,11 @@ export class Cluster implements Surroundings {
 
   /** Makes attempts with the same age, until an attempt is not aborted. */
   *#transact(index: number): ModelProcedure<void> {
-    for (;;) {
+    for (let neverWaits = this.#setup.nonWaiting?.includes(index) ?? false; ; neverWaits = false) {
       const operation = this.history.begin(`T${index}`);
       this.running.add(operation.name);
       try {
-        yield* this.#attempt(index, operation);
+        yield* this.#attempt({ index, neverWaits, operation });
       } finally {
         this.running.delete(operation.name);
       }
@@ -117,11 +127,12 @@ export class Cluster implements Surroundings {
     }
   }
 
-  *#attempt(index: number, operation: Operation): ModelProcedure<void> {
+  *#attempt(attempt: Attempt): ModelProcedure<void> {
+    const { index, operation } = attempt;
     const coordinator = this.#coordinator;
     const { name: id } = operation;
     const shares: Shares = new Map();
-    if (!(yield* this.#execute(index, operation, shares))) {
+    if (!(yield* this.#execute(attempt, shares))) {
       this.history.end(operation, 'aborted');
       const groups = Array.from(shares.keys(), (group) => group.id);
       return yield* coordinator.abort(id, groups) as ModelProcedure<void>;
@@ -129,13 +140,14 @@ export class Cluster implements Surroundings {
     const parts = Array.from(shares, ([group, { grant, values }]): Part => {
       return { group: group.id, grant, writes: encodeWrites({ name: id, values }) };
     });
-    const deciding = coordinator.decide({ id, parts }) as ModelProcedure<Operation['outcome']>;
+    const transaction = { id, parts, isParallel: !this.#setup.sequential?.includes(index) };
+    const deciding = coordinator.decide(transaction) as ModelProcedure<Operation['outcome']>;
     this.history.end(operation, yield* deciding);
-    yield* coordinator.finish({ id, parts }, operation.outcome) as ModelProcedure<void>;
+    yield* coordinator.finish(transaction, operation.outcome) as ModelProcedure<void>;
   }
 
   /** Locks and reads one key after another, like a script. Returns whether it has got them all. */
-  *#execute(index: number, operation: Operation, shares: Shares): ModelProcedure<boolean> {
+  *#execute({ index, neverWaits, operation }: Attempt, shares: Shares): ModelProcedure<boolean> {
     const { name: id, reads, writes } = operation;
     const sinceMs = this.#setup.hasEqualAges ? 0 : index;
     for (const letter of this.#setup.programs[index] as Program) {
@@ -146,10 +158,13 @@ export class Cluster implements Surroundings {
       while (reads[key] === undefined) {
         const grant = shares.get(group)?.grant;
         const request = { kind: 'lock', id, grant, sinceMs, keys, collectionCount: 0 } as const;
-        const [reply] = yield [{ group: group.id, request }];
+        const [reply] = yield [
+          { group: group.id, request: neverWaits ? { ...request, neverWaits } : request },
+        ];
         if (typeof reply !== 'object') return false;
         shares.set(group, { grant: reply.grant, values });
         if (reply.value !== undefined) reads[key] = reply.value;
+        else if (neverWaits) return false;
       }
       if (letter === key) continue;
       writes[key] = `${reads[key]}${id};`;

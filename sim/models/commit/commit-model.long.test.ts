@@ -5,7 +5,7 @@ import { type TestContext, test } from 'node:test';
 import { longTest, seedsFrom } from '../../../test/support/inputs/test-repeats.ts';
 import { formatCounterexample } from '../model-search.ts';
 import { CANARIES } from './canaries.ts';
-import { Cluster } from './cluster.ts';
+import { Cluster, type Setup } from './cluster.ts';
 import { ORACLES, runRegularly } from './oracles.ts';
 import { searchRandomly, searchSystematically } from './search.ts';
 
@@ -19,13 +19,28 @@ const PROGRAMS = {
   'a read-only transaction meets a writer': ['AB', 'ba'],
 };
 
+/** Returns a setup with parallel commits, and a setup with home groups. */
+function setupsOf(programs: readonly string[]): Setup[] {
+  return [{ programs }, { programs, sequential: [...programs.keys()] }];
+}
+
 test('without faults, transactions commit and clean up before any timer', () => {
-  for (const programs of Object.values(PROGRAMS)) {
-    const cluster = new Cluster({ programs });
+  for (const setup of Object.values(PROGRAMS).flatMap(setupsOf)) {
+    const { programs } = setup;
+    const cluster = new Cluster(setup);
     runRegularly(cluster, 1_000);
     for (const findViolation of Object.values(ORACLES)) equal(findViolation(cluster), undefined);
     const operations = [...cluster.history.operations.values()];
     equal(operations.filter(({ outcome }) => outcome === 'committed').length, programs.length);
+  }
+});
+
+test('a transaction that never waits neither wounds nor is wounded', () => {
+  for (const nonWaiting of [[0], [1]]) {
+    // The older transaction asks for b while the younger has it.
+    const cluster = new Cluster({ programs: ['AB', 'BC'], nonWaiting });
+    runRegularly(cluster, 1_000);
+    equal(cluster.history.operations.get('T1.1')?.outcome, 'committed');
   }
 });
 
@@ -47,13 +62,15 @@ test('random schedules keep transactions atomic, serializable and live', (t) => 
 });
 
 async function checkAllSchedules(t: TestContext, programs: string[], deviationsMax: number) {
-  let count = 0;
-  for (const { counterexample } of searchSystematically({ programs }, deviationsMax)) {
-    if (counterexample !== undefined) fail(formatCounterexample(counterexample));
-    count += 1;
+  for (const setup of setupsOf(programs)) {
+    let count = 0;
+    for (const { counterexample } of searchSystematically(setup, deviationsMax)) {
+      if (counterexample !== undefined) fail(formatCounterexample(counterexample));
+      count += 1;
+    }
+    t.diagnostic(`${count} schedules`);
+    ok(count > 500, `only ${count} schedules`);
   }
-  t.diagnostic(`${count} schedules`);
-  ok(count > 500, `only ${count} schedules`);
 }
 
 for (const [name, programs] of Object.entries(PROGRAMS)) {

@@ -7,7 +7,7 @@
 import type { KeyspaceNumber, Slot } from '../../../src/base/ids.ts';
 import { LockTable } from '../../../src/commit/lock-table.ts';
 import { findOpenRecords, findSettleLimit } from '../../../src/commit/open-records.ts';
-import { Participant, type ParticipantView } from '../../../src/commit/participant.ts';
+import { Participant, type ParticipantView, termOfGrant } from '../../../src/commit/participant.ts';
 import type { GroupId } from '../../../src/protocol/group-id.ts';
 import type {
   CommitRecord,
@@ -17,6 +17,7 @@ import type {
   SlotKey,
   TransactionId,
 } from '../../../src/protocol/messages/commit-messages.ts';
+import { isDeciding } from '../../../src/protocol/messages/commit-messages.ts';
 import { type History, KEYS, type Key, keysOf, merge, type Writes } from './history.ts';
 import type { Exchange, Network, Reply } from './network.ts';
 
@@ -67,6 +68,8 @@ export class Group {
   hasLeft = false;
   leader: Leader;
   readonly #surroundings: Surroundings;
+  /** The earlier leaders by term. They may never learn of their successors. */
+  readonly #deposed = new Map<number, Leader>();
   #entries: Entry[] = [];
   #committed = 0;
   #last = 0;
@@ -105,7 +108,18 @@ export class Group {
   handle(exchange: Exchange): void {
     const { network } = this.#surroundings;
     const { request } = exchange;
-    const isRepeatedDecide = request.kind === 'decide' && exchange.isExecuted;
+    if (request.kind === 'check-term') {
+      network.send(exchange, termOfGrant(request.grant) === this.leader.term ? 'yes' : 'no');
+      return;
+    }
+    if (request.kind === 'validate' && request.skipsTermCheck) {
+      const deposed = this.#deposed.get(termOfGrant(request.grant));
+      if (deposed !== undefined) {
+        network.send(exchange, deposed.participant.handle(request).answer);
+        return;
+      }
+    }
+    const isRepeatedDecide = isDeciding(request) && exchange.isExecuted;
     exchange.isExecuted = true;
     if (this.hasLeft) {
       if (!isRepeatedDecide) network.send(exchange, request.kind === 'commit' ? 'yes' : 'no');
@@ -116,16 +130,16 @@ export class Group {
     let reply: Reply;
     if (request.kind === 'lock') reply = this.#lock(request);
     else {
-      const { answer, record, writes } = participant.handle(request);
+      const { answer, records = [], writes } = participant.handle(request);
       if (answer === 'yes' && request.kind !== 'inquire') leases.delete(request.id);
-      if (record !== undefined) batch.records.push(record);
+      batch.records.push(...records);
       batch.writes.push(...decodeWrites(writes));
       reply = answer;
     }
     if (isRepeatedDecide) return;
     batch.replies.push((isCommitted) => {
       if (isCommitted) network.send(exchange, reply);
-      else if (request.kind === 'decide') network.send(exchange, 'unknown');
+      else if (isDeciding(request)) network.send(exchange, 'unknown');
       else network.send(exchange);
     });
   }
@@ -176,6 +190,7 @@ export class Group {
     this.#last = this.#committed + keptCount;
     this.#entries = this.#entries.filter(({ position }) => position <= this.#last);
     while (this.uncommittedCount > 0) this.commitEntry();
+    this.#deposed.set(this.leader.term, this.leader);
     this.leader = this.#beginTerm(term);
   }
 

@@ -1,7 +1,7 @@
 // The messages of the commit model, and the procedures that wait for them. A message may be lost,
 // repeated or delayed for any time, and its sender may give up or crash at any moment.
 
-import type { Response } from '../../../src/commit/coordinator.ts';
+import type { Response, TermCheck } from '../../../src/commit/coordinator.ts';
 import type { GroupId } from '../../../src/protocol/group-id.ts';
 import type { CommitRequest, Grant } from '../../../src/protocol/messages/commit-messages.ts';
 
@@ -15,7 +15,7 @@ export type Reply = Response | LockAnswer;
 
 export interface ModelCall {
   readonly group: GroupId;
-  readonly request: CommitRequest;
+  readonly request: CommitRequest | TermCheck;
 }
 
 export type ModelProcedure<Result> = Generator<readonly ModelCall[], Result, readonly Reply[]>;

@@ -123,7 +123,10 @@ export function searchRandomly(seed: number, coordinator?: Coordinator): Run {
   const rates = new EventRates(random, RATES);
   const unreliable = random.chance(0.5) ? random.pick(UNRELIABLE_KINDS) : undefined;
   let drawsLeft = random.pick(RANDOM_DRAWS);
-  return runSchedule({ programs, hasEqualAges: random.chance(0.3), coordinator }, (cluster) => {
+  const pickPrograms = () => [...programs.keys()].filter(() => random.chance(0.5));
+  const modes = { sequential: pickPrograms(), nonWaiting: pickPrograms() };
+  const setup = { programs, hasEqualAges: random.chance(0.3), coordinator, ...modes };
+  return runSchedule(setup, (cluster) => {
     while (drawsLeft-- > 0) {
       const events =
         unreliable !== undefined && random.chance(UNRELIABLE_CHANCE)

@@ -14,6 +14,7 @@ import { StoredSpan } from '../../storage/engine.ts';
 import type { Stored } from '../../storage/engine-key.ts';
 import type { Group } from '../log/group.ts';
 import { writeItem } from '../log/items.ts';
+import { NO_TERM } from '../proposals/term-check.ts';
 import type { CheckDependencies } from './check.ts';
 import { readCopy } from './local-copies.ts';
 
@@ -40,7 +41,7 @@ export function respondToCheck(
   const { engine, rebuild, watermarks } = context;
   let { isTrusted } = group;
   const differences: Difference[] = [];
-  driver.step(group, { kind: 'leader-heard', from: leader, term });
+  if (term !== NO_TERM) driver.step(group, { kind: 'leader-heard', from: leader, term });
   let count = 0;
   const addDifference = ({ index, key, value }: ItemReader) => {
     const at = { keyspace, slot: key.slot, key: key.view() };

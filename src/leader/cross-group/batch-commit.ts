@@ -15,7 +15,11 @@ import {
 } from '../../commit/coordinator.ts';
 import { sleep, type Timer } from '../../host/host.ts';
 import { TRANSACTION_BYTES_MAX } from '../../protocol/execution.ts';
-import { LOCK_LEASE_MS, type TransactionId } from '../../protocol/messages/commit-messages.ts';
+import {
+  isDeciding,
+  LOCK_LEASE_MS,
+  type TransactionId,
+} from '../../protocol/messages/commit-messages.ts';
 import type { Receipt, WriteReceipt } from '../../protocol/request.ts';
 import { transferMs } from '../../replication/load/admission.ts';
 import { AHEAD_ENTRY_BYTES } from '../locking/large-entry.ts';
@@ -24,19 +28,23 @@ import type { WriteSet } from '../write-set/write-set.ts';
 import type { LockedGroup } from './locked-group.ts';
 import { logPagesAhead } from './pages-ahead.ts';
 import type { RemoteDependencies, RemoteReads, RetryCause } from './remote-reads.ts';
+import type { Round } from './round.ts';
 
 const RENEWAL_MS = LOCK_LEASE_MS / 4;
 /** A result waits this long for final positions. Without them, a client is notified in vain. */
 const POSITIONS_WAIT_MS = 250;
+/** A group with larger writes becomes the home group, because it then logs them only once. */
+export const PARALLEL_BYTES_MAX = 64 * 1024;
 const NO_WRITES = Buffer.alloc(0);
 
 export class BatchCommit {
   /**
-   * The receipts that all commands share. The nodes of a write are a majority of the home group.
+   * The receipts that all commands share. The nodes of a write are a majority of one group.
    */
   readonly receipts: { readonly read: Receipt; readonly write: WriteReceipt };
   readonly #dependencies: RemoteDependencies;
   readonly #id: TransactionId;
+  readonly #round: Round | undefined;
   readonly #reads: RemoteReads;
   readonly #nodes: NodeId[] = [];
   readonly #groupReceipts: WriteReceipt[] = [];
@@ -53,7 +61,11 @@ export class BatchCommit {
   #transferMs = 0;
   #renewal: Timer;
 
-  constructor(dependencies: RemoteDependencies, id: TransactionId, reads: RemoteReads) {
+  constructor(
+    dependencies: RemoteDependencies,
+    { id, round }: { readonly id: TransactionId; readonly round?: Round },
+    reads: RemoteReads,
+  ) {
     const { clock, view } = dependencies.context;
     const { durability } = reads.keyspace;
     const read = { fallbacks: [], durability, epoch: view.epoch, nodes: this.#nodes };
@@ -61,6 +73,7 @@ export class BatchCommit {
     this.receipts = { read, write };
     this.#dependencies = dependencies;
     this.#id = id;
+    this.#round = round;
     this.#reads = reads;
     this.#renewal = clock.after(RENEWAL_MS, this.#renew);
   }
@@ -83,10 +96,13 @@ export class BatchCommit {
       this.abort();
       return cause;
     }
-    const transaction = { id: this.#id, parts: this.#partsOf(writeSet) };
+    const parts = this.#partsOf(writeSet);
+    const transaction = { id: this.#id, parts, isParallel: this.#mayDecideInParallel(parts) };
     const outcome = await runProcedure(decide(transaction), this.#perform);
     this.#renewal.cancel();
-    void runProcedure(finish(transaction, outcome), this.#perform).then(this.#finished.resolve);
+    await this.#round?.finishStep('decision');
+    void runProcedure(finish(transaction, outcome), this.#perform);
+    void this.whenResolved().then(() => this.#finished.resolve());
     if (outcome === 'aborted') return this.#hasFailure ? 'failure' : 'conflict';
     if (outcome === 'unknown') return outcome;
     assert(this.#resolutions.length === this.#unresolved.size, 'all commits leave at once');
@@ -108,6 +124,7 @@ export class BatchCommit {
 
   /** Releases the locks instead of committing. */
   abort(): void {
+    void this.#round?.finishStep('decision');
     this.#renewal.cancel();
     const groups = this.#listLockedGroups().map(({ group }) => group.id);
     void runProcedure(abort(this.#id, groups), this.#perform);
@@ -125,6 +142,16 @@ export class BatchCommit {
 
   #listLockedGroups(): LockedGroup[] {
     return [...this.#reads.groups.values()].filter(({ reply }) => reply !== undefined);
+  }
+
+  #mayDecideInParallel(parts: readonly Part[]): boolean {
+    if (!this.#dependencies.context.peers.allSupport('parallel-commit')) return false;
+    const bytes = Math.max(...parts.map(({ writes }) => writes.length));
+    if (bytes > 0) return bytes <= PARALLEL_BYTES_MAX;
+    // A leader may reach the members that this node cannot ask for their terms.
+    return this.#listLockedGroups().every(({ group }) =>
+      group.id.members.every(group.view.isAlive),
+    );
   }
 
   #partsOf({ isIncomplete, records }: WriteSet): Part[] {
@@ -156,8 +183,10 @@ export class BatchCommit {
 
   async #call(group: LockedGroup, call: Call, awaitsCopies: boolean): Promise<Response> {
     const { calls, context } = this.#dependencies;
+    const { request } = call;
+    const decides = request.kind !== 'check-term' && isDeciding(request);
     // A timeout of these requests would leave the clients without an outcome.
-    const extraMs = this.#transferMs + (awaitsCopies ? context.requestMs : 0);
+    const extraMs = this.#transferMs + (awaitsCopies || decides ? context.requestMs : 0);
     const options = {
       slot: group.slot,
       awaitsCopies,
@@ -168,9 +197,11 @@ export class BatchCommit {
     for (const { provisional, final } of positions) this.#positions.set(provisional, final);
     this.#hasFailure ||= response === 'unexecuted' || response === 'unknown';
     if (needsResolution) this.#unresolved.add(group);
-    const { kind } = call.request;
-    if (kind === 'decide')
+    const { kind } = request;
+    if (decides && this.#nodes.length === 0) {
       this.#nodes.push(...(receipt?.nodes.slice(0, group.group.majority) ?? []));
+    }
+    if (kind === 'prepare') return response;
     if (receipt !== undefined) this.#groupReceipts.push(receipt);
     // A group that has not confirmed its commit has the intent on a majority.
     else if (kind === 'commit')

@@ -23,6 +23,7 @@ import { DISK_FULL } from '../execution/disk-health.ts';
 import type { BatchDependencies } from '../execution/leader-state.ts';
 import { TransactionExecution } from '../execution/transaction-execution.ts';
 import { needsFinalPositions, renumberResult } from '../locking/result-positions.ts';
+import type { Group } from '../log/group.ts';
 import { Freezes } from '../pages/freezes.ts';
 import type { LeaderPages } from '../pages/hot-pages.ts';
 import { LARGE_EXTRA_MS, type Proposal } from '../proposals/proposal.ts';
@@ -30,19 +31,18 @@ import { BatchKeys, KEY_BYTES_MAX } from '../write-set/batch-keys.ts';
 import { BatchPages } from '../write-set/batch-pages.ts';
 import { type KeyGuard, type Obstacle, WriteSet } from '../write-set/write-set.ts';
 import { BatchCommit } from './batch-commit.ts';
+import { PREFETCHED_KEYS_MAX } from './batch-plan.ts';
 import { RemoteReads, type RetryCause } from './remote-reads.ts';
+import type { Round } from './round.ts';
 
 /** A batch takes no further proposal once it has written this much. */
 const BATCH_BYTES = 4 * 1024 * 1024;
 /** After this many runs, the batch goes on with the proposals that have all their keys. */
 const RUNS_MAX = 16;
-/** A transaction with more keys loads them itself, in time slices. */
-const PREFETCHED_KEYS_MAX = 1_000;
 /** After failures, a proposal is tried again for this many further request timeouts. */
 const FAILURE_TIMEOUTS = 2;
 
 const NO_HOT_PAGES: LeaderPages = { get: () => undefined, set: () => undefined };
-const ANY_SLOT = { mayServe: () => true };
 
 type TransactionCommand = Extract<Command, { kind: 'transaction' }>;
 
@@ -53,11 +53,15 @@ export type CoordinationDependencies = Pick<
 
 export interface CoordinatedOptions {
   readonly id: TransactionId;
-  /** Whether the batch waits for a locked key, instead of going on without its proposals. */
-  readonly waitsForLocks: boolean;
+  readonly round?: Round;
+  /** How long the batch waits for a locked key, before it goes on without the key's proposals. */
+  readonly lockWait: 'never' | 'briefly' | 'until-free';
+  /** If set, the batch goes on without the proposals that compute a key of another group. */
+  readonly allowedGroups?: ReadonlySet<Group> | undefined;
+  readonly onOtherGroup: (proposal: Proposal) => void;
   /** A key that the batch locks first, so that it holds no other lock while it waits for it. */
   readonly awaitedKey?: SlotKey | undefined;
-  /** Reports a proposal that the batch has gone on without, because a key stayed locked. */
+  /** Reports a proposal that the batch has gone on without, because a key was locked. */
   readonly onLocked: (proposal: Proposal, key: SlotKey) => void;
 }
 
@@ -79,6 +83,8 @@ export class CoordinatedBatch implements KeyGuard {
   #runs = 0;
   /** Why the last claim() has refused a key. */
   #retryCause: RetryCause = 'failure';
+  /** Whether the current command has asked for a group that is not allowed. */
+  #needsOtherGroup = false;
 
   /** The proposals are transactions of one keyspace. A large proposal is alone. */
   constructor(
@@ -97,13 +103,13 @@ export class CoordinatedBatch implements KeyGuard {
     this.#proposals = proposals;
     this.#reads = new RemoteReads(dependencies, {
       keyspace: view.keyspace(first.keyspace, (first.command as TransactionCommand).slot),
-      age: { id, sinceMs },
+      owner: options.lockWait === 'never' ? { id, sinceMs, neverWaits: true } : { id, sinceMs },
       mayWait: () =>
-        options.waitsForLocks &&
+        options.lockWait === 'until-free' &&
         clock.monotonicMs() < oldestMs + LARGE_EXTRA_MS &&
         !this.#proposals.some(({ isCancelled }) => isCancelled),
     });
-    this.#commit = new BatchCommit(dependencies, id, this.#reads);
+    this.#commit = new BatchCommit(dependencies, options, this.#reads);
   }
 
   get coverage(): ReadCoverage {
@@ -123,6 +129,14 @@ export class CoordinatedBatch implements KeyGuard {
     return this.#noteObstacle(loss ?? (obstacles.size === 0 ? undefined : obstacles.get(name)));
   }
 
+  mayServe(slot: Slot): boolean {
+    const { allowedGroups } = this.#options;
+    const { groups } = this.#dependencies;
+    const isAllowed = allowedGroups?.has(groups.ofSlot(this.#reads.keyspace.number, slot)) ?? true;
+    this.#needsOtherGroup ||= !isAllowed;
+    return isAllowed;
+  }
+
   #noteObstacle(obstacle: RetryCause | KvorumError | undefined) {
     if (typeof obstacle !== 'string') return obstacle;
     this.#retryCause = obstacle;
@@ -134,6 +148,7 @@ export class CoordinatedBatch implements KeyGuard {
     const { context, counters } = this.#dependencies;
     const writeSet = await this.#runUntilComplete();
     if (writeSet === undefined) this.#commit.abort();
+    await this.#options.round?.finishStep('run');
     const wantsPositions = this.#proposals.some(needsFinalPositions);
     const outcome = writeSet
       ? await this.#commit.commit(writeSet, wantsPositions)
@@ -215,13 +230,13 @@ export class CoordinatedBatch implements KeyGuard {
   async #run(keys: BatchKeys): Promise<void> {
     const { writeSet } = keys;
     this.#runs += 1;
-    const batch = { admission: ANY_SLOT, guard: {}, runs: this.#runs };
+    const batch = { admission: this, guard: {}, runs: this.#runs };
     const execution = new TransactionExecution(batch, keys);
     const mustShrink = this.#runs > RUNS_MAX || this.#reads.bytes >= BATCH_READ_BYTES;
     const kept: Proposal[] = [];
     for (const proposal of this.#proposals) {
       // The client of a blocked command may have left during the wait, and would lose its element.
-      const isCancelled = proposal.isCancelled && this.#options.waitsForLocks;
+      const isCancelled = proposal.isCancelled && this.#options.lockWait === 'until-free';
       if (isCancelled || proposal.queue.isBehindRefusal(proposal)) {
         proposal.refuse();
         continue;
@@ -242,6 +257,7 @@ export class CoordinatedBatch implements KeyGuard {
   #start(execution: TransactionExecution, proposal: Proposal): MaybePromise<Result> {
     const { slot, transaction } = proposal.command as TransactionCommand;
     execution.begin(proposal, slot);
+    this.#needsOtherGroup = false;
     try {
       return execution.run(this.#dependencies.runner() as TransactionRunner, transaction);
     } catch (error) {
@@ -251,6 +267,12 @@ export class CoordinatedBatch implements KeyGuard {
 
   /** Returns whether the proposal stays in the batch. */
   #finish(writeSet: WriteSet, proposal: Proposal, outcome: Result): boolean {
+    if (this.#needsOtherGroup) {
+      writeSet.undoCommand();
+      this.#options.onOtherGroup(proposal);
+      this.#sendBack(proposal, LARGE_EXTRA_MS);
+      return false;
+    }
     let result = outcome;
     const entryBytes = writeSet.bytes - writeSet.newPageBytes + this.#reads.keyBytes;
     if (writeSet.hasWritten && entryBytes > TRANSACTION_BYTES_MAX) {

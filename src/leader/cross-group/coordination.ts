@@ -1,30 +1,55 @@
-// Decides when this node begins a coordinated batch (coordinated-batch.ts). A keyspace usually has
-// one batch at a time, and its windows collect meanwhile. So they share their commits, and the
-// clients of one node have no conflicts with each other.
+// Decides when this node begins its coordinated batches (coordinated-batch.ts). Windows collect in
+// a queue while a round runs. The batches of the next round (batch-plan.ts) then begin together, so
+// they share frames and syncs. Each keyspace has two such queues:
+//
+// 1. The batches of the first queue never wait for a lock, and leave out the commands that would.
+// 2. A window whose first command was left out joins the second queue, and so do later windows with
+//    the same key. These batches wait briefly.
+//
+// If the key stays locked, the window gets a batch for which no round waits.
 
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { SlotKey } from '../../protocol/messages/commit-messages.ts';
 import { RUNNING_MAX } from '../execution/large-transactions.ts';
 import type { Proposal } from '../proposals/proposal.ts';
 import { nameOfSlotKey } from '../write-set/batch-record.ts';
-import { CoordinatedBatch, type CoordinationDependencies } from './coordinated-batch.ts';
+import { describeWindow, mergeByGroups, splitByKeys, type Window } from './batch-plan.ts';
+import {
+  CoordinatedBatch,
+  type CoordinatedOptions,
+  type CoordinationDependencies,
+} from './coordinated-batch.ts';
+import { Round } from './round.ts';
 
-/** A batch takes no further window once it has this many proposals. */
-const BATCH_PROPOSALS = 2_048;
-/**
- * The next batch waits at most this long for a batch, which may wait for a lock or a far leader.
- */
-const OVERLAP_AFTER_MS = 100;
+/** A round takes no further window once it has this many proposals. */
+const ROUND_PROPOSALS = 2_048;
+/** A window with more keys waits for its locks, because each attempt would lock many in vain. */
+const NON_WAITING_KEYS_MAX = 32;
 
-type Window = readonly Proposal[];
+interface RoundQueue {
+  readonly lockWait: 'never' | 'briefly';
+  readonly windows: Window[];
+  isRunning: boolean;
+}
+
+interface KeyspaceQueues {
+  readonly nonWaiting: RoundQueue;
+  readonly waiting: RoundQueue;
+  /** By the name of a locked key, the last window that is in `waiting` or runs because of it. */
+  readonly contended: Map<string, Window>;
+}
+
+/** Why an earlier attempt has left a proposal out. Without a key, it has used a further group. */
+interface Setback {
+  readonly key?: SlotKey;
+  readonly hasWaited: boolean;
+}
 
 export class Coordination {
   readonly #dependencies: CoordinationDependencies;
   readonly #idPrefix: string;
-  /** The windows for the next batch of each keyspace that has a batch. */
-  readonly #waiting = new Map<KeyspaceNumber, Window[]>();
-  /** The key that a proposal has found locked for long. It must not hold up other proposals. */
-  readonly #awaitedKeys = new WeakMap<Proposal, SlotKey>();
+  readonly #queues: KeyspaceQueues[] = [];
+  readonly #setbacks = new WeakMap<Proposal, Setback>();
   /** The large proposals that wait for their turn, because each may take much memory. */
   readonly #waitingLarge: Proposal[] = [];
   #runningLargeCount = 0;
@@ -37,54 +62,86 @@ export class Coordination {
   }
 
   /** Takes over proposals of one client queue and one keyspace. */
-  add(window: Window): void {
-    const first = window[0] as Proposal;
-    const { isLarge, keyspace } = first;
-    const waiting = this.#waiting.get(keyspace);
-    if (isLarge) {
+  add(proposals: readonly Proposal[]): void {
+    const first = proposals[0] as Proposal;
+    if (first.isLarge) {
       this.#waitingLarge.push(first);
       if (this.#runningLargeCount < RUNNING_MAX) void this.#serveLarge();
-    } else if (waiting !== undefined) waiting.push(window);
-    else {
-      this.#waiting.set(keyspace, [window]);
-      void this.#serve(keyspace);
+      return;
     }
+    const window = describeWindow(proposals, this.#dependencies.groups);
+    const { contended, nonWaiting, waiting } = this.#queuesOf(first.keyspace);
+    const { names } = window;
+    const key = this.#setbacks.get(first)?.key;
+    const name = key ? nameOfSlotKey(key) : names.find((each) => contended.has(each));
+    if (name !== undefined) {
+      names.push(name);
+      contended.set(name, window);
+    }
+    const queue = name !== undefined || this.#mustWait(window) ? waiting : nonWaiting;
+    queue.windows.push(window);
+    if (!queue.isRunning) void this.#serve(queue, contended);
   }
 
-  async #serve(keyspace: KeyspaceNumber): Promise<void> {
+  #queuesOf(keyspace: KeyspaceNumber): KeyspaceQueues {
+    return (this.#queues[keyspace] ??= {
+      nonWaiting: { lockWait: 'never', windows: [], isRunning: false },
+      waiting: { lockWait: 'briefly', windows: [], isRunning: false },
+      contended: new Map(),
+    });
+  }
+
+  #mustWait({ names, proposals }: Window): boolean {
+    const first = proposals[0] as Proposal;
+    if (this.#setbacks.has(first) || first.request.otherSlots === 'refused') return true;
+    const { peers } = this.#dependencies.context;
+    return names.length > NON_WAITING_KEYS_MAX || !peers.allSupport('parallel-commit');
+  }
+
+  async #serve(queue: RoundQueue, contended: KeyspaceQueues['contended']): Promise<void> {
     const { clock } = this.#dependencies.context;
-    const waiting = this.#waiting.get(keyspace) as Window[];
-    while (waiting.length > 0) {
+    queue.isRunning = true;
+    while (queue.windows.length > 0) {
       await new Promise<void>((resolve) => clock.atTickEnd(resolve));
-      const clientCount = waiting.length;
-      const ordinary: Proposal[] = [];
-      const locked = new Map<string, { key: SlotKey; proposals: Proposal[] }>();
-      for (let count = 0; waiting.length > 0 && count < BATCH_PROPOSALS; ) {
-        const window = waiting.shift() as Window;
-        const key = this.#awaitedKeys.get(window[0] as Proposal);
-        count += window.length;
-        if (key === undefined) ordinary.push(...window);
-        else {
-          const name = nameOfSlotKey(key);
-          const proposals = locked.get(name)?.proposals ?? [];
-          proposals.push(...window);
-          locked.set(name, { key, proposals });
-        }
+      const windows = takeRound(queue.windows);
+      await this.#runRound(queue, windows);
+      for (const window of windows) {
+        const name = window.names.at(-1) ?? '';
+        if (contended.get(name) === window) contended.delete(name);
       }
-      for (const { key, proposals } of locked.values()) void this.#execute(proposals, true, key);
-      if (ordinary.length === 0) continue;
-      const { promise, resolve } = Promise.withResolvers<void>();
-      const timer = clock.after(OVERLAP_AFTER_MS, resolve);
-      void this.#execute(ordinary, false).then(async (batch) => {
-        // Meanwhile the next commands of its clients join the waiting windows. Otherwise two halves
-        // of the clients would take turns, at twice the number of commits.
-        if (waiting.length > 0 || clientCount > 1) await batch.whenResolved();
-        resolve();
-      });
-      await promise;
-      timer.cancel();
     }
-    this.#waiting.delete(keyspace);
+    queue.isRunning = false;
+  }
+
+  /** Resolves when the next round may begin. */
+  #runRound(queue: RoundQueue, windows: readonly Window[]): Promise<void> {
+    const { lockWait } = queue;
+    const byAwaitedKey = Map.groupBy(windows, (window) => {
+      const awaitedKey = this.#awaitedKeyOf(window);
+      return awaitedKey && nameOfSlotKey(awaitedKey);
+    });
+    for (const [name, stuck] of byAwaitedKey) {
+      if (name === undefined) continue;
+      const awaitedKey = this.#awaitedKeyOf(stuck[0] as Window);
+      void this.#execute(stuck, { lockWait: 'until-free', awaitedKey });
+    }
+    const related = splitByKeys(byAwaitedKey.get(undefined) ?? []);
+    const plans = lockWait === 'never' ? mergeByGroups(related) : related;
+    const round = new Round(this.#dependencies.context.clock, plans.length);
+    const executions = plans.map(async (plan) => {
+      const allowedGroups = plan.isMerged ? plan.groups : undefined;
+      const batch = await this.#execute(plan.windows, { lockWait, allowedGroups, round });
+      // Meanwhile the next commands of its clients join the queue. Otherwise two halves of the
+      // clients would take turns, at twice the number of rounds.
+      if (queue.windows.length + windows.length > 1) await batch.whenResolved();
+    });
+    void Promise.all(executions).then(() => round.end());
+    return round.ended;
+  }
+
+  #awaitedKeyOf({ proposals }: Window): SlotKey | undefined {
+    const setback = this.#setbacks.get(proposals[0] as Proposal);
+    return setback?.hasWaited ? setback.key : undefined;
   }
 
   async #serveLarge(): Promise<void> {
@@ -93,24 +150,37 @@ export class Coordination {
     while (this.#waitingLarge.length > 0) {
       const proposal = this.#waitingLarge.shift() as Proposal;
       if (proposal.deadlineMs <= clock.monotonicMs()) proposal.finish({ kind: 'late' });
-      else await this.#execute([proposal], true);
+      else await this.#execute([{ proposals: [proposal] }], { lockWait: 'until-free' });
     }
     this.#runningLargeCount -= 1;
   }
 
   async #execute(
-    proposals: Window,
-    waitsForLocks: boolean,
-    awaitedKey?: SlotKey,
+    windows: readonly Pick<Window, 'proposals'>[],
+    options: Pick<CoordinatedOptions, 'allowedGroups' | 'awaitedKey' | 'lockWait' | 'round'>,
   ): Promise<CoordinatedBatch> {
+    const hasWaited = options.lockWait !== 'never';
+    const proposals = windows.flatMap((window) => window.proposals);
+    const firsts = new Set(windows.map((window) => window.proposals[0]));
     this.#batchCount += 1;
     const batch = new CoordinatedBatch(this.#dependencies, proposals, {
+      ...options,
       id: `${this.#idPrefix}-${this.#batchCount}`,
-      waitsForLocks,
-      awaitedKey,
-      onLocked: (proposal, key) => this.#awaitedKeys.set(proposal, key),
+      onLocked: (proposal, key) => {
+        // A window that has made progress tries again without waiting.
+        if (hasWaited || firsts.has(proposal)) this.#setbacks.set(proposal, { key, hasWaited });
+      },
+      onOtherGroup: (proposal) => this.#setbacks.set(proposal, { hasWaited }),
     });
     await batch.execute();
     return batch;
   }
+}
+
+function takeRound(windows: Window[]): Window[] {
+  let count = 0;
+  for (let proposalCount = 0; count < windows.length && proposalCount < ROUND_PROPOSALS; count++) {
+    proposalCount += windows[count]!.proposals.length;
+  }
+  return windows.splice(0, count);
 }

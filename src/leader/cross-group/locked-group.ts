@@ -3,14 +3,15 @@
 
 import { assert } from '../../base/assert.ts';
 import type { Slot } from '../../base/ids.ts';
-import type { Age } from '../../commit/lock-table.ts';
 import type { CollectionId } from '../../datatypes/envelope.ts';
 import { decodeWith, LOCK_REPLY } from '../../protocol/messages/commit-codec.ts';
-import type { LockReply, SlotKey } from '../../protocol/messages/commit-messages.ts';
+import type { LockReply, LockRequest, SlotKey } from '../../protocol/messages/commit-messages.ts';
 import type { Group } from '../log/group.ts';
 import type { CallOptions, CommitCalls } from '../proposals/commit-calls.ts';
 import type { ProposalResult } from '../proposals/proposal.ts';
 import type { BatchRecord } from '../write-set/batch-record.ts';
+
+export type LockOwner = Pick<LockRequest, 'id' | 'neverWaits' | 'sinceMs'>;
 
 export class LockedGroup {
   readonly group: Group;
@@ -28,17 +29,17 @@ export class LockedGroup {
    */
   requestKeysMax = Number.POSITIVE_INFINITY;
   readonly #calls: CommitCalls;
-  readonly #age: Age;
+  readonly #owner: LockOwner;
   readonly #collectionIds: CollectionId[] = [];
   /** The number of collection ids for which the current run has asked. */
   #usedIdCount = 0;
   #isRenewing = false;
 
-  constructor(calls: CommitCalls, age: Age, { group, slot }: { group: Group; slot: Slot }) {
+  constructor(calls: CommitCalls, owner: LockOwner, { group, slot }: { group: Group; slot: Slot }) {
     this.group = group;
     this.slot = slot;
     this.#calls = calls;
-    this.#age = age;
+    this.#owner = owner;
   }
 
   get needsRequest(): boolean {
@@ -89,9 +90,8 @@ export class LockedGroup {
   }
 
   #send(keys: readonly SlotKey[], collectionCount: number, options: CallOptions) {
-    const { id, sinceMs } = this.#age;
     const grant = this.reply?.grant;
-    const request = { kind: 'lock', id, grant, sinceMs, keys, collectionCount } as const;
+    const request = { kind: 'lock', ...this.#owner, grant, keys, collectionCount } as const;
     return this.#calls.send(this.group, request, { ...options, slot: this.slot });
   }
 }

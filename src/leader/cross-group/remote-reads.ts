@@ -10,7 +10,6 @@ import type { Slot } from '../../base/ids.ts';
 import { decodeObject } from '../../causality/object-format.ts';
 import { EMPTY_OBJECT } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
-import type { Age } from '../../commit/lock-table.ts';
 import { HeadCache } from '../../datatypes/head-cache.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { LockedKey } from '../../protocol/messages/commit-messages.ts';
@@ -22,7 +21,7 @@ import type { Groups } from '../log/groups.ts';
 import type { CommitCalls } from '../proposals/commit-calls.ts';
 import type { BatchRecord } from '../write-set/batch-record.ts';
 import type { Reads } from '../write-set/reads.ts';
-import { LockedGroup } from './locked-group.ts';
+import { LockedGroup, type LockOwner } from './locked-group.ts';
 
 /** The limits of one request for locks. */
 const REQUEST_KEYS_MAX = 4_096;
@@ -42,7 +41,7 @@ export interface RemoteDependencies {
 
 interface RemoteOptions {
   readonly keyspace: Keyspace;
-  readonly age: Age;
+  readonly owner: LockOwner;
   /** Returns whether the transaction asks again for a key that is locked. */
   readonly mayWait: () => boolean;
 }
@@ -87,7 +86,7 @@ export class RemoteReads implements Reads {
     if (locked !== undefined) return locked;
     const { calls, groups } = this.#dependencies;
     const group = groups.ofSlot(this.keyspace.number, slot);
-    locked = this.groups.get(group) ?? new LockedGroup(calls, this.#options.age, { group, slot });
+    locked = this.groups.get(group) ?? new LockedGroup(calls, this.#options.owner, { group, slot });
     this.groups.set(group, locked);
     this.#groupsBySlot.set(slot, locked);
     return locked;

@@ -49,7 +49,8 @@ export class CommitRequests {
     }
     this.others.push(proposal);
     this.entryBytes += this.#batch.leader.participation.entryBytesOf(request);
-    this.needsConfirmation ||= request.kind === 'validate' || request.kind === 'inquire';
+    const isValidating = request.kind === 'validate' && !request.skipsTermCheck;
+    this.needsConfirmation ||= isValidating || request.kind === 'inquire';
     const writes = this.#keys.pages.freezes.isEmpty ? undefined : this.#writesOf(request);
     if (writes !== undefined) this.#readFrozenPages(writes, readBytesMax);
   }

@@ -19,6 +19,7 @@ import {
   type CommitRecord,
   type CommitRequest,
   type FinalPosition,
+  isDeciding,
   LOCK_LEASE_MS,
   type LockedKey,
   type LockReply,
@@ -175,10 +176,10 @@ export class Participation implements OpenTransactions {
     const { kind } = request;
     const opensRecord = kind === 'prepare' || kind === 'decide';
     if (opensRecord && this.#leader.snapshotPause.isActive) this.#core.expire(request.id);
-    const { answer, record, writes } = this.#core.handle(request);
+    const { answer, records: added = [], writes } = this.#core.handle(request);
     const isYes = answer === 'yes';
     if (isYes && kind !== 'inquire') this.#leases.delete(request.id);
-    if (record !== undefined) records.push(record);
+    records.push(...added);
     run.writtenSlots?.delete(proposal);
     const positions: FinalPosition[] = [];
     if (writes !== undefined) {
@@ -191,15 +192,18 @@ export class Participation implements OpenTransactions {
     const takesEffect = isYes && (kind === 'decide' || kind === 'commit');
     const needsResolution =
       kind === 'prepare' && request.writes.length > 0 && this.#needsResolution(proposal);
-    proposal.hasWritten = takesEffect && command.awaitsCopies;
+    // The entry remembers the vote of a parallel commit like the reply to a write.
+    const isVote = isYes && kind === 'prepare' && isDeciding(request);
+    if (isVote) run.writtenSlots?.set(proposal, new Set());
+    proposal.hasWritten = isVote || (takesEffect && command.awaitsCopies);
     proposal.result = {
       kind: 'executed',
       result: encodeWith(COMMIT_REPLY, { answer, needsResolution, positions }),
-      receipt: takesEffect ? receipts.write : undefined,
+      receipt: takesEffect || isVote ? receipts.write : undefined,
       isDeclined: false,
     };
     // The entry for a repeated request is empty. Its commit confirms the term.
-    return record !== undefined || takesEffect || (isYes && kind === 'prepare');
+    return added.length > 0 || takesEffect || (isYes && kind === 'prepare');
   }
 
   /** The marks of an intent are on a majority of this group, and nowhere else. */
@@ -212,22 +216,22 @@ export class Participation implements OpenTransactions {
 
   #answerLock(batch: Batch, lock: TakenLock): void {
     const { proposal, records, request } = lock;
-    const obstacle = this.#findObstacleOfWaiters(lock);
-    if (obstacle !== undefined) {
+    const reserved = this.#findKeysOfWaiters(lock);
+    const [obstacle] = reserved.values();
+    if (obstacle !== undefined && !request.neverWaits) {
       if (this.#mayWait(proposal)) {
         this.#waiting.set(withdraw(batch, proposal), obstacle);
         return;
       }
       this.#slowHolders.add(obstacle);
+      reserved.clear();
     }
-    const keys = request.keys.filter((_, index) => records[index] !== undefined);
+    const keys = request.keys.filter((_, index) => records[index] && !reserved.has(records[index]));
     const locked = this.#core.lock({ ...request, keys });
     let reply: LockReply | undefined;
     if (locked !== undefined) {
       const lease = this.#renewLease(lock);
-      const holder = locked.obstacles.find(
-        (each) => each && !this.#recovery.unreachableHomeOf(each.id),
-      );
+      const holder = locked.obstacles.find((each) => each && this.#isWorthWaiting(lock, each));
       if (holder !== undefined && this.#mayWait(proposal)) {
         this.#waiting.set(withdraw(batch, proposal), holder);
         return;
@@ -244,7 +248,11 @@ export class Participation implements OpenTransactions {
         isDiskFull: run.writeSet.isDiskFullIn(slot),
         coverage: batch.coverage,
         keys: records.map((record) =>
-          this.#describe(batch, record, record && locked.obstacles[index++]),
+          this.#describe(
+            batch,
+            record,
+            record && (reserved.get(record) ?? locked.obstacles[index++]),
+          ),
         ),
       };
       const hasAllKeys = keys.length === request.keys.length && !locked.obstacles.some(Boolean);
@@ -255,20 +263,31 @@ export class Participation implements OpenTransactions {
   }
 
   /**
+   * Even a request that never waits moves to the next batch once, if this batch frees its key. That
+   * key may be locked by the previous transaction of the same client.
+   */
+  #isWorthWaiting({ proposal, request }: TakenLock, holder: LockHolder): boolean {
+    if (request.neverWaits) return this.#core.hasEnded(holder) && !this.#waitEndsMs.has(proposal);
+    return this.#recovery.unreachableHomeOf(holder.id) === undefined;
+  }
+
+  /**
    * A blocked command needs all its keys to be free at once. So while it waits for a lock, a
    * request for its free keys waits for the same holder. As with any lock, that holder must be
-   * older or prepared, which rules out a deadlock.
+   * older or prepared, which rules out a deadlock. Returns these keys with their holders.
    */
-  #findObstacleOfWaiters({ records, request }: TakenLock): LockHolder | undefined {
+  #findKeysOfWaiters({ records, request }: TakenLock): Map<BatchRecord, LockHolder> {
     const { locks, waiters } = this.#leader;
-    if (waiters.size === 0) return undefined;
+    const reserved = new Map<BatchRecord, LockHolder>();
+    if (waiters.size === 0) return reserved;
     for (const record of records) {
       if (record === undefined || locks.holderOf(record.name) !== undefined) continue;
       const holder = waiters.obstacleOf(record.name);
       if (holder === undefined || this.#slowHolders.has(holder)) continue;
-      if (holder.state === 'prepared' || isOlder(holder, request)) return holder;
+      if (this.#recovery.unreachableHomeOf(holder.id) !== undefined) continue;
+      if (holder.state === 'prepared' || isOlder(holder, request)) reserved.set(record, holder);
     }
-    return undefined;
+    return reserved;
   }
 
   #renewLease({ proposal, request }: TakenLock): Lease {

@@ -14,7 +14,7 @@ const PAUSE_MS = 200;
 interface Recovery {
   /** The monotonic time of the next attempt; Infinity during an attempt. */
   dueMs: number;
-  /** The home group of an intent, if it has not answered the last inquiry. */
+  /** A group that decides the intent, and has not answered the last inquiry. */
   unreachableHome: GroupId | undefined;
 }
 
@@ -52,7 +52,8 @@ export class RecordRecovery {
       const { response } = await calls.call(call);
       if (call.request.kind === 'inquire') {
         const isUnreachable = response === 'unexecuted' || response === 'unknown';
-        recovery.unreachableHome = isUnreachable ? call.group : undefined;
+        if (isUnreachable) recovery.unreachableHome = call.group;
+        else if (recovery.unreachableHome === call.group) recovery.unreachableHome = undefined;
       }
       if (call.group === group.id && response === 'yes') counters.acrossGroups.recovered += 1;
       return response;

@@ -1,19 +1,27 @@
 // Sends the requests of transactions across groups to their leaders, and thereby runs the
 // procedures of src/commit/coordinator.ts. A request is a proposal, so the router finds the leader,
-// repeats a refused request, and looks up the answer to a lost `decide`.
+// repeats a refused request, and looks up the answer to a lost deciding request.
 
 import type { Slot } from '../../base/ids.ts';
 import type { Call, Procedure, Response } from '../../commit/coordinator.ts';
-import type { ClusterView } from '../../protocol/cluster-view.ts';
+import { termOfGrant } from '../../commit/participant.ts';
 import { COMMIT_REPLY, decodeWith } from '../../protocol/messages/commit-codec.ts';
-import { type FinalPosition, sizeOfCommitPart } from '../../protocol/messages/commit-messages.ts';
+import {
+  type FinalPosition,
+  isDeciding,
+  sizeOfCommitPart,
+} from '../../protocol/messages/commit-messages.ts';
 import type { CommitCommand } from '../../protocol/messages/log-commands.ts';
 import type { WriteReceipt } from '../../protocol/request.ts';
 import { transferMs } from '../../replication/load/admission.ts';
+import type { ReplicationContext } from '../../replication/replica/context.ts';
 import type { Group } from '../log/group.ts';
 import type { Groups } from '../log/groups.ts';
 import type { ProposalResult, RoutedRequest } from './proposal.ts';
+import { TermChecks } from './term-check.ts';
 
+/** `forget` waits this long for a deciding request, whose message and entry it can share. */
+const FORGET_DELAY_MS = 100;
 const NO_PAGES = Buffer.alloc(0);
 
 type Submit = (command: CommitCommand, request: RoutedRequest) => Promise<ProposalResult>;
@@ -32,12 +40,16 @@ export interface CallResult {
 }
 
 export class CommitCalls {
-  readonly #view: ClusterView;
+  readonly #context: ReplicationContext;
   readonly #groups: Groups;
   readonly #submit: Submit;
+  readonly #termChecks: TermChecks;
+  /** The groups for which `forget` requests wait. */
+  readonly #delays = new Map<Group, { readonly ended: Promise<void>; end(): void }>();
 
-  constructor(view: ClusterView, groups: Groups, submit: Submit) {
-    this.#view = view;
+  constructor(context: ReplicationContext, groups: Groups, submit: Submit) {
+    this.#context = context;
+    this.#termChecks = new TermChecks(context);
     this.#groups = groups;
     this.#submit = submit;
   }
@@ -59,20 +71,41 @@ export class CommitCalls {
   }
 
   async call({ group, request }: Call, options: CallOptions = {}): Promise<CallResult> {
+    if (request.kind === 'forget') await this.#delayForget(this.#groups.named(group));
     if (!this.#groups.isKnown(group)) return { response: 'unexecuted' };
     // Members leave only after a barrier, which waits for the group's records. If they were
     // declared lost instead, so is the group's share of the transaction.
-    if (!group.members.some((member) => this.#view.isPresent(member))) {
+    if (!group.members.some((member) => this.#context.view.isPresent(member))) {
       return { response: request.kind === 'commit' ? 'yes' : 'no' };
     }
-    const result = await this.send(this.#groups.named(group), request, options);
+    const named = this.#groups.named(group);
+    if (request.kind === 'check-term') {
+      const isConfirmed = await this.#termChecks.confirm(named, termOfGrant(request.grant));
+      return { response: isConfirmed ? 'yes' : 'unknown' };
+    }
+    if (isDeciding(request)) this.#delays.get(named)?.end();
+    const result = await this.send(named, request, options);
     if (result.kind === 'executed') {
       const { answer, needsResolution, positions } = decodeWith(COMMIT_REPLY, result.result);
       return { response: answer, needsResolution, positions, receipt: result.receipt };
     }
-    // The router finds out whether a lost request was executed only for `decide`.
-    const isUnexecuted = request.kind === 'decide' && result.kind !== 'unknown';
+    // The router finds out whether a lost request was executed only if it is deciding.
+    const isUnexecuted = isDeciding(request) && result.kind !== 'unknown';
     return { response: isUnexecuted ? 'unexecuted' : 'unknown' };
+  }
+
+  #delayForget(group: Group): Promise<void> {
+    const delay = this.#delays.get(group);
+    if (delay !== undefined) return delay.ended;
+    const { promise: ended, resolve } = Promise.withResolvers<void>();
+    const end = () => {
+      timer.cancel();
+      this.#delays.delete(group);
+      resolve();
+    };
+    const timer = this.#context.clock.after(FORGET_DELAY_MS, end);
+    this.#delays.set(group, { ended, end });
+    return ended;
   }
 }
 

@@ -13,6 +13,7 @@ import { assert } from '../../base/assert.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { ProposalRequest } from '../../protocol/execution.ts';
+import { isDeciding } from '../../protocol/messages/commit-messages.ts';
 import type { Command, Result, Wait } from '../../protocol/messages/log-commands.ts';
 import type { Group } from '../log/group.ts';
 import type { Attempt } from '../log/remembered-replies.ts';
@@ -154,7 +155,7 @@ export class Proposal {
   /** Whether repeating the proposal could repeat a write. */
   get mayHaveWritten(): boolean {
     if (this.#state === 'logged') return this.hasWritten;
-    if (this.command.kind === 'commit') return this.command.request.kind === 'decide';
+    if (this.command.kind === 'commit') return isDeciding(this.command.request);
     return this.command.kind === 'write' || this.command.kind === 'transaction';
   }
 

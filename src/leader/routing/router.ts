@@ -298,7 +298,7 @@ export class Router implements QueueRouter {
     const together = proposals.filter((proposal) => {
       proposal.queue.executor = undefined;
       // The results of a message return together, so each proposal that waits has its own.
-      const mayWait = proposal.isLarge || isWaiter(proposal) || isLockRequest(proposal);
+      const mayWait = proposal.isLarge || isWaiter(proposal) || mayWaitForLock(proposal);
       if (mayWait) void forwarding.send(group, member, [proposal]);
       return !mayWait;
     });
@@ -328,8 +328,10 @@ function isWaiter(proposal: Proposal): boolean {
   return (waitOf(proposal)?.keys.length ?? 0) > 0;
 }
 
-function isLockRequest({ command }: Proposal): boolean {
-  return command.kind === 'commit' && command.request.kind === 'lock';
+function mayWaitForLock({ command }: Proposal): boolean {
+  return (
+    command.kind === 'commit' && command.request.kind === 'lock' && !command.request.neverWaits
+  );
 }
 
 function isDone(proposal: Proposal): boolean {

@@ -29,6 +29,7 @@ const grant = '12.345';
 const writes = Buffer.from('00ff0102', 'hex');
 const home = { keyspace: 2 as KeyspaceNumber, members: [0, 3, 200] };
 const participants = [home, { ...home, members: [7] }];
+const peers = Array.from({ length: 30 }, () => home);
 const keys = [
   { slot: 0 as Slot, key: Buffer.alloc(0) },
   { slot: 16_383 as Slot, key: Buffer.alloc(130, 0xff) },
@@ -40,6 +41,9 @@ const REQUESTS: CommitRequest[] = [
   { kind: 'prepare', id, grant, writes, home },
   { kind: 'decide', id, grant, writes, participants },
   { kind: 'validate', id, grant },
+  { kind: 'lock', id, grant, sinceMs: 0, keys, collectionCount: 0, neverWaits: true },
+  { kind: 'prepare', id, grant, writes, home, peers },
+  { kind: 'validate', id, grant, skipsTermCheck: true },
   ...(['commit', 'abort', 'inquire', 'forget'] as const).map((kind) => ({ kind, id })),
 ];
 
@@ -47,6 +51,7 @@ const RECORDS: CommitRecord[] = [
   { kind: 'intent', id, epoch: 9, loggedMs: NOW_MS, home, term: 12, keys, writes },
   { kind: 'decision', id, epoch: 9, loggedMs: NOW_MS, participants },
   { kind: 'end', id },
+  { kind: 'intent', id, epoch: 9, loggedMs: NOW_MS, home, term: 12, keys, writes, peers },
 ];
 
 const LOCKED: LockReply = {
@@ -90,6 +95,7 @@ testCodec('requests', COMMIT_REQUEST, REQUESTS);
 testCodec('replies to lock', LOCK_REPLY, [LOCKED, undefined]);
 testCodec('answers', COMMIT_REPLY, [
   { answer: 'yes', needsResolution: true, positions: [{ provisional: 2 ** 52, final: 7 }] },
+  { answer: 'prepared', needsResolution: false, positions: [] },
   { answer: 'no', needsResolution: false, positions: [] },
   { answer: 'undecided', needsResolution: false, positions: [] },
 ]);
@@ -107,12 +113,14 @@ test('the stored format of records is stable', () => {
     { kind: 'intent', ...common, home: group, term: 7, keys: keys.slice(0, 1), writes },
     { kind: 'decision', ...common, participants: [group] },
     { kind: 'end', id: 'T' },
+    { kind: 'intent', ...common, home: group, term: 7, keys: [], writes, peers: [group] },
   ]);
   const expected = [
-    '03',
+    '04',
     '00 0154 09 08 02020104 07 01 0000 00 0400ff0102',
     '01 0154 09 08 01 02020104',
     '02 0154',
+    '03 0154 09 08 02020104 07 00 0400ff0102 01 02020104',
   ];
   equal(bytes.toString('hex'), expected.join('').replaceAll(' ', ''));
 });

@@ -1,5 +1,6 @@
 // Encodes the requests, answers and log records of commit-messages.ts. A request or record is the
 // u8 index of its kind in the tables below, followed by its fields in the order of the table.
+// A value with an optional field has its own index after all kinds, and that field comes last.
 
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import {
@@ -27,32 +28,45 @@ import type {
 
 const GROUP: Codec<GroupId> = { write: writeGroupId, read: readGroupId };
 const KEYS = list(record<SlotKey>({ slot: SLOT, key: BYTES }));
+const GROUPS = list(GROUP);
+/** The index alone tells that the flag is set. */
+const SET_FLAG: Codec<true> = { write: () => undefined, read: () => true };
 
-export const COMMIT_REQUEST = byKind<CommitRequest>({
-  lock: { id: TEXT, grant: optional(TEXT), sinceMs: VARINT, keys: KEYS, collectionCount: VARINT },
-  prepare: { id: TEXT, grant: TEXT, writes: BYTES, home: GROUP },
-  decide: { id: TEXT, grant: TEXT, writes: BYTES, participants: list(GROUP) },
-  validate: { id: TEXT, grant: TEXT },
-  commit: { id: TEXT },
-  abort: { id: TEXT },
-  inquire: { id: TEXT },
-  forget: { id: TEXT },
-});
+export const COMMIT_REQUEST = byKind<CommitRequest>(
+  {
+    lock: { id: TEXT, grant: optional(TEXT), sinceMs: VARINT, keys: KEYS, collectionCount: VARINT },
+    prepare: { id: TEXT, grant: TEXT, writes: BYTES, home: GROUP },
+    decide: { id: TEXT, grant: TEXT, writes: BYTES, participants: GROUPS },
+    validate: { id: TEXT, grant: TEXT },
+    commit: { id: TEXT },
+    abort: { id: TEXT },
+    inquire: { id: TEXT },
+    forget: { id: TEXT },
+  },
+  [
+    { kind: 'lock', field: 'neverWaits', codec: SET_FLAG },
+    { kind: 'prepare', field: 'peers', codec: GROUPS },
+    { kind: 'validate', field: 'skipsTermCheck', codec: SET_FLAG },
+  ],
+);
 
 export const COMMIT_RECORDS = list(
-  byKind<CommitRecord>({
-    intent: {
-      id: TEXT,
-      epoch: VARINT,
-      loggedMs: VARINT,
-      home: GROUP,
-      term: VARINT,
-      keys: KEYS,
-      writes: BYTES,
+  byKind<CommitRecord>(
+    {
+      intent: {
+        id: TEXT,
+        epoch: VARINT,
+        loggedMs: VARINT,
+        home: GROUP,
+        term: VARINT,
+        keys: KEYS,
+        writes: BYTES,
+      },
+      decision: { id: TEXT, epoch: VARINT, loggedMs: VARINT, participants: GROUPS },
+      end: { id: TEXT },
     },
-    decision: { id: TEXT, epoch: VARINT, loggedMs: VARINT, participants: list(GROUP) },
-    end: { id: TEXT },
-  }),
+    [{ kind: 'intent', field: 'peers', codec: GROUPS }],
+  ),
 );
 
 export const INTENT_SUMMARY = optional(record({ id: TEXT, loggedMs: VARINT, home: GROUP }));
@@ -60,7 +74,7 @@ export const INTENT_SUMMARY = optional(record({ id: TEXT, loggedMs: VARINT, home
 const FLAG = indexIn([false, true], 'flag');
 
 export const COMMIT_REPLY = record<CommitReply>({
-  answer: indexIn(['yes', 'no', 'undecided'], 'answer'),
+  answer: indexIn(['yes', 'no', 'undecided', 'prepared'], 'answer'),
   needsResolution: FLAG,
   positions: list(record({ provisional: VARINT, final: VARINT })),
 });
@@ -98,26 +112,44 @@ export function decodeWith<T>(codec: Codec<T>, payload: Payload): T {
   return value;
 }
 
+type OptionalField = 'neverWaits' | 'peers' | 'skipsTermCheck';
+
 type FieldsOfKind<T, Kind> = T extends { readonly kind: infer Kinds }
   ? Kind extends Kinds
-    ? Fields<Omit<T, 'kind'>>
+    ? Fields<Omit<T, 'kind' | OptionalField>>
     : never
   : never;
 
+interface Variant<Kind> {
+  readonly kind: Kind;
+  readonly field: OptionalField;
+  readonly codec: Codec<true> | Codec<readonly GroupId[]>;
+}
+
 function byKind<T extends { readonly kind: string }>(
   table: { readonly [Kind in T['kind']]: FieldsOfKind<T, Kind> },
+  variants: readonly Variant<T['kind']>[],
 ): Codec<T> {
-  const kinds = indexIn(Object.keys(table), 'kind');
-  const entries = Object.entries<Fields<object>>(table);
-  const codecs = new Map(entries.map(([kind, fields]) => [kind, record<object>(fields)]));
+  const formats = [
+    ...Object.entries<Fields<object>>(table).map(([kind, fields]) => {
+      return { kind, field: undefined, codec: record<object>(fields) };
+    }),
+    ...variants.map(({ codec, field, kind }) => {
+      return { kind, field, codec: record<object>({ ...table[kind], [field]: codec }) };
+    }),
+  ];
+  const indexes = indexIn(formats, 'kind');
   return {
     write(w, value) {
-      kinds.write(w, value.kind);
-      codecs.get(value.kind)?.write(w, value);
+      const format = formats.findLast(({ field, kind }) => {
+        return kind === value.kind && (field === undefined || field in value);
+      })!;
+      indexes.write(w, format);
+      format.codec.write(w, value);
     },
     read(r) {
-      const kind = kinds.read(r);
-      return { kind, ...codecs.get(kind)?.read(r) } as T;
+      const { codec, kind } = indexes.read(r);
+      return { kind, ...codec.read(r) } as T;
     },
   };
 }

@@ -35,6 +35,11 @@ export interface LockRequest {
   readonly keys: readonly SlotKey[];
   /** The number of ids that the transaction needs for new collections in this group. */
   readonly collectionCount: number;
+  /**
+   * Set if the transaction takes only free keys, and goes on without the others. It cannot be part
+   * of a deadlock, so it neither wounds a transaction across groups nor is wounded by it.
+   */
+  readonly neverWaits?: true;
 }
 
 interface WritingRequest {
@@ -47,7 +52,9 @@ interface WritingRequest {
 /** Logs an intent, unless the locks are lost. */
 export interface PrepareRequest extends WritingRequest {
   readonly kind: 'prepare';
+  /** See Intent for these two fields. */
   readonly home: GroupId;
+  readonly peers?: readonly GroupId[];
 }
 
 /** Logs the decision to commit together with the home group's writes, unless the locks are lost. */
@@ -57,23 +64,40 @@ export interface DecideRequest extends WritingRequest {
   readonly participants: readonly GroupId[];
 }
 
+/** Ends a transaction that writes nothing, and reports whether it still had its locks. */
+export interface ValidateRequest {
+  readonly kind: 'validate';
+  readonly id: TransactionId;
+  readonly grant: Grant;
+  /** Set if the coordinator has a majority confirm the term, so that the leader need not. */
+  readonly skipsTermCheck?: true;
+}
+
 export type CommitRequest =
   | LockRequest
   | PrepareRequest
   | DecideRequest
-  /** Ends a transaction that writes nothing, and reports whether it still had its locks. */
-  | { readonly kind: 'validate'; readonly id: TransactionId; readonly grant: Grant }
+  | ValidateRequest
   /**
    * `commit` logs the writes of the intent, and `abort` discards them. Both release the locks.
-   * `inquire` asks the home group for its decision, and `forget` lets it drop the decision.
+   * `inquire` asks a group what it knows of the outcome, and `forget` lets it drop its decision.
    */
   | { readonly kind: 'commit' | 'abort' | 'inquire' | 'forget'; readonly id: TransactionId };
 
 /**
- * The answer of a leader. To `inquire`, `yes` means committed, `no` aborted, and `undecided` that
- * the coordinator is still at work. To all other requests, `no` means that the locks are lost.
+ * Whether the request can be the step that commits its transaction. A repetition may find the
+ * transaction forgotten, so only the answer to its first execution counts.
  */
-export type Answer = 'yes' | 'no' | 'undecided';
+export function isDeciding(request: CommitRequest): boolean {
+  return request.kind === 'decide' || (request.kind === 'prepare' && request.peers !== undefined);
+}
+
+/**
+ * The answer of a leader. To `inquire`, `yes` means committed, `no` aborted, `prepared` that the
+ * group has an intent, and `undecided` that the coordinator is still at work. To all other
+ * requests, `no` means that the locks are lost.
+ */
+export type Answer = 'yes' | 'no' | 'undecided' | 'prepared';
 
 export interface CommitReply {
   readonly answer: Answer;
@@ -99,10 +123,13 @@ interface OpeningRecord {
   readonly loggedMs: number;
 }
 
-/** The promise of a participant to commit or abort as the home group decides. */
+/** The promise of a participant to commit or abort as the other groups decide. */
 export interface Intent extends OpeningRecord {
   readonly kind: 'intent';
+  /** The group that logs the decision. A parallel commit has none, and names its first peer. */
   readonly home: GroupId;
+  /** In a parallel commit, all other groups. It is committed once each has logged its intent. */
+  readonly peers?: readonly GroupId[];
   /** The term in which the keys were read. */
   readonly term: number;
   /** The locked keys. */
@@ -150,11 +177,13 @@ export interface LockedKey {
 }
 
 /** An upper bound on the encoded size of the small fields of a record or request, or of a key. */
-const FIELD_BYTES = { record: 128, key: 5 };
+const FIELD_BYTES = { record: 128, key: 5, member: 2 };
 
 /** Returns the approximate size of the encoding. */
 export function sizeOfCommitPart(part: CommitRecord | CommitRequest): number {
   let bytes = FIELD_BYTES.record + ('writes' in part ? part.writes.length : 0);
   if ('keys' in part) for (const { key } of part.keys) bytes += FIELD_BYTES.key + key.length;
+  const peers = 'peers' in part ? part.peers : undefined;
+  for (const { members } of peers ?? []) bytes += FIELD_BYTES.member * (1 + members.length);
   return bytes;
 }

@@ -19,6 +19,8 @@ export const CAPABILITIES = {
   'subscription-leases': 50,
   /** The nomination of a successor by a leader (raft/transfer.ts). */
   'leadership-transfer': 49,
+  /** The optional fields of commit-messages.ts, and checks without a term (term-check.ts). */
+  'parallel-commit': 53,
 } as const;
 
 export type Capability = keyof typeof CAPABILITIES;
