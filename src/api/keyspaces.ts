@@ -33,6 +33,7 @@ const KeyspaceResponse = Type.Object({
   ),
   durability: text('Durability that each of the W replicas must reach.'),
   partition: optional(text('The configured setting, `slots` or `none`; absent for `auto`.')),
+  order: optional(text('`key` if only the order of each key is kept; absent for `connection`.')),
   ttlMs: integer('Default time to live of values; 0 means no expiry.'),
   limits: Type.Object({
     siblingsWarned: integer(),

@@ -50,6 +50,7 @@ const BARRIERS = new Set([
   'punsubscribe',
   'sunsubscribe',
 ]);
+const SEPARABLE = new Set(['mget', 'mset', 'del', 'unlink', 'exists', 'touch', 'bitop', 'lcs']);
 /** Barrier commands that nevertheless need no store. */
 const NEEDS_NO_STORE = ['hello', 'select', 'unwatch'];
 /**
@@ -175,6 +176,17 @@ export function isOnOneString(command: CommandSpec, args: readonly Buffer[]): bo
   const { keys, run } = command;
   if (run?.isOnLeader || keys.first !== 1 || keys.countAt !== undefined) return false;
   return (keys.last === 1 || args.length === 2) && usesKeys(command);
+}
+
+/** Whether the command can use its keys one by one where it cannot run as a transaction. */
+export function isSeparable({ name }: CommandSpec): boolean {
+  return SEPARABLE.has(name);
+}
+
+/** Whether no write of the call depends on an earlier, separate read of its key. */
+export function hasIndependentWrites(command: CommandSpec, args: readonly Buffer[]): boolean {
+  if (command.name !== 'bitop') return isOnOneString(command, args) || isSeparable(command);
+  return !args.some((word, at) => at > 2 && word.equals(args[2] as Buffer));
 }
 
 /** Whether the command may change keys. Scripts do not have the flag `write`. */

@@ -12,6 +12,7 @@ import { LEVEL_NAMES, type LevelName } from '../node/store.ts';
 import {
   COPIES_MAX,
   KEYSPACE_NUMBER_MAX,
+  ORDER_SETTINGS,
   PARTITION_SETTINGS,
   PRESETS,
   type Preset,
@@ -57,6 +58,7 @@ export const KeyspaceSchema = Type.Object(
     consistency: Type.Optional(Type.Enum(['eventual', 'linearizable'])),
     quorum: Type.Optional(Type.Enum(['sloppy', 'strict'])),
     durability: Type.Optional(Type.Enum(['fsync', 'interval'])),
+    order: Type.Optional(Type.Enum([...ORDER_SETTINGS])),
     partition: Type.Optional(Type.Enum([...PARTITION_SETTINGS])),
     ttl: Type.Optional(Text),
     'siblings-warned': Type.Optional(Count),

@@ -102,7 +102,7 @@ type Where = (key?: keyof KeyspaceTable) => string;
 
 /** Module paths are relative to `path`. Throws BAD_OPTION. */
 export function parseKeyspace(table: KeyspaceTable, path: string, where: Where): Keyspace {
-  const { number, partition = 'auto', ttl } = table;
+  const { number, order, partition = 'auto', ttl } = table;
   const {
     copies,
     conflicts,
@@ -129,6 +129,7 @@ export function parseKeyspace(table: KeyspaceTable, path: string, where: Where):
     ...others,
     ...(sizeLimit && { sizeLimit }),
     ...(partition !== 'auto' && { partition }),
+    ...(order === 'key' && { order }),
     isLinearizable,
     isSloppy: !isLinearizable && (table.quorum ?? 'sloppy') === 'sloppy',
     durability: table.durability ?? DEFAULT_KEYSPACE.durability,

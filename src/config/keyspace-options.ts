@@ -52,6 +52,8 @@ export function optionsOf(keyspace: Keyspace): KeyspaceOptions {
     consistency: keyspace.isLinearizable ? 'linearizable' : 'eventual',
     ...(!keyspace.isLinearizable && eventual),
     partition: keyspace.partition ?? 'auto',
+    // The default is left out, because release 0.2.0 refuses an option that it does not know.
+    ...(keyspace.order === 'key' && { order: keyspace.order }),
     ttl: ttlMs === 0 ? 'never' : formatExactly(ttlMs, DURATION_UNITS),
     'siblings-warned': limits.siblingsWarned,
     'siblings-max': limits.siblingsMax,

@@ -72,6 +72,8 @@ export class StartingStore implements Store {
     refusal: (keyspace) => this.node?.partitioning.refusal(keyspace),
     commitsAcrossGroups: (keyspace) =>
       this.node?.partitioning.commitsAcrossGroups(keyspace) ?? false,
+    migratesAcrossGroups: (keyspace) =>
+      this.node?.partitioning.migratesAcrossGroups(keyspace) ?? false,
   };
 
   constructor(topology: Topology, self: Topology['members'][number], wallMs: () => number) {

@@ -148,6 +148,7 @@ function fingerprintOf({ copies = {}, merge, limits, ...keyspace }: Keyspace): n
   const added = [
     ...(isLinearizable ? ['linearizable'] : []),
     ...(partition === 'auto' ? [] : [`partition ${partition}`]),
+    ...(keyspace.order === 'key' ? ['order key'] : []),
   ];
   return crc32(Buffer.from(JSON.stringify([...coreSettings, ...otherSettings, ...added])));
 }

@@ -399,6 +399,7 @@ export class Node implements Store {
       members: this.members,
       countKeys: (keyspace) => this.countKeys(keyspace),
       hasCopies: (keyspace) => hasCopies(this.#context.engine, keyspace),
+      anyLacksOrder: () => this.servers.anyLacks('keyspace-order'),
     });
   }
 

@@ -136,6 +136,7 @@ export interface ClusterWarning {
     | 'keyspace'
     | 'lost-node'
     | 'missing-process'
+    | 'order'
     | 'other-cluster'
     | 'placement'
     | 'rebuilding'

@@ -98,6 +98,7 @@ export {
   isPlainDatabase,
   KEYSPACE_NUMBER_MAX,
   type Keyspace,
+  keyspaceAt,
 } from '../protocol/keyspace.ts';
 export type { Chunk } from '../protocol/messages/collection-chunks.ts';
 export type { CopyPosition } from '../protocol/messages/messages.ts';
@@ -115,6 +116,7 @@ export type {
   GetOutcome,
   GetRequest,
   KeyList,
+  KeyOutcome,
   KeyPage,
   KeyPosition,
   ListRequest,

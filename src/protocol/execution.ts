@@ -63,8 +63,13 @@ export interface ProposalRequest {
   /** The command's Proposal, if it has a place in a client queue. Otherwise the log makes one. */
   readonly proposal?: object | undefined;
   readonly stream?: CommandStream | undefined;
-  /** Whether the command is one read, which need not wait for the reads of other replica groups. */
-  readonly isSingleRead?: boolean | undefined;
+  /** Whether the command needs no order towards the adjacent such commands on other keys. */
+  readonly isOrderedByKey?: boolean | undefined;
+  /**
+   * Whether the submitter may run the command itself after the log has failed to. The later
+   * commands of its client queue then wait, as after a decline.
+   */
+  readonly isLeaderOptional?: boolean | undefined;
   /**
    * `declared`: listKeys() has keys of several slots. `refused`: a leader has declined the
    * transaction because it has used a slot of another replica group.
@@ -84,6 +89,8 @@ export interface TransactionRequest extends ProposalRequest {
   /** The slot of the first key, which selects the leader. */
   readonly slot: Slot;
   readonly transaction: Payload;
+  /** Whether the transaction is one command that only reads. */
+  readonly isSingleRead?: boolean | undefined;
   /** Called once, and never before submit() has returned. */
   onOutcome(outcome: SubmittedOutcome): void;
   /** Tells the metrics whether the read of a string has found no key. */
@@ -197,6 +204,11 @@ export interface Execution {
   readonly heads: HeadCache;
   /** The runner may set this to report expired fields itself. Otherwise the leader does. */
   onFieldExpiry?: FieldExpiryListener | undefined;
+  /**
+   * The runner sets this for a command such as MSET. It may then span slots whatever the keyspace's
+   * `partition` setting is, and does not make the keyspace unpartitioned.
+   */
+  isAdmitted?: boolean;
   /** The runner may set this to learn of each use of a key. The key is valid during the call. */
   onKey?: ((key: Buffer) => void) | undefined;
   /**
@@ -211,7 +223,7 @@ export interface Execution {
   /**
    * Writes a key, and copies what it keeps of the request. Each write gets its own dot. Throws
    * VALUE_TOO_LARGE, TOO_MANY_SIBLINGS and the error of refusalOf(), and has then changed nothing.
-   * `isAlone` means that the write is the whole transaction, and so depends on no earlier read.
+   * `isAlone` means that the write depends on no earlier read of its key, as in a single SET.
    */
   write(
     request: WriteRequest,

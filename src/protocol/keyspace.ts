@@ -32,6 +32,14 @@ export const PARTITION_SETTINGS = ['auto', 'slots', 'none'] as const;
 
 export type PartitionSetting = (typeof PARTITION_SETTINGS)[number];
 
+/**
+ * With `connection`, the commands of a connection take effect in their order, and commands such as
+ * MSET are atomic. With `key`, both keep only the order of each key.
+ */
+export const ORDER_SETTINGS = ['connection', 'key'] as const;
+
+export type OrderSetting = (typeof ORDER_SETTINGS)[number];
+
 /** Maps a data center name to its number of copies, at least 1. */
 export type Copies = Readonly<Record<string, number>>;
 
@@ -77,6 +85,8 @@ export interface Keyspace {
   readonly durability: Durability;
   /** The configured setting; `auto` by default. The topology has the mode that is in effect. */
   readonly partition?: PartitionSetting | undefined;
+  /** `connection` by default. */
+  readonly order?: OrderSetting | undefined;
   /** Default time to live in milliseconds; 0: values do not expire. */
   readonly ttlMs: number;
   readonly limits: ObjectLimits;
@@ -271,6 +281,12 @@ export function findKeyspaceByNumber(
 ): Keyspace {
   for (const keyspace of keyspaces) if (keyspace.number === number) return keyspace;
   throw noSuchKeyspace(keyspaces, String(number));
+}
+
+/** Like findKeyspaceByNumber(), but returns undefined for a keyspace that has been dropped. */
+export function keyspaceAt(keyspaces: readonly Keyspace[], number: number): Keyspace | undefined {
+  for (const keyspace of keyspaces) if (keyspace.number === number) return keyspace;
+  return undefined;
 }
 
 /** Throws NO_SUCH_KEYSPACE for a connection that has selected a keyspace before its drop. */

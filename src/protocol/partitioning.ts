@@ -7,6 +7,8 @@ import type { KeyspaceNumber } from '../base/ids.ts';
 export interface Partitioning {
   /** Whether the keyspace has several replica groups. */
   commitsAcrossGroups(keyspace: KeyspaceNumber): boolean;
+  /** Whether the keyspace has several replica groups while a migration is under way. */
+  migratesAcrossGroups(keyspace: KeyspaceNumber): boolean;
   /**
    * Admits an atomic request across slots, or returns CROSS_SLOT. The first such request may keep
    * the keyspace in one replica group.

@@ -416,9 +416,10 @@ export interface KeyList {
   isWanted(index: number): boolean;
   /**
    * Called once for each request, possibly before read() or write() returns. The outcome is
-   * undefined if the read was not wanted. It must neither throw nor start a request.
+   * undefined if the read was not wanted. It must neither throw nor start a request. A read
+   * `isConfirmed` if it returns the local copy as it was during read().
    */
-  onOutcome(index: number, outcome: KeyOutcome | undefined): void;
+  onOutcome(index: number, outcome: KeyOutcome | undefined, isConfirmed: boolean): void;
 }
 
 /** Runs requests without options, in no particular order. Errors are reported as outcomes. */

@@ -7,6 +7,7 @@ import {
   COPIES_MAX,
   DATABASES,
   KEYSPACE_NUMBER_MAX,
+  ORDER_SETTINGS,
   PARTITION_SETTINGS,
 } from '../protocol/keyspace.ts';
 import { EVICTION_POLICIES } from '../protocol/size-limit.ts';
@@ -43,6 +44,7 @@ const isRecord = shaped({
     isDropped: optional(isFlag),
     durability: oneOf(['fsync', 'interval']),
     partition: optional(oneOf(PARTITION_SETTINGS)),
+    order: optional(oneOf(ORDER_SETTINGS)),
     ttlMs: isCount,
     limits: shaped({ siblingsWarned: isCount, siblingsMax: isCount, objectBytesMax: isCount }),
     sizeLimit: optional(

@@ -13,7 +13,7 @@ import type { ChangeResponse, DropResponse, ReportResponse } from '../../api/key
 import { badOption } from '../../base/errors.ts';
 import { machineOf } from '../../base/process-names.ts';
 import { formatByteSize } from '../../base/size-text.ts';
-import { PARTITION_SETTINGS, PRESETS } from '../../protocol/keyspace.ts';
+import { ORDER_SETTINGS, PARTITION_SETTINGS, PRESETS } from '../../protocol/keyspace.ts';
 import { EVICTION_POLICIES } from '../../protocol/size-limit.ts';
 import { addHttpOptions } from '../terminal/http-options.ts';
 import { printData, printJson, printNote } from '../terminal/output.ts';
@@ -33,6 +33,7 @@ const OPTIONS: readonly (readonly [string, string, string, (readonly string[])?]
   ['merge-limit', 'duration', 'time limit of a merge module'],
   ['durability', 'mode', 'when a copy counts', ['fsync', 'interval']],
   ['partition', 'mode', 'none keeps all keys on the same N nodes', PARTITION_SETTINGS],
+  ['order', 'scope', 'key is faster, but orders only the commands of each key', ORDER_SETTINGS],
   ['ttl', 'duration', 'default expiry of later writes: 30m, or never'],
   ['maxmemory', 'size', 'size limit of this keyspace; 0 removes it'],
   ['maxmemory-policy', 'policy', 'which keys are evicted at that limit', EVICTION_POLICIES],

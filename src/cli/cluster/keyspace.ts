@@ -104,6 +104,7 @@ function describe(keyspace: Keyspace): string {
     `Conflicts:   ${formatConflictRule(rules)}`,
     `Durability:  ${DURABILITIES[rules.durability]}`,
     `Partition:   ${PARTITIONS[rules.partition ?? 'auto']}`,
+    `Order:       ${ORDERS[rules.order ?? 'connection']}`,
     `Default TTL: ${ttlMs === 0 ? 'none' : `${ttlMs} ms`}`,
     `Limits:      ${siblingsMax} siblings (${siblingsWarned}: warned), ${objectBytesMax} bytes`,
   ].join('\n');
@@ -138,6 +139,10 @@ const QUORUMS = {
   strict: 'strict: only the primaries of a key count',
 } as const;
 
+const ORDERS = {
+  connection: 'connection: pipelines keep their order, and MSET and MGET are atomic',
+  key: 'key: pipelines, MSET and MGET keep only the order of each key',
+};
 const PARTITIONS = {
   auto: 'auto: spread or gathered by size and load; kvorum status says which',
   slots: 'slots: spread over all nodes; a transaction or script stays in one slot',

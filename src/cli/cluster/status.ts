@@ -198,9 +198,9 @@ function healthLine(page: StatusPage): string {
     return styled('red', `Degraded: ${count}, a leader makes no progress`, stdout);
   }
   // A cluster that never had more nodes is in its intended state, so its missing replicas are only
-  // a note. So is advice on placement and scaling.
+  // a note. So is advice on order, placement and scaling.
   const areNotes = page.warnings.every(({ kind }) =>
-    ['copies', 'placement', 'scaling'].includes(kind),
+    ['copies', 'order', 'placement', 'scaling'].includes(kind),
   );
   const isHealthy = up === members.length && areNotes;
   if (isHealthy) return styled('green', `Healthy: ${count}`, stdout);

@@ -77,7 +77,7 @@ export const STRING_COMMANDS = commandGroup('string', [
     categories: '@read @string @fast',
     tips: 'request_policy:multi_shard',
     syntax: 'key [key ...]',
-    summary: 'Returns the values of several keys, read concurrently.',
+    summary: 'Returns the values of several keys.',
     since: '1.0.0',
     complexity: 'O(N) for N keys',
     /**
@@ -85,9 +85,7 @@ export const STRING_COMMANDS = commandGroup('string', [
      * would say that the key does not exist.
      */
     run(call) {
-      return new ManyKeys(call).streamInOrder(call.args.slice(1), (outcome) => {
-        return holdsCollection(outcome) ? null : valueReply(outcome);
-      });
+      return new ManyKeys(call).streamInOrder(call.args.slice(1), listedValueReply);
     },
   },
   {
@@ -98,12 +96,9 @@ export const STRING_COMMANDS = commandGroup('string', [
     categories: '@write @string @slow',
     tips: 'request_policy:multi_shard response_policy:all_succeeded',
     syntax: 'key value [key value ...]',
-    summary: 'Sets several keys independently; this is not a transaction.',
+    summary: 'Sets the values of several keys.',
     since: '1.0.1',
     complexity: 'O(N) for N keys',
-    /**
-     * MSET is not atomic: each key is written separately, because keys may be on different nodes.
-     */
     run(call) {
       const { args } = call;
       if (args.length % 2 === 0) return error("ERR wrong number of arguments for 'mset' command");
@@ -138,6 +133,11 @@ export function valueReply(outcome: GetOutcome): Reply {
   const refusal = readErrorReply(outcome);
   if (refusal !== undefined) return refusal;
   return outcome.kind === 'found' ? newestValue(outcome.values) : null;
+}
+
+/** Builds an item of the reply to MGET. */
+export function listedValueReply(outcome: GetOutcome): Reply {
+  return holdsCollection(outcome) ? null : valueReply(outcome);
 }
 
 /** Builds the reply to SET, which is null if the condition (NX or XX) did not hold. */

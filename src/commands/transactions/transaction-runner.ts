@@ -8,7 +8,7 @@
 
 import { assert } from '../../base/assert.ts';
 import { ByteReader } from '../../base/bytes.ts';
-import { KvorumError } from '../../base/errors.ts';
+import { hasCode, KvorumError } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import type { Execution } from '../../protocol/execution.ts';
@@ -24,7 +24,14 @@ import {
   type Transaction,
   type TransactionKeys,
 } from '../call.ts';
-import { isMessage, isOnOneString, isScript, keysOf, tracksReads } from '../command-keys.ts';
+import {
+  hasIndependentWrites,
+  isMessage,
+  isScript,
+  isSeparable,
+  keysOf,
+  tracksReads,
+} from '../command-keys.ts';
 import type { CommandSpec } from '../command-spec.ts';
 import { publishFieldExpiry } from '../keyspace-events.ts';
 import type { PermissionCodec } from '../permissions.ts';
@@ -149,6 +156,7 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
     const execution = this.#execution;
     if (execution === undefined) return;
     const { otherSlot } = this.#message;
+    if (otherSlot !== undefined) execution.isAdmitted = this.#isSeparable;
     const refusal = otherSlot === undefined ? undefined : execution.refusalOf(otherSlot);
     if (refusal !== undefined) throw refusal;
     if (this.mayWait) execution.requireLargeTransaction();
@@ -191,12 +199,13 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
     }
     // The client's node has already checked and recorded this call.
     const command = message.command ?? commandOf(this.environment, args);
-    this.#isAlone = isOnOneString(command, args);
+    this.#isAlone = hasIndependentWrites(command, args);
     if (script === undefined && isScript(command)) this.#compareLibraries();
     const call = this.callOf(command, args);
     if (script?.script.runsAcrossGroups && !this.isIncomplete) script.script.runsAcrossGroups--;
     if (message instanceof Probe) return message.run(call);
-    return script === undefined ? runHandler(call) : runInTransaction(call, script);
+    if (script !== undefined) return runInTransaction(call, script);
+    return this.replySize.collect(runHandler(call));
   }
 
   #recordFieldExpiries(): void {
@@ -250,7 +259,7 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
 
   #fail(thrown: unknown): TransactionResult {
     if (thrown === CHANGED) return new TransactionResult('changed');
-    if (thrown === DECLINED) {
+    if (thrown === DECLINED || this.#mustFailAlone(thrown)) {
       // An incomplete run has seen wrong values, and its repetition may succeed.
       if (!this.isIncomplete) this.#execution?.decline();
       return new TransactionResult('declined');
@@ -268,6 +277,17 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
     const name = nameTransaction(this.#message).toLowerCase();
     const reply = replyOfFailure(thrown, { name }, this.environment.scripts.log);
     return new TransactionResult('done', reply);
+  }
+
+  /** A command that is too large then runs key by key, which the later commands must wait for. */
+  #mustFailAlone(thrown: unknown): boolean {
+    const isFollowed = (this.#execution?.laterCommandCount ?? 0) > 0;
+    return isFollowed && hasCode(thrown, 'VALUE_TOO_LARGE') && this.#isSeparable;
+  }
+
+  get #isSeparable(): boolean {
+    const { args, command, queued } = this.#message;
+    return queued === undefined && isSeparable(command ?? commandOf(this.environment, args));
   }
 
   refusalOf(slot: Slot): KvorumError | undefined {

@@ -66,7 +66,7 @@ export function collectAdvice(status: StatusResponse): readonly Advice[] {
   const warningAdvice = status.warnings.map(({ kind, message }): Advice => {
     const colon = message.indexOf(': ');
     const what = colon < 0 ? message : message.slice(0, colon);
-    const level = ['copies', 'placement', 'scaling'].includes(kind) ? 'info' : 'warning';
+    const level = ['copies', 'order', 'placement', 'scaling'].includes(kind) ? 'info' : 'warning';
     const fix = colon < 0 ? '' : message.slice(colon + 2);
     return { level, what, remedy: fix.replace(/^[a-z]+ /, capitalize) };
   });

@@ -40,6 +40,7 @@ const MORE_FIELDS: readonly (readonly OptionField[])[] = [
   [
     ['ttl', 'Default expiry', '30m or never'],
     ['merge', 'Merge function', 'none'],
+    ['order', 'Order', ['connection', 'key']],
   ],
   [
     ['maxmemory', 'Size limit', '1gb'],

@@ -84,6 +84,7 @@ export class TransactionExecution implements Execution {
   /** This and the following fields belong to the current command. */
   laterCommandCount = 0;
   hasRefusedSlot = false;
+  isAdmitted = false;
   onKey: Execution['onKey'];
   onOverwrite: Execution['onOverwrite'];
   #home: Slot | undefined;
@@ -103,6 +104,7 @@ export class TransactionExecution implements Execution {
     if (home !== this.#home) this.slots.push(home);
     this.laterCommandCount = proposal.queue.countOpenAfter(proposal);
     this.hasRefusedSlot = false;
+    this.isAdmitted = false;
     this.onKey = undefined;
     this.onOverwrite = undefined;
     if (proposal.queue !== this.#queue) this.#queueStart = this.#writeSet.position;
@@ -161,7 +163,7 @@ export class TransactionExecution implements Execution {
     if (slot === this.#home) return undefined;
     if (this.#admission === 'unasked') {
       const { partitioning, traffic } = this.#writeSet.context;
-      this.#admission = partitioning.admit(this.keyspace.number);
+      this.#admission = this.isAdmitted ? undefined : partitioning.admit(this.keyspace.number);
       traffic.keyspaces.noteTransaction(this.keyspace.number, this.#home as Slot, slot);
     }
     const refusal = this.#admission;

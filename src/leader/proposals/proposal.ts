@@ -52,7 +52,8 @@ export interface Origin {
 }
 
 /**
- * `connection`: the order also holds across replica groups, except between single reads.
+ * `connection`: the order also holds across replica groups, except between consecutive
+ * proposals that are ordered by key.
  * `stream`: the order holds within a replica group. `forwarded`: the proposals are open in the
  * client queue of another node, which gets a refusal as their result.
  */
@@ -189,6 +190,22 @@ export class Proposal {
     return this.queue.countBefore(this);
   }
 
+  /** Keeps the later commands of the client queue from leaving until this place is released. */
+  holdLater(): void {
+    if (this.isReserved) this.queue.noteDeclined(this);
+  }
+
+  /** Returns whether a later command of the queue has run; undefined while any is open. */
+  isOvertaken(): boolean | undefined {
+    for (let later = this.next; later !== undefined; later = later.next) {
+      if (later.isOpen) return undefined;
+      const result = later.finalResult;
+      if (result === undefined || later.isDeclined) continue;
+      if (hasRun(result) || result.kind === 'unknown') return true;
+    }
+    return false;
+  }
+
   submit(command: Command, request: RoutedRequest, submitter: Submitter): void {
     const isRepeated = this.isDeclined && this.isReserved;
     assert(this.#state === 'preparing' || isRepeated, 'only a declined proposal is repeated');
@@ -233,6 +250,7 @@ export class Proposal {
     const wasOpen = this.isOpen;
     this.finalResult = result;
     if (this.isDeclined) this.queue.noteDeclined(this);
+    else if (this.request.isLeaderOptional && !hasRun(result)) this.holdLater();
     this.#state = 'done';
     this.setSuspended(false);
     this.#submitter.onResult(result, this);
@@ -296,6 +314,10 @@ export class Proposal {
     this.deadlineMs = Math.max(this.deadlineMs, deadlineMs);
     if (this.isOpen) this.queue.setWatched(true);
   }
+}
+
+function hasRun({ kind }: ProposalResult): boolean {
+  return kind === 'executed' || kind === 'direct';
 }
 
 export function waitOf({ command }: Proposal): Wait | undefined {

@@ -46,8 +46,8 @@ export class CoordinatedWindows {
     for (let next: Proposal | undefined = first.next; next !== undefined; next = next.next) {
       if (next.isDone) continue;
       if (next.state !== 'waiting' || !mayFollow(first, next)) return false;
-      const areReads = previous.request.isSingleRead && next.request.isSingleRead;
-      if (!areReads && this.#groupOf(next) !== this.#groupOf(previous)) windowCount += 1;
+      const areOrderedByKey = previous.request.isOrderedByKey && next.request.isOrderedByKey;
+      if (!areOrderedByKey && this.#groupOf(next) !== this.#groupOf(previous)) windowCount += 1;
       if (windowCount > WINDOWS_PER_COMMIT) return true;
       previous = next;
     }

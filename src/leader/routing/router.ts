@@ -200,7 +200,7 @@ export class Router implements QueueRouter {
     const isFollowing = !queue.isIdle;
     let firstGroup: Group | undefined;
     let isOneGroup = true;
-    let areReads = true;
+    let areOrderedByKey = true;
     let bytes = 0;
     for (let proposal = queue.peek(nowMs); proposal !== undefined; proposal = queue.peek(nowMs)) {
       if (this.#mayStopLeaders(proposal, nowMs)) {
@@ -210,6 +210,7 @@ export class Router implements QueueRouter {
       const spansGroups = this.#coordinated.spansGroups(proposal);
       if (queue.isIdle && (spansGroups || this.#coordinated.changesGroupsOften(proposal))) {
         const window = this.#coordinated.take(queue, nowMs);
+        for (const each of window) this.#countOrdered(each);
         if (window.length > 0) coordination.add(window);
         else this.#runWithoutLog(proposal);
         if (queue.isIdle) continue;
@@ -219,9 +220,12 @@ export class Router implements QueueRouter {
       const group = this.#groupOf(proposal);
       firstGroup ??= group;
       isOneGroup &&= group === firstGroup;
-      areReads &&= proposal.request.isSingleRead === true;
+      areOrderedByKey &&= proposal.request.isOrderedByKey === true;
       // No leader orders the commands of two groups.
-      if (queue.kind === 'connection' && !isOneGroup && !areReads) break;
+      if (queue.kind === 'connection' && !isOneGroup && !areOrderedByKey) {
+        this.#countOrdered(proposal);
+        break;
+      }
       const executor = leaders.runnerOf(group);
       const isSameExecutor = executor !== undefined && executor === queue.executor;
       if (isFollowing ? !isSameExecutor : bytes >= MESSAGE_BYTES) break;
@@ -237,6 +241,12 @@ export class Router implements QueueRouter {
       bytes += addToMessage(messages, group, proposal);
     }
     return bytes;
+  }
+
+  /** Counts a command that order across groups delays, unless its submitter has counted it. */
+  #countOrdered({ keyspace, request }: Proposal): void {
+    if (request.isLeaderOptional || request.otherSlots !== undefined) return;
+    this.#dependencies.context.traffic.keyspaces.noteOrdered(keyspace);
   }
 
   /**

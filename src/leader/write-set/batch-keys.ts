@@ -120,7 +120,7 @@ export class BatchKeys {
 
   /**
    * Applies a write. The writes of a transaction depend on everything that it has read, so none of
-   * them is blind. A `command` is the only write of its transaction. The value of a `request` is
+   * them is blind. A `command` has not read the key before its write. The value of a `request` is
    * not copied. Throws the errors of decide() and nextObject(), and has then changed nothing.
    */
   write(

@@ -15,6 +15,7 @@ import { createEmptyClusterCheck } from './decisions/empty-cluster.ts';
 import type { TopologyFollower } from './decisions/topology-follower.ts';
 import type { KeyspaceSizes } from './keyspaces/keyspace-sizes.ts';
 import { KeyspaceSurvey } from './keyspaces/keyspace-survey.ts';
+import { OrderAdvice } from './keyspaces/order-advice.ts';
 import { PartitionPolicy } from './keyspaces/partition-policy.ts';
 import { AddressUpdater } from './members/address-updater.ts';
 import { MemberChanges } from './members/member-changes.ts';
@@ -50,6 +51,7 @@ export class ControlPlane {
   readonly members: MemberChanges;
   readonly partitionPolicy: PartitionPolicy;
   readonly #map: ClusterMap;
+  readonly #orderAdvice: OrderAdvice;
   readonly #moves: MoveProgress;
   /** The autoscaler; undefined without autoscaling. */
   readonly #scaler: Scaler | undefined;
@@ -97,7 +99,12 @@ export class ControlPlane {
     this.#moves = new MoveProgress(map, clock, engine);
     const progress = this.#moves;
     this.members = new MemberChanges({ map, identity, reservations, controller, progress });
-    this.partitionPolicy = createPartitionPolicy(options, dependencies, controller);
+    const orderAdvice = new OrderAdvice({ clock, map, servers: dependencies.servers });
+    this.#orderAdvice = orderAdvice;
+    this.partitionPolicy = createPartitionPolicy(options, dependencies, {
+      controller,
+      orderAdvice,
+    });
     if (scaling !== undefined) {
       const exchange = new ScaleExchange({ clock, servers: dependencies.servers, traffic });
       const staysTogether = this.partitionPolicy.staysTogether.bind(this.partitionPolicy);
@@ -121,7 +128,7 @@ export class ControlPlane {
   warnings(): ClusterWarning[] {
     const { keepsScattered } = this.controller.planOptions;
     const advice = keepsScattered ? [] : adviseConversion(this.#map.topology);
-    return [...advice, ...(this.#scaler?.warnings() ?? [])];
+    return [...advice, ...this.#orderAdvice.warnings(), ...(this.#scaler?.warnings() ?? [])];
   }
 
   setScaleRange(range: NodeRange): void {
@@ -157,7 +164,7 @@ export class ControlPlane {
 function createPartitionPolicy(
   { scaling }: NodeOptions,
   { context, map, servers, sizes }: ControlPlaneDependencies,
-  controller: Controller,
+  { controller, orderAdvice }: { controller: Controller; orderAdvice: OrderAdvice },
 ): PartitionPolicy {
   const { clock, log, traffic } = context;
   return new PartitionPolicy({
@@ -165,6 +172,7 @@ function createPartitionPolicy(
     clock,
     log,
     controller,
+    orderAdvice,
     survey: new KeyspaceSurvey({ clock, servers, sizes, counts: traffic.keyspaces }),
     bytesMax: sizes.bytesMax,
     scaleRules: scaling?.rules,

@@ -17,6 +17,8 @@ export const CAPABILITIES = {
   copysets: 48,
   /** Leases on the subscriptions of a node (server/resp/notify/subscription-leases.ts). */
   'subscription-leases': 50,
+  /** The keyspace option `order`, and MGET as a transaction of its own. */
+  'keyspace-order': 52,
   /** The nomination of a successor by a leader (raft/transfer.ts). */
   'leadership-transfer': 49,
   /** The optional fields of commit-messages.ts, and checks without a term (term-check.ts). */

@@ -208,14 +208,18 @@ export class BatchedRequests implements KeyRequests, PreparedReplies {
   confirm(index: number): void {
     const expected = this.#expected[index];
     const isValue = expected instanceof Uint8Array;
-    this.correct(index, isValue ? this.#unversioned?.foundOutcome(expected) : expected);
+    this.#report(index, isValue ? this.#unversioned?.foundOutcome(expected) : expected, true);
   }
 
   correct(index: number, outcome: KeyOutcome | undefined): void {
+    this.#report(index, outcome, false);
+  }
+
+  #report(index: number, outcome: KeyOutcome | undefined, isConfirmed: boolean): void {
     this.#copiedBytes -= valueBytesOf(this.#expected[index]);
     this.#expected[index] = undefined;
     this.#openCount -= 1;
-    this.#keys.onOutcome(index, outcome);
+    this.#keys.onOutcome(index, outcome, isConfirmed);
   }
 
   #expect(expected: KeyOutcome | Buffer, isFinal: boolean): number {

@@ -10,16 +10,23 @@ export interface KeyspaceCount {
   readonly requests: number;
   readonly transactions: number;
   readonly hottestTransactions: number;
+  /** The requests that have paid for order across keys. Release 0.2.0 does not report them. */
+  readonly ordered?: number;
 }
 
 export class KeyspaceCounts {
   readonly #requests = new Float64Array(KEYSPACE_NUMBER_MAX + 1);
   readonly #transactions = new Float64Array(KEYSPACE_NUMBER_MAX + 1);
+  readonly #ordered = new Float64Array(KEYSPACE_NUMBER_MAX + 1);
   /** The transactions by keyspace and slot. */
   readonly #bySlot: (Uint32Array | undefined)[] = [];
 
   noteRequest(keyspace: KeyspaceNumber): void {
     this.#requests[keyspace]! += 1;
+  }
+
+  noteOrdered(keyspace: KeyspaceNumber): void {
+    this.#ordered[keyspace]! += 1;
   }
 
   noteTransaction(keyspace: KeyspaceNumber, first: Slot, second: Slot): void {
@@ -39,9 +46,11 @@ export class KeyspaceCounts {
       const bySlot = transactions === 0 ? undefined : this.#bySlot[keyspace];
       const hottestTransactions = bySlot?.reduce((a, b) => Math.max(a, b)) ?? 0;
       bySlot?.fill(0);
-      counts.push({ keyspace, requests, transactions, hottestTransactions });
+      const ordered = this.#ordered[keyspace]!;
+      counts.push({ keyspace, ordered, requests, transactions, hottestTransactions });
     }
     this.#requests.fill(0);
+    this.#ordered.fill(0);
     this.#transactions.fill(0);
     return counts;
   }

@@ -120,6 +120,7 @@ export class TestStore implements Store, ClusterInfo {
     admit: () => undefined,
     refusal: () => undefined,
     commitsAcrossGroups: () => false,
+    migratesAcrossGroups: () => false,
   };
   libraries: readonly string[] = [];
   /** Whether all nodes are reachable for a flush. */

@@ -79,18 +79,23 @@ export class SurveyResult {
     };
   }
 
+  /** Returns the requests per second that have paid for order across keys. */
+  orderedRateOf(keyspace: KeyspaceNumber): number {
+    return this.#rateOf('ordered', keyspace);
+  }
+
   /** Returns undefined unless all nodes have measured the keyspace. */
   sizeOf(keyspace: KeyspaceNumber): number | undefined {
     const known = this.#reports.flatMap(({ sizes }) => sizes[keyspace] ?? []);
     return known.length === this.nodeCount ? estimateSize(known) : undefined;
   }
 
-  #rateOf(field: keyof KeyspaceLoad, keyspace: KeyspaceNumber | undefined): number {
+  #rateOf(field: keyof KeyspaceLoad | 'ordered', keyspace: KeyspaceNumber | undefined): number {
     let rate = 0;
     for (const { counts, periodMs } of this.#reports) {
       for (const count of counts) {
         if (keyspace !== undefined && count.keyspace !== keyspace) continue;
-        rate += (1_000 * count[field]) / periodMs;
+        rate += (1_000 * (count[field] ?? 0)) / periodMs;
       }
     }
     return rate;

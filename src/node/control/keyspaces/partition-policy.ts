@@ -24,6 +24,7 @@ import type { ClusterMap } from '../../cluster-map.ts';
 import type { Controller } from '../decisions/controller.ts';
 import { readLoad } from '../scaling/scaler.ts';
 import type { KeyspaceSurvey, SurveyResult } from './keyspace-survey.ts';
+import type { OrderAdvice } from './order-advice.ts';
 
 const TICK_MS = 2_000;
 /** The time between two surveys of an idle cluster. */
@@ -36,6 +37,8 @@ interface PolicyDependencies {
   readonly log: Log;
   readonly controller: Controller;
   readonly survey: KeyspaceSurvey;
+  /** Gets the result of each survey. */
+  readonly orderAdvice: OrderAdvice;
   /** See PartitionRules. */
   readonly bytesMax: number;
   readonly scaleRules: ScaleRules | undefined;
@@ -92,9 +95,10 @@ export class PartitionPolicy {
   }
 
   async #decide(): Promise<void> {
-    const { clock, map, survey } = this.#dependencies;
+    const { clock, map, orderAdvice, survey } = this.#dependencies;
     const { topology } = map;
     const result = await survey.run(this.#listMeasured());
+    await orderAdvice.review(result);
     // A migration would wait for the missing node.
     if (this.#isClosed || map.topology !== topology || result.nodeCount < map.present.length)
       return;

@@ -72,6 +72,11 @@ export class Partitioner implements Partitioning {
     return this.#verdictOf(keyspace).commitsAcrossGroups;
   }
 
+  migratesAcrossGroups(keyspace: KeyspaceNumber): boolean {
+    const { placement } = this.#dependencies.map.topology;
+    return placement.moving !== undefined && this.commitsAcrossGroups(keyspace);
+  }
+
   #verdictOf(number: KeyspaceNumber): Verdict {
     const { topology } = this.#dependencies.map;
     if (topology.epoch !== this.#epoch) {

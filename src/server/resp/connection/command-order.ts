@@ -8,8 +8,11 @@
 // - read, write: starts when its group is the first on each of its keys. Consecutive reads share a
 //   group; each write has its own. Two in-flight writes to a key could be reordered, because the
 //   first may be retried or written by another node.
-// - ordered (INCR): likewise, but consecutive commands share a group. Each gets a place in the
-//   connection's client queue, from which the router takes them to the leader in their order.
+// - sequenced (INCR, MSET, and a GET behind them): gets a place in the connection's client queue,
+//   from which the router takes it to the leader in its order. It waits for all earlier commands
+//   without such a place, and all later reads and writes wait for it.
+// - ordered (INCR with `order = "key"`): gets such a place too, but waits like a write, only for
+//   the commands on its key. Consecutive ordered commands share a group.
 // - transaction (MULTI, EXEC, EVAL): may use any key, and goes to the leader in the same way. It
 //   waits for all earlier commands that do not, and all later commands that do not wait for it.
 // - barrier (SCAN, SELECT, AUTH): waits until all earlier commands have finished; all later
@@ -31,6 +34,10 @@ export function isKeyed(claim: Claim): claim is Effect {
   return claim === 'ordered' || claim === 'read' || claim === 'write';
 }
 
+function hasPlace(claim: Claim): boolean {
+  return claim === 'sequenced' || claim === 'ordered' || claim === 'transaction';
+}
+
 const NOTHING: readonly never[] = [];
 
 export class CommandOrder {
@@ -41,13 +48,18 @@ export class CommandOrder {
   #held: ClientCommand[] = [];
   #unfinished = 0;
   #waiting = 0;
-  /** Number of admitted commands that are neither ordered nor transactions. */
+  /** Number of admitted commands that are without a place in the client queue. */
   #unordered = 0;
   /** Number of admitted keyed commands. */
   #keyed = 0;
   /** Number of transactions that are admitted, and that are admitted or held. */
   #admittedTransactions = 0;
   #transactions = 0;
+  #admittedSequenced = 0;
+  /** Number of sequenced commands, admitted or held: all, the plain ones, and the instant reads. */
+  #sequenced = 0;
+  #plainSequenced = 0;
+  #instantReads = 0;
   #isBarrierRunning = false;
 
   /** `seed` seeds the hash table and must not be guessable by clients. */
@@ -70,9 +82,18 @@ export class CommandOrder {
     return this.#held.length > 0;
   }
 
+  /**
+   * Whether a plain command should be sequenced instead of waiting. Other plain commands are no
+   * reason for that, or a busy connection would never return to the fast path.
+   */
+  get isSequencing(): boolean {
+    return this.#transactions > 0 || this.#sequenced > this.#plainSequenced;
+  }
+
   /** Whether a command on this key would start at once, whatever its effect. */
   isKeyFree(key: Buffer): boolean {
     if (this.#isBarrierRunning || this.#held.length > 0 || this.#transactions > 0) return false;
+    if (this.#sequenced > 0) return false;
     return this.#lastGroups.find(keyHash(key)) === undefined;
   }
 
@@ -88,7 +109,11 @@ export class CommandOrder {
   arrive(command: ClientCommand): boolean {
     const { claim } = command;
     if (claim === 'transaction') this.#transactions++;
-    if (claim === 'transaction' || claim === 'ordered') this.#queue.reserve(command);
+    if (claim === 'sequenced') {
+      command.isBehindLeader = this.#transactions > 0 || this.#sequenced > this.#instantReads;
+      this.#countSequenced(command, 1);
+    }
+    if (hasPlace(claim)) this.#queue.reserve(command);
     if (this.#held.length === 0 && this.#isAdmissible(command)) return this.#admit(command);
     this.#held.push(command);
     return false;
@@ -101,6 +126,7 @@ export class CommandOrder {
     this.releasePlace(command);
     this.#count(claim, -1);
     if (claim === 'transaction') this.#transactions--;
+    if (claim === 'sequenced') this.#countSequenced(command, -1);
     if (claim === 'barrier') this.#isBarrierRunning = false;
     command.groups = undefined;
     if (Array.isArray(groups)) {
@@ -142,11 +168,12 @@ export class CommandOrder {
 
   #isAdmissible({ claim, isBehindFastPath }: ClientCommand): boolean {
     if (this.#isBarrierRunning) return false;
-    if (isKeyed(claim)) return claim === 'ordered' || this.#admittedTransactions === 0;
+    const onAnyKey = this.#admittedTransactions + this.#admittedSequenced;
+    if (isKeyed(claim)) return claim === 'ordered' || onAnyKey === 0;
     if (isBehindFastPath || this.#waiting > 0) return false;
-    if (claim === 'transaction') return this.#unordered === 0;
+    if (hasPlace(claim)) return this.#unordered === 0;
     if (claim === 'free') return this.#admittedTransactions === 0;
-    if (claim === 'message') return this.#admittedTransactions + this.#keyed === 0;
+    if (claim === 'message') return onAnyKey + this.#keyed === 0;
     return claim === 'queued' || this.#unfinished === 0;
   }
 
@@ -154,7 +181,14 @@ export class CommandOrder {
     this.#unfinished += change;
     if (isKeyed(claim)) this.#keyed += change;
     if (claim === 'transaction') this.#admittedTransactions += change;
+    else if (claim === 'sequenced') this.#admittedSequenced += change;
     else if (claim !== 'ordered') this.#unordered += change;
+  }
+
+  #countSequenced({ isInstantRead, isPlain }: ClientCommand, change: 1 | -1): void {
+    this.#sequenced += change;
+    if (isPlain) this.#plainSequenced += change;
+    if (isInstantRead) this.#instantReads += change;
   }
 
   /** Adds the command to its groups and returns whether it may start now. */

@@ -218,7 +218,7 @@ export class Connection implements Waiter {
       ...dependencies,
       session: this.session,
       writer: this.#writer,
-      allowsFastPath: (key) => this.#pipeline.allowsFastPath(key),
+      allowsFastPath: (key, name) => this.#pipeline.allowsFastPath(key, name),
       onProgress: () => this.#requestFlush(),
     });
     this.#pipeline = new Pipeline({

@@ -1,8 +1,8 @@
 // Runs the commands of one connection. They start in the order that command-order.ts allows, and
 // run concurrently. ordered-replies.ts writes their replies.
 //
-// Fast-path requests (plain-commands.ts) run concurrently with these commands. A command waits
-// while an earlier fast-path request on one of its keys is in flight; a command without keys waits
+// Fast-path requests (plain-commands.ts) run concurrently with these commands. A keyed command
+// waits while an earlier fast-path request on one of its keys is in flight; any other command waits
 // until all earlier fast-path replies are written.
 //
 // Large replies do not accumulate: the larger they are, the fewer commands run concurrently, and a
@@ -25,10 +25,12 @@ import {
 import { bytesOf, error, isStreamed, type Reply } from '../../../commands/replies/reply.ts';
 import { SLICE_MS } from '../../../commands/time-slices.ts';
 import { type Clock, type Log, sleep } from '../../../host/host.ts';
-import type { Store } from '../../../node/store.ts';
+import { type Keyspace, keyspaceAt, type Store } from '../../../node/store.ts';
+import type { PlainName } from '../protocol/resp-parser.ts';
 import { type Claim, ClientCommand, NO_WORDS, SILENCE } from '../routing/client-command.ts';
 import type { ReceivedCommand } from '../routing/client-keys.ts';
-import { claimWithoutLeader, orderingOf } from '../routing/command-ordering.ts';
+import { claimWithoutLeader, orderingOf, sequencingOf } from '../routing/command-ordering.ts';
+import { isInstantRead } from '../routing/instant-reads.ts';
 import { recordReply } from '../routing/recorded-call.ts';
 import { callsOf } from '../session/counters.ts';
 import { forgetTransaction, recordRejection } from '../session/open-transaction.ts';
@@ -84,6 +86,7 @@ export interface PipelineDependencies extends ReplyDependencies {
  * keys.
  */
 const COMPARED_KEYS_MAX = 8;
+const MAY_SELECT = ['select', 'reset', 'exec'];
 const ENDS_TRANSACTION = ['exec', 'discard', 'reset'];
 /**
  * A client is disconnected when this many invalidations wait behind a command that does not finish.
@@ -113,6 +116,8 @@ export class Pipeline {
   #isQueueing = false;
   /** Whether the transaction has a command that may change the session, such as HELLO. */
   #mayChangeSession = false;
+  /** The last unfinished command that may select another keyspace. */
+  #selecting: ClientCommand | undefined;
   #window = INITIAL_WINDOW;
   /** Sizes of the latest command (if it was large) and of the latest asynchronous reply. */
   #commandBytes = 0;
@@ -162,7 +167,8 @@ export class Pipeline {
 
   /** Maximum number of unfinished commands that keeps their replies below outputBytesMax. */
   get window(): number {
-    return this.#window;
+    // The claim of the next command depends on its keyspace.
+    return this.#selecting === undefined ? this.#window : 1;
   }
 
   /** The factor by which the unfinished commands may exceed inFlightMax. */
@@ -172,9 +178,24 @@ export class Pipeline {
   }
 
   /** Whether a fast-path request for `key` may start before the unfinished commands end. */
-  allowsFastPath(key: ByteSpan): boolean {
+  allowsFastPath(key: ByteSpan, name: PlainName): boolean {
+    if (!this.#keepsOrderOnFastPath(name)) return false;
     if (this.#order.isIdle) return true;
     return this.#paused === undefined && this.#order.isKeyFree(key.view());
+  }
+
+  /** The fast path orders requests on different keys only within a linearizable replica group. */
+  #keepsOrderOnFastPath(name: PlainName): boolean {
+    const keyspace = this.#keyspace;
+    if (keyspace === undefined || keyspace.order === 'key') return true;
+    if (!keyspace.isLinearizable) return name !== 'del' && name !== 'unlink';
+    const { partitioning } = this.#dependencies.store;
+    return name.startsWith('kv.') || !partitioning.commitsAcrossGroups(keyspace.number);
+  }
+
+  get #keyspace(): Keyspace | undefined {
+    const { session, store } = this.#dependencies;
+    return keyspaceAt(store.keyspaces, session.keyspace);
   }
 
   /** Writes the fast-path replies that are due, and starts the commands that waited for them. */
@@ -227,7 +248,8 @@ export class Pipeline {
     const command = new ClientCommand(this, spec, args);
     command.arrival = session.commandCount;
     command.reservedBytes = reservedBytes;
-    command.claim = this.#claimOf(spec, args);
+    command.claim = this.#classify(command, spec);
+    if (command.claim === 'barrier' && MAY_SELECT.includes(spec.name)) this.#selecting = command;
     if (isKeyed(command.claim)) command.keys = keysOf(spec, args);
     this.#enter(command);
   }
@@ -331,10 +353,11 @@ export class Pipeline {
     }
   }
 
-  #claimOf(spec: ServerCommand, args: readonly Buffer[]): Claim {
+  /** Returns the claim of a command, and sets the properties of a sequenced command. */
+  #classify(command: ClientCommand, spec: ServerCommand): Claim {
+    const { args } = command;
     if (this.#isQueueing && spec.name !== 'multi') return 'queued';
     const ordering = orderingOf(spec, args);
-    if (ordering === undefined) return claimWithoutLeader(spec, args);
     // The commands behind a blocking command wait for as long as it blocks. A command that waits
     // for the node to be ready would not start in order.
     const mayFollow = !spec.run?.mayBlock?.(args) && this.#dependencies.isReady();
@@ -342,8 +365,21 @@ export class Pipeline {
       const changesSession = spec.name === 'exec' && this.#mayChangeSession;
       return mayFollow && !changesSession ? 'transaction' : 'barrier';
     }
-    const usesLeader = ordering === 'leader' || this.#order.isBehindLeader(args[1] as Buffer);
-    return mayFollow && usesLeader ? 'ordered' : claimWithoutLeader(spec, args);
+    const keyspace = this.#keyspace;
+    if (keyspace === undefined || keyspace.order === 'key') {
+      if (ordering === undefined) return claimWithoutLeader(spec, args);
+      const usesLeader = ordering === 'leader' || this.#order.isBehindLeader(args[1] as Buffer);
+      return mayFollow && usesLeader ? 'ordered' : claimWithoutLeader(spec, args);
+    }
+    const sequencing = sequencingOf(spec, args, ordering);
+    const isPlain = sequencing === 'plain' && !keyspace.isLinearizable;
+    if (sequencing === 'unsequenced' || (isPlain && !this.#order.isSequencing)) {
+      return claimWithoutLeader(spec, args);
+    }
+    if (sequencing === 'barrier' || !mayFollow) return 'barrier';
+    command.isPlain = isPlain;
+    command.isInstantRead = !keyspace.isLinearizable && isInstantRead(spec.name, args);
+    return 'sequenced';
   }
 
   /**
@@ -434,7 +470,7 @@ export class Pipeline {
     }
     const isQueued = this.#starting !== undefined && session.transaction !== undefined;
     if (isQueued || (mayWait(command) && !this.#dependencies.isReady())) {
-      return this.#whenReady(command, args);
+      return this.#whenReady(command, record);
     }
     try {
       return commands.run({ command, args, session, store, server, record, usage: this.#usage });
@@ -447,9 +483,9 @@ export class Pipeline {
    * Runs a command once the node is ready. Otherwise a client that connected before learning that
    * the node is starting would report an error, although the node needs only a moment.
    */
-  async #whenReady(command: ServerCommand, args: readonly Buffer[]): Promise<Reply> {
+  async #whenReady(command: ServerCommand, { args, sinceMs }: ClientCommand): Promise<Reply> {
     const { commands, isReady, server, session, store } = this.#dependencies;
-    this.#starting ??= this.#untilReady().finally(() => {
+    this.#starting ??= this.#untilReady(sinceMs).finally(() => {
       this.#starting = undefined;
     });
     await this.#starting;
@@ -460,9 +496,10 @@ export class Pipeline {
     return LOADING;
   }
 
-  async #untilReady(): Promise<void> {
+  /** `sinceMs` is 0, unless the command has already waited for earlier commands. */
+  async #untilReady(sinceMs: number): Promise<void> {
     const { clock, isReady, session } = this.#dependencies;
-    const endMs = clock.monotonicMs() + START_MS_MAX;
+    const endMs = (sinceMs || clock.monotonicMs()) + START_MS_MAX;
     while (!isReady() && !session.isClosed && clock.monotonicMs() <= endMs) {
       await sleep(clock, READY_POLL_MS);
     }
@@ -541,6 +578,7 @@ export class Pipeline {
   #finish(command: ClientCommand): readonly ClientCommand[] {
     command.markFinished();
     this.#unfinished -= 1;
+    if (command === this.#selecting) this.#selecting = undefined;
     return this.#order.finish(command);
   }
 

@@ -81,7 +81,7 @@ export interface PlainCommandsDependencies {
   readonly writer: RespWriter;
   isReady(): boolean;
   /** See Pipeline.allowsFastPath(). */
-  allowsFastPath(key: ByteSpan): boolean;
+  allowsFastPath(key: ByteSpan, name: PlainName): boolean;
   /** Called when replies can be released. */
   onProgress(): void;
 }
@@ -321,7 +321,7 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     const found = parser.findPlain(key, value, limits);
     if (found === 'incomplete' || found === 'other') return found;
     if (!session.account.mayAll && !mayRunOnFastPath(session, found, key)) return 'other';
-    if (!this.#dependencies.allowsFastPath(key)) return 'other';
+    if (!this.#dependencies.allowsFastPath(key, found)) return 'other';
     if (!this.#followRemoteWrite()) return 'loading';
     const ttlMs = parser.plainTtlMs;
     value.expiresAt = ttlMs === 0 ? 0 : this.#dependencies.store.wallMs() + ttlMs;

@@ -23,7 +23,14 @@ type Stage =
   | 'finished';
 
 /** What a command must wait for; command-order.ts explains the claims. */
-export type Claim = Effect | 'transaction' | 'barrier' | 'free' | 'message' | 'queued';
+export type Claim =
+  | Effect
+  | 'sequenced'
+  | 'transaction'
+  | 'barrier'
+  | 'free'
+  | 'message'
+  | 'queued';
 export type Effect = 'read' | 'write' | 'ordered';
 
 /** Consecutive commands on a key that may run together. */
@@ -77,6 +84,11 @@ export class ClientCommand extends Proposal implements ReplyReceiver {
   keys = NO_WORDS;
   groups: KeyGroup | KeyGroup[] | undefined;
   isBehindFastPath = false;
+  /** Whether a sequenced command is so only because of the commands before it. */
+  isPlain = false;
+  /** Whether instant-reads.ts can serve it, and whether it goes to the leader nevertheless. */
+  isInstantRead = false;
+  isBehindLeader = false;
   /** The number of its keys on which another group runs first, plus 1 behind the fast path. */
   waitsFor = 0;
 

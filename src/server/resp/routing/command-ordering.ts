@@ -1,7 +1,8 @@
 // Classifies commands for the order of their connection (command-order.ts). Some commands can keep
 // their order by going to the leader one behind the other, instead of waiting for earlier replies.
 
-import { isBarrier, isMessage } from '../../../commands/command-keys.ts';
+import { isBarrier, isMessage, isSeparable, usesKeys } from '../../../commands/command-keys.ts';
+import { bytesOf } from '../../../commands/replies/reply.ts';
 import { routesItself } from '../../../commands/strings/compare-and-set.ts';
 import type { ServerCommand } from '../state/client-call.ts';
 import type { Claim } from './client-command.ts';
@@ -28,6 +29,12 @@ const OPTION_BYTES_MAX = 7;
  * its keys would cost too much.
  */
 const MANY_ARGUMENTS = 4_096;
+/** A larger command may not fit into a transaction, and gains little from sharing a commit. */
+const SEQUENCED_BYTES_MAX = 1024 * 1024;
+/** The handlers of these commands choose between the leader and quorum requests. */
+const SELF_ROUTING = new Set('set msetnx rename renamenx dump restore restore-asking'.split(' '));
+/** COPY has more words only with the option DB. */
+const COPY_WORDS_MAX = 4;
 
 function each(ordering: Ordering, names: string): (readonly [string, Ordering])[] {
   return names.split(' ').map((name) => [name, ordering]);
@@ -55,6 +62,30 @@ function orderingOfSet(args: readonly Buffer[]): Ordering | undefined {
   });
   if (options.some((option) => routesItself(option, args))) return undefined;
   return options.some((option) => DEPENDENT_OPTIONS.includes(option)) ? 'leader' : 'optional';
+}
+
+/**
+ * How a command keeps its order towards the commands on other keys. `plain`: it runs beside other
+ * plain commands, or is sequenced behind commands that are not plain. `unsequenced`: it cannot go
+ * to the leader in its place, so it runs only beside plain commands.
+ */
+type Sequencing = 'plain' | 'unsequenced' | 'sequenced' | 'barrier';
+
+/** Classifies a command for `order = "connection"`. `ordering` is the result of orderingOf(). */
+export function sequencingOf(
+  command: ServerCommand,
+  args: readonly Buffer[],
+  ordering: Exclude<Ordering, 'transaction'> | undefined,
+): Sequencing {
+  const { flags, name } = command;
+  if (ordering !== undefined) return ordering === 'leader' ? 'sequenced' : 'plain';
+  if (!usesKeys(command) || name.startsWith('kv.')) return 'unsequenced';
+  const isCopyInKeyspace = name === 'copy' && args.length <= COPY_WORDS_MAX;
+  if (isSeparable(command) || SELF_ROUTING.has(name) || isCopyInKeyspace) {
+    const isLarge = args.length > MANY_ARGUMENTS || bytesOf(args) > SEQUENCED_BYTES_MAX;
+    return isLarge ? 'barrier' : 'sequenced';
+  }
+  return flags.includes('readonly') ? 'unsequenced' : 'barrier';
 }
 
 /** Returns the claim of a command that does not keep its order by going to the leader. */

@@ -10,6 +10,9 @@
 // such as a slow script. The next attempt has more time, and runs beside the batches with locks.
 // A leader also declines a transaction that computes a key of another replica group. This node
 // then coordinates the next attempt.
+//
+// A command that uses the leader only for its order or atomicity, such as GET or MSET, runs on this
+// node if the log fails to execute it.
 
 import { assert } from '../../../base/assert.ts';
 import { hasCode, KvorumError } from '../../../base/errors.ts';
@@ -17,14 +20,14 @@ import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { NULL_ARRAY } from '../../../commands/access/blocking.ts';
 import type { ReplyReceiver } from '../../../commands/command.ts';
-import { tracksReads } from '../../../commands/command-keys.ts';
+import { isSeparable, tracksReads } from '../../../commands/command-keys.ts';
 import { recheckPermission } from '../../../commands/permissions.ts';
 import {
   leaderReadFailedReply,
   replyOf,
   writeFailedReply,
 } from '../../../commands/replies/error-replies.ts';
-import type { Reply } from '../../../commands/replies/reply.ts';
+import { isStreamed, type Reply } from '../../../commands/replies/reply.ts';
 import { declaredKeys } from '../../../commands/run-commands.ts';
 import { unsupportedCommandOf } from '../../../commands/scripts/eval.ts';
 import { RUNS_ACROSS_GROUPS } from '../../../commands/scripts/script-cache.ts';
@@ -40,6 +43,7 @@ import { SINGLE_SLOT_ONLY } from '../../../commands/transactions/transaction-run
 import { runTrial } from '../../../commands/transactions/trial-run.ts';
 import { sleep } from '../../../host/host.ts';
 import {
+  keyspaceAt,
   type Payload,
   type SubmittedOutcome,
   TRANSACTION_BYTES_MAX,
@@ -65,6 +69,8 @@ const PROMPT_ATTEMPTS = 3;
 const LATE_ATTEMPTS_MAX = 2;
 /** The pause after a leader has refused slots that this node would admit. */
 const TOPOLOGY_PAUSE_MS = 50;
+/** The interval at which a command checks whether the commands behind it are still open. */
+const OPEN_POLL_MS = 10;
 const STILL_MOVING = new KvorumError(
   'KEYSPACE_GATHERING',
   'the slots of the keyspace are still moving',
@@ -87,6 +93,14 @@ export function runOnLeader(
 ): MaybePromise<Reply> {
   return new LeaderCall(call, work).attempt(receiver);
 }
+
+/** Runs a command on this node when the earlier commands of its client queue have finished. */
+export function runInTurn(call: ClientCall, run: DirectRun): MaybePromise<Reply> {
+  return call.proposal?.whenFirst()?.then(() => run(call)) ?? run(call);
+}
+
+type DirectRun = NonNullable<LeaderWork['runDirectly']>;
+type FailedOutcome = Exclude<SubmittedOutcome, { kind: 'executed' | 'direct' }>;
 
 class LeaderCall implements TransactionRequest, Replay {
   readonly call: ClientCall;
@@ -134,6 +148,20 @@ class LeaderCall implements TransactionRequest, Replay {
     return this.#work.multi === undefined && this.#work.script === undefined && this.#isReadOnly;
   }
 
+  get isLeaderOptional(): boolean | undefined {
+    return this.#work.isLeaderOptional;
+  }
+
+  /** A command that may turn out to need another group could be overtaken on its keys there. */
+  get isOrderedByKey(): boolean {
+    const { command, keyspace, store } = this.call;
+    const { isPlain, multi, script } = this.#work;
+    if (isPlain) return true;
+    if ((multi ?? script ?? command.keys.find ?? this.#message.otherSlot) !== undefined)
+      return false;
+    return keyspaceAt(store.keyspaces, keyspace)?.order === 'key';
+  }
+
   get otherSlots(): TransactionRequest['otherSlots'] {
     if (this.#message.has(FLAG.isAcrossGroups)) return 'refused';
     if (this.#work.script?.script.runsAcrossGroups && this.#mayCoordinate()) return 'refused';
@@ -167,13 +195,17 @@ class LeaderCall implements TransactionRequest, Replay {
 
   /** Returns the error with which every leader would refuse a second slot. */
   #findSecondSlotRefusal(): KvorumError | undefined {
-    const { keyspace, server, store } = this.call;
-    return server.isSingleSlot ? SINGLE_SLOT_ONLY : store.partitioning.refusal(keyspace);
+    const { command, keyspace, server, store } = this.call;
+    if (server.isSingleSlot) return SINGLE_SLOT_ONLY;
+    const isAdmitted = this.#work.isLeaderOptional && isSeparable(command);
+    return isAdmitted ? undefined : store.partitioning.refusal(keyspace);
   }
 
   #runDirectlyOrFail(refusal: KvorumError): MaybePromise<Reply> {
     const { runDirectly } = this.#work;
-    return runDirectly ? runDirectly(this.call) : Promise.try(() => this.#explain(refusal));
+    return runDirectly
+      ? runInTurn(this.call, runDirectly)
+      : Promise.try(() => this.#explain(refusal));
   }
 
   #send(receiver?: ReplyReceiver): MaybePromise<Reply> {
@@ -236,7 +268,11 @@ class LeaderCall implements TransactionRequest, Replay {
     const { runDirectly } = this.#work;
     assert(runDirectly !== undefined, 'the command can run without a leader');
     this.#directReply = Promise.resolve(this.call).then(runDirectly);
-    return this.#directReply.catch(() => undefined);
+    return this.#directReply.then(
+      // A streamed array reads its keys while the client receives it.
+      (reply) => isStreamed(reply) && this.call.proposal?.holdLater(),
+      () => undefined,
+    );
   }
 
   onOutcome(outcome: SubmittedOutcome | WaitOutcome): void {
@@ -263,13 +299,41 @@ class LeaderCall implements TransactionRequest, Replay {
         return this.#directReply as Promise<Reply>;
       case 'waited':
         return WAITED;
-      case 'failed':
-        return this.#explain(outcome.error);
       default:
         if (outcome.kind === 'not-applied' && this.#mayOutwait(outcome)) return this.#sendAgain();
-        // A transaction that cannot write fails like a read, which clients retry.
-        return this.#isReadOnly ? leaderReadFailedReply(outcome) : writeFailedReply(outcome);
+        return this.#mayFallBack(outcome) ? this.#fallBack(outcome) : this.#replyOfFailure(outcome);
     }
+  }
+
+  #replyOfFailure(outcome: FailedOutcome): Reply {
+    if (outcome.kind === 'failed') return this.#explain(outcome.error);
+    // A transaction that cannot write fails like a read, which clients retry.
+    return this.#isReadOnly ? leaderReadFailedReply(outcome) : writeFailedReply(outcome);
+  }
+
+  /** Whether the command has had no effect, and might succeed without the leader. */
+  #mayFallBack(outcome: FailedOutcome): boolean {
+    const { keyspace, store } = this.call;
+    if (!this.#work.isLeaderOptional) return false;
+    if (outcome.kind === 'failed') return hasCode(outcome.error, 'VALUE_TOO_LARGE');
+    if (keyspaceAt(store.keyspaces, keyspace)?.isLinearizable) return false;
+    return outcome.kind === 'not-applied' ? outcome.why?.code !== 'OVERLOADED' : this.#isReadOnly;
+  }
+
+  /** Runs the command on this node, unless that would break the order of its connection. */
+  async #fallBack(outcome: FailedOutcome): Promise<Reply> {
+    const { proposal, server, session, store } = this.call;
+    if (proposal !== undefined) {
+      await proposal.whenFirst();
+      while (proposal.isOvertaken() === undefined) await sleep(server.clock, OPEN_POLL_MS);
+      // The commands of a pipeline must not time out one after the other.
+      const endMs = proposal.deadlineMs + server.limits.silentWaitMsMax;
+      const isLate = outcome.kind !== 'failed' && server.clock.monotonicMs() > endMs;
+      if (isLate || proposal.isOvertaken()) return this.#replyOfFailure(outcome);
+    }
+    // The client may have given up and written elsewhere.
+    if (session.isClosed || store.gate.afterStop) return this.#replyOfFailure(outcome);
+    return (this.#work.runDirectly as DirectRun)(this.call);
   }
 
   /** A client that is ready to block also waits for a leader that is too busy. */
@@ -327,7 +391,10 @@ class LeaderCall implements TransactionRequest, Replay {
 
   /** Only the leader has refused the slots, so one of the two nodes is about to get a topology. */
   async #awaitTopology(): Promise<Reply> {
-    if (this.#isOutOfTime()) throw STILL_MOVING;
+    if (this.#isOutOfTime()) {
+      if (this.#work.isLeaderOptional) return this.#runDirectlyOrFail(STILL_MOVING);
+      throw STILL_MOVING;
+    }
     const { server, session } = this.call;
     await sleep(server.clock, TOPOLOGY_PAUSE_MS);
     // The client has probably given up, or this node is stopping.

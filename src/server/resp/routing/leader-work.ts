@@ -27,6 +27,10 @@ export interface LeaderWork {
    * Runs the command on this node if there is no majority, or if it may not span slots.
    */
   readonly runDirectly?: ((call: ClientCall) => MaybePromise<Reply>) | undefined;
+  /** Whether runDirectly() also takes over if the command is too large, or no leader runs it. */
+  readonly isLeaderOptional?: boolean;
+  /** Whether the command may run beside the adjacent plain commands of other replica groups. */
+  readonly isPlain?: boolean;
 }
 
 export interface QueuedWork {

@@ -1,0 +1,244 @@
+// Runs MGET and EXISTS atomically without a leader. A _look_ starts the quorum reads of all keys at
+// one instant. A key is proven to have had its value at that instant in one of two ways:
+//
+// - Its local copy was read at that instant, and the other replicas have confirmed the version. No
+//   committed transaction is missing from such a copy, because its keys are marked on a majority
+//   until it is applied (replication/replica/key-marks.ts).
+// - The previous look, which ended before that instant, has found the same version. This is the
+//   double collect of Afek et al.: "Atomic Snapshots of Shared Memory" (JACM 1993).
+//
+// A command without a proof after two looks goes to the leader. Consecutive reads of a connection
+// form a round, whose looks share an instant, so they keep their order without waiting for each
+// other. Each keeps its place in the client queue meanwhile, which holds back later commands.
+
+import type { MaybePromise } from '../../../base/maybe-promise.ts';
+import { KeyAccess, newestOf } from '../../../commands/access/key-access.ts';
+import { readFailedReply } from '../../../commands/replies/error-replies.ts';
+import { isError, type Reply } from '../../../commands/replies/reply.ts';
+import { listedValueReply, valueReply } from '../../../commands/strings/strings.ts';
+import {
+  BatchedRequests,
+  descends,
+  type GetOutcome,
+  type KeyList,
+  type KeyOutcome,
+  type VersionVector,
+} from '../../../node/store.ts';
+import { type ClientCall, SENT } from '../state/client-call.ts';
+import type { ClientCommand } from './client-command.ts';
+
+/** The reads of a round start at once, so their number must be small for admission control. */
+const ROUND_KEYS_MAX = 1_024;
+/** A command with larger values goes to the leader, which limits the memory of a pipeline. */
+const VALUE_BYTES_MAX = 1024 * 1024;
+const LOOKS_MAX = 2;
+
+/** How a command turns the outcome of each key into an item, and the items into its reply. */
+interface ReplyRule {
+  itemOf(outcome: GetOutcome): Reply;
+  combine(items: readonly Reply[]): Reply;
+}
+
+const COUNT: ReplyRule = {
+  itemOf: (outcome) =>
+    outcome.kind === 'no-answer' ? readFailedReply(outcome) : Number(outcome.kind === 'found'),
+  combine: (items) => items.filter((item) => item === 1).length,
+};
+const RULES = new Map<string, ReplyRule>([
+  ['get', { itemOf: valueReply, combine: (items) => items[0] as Reply }],
+  ['mget', { itemOf: listedValueReply, combine: (items) => items }],
+  ['exists', COUNT],
+  ['touch', COUNT],
+]);
+
+type RunOnLeader = (call: ClientCall, command: ClientCommand) => MaybePromise<Reply>;
+
+/** By client queue, the last round, while it has not begun. */
+const openRounds = new WeakMap<object, Round>();
+
+export function isInstantRead(name: string, args: readonly Buffer[]): boolean {
+  return RULES.has(name) && args.length - 1 <= ROUND_KEYS_MAX;
+}
+
+/** Passes the reply to `command` later. The command must have a place in its client queue. */
+export function readAtOneInstant(
+  call: ClientCall,
+  command: ClientCommand,
+  runOnLeader: RunOnLeader,
+): Reply {
+  let round = openRounds.get(command.queue);
+  if (round === undefined || !round.hasRoomFor(command)) {
+    round = new Round(command, runOnLeader);
+    openRounds.set(command.queue, round);
+  }
+  round.add(call, command);
+  return SENT;
+}
+
+class Round {
+  readonly #runOnLeader: RunOnLeader;
+  readonly #reads: InstantRead[] = [];
+  #keyCount = 0;
+  /** The number of commands whose current look has not ended, and what to call after the last. */
+  #lookingCount = 0;
+  #onLooked: (() => void) | undefined;
+
+  constructor(first: ClientCommand, runOnLeader: RunOnLeader) {
+    this.#runOnLeader = runOnLeader;
+    void this.#run(first);
+  }
+
+  hasRoomFor({ args, number }: ClientCommand): boolean {
+    const isNext = this.#reads.at(-1)?.command.number === number - 1;
+    return isNext && this.#keyCount + args.length - 1 <= ROUND_KEYS_MAX;
+  }
+
+  add(call: ClientCall, command: ClientCommand): void {
+    this.#reads.push(new InstantRead(call, command, this));
+    this.#keyCount += call.args.length - 1;
+  }
+
+  noteLooked(): void {
+    if (--this.#lookingCount === 0) this.#onLooked?.();
+  }
+
+  async #run(first: ClientCommand): Promise<void> {
+    // Even without earlier commands, this lets the commands that have arrived together join.
+    await first.whenFirst();
+    if (openRounds.get(first.queue) === this) openRounds.delete(first.queue);
+    const reads = this.#reads;
+    for (let looks = 0; looks < LOOKS_MAX && reads[0]?.mayLook; looks++) {
+      await this.#look();
+      // A single quorum read is atomic by itself.
+      const needsProof = this.#keyCount > 1;
+      while (reads[0]?.mayLook && (reads[0].isProven || !needsProof)) reads.shift()?.answer();
+    }
+    for (const read of reads) this.#sendToLeader(read);
+  }
+
+  #sendToLeader({ call, command }: InstantRead): void {
+    let reply: MaybePromise<Reply>;
+    try {
+      reply = this.#runOnLeader(call, command);
+    } catch (thrown) {
+      reply = Promise.reject(thrown);
+    }
+    if (reply !== SENT) command.onReply(reply);
+  }
+
+  #look(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#onLooked = resolve;
+      this.#lookingCount = this.#reads.length;
+      for (const read of this.#reads) read.look();
+    });
+  }
+}
+
+class InstantRead implements KeyList {
+  readonly call: ClientCall;
+  readonly command: ClientCommand;
+  readonly count: number;
+  readonly needsVersions: boolean;
+  readonly #round: Round;
+  readonly #rule: ReplyRule;
+  readonly #items: Reply[];
+  readonly #outcomes: GetOutcome[];
+  /** The versions of the keys that the last look has not read at its instant. */
+  #versions: (VersionVector | undefined)[] | undefined;
+  #isConsistent = false;
+  /** Whether a key has no quorum, so that the command fails whatever the other keys have. */
+  #isUnanswered = false;
+  #needsLeader = false;
+  #openCount = 0;
+  #valueBytes = 0;
+
+  constructor(call: ClientCall, command: ClientCommand, round: Round) {
+    this.call = call;
+    this.command = command;
+    this.count = call.args.length - 1;
+    this.needsVersions = call.isTracked;
+    this.#round = round;
+    this.#rule = RULES.get(call.command.name) as ReplyRule;
+    this.#items = new Array(this.count);
+    this.#outcomes = new Array(this.count);
+  }
+
+  /** While slots migrate, quorum reads can see a part of a transaction across groups. */
+  get mayLook(): boolean {
+    const { keyspace, store } = this.call;
+    return !this.#needsLeader && !store.partitioning.migratesAcrossGroups(keyspace);
+  }
+
+  get isProven(): boolean {
+    return this.#isConsistent || this.#isUnanswered;
+  }
+
+  look(): void {
+    const { call } = this;
+    const requests = new BatchedRequests(call.store, call.keyspace, this);
+    this.#isConsistent = true;
+    this.#valueBytes = 0;
+    // The loop counts as a request, because an outcome may arrive at once.
+    this.#openCount = 1;
+    for (let index = 0; index < this.count && this.isWanted(); index++) {
+      if (call.isTracked) call.effects.beforeRead(call, this.keyAt(index));
+      this.#openCount += 1;
+      requests.read(index);
+      if (requests.isFull) this.#needsLeader = true;
+    }
+    this.#endRequest();
+  }
+
+  keyAt(index: number): Buffer {
+    return this.call.args[index + 1] as Buffer;
+  }
+
+  isWanted(): boolean {
+    return !this.#needsLeader && !this.#isUnanswered;
+  }
+
+  onOutcome(index: number, outcome: KeyOutcome | undefined, isConfirmed: boolean): void {
+    if (outcome?.kind === 'failed') this.#needsLeader = true;
+    else if (outcome !== undefined && this.isWanted()) {
+      this.#record(index, outcome as GetOutcome, isConfirmed);
+    }
+    this.#endRequest();
+  }
+
+  #record(index: number, outcome: GetOutcome, isConfirmed: boolean): void {
+    if (outcome.kind === 'no-answer') this.#isUnanswered = true;
+    else if (!isConfirmed) {
+      const earlier = this.#versions?.[index];
+      const isSame = earlier !== undefined && areEqual(earlier, outcome.context);
+      // An expiry changes the outcome, but not the version.
+      if (!isSame || this.#outcomes[index]?.kind !== outcome.kind) this.#isConsistent = false;
+      (this.#versions ??= [])[index] = outcome.context;
+    }
+    this.#outcomes[index] = outcome;
+    this.#items[index] = this.#rule.itemOf(outcome);
+    this.#valueBytes += newestOf(outcome)?.value.length ?? 0;
+    if (this.#valueBytes > VALUE_BYTES_MAX && this.count > 1) this.#needsLeader = true;
+  }
+
+  #endRequest(): void {
+    if (--this.#openCount === 0) this.#round.noteLooked();
+  }
+
+  /** Reports the effects of the last look, and passes on its reply. */
+  answer(): void {
+    const access = new KeyAccess(this.call);
+    let failure: Reply | undefined;
+    for (let index = 0; index < this.count; index++) {
+      const outcome = this.#outcomes[index];
+      if (outcome === undefined) continue;
+      access.recordRead(this.keyAt(index), outcome);
+      if (isError(this.#items[index] as Reply)) failure ??= this.#items[index];
+    }
+    this.command.onReply(failure ?? this.#rule.combine(this.#items));
+  }
+}
+
+function areEqual(one: VersionVector, other: VersionVector): boolean {
+  return descends(one, other) && descends(other, one);
+}
