@@ -18,6 +18,7 @@ import { MACHINE_MUTANTS } from './machine-mutants.ts';
 import { MARK_MUTANTS } from './mark-mutants.ts';
 import { MOVE_MUTANTS } from './move-mutants.ts';
 import type { Mutant } from './mutant.ts';
+import { ORDER_MUTANTS } from './order-mutants.ts';
 import { PAGE_MUTANTS } from './page-mutants.ts';
 import { PARTITION_MUTANTS } from './partition-mutants.ts';
 import { QUEUE_MUTANTS } from './queue-mutants.ts';
@@ -43,6 +44,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...COMMIT_MUTANTS,
   ...CONSUMER_MUTANTS,
   ...COORDINATION_MUTANTS,
+  ...ORDER_MUTANTS,
   ...EVICTION_MUTANTS,
   ...KEYSPACE_MUTANTS,
   ...LOCK_MUTANTS,

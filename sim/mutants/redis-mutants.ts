@@ -29,8 +29,8 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'a pipelined command overtakes the commands of another replica group',
     file: 'src/leader/routing/router.ts',
-    text: ' && !isOneGroup && !areReads) break;',
-    becomes: ' && false) break;',
+    text: ' && !isOneGroup && !areOrderedByKey',
+    becomes: ' && false',
   },
   {
     name: 'a blocked client keeps waiting after its user has lost the key',
@@ -89,7 +89,7 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'a plain command does not wait for an open script',
     file: 'src/server/resp/connection/command-order.ts',
-    text: "return claim === 'ordered' || this.#admittedTransactions === 0;",
+    text: "return claim === 'ordered' || onAnyKey === 0;",
     becomes: 'return true;',
   },
   {

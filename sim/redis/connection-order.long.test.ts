@@ -99,6 +99,8 @@ test('every node suggests order = "key" for a keyspace that pays for order', asy
       .running()
       .flatMap((node) => node.warnings().filter(({ kind }) => kind === 'order'));
   };
+  deepEqual(listAdvice(), []);
+  for (const each of cluster.running()) each.partitionPolicy.start();
   const increments = repeat(600, () => [`INCR ${far}n`, `INCR ${near}n`]);
   for (let round = 0; round < 3 && listAdvice().length === 0; round++) {
     await countBatches(s, 'n1', increments);

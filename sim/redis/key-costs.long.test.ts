@@ -1,9 +1,11 @@
 // Counts the messages of commands that need no leader: each key costs what it costs in a pipeline
-// of GETs or SETs, and a pipeline on one key takes no more rounds than its order requires.
+// of GETs or SETs, and a pipeline on one key takes no more rounds than its order requires. With the
+// default order, MSET needs a leader, and MGET may read twice.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Node } from '../../src/node/node.ts';
+import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { Hedger } from '../../src/replication/quorum/hedger.ts';
 import type { Word } from './redis-client.ts';
 import { CostScenario } from './test-cost-scenario.ts';
@@ -14,7 +16,7 @@ const repeat = <Item>(length: number, item: Item) => Array.from({ length }, () =
 
 for (const size of [3, 6]) {
   test(`the messages of plain commands on ${size} nodes`, async (t) => {
-    const s = await CostScenario.start(size);
+    const s = await CostScenario.start(size, { keyspace: { ...DEFAULT_KEYSPACE, order: 'key' } });
     const node = s.cluster.node('n1') as Node;
     const client = s.cluster.connect('n1');
     // A hedge would add messages at random.
@@ -91,6 +93,19 @@ for (const size of [3, 6]) {
     });
   });
 }
+
+test('a pipeline of atomic reads takes one message on a replica of their keys', async (t) => {
+  const s = await CostScenario.start(3);
+  const client = s.cluster.connect('n1');
+  t.mock.method(Hedger.prototype, 'watch', () => undefined);
+  await s.world.settle(client.sendTogether(forKeys('SET', 'v')));
+  await s.world.runFor(50);
+  const reads = [['EXISTS', ...KEYS], ['GET', 'k0'], ...repeat(2, ['MGET', ...KEYS])];
+  const costs = await s.costsOf(async () => {
+    equal((await s.world.settle(client.sendTogether(reads)))[0], 20);
+  });
+  equal(costs.get('n1')?.messages, 1);
+});
 
 test('a batched read does not trust a collection that other replicas have replaced', async () => {
   const s = await CostScenario.start(3);

@@ -1,7 +1,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { shown, TestConnection } from '../../../test/support/server/test-connection.ts';
-import { TestPlainRequests, TestStore } from '../../../test/support/server/test-store.ts';
+import {
+  TestPlainRequests,
+  TestStore,
+  withKeyOrder,
+} from '../../../test/support/server/test-store.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { WriteOutcome, WriteRequest } from '../../node/store.ts';
 
@@ -27,11 +31,11 @@ const words = (...texts: string[]) => texts.map((text) => Buffer.from(text));
 const pairs = Array.from({ length: 1_000 }, (_, i) => [`k${i}`, `${i}`]).flat();
 const keys = pairs.filter((_, index) => index % 2 === 0);
 
-describe('a command over many keys', () => {
+describe('a command that runs key by key', () => {
   it('retries the keys that were rejected because of overload', async () => {
     const overloaded = new KvorumError('OVERLOADED', 'no place', 'Later.');
     const store = new RefusingStore(overloaded, (tried) => tried % 3 === 0);
-    const client = new TestConnection(store);
+    const client = new TestConnection(withKeyOrder(store));
     assert.equal(shown(await client.runWords(words('MSET', ...pairs))), '+OK');
     assert.equal(await client.runWords(words('EXISTS', ...keys)), 1_000);
     assert.equal(await client.runWords(words('DEL', ...keys, ...keys)), 1_000);
@@ -40,7 +44,7 @@ describe('a command over many keys', () => {
   it('reports how many keys were written if the disk fills up midway', async () => {
     const full = new KvorumError('DISK_FULL', 'no space', 'Free some.');
     const store = new RefusingStore(full, (tried) => tried > 300);
-    const client = new TestConnection(store);
+    const client = new TestConnection(withKeyOrder(store));
     const reply = String(shown(await client.runWords(words('MSET', ...pairs))));
     assert.match(
       reply,
@@ -59,7 +63,7 @@ describe('a command over many keys', () => {
     let offered = 0;
     plain.takes = () => ++offered % 3 > 0;
     plain.isWrong = () => offered % 5 === 0;
-    const client = new TestConnection(store);
+    const client = new TestConnection(withKeyOrder(store));
     let isDone = false;
     const confirmAll = async () => {
       for (const answer of plain.unanswered.splice(0)) await answer();
@@ -74,7 +78,7 @@ describe('a command over many keys', () => {
   });
 
   it('replies in key order, however large the values are', async () => {
-    const client = new TestConnection(new TestStore());
+    const client = new TestConnection(withKeyOrder(new TestStore()));
     const values = keys.map((key, i) => Buffer.alloc(i % 100 < 3 ? 1024 * 1024 : 8, key));
     for (const [i, key] of keys.entries()) {
       await client.runWords([...words('SET', key), values[i] as Buffer]);
@@ -86,7 +90,7 @@ describe('a command over many keys', () => {
   });
 
   it('yields to other clients', async () => {
-    const client = new TestConnection(new TestStore());
+    const client = new TestConnection(withKeyOrder(new TestStore()));
     const many = Array.from({ length: 50_000 }, (_, i) => Buffer.from(`k${i}`));
     let ticks = 0;
     let isDone = false;

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { shown, TestConnection } from '../../../test/support/server/test-connection.ts';
 import { NodeStore } from '../../../test/support/server/test-node-store.ts';
+import { withKeyOrder } from '../../../test/support/server/test-store.ts';
 
 describe('GET, SET, MGET, MSET', () => {
   const transcript: readonly (readonly [line: string, reply: unknown])[] = [
@@ -60,7 +61,7 @@ describe('a write that reached too few nodes', () => {
   ] as const;
   for (const [kind, text] of ordered) {
     it(`reports ${kind} with an error prefix that clients understand`, async () => {
-      const store = new NodeStore();
+      const store = withKeyOrder(new NodeStore());
       const client = new TestConnection(store);
       for (const line of ['SET a 1', 'SET a 1 NX', 'DEL a', 'MSET a 1']) {
         store.nextWrites = [{ kind, needed: 2, got: 1 }];
@@ -80,14 +81,16 @@ describe('a write that reached too few nodes', () => {
 
   it('never claims that nothing was written if part of an MSET was', async () => {
     const store = new NodeStore();
-    store.nextWrites = [{ kind: 'not-applied', needed: 2, got: 1 }];
+    const failure = { kind: 'not-applied', needed: 2, got: 1 } as const;
+    // The transaction fails, and then the first of the separate writes.
+    store.nextWrites = [failure, failure];
     const reply = shown(await new TestConnection(store).run('MSET a 1 b 2'));
     assert.match(String(reply), /^-ERR indeterminate: some keys .*1 of 2 keys/);
   });
 });
 
 it('a read without a quorum is CLUSTERDOWN, for every key of MGET', async () => {
-  const store = new NodeStore();
+  const store = withKeyOrder(new NodeStore());
   store.nextRead = { kind: 'no-answer', needed: 2, got: 1 };
   for (const line of ['GET a', 'MGET a b', 'EXISTS a', 'TYPE a']) {
     const reply = shown(await new TestConnection(store).run(line));

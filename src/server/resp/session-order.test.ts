@@ -163,8 +163,8 @@ const SLUGGISH_ROWS: typeof ROWS = [
   ],
   [
     'SELECT is not rejected after a long wait',
-    'SET lost 1; SET lost 2; SELECT 1; GET k',
-    'INDETERMINATE INDETERMINATE +OK OVERLOADED',
+    'SET lost 1; SET lost 2; GET lost; SELECT 1',
+    'INDETERMINATE INDETERMINATE OVERLOADED +OK',
   ],
   [
     'a transaction that waited too long is rejected as a whole and ends',

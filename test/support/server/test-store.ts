@@ -34,6 +34,7 @@ import {
   NO_LIMITS,
   type OwnedRange,
   type PreparedReplies,
+  type Proposal,
   type Route,
   type Store,
   type StoredPages,
@@ -104,6 +105,12 @@ export class TestGate implements Gate {
   }
 }
 
+/** Lets a server see all keyspaces of the store with `order = "key"`. */
+export function withKeyOrder<Each extends Store>(store: Each): Each {
+  const value = store.keyspaces.map((keyspace) => ({ ...keyspace, order: 'key' }));
+  return Object.defineProperty(store, 'keyspaces', { value });
+}
+
 export class TestStore implements Store, ClusterInfo {
   readonly cluster: ClusterInfo = this;
   /** The token of all receipts, as in a linearizable keyspace. */
@@ -144,14 +151,20 @@ export class TestStore implements Store, ClusterInfo {
     // Waiters are a part of the log, so sim/redis/ tests them.
     wait: () => ({ outcome: Promise.resolve({ kind: 'waited' }), cancel: () => undefined }),
     submit: (request) => {
-      const outcome = this.#lastTransaction.then(() => this.#execute(request));
-      this.#lastTransaction = Promise.allSettled([outcome]);
-      outcome.then(
-        (each) => request.onOutcome(each),
-        (error) => request.onOutcome({ kind: 'failed', error }),
-      );
+      const turn = (request.proposal as Proposal | undefined)?.whenFirst();
+      if (turn === undefined) this.#submit(request);
+      else void turn.then(() => this.#submit(request));
     },
   };
+
+  #submit(request: TransactionRequest): void {
+    const outcome = this.#lastTransaction.then(() => this.#execute(request));
+    this.#lastTransaction = Promise.allSettled([outcome]);
+    outcome.then(
+      (each) => request.onOutcome(each),
+      (error) => request.onOutcome({ kind: 'failed', error }),
+    );
+  }
 
   async get(request: GetRequest): Promise<GetOutcome> {
     return this.nextRead ?? this.#get(request);
@@ -228,7 +241,10 @@ export class TestStore implements Store, ClusterInfo {
         return this.#write(request);
       },
       pagesOf: (_, id) => this.#pagesOf(id, undoSteps),
-      refusalOf: (slot) => (slot === firstSlot ? undefined : this.partitioning.refusal(keyspace)),
+      refusalOf: (slot) =>
+        slot === firstSlot || execution.isAdmitted
+          ? undefined
+          : this.partitioning.refusal(keyspace),
       load: () => undefined,
       requireLargeTransaction: () => undefined,
       awaitRunningCommands: async () => undefined,

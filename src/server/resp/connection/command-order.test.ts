@@ -8,6 +8,7 @@ const CLAIMS: Record<string, Claim> = {
   r: 'read',
   w: 'write',
   o: 'ordered',
+  s: 'sequenced',
   b: 'barrier',
   p: 'transaction',
   f: 'free',
@@ -68,6 +69,8 @@ const ROWS: readonly (readonly [string, string, ...string[]])[] = [
   ['w a, o a, o a, r a', '0', 'end 0: 1 2', 'end 2:', 'end 1: 3'],
   ['r a, p, o b', '0', 'end 0: 1 2'],
   ['p, r a, o b', '0', 'end 0: 1 2'],
+  ['w a, s, s, p, r b', '0', 'end 0: 1 2 3', 'end 3:', 'end 1:', 'end 2: 4'],
+  ['s, f, s, m', '0 1', 'end 1: 2', 'end 0:', 'end 2: 3'],
   ['p, q, p, f', '0 1', 'end 1: 2', 'end 0:', 'end 2: 3'],
 ];
 

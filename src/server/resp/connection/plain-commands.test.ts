@@ -7,7 +7,11 @@ import { Duplex } from 'node:stream';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { testServer } from '../../../../test/support/server/test-connection.ts';
-import { TestPlainRequests, TestStore } from '../../../../test/support/server/test-store.ts';
+import {
+  TestPlainRequests,
+  TestStore,
+  withKeyOrder,
+} from '../../../../test/support/server/test-store.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import { SharedBudget } from '../../../base/shared-budget.ts';
 import { silentLog } from '../../../host/node-log.ts';
@@ -168,6 +172,7 @@ describe('a pipeline on the fast path', () => {
   ): Promise<Conversation> {
     const client = new Conversation({ inFlightMax: 8 });
     client.store.token = token;
+    if (choices.length % 2 === 0) withKeyOrder(client.store);
     let next = 0;
     const choose = (below: number) => (choices[next++ % choices.length] as number) % below;
     client.plain.takes = () => takes === 'all' || (takes === 'some' && choose(5) > 0);
@@ -302,8 +307,10 @@ describe('fast-path replies', () => {
     equal((await client.finish()).sent, '+OK\r\n+OK\r\n:0\r\n+OK\r\n+OK\r\n');
   });
 
-  it('delay only the commands on their own key', async () => {
-    const client = new Conversation().receive(command('GET', 'a') + command('GET', 'b'));
+  it('delay only the commands on their own key, with order = "key"', async () => {
+    const client = new Conversation();
+    withKeyOrder(client.store);
+    client.receive(command('GET', 'a') + command('GET', 'b'));
     client.receive(command('APPEND', 'a', 'x') + command('GET', 'a') + command('SET', 'c', '1'));
     await client.reply(1);
     await client.endTick();
