@@ -86,6 +86,33 @@ test('machines with four processes have one group for each process', () => {
   checkChange(ring, ring.members.toSpliced(8, 4));
 });
 
+test('a machine whose first process joins before the others ends with one group for each', () => {
+  const describe = (number: number) => ({ host: `h${number >> 2}` });
+  const ring = new ChangingRing(membersOf(12, describe));
+  for (let nodes = 16; nodes <= 48; nodes += 4) {
+    checkChange(ring, membersOf(nodes - 3, describe));
+    checkChange(ring, membersOf(nodes, describe));
+  }
+});
+
+for (const racks of [2, 3, 4]) {
+  test(`${racks} racks have one group for each node whenever they become equal again`, () => {
+    const describe = (number: number) => ({ rack: `r${number % racks}` });
+    const ring = new ChangingRing(membersOf(racks, describe));
+    const changeTo = (members: readonly Member[]) => {
+      const groupsPerNode = members.length % racks === 0 ? 1 : 2.5;
+      checkChange(ring, members, { ...UNEQUAL_NODES, groupsPerNode });
+    };
+    for (let nodes = racks + 1; nodes <= 16; nodes++) changeTo(membersOf(nodes, describe));
+    const rng = createSeededRng(1);
+    for (let nodes = 15; nodes >= racks; nodes--) {
+      const inRack = ring.members.filter(({ rack }) => rack === describe(nodes).rack);
+      const leaving = inRack[rng(inRack.length)];
+      changeTo(ring.members.filter((member) => member !== leaving));
+    }
+  });
+}
+
 const UNEQUAL_SHAPES = [
   ['three racks', [3], (number) => ({ rack: `r${number % 3}` })],
   [

@@ -101,10 +101,18 @@ export class CopysetPlanner {
   /**
    * Plans few replica groups at an affordable cost. Among unequal members, a small change may
    * alter many copysets of a new cluster, so the plan may start from the current copysets instead.
+   *
+   * If a new cluster has one copyset for each owner, so has the plan, even at a higher cost. Data
+   * is copied once, whereas a split copyset makes its owner's pipelines span groups for good.
    */
   planChange(): Plan {
     let best = this.planAsNew();
     if (areInterchangeable(this.#membersAt(this.#order))) return best;
+    if (hasOneCopysetPerOwner(best) && !this.isAffordable(best)) {
+      const plan = this.#complete(this.#keepCopysets(1), { avoidsSplits: true });
+      if (plan.copies >= best.copies) return best;
+      if (hasOneCopysetPerOwner(plan)) return plan;
+    }
     for (const count of KEPT_COPYSETS) {
       if (this.isAffordable(best)) break;
       const plan = this.#complete(this.#keepCopysets(count));
@@ -134,12 +142,12 @@ export class CopysetPlanner {
     });
   }
 
-  #complete(drafts: readonly SizedCopyset[]): Plan {
+  #complete(drafts: readonly SizedCopyset[], { avoidsSplits = false } = {}): Plan {
     const { members } = this.#request.ring;
     const order = this.#order;
     const cycle = arrangeCycle(order, members);
     const replications = this.#factors.map(({ replication }) => replication);
-    const copysets = chooseSuccessors(drafts, { members, cycle, replications });
+    const copysets = chooseSuccessors(drafts, { members, cycle, replications, avoidsSplits });
     const lists = copysets.map((copyset) => copyset.members);
     const ranges = this.#priceRanges(lists);
     const listOf = allocateSlots(
@@ -267,6 +275,11 @@ function scaleTo(copysets: readonly SizedCopyset[], total: number): SizedCopyset
     slotsLeft -= size;
     return size > 0 ? [{ members, size }] : [];
   });
+}
+
+function hasOneCopysetPerOwner({ assignment }: Plan): boolean {
+  const { lists, order } = assignment.copysets as Copysets;
+  return lists.length === order.length;
 }
 
 /** Whether the members have the same capacity and rack, and each has its own host. */

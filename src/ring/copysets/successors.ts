@@ -12,6 +12,8 @@ import { walkCopyset } from '../cycle.ts';
 import { selectList } from '../preference-list.ts';
 import type { Replication } from '../replica-rule.ts';
 import type { Member } from '../ring.ts';
+import { type Draft, membersOf, type Substitution, substitute } from './draft.ts';
+import { PathBalancer } from './path-balancer.ts';
 import { ReplicaLoads } from './replica-loads.ts';
 
 /** Ends the search if the rules for hosts and racks permit no balance. */
@@ -28,29 +30,14 @@ export interface SuccessorOptions {
   readonly cycle: readonly number[];
   /** The replication factors in ascending order. */
   readonly replications: readonly Replication[];
-}
-
-interface Draft {
-  /** The owner, and the primaries for the smaller replication factors. */
-  readonly fixed: readonly number[];
-  /** The further primaries for the replication factor that is being balanced. */
-  readonly added: readonly number[];
-  /** The members that take precedence over the cycle. */
-  readonly preferred: readonly number[];
-  size: number;
-}
-
-interface Substitution {
-  readonly draft: Draft;
-  readonly from: number;
-  readonly to: number;
-  readonly slots: number;
+  /** Whether whole copysets are balanced first (path-balancer.ts), which copies more. */
+  readonly avoidsSplits: boolean;
 }
 
 /** Completes and balances copysets. Each owner keeps its number of slots. */
 export function chooseSuccessors(
   copysets: readonly SizedCopyset[],
-  { members, cycle, replications }: SuccessorOptions,
+  { members, cycle, replications, avoidsSplits }: SuccessorOptions,
 ): SizedCopyset[] {
   let drafts = copysets.map(({ members: preferred, size }): Draft => {
     return { fixed: preferred.slice(0, 1), added: [], preferred, size };
@@ -64,16 +51,13 @@ export function chooseSuccessors(
       loads.add(primaries, draft.size);
       return { ...draft, fixed, added: primaries.filter((member) => !fixed.includes(member)) };
     });
+    if (avoidsSplits) new PathBalancer(drafts, loads, cycle).balance();
     new Balancer(drafts, loads, cycle).balance();
   }
   return [...Map.groupBy(drafts, nameDraft).values()].map((equal) => {
     const size = equal.reduce((sum, draft) => sum + draft.size, 0);
     return { members: membersOf(equal[0] as Draft), size };
   });
-}
-
-function membersOf({ fixed, added }: Draft): number[] {
-  return [...fixed, ...added];
 }
 
 /** Returns a string that is equal for drafts with the same owner and the same replica groups. */
@@ -172,8 +156,4 @@ class Balancer {
     const { rule } = this.#loads;
     return selectList(membersOf(substitute(substitution)), rule).primaries.length === rule.n;
   }
-}
-
-function substitute({ draft, from, to, slots }: Substitution): Draft {
-  return { ...draft, added: draft.added.with(draft.added.indexOf(from), to), size: slots };
 }
