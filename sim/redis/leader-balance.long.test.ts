@@ -281,3 +281,18 @@ test('the leadership returns to the central data center', async () => {
   deepEqual([countLed(s)[2], countTransfers(s)], [0, 2]);
   await stop();
 });
+
+test('the leadership follows clients into their data center, whichever node they use', async () => {
+  const dataCenters = ['east', 'east', 'west'];
+  const keyspaces = [{ ...DEFAULT_KEYSPACE, n: 2, copies: { east: 1, west: 1 } }];
+  const s = await RedisScenario.begin({ ...OPTIONS, dataCenters, keyspaces });
+  const eastern = s.cluster.holders('0/hits').find((name) => name !== 'n3');
+  const listLeaders = () => s.cluster.names.filter((_, at) => countLed(s)[at] === 1);
+  equal(await s.send('n3', 'INCR', 'hits'), 1);
+  deepEqual(listLeaders(), ['n3']);
+  for (let count = 2; count < 150; count++) {
+    equal(await s.send(eastern === 'n1' ? 'n2' : 'n1', 'INCR', 'hits'), count);
+    await s.world.runFor(100);
+  }
+  deepEqual(listLeaders(), [eastern]);
+});

@@ -15,7 +15,7 @@ export interface Candidate {
   readonly delayMs: number;
   /** Number of the group's slots for which cluster clients are sent to the member. */
   readonly ownedSlots: number;
-  /** Number of recent commands that came from the member. Only a leader knows it. */
+  /** Number of recent commands that count for the member. Only a leader knows it. */
   readonly commands: number;
 }
 

@@ -23,13 +23,14 @@ export class Situations {
     const { self } = view;
     const plan = this.#planOf(group);
     const members = plan?.primaries ?? group.id.members;
+    const commands = commandCounts && this.#creditToOwners(commandCounts, plan);
     const live = members.filter(group.view.isAlive).map((member) => ({
       member,
       dataCenter: view.dataCenterOf(member),
       isDiskFull: member === self ? engine.condition().state !== 'open' : view.isDiskFull(member),
       delayMs: view.delayMsOf(member),
       ownedSlots: plan?.slotsByOwner.get(member) ?? 0,
-      commands: commandCounts?.get(member) ?? 0,
+      commands: commands?.get(member) ?? 0,
     }));
     return {
       self,
@@ -51,6 +52,26 @@ export class Situations {
 
   hasSlots(group: Group): boolean {
     return this.#planOf(group) !== undefined;
+  }
+
+  /**
+   * If the owners are in several data centers, the commands of any other node count for the owners
+   * in its data center, which it reaches without crossing a slow link.
+   */
+  #creditToOwners(
+    commandCounts: ReadonlyMap<MemberIndex, number>,
+    plan: Readonly<GroupPlan> | undefined,
+  ): ReadonlyMap<MemberIndex, number> {
+    const { view } = this.#context;
+    const owners = Map.groupBy(plan?.slotsByOwner.keys() ?? [], (each) => view.dataCenterOf(each));
+    if (owners.size <= 1) return commandCounts;
+    const credited = new Map(commandCounts);
+    for (const [sender, count] of commandCounts) {
+      const nearby = owners.get(view.dataCenterOf(sender)) ?? [];
+      if (nearby.includes(sender)) continue;
+      for (const owner of nearby) credited.set(owner, (credited.get(owner) ?? 0) + count);
+    }
+    return credited;
   }
 
   #planOf({ id, view: { isAlive } }: Group): Readonly<GroupPlan> | undefined {
