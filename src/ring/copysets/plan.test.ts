@@ -95,6 +95,14 @@ test('a machine whose first process joins before the others ends with one group 
   }
 });
 
+test('processes that join one at a time have one group each', () => {
+  const describe = (number: number) => ({ host: `h${number >> 2}` });
+  const ring = new ChangingRing(membersOf(12, describe));
+  for (let nodes = 13; nodes <= 24; nodes++) {
+    checkChange(ring, membersOf(nodes, describe), { groupsPerNode: 1, copyFactor: 2.5 });
+  }
+});
+
 for (const racks of [2, 3, 4]) {
   test(`${racks} racks have one group for each node whenever they become equal again`, () => {
     const describe = (number: number) => ({ rack: `r${number % racks}` });
