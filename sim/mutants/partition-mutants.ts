@@ -48,7 +48,25 @@ export const PARTITION_MUTANTS: readonly Mutant[] = [
   {
     name: 'a served watcher lets later waiters take its element',
     file: 'src/leader/execution/wakeups.ts',
-    text: ' && !waitOf(waiter.proposal)?.keepsPlace',
+    text: 'if (!isSharedNeed(queue.need)) break;',
+    becomes: '',
+  },
+  {
+    name: 'a command overtakes a client that waits across groups',
+    file: 'src/leader/execution/batch-run.ts',
+    text: "this.describeWaiters(name) === 'unserved'",
+    becomes: 'false',
+  },
+  {
+    name: 'a coordinator ignores the reservation of a key',
+    file: 'src/leader/cross-group/reserved-keys.ts',
+    text: "waiters === 'unserved' || ",
+    becomes: '',
+  },
+  {
+    name: 'a coordinated batch pops what it has pushed for a blocked client',
+    file: 'src/leader/cross-group/reserved-keys.ts',
+    text: ' || this.#woken.has(name)',
     becomes: '',
   },
   {

@@ -109,6 +109,71 @@ test('a waiter on one key does not overtake an earlier waiter on two groups', as
   equal(String(await s.repliesOf(waiters)), 'b,first,b,second');
 });
 
+test('no later command takes the element of a blocked client', async () => {
+  const rivals = [
+    ['LPOP a'],
+    ['DEL a'],
+    ['BLPOP a 0.05'],
+    ['LMOVE a b LEFT LEFT'],
+    ['MULTI', 'RPUSH a y', 'DEL a b', 'EXEC'],
+  ];
+  for (const command of ['BLPOP a b 0', 'BLMOVE a b LEFT LEFT 0']) {
+    for (const rival of rivals) {
+      const waiter = await s.block('n2', command);
+      const startMs = world.nowMs;
+      await s.pipeline('n3', 'RPUSH a x', ...rival);
+      ok(world.nowMs - startMs < 500, 'the reservation ends when the client is served');
+      match(String(await s.repliesOf([waiter])), /^(a,)?x$/, `${command} and ${rival}`);
+      await s.run('n3', 'DEL a b');
+    }
+  }
+});
+
+test('a coordinated pipeline does not pop what it has pushed for a blocked client', async () => {
+  const pipeline = ['RPUSH a x', 'LPOP b', 'LPOP a', 'LPOP b', 'LLEN a', 'LPOP b'];
+  const client = cluster.connect('n3');
+  for (const command of ['BLPOP a 0', 'BLPOP a b 0']) {
+    const waiter = await s.block('n2', command);
+    const { commits } = countWork();
+    const replies = client.sendTogether(pipeline.map((each) => each.split(' ')));
+    deepEqual(await world.settle(replies), [1, null, null, null, 0, null]);
+    deepEqual(await s.repliesOf([waiter]), [['a', 'x']]);
+    ok(countWork().commits > commits, 'the pipeline is coordinated');
+  }
+  client.close();
+});
+
+test('the readers of all nodes get an entry that is removed at once', async () => {
+  for (const removal of ['DEL b', 'XDEL b 1', 'XADD b MAXLEN 1 2 f w']) {
+    const readers = await blockAll(7, 'XREAD BLOCK 0 STREAMS a b $ $');
+    await s.pipeline('n3', 'XADD b 1 f v', removal);
+    for (const reply of await s.repliesOf(readers)) equal(String(reply), 'b,1-0,f,v');
+    await s.run('n3', 'DEL b');
+  }
+});
+
+test('pushes do not wait for the workers that they wake', async () => {
+  const workers = await blockAll(18, 'BRPOP a b 0');
+  const { commits } = countWork();
+  await s.pipeline('n1', ...workers.map((_, job) => `LPUSH b ${job}`));
+  equal(new Set((await s.repliesOf(workers)).map(String)).size, workers.length);
+  ok(countWork().commits - commits <= 8, 'the workers of a node share a commit');
+});
+
+test('a key is not reserved for long if the other group of its worker is silent', async () => {
+  const holders = cluster.holders('0/a');
+  const silent = cluster.names.filter((name) => !holders.includes(name));
+  const other = Array.from({ length: 100 }, (_, index) => `other${index}`).find((key) => {
+    return cluster.holders(`0/${key}`).filter((name) => silent.includes(name)).length >= 2;
+  });
+  const worker = await s.block(holders[0]!, `BLMOVE a ${other} LEFT LEFT 0`);
+  for (const name of silent) world.node(name).pause();
+  deepEqual(await s.pipeline(holders[1]!, 'RPUSH a x', 'LPOP a'), [1, 'x']);
+  worker.client.close();
+  for (const name of silent) world.node(name).resume();
+  await world.runFor(5_000);
+});
+
 test('elements in both groups at once are not both popped for one waiter', async () => {
   const waiters = await blockAll(1, 'BLPOP a b 0');
   await s.pipeline('n3', 'MULTI', 'RPUSH a x', 'RPUSH b y', 'EXEC');

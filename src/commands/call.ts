@@ -163,6 +163,8 @@ export interface Transaction {
   readonly blocking: 'first' | 'waiting' | undefined;
   /** Throws if the run has been given up. Call it after each pause; see Execution.checkActive(). */
   checkActive(): void;
+  /** Announces the data command that uses the keys from here on. */
+  beginCommand(call: Call): void;
   /** Runs a command that is not a data command, such as INFO or PUBLISH for a script. */
   runServerCommand(call: Call): MaybePromise<Reply>;
 }

@@ -53,6 +53,7 @@ export function runHandler(call: Call): MaybePromise<Reply> {
     databaseAt(environment.node.keyspaces, keyspace) !== transaction.database;
   if (isOutdated) throw DECLINED;
   if (!usesKeys(command)) return transaction.runServerCommand(call);
+  transaction.beginCommand(call);
   // A transaction admits no command with keys that needs more than a Call (needsWholeStore).
   return (command as Command).run?.(call) ?? null;
 }

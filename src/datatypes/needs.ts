@@ -36,6 +36,11 @@ export function countServableCommands(collection: Collection | undefined, need: 
   return stream !== undefined && countEntries(stream, after) > 0 ? ALL : 0;
 }
 
+/** Whether commands with this need only read, so that they take nothing from each other. */
+export function isSharedNeed(need: string): boolean {
+  return need.startsWith(ENTRY_NEED);
+}
+
 /** Returns false if a command with this need is certain to find nothing in the key. */
 export function mayMeetNeed(collection: Collection | undefined, need: string, nowMs: number) {
   if (countServableCommands(collection, need) > 0) return true;

@@ -135,6 +135,16 @@ export interface WaitedKey {
   readonly need: string;
 }
 
+/** How a command is ordered with the blocked commands of its keys. */
+export interface WaiterRule {
+  /** Whether the command waits while a key is reserved for blocked commands. */
+  readonly yields: boolean;
+  /** Whether its writes can end the wait of a blocked command. */
+  readonly wakes: boolean;
+}
+
+export const DEFAULT_WAITER_RULE: WaiterRule = { yields: true, wakes: true };
+
 export interface RunningWait {
   /** Rejects with the errors of a SubmittedOutcome. */
   readonly outcome: Promise<WaitOutcome>;
@@ -209,6 +219,8 @@ export interface Execution {
    * `partition` setting is, and does not make the keyspace unpartitioned.
    */
   isAdmitted?: boolean;
+  /** The runner sets this before each command. */
+  waiterRule?: WaiterRule;
   /** The runner may set this to learn of each use of a key. The key is valid during the call. */
   onKey?: ((key: Buffer) => void) | undefined;
   /**

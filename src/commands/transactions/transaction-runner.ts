@@ -56,6 +56,7 @@ import { isUntouched } from './key-version.ts';
 import { Probe } from './probe.ts';
 import { decodeMessage, FLAG, MESSAGE_KIND, TransactionMessage } from './transaction-message.ts';
 import { TransactionResult } from './transaction-result.ts';
+import { waiterRuleOf } from './waiter-rules.ts';
 
 export interface RunnerDependencies {
   readonly environment: Environment;
@@ -203,7 +204,10 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
     if (script === undefined && isScript(command)) this.#compareLibraries();
     const call = this.callOf(command, args);
     if (script?.script.runsAcrossGroups && !this.isIncomplete) script.script.runsAcrossGroups--;
-    if (message instanceof Probe) return message.run(call);
+    if (message instanceof Probe) {
+      this.beginCommand(call);
+      return message.run(call);
+    }
     if (script !== undefined) return runInTransaction(call, script);
     return this.replySize.collect(runHandler(call));
   }
@@ -330,6 +334,10 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
       transaction: this,
       script: undefined,
     };
+  }
+
+  beginCommand(call: Call): void {
+    if (this.#execution !== undefined) this.#execution.waiterRule = waiterRuleOf(call);
   }
 
   runServerCommand(call: Call): MaybePromise<Reply> {

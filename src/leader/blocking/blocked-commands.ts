@@ -63,7 +63,7 @@ export class BlockedCommands {
     this.#dependencies = dependencies;
     this.#watchers = new KeyWatchers({
       clock: dependencies.clock,
-      watch: (probe, ticket, keepsPlace) => this.#begin(probe, ticket, keepsPlace),
+      watch: (probe, ticket) => this.#begin(probe, ticket, true),
       release: (probe, ticket) => void this.#sendCancellation(probe, ticket),
     });
   }

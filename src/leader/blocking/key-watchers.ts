@@ -6,7 +6,7 @@
 //
 // A watcher reports the state of its key and not a change, so no wake-up is lost. It has the ticket
 // of its queue's first command, and keeps its place until the transactions have ended. The watchers
-// of other nodes therefore do not race for the same element.
+// of other nodes therefore do not race for the same element, and the key stays reserved.
 
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import { LinkedList } from '../../base/linked-list.ts';
@@ -39,7 +39,7 @@ export interface WatchingCommand {
 
 interface WatcherDependencies {
   readonly clock: Clock;
-  watch(probe: WaitRequest, ticket: number, keepsPlace: boolean): RunningWait;
+  watch(probe: WaitRequest, ticket: number): RunningWait;
   /** Gives up the place of a watcher that has been served. */
   release(probe: WaitRequest, ticket: number): void;
 }
@@ -120,19 +120,17 @@ export class KeyWatchers {
     const { clock, release, watch } = this.#dependencies;
     const { countServable } = request.acrossSlots as WaitAcrossSlots;
     const { places } = queue;
-    // Commands that only read take nothing from each other.
-    const keepsPlace = !request.isReadOnly;
     let keptTicket: number | undefined;
     while (places.length > 0) {
       const { ticket } = places[0] as Place;
-      queue.watcher = watch(probe, ticket, keepsPlace);
+      queue.watcher = watch(probe, ticket);
       if (keptTicket !== undefined && keptTicket !== ticket) release(probe, keptTicket);
       const outcome = await queue.watcher.outcome.catch(() => undefined);
       queue.watcher = undefined;
-      keptTicket = keepsPlace && outcome?.kind === 'executed' ? ticket : undefined;
+      keptTicket = outcome?.kind === 'executed' ? ticket : undefined;
       if (outcome?.kind === 'executed') {
         // If the owner of the ticket has left, a client of another node may have waited longer.
-        if (keepsPlace && places[0]?.ticket !== ticket) continue;
+        if (places[0]?.ticket !== ticket) continue;
         await this.#runFirst(places, countServable(outcome.result));
       } else if (outcome?.kind !== 'waited') {
         // If the failure lasts, each command gets the error that applies to it.

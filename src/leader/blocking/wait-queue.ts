@@ -37,7 +37,7 @@ export interface BlockingKey {
   lastArrival: number;
   /** The earliest cluster time at which the key has been seen to expire. */
   expiresAt: number;
-  /** Set from a write of the key until its waiters have run, if a later batch runs them. */
+  /** Set from a write of the key until its waiters have run, if that takes longer than a batch. */
   unserved: UnservedWrite | undefined;
   /** The last transaction that has stopped a waiter, by a lock on any key of that waiter. */
   obstacle: LockHolder | undefined;
@@ -46,9 +46,10 @@ export interface BlockingKey {
 interface UnservedWrite {
   /** The queues that have yet to see the write. */
   readonly queues: Set<WaitQueue>;
-  readonly served: PromiseWithResolvers<void>;
-  /** Whether a large transaction waits for `served`. */
-  isAwaited: boolean;
+  /** Until this monotonic time, the key is reserved for its waiters. */
+  reservedUntilMs: number;
+  /** Set while commands wait until the waiters have run. */
+  awaited: { readonly ended: Promise<void>; end(): void } | undefined;
 }
 
 export class WaitQueue {

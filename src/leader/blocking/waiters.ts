@@ -11,6 +11,9 @@
 // and the waiters behind it are not served. A watcher (key-watchers.ts) is also away after it has
 // been served, while its node takes the element.
 //
+// A key is _reserved_ while its waiters have yet to be served after a write, because they need a
+// lock or are on another node. Other commands on the key wait meanwhile, for a limited time.
+//
 // One review a second, for all waiters together, finds what no command of this leader announces:
 //
 //   a later topology, in which a slot may have moved   all held waiters are sent again
@@ -30,6 +33,8 @@ import { type BlockingKey, listQueues, type Waiter, WaitQueue, Wakeup } from './
 
 /** How long a waiter keeps its place between two of its proposals. */
 const AWAY_MS = 500;
+/** A reservation ends if no waiter is served for this long, as when another group is lost. */
+const RESERVATION_MS = 1_000;
 const REVIEW_MS = 1_000;
 /** More queues than this are woken in portions, so that other commands run in between. */
 const WAKEUPS_AT_ONCE = 128;
@@ -59,6 +64,7 @@ export class Waiters {
     onResult: (_, wakeup) => this.#changed.add((wakeup as Wakeup).waitQueue.key),
   };
   #arrivalCount = 0;
+  #unservedCount = 0;
   /** The number of queues whose `hasWakeup` is set. */
   #wakeupCount = 0;
   /** No key expires before this cluster time. */
@@ -73,6 +79,10 @@ export class Waiters {
     return this.#byName.size;
   }
 
+  get hasUnservedKeys(): boolean {
+    return this.#unservedCount > 0;
+  }
+
   /**
    * Makes a proposal wait, in place of an earlier proposal of its waiter. Without keys it cancels
    * that.
@@ -81,6 +91,7 @@ export class Waiters {
     const { clock, requestMs } = this.#dependencies.context;
     const known = this.#byName.get(nameOf(wait));
     if (wait.keys.length === 0) {
+      if (known?.hasReported) this.#extendReservations(known);
       if (known !== undefined) this.#dismiss(known);
       proposal.finish({ kind: 'waited' });
       return;
@@ -108,12 +119,20 @@ export class Waiters {
     this.wakeAll(waiter.queues.filter(({ first }) => wakesAll || first === waiter));
   }
 
+  /** The command of a watcher has ended, so the next waiter gets its own time. */
+  #extendReservations({ queues }: Waiter): void {
+    for (const { key } of queues) {
+      if (key.unserved === undefined || this.isOverdue(key)) continue;
+      key.unserved.reservedUntilMs = this.#nowMs() + RESERVATION_MS;
+    }
+  }
+
   /** Forgets a proposal that was served, refused or ended. */
   remove(proposal: Proposal): void {
     const waiter = this.findWaiter(proposal);
     if (waiter?.proposal !== proposal) return;
     if (waiter.isHeld) proposal.resumeDeadline(this.#deadlineOf(proposal));
-    if (waitOf(proposal)?.keepsPlace) {
+    if (isWatcher(waiter)) {
       waiter.hasReported = true;
       this.#keepPlace(waiter);
     } else this.#leave(waiter);
@@ -145,22 +164,54 @@ export class Waiters {
 
   noteUnserved(queue: WaitQueue): void {
     if (queue.first === undefined) return;
-    queue.key.unserved ??= { queues: new Set(), served: Promise.withResolvers(), isAwaited: false };
+    if (queue.key.unserved === undefined) {
+      const reservedUntilMs = this.#nowMs() + RESERVATION_MS;
+      queue.key.unserved = { queues: new Set(), reservedUntilMs, awaited: undefined };
+      this.#unservedCount += 1;
+    }
     queue.key.unserved.queues.add(queue);
   }
 
   noteServed(queue: WaitQueue): void {
     const { unserved } = queue.key;
     if (!unserved?.queues.delete(queue) || unserved.queues.size > 0) return;
-    unserved.served.resolve();
+    unserved.awaited?.end();
+    this.#unservedCount -= 1;
     queue.key.unserved = undefined;
   }
 
-  /** Returns a promise if the waiters of a key have yet to see its last write. */
+  /** Whether the key's reservation has ended although its waiters are not served. */
+  isOverdue({ unserved }: BlockingKey): boolean {
+    return unserved !== undefined && unserved.reservedUntilMs <= this.#nowMs();
+  }
+
+  /**
+   * Returns a promise if the waiters of a key have yet to see its last write. It also resolves at
+   * the end of the reservation, after which only the waiters on this leader count.
+   */
   whenServed(name: string): Promise<void> | undefined {
     const unserved = this.#keys.get(name)?.unserved;
-    if (unserved !== undefined) unserved.isAwaited = true;
-    return unserved?.served.promise;
+    if (unserved === undefined) return undefined;
+    const leftMs = unserved.reservedUntilMs - this.#nowMs();
+    if (leftMs <= 0 && unserved.queues.values().some(({ first }) => first && isWatcher(first))) {
+      return undefined;
+    }
+    if (unserved.awaited === undefined) {
+      const { promise: ended, resolve } = Promise.withResolvers<void>();
+      const end = () => {
+        timer.cancel();
+        unserved.awaited = undefined;
+        resolve();
+      };
+      const waitMs = leftMs > 0 ? Math.ceil(leftMs) : RESERVATION_MS;
+      const timer = this.#dependencies.context.clock.after(waitMs, end);
+      unserved.awaited = { ended, end };
+    }
+    return unserved.awaited.ended;
+  }
+
+  #nowMs(): number {
+    return this.#dependencies.context.clock.monotonicMs();
   }
 
   /** Records the expiry time that a probe has found; 0 stands for none. */
@@ -387,6 +438,10 @@ export class Waiters {
     if (isAway) this.wakeAll(waiter.queues);
     else waiter.proposal.finish({ kind: 'waited' });
   }
+}
+
+export function isWatcher({ proposal }: Waiter): boolean {
+  return waitOf(proposal)?.keepsPlace === true;
 }
 
 function nameOf({ sender, ticket }: Wait): string {

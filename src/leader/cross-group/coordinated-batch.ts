@@ -33,6 +33,7 @@ import { type KeyGuard, type Obstacle, WriteSet } from '../write-set/write-set.t
 import { BatchCommit } from './batch-commit.ts';
 import { PREFETCHED_KEYS_MAX } from './batch-plan.ts';
 import { RemoteReads, type RetryCause } from './remote-reads.ts';
+import { ReservedKeys } from './reserved-keys.ts';
 import type { Round } from './round.ts';
 
 /** A batch takes no further proposal once it has written this much. */
@@ -80,6 +81,8 @@ export class CoordinatedBatch implements KeyGuard {
   readonly #reads: RemoteReads;
   readonly #commit: BatchCommit;
   #proposals: readonly Proposal[];
+  /** By the name of a reserved key, when its blocked commands have been served. */
+  readonly #waitersServed = new Map<string, Promise<unknown>>();
   #runs = 0;
   /** Why the last claim() has refused a key. */
   #retryCause: RetryCause = 'failure';
@@ -231,7 +234,8 @@ export class CoordinatedBatch implements KeyGuard {
     const { writeSet } = keys;
     this.#runs += 1;
     const batch = { admission: this, guard: {}, runs: this.#runs };
-    const execution = new TransactionExecution(batch, keys);
+    const reserved = new ReservedKeys(this.#reads.waiters, writeSet);
+    const execution = new TransactionExecution(batch, keys, reserved);
     const mustShrink = this.#runs > RUNS_MAX || this.#reads.bytes >= BATCH_READ_BYTES;
     const kept: Proposal[] = [];
     for (const proposal of this.#proposals) {
@@ -246,10 +250,12 @@ export class CoordinatedBatch implements KeyGuard {
         continue;
       }
       writeSet.beginCommand();
+      reserved.beginTransaction(proposal);
       const running = this.#start(execution, proposal);
       const result = running instanceof Promise ? await running.catch(failureOf) : running;
       if (mustShrink && writeSet.isIncomplete && !this.isLarge) writeSet.obstacle ??= 'large';
       if (this.#finish(writeSet, proposal, result)) kept.push(proposal);
+      reserved.endTransaction();
     }
     this.#proposals = kept;
   }
@@ -285,6 +291,7 @@ export class CoordinatedBatch implements KeyGuard {
     const { obstacle } = writeSet;
     if (obstacle !== undefined || result.kind === 'failed') writeSet.undoCommand();
     if (obstacle === 'large') proposal.refuseAsLarge();
+    else if (obstacle === 'reserved') void this.#yieldToWaiters(proposal, writeSet.lockedName);
     else if (obstacle !== undefined) {
       const { obstacles, records } = this.#reads;
       if (obstacles.get(writeSet.lockedName) === 'conflict') {
@@ -298,6 +305,18 @@ export class CoordinatedBatch implements KeyGuard {
       proposal.hasWritten = writeSet.hasWritten;
     }
     return obstacle === undefined;
+  }
+
+  /** The proposal waits without locks, because the blocked commands may need them. */
+  async #yieldToWaiters(proposal: Proposal, name: string): Promise<void> {
+    const { key, slot } = this.#reads.records.get(name)!.at;
+    const at = { keyspace: proposal.keyspace, slot, key };
+    const served = this.#waitersServed.get(name) ?? this.#dependencies.calls.whenUsable(at);
+    this.#waitersServed.set(name, served);
+    proposal.yieldCount += 1;
+    proposal.queue.refuseAfter(proposal);
+    await served;
+    this.#sendBack(proposal, LARGE_EXTRA_MS);
   }
 
   /** After a pause of the process, the clients may have given up and written elsewhere. */

@@ -65,6 +65,8 @@ export class RemoteReads implements Reads {
   readonly groups = new Map<Group, LockedGroup>();
   /** By name. A command that meets an error fails with it. */
   readonly obstacles = new Map<string, RetryCause | KvorumError>();
+  /** The locked keys that have blocked commands, by name. */
+  readonly waiters = new Map<string, LockedKey['waiters']>();
   readonly #dependencies: RemoteDependencies;
   readonly #options: RemoteOptions;
   /** A slot keeps its first group, so that a head and its pages come from one leader. */
@@ -186,6 +188,7 @@ export class RemoteReads implements Reads {
       const object = decodeObject(locked.object);
       this.adopt(record, object, locked.object.length);
       this.keyBytes += record.itemBytes(0);
+      if (locked.waiters !== undefined) this.waiters.set(record.name, locked.waiters);
       if (purgedTime > 0) this.#purgedTimes.set(record, purgedTime);
       for (const { expiresAt } of object.siblings) {
         if (expiresAt <= leaderNowMs)

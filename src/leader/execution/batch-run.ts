@@ -4,22 +4,28 @@
 //   executed     it has a result, which counts if this run is logged
 //   left         the run is full, so the next batch takes it
 //   refused      it is not admitted, or needs a slow read; its node sends it again
-//   handed over  it is large or needs a locked key (execution/large-transactions.ts)
+//   handed over  it is large or needs a locked or reserved key (execution/large-transactions.ts)
 
 import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
-import type { TransactionRunner } from '../../protocol/execution.ts';
+import { DEFAULT_WAITER_RULE, type TransactionRunner } from '../../protocol/execution.ts';
+import type { LockedKey } from '../../protocol/messages/commit-messages.ts';
 import type { Result } from '../../protocol/messages/log-commands.ts';
 import { Wakeup } from '../blocking/wait-queue.ts';
 import { runPageTask } from '../maintenance/page-tasks.ts';
 import { type Proposal, waitOf } from '../proposals/proposal.ts';
 import type { BatchKeys } from '../write-set/batch-keys.ts';
+import { nameOfKey } from '../write-set/batch-record.ts';
 import type { Obstacle, WriteSet } from '../write-set/write-set.ts';
 import { CommitRequests } from './commit-requests.ts';
 import { isLeading } from './leader-state.ts';
-import { type RunningBatch, TransactionExecution } from './transaction-execution.ts';
+import {
+  type Reservations,
+  type RunningBatch,
+  TransactionExecution,
+} from './transaction-execution.ts';
 import { Wakeups } from './wakeups.ts';
 
 /** A run takes no further proposal once the batch has written or read this much. */
@@ -40,7 +46,7 @@ const PASSED: Result = { kind: 'passed', position: 0 };
 /** A request of a transaction across groups gets its answer when the batch is logged. */
 const UNANSWERED: Result = { kind: 'refused' };
 
-export class BatchRun {
+export class BatchRun implements Reservations {
   readonly keys: BatchKeys;
   readonly writeSet: WriteSet;
   /** The proposals and blocked commands that have a result, in their order. */
@@ -77,7 +83,7 @@ export class BatchRun {
     this.startMs = batch.leader.context.clock.monotonicMs();
     this.#nowMs = this.startMs;
     this.#batch = batch;
-    this.#execution = new TransactionExecution(batch, keys);
+    this.#execution = new TransactionExecution(batch, keys, this);
   }
 
   /** The slots that the commands have used. A slot may occur several times. */
@@ -92,6 +98,23 @@ export class BatchRun {
       if (running instanceof Promise) return this.#continueAfter(proposal, running);
       this.#finish(proposal, running);
     }
+  }
+
+  /** A large transaction gives way to blocked commands when it locks a key. */
+  checkKey(key: Buffer, { yields } = DEFAULT_WAITER_RULE): void {
+    const hasUnserved = this.#batch.leader.waiters.hasUnservedKeys || this.wakeups?.hasUnservedKeys;
+    if (!hasUnserved || !yields || this.writeSet.isLarge) return;
+    const name = nameOfKey(key);
+    if (this.describeWaiters(name) === 'unserved') this.writeSet.stopAtReservedKey(name);
+  }
+
+  /** Returns the state of a key's blocked commands at this point of the run. */
+  describeWaiters(name: string): LockedKey['waiters'] {
+    const { waiters } = this.#batch.leader;
+    const key = waiters.findKey(name);
+    if (key === undefined || waiters.isOverdue(key)) return undefined;
+    const isUnserved = this.wakeups?.isUnserved(key) ?? key.unserved !== undefined;
+    return isUnserved ? 'unserved' : 'idle';
   }
 
   /** Stops the transaction that is running, if any. */
@@ -143,7 +166,7 @@ export class BatchRun {
       if (this.wakeups?.isFull || this.visitedCount === proposals.length) return undefined;
       const proposal = proposals[this.visitedCount] as Proposal;
       const isWakeup = proposal instanceof Wakeup;
-      // If a large transaction waits for the waiters, no later command may keep them unserved.
+      // If a command waits for the waiters, no later command may keep them unserved.
       if (!isWakeup && this.wakeups?.isAwaited) return undefined;
       this.visitedCount += 1;
       if (isWakeup ? proposal.isDone : !admission.admit(proposal, this.#nowMs)) continue;
@@ -173,8 +196,10 @@ export class BatchRun {
           this.commitRequests.take(proposal, command, BATCH_READ_BYTES);
           return UNANSWERED;
         case 'get':
+          this.checkKey(command.key);
           return keys.get(command.slot, command.key);
         case 'write':
+          this.checkKey(command.request.key);
           return keys.write(command.slot, command.request, 'request');
         case 'pages': {
           const result = runPageTask(leader.context, keys, command);
@@ -257,6 +282,7 @@ export class BatchRun {
     const last = this.taken.pop();
     assert(last === proposal, 'only the running proposal leaves a batch');
     if (obstacle === 'locked') this.#waitForLocks(proposal);
+    else if (obstacle === 'reserved') this.#waitForWaiters(proposal);
     // A refusal would cost a large proposal its additional time, so it waits in its own batch.
     else if (obstacle === 'slow' && !proposal.isLarge) proposal.refuse();
     else this.#startLarge(proposal);
@@ -267,6 +293,11 @@ export class BatchRun {
     const isStarving = large.noteLockedKey(proposal, this.writeSet.lockedName);
     if (isStarving) this.#startWithLocks(proposal);
     else large.waitForLocks(proposal);
+  }
+
+  #waitForWaiters(proposal: Proposal): void {
+    const { large, waiters } = this.#batch.leader;
+    large.waitForWaiters(proposal, waiters.whenServed(this.writeSet.lockedName));
   }
 
   #startLarge(proposal: Proposal): void {

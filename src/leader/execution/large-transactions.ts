@@ -111,6 +111,11 @@ export class LargeTransactions {
     if (this.#isFreeOfLocks) this.resumeWaiting([]);
   }
 
+  /** Takes over a proposal that needs a reserved key. See Waiters.whenServed() for `served`. */
+  waitForWaiters(proposal: Proposal, served: Promise<void> | undefined): void {
+    if (this.#accept(proposal)) void this.#resumeAfter(proposal, served);
+  }
+
   /** Serves the blocked commands of the keys when locks are released. */
   serveLater(keys: Iterable<string>): void {
     for (const key of keys) this.#unservedKeys.add(key);
@@ -179,7 +184,11 @@ export class LargeTransactions {
     if (isUnexecuted && waitersServed === undefined) this.#waiting.push(proposal);
     // A transaction that has lost its locks waits for the winner.
     if (!hasLost || this.#isFreeOfLocks) this.resumeWaiting(holder.names);
-    if (!isUnexecuted || waitersServed === undefined) return;
+    if (isUnexecuted && waitersServed !== undefined)
+      await this.#resumeAfter(proposal, waitersServed);
+  }
+
+  async #resumeAfter(proposal: Proposal, waitersServed: Promise<void> | undefined): Promise<void> {
     await waitersServed;
     if (this.#isClosed) proposal.refuse();
     else this.#dependencies.resume([proposal], []);

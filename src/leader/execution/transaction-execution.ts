@@ -9,12 +9,14 @@ import { liveSiblings } from '../../causality/siblings.ts';
 import { commandLimits } from '../../datatypes/command-memory.ts';
 import type { CollectionId } from '../../datatypes/envelope.ts';
 import type { HeadCache } from '../../datatypes/head-cache.ts';
-import type {
-  Execution,
-  FieldExpiryListener,
-  Rewind,
-  StoredPages,
-  TransactionRunner,
+import {
+  DEFAULT_WAITER_RULE,
+  type Execution,
+  type FieldExpiryListener,
+  type Rewind,
+  type StoredPages,
+  type TransactionRunner,
+  type WaiterRule,
 } from '../../protocol/execution.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { SlotKey } from '../../protocol/messages/commit-messages.ts';
@@ -67,6 +69,12 @@ interface ExecutingBatch {
   readonly runs: number;
 }
 
+/** Knows which keys are reserved for their blocked commands (blocking/waiters.ts). */
+export interface Reservations {
+  /** Called before each use of a key. Throws if the command must wait. */
+  checkKey(key: Buffer, rule: WaiterRule): void;
+}
+
 export class TransactionExecution implements Execution {
   readonly keyspace: Keyspace;
   readonly nowMs: number;
@@ -74,6 +82,7 @@ export class TransactionExecution implements Execution {
   readonly slots: Slot[] = [];
   readonly #batch: ExecutingBatch;
   readonly #keys: BatchKeys;
+  readonly #reservations: Reservations;
   readonly #writeSet: WriteSet;
   /** The slots that transactions have used beyond their first. */
   #otherSlots: Set<Slot> | undefined;
@@ -85,17 +94,19 @@ export class TransactionExecution implements Execution {
   laterCommandCount = 0;
   hasRefusedSlot = false;
   isAdmitted = false;
+  waiterRule = DEFAULT_WAITER_RULE;
   onKey: Execution['onKey'];
   onOverwrite: Execution['onOverwrite'];
   #home: Slot | undefined;
   #isDeclined = false;
   #admission: ReturnType<Partitioning['admit']> | 'unasked' = 'unasked';
 
-  constructor(batch: ExecutingBatch, keys: BatchKeys) {
+  constructor(batch: ExecutingBatch, keys: BatchKeys, reservations: Reservations) {
     this.keyspace = keys.writeSet.keyspace;
     this.nowMs = keys.writeSet.nowMs;
     this.#batch = batch;
     this.#keys = keys;
+    this.#reservations = reservations;
     this.#writeSet = keys.writeSet;
   }
 
@@ -105,6 +116,7 @@ export class TransactionExecution implements Execution {
     this.laterCommandCount = proposal.queue.countOpenAfter(proposal);
     this.hasRefusedSlot = false;
     this.isAdmitted = false;
+    this.waiterRule = DEFAULT_WAITER_RULE;
     this.onKey = undefined;
     this.onOverwrite = undefined;
     if (proposal.queue !== this.#queue) this.#queueStart = this.#writeSet.position;
@@ -233,6 +245,7 @@ export class TransactionExecution implements Execution {
   #enter(key: Buffer): Slot {
     const slot = slotOf(key);
     if (slot !== this.#home) this.#enterOther(slot);
+    this.#reservations.checkKey(key, this.waiterRule);
     this.onKey?.(key);
     return slot;
   }

@@ -12,15 +12,15 @@
 import { KvorumError } from '../../base/errors.ts';
 import { Collection } from '../../datatypes/collection.ts';
 import { decodeValue } from '../../datatypes/envelope.ts';
-import { mayMeetNeed } from '../../datatypes/needs.ts';
+import { isSharedNeed, mayMeetNeed } from '../../datatypes/needs.ts';
 import {
   type BlockingKey,
   listQueues,
   type Waiter,
   type WaitQueue,
 } from '../blocking/wait-queue.ts';
-import type { Waiters } from '../blocking/waiters.ts';
-import { type Proposal, waitOf } from '../proposals/proposal.ts';
+import { isWatcher, type Waiters } from '../blocking/waiters.ts';
+import type { Proposal } from '../proposals/proposal.ts';
 import type { BatchKeys } from '../write-set/batch-keys.ts';
 import type { BatchRecord } from '../write-set/batch-record.ts';
 import type { Obstacle } from '../write-set/write-set.ts';
@@ -33,7 +33,7 @@ const PROBES_MAX = 1_024;
 const RUNS_BEFORE_PREFETCH = 3;
 
 export class Wakeups {
-  /** Whether a large transaction waits until a requested key is served. */
+  /** Whether a command waits until a requested key is served. */
   isAwaited = false;
   probeCount = 0;
   readonly #batch: RunningBatch;
@@ -54,6 +54,10 @@ export class Wakeups {
   readonly #stopped = new Map<Waiter, Obstacle | undefined>();
   /** How the last visit of each queue has ended. `emptied`: the key may have more elements. */
   readonly #visits = new Map<WaitQueue, 'finished' | 'emptied' | 'obstructed'>();
+  /** The queues in which a watcher has reported, so that its node is running their commands. */
+  readonly #reported = new Set<WaitQueue>();
+  /** For the visited keys that have had unserved queues, the queues that are still unserved. */
+  readonly #unserved = new Map<BlockingKey, Set<WaitQueue>>();
 
   constructor(batch: RunningBatch, keys: BatchKeys) {
     this.#batch = batch;
@@ -65,11 +69,22 @@ export class Wakeups {
     return this.probeCount >= PROBES_MAX;
   }
 
+  get hasUnservedKeys(): boolean {
+    return this.#unserved.size > 0;
+  }
+
+  /** Whether a waiter of the key has yet to see a write, at this point of the run. */
+  isUnserved(key: BlockingKey): boolean {
+    if (this.#signalled.has(key) || key === this.#queues.at(-1)?.key) return true;
+    const queues = this.#unserved.get(key) ?? key.unserved?.queues;
+    return queues !== undefined && queues.size > 0;
+  }
+
   /** Visits a queue, although the run may not have written its key. */
   request(queue: WaitQueue): void {
     this.#waiters.noteWoken(queue);
     this.#queues.push(queue);
-    this.isAwaited ||= queue.key.unserved?.isAwaited === true;
+    this.isAwaited ||= queue.key.unserved?.awaited !== undefined;
   }
 
   /** Records a write. What a waiter takes from a key makes no other waiter of that key ready. */
@@ -87,7 +102,7 @@ export class Wakeups {
     for (let queue = this.#findQueue(); queue && !this.isFull; queue = this.#findQueue()) {
       const waiter = this.#findWaiter(queue);
       this.#waiter = waiter;
-      if (waiter === undefined) this.#endVisit('emptied');
+      if (waiter === undefined) this.#endVisit(this.#reported.has(queue) ? 'finished' : 'emptied');
       else if (this.#served.has(waiter.proposal) || !this.#waiters.prepare(waiter)) {
         this.#endVisit('finished');
       } else if (!this.#batch.admission.admitWaiter(waiter.proposal, nowMs)) {
@@ -123,7 +138,7 @@ export class Wakeups {
   /** Call this when the waiters that were served have been removed. */
   noteLogged(records: ReadonlyMap<string, BatchRecord>): void {
     const waiters = this.#waiters;
-    const unserved = new Set(this.listRemaining());
+    const unserved = new Set([...this.listRemaining(), ...this.#reported]);
     for (const [queue, end] of this.#visits) {
       if (end === 'obstructed') {
         if (records.get(queue.key.name)?.written !== undefined) unserved.add(queue);
@@ -143,11 +158,15 @@ export class Wakeups {
     return this.#queues.at(-1);
   }
 
-  /** Returns the first waiter of the queue that still has its place after this run. */
+  /** Returns the first waiter of the queue that is not served, or that holds up the others. */
   #findWaiter(queue: WaitQueue): Waiter | undefined {
     const lastServed = this.#lastServed.get(queue);
     let waiter = lastServed === undefined ? queue.first : queue.findAfter(lastServed);
-    while (waiter && this.#served.has(waiter.proposal) && !waitOf(waiter.proposal)?.keepsPlace) {
+    while (waiter && (waiter.hasReported || this.#served.has(waiter.proposal))) {
+      if (isWatcher(waiter)) {
+        this.#reported.add(queue);
+        if (!isSharedNeed(queue.need)) break;
+      }
       this.#lastServed.set(queue, waiter);
       waiter = queue.findAfter(waiter);
     }
@@ -204,6 +223,20 @@ export class Wakeups {
   #endVisit(end: 'finished' | 'emptied' | 'obstructed'): WaitQueue {
     const queue = this.#queues.pop() as WaitQueue;
     this.#visits.set(queue, end);
+    const { key } = queue;
+    if (this.#reported.has(queue)) this.#unservedQueuesOf(key).add(queue);
+    else if (end === 'obstructed') {
+      const isWritten = this.#keys.writeSet.reads.records.get(key.name)?.written !== undefined;
+      if (isWritten) this.#unservedQueuesOf(key).add(queue);
+    } else if (key.unserved !== undefined || this.#unserved.has(key)) {
+      this.#unservedQueuesOf(key).delete(queue);
+    }
     return queue;
+  }
+
+  #unservedQueuesOf(key: BlockingKey): Set<WaitQueue> {
+    const queues = this.#unserved.get(key) ?? new Set(key.unserved?.queues);
+    this.#unserved.set(key, queues);
+    return queues;
   }
 }

@@ -305,7 +305,11 @@ export class Participation implements OpenTransactions {
     return nowMs < endMs;
   }
 
-  #describe({ reads }: Batch, record: BatchRecord | undefined, holder?: LockHolder): LockedKey {
+  #describe(
+    { reads, run }: Batch,
+    record: BatchRecord | undefined,
+    holder?: LockHolder,
+  ): LockedKey {
     if (record === undefined || holder !== undefined) {
       const unreachableHome = holder && this.#recovery.unreachableHomeOf(holder.id);
       const obstacle = holder === undefined ? 'moved' : unreachableHome ? 'undecided' : 'locked';
@@ -313,7 +317,10 @@ export class Participation implements OpenTransactions {
     }
     const object = encodeObject(record.written === undefined ? record.object! : record.toObject());
     const purgedTime = reads.purgedTimeOf(record);
-    return { obstacle: undefined, unreachableHome: undefined, object, purgedTime };
+    const state = run.describeWaiters(record.name);
+    const waiters =
+      state && this.#leader.context.peers.allSupport('reserved-keys') ? state : undefined;
+    return { obstacle: undefined, waiters, unreachableHome: undefined, object, purgedTime };
   }
 
   #executes(slot: Slot): boolean {

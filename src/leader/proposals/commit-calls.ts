@@ -5,13 +5,14 @@
 import type { Slot } from '../../base/ids.ts';
 import type { Call, Procedure, Response } from '../../commit/coordinator.ts';
 import { termOfGrant } from '../../commit/participant.ts';
+import type { KeyAt } from '../../protocol/addressing.ts';
 import { COMMIT_REPLY, decodeWith } from '../../protocol/messages/commit-codec.ts';
 import {
   type FinalPosition,
   isDeciding,
   sizeOfCommitPart,
 } from '../../protocol/messages/commit-messages.ts';
-import type { CommitCommand } from '../../protocol/messages/log-commands.ts';
+import type { Command, CommitCommand } from '../../protocol/messages/log-commands.ts';
 import type { WriteReceipt } from '../../protocol/request.ts';
 import { transferMs } from '../../replication/load/admission.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
@@ -24,7 +25,7 @@ import { TermChecks } from './term-check.ts';
 const FORGET_DELAY_MS = 100;
 const NO_PAGES = Buffer.alloc(0);
 
-type Submit = (command: CommitCommand, request: RoutedRequest) => Promise<ProposalResult>;
+type Submit = (command: Command, request: RoutedRequest) => Promise<ProposalResult>;
 
 export interface CallOptions extends Partial<Omit<CommitCommand, 'kind' | 'request'>> {
   /** The time that the request may take in addition to the request timeout. */
@@ -68,6 +69,11 @@ export class CommitCalls {
       { kind: 'commit', slot, request, awaitsCopies, wantsPositions, extraLeaseMs, newPages },
       { keyspace: group.id.keyspace, group, extraMs },
     );
+  }
+
+  /** Resolves when an ordinary command has been able to use the key, or has failed. */
+  whenUsable({ key, keyspace, slot }: KeyAt): Promise<unknown> {
+    return this.#submit({ kind: 'get', slot, key }, { keyspace });
   }
 
   async call({ group, request }: Call, options: CallOptions = {}): Promise<CallResult> {

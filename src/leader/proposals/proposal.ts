@@ -115,6 +115,8 @@ export class Proposal {
   isCancelled = false;
   /** The number of leaders that have failed while they may have been running the command. */
   lostLeaders = 0;
+  /** How often a coordinator has sent the proposal back because a key was reserved. */
+  yieldCount = 0;
   /** The result of the last run on the local leader, and whether that run has written. */
   result: Result | undefined;
   hasWritten = false;

@@ -40,9 +40,10 @@ const scratch = new ByteWriter();
 
 /**
  * Why a command cannot finish in its batch. `large`: it must run as a large transaction. `locked`:
- * it needs a locked key. `slow`: it needs a slow read of the disk.
+ * it needs a locked key. `slow`: it needs a slow read of the disk. `reserved`: the blocked
+ * commands of a key must be served first.
  */
-export type Obstacle = 'large' | 'locked' | 'slow';
+export type Obstacle = 'large' | 'locked' | 'reserved' | 'slow';
 
 /** Decides which keys and pages the commands of a batch may use. */
 export interface KeyGuard {
@@ -217,6 +218,12 @@ export class WriteSet implements Author {
     if (obstacle === undefined) return;
     if (this.obstacle === undefined) this.lockedName = name;
     throw this.#stopCommand(obstacle);
+  }
+
+  /** Stops the current command at a key that is reserved for its blocked commands. */
+  stopAtReservedKey(name: string): never {
+    if (this.obstacle === undefined) this.lockedName = name;
+    throw this.#obstruct('reserved');
   }
 
   /** Throws if the result of the current command will not be used. See Execution.checkActive(). */

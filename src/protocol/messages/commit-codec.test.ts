@@ -63,6 +63,13 @@ const LOCKED: LockReply = {
   coverage: 'all-but-sloppy',
   keys: [
     { obstacle: undefined, unreachableHome: undefined, object: writes, purgedTime: 2 ** 52 },
+    {
+      obstacle: undefined,
+      waiters: 'idle',
+      unreachableHome: undefined,
+      object: writes,
+      purgedTime: 0,
+    },
     { obstacle: 'undecided', unreachableHome: home, object: Buffer.alloc(0), purgedTime: 0 },
   ],
 };

@@ -79,6 +79,30 @@ export const COMMIT_REPLY = record<CommitReply>({
   positions: list(record({ provisional: VARINT, final: VARINT })),
 });
 
+const KEY_STATE = indexIn<LockedKey['obstacle' | 'waiters']>(
+  [undefined, 'locked', 'undecided', 'moved', 'idle', 'unserved'],
+  'obstacle',
+);
+const KEY_FIELDS = record<Omit<LockedKey, 'obstacle' | 'waiters'>>({
+  unreachableHome: optional(GROUP),
+  object: BYTES,
+  purgedTime: VARINT,
+});
+
+/** A key has an obstacle or waiters, so both fields share the first byte. */
+const LOCKED_KEY: Codec<LockedKey> = {
+  write(w, key) {
+    KEY_STATE.write(w, key.obstacle ?? key.waiters);
+    KEY_FIELDS.write(w, key);
+  },
+  read(r) {
+    const state = KEY_STATE.read(r);
+    const fields = KEY_FIELDS.read(r);
+    if (state !== 'idle' && state !== 'unserved') return { obstacle: state, ...fields };
+    return { obstacle: undefined, waiters: state, ...fields };
+  },
+};
+
 export const LOCK_REPLY = optional(
   record<LockReply>({
     grant: TEXT,
@@ -87,14 +111,7 @@ export const LOCK_REPLY = optional(
     firstCollectionId: VARINT,
     isDiskFull: FLAG,
     coverage: indexIn(['all', 'all-but-sloppy', 'some'], 'coverage'),
-    keys: list(
-      record<LockedKey>({
-        obstacle: indexIn([undefined, 'locked', 'undecided', 'moved'], 'obstacle'),
-        unreachableHome: optional(GROUP),
-        object: BYTES,
-        purgedTime: VARINT,
-      }),
-    ),
+    keys: list(LOCKED_KEY),
   }),
 );
 

@@ -23,6 +23,8 @@ export const CAPABILITIES = {
   'leadership-transfer': 49,
   /** The optional fields of commit-messages.ts, and checks without a term (term-check.ts). */
   'parallel-commit': 53,
+  /** The blocked commands of a locked key (leader/cross-group/reserved-keys.ts). */
+  'reserved-keys': 55,
 } as const;
 
 export type Capability = keyof typeof CAPABILITIES;

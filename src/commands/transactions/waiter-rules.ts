@@ -1,0 +1,47 @@
+// Decides which commands may use a key while it is reserved for its blocked clients. Pushes may,
+// because they take nothing from these clients. Otherwise a queue with idle workers would accept
+// only one job for each transaction across groups.
+
+import { DEFAULT_WAITER_RULE, type WaiterRule } from '../../protocol/execution.ts';
+import type { Call } from '../call.ts';
+
+const ADDS: WaiterRule = { yields: false, wakes: true };
+const TAKES: WaiterRule = { yields: true, wakes: false };
+const UNRELATED: WaiterRule = { yields: false, wakes: false };
+
+const RULES: ReadonlyMap<string, WaiterRule> = new Map([
+  ['lpush', ADDS],
+  ['rpush', ADDS],
+  ['zadd', ADDS],
+  ['xack', UNRELATED],
+  ['xackdel', TAKES],
+  ['xdel', TAKES],
+  ['xdelex', TAKES],
+  ['xreadgroup', TAKES],
+  ['xtrim', TAKES],
+]);
+
+/** An XADD counts as a push if it keeps at least this many entries. */
+const KEPT_ENTRIES_MIN = 1_000;
+/** The options of XADD end at the id of the entry. */
+const ENTRY_ID = /^[*\d]/;
+
+export function waiterRuleOf({ args, command, transaction }: Call): WaiterRule {
+  // Two blocked commands could wait for each other's keys. BLMOVE also adds an element.
+  if (transaction?.blocking === 'waiting') return ADDS;
+  if (command.name === 'xadd') return mayTrimNewEntries(args) ? DEFAULT_WAITER_RULE : ADDS;
+  return RULES.get(command.name) ?? DEFAULT_WAITER_RULE;
+}
+
+function mayTrimNewEntries(args: readonly Buffer[]): boolean {
+  for (let at = 2; at < args.length; at++) {
+    const word = args[at]!.toString('latin1').toLowerCase();
+    if (ENTRY_ID.test(word)) break;
+    if (word === 'minid') return true;
+    if (word === 'limit') at += 1;
+    if (word !== 'maxlen') continue;
+    const hasOperator = /^[=~]$/.test(`${args[at + 1]}`);
+    return Number(`${args[at + (hasOperator ? 2 : 1)]}`) < KEPT_ENTRIES_MIN;
+  }
+  return false;
+}
