@@ -52,6 +52,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
     complexity: 'O(N) for N ranges',
     run({ session, store }) {
       session.isClusterAware = true;
+      session.listingScope.noteSlotMap();
       return slotsReply(store.cluster.status(), session.localAddress);
     },
   }),
@@ -64,6 +65,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
     complexity: PER_NODE,
     run({ session, store }) {
       session.isClusterAware = true;
+      session.listingScope.noteSlotMap();
       return shardsReply(store.cluster.status(), session.localAddress);
     },
   }),

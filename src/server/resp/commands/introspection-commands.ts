@@ -170,10 +170,13 @@ function findNamedCommands(
 }
 
 /**
- * Commands that one node serves for the whole cluster, unless nodes behave as in Redis Cluster: see
- * scan-commands.ts.
+ * Commands that one node serves for the whole cluster on every connection: see scan-commands.ts.
  */
-const CLUSTER_WIDE = ['scan', 'keys', 'dbsize', 'randomkey'];
+const CLUSTER_WIDE: Readonly<Record<Redirect, readonly string[]>> = {
+  forward: ['scan', 'keys', 'dbsize', 'randomkey'],
+  auto: ['randomkey'],
+  moved: [],
+};
 
 /**
  * Describes a command for COMMAND and COMMAND INFO. Drivers read the reply by position and are
@@ -185,7 +188,7 @@ function commandInfo(command: ServerCommand, redirect: Redirect): Reply {
   // Redis reports no key positions if an argument determines them.
   const isMovable = keys.streamsFrom !== undefined || keys.first > (keys.countAt ?? Infinity);
   const positions = isMovable ? NO_POSITIONS : keys;
-  const isClusterWide = redirect !== 'moved' && CLUSTER_WIDE.includes(name);
+  const isClusterWide = CLUSTER_WIDE[redirect].includes(name);
   return [
     name,
     arity,

@@ -16,6 +16,8 @@ const THRESHOLD_NATS = 35;
  * Number of commands checked after a migration. If all are for local slots, the client is current.
  */
 const CHECKED_COMMANDS = 50;
+/** One in this many keys of a cluster client is checked, because its slot must be computed. */
+const SAMPLE_PERIOD = 16;
 
 /** The slots for which clients should contact this node. */
 export class OwnSlots {
@@ -60,13 +62,23 @@ export class ClusterClientDetector {
   #nats = 0;
   #isClusterClient = false;
   #checksLeft = 0;
-
-  get isUndecided(): boolean {
-    return this.#slots !== undefined;
-  }
+  #commandCount = 0;
+  #hasUsedOtherSlot = false;
 
   get isClusterClient(): boolean {
     return this.#isClusterClient;
+  }
+
+  /** Whether this is a cluster client whose later keys have belonged to this node too. */
+  get usesOnlyOwnSlots(): boolean {
+    return this.#isClusterClient && !this.#hasUsedOtherSlot;
+  }
+
+  /** Counts a command, and returns whether its keys must be recorded. */
+  sampleCommand(): boolean {
+    return this.usesOnlyOwnSlots
+      ? ++this.#commandCount % SAMPLE_PERIOD === 0
+      : this.#slots !== undefined;
   }
 
   /** Whether the client may not know yet that slots have moved. */
@@ -74,8 +86,9 @@ export class ClusterClientDetector {
     return this.#checksLeft > 0;
   }
 
-  /** Records the slot of a key. Call it for each key until the client is classified. */
+  /** Records the slot of a key of a sampled command. */
   record(slot: Slot, own: OwnSlots): void {
+    this.#hasUsedOtherSlot ||= !own.has(slot);
     if (this.#slots === undefined || this.#slots.has(slot)) return;
     this.#slots.add(slot);
     this.#nats += own.nats;
