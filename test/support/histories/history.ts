@@ -38,5 +38,6 @@ export function formatOperation(operation: Operation): string {
   const { commands, connection, isBlocked, isTransaction, repliedAt, reply, sentAt } = operation;
   const text = commands.map((words) => words.join(' ')).join(', ');
   const request = `${isTransaction ? 'MULTI ' : ''}${text}${isBlocked ? ' (blocked)' : ''}`;
-  return `connection ${connection}, ${sentAt} to ${repliedAt}: ${request} → ${JSON.stringify(reply)}`;
+  const origin = `connection ${connection}, ${sentAt} to ${repliedAt}`;
+  return `${origin}: ${request} → ${JSON.stringify(reply)}`;
 }

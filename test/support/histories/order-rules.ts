@@ -53,8 +53,9 @@ export class OrderRules {
     const readyKeys = blocked.flatMap(awaitedKeysOf).filter((key) => state.has(key));
     if (readyKeys.length === 0) return false;
     if (this.#excuses.has('reserved-key')) {
-      const commands = next.commands.filter(([name]) => name !== 'RPUSH');
-      return !isBlocking(next) && keysOf({ commands }).some((key) => readyKeys.includes(key));
+      return (
+        !isBlocking(next) && listKeysWithoutPushes(next).some((key) => readyKeys.includes(key))
+      );
     }
     return !readyKeys.some((key) => {
       return blocked.find((each) => awaitedKeysOf(each).includes(key)) === next;
@@ -95,6 +96,14 @@ function isPlain(operation: Operation): boolean {
 
 function isBlocking({ commands: [words], isTransaction }: Operation): boolean {
   return !isTransaction && (words![0] === 'BLPOP' || words![0] === 'BLMOVE');
+}
+
+/** A move pushes to its second key. */
+function listKeysWithoutPushes({ commands }: Operation): readonly string[] {
+  return commands.flatMap((words) => {
+    if (words[0] === 'RPUSH') return [];
+    return words[0]!.endsWith('LMOVE') ? words.slice(1, 2) : keysOf({ commands: [words] });
+  });
 }
 
 function shareKey(a: Operation, b: Operation): boolean {
