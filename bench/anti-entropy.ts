@@ -25,7 +25,7 @@ import { nodeJobs } from '../src/host/node-jobs.ts';
 import { silentLog } from '../src/host/node-log.ts';
 import { nodeRandom } from '../src/host/node-random.ts';
 import type { KeyAt } from '../src/protocol/addressing.ts';
-import { digestChange } from '../src/protocol/hash-tree.ts';
+import { digestChange } from '../src/protocol/key-digest.ts';
 import { DEFAULT_KEYSPACE } from '../src/protocol/keyspace.ts';
 import { writeReply } from '../src/protocol/messages/message-codec.ts';
 import { AntiEntropy } from '../src/replication/repair/anti-entropy.ts';

@@ -6,8 +6,8 @@ export const QUORUM_MUTANTS: readonly Mutant[] = [
   {
     name: 'one copy less than W is enough',
     file: 'src/replication/quorum/write-quorum.ts',
-    text: 'isReached &&= bitCount(this.#held & mask) >= share.needed;',
-    becomes: 'isReached &&= bitCount(this.#held & mask) >= share.needed - 1;',
+    text: 'isReached &&= countBits(this.#held & mask) >= share.needed;',
+    becomes: 'isReached &&= countBits(this.#held & mask) >= share.needed - 1;',
   },
   {
     name: 'W copies on fallbacks alone are enough',

@@ -1,7 +1,7 @@
 // The context in the form that clients receive: an opaque string that a read or write returns and
 // that the next write sends back (HTTP header X-Kvorum-Context).
 //
-//   base64url of   u8 format, 1 · u8 keyspace · vector (version-vector.ts) · u32 crc32 of these
+//   base64url of   u8 format, 1 · u8 keyspace · vector (vector-format.ts) · u32 crc32 of these
 //
 // Clients may truncate, quote, mix up or store these strings, and a write with a wrong context
 // silently replaces siblings that its writer has not read. The checksum and the keyspace number
@@ -14,7 +14,8 @@ import { INCARNATION_EPOCH_MS, type KeyspaceNumber } from '../base/ids.ts';
 import { incarnationOf, nodeNumberOf } from './dot.ts';
 import { NO_NODE } from './origin.ts';
 import { LOG } from './position.ts';
-import { CUT_ACTOR, readVector, type VersionVector, writeVector } from './version-vector.ts';
+import { readVector, writeVector } from './vector-format.ts';
+import { CUT_ACTOR, type VersionVector } from './version-vector.ts';
 
 const FORMAT = 1;
 const CRC_BYTES = 4;

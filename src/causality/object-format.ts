@@ -3,7 +3,7 @@
 //
 //   u8      format: 1, or 2 for an object with a counter; 3 and 4 are the same with origins
 //           or a collection
-//   vector  the context (version-vector.ts)
+//   vector  the context (vector-format.ts)
 //   varint  number of siblings; then for each, ascending by dot:
 //     u8      flags: 1 tombstone, 2 expires; in formats 3 and 4 also 4 derived, 8 blind delete,
 //             16 collection
@@ -45,7 +45,8 @@ import type { HybridTime } from './hybrid-clock.ts';
 import { readOrigin, writeOrigin } from './origin-format.ts';
 import { type ObjectVersion, versionOf } from './siblings.ts';
 import type { SiblingFacts, StoredObject, UnfinishedSibling, Versioned } from './stored-object.ts';
-import { readVector, type VersionVector, writeVector } from './version-vector.ts';
+import { readVector, writeVector } from './vector-format.ts';
+import type { VersionVector } from './version-vector.ts';
 
 export const FORMAT = 1;
 export const COUNTED_FORMAT = 2;

@@ -32,7 +32,8 @@ import {
   TOMBSTONE,
 } from './object-format.ts';
 import { hasEarlierIncarnations } from './pruning.ts';
-import { CLOSED_NODE_OFFSET, CUT_ACTOR, type VersionVector } from './version-vector.ts';
+import { CLOSED_NODE_OFFSET } from './vector-format.ts';
+import { CUT_ACTOR, type VersionVector } from './version-vector.ts';
 
 /**
  * Maximum number of context entries on the fast path. Longer contexts occur only after many node

@@ -1,7 +1,11 @@
-// The versions of one object, as a dotted version vector set. `context` covers every write that
-// this copy has ever received, and `siblings` are those writes that no later write has replaced. A
-// dot that the context covers but that has no sibling was therefore replaced, so merging needs no
-// history:
+// When two clients write a key without having seen each other's write, both values are kept, as
+// siblings. A client that reads them also gets a version vector, the context. A write with that
+// context replaces exactly the siblings that the client has read (Dynamo, section 4.4).
+//
+// A replica's copy of a key is called an object. It is a dotted version vector set: `context`
+// covers every write that the copy has received, and `siblings` are the writes that no later write
+// has replaced. A dot that is covered but has no sibling was therefore replaced, so merging needs
+// no history:
 //
 //   A  context a2 b1   siblings a2            (a2 replaced b1)
 //   B  context b1 c1   siblings b1, c1        (the writer of c1 had not seen b1)
@@ -15,7 +19,8 @@
 // for Eventually Consistent Stores" (DAIS 2014).
 //
 // Invariants: siblings are in strictly ascending order of their dots; the context covers each of
-// them; the facts of a dot never change; copies with equal contexts have equal siblings.
+// them; the metadata of a write (SiblingFacts) never changes; copies with equal contexts have equal
+// siblings.
 
 import { assert } from '../base/assert.ts';
 import { hasExpired } from '../base/expiry.ts';
@@ -33,6 +38,8 @@ import {
   type VersionVector,
   withDot,
 } from './version-vector.ts';
+
+/** An object without its values, which is enough to compare two copies. */
 export type ObjectVersion = Versioned<SiblingFacts>;
 
 export const EMPTY_OBJECT: StoredObject = { context: EMPTY_VECTOR, siblings: [] };
@@ -74,18 +81,55 @@ export function mergeObjects<S extends SiblingFacts>(
   b: Versioned<S>,
 ): Versioned<S> {
   if (a === b) return a;
-  // Versions without values carry no counter tables, and need none because the context determines
-  // the table.
+  // Concurrent increments are added up (counter.ts). Versions without values need no such merge,
+  // because the context determines its result.
   if (hasCounter(a) || hasCounter(b)) {
     if (hasValues(a) && hasValues(b)) return mergeCounted(a, b) as Versioned<S> & StoredObject;
   }
-  const siblings = union(survivors(a, b), survivors(b, a));
+  const siblings = mergeSiblings(findSurvivors(a, b), findSurvivors(b, a));
   const context = trimmed(mergeVectors(a.context, b.context), siblings);
   if (siblings === a.siblings && context === a.context) return a;
   if (siblings.length === b.siblings.length && descends(b.context, context)) {
     if (haveSameDots(siblings, b.siblings)) return b;
   }
   return { context, siblings };
+}
+
+/**
+ * Returns the siblings of `own` that survive a merge with `other`. Returns the original array if
+ * all survive.
+ */
+function findSurvivors<S extends SiblingFacts>(
+  own: Versioned<S>,
+  other: Versioned<S>,
+): readonly S[] {
+  let kept: S[] | undefined;
+  let j = 0;
+  for (let i = 0; i < own.siblings.length; i++) {
+    const sibling = own.siblings[i]!;
+    while (j < other.siblings.length && byDot(other.siblings[j]!, sibling) < 0) j++;
+    const isShared = j < other.siblings.length && byDot(other.siblings[j]!, sibling) === 0;
+    const survives = isShared || !covers(other.context, sibling.dot);
+    if (!survives) kept ??= own.siblings.slice(0, i);
+    else if (kept !== undefined) kept.push(sibling);
+  }
+  return kept ?? own.siblings;
+}
+
+/** Merges two sibling lists in dot order. Returns `a` itself if `b` adds nothing. */
+function mergeSiblings<S extends SiblingFacts>(a: readonly S[], b: readonly S[]): readonly S[] {
+  if (b.length === 0) return a;
+  if (a.length === 0) return b;
+  const both: S[] = [];
+  let i = 0;
+  let j = 0;
+  while (i < a.length || j < b.length) {
+    const order = i === a.length ? 1 : j === b.length ? -1 : byDot(a[i]!, b[j]!);
+    both.push(order <= 0 ? a[i]! : b[j]!);
+    if (order <= 0) i++;
+    if (order >= 0) j++;
+  }
+  return both.length === a.length ? a : both;
 }
 
 function haveSameDots(a: readonly SiblingFacts[], b: readonly SiblingFacts[]): boolean {
@@ -104,7 +148,7 @@ export function subsumes(a: ObjectVersion, b: ObjectVersion): boolean {
   // A sibling of `b` may restore entries that were cut from the context of `a`.
   if (cutOf(a.context) > 0) return mergeObjects<SiblingFacts>(a, b) === a;
   // The siblings of `b` need no check: `a` covers them, so they survive only if `a` has them too.
-  return descends(a.context, b.context) && survivors(a, b) === a.siblings;
+  return descends(a.context, b.context) && findSurvivors(a, b) === a.siblings;
 }
 
 /**
@@ -183,40 +227,6 @@ function factsOf(sibling: Sibling): SiblingFacts {
   const { dot, time, expiresAt, isTombstone, origin, deleted, isCollection } = sibling;
   if (!origin && !deleted && !isCollection) return { dot, time, expiresAt, isTombstone };
   return { dot, time, expiresAt, isTombstone, origin, deleted, isCollection };
-}
-
-/**
- * Returns the siblings of `own` that survive a merge with `other`. Returns the original array if
- * all survive.
- */
-function survivors<S extends SiblingFacts>(own: Versioned<S>, other: Versioned<S>): readonly S[] {
-  let kept: S[] | undefined;
-  let j = 0;
-  for (let i = 0; i < own.siblings.length; i++) {
-    const sibling = own.siblings[i]!;
-    while (j < other.siblings.length && byDot(other.siblings[j]!, sibling) < 0) j++;
-    const isShared = j < other.siblings.length && byDot(other.siblings[j]!, sibling) === 0;
-    const survives = isShared || !covers(other.context, sibling.dot);
-    if (!survives) kept ??= own.siblings.slice(0, i);
-    else if (kept !== undefined) kept.push(sibling);
-  }
-  return kept ?? own.siblings;
-}
-
-/** Merges two sibling lists in dot order. Returns `a` itself if `b` adds nothing. */
-function union<S extends SiblingFacts>(a: readonly S[], b: readonly S[]): readonly S[] {
-  if (b.length === 0) return a;
-  if (a.length === 0) return b;
-  const both: S[] = [];
-  let i = 0;
-  let j = 0;
-  while (i < a.length || j < b.length) {
-    const order = i === a.length ? 1 : j === b.length ? -1 : byDot(a[i]!, b[j]!);
-    both.push(order <= 0 ? a[i]! : b[j]!);
-    if (order <= 0) i++;
-    if (order >= 0) j++;
-  }
-  return both.length === a.length ? a : both;
 }
 
 function byDot(a: SiblingFacts, b: SiblingFacts): number {

@@ -7,6 +7,7 @@ import fc from 'fast-check';
 import { ByteReader, ByteWriter } from '../base/bytes.ts';
 import { hasCode } from '../base/errors.ts';
 import { actorOf } from './dot.ts';
+import { readVector, writeVector } from './vector-format.ts';
 import {
   covers,
   descends,
@@ -14,11 +15,9 @@ import {
   isAheadOf,
   lastIncarnationOf,
   mergeVectors,
-  readVector,
   type VectorEntry,
   type VersionVector,
   withDot,
-  writeVector,
 } from './version-vector.ts';
 
 function dot(notation: string): VectorEntry {

@@ -5,7 +5,6 @@ import {
   GossipNet,
   type GossipNetOptions,
 } from '../../test/support/replication/test-gossip-net.ts';
-import { MemberTable } from './gossip.ts';
 import {
   type Heartbeat,
   heartbeatBytes,
@@ -15,6 +14,7 @@ import {
   stampBytes,
 } from './gossip-message.ts';
 import { GOSSIP_PRESETS, type GossipPreset } from './gossip-preset.ts';
+import { MemberTable } from './member-table.ts';
 
 const LAN = GOSSIP_PRESETS.lan;
 

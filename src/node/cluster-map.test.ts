@@ -2,8 +2,8 @@ import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import { ByteReader, ByteWriter } from '../base/bytes.ts';
 import type { KeyspaceNumber } from '../base/ids.ts';
-import { MemberTable } from '../membership/gossip.ts';
 import { readGossip, type Stamp, writeGossip } from '../membership/gossip-message.ts';
+import { MemberTable } from '../membership/member-table.ts';
 import {
   cappedTo,
   DEFAULT_KEYSPACE,

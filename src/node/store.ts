@@ -28,12 +28,8 @@ import type { ClusterInfo } from './status.ts';
 export { decodeContext, encodeContext } from '../causality/context.ts';
 export type { Dot } from '../causality/dot.ts';
 export { millisOf } from '../causality/hybrid-clock.ts';
-export {
-  descends,
-  readVector,
-  type VersionVector,
-  writeVector,
-} from '../causality/version-vector.ts';
+export { readVector, writeVector } from '../causality/vector-format.ts';
+export { descends, type VersionVector } from '../causality/version-vector.ts';
 export { type Edit, evaluateEdit, validateEdit } from '../datatypes/strings/edit.ts';
 export type { EditReply } from '../datatypes/strings/edited.ts';
 export { formatLongDouble, parseLongDouble, sumOf } from '../datatypes/strings/long-double.ts';
@@ -154,7 +150,6 @@ export {
 export type { Gate } from '../replication/load/admission.ts';
 export { mayMissWrites } from '../replication/quorum/read-coverage.ts';
 export type { SyncState } from '../replication/repair/anti-entropy.ts';
-export { decide } from '../replication/replica/change.ts';
 export type { CopyChange } from '../replication/replica/replica.ts';
 export { copiesOf, type KeyspaceCopies } from '../topology/keyspace-copies.ts';
 export type { Backup } from './backup.ts';

@@ -1,20 +1,21 @@
-// The shape of the hash tree over all slots, which replicas use to find the slots that differ. Its
-// nodes are numbered level by level:
+// A Merkle tree lets two replicas find the keys in which they differ, without listing all keys. A
+// leaf is a hash, or digest, of the keys of one slot (key-digest.ts). An inner node has a digest of
+// everything below it. The replicas begin at the root, and descend only where their digests differ
+// (repair/comparison.ts). This file defines the shape of the tree, numbered level by level:
 //
 //   0 ───► 1 … 32 ───────► 33 … 288 ─────► 289 … 2,336 ──► 2,337 … 18,720
 //   root   of 512 slots    of 64 slots     of 8 slots      of 1 slot
 //
+// If only slot 100 differs, the replicas visit the nodes 0, 1, 34, 301 and 2,437.
+//
 // A node of the tree is compared by the digests of its children, 8 bytes each, and a leaf by its
 // own digest. Two equal trees therefore cost the 256 bytes of the root, and each slot that differs
-// costs about 64 bytes per level.
+// costs about 64 bytes per level. The keys of a slot are further divided into buckets by their
+// hash.
 //
-// The keys of a slot are further divided into buckets by their hash.
+// Source: DeCandia et al.: "Dynamo" (SOSP 2007), section 4.7.
 
-import type { ByteSpan } from '../base/bytes.ts';
-import type { KeyspaceNumber, Slot } from '../base/ids.ts';
-import { CLOSED_NODE_OFFSET, type VersionVector } from '../causality/version-vector.ts';
-import type { Digest } from '../storage/engine-key.ts';
-import type { KeyAt } from './addressing.ts';
+import type { Slot } from '../base/ids.ts';
 
 /** Number of a node of the tree; the root is 0. */
 export type TreeNode = number;
@@ -45,6 +46,19 @@ export const BUCKETS_BYTES = BUCKET_COUNT * DIGEST_BYTES;
 /** Size of the fingerprint of one key's digest, which is compared once two buckets differ. */
 export const FINGERPRINT_BYTES = 3;
 
+/** Yields the indexes at which two lists of digests differ: the children to descend into. */
+export function* findDifferingIndexes(ours: Buffer, theirs: Buffer): Generator<number> {
+  for (let at = 0; at < ours.length; at += DIGEST_BYTES) {
+    const isSame = ours.compare(theirs, at, at + DIGEST_BYTES, at, at + DIGEST_BYTES) === 0;
+    if (!isSame) yield at / DIGEST_BYTES;
+  }
+}
+
+/** Returns the first child of `node`, which must not be a leaf. */
+export function firstChildOf(node: TreeNode): TreeNode {
+  return node === ROOT ? 1 : ROOT_FAN_OUT + 1 + FAN_OUT * (node - 1);
+}
+
 export function isLeaf(node: TreeNode): boolean {
   return node >= FIRST_LEAF;
 }
@@ -57,157 +71,8 @@ export function slotOfLeaf(node: TreeNode): Slot {
   return (node - FIRST_LEAF) as Slot;
 }
 
-/** Returns the first child of `node`, which must not be a leaf. */
-export function firstChildOf(node: TreeNode): TreeNode {
-  return node === ROOT ? 1 : ROOT_FAN_OUT + 1 + FAN_OUT * (node - 1);
-}
-
 /** Number of digests by which the node is compared. */
 export function digestCountOf(node: TreeNode): number {
   if (node === ROOT) return ROOT_FAN_OUT;
   return isLeaf(node) ? 1 : FAN_OUT;
-}
-
-/** The indexes at which two lists of digests differ. */
-export function* differingIndexes(ours: Buffer, theirs: Buffer): Generator<number> {
-  for (let at = 0; at < ours.length; at += DIGEST_BYTES) {
-    const isSame = ours.compare(theirs, at, at + DIGEST_BYTES, at, at + DIGEST_BYTES) === 0;
-    if (!isSame) yield at / DIGEST_BYTES;
-  }
-}
-
-// The digest of a key on one node: 64 bits computed from the key and the context of the copy.
-// Copies with equal contexts have equal siblings (causality/siblings.ts), so the values do not
-// matter. The digest of a slot is the XOR of the digests of its keys.
-//
-// The digest consists of two 32-bit halves, each mixed and finalized as in MurmurHash3 (Appleby
-// 2011, public domain). `seed` differs between clusters, so that a client that can only choose keys
-// cannot construct equal digests.
-
-const WORD = 2 ** 32;
-
-/** The change of a slot's digest when the context of a copy changes from `before` to `after`. */
-export function digestChange(
-  seed: number,
-  at: KeyAt,
-  before: VersionVector,
-  after: VersionVector,
-): Digest {
-  const key = digestOfKey(seed, at);
-  const old = contextDigest(key, before);
-  const fresh = contextDigest(key, after);
-  return { high: old.high ^ fresh.high, low: old.low ^ fresh.low };
-}
-
-/** The digest of a copy with this context; 0 for an empty context. */
-export function digestOf(seed: number, at: KeyAt, context: VersionVector): Digest {
-  return contextDigest(digestOfKey(seed, at), context);
-}
-
-/**
- * The XOR of the digests of several copies of one key, computed from their encoded objects. The sum
- * of the old and the new copy is the change of the slot's digest. One instance is reused for many
- * keys, and its methods create no objects.
- */
-export class DigestSum implements Digest {
-  high = 0;
-  low = 0;
-  #keyHigh = 0;
-  #keyLow = 0;
-  /** Offset of the next byte to read. */
-  #at = 0;
-
-  /** Resets the sum to 0 for a new key. */
-  begin(seed: number, keyspace: KeyspaceNumber, { bytes, from, length }: ByteSpan): void {
-    let high = mixHigh(seed, keyspace);
-    let low = mixLow(~seed, length);
-    for (let i = from; i < from + length; i++) {
-      high = mixHigh(high, bytes[i] as number);
-      low = mixLow(low, bytes[i] as number);
-    }
-    this.#keyHigh = high;
-    this.#keyLow = low;
-    this.high = 0;
-    this.low = 0;
-  }
-
-  /**
-   * Adds the copy whose encoded object starts at `from`. The encoding is not checked and must be
-   * valid.
-   */
-  add(bytes: Buffer, from: number): void {
-    // The first byte is the format of the object.
-    this.#at = from + 1;
-    const count = this.#varint(bytes);
-    if (count === 0) return;
-    let high = this.#keyHigh;
-    let low = this.#keyLow;
-    for (let i = 0; i < count; i++) {
-      const first = this.#varint(bytes);
-      const node = first < CLOSED_NODE_OFFSET ? first * 2 : (first - CLOSED_NODE_OFFSET) * 2 + 1;
-      const incarnation = this.#varint(bytes) | 0;
-      const counter = this.#varint(bytes);
-      const counterLow = counter | 0;
-      const counterHigh = Math.floor(counter / WORD);
-      high = mixHigh(mixHigh(mixHigh(mixHigh(high, node), incarnation), counterLow), counterHigh);
-      low = mixLow(mixLow(mixLow(mixLow(low, node), incarnation), counterLow), counterHigh);
-    }
-    this.high ^= finalize(high);
-    this.low ^= finalize(low);
-  }
-
-  #varint(bytes: Buffer): number {
-    let value = 0;
-    for (let scale = 1; scale <= 2 ** 49; scale *= 0x80) {
-      const byte = bytes[this.#at++] as number;
-      if (byte < 0x80) return value + byte * scale;
-      value += (byte & 0x7f) * scale;
-    }
-    return value;
-  }
-}
-
-function digestOfKey(seed: number, { keyspace, key }: KeyAt): Digest {
-  let high = mixHigh(seed, keyspace);
-  let low = mixLow(~seed, key.length);
-  for (let i = 0; i < key.length; i++) {
-    high = mixHigh(high, key[i] as number);
-    low = mixLow(low, key[i] as number);
-  }
-  return { high, low };
-}
-
-function contextDigest(key: Digest, context: VersionVector): Digest {
-  if (context.length === 0) return { high: 0, low: 0 };
-  let { high, low } = key;
-  for (const { actor, counter, isClosed } of context) {
-    const node = Math.floor(actor / WORD) * 2 + (isClosed ? 1 : 0);
-    high = mixHigh(mixHigh(high, node), actor | 0);
-    low = mixLow(mixLow(low, node), actor | 0);
-    high = mixHigh(mixHigh(high, counter | 0), Math.floor(counter / WORD));
-    low = mixLow(mixLow(low, counter | 0), Math.floor(counter / WORD));
-  }
-  return { high: finalize(high), low: finalize(low) };
-}
-
-/** Hashes two words and a salt to 32 bits. */
-export function hashWords(salt: number, high: number, low: number): number {
-  return finalize(mixHigh(mixHigh(salt, high), low)) >>> 0;
-}
-
-function mixHigh(state: number, word: number): number {
-  const hashWords = Math.imul(state ^ word, 0xcc9e2d51);
-  return (hashWords << 15) | (hashWords >>> 17);
-}
-
-function mixLow(state: number, word: number): number {
-  const hashWords = Math.imul(state + word, 0x1b873593);
-  return (hashWords << 13) | (hashWords >>> 19);
-}
-
-function finalize(state: number): number {
-  let hash = state;
-  hash = Math.imul(hash ^ (hash >>> 16), 0x85ebca6b);
-  hash = Math.imul(hash ^ (hash >>> 13), 0xc2b2ae35);
-  return hash ^ (hash >>> 16);
 }

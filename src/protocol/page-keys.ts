@@ -14,7 +14,7 @@ import type { Slot } from '../base/ids.ts';
 import type { CollectionId } from '../datatypes/envelope.ts';
 import type { PageNumber } from '../datatypes/tree/pages.ts';
 import { slotOf } from '../ring/slot.ts';
-import { hashWords } from './hash-tree.ts';
+import { hashWords } from './key-digest.ts';
 
 /** The number of the page that names the collection's key (leader/pages/anchor.ts). */
 export const ANCHOR: PageNumber = 0;

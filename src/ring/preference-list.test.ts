@@ -11,13 +11,13 @@ import {
 } from '../../test/support/replication/test-members.ts';
 import { hasCode } from '../base/errors.ts';
 import { SLOT_COUNT, type Slot } from '../base/ids.ts';
-import { FALLBACKS_MAX, type PreferenceTable, preferenceLists } from './preference-list.ts';
+import { computePreferenceLists, FALLBACKS_MAX, type PreferenceTable } from './preference-list.ts';
 import type { Replication } from './replica-rule.ts';
 import type { Ring } from './ring.ts';
 
 /** Formats the preference list of slot 0 as letters: `AB | C`. */
 function formatList(ring: Ring, replication: Replication): string {
-  const table = preferenceLists(ring, replication);
+  const table = computePreferenceLists(ring, replication);
   const letters = (list: readonly number[]) =>
     list.map((member) => String.fromCharCode(65 + member)).join('');
   const slot = 0 as Slot;
@@ -80,7 +80,7 @@ test('impossible placements are refused with the numbers', () => {
   ];
   for (const [replication, why] of cases) {
     assert.throws(
-      () => preferenceLists(ring, replication),
+      () => computePreferenceLists(ring, replication),
       (error: Error) => hasCode(error, 'PLACEMENT_IMPOSSIBLE') && why.test(error.message),
       String(why),
     );
@@ -93,7 +93,7 @@ test('hosts and racks of members without slots do not count', () => {
 });
 
 test('slots with equal lists share them', () => {
-  const table = preferenceLists(ringFromDrawing('A B C A B C', membersOf(3)), 3);
+  const table = computePreferenceLists(ringFromDrawing('A B C A B C', membersOf(3)), 3);
   assert.equal(table.primaries(1 as Slot), table.primaries(0 as Slot));
   assert.equal(table.lists.length, 3);
 });
@@ -103,7 +103,7 @@ test('any topology gives distinct hosts, distinct racks and disjoint fallbacks',
   fc.assert(
     fc.property(anyMembers, n, fc.nat(), (members, n, seed) => {
       const ring = shuffledRing(members, seed);
-      const table = preferenceLists(ring, n);
+      const table = computePreferenceLists(ring, n);
       const count = (key: (i: number) => string) => new Set(members.map((_, i) => key(i))).size;
       const hostOf = (i: number) => members[i]?.host ?? '';
       const rackOf = (i: number) => `${members[i]?.rack} ${members[i]?.dataCenter}`;
@@ -127,7 +127,7 @@ test('any topology gives each data center the requested number of replicas', () 
         counts[dataCenter] = Math.min(most, new Set(inside.map(({ host }) => host)).size);
       }
       const ring = shuffledRing(members, seed);
-      const table = preferenceLists(ring, counts);
+      const table = computePreferenceLists(ring, counts);
       const hostOf = (i: number) => members[i]?.host ?? '';
       checkLists(ring, table, hostOf, new Set(members.map(({ host }) => host)).size);
       for (const { primaries } of table.lists) {

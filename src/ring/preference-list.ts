@@ -1,14 +1,22 @@
-// The preference list of every slot: its primaries, and the fallbacks that replace unreachable
-// ones. The lists are computed once for each epoch and replication setting, so a request only needs
-// an array look-up.
+// The preference list of a slot names the members that store its keys. The first N members are the
+// primaries. The others are fallbacks, which accept writes in place of unreachable primaries.
 //
-// The list results from a walk over the members, during which ReplicaRule selects the replicas. The
-// walk visits the copyset of the slot, and then follows the cycle from the owner. In a scattered
-// ring, it visits the owners of the runs clockwise instead. Equal lists share one array.
+// A list results from a walk over the members that begins at the slot's owner. The walk skips a
+// member that would fail together with an earlier member (replica-rule.ts). With N = 3:
 //
-// Source: DeCandia et al.: "Dynamo" (SOSP 2007), 4.3 and 4.6. Invariant: the primaries and
-// fallbacks of a slot are on distinct hosts.
+//   walk   n1        n2        n3        n4        n5
+//   host   a         b         b         c         d
+//   role   primary   primary   skipped   primary   fallback
+//
+// The walk visits the slot's copyset (ring.ts), and then all members in a fixed circular order
+// (cycle.ts). In a ring without copysets, it visits the owners of the following slots, as Dynamo
+// does. The lists are computed once for each ring, so a request needs only an array look-up.
+//
+// Source: DeCandia et al.: "Dynamo" (SOSP 2007), sections 4.3 and 4.6.
+//
+// Invariant: the primaries and fallbacks of a slot are on distinct hosts.
 
+import { assert } from '../base/assert.ts';
 import { SLOT_COUNT, type Slot } from '../base/ids.ts';
 import { uniformSpans } from '../base/slot-set.ts';
 import { arrangeCycle, walkCopyset, walkFrom } from './cycle.ts';
@@ -27,6 +35,57 @@ export interface PreferenceList {
   readonly fallbacks: readonly number[];
 }
 
+/** Returns the primaries and fallbacks that the rule selects during a walk. */
+export function selectList(walk: Iterable<number>, rule: ReplicaRule): PreferenceList {
+  const primaries: number[] = [];
+  const fallbacks: number[] = [];
+  const fallbacksMax = Math.min(FALLBACKS_MAX, rule.hostCount - rule.n);
+  rule.begin();
+  for (const member of walk) {
+    const role = rule.meet(member);
+    if (role === 'primary') primaries.push(member);
+    if (role === 'fallback' && fallbacks.length < fallbacksMax) fallbacks.push(member);
+    if (rule.isComplete && fallbacks.length === fallbacksMax) break;
+  }
+  return { primaries, fallbacks };
+}
+
+/**
+ * Computes the preference lists of a ring. Throws PLACEMENT_IMPOSSIBLE if the ring is invalid or a
+ * data center has too few hosts.
+ */
+export function computePreferenceLists(ring: Ring, replication: Replication): PreferenceTable {
+  checkRing(ring);
+  const owning = ownersIn(ring.owners);
+  const rule = new ReplicaRule(ring.members, replication, (index) => owning.has(index));
+  const { copysets, members, owners } = ring;
+  const spans = uniformSpans(listKeysOf(ring));
+  const runOwners = spans.map(({ fromSlot }) => owners[fromSlot] as number);
+  const cycle = arrangeCycle(copysets?.order ?? [], members);
+  const byCopyset = copysets?.lists.map((list) => selectList(walkCopyset(list, cycle), rule)) ?? [];
+  const lists: PreferenceList[] = [];
+  const known = new Map<string, number>();
+  const listOf = new Uint16Array(SLOT_COUNT);
+  for (const [run, { fromSlot, toSlot }] of spans.entries()) {
+    const list =
+      copysets === undefined
+        ? selectList(walkFrom(runOwners, run), rule)
+        : (byCopyset[copysets.listOf[fromSlot] as number] as PreferenceList);
+    const name = `${list.primaries}|${list.fallbacks}`;
+    const index = known.get(name) ?? lists.push(list) - 1;
+    known.set(name, index);
+    listOf.fill(index, fromSlot, toSlot + 1);
+  }
+  for (const list of lists) assert(areOnDistinctHosts(list, ring), 'replicas share no host');
+  return new PreferenceTable(rule.n, lists, listOf);
+}
+
+function areOnDistinctHosts({ primaries, fallbacks }: PreferenceList, { members }: Ring): boolean {
+  const hosts = [...primaries, ...fallbacks].map((member) => members[member]?.host);
+  return new Set(hosts).size === hosts.length;
+}
+
+/** The preference lists of all slots. Slots with equal lists share one object. */
 export class PreferenceTable {
   /** Number of primaries of every slot: the requested number, capped at the number of hosts. */
   readonly n: number;
@@ -44,6 +103,21 @@ export class PreferenceTable {
     const first = this.primaries(0 as Slot);
     const areSame = lists.every(({ primaries }) => haveSameMembers(primaries, first));
     this.commonPrimaries = areSame ? first.toSorted((a, b) => a - b) : undefined;
+  }
+
+  /**
+   * Returns the primaries of a slot. The first is the slot's owner, unless its data center holds no
+   * replicas.
+   */
+  primaries(slot: Slot): readonly number[] {
+    return this.#list(slot).primaries;
+  }
+
+  /**
+   * Returns up to FALLBACKS_MAX nodes that replace unreachable primaries, in order of preference.
+   */
+  fallbacks(slot: Slot): readonly number[] {
+    return this.#list(slot).fallbacks;
   }
 
   /**
@@ -77,21 +151,6 @@ export class PreferenceTable {
     return new PreferenceTable(this.n, lists, listOf);
   }
 
-  /**
-   * Returns the primaries of a slot. The first is the slot's owner, unless its data center holds no
-   * replicas.
-   */
-  primaries(slot: Slot): readonly number[] {
-    return this.#list(slot).primaries;
-  }
-
-  /**
-   * Returns up to FALLBACKS_MAX nodes that replace unreachable primaries, in order of preference.
-   */
-  fallbacks(slot: Slot): readonly number[] {
-    return this.#list(slot).fallbacks;
-  }
-
   /** Returns the number of replica groups, which are the distinct sets of primaries. */
   countGroups(): number {
     return new Set(this.lists.map(({ primaries }) => nameGroup(primaries))).size;
@@ -109,48 +168,4 @@ export function nameGroup(members: readonly number[]): string {
 
 export function haveSameMembers(one: readonly number[], other: readonly number[]): boolean {
   return one.length === other.length && one.every((member) => other.includes(member));
-}
-
-/**
- * Computes the preference lists of a ring. Throws PLACEMENT_IMPOSSIBLE if the ring is invalid or a
- * data center has too few hosts.
- */
-export function preferenceLists(ring: Ring, replication: Replication): PreferenceTable {
-  checkRing(ring);
-  const owning = ownersIn(ring.owners);
-  const rule = new ReplicaRule(ring.members, replication, (index) => owning.has(index));
-  const { copysets, members, owners } = ring;
-  const spans = uniformSpans(listKeysOf(ring));
-  const runOwners = spans.map(({ fromSlot }) => owners[fromSlot] as number);
-  const cycle = arrangeCycle(copysets?.order ?? [], members);
-  const byCopyset = copysets?.lists.map((list) => selectList(walkCopyset(list, cycle), rule)) ?? [];
-  const lists: PreferenceList[] = [];
-  const known = new Map<string, number>();
-  const listOf = new Uint16Array(SLOT_COUNT);
-  for (const [run, { fromSlot, toSlot }] of spans.entries()) {
-    const list =
-      copysets === undefined
-        ? selectList(walkFrom(runOwners, run), rule)
-        : (byCopyset[copysets.listOf[fromSlot] as number] as PreferenceList);
-    const name = `${list.primaries}|${list.fallbacks}`;
-    const index = known.get(name) ?? lists.push(list) - 1;
-    known.set(name, index);
-    listOf.fill(index, fromSlot, toSlot + 1);
-  }
-  return new PreferenceTable(rule.n, lists, listOf);
-}
-
-/** Returns the primaries and fallbacks that the rule selects during a walk. */
-export function selectList(walk: Iterable<number>, rule: ReplicaRule): PreferenceList {
-  const primaries: number[] = [];
-  const fallbacks: number[] = [];
-  const fallbacksMax = Math.min(FALLBACKS_MAX, rule.hostCount - rule.n);
-  rule.begin();
-  for (const member of walk) {
-    const part = rule.meet(member);
-    if (part === 'primary') primaries.push(member);
-    if (part === 'fallback' && fallbacks.length < fallbacksMax) fallbacks.push(member);
-    if (rule.isComplete && fallbacks.length === fallbacksMax) break;
-  }
-  return { primaries, fallbacks };
 }

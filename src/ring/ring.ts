@@ -1,15 +1,31 @@
-// The ring: the owner of each of the 16,384 slots, and the list of members. It is an immutable
-// value, and the same on every node; each change of members creates a new ring with the next epoch.
+// The ring lets every node find the owner of a key without asking another node. A key is hashed to
+// one of 16,384 slots (slot.ts), and the ring records which member owns each slot. The hash does
+// not depend on the members, so a new member takes over some slots, and all other keys keep their
+// owner:
 //
-//   slot    0        341      682          16383
-//           |  n1    |  n2    |  n3    | … |         owners: an index in `members` for each slot
+//   slot           0       4096    5461         9557    10923        15019   16383
+//   epoch 1        | n1            | n2                 | n3                 |
+//   n4 has joined  | n1    | n4    | n2         | n4    | n3         | n4    |
 //
-// Consecutive slots of one owner form a run, which is one row in the output of CLUSTER SLOTS. The
-// slots of a member are its tokens, as in DeCandia et al.: "Dynamo" (SOSP 2007), 6.2, strategy 3.
+// The key "foo" is in slot 12182, so n3 owns it before and after the change. The owner is only the
+// first of the N replicas of a slot; preference-list.ts finds the others.
+//
+// A ring is an immutable value. Each change creates a ring with a higher version number, its epoch,
+// and nodes with the same epoch have the same ring.
+//
+// Source: DeCandia et al.: "Dynamo" (SOSP 2007), section 4.2, and strategy 3 in section 6.2. The
+// slots of a member are its tokens, or virtual nodes.
+//
+// Invariant: every slot has exactly one owner (checkRing).
 
 import { KvorumError } from '../base/errors.ts';
 import { type NodeId, SLOT_COUNT, type Slot } from '../base/ids.ts';
 import { uniformSpans } from '../base/slot-set.ts';
+
+export interface Ring extends SlotAssignment {
+  readonly epoch: number;
+  readonly members: readonly Member[];
+}
 
 export interface Member {
   readonly id: NodeId;
@@ -33,7 +49,10 @@ export interface SlotAssignment {
   readonly copysets?: Copysets | undefined;
 }
 
-/** The few lists of members among which the slots are divided; see copysets/plan.ts. */
+/**
+ * A copyset is a list of members that replicate the same slots. With few copysets, few combinations
+ * of failed nodes hold all copies of a key. copysets/plan.ts chooses them.
+ */
 export interface Copysets {
   /** All owners in the order in which they joined. The cycle is derived from it (cycle.ts). */
   readonly order: readonly number[];
@@ -43,12 +62,7 @@ export interface Copysets {
   readonly listOf: Uint16Array;
 }
 
-export interface Ring extends SlotAssignment {
-  readonly epoch: number;
-  readonly members: readonly Member[];
-}
-
-/** Consecutive slots `first … last` (inclusive) with one owner. */
+/** Consecutive slots `first … last` (inclusive) with one owner: a row of CLUSTER SLOTS. */
 export interface Run {
   readonly first: Slot;
   readonly last: Slot;

@@ -1,8 +1,18 @@
-// The storage engine: a log-structured merge tree (O'Neil et al., Acta Informatica 1996).
+// The storage engine turns writes of random keys into sequential writes of files. A write is
+// appended to the commit log, which makes it durable, and put into the memtable, which makes it
+// readable from memory. A full memtable is sealed against further writes, and flushed to an
+// immutable sorted file, an SSTable. Compaction merges these tables, and discards overwritten
+// values.
 //
 //   write ──► commit log ──► memtable ──full──► sealed ──flush──► table of level 0
 //                                                                     │ compaction
-//   read  ──► memtable ──► sealed ones ──► tables, newest first ◄─────┘
+//   read  ──► memtable ──► sealed memtables ──► tables, newest first ◄┘
+//
+// After "put k 1", a flush and "put k 2", a table has k = 1 and the memtable has k = 2. A read
+// stops at the first value that it finds (layered-view.ts). After a crash, the log restores the
+// memtable.
+//
+// Source: O'Neil et al.: "The Log-Structured Merge-Tree" (Acta Informatica 1996).
 //
 // Invariants: memtables and tables together hold exactly the writes that the log accepted. A write
 // that is in no table is in the log. The engine holds the lock of the data directory.
@@ -198,6 +208,25 @@ export class LogStructuredEngine implements Engine {
     this.#compactor.poke();
   }
 
+  /** The changes are readable at once, and durable when the log has synced their batch. */
+  write(changes: readonly Change[], time = 0, use: SpaceUse = 'data'): Written {
+    const delayMs = this.#admit(changes, use);
+    const written = this.#log.append(changes, time);
+    this.#memtables.noteTime(time);
+    for (const change of changes) {
+      this.#memtables.apply(this.#change.of(change), written.sequence);
+      this.#tail.note(this.#change.key, written.sequence);
+      this.onChange?.(this.#change);
+    }
+    if (use !== 'data' && this.#recovered.space.isLow) this.#flushSoon();
+    return delayMs === 0 ? written : this.#delayAcknowledgement(written, delayMs);
+  }
+
+  /** Returns a promise only if the key must be read from the disk. */
+  get(at: EngineKey): Stored | undefined | Promise<Stored | undefined> {
+    return this.#view.get(at);
+  }
+
   get identity(): Identity {
     return this.#identity.current;
   }
@@ -216,19 +245,6 @@ export class LogStructuredEngine implements Engine {
 
   wouldStall(bytes: number, changeCount: number): boolean {
     return this.isBacklogged && !this.#memtables.hasRoomFor(bytes, changeCount);
-  }
-
-  write(changes: readonly Change[], time = 0, use: SpaceUse = 'data'): Written {
-    const delayMs = this.#admit(changes, use);
-    const written = this.#log.append(changes, time);
-    this.#memtables.noteTime(time);
-    for (const change of changes) {
-      this.#memtables.apply(this.#change.of(change), written.sequence);
-      this.#tail.note(this.#change.key, written.sequence);
-      this.onChange?.(this.#change);
-    }
-    if (use !== 'data' && this.#recovered.space.isLow) this.#flushSoon();
-    return delayMs === 0 ? written : this.#delayAcknowledgement(written, delayMs);
   }
 
   put(change: ChangeView, time: number): number {
@@ -282,10 +298,6 @@ export class LogStructuredEngine implements Engine {
     this.#renewView();
     this.#flushDrops();
     return delayMs === 0 ? written : this.#delayAcknowledgement(written, delayMs);
-  }
-
-  get(at: EngineKey): Stored | undefined | Promise<Stored | undefined> {
-    return this.#view.get(at);
   }
 
   peek(key: KeySpan, found: StoredSpan): PeekResult {

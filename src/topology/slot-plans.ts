@@ -3,7 +3,7 @@
 // change of the members if that costs no more than the change may cost in copysets.
 
 import { CopysetPlanner, type Plan, type ReplicationFactor } from '../ring/copysets/plan.ts';
-import { preferenceLists } from '../ring/preference-list.ts';
+import { computePreferenceLists } from '../ring/preference-list.ts';
 import type { SlotAssignment } from '../ring/ring.ts';
 import { planReplacement, planScatteredOwners } from './scattered-plans.ts';
 import { findHotSlots, isBalanced, isStaying, withEffectiveCapacity } from './steps.ts';
@@ -39,7 +39,7 @@ export function planNewCopysets(topology: PlacedTopology): Plan | undefined {
   if (placement.copysets === undefined || !isBalanced(topology)) return plan;
   let savedGroups = 0;
   for (const { replication, current } of listFactors(topology)) {
-    const planned = preferenceLists({ epoch, members, ...plan.assignment }, replication);
+    const planned = computePreferenceLists({ epoch, members, ...plan.assignment }, replication);
     savedGroups += current.countGroups() - planned.countGroups();
   }
   const evensLoads = planner.necessaryCopies > 0 && plan.copies > 0;

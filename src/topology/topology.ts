@@ -47,10 +47,10 @@ import {
 } from '../protocol/keyspace.ts';
 import { defaultRequirement } from '../protocol/quorum-requirement.ts';
 import {
+  computePreferenceLists,
   haveSameMembers,
   type PreferenceList,
   type PreferenceTable,
-  preferenceLists,
 } from '../ring/preference-list.ts';
 import type { Replication } from '../ring/replica-rule.ts';
 import {
@@ -562,7 +562,7 @@ export class Layout implements SlotAssignment {
       const { number, n, copies = n } = keyspace;
       const name = JSON.stringify(copies);
       const ring =
-        known.get(name) ?? preferenceLists({ epoch: 1, members, owners, copysets }, copies);
+        known.get(name) ?? computePreferenceLists({ epoch: 1, members, owners, copysets }, copies);
       const home = homes[number];
       const table =
         home === undefined ? ring : (known.get(`${name} ${home}`) ?? ring.gatheredAt(home, this));

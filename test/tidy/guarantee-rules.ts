@@ -1,7 +1,7 @@
 // The rule for docs/concepts/guarantees.md: every guarantee names a test that exists and that CI
 // runs. A guarantee is a paragraph that begins in bold, and ends like this:
 //
-//   Test: `sim/tests/a.test.ts`, "the title, seed …".
+//   Test: `sim/tests/NAME.test.ts`, "the title, seed …".
 //
 // An ellipsis stands for a substitution in the title's template literal.
 

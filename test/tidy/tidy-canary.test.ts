@@ -9,6 +9,7 @@ import { folderCycleFindings } from './folder-cycles.ts';
 import { guaranteeFindings } from './guarantee-rules.ts';
 import { layerFindings, undeclaredPackages } from './layer-rules.ts';
 import { referenceFindings } from './package-rules.ts';
+import { stalePathFindings } from './path-rules.ts';
 import { plainFormFindings } from './plain-form-rules.ts';
 import { banFindings, machineFindings, purityFindings } from './purity-rules.ts';
 import { reachabilityFindings } from './reachability.ts';
@@ -264,6 +265,13 @@ test('documents', () => {
   ok(isBroken('[b](b.md)'));
   ok(isBroken('# A page\n[a](#b-page)'));
   ok(!isBroken('# A page: `x`\n[a](#a-page-x) [r](../README.md) `[c](c.md)`'));
+});
+
+test('paths of files and folders that do not exist', () => {
+  const count = (text: string) =>
+    stalePathFindings([{ path: 'a', text }], ['src/ring/slot.ts']).length;
+  equal(count('See slot.ts, `ring/slot.ts` and src/ring/. Reads and/or writes use dist/.'), 0);
+  equal(count('See lot.ts, `base/slot.ts` and (src/base/).'), 3);
 });
 
 test('machine-specific paths and registries', () => {

@@ -14,6 +14,7 @@ import { folderCycleFindings } from './folder-cycles.ts';
 import { guaranteeFindings } from './guarantee-rules.ts';
 import { layerFindings, undeclaredPackages } from './layer-rules.ts';
 import { isPacked, referenceFindings } from './package-rules.ts';
+import { stalePathFindings } from './path-rules.ts';
 import { plainFormFindings } from './plain-form-rules.ts';
 import { banFindings, machineFindings, purityFindings } from './purity-rules.ts';
 import { reachabilityFindings } from './reachability.ts';
@@ -122,6 +123,11 @@ test('a page has one title', () => expectNone(documents.titleFindings(pages)));
 test('no link is broken', () => {
   const folders = paths.flatMap((path) => ancestors(path));
   expectNone(documents.linkFindings(pages, new Set([...paths, ...folders])));
+});
+
+test('the paths in pages and comments exist', () => {
+  const comments = files.map(({ path, comments }) => ({ path, text: comments }));
+  expectNone(stalePathFindings([...pages, ...comments], paths));
 });
 
 test('links and references lead somewhere for a user who has only the package', () => {

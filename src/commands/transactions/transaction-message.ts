@@ -16,7 +16,7 @@
 
 import { ByteReader, ByteWriter, badBytes, VARINT_BYTES_MAX } from '../../base/bytes.ts';
 import type { Slot } from '../../base/ids.ts';
-import { readVector, writeVector } from '../../causality/version-vector.ts';
+import { readVector, writeVector } from '../../causality/vector-format.ts';
 import type { Encodable } from '../../protocol/payload.ts';
 import {
   type Commands,

@@ -15,7 +15,7 @@ import { pagesOfPage } from '../../datatypes/tree/node.ts';
 import type { PageNumber } from '../../datatypes/tree/pages.ts';
 import { bytesOfPage, idOf } from '../../leader/pages/anchor.ts';
 import { isFlushedHead } from '../../leader/pages/flushed-heads.ts';
-import { hashWords } from '../../protocol/hash-tree.ts';
+import { hashWords } from '../../protocol/key-digest.ts';
 import { ItemReader } from '../../protocol/messages/batch-items.ts';
 import { CHUNK_BYTES, type Chunk, writeChunk } from '../../protocol/messages/collection-chunks.ts';
 import { ANCHOR, isPage, isPageSpan, keyAfterPages, pageAt } from '../../protocol/page-keys.ts';

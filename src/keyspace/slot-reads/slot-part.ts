@@ -8,7 +8,7 @@
 //
 // Items are ordered by their key bytes (batch-items.ts). The parts of a slot are contiguous, so a
 // key that falls between two items did not exist. The XOR of the digests of all parts of a slot is
-// the slot's digest (hash-tree.ts).
+// the slot's digest (key-digest.ts).
 //
 // The parts of a slot are of one of three kinds:
 //

@@ -11,7 +11,7 @@ import { SlotSet } from '../../base/slot-set.ts';
 import { encodeObject } from '../../causality/object-format.ts';
 import { positionIn } from '../../causality/position.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
-import { writeVector } from '../../causality/version-vector.ts';
+import { writeVector } from '../../causality/vector-format.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { CopiesReply } from '../../protocol/messages/messages.ts';
 import type {

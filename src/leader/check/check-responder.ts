@@ -4,7 +4,8 @@
 import { ByteReader, type ByteSpan, ByteWriter } from '../../base/bytes.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { encodeObject, readContext } from '../../causality/object-format.ts';
-import { descends, readVector, type VersionVector } from '../../causality/version-vector.ts';
+import { readVector } from '../../causality/vector-format.ts';
+import { descends, type VersionVector } from '../../causality/version-vector.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import type { ItemReader } from '../../protocol/messages/batch-items.ts';
 import type { CheckReply, CheckRequest } from '../../protocol/messages/log-messages.ts';

@@ -13,7 +13,7 @@ import { decodeObject, decodeObjectCopy } from '../../causality/object-format.ts
 import { LOG, positionIn, termOf } from '../../causality/position.ts';
 import { EMPTY_OBJECT, latestOf } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
-import { writeVector } from '../../causality/version-vector.ts';
+import { writeVector } from '../../causality/vector-format.ts';
 import { commandLimits } from '../../datatypes/command-memory.ts';
 import { HeadCache } from '../../datatypes/head-cache.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';

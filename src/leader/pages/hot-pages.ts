@@ -19,7 +19,7 @@ import { EMPTY_OBJECT } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import type { VersionVector } from '../../causality/version-vector.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
-import { hashWords } from '../../protocol/hash-tree.ts';
+import { hashWords } from '../../protocol/key-digest.ts';
 import type { PageAt } from '../../protocol/page-keys.ts';
 import type { MemoryBudget } from '../../storage/engine.ts';
 import { bytesOfPage } from './anchor.ts';

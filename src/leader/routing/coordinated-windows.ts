@@ -1,4 +1,4 @@
-// Chooses the proposals that this node coordinates (coordination/) instead of sending them to a
+// Chooses the proposals that this node coordinates (cross-group/) instead of sending them to a
 // leader: transactions with keys of several replica groups, and pipelines that often change groups.
 // Such a pipeline keeps its order because its window commits as one transaction.
 

@@ -2,7 +2,8 @@
 
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import type { SlotSpan } from '../../base/slot-set.ts';
-import { readVector, type VersionVector, writeVector } from '../../causality/version-vector.ts';
+import { readVector, writeVector } from '../../causality/vector-format.ts';
+import type { VersionVector } from '../../causality/version-vector.ts';
 import type { DiskState } from '../disk-state.ts';
 import {
   BYTES,

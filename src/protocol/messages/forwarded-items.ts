@@ -19,7 +19,8 @@
 
 import { ByteReader, type ByteSpan, type ByteWriter, badBytes } from '../../base/bytes.ts';
 import type { NodeId } from '../../base/ids.ts';
-import { readVector, type VersionVector } from '../../causality/version-vector.ts';
+import { readVector } from '../../causality/vector-format.ts';
+import type { VersionVector } from '../../causality/version-vector.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 import { oneOf, readDot, readMany } from '../field-codec.ts';
 import type { FastPathValue, GetOutcome, Receipt, WriteOutcome, WriteReceipt } from '../request.ts';

@@ -4,7 +4,7 @@
 import { ByteReader, ByteWriter, badBytes } from '../../base/bytes.ts';
 import { ERROR_CODES, KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
-import { readVector, writeVector } from '../../causality/version-vector.ts';
+import { readVector, writeVector } from '../../causality/vector-format.ts';
 import type { MemberIndex } from '../addressing.ts';
 import type { TransactionOutcome, WaitedKey } from '../execution.ts';
 import { oneOf, readDot, readMany, readSlot, writeDot } from '../field-codec.ts';

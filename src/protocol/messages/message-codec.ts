@@ -6,7 +6,8 @@ import { type ByteReader, type ByteWriter, badBytes } from '../../base/bytes.ts'
 import { ERROR_CODES } from '../../base/errors.ts';
 import { SLOT_COUNT } from '../../base/ids.ts';
 import { readVersion, writeVersion } from '../../causality/object-format.ts';
-import { readVector, type VersionVector, writeVector } from '../../causality/version-vector.ts';
+import { readVector, writeVector } from '../../causality/vector-format.ts';
+import type { VersionVector } from '../../causality/version-vector.ts';
 import { EDIT_NAMES } from '../../datatypes/strings/edit.ts';
 import {
   BYTES,

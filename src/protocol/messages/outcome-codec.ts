@@ -21,7 +21,7 @@
 
 import { type ByteReader, type ByteWriter, badBytes } from '../../base/bytes.ts';
 import type { NodeId } from '../../base/ids.ts';
-import { readVector, writeVector } from '../../causality/version-vector.ts';
+import { readVector, writeVector } from '../../causality/vector-format.ts';
 import { type ConsistencyLevel, LEVEL_NAMES } from '../consistency-level.ts';
 import { oneOf, readDot, readMany, writeDot } from '../field-codec.ts';
 import type { Durability } from '../keyspace.ts';

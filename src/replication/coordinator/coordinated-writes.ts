@@ -27,16 +27,13 @@ import type {
 } from '../../protocol/request.ts';
 import { UNDECIDED_WRITE } from '../../protocol/undecided.ts';
 import { carriedBytesOf, extraMs } from '../load/admission.ts';
+import type { DeadlineSweep } from '../quorum/deadline-sweep.ts';
 import { availableFor, type LocatedKey } from '../quorum/located-key.ts';
 import { mergedValues, mergeFailed } from '../quorum/merged-values.ts';
 import { planRepeat } from '../quorum/missed-writes.ts';
 import type { QuorumReader, QuorumReadOptions, ReadResult } from '../quorum/quorum-reader.ts';
 import { coverageOf } from '../quorum/read-coverage.ts';
-import {
-  type DeadlineSweep,
-  ReplicatedWrite,
-  type ReplicatedWriteOptions,
-} from '../quorum/replicated-write.ts';
+import { ReplicatedWrite, type ReplicatedWriteOptions } from '../quorum/replicated-write.ts';
 import type { RequestPlacement } from '../quorum/request-placement.ts';
 import type { StoreBatches } from '../quorum/store-batches.ts';
 import { isUnconditionalPut, needsRead, resolveEdit } from '../replica/change.ts';

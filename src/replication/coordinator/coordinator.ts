@@ -1,11 +1,16 @@
-// The coordinator runs one client request from start to finish. It is usually a primary of the key:
-// it assigns the dot of a write and counts the responses of the replicas. A node that is not a
-// primary forwards the request once, to the first primary that seems alive, in its own data center
-// if possible. When no primary seems alive, fallbacks coordinate the requests that need no primary:
-// reads of the copies that fallbacks hold, and unconditional puts, which they store with hints.
+// Any node accepts any request, and one node coordinates it: it contacts the N replicas of the key,
+// and replies when R of them have answered a read, or W have stored a write. If R + W > N, any R
+// primaries include one of any W primaries. With N = 3 and R = W = 2:
 //
-//   GET  quorum read → live values
-//   PUT  new dot, write to the local copy → object to all other primaries → W durable copies
+//   PUT  n1 assigns a dot, stores the value, and sends it to n2 and n3. It replies when n2 has it.
+//   GET  n3 has missed the write. It asks n2 as well, and so returns the new value.
+//
+// The coordinator is usually a primary of the key. Any other node forwards the request once, to the
+// first primary that seems alive, in its own data center if possible. When no primary seems alive,
+// fallbacks coordinate the requests that need no primary: reads of the copies that fallbacks hold,
+// and unconditional puts, which they store with hints.
+//
+// In this file, `need` is the quorum requirement that results from R or W (write-quorum.ts).
 //
 // A write that depends on the old value goes to the replicated log
 // (leader/replicated-log.ts). Without a majority it is a direct write: the first live
@@ -36,13 +41,13 @@ import type {
   WriteRequest,
 } from '../../protocol/request.ts';
 import { carriedBytesOf, extraMs } from '../load/admission.ts';
+import { DeadlineSweep } from '../quorum/deadline-sweep.ts';
 import { Forwarder } from '../quorum/forwarder.ts';
 import { noHedges } from '../quorum/hedger.ts';
 import type { LeaderClocks } from '../quorum/leader-clocks.ts';
 import { countAlive, type LocatedKey } from '../quorum/located-key.ts';
 import { mergedValues } from '../quorum/merged-values.ts';
 import { QuorumReader, type ReadResult } from '../quorum/quorum-reader.ts';
-import { DeadlineSweep } from '../quorum/replicated-write.ts';
 import { RequestPlacement } from '../quorum/request-placement.ts';
 import { isRequestError } from '../quorum/retry-rules.ts';
 import { StoreBatches } from '../quorum/store-batches.ts';

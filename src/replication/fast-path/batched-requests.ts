@@ -8,7 +8,8 @@ import { ByteReader, ByteSpan } from '../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { Dot } from '../../causality/dot.ts';
-import { readVector, type VersionVector } from '../../causality/version-vector.ts';
+import { readVector } from '../../causality/vector-format.ts';
+import type { VersionVector } from '../../causality/version-vector.ts';
 import type { KeyList, KeyOutcome, KeyRequests } from '../../protocol/request.ts';
 import {
   BATCHED_VALUE_BYTES_MAX,

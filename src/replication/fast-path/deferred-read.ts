@@ -19,8 +19,8 @@ import type {
 } from '../../protocol/request.ts';
 import { KeySpan } from '../../storage/engine.ts';
 import type { Stored } from '../../storage/engine-key.ts';
+import type { PendingWrite } from '../quorum/deadline-sweep.ts';
 import { DISK_SLOW_MS } from '../quorum/hedger.ts';
-import type { PendingWrite } from '../quorum/replicated-write.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
 import { foundOutcome, missingOutcome } from './batched-requests.ts';
 import { NO_RECEIPT } from './remote-requests.ts';

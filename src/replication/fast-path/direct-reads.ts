@@ -13,7 +13,7 @@ import { hasExpired } from '../../base/expiry.ts';
 import type { Actor } from '../../causality/dot.ts';
 import { decodeObject } from '../../causality/object-format.ts';
 import { PlainObject } from '../../causality/plain-object.ts';
-import { readVector } from '../../causality/version-vector.ts';
+import { readVector } from '../../causality/vector-format.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { PeerResponse } from '../../protocol/cluster-view.ts';
 import { BATCH_BYTES_MAX, BatchItems, ItemReader } from '../../protocol/messages/batch-items.ts';

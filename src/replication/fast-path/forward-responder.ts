@@ -12,7 +12,8 @@ import { ByteSpan, ByteWriter } from '../../base/bytes.ts';
 import type { Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { Dot } from '../../causality/dot.ts';
-import { type VersionVector, writeVector } from '../../causality/version-vector.ts';
+import { writeVector } from '../../causality/vector-format.ts';
+import type { VersionVector } from '../../causality/version-vector.ts';
 import { writeDot } from '../../protocol/field-codec.ts';
 import { ItemReader } from '../../protocol/messages/batch-items.ts';
 import {

@@ -11,8 +11,8 @@ import { type BatchItems, ItemReader } from '../../protocol/messages/batch-items
 import type { Request } from '../../protocol/messages/messages.ts';
 import type { GetOutcome, PreparedReplies, Receipt } from '../../protocol/request.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
+import type { PendingWrite } from '../quorum/deadline-sweep.ts';
 import { DISK_SLOW_MS, type PendingRead } from '../quorum/hedger.ts';
-import type { PendingWrite } from '../quorum/replicated-write.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { MergedRequests } from './merged-requests.ts';
 import type { PendingPuts } from './pending-puts.ts';

@@ -40,10 +40,10 @@ import {
 } from '../../protocol/request.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
 import { transferMs } from '../load/admission.ts';
+import type { PendingWrite } from '../quorum/deadline-sweep.ts';
+import { GrowingReceipt } from '../quorum/growing-receipt.ts';
 import {
   awaitPrimaries,
-  GrowingReceipt,
-  type PendingWrite,
   type ReplicatedWrite,
   sendAcrossDataCenters,
 } from '../quorum/replicated-write.ts';

@@ -8,7 +8,7 @@ import type { Slot } from '../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import { PlainObject } from '../../causality/plain-object.ts';
-import { writeVector } from '../../causality/version-vector.ts';
+import { writeVector } from '../../causality/vector-format.ts';
 import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
 import type { ItemsRequest, Reply } from '../../protocol/messages/messages.ts';
 import { isValueWanted, writeEntry } from '../../protocol/messages/read-items.ts';

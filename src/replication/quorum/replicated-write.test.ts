@@ -2,7 +2,7 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { LATEST, SimCluster } from '../../../sim/cluster/cluster.ts';
 import { SimWorld } from '../../../sim/world/sim-host.ts';
-import { DeadlineSweep } from './replicated-write.ts';
+import { DeadlineSweep } from './deadline-sweep.ts';
 
 test('each pending write times out at its deadline unless it was removed', async () => {
   const world = new SimWorld(1);

@@ -1,14 +1,20 @@
-// Replicates one write until W copies are durable. One object serves as the request to the other
-// primaries, the acknowledgement counter and the outcome, because it is allocated for every client
-// write.
+// Sends a write to the replicas, and keeps it available while primaries are down. A fallback stores
+// the copy of an unreachable primary, and counts toward W in its place (a sloppy quorum). It also
+// stores a hint that names the primary, and delivers the copy when the primary is back (hinted
+// handoff, repair/hint-delivery.ts):
 //
-// If a primary is down, a fallback stores the object with a hint and counts in its place. If there
-// is no fallback, or the keyspace is strict, the coordinator stores the hint itself, which does not
-// count. If no primary can be reached, the coordinator is itself a fallback: it counts in place of
-// one primary and stores hints for all of them.
+//   n1, coordinator ── store-copy ─────────► n2   stored
+//                   ── store-copy ─────────► n3   down
+//                   ── store-hint for n3 ──► n4   stored ··· later ···► n3
+//
+// If there is no fallback, or the keyspace has strict quorums, the coordinator stores the hint
+// itself, which does not count. If no primary can be reached, the coordinator is itself a fallback:
+// it counts in place of one primary and stores hints for all of them.
 //
 // Reads go to primaries only. As long as the remaining primaries can provide W copies, the write
 // therefore waits for them, even if a fallback responded sooner.
+//
+// Source: DeCandia et al.: "Dynamo" (SOSP 2007), section 4.6.
 
 import { KvorumError } from '../../base/errors.ts';
 import { hasEarlierIncarnations } from '../../causality/pruning.ts';
@@ -29,12 +35,14 @@ import {
   type PeerResponse,
   type RelayableCall,
 } from '../../protocol/cluster-view.ts';
-import type { Durability, Keyspace } from '../../protocol/keyspace.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { StoreRequest } from '../../protocol/messages/messages.ts';
 import type { QuorumRequirement } from '../../protocol/quorum-requirement.ts';
-import type { WriteOk, WriteOutcome, WriteReceipt } from '../../protocol/request.ts';
+import type { WriteOk, WriteOutcome } from '../../protocol/request.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { LocallyAppliedWrite } from '../replica/replica.ts';
+import type { DeadlineSweep, PendingWrite } from './deadline-sweep.ts';
+import { GrowingReceipt } from './growing-receipt.ts';
 import type { StoreBatches } from './store-batches.ts';
 import { WriteQuorum } from './write-quorum.ts';
 
@@ -71,6 +79,7 @@ export interface ReplicatedWriteOptions {
 /** How long a write that has reached W only with fallback copies keeps waiting for primaries. */
 const PRIMARIES_WAIT_MS = 250;
 
+/** One object is both the request and the receiver of its responses, which saves allocations. */
 export class ReplicatedWrite implements RelayableCall, PendingWrite {
   readonly request: StoreRequest;
   readonly budgetMs: number;
@@ -148,6 +157,7 @@ export class ReplicatedWrite implements RelayableCall, PendingWrite {
     });
   }
 
+  /** Counts a primary's copy, or turns to a fallback if the primary has not stored it. */
   onResponse(member: MemberIndex, response: PeerResponse): void {
     if (response.kind !== 'stored') {
       this.#quorum.recordAbsent(member);
@@ -161,26 +171,6 @@ export class ReplicatedWrite implements RelayableCall, PendingWrite {
     const isKnown = this.#coversAll(response.context);
     this.#isUnanimous &&= isKept && isKnown;
     this.#count(member, isKept);
-  }
-
-  /**
-   * Returns whether this write covers a replica's context. If not, merges that context into
-   * #missed.
-   */
-  #coversAll(context: VersionVector): boolean {
-    if (descends(this.#localWrite.context, context)) return true;
-    this.#missed = mergeVectors(this.#missed, context);
-    return false;
-  }
-
-  #sendToOthers(call: RelayableCall): void {
-    const { peers, view } = this.#context;
-    if (areLocal(view, this.#others)) peers.sendRequest(this.#others, call);
-    else sendAcrossDataCenters(this.#context, this.#others, call);
-  }
-
-  giveUp(): void {
-    this.#decide({ kind: 'indeterminate', ...this.#quorum.progress() });
   }
 
   /** Sends the write to the next fallback for `primary`, which did not store it. */
@@ -217,6 +207,27 @@ export class ReplicatedWrite implements RelayableCall, PendingWrite {
       return member;
     }
     return undefined;
+  }
+
+  /**
+   * Returns whether this write covers a replica's context. If not, merges that context into
+   * #missed.
+   */
+  #coversAll(context: VersionVector): boolean {
+    if (descends(this.#localWrite.context, context)) return true;
+    this.#missed = mergeVectors(this.#missed, context);
+    return false;
+  }
+
+  #sendToOthers(call: RelayableCall): void {
+    const { peers, view } = this.#context;
+    if (areLocal(view, this.#others)) peers.sendRequest(this.#others, call);
+    else sendAcrossDataCenters(this.#context, this.#others, call);
+  }
+
+  /** The outcome is indeterminate, because the replicas that have stored the write keep it. */
+  giveUp(): void {
+    this.#decide({ kind: 'indeterminate', ...this.#quorum.progress() });
   }
 
   #countFallback(primary: MemberIndex, fallback: MemberIndex, context: VersionVector): void {
@@ -328,95 +339,4 @@ export function awaitPrimaries(clock: Clock, deadlineMs: number, succeed: () => 
 
 function isMoving(view: ClusterView, { keyspace, at }: ReplicatedWriteOptions): boolean {
   return view.otherSide(keyspace, at.slot) !== undefined;
-}
-
-/** A receipt whose node lists grow as late acknowledgements arrive. */
-export class GrowingReceipt implements WriteReceipt {
-  readonly durability: Durability;
-  readonly epoch: number;
-  readonly token: number | undefined;
-  readonly #quorum: WriteQuorum;
-  readonly #view: ClusterView;
-  /** The promise behind `settled`. Allocated on first use, because few callers wait for it. */
-  #settled: PromiseWithResolvers<void> | undefined;
-
-  constructor(quorum: WriteQuorum, durability: Durability, view: ClusterView, token?: number) {
-    this.token = token;
-    this.durability = durability;
-    this.epoch = view.epoch;
-    this.#quorum = quorum;
-    this.#view = view;
-  }
-
-  get nodes() {
-    return this.#quorum.acked.map((member) => this.#view.nodeId(member));
-  }
-
-  get fallbacks() {
-    return this.#quorum.fallbacks.map((member) => this.#view.nodeId(member));
-  }
-
-  get settled(): Promise<void> {
-    this.#settled ??= Promise.withResolvers();
-    if (this.#quorum.isComplete()) this.#settled.resolve();
-    return this.#settled.promise;
-  }
-
-  settle(): void {
-    this.#settled?.resolve();
-  }
-}
-
-export interface PendingWrite {
-  readonly deadlineMs: number;
-  readonly giveUp: () => void;
-}
-
-/**
- * Interval between deadline checks. The interval is precise enough because deadlines are seconds
- * away.
- */
-const SWEEP_INTERVAL_MS = 20;
-
-/**
- * Enforces the deadlines of writes that wait only for the local disk, because a hung disk neither
- * succeeds nor fails. One timer serves all writes: a timer per write would cost more than the write
- * itself, which usually takes a fraction of a millisecond.
- */
-export class DeadlineSweep {
-  readonly #clock: Clock;
-  readonly #waiting = new Set<PendingWrite>();
-  #isSweeping = false;
-
-  constructor(clock: Clock) {
-    this.#clock = clock;
-  }
-
-  /** Calls `waiting.giveUp` after its deadline, unless the write is removed with delete() first. */
-  add(waiting: PendingWrite): void {
-    this.#waiting.add(waiting);
-    if (!this.#isSweeping) this.#sweepLater();
-  }
-
-  delete(waiting: PendingWrite): void {
-    this.#waiting.delete(waiting);
-  }
-
-  #sweepLater(): void {
-    this.#isSweeping = true;
-    this.#clock.after(SWEEP_INTERVAL_MS, () => {
-      this.#sweep();
-      this.#isSweeping = false;
-      if (this.#waiting.size > 0) this.#sweepLater();
-    });
-  }
-
-  #sweep(): void {
-    const nowMs = this.#clock.monotonicMs();
-    for (const waiting of this.#waiting) {
-      if (waiting.deadlineMs > nowMs) continue;
-      this.#waiting.delete(waiting);
-      waiting.giveUp();
-    }
-  }
 }

@@ -1,14 +1,25 @@
-// Counts the acknowledgements of one write. The write is always sent to N replicas, or to both the
-// old and the new replicas during a slot migration; the quorum requirement only defines which
-// responses to wait for (Dynamo, section 4.5; quorum-requirement.ts). The preference list contains
-// only members on distinct hosts, so counting members counts hosts. A fallback counts in place of
-// the primary that it replaces.
+// A write is sent to all N primaries, but succeeds as soon as W copies are durable, so a slow or
+// failed replica does not delay it. This class counts the responses. With N = 3 and W = 2:
+//
+//   n1       n2       n3                     state()
+//   stored   …        …                      waiting
+//   stored   stored   …                      reached
+//   stored   failed   stored by a fallback   reached: a sloppy quorum
+//   stored   failed   failed                 impossible
+//
+// What a write needs is a list of shares (quorum-requirement.ts). A share is a number of copies
+// among certain replicas. Usually there is one share, "W of all primaries". A write may instead
+// need a share in each data center, or among both the old and the new primaries of a migrating
+// slot. The members of a preference list are on distinct hosts, so counting members counts hosts.
+//
+// Source: DeCandia et al.: "Dynamo" (SOSP 2007), sections 4.5 and 4.6.
 //
 // Invariant: at least one of the copies that meet the requirement is on a primary, unless the
 // coordinator itself is a fallback. All primaries of a key together therefore know every
 // acknowledged write that a primary coordinated, whatever hints are still to be delivered. Purge
 // watermarks and closed incarnations (causality/pruning.ts) depend on this.
 
+import { countBits } from '../../base/bit-count.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import {
   countsTowardShare,
@@ -24,6 +35,7 @@ export class WriteQuorum {
   readonly #need: QuorumRequirement;
   readonly #primaries: readonly MemberIndex[];
   readonly #locations: MemberLocations;
+  /** Whether copies on fallbacks alone are not enough; see the invariant above. */
   readonly #needsPrimary: boolean;
   /** A bitmask with the bits of all primaries set. */
   readonly #allBits: number;
@@ -56,19 +68,22 @@ export class WriteQuorum {
     this.#allBits = -1 >>> (32 - primaries.length);
   }
 
-  /** Members with a durable copy: primaries in order of preference, then fallbacks. */
-  get acked(): readonly MemberIndex[] {
-    const held = this.#primaries.filter((_, index) => (this.#acked & (1 << index)) !== 0);
-    return this.#fallbacks === undefined ? held : [...held, ...this.fallbacks];
-  }
-
-  get fallbacks(): readonly MemberIndex[] {
-    return this.#fallbacks?.filter((member) => member !== undefined) ?? NO_MEMBERS;
-  }
-
-  /** Whether every primary itself has a durable copy. */
-  isEverywhere(): boolean {
-    return this.#acked === this.#allBits;
+  /**
+   * `reached`: every share is met, and a primary has a copy if one must. `impossible`: a share can
+   * no longer be met.
+   */
+  state(): 'waiting' | 'reached' | 'impossible' {
+    let isReached = this.#acked !== 0 || !this.#needsPrimary;
+    let isImpossible = this.isComplete();
+    for (const share of this.#need) {
+      const mask = this.#bitsOf(share);
+      // During a slot migration, both the old and the new primaries must include a node with a
+      // copy.
+      if (share.among !== undefined && this.#needsPrimary) isReached &&= (this.#acked & mask) !== 0;
+      isReached &&= countBits(this.#held & mask) >= share.needed;
+      isImpossible ||= countBits(mask & ~this.#failed) < share.needed;
+    }
+    return isReached ? 'reached' : isImpossible ? 'impossible' : 'waiting';
   }
 
   /**
@@ -88,6 +103,7 @@ export class WriteQuorum {
     this.#held |= this.#bitOf(primary);
   }
 
+  /** Records that neither the primary nor a fallback for it will have a copy in time. */
   addFailure(member: MemberIndex): void {
     this.#failed |= this.#bitOf(member);
   }
@@ -107,32 +123,29 @@ export class WriteQuorum {
     return this.#need.some((share) => {
       const mask = this.#bitsOf(share);
       const { needed } = share;
-      return bitCount(this.#acked & mask) < needed && bitCount(possible & mask) >= needed;
+      return countBits(this.#acked & mask) < needed && countBits(possible & mask) >= needed;
     });
   }
 
-  /**
-   * `reached`: every share is met, and a primary has a copy if one must. `impossible`: a share can
-   * no longer be met.
-   */
-  state(): 'waiting' | 'reached' | 'impossible' {
-    let isReached = this.#acked !== 0 || !this.#needsPrimary;
-    let isImpossible = this.isComplete();
-    for (const share of this.#need) {
-      const mask = this.#bitsOf(share);
-      // During a slot migration, both the old and the new primaries must include a node with a
-      // copy.
-      if (share.among !== undefined && this.#needsPrimary) isReached &&= (this.#acked & mask) !== 0;
-      isReached &&= bitCount(this.#held & mask) >= share.needed;
-      isImpossible ||= bitCount(mask & ~this.#failed) < share.needed;
-    }
-    return isReached ? 'reached' : isImpossible ? 'impossible' : 'waiting';
+  /** Members with a durable copy: primaries in order of preference, then fallbacks. */
+  get acked(): readonly MemberIndex[] {
+    const held = this.#primaries.filter((_, index) => (this.#acked & (1 << index)) !== 0);
+    return this.#fallbacks === undefined ? held : [...held, ...this.fallbacks];
+  }
+
+  get fallbacks(): readonly MemberIndex[] {
+    return this.#fallbacks?.filter((member) => member !== undefined) ?? NO_MEMBERS;
+  }
+
+  /** Whether every primary itself has a durable copy. */
+  isEverywhere(): boolean {
+    return this.#acked === this.#allBits;
   }
 
   /** Returns the received and required acknowledgement counts of the first unmet quorum share. */
   progress(): Progress {
     const counts = this.#need.map((share) => {
-      return { ...share, got: bitCount(this.#held & this.#bitsOf(share)) };
+      return { ...share, got: countBits(this.#held & this.#bitsOf(share)) };
     });
     return counts.find(({ needed, got }) => got < needed) ?? (counts[0] as Progress);
   }
@@ -160,11 +173,4 @@ export class WriteQuorum {
     }
     return mask;
   }
-}
-
-/** Number of set bits (Warren: "Hacker's Delight", 2nd ed., 2012, section 5-1). */
-export function bitCount(bits: number): number {
-  let x = bits - ((bits >>> 1) & 0x5555_5555);
-  x = (x & 0x3333_3333) + ((x >>> 2) & 0x3333_3333);
-  return Math.imul((x + (x >>> 4)) & 0x0f0f_0f0f, 0x0101_0101) >>> 24;
 }

@@ -20,7 +20,7 @@ import type { MemberIndex } from '../../protocol/addressing.ts';
 import { callPeer } from '../../protocol/cluster-view.ts';
 import {
   DIGEST_BYTES,
-  differingIndexes,
+  findDifferingIndexes,
   firstChildOf,
   isLeaf,
   leafOf,
@@ -424,7 +424,7 @@ export function respondToDigests(tree: HashTree, treeNodes: readonly NodeDigests
   const response: NodeDigests[] = [];
   for (const { node, digests } of treeNodes) {
     const ours = tree.digestsOf(node).digests;
-    for (const index of differingIndexes(ours, digests)) {
+    for (const index of findDifferingIndexes(ours, digests)) {
       response.push(tree.digestsOf(nodeAt(node, index)));
     }
   }
@@ -437,7 +437,7 @@ export function treeDiffOf(tree: HashTree, response: readonly NodeDigests[]): Tr
   const differing = new Map<Slot, string>();
   for (const { node, digests } of response) {
     const ours = tree.digestsOf(node).digests;
-    for (const index of differingIndexes(ours, digests)) {
+    for (const index of findDifferingIndexes(ours, digests)) {
       const each = nodeAt(node, index);
       if (isLeaf(each)) differing.set(slotOfLeaf(each), formatDigestPair(index, ours, digests));
       else next.push(each);

@@ -14,7 +14,8 @@ import { readVersion } from '../../causality/object-format.ts';
 import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import type { Timer } from '../../host/host.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
-import { DIGEST_BYTES, digestOf } from '../../protocol/hash-tree.ts';
+import { DIGEST_BYTES } from '../../protocol/hash-tree.ts';
+import { digestOf } from '../../protocol/key-digest.ts';
 import type { Reply } from '../../protocol/messages/messages.ts';
 import type {
   SlotKey,

@@ -5,7 +5,7 @@ import { crc32 } from '../../base/checksum.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { actorOf } from '../../causality/dot.ts';
 import { EMPTY_OBJECT } from '../../causality/siblings.ts';
-import { digestOf } from '../../protocol/hash-tree.ts';
+import { digestOf } from '../../protocol/key-digest.ts';
 import type { KeyVersion } from '../../protocol/messages/messages.ts';
 import {
   type DigestedKey,

@@ -14,10 +14,10 @@ import {
   BUCKET_HASHES,
   BUCKETS_BYTES,
   DIGEST_BYTES,
-  differingIndexes,
   FINGERPRINT_BYTES,
-  hashWords,
+  findDifferingIndexes,
 } from '../../protocol/hash-tree.ts';
+import { hashWords } from '../../protocol/key-digest.ts';
 import type { KeyVersion } from '../../protocol/messages/messages.ts';
 import type { FingerprintMatch } from '../../protocol/messages/range-messages.ts';
 import type { Digest } from '../../storage/engine-key.ts';
@@ -167,7 +167,7 @@ export function bucketDigestsOf(keys: readonly DigestedKey[]): Buffer {
 
 export function differingBuckets(ours: Buffer, theirs: Buffer): number {
   let buckets = 0;
-  for (const bucket of differingIndexes(ours, theirs)) buckets |= 1 << bucket;
+  for (const bucket of findDifferingIndexes(ours, theirs)) buckets |= 1 << bucket;
   return buckets >>> 0;
 }
 

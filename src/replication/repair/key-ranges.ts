@@ -13,7 +13,7 @@ import { readVersion } from '../../causality/object-format.ts';
 import { sleep } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
-import { digestOf } from '../../protocol/hash-tree.ts';
+import { digestOf } from '../../protocol/key-digest.ts';
 import type { Reply } from '../../protocol/messages/messages.ts';
 import type {
   ComparedRange,

@@ -14,7 +14,7 @@ import { descends } from '../../causality/version-vector.ts';
 import { sleep } from '../../host/host.ts';
 import type { KeyAt, MemberIndex, SlotAt } from '../../protocol/addressing.ts';
 import { callPeer } from '../../protocol/cluster-view.ts';
-import { digestOf } from '../../protocol/hash-tree.ts';
+import { digestOf } from '../../protocol/key-digest.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { SlotKey } from '../../protocol/messages/purge-messages.ts';
 import type { ComparedRange, KeyRange } from '../../protocol/messages/range-messages.ts';

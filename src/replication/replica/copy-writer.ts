@@ -14,7 +14,7 @@ import { cutOf } from '../../causality/version-vector.ts';
 import { type CollectionId, idUnlessFieldsExpire, NO_PAGES } from '../../datatypes/envelope.ts';
 import type { Log } from '../../host/host.ts';
 import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
-import { digestChange, digestOf } from '../../protocol/hash-tree.ts';
+import { digestChange, digestOf } from '../../protocol/key-digest.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import { anchoredIdAt, isPage } from '../../protocol/page-keys.ts';
 import type { KeySpan, Written } from '../../storage/engine.ts';

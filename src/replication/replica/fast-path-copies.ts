@@ -17,8 +17,9 @@ import {
 } from '../../causality/plain-object.ts';
 import { hasEarlierIncarnations } from '../../causality/pruning.ts';
 import { EMPTY_OBJECT, type ObjectVersion } from '../../causality/siblings.ts';
-import { EMPTY_VECTOR, writeVector } from '../../causality/version-vector.ts';
-import { DigestSum } from '../../protocol/hash-tree.ts';
+import { writeVector } from '../../causality/vector-format.ts';
+import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
+import { DigestSum } from '../../protocol/key-digest.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { BatchItems } from '../../protocol/messages/batch-items.ts';
 import { isPageSpan } from '../../protocol/page-keys.ts';

@@ -28,15 +28,14 @@ import { compareDots, type Dot, nodeNumberOf } from '../../causality/dot.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { EMPTY_OBJECT, isLive, type ObjectVersion } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
+import { readVector, writeVector } from '../../causality/vector-format.ts';
 import {
   CUT_ACTOR,
   descends,
   EMPTY_VECTOR,
   mergeVectors,
-  readVector,
   type VectorEntry,
   type VersionVector,
-  writeVector,
 } from '../../causality/version-vector.ts';
 import type { SlotAt } from '../../protocol/addressing.ts';
 import { PURGE_KEYSPACE } from '../../protocol/keyspace.ts';

@@ -4,14 +4,14 @@ import fc from 'fast-check';
 import { anyMembers, membersOf } from '../../../test/support/replication/test-members.ts';
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { idealLoads } from '../ideal-loads.ts';
-import { preferenceLists } from '../preference-list.ts';
+import { computePreferenceLists } from '../preference-list.ts';
 import type { Replication } from '../replica-rule.ts';
 import { type Member, type Ring, runsOf, slotsOwned } from '../ring.ts';
 import { placeTokens } from './placement.ts';
 
 /** Returns the highest ratio of a member's replica load to its ideal load, ignoring ideals of 0. */
 function worstLoad(ring: Ring, n: Replication): number {
-  const table = preferenceLists(ring, n);
+  const table = computePreferenceLists(ring, n);
   const ideals = idealLoads(ring.members, typeof n === 'number' ? table.n : n);
   const loads = ideals.map(() => 0);
   for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
@@ -84,7 +84,7 @@ test('the ideal load respects the limits of hosts and racks', () => {
 test('neighbouring runs are on distinct hosts, and the load of a failed node is shared', () => {
   const ring = placeTokens(membersOf(5), { n: 3 });
   const successors = new Map<number, Set<number>>();
-  const table = preferenceLists(ring, 3);
+  const table = computePreferenceLists(ring, 3);
   for (const { owner, first } of runsOf(ring)) {
     const successor = table.primaries(first)[1] as number;
     successors.set(owner, (successors.get(owner) ?? new Set()).add(successor));

@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
 import { anyMembers, memberOf, membersOf } from '../../../test/support/replication/test-members.ts';
 import { SLOT_COUNT } from '../../base/ids.ts';
-import { preferenceLists } from '../preference-list.ts';
+import { computePreferenceLists } from '../preference-list.ts';
 import { exactQuotas, quotaRanges } from '../quota.ts';
 import { checkRing, type Member, type Ring, runsOf, slotsOwned } from '../ring.ts';
 import { placeTokens } from './placement.ts';
@@ -36,7 +36,7 @@ function checkQuotas(ring: Ring): void {
 
 function largestLoad(ring: Ring): number {
   const loads = new Float64Array(ring.members.length);
-  const table = preferenceLists(ring, 3);
+  const table = computePreferenceLists(ring, 3);
   for (const slot of ring.owners.keys()) {
     for (const member of table.primaries(slot as never)) loads[member] = (loads[member] ?? 0) + 1;
   }

@@ -384,7 +384,7 @@ class ListeningServer implements RespServer, RespServerInfo {
     if (Iterator.from(this.sessions()).some(({ notices }) => notices?.how === 'asks-others')) {
       await sleep(this.clock, this.#notices.untilLeaveMs());
     }
-    if (this.#notices.leave()) {
+    if (this.#notices.prepareDepartureNotice()) {
       await this.#drainClients('asks-others', (session) => this.#notices.notifyOfMove(session));
     }
     const closed = this.#listening?.close();

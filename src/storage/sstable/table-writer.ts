@@ -1,6 +1,13 @@
-// Writes a table from entries in key order, for flushes and compactions. The format is described in
-// sstable-format.ts. The file is written sequentially in one pass. The writer holds one block, the
+// An SSTable is an immutable file of entries in key order, in which a look-up reads at most one
+// block of entries. The index names the only block that can contain a key. The filter rules out
+// most absent keys, so that no block is read for them:
+//
+//   block 0        block 1        filter           index
+//   ant bee cat    dog eel fox    hashes of keys   "a" → block 0, "d" → block 1
+//
+// Flushes and compactions write a table sequentially, in one pass. The writer holds one block, the
 // buffer for the next write, and, per key, 8 bytes for the filter and half a byte of index.
+// sstable-format.ts describes the bytes, and table-reader.ts reads them.
 //
 // A table is valid only after finish() has resolved and the caller has synced the directory. If any
 // method rejects, the caller must close and remove the file.
@@ -75,12 +82,6 @@ export class TableWriter {
     this.#sampler = new TableSampler(options.expiry ?? NO_EXPIRY);
   }
 
-  /** Approximate size of the file if the table ended here. */
-  get estimatedBytes(): number {
-    const parts = this.#index.length + Math.ceil(this.#entries * FILTER_BYTES_PER_ENTRY);
-    return this.#offset + this.#block.length + parts;
-  }
-
   /**
    * Copies `entry`, whose key must be greater than all keys before. If a promise is returned, wait
    * for it before the next call. It rejects with DISK_FULL or IO_ERROR.
@@ -90,6 +91,7 @@ export class TableWriter {
     const shared = this.#sharedWithLast(entry.key);
     if (this.#block.isEmpty) {
       if (this.#entries === 0) this.#firstKey = copyUnpooled(entry.key);
+      // The index needs only the shortest prefix that is greater than the previous key.
       this.#index.begin(entry.key.subarray(0, Math.min(shared + 1, entry.key.length)));
     }
     this.#block.add(entry, shared);
@@ -117,6 +119,12 @@ export class TableWriter {
     await this.#write();
     await this.#file.sync();
     return { number: this.#number, bytes: this.#written, ...description };
+  }
+
+  /** Approximate size of the file if the table ended here. */
+  get estimatedBytes(): number {
+    const parts = this.#index.length + Math.ceil(this.#entries * FILTER_BYTES_PER_ENTRY);
+    return this.#offset + this.#block.length + parts;
   }
 
   get #offset(): number {

@@ -5,7 +5,7 @@ import { SLOT_COUNT } from '../../../src/base/ids.ts';
 import { uniformSpans } from '../../../src/base/slot-set.ts';
 import { CopysetPlanner } from '../../../src/ring/copysets/plan.ts';
 import { idealLoads } from '../../../src/ring/ideal-loads.ts';
-import { type PreferenceTable, preferenceLists } from '../../../src/ring/preference-list.ts';
+import { computePreferenceLists, type PreferenceTable } from '../../../src/ring/preference-list.ts';
 import type { Replication } from '../../../src/ring/replica-rule.ts';
 import { listKeysOf, type Member, type Ring, runsOf, slotsOwned } from '../../../src/ring/ring.ts';
 import { placeTokens } from '../../../src/ring/scattered/placement.ts';
@@ -36,7 +36,7 @@ export class ChangingRing {
     this.#replications = replications;
     this.members = members;
     this.ring = placeTokens(members, { n: replications[0] as Replication });
-    this.tables = replications.map((each) => preferenceLists(this.ring, each));
+    this.tables = replications.map((each) => computePreferenceLists(this.ring, each));
     this.change(members);
   }
 
@@ -53,7 +53,7 @@ export class ChangingRing {
     this.members = members;
     this.nodesMax = Math.max(this.nodesMax, members.length);
     this.ring = { ...before, ...planner.planChange().assignment };
-    this.tables = this.#replications.map((each) => preferenceLists(this.ring, each));
+    this.tables = this.#replications.map((each) => computePreferenceLists(this.ring, each));
     const spans = uniformSpans(listKeysOf(before), listKeysOf(this.ring));
     const owned = slotsOwned(this.ring);
     const capacity = members.reduce((sum, member) => sum + member.capacity, 0);

@@ -57,7 +57,7 @@ export interface FollowerDependencies {
   /** Returns the slots that were handed over to this node, as in TopologyReply. */
   readonly handedOver: () => Buffer;
   readonly onSettled: () => void;
-  /** See HandOver.passBarriers() in replication/leader/. */
+  /** See HandOver.passBarriers() in leader/log/hand-over.ts. */
   readonly passBarriers: () => Promise<boolean>;
 }
 

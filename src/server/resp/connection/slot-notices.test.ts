@@ -44,7 +44,7 @@ test('a cluster client is either notified or redirected', async () => {
   const notices = new SlotNotices(store);
   const own = new OwnSlots(store);
   const clients = [await listener(store, ON), await listener(store, 'PING')];
-  ok(notices.leave());
+  ok(notices.prepareDepartureNotice());
   const outcomes = clients.map(({ heard, session }) => {
     for (let slot = 0; slot < 100; slot++) session.clientDetector.record(slot as Slot, own);
     notices.notifyOrRedirect(session);
@@ -60,10 +60,10 @@ test('a stopping node gives up all slots, with unique notice numbers', async () 
   const store = new TestStore();
   const notices = new SlotNotices(store);
   const { session, heard } = await listener(store, ON);
-  ok(notices.leave());
+  ok(notices.prepareDepartureNotice());
   notices.notifyOfMove(session);
   store.nowMs += 1;
-  ok(notices.leave());
+  ok(notices.prepareDepartureNotice());
   notices.notifyOfMove(session);
   const [[name, number, moves] = [], [, second] = []] = heard;
   equal(name, 'SMIGRATED');
@@ -82,7 +82,7 @@ test('a stopping node gives up all slots, with unique notice numbers', async () 
     SLOT_COUNT,
   );
   store.members = TEST_MEMBERS.slice(0, 1);
-  equal(notices.leave(), false, 'there is no other node');
+  equal(notices.prepareDepartureNotice(), false, 'there is no other node');
 });
 
 test('a node that was removed from the cluster still names itself in its notices', async (t) => {
@@ -96,7 +96,7 @@ test('a node that was removed from the cluster still names itself in its notices
   t.mock.method(store.cluster, 'status', () => status);
   ok(notices.detectMovedSlots());
   notices.notifyOfMove(session);
-  ok(notices.leave());
+  ok(notices.prepareDepartureNotice());
   notices.notifyOfMove(session);
   const sources = heard.map(([, , moves]) => (moves as string[][])[0]?.[0]);
   deepEqual(sources, [self, self]);

@@ -117,7 +117,7 @@ export class SlotNotices {
    * Prepares a notice that gives up every slot that a client may believe to be here. Returns false
    * if there is no other node.
    */
-  leave(): boolean {
+  prepareDepartureNotice(): boolean {
     return this.#giveUp(this.#status(), ALL_SLOTS, this.#store.cluster.ownersWithoutSelf());
   }
 

@@ -6,7 +6,7 @@ import type { KeyspaceNumber, Slot } from '../base/ids.ts';
 import { actorOf } from '../causality/dot.ts';
 import { encodeObject } from '../causality/object-format.ts';
 import { isSameNode, type VectorEntry, type VersionVector } from '../causality/version-vector.ts';
-import { DigestSum, digestChange, digestOf } from './hash-tree.ts';
+import { DigestSum, digestChange, digestOf } from './key-digest.ts';
 
 const keys = fc.record({
   keyspace: fc.constantFrom(0, 1).map((number) => number as KeyspaceNumber),
