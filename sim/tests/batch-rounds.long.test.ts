@@ -117,7 +117,7 @@ function startRounds() {
     isRunning = false;
     rounds.finish(member);
   };
-  return { world, rounds, isRunningAfter, send, finishAfter };
+  return { world, rounds, member, isRunningAfter, send, finishAfter };
 }
 
 test('a round lingers until its clients are back, or work is plentiful or urgent', async () => {
@@ -133,6 +133,17 @@ test('a round lingers until its clients are back, or work is plentiful or urgent
   ok(!(await send(1)));
   rounds.hurry();
   ok(await isRunningAfter(0.1));
+});
+
+test('a stuck group does not make another group hold its commit after the round', async () => {
+  const { world, rounds, member, send, finishAfter } = startRounds();
+  rounds.join({ beginBatch() {}, onRoundEnd() {} });
+  await world.runFor(1);
+  await send(8);
+  await world.runFor(ROUND_MS_MAX);
+  ok(rounds.awaitsClientsOf(member));
+  await finishAfter(1);
+  ok(!rounds.awaitsClientsOf(member));
 });
 
 test('a few clients never wait for each other, even with pipelines', async () => {

@@ -204,7 +204,7 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
     if (this.leader.snapshotPause.isActive) return false;
     if (this.#hasOnlyPrepared) return true;
     if (this.#pacer.mayOverlap || this.#wasReadOnly) return false;
-    return !this.#isIdle || this.leader.rounds.awaitsClients;
+    return !this.#isIdle || this.leader.rounds.awaitsClientsOf(this);
   }
 
   /** Whether the unapplied entries have an intent and no writes. Its end can carry their commit. */
@@ -221,7 +221,9 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
   /** Commands may arrive until the round ends. Otherwise its commits leave together then. */
   get #waitsForRound(): boolean {
     const { rounds } = this.leader;
-    return !this.#pacer.mayOverlap && (rounds.awaitsOtherThan(this) || rounds.awaitsClients);
+    return (
+      !this.#pacer.mayOverlap && (rounds.awaitsOtherThan(this) || rounds.awaitsClientsOf(this))
+    );
   }
 
   onRoundEnd(): void {

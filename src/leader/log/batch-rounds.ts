@@ -67,9 +67,10 @@ export class BatchRounds {
     if (this.#isLingering) this.#end();
   }
 
-  /** Whether the current round lingers, or is likely to. */
-  get awaitsClients(): boolean {
-    return this.#isLingering || (this.#startMs.size > 0 && this.#linger.isWorthwhile);
+  /** Whether the round lingers, or is likely to. Other members' slow batches do not count. */
+  awaitsClientsOf(member: RoundMember): boolean {
+    const isRunning = this.#awaited.size > 0 || this.#startMs.has(member);
+    return this.#isLingering || (isRunning && this.#linger.isWorthwhile);
   }
 
   /** Whether the current round waits for another member. */
