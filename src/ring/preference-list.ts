@@ -21,7 +21,8 @@ import { SLOT_COUNT, type Slot } from '../base/ids.ts';
 import { uniformSpans } from '../base/slot-set.ts';
 import { arrangeCycle, walkCopyset, walkFrom } from './cycle.ts';
 import { ReplicaRule, type Replication } from './replica-rule.ts';
-import { checkRing, listKeysOf, ownersIn, type Ring, type SlotAssignment } from './ring.ts';
+import { listKeysOf, ownersIn, type Ring, type SlotAssignment } from './ring.ts';
+import { checkRing } from './ring-checks.ts';
 
 /**
  * Maximum number of fallbacks per slot. A write finds no fallback only if all their hosts are down

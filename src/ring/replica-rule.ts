@@ -11,7 +11,8 @@
 // takes part (`fullRounds`). Hosts of these rounds are always accepted; those of the following,
 // incomplete round only until its `extras` are used up.
 
-import { impossible, type Member } from './ring.ts';
+import type { Member } from './ring.ts';
+import { impossible } from './ring-checks.ts';
 
 /** The replication factor: in total, or per named data center. */
 export type Replication = number | { readonly [dataCenter: string]: number };

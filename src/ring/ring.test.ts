@@ -7,7 +7,8 @@ import {
 } from '../../test/support/replication/test-members.ts';
 import { hasCode } from '../base/errors.ts';
 import { SLOT_COUNT } from '../base/ids.ts';
-import { checkMembers, checkRing, type Member, runsOf, slotsOwned } from './ring.ts';
+import { type Member, runsOf, slotsOwned } from './ring.ts';
+import { checkMembers, checkRing } from './ring-checks.ts';
 
 const THREE = membersOf(3);
 

@@ -17,7 +17,8 @@ import { SlotSet, uniformSpans } from '../base/slot-set.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
 import { haveSameQuorums, quorumsOf } from '../protocol/keyspace.ts';
 import { quotaRanges } from '../ring/quota.ts';
-import { checkMembers, ownersIn, type SlotAssignment, slotsOwned } from '../ring/ring.ts';
+import { ownersIn, type SlotAssignment, slotsOwned } from '../ring/ring.ts';
+import { checkMembers } from '../ring/ring-checks.ts';
 import { applyPins, withPin } from './keyspace-records.ts';
 import {
   type Addresses,

@@ -20,7 +20,6 @@ import { nextQuotas } from '../quota.ts';
 import { type Replication, totalOf } from '../replica-rule.ts';
 import {
   type Copysets,
-  checkMembers,
   listKeysOf,
   type Member,
   ownersIn,
@@ -28,6 +27,7 @@ import {
   type SlotAssignment,
   slotsOwned,
 } from '../ring.ts';
+import { checkMembers } from '../ring-checks.ts';
 import { ReplicaLoads } from './replica-loads.ts';
 import { allocateSlots, type PricedRange } from './slot-allocation.ts';
 import { chooseSuccessors, type SizedCopyset } from './successors.ts';

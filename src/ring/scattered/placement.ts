@@ -13,7 +13,8 @@
 import { SLOT_COUNT } from '../../base/ids.ts';
 import { createSeededRng, exactQuotas, RUNS_PER_MEMBER, type SeededRng } from '../quota.ts';
 import { type Replication, totalOf } from '../replica-rule.ts';
-import { checkMembers, type Member, type Ring } from '../ring.ts';
+import type { Member, Ring } from '../ring.ts';
+import { checkMembers } from '../ring-checks.ts';
 import { CandidateRing } from './candidate-ring.ts';
 import { polish } from './polish.ts';
 

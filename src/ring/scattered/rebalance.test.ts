@@ -6,7 +6,8 @@ import { anyMembers, memberOf, membersOf } from '../../../test/support/replicati
 import { SLOT_COUNT } from '../../base/ids.ts';
 import { computePreferenceLists } from '../preference-list.ts';
 import { exactQuotas, quotaRanges } from '../quota.ts';
-import { checkRing, type Member, type Ring, runsOf, slotsOwned } from '../ring.ts';
+import { type Member, type Ring, runsOf, slotsOwned } from '../ring.ts';
+import { checkRing } from '../ring-checks.ts';
 import { placeTokens } from './placement.ts';
 import { rebalance } from './rebalance.ts';
 

@@ -9,7 +9,8 @@
 import { assert } from '../../base/assert.ts';
 import { SLOT_COUNT } from '../../base/ids.ts';
 import { createSeededRng, type Quota, RUNS_PER_MEMBER, type SeededRng } from '../quota.ts';
-import { checkMembers, checkRing, type Member, type Ring } from '../ring.ts';
+import type { Member, Ring } from '../ring.ts';
+import { checkMembers, checkRing } from '../ring-checks.ts';
 import { CandidateRing, type Transfer } from './candidate-ring.ts';
 import type { PlacementOptions } from './placement.ts';
 import { polish } from './polish.ts';
