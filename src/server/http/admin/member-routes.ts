@@ -76,11 +76,13 @@ export const MEMBER_ROUTES = [
     returns: ['The node is a member. The request is idempotent.', JoinResponse],
     problems: FAILURES,
     isVerbatim: true,
-    async run({ view, node, body, query }) {
+    async run({ view, node, body, query, request: { headers } }) {
       if (view.stage() === 'suspended') throw notReady('suspended');
       const uuid = query.clusterUuid === undefined ? undefined : asClusterUuid(query.clusterUuid);
       const request = { ...parseJoinRequest(body), clusterUuid: uuid };
-      if (query.copysets !== true) node.members.refuseNodeWithoutCopysets(request.name);
+      // A node of release 0.2.0 sends no User-Agent, unlike the scripts that use this route.
+      const supportsCopysets = query.copysets ?? headers['user-agent'] !== undefined;
+      if (!supportsCopysets) node.members.refuseNodeWithoutCopysets(request.name);
       const outcome = await node.members.join(request);
       const topology = JSON.parse(requireDecided(outcome).toString());
       return { clusterUuid: node.cluster.status().clusterUuid, epoch: topology.epoch, topology };
