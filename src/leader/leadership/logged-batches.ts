@@ -20,7 +20,7 @@ import { encodeReplies, highestOf, lookupOf } from '../execution/entry-replies.t
 import type { LeaderState } from '../execution/leader-state.ts';
 import type { Attempt } from '../log/remembered-replies.ts';
 import type { Proposal } from '../proposals/proposal.ts';
-import { hasCopies, isMetByMajority, requiredCopiesOf } from '../proposals/required-copies.ts';
+import { awaitedCopiesOf, hasCopies, isMetByMajority } from '../proposals/required-copies.ts';
 import type { EncodedWrites } from '../write-set/overlay.ts';
 import type { WriteSet } from '../write-set/write-set.ts';
 
@@ -192,7 +192,7 @@ export class LoggedBatches {
   /** Whether the entry has the copies that the proposal's client wants. */
   #hasCopies(proposal: Proposal, batch: LoggedBatch): boolean {
     const { context, group } = this.#leader;
-    const need = requiredCopiesOf(context.view, group, proposal);
+    const need = awaitedCopiesOf(context.view, group, proposal);
     if (need === undefined || need === batch.metNeed) return true;
     if (!isMetByMajority(context.view, need, group)) {
       const members = membersWith(group.raft.leader as Leader, batch.position);

@@ -13,7 +13,7 @@ import type { ReplicationContext } from '../../replication/replica/context.ts';
 import type { Group } from '../log/group.ts';
 import type { Attempt } from '../log/remembered-replies.ts';
 import type { Proposal, ProposalQueue, ProposalResult } from './proposal.ts';
-import { hasCopies, requiredCopiesOf } from './required-copies.ts';
+import { awaitedCopiesOf, hasCopies } from './required-copies.ts';
 
 /** A proposal whose outcome depends on whether an attempt was committed. */
 export interface OpenProposal {
@@ -143,7 +143,7 @@ export class ReplyFinder {
   ): Result | undefined {
     const { view } = this.#context;
     if (!(result.kind === 'ok' || result.kind === 'executed') || !result.receipt) return result;
-    const need = requiredCopiesOf(view, group, proposal);
+    const need = awaitedCopiesOf(view, group, proposal);
     if (need !== undefined && !hasCopies(view, need, members)) return undefined;
     const nodes = members.map((member) => view.nodeId(member));
     // A remembered reply does not tell its position.

@@ -13,6 +13,20 @@ import { haveSameMembers } from '../../ring/preference-list.ts';
 import type { Group } from '../log/group.ts';
 import type { Proposal } from './proposal.ts';
 
+/**
+ * Returns the copies for which the result of a logged proposal waits. A vote needs only a majority,
+ * because its writes are copied with the `commit` that follows it.
+ */
+export function awaitedCopiesOf(
+  view: ClusterView,
+  group: Group,
+  proposal: Proposal,
+): QuorumRequirement | undefined {
+  const { command } = proposal;
+  const isVote = command.kind === 'commit' && command.request.kind === 'prepare';
+  return isVote ? undefined : requiredCopiesOf(view, group, proposal);
+}
+
 /** Returns the copies that the proposal's client wants, or undefined if a majority must do. */
 export function requiredCopiesOf(
   view: ClusterView,
