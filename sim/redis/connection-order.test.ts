@@ -1,9 +1,11 @@
 // The order of a connection across keys, and the atomicity of MSET and its relatives, on three
-// nodes. connection-order.long.test.ts has the cases with several replica groups and with faults.
+// nodes. connection-order.long.test.ts has the cases with several replica groups.
 
-import { deepEqual, equal, ok } from 'node:assert/strict';
+import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
+import { Leaders } from '../../src/leader/routing/leaders.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { hideCapability } from '../cluster/hidden-capability.ts';
 import {
   BY_KEY,
   countBatches,
@@ -72,4 +74,26 @@ test('MSET does not make a keyspace unpartitioned', async () => {
   await s.world.runFor(500);
   const choices = s.cluster.node('n1')?.topology.partitions ?? [];
   equal(choices.filter(({ keyspace }) => keyspace === 5).length, 0);
+});
+
+test('commands that need no leader are served in order while none can be found', async (t) => {
+  t.mock.method(Leaders.prototype, 'find', () => undefined);
+  const { replies } = await countBatches(s, 'n2', ['MSET a 1 b 2', 'SET a 3', 'MGET a b', 'GET b']);
+  equal(replies.join(' '), 'OK OK 3,2 2');
+});
+
+test('beside release 0.2.0, MSET works key by key, and the option is refused', async () => {
+  hideCapability(s.world, 'keyspace-order', new Set(['n1']));
+  await s.world.runFor(2_000);
+  const { batches, replies } = await countBatches(s, 'n2', ['MSET a 4 b 5', 'MGET a b']);
+  deepEqual([batches, replies.join(' ')], [0, 'OK 4,5']);
+  const node = s.cluster.node('n2');
+  ok(node);
+  const altering = node.keyspaceChanges.alter('default', (old) => ({ ...old, order: 'key' }));
+  await s.world.settle(rejects(altering, /does not know the option "order"/));
+});
+
+test('MGET without a read quorum fails as a whole', async () => {
+  for (const name of ['n1', 'n3']) s.cluster.crash(name);
+  match(JSON.stringify(await s.run('n2', 'MGET a b')), /CLUSTERDOWN/);
 });
