@@ -2,6 +2,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { after, before, test } from 'node:test';
+import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { ReplyError } from './redis-client.ts';
 import { type Cost, CostScenario } from './test-cost-scenario.ts';
 
@@ -9,7 +10,11 @@ const STEP_MS = 10;
 
 const scenarios = new Map<number, CostScenario>();
 before(async () => {
-  for (const size of [3, 6, 12, 48]) scenarios.set(size, await CostScenario.start(size));
+  // With this order, one connection can give all groups work in the same tick.
+  const keyspace = { ...DEFAULT_KEYSPACE, order: 'key' } as const;
+  for (const size of [3, 6, 12, 48]) {
+    scenarios.set(size, await CostScenario.start(size, { keyspace }));
+  }
 });
 after(() => scenarios.clear());
 const scenarioOf = (size: number) => scenarios.get(size) as CostScenario;

@@ -411,6 +411,8 @@ export interface KeyList {
    * the call of onOutcome().
    */
   readonly needsVersions: boolean;
+  /** Whether even the first key counts as a further key (PreparedReplies.isFurtherKey). */
+  readonly isAdmitted?: boolean;
   keyAt(index: number): Buffer;
   /** Whether the command still needs the outcome of a read that has had to wait. */
   isWanted(index: number): boolean;

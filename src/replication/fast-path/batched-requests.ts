@@ -84,7 +84,7 @@ export class BatchedRequests implements KeyRequests, PreparedReplies {
   }
 
   get isFurtherKey(): boolean {
-    return this.#openCount > 1;
+    return this.#openCount > 1 || this.#keys.isAdmitted === true;
   }
 
   read(index: number): void {

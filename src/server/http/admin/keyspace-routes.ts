@@ -140,7 +140,7 @@ function describeChange(view: NodeView, { before, keyspace, outcome, plan }: Key
   const planned = { ...asDatabase(keyspace), definition: keyspace, definedBy: 'cluster' } as const;
   const report = reports?.find(({ name }) => name === keyspace.name) ?? planned;
   const [from, to] = [before ?? keyspace, keyspace].map((each): Options => {
-    return { name: each.name, ...view.keyspaceFormat.optionsOf(each) };
+    return { name: each.name, order: 'connection', ...view.keyspaceFormat.optionsOf(each) };
   }) as [Options, Options];
   const changes = Object.keys({ ...from, ...to })
     .map((option) => ({ option, from: formatValue(from[option]), to: formatValue(to[option]) }))

@@ -140,6 +140,8 @@ class InstantRead implements KeyList {
   readonly command: ClientCommand;
   readonly count: number;
   readonly needsVersions: boolean;
+  /** The earlier commands of the round have taken their permits after this command's admission. */
+  readonly isAdmitted = true;
   readonly #round: Round;
   readonly #rule: ReplyRule;
   readonly #items: Reply[];
