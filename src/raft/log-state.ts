@@ -45,10 +45,19 @@ export function epochOf({ baseEpoch, entries }: LogState): number {
   return Math.max(entries.at(-1)?.epoch ?? 0, baseEpoch);
 }
 
+/** An entry may have hundreds of records, and is measured at every step until it is trimmed. */
+const recordBytes = new WeakMap<object, number>();
+
 export function bytesOfEntry({ items, replies, records }: LogEntry): number {
-  let bytes = items.length + (replies?.length ?? 0);
-  if (records !== undefined) for (const record of records) bytes += sizeOfCommitPart(record);
-  return bytes;
+  const bytes = items.length + (replies?.length ?? 0);
+  if (records === undefined) return bytes;
+  if (!recordBytes.has(records)) {
+    recordBytes.set(
+      records,
+      records.reduce((sum, record) => sum + sizeOfCommitPart(record), 0),
+    );
+  }
+  return bytes + recordBytes.get(records)!;
 }
 
 export function bytesOf(entries: readonly LogEntry[]): number {
