@@ -93,4 +93,10 @@ export const PARTITION_MUTANTS: readonly Mutant[] = [
     text: 'receipt.groups ?? [receipt]',
     becomes: 'receipt.groups?.slice(0, 1) ?? [receipt]',
   },
+  {
+    name: 'a keyspace spreads for load whatever its order costs',
+    file: 'src/topology/partition-decision.ts',
+    text: ' && gainsBySpreading(keyspace)',
+    becomes: '',
+  },
 ];

@@ -58,6 +58,38 @@ test('a contended keyspace is gathered, unless an operator has cancelled that', 
   equal(await scenario.send('n3', 'LLEN', 'mail'), count);
 });
 
+test('a few transactions on the same keys gather a keyspace if its links are slow', async () => {
+  const scenario = await PartitionScenario.start(4, OPTIONS);
+  const { world } = scenario;
+  scenario.startPolicy();
+  world.network.setQuality({ delayMsMin: 30, delayMsMean: 0, tailChance: 0 });
+  const client = await scenario.connect('n2');
+  const commands = [['MULTI'], ...KEYS.slice(0, 4).map((key) => ['INCR', key]), ['EXEC']];
+  for (let count = 0; count < 200 && statusOf(scenario) === ''; count++) {
+    await world.settle(client.sendTogether(commands));
+  }
+  match(statusOf(scenario), /because many of its transactions shared a key/);
+});
+
+test('a busy keyspace spreads only when its pipelines need no order across slots', async () => {
+  const scenario = await PartitionScenario.start(3, OPTIONS);
+  const { cluster, world } = scenario;
+  await scenario.transfer('n1');
+  scenario.startPolicy();
+  for (const name of cluster.names) world.node(name).quartz.setBusy(0.9);
+  const client = await scenario.connect('n2');
+  const sendPipelines = async (tag: string) => {
+    for (let second = 0; second < 80; second++) {
+      await world.settle(client.sendTogether(KEYS.slice(0, 8).map((key) => ['INCR', tag + key])));
+      await world.runFor(1_000);
+    }
+  };
+  await sendPipelines('');
+  match(statusOf(scenario), /is not partitioned/);
+  await sendPipelines('{tag}');
+  match(statusOf(scenario), /because it overloaded its nodes/);
+});
+
 test('the cluster does not spread a keyspace that an operator has gathered', async () => {
   const scenario = await PartitionScenario.start(3, OPTIONS);
   await fill(scenario);

@@ -17,6 +17,9 @@ const IDLE = {
   requests: 0,
   transactions: 0,
   hottestTransactions: 0,
+  slotChanges: 0,
+  coordinatedMs: 0,
+  capacityFactor: 2,
   requestShare: 1,
   busy: 0,
   full: 0,
@@ -25,6 +28,8 @@ const IDLE = {
 };
 const QUEUE = { requests: 1_000, transactions: 500, hottestTransactions: 400 };
 const TRANSFERS = { requests: 20_000, transactions: 20_000, hottestTransactions: 100 };
+const CACHE = { requests: 20_000, transactions: 1_000, slotChanges: 1_000 };
+const RARE = { requests: 2.5, transactions: 2.5, hottestTransactions: 2.5 };
 const INHERITED: PartitionChoice = {
   keyspace: 0 as KeyspaceNumber,
   partition: 'none',
@@ -53,7 +58,27 @@ function listChanges(first: PartitionChoice | undefined, loadAt: (second: number
 const STEADY_CASES: [name: string, PartitionChoice | undefined, Load, changes: string[]][] = [
   ['a small keyspace stays together', TOGETHER, TRANSFERS, []],
   ['a large keyspace spreads', TOGETHER, { ...TRANSFERS, bytes: 65 }, ['size 2']],
-  ['an overloaded keyspace spreads', TOGETHER, { ...TRANSFERS, busy: 0.9 }, ['load 60']],
+  ['an overloaded keyspace spreads', TOGETHER, { ...CACHE, busy: 0.9 }, ['load 60']],
+  ['transfers do not spread to a few more nodes', TOGETHER, { ...TRANSFERS, busy: 0.9 }, []],
+  [
+    'transfers spread to many more nodes',
+    TOGETHER,
+    { ...TRANSFERS, busy: 0.9, capacityFactor: 6 },
+    ['load 60'],
+  ],
+  [
+    'pipelines do not spread to a few more nodes',
+    TOGETHER,
+    { ...CACHE, busy: 0.9, slotChanges: 15_000 },
+    [],
+  ],
+  ['rare and quick commits gather nothing', undefined, { ...RARE, coordinatedMs: 20 }, []],
+  [
+    'commits that occupy a slot gather it',
+    undefined,
+    { ...RARE, coordinatedMs: 900 },
+    ['contention 10'],
+  ],
   ['the load of other keyspaces spreads nothing', TOGETHER, { busy: 0.9, requestShare: 0.1 }, []],
   ['a busy queue with a backlog stays together', TOGETHER, { ...QUEUE, busy: 1, bytes: 99 }, []],
   [

@@ -2,11 +2,14 @@
 // in one replica group. Either way it keeps its transactions; only their cost differs.
 //
 //   gather   it is small, and for 10 s many transactions across slots have shared one slot
-//   spread   it is large, or for a minute it has overloaded its nodes, and it is not contended
+//   spread   it is large, and it is not contended
+//   spread   for a minute it has overloaded its nodes, it is not contended, and the further nodes
+//            outweigh the cost of order across groups
 //   spread   it is large, and the disks of its nodes are filling up
 //
 // A commit across groups holds its locks for several round trips. That slows down the transactions
-// of a job queue, which all need the same keys, and hardly matters to transactions on random keys.
+// of a job queue, which all need the same keys, most of all over slow links. Transactions and
+// pipelines on random keys rarely wait, but take more processor time.
 //
 // The decision does not flap: each threshold for gathering is far from its counterpart, contention
 // is remembered for ten minutes, and a keyspace that has spread stays spread for as long.
@@ -27,6 +30,10 @@ export interface KeyspaceLoad {
   readonly transactions: number;
   /** The part of these transactions that have used the most popular slot. */
   readonly hottestTransactions: number;
+  /** The pipelined commands that must take effect after a command of another slot. */
+  readonly slotChanges: number;
+  /** The sum of the durations of the transactions that were committed across groups. */
+  readonly coordinatedMs: number;
 }
 
 export interface ObservedKeyspace extends KeyspaceLoad {
@@ -35,6 +42,8 @@ export interface ObservedKeyspace extends KeyspaceLoad {
   readonly choice: PartitionChoice | undefined;
   /** Whether every node has all its keys in either mode, so that a change moves no data. */
   readonly isOnAllNodes: boolean;
+  /** How many times as many nodes serve the keyspace when it is spread. */
+  readonly capacityFactor: number;
   /** The size of one copy; undefined if it has not been measured. */
   readonly bytes: number | undefined;
   /** Its fraction of the requests of all keyspaces. */
@@ -66,6 +75,10 @@ export interface PartitionDecision {
  * second, and these shares of such transactions and of all requests.
  */
 const CONTENTION = { rate: 20, shareOfTransactions: 0.1, shareOfRequests: 0.02 } as const;
+/** Slow commits reach no such rate. It suffices that they occupy the slot for half of the time. */
+const OCCUPIED_MS_PER_SECOND = 500;
+/** A request with order across groups costs about as much as this many in a gathered keyspace. */
+const ORDER_COST = 5;
 /** Contention ends only at this fraction of its thresholds. */
 const CONTENTION_END = 0.25;
 const CONTENDED_MS = 10_000;
@@ -99,7 +112,8 @@ function remember(before: PartitionMemory, keyspace: ObservedKeyspace): Partitio
   const isContended = contentionOf(keyspace) >= (isKept ? CONTENTION_END : 1);
   const contendedSinceMs = isContended ? (before.contendedSinceMs ?? nowMs) : undefined;
   const busyMin = before.overloadedSinceMs === undefined ? BUSY.begins : BUSY.ends;
-  const isOverloaded = busy > busyMin && requestShare >= REQUEST_SHARE_MIN;
+  const isOverloaded =
+    busy > busyMin && requestShare >= REQUEST_SHARE_MIN && gainsBySpreading(keyspace);
   const isLasting = hasLasted(contendedSinceMs, CONTENDED_MS, nowMs);
   return {
     contendedSinceMs,
@@ -108,9 +122,19 @@ function remember(before: PartitionMemory, keyspace: ObservedKeyspace): Partitio
   };
 }
 
+function gainsBySpreading(keyspace: ObservedKeyspace): boolean {
+  const { capacityFactor, requests, slotChanges, transactions } = keyspace;
+  const orderedShare = Math.min(1, (transactions + slotChanges) / Math.max(1, requests));
+  return capacityFactor > 1 + (ORDER_COST - 1) * orderedShare;
+}
+
 /** Returns 1 or more if the load reaches all thresholds of contention. */
-function contentionOf({ hottestTransactions, requests, transactions }: KeyspaceLoad): number {
-  const { rate, shareOfRequests, shareOfTransactions } = CONTENTION;
+function contentionOf(load: KeyspaceLoad): number {
+  const { coordinatedMs, hottestTransactions, requests, transactions } = load;
+  if (transactions === 0) return 0;
+  const { shareOfRequests, shareOfTransactions } = CONTENTION;
+  const meanMs = coordinatedMs / transactions;
+  const rate = Math.min(CONTENTION.rate, OCCUPIED_MS_PER_SECOND / meanMs);
   const needed = Math.max(rate, shareOfTransactions * transactions, shareOfRequests * requests);
   return hottestTransactions / needed;
 }

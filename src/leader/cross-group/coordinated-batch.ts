@@ -149,6 +149,7 @@ export class CoordinatedBatch implements KeyGuard {
   /** Resolves when each proposal has its result, or is back in its client queue. */
   async execute(): Promise<void> {
     const { context, counters } = this.#dependencies;
+    const startMs = context.clock.monotonicMs();
     const writeSet = await this.#runUntilComplete();
     if (writeSet === undefined) this.#commit.abort();
     await this.#options.round?.finishStep('run');
@@ -157,6 +158,7 @@ export class CoordinatedBatch implements KeyGuard {
       ? await this.#commit.commit(writeSet, wantsPositions)
       : this.#reads.loss;
     if (outcome === undefined) return;
+    const durationMs = context.clock.monotonicMs() - startMs;
     if (outcome === 'committed') {
       counters.acrossGroups.commits += 1;
       for (const expiry of writeSet!.fieldExpiries) context.fieldExpirer.report(...expiry);
@@ -167,6 +169,9 @@ export class CoordinatedBatch implements KeyGuard {
         continue;
       }
       counters.acrossGroups[outcome] += 1;
+      if (proposal.request.otherSlots !== undefined) {
+        context.traffic.keyspaces.noteCoordinated(proposal.keyspace, durationMs);
+      }
       if (wantsPositions) renumberResult(proposal, this.#commit.finalOf);
       proposal.markLogged(proposal.hasWritten);
       if (outcome === 'committed') proposal.finish(proposal.result as Result);

@@ -2,6 +2,7 @@
 // event-loop tick, and ends the proposals whose time is up.
 
 import { assert } from '../../base/assert.ts';
+import type { Slot } from '../../base/ids.ts';
 import { LinkedList } from '../../base/linked-list.ts';
 import type { Timer } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
@@ -62,6 +63,7 @@ export class Router implements QueueRouter {
   #ready: ClientQueue[] = [];
   /** The client queues that pause after a refusal. */
   readonly #pausing: ClientQueue[] = [];
+  #lastSlot: Slot | undefined;
   #sweeper: Timer | undefined;
 
   constructor(dependencies: RouterDependencies) {
@@ -88,7 +90,18 @@ export class Router implements QueueRouter {
     assert(proposal.queue instanceof ClientQueue, 'a proposal has a place before it is submitted');
     proposal.queue.router = this;
     proposal.submit(command, request, submitter);
+    if (command.kind === 'transaction') this.#countSlotChange(proposal, command.slot);
     return proposal;
+  }
+
+  /** The commands of a pipeline are submitted consecutively, so one slot serves all queues. */
+  #countSlotChange(proposal: Proposal, slot: Slot): void {
+    const { queue, request } = proposal;
+    const isOrdered = queue.kind === 'connection' && !request.isOrderedByKey;
+    if (isOrdered && slot !== this.#lastSlot && proposal.countEarlier() > 0) {
+      this.#dependencies.context.traffic.keyspaces.noteSlotChange(request.keyspace);
+    }
+    this.#lastSlot = slot;
   }
 
   #queueOf(stream: CommandStream | undefined): ClientQueue {

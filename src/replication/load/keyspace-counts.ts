@@ -7,6 +7,9 @@ import { KEYSPACE_NUMBER_MAX } from '../../protocol/keyspace.ts';
 
 export interface KeyspaceCount {
   readonly keyspace: KeyspaceNumber;
+  /** See KeyspaceLoad. Release 0.2.0 reports neither of these two fields. */
+  readonly slotChanges?: number;
+  readonly coordinatedMs?: number;
   readonly requests: number;
   readonly transactions: number;
   readonly hottestTransactions: number;
@@ -15,6 +18,8 @@ export interface KeyspaceCount {
 }
 
 export class KeyspaceCounts {
+  readonly #slotChanges = new Float64Array(KEYSPACE_NUMBER_MAX + 1);
+  readonly #coordinatedMs = new Float64Array(KEYSPACE_NUMBER_MAX + 1);
   readonly #requests = new Float64Array(KEYSPACE_NUMBER_MAX + 1);
   readonly #transactions = new Float64Array(KEYSPACE_NUMBER_MAX + 1);
   readonly #ordered = new Float64Array(KEYSPACE_NUMBER_MAX + 1);
@@ -36,6 +41,14 @@ export class KeyspaceCounts {
     this.#transactions[keyspace]! += 1;
   }
 
+  noteSlotChange(keyspace: KeyspaceNumber): void {
+    this.#slotChanges[keyspace]! += 1;
+  }
+
+  noteCoordinated(keyspace: KeyspaceNumber, durationMs: number): void {
+    this.#coordinatedMs[keyspace]! += durationMs;
+  }
+
   /** Returns the counts since the previous call, for the keyspaces that were used. */
   take(): KeyspaceCount[] {
     const counts: KeyspaceCount[] = [];
@@ -47,11 +60,23 @@ export class KeyspaceCounts {
       const hottestTransactions = bySlot?.reduce((a, b) => Math.max(a, b)) ?? 0;
       bySlot?.fill(0);
       const ordered = this.#ordered[keyspace]!;
-      counts.push({ keyspace, ordered, requests, transactions, hottestTransactions });
+      const slotChanges = this.#slotChanges[keyspace]!;
+      const coordinatedMs = this.#coordinatedMs[keyspace]!;
+      counts.push({
+        keyspace,
+        ordered,
+        slotChanges,
+        coordinatedMs,
+        requests,
+        transactions,
+        hottestTransactions,
+      });
     }
     this.#requests.fill(0);
     this.#ordered.fill(0);
     this.#transactions.fill(0);
+    this.#slotChanges.fill(0);
+    this.#coordinatedMs.fill(0);
     return counts;
   }
 }

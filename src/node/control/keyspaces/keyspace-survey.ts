@@ -76,6 +76,8 @@ export class SurveyResult {
       requests: this.#rateOf('requests', keyspace),
       transactions: this.#rateOf('transactions', keyspace),
       hottestTransactions: this.#rateOf('hottestTransactions', keyspace),
+      slotChanges: this.#rateOf('slotChanges', keyspace),
+      coordinatedMs: this.#rateOf('coordinatedMs', keyspace),
     };
   }
 

@@ -135,6 +135,8 @@ export class PartitionPolicy {
       nowMs: map.wallMs(),
       choice: findChoice(topology, number),
       isOnAllNodes: isOnAllOwners(topology.layouts, keyspace),
+      // A cluster of N nodes spreads a keyspace so that a further node can help.
+      capacityFactor: Math.max(map.present.length, keyspace.n + 1) / keyspace.n,
       bytes: result.sizeOf(number),
       requestShare: load.requests / Math.max(1, result.requests),
       busy: Math.max(...loads.map((each) => utilizationOf(each, scaleRules?.requestsMax))),
