@@ -9,7 +9,7 @@ const TRANSFERS = 12;
 test('leaders keep their terms when commit records meet a write stall', async () => {
   const storage = { memtableBytesMax: 32_768, sealedMax: 2 };
   const scenario = await CommitScenario.begin({ storage });
-  const { b, cluster, home, participant, world } = scenario;
+  const { a, b, cluster, coordinator, home, participant, world } = scenario;
   const leaders = [home.leader, participant.leader];
   const countElections = () => {
     return cluster.running().reduce((sum, node) => sum + node.metrics().log.electionsWon, 0);
@@ -18,7 +18,9 @@ test('leaders keep their terms when commit records meet a write stall', async ()
   for (const name of leaders) world.node(name).directory.setPace({ syncMs: 20 });
   for (let count = 0; count < TRANSFERS; count++) {
     const filling = ['SET', `${b}${count}`, 'x'.repeat(700 * count)];
-    expectSuccess(await world.settle(scenario.transfer([filling])));
+    const padding = ['SET', `${a}padding`, 'p'.repeat(8_000 + 1_400 * count)];
+    const transfer = [['MULTI'], ['DECR', a], ['INCR', b], filling, padding, ['EXEC']];
+    expectSuccess(await world.settle(scenario.request(coordinator, transfer)));
   }
   equal(countElections(), electionsBefore);
   ok(leaders.some((name) => scenario.node(name).metrics().engine.writesRefused > 0));

@@ -6,7 +6,7 @@ import { longTest, seedsFrom } from '../../../test/support/inputs/test-repeats.t
 import { formatCounterexample } from '../model-search.ts';
 import { CANARIES } from './canaries.ts';
 import { Cluster, type Setup } from './cluster.ts';
-import { ORACLES, runRegularly } from './oracles.ts';
+import { finishAndCheck, ORACLES, runRegularly } from './oracles.ts';
 import { searchRandomly, searchSystematically } from './search.ts';
 
 /** Each canary is detected within far fewer seeds. */
@@ -42,6 +42,18 @@ test('a transaction that never waits neither wounds nor is wounded', () => {
     runRegularly(cluster, 1_000);
     equal(cluster.history.operations.get('T1.1')?.outcome, 'committed');
   }
+});
+
+test('a reader does not rely on the locks of a leader that has been replaced', () => {
+  const cluster = new Cluster({ programs: ['ab', 'AB'] });
+  const writers = cluster.unstarted.splice(1);
+  while (cluster.history.operations.get('T0.0')?.reads.a === undefined) runRegularly(cluster, 1);
+  for (const message of cluster.network.messages) message.isDelayed = true;
+  cluster.groups[0]?.changeLeader({ keptCount: 0, term: 2 });
+  cluster.unstarted.push(...writers);
+  runRegularly(cluster, 1_000);
+  finishAndCheck(cluster);
+  equal(cluster.history.operations.get('T0.0')?.outcome, 'aborted');
 });
 
 test('random schedules keep transactions atomic, serializable and live', (t) => {
