@@ -60,11 +60,13 @@ test('a contended keyspace is gathered, unless an operator has cancelled that', 
 
 test('a few transactions on the same keys gather a keyspace if its links are slow', async () => {
   const scenario = await PartitionScenario.start(4, OPTIONS);
-  const { world } = scenario;
+  const { cluster, world } = scenario;
   scenario.startPolicy();
   world.network.setQuality({ delayMsMin: 30, delayMsMean: 0, tailChance: 0 });
   const client = await scenario.connect('n2');
-  const commands = [['MULTI'], ...KEYS.slice(0, 4).map((key) => ['INCR', key]), ['EXEC']];
+  const groupOf = (key: string) => cluster.holders(`0/${key}`).sort().join();
+  const keys = ['first', KEYS.find((key) => groupOf(key) !== groupOf('first')) as string];
+  const commands = [['MULTI'], ...keys.map((key) => ['INCR', key]), ['EXEC']];
   for (let count = 0; count < 200 && statusOf(scenario) === ''; count++) {
     await world.settle(client.sendTogether(commands));
   }
