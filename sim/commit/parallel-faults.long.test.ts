@@ -36,6 +36,19 @@ async function recover(): Promise<void> {
   await s.recover();
 }
 
+test('the explanation of a locked key names the nodes of all other groups', async () => {
+  const { a, b, coordinator, home } = s;
+  const c = Array.from({ length: 200 }, (_, index) => `{${index}}`).find((tag) => {
+    return s.holdersOf(tag).filter((name) => home.members.includes(name)).length === 2;
+  }) as string;
+  void s.request(coordinator, [['MSET', a, 1, b, 1, c, 1]]);
+  await s.hold('commit', 'inquire');
+  const explanation = String(await s.run(coordinator, 'KV.EXPLAIN', b));
+  await recover();
+  const deciders = /decided by (.*)/.exec(explanation)?.[1]?.split(', ');
+  deepEqual(new Set(deciders), new Set([...home.members, ...s.holdersOf(c)]));
+});
+
 test('no snapshot is taken while only one group has logged its writes', async () => {
   await commitInOneGroup();
   await rejects(world.settle(s.node().snapshots.take('default')), /stayed undecided/);

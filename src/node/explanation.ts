@@ -39,7 +39,7 @@ export interface Explanation {
 export interface ExplainedTransaction {
   readonly id: string;
   readonly openMs: number;
-  /** The nodes of the replica group that decides the transaction. */
+  /** The nodes of the other replica groups that decide the transaction. */
   readonly decidedBy: readonly string[];
 }
 

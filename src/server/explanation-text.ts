@@ -25,7 +25,7 @@ export function formatExplanation(explanation: Explanation): string {
   if (explanation.transaction !== undefined) {
     const { decidedBy, id, openMs } = explanation.transaction;
     const nodes = decidedBy.join(', ');
-    lines.push(`locked for ${openMs} ms by transaction ${id}; a majority of ${nodes} decides it`);
+    lines.push(`locked for ${openMs} ms by transaction ${id}; it is decided by ${nodes}`);
   }
   const isMultiDataCenter = new Set(replicas.map(({ dataCenter }) => dataCenter)).size > 1;
   for (const replica of replicas) {

@@ -1,7 +1,7 @@
 // Reports the open transactions across groups, for the metrics and for `explain`.
 
 import { findOpenRecords } from '../../commit/open-records.ts';
-import type { Intent } from '../../protocol/messages/commit-messages.ts';
+import type { IntentSummary } from '../../protocol/messages/log-messages.ts';
 import type { LogState } from '../../raft/log-state.ts';
 import type { Group } from './group.ts';
 
@@ -29,9 +29,13 @@ export function summarizeOpenTransactions(
   return figures;
 }
 
-export function findIntentOfKey({ entries }: LogState, key: Buffer): Intent | undefined {
+/** For a parallel commit, `home` has the members of all other groups, since each group votes. */
+export function findIntentOfKey({ entries }: LogState, key: Buffer): IntentSummary | undefined {
   for (const { record } of findOpenRecords(entries)) {
-    if (record.kind === 'intent' && record.keys.some((each) => each.key.equals(key))) return record;
+    if (record.kind !== 'intent' || !record.keys.some((each) => each.key.equals(key))) continue;
+    const { home, id, loggedMs, peers = [home] } = record;
+    const members = [...new Set(peers.flatMap((peer) => peer.members))].sort((a, b) => a - b);
+    return { id, loggedMs, home: { ...home, members } };
   }
   return undefined;
 }
