@@ -160,6 +160,26 @@ test('pushes do not wait for the workers that they wake', async () => {
   ok(countWork().commits - commits <= 8, 'the workers of a node share a commit');
 });
 
+test('steady pushes do not hold up a command until all workers have a job', async () => {
+  const workerCount = 120;
+  for (const push of [['LPUSH b job'], ['MULTI', 'LPUSH b job', 'INCR {a}jobs', 'EXEC']]) {
+    let servedCount = 0;
+    const workers = Array.from({ length: workerCount }, async (_, index) => {
+      await s.startPipeline(`n${1 + (index % 6)}`, 'BRPOP a b 0');
+      servedCount += 1;
+    });
+    await world.runFor(200);
+    const pushes = workers.map(async (_, index) => {
+      await world.sleep(2 * index);
+      await s.startPipeline('n1', ...push);
+    });
+    await world.runFor(10);
+    equal(await s.run('n2', 'LLEN b'), 0);
+    ok(servedCount < 0.75 * workerCount, `${push}: LLEN has waited for ${servedCount} jobs`);
+    await world.settle(Promise.all([...pushes, ...workers]));
+  }
+});
+
 test('a key is not reserved for long if the other group of its worker is silent', async () => {
   const holders = cluster.holders('0/a');
   const silent = cluster.names.filter((name) => !holders.includes(name));

@@ -137,13 +137,23 @@ export interface WaitedKey {
 
 /** How a command is ordered with the blocked commands of its keys. */
 export interface WaiterRule {
-  /** Whether the command waits while a key is reserved for blocked commands. */
-  readonly yields: boolean;
+  /**
+   * When the command waits for a key that is reserved for blocked commands. A reserved key is
+   * _congested_ if another command has waited long for it.
+   */
+  readonly yields: 'always' | 'if-congested' | 'never';
   /** Whether its writes can end the wait of a blocked command. */
   readonly wakes: boolean;
 }
 
-export const DEFAULT_WAITER_RULE: WaiterRule = { yields: true, wakes: true };
+export const DEFAULT_WAITER_RULE: WaiterRule = { yields: 'always', wakes: true };
+
+/** The state of a key that has blocked commands. Unless they are idle, the key is reserved. */
+export type WaitersState = 'idle' | 'unserved' | 'congested';
+
+export function mustYield({ yields }: WaiterRule, state: WaitersState | undefined): boolean {
+  return state === 'congested' ? yields !== 'never' : state === 'unserved' && yields === 'always';
+}
 
 export interface RunningWait {
   /** Rejects with the errors of a SubmittedOutcome. */

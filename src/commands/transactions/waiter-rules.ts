@@ -1,13 +1,15 @@
 // Decides which commands may use a key while it is reserved for its blocked clients. Pushes may,
 // because they take nothing from these clients. Otherwise a queue with idle workers would accept
-// only one job for each transaction across groups.
+// only one job for each transaction across groups. But each push prolongs the reservation, so
+// pushes stop when another command has waited long.
 
 import { DEFAULT_WAITER_RULE, type WaiterRule } from '../../protocol/execution.ts';
 import type { Call } from '../call.ts';
 
-const ADDS: WaiterRule = { yields: false, wakes: true };
-const TAKES: WaiterRule = { yields: true, wakes: false };
-const UNRELATED: WaiterRule = { yields: false, wakes: false };
+const ADDS: WaiterRule = { yields: 'if-congested', wakes: true };
+const BLOCKED: WaiterRule = { yields: 'never', wakes: true };
+const TAKES: WaiterRule = { yields: 'always', wakes: false };
+const UNRELATED: WaiterRule = { yields: 'never', wakes: false };
 
 const RULES: ReadonlyMap<string, WaiterRule> = new Map([
   ['lpush', ADDS],
@@ -28,7 +30,7 @@ const ENTRY_ID = /^[*\d]/;
 
 export function waiterRuleOf({ args, command, transaction }: Call): WaiterRule {
   // Two blocked commands could wait for each other's keys. BLMOVE also adds an element.
-  if (transaction?.blocking === 'waiting') return ADDS;
+  if (transaction?.blocking === 'waiting') return BLOCKED;
   if (command.name === 'xadd') return mayTrimNewEntries(args) ? DEFAULT_WAITER_RULE : ADDS;
   return RULES.get(command.name) ?? DEFAULT_WAITER_RULE;
 }

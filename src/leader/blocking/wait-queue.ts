@@ -49,7 +49,7 @@ interface UnservedWrite {
   /** Until this monotonic time, the key is reserved for its waiters. */
   reservedUntilMs: number;
   /** Set while commands wait until the waiters have run. */
-  awaited: { readonly ended: Promise<void>; end(): void } | undefined;
+  awaited: { readonly sinceMs: number; readonly ended: Promise<void>; end(): void } | undefined;
 }
 
 export class WaitQueue {

@@ -35,6 +35,8 @@ import { type BlockingKey, listQueues, type Waiter, WaitQueue, Wakeup } from './
 const AWAY_MS = 500;
 /** A reservation ends if no waiter is served for this long, as when another group is lost. */
 const RESERVATION_MS = 1_000;
+/** When a command has waited this long for a reserved key, pushes wait behind it. */
+const CONGESTED_MS = 100;
 const REVIEW_MS = 1_000;
 /** More queues than this are woken in portions, so that other commands run in between. */
 const WAKEUPS_AT_ONCE = 128;
@@ -180,6 +182,12 @@ export class Waiters {
     queue.key.unserved = undefined;
   }
 
+  /** See WaiterRule.yields. */
+  isCongested({ unserved }: BlockingKey): boolean {
+    const awaited = unserved?.awaited;
+    return awaited !== undefined && this.#nowMs() - awaited.sinceMs >= CONGESTED_MS;
+  }
+
   /** Whether the key's reservation has ended although its waiters are not served. */
   isOverdue({ unserved }: BlockingKey): boolean {
     return unserved !== undefined && unserved.reservedUntilMs <= this.#nowMs();
@@ -205,7 +213,7 @@ export class Waiters {
       };
       const waitMs = leftMs > 0 ? Math.ceil(leftMs) : RESERVATION_MS;
       const timer = this.#dependencies.context.clock.after(waitMs, end);
-      unserved.awaited = { ended, end };
+      unserved.awaited = { sinceMs: this.#nowMs(), ended, end };
     }
     return unserved.awaited.ended;
   }

@@ -2,7 +2,7 @@
 // after the commit. So a transaction leaves the batch if it uses a key that its leader has
 // reserved, or a key with blocked commands that an earlier transaction of the run has written.
 
-import type { WaiterRule } from '../../protocol/execution.ts';
+import { mustYield, type WaiterRule } from '../../protocol/execution.ts';
 import type { LockedKey } from '../../protocol/messages/commit-messages.ts';
 import type { Reservations } from '../execution/transaction-execution.ts';
 import type { Proposal } from '../proposals/proposal.ts';
@@ -31,14 +31,14 @@ export class ReservedKeys implements Reservations {
     this.#mayYield = yieldCount < YIELDS_MAX;
   }
 
-  checkKey(key: Buffer, { wakes, yields }: WaiterRule): void {
+  checkKey(key: Buffer, rule: WaiterRule): void {
     if (this.#waiters.size === 0) return;
     const name = nameOfKey(key);
     const waiters = this.#waiters.get(name);
     if (waiters === undefined) return;
-    const isReserved = waiters === 'unserved' || this.#woken.has(name);
-    if (isReserved && yields && this.#mayYield) this.#writeSet.stopAtReservedKey(name);
-    if (wakes) this.#candidates.add(name);
+    const state = waiters === 'idle' && this.#woken.has(name) ? 'unserved' : waiters;
+    if (mustYield(rule, state) && this.#mayYield) this.#writeSet.stopAtReservedKey(name);
+    if (rule.wakes) this.#candidates.add(name);
   }
 
   endTransaction(): void {

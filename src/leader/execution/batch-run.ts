@@ -10,7 +10,11 @@ import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
-import { DEFAULT_WAITER_RULE, type TransactionRunner } from '../../protocol/execution.ts';
+import {
+  DEFAULT_WAITER_RULE,
+  mustYield,
+  type TransactionRunner,
+} from '../../protocol/execution.ts';
 import type { LockedKey } from '../../protocol/messages/commit-messages.ts';
 import type { Result } from '../../protocol/messages/log-commands.ts';
 import { Wakeup } from '../blocking/wait-queue.ts';
@@ -101,11 +105,11 @@ export class BatchRun implements Reservations {
   }
 
   /** A large transaction gives way to blocked commands when it locks a key. */
-  checkKey(key: Buffer, { yields } = DEFAULT_WAITER_RULE): void {
+  checkKey(key: Buffer, rule = DEFAULT_WAITER_RULE): void {
     const hasUnserved = this.#batch.leader.waiters.hasUnservedKeys || this.wakeups?.hasUnservedKeys;
-    if (!hasUnserved || !yields || this.writeSet.isLarge) return;
+    if (!hasUnserved || this.writeSet.isLarge) return;
     const name = nameOfKey(key);
-    if (this.describeWaiters(name) === 'unserved') this.writeSet.stopAtReservedKey(name);
+    if (mustYield(rule, this.describeWaiters(name))) this.writeSet.stopAtReservedKey(name);
   }
 
   /** Returns the state of a key's blocked commands at this point of the run. */
@@ -114,7 +118,8 @@ export class BatchRun implements Reservations {
     const key = waiters.findKey(name);
     if (key === undefined || waiters.isOverdue(key)) return undefined;
     const isUnserved = this.wakeups?.isUnserved(key) ?? key.unserved !== undefined;
-    return isUnserved ? 'unserved' : 'idle';
+    if (!isUnserved) return 'idle';
+    return waiters.isCongested(key) ? 'congested' : 'unserved';
   }
 
   /** Stops the transaction that is running, if any. */

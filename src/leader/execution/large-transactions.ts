@@ -10,7 +10,7 @@
 // Invariant: no later proposal of the same client queue is executed before a proposal that runs or
 // waits here.
 
-import type { Age, LockHolder, LockTable } from '../../commit/lock-table.ts';
+import { type Age, isOlder, type LockHolder, type LockTable } from '../../commit/lock-table.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
 import type { RunningTransaction } from '../log/log-counters.ts';
 import type { Proposal } from '../proposals/proposal.ts';
@@ -50,6 +50,8 @@ export class LargeTransactions {
   readonly #dependencies: LargeTransactionsDependencies;
   /** The proposals that run again when locks are released, in the order of their arrival. */
   readonly #waiting: Proposal[] = [];
+  /** The proposals that wait for reserved keys, by the result of Waiters.whenServed(). */
+  readonly #yielding = new Map<Promise<void> | undefined, { proposal: Proposal; age: Age }[]>();
   /** The keys whose blocked commands have met a lock. */
   readonly #unservedKeys = new Set<string>();
   /** Maps the running transactions to the monotonic times of their starts. */
@@ -188,10 +190,18 @@ export class LargeTransactions {
       await this.#resumeAfter(proposal, waitersServed);
   }
 
+  /** The oldest proposal runs first, because any other may reserve the key again. */
   async #resumeAfter(proposal: Proposal, waitersServed: Promise<void> | undefined): Promise<void> {
+    const yielding = this.#yielding.get(waitersServed) ?? [];
+    yielding.push({ proposal, age: this.#ageOf(proposal) });
+    if (yielding.length > 1) return;
+    this.#yielding.set(waitersServed, yielding);
     await waitersServed;
-    if (this.#isClosed) proposal.refuse();
-    else this.#dependencies.resume([proposal], []);
+    this.#yielding.delete(waitersServed);
+    yielding.sort((a, b) => (isOlder(a.age, b.age) ? -1 : 1));
+    const proposals = yielding.map((each) => each.proposal);
+    if (this.#isClosed) for (const each of proposals) each.refuse();
+    else this.#dependencies.resume(proposals, []);
   }
 
   /** Runs everything again that waits for a lock, and serves the released keys. */

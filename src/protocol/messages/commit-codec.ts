@@ -80,7 +80,7 @@ export const COMMIT_REPLY = record<CommitReply>({
 });
 
 const KEY_STATE = indexIn<LockedKey['obstacle' | 'waiters']>(
-  [undefined, 'locked', 'undecided', 'moved', 'idle', 'unserved'],
+  [undefined, 'locked', 'undecided', 'moved', 'idle', 'unserved', 'congested'],
   'obstacle',
 );
 const KEY_FIELDS = record<Omit<LockedKey, 'obstacle' | 'waiters'>>({
@@ -98,7 +98,9 @@ const LOCKED_KEY: Codec<LockedKey> = {
   read(r) {
     const state = KEY_STATE.read(r);
     const fields = KEY_FIELDS.read(r);
-    if (state !== 'idle' && state !== 'unserved') return { obstacle: state, ...fields };
+    if (state !== 'idle' && state !== 'unserved' && state !== 'congested') {
+      return { obstacle: state, ...fields };
+    }
     return { obstacle: undefined, waiters: state, ...fields };
   },
 };

@@ -168,8 +168,8 @@ export interface LockedKey {
    * another transaction has it. `moved`: the group does not execute its slot.
    */
   readonly obstacle: 'locked' | 'undecided' | 'moved' | undefined;
-  /** Set if a key without an obstacle has blocked commands. `unserved`: it is reserved for them. */
-  readonly waiters?: 'idle' | 'unserved' | undefined;
+  /** Set if a key without an obstacle has blocked commands. See WaitersState. */
+  readonly waiters?: 'idle' | 'unserved' | 'congested' | undefined;
   /** With `undecided`, the group that fails to decide the other transaction. */
   readonly unreachableHome: GroupId | undefined;
   /** The encoded object, which a majority has checked. */
