@@ -54,20 +54,32 @@ export const PARTITION_MUTANTS: readonly Mutant[] = [
   {
     name: 'a command overtakes a client that waits across groups',
     file: 'src/leader/execution/batch-run.ts',
-    text: "this.describeWaiters(name) === 'unserved'",
+    text: 'mustYield(rule, this.describeWaiters(name))',
     becomes: 'false',
   },
   {
     name: 'a coordinator ignores the reservation of a key',
     file: 'src/leader/cross-group/reserved-keys.ts',
-    text: "waiters === 'unserved' || ",
-    becomes: '',
+    text: "'unserved' : waiters",
+    becomes: "'unserved' : 'idle'",
   },
   {
     name: 'a coordinated batch pops what it has pushed for a blocked client',
     file: 'src/leader/cross-group/reserved-keys.ts',
-    text: ' || this.#woken.has(name)',
-    becomes: '',
+    text: 'this.#woken.has(name)',
+    becomes: 'false',
+  },
+  {
+    name: 'pushes prolong a reservation without end',
+    file: 'src/leader/execution/batch-run.ts',
+    text: 'waiters.isCongested(key)',
+    becomes: 'false',
+  },
+  {
+    name: 'the latest command gets a reserved key first',
+    file: 'src/leader/execution/large-transactions.ts',
+    text: 'isOlder(a.age, b.age)',
+    becomes: 'isOlder(b.age, a.age)',
   },
   {
     name: 'one element wakes all commands that wait across groups',
