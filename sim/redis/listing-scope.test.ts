@@ -71,3 +71,13 @@ test('a client that reads the keys which it lists is not taken for a cluster cli
   await read(pooled, listOwnKeys('n2'));
   await expectKeys(pooled, KEYS);
 });
+
+test('a connection that reads the keys which another has listed gets all keys', async () => {
+  const own = new Set(listOwnKeys('n1'));
+  const listed = ((await s.send('n1', 'KEYS', '*')) as string[]).filter((key) => own.has(key));
+  for (const keys of [listed, listed.toReversed()]) {
+    const pooled = await s.connect('n1');
+    await read(pooled, keys);
+    await expectKeys(pooled, KEYS);
+  }
+});

@@ -18,6 +18,8 @@ const THRESHOLD_NATS = 35;
 const CHECKED_COMMANDS = 50;
 /** One in this many keys of a cluster client is checked, because its slot must be computed. */
 const SAMPLE_PERIOD = 16;
+/** Slots count as sorted if at most this share of their steps goes in the other direction. */
+const UNSORTED_SHARE_MAX = 0.1;
 
 /** The slots for which clients should contact this node. */
 export class OwnSlots {
@@ -64,6 +66,7 @@ export class ClusterClientDetector {
   #checksLeft = 0;
   #commandCount = 0;
   #hasUsedOtherSlot = false;
+  #hasSortedSlots = false;
 
   get isClusterClient(): boolean {
     return this.#isClusterClient;
@@ -72,6 +75,11 @@ export class ClusterClientDetector {
   /** Whether this is a cluster client whose later keys have belonged to this node too. */
   get usesOnlyOwnSlots(): boolean {
     return this.#isClusterClient && !this.#hasUsedOtherSlot;
+  }
+
+  /** Whether the keys that classified the client came in the order of a listing. */
+  get hasSortedSlots(): boolean {
+    return this.#hasSortedSlots;
   }
 
   /** Counts a command, and returns whether its keys must be recorded. */
@@ -93,6 +101,7 @@ export class ClusterClientDetector {
     this.#slots.add(slot);
     this.#nats += own.nats;
     this.#isClusterClient = own.has(slot) && this.#nats >= THRESHOLD_NATS;
+    if (this.#isClusterClient) this.#hasSortedSlots = isNearlySorted([...this.#slots]);
     // With a single node all slots are local, so nothing can be learned.
     if (this.#isClusterClient || !own.has(slot) || own.nats === 0) this.#slots = undefined;
   }
@@ -109,4 +118,10 @@ export class ClusterClientDetector {
     this.#checksLeft -= 1;
     return !own.has(slot);
   }
+}
+
+function isNearlySorted(slots: readonly Slot[]): boolean {
+  const stepCount = slots.length - 1;
+  const ascentCount = slots.filter((slot, at) => slot > (slots[at - 1] ?? slot)).length;
+  return Math.min(ascentCount, stepCount - ascentCount) <= UNSORTED_SHARE_MAX * stepCount;
 }

@@ -29,7 +29,9 @@ export class ListingScope {
 
   /** A scan keeps the scope of its first page. Its other connections cover the whole cluster. */
   isLocal(listing: Listing, detector: ClusterClientDetector): boolean {
-    const isClusterClient = this.#hasSlotMap || (this.#trustsKeys && detector.usesOnlyOwnSlots);
+    // Sorted keys may come from a listing on another connection of the client's pool.
+    const trustsKeys = this.#trustsKeys && !detector.hasSortedSlots;
+    const isClusterClient = this.#hasSlotMap || (trustsKeys && detector.usesOnlyOwnSlots);
     const isLocal = isClusterClient && !this.#isReadOnly;
     if (listing === 'scan') this.#isScanLocal = isLocal;
     return listing === 'next-page' ? isLocal && this.#isScanLocal : isLocal;
