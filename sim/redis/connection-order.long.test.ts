@@ -4,7 +4,9 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { adoptCommandLimits, commandLimits } from '../../src/datatypes/command-memory.ts';
+import { Leaders } from '../../src/leader/routing/leaders.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { slotOf } from '../../src/ring/slot.ts';
 import type { Value } from './redis-client.ts';
 import {
   BY_KEY,
@@ -66,6 +68,20 @@ test('MGET across groups needs no leader while its keys do not change', async ()
   await world.runFor(2_000);
   const { batches, replies } = await countBatches(s, 'n1', [`MGET ${far}a ${near}a ${far}none`]);
   deepEqual([batches, String(replies)], [0, '1,2,']);
+});
+
+test('a SET without a leader is served after a later SET of another key', async (t) => {
+  const { find } = Leaders.prototype;
+  const farSlot = slotOf(Buffer.from(far));
+  t.mock.method(
+    Leaders.prototype,
+    'find',
+    function (this: Leaders, ...args: Parameters<typeof find>) {
+      return args[1] === farSlot ? undefined : find.apply(this, args);
+    },
+  );
+  const commands = [`DEL ${near}none`, `SET ${far}a 3`, `SET ${near}a 4`, `GET ${far}a`];
+  deepEqual((await countBatches(s, observer, commands)).replies, [0, 'OK', 'OK', '3']);
 });
 
 test('with order = "key", pipelines go to all groups at once, and EXEC is atomic', async () => {

@@ -197,12 +197,12 @@ export class Proposal {
     if (this.isReserved) this.queue.noteDeclined(this);
   }
 
-  /** Returns whether a later command of the queue has run; undefined while any is open. */
+  /** Returns whether a later command has run out of order; undefined while any is open. */
   isOvertaken(): boolean | undefined {
     for (let later = this.next; later !== undefined; later = later.next) {
       if (later.isOpen) return undefined;
       const result = later.finalResult;
-      if (result === undefined || later.isDeclined) continue;
+      if (result === undefined || later.isDeclined || areIndependent(this, later)) continue;
       if (hasRun(result) || result.kind === 'unknown') return true;
     }
     return false;
@@ -316,6 +316,14 @@ export class Proposal {
     this.deadlineMs = Math.max(this.deadlineMs, deadlineMs);
     if (this.isOpen) this.queue.setWatched(true);
   }
+}
+
+/** Whether two proposals of a client queue may take effect in either order. */
+function areIndependent(one: Proposal, other: Proposal): boolean {
+  if (!one.request.isOrderedByKey || !other.request.isOrderedByKey) return false;
+  return (
+    'slot' in one.command && 'slot' in other.command && one.command.slot !== other.command.slot
+  );
 }
 
 function hasRun({ kind }: ProposalResult): boolean {
