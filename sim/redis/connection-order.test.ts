@@ -5,6 +5,7 @@ import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import { Leaders } from '../../src/leader/routing/leaders.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { slotOf } from '../../src/ring/slot.ts';
 import { hideCapability } from '../cluster/hidden-capability.ts';
 import {
   BY_KEY,
@@ -67,6 +68,36 @@ test('plain commands and MGET need no leader, also after a command that does', a
   equal((await countBatches(s, 'n2', reads)).batches, 0);
   const writes = repeat(600, (at) => [`SET a${at} 2`]);
   equal((await countBatches(s, 'n2', ['INCR n', ...writes])).batches, 1);
+});
+
+test('commands that inspect keys without naming them see the earlier writes', async () => {
+  const slotIn = (tag: string) => slotOf(Buffer.from(tag));
+  for (const [tag, command, expected] of [
+    ['{a}', 'DEBUG OBJECT {a}1', /^Value at/],
+    ['{b}', 'KV.SCAN 0 COUNT 1000', /\{b\}1/],
+    ['{c}', `CLUSTER COUNTKEYSINSLOT ${slotIn('{c}')}`, /^2$/],
+    ['{d}', `CLUSTER GETKEYSINSLOT ${slotIn('{d}')} 5`, /\{d\}1/],
+  ] as const) {
+    const commands = ['SELECT 5', `MSET ${tag}1 1 ${tag}2 2`, command];
+    await s.pipeline('n1', 'SELECT 5', 'INCR n');
+    match(String((await countBatches(s, 'n2', commands)).replies.at(-1)), expected);
+  }
+});
+
+test('a plain write does not overtake a message, except with order = "key"', async () => {
+  const subscriber = await s.connect('n3', 'SUBSCRIBE news');
+  const seen = [];
+  for (const select of ['SELECT 0', `SELECT ${BY_KEY.number}`]) {
+    s.world.network.setLink('n2', 'n3', { delayMsMin: 300 });
+    const publishing = s.startPipeline('n2', select, 'PUBLISH news 1', 'SET published 1');
+    await s.world.runFor(50);
+    seen.push((await s.pipeline('n1', select, 'GET published'))[1]);
+    deepEqual(await s.world.settle(publishing), ['OK', 1, 'OK']);
+    s.world.network.healAll();
+  }
+  subscriber.close();
+  await s.world.runFor(500);
+  deepEqual(seen, [null, '1']);
 });
 
 test('MSET does not make a keyspace unpartitioned', async () => {

@@ -161,6 +161,10 @@ export class StartingStore implements Store {
     return this.node?.keyFigures() ?? { keyspaces: [], expired: 0 };
   }
 
+  whenApplied(keyspace: KeyspaceNumber): Promise<void> | undefined {
+    return this.node?.whenApplied(keyspace);
+  }
+
   countKeysInSlot(keyspace: KeyspaceNumber, slot: Slot): number {
     return this.node?.countKeysInSlot(keyspace, slot) ?? 0;
   }

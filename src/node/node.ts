@@ -645,6 +645,10 @@ export class Node implements Store {
     return keyFigures(this.#context);
   }
 
+  whenApplied(keyspace: KeyspaceNumber): Promise<void> | undefined {
+    return this.#context.replica.marks.whenAllApplied(keyspace);
+  }
+
   countKeysInSlot(keyspace: KeyspaceNumber, slot: Slot): number {
     return this.#context.engine.countOf(keyspace, slot);
   }

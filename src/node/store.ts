@@ -241,6 +241,8 @@ export interface Store {
    * erased.
    */
   countKeysInSlot(keyspace: KeyspaceNumber, slot: Slot): number;
+  /** Returns a promise unless this node has applied the log entries that it has received. */
+  whenApplied(keyspace: KeyspaceNumber): Promise<void> | undefined;
   /** Shows what each replica stores for a key, and what a read returns. Throws BAD_OPTION. */
   explain(keyspace: KeyspaceNumber, key: Buffer): Promise<Explanation>;
   readonly cluster: ClusterInfo;

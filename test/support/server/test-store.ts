@@ -361,6 +361,10 @@ export class TestStore implements Store, ClusterInfo {
     return { keyspaces, expired: 0 };
   }
 
+  whenApplied(): undefined {
+    return undefined;
+  }
+
   countKeysInSlot(keyspace: KeyspaceNumber, slot: Slot): number {
     return [...this.#entries[keyspace]!.values()].filter(({ key }) => slotOf(key) === slot).length;
   }

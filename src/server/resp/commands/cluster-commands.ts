@@ -9,11 +9,12 @@ import {
   splitAddress,
 } from '../../../base/ids.ts';
 import { integer64 } from '../../../base/integer64.ts';
+import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { NOT_AN_INTEGER, readFailedReply } from '../../../commands/replies/error-replies.ts';
 import { error, errorWithBytes, map, type Reply } from '../../../commands/replies/reply.ts';
 import type { ClusterStatus, MemberStatus } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
-import { type ServerRow, serverCommands } from '../state/client-call.ts';
+import { type ClientCall, type ServerRow, serverCommands } from '../state/client-call.ts';
 
 const NONDETERMINISTIC = 'nondeterministic_output';
 const PER_NODE = 'O(N) for N nodes';
@@ -134,11 +135,11 @@ const SUBCOMMANDS: readonly ServerRow[] = [
      * Counts the keys in the local replica, whether this node is a primary or a fallback of the
      * slot.
      */
-    run({ args, keyspace, store }) {
-      const slot = integer64(args[2]);
+    run(call) {
+      const slot = integer64(call.args[2]);
       if (slot === undefined) return NOT_AN_INTEGER;
       if (!isSlot(slot)) return error('ERR Invalid slot');
-      return store.countKeysInSlot(keyspace, Number(slot) as Slot);
+      return countStoredKeys(call, Number(slot) as Slot);
     },
   }),
   subcommandRow({
@@ -149,12 +150,13 @@ const SUBCOMMANDS: readonly ServerRow[] = [
     summary: 'Lists keys of a slot.',
     since: '3.0.0',
     complexity: 'O(N) for N requested keys',
-    async run({ args, keyspace, store }) {
+    async run(call) {
+      const { args, keyspace, store } = call;
       const slot = integer64(args[2]);
       const count = integer64(args[3]);
       if (slot === undefined || count === undefined) return NOT_AN_INTEGER;
       if (!isSlot(slot) || count < 0n) return error('ERR Invalid slot or number of keys');
-      const wanted = Math.min(Number(count), store.countKeysInSlot(keyspace, Number(slot) as Slot));
+      const wanted = Math.min(Number(count), await countStoredKeys(call, Number(slot) as Slot));
       const keys: Buffer[] = [];
       let from = { slot: Number(slot) as Slot, hash: 0 };
       while (keys.length < wanted) {
@@ -322,4 +324,11 @@ function rangesByOwner({ owners }: ClusterStatus): Map<NodeId, Range[]> {
     else ranges.push([from, to]);
   }
   return byOwner;
+}
+
+/** A follower may reply to a write such as MSET before it has applied that write. */
+function countStoredKeys(call: ClientCall, slot: Slot): MaybePromise<number> {
+  const { keyspace, store, transaction } = call;
+  const count = () => store.countKeysInSlot(keyspace, slot);
+  return transaction ? count() : (store.whenApplied(keyspace)?.then(count) ?? count());
 }

@@ -19,8 +19,9 @@
 //   commands wait until it has finished.
 // - free (PING, CLIENT REPLY): starts after all earlier commands have started, and before any later
 //   command starts. Only a queued command (after MULTI, or rejected) may overtake a transaction.
-// - message (PUBLISH): free, but waits until the earlier keyed commands have finished, so that a
-//   subscriber finds their writes, and gets their events first.
+// - message (PUBLISH with `order = "key"`): free, but waits until the earlier keyed commands have
+//   finished, so that a subscriber finds their writes, and gets their events first.
+// - ordered-message (PUBLISH): a message for which the later keyed commands wait.
 //
 // A command can also wait for earlier requests on the fast path. It keeps its position, and does
 // not start before noteFastPathEnd() is called.
@@ -60,6 +61,8 @@ export class CommandOrder {
   #sequenced = 0;
   #plainSequenced = 0;
   #instantReads = 0;
+  /** Number of admitted ordered messages. */
+  #orderedMessages = 0;
   #isBarrierRunning = false;
 
   /** `seed` seeds the hash table and must not be guessable by clients. */
@@ -94,6 +97,7 @@ export class CommandOrder {
   isKeyFree(key: Buffer): boolean {
     if (this.#isBarrierRunning || this.#held.length > 0 || this.#transactions > 0) return false;
     if (this.#sequenced > 0) return false;
+    if (this.#orderedMessages > 0) return false;
     return this.#lastGroups.find(keyHash(key)) === undefined;
   }
 
@@ -167,19 +171,20 @@ export class CommandOrder {
   }
 
   #isAdmissible({ claim, isBehindFastPath }: ClientCommand): boolean {
-    if (this.#isBarrierRunning) return false;
+    if (this.#isBarrierRunning || (this.#orderedMessages > 0 && isKeyed(claim))) return false;
     const onAnyKey = this.#admittedTransactions + this.#admittedSequenced;
     if (isKeyed(claim)) return claim === 'ordered' || onAnyKey === 0;
     if (isBehindFastPath || this.#waiting > 0) return false;
     if (hasPlace(claim)) return this.#unordered === 0;
     if (claim === 'free') return this.#admittedTransactions === 0;
-    if (claim === 'message') return onAnyKey + this.#keyed === 0;
+    if (claim === 'message' || claim === 'ordered-message') return onAnyKey + this.#keyed === 0;
     return claim === 'queued' || this.#unfinished === 0;
   }
 
   #count(claim: Claim, change: 1 | -1): void {
     this.#unfinished += change;
     if (isKeyed(claim)) this.#keyed += change;
+    if (claim === 'ordered-message') this.#orderedMessages += change;
     if (claim === 'transaction') this.#admittedTransactions += change;
     else if (claim === 'sequenced') this.#admittedSequenced += change;
     else if (claim !== 'ordered') this.#unordered += change;

@@ -15,7 +15,7 @@ import type { ByteSpan } from '../../../base/bytes.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { SharedBudget } from '../../../base/shared-budget.ts';
 import type { Found } from '../../../commands/command-index.ts';
-import { keysOf, usesKeys } from '../../../commands/command-keys.ts';
+import { isMessage, keysOf, usesKeys } from '../../../commands/command-keys.ts';
 import {
   isUnserved,
   replyOf,
@@ -374,7 +374,7 @@ export class Pipeline {
     const sequencing = sequencingOf(spec, args, ordering);
     const isPlain = sequencing === 'plain' && !keyspace.isLinearizable;
     if (sequencing === 'unsequenced' || (isPlain && !this.#order.isSequencing)) {
-      return claimWithoutLeader(spec, args);
+      return isMessage(spec) ? 'ordered-message' : claimWithoutLeader(spec, args);
     }
     if (sequencing === 'barrier' || !mayFollow) return 'barrier';
     command.isPlain = isPlain;

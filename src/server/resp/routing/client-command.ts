@@ -30,6 +30,7 @@ export type Claim =
   | 'barrier'
   | 'free'
   | 'message'
+  | 'ordered-message'
   | 'queued';
 export type Effect = 'read' | 'write' | 'ordered';
 

@@ -33,6 +33,15 @@ const MANY_ARGUMENTS = 4_096;
 const SEQUENCED_BYTES_MAX = 1024 * 1024;
 /** The handlers of these commands choose between the leader and quorum requests. */
 const SELF_ROUTING = new Set('set msetnx rename renamenx dump restore restore-asking'.split(' '));
+/** These commands declare no keys, but they inspect or save keys, or change what writes do. */
+const IMPLICIT_KEY_COMMANDS = new Set([
+  'bgsave',
+  'cluster|countkeysinslot',
+  'cluster|getkeysinslot',
+  'config|set',
+  'debug',
+  'save',
+]);
 /** COPY has more words only with the option DB. */
 const COPY_WORDS_MAX = 4;
 
@@ -90,9 +99,11 @@ export function sequencingOf(
 
 /** Returns the claim of a command that does not keep its order by going to the leader. */
 export function claimWithoutLeader(command: ServerCommand, args: readonly Buffer[]): Claim {
-  if (isBarrier(command)) return 'barrier';
+  if (isBarrier(command) || IMPLICIT_KEY_COMMANDS.has(command.name)) return 'barrier';
   // A sharded channel is in the position of a key, but messages need not wait for each other.
   if (isMessage(command)) return 'message';
+  // KV.SCAN must see the earlier writes too, but an export runs several scans side by side.
+  if (command.name === 'kv.scan') return 'message';
   if (command.keys.first === 0 || command.docs.group === 'pubsub') return 'free';
   if (args.length > MANY_ARGUMENTS) return 'barrier';
   return command.flags.includes('readonly') ? 'read' : 'write';
