@@ -82,6 +82,12 @@ export const PARTITION_MUTANTS: readonly Mutant[] = [
     becomes: 'isOlder(b.age, a.age)',
   },
   {
+    name: 'a successor does not wait for the blocked commands',
+    file: 'src/leader/leadership/executor.ts',
+    text: 'this.leader.waiters.isIncomplete',
+    becomes: 'false',
+  },
+  {
     name: 'one element wakes all commands that wait across groups',
     file: 'src/leader/blocking/key-watchers.ts',
     text: 'idle.take(count)',

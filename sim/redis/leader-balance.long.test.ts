@@ -116,6 +116,30 @@ test('blocked clients keep their order through a transfer', async () => {
   deepEqual(countLed(s), [0, 1, 0]);
 });
 
+test('no command overtakes a blocked client that is on its way to the successor', async () => {
+  const s = await startLed();
+  const { cluster, world } = s;
+  const waiter = cluster.connect('n3');
+  const pushAndPop = (name: string) => {
+    const commands = ['RPUSH jobs a', 'LPOP jobs'].map((command) => command.split(' '));
+    return world.settle(cluster.connect(name).sendTogether(commands));
+  };
+  const pop = waiter.send('BLPOP', 'jobs', '0');
+  await world.runFor(20);
+  world.network.setLink('n3', 'n2', { delayMsMin: 20 });
+  transfer(s, 'n1', 'n2');
+  await world.runUntil(() => countLed(s)[1] === 1);
+  deepEqual(await pushAndPop('n2'), [1, null]);
+  deepEqual(await world.settle(pop), ['jobs', 'a']);
+
+  void waiter.send('BLPOP', 'jobs', '0');
+  await world.runFor(200);
+  world.node('n3').pause();
+  transfer(s, 'n2', 'n1');
+  await world.runUntil(() => countLed(s)[0] === 1);
+  deepEqual(await pushAndPop('n1'), [1, 'a'], 'a waiter that does not return is given up');
+});
+
 test('a leader goes on if its successor does not catch up', async () => {
   const s = await startLed();
   s.world.node('n2').pause();

@@ -482,7 +482,7 @@ export class ReplicatedLog implements LeaderPath {
       case 'log-progress':
         return reportApplied(this.#context, group);
       case 'log-nominate':
-        this.#leaders.acceptNomination(group, request.term);
+        this.#leaders.acceptNomination(group, request.term, request.waiterCount);
         return { kind: 'log-nominated' };
       case 'log-vote':
         this.#recovery.hurry(group);

@@ -37,6 +37,8 @@ const AWAY_MS = 500;
 const RESERVATION_MS = 1_000;
 /** When a command has waited this long for a reserved key, pushes wait behind it. */
 const CONGESTED_MS = 100;
+/** Fraction of the request timeout for which a new leader expects the waiters of the former. */
+const RETURN_SHARE = 1 / 10;
 const REVIEW_MS = 1_000;
 /** More queues than this are woken in portions, so that other commands run in between. */
 const WAKEUPS_AT_ONCE = 128;
@@ -66,6 +68,7 @@ export class Waiters {
     onResult: (_, wakeup) => this.#changed.add((wakeup as Wakeup).waitQueue.key),
   };
   #arrivalCount = 0;
+  #expectedCount = 0;
   #unservedCount = 0;
   /** The number of queues whose `hasWakeup` is set. */
   #wakeupCount = 0;
@@ -79,6 +82,28 @@ export class Waiters {
 
   get size(): number {
     return this.#byName.size;
+  }
+
+  /** Whether waiters of the former leader are under way, so that a command could overtake them. */
+  get isIncomplete(): boolean {
+    return this.#arrivalCount < this.#expectedCount;
+  }
+
+  /** Expects this many waiters, and calls `onTimeout` if they do not all arrive soon. */
+  expect(count: number, onTimeout: () => void): void {
+    if (count === 0) return;
+    const { clock, requestMs } = this.#dependencies.context;
+    this.#expectedCount = count;
+    clock.after(requestMs * RETURN_SHARE, () => {
+      if (!this.isIncomplete) return;
+      this.#expectedCount = 0;
+      onTimeout();
+    });
+  }
+
+  /** Returns the number of waiters that are not away. */
+  countPresent(): number {
+    return this.#byName.values().reduce((sum, { proposal }) => sum + Number(!proposal.isDone), 0);
   }
 
   get hasUnservedKeys(): boolean {
@@ -143,6 +168,7 @@ export class Waiters {
   /** Ends all waits, because the leadership has ended. */
   close(): void {
     this.#reviewTimer?.cancel();
+    this.#expectedCount = 0;
     for (const waiter of this.#byName.values()) {
       this.#leave(waiter);
       if (!waiter.hasReported) waiter.proposal.finish({ kind: 'waited' });

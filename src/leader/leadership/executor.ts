@@ -151,6 +151,8 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
     this.#participation = new Participation(this.leader, (each) => this.#resume([each], []));
     this.#pacer = new BatchPacer(context, group);
     this.#logged = new LoggedBatches(this.leader);
+    this.leader.waiters.expect(group.expectedWaiterCount, () => this.#schedule());
+    group.expectedWaiterCount = 0;
     dependencies.counters.electionsWon += 1;
     group.leadership = this;
     group.leader = context.view.self;
@@ -175,6 +177,11 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
 
   get lockCount(): number {
     return this.leader.locks.size;
+  }
+
+  /** A leader that must step down may take its clients with it, so nobody waits for them. */
+  countReturningWaiters(): number {
+    return this.#retirement?.isOptional ? this.leader.waiters.countPresent() : 0;
   }
 
   listLargeTransactions(): RunningTransaction[] {
@@ -405,6 +412,7 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
   #mayBeginBatch(): boolean {
     if (this.#queue.length + this.#turns.length === 0) return false;
     if (this.#batch !== undefined) return false;
+    if (this.leader.waiters.isIncomplete) return false;
     if (this.leader.snapshotPause.isActive && !this.#queue.some(this.#participation.isDraining)) {
       return false;
     }

@@ -159,7 +159,9 @@ export class Driver {
       case 'send':
         return this.#send(group, action);
       case 'nominate': {
-        const request = { kind: 'log-nominate', ...group.id, term: action.term } as const;
+        const { term } = action;
+        const waiterCount = group.leadership?.countReturningWaiters() ?? 0;
+        const request = { kind: 'log-nominate', ...group.id, term, waiterCount } as const;
         return callPeer(this.#context.peers, action.to, request, requestMs);
       }
       case 'reply': {

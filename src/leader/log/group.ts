@@ -32,6 +32,8 @@ export interface Leadership extends Pick<View, 'retainedAfter' | 'expectsEntry'>
   readonly awaitsOnlyRecords: boolean;
   /** The number of keys and pages that transactions have locked. */
   readonly lockCount: number;
+  /** Returns the number of blocked commands for which a successor should wait. */
+  countReturningWaiters(): number;
   listLargeTransactions(): RunningTransaction[];
   /** More entries are committed or visible, or a member has confirmed more entries. */
   onProgress(): void;
@@ -58,6 +60,8 @@ export class Group {
   raft: Readonly<Raft>;
   leadership: Leadership | undefined;
   candidacy: Candidacy | undefined;
+  /** From a nomination until the election, the number of the former leader's blocked commands. */
+  expectedWaiterCount = 0;
   /** The member to which commands go: the leader, or a member that can reach it. */
   leader: MemberIndex | undefined;
   /** When this node last heard from `leader`, on the monotonic clock. */

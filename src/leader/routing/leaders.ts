@@ -90,8 +90,10 @@ export class Leaders {
   }
 
   /** Campaigns as the successor of the leader of `term`, which has stepped down. */
-  acceptNomination(group: Group, term: number): void {
-    if (group.leadership !== undefined || this.#elections.has(group)) return;
+  acceptNomination(group: Group, term: number, waiterCount: number): void {
+    if (group.leadership !== undefined) return;
+    group.expectedWaiterCount = waiterCount;
+    if (this.#elections.has(group)) return;
     if (this.#isFit(group) && this.#mayLead(group)) void this.#elect(group, term);
   }
 

@@ -3,7 +3,7 @@
 //
 //   log-vote      group │ term, or 0 for a pre-vote │ last position
 //   log-voted     term │ u8 trusted │ u8 granted │ leader
-//   log-nominate  group │ term
+//   log-nominate  group │ term │ blocked commands
 //   log-nominated nothing
 //   log-append    group │ term │ previous │ u8 may skip │ epoch │ committed │ settled
 //                 │ count │ entry*
@@ -69,7 +69,11 @@ export type LogRequest =
   | ExecuteRequest
   | RenewRequest
   /** The leader of `term` has stepped down in favor of the receiver. Reply: `log-nominated`. */
-  | ({ readonly kind: 'log-nominate'; readonly term: number } & GroupId)
+  | ({
+      readonly kind: 'log-nominate';
+      readonly term: number;
+      readonly waiterCount: number;
+    } & GroupId)
   /** Asks how far the receiver has applied the group's log. Reply: `log-applied`. */
   | ({ readonly kind: 'log-progress' } & GroupId)
   /** Asks for the open intent that has locked a key. Reply: `log-inspected`. */
@@ -244,7 +248,10 @@ export function writeLogRequest(w: ByteWriter, request: LogRequest): void {
     return;
   }
   w.varint(request.term);
-  if (request.kind === 'log-nominate') return;
+  if (request.kind === 'log-nominate') {
+    w.varint(request.waiterCount);
+    return;
+  }
   if (request.kind === 'log-vote') {
     w.varint(request.last);
     return;
@@ -276,7 +283,7 @@ export function readLogRequest(r: ByteReader, kind: LogRequest['kind']): LogRequ
     return { kind, keyspace, members, sentMs: r.varint(), hops: r.u8(), commands: r.bytes() };
   }
   const term = r.varint();
-  if (kind === 'log-nominate') return { kind, keyspace, members, term };
+  if (kind === 'log-nominate') return { kind, keyspace, members, term, waiterCount: r.varint() };
   if (kind === 'log-vote') return { kind, keyspace, members, term, last: r.varint() };
   if (kind === 'log-check') return { kind, keyspace, members, term, items: r.bytes() };
   return {

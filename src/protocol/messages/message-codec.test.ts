@@ -99,7 +99,7 @@ const REQUESTS: Request[] = [
   { kind: 'log-check', ...group, term: 7, items: Buffer.from('any items') },
   { kind: 'log-execute', ...group, sentMs: 2 ** 45, hops: 1, commands: Buffer.from('any') },
   { kind: 'log-results', token: 2 ** 32 - 1 },
-  { kind: 'log-nominate', ...group, term: 2 ** 27 },
+  { kind: 'log-nominate', ...group, term: 2 ** 27, waiterCount: 300 },
   { kind: 'log-state' },
   { kind: 'snapshot-pause', id: 2 ** 51, epoch: 7, limitMs: 200, keyspaces: [keyspace] },
   { kind: 'snapshot-take', id: 2 ** 51, members: [0, 2, 300], wallMs: 2 ** 41 },
