@@ -145,8 +145,8 @@ export class StartingStore implements Store {
     return this.#requireNode().pickKey(keyspace, slots);
   }
 
-  async countKeys(keyspace: KeyspaceNumber, slots?: SlotSet) {
-    return this.#requireNode().countKeys(keyspace, slots);
+  async countKeys(keyspace: KeyspaceNumber) {
+    return this.#requireNode().countKeys(keyspace);
   }
 
   async flush(keyspace: KeyspaceNumber) {

@@ -621,9 +621,9 @@ export class Node implements Store {
     return this.#context.admission.run('scan', 0, () => pickKey(this.#context, keyspace, slots));
   }
 
-  async countKeys(keyspace: KeyspaceNumber, slots?: SlotSet): Promise<number> {
+  async countKeys(keyspace: KeyspaceNumber): Promise<number> {
     refuseDropped(this.#map.keyspace(keyspace));
-    return this.#context.admission.run('scan', 0, () => countKeys(this.#context, keyspace, slots));
+    return this.#context.admission.run('scan', 0, () => countKeys(this.#context, keyspace));
   }
 
   async flush(keyspace: KeyspaceNumber): Promise<boolean> {

@@ -224,7 +224,7 @@ export interface Store {
    * Counts the live keys. Each slot is counted by its first live primary, which may be missing keys
    * that were written while it was down. Throws NO_ANSWER.
    */
-  countKeys(keyspace: KeyspaceNumber, slots?: SlotSet): Promise<number>;
+  countKeys(keyspace: KeyspaceNumber): Promise<number>;
   /**
    * Deletes all keys of the keyspace, at a cost that does not depend on their number. Returns true
    * if everything written earlier is durably gone from all nodes. Returns false if a node was down

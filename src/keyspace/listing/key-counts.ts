@@ -3,7 +3,7 @@
 
 import { KvorumError } from '../../base/errors.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
-import { SlotSet } from '../../base/slot-set.ts';
+import type { SlotSet } from '../../base/slot-set.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
@@ -15,13 +15,12 @@ import { countLocalKeys } from '../../replication/replica/local-keys.ts';
 export async function countKeys(
   context: ReplicationContext,
   keyspace: KeyspaceNumber,
-  wanted = SlotSet.ALL,
 ): Promise<number> {
   const { view } = context;
   await context.replica.marks.whenAllApplied(keyspace);
   let total = 0;
   const pending: Promise<PeerResponse>[] = [];
-  for (const [leader, slots] of slotsByLeader(context, keyspace, wanted)) {
+  for (const [leader, slots] of slotsByLeader(context, keyspace)) {
     if (leader === view.self) total += countLocalKeys(context, keyspace, slots);
     else {
       const request = { kind: 'count-keys', keyspace, slots: slots.toBits() } as const;
@@ -70,17 +69,16 @@ function ownFigures(context: ReplicationContext, keyspace: Keyspace): LocalKeyCo
   return { number, keys, storedKeys, expiring: expiring.expiringIn(number) };
 }
 
-/** Maps each node to the wanted slots of which it is the first live primary. */
+/** Maps each node to the slots of which it is the first live primary. */
 function slotsByLeader(
   context: ReplicationContext,
   number: KeyspaceNumber,
-  wanted: SlotSet,
 ): Map<MemberIndex, SlotSet> {
   const { view } = context;
   const keyspace = view.keyspace(number);
   const led = new Map<MemberIndex, SlotSet>();
   const ledBy = (member?: MemberIndex) =>
-    view.slotsWhere((slot) => view.leader(keyspace, slot) === member).intersection(wanted);
+    view.slotsWhere((slot) => view.leader(keyspace, slot) === member);
   const [leaderless] = ledBy(undefined);
   if (leaderless !== undefined) throw countError(`no node that holds slot ${leaderless} is alive`);
   for (let member = 0; member < view.memberCount; member++) {

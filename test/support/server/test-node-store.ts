@@ -125,8 +125,8 @@ export class NodeStore extends StartingStore {
     return this.#runListing((node) => node.pickKey(keyspace, slots));
   }
 
-  override countKeys(keyspace: KeyspaceNumber, slots?: SlotSet) {
-    return this.#runListing((node) => node.countKeys(keyspace, slots));
+  override countKeys(keyspace: KeyspaceNumber) {
+    return this.#runListing((node) => node.countKeys(keyspace));
   }
 
   override async flush(keyspace: KeyspaceNumber) {

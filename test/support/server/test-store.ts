@@ -7,7 +7,6 @@ import { ByteSpan } from '../../../src/base/bytes.ts';
 import { crc32 } from '../../../src/base/checksum.ts';
 import { KvorumError } from '../../../src/base/errors.ts';
 import type { Address, ClusterId, KeyspaceNumber, NodeId, Slot } from '../../../src/base/ids.ts';
-import type { SlotSet } from '../../../src/base/slot-set.ts';
 import type { Actor } from '../../../src/causality/dot.ts';
 import { HeadCache } from '../../../src/datatypes/head-cache.ts';
 import { ServerLink } from '../../../src/node/server-link.ts';
@@ -334,9 +333,8 @@ export class TestStore implements Store, ClusterInfo {
     return undefined;
   }
 
-  async countKeys(keyspace: KeyspaceNumber, slots?: SlotSet): Promise<number> {
-    if (slots === undefined) return this.#entries[keyspace]!.size;
-    return [...slots].reduce((sum, slot) => sum + this.countKeysInSlot(keyspace, slot), 0);
+  async countKeys(keyspace: KeyspaceNumber): Promise<number> {
+    return this.#entries[keyspace]!.size;
   }
 
   async flush(keyspace: KeyspaceNumber): Promise<boolean> {

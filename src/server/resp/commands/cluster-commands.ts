@@ -53,7 +53,6 @@ const SUBCOMMANDS: readonly ServerRow[] = [
     complexity: 'O(N) for N ranges',
     run({ session, store }) {
       session.isClusterAware = true;
-      session.listingScope.noteSlotMap();
       return slotsReply(store.cluster.status(), session.localAddress);
     },
   }),
@@ -66,7 +65,6 @@ const SUBCOMMANDS: readonly ServerRow[] = [
     complexity: PER_NODE,
     run({ session, store }) {
       session.isClusterAware = true;
-      session.listingScope.noteSlotMap();
       return shardsReply(store.cluster.status(), session.localAddress);
     },
   }),

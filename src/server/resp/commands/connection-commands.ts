@@ -307,8 +307,7 @@ function selectKeyspace({ server, session }: ClientCall, keyspace: Keyspace): Re
 /**
  * Marks the client as understanding MOVED, because only cluster clients send READONLY and ASKING.
  */
-export function markClusterAware({ command, session }: ClientCall): Reply {
+export function markClusterAware({ session }: ClientCall): Reply {
   session.isClusterAware = true;
-  if (command.name === 'readonly') session.listingScope.noteReadOnly();
   return OK;
 }

@@ -170,13 +170,10 @@ function findNamedCommands(
 }
 
 /**
- * Commands that one node serves for the whole cluster on every connection: see scan-commands.ts.
+ * Commands that one node serves for the whole cluster, unless nodes behave as in Redis Cluster: see
+ * scan-commands.ts.
  */
-const CLUSTER_WIDE: Readonly<Record<Redirect, readonly string[]>> = {
-  forward: ['scan', 'keys', 'dbsize', 'randomkey'],
-  auto: ['randomkey'],
-  moved: [],
-};
+const CLUSTER_WIDE = ['scan', 'keys', 'dbsize', 'randomkey'];
 
 /**
  * Describes a command for COMMAND and COMMAND INFO. Drivers read the reply by position and are
@@ -188,7 +185,7 @@ function commandInfo(command: ServerCommand, redirect: Redirect): Reply {
   // Redis reports no key positions if an argument determines them.
   const isMovable = keys.streamsFrom !== undefined || keys.first > (keys.countAt ?? Infinity);
   const positions = isMovable ? NO_POSITIONS : keys;
-  const isClusterWide = CLUSTER_WIDE[redirect].includes(name);
+  const isClusterWide = redirect !== 'moved' && CLUSTER_WIDE.includes(name);
   return [
     name,
     arity,

@@ -2,9 +2,9 @@
 // on whichever nodes they are stored.
 //
 // A non-cluster client queries one node and expects the keys of the whole cluster. A Redis Cluster
-// client queries every node and adds up the replies. So SCAN, KEYS and DBSIZE cover only the slots
-// of this node if it has recognized a cluster client (session/listing-scope.ts), and always with
-// `redirect = "moved"`.
+// client queries every node and adds up the replies. The two cannot be told apart by their
+// connections, so the setting `redirect` decides: with `redirect = "moved"` SCAN, KEYS and DBSIZE
+// cover only the slots of this node, as in Redis Cluster.
 
 import { randomInt } from 'node:crypto';
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
@@ -46,7 +46,6 @@ import {
   isInTransaction,
   listInTransaction,
 } from '../routing/transaction-listings.ts';
-import type { Listing } from '../session/listing-scope.ts';
 import { type ClientCall, serverCommands } from '../state/client-call.ts';
 import { issueCursor, resolveCursor } from './scan-cursor.ts';
 
@@ -87,15 +86,13 @@ export const SCAN_COMMANDS = [
         if (type !== undefined && !TYPES.includes(type)) return ['0', []];
         const select = keySelector(call, pattern);
         const only = pattern && onlySlotOf(pattern);
-        const slots = chooseSlots(call, Number(cursor) === 0 ? 'scan' : 'next-page');
         const position = await resolveCursor(call, cursor);
         if (position === undefined || position.slot > (only ?? SLOT_COUNT)) return ['0', []];
         const from = only !== undefined && position.slot < only ? startOfSlot(only) : position;
-        const page = await pageOf(call, { ...options, from, lastSlot: only }, slots);
+        const page = await pageOf(call, { ...options, from, lastSlot: only });
         if (page.kind === 'no-answer') return readFailedReply(page);
         const matching = { ...page, keys: await select(page.keys) };
         const keys = type === undefined ? matching.keys : await keysOfType(call, matching, type);
-        if (page.keys.length > 0) noteListedKeys(call);
         return isError(keys) ? keys : [issueCursor(call, page.next, cursor), keys];
       },
     },
@@ -113,15 +110,18 @@ export const SCAN_COMMANDS = [
         const pattern = call.args[1] as Buffer;
         const select = keySelector(call, pattern);
         const only = onlySlotOf(pattern);
-        const slots = chooseSlots(call, 'single');
         // The reply starts with the number of keys, so all of them are buffered. As separate
         // objects they would take ten times the memory.
         const found = new ByteWriter(1024);
         let count = 0;
         let from: KeyPosition | undefined = startOfSlot(only ?? 0);
         while (from !== undefined) {
-          const request: PageRequest = { from, lastSlot: only, count: PAGE_KEYS, pattern };
-          const page = await pageOf(call, request, slots);
+          const page: KeyPage = await pageOf(call, {
+            from,
+            lastSlot: only,
+            count: PAGE_KEYS,
+            pattern,
+          });
           if (page.kind === 'no-answer') return readFailedReply(page);
           if (call.session.isClosed) return null;
           for (const key of await select(page.keys)) {
@@ -131,7 +131,6 @@ export const SCAN_COMMANDS = [
           checkReplySize(found.length);
           from = page.next;
         }
-        if (count > 0) noteListedKeys(call);
         const reader = new ByteReader(found.view());
         return streamedArray(count, async () => {
           const piece: Buffer[] = [];
@@ -161,7 +160,7 @@ export const SCAN_COMMANDS = [
       summary: 'Counts the keys of the keyspace in the whole cluster.',
       since: '1.0.0',
       run(call) {
-        const countStored = () => call.store.countKeys(call.keyspace, chooseSlots(call, 'single'));
+        const countStored = () => countStoredKeys(call);
         return isInTransaction(call) ? countInTransaction(call, countStored) : countStored();
       },
     },
@@ -249,39 +248,26 @@ function parseScanOptions(words: readonly Buffer[]): ScanOptions | { refused: Re
 
 type PageRequest = Omit<ListRequest, 'keyspace'>;
 
-/** Returns the slots that a listing covers, or undefined if it covers the whole cluster. */
-function chooseSlots(call: ClientCall, listing?: Listing): SlotSet | undefined {
-  const { server, session } = call;
-  if (server.redirect === 'moved') return ownSlots(call);
-  // A transaction may run on another node, which does not know the connection.
-  if (server.redirect === 'forward' || listing === undefined || call.transaction) return undefined;
-  const isLocal = !session.isHttp && session.listingScope.isLocal(listing, session.clientDetector);
-  return isLocal ? ownSlots(call) : undefined;
-}
-
-function noteListedKeys({ session }: ClientCall): void {
-  session.listingScope.noteListedKeys(session.clientDetector);
-}
-
-function pageOf(
-  call: ClientCall,
-  request: PageRequest,
-  slots = chooseSlots(call),
-): Promise<KeyPage> {
-  const listStored = () => storedPageOf(call, request, slots);
+function pageOf(call: ClientCall, request: PageRequest): Promise<KeyPage> {
+  const listStored = () => storedPageOf(call, request);
   return isInTransaction(call) ? listInTransaction(call, request.from, listStored) : listStored();
 }
 
-async function storedPageOf(
-  { keyspace, store }: ClientCall,
-  request: PageRequest,
-  slots: SlotSet | undefined,
-): Promise<KeyPage> {
-  if (slots === undefined) return store.listKeys({ ...request, keyspace });
+function countStoredKeys(call: ClientCall): Promise<number> | number {
+  const { keyspace, store, server } = call;
+  if (server.redirect !== 'moved') return store.countKeys(keyspace);
+  let count = 0;
+  for (const slot of ownSlots(call)) count += store.countKeysInSlot(keyspace, slot);
+  return count;
+}
+
+async function storedPageOf(call: ClientCall, request: PageRequest): Promise<KeyPage> {
+  const { keyspace, store, server } = call;
+  if (server.redirect !== 'moved') return store.listKeys({ ...request, keyspace });
   const toSlot = request.lastSlot ?? ((SLOT_COUNT - 1) as Slot);
   const keys: Buffer[] = [];
   const typedKeys = new Set<Buffer>();
-  for (const span of slots.within({ fromSlot: request.from.slot, toSlot }).spans()) {
+  for (const span of ownSlots(call).within({ fromSlot: request.from.slot, toSlot }).spans()) {
     const from = span.fromSlot === request.from.slot ? request.from : startOfSlot(span.fromSlot);
     const count = request.count - keys.length;
     if (count <= 0) return { kind: 'page', keys, typedKeys, next: from };
@@ -317,8 +303,8 @@ async function keysOfType(
  * reply is a random key of the next page that has keys.
  */
 async function randomKey(call: ClientCall): Promise<Reply> {
-  const { keyspace, store } = call;
-  const slots = chooseSlots(call) ?? SlotSet.ALL;
+  const { keyspace, server, store } = call;
+  const slots = server.redirect === 'moved' ? ownSlots(call) : SlotSet.ALL;
   const picked = await store.pickKey(keyspace, slots);
   if (picked !== undefined) {
     const from = positionBefore(picked);

@@ -486,7 +486,7 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     const isGet = (this.#command.state & WRITE) === 0;
     // Only the regular path publishes keyspace events.
     if (server.events.isOn && (!isGet || server.events.wants('keymiss'))) return false;
-    if (session.clientDetector.sampleCommand())
+    if (session.clientDetector.isUndecided)
       session.clientDetector.record(slotOf(key.view()), server.ownSlots);
     const counts = callsOf(server.counters, this.#command);
     const isTimed = isNextTimed(counts);

@@ -75,7 +75,7 @@ function checkAndRun(
 ): MaybePromise<Reply> {
   const { command, server, session, store } = received;
   const call = clientCall(received);
-  if (session.clientDetector.sampleCommand()) {
+  if (session.clientDetector.isUndecided) {
     for (const key of sampleKeys(call)) session.clientDetector.record(slotOf(key), server.ownSlots);
   }
   const earlyReply = replyWithoutRunning(call, received.record);

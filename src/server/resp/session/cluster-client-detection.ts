@@ -16,10 +16,6 @@ const THRESHOLD_NATS = 35;
  * Number of commands checked after a migration. If all are for local slots, the client is current.
  */
 const CHECKED_COMMANDS = 50;
-/** One in this many keys of a cluster client is checked, because its slot must be computed. */
-const SAMPLE_PERIOD = 16;
-/** Slots count as sorted if at most this share of their steps goes in the other direction. */
-const UNSORTED_SHARE_MAX = 0.1;
 
 /** The slots for which clients should contact this node. */
 export class OwnSlots {
@@ -64,29 +60,13 @@ export class ClusterClientDetector {
   #nats = 0;
   #isClusterClient = false;
   #checksLeft = 0;
-  #commandCount = 0;
-  #hasUsedOtherSlot = false;
-  #hasSortedSlots = false;
+
+  get isUndecided(): boolean {
+    return this.#slots !== undefined;
+  }
 
   get isClusterClient(): boolean {
     return this.#isClusterClient;
-  }
-
-  /** Whether this is a cluster client whose later keys have belonged to this node too. */
-  get usesOnlyOwnSlots(): boolean {
-    return this.#isClusterClient && !this.#hasUsedOtherSlot;
-  }
-
-  /** Whether the keys that classified the client came in the order of a listing. */
-  get hasSortedSlots(): boolean {
-    return this.#hasSortedSlots;
-  }
-
-  /** Counts a command, and returns whether its keys must be recorded. */
-  sampleCommand(): boolean {
-    return this.usesOnlyOwnSlots
-      ? ++this.#commandCount % SAMPLE_PERIOD === 0
-      : this.#slots !== undefined;
   }
 
   /** Whether the client may not know yet that slots have moved. */
@@ -94,14 +74,12 @@ export class ClusterClientDetector {
     return this.#checksLeft > 0;
   }
 
-  /** Records the slot of a key of a sampled command. */
+  /** Records the slot of a key. Call it for each key until the client is classified. */
   record(slot: Slot, own: OwnSlots): void {
-    this.#hasUsedOtherSlot ||= !own.has(slot);
     if (this.#slots === undefined || this.#slots.has(slot)) return;
     this.#slots.add(slot);
     this.#nats += own.nats;
     this.#isClusterClient = own.has(slot) && this.#nats >= THRESHOLD_NATS;
-    if (this.#isClusterClient) this.#hasSortedSlots = isNearlySorted([...this.#slots]);
     // With a single node all slots are local, so nothing can be learned.
     if (this.#isClusterClient || !own.has(slot) || own.nats === 0) this.#slots = undefined;
   }
@@ -118,10 +96,4 @@ export class ClusterClientDetector {
     this.#checksLeft -= 1;
     return !own.has(slot);
   }
-}
-
-function isNearlySorted(slots: readonly Slot[]): boolean {
-  const stepCount = slots.length - 1;
-  const ascentCount = slots.filter((slot, at) => slot > (slots[at - 1] ?? slot)).length;
-  return Math.min(ascentCount, stepCount - ascentCount) <= UNSORTED_SHARE_MAX * stepCount;
 }

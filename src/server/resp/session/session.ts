@@ -6,7 +6,6 @@ import type { WriteReceipt } from '../../../node/store.ts';
 import type { Account } from '../../access/access-control.ts';
 import type { Listener } from './channels.ts';
 import { ClusterClientDetector } from './cluster-client-detection.ts';
-import { ListingScope } from './listing-scope.ts';
 import type { TransactionState } from './open-transaction.ts';
 
 /** The role that a port reports to its clients, in the words of ROLE. */
@@ -67,7 +66,6 @@ export interface Session extends Listener, TransactionState {
   isClusterAware: boolean;
   /** Detects a cluster client that routes by slot without having sent a cluster command. */
   readonly clientDetector: ClusterClientDetector;
-  readonly listingScope: ListingScope;
   /**
    * Whether no other command is in flight on the connection and none arrived with the current one.
    */
@@ -168,7 +166,6 @@ export function newSession(
     afterReplies: runAtOnce,
     isClusterAware: false,
     clientDetector: new ClusterClientDetector(),
-    listingScope: new ListingScope(),
     isAlone: false,
     movedFrom: new Set(),
     isHttp: false,
