@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Node } from '../../src/node/node.ts';
+import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import type { Word } from './redis-client.ts';
 import { RedisCluster } from './redis-cluster.ts';
@@ -16,7 +17,9 @@ const OPTIONS = {
 
 test('reads, puts and deletes of cold keys wait for the disk and then join a batch', async () => {
   const world = new SimWorld(1);
-  const cluster = await RedisCluster.started(world, 4, OPTIONS);
+  // Only with this order does DEL take the fast path.
+  const keyspaces = [{ ...DEFAULT_KEYSPACE, order: 'key' } as const];
+  const cluster = await RedisCluster.started(world, 4, { ...OPTIONS, keyspaces });
   const client = cluster.connect('n1');
   const sendAll = async (command: (key: string) => Word[]) => {
     const replies = await world.settle(
