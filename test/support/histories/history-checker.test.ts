@@ -1,6 +1,7 @@
 // The checker accepts the histories of a real Redis, and rejects its canaries.
 
 import { equal, ok } from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { TestRedisServer } from '../../differential/test-redis-server.ts';
 import { seedsFrom } from '../inputs/test-repeats.ts';
@@ -90,6 +91,12 @@ test('each excuse admits an outcome that no other excuse admits', () => {
     equal(findViolation(history, [excuse]), undefined);
     ok(findViolation(history, others), excuse);
   }
+});
+
+test('each excuse is a line in the guarantees', () => {
+  const url = new URL('../../../docs/concepts/guarantees.md', import.meta.url);
+  const page = readFileSync(url, 'utf8');
+  for (const line of Object.values(EXCUSES)) ok(page.includes(line), line);
 });
 
 test('the histories of a real Redis need no excuse', requires('redis8'), async (t) => {
