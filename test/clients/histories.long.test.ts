@@ -1,6 +1,6 @@
 // One order explains all that concurrent clients see, on each shape (test/support/histories).
 
-import { equal } from 'node:assert/strict';
+import { ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { generatePlan, MIX_NAMES } from '../support/histories/generated-pipelines.ts';
 import { findViolation } from '../support/histories/history-checker.ts';
@@ -10,6 +10,19 @@ import { SocketTarget } from '../support/histories/socket-target.ts';
 import { seedsFrom } from '../support/inputs/test-repeats.ts';
 import { IS_PARTITIONED } from '../support/shapes/shaped-cluster.ts';
 import { LINEARIZABLE_DATABASE, useSharedCluster } from '../support/shapes/shared-cluster.ts';
+import { until } from '../support/until.ts';
+
+/** A healthy cluster has its leaders, but a group elects one only for its first command. */
+async function electLeaders(ports: readonly number[], database: number): Promise<void> {
+  const target = new SocketTarget(ports, database);
+  const reads = Array.from({ length: 50 }, (_, index) => ['LLEN', `missing:${index}`]);
+  for (const connection of ports.keys()) {
+    await until('each group has a leader', async () => {
+      return (await target.send(connection, reads)).every((reply) => reply === 0);
+    });
+  }
+  target.close();
+}
 
 for (const database of [0, LINEARIZABLE_DATABASE]) {
   test(`one order explains each history of database ${database}`, async (t) => {
@@ -17,13 +30,15 @@ for (const database of [0, LINEARIZABLE_DATABASE]) {
     const ports = cluster.endpoints.map(({ port }) => port);
     const isLinearizable = database === LINEARIZABLE_DATABASE;
     const excuses = listExcuses({ isLinearizable, isSpread: IS_PARTITIONED });
+    await electLeaders(ports, database);
     await Promise.all(
       MIX_NAMES.map(async (mix) => {
         const target = new SocketTarget(ports, database);
         t.after(() => target.close());
         for (const seed of seedsFrom(1, isLinearizable ? 4 : 12)) {
           const history = await recordHistory(target, generatePlan(mix, seed));
-          equal(findViolation(history, excuses), undefined);
+          const violation = findViolation(history, excuses);
+          ok(violation === undefined, violation);
         }
       }),
     );

@@ -46,6 +46,7 @@ const MIXES = {
   'several keys': SEVERAL_KEYS,
   queues: QUEUES,
   everything: [...PLAIN, ...PLAIN, ...STRINGS, ...SEVERAL_KEYS, ...HASHES, ...QUEUES],
+  'one key': ['GET @x', 'GET @x', 'SET @x #', 'SET @x #', 'INCR @x'],
 };
 
 export type Mix = keyof typeof MIXES;

@@ -13,6 +13,8 @@ interface Step {
   readonly operation: Operation;
   readonly bit: bigint;
   readonly predecessors: bigint;
+  /** If the operation may take effect twice, the bit that stands for the first time. */
+  readonly firstBit: bigint | undefined;
 }
 
 /** Returns undefined if an order explains the history, and otherwise a report. */
@@ -40,12 +42,14 @@ function findLongestOrder(history: History, rules: OrderRules): History {
     visited.add(name);
     const remaining = steps.filter(({ bit }) => (executed & bit) === 0n);
     const blocked = remaining.map(({ operation }) => operation).filter((each) => each.isBlocked);
-    return remaining.some(({ bit, operation, predecessors }) => {
+    return remaining.some(({ bit, firstBit, operation, predecessors }) => {
       if ((executed & predecessors) !== predecessors) return false;
       if (rules.overtakesBlocked(operation, blocked, state)) return false;
       const nextState = new Map(state);
       if (!isDeepStrictEqual(execute(nextState, operation), operation.reply)) return false;
-      return extend([...order, operation], executed | bit, nextState);
+      if (extend([...order, operation], executed | bit | (firstBit ?? 0n), nextState)) return true;
+      if (firstBit === undefined || (executed & firstBit) !== 0n) return false;
+      return extend(order, executed | firstBit, nextState);
     });
   }
 
@@ -59,6 +63,8 @@ function listSteps(history: History, rules: OrderRules): Step[] {
     for (const [at, other] of history.entries()) {
       if (rules.mustPrecede(other, operation)) predecessors |= 1n << BigInt(at);
     }
-    return { operation, bit: 1n << BigInt(index), predecessors };
+    const bit = 1n << BigInt(index);
+    const firstBit = rules.mayRepeat(operation) ? bit << BigInt(history.length) : undefined;
+    return { operation, bit, firstBit, predecessors };
   });
 }
