@@ -1,6 +1,6 @@
 // One order explains all that concurrent clients see, on each shape (test/support/histories).
 
-import { ok } from 'node:assert/strict';
+import { fail } from 'node:assert/strict';
 import { test } from 'node:test';
 import { generatePlan, MIX_NAMES } from '../support/histories/generated-pipelines.ts';
 import { findViolation } from '../support/histories/history-checker.ts';
@@ -38,7 +38,7 @@ for (const database of [0, LINEARIZABLE_DATABASE]) {
         for (const seed of seedsFrom(1, isLinearizable ? 4 : 12)) {
           const history = await recordHistory(target, generatePlan(mix, seed));
           const violation = findViolation(history, excuses);
-          ok(violation === undefined, violation);
+          if (violation !== undefined) fail(violation);
         }
       }),
     );

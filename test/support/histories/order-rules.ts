@@ -47,8 +47,10 @@ export class OrderRules {
     if (excuses.has('unfinished-set') && set && race(set, earlier)) {
       if (later.sentAt < set.repliedAt) return false;
     }
+    if (excuses.has('plain-pipeline') && between.length > 0 && between.every(isPlain)) {
+      return shareKey(earlier, later) && (isPlainSet(earlier) || isPlainSet(later));
+    }
     if (shareKey(earlier, later)) return true;
-    if (excuses.has('plain-pipeline') && between.length > 0 && between.every(isPlain)) return false;
     return !(excuses.has('racing-set') && set && this.#hasRivalUntil(set, later));
   }
 
