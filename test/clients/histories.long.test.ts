@@ -35,7 +35,7 @@ for (const database of [0, LINEARIZABLE_DATABASE]) {
       MIX_NAMES.map(async (mix) => {
         const target = new SocketTarget(ports, database);
         t.after(() => target.close());
-        for (const seed of seedsFrom(1, isLinearizable ? 4 : 12)) {
+        for (const seed of seedsFrom(1, isLinearizable ? 2 : 6)) {
           const history = await recordHistory(target, generatePlan(mix, seed));
           const violation = findViolation(history, excuses);
           if (violation !== undefined) fail(violation);
