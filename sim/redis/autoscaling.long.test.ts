@@ -4,7 +4,9 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { SLOT_COUNT } from '../../src/base/ids.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { slotOf } from '../../src/ring/slot.ts';
 import { SimMachines } from '../cluster/sim-machines.ts';
 import { Meter } from '../world/metered-host.ts';
 import { SimWorld } from '../world/sim-host.ts';
@@ -23,7 +25,7 @@ const CONNECTIONS_PER_NODE = 4;
 /** A request counts as served if it succeeds within this time after it was due. */
 const DEADLINE_MS = 1_000;
 const PREFIX = 'item:';
-const KEYS = 200;
+const KEYS = spreadKeys(200);
 
 interface Request {
   readonly words: readonly [command: string, key: string, ...rest: string[]];
@@ -50,6 +52,7 @@ class Shop {
     this.cluster = new RedisCluster(this.world, RULES.min, {
       keyspaces: [DEFAULT_KEYSPACE],
       storage: {},
+      balancesLeaders: true,
       // The clients learn of migrations from the topology, and follow no redirects.
       server: { redirect: 'forward' },
       requestMs: 3_000,
@@ -76,11 +79,11 @@ class Shop {
     const { cluster, world } = this;
     const tally = { offered: perSecond * seconds, served: 0 };
     for (let count = 0; count < tally.offered; count++) {
-      const key = `${PREFIX}${world.random.between(1, KEYS)}`;
+      const key = world.random.pick(KEYS);
       const words = world.random.pick<Request['words']>([
         ['GET', key],
         ['SET', key, 'value'],
-        ['INCR', `${key}:count`],
+        ['INCR', `{${key}}:count`],
       ]);
       const name = cluster.readers(`0/${words[1]}`)[0]?.[0] as string;
       const pool = this.#findPool(name);
@@ -96,7 +99,7 @@ class Shop {
     const endMs = this.world.nowMs + 240_000;
     while (!isDone()) {
       ok(this.world.nowMs < endMs, `the autoscaler says: ${this.cluster.node('n1')?.scale.why}`);
-      await this.offer(perSecond, 4);
+      await this.offer(perSecond, 1);
     }
   }
 
@@ -127,6 +130,16 @@ class Shop {
   }
 }
 
+/** Returns keys with evenly spaced slots. So few arbitrary keys would overload a single node. */
+function spreadKeys(count: number): string[] {
+  const keysByRange = new Map<number, string>();
+  for (let number = 0; keysByRange.size < count; number++) {
+    const key = `${PREFIX}${number}`;
+    keysByRange.set(Math.floor((slotOf(Buffer.from(key)) * count) / SLOT_COUNT), key);
+  }
+  return [...keysByRange.values()];
+}
+
 function computeFrameMs(frame: Buffer): number {
   return FRAME_MS + KEY_MS * (frame.toString('latin1').split(PREFIX).length - 1);
 }
@@ -139,16 +152,15 @@ test('an overloaded cluster grows until it serves the load, and shrinks afterwar
 
   const before = await shop.offer(HIGH_PER_SECOND, 8);
   equal(cluster.names.length, RULES.min);
-  await shop.offerUntil(HIGH_PER_SECOND, () => cluster.names.length > RULES.min && shop.isAtRest);
+  await shop.offerUntil(HIGH_PER_SECOND, () => cluster.names.length === RULES.max && shop.isAtRest);
   const after = await shop.offer(HIGH_PER_SECOND, 8);
-  const most = cluster.names.length;
   await shop.offerUntil(LOW_PER_SECOND, () => cluster.names.length === RULES.min && shop.isAtRest);
   await world.runFor(DEADLINE_MS);
 
-  t.diagnostic(`3 nodes: ${JSON.stringify(before)}, ${most} nodes: ${JSON.stringify(after)}`);
+  t.diagnostic(`3 nodes: ${JSON.stringify(before)}, 6 nodes: ${JSON.stringify(after)}`);
   ok(before.served < 0.85 * before.offered);
   ok(after.served >= 0.99 * after.offered);
-  deepEqual(machines.listReversals(), [most], `the targets were ${machines.wanted}`);
+  deepEqual(machines.listReversals(), [RULES.max], `the targets were ${machines.wanted}`);
   const client = cluster.connect('n1');
   for (const [key, bounds] of shop.increments) {
     const count = Number(await world.settle(client.send('GET', key)));
