@@ -125,12 +125,16 @@ for (const size of [3, 6]) {
     for (const name of cluster.names) world.network.setLink('n1', name, { delayMsMin: 10 });
     const groupOf = (key: string) => cluster.holders(`0/${key}`).toSorted().join();
     equal(groupOf('ann') === groupOf('bob'), size === 3);
+    // A node without a copy might forward the SET to the slow node.
+    const writer = cluster.holders('0/ann').find((name) => name !== 'n1') as string;
     const outcomes = new Set<string>();
     for (let delayMs = 0; delayMs < 50; delayMs += 4) {
       await run('n1', 'MSET ann 100 bob 0');
+      // The MSET is a transaction too, whose outcome reaches the replicas after its reply.
+      await world.runFor(100);
       const transfer = send('n1', 'MULTI', 'DECRBY ann 30', 'INCRBY bob 30', 'EXEC');
       await world.runFor(delayMs);
-      equal(await run('n2', 'SET ann 500'), 'OK');
+      equal(await run(writer, 'SET ann 500'), 'OK');
       outcomes.add(`${await world.settle(transfer)} then ${await run('n3', 'MGET ann bob')}`);
     }
     deepEqual([...outcomes].sort(), ['470,30 then 470,30', '70,30 then 500,30']);
