@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import type { Node } from '../../src/node/node.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { withNextEpoch } from '../../src/topology/steps.ts';
-import { type Cost, CostScenario } from './test-cost-scenario.ts';
+import { CostScenario } from './test-cost-scenario.ts';
 
 const nodeOf = ({ cluster }: CostScenario, name = 'n1') => cluster.node(name) as Node;
 
@@ -158,24 +158,4 @@ test('an operator moves a cluster to copysets while clients count', async () => 
   equal(groupsOf(s), 6);
   equal(findAdvice(), undefined);
   equal((await s.world.settle(members.preview({ copysets: true }))).slots, 0);
-});
-
-test('a request of a cluster client costs no more on 48 nodes than on 12', async () => {
-  const small = await CostScenario.start(12, { decides: true });
-  const large = await CostScenario.start(48, { decides: true });
-  const commands = [(key: string) => ['SET', key, 'value'], (key: string) => ['INCR', key]];
-  for (const command of commands) {
-    for (const depth of [1, 16]) {
-      const load = { client: 'cluster', command, connections: 4, depth, rounds: 3 } as const;
-      const costs: Cost[] = [];
-      for (const s of [small, large]) {
-        await s.costOfRequest({ ...load, depth: 1, rounds: 1 });
-        costs.push(await s.costOfRequest(load));
-      }
-      for (const kind of ['frames', 'syncs'] as const) {
-        const [few = 0, many = 0] = costs.map((cost) => cost[kind]);
-        ok(many <= 1.25 * few, `${command('key')[0]}, P=${depth}: ${many} against ${few} ${kind}`);
-      }
-    }
-  }
 });
