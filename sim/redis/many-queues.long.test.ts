@@ -3,7 +3,7 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { createHash } from 'node:crypto';
-import { mock, test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import * as execution from '../../src/leader/execution/transaction-execution.ts';
 import type { ReplyError } from './redis-client.ts';
 import { QueueScenario, type Waiter } from './test-queue-scenario.ts';
@@ -15,8 +15,8 @@ const repeat = (count: number, wordAt: (index: number) => string) =>
   Array.from({ length: count }, (_, index) => wordAt(index));
 
 /** Counts the runs of commands and the probes of keys on the leader. */
-async function countWork(work: () => Promise<unknown>) {
-  const running = mock.method(execution.TransactionExecution.prototype, 'run');
+async function countWork(t: TestContext, work: () => Promise<unknown>) {
+  const running = t.mock.method(execution.TransactionExecution.prototype, 'run');
   const countProbes = () => cluster.node('n1')!.metrics().log.probes;
   const before = countProbes();
   await work().finally(() => running.mock.restore());
@@ -30,9 +30,9 @@ function blockAtOnce(node: string, commands: readonly string[]): Waiter[] {
   });
 }
 
-test('a worker on 2,000 queues runs twice, and each queue is probed once', async () => {
+test('a worker on 2,000 queues runs twice, and each queue is probed once', async (t) => {
   const queues = repeat(2_000, (index) => `{w}${index}`).join(' ');
-  const work = await countWork(async () => {
+  const work = await countWork(t, async () => {
     const worker = await s.block('n2', `BRPOP ${queues} 0`);
     await world.runFor(3_000);
     // A value of another type does not make the worker run.
@@ -42,10 +42,10 @@ test('a worker on 2,000 queues runs twice, and each queue is probed once', async
   ok(work.runs <= 5 && work.probes <= 2_010, JSON.stringify(work));
 });
 
-test('a worker that joins other workers needs no probe', async () => {
+test('a worker that joins other workers needs no probe', async (t) => {
   const command = `BRPOP ${repeat(50, (index) => `{j}${index}`).join(' ')} 0`;
   const workers = [await s.block('n2', command)];
-  const work = await countWork(async () => workers.push(await s.block('n3', command)));
+  const work = await countWork(t, async () => workers.push(await s.block('n3', command)));
   ok(work.runs === 1 && work.probes <= 1, JSON.stringify(work));
   await s.run('n1', 'LPUSH {j}7 a b');
   equal(String(await s.repliesOf(workers)), '{j}7,a,{j}7,b');
@@ -68,13 +68,13 @@ test('a worker that joins while its predecessor is being served gets the next jo
   idle.client.close();
 });
 
-test('the queues that a full batch has left are served before later commands', async () => {
+test('the queues that a full batch has left are served before later commands', async (t) => {
   // Each reader has a queue of its own, and only the last reader wants the entry.
   const commands = repeat(1_100, (index) => `XREAD BLOCK 0 STREAMS log ${index + 10}`);
   const readers = blockAtOnce('n1', commands);
   await world.runFor(500);
   const last = await s.block('n2', 'XREAD BLOCK 0 STREAMS log 0');
-  const work = await countWork(() => s.pipeline('n1', 'XADD log 1 f v', 'XTRIM log MAXLEN 0'));
+  const work = await countWork(t, () => s.pipeline('n1', 'XADD log 1 f v', 'XTRIM log MAXLEN 0'));
   equal(String(await s.repliesOf([last])), 'log,1-0,f,v');
   equal(work.runs, 3);
   for (const { client } of readers) client.close();

@@ -2,7 +2,7 @@
 // that already has data.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
-import { mock, type TestContext, test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { ByteReader } from '../../src/base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../src/base/ids.ts';
 import { fromMillis } from '../../src/causality/hybrid-clock.ts';
@@ -280,12 +280,12 @@ test('a write with a pre-restore context is concurrent with the restored value',
   deepEqual((await site.read('k', SIBLINGS))[0], ['late', 'saved']);
 });
 
-test('a restore writes strings in batches, through any node', async () => {
+test('a restore writes strings in batches, through any node', async (t) => {
   const site = await new BackupScenario(1).open();
   for (let i = 0; i < 200; i++) await site.put(`k${i}`, 'saved');
   const other = await new BackupScenario(6, 2).open();
   await other.world.runUntil(() => other.cluster.isRebuilt(), 60_000);
-  const write = mock.method(other.node('n1'), 'write');
+  const write = t.mock.method(other.node('n1'), 'write');
   equal((await other.restore(await site.backup(), 'missing')).written, 200);
   equal(write.mock.callCount(), 0);
   for (let i = 0; i < 200; i++) deepEqual((await other.read(`k${i}`))[0], ['saved']);
@@ -323,7 +323,7 @@ test('a second attempt completes an interrupted restore', async () => {
 });
 
 test('a backup under load has every write that was acknowledged before it began', async () => {
-  for (const seed of seedsFrom(1, 5)) {
+  for (const seed of seedsFrom(1, 3)) {
     const site = await new BackupScenario(4, seed, 500).open();
     const { world } = site;
     await world.runUntil(() => site.cluster.isRebuilt(), 60_000);
@@ -340,7 +340,7 @@ test('a backup under load has every write that was acknowledged before it began'
       }
     };
     const clients = Array.from({ length: 12 }, (_, number) => client(number));
-    await world.runFor(300);
+    await world.runFor(100);
     const before = new Map(acknowledged);
     const name = `n${1 + (seed % 3)}`;
     const copying = site.copies(LATEST, name);

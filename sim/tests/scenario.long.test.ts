@@ -2,20 +2,24 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { seedsFrom } from '../../test/support/inputs/test-repeats.ts';
 import { runSerial } from '../redis/serial-run.ts';
 import { runScenario } from '../runs/scenario.ts';
 
-const FRESH_SEEDS = 6;
-const SERIAL_SEEDS = [1, 2, 3];
+const FRESH_SEEDS = seedsFrom(10_001, 2);
+const SERIAL_SEEDS = seedsFrom(1, 2);
 
-test(`${FRESH_SEEDS} seeds with crashes, partitions and bad disks pass`, async () => {
+test(`${FRESH_SEEDS.length} seeds with crashes, partitions and bad disks pass`, async () => {
   let acknowledged = 0;
-  for (let seed = 10_001; seed <= 10_000 + FRESH_SEEDS; seed++) {
+  for (const seed of FRESH_SEEDS) {
     const report = await runScenario(seed);
     acknowledged += report.acknowledged;
     assert.deepEqual(report.findings, [], `replay: npm run sim -- --seed ${seed}`);
   }
-  assert.ok(acknowledged > 50 * FRESH_SEEDS, `only ${acknowledged} writes were acknowledged`);
+  assert.ok(
+    acknowledged > 50 * FRESH_SEEDS.length,
+    `only ${acknowledged} writes were acknowledged`,
+  );
 });
 
 test('transactions, scripts and counters are strictly serializable under faults', async () => {

@@ -1,4 +1,4 @@
-// A few runs of whole clusters under faults; scenario.long.test.ts has many more.
+// A few runs of whole clusters under faults; scenario.long.test.ts has more.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
