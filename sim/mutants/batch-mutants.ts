@@ -104,6 +104,18 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
     load: MANY_PIPELINES,
   },
   {
+    name: 'a read sees an unbatched write between the two writes of a put',
+    file: 'src/replication/fast-path/pending-puts.ts',
+    text: 'return !this.#isKnownAsBatched(key, dotCounter, sequence) && this.mayBeOpen(key);',
+    becomes: 'return false;',
+  },
+  {
+    name: 'a put of a batch is repeated after its acknowledgement',
+    file: 'src/replication/fast-path/put-batch.ts',
+    text: 'isAcknowledged: this.#isDecided',
+    becomes: 'isAcknowledged: false',
+  },
+  {
     name: 'a copy is replaced although it knows later writes of a node',
     file: 'src/causality/plain-object.ts',
     text: '    if (theirs.counters[j]! < counter) return false;\n',

@@ -56,6 +56,11 @@ interface CoordinatedWriteOptions
   readonly targets: readonly number[];
 }
 
+interface SentPut extends Pick<ReplicatedWriteOptions, 'holders' | 'need' | 'deadlineMs'> {
+  /** An acknowledged put is never repeated, because it would replace the writes that follow it. */
+  readonly isAcknowledged: boolean;
+}
+
 interface MissedPut {
   readonly written: WriteOk;
   readonly missed: VersionVector;
@@ -121,12 +126,14 @@ export class CoordinatedWrites {
   resumePut(
     request: WriteRequest,
     minted: LocallyAppliedWrite,
-    { holders, need, deadlineMs }: Pick<ReplicatedWriteOptions, 'holders' | 'need' | 'deadlineMs'>,
+    { holders, need, deadlineMs, isAcknowledged }: SentPut,
   ): { write: ReplicatedWrite; outcome: Promise<WriteOutcome> } {
     // The slot may have migrated away from this node in the meantime.
     const located = { ...this.#placement.locate(request, true), primaries: holders, holders };
     const baseOptions = { need, deadlineMs, targets: NO_TARGETS };
-    const options = this.#withRepeatOnMiss(request, located, baseOptions);
+    const options = isAcknowledged
+      ? baseOptions
+      : this.#withRepeatOnMiss(request, located, baseOptions);
     const write = new ReplicatedWrite(this.#context, minted, this.#writeOptions(located, options));
     return { write, outcome: write.resume() };
   }

@@ -38,6 +38,8 @@ export class PendingPuts {
 
   /** For each slot, the sequence number of its latest put in any keyspace. */
   readonly #lastSequences = new Float64Array(SLOT_COUNT);
+  /** The counters of the latest puts between which this node has coordinated no other write. */
+  readonly #consecutive = { from: 0, to: 0 };
 
   /** Dot of the oldest pending put. */
   #firstDot: Dot | undefined;
@@ -85,20 +87,33 @@ export class PendingPuts {
   }
 
   /**
-   * Whether a pending put of this copy may have lost to an older write with a later timestamp. Such
-   * a put will be repeated, and its client must not see the older value after the put.
+   * Whether this copy, whose sequence number is `sequence`, may have replaced a pending put that
+   * can still be repeated. The client of that put must not see the copy between the two writes.
    */
-  mayHaveLost({ dotActor, actors, counters, entryCount }: PlainObject): boolean {
+  mayHaveLost(key: KeySpan, copy: PlainObject, sequence: number): boolean {
     const first = this.#firstDot;
-    if (first === undefined || dotActor === first.actor) return false;
+    if (first === undefined) return false;
+    const { dotActor, dotCounter, actors, counters, entryCount } = copy;
+    if (dotActor === first.actor) {
+      if (dotCounter < first.counter) return false;
+      // A pending put shares the outcome of a later write only if that write was batched too.
+      return !this.#isKnownAsBatched(key, dotCounter, sequence) && this.mayBeOpen(key);
+    }
     for (let i = 0; i < entryCount; i++) {
       if (actors[i] === first.actor) return (counters[i] as number) >= first.counter;
     }
     return false;
   }
 
-  recordWritten({ slot }: KeySpan, sequence: number): void {
+  #isKnownAsBatched({ slot }: KeySpan, counter: number, sequence: number): boolean {
+    const { from, to } = this.#consecutive;
+    return (from <= counter && counter <= to) || sequence === this.#lastSequences[slot];
+  }
+
+  recordWritten({ slot }: KeySpan, { counter }: Dot, sequence: number): void {
     this.#lastSequences[slot] = sequence;
+    if (counter !== this.#consecutive.to + 1) this.#consecutive.from = counter;
+    this.#consecutive.to = counter;
   }
 
   /** Returns false if the key certainly has no pending put. */

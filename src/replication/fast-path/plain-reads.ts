@@ -49,7 +49,7 @@ export class PlainReads {
     }
     const isKnown = peeked === 'found';
     if (isKnown) {
-      if (openPuts.mayHaveLost(copies.copy)) return false;
+      if (openPuts.mayHaveLost(key, copies.copy, copies.sequence)) return false;
       if (copies.copy.valueLength > replies.valueBytesMax) return false;
     }
     const isFound = isKnown && copies.loadValue();

@@ -34,7 +34,7 @@ export class PlainWrites {
     const batch = (set.puts as PutBatch | undefined) ?? this.#beginBatch(set);
     const sequence = copies.put(set.keyspace, key, value, batch.items);
     if (sequence <= 0) return sequence === ON_DISK ? 'on-disk' : 'declined';
-    openPuts.recordWritten(key, sequence);
+    openPuts.recordWritten(key, copies.written, sequence);
     meters.puts.begin(value.length);
     batch.add(sequence, copies, replies);
     if (batch.items.length >= BATCH_BYTES_MAX) scheduler.close(set);

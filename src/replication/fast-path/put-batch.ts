@@ -497,7 +497,7 @@ export class PutBatch implements RelayableCall, PendingWrite {
     const durable = this.#durable ?? this.#whenDurable();
     const applied = { kind: 'minted', dot, context, object, previous: undefined, durable } as const;
     const { need, holders } = this.#options;
-    const sent = { need, holders, deadlineMs: this.deadlineMs };
+    const sent = { need, holders, deadlineMs: this.deadlineMs, isAcknowledged: this.#isDecided };
     const { write, outcome } = this.#dependencies.coordinator.resumePut(request, applied, sent);
     this.#addUnbatched(index, write);
     for (const member of this.#confirmed) write.onResponse(member, { kind: 'stored', context });
