@@ -39,6 +39,7 @@ const KILLS = isThorough ? 2 : 1;
 /** On six nodes, each library runs batches of this size for as long as a change takes. */
 const BATCH_JOBS = 50;
 const SPREAD_JOBS = 300;
+const READS_IN_FLIGHT = 50;
 /** Celery has four lists for each queue, so its BRPOP names 800 keys. */
 const MANY_QUEUES = 200;
 
@@ -177,6 +178,7 @@ async function runRound(
   { first, end }: { readonly first: number; readonly end: number },
 ): Promise<number[]> {
   const leader = await findLeader(cluster);
+  const stopReading = keepReading(cluster, leader);
   const follower = cluster.nodes[(leader + 1) % cluster.nodes.length] as RunningNode;
   const stops = runs.map((run) => run.startWorkers(follower));
   // One job shows that a library is ready, so that the kill finds all of them at work.
@@ -184,6 +186,7 @@ async function runRound(
   const third = first + Math.ceil((end - first) / 3);
   const killLeader = async () => {
     await Promise.race(runs.map((run) => run.untilDone(third)));
+    await stopReading();
     equal(await findLeader(cluster), leader);
     await cluster.kill(leader);
     return runs.map((run) => run.doneJobs().length);
@@ -195,6 +198,23 @@ async function runRound(
   await Promise.all(stops.map((stop) => stop()));
   await cluster.restart(leader);
   return counts;
+}
+
+/**
+ * Gives the leader a client of its own, because the leadership would otherwise follow the workers
+ * to their node. Returns the function that stops this client.
+ */
+function keepReading(cluster: RunningCluster, leader: number): () => Promise<void> {
+  let isStopped = false;
+  const reading = cluster.connect(leader).then(async (connection) => {
+    const read = () => connection.send('LLEN', 'probe');
+    while (!isStopped) await Promise.all(Array.from({ length: READS_IN_FLIGHT }, read));
+    await connection.close();
+  });
+  return () => {
+    isStopped = true;
+    return reading;
+  };
 }
 
 async function findLeader(cluster: RunningCluster): Promise<number> {
