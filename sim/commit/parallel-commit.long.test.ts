@@ -81,6 +81,23 @@ test('a group that does not vote holds up no client that has not used it', async
   await world.settle(Promise.all([stranger, computing]));
 });
 
+test('a busy node commits although a group is stuck and no round follows', async (t) => {
+  const { quartz } = world.node(coordinator);
+  quartz.setBusy(0.9);
+  t.after(() => quartz.setBusy(0));
+  loseAtParticipant('prepare');
+  const pairs = Array.from({ length: 12 }, (_, index) => [`${a}busy${index}`, `${c}busy${index}`]);
+  const [stranger, ...bystanders] = sendInOneRound([
+    multi('INCR', `${a}stuck`, `${b}stuck`),
+    ...pairs.map((keys) => multi('INCR', ...keys)),
+  ]);
+  await world.settle(Promise.all(bystanders), 150);
+  const reading = s.request(home.leader, multi('GET', ...pairs.flat()));
+  deepEqual(await world.settle(reading, 100), Array(2 * pairs.length).fill('1'));
+  s.isLost = () => false;
+  await world.settle(stranger!);
+});
+
 test('the survivors commit exactly if every group has its intent', async () => {
   for (const [step, value] of [
     ['prepare', null],

@@ -1,7 +1,7 @@
 // Holds the frames and syncs of small batches and forwarded requests on six nodes, each of which
 // has 16 clients that send one request or pipeline after the other.
 
-import { ok } from 'node:assert/strict';
+import { deepEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { CostScenario, type Load } from './test-cost-scenario.ts';
 
@@ -22,19 +22,20 @@ const CASES: readonly Case[] = [
   { client: 'plain', command: get, depth: 16, rounds: 3, frames: 0.095, syncs: 0.005 },
 ];
 
+const s = await CostScenario.start(6, { decides: true });
+// Six saturated nodes on two cores have this utilization.
+s.setBusy(0.25);
+s.world.network.setQuality({ delayMsMin: 2, delayMsMean: 0.1 });
+// The owners become leaders, and notice their load.
+await s.costOfRequest({
+  client: 'cluster',
+  command: incr,
+  connections: 16,
+  depth: 1,
+  rounds: 14,
+});
+
 test('requests on six nodes stay within their limits of frames and syncs', async (t) => {
-  const s = await CostScenario.start(6, { decides: true });
-  // Six saturated nodes on two cores have this utilization.
-  s.setBusy(0.25);
-  s.world.network.setQuality({ delayMsMin: 2, delayMsMean: 0.1 });
-  // The owners become leaders, and notice their load.
-  await s.costOfRequest({
-    client: 'cluster',
-    command: incr,
-    connections: 16,
-    depth: 1,
-    rounds: 14,
-  });
   for (const { frames, syncs, ...load } of CASES) {
     await t.test(`${load.command('')[0]} of a ${load.client} client`, async (each) => {
       const cost = await s.costOfRequest({ ...load, connections: 16 });
@@ -43,4 +44,27 @@ test('requests on six nodes stay within their limits of frames and syncs', async
       ok(cost.frames <= frames && cost.syncs <= syncs, report);
     });
   }
+});
+
+test('the transactions of a busy node share their frames and syncs across groups', async (t) => {
+  const { cluster, world } = s;
+  const keys = s.oneOfEachGroup(s.keysWhere(() => true));
+  let count = 0;
+  const transfer = async (name: string) => {
+    const client = cluster.connect(name);
+    for (let round = 0; round < 6; round++) {
+      count += 1;
+      const tags = world.random.shuffle(keys).slice(0, 2);
+      const commands = tags.map((tag) => incr(`{${tag}}transfer${count}`));
+      deepEqual((await client.sendTogether([['MULTI'], ...commands, ['EXEC']])).at(-1), [1, 1]);
+    }
+    client.close();
+  };
+  const names = cluster.names.flatMap((name) => Array<string>(16).fill(name));
+  const costs = await s.costsOf(() => world.settle(Promise.all(names.map(transfer))));
+  const frames = costs.values().reduce((sum, cost) => sum + cost.frames, 0) / count;
+  const syncs = costs.values().reduce((sum, cost) => sum + cost.syncs, 0) / count;
+  const report = `${frames.toFixed(3)} frames and ${syncs.toFixed(3)} syncs`;
+  t.diagnostic(report);
+  ok(frames <= 4.8 && syncs <= 1.8, report);
 });

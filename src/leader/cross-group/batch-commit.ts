@@ -101,8 +101,13 @@ export class BatchCommit {
     const outcome = await runProcedure(decide(transaction), this.#perform);
     this.#renewal.cancel();
     await this.#round?.finishStep('decision');
-    void runProcedure(finish(transaction, outcome), this.#perform);
-    void this.whenResolved().then(() => this.#finished.resolve());
+    const sendOutcome = () => {
+      void runProcedure(finish(transaction, outcome), this.#perform);
+      void this.whenResolved().then(() => this.#finished.resolve());
+    };
+    const isUrgent = wantsPositions || this.#unresolved.size > 0 || this.#reads.waiters.size > 0;
+    if (this.#round?.isLingering && !isUrgent) void this.#round.whenNextBegins().then(sendOutcome);
+    else sendOutcome();
     if (outcome === 'aborted') return this.#hasFailure ? 'failure' : 'conflict';
     if (outcome === 'unknown') return outcome;
     assert(this.#resolutions.length === this.#unresolved.size, 'all commits leave at once');
@@ -114,7 +119,7 @@ export class BatchCommit {
     return responses.every((response) => response === 'yes') ? 'committed' : 'unknown';
   }
 
-  /** Resolves when the participants have answered their commits. Call it after commit(). */
+  /** Resolves when the participants have answered the commits that have been sent. */
   whenResolved(): Promise<unknown> {
     return Promise.all(this.#commits);
   }
@@ -124,7 +129,7 @@ export class BatchCommit {
 
   /** Releases the locks instead of committing. */
   abort(): void {
-    void this.#round?.finishStep('decision');
+    this.#round?.skipDecision();
     this.#renewal.cancel();
     const groups = this.#listLockedGroups().map(({ group }) => group.id);
     void runProcedure(abort(this.#id, groups), this.#perform);

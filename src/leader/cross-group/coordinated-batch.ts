@@ -173,6 +173,8 @@ export class CoordinatedBatch implements KeyGuard {
         context.traffic.keyspaces.noteCoordinated(proposal.keyspace, durationMs);
       }
       if (wantsPositions) renumberResult(proposal, this.#commit.finalOf);
+      // The rest of a partly committed window would miss the next round.
+      if (this.#options.round?.isLingering) proposal.queue.skipPause();
       proposal.markLogged(proposal.hasWritten);
       if (outcome === 'committed') proposal.finish(proposal.result as Result);
       else proposal.abandon();

@@ -4,13 +4,15 @@
 //
 // 1. The batches of the first queue never wait for a lock, and leave out the commands that would.
 // 2. A window whose first command was left out joins the second queue, and so do later windows with
-//    the same key. These batches wait briefly.
+//    the same key. These batches wait briefly. On a busy node with many clients, the window first
+//    tries once more in the first queue.
 //
 // If the key stays locked, the window gets a batch for which no round waits.
 
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { SlotKey } from '../../protocol/messages/commit-messages.ts';
 import { RUNNING_MAX } from '../execution/large-transactions.ts';
+import { Linger } from '../log/linger.ts';
 import type { Proposal } from '../proposals/proposal.ts';
 import { nameOfSlotKey } from '../write-set/batch-record.ts';
 import { describeWindow, mergeByGroups, splitByKeys, type Window } from './batch-plan.ts';
@@ -29,6 +31,9 @@ const NON_WAITING_KEYS_MAX = 32;
 interface RoundQueue {
   readonly lockWait: 'never' | 'briefly';
   readonly windows: Window[];
+  /** Only the first queue lingers, because other transactions wait for the keys of the second. */
+  readonly linger?: Linger;
+  latestRound?: Round;
   isRunning: boolean;
 }
 
@@ -50,6 +55,8 @@ export class Coordination {
   readonly #idPrefix: string;
   readonly #queues: KeyspaceQueues[] = [];
   readonly #setbacks = new WeakMap<Proposal, Setback>();
+  /** The proposals that have met a lock, and have nevertheless stayed in the first queue. */
+  readonly #retriedWithoutWaiting = new WeakSet<Proposal>();
   /** The large proposals that wait for their turn, because each may take much memory. */
   readonly #waitingLarge: Proposal[] = [];
   #runningLargeCount = 0;
@@ -80,12 +87,14 @@ export class Coordination {
     }
     const queue = name !== undefined || this.#mustWait(window) ? waiting : nonWaiting;
     queue.windows.push(window);
+    queue.linger?.noteCommand(first.queue);
+    queue.latestRound?.noteArrival();
     if (!queue.isRunning) void this.#serve(queue, contended);
   }
 
   #queuesOf(keyspace: KeyspaceNumber): KeyspaceQueues {
     return (this.#queues[keyspace] ??= {
-      nonWaiting: { lockWait: 'never', windows: [], isRunning: false },
+      nonWaiting: { lockWait: 'never', windows: [], linger: new Linger(), isRunning: false },
       waiting: { lockWait: 'briefly', windows: [], isRunning: false },
       contended: new Map(),
     });
@@ -115,7 +124,7 @@ export class Coordination {
 
   /** Resolves when the next round may begin. */
   #runRound(queue: RoundQueue, windows: readonly Window[]): Promise<void> {
-    const { lockWait } = queue;
+    const { linger, lockWait } = queue;
     const byAwaitedKey = Map.groupBy(windows, (window) => {
       const awaitedKey = this.#awaitedKeyOf(window);
       return awaitedKey && nameOfSlotKey(awaitedKey);
@@ -127,7 +136,13 @@ export class Coordination {
     }
     const related = splitByKeys(byAwaitedKey.get(undefined) ?? []);
     const plans = lockWait === 'never' ? mergeByGroups(related) : related;
-    const round = new Round(this.#dependencies.context.clock, plans.length);
+    const round = new Round(this.#dependencies.context.clock, {
+      batchCount: plans.length,
+      clientCount: windows.length,
+      linger,
+    });
+    queue.latestRound = round;
+    linger?.noteRoundStart();
     const executions = plans.map(async (plan) => {
       const allowedGroups = plan.isMerged ? plan.groups : undefined;
       const batch = await this.#execute(plan.windows, { lockWait, allowedGroups, round });
@@ -135,7 +150,7 @@ export class Coordination {
       // clients would take turns, at twice the number of rounds.
       if (queue.windows.length + windows.length > 1) await batch.whenResolved();
     });
-    void Promise.all(executions).then(() => round.end());
+    void Promise.all(executions).then(() => round.noteFinished());
     return round.ended;
   }
 
@@ -168,7 +183,11 @@ export class Coordination {
       id: `${this.#idPrefix}-${this.#batchCount}`,
       onLocked: (proposal, key) => {
         // A window that has made progress tries again without waiting.
-        if (hasWaited || firsts.has(proposal)) this.#setbacks.set(proposal, { key, hasWaited });
+        if (!hasWaited && !firsts.has(proposal)) return;
+        const mayRetry = !hasWaited && !this.#retriedWithoutWaiting.has(proposal);
+        if (mayRetry && options.round?.isBusyWithManyClients)
+          this.#retriedWithoutWaiting.add(proposal);
+        else this.#setbacks.set(proposal, { key, hasWaited });
       },
       onOtherGroup: (proposal) => this.#setbacks.set(proposal, { hasWaited }),
     });

@@ -1,13 +1,30 @@
 // Keeps the batches that a busy node has begun together in step. Each batch has its own groups, so
 // they would drift apart, until every frame, entry and sync served a single transaction. A round
 // only delays requests, so no guarantee depends on it.
+//
+// After its replies, a round of many clients lingers for their next commands (log/linger.ts). Its
+// commits then leave with the locks of the next round, so a round takes two steps instead of three:
+//
+//   round 1   │ lock │ prepare │·│ commit │ forget  │
+//   round 2                      │ lock   │ prepare │·│ commit
 
 import type { Clock, Timer } from '../../host/host.ts';
+import { LINGER_MS_MAX } from '../log/batch-rounds.ts';
+import type { Linger } from '../log/linger.ts';
 
 /** A node counts as busy above this utilization of its event loop during the round. */
 const BUSY_SHARE = 0.25;
-/** The batches wait at most this long for a further batch to finish the same step. */
-const STEP_WAIT_MS = 20;
+/** Nodes that share their cores never reach a high utilization, however many clients they have. */
+const BUSY_SHARE_WITH_MANY_CLIENTS = 0.15;
+const MANY_CLIENTS = 8;
+/**
+ * The batches wait for a further batch to finish the same step as long as the fastest batch has
+ * taken for its first step, within these limits.
+ */
+const STEP_WAIT_MS_MIN = 20;
+const STEP_WAIT_MS_MAX = 50;
+/** A round lingers at most for this share of the time that it has taken. */
+const LINGER_SHARE = 0.25;
 /** The next round waits at most this long for a batch, which a lock or a far leader delays. */
 const OVERLAP_AFTER_MS = 100;
 
@@ -18,21 +35,30 @@ interface Step extends PromiseWithResolvers<void> {
   timer?: Timer;
 }
 
+interface RoundOptions {
+  readonly batchCount: number;
+  readonly clientCount: number;
+  /** Counts the clients of the next round. Without it, the round does not linger. */
+  readonly linger: Linger | undefined;
+}
+
 export class Round {
   readonly #clock: Clock;
-  readonly #batchCount: number;
+  readonly #options: RoundOptions;
   readonly #startMs: number;
   readonly #busyBeforeMs: number;
   readonly #steps: Partial<Record<StepName, Step>> = {};
   readonly #end = Promise.withResolvers<void>();
   #timer: Timer;
+  #stepWaitMs: number | undefined;
+  #state: 'running' | 'lingering' | 'ended' = 'running';
 
-  constructor(clock: Clock, batchCount: number) {
+  constructor(clock: Clock, options: RoundOptions) {
     this.#clock = clock;
-    this.#batchCount = batchCount;
+    this.#options = options;
     this.#startMs = clock.monotonicMs();
     this.#busyBeforeMs = clock.busyMs();
-    this.#timer = clock.after(OVERLAP_AFTER_MS, this.#end.resolve);
+    this.#timer = clock.after(OVERLAP_AFTER_MS, () => this.#endNow());
   }
 
   /** Resolves when the next round may begin. */
@@ -40,29 +66,83 @@ export class Round {
     return this.#end.promise;
   }
 
-  end(): void {
-    this.#timer.cancel();
-    this.#end.resolve();
+  get isLingering(): boolean {
+    return this.#state === 'lingering';
+  }
+
+  /** Whether a command is much cheaper in the next round than in a round of its own. */
+  get isBusyWithManyClients(): boolean {
+    return this.#options.clientCount >= MANY_CLIENTS && this.#isBusy;
+  }
+
+  /** Records that all batches have ended. */
+  noteFinished(): void {
+    if (!this.isLingering) this.#endNow();
+  }
+
+  /** Records that a client has joined the next round. */
+  noteArrival(): void {
+    if (this.isLingering && this.#options.linger?.isComplete) this.#endNow();
+  }
+
+  /** Resolves in the tick in which the next round asks for its locks, if there is such a round. */
+  async whenNextBegins(): Promise<void> {
+    await this.ended;
+    await new Promise<void>((resolve) => this.#clock.atTickEnd(resolve));
   }
 
   /** Records that a batch has finished the step, and resolves when that batch may go on. */
   finishStep(name: StepName): Promise<void> {
     const step = (this.#steps[name] ??= { ...Promise.withResolvers<void>(), finishedCount: 0 });
     const isBusy = this.#isBusy;
+    const endStep = () => {
+      if (name === 'decision' && isBusy) this.#lingerIfWorthwhile();
+      step.resolve();
+    };
+    // If the round is slow for lack of CPU time, a further round would only add to the work.
+    if (isBusy && this.#state === 'running') this.#endAfter(OVERLAP_AFTER_MS);
+    this.#stepWaitMs ??= Math.min(Math.max(this.#passedMs, STEP_WAIT_MS_MIN), STEP_WAIT_MS_MAX);
     step.finishedCount += 1;
     step.timer?.cancel();
-    if (step.finishedCount === this.#batchCount || !isBusy) step.resolve();
-    else step.timer = this.#clock.after(STEP_WAIT_MS, step.resolve);
-    // If the round is slow for lack of CPU time, a further round would only add to the work.
-    if (isBusy) {
-      this.#timer.cancel();
-      this.#timer = this.#clock.after(OVERLAP_AFTER_MS, this.#end.resolve);
-    }
+    if (step.finishedCount === this.#options.batchCount || !isBusy) endStep();
+    else step.timer = this.#clock.after(this.#stepWaitMs, endStep);
     return step.promise;
   }
 
+  /** Records that a batch will not reach a decision, so that no batch waits for it. */
+  skipDecision(): void {
+    const step = (this.#steps.decision ??= { ...Promise.withResolvers<void>(), finishedCount: 0 });
+    if (step.timer === undefined) step.finishedCount += 1;
+    else void this.finishStep('decision');
+  }
+
+  #lingerIfWorthwhile(): void {
+    const { linger } = this.#options;
+    if (this.#state !== 'running' || !linger?.isWorthwhile) return;
+    this.#state = 'lingering';
+    linger.begin();
+    this.#endAfter(Math.min(LINGER_SHARE * this.#passedMs, LINGER_MS_MAX));
+  }
+
+  #endAfter(ms: number): void {
+    this.#timer.cancel();
+    this.#timer = this.#clock.after(ms, () => this.#endNow());
+  }
+
+  #endNow(): void {
+    if (this.isLingering) this.#options.linger?.end();
+    this.#state = 'ended';
+    this.#timer.cancel();
+    this.#end.resolve();
+  }
+
+  get #passedMs(): number {
+    return this.#clock.monotonicMs() - this.#startMs;
+  }
+
   get #isBusy(): boolean {
-    const passedMs = this.#clock.monotonicMs() - this.#startMs;
-    return this.#clock.busyMs() - this.#busyBeforeMs > BUSY_SHARE * passedMs;
+    const hasManyClients = this.#options.clientCount >= MANY_CLIENTS;
+    const share = hasManyClients ? BUSY_SHARE_WITH_MANY_CLIENTS : BUSY_SHARE;
+    return this.#clock.busyMs() - this.#busyBeforeMs > share * this.#passedMs;
   }
 }

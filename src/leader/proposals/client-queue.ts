@@ -172,6 +172,11 @@ export class ClientQueue implements ProposalQueue {
     if (proposal.isOpen && !this.isBehindRefusal(proposal)) this.#refusedAfter = proposal.number;
   }
 
+  /** Lets the proposals that have been refused so far leave again without a pause. */
+  skipPause(): void {
+    this.#isRetry = false;
+  }
+
   /** Sets whether the router checks the deadlines of the open proposals. */
   setWatched(isWatched: boolean): void {
     if (isWatched) this.router?.watch(this);

@@ -68,6 +68,7 @@ export interface ProposalQueue {
   countOpenAfter(proposal: Proposal): number;
   isBehindRefusal(proposal: Proposal): boolean;
   refuseAfter(proposal: Proposal): void;
+  skipPause(): void;
   setWatched(isWatched: boolean): void;
   noteSubmitted(proposal: Proposal): void;
   noteOpened(proposal: Proposal): void;
