@@ -12,9 +12,11 @@ test('progress shows the amount done, the rate and the remaining time', () => {
 });
 
 test('a terminal gets an updating line, a log gets lines, and a nightly job nothing', (t) => {
+  let nowMs = 0;
+  // A method that is mocked twice is not restored for the later tests of the process.
+  t.mock.method(performance, 'now', () => nowMs);
   const captureOutput = (isTTY: boolean, isForTerminals: boolean) => {
-    let nowMs = 0;
-    t.mock.method(performance, 'now', () => nowMs);
+    nowMs = 0;
     const written: string[] = [];
     const stream = { isTTY, write: (text: string) => written.push(text) };
     const progress = new Progress('read', {
