@@ -10,8 +10,8 @@
 
 import { rm } from 'node:fs/promises';
 import { parseArgs } from 'node:util';
-import { BulkKeys } from '../test/support/bulk-keys.ts';
-import { BulkLoad } from '../test/support/bulk-load.ts';
+import { BulkKeys } from '../test/support/clients/bulk-keys.ts';
+import { BulkLoad } from '../test/support/clients/bulk-load.ts';
 import {
   type RunningCluster,
   type RunningNode,

@@ -12,9 +12,9 @@
 import { parseArgs } from 'node:util';
 import { showProgress } from '../scripts/progress.js';
 import { byteSize } from '../src/config/node-setting.ts';
-import { BatchConnection } from '../test/support/batch-connection.ts';
-import { BulkKeys } from '../test/support/bulk-keys.ts';
-import { BulkLoad } from '../test/support/bulk-load.ts';
+import { BatchConnection } from '../test/support/clients/batch-connection.ts';
+import { BulkKeys } from '../test/support/clients/bulk-keys.ts';
+import { BulkLoad } from '../test/support/clients/bulk-load.ts';
 import { type RunningNode, startCluster } from '../test/support/cluster-fixture.ts';
 import { metricsOf } from '../test/support/node-metrics.ts';
 import { measureDisk } from './disk-usage.ts';

@@ -31,7 +31,7 @@ export const MUTANTS_FILE = 'sim/mutants/mutants.long.test.ts';
 /** Files with real nodes, from clusters under load and faults down to single commands. */
 const LOAD_ORDER = [
   /^test\/upgrade\/upgrade|\/(job-queues|sentinel|races|backup-busy)\./,
-  /^test\/cluster\/(cache|command-cost|kill-|linearizable|memory|partition|restarts|spread-)/,
+  /^test\/cluster\/(cache|command-cost|memory|faults\/(kill|linear|partition|restarts|spread))/,
   /-(faults|failover|pipelines)\./,
   /^test\/cluster\//,
   /^test\/clients\//,

@@ -3,8 +3,8 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type RunningNode, startCluster } from '../../test/support/cluster-fixture.ts';
+import { PeerRelay, RELAYED_SITE } from '../../test/support/network/peer-relay.ts';
 import { metricsOf } from '../../test/support/node-metrics.ts';
-import { PeerRelay, RELAYED_SITE } from '../../test/support/peer-relay.ts';
 import { until } from '../../test/support/until.ts';
 import type { BenchmarkRun, ClusterBenchmark } from '../cluster/benchmark-run.ts';
 import { fixed, table } from '../cluster/markdown.ts';

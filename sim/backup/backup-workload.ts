@@ -7,7 +7,7 @@
 
 import type { RedisClient, Value, Word } from '../redis/redis-client.ts';
 import type { RedisCluster } from '../redis/redis-cluster.ts';
-import { connectToAny, outcomeOf, withinTimeout } from '../redis/workload.ts';
+import { connectToAny, outcomeOf, withinTimeout } from '../redis/runs/workload.ts';
 import type { SimRandom } from '../world/sim-random.ts';
 
 const TAGS = ['{a}', '{b}', '{c}'];

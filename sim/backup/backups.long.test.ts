@@ -4,7 +4,7 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Node } from '../../src/node/node.ts';
 import { seedsFrom } from '../../test/support/inputs/test-repeats.ts';
-import { PageScenario } from '../redis/test-page-scenario.ts';
+import { PageScenario } from '../redis/scenarios/test-page-scenario.ts';
 import { BackupChain, registerConsumer } from './backup-chain.ts';
 import { runBackups } from './backup-run.ts';
 import { BackupWorkload } from './backup-workload.ts';

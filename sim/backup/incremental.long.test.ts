@@ -7,7 +7,7 @@ import { sumBytes } from '../../src/admin/backup/compaction.ts';
 import type { Node } from '../../src/node/node.ts';
 import { readContents } from '../../src/node/store.ts';
 import { loseRequests } from '../cluster/led-group.ts';
-import { membersFrom, PageScenario } from '../redis/test-page-scenario.ts';
+import { membersFrom, PageScenario } from '../redis/scenarios/test-page-scenario.ts';
 import { BackupChain, type ChainedBackup, registerConsumer } from './backup-chain.ts';
 import {
   type CallNode,

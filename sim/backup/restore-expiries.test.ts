@@ -6,7 +6,7 @@ import type { Node } from '../../src/node/node.ts';
 import { type RestoreExtent, withCollections } from '../../src/node/store.ts';
 import { slotOf } from '../../src/ring/slot.ts';
 import { LATEST } from '../cluster/cluster.ts';
-import { membersFrom, PageScenario } from '../redis/test-page-scenario.ts';
+import { membersFrom, PageScenario } from '../redis/scenarios/test-page-scenario.ts';
 
 const KEY = 'hash';
 const SIZES = { small: 1, paged: 100 };

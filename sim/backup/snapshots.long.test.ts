@@ -8,7 +8,7 @@ import type { Node } from '../../src/node/node.ts';
 import { readContents } from '../../src/node/store.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { loseRequests } from '../cluster/led-group.ts';
-import { membersFrom, PageScenario } from '../redis/test-page-scenario.ts';
+import { membersFrom, PageScenario } from '../redis/scenarios/test-page-scenario.ts';
 import { readSnapshot, restoreIntoNewCluster } from './take-backup.ts';
 
 const WITHOUT_REPAIR = { antiEntropyMs: 3_600_000 };

@@ -7,8 +7,8 @@ import { PARALLEL_BYTES_MAX } from '../../src/leader/cross-group/batch-commit.ts
 import { NO_TERM } from '../../src/leader/proposals/term-check.ts';
 import { LOCK_LEASE_MS } from '../../src/protocol/messages/commit-messages.ts';
 import { longTest } from '../../test/support/inputs/test-repeats.ts';
+import { findLeftovers } from '../redis/cluster/spread-keyspaces.ts';
 import { ReplyError, type Value } from '../redis/redis-client.ts';
-import { findLeftovers } from '../redis/spread-keyspaces.ts';
 import { type Commands, CommitScenario, expectSuccess } from './test-commit-scenario.ts';
 
 /** A transaction with one of these words takes this long, half of it before its commands. */

@@ -3,8 +3,8 @@
 import { deepEqual, equal, fail, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { ReplyError } from '../redis/redis-client.ts';
-import { membersFrom } from '../redis/test-page-scenario.ts';
-import { checkPagesAtRest } from '../redis/tree-run.ts';
+import { checkPagesAtRest } from '../redis/runs/tree-run.ts';
+import { membersFrom } from '../redis/scenarios/test-page-scenario.ts';
 import { CommitScenario, expectSuccess, textOf } from './test-commit-scenario.ts';
 
 test('a slot does not move while it has an open intent', async () => {

@@ -15,7 +15,7 @@ import type { DiskImage } from '../cluster/disk-image.ts';
 import { requestsIn } from '../cluster/led-group.ts';
 import { ReplyError, type Value, type Word } from '../redis/redis-client.ts';
 import type { RedisClusterOptions } from '../redis/redis-cluster.ts';
-import { KeyspaceScenario } from '../redis/test-keyspace-scenario.ts';
+import { KeyspaceScenario } from '../redis/scenarios/test-keyspace-scenario.ts';
 
 export type Step = CommitRequest['kind'];
 export type Commands = readonly (readonly Word[])[];

@@ -5,10 +5,10 @@
 import { isDeepStrictEqual } from 'node:util';
 import { KvorumError } from '../../src/base/errors.ts';
 import { DEFAULT_KEYSPACE, SIBLINGS_KEYSPACE } from '../../src/protocol/keyspace.ts';
-import { prepareFaultRun } from '../redis/fault-run.ts';
-import type { SerialRunOptions } from '../redis/serial-run.ts';
-import { SMALL_STORAGE } from '../redis/tree-run.ts';
-import { sendDueRequests } from '../redis/workload.ts';
+import { prepareFaultRun } from '../redis/runs/fault-run.ts';
+import type { SerialRunOptions } from '../redis/runs/serial-run.ts';
+import { SMALL_STORAGE } from '../redis/runs/tree-run.ts';
+import { sendDueRequests } from '../redis/runs/workload.ts';
 import { deliverHints, waitForPurge } from '../runs/recovery.ts';
 import type { Report } from '../runs/scenario.ts';
 import { FeedConsumer } from './feed-consumer.ts';

@@ -5,7 +5,7 @@ import type { Node } from '../../src/node/node.ts';
 import { findKeyspace } from '../../src/protocol/keyspace.ts';
 import { ReplyError, type Word } from '../redis/redis-client.ts';
 import type { RedisCluster } from '../redis/redis-cluster.ts';
-import { connectToAny, withinTimeout } from '../redis/workload.ts';
+import { connectToAny, withinTimeout } from '../redis/runs/workload.ts';
 import type { SimRandom } from '../world/sim-random.ts';
 
 /** Database 1 keeps siblings. */

@@ -7,7 +7,7 @@ import { RELEASE_DELAY_MS } from '../../src/node/feed/retention.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { withChangedMember, withNextEpoch } from '../../src/topology/steps.ts';
 import { seedsFrom } from '../../test/support/inputs/test-repeats.ts';
-import { membersFrom } from '../redis/test-page-scenario.ts';
+import { membersFrom } from '../redis/scenarios/test-page-scenario.ts';
 import { COMPACTING_STORAGE, runFeed } from './feed-run.ts';
 import { beginFeed } from './test-feed-scenario.ts';
 

@@ -4,7 +4,7 @@ import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { loseRequests } from '../cluster/led-group.ts';
-import { membersFrom } from '../redis/test-page-scenario.ts';
+import { membersFrom } from '../redis/scenarios/test-page-scenario.ts';
 import { FeedConsumer } from './feed-consumer.ts';
 import { beginFeed, WITHOUT_REPAIR } from './test-feed-scenario.ts';
 

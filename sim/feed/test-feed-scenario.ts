@@ -5,7 +5,7 @@ import type { FeedRead } from '../../src/node/feed/change-feed.ts';
 import type { Node } from '../../src/node/node.ts';
 import { isPresent } from '../../src/topology/topology.ts';
 import type { RedisClusterOptions } from '../redis/redis-cluster.ts';
-import { PageScenario } from '../redis/test-page-scenario.ts';
+import { PageScenario } from '../redis/scenarios/test-page-scenario.ts';
 import { FeedConsumer } from './feed-consumer.ts';
 
 export const WITHOUT_REPAIR = { antiEntropyMs: 3_600_000 };

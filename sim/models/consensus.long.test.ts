@@ -6,8 +6,8 @@ import { test } from 'node:test';
 import { Acceptor } from '../../src/consensus/acceptor.ts';
 import { Proposer } from '../../src/consensus/proposer.ts';
 import { seedsFrom } from '../../test/support/inputs/test-repeats.ts';
-import { CONSENSUS_MUTANTS } from '../mutants/consensus-mutants.ts';
 import { importMutant } from '../mutants/mutant-loader.ts';
+import { CONSENSUS_MUTANTS } from '../mutants/store/consensus-mutants.ts';
 import { type ConsensusCode, runConsensusModel } from './consensus-model.ts';
 
 const PRODUCT: ConsensusCode = { Acceptor, Proposer };

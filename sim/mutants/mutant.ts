@@ -25,12 +25,12 @@ export interface Mutant {
   /** Whether the mutant is tested with short-run.ts, which ignores `faultProfile` and `load`. */
   readonly isShort?: boolean;
   /**
-   * Whether the mutant is tested with redis/redis-run.ts, which ignores `faultProfile` and `load`.
+   * Whether the mutant is tested with runs/redis-run.ts, which ignores `faultProfile` and `load`.
    */
   readonly isRedis?: boolean;
-  /** Whether the mutant is tested with redis/serial-run.ts, which ignores `load`. */
+  /** Whether the mutant is tested with runs/serial-run.ts, which ignores `load`. */
   readonly isSerial?: boolean;
-  /** Whether the mutant is tested with redis/tree-run.ts, which ignores `load`. */
+  /** Whether the mutant is tested with runs/tree-run.ts, which ignores `load`. */
   readonly isTrees?: boolean;
   /**
    * Restricts the mutant's runs to these faults, for bugs that runs with all kinds of faults rarely

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { LOCK_MUTANTS } from './lock-mutants.ts';
+import { LOCK_MUTANTS } from './log/lock-mutants.ts';
 import { MUTANTS } from './mutants.ts';
 import {
   filesOfOracle,
@@ -52,7 +52,7 @@ test('a changed file or killer selects a mutant outside the rotating share', () 
 });
 
 test('a changed definition selects its own mutant, and a changed path selects none', () => {
-  const file = 'sim/mutants/lock-mutants.ts';
+  const file = 'sim/mutants/log/lock-mutants.ts';
   const source = readFileSync(new URL(`../../${file}`, import.meta.url), 'utf8');
   const names = LOCK_MUTANTS.map(({ name }) => name);
   const redefinedSince = (base: string | undefined) => {

@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import type { ClusterOptions } from '../cluster/cluster.ts';
 import { RedisCluster } from '../redis/redis-cluster.ts';
-import { watchProgress } from '../redis/workload.ts';
+import { watchProgress } from '../redis/runs/workload.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import { withoutAppends } from './canaries.ts';
 

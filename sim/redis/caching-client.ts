@@ -3,7 +3,7 @@
 
 import type { RedisClient, Value } from './redis-client.ts';
 import type { RedisCluster } from './redis-cluster.ts';
-import { outcomeOf } from './workload.ts';
+import { outcomeOf } from './runs/workload.ts';
 
 export interface CacheOptions {
   /** The node of the connection that receives the invalidations. */

@@ -3,7 +3,7 @@
 
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
-import { QueueScenario } from './test-queue-scenario.ts';
+import { QueueScenario } from './scenarios/test-queue-scenario.ts';
 
 const s = await QueueScenario.start(3);
 

@@ -13,15 +13,15 @@ export interface WorkerRequest {
   readonly scenario?: Pick<ScenarioOptions, 'load' | 'faultProfile' | 'nodes'>;
   /** Whether to use the short runs of short-run.ts. */
   readonly isShort?: boolean | undefined;
-  /** Whether to use the Redis runs of redis/redis-run.ts. */
+  /** Whether to use the Redis runs of runs/redis-run.ts. */
   readonly isRedis?: boolean | undefined;
-  /** Whether to use the runs of redis/serial-run.ts. */
+  /** Whether to use the runs of runs/serial-run.ts. */
   readonly isSerial?: boolean | undefined;
   /** Whether to use the runs of feed/feed-run.ts. */
   readonly isFeed?: boolean | undefined;
   /** Whether to use the runs of backup/backup-run.ts. */
   readonly isBackups?: boolean | undefined;
-  /** Whether to use the runs of redis/tree-run.ts. */
+  /** Whether to use the runs of runs/tree-run.ts. */
   readonly isTrees?: boolean | undefined;
   /** See SerialRunOptions. */
   readonly isSpread?: boolean | undefined;
@@ -35,11 +35,11 @@ const run = await loadRun();
 async function loadRun(): Promise<(seed: number) => Promise<Report>> {
   const { isSpread } = workerRequest;
   if (workerRequest.isRedis) {
-    const { runRedis } = await import('../redis/redis-run.ts');
+    const { runRedis } = await import('../redis/runs/redis-run.ts');
     return (seed) => runRedis(seed, workerRequest.scenario);
   }
   if (workerRequest.isSerial) {
-    const { runSerial } = await import('../redis/serial-run.ts');
+    const { runSerial } = await import('../redis/runs/serial-run.ts');
     return (seed) => runSerial(seed, { ...workerRequest.scenario, isSpread });
   }
   if (workerRequest.isFeed) {
@@ -51,7 +51,7 @@ async function loadRun(): Promise<(seed: number) => Promise<Report>> {
     return (seed) => runBackups(seed, workerRequest.scenario);
   }
   if (workerRequest.isTrees) {
-    const { runTrees } = await import('../redis/tree-run.ts');
+    const { runTrees } = await import('../redis/runs/tree-run.ts');
     return (seed) => runTrees(seed, { ...workerRequest.scenario, isSpread });
   }
   if (workerRequest.isShort) {

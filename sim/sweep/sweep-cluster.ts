@@ -2,9 +2,9 @@
 
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { decideFirstTopology } from '../redis/cluster/spread-keyspaces.ts';
 import { ReplyError } from '../redis/redis-client.ts';
 import { RedisCluster } from '../redis/redis-cluster.ts';
-import { decideFirstTopology } from '../redis/spread-keyspaces.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import { CaseRun } from './case-run.ts';
 import { type Cost, measureCost } from './cost-meter.ts';

@@ -12,7 +12,7 @@ import { LATEST as keyspace, REQUEST_MS } from '../cluster/cluster.ts';
 import { FakePeer } from '../cluster/fake-peer.ts';
 import { KEY as key, loseRequests, requestsIn, startLedGroup } from '../cluster/led-group.ts';
 import { type Item, transact } from '../cluster/test-transactions.ts';
-import { RedisScenario } from '../redis/test-scenario.ts';
+import { RedisScenario } from '../redis/scenarios/test-scenario.ts';
 import type { SimWorld } from '../world/sim-host.ts';
 
 /** Longer than a flush suspends elections, and shorter than its requests may take. */

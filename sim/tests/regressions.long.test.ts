@@ -1,5 +1,5 @@
 // Directed schedules for bugs that random seeds reach too rarely. Each bug has a mutant in
-// mutants/regression-mutants.ts.
+// store/regression-mutants.ts.
 
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';

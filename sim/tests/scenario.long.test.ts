@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { seedsFrom } from '../../test/support/inputs/test-repeats.ts';
-import { runSerial } from '../redis/serial-run.ts';
+import { runSerial } from '../redis/runs/serial-run.ts';
 import { runScenario } from '../runs/scenario.ts';
 
 const FRESH_SEEDS = seedsFrom(10_001, 2);

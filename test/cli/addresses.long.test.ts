@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
 import { TestAuthority } from '../support/host/test-certificates.ts';
-import { forwardPort } from '../support/port-forward.ts';
+import { forwardPort } from '../support/network/port-forward.ts';
 import { requires } from '../support/tools.ts';
 
 async function succeed(args: readonly string[], env = {}): Promise<string> {

@@ -8,10 +8,10 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { DirectoryStore } from '../../src/admin/backup/directory-store.ts';
 import type { RespConnection } from '../../src/client/resp-connection.ts';
+import { LONG_TIMEOUT } from '../support/clients/load.ts';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
-import { LONG_TIMEOUT } from '../support/load.ts';
 import { startFailingNode, startRedirectingNode } from '../support/misleading-nodes.ts';
-import { forwardPort } from '../support/port-forward.ts';
+import { forwardPort } from '../support/network/port-forward.ts';
 
 const CARTS = '[[keyspaces]]\nnumber = 20\nname = "carts"\nn = 1\n';
 /** The library contains invalid UTF-8, as does the user's key pattern. */

@@ -10,8 +10,8 @@ import { ClusterCopies } from '../../src/admin/backup/cluster-copies.ts';
 import { DirectoryStore } from '../../src/admin/backup/directory-store.ts';
 import { Progress } from '../../src/admin/progress.ts';
 import { DamagedBackups } from '../support/backup-damage.contract.ts';
+import { LONG_TIMEOUT } from '../support/clients/load.ts';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
-import { LONG_TIMEOUT } from '../support/load.ts';
 
 test('damage to a backup directory', async (t) => {
   const fixture = await startCluster({ nodes: 1, owner: t });

@@ -6,13 +6,13 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { LONG_TIMEOUT } from '../support/clients/load.ts';
 import {
   type RunningCluster,
   type RunningNode,
   runKvorum,
   startCluster,
 } from '../support/cluster-fixture.ts';
-import { LONG_TIMEOUT } from '../support/load.ts';
 import { until } from '../support/until.ts';
 
 const DATA_CENTERS = ['east', 'east', 'west'];

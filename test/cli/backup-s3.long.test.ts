@@ -18,9 +18,9 @@ import { listUploads } from '../../src/admin/s3/s3-listing.ts';
 import { resolveS3Settings } from '../../src/admin/s3/s3-settings.ts';
 import { useAwsEnvironment } from '../support/aws-environment.ts';
 import { DamagedBackups } from '../support/backup-damage.contract.ts';
+import { LONG_TIMEOUT } from '../support/clients/load.ts';
 import { PROGRAM, type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
 import { TestAuthority } from '../support/host/test-certificates.ts';
-import { LONG_TIMEOUT } from '../support/load.ts';
 import { BUCKET, READER, ROLE, startSeaweedFs } from '../support/seaweedfs.ts';
 import { requires } from '../support/tools.ts';
 

@@ -8,13 +8,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { RespConnection } from '../../src/client/resp-connection.ts';
+import { LONG_TIMEOUT } from '../support/clients/load.ts';
 import {
   type CommandResult,
   type RunningNode,
   runKvorum,
   startCluster,
 } from '../support/cluster-fixture.ts';
-import { LONG_TIMEOUT } from '../support/load.ts';
 
 const KEYS = 2_000;
 const DAY_MS = 86_400_000;

@@ -16,8 +16,8 @@ import { ClusterCopies } from '../../src/admin/backup/cluster-copies.ts';
 import { DirectoryStore } from '../../src/admin/backup/directory-store.ts';
 import { readManifests } from '../../src/admin/backup/manifest-file.ts';
 import { Progress } from '../../src/admin/progress.ts';
+import { LONG_TIMEOUT } from '../support/clients/load.ts';
 import { PROGRAM, type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
-import { LONG_TIMEOUT } from '../support/load.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 
 const ACCOUNTS = Array.from({ length: 40 }, (_, index) => `account:${index}`);

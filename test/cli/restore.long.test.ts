@@ -18,9 +18,9 @@ import {
 import { restoreKeys } from '../../src/admin/restore/restore-run.ts';
 import { ReplyError } from '../../src/client/reply-parser.ts';
 import type { RespConnection } from '../../src/client/resp-connection.ts';
+import { LONG_TIMEOUT } from '../support/clients/load.ts';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
 import { seedsFrom } from '../support/inputs/test-repeats.ts';
-import { LONG_TIMEOUT } from '../support/load.ts';
 import { until } from '../support/until.ts';
 import {
   type Contents,

@@ -10,11 +10,11 @@ import type { Address, KeyspaceNumber } from '../../src/base/ids.ts';
 import { encodeCommand, type RespConnection } from '../../src/client/resp-connection.ts';
 import { frameOf, preambleOf } from '../../src/host/network/frame-stream.ts';
 import { writeHeader, writeMessage } from '../../src/protocol/wire/wire.ts';
+import { LONG_TIMEOUT } from '../support/clients/load.ts';
+import { RawSocket } from '../support/clients/raw-socket.ts';
 import { type RunningCluster, type RunningNode, startCluster } from '../support/cluster-fixture.ts';
 import { isThorough } from '../support/inputs/test-repeats.ts';
-import { LONG_TIMEOUT } from '../support/load.ts';
 import { metricsOf } from '../support/node-metrics.ts';
-import { RawSocket } from '../support/raw-socket.ts';
 import { isAvailable } from '../support/tools.ts';
 import { until } from '../support/until.ts';
 

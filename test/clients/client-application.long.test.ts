@@ -11,8 +11,8 @@ import { promisify } from 'node:util';
 import { codecs, connect, type KvorumClient } from '../../src/client/kvorum-client.ts';
 import { type RunningCluster, RunningNode, startCluster } from '../support/cluster-fixture.ts';
 import { freePorts } from '../support/free-ports.ts';
+import { forwardPort } from '../support/network/port-forward.ts';
 import { CLIENT_PAGES, parseProgram } from '../support/page-programs.ts';
-import { forwardPort } from '../support/port-forward.ts';
 import { until } from '../support/until.ts';
 
 const LOCKS = '[[keyspaces]]\nnumber = 2\nname = "locks"\nconsistency = "linearizable"\n';

@@ -5,10 +5,10 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { type TestContext, test } from 'node:test';
-import { CLIENT_KINDS, type ConnectedClient } from '../support/client-kinds.ts';
+import { CLIENT_KINDS, type ConnectedClient } from '../support/clients/client-kinds.ts';
+import { PYTHON_CLIENT } from '../support/clients/redis-py.ts';
 import { type RunningCluster, startCluster } from '../support/cluster-fixture.ts';
 import { isThorough } from '../support/inputs/test-repeats.ts';
-import { PYTHON_CLIENT } from '../support/redis-py.ts';
 import { isAvailable, toolPath } from '../support/tools.ts';
 
 const VICTIM = 1;

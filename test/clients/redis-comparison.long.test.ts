@@ -12,8 +12,8 @@ import { ReplyParser } from '../../src/client/reply-parser.ts';
 import { encodeCommand } from '../../src/client/resp-connection.ts';
 import { generateCommand } from '../differential/test-generated-commands.ts';
 import { TestRedisServer } from '../differential/test-redis-server.ts';
+import { RawSocket } from '../support/clients/raw-socket.ts';
 import { timesOf } from '../support/inputs/test-repeats.ts';
-import { RawSocket } from '../support/raw-socket.ts';
 import { useSharedCluster } from '../support/shapes/shared-cluster.ts';
 import { requires } from '../support/tools.ts';
 

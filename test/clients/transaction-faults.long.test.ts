@@ -5,14 +5,14 @@ import { equal, match } from 'node:assert/strict';
 import { after, type TestContext, test } from 'node:test';
 import { Redis } from 'ioredis';
 import type { TopologyReport } from '../../src/node/store.ts';
-import { BankClients } from '../support/bank-clients.ts';
+import { BankClients } from '../support/clients/bank-clients.ts';
 import {
   type RunningCluster,
   type RunningNode,
   runKvorum,
   startCluster,
 } from '../support/cluster-fixture.ts';
-import { PeerRelay, RELAYED_SITE } from '../support/peer-relay.ts';
+import { PeerRelay, RELAYED_SITE } from '../support/network/peer-relay.ts';
 import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
 

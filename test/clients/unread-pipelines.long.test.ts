@@ -1,5 +1,5 @@
 // Runs clients that write a whole pipeline before they read any reply, as redis-py does, against
-// nodes with little memory. test/support/redis-py-pipelines.py has the scenarios.
+// nodes with little memory. test/support/clients/redis-py-pipelines.py has the scenarios.
 
 import { ok } from 'node:assert/strict';
 import { execFile } from 'node:child_process';
@@ -12,7 +12,7 @@ import { isThorough } from '../support/inputs/test-repeats.ts';
 import { processMemory } from '../support/process-memory.ts';
 import { requires, toolPath } from '../support/tools.ts';
 
-const PROGRAM = fileURLToPath(new URL('../support/redis-py-pipelines.py', import.meta.url));
+const PROGRAM = fileURLToPath(new URL('../support/clients/redis-py-pipelines.py', import.meta.url));
 const PREREQUISITES = requires('redis-py', 'openssl', 'linux');
 const SCENARIOS = [
   'reads_and_writes',

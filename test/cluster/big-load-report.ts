@@ -1,6 +1,6 @@
 // Formats the results of big-load.ts and lists the failures in them.
 
-import type { Verdict } from '../support/bulk-load.ts';
+import type { Verdict } from '../support/clients/bulk-load.ts';
 
 const MB = 1e6;
 

@@ -3,8 +3,8 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { BulkKeys } from '../support/bulk-keys.ts';
-import { verifyThrough } from '../support/bulk-load.ts';
+import { BulkKeys } from '../support/clients/bulk-keys.ts';
+import { verifyThrough } from '../support/clients/bulk-load.ts';
 import { startCluster } from '../support/cluster-fixture.ts';
 import { runBigLoad, VICTIM } from './big-load.ts';
 import { listFailures } from './big-load-report.ts';

@@ -1,6 +1,6 @@
 // Holds the heap bytes and the bytes between nodes that each kind of command costs on three real
 // nodes. `npm run bench -- cost KIND` shows where the bytes come from. Frames and syncs depend
-// on timing, so the simulator holds them (sim/redis/batch-costs.long.test.ts).
+// on timing, so the simulator holds them (sim/redis/costs/batch-costs.long.test.ts).
 
 import { deepEqual } from 'node:assert/strict';
 import { test } from 'node:test';

@@ -3,9 +3,9 @@
 
 import { equal } from 'node:assert/strict';
 import { test } from 'node:test';
+import { LONG_TIMEOUT } from '../support/clients/load.ts';
 import { startCluster } from '../support/cluster-fixture.ts';
 import { untilShrunk, writeDeadData } from '../support/dead-data.ts';
-import { LONG_TIMEOUT } from '../support/load.ts';
 
 const TOTAL_BYTES = 20_000_000;
 

@@ -5,7 +5,8 @@ import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { ReplyError } from '../../src/client/reply-parser.ts';
 import type { TopologyReport } from '../../src/node/store.ts';
-import { BankClients } from '../support/bank-clients.ts';
+import { BankClients } from '../support/clients/bank-clients.ts';
+import { QueueLoad } from '../support/clients/queue-load.ts';
 import {
   type RunningCluster,
   type RunningNode,
@@ -14,7 +15,6 @@ import {
 } from '../support/cluster-fixture.ts';
 import { untilMembersAre } from '../support/machine-processes.ts';
 import { metricsOf } from '../support/node-metrics.ts';
-import { QueueLoad } from '../support/queue-load.ts';
 import { until } from '../support/until.ts';
 
 const SIZES = [4, 6, 9, 8, 6, 4];

@@ -1,5 +1,5 @@
 // Tests keyspace and setting commands on real nodes: their output, their rights, files that
-// disagree, and a restore. sim/redis/keyspaces.long.test.ts has the faults during a change.
+// disagree, and a restore. sim/redis/data/keyspaces.long.test.ts has the faults during a change.
 
 import { deepEqual, equal, match } from 'node:assert/strict';
 import { appendFile, mkdtemp, rm } from 'node:fs/promises';
@@ -8,8 +8,8 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import type { ClientsResponse } from '../../src/api/reports.ts';
 import { ReplyError } from '../../src/client/reply-parser.ts';
+import { LONG_TIMEOUT } from '../support/clients/load.ts';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
-import { LONG_TIMEOUT } from '../support/load.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 import { until } from '../support/until.ts';
 

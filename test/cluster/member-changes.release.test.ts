@@ -6,10 +6,10 @@ import { deepEqual, equal, match, rejects } from 'node:assert/strict';
 import { rm } from 'node:fs/promises';
 import { test } from 'node:test';
 import type { TopologyReport } from '../../src/node/store.ts';
+import { Ledger } from '../support/clients/ledger.ts';
+import { findWrongReads, Load } from '../support/clients/load.ts';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
 import { type ApiDocument, assertDocumented } from '../support/documented-responses.ts';
-import { Ledger } from '../support/ledger.ts';
-import { findWrongReads, Load } from '../support/load.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 import { until } from '../support/until.ts';
 

@@ -6,14 +6,14 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { TopologyReport } from '../../src/node/store.ts';
+import { Ledger } from '../support/clients/ledger.ts';
+import { findWrongReads, Load, type RequestFailure } from '../support/clients/load.ts';
 import {
   type RunningCluster,
   type RunningNode,
   runKvorum,
   startCluster,
 } from '../support/cluster-fixture.ts';
-import { Ledger } from '../support/ledger.ts';
-import { findWrongReads, Load, type RequestFailure } from '../support/load.ts';
 import { until } from '../support/until.ts';
 
 /** The nodes that are never killed. */

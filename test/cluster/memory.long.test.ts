@@ -3,8 +3,13 @@
 
 import { ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import {
+  checkPeaks,
+  connectionBytesOf,
+  MIB,
+  writeAndRead,
+} from '../support/clients/memory-load.ts';
 import { type RunningNode, startCluster } from '../support/cluster-fixture.ts';
-import { checkPeaks, connectionBytesOf, MIB, writeAndRead } from '../support/memory-load.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 import { requires } from '../support/tools.ts';
 

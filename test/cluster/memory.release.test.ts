@@ -4,15 +4,15 @@
 import { rm } from 'node:fs/promises';
 import { test } from 'node:test';
 import { QUEUED_BYTES_MAX } from '../../src/host/network/outgoing-connection.ts';
-import { type RunningNode, startCluster } from '../support/cluster-fixture.ts';
-import { hintsOn } from '../support/hints.ts';
 import {
   checkPeaks,
   connectionBytesOf,
   MIB,
   runLoad,
   writeAndRead,
-} from '../support/memory-load.ts';
+} from '../support/clients/memory-load.ts';
+import { type RunningNode, startCluster } from '../support/cluster-fixture.ts';
+import { hintsOn } from '../support/hints.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';

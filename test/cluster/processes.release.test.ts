@@ -9,9 +9,9 @@ import { createServer } from 'node:net';
 import { test } from 'node:test';
 import { Cluster } from 'ioredis';
 import { machineOf } from '../../src/base/process-names.ts';
+import { Ledger } from '../support/clients/ledger.ts';
+import { findWrongReads, Load } from '../support/clients/load.ts';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
-import { Ledger } from '../support/ledger.ts';
-import { findWrongReads, Load } from '../support/load.ts';
 import { untilDirectoryRemoved, untilMembersAre } from '../support/machine-processes.ts';
 import { until } from '../support/until.ts';
 

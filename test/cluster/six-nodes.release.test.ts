@@ -9,13 +9,13 @@ import { type TestContext, test } from 'node:test';
 import type { RespValue } from '../../src/client/reply-parser.ts';
 import type { ConnectionOptions, RespConnection } from '../../src/client/resp-connection.ts';
 import type { StatusPage } from '../../src/server/http/admin/status-routes.ts';
+import { QueueLoad } from '../support/clients/queue-load.ts';
 import {
   type RunningCluster,
   type RunningNode,
   runKvorum,
   startCluster,
 } from '../support/cluster-fixture.ts';
-import { QueueLoad } from '../support/queue-load.ts';
 import {
   call,
   decodeReply,

@@ -8,7 +8,10 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, type TestContext, test } from 'node:test';
 import { connect } from '../../src/client/kvorum-client.ts';
-import { CLIENT_KINDS, type ConnectedClient } from '../support/client-kinds.ts';
+import { CLIENT_KINDS, type ConnectedClient } from '../support/clients/client-kinds.ts';
+import { Ledger } from '../support/clients/ledger.ts';
+import { findWrongReads, Load } from '../support/clients/load.ts';
+import { PYTHON_CLIENT } from '../support/clients/redis-py.ts';
 import {
   type RunningCluster,
   type RunningNode,
@@ -17,10 +20,7 @@ import {
 } from '../support/cluster-fixture.ts';
 import { type Issued, TestAuthority } from '../support/host/test-certificates.ts';
 import { longTest } from '../support/inputs/test-repeats.ts';
-import { Ledger } from '../support/ledger.ts';
-import { findWrongReads, Load } from '../support/load.ts';
 import { metricsOf } from '../support/node-metrics.ts';
-import { PYTHON_CLIENT } from '../support/redis-py.ts';
 import { requires, toolPath } from '../support/tools.ts';
 import { until } from '../support/until.ts';
 

@@ -3,8 +3,8 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
+import { LONG_TIMEOUT } from '../support/clients/load.ts';
 import { type RunningCluster, type RunningNode, startCluster } from '../support/cluster-fixture.ts';
-import { LONG_TIMEOUT } from '../support/load.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 import { until } from '../support/until.ts';
 

@@ -73,7 +73,8 @@ interface NodeFlags {
 }
 
 /**
- * Where a node runs, if not on this machine's loopback address: see test/support/network-lab.ts.
+ * Where a node runs, if not on this machine's loopback address: see
+ * test/support/network/network-lab.ts.
  */
 export interface NodeSite {
   /** Address of the client and HTTP ports. */

@@ -5,8 +5,8 @@ import { equal } from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
+import { LONG_TIMEOUT } from './clients/load.ts';
 import type { RunningCluster, RunningNode } from './cluster-fixture.ts';
-import { LONG_TIMEOUT } from './load.ts';
 import { until } from './until.ts';
 
 export interface DeadData {

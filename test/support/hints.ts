@@ -4,8 +4,8 @@
 import type { TestContext } from 'node:test';
 import type { RespConnection } from '../../src/client/resp-connection.ts';
 import type { Explanation } from '../../src/node/store.ts';
+import { LONG_TIMEOUT } from './clients/load.ts';
 import type { RunningCluster, RunningNode } from './cluster-fixture.ts';
-import { LONG_TIMEOUT } from './load.ts';
 import { metricsOf } from './node-metrics.ts';
 import { until } from './until.ts';
 

@@ -1,5 +1,5 @@
 // A cluster that has grown under release 0.2.0 is upgraded and converted to copysets, while clients
-// use every kind of command. sim/redis/copysets.long.test.ts simulates the conversion.
+// use every kind of command. sim/redis/cluster/copysets.long.test.ts simulates the conversion.
 
 import { deepEqual, doesNotMatch, equal, match, rejects } from 'node:assert/strict';
 import { join } from 'node:path';

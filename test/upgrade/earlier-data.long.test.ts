@@ -14,9 +14,9 @@ import { ReplyError } from '../../src/client/reply-parser.ts';
 import { RespConnection } from '../../src/client/resp-connection.ts';
 import { HTTP_OFFSET } from '../../src/config/member-list.ts';
 import { REPLICA_OFFSET, SENTINEL_OFFSET } from '../../src/config/sentinel-config.ts';
+import { LONG_TIMEOUT } from '../support/clients/load.ts';
 import { addressOf, PROGRAM, runKvorum } from '../support/cluster-fixture.ts';
 import { freePorts } from '../support/free-ports.ts';
-import { LONG_TIMEOUT } from '../support/load.ts';
 
 /** Keys and their values, with one character for each byte. */
 type Entries = readonly (readonly [key: string, value: string])[];

@@ -4,19 +4,19 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { Redis } from 'ioredis';
-import { BankClients } from '../support/bank-clients.ts';
+import { BankClients } from '../support/clients/bank-clients.ts';
+import { FEATURE_KEYSPACES, FeatureClients } from '../support/clients/feature-clients.ts';
+import { Ledger } from '../support/clients/ledger.ts';
+import { findWrongReads, Load } from '../support/clients/load.ts';
+import { QueueLoad } from '../support/clients/queue-load.ts';
 import {
   PROGRAM,
   type RunningCluster,
   type RunningNode,
   runKvorum,
 } from '../support/cluster-fixture.ts';
-import { FEATURE_KEYSPACES, FeatureClients } from '../support/feature-clients.ts';
-import { Ledger } from '../support/ledger.ts';
 import { BULLMQ, LibraryRun } from '../support/library-run.ts';
-import { findWrongReads, Load } from '../support/load.ts';
 import { metricsOf } from '../support/node-metrics.ts';
-import { QueueLoad } from '../support/queue-load.ts';
 import { until } from '../support/until.ts';
 import { textOf } from './mixed-commands.ts';
 

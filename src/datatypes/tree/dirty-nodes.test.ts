@@ -1,5 +1,5 @@
 // Batches that edit nodes in place, against a map that is copied for each command.
-// sim/redis/edits-in-place.long.test.ts does the same with the commands and the leader of a
+// sim/redis/data/edits-in-place.long.test.ts does the same with the commands and the leader of a
 // cluster.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';

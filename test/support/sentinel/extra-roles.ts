@@ -2,8 +2,8 @@
 
 import { RespConnection } from '../../../src/client/resp-connection.ts';
 import { REPLICA_OFFSET, SENTINEL_OFFSET } from '../../../src/config/sentinel-config.ts';
+import { LONG_TIMEOUT } from '../clients/load.ts';
 import { addressOf, type RunningNode } from '../cluster-fixture.ts';
-import { LONG_TIMEOUT } from '../load.ts';
 
 /** Returns what ROLE says at each of the two ports that accepts a connection. */
 export async function listExtraRoles({ port }: RunningNode): Promise<string[]> {

@@ -1,0 +1,132 @@
+// Mutants of the batches that carry fast-path reads and writes.
+
+import type { Load } from '../../runs/scenario.ts';
+import type { Mutant } from '../mutant.ts';
+
+/** A load whose pipelines follow each other so quickly that batches overlap on the same keys. */
+const MANY_PIPELINES: Partial<Load> = {
+  clients: 1,
+  sessions: 0,
+  pipelines: 6,
+  operations: [100, 150],
+  thinkMs: [5, 20],
+};
+
+export const BATCH_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'a replica confirms a batch before its deferred items are stored',
+    file: 'src/replication/fast-path/batch-responder.ts',
+    text: 'return storing.loading.then(() => this.#replyWhenKept(storing));',
+    becomes: 'return this.#replyWhenKept(storing);',
+  },
+  {
+    name: 'a replica confirms a batch before it is durable',
+    file: 'src/replication/fast-path/batch-responder.ts',
+    text: 'return durable === undefined ? ALL_STORED : durable.then(() => ALL_STORED);',
+    becomes: 'durable?.catch(() => {});\n    return ALL_STORED;',
+    faultProfile: ['hasStalledDisks', 'hasPowerCuts'],
+    load: { ...MANY_PIPELINES, inspectionChance: 0.1 },
+  },
+  {
+    name: 'the own copies of a batch count before they are durable',
+    file: 'src/replication/fast-path/put-batch.ts',
+    text: 'this.#durable = this.#whenDurable();',
+    becomes: 'this.#durable = Promise.resolve();',
+    faultProfile: ['hasStalledDisks', 'hasPowerCuts'],
+    load: { ...MANY_PIPELINES, inspectionChance: 0.1 },
+  },
+  {
+    name: 'a replica that has lost a batch counts as a copy',
+    file: 'src/replication/fast-path/put-batch.ts',
+    text: '} else this.#replace(member, response);',
+    becomes: '} else this.#quorum.addAck(member);',
+    load: MANY_PIPELINES,
+  },
+  {
+    name: 'what a replica knew besides a put is reported for the put before it',
+    file: 'src/replication/fast-path/batch-responder.ts',
+    text: 'return descends(sent, context) ? undefined : { index, context };',
+    becomes:
+      'return descends(sent, context) ? undefined : { index: Math.max(0, index - 1), context };',
+    faultProfile: ['hasSkewedClocks', 'hasSlowNetwork'],
+    load: MANY_PIPELINES,
+  },
+  {
+    name: 'a version that differs is reported for the read before it',
+    file: 'src/replication/fast-path/batch-responder.ts',
+    text: 'differing.push(index);',
+    becomes: 'differing.push(Math.max(0, index - 1));',
+    faultProfile: ['hasSlowNetwork'],
+    load: MANY_PIPELINES,
+  },
+  {
+    name: 'a copy that could not be loaded from the disk confirms any version',
+    file: 'src/replication/fast-path/batch-responder.ts',
+    text: 'addResult(compared, index, DIFFERS),',
+    becomes: 'addResult(compared, index, 0),',
+  },
+  {
+    name: 'a read whose block could not be loaded returns its placeholder',
+    file: 'src/replication/fast-path/deferred-read.ts',
+    text: 'if (!this.#read(this.#key, this)) this.giveUp();',
+    becomes: 'if (!this.#read(this.#key, this)) this.#replies.confirm(this.#number);',
+  },
+  {
+    name: 'a batch of reads needs one answer less than R',
+    file: 'src/replication/fast-path/get-batch.ts',
+    text: 'this.#responseCount < this.#options.needed)\n      return;',
+    becomes: 'this.#responseCount < this.#options.needed - 1) return;',
+    faultProfile: ['hasSlowNetwork'],
+    load: MANY_PIPELINES,
+  },
+  {
+    name: 'a read of a batch is repeated before the puts that it has seen are done',
+    file: 'src/replication/fast-path/get-batch.ts',
+    text: '      await openPuts.whenFinal(this.#sequence, span);\n',
+    becomes: '',
+    faultProfile: ['hasClockJumps', 'hasSlowNetwork', 'hasCrashes', 'hasPartitions'],
+    load: MANY_PIPELINES,
+  },
+  {
+    name: 'a put of a batch is not repeated if an older write has a later time',
+    file: 'src/replication/fast-path/put-batch.ts',
+    text: 'context: contexts.get(index) ?? EMPTY_VECTOR });',
+    becomes: 'context: EMPTY_VECTOR });',
+    faultProfile: ['hasClockJumps', 'hasSlowNetwork'],
+    load: MANY_PIPELINES,
+  },
+  {
+    name: 'a put of a batch is repeated although a later one has overtaken it',
+    file: 'src/replication/fast-path/put-batch.ts',
+    text: 'later: openPuts.laterThan(name, dot) });',
+    becomes: 'later: undefined });',
+    faultProfile: ['hasLossyNetwork', 'hasSlowNetwork'],
+    load: MANY_PIPELINES,
+  },
+  {
+    name: 'a read sees an unbatched write between the two writes of a put',
+    file: 'src/replication/fast-path/pending-puts.ts',
+    text: 'return !this.#isKnownAsBatched(key, dotCounter, sequence) && this.mayBeOpen(key);',
+    becomes: 'return false;',
+  },
+  {
+    name: 'a put of a batch is repeated after its acknowledgement',
+    file: 'src/replication/fast-path/put-batch.ts',
+    text: 'isAcknowledged: this.#isDecided',
+    becomes: 'isAcknowledged: false',
+  },
+  {
+    name: 'a copy is replaced although it knows later writes of a node',
+    file: 'src/causality/plain-object.ts',
+    text: '    if (theirs.counters[j]! < counter) return false;\n',
+    becomes: '',
+    load: MANY_PIPELINES,
+  },
+  {
+    name: 'a copy is replaced although it knows writes of one more node',
+    file: 'src/causality/plain-object.ts',
+    text: 'if (j === theirs.entryCount || theirs.actors[j] !== actor) return false;',
+    becomes: 'if (j === theirs.entryCount || theirs.actors[j] !== actor) continue;',
+    load: MANY_PIPELINES,
+  },
+];

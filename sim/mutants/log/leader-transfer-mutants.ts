@@ -1,0 +1,30 @@
+// Mutants of the leadership transfer. None of them is unsafe, but each causes pauses or errors.
+
+import type { Mutant } from '../mutant.ts';
+
+export const LEADER_TRANSFER_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'a follower is nominated before it has the whole log',
+    file: 'src/raft/transfer.ts',
+    text: 'return follower.matched === lastOf(log);',
+    becomes: 'return true;',
+  },
+  {
+    name: 'a late nomination skips the pre-vote',
+    file: 'src/raft/election.ts',
+    text: 'nominatedIn === Math.max(log.term, seenTerm)',
+    becomes: 'nominatedIn !== undefined',
+  },
+  {
+    name: 'a leader waits for its successor without end',
+    file: 'src/leader/leadership/executor.ts',
+    text: 'if (this.#retirement !== retirement) return;',
+    becomes: 'return;',
+  },
+  {
+    name: 'a node of an earlier release is nominated',
+    file: 'src/leader/balancing/leader-balancer.ts',
+    text: "if (peers.supports(member, 'leadership-transfer') !== true) return false;",
+    becomes: '',
+  },
+];

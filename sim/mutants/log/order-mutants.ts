@@ -1,0 +1,48 @@
+// Mutants of the order of a connection across keys, and of the atomicity of MSET and MGET.
+
+import type { Mutant } from '../mutant.ts';
+
+export const ORDER_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'the fast path overtakes a command for the leader',
+    file: 'src/server/resp/connection/command-order.ts',
+    text: 'if (this.#sequenced > 0) return false;',
+    becomes: '',
+  },
+  {
+    name: 'a DEL on the fast path is overtaken',
+    file: 'src/server/resp/connection/pipeline.ts',
+    text: "return name !== 'del' && name !== 'unlink';",
+    becomes: 'return true;',
+  },
+  {
+    name: 'a command behind SELECT gets the order of the previous keyspace',
+    file: 'src/server/resp/connection/pipeline.ts',
+    text: 'this.#selecting === undefined ? this.#window : 1',
+    becomes: 'this.#window',
+  },
+  {
+    name: 'MGET trusts reads of different instants',
+    file: 'src/server/resp/routing/instant-reads.ts',
+    text: 'const needsProof = this.#keyCount > 1;',
+    becomes: 'const needsProof = false;',
+  },
+  {
+    name: 'the reads of a connection go to all leaders at once',
+    file: 'src/server/resp/routing/leader-call.ts',
+    text: 'if (isPlain) return true;',
+    becomes: 'if (isPlain || this.isSingleRead) return true;',
+  },
+  {
+    name: 'MSET is ordered before an earlier SET that its leader has missed',
+    file: 'src/commands/command-keys.ts',
+    text: 'isOnOneString(command, args) || isSeparable(command)',
+    becomes: 'isOnOneString(command, args)',
+  },
+  {
+    name: 'later commands overtake an MGET that is too large for a transaction',
+    file: 'src/commands/transactions/transaction-runner.ts',
+    text: ' || this.#mustFailAlone(thrown)',
+    becomes: '',
+  },
+];

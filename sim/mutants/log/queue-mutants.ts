@@ -1,0 +1,168 @@
+// Mutants of waiters and remembered replies. Mutants with an `oracle` are the canaries of
+// runs/queue-workload.ts.
+
+import type { Mutant } from '../mutant.ts';
+
+const MUTANTS: readonly Mutant[] = [
+  {
+    name: 'an entry does not carry the replies to forwarded writes',
+    file: 'src/leader/execution/entry-replies.ts',
+    text: 'if (hasWritten) writeReply(w, attempt, fits ? results : UNKNOWN);',
+    becomes: 'if (hasWritten) continue;',
+  },
+  {
+    name: 'a command is executed after its reply was looked up',
+    file: 'src/leader/log/remembered-replies.ts',
+    text: ' || number <= (this.#fences.get(sender) ?? 0);',
+    becomes: ';',
+  },
+  {
+    name: 'a leader that has restarted claims to remember every reply',
+    file: 'src/leader/proposals/reply-lookup.ts',
+    text: '!wasExecuted && !(isForgotten && proposal.hasWritten)',
+    becomes: '!wasExecuted',
+  },
+  {
+    name: 'a deposed leader repeats commands that were committed',
+    file: 'src/leader/execution/entry-replies.ts',
+    text: 'writeReply(w, marker, UNKNOWN);',
+    becomes: '',
+  },
+  {
+    name: 'an element is popped for the waiter of a node that is down',
+    file: 'src/leader/execution/batch-admission.ts',
+    text: '!this.#leader.context.view.isAlive(from)',
+    becomes: 'false',
+  },
+  {
+    name: 'a waiter loses its place between two of its proposals',
+    file: 'src/leader/blocking/waiters.ts',
+    text: 'const AWAY_MS = 500;',
+    becomes: 'const AWAY_MS = 0;',
+  },
+  {
+    name: 'a waiter that its leader does not hold is awaited for ever',
+    file: 'src/leader/proposals/wait-leases.ts',
+    text: 'for (const number of reply.missing) this.#noteMissing(number);',
+    becomes: '',
+  },
+  {
+    name: 'the waiters of a node survive its restart',
+    file: 'src/leader/proposals/wait-leases.ts',
+    text: 'if (run !== this.#run || sender !== this.#sender) this.#releaseAll();',
+    becomes: '',
+  },
+  {
+    name: 'a renewal does not confirm that a waiter has not been served',
+    file: 'src/leader/proposals/wait-leases.ts',
+    text: 'this.#confirmedMs = startMs;',
+    becomes: '',
+  },
+  {
+    name: 'a leader keeps the waiters that their node has given up',
+    file: 'src/leader/proposals/wait-leases.ts',
+    text: 'if (!listed.has(number)) release();',
+    becomes: 'void [listed, number, release];',
+  },
+  {
+    name: 'a lease does not end',
+    file: 'src/leader/proposals/wait-leases.ts',
+    text: 'this.#timer = undefined;\n      this.#releaseAll();',
+    becomes: 'this.endMs = Infinity;',
+  },
+  {
+    name: 'a cancelled waiter is sent to the next leader',
+    file: 'src/leader/blocking/blocked-commands.ts',
+    text: 'proposal.isCancelled = true;',
+    becomes: '',
+  },
+  {
+    name: 'members that are rebuilding overrule a silent member',
+    file: 'src/leader/log/group.ts',
+    text: 'responses, this.#membership);',
+    becomes: 'responses, this.view);',
+  },
+  {
+    name: 'a fenced waiter loses its place',
+    file: 'src/leader/blocking/waiters.ts',
+    text: 'if (isFenced || proposal.isDone)',
+    becomes: 'if (proposal.isDone)',
+  },
+  {
+    name: 'waiters do not notice a plain write',
+    file: 'src/leader/blocking/waiters.ts',
+    text: '() => this.#changed.add(key)',
+    becomes: '() => undefined',
+  },
+  {
+    name: 'waiters do not notice an expiry',
+    file: 'src/leader/blocking/waiters.ts',
+    text: 'if (this.#expiresAt <= nowMs) {',
+    becomes: 'if (false) {',
+  },
+  {
+    name: 'a leader with waiters does not confirm its term',
+    file: 'src/leader/blocking/waiters.ts',
+    text: '[next, ...this.#changed]',
+    becomes: '[...this.#changed]',
+  },
+  {
+    name: 'a waiter that arrives during a batch is not woken',
+    file: 'src/leader/execution/wakeups.ts',
+    text: "if (end === 'emptied') waiters.wake(queue);",
+    becomes: '',
+  },
+  {
+    name: 'a full batch forgets its remaining waiters',
+    file: 'src/leader/leadership/executor.ts',
+    text: 'if (remaining?.length)',
+    becomes: 'if (false)',
+  },
+  {
+    name: 'a command that has stalled its leader goes to the next leader',
+    file: 'src/leader/leadership/executor.ts',
+    text: "if (culprit?.isUnsent) culprit.finish({ kind: 'failed', error: STALLED_LEADER });",
+    becomes: '',
+  },
+  {
+    name: 'a slow command may lose any number of leaders',
+    file: 'src/leader/routing/router.ts',
+    text: 'LOST_LEADERS_MAX = 1;',
+    becomes: 'LOST_LEADERS_MAX = 99;',
+  },
+  {
+    name: 'the log waits for a silent leader',
+    file: 'src/leader/log/group.ts',
+    text: ' && !view.isSilent(member)',
+    becomes: '',
+  },
+  {
+    name: 'a stall of a node counts as the silence of its leader',
+    file: 'src/membership/failure-detector.ts',
+    text: 'stalls.countedFromMs(fromMs)',
+    becomes: 'fromMs',
+  },
+  {
+    name: 'the reply to a waiter that was served is dropped',
+    oracle: /^not exactly once:/,
+    file: 'src/leader/blocking/blocked-commands.ts',
+    text: 'return outcomeOf(request, result);',
+    becomes: "return result.kind === 'executed' ? { kind: 'waited' } : outcomeOf(request, result);",
+  },
+  {
+    name: 'RPUSH adds elements at the wrong end',
+    oracle: /^out of order:/,
+    file: 'src/datatypes/lists.ts',
+    text: "if (end === 'left') this.#tree.insertAt(0, entries.reverse());",
+    becomes: 'if (end) this.#tree.insertAt(0, entries.reverse());',
+  },
+  {
+    name: 'no waiter is ever served',
+    oracle: /^asleep:/,
+    file: 'src/leader/execution/wakeups.ts',
+    text: 'else return waiter.proposal;',
+    becomes: 'else this.#stopAt(undefined);',
+  },
+];
+
+export const QUEUE_MUTANTS: readonly Mutant[] = MUTANTS.map((each) => ({ ...each, isTrees: true }));

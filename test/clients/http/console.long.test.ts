@@ -1,0 +1,161 @@
+// A short path through the console in a real browser, against three real nodes. The full tour is
+// console-tour.release.test.ts.
+
+import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import { gzipSync } from 'node:zlib';
+import { Browser } from '../../support/browser.ts';
+import { type RunningNode, startCluster } from '../../support/cluster-fixture.ts';
+import { requires, toolPath } from '../../support/tools.ts';
+import { until } from '../../support/until.ts';
+
+const BREAK = `document.title = 'broken'`;
+const MARKUP = `<img src=x onerror="${BREAK}"><script>${BREAK}</script>`;
+const FIRST_VIEW_BYTES_MAX = 100_000;
+
+test('the console', requires('chromium'), async (t) => {
+  const cluster = await startCluster({ nodes: 3, owner: t });
+  const [n1] = cluster.nodes as [RunningNode];
+  const redis = await cluster.connect(0, { timeoutMs: 60_000 });
+  const browser = await Browser.start(toolPath('chromium'));
+  t.after(() => browser.close());
+  await redis.send('MSET', 'user:1', '{"name":"Ann"}', 'user:12', 'x', MARKUP, MARKUP);
+  await redis.send('HSET', 'cart:1', 'milk', '1');
+  const stored = async (...words: [string, ...string[]]) => String(await redis.send(...words));
+
+  await t.test('the first view is small, and covers all nodes through one port', async () => {
+    await browser.open(n1.httpUrl);
+    await browser.waitForText('3 of 3 nodes are up');
+    await browser.waitForText('n3 started');
+    const keys = `document.querySelector('.tile b').textContent`;
+    await until('the keys are counted', async () => (await browser.evaluate(keys)) === '4');
+    const cells = browser.page.locator('tr:has(.node-link) td:nth-child(5)');
+    await until(
+      'each node has all keys',
+      async () => `${await cells.allTextContents()}` === '4,4,4',
+    );
+    const loaded = await browser.evaluate<string[]>(
+      `performance.getEntriesByType('resource').map(({ name }) => name)`,
+    );
+    deepEqual([...new Set(loaded.map((url) => new URL(url).origin))], [n1.httpUrl]);
+    // Only the built program bundles the scripts and drops their comments.
+    if (process.env.TESTED_PROGRAM === undefined) return;
+    const files = loaded.filter((url) => url.includes('/console/'));
+    const texts = await Promise.all(files.map(async (url) => (await fetch(url)).text()));
+    const bytes = texts.reduce((sum, text) => sum + gzipSync(text).length, 0);
+    ok(bytes < FIRST_VIEW_BYTES_MAX, `${bytes} bytes`);
+  });
+
+  await t.test('a large command is shown while it runs, without its key', async () => {
+    const other = await cluster.connect(0, { timeoutMs: 120_000 });
+    await redis.send('CONFIG', 'SET', 'lua-time-limit', '60000');
+    const script = `for i = 1, 1e12 do redis.call('HSET', KEYS[1], i % 50, i) end`;
+    const running = other.send('EVAL', script, '1', 'secret');
+    await browser.waitForText('Large commands running');
+    match(await browser.text(), /EVAL\s+n\d\s+default\s+\d+\s+\d+ s/);
+    ok(!(await (await fetch(`${n1.httpUrl}/v1/nodes`)).text()).includes('secret'));
+    for (const node of cluster.nodes) await (await node.connect()).send('SCRIPT', 'KILL');
+    match(JSON.stringify(await running), /killed/);
+  });
+
+  await t.test('a consumer of the change feed is listed with its lag, and removed', async () => {
+    const request = { method: 'POST', body: '{"consumer":"search-index"}' };
+    await (await fetch(`${n1.httpUrl}/v1/keyspaces/0/changes`, request)).text();
+    await browser.click('Change feed');
+    await browser.waitForText('search-index');
+    match(await browser.text(), /search-index\s+default\s+default\s+\d+ s/);
+    await browser.click('Remove search-index');
+    await browser.click('Remove');
+    await browser.waitForText('No consumers');
+  });
+
+  await t.test('a gathered keyspace is shown with its nodes and the reason', async () => {
+    const request = { method: 'PUT', body: '{"partition":"none"}' };
+    ok((await fetch(`${n1.httpUrl}/v1/keyspaces/siblings/partition`, request)).ok);
+    await browser.click('Keyspaces');
+    await browser.waitForText('Gathered on n1, n2 and n3');
+    match(await browser.text(), /default.*Spread.*siblings.*An operator has chosen that/s);
+    await browser.click('Ring');
+    await browser.waitForText('The keyspace siblings is gathered on n1, n2 and n3');
+  });
+
+  await t.test(
+    'an overdue restore point is reported, despite a later backup elsewhere',
+    async () => {
+      const backup = { number: 1, location: '/nightly', keys: 4, bytes: 400, tookMs: 1 };
+      const point = { ...backup, location: '/points', everyMs: 60_000, tookMs: 3_600_000 };
+      for (const each of [point, backup]) {
+        const request = { method: 'POST', body: JSON.stringify(each) };
+        ok((await fetch(`${n1.httpUrl}/v1/backups`, request)).ok);
+      }
+      await browser.click('Backups');
+      await browser.waitForText('A restore point is overdue in /points');
+    },
+  );
+
+  await t.test('markup in keys and values is shown as text', async () => {
+    await browser.click('Keys');
+    await browser.click(MARKUP);
+    equal(await browser.field('Value'), MARKUP);
+    equal(await browser.evaluate(`document.querySelectorAll('img, body script').length`), 0);
+    match(await browser.evaluate('document.title'), /Kvorum/);
+  });
+
+  await t.test('finds a key by a pattern, and saves JSON in its stored layout', async () => {
+    await browser.type('Search keys', 'user:[0-9]');
+    await browser.press('Enter');
+    await browser.waitForText('1 key found');
+    await browser.click('user:1');
+    await browser.waitForText('"name": "Ann"');
+    await browser.type('Value', (await browser.field('Value')).replace('Ann', 'Bo B'));
+    await browser.click('Save');
+    await browser.waitForText('Saved');
+    equal(await stored('GET', 'user:1'), '{"name":"Bo B"}');
+  });
+
+  await t.test('the command line completes, quotes and recalls', async () => {
+    await browser.click('Command line');
+    await browser.type('Command', 'hgeta');
+    await browser.waitForText('HGETALL');
+    await browser.press('Tab');
+    await until('it is completed', async () => (await browser.field('Command')) === 'HGETALL ');
+    const line = String.raw`ECHO "a b\xff"`;
+    await browser.type('Command', line);
+    await browser.press('Enter');
+    await browser.waitForText(String.raw`${line}${'\n'}"a b\xff"`);
+    await browser.press('ArrowUp');
+    await until('it is recalled', async () => (await browser.field('Command')) === line);
+  });
+
+  await t.test('a user with a key prefix sees only that, and edits a hash', async () => {
+    const rules = ['~cart:*', '+@read', '+@write', '+@connection', '-@dangerous'];
+    await redis.send('ACL', 'SETUSER', 'shop', 'on', '>secret', ...rules);
+    await browser.click('Keys');
+    await browser.click('Log in');
+    await browser.type('User', 'shop');
+    await browser.type('Password', 'secret');
+    await browser.press('Enter');
+    await browser.waitForText('You have access to cart:*');
+    await browser.click('cart:1');
+    await browser.click('Edit field milk');
+    await browser.type('Value', '2');
+    await browser.click('Save');
+    await browser.waitForText('Saved');
+    equal(await stored('HGET', 'cart:1', 'milk'), '2');
+    ok(!/user:|Overview|Users/.test(await browser.text()));
+    deepEqual(await redis.send('ACL', 'LOG'), []);
+    const headers = { authorization: `Basic ${btoa('shop:secret')}` };
+    for (const report of ['nodes', 'events', 'load', 'clients', 'slow-commands', 'backups']) {
+      equal((await fetch(`${n1.httpUrl}/v1/${report}`, { headers })).status, 403, report);
+    }
+  });
+
+  await t.test('a dead node is reported, even if it served the page', async () => {
+    await browser.click('Log out');
+    await browser.click('Overview');
+    await browser.waitForText('3 of 3 nodes are up');
+    await cluster.kill(0);
+    await browser.waitForText('n1 is down');
+    await browser.waitForText('via n2');
+  });
+});

@@ -1,0 +1,77 @@
+// Tests anti-entropy with real processes. `kvorum repair` compares the replicas of a cluster. Then
+// a node loses its disk, and anti-entropy restores its data without read repair or hints.
+
+import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { rm } from 'node:fs/promises';
+import { test } from 'node:test';
+import { parseRead } from '../../../src/client/kv-reply.ts';
+import { LONG_TIMEOUT } from '../../support/clients/load.ts';
+import { type RunningNode, runKvorum, startCluster } from '../../support/cluster-fixture.ts';
+import { metricsOf } from '../../support/node-metrics.ts';
+import { until } from '../../support/until.ts';
+
+const KEYS = 1_000;
+const VICTIM = 2;
+
+test('replicas are repaired on request, and a wiped disk automatically', async (t) => {
+  const flags = ['--anti-entropy', '300ms'];
+  const cluster = await startCluster({ nodes: 3, owner: t, flags });
+  const [first] = cluster.nodes as [RunningNode];
+  const victim = cluster.nodes[VICTIM] as RunningNode;
+  const redis = await cluster.connect(0, LONG_TIMEOUT);
+  t.after(() => redis.close());
+  const written = Array.from({ length: KEYS }, (_, i) => redis.send('SET', `key-${i}`, `${i}`));
+  ok((await Promise.all(written)).every((reply) => reply === 'OK'));
+  for (let i = 0; i < KEYS; i += 10) equal(await redis.send('DEL', `key-${i}`), 1);
+  const url = ['--url', first.httpUrl];
+
+  await t.test('kvorum repair reports what it did', async () => {
+    const whole = await runKvorum(['repair', '--wait', '--json', ...url]);
+    const { isRunning, slotsDone, slotsTotal, missed } = JSON.parse(whole.stdout);
+    deepEqual([whole.code, isRunning, slotsDone, missed], [0, false, slotsTotal, []]);
+    equal(slotsTotal, 2 * 2 * 16_384);
+    await until('no slot of the new cluster is waiting to be rebuilt', async () => {
+      return (await metricsOf(first))('kvorum_refilling_slots') === 0;
+    });
+    const status = JSON.parse((await runKvorum(['status', '--json', ...url])).stdout);
+    deepEqual(Object.keys(status.sync).sort(), ['n2', 'n3']);
+    const sync = await fetch(`${first.httpUrl}/v1/keyspaces/default/sync`);
+    const { slots } = (await sync.json()) as { slots: { fromSlot: number; inSyncMs: number }[] };
+    ok(slots[0]?.fromSlot === 0 && slots.every(({ inSyncMs }) => inSyncMs > 0));
+  });
+
+  await cluster.kill(VICTIM);
+
+  await t.test('repair reports unreachable nodes and rejects bad arguments', async () => {
+    const some = ['--slots', '0-99', '--keyspace', 'default'];
+    const missing = await runKvorum(['repair', ...some, '--wait', ...url]);
+    equal(missing.code, 3);
+    match(missing.stdout, /^repair 2: \d+ of 200 slots compared, .*not fully compared: n3$/m);
+    for (const slots of ['9-3', '16384', 'all']) {
+      equal((await runKvorum(['repair', '--slots', slots, ...url])).code, 2, slots);
+    }
+    equal((await runKvorum(['repair', '--keyspace', 'nowhere', ...url])).code, 2);
+    const origin = { origin: 'https://evil.example' };
+    const refused = await fetch(`${first.httpUrl}/v1/repairs`, { method: 'POST', headers: origin });
+    equal(refused.status, 403);
+  });
+
+  await t.test('a node with a wiped disk is rebuilt from its peers', async (t) => {
+    await rm(victim.directory, { recursive: true });
+    await cluster.restart(VICTIM);
+    await until('the victim votes in reads again', async () => {
+      return (await metricsOf(victim))('kvorum_refilling_slots') === 0;
+    });
+    const metrics = await metricsOf(victim);
+    ok(metrics('kvorum_antientropy_total{what="slots"}') > 0);
+
+    await Promise.all([cluster.kill(0), cluster.kill(1)]);
+    const alone = await cluster.connect(VICTIM, LONG_TIMEOUT);
+    t.after(() => alone.close());
+    await alone.send('HELLO', '3');
+    for (let i = 0; i < KEYS; i++) {
+      const { value } = parseRead(await alone.send('KV.GET', `key-${i}`, 'R', '1'));
+      equal(value?.toString(), i % 10 === 0 ? undefined : `${i}`, `key-${i}`);
+    }
+  });
+});

@@ -1,0 +1,244 @@
+// Many clients contend for one lock and increment one counter on three real nodes, while the leader
+// is killed, frozen and partitioned. The lock must have one holder at a time, its fencing tokens
+// must increase, and each acknowledged increment must count exactly once.
+
+import { deepEqual, ok } from 'node:assert/strict';
+import { type TestContext, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { connect, type KvorumClient } from '../../../src/client/kvorum-client.ts';
+import { ReplyError } from '../../../src/client/reply-parser.ts';
+import type { RespConnection } from '../../../src/client/resp-connection.ts';
+import {
+  type RunningCluster,
+  type RunningNode,
+  startCluster,
+} from '../../support/cluster-fixture.ts';
+import { isThorough } from '../../support/inputs/test-repeats.ts';
+import { type NetworkLab, networkLab } from '../../support/network/network-lab.ts';
+import { isAvailable } from '../../support/tools.ts';
+import { until } from '../../support/until.ts';
+
+const KEYSPACE = '[[keyspaces]]\nnumber = 2\nname = "locks"\nconsistency = "linearizable"';
+const CLIENTS = isThorough ? 50 : 10;
+/** The lock and counter keys share a slot, so a fault of that slot's leader affects both keys. */
+const LOCK = '{contended}lock';
+const COUNTER = '{contended}count';
+/**
+ * The progress that the clients must make before each fault, during each fault, and after the last
+ * fault.
+ */
+const PROGRESS = { grants: 4, increments: 500 };
+const INCREMENTS_MIN = isThorough ? 100_000 : 0;
+/** The lock's TTL is much longer than any client holds the lock and than any node outage. */
+const TTL_MS = 60_000;
+
+test('a lock and a counter stay correct during leader faults', async (t) => {
+  const lab = isAvailable('network namespaces with VXLAN') ? await networkLab(t, 3) : undefined;
+  const sites = lab && { sites: lab.sites };
+  const cluster = await startCluster({ nodes: 3, configuration: KEYSPACE, ...sites, owner: t });
+  const nodes = cluster.nodes.map(({ address }) => address);
+  const client = await connect({ nodes, keyspace: 'locks' });
+  t.after(() => client.close());
+  await t.test('every client finds the leader', { timeout: 60_000 }, (t) => findLeader(t, cluster));
+
+  const lock = new Lock(client);
+  const count = new Counter(cluster);
+  const awaitProgress = async () => {
+    const grants = lock.granted + PROGRESS.grants;
+    const increments = count.done + PROGRESS.increments;
+    await until('the lock is granted again', () => lock.granted >= grants);
+    await until('increments succeed again', () => count.done >= increments);
+  };
+  let isStopped = false;
+  const isCounted = () => t.signal.aborted || (isStopped && count.done >= INCREMENTS_MIN);
+  const clients = Array.from({ length: CLIENTS }, (_, n) => [
+    lock.contend(`worker-${n}`, () => isStopped || t.signal.aborted),
+    count.run(n % nodes.length, isCounted),
+  ]);
+  for (const inject of faultsOf(cluster, lab)) {
+    await awaitProgress();
+    const [leader] = (await retry(() => client.get(LOCK))).nodes;
+    const repair = await inject(cluster.nodes.findIndex(({ name }) => name === leader));
+    await awaitProgress().finally(repair);
+    for (const node of cluster.nodes) await node.sees(nodes.length);
+  }
+  await awaitProgress();
+  isStopped = true;
+  await Promise.all(clients.flat());
+  lock.check(t);
+  await count.check(t);
+});
+
+async function findLeader(t: TestContext, cluster: RunningCluster): Promise<void> {
+  const nodes = cluster.nodes.map(({ address }) => address);
+  for (let i = 0; i < 6; i++) {
+    const client = await connect({ nodes, keyspace: 'locks' });
+    t.after(() => client.close());
+    await client.put('key', 'value');
+    const [leader] = (await client.get('key')).nodes;
+    const connection = await cluster.connect(
+      cluster.nodes.findIndex(({ name }) => name === leader),
+    );
+    const countPuts = async () => {
+      const stats = String(await connection.send('INFO', 'commandstats'));
+      return Number(/cmdstat_kv\.put:calls=(\d+)/.exec(stats)?.[1] ?? 0);
+    };
+    let before: number;
+    do {
+      before = await countPuts();
+      await client.put('key', 'value');
+    } while ((await countPuts()) === before);
+    await connection.close();
+  }
+}
+
+class Lock {
+  granted = 0;
+  readonly #client: KvorumClient;
+  #holder: string | undefined;
+  #token = 0;
+  readonly #faults: string[] = [];
+  /** Workers with a write of unknown outcome, which may take effect at any later time. */
+  readonly #uncertain = new Set<string>();
+
+  constructor(client: KvorumClient) {
+    this.#client = client;
+  }
+
+  async contend(worker: string, isStopped: () => boolean): Promise<void> {
+    while (!isStopped()) {
+      const token = await this.#acquire(worker);
+      if (token === undefined) await sleep(20);
+      else await this.#use(worker, token);
+    }
+  }
+
+  /**
+   * Tries to acquire the lock, and returns the fencing token if it was granted. An unknown outcome
+   * is resolved with a read.
+   */
+  async #acquire(worker: string): Promise<number | undefined> {
+    try {
+      const options = { condition: 'absent', ttlMs: TTL_MS } as const;
+      const written = await this.#client.put(LOCK, worker, options);
+      if (written.isApplied) return written.token;
+    } catch {
+      this.#uncertain.add(worker);
+    }
+    if (!this.#uncertain.has(worker)) return undefined;
+    const { token, value } = await retry(() => this.#client.get(LOCK));
+    return value?.toString() === worker ? token : undefined;
+  }
+
+  async #use(worker: string, token: number): Promise<void> {
+    if (this.#holder !== undefined)
+      this.#faults.push(`${worker} got the lock while ${this.#holder} held it`);
+    if (token <= this.#token) this.#faults.push(`token ${token} after ${this.#token}`);
+    this.#holder = worker;
+    this.#token = token;
+    this.granted += 1;
+    await sleep(5);
+    this.#holder = undefined;
+    await retry(async () => {
+      const { context, value } = await this.#client.get(LOCK);
+      if (value?.toString() !== worker) return;
+      // The delete can fail, because a new leader may have rewritten the value and made this
+      // context stale.
+      const options = { context, condition: 'unchanged' } as const;
+      ok((await this.#client.delete(LOCK, options)).isApplied);
+    });
+  }
+
+  check(t: TestContext): void {
+    t.diagnostic(`the lock was granted ${this.granted} times`);
+    deepEqual(this.#faults, []);
+    ok(this.granted > 20, `${this.granted}`);
+  }
+}
+
+class Counter {
+  done = 0;
+  readonly #cluster: RunningCluster;
+  #unknown = 0;
+
+  constructor(cluster: RunningCluster) {
+    this.#cluster = cluster;
+  }
+
+  async run(nodeIndex: number, isStopped: () => boolean): Promise<void> {
+    while (!isStopped()) {
+      const connection = await this.#connection(nodeIndex);
+      if (connection === undefined) await sleep(100);
+      else await this.#countOn(connection, isStopped);
+    }
+  }
+
+  async #connection(nodeIndex: number): Promise<RespConnection | undefined> {
+    try {
+      const connection = await this.#cluster.connect(nodeIndex);
+      await connection.send('SELECT', 'locks');
+      return connection;
+    } catch {
+      return undefined;
+    }
+  }
+
+  /** Increments the counter until the test ends or the connection breaks. */
+  async #countOn(connection: RespConnection, isStopped: () => boolean): Promise<void> {
+    while (!isStopped()) {
+      try {
+        const reply = await connection.send('INCR', COUNTER);
+        if (!(reply instanceof ReplyError)) this.done += 1;
+        else if (reply.text.startsWith('ERR indeterminate')) this.#unknown += 1;
+      } catch {
+        this.#unknown += 1;
+        return;
+      }
+    }
+    await connection.close();
+  }
+
+  async check(t: TestContext): Promise<void> {
+    const connection = await this.#cluster.connect(0);
+    await connection.send('SELECT', 'locks');
+    const found = await until('the counter is read', async () => {
+      const reply = await connection.send('GET', COUNTER);
+      return !(reply instanceof ReplyError) && reply;
+    });
+    await connection.close();
+    const count = Number(found);
+    t.diagnostic(`counter is ${count} after ${this.done} acknowledged, ${this.#unknown} unknown`);
+    ok(this.done <= count && count <= this.done + this.#unknown, String(found));
+  }
+}
+
+/** Injects a fault into the node with this index, and returns the function that repairs it. */
+type Fault = (index: number) => Promise<() => unknown>;
+
+function faultsOf(cluster: RunningCluster, lab: NetworkLab | undefined): Fault[] {
+  const all = [...cluster.nodes.keys()];
+  const kill: Fault = async (index) => {
+    await cluster.kill(index);
+    return () => cluster.restart(index);
+  };
+  const freeze: Fault = async (index) => {
+    const pid = (cluster.nodes[index] as RunningNode).pid as number;
+    process.kill(pid, 'SIGSTOP');
+    return () => process.kill(pid, 'SIGCONT');
+  };
+  const isolate: Fault = async (index) => {
+    lab?.cut([[index], all.filter((each) => each !== index)]);
+    return () => lab?.cut([all]);
+  };
+  return [kill, lab === undefined ? freeze : isolate, freeze];
+}
+
+/** Repeats a request until it succeeds. */
+async function retry<T>(request: () => Promise<T>): Promise<T> {
+  const attempt = () =>
+    request().then(
+      (result) => ({ result }),
+      () => undefined,
+    );
+  return (await until('a request succeeds', attempt)).result;
+}
