@@ -26,12 +26,14 @@ const SIMULATED = new RegExp(
 );
 /** Marks the exceptions among them: tests with an outside program or with the real clock. */
 const REAL_TIME = /^import .*\/(tools|node-clock|test-context)\.ts';$/m;
-/** This file runs many short processes on all cores, so it comes last and fills idle cores. */
+/** This file takes longest, so it has its own process and starts first. */
 export const MUTANTS_FILE = 'sim/mutants/mutants.long.test.ts';
+/** These files keep all cores busy by themselves, and would miss deadlines beside other nodes. */
+const RUNS_ALONE = /^test\/(upgrade\/upgrade|cluster\/command-cost)\./;
 /** Files with real nodes, from clusters under load and faults down to single commands. */
 const LOAD_ORDER = [
-  /^test\/upgrade\/upgrade|\/(job-queues|sentinel|races|backup-busy)\./,
-  /^test\/cluster\/(cache|command-cost|memory|faults\/(kill|linear|partition|restarts|spread))/,
+  /\/(job-queues|sentinel|races|backup-busy)\./,
+  /^test\/cluster\/(cache|memory|faults\/(kill|linear|partition|restarts|spread))/,
   /-(faults|failover|pipelines)\./,
   /^test\/cluster\//,
   /^test\/clients\//,
@@ -66,7 +68,11 @@ export function kindOf(file) {
   return /^test\/(?!differential)/.test(file) ? 'real nodes' : 'real time';
 }
 
-/** Sorts files with real nodes so that those that load the machine most come first. */
+export function runsAlone(file) {
+  return RUNS_ALONE.test(file);
+}
+
+/** Sorts files with real nodes by their load on the machine, the heaviest first. */
 export function sortByLoad(files) {
   const rankOf = (file) => LOAD_ORDER.findIndex((pattern) => pattern.test(file));
   return [...files].sort((one, other) => rankOf(one) - rankOf(other));
@@ -86,7 +92,7 @@ export function groupIntoJobs(files) {
     while (shared.length > 0) groups.push(shared.splice(0, FILES_PER_PROCESS[suite]));
     return [...groups, ...single.map((file) => [file])];
   });
-  return files.includes(MUTANTS_FILE) ? [...jobs, [MUTANTS_FILE]] : jobs;
+  return files.includes(MUTANTS_FILE) ? [[MUTANTS_FILE], ...jobs] : jobs;
 }
 
 /** Groups the files of one shape into jobs. Release files start their own clusters. */

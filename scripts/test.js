@@ -13,11 +13,12 @@
 // the processor time that they leave, at a lower priority:
 //
 //   foreground   build and installation → tests with real time, in two lanes
-//   background   types and lint → simulations and pure functions → mutants, on all cores
+//   background   types and lint → mutants, simulations and pure functions, on all cores
 //
-// Several clusters under load would starve each other. The foreground is therefore sorted by load:
-// the first lane begins with the heaviest jobs, the second with the lightest, and they meet in the
-// middle. In the release suite, the jobs that start nodes run one at a time.
+// Several clusters under load would starve each other. So the shapes and a few other jobs run
+// alone, and the rest is sorted by load: the first lane begins with the heaviest jobs, the second
+// with the lightest, and they meet in the middle. In the release suite, all jobs that start nodes
+// run one at a time.
 //
 // Everything runs, even after a failure. The last line is `N passed, N failed, N skipped`, counted
 // by node:test; types and lint count as one test each. The times of all files are written to
@@ -33,6 +34,7 @@ import {
   groupShapedIntoJobs,
   kindOf,
   MUTANTS_FILE,
+  runsAlone,
   sortByLoad,
   testFiles,
 } from './test-files.js';
@@ -80,12 +82,12 @@ finish();
 async function runForeground() {
   if (realNodes.length + shaped.length > 0) await buildProgram();
   await installation;
-  const withNodes = [
-    ...groupShapedIntoJobs(shaped).flatMap((job) => {
-      return shapes.map((shape) => () => runJob(job, { shape }));
-    }),
-    ...sortByLoad(realNodes).map((file) => () => runJob([file])),
-  ];
+  for (const job of groupShapedIntoJobs(shaped)) {
+    for (const shape of shapes) record(await runJob(job, { shape }));
+  }
+  for (const file of realNodes.filter(runsAlone)) record(await runJob([file]));
+  const sharing = sortByLoad(realNodes.filter((file) => !runsAlone(file)));
+  const withNodes = sharing.map((file) => () => runJob([file]));
   const withoutNodes = groupIntoJobs(realTime).map((job) => () => runJob(job));
   if (takesAllShapes || files.some((file) => file.endsWith('.release.test.ts'))) {
     await runInParallel(withoutNodes);

@@ -11,7 +11,7 @@ export const LIMITS = {
   columns: 100,
   headerLines: 40,
   /** Maximum number of source files in a folder, not counting tests. */
-  folderFiles: 40,
+  folderFiles: 29,
 } as const;
 
 const TODO_MARKER = /\b(TODO|FIXME|XXX)\b/g;
