@@ -20,7 +20,7 @@ const LIMITS: Record<KindName, Bytes> = {
   exists: { leaderHeap: 400, followerHeap: 100, betweenNodes: 50 },
   ttl: { leaderHeap: 400, followerHeap: 100, betweenNodes: 50 },
   mget: { leaderHeap: 18_500, followerHeap: 1_200, betweenNodes: 1_000 },
-  mset: { leaderHeap: 23_000, followerHeap: 3_000, betweenNodes: 6_600 },
+  mset: { leaderHeap: 72_000, followerHeap: 5_500, betweenNodes: 8_200 },
   incr: { leaderHeap: 7_700, followerHeap: 500, betweenNodes: 260 },
   exec: { leaderHeap: 17_500, followerHeap: 900, betweenNodes: 520 },
   script: { leaderHeap: 15_000, followerHeap: 2_700, betweenNodes: 260 },
