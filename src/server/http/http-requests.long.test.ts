@@ -16,6 +16,7 @@ import { startTestServer } from '../../../test/support/server/test-resp-server.t
 import { TestStore } from '../../../test/support/server/test-store.ts';
 import { type Address, splitAddress } from '../../base/ids.ts';
 import { createKeyspaceFormat } from '../../config/keyspace-options.ts';
+import { adoptCommandLimits, commandLimits } from '../../datatypes/command-memory.ts';
 import { nodeClock } from '../../host/node-clock.ts';
 import { silentLog } from '../../host/node-log.ts';
 import { RequestSpool } from '../read-ahead/request-spool.ts';
@@ -291,7 +292,11 @@ test('an event stream ends when its user loses the channel', async () => {
   equal(await response.text(), 'data: subscribe,news,1\n\n');
 });
 
-test('a long reply has no values that are read after its user has lost the keys', async () => {
+test('a long reply has no values that are read after its user has lost the keys', async (t) => {
+  // MGET is streamed only beyond the limit of a reply.
+  const limits = commandLimits();
+  adoptCommandLimits({ ...limits, replyBytesMax: 8 * MIB });
+  t.after(() => adoptCommandLimits(limits));
   await access.setUser('ann', ALL_RIGHTS);
   await fetchText('/set/large', Buffer.alloc(MIB, 'x'));
   const response = await request('', ['MGET', ...Array(60).fill('large')], { headers: ANN });
