@@ -263,6 +263,8 @@ export interface PreparedReplies {
   readonly follows?: OrderedBatch | undefined;
   /** Whether the request belongs to a command that has requests for other keys in flight. */
   readonly isFurtherKey?: boolean;
+  /** See KeyList.isAdmitted. */
+  readonly isAdmitted?: boolean;
   /** WriteRequest.before for a put that must be repeated. The client checks the first attempt. */
   readonly before?: HybridTime;
   /**
@@ -411,7 +413,7 @@ export interface KeyList {
    * the call of onOutcome().
    */
   readonly needsVersions: boolean;
-  /** Whether even the first key counts as a further key (PreparedReplies.isFurtherKey). */
+  /** Whether the keys have been admitted together, so that batches take them at any load. */
   readonly isAdmitted?: boolean;
   keyAt(index: number): Buffer;
   /** Whether the command still needs the outcome of a read that has had to wait. */

@@ -84,12 +84,22 @@ export class BatchedRequests implements KeyRequests, PreparedReplies {
   }
 
   get isFurtherKey(): boolean {
-    return this.#openCount > 1 || this.#keys.isAdmitted === true;
+    return this.#openCount > 1 || this.isAdmitted;
+  }
+
+  get isAdmitted(): boolean {
+    return this.#keys.isAdmitted === true;
   }
 
   read(index: number): void {
     this.#openCount += 1;
     if (!this.#offer(index, undefined)) this.takeBack(index);
+  }
+
+  /** Reads a key through the coordinator. The outcome has a version, and is not confirmed. */
+  readUnbatched(index: number): void {
+    this.#openCount += 1;
+    this.takeBack(index);
   }
 
   write(index: number, change: Change): void {

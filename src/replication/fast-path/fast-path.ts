@@ -177,7 +177,9 @@ export class FastPath implements FastPathRequests {
     const { admission, view } = this.#context;
     const isServed = kind === 'read' ? rules.hasReads : rules.w !== undefined;
     if (!isServed || view.isOverruled(rules.keyspace.number)) return 'keyspace';
-    return admission.isFull(kind, replies.isFurtherKey) ? 'overload' : undefined;
+    return admission.isFull(kind, replies.isFurtherKey) && !replies.isAdmitted
+      ? 'overload'
+      : undefined;
   }
 
   /** Returns the key's replica set, or undefined if another node should coordinate the request. */

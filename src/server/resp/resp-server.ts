@@ -20,7 +20,6 @@ import { SpoolSpace } from '../read-ahead/spool-space.ts';
 import { CATALOG, COMMAND_INDEX, findCommand } from './command-table.ts';
 import { handleClientRequest } from './commands/client-requests.ts';
 import { indexSentinelCommands } from './commands/sentinel-port.ts';
-import { AdmissionQueue } from './connection/admission-queue.ts';
 import { closeGracefully } from './connection/close-gracefully.ts';
 import { Connection, type ConnectionDependencies, type Drops } from './connection/connection.ts';
 import { HttpSession, type HttpSessionOptions } from './connection/http-session.ts';
@@ -47,6 +46,7 @@ import { freshCounters, type RespCounters } from './session/counters.ts';
 import { Diagnostics } from './session/diagnostics.ts';
 import { SAMPLE_MS } from './session/rate-meter.ts';
 import type { Notices, Session } from './session/session.ts';
+import { AdmissionQueue } from './state/admission-queue.ts';
 import { hasForbiddenSubscription } from './state/client-rights.ts';
 import { DatabaseGate } from './state/database-gate.ts';
 import { MESSAGE_PART, OversizedMessages } from './state/oversized-messages.ts';
@@ -149,6 +149,7 @@ class ListeningServer implements RespServer, RespServerInfo {
   readonly tracking: Tracking;
   readonly sentinel: Sentinel;
   readonly settings: SharedSettings;
+  readonly admissionQueue: AdmissionQueue;
   readonly blockedClients: BlockedClients;
   readonly databases: DatabaseGate;
   readonly commands = COMMAND_INDEX;
@@ -200,6 +201,7 @@ class ListeningServer implements RespServer, RespServerInfo {
     this.redirect = options.redirect ?? 'auto';
     this.isSingleSlot = this.redirect === 'moved';
     this.limits = { ...DEFAULT_RESP_LIMITS, ...options.limits };
+    this.admissionQueue = new AdmissionQueue(options.store, options.clock);
     this.spools = new SpoolSpace(this.limits);
     const { servers } = options.store;
     this.subscriptionLeases = new SubscriptionLeases(this.channels, servers, options);
@@ -251,7 +253,7 @@ class ListeningServer implements RespServer, RespServerInfo {
       log: options.log,
       drops: this.drops,
       spools: this.spools,
-      admissionQueue: new AdmissionQueue(options.store, options.clock),
+      admissionQueue: this.admissionQueue,
       commandMemory: new SharedBudget(Math.min(this.limits.receivedBytesMax, heapBytesMax() / 2)),
       replyMemory: new SharedBudget(this.limits.repliesBytesMax),
       pipelineMemory: new SharedBudget(this.limits.pipelinedBytesMax),
@@ -300,7 +302,7 @@ class ListeningServer implements RespServer, RespServerInfo {
   }
 
   get waiting(): number {
-    return this.#dependencies.admissionQueue.size;
+    return this.admissionQueue.size;
   }
 
   isReady(): boolean {

@@ -31,6 +31,7 @@ import { freshCounters } from '../../../src/server/resp/session/counters.ts';
 import { Diagnostics } from '../../../src/server/resp/session/diagnostics.ts';
 import { recordRejection } from '../../../src/server/resp/session/open-transaction.ts';
 import { newSession, type Session } from '../../../src/server/resp/session/session.ts';
+import { AdmissionQueue } from '../../../src/server/resp/state/admission-queue.ts';
 import { DatabaseGate } from '../../../src/server/resp/state/database-gate.ts';
 import { OversizedMessages } from '../../../src/server/resp/state/oversized-messages.ts';
 import type { RespServerInfo } from '../../../src/server/resp/state/server-state.ts';
@@ -55,6 +56,7 @@ export function testServer(
     subscriptionLeases: new SubscriptionLeases(channels, store.servers, host),
     events: new KeyspaceEvents({ channels, remoteSubscribers }, store, host.clock),
     tracking: new Tracking(store, host),
+    admissionQueue: new AdmissionQueue(store, host.clock),
     blockedClients: new BlockedClients(store.servers, host.clock),
     diagnostics: new Diagnostics(host.clock),
     scripts: new Scripts(nodeClock(), watchLog('n1')),

@@ -44,7 +44,7 @@ import { ReadAhead } from '../../read-ahead/read-ahead.ts';
 import type { SpoolSpace } from '../../read-ahead/spool-space.ts';
 import { type CommandNameCache, RespParser } from '../protocol/resp-parser.ts';
 import { newSession, type Session, stopBlocking } from '../session/session.ts';
-import type { AdmissionQueue, Waiter } from './admission-queue.ts';
+import type { AdmissionQueue, Waiter } from '../state/admission-queue.ts';
 import { closeGracefully } from './close-gracefully.ts';
 import { type Chunk, Inbox } from './inbox.ts';
 import type { ReceiptEncoder } from './kv-replies.ts';

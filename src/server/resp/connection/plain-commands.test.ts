@@ -21,7 +21,7 @@ import { findCommand } from '../command-table.ts';
 import type { RespLimits } from '../protocol/limits.ts';
 import { CommandNameCache } from '../protocol/resp-parser.ts';
 import { runnerOf } from '../routing/script-server-commands.ts';
-import { AdmissionQueue } from './admission-queue.ts';
+import { AdmissionQueue } from '../state/admission-queue.ts';
 import { Connection } from './connection.ts';
 import { ReceiptEncoder } from './kv-replies.ts';
 import { runCommand } from './run-command.ts';

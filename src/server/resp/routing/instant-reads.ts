@@ -10,10 +10,14 @@
 // A command without a proof after two looks goes to the leader. Consecutive reads of a connection
 // form a round, whose looks share an instant, so they keep their order without waiting for each
 // other. Each keeps its place in the client queue meanwhile, which holds back later commands.
+//
+// A round takes its permits later than its commands were admitted, so it passes admission control
+// again, as a whole. Overload never sends a command to the leader, where it would cost more.
 
+import { hasCode, type KvorumError } from '../../../base/errors.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { KeyAccess, newestOf } from '../../../commands/access/key-access.ts';
-import { readFailedReply } from '../../../commands/replies/error-replies.ts';
+import { readFailedReply, replyOfRefusal } from '../../../commands/replies/error-replies.ts';
 import { isError, type Reply } from '../../../commands/replies/reply.ts';
 import { listedValueReply, valueReply } from '../../../commands/strings/strings.ts';
 import {
@@ -32,6 +36,8 @@ const ROUND_KEYS_MAX = 1_024;
 /** A command with larger values goes to the leader, which limits the memory of a pipeline. */
 const VALUE_BYTES_MAX = 1024 * 1024;
 const LOOKS_MAX = 2;
+/** The pause before a read that was rejected because of overload is repeated. */
+const RETRY_MS = 10;
 
 /** How a command turns the outcome of each key into an item, and the items into its reply. */
 interface ReplyRule {
@@ -85,7 +91,7 @@ class Round {
 
   constructor(first: ClientCommand, runOnLeader: RunOnLeader) {
     this.#runOnLeader = runOnLeader;
-    void this.#run(first);
+    void this.#awaitTurn(first);
   }
 
   hasRoomFor({ args, number }: ClientCommand): boolean {
@@ -102,10 +108,30 @@ class Round {
     if (--this.#lookingCount === 0) this.#onLooked?.();
   }
 
-  async #run(first: ClientCommand): Promise<void> {
+  async #awaitTurn(first: ClientCommand): Promise<void> {
     // Even without earlier commands, this lets the commands that have arrived together join.
     await first.whenFirst();
     if (openRounds.get(first.queue) === this) openRounds.delete(first.queue);
+    const { call } = this.#reads[0] as InstantRead;
+    if (call.store.gate.isFull('read')) this.#awaitAdmission(call);
+    else void this.#run();
+  }
+
+  #awaitAdmission({ server, store }: ClientCall): void {
+    const endMs = server.clock.monotonicMs() + server.limits.silentWaitMsMax;
+    server.admissionQueue.join({
+      admissionClass: 'read',
+      isOverdue: (nowMs) => nowMs >= endMs,
+      resume: () => {
+        const refusal = store.gate.refusal('read');
+        if (refusal === undefined) void this.#run();
+        else for (const { command } of this.#reads) command.onReply(replyOfRefusal(refusal));
+      },
+    });
+  }
+
+  /** Takes the permits of the first look at once, before the next waiter is admitted. */
+  async #run(): Promise<void> {
     const reads = this.#reads;
     for (let looks = 0; looks < LOOKS_MAX && reads[0]?.mayLook; looks++) {
       await this.#look();
@@ -140,7 +166,6 @@ class InstantRead implements KeyList {
   readonly command: ClientCommand;
   readonly count: number;
   readonly needsVersions: boolean;
-  /** The earlier commands of the round have taken their permits after this command's admission. */
   readonly isAdmitted = true;
   readonly #round: Round;
   readonly #rule: ReplyRule;
@@ -149,9 +174,13 @@ class InstantRead implements KeyList {
   /** The versions of the keys that the last look has not read at its instant. */
   #versions: (VersionVector | undefined)[] | undefined;
   #isConsistent = false;
-  /** Whether a key has no quorum, so that the command fails whatever the other keys have. */
+  /** Whether a key has no answer, so that the command fails whatever the other keys have. */
   #isUnanswered = false;
   #needsLeader = false;
+  #requests: BatchedRequests | undefined;
+  /** The monotonic time at which retries end, unless a key is read before, and the error then. */
+  #retryEndMs: number | undefined;
+  #refusal: Reply | undefined;
   #openCount = 0;
   #valueBytes = 0;
 
@@ -179,6 +208,7 @@ class InstantRead implements KeyList {
   look(): void {
     const { call } = this;
     const requests = new BatchedRequests(call.store, call.keyspace, this);
+    this.#requests = requests;
     this.#isConsistent = true;
     this.#valueBytes = 0;
     // The loop counts as a request, because an outcome may arrive at once.
@@ -201,14 +231,32 @@ class InstantRead implements KeyList {
   }
 
   onOutcome(index: number, outcome: KeyOutcome | undefined, isConfirmed: boolean): void {
-    if (outcome?.kind === 'failed') this.#needsLeader = true;
+    if (outcome?.kind === 'failed') this.#handleFailure(index, outcome.error);
     else if (outcome !== undefined && this.isWanted()) {
       this.#record(index, outcome as GetOutcome, isConfirmed);
     }
     this.#endRequest();
   }
 
+  #handleFailure(index: number, error: unknown): void {
+    if (!hasCode(error, 'OVERLOADED')) {
+      this.#needsLeader = true;
+      return;
+    }
+    const { clock, limits } = this.call.server;
+    this.#retryEndMs ??= clock.monotonicMs() + limits.silentWaitMsMax;
+    if (clock.monotonicMs() < this.#retryEndMs) {
+      this.#openCount += 1;
+      // The instant has passed, so only the version of the key can give the proof.
+      clock.after(RETRY_MS, () => this.#requests?.readUnbatched(index));
+    } else {
+      this.#isUnanswered = true;
+      this.#refusal = replyOfRefusal(error as KvorumError);
+    }
+  }
+
   #record(index: number, outcome: GetOutcome, isConfirmed: boolean): void {
+    this.#retryEndMs = undefined;
     if (outcome.kind === 'no-answer') this.#isUnanswered = true;
     else if (!isConfirmed) {
       const earlier = this.#versions?.[index];
@@ -230,7 +278,7 @@ class InstantRead implements KeyList {
   /** Reports the effects of the last look, and passes on its reply. */
   answer(): void {
     const access = new KeyAccess(this.call);
-    let failure: Reply | undefined;
+    let failure = this.#refusal;
     for (let index = 0; index < this.count; index++) {
       const outcome = this.#outcomes[index];
       if (outcome === undefined) continue;

@@ -54,6 +54,7 @@ import { recordWrite } from '../session/session.ts';
 
 import { type ClientCall, SENT } from '../state/client-call.ts';
 
+import { ClientCommand } from './client-command.ts';
 import { describeWork, extraMsOf, type LeaderWork, type SubmitWaiter } from './leader-work.ts';
 import { type Replay, replayJournal } from './replay-journal.ts';
 import { trialDependenciesOf } from './script-server-commands.ts';
@@ -71,6 +72,8 @@ const LATE_ATTEMPTS_MAX = 2;
 const TOPOLOGY_PAUSE_MS = 50;
 /** The interval at which a command checks whether the commands behind it are still open. */
 const OPEN_POLL_MS = 10;
+/** The pause after this node has had no permit for a command that it has admitted. */
+const OVERLOAD_PAUSE_MS = 10;
 const STILL_MOVING = new KvorumError(
   'KEYSPACE_GATHERING',
   'the slots of the keyspace are still moving',
@@ -112,7 +115,7 @@ class LeaderCall implements TransactionRequest, Replay {
   #receiver: ReplyReceiver | undefined;
   #declineCount = 0;
   #lateCount = 0;
-  /** The monotonic time after which a declined transaction is not submitted again. */
+  /** The monotonic time after which a declined or rejected transaction is not submitted again. */
   #retryEndMs: number | undefined;
   /** The keys that client tracking knew before the leader read them. */
   #trackedKeys: Set<string> | undefined;
@@ -301,6 +304,7 @@ class LeaderCall implements TransactionRequest, Replay {
         return WAITED;
       default:
         if (outcome.kind === 'not-applied' && this.#mayOutwait(outcome)) return this.#sendAgain();
+        if (this.#mayAwaitPermit(outcome)) return this.#awaitPermit(outcome);
         return this.#mayFallBack(outcome) ? this.#fallBack(outcome) : this.#replyOfFailure(outcome);
     }
   }
@@ -309,6 +313,22 @@ class LeaderCall implements TransactionRequest, Replay {
     if (outcome.kind === 'failed') return this.#explain(outcome.error);
     // A transaction that cannot write fails like a read, which clients retry.
     return this.#isReadOnly ? leaderReadFailedReply(outcome) : writeFailedReply(outcome);
+  }
+
+  /** Commands that have waited for their turn start in bursts, which can exceed the permits. */
+  #mayAwaitPermit(outcome: FailedOutcome): boolean {
+    if (outcome.kind !== 'failed' || !hasCode(outcome.error, 'OVERLOADED')) return false;
+    const { proposal } = this.call;
+    const isSequenced = proposal instanceof ClientCommand && proposal.claim === 'sequenced';
+    return (isSequenced || this.#work.isLeaderOptional === true) && !this.#isOutOfTime();
+  }
+
+  /** The command has not been submitted, so its place holds back the later commands. */
+  async #awaitPermit(outcome: FailedOutcome): Promise<Reply> {
+    const { server, session, store } = this.call;
+    await sleep(server.clock, OVERLOAD_PAUSE_MS);
+    if (session.isClosed || store.gate.afterStop) return this.#replyOfFailure(outcome);
+    return recheckPermission(this.call) ?? this.#send();
   }
 
   /** Whether the command has had no effect, and might succeed without the leader. */

@@ -18,6 +18,7 @@ import type { OwnSlots } from '../session/cluster-client-detection.ts';
 import type { RespCounters } from '../session/counters.ts';
 import type { Diagnostics } from '../session/diagnostics.ts';
 import type { Session } from '../session/session.ts';
+import type { AdmissionQueue } from './admission-queue.ts';
 import type { DatabaseGate } from './database-gate.ts';
 import type { OversizedMessages } from './oversized-messages.ts';
 import type { SharedSettings } from './shared-settings.ts';
@@ -46,6 +47,7 @@ export interface RespServerInfo extends Environment {
   /** The settings that CONFIG SET has changed on any node. */
   readonly settings: SharedSettings;
   readonly access: AccessControl;
+  readonly admissionQueue: AdmissionQueue;
   readonly blockedClients: BlockedClients;
   readonly databases: DatabaseGate;
   /** The budget for the queued commands and watched keys of all connections. */

@@ -1,6 +1,6 @@
-// Connections whose next command waits for admission, in order of arrival. They resume as soon as
-// the node admits requests again, or when they have waited too long, in which case the command is
-// rejected.
+// The connections and the rounds of reads (instant-reads.ts) that wait for admission, in order of
+// arrival. They resume as soon as the node admits requests again, or when they have waited too
+// long, in which case their commands are rejected.
 
 import type { Clock } from '../../../host/host.ts';
 import type { Store } from '../../../node/store.ts';
