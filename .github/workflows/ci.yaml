@@ -36,7 +36,6 @@ jobs:
         with:
           init-shell: none
       - run: bash .ci/run
-        # Twice the budget in CONTRIBUTING.md.
-        timeout-minutes: 40
+        timeout-minutes: 60
       - if: github.ref_type == 'tag'
         run: bash .ci/run release

@@ -43,7 +43,8 @@ export function findSubmission(wanted: string | undefined, root = ROOT): Submiss
   const files = findChangedFiles(git, commit);
   const size = `${headCount - baseCount} commits and ${files.size} files`;
   const description = `${size} since ${commit.slice(0, 8)}, ${reason}`;
-  const readBaseFile = (file: string) => git('show', `${commit}:${file}`);
+  const basePaths = findBasePaths(git, commit);
+  const readBaseFile = (file: string) => git('show', `${commit}:${basePaths.get(file) ?? file}`);
   return { description, baseCount, headCount, files, readBaseFile };
 }
 
@@ -70,6 +71,13 @@ function gitIn(root: string): Git {
     });
     return (status === 0 && stdout.trim()) || undefined;
   };
+}
+
+/** Maps each file that has moved to its path in the base. */
+function findBasePaths(git: Git, base: string): Map<string, string> {
+  const changes = git('diff', '--find-renames', '--name-status', base, '--') ?? '';
+  const moves = [...changes.matchAll(/^R\d+\t(.*)\t(.*)$/gm)];
+  return new Map(moves.map(([, before = '', after = '']) => [after, before]));
 }
 
 function findChangedFiles(git: Git, base: string): Set<string> {
