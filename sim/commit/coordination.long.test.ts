@@ -126,6 +126,25 @@ test('a blocked client gets an element before the transaction that waits for its
   ]);
 });
 
+test('the commit of a push serves a blocked client at once', async () => {
+  const list = `${b}urgent`;
+  // The leader also reviews its waiters once a second, which could serve only one of the rounds.
+  for (const job of ['first', 'second']) {
+    const served: Value[] = [];
+    void scenario
+      .request(participant.third, [['BLPOP', list, 5]])
+      .then((reply) => served.push(reply));
+    await world.runFor(50);
+    const pushing = transact([
+      ['RPUSH', list, job],
+      ['SET', `${a}padding`, PADDING],
+    ]);
+    deepEqual(await world.settle(pushing), [1, 'OK']);
+    await world.runFor(100);
+    deepEqual(served, [[list, job]]);
+  }
+});
+
 test('a transaction does not find a key that had expired when it was locked', async () => {
   // The last key is beyond those that are fetched ahead, so it is locked during the run.
   const missing = Array.from({ length: 1_000 }, (_, index) => `${a}lingering${index}`);
