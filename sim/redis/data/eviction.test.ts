@@ -180,19 +180,22 @@ for (const [command, valueBytes, count] of [
 }
 
 test('a write that holds the room may wait for an earlier write of its connection', async () => {
-  const story = await CacheScenario.begin();
-  await story.configure('n1', 'maxmemory', 1024 * 1024, 'maxmemory-policy', 'allkeys-lru');
-  const value = Buffer.alloc(600_000);
-  const commands = [
-    ['SET', 'a', 5],
-    ['INCR', 'a'],
-    ['APPEND', 'b', value],
-  ];
-  const client = story.cluster.connect('n1');
-  const replies: unknown[] = [];
-  for (const words of commands) client.request(words, (reply) => replies.push(reply));
-  await story.world.runFor(1_000);
-  deepEqual(replies, ['OK', 6, value.length]);
+  // With the order by key, APPEND takes the room while INCR still waits for SET.
+  for (const order of ['connection', 'key'] as const) {
+    const story = await CacheScenario.begin({ keyspaces: [{ ...DEFAULT_KEYSPACE, order }] });
+    await story.configure('n1', 'maxmemory', 1024 * 1024, 'maxmemory-policy', 'allkeys-lru');
+    const value = Buffer.alloc(600_000);
+    const commands = [
+      ['SET', 'a', 5],
+      ['INCR', 'a'],
+      ['APPEND', 'b', value],
+    ];
+    const client = story.cluster.connect('n1');
+    const replies: unknown[] = [];
+    for (const words of commands) client.request(words, (reply) => replies.push(reply));
+    await story.world.runFor(1_000);
+    deepEqual(replies, ['OK', 6, value.length], order);
+  }
 });
 
 test('an eviction loses to a write that its node has not received', async () => {
