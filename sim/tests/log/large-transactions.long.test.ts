@@ -253,11 +253,18 @@ const runMsOf = (transaction: Buffer) => (transaction.includes('large') ? 1_000 
 test('blocked clients are served by a large transaction, before later commands', async () => {
   const { world, cluster } = await PageScenario.begin(3, { runMsOf });
   const [blocked, pusher, popper] = cluster.names.map((name) => cluster.connect(name));
-  const popping = blocked!.send('BLPOP', 'list', 0);
+  let isServed = false;
+  const popping = blocked!.send('BLPOP', 'list', 0).finally(() => {
+    isServed = true;
+  });
   await world.runFor(100);
   const pushing = pusher!.send('RPUSH', 'list', 'large', 'second');
   await world.runFor(800);
-  const replies = await world.settle(Promise.all([popping, pushing, popper!.send('LPOP', 'list')]));
+  const later = popper!.send('LPOP', 'list');
+  await world.settle(pushing);
+  await world.runFor(50);
+  ok(isServed, 'the blocked client does not wait for the periodic review of the waiters');
+  const replies = await world.settle(Promise.all([popping, pushing, later]));
   deepEqual(replies, [['list', 'large'], 2, 'second']);
 });
 
