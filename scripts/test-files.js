@@ -29,7 +29,7 @@ const REAL_TIME = /^import .*\/(tools|node-clock|test-context)\.ts';$/m;
 /** This file takes longest, so it has its own process and starts first. */
 export const MUTANTS_FILE = 'sim/mutants/mutants.long.test.ts';
 /** These files keep all cores busy by themselves, and would miss deadlines beside other nodes. */
-const RUNS_ALONE = /^test\/(upgrade\/upgrade|cluster\/command-cost)\./;
+const RUNS_ALONE = /^test\/(upgrade\/upgrade|cluster\/command-cost|cli\/import-export)\./;
 /** Files with real nodes, from clusters under load and faults down to single commands. */
 const LOAD_ORDER = [
   /\/(job-queues|sentinel|races|backup-busy)\./,
