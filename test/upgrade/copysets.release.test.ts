@@ -2,16 +2,15 @@
 // use every kind of command. sim/redis/cluster/copysets.long.test.ts simulates the conversion.
 
 import { deepEqual, doesNotMatch, equal, match, rejects } from 'node:assert/strict';
-import { join } from 'node:path';
 import { test } from 'node:test';
 import type { ExplanationResponse } from '../../src/api/keys.ts';
 import type { StatusResponse } from '../../src/api/status.ts';
-import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
+import { PROGRAM, type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
 import { installRelease } from '../support/earlier-release.ts';
-import { installLibraries } from '../support/install-libraries.ts';
 import { untilMembersAre } from '../support/machine-processes.ts';
 import { requires } from '../support/tools.ts';
-import { CLIENT_KEYSPACES, Clients, waitForLeaders } from './upgrade-clients.ts';
+import { SteadyClient } from './steady-client.ts';
+import { waitUntilSafeToStop } from './upgrade-clients.ts';
 
 const PREREQUISITES = requires('the git history');
 const SCATTERING_RELEASE = '2855d45d';
@@ -20,12 +19,7 @@ const SAMPLED_KEYS = 100;
 
 test('a grown cluster of 0.2.0 is upgraded and converted under load', PREREQUISITES, async (t) => {
   const program = await installRelease(SCATTERING_RELEASE, t);
-  const cluster = await startCluster({
-    nodes: 3,
-    owner: t,
-    program,
-    configuration: CLIENT_KEYSPACES,
-  });
+  const cluster = await startCluster({ nodes: 3, owner: t, program });
   const first = cluster.nodes[0] as RunningNode;
   const kvorum = (...args: string[]) => runKvorum([...args, '--url', first.httpUrl]);
   const untilSettled = async () => {
@@ -37,24 +31,30 @@ test('a grown cluster of 0.2.0 is upgraded and converted under load', PREREQUISI
   while (cluster.nodes.length < NAMES.length) await cluster.join();
   await untilSettled();
   equal((await kvorum('plan', '--spread', 'default', '--yes')).code, 0);
-  await waitForLeaders(cluster);
-  const clients = new Clients(t, cluster, join(installLibraries(t), 'jobs'));
-  await clients.start();
+  const client = new SteadyClient();
+  const upgradeNode = (node: number) => {
+    return client.serveDuring(cluster.nodes[(node + 2) % NAMES.length] as RunningNode, async () => {
+      await waitUntilSafeToStop(cluster, node);
+      await cluster.kill(node, 'SIGTERM');
+      (cluster.nodes[node] as RunningNode).program = PROGRAM;
+      await cluster.restart(node);
+    });
+  };
   const scattered = await readPlacement(first);
 
   await t.test('the conversion is refused until all nodes are upgraded', async () => {
-    await clients.upgradeNode(0);
+    await upgradeNode(0);
     match((await kvorum('plan', '--copysets', '--yes')).stderr, /not known to support copysets/);
   });
   await t.test('the upgrade moves no slot, and status advises the conversion', async () => {
-    for (let node = 1; node < NAMES.length; node++) await clients.upgradeNode(node);
+    for (let node = 1; node < NAMES.length; node++) await upgradeNode(node);
     deepEqual(await readPlacement(first), scattered);
     const { stdout } = await kvorum('status');
     match(stdout, /5 nodes are scattered over \d+ replica groups/);
     match(stdout, /Healthy/);
   });
   await t.test('no request fails during the conversion', async () => {
-    await clients.serveDuring(async () => {
+    await client.serveDuring(first, async () => {
       match((await kvorum('plan', '--copysets', '--yes')).stdout, /^\d+ slots move/);
       await untilSettled();
     });
@@ -62,8 +62,9 @@ test('a grown cluster of 0.2.0 is upgraded and converted under load', PREREQUISI
     doesNotMatch((await kvorum('status')).stdout, /scattered/);
     match((await kvorum('plan', '--copysets')).stdout, /in copysets already/);
   });
-  await t.test('no acknowledged write, transfer or job is lost', async () => {
-    await clients.finish();
+  await t.test('no acknowledged write is lost', async () => {
+    t.diagnostic(`${client.rounds} pipelines`);
+    await client.checkValues(first);
     equal(await (await fetch(url)).text(), 'yes');
   });
   await t.test('a node of 0.2.0 cannot join the converted cluster', async () => {

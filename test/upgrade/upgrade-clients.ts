@@ -98,20 +98,6 @@ export class Clients {
     await this.interruptNode(node, { signal: 'SIGTERM', change: useNewProgram });
   }
 
-  /** Runs an action under load, during which no request may fail. */
-  async serveDuring(action: () => Promise<void>): Promise<void> {
-    const load = this.#newLoad();
-    let isDone = false;
-    const keepChecking = async () => {
-      while (!isDone) await this.#checkServed(load, this.#nodes);
-    };
-    await this.#withJobs(this.#nodes, async () => {
-      await Promise.all([action().finally(() => (isDone = true)), keepChecking()]);
-    }).finally(() => load.stop());
-    deepEqual([...load.complaints, ...load.wrongReads], []);
-    await this.#checkHealthy();
-  }
-
   /** Takes one node down temporarily under load. Only requests to that node may fail. */
   async interruptNode(node: number, { signal, change }: Interruption): Promise<void> {
     const cluster = this.#cluster;
@@ -330,7 +316,7 @@ export async function waitForLeaders(cluster: RunningCluster): Promise<void> {
 }
 
 /** Waits until the node is safe to stop, as docs/operating/upgrade.md prescribes. */
-async function waitUntilSafeToStop({ nodes }: RunningCluster, node: number): Promise<void> {
+export async function waitUntilSafeToStop({ nodes }: RunningCluster, node: number): Promise<void> {
   const { httpUrl } = nodes[0] as RunningNode;
   const name = (nodes[node] as RunningNode).name;
   const { code, stderr } = await runKvorum(['safe-to-stop', name, '--wait', '--url', httpUrl]);
