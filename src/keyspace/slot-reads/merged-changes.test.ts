@@ -6,7 +6,9 @@ import type { Slot } from '../../base/ids.ts';
 import { mergeChanges } from './merged-changes.ts';
 
 const keyAt = (slot: number, name: string) => ({ slot: slot as Slot, key: Buffer.from(name) });
-const [FIRST, SECOND, THIRD] = [keyAt(1, 'z'), keyAt(2, ''), keyAt(2, 'a')];
+const FIRST = keyAt(1, 'z');
+const SECOND = keyAt(2, '');
+const THIRD = keyAt(2, 'a');
 
 it('complete listings are grouped by key, in the order of slots and keys', () => {
   const listings = [

@@ -6,42 +6,42 @@
 //   E F D  ──►  E F X        X shares a rack with A, so D takes the place of C.
 
 import { nameGroup, selectList } from '../preference-list.ts';
-import { type Draft, membersOf, type Substitution, substitute } from './draft.ts';
+import { type Candidate, membersOf, type Substitution, substitute } from './candidate.ts';
 import type { ReplicaLoads } from './replica-loads.ts';
 
-/** Balances the loads of one replication factor by changing a list of drafts in place. */
+/** Balances the loads of one replication factor by changing a list of candidates in place. */
 export class PathBalancer {
-  readonly #drafts: Draft[];
+  readonly #candidates: Candidate[];
   readonly #loads: ReplicaLoads;
   readonly #cycle: readonly number[];
-  /** The name of each draft's replica group. */
+  /** The name of each candidate's replica group. */
   readonly #groups: string[];
 
-  constructor(drafts: Draft[], loads: ReplicaLoads, cycle: readonly number[]) {
-    this.#drafts = drafts;
+  constructor(candidates: Candidate[], loads: ReplicaLoads, cycle: readonly number[]) {
+    this.#candidates = candidates;
     this.#loads = loads;
     this.#cycle = cycle;
-    this.#groups = drafts.map((draft) => nameGroup(this.#selectPrimaries(draft)));
+    this.#groups = candidates.map((candidate) => nameGroup(this.#selectPrimaries(candidate)));
   }
 
   balance(): void {
     for (const [at, group] of this.#groups.entries()) {
-      if (this.#groups.indexOf(group) < at) this.#separate(this.#drafts[at] as Draft);
+      if (this.#groups.indexOf(group) < at) this.#separate(this.#candidates[at] as Candidate);
     }
     // Each path corrects one replica of a copyset. The limit matters only if the sizes differ.
-    for (let step = 0; step < this.#drafts.length * this.#loads.rule.n; step++) {
+    for (let step = 0; step < this.#candidates.length * this.#loads.rule.n; step++) {
       const path = this.#findShortestPath();
       if (path === undefined) return;
       for (const substitution of path) this.#apply(substitution);
     }
   }
 
-  /** Changes a draft that shares its group, because only one of the group's owners could lead. */
-  #separate(draft: Draft): void {
+  /** Changes a candidate that shares its group, because only one of its owners could lead. */
+  #separate(candidate: Candidate): void {
     const gainOf = ({ from, to }: Substitution) =>
       this.#loads.excessOf(from) - this.#loads.excessOf(to);
-    const best = draft.added
-      .flatMap((from) => this.#listOptions(draft, from))
+    const best = candidate.added
+      .flatMap((from) => this.#listOptions(candidate, from))
       .sort((a, b) => gainOf(b) - gainOf(a))
       .find((option) => this.#isAllowed(option));
     if (best !== undefined) this.#apply(best);
@@ -50,13 +50,16 @@ export class PathBalancer {
   /** Searches breadth-first from the members with a copyset too many to a member with too few. */
   #findShortestPath(): Substitution[] | undefined {
     const loads = this.#loads;
-    const halfSize = Math.max(...this.#drafts.map(({ size }) => size)) / 2;
+    const halfSize = Math.max(...this.#candidates.map(({ size }) => size)) / 2;
     const overloaded = this.#cycle.filter((member) => loads.excessOf(member) > halfSize);
     const paths = new Map<number, Substitution[]>(overloaded.map((member) => [member, []]));
     for (const [from, path] of paths) {
-      const options = this.#drafts
-        .filter((draft) => draft.added.includes(from) && path.every((each) => each.draft !== draft))
-        .flatMap((draft) => this.#listOptions(draft, from));
+      const options = this.#candidates
+        .filter(
+          (candidate) =>
+            candidate.added.includes(from) && path.every((each) => each.candidate !== candidate),
+        )
+        .flatMap((candidate) => this.#listOptions(candidate, from));
       for (const option of options) {
         if (paths.has(option.to) || !this.#isAllowed(option)) continue;
         if (loads.excessOf(option.to) < -halfSize) return [...path, option];
@@ -66,27 +69,27 @@ export class PathBalancer {
     return undefined;
   }
 
-  #listOptions(draft: Draft, from: number): Substitution[] {
-    return this.#cycle.map((to) => ({ draft, from, to, slots: draft.size }));
+  #listOptions(candidate: Candidate, from: number): Substitution[] {
+    return this.#cycle.map((to) => ({ candidate, from, to, slots: candidate.size }));
   }
 
-  /** Whether the changed draft satisfies the placement rules, and forms a new group. */
+  /** Whether the changed candidate satisfies the placement rules, and forms a new group. */
   #isAllowed(substitution: Substitution): boolean {
     const primaries = this.#selectPrimaries(substitute(substitution));
     return primaries.length === this.#loads.rule.n && !this.#groups.includes(nameGroup(primaries));
   }
 
   #apply(substitution: Substitution): void {
-    const { draft, from, to, slots } = substitution;
-    const at = this.#drafts.indexOf(draft);
+    const { candidate, from, to, slots } = substitution;
+    const at = this.#candidates.indexOf(candidate);
     const changed = substitute(substitution);
-    this.#drafts[at] = changed;
+    this.#candidates[at] = changed;
     this.#groups[at] = nameGroup(this.#selectPrimaries(changed));
     this.#loads.add([from], -slots);
     this.#loads.add([to], slots);
   }
 
-  #selectPrimaries(draft: Draft): readonly number[] {
-    return selectList(membersOf(draft), this.#loads.rule).primaries;
+  #selectPrimaries(candidate: Candidate): readonly number[] {
+    return selectList(membersOf(candidate), this.#loads.rule).primaries;
   }
 }

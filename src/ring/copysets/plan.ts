@@ -142,12 +142,12 @@ export class CopysetPlanner {
     });
   }
 
-  #complete(drafts: readonly SizedCopyset[], { avoidsSplits = false } = {}): Plan {
+  #complete(candidates: readonly SizedCopyset[], { avoidsSplits = false } = {}): Plan {
     const { members } = this.#request.ring;
     const order = this.#order;
     const cycle = arrangeCycle(order, members);
     const replications = this.#factors.map(({ replication }) => replication);
-    const copysets = chooseSuccessors(drafts, { members, cycle, replications, avoidsSplits });
+    const copysets = chooseSuccessors(candidates, { members, cycle, replications, avoidsSplits });
     const lists = copysets.map((copyset) => copyset.members);
     const ranges = this.#priceRanges(lists);
     const listOf = allocateSlots(

@@ -12,7 +12,7 @@ import { walkCopyset } from '../cycle.ts';
 import { selectList } from '../preference-list.ts';
 import type { Replication } from '../replica-rule.ts';
 import type { Member } from '../ring.ts';
-import { type Draft, membersOf, type Substitution, substitute } from './draft.ts';
+import { type Candidate, membersOf, type Substitution, substitute } from './candidate.ts';
 import { PathBalancer } from './path-balancer.ts';
 import { ReplicaLoads } from './replica-loads.ts';
 
@@ -39,40 +39,40 @@ export function chooseSuccessors(
   copysets: readonly SizedCopyset[],
   { members, cycle, replications, avoidsSplits }: SuccessorOptions,
 ): SizedCopyset[] {
-  let drafts = copysets.map(({ members: preferred, size }): Draft => {
+  let candidates = copysets.map(({ members: preferred, size }): Candidate => {
     return { fixed: preferred.slice(0, 1), added: [], preferred, size };
   });
   for (const replication of replications) {
     const loads = new ReplicaLoads(members, cycle, replication);
-    drafts = drafts.map((draft) => {
-      const fixed = membersOf(draft);
-      const walk = walkCopyset([...fixed, ...draft.preferred], cycle);
+    candidates = candidates.map((candidate) => {
+      const fixed = membersOf(candidate);
+      const walk = walkCopyset([...fixed, ...candidate.preferred], cycle);
       const { primaries } = selectList(walk, loads.rule);
-      loads.add(primaries, draft.size);
-      return { ...draft, fixed, added: primaries.filter((member) => !fixed.includes(member)) };
+      loads.add(primaries, candidate.size);
+      return { ...candidate, fixed, added: primaries.filter((member) => !fixed.includes(member)) };
     });
-    if (avoidsSplits) new PathBalancer(drafts, loads, cycle).balance();
-    new Balancer(drafts, loads, cycle).balance();
+    if (avoidsSplits) new PathBalancer(candidates, loads, cycle).balance();
+    new Balancer(candidates, loads, cycle).balance();
   }
-  return [...Map.groupBy(drafts, nameDraft).values()].map((equal) => {
-    const size = equal.reduce((sum, draft) => sum + draft.size, 0);
-    return { members: membersOf(equal[0] as Draft), size };
+  return [...Map.groupBy(candidates, nameCandidate).values()].map((equal) => {
+    const size = equal.reduce((sum, candidate) => sum + candidate.size, 0);
+    return { members: membersOf(equal[0] as Candidate), size };
   });
 }
 
-/** Returns a string that is equal for drafts with the same owner and the same replica groups. */
-function nameDraft({ fixed, added }: Draft): string {
+/** Returns a string that is equal for candidates with the same owner and replica groups. */
+function nameCandidate({ fixed, added }: Candidate): string {
   return `${fixed}|${added.toSorted((a, b) => a - b)}`;
 }
 
-/** Balances the loads of one replication factor by changing a list of drafts in place. */
+/** Balances the loads of one replication factor by changing a list of candidates in place. */
 class Balancer {
-  readonly #drafts: Draft[];
+  readonly #candidates: Candidate[];
   readonly #loads: ReplicaLoads;
   readonly #cycle: readonly number[];
 
-  constructor(drafts: Draft[], loads: ReplicaLoads, cycle: readonly number[]) {
-    this.#drafts = drafts;
+  constructor(candidates: Candidate[], loads: ReplicaLoads, cycle: readonly number[]) {
+    this.#candidates = candidates;
     this.#loads = loads;
     this.#cycle = cycle;
   }
@@ -81,10 +81,10 @@ class Balancer {
     for (let step = 0; step < SUBSTITUTIONS_PER_MEMBER_MAX * this.#cycle.length; step++) {
       const substitution = this.#findSubstitution();
       if (substitution === undefined) return;
-      const { draft, from, to, slots } = substitution;
-      this.#drafts.push(substitute(substitution));
-      draft.size -= slots;
-      if (draft.size === 0) this.#drafts.splice(this.#drafts.indexOf(draft), 1);
+      const { candidate, from, to, slots } = substitution;
+      this.#candidates.push(substitute(substitution));
+      candidate.size -= slots;
+      if (candidate.size === 0) this.#candidates.splice(this.#candidates.indexOf(candidate), 1);
       this.#loads.add([from], -slots);
       this.#loads.add([to], slots);
     }
@@ -108,12 +108,12 @@ class Balancer {
     let best: Substitution | undefined;
     let bestGain = 0;
     for (const option of this.#listOptions(member)) {
-      const { draft, from, to } = option;
+      const { candidate, from, to } = option;
       const gap =
         loads.excessOf(from) / loads.idealOf(from) - loads.excessOf(to) / loads.idealOf(to);
       const gapPerSlot = 1 / loads.idealOf(from) + 1 / loads.idealOf(to);
       const wanted = amount === 'shared' ? gap / gapPerSlot : this.#measureRoom(option);
-      const slots = Math.min(draft.size, Math.floor(wanted));
+      const slots = Math.min(candidate.size, Math.floor(wanted));
       const gain = slots * (2 * gap - slots * gapPerSlot);
       if (slots > 0 && gain > bestGain && this.#isAllowed({ ...option, slots })) {
         best = { ...option, slots };
@@ -123,16 +123,16 @@ class Balancer {
     return best;
   }
 
-  /** Lists the substitutions in whole drafts that change a member's load in the right direction. */
+  /** Lists the substitutions in whole candidates that improve a member's load. */
   *#listOptions(member: number): Generator<Substitution> {
     const isOverloaded = this.#loads.excessOf(member) > 0;
     const receivers = isOverloaded
       ? this.#cycle.filter((to) => this.#loads.idealOf(to) > 0)
       : [member];
-    for (const draft of this.#drafts) {
-      for (const from of draft.added) {
+    for (const candidate of this.#candidates) {
+      for (const from of candidate.added) {
         if (isOverloaded && from !== member) continue;
-        for (const to of receivers) yield { draft, from, to, slots: draft.size };
+        for (const to of receivers) yield { candidate, from, to, slots: candidate.size };
       }
     }
   }
@@ -141,17 +141,17 @@ class Balancer {
    * Returns how many slots can move without unbalancing either member in the other direction. A
    * split uses only half of the tolerance, so that the next change need not split again.
    */
-  #measureRoom({ draft, from, to }: Substitution): number {
+  #measureRoom({ candidate, from, to }: Substitution): number {
     const loads = this.#loads;
     const surplus = loads.excessOf(from);
     const deficit = -loads.excessOf(to);
     const roomWith = (part: number) =>
       Math.min(surplus + part * loads.toleranceOf(from), deficit + part * loads.toleranceOf(to));
-    if (draft.size <= roomWith(1)) return draft.size;
+    if (candidate.size <= roomWith(1)) return candidate.size;
     return Math.min(roomWith(1 / 2), Math.max(surplus, deficit));
   }
 
-  /** Whether the changed draft satisfies the rules for hosts, racks and data centers. */
+  /** Whether the changed candidate satisfies the rules for hosts, racks and data centers. */
   #isAllowed(substitution: Substitution): boolean {
     const { rule } = this.#loads;
     return selectList(membersOf(substitute(substitution)), rule).primaries.length === rule.n;

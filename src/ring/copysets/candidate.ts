@@ -1,6 +1,6 @@
 // A copyset whose successors are being chosen, for one replication factor after the other.
 
-export interface Draft {
+export interface Candidate {
   /** The owner, and the primaries for the smaller replication factors. */
   readonly fixed: readonly number[];
   /** The further primaries for the replication factor that is being balanced. */
@@ -10,19 +10,23 @@ export interface Draft {
   size: number;
 }
 
-/** The member `to` takes the place of the member `from` in some slots of a draft. */
+/** The member `to` takes the place of the member `from` in some slots of a candidate. */
 export interface Substitution {
-  readonly draft: Draft;
+  readonly candidate: Candidate;
   readonly from: number;
   readonly to: number;
   readonly slots: number;
 }
 
-export function membersOf({ fixed, added }: Draft): number[] {
+export function membersOf({ fixed, added }: Candidate): number[] {
   return [...fixed, ...added];
 }
 
-/** Returns the draft of the slots that the substitution changes. */
-export function substitute({ draft, from, to, slots }: Substitution): Draft {
-  return { ...draft, added: draft.added.with(draft.added.indexOf(from), to), size: slots };
+/** Returns the candidate of the slots that the substitution changes. */
+export function substitute({ candidate, from, to, slots }: Substitution): Candidate {
+  return {
+    ...candidate,
+    added: candidate.added.with(candidate.added.indexOf(from), to),
+    size: slots,
+  };
 }
