@@ -16,8 +16,9 @@ import {
 } from '../scenarios/test-order-scenario.ts';
 import { QueueScenario } from '../scenarios/test-queue-scenario.ts';
 
+const LINEARIZABLE = defineKeyspace(6, { isLinearizable: true, isSloppy: false });
 const s = await QueueScenario.start(3, {
-  keyspaces: [DEFAULT_KEYSPACE, BY_KEY, defineKeyspace(5, {})],
+  keyspaces: [DEFAULT_KEYSPACE, BY_KEY, defineKeyspace(5, {}), LINEARIZABLE],
 });
 
 /** Counts the rounds in which neither of two clients reads what the other has written before. */
@@ -48,6 +49,21 @@ test('a read does not overtake a write of another key', async () => {
   }
   equal(await countOvertaken(0, 'SET ? 1', 'MGET ? z'), 0);
   ok((await countOvertaken(BY_KEY.number, 'INCR ?', 'GET ?')) > 0, 'the canary went unnoticed');
+});
+
+test('a read does not overtake a KV command that needs the leader', async () => {
+  for (const write of ['KV.PUT ? 1 IF present', 'KV.DEL ?']) {
+    equal(await countOvertaken(0, write, 'GET ?'), 0, write);
+  }
+});
+
+test('linearizable KV commands run in turn, except for the TypeScript client', async () => {
+  const writes = [
+    `SELECT ${LINEARIZABLE.number}`,
+    ...repeat(10, (at) => [`KV.PUT k${at} 1 PXAT ${2 ** 42}`]),
+  ];
+  ok((await countBatches(s, 'n2', writes)).batches >= 10);
+  ok((await countBatches(s, 'n2', ['KV.CLUSTER', ...writes])).batches <= 3);
 });
 
 test('commands on several keys are atomic and in order within a group', async () => {

@@ -205,7 +205,8 @@ export const CLIENT_SETUP_COMMANDS = serverCommands('kvorum', [
     summary: 'Returns the UUID of the cluster, or null if this node does not know it yet.',
     since: '0.1.0',
     /** Needs no login, so that a client can check an address before it sends its password. */
-    run({ store }) {
+    run({ session, store }) {
+      session.isKvorumClient = true;
       return store.cluster.status().clusterUuid ?? null;
     },
   },

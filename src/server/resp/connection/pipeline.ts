@@ -29,7 +29,12 @@ import { type Keyspace, keyspaceAt, type Store } from '../../../node/store.ts';
 import type { PlainName } from '../protocol/resp-parser.ts';
 import { type Claim, ClientCommand, NO_WORDS, SILENCE } from '../routing/client-command.ts';
 import type { ReceivedCommand } from '../routing/client-keys.ts';
-import { claimWithoutLeader, orderingOf, sequencingOf } from '../routing/command-ordering.ts';
+import {
+  claimWithoutLeader,
+  mustRunAlone,
+  orderingOf,
+  sequencingOf,
+} from '../routing/command-ordering.ts';
 import { isInstantRead } from '../routing/instant-reads.ts';
 import { recordReply } from '../routing/recorded-call.ts';
 import { callsOf } from '../session/counters.ts';
@@ -373,6 +378,9 @@ export class Pipeline {
     }
     const sequencing = sequencingOf(spec, args, ordering);
     const isPlain = sequencing === 'plain' && !keyspace.isLinearizable;
+    if (sequencing === 'unsequenced' && !this.#dependencies.session.isKvorumClient) {
+      if (mustRunAlone(spec, args, keyspace.isLinearizable)) return 'barrier';
+    }
     if (sequencing === 'unsequenced' || (isPlain && !this.#order.isSequencing)) {
       return isMessage(spec) ? 'ordered-message' : claimWithoutLeader(spec, args);
     }

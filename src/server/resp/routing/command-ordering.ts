@@ -65,10 +65,15 @@ export function orderingOf(command: ServerCommand, args: readonly Buffer[]): Ord
   return name === 'set' && args.length > 3 ? orderingOfSet(args) : ordering;
 }
 
-function orderingOfSet(args: readonly Buffer[]): Ordering | undefined {
-  const options = args.slice(3).map((word) => {
+/** Returns the words behind a key and its value, in lower case. */
+function optionsOf(args: readonly Buffer[]): string[] {
+  return args.slice(3).map((word) => {
     return word.length > OPTION_BYTES_MAX ? '' : word.toString('latin1').toLowerCase();
   });
+}
+
+function orderingOfSet(args: readonly Buffer[]): Ordering | undefined {
+  const options = optionsOf(args);
   if (options.some((option) => routesItself(option, args))) return undefined;
   return options.some((option) => DEPENDENT_OPTIONS.includes(option)) ? 'leader' : 'optional';
 }
@@ -95,6 +100,17 @@ export function sequencingOf(
     return isLarge ? 'barrier' : 'sequenced';
   }
   return flags.includes('readonly') ? 'unsequenced' : 'barrier';
+}
+
+/** Whether an unsequenced command on a key is not plain, so that nothing may run beside it. */
+export function mustRunAlone(
+  command: ServerCommand,
+  args: readonly Buffer[],
+  isLinearizable: boolean,
+): boolean {
+  const { name } = command;
+  if (name === 'kv.del' || (isLinearizable && usesKeys(command))) return true;
+  return name === 'kv.put' && optionsOf(args).includes('if');
 }
 
 /** Returns the claim of a command that does not keep its order by going to the leader. */

@@ -64,6 +64,11 @@ export interface Session extends Listener, TransactionState {
    * understands MOVED.
    */
   isClusterAware: boolean;
+  /**
+   * Whether the client has sent KV.CLUSTER. The TypeScript client spreads its calls over the nodes
+   * by key, so its KV commands would pay for an order across keys without getting it.
+   */
+  isKvorumClient: boolean;
   /** Detects a cluster client that routes by slot without having sent a cluster command. */
   readonly clientDetector: ClusterClientDetector;
   /**
@@ -165,6 +170,7 @@ export function newSession(
     tracking: undefined,
     afterReplies: runAtOnce,
     isClusterAware: false,
+    isKvorumClient: false,
     clientDetector: new ClusterClientDetector(),
     isAlone: false,
     movedFrom: new Set(),
