@@ -45,7 +45,7 @@ const FIRST_VOTERS = [0, 1, 2].map((member): Voter => ({ member, birth: UNKNOWN 
 
 export async function runConsensusModel(seed: number, code: ConsensusCode): Promise<ConsensusRun> {
   const world = new ConsensusWorld(seed, code);
-  while (world.fault === undefined && (await world.events.step(RUN_MS * 1_000)));
+  await world.events.runUntil(() => world.fault !== undefined, RUN_MS * 1_000);
   return { fault: world.fault, epochs: world.decided.size };
 }
 

@@ -1,8 +1,10 @@
 // A growing array of bytes: the contents of a simulated file. Holes read as zeros, as on a real
 // disk.
 
+const EMPTY = Buffer.alloc(0);
+
 export class SimBytes {
-  #bytes = Buffer.alloc(0);
+  #bytes = EMPTY;
   #length = 0;
 
   get length(): number {
@@ -19,7 +21,7 @@ export class SimBytes {
     const end = Math.max(this.#length, offset + bytes.length);
     if (end > this.#bytes.length) {
       const larger = Buffer.alloc(Math.max(end, this.#bytes.length * 2));
-      this.#bytes.copy(larger, 0, 0, this.#length);
+      larger.set(this.#bytes);
       this.#bytes = larger;
     }
     this.#bytes.set(bytes, offset);
@@ -28,7 +30,7 @@ export class SimBytes {
 
   truncate(length: number): void {
     if (length < this.#length) this.#bytes.fill(0, length, this.#length);
-    else this.write(length, Buffer.alloc(0));
+    else this.write(length, EMPTY);
     this.#length = length;
   }
 
@@ -50,6 +52,6 @@ export class SimBytes {
  */
 function copyInOwnMemory(bytes: Buffer): Buffer {
   const copy = Buffer.allocUnsafeSlow(bytes.length);
-  bytes.copy(copy);
+  copy.set(bytes);
   return copy;
 }

@@ -111,12 +111,30 @@ export class SimEvents {
   }
 
   /**
-   * Runs the next event if it is due by `limitUs`; returns false if no event is due. Errors of the
-   * event are thrown with its time and label.
+   * Runs events until `isDone()`, which is checked before each event. Returns false if no further
+   * event is due by `limitUs`. Errors of an event are thrown with its time and label.
    */
-  async step(limitUs: number): Promise<boolean> {
-    const event = this.#takeNext(limitUs);
-    if (event === undefined) return false;
+  async runUntil(isDone: () => boolean, limitUs: number): Promise<boolean> {
+    // The loop must run in promise jobs, because a `nextTick` callback that is scheduled from
+    // outside would run before the pending jobs.
+    await new Promise(afterEventLoopTick);
+    while (!isDone()) {
+      const event = this.#takeNext(limitUs);
+      if (event === undefined) return false;
+      this.#fire(event);
+      this.#steps += 1;
+      await new Promise(this.#steps % STEPS_PER_TICK === 0 ? afterEventLoopTick : afterPromiseJobs);
+      this.#isInEvent = false;
+    }
+    return true;
+  }
+
+  /** Advances the time at the end of a run. No event may be due before `us`. */
+  skipTo(us: number): void {
+    this.#nowUs = Math.max(this.#nowUs, us);
+  }
+
+  #fire(event: SimEvent): void {
     const atUs = Math.max(event.atUs, this.#nowUs);
     this.onAdvance?.(atUs / 1000);
     this.#nowUs = atUs;
@@ -129,15 +147,6 @@ export class SimEvents {
       const where = `at ${this.nowMs} ms, in "${event.label}"`;
       throw new Error(`${where}: ${messageOf(error)}`, { cause: error });
     }
-    this.#steps += 1;
-    await (this.#steps % STEPS_PER_TICK === 0 ? yieldToEventLoop() : drainPromiseJobs());
-    this.#isInEvent = false;
-    return true;
-  }
-
-  /** Advances the time at the end of a run. No event may be due before `us`. */
-  skipTo(us: number): void {
-    this.#nowUs = Math.max(this.#nowUs, us);
   }
 
   #takeNext(limitUs: number): SimEvent | undefined {
@@ -150,17 +159,13 @@ export class SimEvents {
   }
 }
 
-/** Resolves when no promise job is left to run. */
-async function drainPromiseJobs(): Promise<void> {
-  // Enter a promise job first, because a `nextTick` callback scheduled from outside would run
-  // before the pending jobs.
-  await undefined;
-  await new Promise((resolve) => process.nextTick(resolve));
+function afterPromiseJobs(resume: (value?: undefined) => void): void {
+  process.nextTick(resume);
 }
 
-/** Resolves after the real event loop has completed a tick, which also drains all promise jobs. */
-export function yieldToEventLoop(): Promise<void> {
-  return new Promise((resolve) => setImmediate(resolve));
+/** A tick of the real event loop also drains all promise jobs. */
+function afterEventLoopTick(resume: (value?: undefined) => void): void {
+  setImmediate(resume);
 }
 
 function isBefore(one: SimEvent, other: SimEvent): boolean {

@@ -13,7 +13,7 @@
 
 import { assert } from '../../src/base/assert.ts';
 import type { MaybePromise } from '../../src/base/maybe-promise.ts';
-import { SimEvents, yieldToEventLoop } from './sim-events.ts';
+import { SimEvents } from './sim-events.ts';
 import { type LogLine, SimMachine } from './sim-machine.ts';
 import { SimNetwork } from './sim-network.ts';
 import { SimRandom } from './sim-random.ts';
@@ -106,7 +106,7 @@ export class SimWorld {
   runFor(ms: number): Promise<void> {
     const endUs = this.#events.nowUs + Math.ceil(ms * 1000);
     return this.#run(async () => {
-      while (await this.#events.step(endUs));
+      await this.#events.runUntil(() => false, endUs);
       this.#events.skipTo(endUs);
     });
   }
@@ -133,11 +133,9 @@ export class SimWorld {
   runUntil(condition: () => boolean, withinMs = SETTLE_MS_MAX): Promise<void> {
     const limitUs = this.#events.nowUs + Math.ceil(withinMs * 1000);
     return this.#run(async () => {
-      while (!condition()) {
-        if (await this.#events.step(limitUs)) continue;
-        const where = `seed ${this.seed}, ${this.nowMs} ms`;
-        throw new Error(`${where}: what was waited for did not happen within ${withinMs} ms`);
-      }
+      if (await this.#events.runUntil(condition, limitUs)) return;
+      const where = `seed ${this.seed}, ${this.nowMs} ms`;
+      throw new Error(`${where}: what was waited for did not happen within ${withinMs} ms`);
     });
   }
 
@@ -167,7 +165,6 @@ export class SimWorld {
     assert(!this.#isRunning, 'the world is not already running; inside a run, use sleep()');
     this.#isRunning = true;
     try {
-      await yieldToEventLoop();
       await body();
     } finally {
       this.#isRunning = false;

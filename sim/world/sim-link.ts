@@ -39,7 +39,7 @@ export const QUIET_LINK: LinkQuality = {
 
 export class SimLink {
   /** This link's overrides of the network's default quality. */
-  overrides: Partial<LinkQuality> = {};
+  overrides: Partial<LinkQuality> | undefined;
   isCut = false;
   #lastArrivalMs = 0;
 

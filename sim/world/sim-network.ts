@@ -27,7 +27,8 @@ export class SimNetwork implements Carrier {
   readonly #events: SimEvents;
   readonly #random: SimRandom;
   readonly #endpoints = new Map<Address, SimEndpoint>();
-  readonly #links = new Map<string, SimLink>();
+  /** The links by sender and receiver. */
+  readonly #links = new Map<string, Map<string, SimLink>>();
   readonly #isolated = new Set<string>();
   /** Called with every frame that is sent, even if it gets lost. */
   onFrame: ((from: string, to: string, frame: Buffer) => void) | undefined;
@@ -98,9 +99,9 @@ export class SimNetwork implements Carrier {
 
   /** Restores all cut links and removes all quality overrides. */
   healAll(): void {
-    for (const link of this.#links.values()) {
+    for (const link of this.#links.values().flatMap((links) => links.values())) {
       link.isCut = false;
-      link.overrides = {};
+      link.overrides = undefined;
     }
     this.#isolated.clear();
     this.#events.note('heal all');
@@ -228,15 +229,19 @@ export class SimNetwork implements Carrier {
   }
 
   #qualityOf(link: SimLink): LinkQuality {
-    return { ...this.#quality, ...link.overrides };
+    return link.overrides === undefined ? this.#quality : { ...this.#quality, ...link.overrides };
   }
 
   #link(from: string, to: string): SimLink {
-    const name = `${from}>${to}`;
-    let link = this.#links.get(name);
+    let links = this.#links.get(from);
+    if (links === undefined) {
+      links = new Map();
+      this.#links.set(from, links);
+    }
+    let link = links.get(to);
     if (link === undefined) {
       link = new SimLink();
-      this.#links.set(name, link);
+      links.set(to, link);
     }
     return link;
   }
