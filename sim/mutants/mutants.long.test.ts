@@ -7,10 +7,17 @@ import { availableParallelism } from 'node:os';
 import { describe, it, test } from 'node:test';
 import { isThorough } from '../../test/support/inputs/test-repeats.ts';
 import { huntMutant, isKilledBy } from '../runs/mutant-hunt.ts';
+import { hasChangedAround, hasTestChanged } from './declarations.ts';
 import { describeKiller, KILLERS_FILE, type Killer, parseKillers, readKillers } from './killers.ts';
 import type { Mutant } from './mutant.ts';
 import { MUTANTS } from './mutants.ts';
-import { currentSelection, filesWithString, isRedefined, reasonToTry } from './selection.ts';
+import {
+  currentSelection,
+  filesWithString,
+  isRedefined,
+  readVersions,
+  reasonToTry,
+} from './selection.ts';
 
 const KILLERS = readKillers();
 const SEEDS_MAX = 120;
@@ -24,7 +31,7 @@ const selected = MUTANTS.flatMap((mutant) => {
   if (killer === undefined) return [];
   const hasNewKiller = identifyKiller(killer) !== identifyKiller(baseKillers.get(name));
   const hasNewDefinition = submission !== undefined && isRedefined(name, submission);
-  const files = filesOf(mutant, killer);
+  const files = [...findMutatedFiles(mutant), ...findDetectingFiles(killer)];
   const reason = reasonToTry({ name, files, hasNewKiller, hasNewDefinition }, submission);
   return reason === undefined ? [] : [{ mutant, killer, reason }];
 });
@@ -58,8 +65,15 @@ function identifyKiller(killer: Killer | undefined): string | undefined {
   return killer && ('test' in killer ? killer.test : describeKiller(killer));
 }
 
-/** Returns the mutated file and the files that detect the mutant. */
-function filesOf(mutant: Mutant, killer: Killer): string[] {
-  const detecting = 'test' in killer ? [killer.file] : filesWithString(`${killer.oracle}:`);
-  return [mutant.file, ...detecting];
+/** The mutated file counts only if the mutated declaration has changed. */
+function findMutatedFiles({ file, text }: Mutant): string[] {
+  const versions = readVersions(file, submission);
+  return versions && hasChangedAround(text, versions) ? [file] : [];
+}
+
+/** The file of a test counts only if the test, or code that it may use, has changed. */
+function findDetectingFiles(killer: Killer): string[] {
+  if ('seed' in killer) return filesWithString(`${killer.oracle}:`);
+  const versions = readVersions(killer.file, submission);
+  return versions && hasTestChanged(killer.test, versions) ? [killer.file] : [];
 }

@@ -1,4 +1,4 @@
-// Selects the mutants and canaries that a run tries: those that depend on a file of the submission,
+// Selects the mutants and canaries that a run tries: those that depend on code of the submission,
 // and a rotating share of all others. The release suite tries all.
 //
 // The rotation needs no stored state. Each name hashes to one of 1,000 positions, and the nth
@@ -9,6 +9,7 @@
 import { globSync, readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { crc32 } from 'node:zlib';
+import type { Versions } from './declarations.ts';
 import { findSubmission, type Submission } from './submission.ts';
 
 export const ROTATION_COMMITS = 1_000;
@@ -62,6 +63,15 @@ export function isRedefined(
     const entry = findEntry(name, readFileSync(`${ROOT}/${file}`, 'utf8'));
     return entry === undefined || entry !== findEntry(name, submission.readBaseFile(file) ?? '');
   });
+}
+
+/** Returns both versions of a file, or undefined if the submission does not change the file. */
+export function readVersions(
+  file: string,
+  submission: Submission | undefined,
+): Versions | undefined {
+  if (!submission?.files.has(file)) return undefined;
+  return { before: submission.readBaseFile(file), after: readFileSync(`${ROOT}/${file}`, 'utf8') };
 }
 
 /** Returns the object literal with this name. Its path is left out, because a move changes it. */

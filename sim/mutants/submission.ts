@@ -44,7 +44,12 @@ export function findSubmission(wanted: string | undefined, root = ROOT): Submiss
   const size = `${headCount - baseCount} commits and ${files.size} files`;
   const description = `${size} since ${commit.slice(0, 8)}, ${reason}`;
   const basePaths = findBasePaths(git, commit);
-  const readBaseFile = (file: string) => git('show', `${commit}:${basePaths.get(file) ?? file}`);
+  const baseFiles = new Map<string, string | undefined>();
+  const readBaseFile = (file: string) => {
+    const path = basePaths.get(file) ?? file;
+    if (!baseFiles.has(path)) baseFiles.set(path, git('show', `${commit}:${path}`));
+    return baseFiles.get(path);
+  };
   return { description, baseCount, headCount, files, readBaseFile };
 }
 
@@ -88,15 +93,19 @@ function findChangedFiles(git: Git, base: string): Set<string> {
   for (const patch of patches ?? []) {
     const [, file, lines = ''] = /^\+\+\+ (.*)\n@@.*\n([\s\S]*)/m.exec(patch) ?? [];
     if (file === undefined || file === '/dev/null') continue;
-    if (extractCode(lines, '-') !== extractCode(lines, '+')) files.add(file);
+    if (extractSide(lines, '-') !== extractSide(lines, '+')) files.add(file);
   }
   return files;
 }
 
-/** Returns the old or new side of a patch, without imports, comments and empty lines. */
-function extractCode(patch: string, side: '-' | '+'): string {
+/** Returns the code of the old or new side of a patch. */
+function extractSide(patch: string, side: '-' | '+'): string {
   const lines = patch.split('\n').filter((line) => line[0] === ' ' || line[0] === side);
-  const source = lines.map((line) => line.slice(1)).join('\n');
+  return extractCode(lines.map((line) => line.slice(1)).join('\n'));
+}
+
+/** Returns the source without imports, comments and empty lines. */
+export function extractCode(source: string): string {
   return source.replace(IMPORT, '').replace(COMMENT_LINE, '').replace(/\n+/g, '\n').trim();
 }
 
