@@ -5,7 +5,13 @@
 export const SIMULATION_FLAGS = [
   '--single-threaded-gc',
   '--min-semi-space-size=32',
-  '--initial-old-space-size=256',
+  '--initial-old-space-size=512',
+  '--no-incremental-marking',
+  '--no-memory-reducer',
+  // Otherwise the buffers of every few simulated nodes cause a full collection.
+  '--external-memory-accounted-in-global-limit',
+  // Later test files of a process need the same functions again.
+  '--no-flush-bytecode',
   // Most functions run too briefly to repay their optimization.
   '--invocation-count-for-maglev=1000',
   '--invocation-count-for-turbofan=30000',

@@ -1,6 +1,7 @@
 // Lists the test files of a suite, and decides which of them share a process.
 
 import { readdirSync, readFileSync } from 'node:fs';
+import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { ROOT } from './checkout.js';
 
@@ -14,11 +15,8 @@ const ISOLATED = /^(test(?!\/differential)|bench|src\/(host|cli|client|merge))\/
 /** Top-level hooks, mocks other than `t.mock` and the allocation guard affect a whole process. */
 const PROCESS_WIDE =
   /^(before|after)(Each)?\(|^import .*\bmock\b.* 'node:test'|refuseLargeAllocations/m;
-/**
- * The number of files in a process, by suite: large enough to amortize loading and compiling the
- * product, and small enough to keep all processors busy and the clusters of all files in memory.
- */
-const FILES_PER_PROCESS = { long: 10, quick: 50 };
+/** A long file takes about this many times as long as a quick file. */
+const LONG_FILE_WEIGHT = 8;
 /** Tests that use only simulated time or no time at all. */
 const SIMULATED = new RegExp(
   '^(sim|test/tidy|src/(base|causality|consensus|datatypes|membership|node|protocol|raft|' +
@@ -26,7 +24,7 @@ const SIMULATED = new RegExp(
 );
 /** Marks the exceptions among them: tests with an outside program or with the real clock. */
 const REAL_TIME = /^import .*\/(tools|node-clock|test-context)\.ts';$/m;
-/** This file takes longest, so it has its own process and starts first. */
+/** This file spreads its work over all cores, so it comes last, when cores become idle. */
 export const MUTANTS_FILE = 'sim/mutants/mutants.long.test.ts';
 /** These files keep all cores busy by themselves, and would miss deadlines beside other nodes. */
 const RUNS_ALONE = /^test\/(upgrade\/upgrade|cluster\/command-cost|cli\/import-export)\./;
@@ -79,20 +77,37 @@ export function sortByLoad(files) {
 }
 
 /**
- * Groups files into jobs, each of which is one process. Most files spend much of their time on
- * loading and compiling the product, so neighbours share a process. The long jobs come first, so
- * that the processors finish at about the same time.
+ * Groups files into jobs, each of which is one process. A simulation runs about three times as fast
+ * once V8 has optimized the product, so the files that may share a process get only one for each
+ * core. The long jobs come first, so that the cores finish at about the same time.
  */
 export function groupIntoJobs(files) {
-  const jobs = ['release', 'long', 'quick'].flatMap((suite) => {
-    const ofSuite = files.filter((file) => suiteOf(file) === suite && file !== MUTANTS_FILE);
-    const shared = ofSuite.filter(mayShareProcess);
-    const single = ofSuite.filter((file) => !shared.includes(file));
-    const groups = [];
-    while (shared.length > 0) groups.push(shared.splice(0, FILES_PER_PROCESS[suite]));
-    return [...groups, ...single.map((file) => [file])];
-  });
-  return files.includes(MUTANTS_FILE) ? [[MUTANTS_FILE], ...jobs] : jobs;
+  const others = files.filter((file) => file !== MUTANTS_FILE);
+  const shared = others.filter(mayShareProcess);
+  const singleJobsOf = (suite) => {
+    const single = others.filter((file) => suiteOf(file) === suite && !shared.includes(file));
+    return single.map((file) => [file]);
+  };
+  return [
+    ...singleJobsOf('release'),
+    ...splitEvenly(shared, availableParallelism()),
+    ...singleJobsOf('long'),
+    ...singleJobsOf('quick'),
+    ...(files.includes(MUTANTS_FILE) ? [[MUTANTS_FILE]] : []),
+  ];
+}
+
+/** Splits files into at most `count` groups of neighbours, with about the same amount of work. */
+function splitEvenly(files, count) {
+  const weightOf = (file) => (suiteOf(file) === 'long' ? LONG_FILE_WEIGHT : 1);
+  const total = files.reduce((sum, file) => sum + weightOf(file), 0);
+  const groups = Array.from({ length: count }, () => []);
+  let weight = 0;
+  for (const file of files) {
+    groups[Math.floor((weight * count) / total)].push(file);
+    weight += weightOf(file);
+  }
+  return groups.filter((group) => group.length > 0);
 }
 
 /** Groups the files of one shape into jobs. Release files start their own clusters. */

@@ -69,7 +69,7 @@ export function runJob(files, { inBackground = false, shape } = {}) {
       failed: Math.max(failed + cancelled, isOk ? 0 : 1),
       skipped: skipped + todo,
       output: run.output.replace(TOTALS, '') + ending,
-      times: isSplit ? splitTimes(byFile, cpuMs) : [whole],
+      times: isSplit ? listTimes(byFile) : [whole],
     };
   });
 }
@@ -90,12 +90,12 @@ export function runCheck(name, args, { inBackground = false, program } = {}) {
   });
 }
 
-/** Splits the processor time of a shared process among its files, in proportion to wall time. */
-function splitTimes(byFile, cpuMs) {
-  const totalMs = Object.values(byFile).reduce((sum, { ms }) => sum + ms, 0);
-  return Object.entries(byFile).map(([file, { isOk, ms }]) => {
-    return { name: relative(ROOT, file), isOk, ms, cpuMs: (cpuMs * ms) / totalMs };
-  });
+/** In a shared process, the processor time of the first file includes the loading of all files. */
+function listTimes(byFile) {
+  return Object.entries(byFile).map(([file, result]) => ({
+    name: relative(ROOT, file),
+    ...result,
+  }));
 }
 
 async function runProcess(args, { directory, inBackground, timeout, env, program = runtime() }) {

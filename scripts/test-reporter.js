@@ -1,5 +1,5 @@
 // A reporter for node:test that writes one line of JSON for scripts/test-job.js: the totals and the
-// processor time of the process, and the result and the milliseconds of the tests of each file.
+// processor time of the process, and the result and the times of the tests of each file.
 
 import { readIfThere } from './checkout.js';
 
@@ -8,10 +8,16 @@ const MS_PER_CLOCK_TICK = 10;
 
 export default async function* report(events) {
   const byFile = {};
+  let countedMs = 0;
   for await (const { type, data } of events) {
     if ((type === 'test:pass' || type === 'test:fail') && data.nesting === 0) {
-      const { ms = 0, isOk = true } = byFile[data.file] ?? {};
-      byFile[data.file] = { ms: ms + data.details.duration_ms, isOk: isOk && type === 'test:pass' };
+      byFile[data.file] ??= { isOk: true, ms: 0, cpuMs: 0 };
+      const result = byFile[data.file];
+      const usedMs = ownMs() + childrenMs();
+      result.isOk &&= type === 'test:pass';
+      result.ms += data.details.duration_ms;
+      result.cpuMs += usedMs - countedMs;
+      countedMs = usedMs;
     }
     if (type === 'test:summary') {
       yield `${JSON.stringify({ counts: data.counts, cpuMs: ownMs() + childrenMs(), byFile })}\n`;
