@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { actorOf } from '../causality/dot.ts';
 import { EMPTY_OBJECT, type ObjectVersion, writeSibling } from '../causality/siblings.ts';
+import { COPIES_MAX } from '../protocol/keyspace.ts';
 import {
   fromAny,
   type MemberLocations,
@@ -42,6 +43,21 @@ for (const [w, asked, answers, states] of WRITES) {
     assert.equal(quorum.isEverywhere(), answers === '+'.repeat(asked));
   });
 }
+
+test('a write of a migrating slot counts every holder, with the greatest N', () => {
+  for (const movedCount of [1, 2, COPIES_MAX]) {
+    const holders = Array.from({ length: COPIES_MAX + movedCount }, (_, member) => member);
+    const sides = [holders.slice(0, COPIES_MAX), holders.slice(movedCount)];
+    const need = sides.map((among) => ({ needed: COPIES_MAX, among }));
+    const quorum = new WriteQuorum(need, holders, HERE, true);
+    for (const member of holders) {
+      assert.equal(quorum.state(), 'waiting');
+      quorum.addAck(member);
+    }
+    assert.equal(quorum.state(), 'reached');
+    assert.ok(quorum.isComplete() && quorum.isEverywhere());
+  }
+});
 
 test('acknowledging fallbacks are listed after acknowledging primaries', () => {
   const quorum = new WriteQuorum(fromAny(2), [5, 6, 7], HERE, true);

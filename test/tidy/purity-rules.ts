@@ -20,7 +20,6 @@ const PURE: readonly string[] = [
   'src/leader/balancing/leader-policy.ts',
   'src/leader/balancing/transfer-damper.ts',
   'src/ring/',
-  'src/base/bit-count.ts',
   'src/base/lz4.ts',
   'src/base/size-text.ts',
   'src/merge/canonical-json.ts',

@@ -6,13 +6,13 @@ export const QUORUM_MUTANTS: readonly Mutant[] = [
   {
     name: 'one copy less than W is enough',
     file: 'src/replication/quorum/write-quorum.ts',
-    text: 'isReached &&= countBits(this.#held & mask) >= share.needed;',
-    becomes: 'isReached &&= countBits(this.#held & mask) >= share.needed - 1;',
+    text: 'isReached &&= this.#count(share, isDurable) >= share.needed;',
+    becomes: 'isReached &&= this.#count(share, isDurable) >= share.needed - 1;',
   },
   {
     name: 'W copies on fallbacks alone are enough',
     file: 'src/replication/quorum/write-quorum.ts',
-    text: 'let isReached = this.#acked !== 0 || !this.#needsPrimary;',
+    text: 'let isReached = this.#copies.some(isStored) || !this.#needsPrimary;',
     becomes: 'let isReached = true;',
     faultProfile: ['hasStalledDisks', 'hasPowerCuts', 'hasCrashes'],
     nodes: 5,

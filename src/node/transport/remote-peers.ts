@@ -254,6 +254,12 @@ export class RemotePeers implements Peers, Receiver {
   }
 
   requestThrough(members: readonly MemberIndex[], call: RelayableCall): void {
+    if (members.length > COPIES_MAX) {
+      // A migrating slot has its old and its new primaries.
+      this.requestThrough(members.slice(0, COPIES_MAX), call);
+      this.requestThrough(members.slice(COPIES_MAX), call);
+      return;
+    }
     const { map, clock } = this.#dependencies;
     const alive = members.filter((member) => map.isAlive(member));
     const { detector } = map.gossip;

@@ -19,7 +19,6 @@
 // acknowledged write that a primary coordinated, whatever hints are still to be delivered. Purge
 // watermarks and closed incarnations (causality/pruning.ts) depend on this.
 
-import { countBits } from '../../base/bit-count.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import {
   countsTowardShare,
@@ -31,24 +30,26 @@ import {
 
 const NO_MEMBERS: readonly MemberIndex[] = [];
 
+/**
+ * What is known about the copy for one primary. `absent`: the primary has not stored the write, but
+ * a fallback still may. `hinted`: a fallback has stored it. `failed`: neither will do so in time.
+ */
+type CopyState = 'awaited' | 'absent' | 'stored' | 'hinted' | 'failed';
+
+const isStored = (copy: CopyState) => copy === 'stored';
+const isDurable = (copy: CopyState) => copy === 'stored' || copy === 'hinted';
+const isUndecided = (copy: CopyState) => copy === 'awaited' || copy === 'absent';
+const mayBeStored = (copy: CopyState) => copy === 'stored' || copy === 'awaited';
+const mayBeDurable = (copy: CopyState) => copy !== 'failed';
+
 export class WriteQuorum {
   readonly #need: QuorumRequirement;
   readonly #primaries: readonly MemberIndex[];
   readonly #locations: MemberLocations;
   /** Whether copies on fallbacks alone are not enough; see the invariant above. */
   readonly #needsPrimary: boolean;
-  /** A bitmask with the bits of all primaries set. */
-  readonly #allBits: number;
-  /**
-   * Bitmasks over the indexes of #primaries. #held: the primary, or a fallback for it, has a
-   * durable copy. #failed: neither will have a copy in time.
-   */
-  #held = 0;
-  #failed = 0;
-  /** Bitmask of the primaries that have a durable copy themselves; a subset of #held. */
-  #acked = 0;
-  /** Bitmask of the primaries that did not store the write themselves, and never will. */
-  #absent = 0;
+  /** The state of the copy for each of #primaries. */
+  readonly #copies: CopyState[];
   /**
    * The fallback of each primary, by index. Allocated on first use, because few writes need
    * fallbacks.
@@ -65,7 +66,7 @@ export class WriteQuorum {
     this.#primaries = primaries;
     this.#locations = locations;
     this.#needsPrimary = needsPrimary;
-    this.#allBits = -1 >>> (32 - primaries.length);
+    this.#copies = primaries.map(() => 'awaited');
   }
 
   /**
@@ -73,15 +74,16 @@ export class WriteQuorum {
    * no longer be met.
    */
   state(): 'waiting' | 'reached' | 'impossible' {
-    let isReached = this.#acked !== 0 || !this.#needsPrimary;
+    let isReached = this.#copies.some(isStored) || !this.#needsPrimary;
     let isImpossible = this.isComplete();
     for (const share of this.#need) {
-      const mask = this.#bitsOf(share);
       // During a slot migration, both the old and the new primaries must include a node with a
       // copy.
-      if (share.among !== undefined && this.#needsPrimary) isReached &&= (this.#acked & mask) !== 0;
-      isReached &&= countBits(this.#held & mask) >= share.needed;
-      isImpossible ||= countBits(mask & ~this.#failed) < share.needed;
+      if (share.among !== undefined && this.#needsPrimary) {
+        isReached &&= this.#count(share, isStored) > 0;
+      }
+      isReached &&= this.#count(share, isDurable) >= share.needed;
+      isImpossible ||= this.#count(share, mayBeDurable) < share.needed;
     }
     return isReached ? 'reached' : isImpossible ? 'impossible' : 'waiting';
   }
@@ -91,26 +93,24 @@ export class WriteQuorum {
    * addFallback() and addFailure().
    */
   addAck(member: MemberIndex): void {
-    const bit = this.#bitOf(member);
-    this.#acked |= bit;
-    this.#held |= bit;
+    this.#record(member, 'stored');
   }
 
   /** Records that `fallback` has a durable copy, with a hint for `primary`. */
   addFallback(primary: MemberIndex, fallback: MemberIndex): void {
     this.#fallbacks ??= [];
     this.#fallbacks[this.#primaries.indexOf(primary)] = fallback;
-    this.#held |= this.#bitOf(primary);
+    this.#record(primary, 'hinted');
   }
 
   /** Records that neither the primary nor a fallback for it will have a copy in time. */
   addFailure(member: MemberIndex): void {
-    this.#failed |= this.#bitOf(member);
+    this.#record(member, 'failed');
   }
 
   /** Records that the primary did not store the write. A fallback may still store it instead. */
   recordAbsent(primary: MemberIndex): void {
-    this.#absent |= this.#bitOf(primary);
+    this.#record(primary, 'absent');
   }
 
   /**
@@ -119,17 +119,15 @@ export class WriteQuorum {
    */
   canSucceedWithoutFallbacks(): boolean {
     if (this.#fallbacks === undefined) return false;
-    const possible = this.#acked | ~(this.#held | this.#failed | this.#absent);
     return this.#need.some((share) => {
-      const mask = this.#bitsOf(share);
       const { needed } = share;
-      return countBits(this.#acked & mask) < needed && countBits(possible & mask) >= needed;
+      return this.#count(share, isStored) < needed && this.#count(share, mayBeStored) >= needed;
     });
   }
 
   /** Members with a durable copy: primaries in order of preference, then fallbacks. */
   get acked(): readonly MemberIndex[] {
-    const held = this.#primaries.filter((_, index) => (this.#acked & (1 << index)) !== 0);
+    const held = this.#primaries.filter((_, index) => this.#copies[index] === 'stored');
     return this.#fallbacks === undefined ? held : [...held, ...this.fallbacks];
   }
 
@@ -139,38 +137,41 @@ export class WriteQuorum {
 
   /** Whether every primary itself has a durable copy. */
   isEverywhere(): boolean {
-    return this.#acked === this.#allBits;
+    return this.#copies.every(isStored);
   }
 
   /** Returns the received and required acknowledgement counts of the first unmet quorum share. */
   progress(): Progress {
     const counts = this.#need.map((share) => {
-      return { ...share, got: countBits(this.#held & this.#bitsOf(share)) };
+      return { ...share, got: this.#count(share, isDurable) };
     });
     return counts.find(({ needed, got }) => got < needed) ?? (counts[0] as Progress);
   }
 
   /** Whether the response for `primary` is the only response outstanding. */
   waitsOnlyFor(primary: MemberIndex): boolean {
-    return (this.#allBits & ~(this.#held | this.#failed)) === this.#bitOf(primary);
+    const first = this.#copies.findIndex(isUndecided);
+    const last = this.#copies.findLastIndex(isUndecided);
+    return first === last && this.#primaries[first] === primary;
   }
 
   /** Whether every primary has an outcome, either success or failure. */
   isComplete(): boolean {
-    return (this.#held | this.#failed) === this.#allBits;
+    return !this.#copies.some(isUndecided);
   }
 
-  #bitOf(member: MemberIndex): number {
-    return 1 << this.#primaries.indexOf(member);
+  #record(primary: MemberIndex, copy: CopyState): void {
+    this.#copies[this.#primaries.indexOf(primary)] = copy;
   }
 
-  /** Returns the bitmask of the primaries that count toward the share. */
-  #bitsOf(share: Share): number {
-    if (share.dataCenter === undefined && share.among === undefined) return this.#allBits;
-    let mask = 0;
-    for (const member of this.#primaries) {
-      if (countsTowardShare(share, this.#locations, member)) mask |= this.#bitOf(member);
+  /** Counts the primaries of the share whose copies pass the test. */
+  #count(share: Share, test: (copy: CopyState) => boolean): number {
+    let count = 0;
+    for (let index = 0; index < this.#primaries.length; index++) {
+      const primary = this.#primaries[index] as MemberIndex;
+      const copy = this.#copies[index] as CopyState;
+      if (test(copy) && countsTowardShare(share, this.#locations, primary)) count += 1;
     }
-    return mask;
+    return count;
   }
 }
