@@ -467,6 +467,7 @@ export class Node implements Store {
   async close(): Promise<void> {
     this.#intents.close();
     this.#sweeper.close();
+    this.plain.hotKeys.close();
     this.#context.fieldExpirer.close();
     await this.#log.stop();
     this.#gossip.leave();

@@ -69,7 +69,8 @@ for (const size of [3, 6]) {
     await t.test('MGET reads few values at once that are too large for a batch', async (t) => {
       const key = s.keysWhere((primaries) => size === 3 || !primaries.includes('n1'))[0] as string;
       const large = '.'.repeat(1_100 * 1024);
-      await send([['SET', key, large]]);
+      const keys = Array.from({ length: 8 }, (_, i) => `{${key}}${i}`);
+      for (const each of keys) await send([['SET', each, large]]);
       const get = node.get.bind(node);
       let open = 0;
       let openMax = 0;
@@ -79,7 +80,7 @@ for (const size of [3, 6]) {
         open -= 1;
         return outcome;
       });
-      const [reply] = await send([['MGET', ...repeat(8, key)]]);
+      const [reply] = await send([['MGET', ...keys]]);
       ok(reply === repeat(8, large).join());
       equal(openMax, 4);
     });

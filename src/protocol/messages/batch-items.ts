@@ -30,6 +30,7 @@ export class BatchItems {
   #buffer = Buffer.allocUnsafe(INITIAL_BUFFER_BYTES);
   #length = 0;
   #count = 0;
+  #lastOffset = 0;
 
   /**
    * Returns an empty instance from the pool. The owner calls release() when nothing reads the items
@@ -97,7 +98,36 @@ export class BatchItems {
     buffer[start + 6] = length >>> 8;
     buffer[start + 7] = length;
     this.#length = end;
+    this.#lastOffset = start;
     this.#count += 1;
+  }
+
+  /** The offset of the item that end() has just added. The next three methods use that item too. */
+  get lastOffset(): number {
+    return this.#lastOffset;
+  }
+
+  /** The slot is a hash of the key already, and the last byte separates most keys of a slot. */
+  hashLastKey(): number {
+    const buffer = this.#buffer;
+    const start = this.#lastOffset;
+    const keyEnd = start + HEAD_BYTES + buffer.readUInt16BE(start + 2);
+    return buffer.readUInt16BE(start) + (buffer[keyEnd - 1] as number);
+  }
+
+  /** Whether the item at `offset` has the same slot, key and bytes as the last item. */
+  lastEquals(offset: number): boolean {
+    const buffer = this.#buffer;
+    const start = this.#lastOffset;
+    for (let i = 0; start + i < this.#length; i++) {
+      if (buffer[offset + i] !== buffer[start + i]) return false;
+    }
+    return true;
+  }
+
+  removeLast(): void {
+    this.#length = this.#lastOffset;
+    this.#count -= 1;
   }
 
   #grow(bytes: number): void {

@@ -1,10 +1,14 @@
 // Encodes a batch of reads from a node that has no copy of the keys (`read-many`), and the entries
 // of the reply (`read-copies`).
 //
-//   item    as in batch-items.ts; its bytes are u8 1 if the value is wanted, or u8 0
+//   item    as in batch-items.ts; its bytes are one of
+//             u8 0             only the version is wanted
+//             u8 1             the value is wanted
+//             u8 2 | version   the value is wanted unless it has this version, which may be empty
 //   entry   varint index of the item | varint length of the version | bytes content
 //
-// The content is the object, or only its version if the value is not wanted.
+// The content is the object, or only its version if the value is not wanted. The third kind of
+// item, a conditional read, also gets only the version if the value does not fit into the reply.
 // For an absent key the version is empty, and the content is the context of the purge watermark.
 // Entries come in any order. An item without an entry cannot be answered in a batch.
 
@@ -12,10 +16,27 @@ import { ByteReader, ByteSpan, type ByteWriter, badBytes } from '../../base/byte
 import type { KeySpan } from '../../storage/engine.ts';
 import type { BatchItems } from './batch-items.ts';
 
+const CONDITIONAL = 2;
+
 export function addReadItem(items: BatchItems, key: KeySpan, wantsValue: boolean): void {
   const at = items.begin(key, 1);
   items.buffer[at] = wantsValue ? 1 : 0;
   items.end(at, at + 1);
+}
+
+/** Needs the capability `conditional-reads`. */
+export function addConditionalItem(items: BatchItems, key: KeySpan, known?: Buffer): void {
+  const length = 1 + (known?.length ?? 0);
+  const at = items.begin(key, length);
+  items.buffer[at] = CONDITIONAL;
+  known?.copy(items.buffer, at + 1);
+  items.end(at, at + length);
+}
+
+/** Returns the version that a conditional read names, or undefined for any other item. */
+export function knownVersionOf({ bytes, from, length }: ByteSpan): Buffer | undefined {
+  if (length === 0 || bytes[from] !== CONDITIONAL) return undefined;
+  return bytes.subarray(from + 1, from + length);
 }
 
 export function isValueWanted({ bytes, from, length }: ByteSpan): boolean {

@@ -25,6 +25,8 @@ export const CAPABILITIES = {
   'parallel-commit': 53,
   /** The blocked commands of a locked key (leader/cross-group/reserved-keys.ts). */
   'reserved-keys': 55,
+  /** Reads that want a value only if it has changed (protocol/messages/read-items.ts). */
+  'conditional-reads': 58,
 } as const;
 
 export type Capability = keyof typeof CAPABILITIES;

@@ -5,7 +5,8 @@
 //
 // If the versions are equal, the copy is the result of a quorum read and no repair is needed.
 // Otherwise, or if a response is late, the read is forwarded to a primary, which coordinates it
-// (forwarded-batch.ts). The first result wins.
+// (forwarded-batch.ts). The first result wins. The reads of a hot key share this work
+// (shared-reads.ts).
 
 import { ByteReader, ByteSpan } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
@@ -43,13 +44,12 @@ export interface Readers {
   readonly receipt: Receipt;
 }
 
-/** The responses received so far for one read. */
-export class DirectRead {
-  readonly request: ForwardedRequest;
+/** The responses received so far for one item of the batches. */
+export abstract class DirectRead {
   readonly readers: Readers;
   /** Number of outstanding responses. */
   missing: number;
-  isForwarded = false;
+  #hasFailed = false;
   /**
    * The reply buffer that holds the entry with the value or, until that arrives, the first entry
    * received.
@@ -59,11 +59,32 @@ export class DirectRead {
   length = 0;
   versionLength = 0;
 
-  constructor(request: ForwardedRequest, readers: Readers) {
-    this.request = request;
+  constructor(readers: Readers) {
     this.readers = readers;
     this.missing = readers.members.length;
   }
+
+  /** Appends the item for `member`. */
+  addItem(items: BatchItems, key: KeySpan, member: MemberIndex): void {
+    addReadItem(items, key, member === this.readers.members[0]);
+  }
+
+  /** Called when a batch with the item is sent. Returns the number of reads that wait for it. */
+  close(): number {
+    return 1;
+  }
+
+  /** Called when all responses agree, which may happen after fail(). Throws BAD_BYTES. */
+  abstract complete(ended: EndedReads, options: DirectBatchOptions): void;
+
+  /** Called when the response of a member is of no use or, with `isSilent`, late or lost. */
+  fail(options: DirectBatchOptions, key: KeySpan, isSilent = false): void {
+    if (this.#hasFailed) return;
+    this.#hasFailed = true;
+    this.onFailure(options, key, isSilent);
+  }
+
+  protected abstract onFailure(options: DirectBatchOptions, key: KeySpan, isSilent: boolean): void;
 
   /**
    * Adds the response of `member`. Returns false if its version differs from the earlier responses.
@@ -84,6 +105,57 @@ export class DirectRead {
     }
     this.missing -= 1;
     return true;
+  }
+}
+
+/** The read of one client. */
+export class ClientRead extends DirectRead {
+  readonly #request: ForwardedRequest;
+
+  constructor(request: ForwardedRequest, readers: Readers) {
+    super(readers);
+    this.#request = request;
+  }
+
+  complete(ended: EndedReads): void {
+    ended.end(this.#request, this);
+  }
+
+  protected onFailure({ forward, member, rules }: DirectBatchOptions, key: KeySpan): void {
+    if (this.#request.state !== 'ended') forward(rules, this.#request, key, member);
+  }
+}
+
+/** Ends the reads of one response. Those that started at the same time are metered together. */
+export class EndedReads {
+  readonly #meter: BatchDependencies['meters']['gets'];
+  readonly #wallMs: number;
+  readonly #counts = { found: 0, missing: 0 };
+  #startMs = 0;
+
+  constructor({ context, meters }: BatchDependencies) {
+    this.#meter = meters.gets;
+    this.#wallMs = context.view.wallMs();
+  }
+
+  /** Gives the request the outcome of `read`, unless it has an outcome. Throws BAD_BYTES. */
+  end(request: ForwardedRequest, read: DirectRead): void {
+    if (request.state === 'ended') return;
+    const outcome = outcomeOf(read, this.#wallMs);
+    if (request.startMs !== this.#startMs) this.flush();
+    this.#startMs = request.startMs;
+    this.#counts[outcome.kind] += 1;
+    request.state = 'ended';
+    request.replies.correct(request.reply, outcome);
+  }
+
+  /** Meters the reads that have ended. Must be called after the last read. */
+  flush(): void {
+    const counts = this.#counts;
+    this.#meter.end('found', counts.found, 0, this.#startMs);
+    this.#meter.end('missing', counts.missing, 0, this.#startMs);
+    counts.found = 0;
+    counts.missing = 0;
   }
 }
 
@@ -108,6 +180,8 @@ export class DirectBatch implements ForwardedReads {
   readonly #items = BatchItems.take();
   readonly #reads: DirectRead[] = [];
   #isSent = false;
+  /** Number of reads in the sent batch, of which several may share an item. */
+  #readCount = 0;
 
   constructor(dependencies: BatchDependencies, options: DirectBatchOptions) {
     const { clock, requestMs } = dependencies.context;
@@ -122,7 +196,7 @@ export class DirectBatch implements ForwardedReads {
   }
 
   add(key: KeySpan, read: DirectRead): void {
-    addReadItem(this.#items, key, read.readers.members[0] === this.#options.member);
+    read.addItem(this.#items, key, this.#options.member);
     this.#reads.push(read);
   }
 
@@ -130,21 +204,22 @@ export class DirectBatch implements ForwardedReads {
   send(): void {
     const { member, rules } = this.#options;
     this.#isSent = true;
-    rules.window.getsInFlight += this.#reads.length;
+    for (const read of this.#reads) this.#readCount += read.close();
+    rules.window.getsInFlight += this.#readCount;
     this.#dependencies.coordinator.forwarder.sendReads(member, this);
   }
 
   onResponse(_: MemberIndex, reply: PeerResponse): void {
     const { scheduler } = this.#dependencies;
     this.isFinished = true;
-    if (!this.wasHedged) scheduler.endGets(this.#options.rules, this.#reads.length);
+    if (!this.wasHedged) scheduler.endGets(this.#options.rules, this.#readCount);
     const agreed = new Uint8Array(this.#reads.length);
     try {
       if (reply.kind === 'read-copies') this.#addEntries(reply.entries, agreed);
     } catch (error) {
       if (!(error instanceof KvorumError)) throw error;
     }
-    if (agreed.includes(0)) this.#forwardAll(agreed);
+    if (agreed.includes(0)) this.#failAll(agreed, reply.kind === 'lost');
     this.#items.release();
   }
 
@@ -156,8 +231,8 @@ export class DirectBatch implements ForwardedReads {
     if (this.isFinished || this.wasHedged) return false;
     this.wasHedged = true;
     // A member that hangs must not hold back the next batches.
-    this.#dependencies.scheduler.endGets(this.#options.rules, this.#reads.length);
-    this.#forwardAll(undefined);
+    this.#dependencies.scheduler.endGets(this.#options.rules, this.#readCount);
+    this.#failAll(undefined, true);
     return true;
   }
 
@@ -171,46 +246,26 @@ export class DirectBatch implements ForwardedReads {
    * Throws BAD_BYTES.
    */
   #addEntries(entries: Buffer, agreed: Uint8Array): void {
-    const { context, meters } = this.#dependencies;
-    const wallMs = context.view.wallMs();
     const entry = new EntryReader(entries);
-    // Reads that started at the same time are metered together.
-    const run = { found: 0, missing: 0, startMs: 0 };
-    const endRun = () => {
-      meters.gets.end('found', run.found, 0, run.startMs);
-      meters.gets.end('missing', run.missing, 0, run.startMs);
-      run.found = 0;
-      run.missing = 0;
-    };
+    const ended = new EndedReads(this.#dependencies);
     try {
       while (entry.next()) {
         const read = this.#reads[entry.index];
         if (read === undefined || agreed[entry.index] === 1) return;
         if (!read.add(this.#options.member, entry)) continue;
-        const { request } = read;
-        if (read.missing === 0 && request.state !== 'ended') {
-          const outcome = outcomeOf(read, wallMs);
-          if (request.startMs !== run.startMs) endRun();
-          run.startMs = request.startMs;
-          run[outcome.kind] += 1;
-          request.state = 'ended';
-          request.replies.correct(request.reply, outcome);
-        }
+        if (read.missing === 0) read.complete(ended, this.#options);
         agreed[entry.index] = 1;
       }
     } finally {
-      endRun();
+      ended.flush();
     }
   }
 
-  #forwardAll(except: Uint8Array | undefined): void {
-    const { forward, member, rules } = this.#options;
-    const reader = new ItemReader(rules.keyspace.number, this.#items.view());
+  #failAll(except: Uint8Array | undefined, isSilent: boolean): void {
+    const reader = new ItemReader(this.#options.rules.keyspace.number, this.#items.view());
     while (reader.next()) {
-      const read = this.#reads[reader.index] as DirectRead;
-      if (except?.[reader.index] === 1 || read.isForwarded) continue;
-      read.isForwarded = true;
-      if (read.request.state !== 'ended') forward(rules, read.request, reader.key, member);
+      if (except?.[reader.index] === 1) continue;
+      this.#reads[reader.index]?.fail(this.#options, reader.key, isSilent);
     }
   }
 }

@@ -23,6 +23,7 @@ import type { FastPathRequests, FastPathValue, PreparedReplies } from '../../pro
 import { slotOfBytes } from '../../ring/slot.ts';
 import { KeySpan } from '../../storage/engine.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
+import { HotKeys } from '../hot-keys/hot-keys.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { FastPathCopies } from '../replica/fast-path-copies.ts';
 import type { Meters } from './batch-dependencies.ts';
@@ -42,6 +43,7 @@ const ignoreLoaded = (): void => {};
 export class FastPath implements FastPathRequests {
   readonly counters = createFastPathCounters();
   readonly copies: FastPathCopies;
+  readonly hotKeys: HotKeys;
   readonly logged: LoggedRequests;
   readonly #context: ReplicationContext;
   readonly #coordinator: Coordinator;
@@ -67,12 +69,14 @@ export class FastPath implements FastPathRequests {
     const scheduler = new BatchScheduler(context, () => this.#reads.endTick());
     const sets = new ReplicaSets(context, coordinator, scheduler);
     const openPuts = new PendingPuts();
+    this.hotKeys = new HotKeys(context);
     const dependencies = {
       context,
       coordinator,
       meters,
       counters,
       copies,
+      hotKeys: this.hotKeys,
       openPuts,
       sets,
       scheduler,

@@ -77,8 +77,16 @@ export class ForwardRoutes {
     return best;
   }
 
-  /** Returns the best R primaries in this data center, or undefined if there are fewer than R. */
-  chooseReaders(rules: Rules, slot: Slot): Readers | undefined {
+  /**
+   * Returns the best R primaries other than `excluded`, or undefined if there are fewer than R.
+   * They are in this data center, unless `mayBeRemote` is set.
+   */
+  chooseReaders(
+    rules: Rules,
+    slot: Slot,
+    mayBeRemote: boolean,
+    excluded?: MemberIndex,
+  ): Readers | undefined {
     const { view } = this.#context;
     const keyspace = view.keyspace(rules.keyspace.number, slot);
     if (keyspace.n !== rules.keyspace.n || keyspace.r !== rules.keyspace.r) return undefined;
@@ -92,7 +100,7 @@ export class ForwardRoutes {
       let bestRank = UNUSABLE;
       for (const member of primaries) {
         const { isLate, isRemote, readRank } = this.#statusOf(member);
-        if (isRemote || readRank <= lastRank) continue;
+        if (member === excluded || (isRemote && !mayBeRemote) || readRank <= lastRank) continue;
         if (isLate) this.avoided = member;
         if (readRank >= bestRank) continue;
         chosen[count] = member;

@@ -32,9 +32,15 @@ import type { Rules } from './replica-sets.ts';
 
 type Outcome = GetOutcome | WriteOutcome | Failure;
 
+/** The part of PreparedReplies that ends a forwarded request. */
+export interface OutcomeReceiver extends Pick<PreparedReplies, 'correct'> {
+  readonly takeBack?: PreparedReplies['takeBack'] | undefined;
+}
+
 /** A client request in a forwarded batch. A read may be in several batches. */
 export interface ForwardedRequest {
-  readonly replies: PreparedReplies;
+  /** Replaced when further reads join this read (shared-reads.ts). */
+  replies: OutcomeReceiver;
   /** The index of the request's reply among the client's pending replies. */
   readonly reply: number;
   readonly isWrite: boolean;
@@ -246,7 +252,7 @@ export class ForwardedBatch implements ForwardedReads, OrderedBatch {
 
   /** Retries the pending requests unbatched, and a client's requests for one slot in sequence. */
   #retryInOrder(mayBeExecuted: boolean): void {
-    const lastRetries = new Map<PreparedReplies, Map<Slot, Promise<void>>>();
+    const lastRetries = new Map<OutcomeReceiver, Map<Slot, Promise<void>>>();
     const reader = this.#createItemReader();
     while (reader.next()) {
       const request = this.requests[reader.index] as ForwardedRequest;

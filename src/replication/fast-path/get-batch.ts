@@ -2,6 +2,8 @@
 // node has read its local copies, and asks R − 1 other primaries which of their versions differ.
 // Usually none differs, and the prepared replies are confirmed. The coordinator reads a key again
 // individually if its versions differ, and reads all keys again if too few members respond.
+//
+// Reads that have found the same version of a key share one item, and one such further read.
 
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { ClusterView, PeerCall, PeerResponse } from '../../protocol/cluster-view.ts';
@@ -9,8 +11,9 @@ import type { FastPathCounters } from '../../protocol/fast-path-counters.ts';
 import type { Durability, Keyspace } from '../../protocol/keyspace.ts';
 import { type BatchItems, ItemReader } from '../../protocol/messages/batch-items.ts';
 import type { Request } from '../../protocol/messages/messages.ts';
-import type { GetOutcome, PreparedReplies, Receipt } from '../../protocol/request.ts';
+import type { Failure, GetOutcome, PreparedReplies, Receipt } from '../../protocol/request.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
+import type { RepeatedItems } from '../hot-keys/repeated-items.ts';
 import type { PendingWrite } from '../quorum/deadline-sweep.ts';
 import { DISK_SLOW_MS, type PendingRead } from '../quorum/hedger.ts';
 import type { ReplicationContext } from '../replica/context.ts';
@@ -24,6 +27,7 @@ export interface GetBatchDependencies {
   readonly meter: BatchMeter<GetOutcome['kind']>;
   readonly counters: FastPathCounters;
   readonly openPuts: PendingPuts;
+  readonly repeatedItems: RepeatedItems;
 }
 
 export interface GetBatchOptions {
@@ -66,13 +70,13 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
   readonly #dependencies: GetBatchDependencies;
   readonly #options: GetBatchOptions;
   readonly #startMs: number;
-  /**
-   * For each item index, the client's pending replies and the number of the item's reply among
-   * them.
-   */
+  readonly #batchNumber: number;
+  /** For each read, the client's pending replies and the number of its reply among them. */
   readonly #responses: PreparedReplies[] = [];
   readonly #numbers: number[] = [];
-  /** The outcomes that replace prepared replies even if the replicas agree, by item index. */
+  /** The index of each read's item. Undefined while every read has an item of its own. */
+  #itemIndexes: number[] | undefined;
+  /** The outcomes that replace prepared replies even if the replicas agree, by read index. */
   #corrections: GetOutcome[] | undefined;
   #missing = 0;
   /**
@@ -84,7 +88,7 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
   #sentCount = 0;
   #responseCount = 0;
   #hedge: MemberIndex | undefined;
-  /** Indexes of the items that the coordinator reads again individually. */
+  /** Indexes of the reads that the coordinator reads again individually. */
   #unbatched: Set<number> | undefined;
   #isFinished = false;
 
@@ -101,6 +105,7 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
     this.#dependencies = dependencies;
     this.#options = options;
     this.items = items;
+    this.#batchNumber = dependencies.repeatedItems.beginBatch();
     this.receipt = new ReadReceipt(view, options.keyspace);
     this.#onFinished = onFinished;
     this.#startMs = clock.monotonicMs();
@@ -129,6 +134,9 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
    * if there is no copy.
    */
   add(sequence: number, replies: PreparedReplies, number: number, isMissing: boolean): void {
+    const item = this.#dependencies.repeatedItems.deduplicateLast(this.#batchNumber, this.items);
+    if (item !== this.count) this.#itemIndexes ??= [...this.#numbers.keys()];
+    this.#itemIndexes?.push(item);
     if (sequence > this.#sequence) this.#sequence = sequence;
     if (isMissing && !replies.isForwarded) this.#missing += 1;
     this.#responses.push(replies);
@@ -263,33 +271,37 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
   }
 
   /** Has the coordinator read these items again individually, unless it is already doing so. */
-  #unbatch(indexes: Iterable<number>): void {
-    const unbatched = this.#unbatched ?? new Set<number>();
-    const wanted = new Set(indexes);
-    for (const index of unbatched) wanted.delete(index);
-    this.#unbatched = unbatched;
+  #unbatch(itemIndexes: Iterable<number>): void {
+    const unbatched = (this.#unbatched ??= new Set<number>());
+    const wanted = new Set(itemIndexes);
+    const itemOf = (read: number) => this.#itemIndexes?.[read] ?? read;
+    const isLeaving = (read: number) => wanted.has(itemOf(read)) && !unbatched.has(read);
+    const readsByItem = Map.groupBy(this.#numbers.keys().filter(isLeaving), itemOf);
     const reader = new ItemReader(this.#options.keyspace.number, this.items.view());
     while (reader.next()) {
-      if (!wanted.has(reader.index)) continue;
-      unbatched.add(reader.index);
-      this.#readAgain(reader);
+      const reads = readsByItem.get(reader.index);
+      if (reads === undefined) continue;
+      for (const read of reads) unbatched.add(read);
+      this.#readAgain(reader, reads);
     }
   }
 
-  async #readAgain({ index, key: span }: ItemReader): Promise<void> {
+  async #readAgain({ key: span }: ItemReader, reads: readonly number[]): Promise<void> {
     const key = Buffer.from(span.view());
     const { coordinator, counters, meter, openPuts } = this.#dependencies;
-    const replies = this.#responses[index] as PreparedReplies;
-    const number = this.#numbers[index] as number;
-    counters.unbatched.replies += 1;
+    counters.unbatched.replies += reads.length;
+    let outcome: GetOutcome | Failure;
     try {
       await openPuts.whenFinal(this.#sequence, span);
-      const outcome = await coordinator.get({ keyspace: this.#options.keyspace.number, key });
-      meter.end(replies.isForwarded ? 'forwarded' : outcome.kind, 1, 0, this.#startMs);
-      replies.correct(number, outcome);
+      outcome = await coordinator.get({ keyspace: this.#options.keyspace.number, key });
     } catch (error) {
-      meter.end(replies.isForwarded ? 'forwarded' : 'error', 1, 0, this.#startMs);
-      replies.correct(number, { kind: 'failed', error });
+      outcome = { kind: 'failed', error };
+    }
+    const kind = outcome.kind === 'failed' ? 'error' : outcome.kind;
+    for (const read of reads) {
+      const replies = this.#responses[read] as PreparedReplies;
+      meter.end(replies.isForwarded ? 'forwarded' : kind, 1, 0, this.#startMs);
+      replies.correct(this.#numbers[read] as number, outcome);
     }
   }
 }

@@ -9,8 +9,11 @@ import type { StoredObject } from '../../causality/stored-object.ts';
 import { BATCH_BYTES_MAX, BatchItems } from '../../protocol/messages/batch-items.ts';
 import type { PreparedReplies, Receipt } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
+import { LargeCopies } from '../hot-keys/large-copies.ts';
+import { RepeatedItems } from '../hot-keys/repeated-items.ts';
 import { visibleSiblings } from '../replica/expiry/expiring-head.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
+import { foundOutcome } from './batched-requests.ts';
 import { DeferredRead, DISK_VALUE_BYTES_MAX, type LocalRead } from './deferred-read.ts';
 import { GetBatch, type GetBatchDependencies } from './get-batch.ts';
 import { LocalReads } from './local-reads.ts';
@@ -24,6 +27,7 @@ export class PlainReads {
   readonly #dependencies: BatchDependencies;
   readonly #batchDependencies: GetBatchDependencies;
   readonly #localReads: LocalReads;
+  readonly #largeCopies: LargeCopies;
   readonly #readAgain: LocalRead;
 
   /** `readAgain` starts a deferred read again when its copy has arrived. */
@@ -31,7 +35,15 @@ export class PlainReads {
     const { context, coordinator, counters, meters, openPuts } = dependencies;
     this.#dependencies = dependencies;
     this.#readAgain = readAgain;
-    this.#batchDependencies = { context, coordinator, counters, openPuts, meter: meters.gets };
+    this.#batchDependencies = {
+      context,
+      coordinator,
+      counters,
+      openPuts,
+      meter: meters.gets,
+      repeatedItems: new RepeatedItems(),
+    };
+    this.#largeCopies = new LargeCopies(dependencies);
     this.#localReads = new LocalReads(context.clock, meters.gets);
   }
 
@@ -48,12 +60,17 @@ export class PlainReads {
       return this.#getCollection(set, key, replies);
     }
     const isKnown = peeked === 'found';
-    if (isKnown) {
-      if (openPuts.mayHaveLost(key, copies.copy, copies.sequence)) return false;
-      if (copies.copy.valueLength > replies.valueBytesMax) return false;
-    }
+    if (isKnown && openPuts.mayHaveLost(key, copies.copy, copies.sequence)) return false;
     const isFound = isKnown && copies.loadValue();
-    if (isFound && copies.isValueOmitted && !replies.ignoresValue) {
+    const needsValue = isFound && !replies.ignoresValue;
+    const kept = needsValue ? this.#largeCopies.find(key) : undefined;
+    if (kept !== undefined && !copies.addValue({ sequence: copies.sequence, value: kept })) {
+      return false;
+    }
+    if (isKnown && copies.copy.valueLength > replies.valueBytesMax) {
+      return kept !== undefined && this.#getWithoutCopying(set, key, replies);
+    }
+    if (needsValue && copies.isValueOmitted && kept === undefined) {
       const large = this.#readLargeValue(key, replies);
       if (large !== 'read') return large === 'deferred';
     }
@@ -69,6 +86,17 @@ export class PlainReads {
     );
     const number = this.#expect(key, isKnown, isFound, replies, batch.receipt, false);
     batch.add(copies.sequence, replies, number, !isFound);
+    if (batch.items.length >= BATCH_BYTES_MAX) scheduler.close(set);
+    return true;
+  }
+
+  /** Reads a kept value that is too large for a prepared reply. Its outcome refers to the value. */
+  #getWithoutCopying(set: ReplicaSet, key: KeySpan, replies: PreparedReplies): true {
+    const { copies, scheduler } = this.#dependencies;
+    const batch = this.#addVersion(set, key, copies.copy.versionEnd - copies.copy.from);
+    const number = replies.expectMissing(copies.context, batch.receipt, false, true);
+    batch.correctNext(foundOutcome(copies, batch.receipt));
+    batch.add(copies.sequence, replies, number, false);
     if (batch.items.length >= BATCH_BYTES_MAX) scheduler.close(set);
     return true;
   }

@@ -11,8 +11,9 @@ import { PlainObject } from '../../causality/plain-object.ts';
 import { writeVector } from '../../causality/vector-format.ts';
 import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
 import type { ItemsRequest, Reply } from '../../protocol/messages/messages.ts';
-import { isValueWanted, writeEntry } from '../../protocol/messages/read-items.ts';
+import { isValueWanted, knownVersionOf, writeEntry } from '../../protocol/messages/read-items.ts';
 import { KeySpan, StoredSpan } from '../../storage/engine.ts';
+import { hasVersion } from '../hot-keys/hot-keys.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { KeyLoads, serveItems } from './key-loads.ts';
 
@@ -39,14 +40,17 @@ export function handleDirectReads(
   const largeReads: Promise<void>[] = [];
   const loading = serveItems(context, request, {
     serve: ({ index, key, value }) => {
-      const wantsValue = isValueWanted(value);
+      const known = knownVersionOf(value);
+      const wantsValue = known !== undefined || isValueWanted(value);
       if (!reply.mayServe(key) || replica.marks.isMarked(key)) return true;
       const peeked = engine.peekPrefix(key, found);
       if (peeked === 'on-disk') return false;
       if (wantsValue) traffic.note(keyspace, key.slot);
       const length = found.length + found.omittedBytes;
       if (peeked === 'absent') reply.addAbsent(index, key, wantsValue);
-      else if (!wantsValue || found.omittedBytes === 0) {
+      else if (known !== undefined && (hasVersion(found, known) || !reply.hasRoomFor(length))) {
+        reply.addCopy(index, found, length, false);
+      } else if (!wantsValue || found.omittedBytes === 0) {
         reply.addCopy(index, found, length, wantsValue);
       } else if (reply.reserve(length)) {
         // The key is copied, because the frame buffer is reused during the disk read.
@@ -117,7 +121,7 @@ class ReadReply {
   /** `length` is that of the whole object. `object` may lack the value if that is not wanted. */
   addCopy(index: number, object: StoredSpan, length: number, wantsValue: boolean): void {
     const { bytes, from, sequence } = object;
-    if (wantsValue && !this.#hasRoomFor(length)) return;
+    if (wantsValue && !this.hasRoomFor(length)) return;
     const isPlain = copy.read(bytes, from, length);
     const versionLength = isPlain ? copy.versionEnd - from : lengthOfVersion(object.view());
     content.pointAt(bytes, from, wantsValue ? length : versionLength);
@@ -127,7 +131,7 @@ class ReadReply {
 
   /** Makes room for addLarge(). Returns false if the object would not fit, and need not be read. */
   reserve(length: number): boolean {
-    if (!this.#hasRoomFor(length)) return false;
+    if (!this.hasRoomFor(length)) return false;
     this.#reservedBytes += length;
     return true;
   }
@@ -154,7 +158,7 @@ class ReadReply {
     return durable === undefined ? reply : durable.then(() => reply);
   }
 
-  #hasRoomFor(length: number): boolean {
+  hasRoomFor(length: number): boolean {
     return this.#entries.length + this.#reservedBytes + length <= REPLY_BYTES_MAX;
   }
 

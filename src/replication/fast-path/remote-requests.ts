@@ -14,11 +14,21 @@ import type { MemberIndex } from '../../protocol/addressing.ts';
 import { addGetItem, addPutItem } from '../../protocol/messages/forwarded-items.ts';
 import type { FastPathValue, PreparedReplies, WriteReceipt } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
+import type { HotKey } from '../hot-keys/hot-keys.ts';
+import { ObjectFetches } from '../hot-keys/object-fetches.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
-import { DirectBatch, DirectRead, type Forward } from './direct-reads.ts';
+import { type CopyListener, CopyRead, CopyRequest, type StartCopyRead } from './copy-reads.ts';
+import {
+  ClientRead,
+  DirectBatch,
+  type DirectRead,
+  type Forward,
+  type Readers,
+} from './direct-reads.ts';
 import { ForwardRoutes } from './forward-routes.ts';
 import { ForwardedBatch, type ForwardedRequest } from './forwarded-batch.ts';
 import type { Rules } from './replica-sets.ts';
+import { SharedRead, type SharedReadDependencies } from './shared-reads.ts';
 
 /** Placeholders for the prepared reply. The actual outcome always replaces them. */
 export const NO_DOT = { actor: 0 as Actor, counter: 0 };
@@ -41,12 +51,13 @@ interface KeyspaceState {
 }
 
 export class RemoteRequests {
-  readonly #dependencies: BatchDependencies;
+  readonly #dependencies: SharedReadDependencies;
   readonly #routes: ForwardRoutes;
   readonly #keyspaces: (KeyspaceState | undefined)[] = [];
 
   constructor(dependencies: BatchDependencies) {
-    this.#dependencies = dependencies;
+    const fetches = new ObjectFetches(dependencies);
+    this.#dependencies = { ...dependencies, fetches, openRounds: new Map() };
     this.#routes = new ForwardRoutes(dependencies);
   }
 
@@ -79,19 +90,71 @@ export class RemoteRequests {
     return true;
   }
 
-  /** Queries R primaries in parallel. Returns false if this data center has too few primaries. */
-  #readDirectly(rules: Rules, key: KeySpan, replies: PreparedReplies): boolean {
-    if (this.#dependencies.openPuts.mayBeOpen(key)) return false;
-    const readers = this.#routes.chooseReaders(rules, key.slot);
+  /**
+   * Reads the stored object of a key from R primaries. Returns false, without a call of the
+   * listener, if no direct read is possible.
+   */
+  readCopy(rules: Rules, key: KeySpan, listener: CopyListener): boolean {
+    return this.#startCopyRead(rules, new CopyRequest(listener, this.#startCopyRead), key);
+  }
+
+  readonly #startCopyRead: StartCopyRead = (rules, request, key, excluded) => {
+    const hot = this.#dependencies.hotKeys.recordRead(key);
+    const readers = this.#chooseReaders(rules, key, hot, excluded);
     if (readers === undefined) return false;
-    let read: DirectRead | undefined;
-    for (const member of readers.members) {
-      const batch = this.#directBatchFor(rules, member);
-      read ??= new DirectRead(this.#beginRead(replies, batch.startMs), readers);
-      batch.add(key, read);
-    }
-    this.#maybeProbe(rules, key, (read as DirectRead).request);
+    if (hot === undefined) this.#addToBatches(rules, key, new CopyRead(request, readers));
+    else this.#openRoundOf(rules, hot, readers).addCopyRequest(request);
     return true;
+  };
+
+  /** Queries R primaries in parallel. Returns false if no direct read is possible. */
+  #readDirectly(rules: Rules, key: KeySpan, replies: PreparedReplies): boolean {
+    const hot = this.#dependencies.hotKeys.recordRead(key);
+    const readers = this.#chooseReaders(rules, key, hot);
+    if (readers === undefined) return false;
+    if (hot === undefined) {
+      const { startMs } = this.#directBatchFor(rules, readers.members[0] as MemberIndex);
+      const request = this.#beginRead(replies, startMs);
+      this.#addToBatches(rules, key, new ClientRead(request, readers));
+      this.#maybeProbe(rules, key, request);
+      return true;
+    }
+    const round = this.#openRoundOf(rules, hot, readers);
+    const request = this.#beginRead(replies, round.startMs);
+    if (round.addRequest(request)) this.#maybeProbe(rules, key, request);
+    return true;
+  }
+
+  /**
+   * If this data center has too few primaries, only a hot key is read directly. Its versions cost
+   * less than its value would from a coordinator.
+   */
+  #chooseReaders(
+    rules: Rules,
+    key: KeySpan,
+    hot: HotKey | undefined,
+    excluded?: MemberIndex,
+  ): Readers | undefined {
+    if (this.#dependencies.openPuts.mayBeOpen(key)) return undefined;
+    const near = this.#routes.chooseReaders(rules, key.slot, false, excluded);
+    if (near !== undefined || hot === undefined || rules.dependsOnHome) return near;
+    return this.#routes.chooseReaders(rules, key.slot, true, excluded);
+  }
+
+  /** No round spans two topologies, because all batches are sent before a change. */
+  #openRoundOf(rules: Rules, hot: HotKey, readers: Readers): SharedRead {
+    const { openRounds } = this.#dependencies;
+    const open = openRounds.get(hot);
+    if (open?.readers === readers) return open;
+    const { startMs } = this.#directBatchFor(rules, readers.members[0] as MemberIndex);
+    const round = new SharedRead(this.#dependencies, { hot, readers, startMs });
+    openRounds.set(hot, round);
+    this.#addToBatches(rules, hot.key, round);
+    return round;
+  }
+
+  #addToBatches(rules: Rules, key: KeySpan, read: DirectRead): void {
+    for (const member of read.readers.members) this.#directBatchFor(rules, member).add(key, read);
   }
 
   #directBatchFor(rules: Rules, member: MemberIndex): DirectBatch {
