@@ -9,6 +9,7 @@ import { describeMachine } from './machine.ts';
 import { acrossGroups } from './parts/across-groups.ts';
 import { blocking } from './parts/blocking.ts';
 import { failover } from './parts/failover.ts';
+import { hotKey } from './parts/hot-key.ts';
 import { inMemory } from './parts/in-memory.ts';
 import { jobs } from './parts/jobs.ts';
 import { largeData } from './parts/large-data.ts';
@@ -28,6 +29,7 @@ const SECONDS_MAX = new Map<ClusterBenchmark, number>([
   [blocking, 270],
   [linearizable, 360],
   [scaling, 660],
+  [hotKey, 180],
   [acrossGroups, 420],
   [processes, 210],
   [latency, 210],

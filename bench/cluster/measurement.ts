@@ -66,6 +66,12 @@ export class Measurement {
     return (1_000 * Math.max(...this.#mainThreadMs.values())) / this.figures.done;
   }
 
+  /** The CPU time of the busiest main thread, divided by the mean of all servers. */
+  get imbalance(): number {
+    const times = [...this.#mainThreadMs.values()];
+    return (Math.max(...times) * times.length) / times.reduce((sum, ms) => sum + ms, 0);
+  }
+
   /** The table cells of this measurement, one for each of COLUMNS. */
   get cells(): string[] {
     const { figures } = this;

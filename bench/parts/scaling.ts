@@ -56,7 +56,7 @@ export const scaling: ClusterBenchmark = {
 };
 
 /** One or more clusters that are measured as one system. */
-class Clusters extends System {
+export class Clusters extends System {
   readonly name: string;
   readonly waitsForReplica = false;
   override readonly hasJit = true;
