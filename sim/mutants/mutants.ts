@@ -22,6 +22,7 @@ import { EVICTION_MUTANTS } from './store/eviction-mutants.ts';
 import { FEED_MUTANTS } from './store/feed-mutants.ts';
 import { FOLLOW_MUTANTS } from './store/follow-mutants.ts';
 import { FORWARD_MUTANTS } from './store/forward-mutants.ts';
+import { HOT_KEY_MUTANTS } from './store/hot-key-mutants.ts';
 import { KEYSPACE_MUTANTS } from './store/keyspace-mutants.ts';
 import { MACHINE_MUTANTS } from './store/machine-mutants.ts';
 import { MOVE_MUTANTS } from './store/move-mutants.ts';
@@ -40,6 +41,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...FIELD_MUTANTS,
   ...FOLLOW_MUTANTS,
   ...FORWARD_MUTANTS,
+  ...HOT_KEY_MUTANTS,
   ...CAUSALITY_MUTANTS,
   ...COMMIT_MUTANTS,
   ...CONSUMER_MUTANTS,
