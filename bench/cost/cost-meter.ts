@@ -5,10 +5,11 @@
 import { type RunningCluster, startCluster } from '../../test/support/cluster-fixture.ts';
 import { until } from '../../test/support/until.ts';
 import { runClosedLoop } from '../load/closed-loop.ts';
-import type { LoadFigures } from '../load/load-figures.ts';
+import { LoadFigures } from '../load/load-figures.ts';
 import { threadMs } from '../load/processor-time.ts';
 import { take } from '../load/request.ts';
 import { uniform } from '../workloads/distributions.ts';
+import { JobQueue, loadBullmq } from '../workloads/job-queue.ts';
 import { writeAll } from '../workloads/records.ts';
 import { seededRandom } from '../workloads/seeded-random.ts';
 import { isCount, request } from '../workloads/short-commands.ts';
@@ -21,6 +22,9 @@ const ATTEMPTS_MAX = 4;
 /** The warm-up has this many times the number of measured operations. */
 const WARM_UP_FACTOR = 2;
 
+/** Empty jobs of BullMQ, which are added and completed in passes, as in `npm run bench -- jobs`. */
+export const JOBS = { count: 3_000, countPerPass: 500 } as const;
+
 export const ROLES = ['leader', 'follower'] as const;
 export type Role = (typeof ROLES)[number];
 
@@ -29,6 +33,7 @@ export const ENTRY_POINTS = [...ROLES, 'all'] as const;
 const METRICS = {
   frames: 'kvorum_peer_frames_total{result="sent"}',
   syncs: 'kvorum_engine_syncs_total',
+  loggedBytes: 'kvorum_engine_written_bytes_total{by="log"}',
   commands: 'kvorum_leader_commands_total',
   batches: 'kvorum_leader_turns_total',
 } as const;
@@ -39,7 +44,7 @@ export interface MeterOptions {
 }
 
 export interface Load {
-  readonly kind: CommandKind;
+  readonly kind: CommandKind | typeof JOBS;
   readonly pipeline: number;
   /** The nodes to which the clients connect. They do not route by slot. */
   readonly connect: (typeof ENTRY_POINTS)[number];
@@ -56,6 +61,7 @@ export interface NodeCost {
 export interface Cost extends Record<Role, NodeCost> {
   /** These counts cover all nodes. */
   readonly peerBytes: number;
+  readonly loggedBytes: number;
   readonly frames: number;
   readonly syncs: number;
   /** The mean number of commands in a batch of a leader; 0 if no leader was needed. */
@@ -66,6 +72,7 @@ export class CostMeter {
   readonly #cluster: RunningCluster;
   readonly #inspectors: readonly NodeInspector[];
   readonly #written = new Set<DataSet>();
+  readonly #queues = new Map<number, JobQueue>();
   readonly #random = seededRandom('cost');
 
   static async start({ memory, nodes }: MeterOptions): Promise<CostMeter> {
@@ -85,13 +92,14 @@ export class CostMeter {
     this.#inspectors = inspectors;
   }
 
-  stop(): Promise<void> {
-    return this.#cluster.stop();
+  async stop(): Promise<void> {
+    await Promise.allSettled(this.#queues.values().map((queue) => queue.close()));
+    await this.#cluster.stop();
   }
 
   /** Writes the data set, and lets V8 optimize the code. */
   async warmUp(load: Load): Promise<void> {
-    await this.#writeDataSet(load.kind);
+    if ('create' in load.kind) await this.#writeDataSet(load.kind);
     for (let round = 0; round < WARM_UP_FACTOR; round++) {
       await this.send(load, await this.findRoles());
     }
@@ -115,12 +123,15 @@ export class CostMeter {
       const peerBytes = ((await this.#readPeerBytes()) - peerBytesBefore) / count;
       const metrics = await this.#readMetrics();
       const growthOf = (name: string) => sumMetric(metrics, name) - sumMetric(metricsBefore, name);
+      const loggedBytes = growthOf(METRICS.loggedBytes) / count;
       const frames = growthOf(METRICS.frames) / count;
       const syncs = growthOf(METRICS.syncs) / count;
       const batchSize = growthOf(METRICS.commands) / Math.max(1, growthOf(METRICS.batches));
       if ((await this.findRoles()).leader !== roles.leader) problem = 'the leader changed';
       if (peerBytes <= 0) problem = 'a connection between nodes closed';
-      if (problem === undefined) return { leader, follower, peerBytes, frames, syncs, batchSize };
+      if (problem === undefined) {
+        return { leader, follower, peerBytes, loggedBytes, frames, syncs, batchSize };
+      }
       if (attempt === ATTEMPTS_MAX) throw new Error(`${attempt} measurements failed: ${problem}`);
     }
   }
@@ -128,16 +139,37 @@ export class CostMeter {
   /** Sends the operations of one measurement. */
   async send(load: Load, roles: Record<Role, NodeInspector>): Promise<LoadFigures> {
     const { kind, pipeline, connect, scale } = load;
-    const choose = (count: number) => uniform(count, this.#random);
-    const workload = take(Math.ceil(kind.count * scale), () => kind.create(choose));
+    const count = Math.ceil(kind.count * scale);
     const nodes = connect === 'all' ? this.#cluster.nodes : [roles[connect].node];
     const endpoint = { ports: nodes.map(({ port }) => port) };
+    if (!('create' in kind)) return await this.#passJobs(endpoint.ports, count);
+    const choose = (choices: number) => uniform(choices, this.#random);
+    const workload = take(count, () => kind.create(choose));
     const { figures } = await runClosedLoop(endpoint, workload, {
       connections: CONNECTIONS,
       pipeline,
     });
     if (figures.wrong > 0) throw new Error(figures.lastWrongReply);
     return figures;
+  }
+
+  async #passJobs(ports: readonly number[], count: number): Promise<LoadFigures> {
+    const figures = new LoadFigures();
+    for (let pass = 0; figures.due < count; pass++) {
+      const queue = await this.#openQueue(ports[pass % ports.length] as number);
+      await queue.pass(Math.min(JOBS.countPerPass, count - figures.due), figures);
+    }
+    return figures;
+  }
+
+  async #openQueue(port: number): Promise<JobQueue> {
+    const known = this.#queues.get(port);
+    if (known !== undefined) return known;
+    const queue = new JobQueue(loadBullmq(), { port, concurrency: CONNECTIONS });
+    this.#queues.set(port, queue);
+    // The first job makes Kvorum unpartition the keyspace, which should not happen under load.
+    await queue.pass(1, new LoadFigures());
+    return queue;
   }
 
   /** With several replica groups, these are the first node that leads a group, and another node. */

@@ -5,16 +5,28 @@ import { parseArgs } from 'node:util';
 import { showProgress } from '../../scripts/progress.js';
 import { fixed, table } from '../cluster/markdown.ts';
 import { UsageError } from '../usage-error.ts';
-import { COMMAND_KINDS, type KindName } from './command-kinds.ts';
-import { CONNECTIONS, type Cost, CostMeter, ENTRY_POINTS, REPLICAS, ROLES } from './cost-meter.ts';
+import { COMMAND_KINDS } from './command-kinds.ts';
+import {
+  CONNECTIONS,
+  type Cost,
+  CostMeter,
+  ENTRY_POINTS,
+  JOBS,
+  REPLICAS,
+  ROLES,
+} from './cost-meter.ts';
 import { cpuSamples, GROUPINGS, heapSamples, type Sample, sumShares } from './profile-shares.ts';
 
-const NAMES = Object.keys(COMMAND_KINDS) as KindName[];
+const KINDS = { ...COMMAND_KINDS, job: JOBS };
+type KindName = keyof typeof KINDS;
+const NAMES = Object.keys(KINDS) as KindName[];
+const DEFAULT_NAMES = Object.keys(COMMAND_KINDS) as KindName[];
 
 export const USAGE = `[KIND …] [options]
-  KIND              ${NAMES.join(', ')}; all by default
+  KIND              ${NAMES.join(', ')}
                     mget and mset have 20 keys, exec has two counters, and list is LPUSH with RPOP
-  --top 10          the number of functions, files and folders listed; 0 takes no profiles
+                    job is an empty job of BullMQ; the default is all other kinds
+  --top 10          the number of functions, files, folders and stages; 0 takes no profiles
   --cpu             also lists where the main thread spends its time; a busy machine
                     overstates the share of system calls
   --profile leader  the node that is profiled: leader or follower
@@ -43,6 +55,7 @@ const HEADER = [
   'follower: heap bytes',
   'main thread, µs',
   'bytes between nodes',
+  'bytes logged',
   'frames',
   'syncs',
   'commands in a batch',
@@ -55,7 +68,7 @@ export async function run(print: (line: string) => void, args: readonly string[]
   try {
     for (const name of options.names) {
       const endProgress = showProgress(name, () => 'measuring');
-      const load = { ...options, kind: COMMAND_KINDS[name] };
+      const load = { ...options, kind: KINDS[name] };
       const cost = await meter
         .warmUp(load)
         .then(() => meter.measure(load))
@@ -69,7 +82,8 @@ export async function run(print: (line: string) => void, args: readonly string[]
   }
   const { connect, nodes, pipeline } = options;
   const target = connect === 'all' ? `all ${nodes} nodes` : `a ${connect} among ${nodes} nodes`;
-  print(`Per operation; ${CONNECTIONS} connections to ${target}, P=${pipeline}\n`);
+  const jobs = options.names.includes('job') ? `; jobs have a concurrency of ${CONNECTIONS}` : '';
+  print(`Per operation; ${CONNECTIONS} connections to ${target}, P=${pipeline}${jobs}\n`);
   for (const line of table(rows)) print(line);
 }
 
@@ -81,7 +95,7 @@ function parseOptions(args: readonly string[]) {
   });
   const names = positionals.map((name) => parseChoice('a kind', name, NAMES));
   return {
-    names: names.length === 0 ? NAMES : names,
+    names: names.length === 0 ? DEFAULT_NAMES : names,
     top: parseNumber('--top', values.top, 0),
     cpu: values.cpu,
     profile: parseChoice('--profile', values.profile, ROLES),
@@ -116,7 +130,7 @@ async function profile(
   { top, cpu, profile: role, ...load }: ReturnType<typeof parseOptions>,
 ): Promise<string[]> {
   const roles = await meter.findRoles();
-  const work = () => meter.send({ ...load, kind: COMMAND_KINDS[name] }, roles);
+  const work = () => meter.send({ ...load, kind: KINDS[name] }, roles);
   const { heapBytes, mainThreadUs } = cost[role];
   const allocations = heapSamples(await roles[role].profileHeap(work));
   const lines = formatShares(`${name}: heap bytes of the ${role}`, allocations, top, (share) =>
@@ -145,7 +159,7 @@ function formatShares(
 }
 
 function formatCost(name: KindName, cost: Cost): string[] {
-  const { leader, follower, peerBytes, frames, syncs, batchSize } = cost;
+  const { leader, follower, peerBytes, loggedBytes, frames, syncs, batchSize } = cost;
   return [
     name,
     fixed(leader.heapBytes),
@@ -154,6 +168,7 @@ function formatCost(name: KindName, cost: Cost): string[] {
     fixed(follower.heapBytes),
     fixed(follower.mainThreadUs, 1),
     fixed(peerBytes),
+    fixed(loggedBytes),
     fixed(frames, 3),
     fixed(syncs, 3),
     fixed(batchSize, 1),

@@ -1,13 +1,14 @@
-// Sums a heap or CPU profile by function, source file and folder. The cost of a function of V8 or
-// Node.js is charged to the function of Kvorum that called it. A heap profile charges an inlined
-// function to its caller.
+// Sums a heap or CPU profile by function, source file, folder and stage. The cost of a function of
+// V8 or Node.js is charged to the function of Kvorum that called it. A heap profile charges an
+// inlined function to its caller.
 
 import { existsSync, readFileSync } from 'node:fs';
 import type { HeapProfiler, Profiler, Runtime } from 'node:inspector';
 import { SourceMap } from 'node:module';
 import { basename, dirname } from 'node:path';
+import { findStage } from './profile-stages.ts';
 
-export const GROUPINGS = ['function', 'file', 'folder'] as const;
+export const GROUPINGS = ['function', 'file', 'folder', 'stage'] as const;
 
 /** The weight of the samples of one call stack, and the names by which it can be grouped. */
 export interface Sample extends Record<(typeof GROUPINGS)[number], string> {
@@ -60,14 +61,22 @@ function createSample(stack: readonly Runtime.CallFrame[], weight: number): Samp
   if (frame === undefined) {
     const name = nameOf(stack.at(-1) as Runtime.CallFrame);
     const file = name === '(garbage collector)' ? name : '(Node.js)';
-    return { function: name, file, folder: file, weight };
+    return { function: name, file, folder: file, stage: file, weight };
   }
   const { file, line } = locate(frame);
   const calls = stack
     .slice(index, index + 2)
     .map(nameOf)
     .join(' > ');
-  return { function: `${basename(file)}:${line} ${calls}`, file, folder: dirname(file), weight };
+  const ownFrames = stack.filter(({ url }) => url.startsWith('file:'));
+  const stage = findStage(ownFrames.map((each) => locate(each).file));
+  return {
+    function: `${basename(file)}:${line} ${calls}`,
+    file,
+    folder: dirname(file),
+    stage,
+    weight,
+  };
 }
 
 function nameOf({ functionName }: Runtime.CallFrame): string {
