@@ -31,6 +31,11 @@ const SERIES_GAP_MS = 4;
  * the client reads its key after each command, only one read in so many waits for a held commit.
  */
 const SERIES_BATCHES = 128;
+/**
+ * A slow batch counts once for each such part of its run, because a held commit delays its clients
+ * by a smaller share of their time.
+ */
+const SMALL_BATCH_MS = 0.5;
 /** A long series survives a few gaps, such as garbage collections. */
 const SERIES_BATCHES_MAX = 4 * SERIES_BATCHES;
 
@@ -46,6 +51,8 @@ export class BatchPacer {
   #wasLarge = false;
   #repliedMs = Number.NEGATIVE_INFINITY;
   #seriesBatches = 0;
+  /** The number of small batches as which the last batch counts. */
+  #lastWeight = 1;
 
   constructor(context: ReplicationContext, group: Group) {
     this.#context = context;
@@ -70,13 +77,15 @@ export class BatchPacer {
 
   noteBatchStart(): void {
     const gapMs = this.#context.clock.monotonicMs() - this.#repliedMs;
-    const batches = this.#seriesBatches + (gapMs <= SERIES_GAP_MS ? 1 : -SERIES_BATCHES);
+    const batches =
+      this.#seriesBatches + (gapMs <= SERIES_GAP_MS ? this.#lastWeight : -SERIES_BATCHES);
     this.#seriesBatches = Math.min(Math.max(batches, 0), SERIES_BATCHES_MAX);
   }
 
   noteBatch({ left, proposals, reads, runMs }: Batch): void {
     const { clock } = this.#context;
     this.#wasLarge = reads.hasLoaded || left.length > 0 || runMs >= LARGE_BATCH_MS;
+    this.#lastWeight = Math.max(1, Math.min(runMs, LARGE_BATCH_MS) / SMALL_BATCH_MS);
     this.#batchCount += 1;
     this.#clientCount += countClients(proposals);
     const passedMs = clock.monotonicMs() - this.#sinceMs;
