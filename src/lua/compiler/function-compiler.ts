@@ -31,7 +31,14 @@ import {
   tailCallStep,
 } from './control-steps.ts';
 import { ExpressionCompiler, isMultiValued, upvalueOf } from './expression-compiler.ts';
-import { computedOperand, constantOperand, type Operand, read, slotOperand } from './operand.ts';
+import {
+  computedOperand,
+  constantOperand,
+  type Evaluate,
+  type Operand,
+  read,
+  slotOperand,
+} from './operand.ts';
 import { Label, StepList } from './step-list.ts';
 import { assignIndexStep, GLOBALS } from './table-closures.ts';
 
@@ -110,8 +117,7 @@ class FunctionCompiler {
         freeSlot += node.variables.length;
         break;
       case 'local-function':
-        this.#declare([node.variable], steps.allocateSlots());
-        this.#assignLocal(node.variable, this.#expressions.compile(node.value));
+        this.#compileLocalFunction(node.variable, node.value);
         freeSlot += 1;
         break;
       case 'assign':
@@ -137,6 +143,25 @@ class FunctionCompiler {
         this.#compileLoop(node);
     }
     steps.freeSlot = freeSlot;
+  }
+
+  /** A large script defines dozens of functions in each run, so each takes only one step. */
+  #compileLocalFunction(variable: Variable, definition: Expression): void {
+    const slot = this.#steps.allocateSlots();
+    this.#steps.bind(variable, slot);
+    const closure = this.#expressions.compile(definition);
+    if (!variable.isCaptured) {
+      this.#expressions.store(closure, slot);
+      return;
+    }
+    const createClosure = closure.evaluate as Evaluate;
+    this.#steps.add((next) => (frame) => {
+      // The box comes first, because a recursive function captures it.
+      const box = new Box(undefined);
+      frame.slots[slot] = box;
+      box.value = createClosure(frame);
+      return next;
+    });
   }
 
   /** Evaluates a list into exactly `count` new slots, and returns the first. */

@@ -45,5 +45,10 @@ export function readEach(frame: Frame, operands: readonly Operand[]): LuaValue[]
 
 export function readList(frame: Frame, { fixed, rest }: OperandList): Values {
   if (rest === undefined) return readEach(frame, fixed);
-  return fixed.length === 0 ? rest(frame) : readEach(frame, fixed).concat(rest(frame));
+  if (fixed.length === 0) return rest(frame);
+  const values = readEach(frame, fixed);
+  const further = rest(frame);
+  // For the usual few values, Array.concat() takes much longer than this loop.
+  for (let at = 0; at < further.length; at++) values.push(further[at]);
+  return values;
 }

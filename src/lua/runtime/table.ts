@@ -9,8 +9,8 @@ import { runtimeError } from './errors.ts';
 import { allocate, OBJECT_BYTES, spend } from './meter.ts';
 import type { LuaValue, Values } from './values.ts';
 
-/** Up to this many entries, a linear search is faster than a Map. */
-const LINEAR_ENTRIES_MAX = 8;
+/** Up to this many entries, a linear search is faster than a Map, which interns its keys. */
+const LINEAR_ENTRIES_MAX = 16;
 const ARRAY_BITS_MAX = 26;
 /** V8 hashes longer strings by their length alone, so all such keys may collide. */
 const HASHED_LENGTH_MAX = 16_383;
