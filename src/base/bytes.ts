@@ -5,6 +5,7 @@
 // The reader checks every length against the available bytes before it allocates memory.
 
 import { assert } from './assert.ts';
+import { toByteString } from './byte-strings.ts';
 import { KvorumError } from './errors.ts';
 
 const EMPTY = Buffer.alloc(0);
@@ -315,7 +316,11 @@ export class ByteReader {
   text(): string {
     const length = this.varint();
     const start = this.#take(length);
-    return length === 0 ? '' : this.#bytes.toString('utf8', start, start + length);
+    const end = start + length;
+    if (length <= LOOP_BYTES_MAX && isAscii(this.#bytes, start, end)) {
+      return toByteString(this.#bytes, start, end);
+    }
+    return this.#bytes.toString('utf8', start, end);
   }
 
   /** Returns a view of all remaining bytes. */
@@ -339,6 +344,11 @@ export class ByteReader {
   #truncated(length: number): KvorumError {
     return badBytes(`expected ${length} bytes at offset ${this.#at}, but only ${this.left} remain`);
   }
+}
+
+function isAscii(bytes: Buffer, from: number, to: number): boolean {
+  for (let at = from; at < to; at++) if (bytes[at]! >= 0x80) return false;
+  return true;
 }
 
 export function badBytes(why: string): KvorumError {

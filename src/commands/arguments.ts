@@ -1,6 +1,7 @@
 // Parses the arguments of commands on collections. An invalid argument ends the command with the
 // error that Redis gives.
 
+import { toByteString } from '../base/byte-strings.ts';
 import { INT64_MAX, integer64, parseShortInteger } from '../base/integer64.ts';
 import { parseLongDouble } from '../datatypes/strings/long-double.ts';
 import { throwReply } from './access/collection-keys.ts';
@@ -22,7 +23,7 @@ export function failSyntax(): never {
 /** Returns a word in lower case, or nothing if it is missing or cannot be an option. */
 export function optionOf(word: Buffer | undefined): string {
   if (word === undefined || word.length > OPTION_BYTES_MAX) return '';
-  return word.toString('latin1').toLowerCase();
+  return toByteString(word).toLowerCase();
 }
 
 export function parseBigInteger(word: Buffer | undefined, message = NOT_AN_INTEGER): bigint {

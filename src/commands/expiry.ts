@@ -1,7 +1,7 @@
 // EXPIRE, TTL and their variants, and PERSIST. A value stores its expiry as an absolute time, so
 // that all replicas agree on it. An expiry that is already past deletes the key.
 
-import { INT64_MAX, INT64_MIN, integer64 } from '../base/integer64.ts';
+import { INT64_MAX, INT64_MIN, integer64, parseShortInteger } from '../base/integer64.ts';
 import type { Change, WriteOutcome } from '../protocol/request.ts';
 import { KeyAccess } from './access/key-access.ts';
 import { commandGroup, type Row } from './command.ts';
@@ -150,6 +150,12 @@ export function expiryTime(
   nowMs: number,
   command: string,
 ): ExpiryTime {
+  const short = parseShortInteger(word);
+  // Such a time cannot overflow, so it needs no arithmetic on bigints, which is slow.
+  if (short !== undefined) {
+    const wallMs = (unit.isSeconds ? short * 1_000 : short) + (unit.isAbsolute ? 0 : nowMs);
+    return { kind: 'at', wallMs: Math.min(wallMs, Number.MAX_SAFE_INTEGER) };
+  }
   const given = integer64(word);
   if (given === undefined) return { kind: 'refused', reply: NOT_AN_INTEGER };
   const ms = unit.isSeconds ? given * 1000n : given;

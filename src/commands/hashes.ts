@@ -1,6 +1,6 @@
 // The commands of hashes. datatypes/hashes.ts has the semantics, and field-expiry.ts further rows.
 
-import { integer64, isInteger64 } from '../base/integer64.ts';
+import { integer64, isInteger64, parseShortInteger } from '../base/integer64.ts';
 import { Hash } from '../datatypes/hashes.ts';
 import { afterSteps, applyInBatches, type MaybeSteps } from '../datatypes/steps.ts';
 import { formatLongDouble, parseLongDouble, sumOf } from '../datatypes/strings/long-double.ts';
@@ -132,12 +132,13 @@ function deleteFields({ args }: Call, keys: CollectionKeys): MaybeSteps<Reply> {
 
 function addInteger(call: Call, keys: CollectionKeys): Reply {
   const [, key, field, increment] = call.args as Args;
-  const added = parseBigInteger(increment);
+  const added = parseShortInteger(increment) ?? parseBigInteger(increment);
   const hash = openForWriting(call, keys);
   const found = hash.find(field);
-  const old = found === undefined ? 0n : integer64(found.value);
+  const old = found === undefined ? 0 : (parseShortInteger(found.value) ?? integer64(found.value));
   if (old === undefined) fail('hash value is not an integer');
-  const sum = old + added;
+  const areShort = typeof old === 'number' && typeof added === 'number';
+  const sum = areShort ? old + added : BigInt(old) + BigInt(added);
   if (!isInteger64(sum)) fail('increment or decrement would overflow');
   hash.set(field, Buffer.from(String(sum), 'latin1'), found?.expiresAt);
   keys.publish('hincrby', key);

@@ -1,16 +1,20 @@
 // The semantics of a Redis hash. An entry's key is the field. A field is either in the dictionary
 // or, if it has an expiry, among the expiring fields. As in Redis, those are listed first.
 
+import { toByteString } from '../base/byte-strings.ts';
 import type { Collection } from './collection.ts';
 import { Dictionary } from './dictionary.ts';
 import { DEFAULT_ENCODING_LIMITS, type EncodingLimits } from './encoding-limits.ts';
 import { ExpiringFields, type Field } from './expiring-fields.ts';
+import { finish } from './steps.ts';
 import type { ScanStep } from './tree/hashed-tree.ts';
 import { NAME_HASHES } from './tree/name-hash.ts';
 import type { Entry } from './tree/node.ts';
 import type { EntryReader } from './tree/tree.ts';
 
 const SCAN_END = 2 ** 32;
+/** A new hash gets up to this many fields in one edit, for which all pairs are compared. */
+const RECORD_FIELDS_MAX = 16;
 
 export class Hash {
   readonly #collection: Collection;
@@ -75,6 +79,10 @@ export class Hash {
       expiring.prefetch(entries.map(({ key }) => key));
       for (const { key } of entries) expiring.delete(key);
     }
+    if (before === 0 && expiring === undefined && this.#isSmallRecord(entries)) {
+      finish(this.#fields.fill(entries));
+      return entries.length;
+    }
     let at = 0;
     for (; at < entries.length && !this.#fields.takesBatch(entries.length - at); at++) {
       this.set(entries[at]!.key, entries[at]!.value);
@@ -82,6 +90,21 @@ export class Hash {
     if (at < entries.length) this.#fields.setAll(entries.slice(at));
     if (entries.length > 0) this.#collection.touch();
     return this.size - before;
+  }
+
+  /** Whether the entries have a few distinct fields, and fit into the compact encoding. */
+  #isSmallRecord(entries: readonly Entry[]): boolean {
+    const { hashEntries, hashValueBytes } = this.#limits;
+    if (entries.length < 2 || entries.length > Math.min(hashEntries, RECORD_FIELDS_MAX))
+      return false;
+    const names: string[] = [];
+    for (const { key, value } of entries) {
+      if (Math.max(key.length, value.length) > hashValueBytes) return false;
+      const name = toByteString(key);
+      if (names.includes(name)) return false;
+      names.push(name);
+    }
+    return true;
   }
 
   /** Returns whether the field existed. */

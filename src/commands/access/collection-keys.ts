@@ -9,6 +9,7 @@
 // is on disk. The log then repeats the run, so a handler catches nothing and changes only keys.
 
 import { assert } from '../../base/assert.ts';
+import { toByteString } from '../../base/byte-strings.ts';
 import type { CollectionType } from '../../base/data-types.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { Collection } from '../../datatypes/collection.ts';
@@ -351,13 +352,13 @@ export class CollectionKeys {
 
   #find(key: Buffer): Opened | undefined {
     if (isOpenedAt(this.#first, key)) return this.#first;
-    return this.#others?.get(key.toString('latin1'));
+    return this.#others?.get(toByteString(key));
   }
 
   #remember(opened: Opened): void {
     this.#forget(opened.key);
     if (this.#first === undefined && this.#others === undefined) this.#first = opened;
-    else (this.#others ??= new Map()).set(opened.key.toString('latin1'), opened);
+    else (this.#others ??= new Map()).set(toByteString(opened.key), opened);
   }
 
   #forget(key: Buffer): void {
@@ -365,7 +366,7 @@ export class CollectionKeys {
     if (opened === undefined) return;
     opened.collection.discard();
     if (opened === this.#first) this.#first = undefined;
-    else this.#others?.delete(key.toString('latin1'));
+    else this.#others?.delete(toByteString(key));
   }
 }
 
@@ -379,7 +380,8 @@ export function throwWrongType(): never {
 }
 
 function isOpenedAt(opened: Opened | undefined, key: Buffer): boolean {
-  return opened !== undefined && (opened.key === key || opened.key.equals(key));
+  if (opened?.key.length !== key.length) return false;
+  return opened.key === key || opened.key.equals(key);
 }
 
 function ofType(found: Collection | Buffer | undefined, type: CollectionType) {

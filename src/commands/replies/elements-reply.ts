@@ -4,7 +4,7 @@
 
 import { type MaybeSteps, STEP_ELEMENTS, type Steps } from '../../datatypes/steps.ts';
 import { type Call, protocolOf, type Transaction } from '../call.ts';
-import { map, type Reply } from './reply.ts';
+import { flatten, map, type Reply } from './reply.ts';
 import { RespWriter } from './resp-writer.ts';
 
 /** In `map` and `pairs` each element is an array of two items. RESP2 flattens both shapes. */
@@ -92,11 +92,4 @@ function shaped(shape: Shape, elements: readonly Reply[], protocol: 2 | 3): Repl
   if (shape === 'set') return { kind: 'set', items: elements };
   if (shape === 'map') return map(elements as readonly (readonly [Reply, Reply])[]);
   return shape === 'pairs' && protocol === 2 ? flatten(elements) : elements;
-}
-
-/** Array.flat() is not optimized by V8. */
-function flatten(pairs: readonly Reply[]): Reply[] {
-  const items: Reply[] = [];
-  for (const pair of pairs as readonly (readonly [Reply, Reply])[]) items.push(pair[0], pair[1]);
-  return items;
 }

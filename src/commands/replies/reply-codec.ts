@@ -15,7 +15,7 @@
 
 import { assert } from '../../base/assert.ts';
 import { type ByteReader, type ByteWriter, badBytes } from '../../base/bytes.ts';
-import { OK, type Reply, type ReplyNode } from './reply.ts';
+import { isArray, isNode, OK, type Reply, type ReplyNode } from './reply.ts';
 
 const TYPE = {
   null: 0,
@@ -51,11 +51,12 @@ export function writeReply(w: ByteWriter, reply: Reply): void {
   else if (typeof reply === 'string') writeText(w, TYPE.string, reply);
   else if (typeof reply === 'bigint') writeText(w, TYPE.bigint, String(reply));
   else if (typeof reply === 'number') writeInteger(w, reply);
-  else if (reply instanceof Uint8Array) {
+  else if (isArray(reply)) writeItems(w, TYPE.array, reply);
+  else if (isNode(reply)) writeNode(w, reply);
+  else {
     w.u8(TYPE.bulk);
     w.bytes(reply);
-  } else if ('kind' in reply) writeNode(w, reply);
-  else writeItems(w, TYPE.array, reply);
+  }
 }
 
 function writeInteger(w: ByteWriter, value: number): void {
@@ -73,7 +74,7 @@ function writeText(w: ByteWriter, type: number, text: string): void {
 function writeItems(w: ByteWriter, type: number, items: readonly Reply[]): void {
   w.u8(type);
   w.varint(items.length);
-  for (const item of items) writeReply(w, item);
+  for (let at = 0; at < items.length; at++) writeReply(w, items[at] as Reply);
 }
 
 function writeNode(w: ByteWriter, reply: ReplyNode): void {

@@ -9,7 +9,7 @@
 import { KvorumError } from '../../base/errors.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { commandLimits } from '../../datatypes/command-memory.ts';
-import { bytesOf, isStreamed, type Reply, type StreamedArray } from './reply.ts';
+import { bytesOf, isArray, isNode, isStreamed, type Reply, type StreamedArray } from './reply.ts';
 
 /** What RESP adds to a short string. */
 const ENCODED_ITEM_BYTES = '$1\r\n\r\n'.length;
@@ -109,12 +109,12 @@ export class ReplySize {
 
 /** Counts the values that a reply contains, at all depths. */
 function itemsOf(reply: Reply): number {
-  if (reply === null || typeof reply !== 'object' || reply instanceof Uint8Array) return 0;
-  let children: readonly Reply[];
-  if (!('kind' in reply)) children = reply;
-  else if (reply.kind === 'set') children = reply.items;
-  else return reply.kind === 'map' ? itemsOf(reply.entries) - reply.entries.length : 0;
-  let items = children.length;
-  for (const child of children) items += itemsOf(child);
-  return items;
+  if (isArray(reply)) {
+    let items = reply.length;
+    for (let at = 0; at < reply.length; at++) items += itemsOf(reply[at] as Reply);
+    return items;
+  }
+  if (!isNode(reply)) return 0;
+  if (reply.kind === 'set') return itemsOf(reply.items);
+  return reply.kind === 'map' ? itemsOf(reply.entries) - reply.entries.length : 0;
 }

@@ -83,9 +83,10 @@ export function streamedArray(
 export function bytesOf(reply: Reply): number {
   if (typeof reply === 'string') return reply.length;
   if (reply === null || typeof reply !== 'object') return 0;
-  if (reply instanceof Uint8Array) return reply.length;
   let bytes = 0;
-  if (!('kind' in reply)) for (const item of reply) bytes += bytesOf(item);
+  if (isArray(reply))
+    for (let at = 0; at < reply.length; at++) bytes += bytesOf(reply[at] as Reply);
+  else if (!isNode(reply)) bytes = reply.length;
   else if (reply.kind === 'map') bytes = bytesOf(reply.entries);
   else if (reply.kind === 'set') bytes = bytesOf(reply.items);
   else if (reply.kind === 'encoded') for (const { length } of reply.resp2) bytes += length;
@@ -130,17 +131,33 @@ export function map(entries: readonly (readonly [Reply, Reply])[]): Reply {
   return { kind: 'map', entries };
 }
 
+/** Returns the items of pairs in one array. Array.flat() is not optimized by V8. */
+export function flatten(pairs: readonly Reply[]): Reply[] {
+  const items: Reply[] = [];
+  for (const pair of pairs as readonly (readonly [Reply, Reply])[]) items.push(pair[0], pair[1]);
+  return items;
+}
+
+export function isArray(reply: Reply): reply is readonly Reply[] {
+  return Array.isArray(reply);
+}
+
+/** Replies have so many shapes that `'kind' in reply` would be a slow, generic look-up in V8. */
+export function isNode(reply: Reply): reply is ReplyNode {
+  if (typeof reply !== 'object' || reply === null) return false;
+  return !Array.isArray(reply) && !ArrayBuffer.isView(reply);
+}
+
 export function isError(reply: Reply): reply is Extract<Reply, { readonly kind: 'error' }> {
-  return typeof reply === 'object' && reply !== null && 'kind' in reply && reply.kind === 'error';
+  return isNode(reply) && reply.kind === 'error';
 }
 
 export function isPushes(reply: Reply): reply is Extract<ReplyNode, { kind: 'pushes' }> {
-  return typeof reply === 'object' && reply !== null && 'kind' in reply && reply.kind === 'pushes';
+  return isNode(reply) && reply.kind === 'pushes';
 }
 
 export function isStreamed(reply: Reply): reply is StreamedArray {
-  if (typeof reply !== 'object' || reply === null) return false;
-  return 'kind' in reply && reply.kind === 'streamed-array';
+  return isNode(reply) && reply.kind === 'streamed-array';
 }
 
 /** The result of a step that can end its command with an error reply. */

@@ -2,6 +2,7 @@
 // that to route the call, and a leader on another node does it again.
 
 import { assert } from '../../base/assert.ts';
+import { toByteString } from '../../base/byte-strings.ts';
 import { integer64, parseShortInteger } from '../../base/integer64.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { OUT_OF_MEMORY } from '../../protocol/size-limit.ts';
@@ -201,7 +202,7 @@ function resolveScriptByText(call: Call): MaybePromise<Script | Refused> {
 
 function resolveScriptBySha(call: Call): MaybePromise<Script | Refused> {
   const { scripts } = call.environment;
-  const typed = (call.args[1] as Buffer).toString('latin1');
+  const typed = toByteString(call.args[1] as Buffer);
   const known = scripts.known.find(typed) ?? scripts.known.find(typed.toLowerCase());
   if (known !== undefined) return known;
   const sha = typed.toLowerCase();

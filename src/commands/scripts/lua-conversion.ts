@@ -15,6 +15,7 @@ import {
 } from '../../lua/lua.ts';
 import {
   checkResultSize,
+  isList,
   type Protocol,
   type ScriptText,
   type ScriptValue,
@@ -32,19 +33,22 @@ const COUNTED_FIELD = 'ignore_error_stats_update';
 export function toLua(value: ScriptValue): LuaValue {
   if (typeof value === 'string') allocateString(value.length);
   if (value === null || typeof value !== 'object') return value ?? undefined;
+  if (isList(value)) return listToLua(value);
   if ('text' in value) return textToLua(value);
-  if (!('kind' in value) && !value.includes(null)) return LuaTable.fromSequence(value.map(toLua));
   const table = new LuaTable();
-  if (!('kind' in value)) {
-    for (let at = 0; at < value.length; at++) table.set(at + 1, toLua(value[at] as ScriptValue));
-    return table;
-  }
   const { kind, items } = value;
   for (let at = 0; at < items.length; at++) {
     const key = toLua(items[at] as ScriptValue);
     table.set(key, kind === 'set' || toLua(items[++at] as ScriptValue));
   }
   return tagged(kind, table);
+}
+
+function listToLua(items: readonly ScriptValue[]): LuaTable {
+  if (!items.includes(null)) return LuaTable.fromSequence(items.map(toLua));
+  const table = new LuaTable();
+  for (let at = 0; at < items.length; at++) table.set(at + 1, toLua(items[at] as ScriptValue));
+  return table;
 }
 
 function textToLua({ kind, text }: ScriptText): LuaTable {

@@ -29,7 +29,13 @@ import {
 import { numberToArgument, tagged, toLua, withErrorCode } from './lua-conversion.ts';
 import { sha1Of } from './script-cache.ts';
 import { LOG_LEVELS, type ScriptHost } from './script-host.ts';
-import { COMMAND_BYTES_MAX, type Protocol, toBuffer, ValueLimitError } from './script-values.ts';
+import {
+  COMMAND_BYTES_MAX,
+  isList,
+  type Protocol,
+  toBuffer,
+  ValueLimitError,
+} from './script-values.ts';
 
 const WORK_PER_COMMAND = 1_000;
 /**
@@ -173,7 +179,7 @@ function commandCaller(onError: (error: LuaError) => LuaValue): (args: Values) =
     const { host, protocol } = session.get();
     const reply = (host as ScriptHost).call(words, protocol, maySuspend());
     if (reply === undefined) return suspend(callCommand);
-    const hasKind = typeof reply === 'object' && reply !== null && 'kind' in reply;
+    const hasKind = typeof reply === 'object' && reply !== null && !isList(reply);
     return hasKind && reply.kind === 'error' ? onError(new LuaError(toLua(reply))) : toLua(reply);
   };
 }

@@ -88,6 +88,11 @@ interface Rules {
   readonly mayWait: boolean;
   /** Whether a failure that Redis does not have aborts the script. */
   readonly isChange: boolean;
+  /**
+   * Whether the reply needs no check of its size. A command on collections checks its own reply
+   * before it writes, and any other write returns one value.
+   */
+  readonly isReplyBounded: boolean;
 }
 
 /** The rules are derived only once, because that takes longer than many a handler. */
@@ -106,6 +111,7 @@ function rulesOf(command: CommandSpec): Rules {
     isUnsupported: needsWholeStore(command) && !ADAPTED_TO_SCRIPTS.has(name),
     mayWait: keys.first === 0 && !NEVER_WAITING.has(name),
     isChange: flags.includes('write') || name === 'select',
+    isReplyBounded: flags.includes('write') || command.run?.isOnLeader === true,
   };
   RULES.set(command, rules);
   return rules;
@@ -176,9 +182,8 @@ export class ScriptCommands {
     }
   }
 
-  /** A write has been applied by now. Its reply is one value, or was checked before the write. */
-  #checkSize(reply: Reply, { isWrite }: Rules): Reply {
-    return isWrite ? reply : this.#transaction.replySize.check(reply);
+  #checkSize(reply: Reply, { isReplyBounded }: Rules): Reply {
+    return isReplyBounded ? reply : this.#transaction.replySize.check(reply);
   }
 
   /** Counts a rejected command for INFO. */

@@ -3,9 +3,18 @@
 // byte, as in Lua.
 
 import { isUtf8 } from 'node:buffer';
+import { toByteString } from '../../base/byte-strings.ts';
 import { LOOP_BYTES_MAX } from '../../base/bytes.ts';
 import { formatErrorWithFix } from '../../base/errors.ts';
-import { isError, lineWithBytes, type Reply, type ReplyNode } from '../replies/reply.ts';
+import {
+  flatten,
+  isArray,
+  isError,
+  isNode,
+  lineWithBytes,
+  type Reply,
+  type ReplyNode,
+} from '../replies/reply.ts';
 import { checkReplySize, ReplyTooLarge } from '../replies/reply-size.ts';
 
 export type Protocol = 2 | 3;
@@ -73,10 +82,9 @@ const NOT_ASCII = /[^\0-\x7f]/;
 export function toScriptValue(reply: Reply, protocol: Protocol): ScriptValue {
   if (reply === null) return protocol === 3 ? null : false;
   if (typeof reply === 'number' || typeof reply === 'bigint') return Number(reply);
-  if (typeof reply === 'string') return toByteString(reply);
-  if (reply instanceof Uint8Array) return reply.toString('latin1');
-  if ('kind' in reply) return convertNode(reply, protocol);
-  return convertItems(reply, protocol);
+  if (typeof reply === 'string') return encodeUtf8(reply);
+  if (isArray(reply)) return convertItems(reply, protocol);
+  return isNode(reply) ? convertNode(reply, protocol) : toByteString(reply);
 }
 
 function convertItems(items: readonly Reply[], protocol: Protocol): ScriptValue[] {
@@ -91,11 +99,11 @@ function convertNode(reply: ReplyNode, protocol: Protocol): ScriptValue {
       const { kind, encoded, text } = reply;
       return {
         kind,
-        text: encoded?.toString('latin1', 1, encoded.length - 2) ?? toByteString(text),
+        text: encoded?.toString('latin1', 1, encoded.length - 2) ?? encodeUtf8(text),
       };
     }
     case 'verbatim': {
-      const text = toByteString(reply.text);
+      const text = encodeUtf8(reply.text);
       return isResp3 ? { kind: 'verbatim', text: `${reply.format ?? 'txt'}:${text}` } : text;
     }
     case 'boolean':
@@ -105,7 +113,7 @@ function convertNode(reply: ReplyNode, protocol: Protocol): ScriptValue {
       return isResp3 ? { kind: reply.kind, text: reply.text } : reply.text;
     case 'map':
     case 'set': {
-      const flat = reply.kind === 'map' ? reply.entries.flat() : reply.items;
+      const flat = reply.kind === 'map' ? flatten(reply.entries) : reply.items;
       const items = convertItems(flat, protocol);
       return isResp3 ? { kind: reply.kind, items } : items;
     }
@@ -114,7 +122,7 @@ function convertNode(reply: ReplyNode, protocol: Protocol): ScriptValue {
   }
 }
 
-function toByteString(text: string): string {
+function encodeUtf8(text: string): string {
   return NOT_ASCII.test(text) ? Buffer.from(text).toString('latin1') : text;
 }
 
@@ -126,11 +134,15 @@ export function toBuffer(byteString: string): Buffer {
   return bytes;
 }
 
+export function isList(value: ScriptValue): value is readonly ScriptValue[] {
+  return Array.isArray(value);
+}
+
 /** Returns the approximate memory size of a value in bytes. */
 export function sizeOf(value: ScriptValue): number {
   if (typeof value === 'string') return ITEM_BYTES + value.length;
   if (value === null || typeof value !== 'object') return ITEM_BYTES;
-  if ('kind' in value) return sizeOf('text' in value ? value.text : value.items);
+  if (!isList(value)) return sizeOf('text' in value ? value.text : value.items);
   let bytes = ITEM_BYTES;
   for (const item of value) bytes += sizeOf(item);
   return bytes;
@@ -142,7 +154,7 @@ export function toReply(value: ScriptValue): Reply {
   if (typeof value === 'string') return toBuffer(value);
   if (typeof value === 'number') return Number.isSafeInteger(value) ? value : BigInt(value);
   if (typeof value === 'boolean') return { kind: 'boolean', value };
-  if (!('kind' in value)) return value.map(toReply);
+  if (isList(value)) return value.map(toReply);
   if ('text' in value) {
     const reply = textToReply(value);
     return value.isCounted && isError(reply) ? { ...reply, isCounted: true } : reply;

@@ -1,24 +1,29 @@
 // Converts words between the Buffers of commands and the strings of Lua. A new Buffer takes more
 // memory and time than many a command, and most words that a script passes on have a Buffer
-// already: they are its keys and arguments, or constants such as the name of a command.
+// already: short words recur, and long words are usually its arguments.
 
-import { copyUnpooled } from '../../base/bytes.ts';
+import { CACHED_BYTES_MAX, toByteString } from '../../base/byte-strings.ts';
 import { FIRST_KEY_AT } from './script-cache.ts';
 import type { ScriptInput } from './script-engine.ts';
-import { toBuffer } from './script-values.ts';
 
 /** Longer lists of keys or arguments are not searched. */
 const SEARCHED_WORDS_MAX = 16;
-const CONSTANT_BYTES_MAX = 16;
-const CONSTANTS_MAX = 1_024;
-/** A word with other characters is probably an id, which will not recur. */
-const CONSTANT = /^(?:[a-z*~+-]*|-?\d)$/i;
+/** The number of entries in the direct-mapped cache of short words; a power of two. */
+const CACHED_WORDS = 1_024;
+/** From this length on, a string of V8 may be a slice that keeps a large string alive. */
+const SLICE_LENGTH_MIN = 13;
+const SLAB_BYTES = 64 * 1024;
+const NO_BYTES: Buffer = Buffer.alloc(0);
 
-const constants = new Map<string, Buffer>();
+const cachedWords = new Array<string>(CACHED_WORDS).fill('');
+/** These buffers are views of the current slab, so the cache keeps no other memory alive. */
+const cachedBuffers = new Array<Buffer>(CACHED_WORDS).fill(NO_BYTES);
+let slab = NO_BYTES;
+let slabUsed = 0;
 
 export function toByteStrings(words: readonly Buffer[], from: number, to: number): string[] {
   const texts = new Array<string>(to - from);
-  for (let at = from; at < to; at++) texts[at - from] = (words[at] as Buffer).toString('latin1');
+  for (let at = from; at < to; at++) texts[at - from] = toByteString(words[at] as Buffer);
   return texts;
 }
 
@@ -31,8 +36,13 @@ export function toBuffers(
   const buffers = new Array<Buffer>(words.length);
   for (let at = 0; at < words.length; at++) {
     const word = words[at] as string;
-    const index = at === 0 ? -1 : findInInput(word, input);
-    buffers[at] = index < 0 ? convertWord(word) : (received[FIRST_KEY_AT + index] as Buffer);
+    const { length } = word;
+    if (length <= CACHED_BYTES_MAX) buffers[at] = convertShortWord(word, length);
+    else {
+      const index = findInInput(word, input);
+      buffers[at] =
+        index < 0 ? Buffer.from(word, 'latin1') : (received[FIRST_KEY_AT + index] as Buffer);
+    }
   }
   return buffers;
 }
@@ -45,14 +55,26 @@ function findInInput(word: string, { args, keys }: ScriptInput): number {
   return argumentAt < 0 ? -1 : keys.length + argumentAt;
 }
 
-function convertWord(word: string): Buffer {
-  if (word.length > CONSTANT_BYTES_MAX) return toBuffer(word);
-  const known = constants.get(word);
-  if (known !== undefined) return known;
-  if (!CONSTANT.test(word)) return toBuffer(word);
-  if (constants.size >= CONSTANTS_MAX) constants.clear();
-  const bytes = copyUnpooled(toBuffer(word));
-  // `word` may be a slice that keeps a large string alive.
-  constants.set(bytes.toString('latin1'), bytes);
+function convertShortWord(word: string, length: number): Buffer {
+  if (length === 0) return NO_BYTES;
+  // Reading characters takes longer than comparing whole strings, so only two are hashed.
+  const hash = 181 * length + 29 * word.charCodeAt(length >> 1) + word.charCodeAt(length - 1);
+  const index = hash & (CACHED_WORDS - 1);
+  if (cachedWords[index] === word) return cachedBuffers[index] as Buffer;
+  const bytes = allocateInSlab(length);
+  bytes.write(word, 'latin1');
+  cachedBuffers[index] = bytes;
+  cachedWords[index] = length < SLICE_LENGTH_MIN ? word : toByteString(bytes);
   return bytes;
+}
+
+function allocateInSlab(length: number): Buffer {
+  if (slabUsed + length > slab.length) {
+    slab = Buffer.allocUnsafeSlow(SLAB_BYTES);
+    slabUsed = 0;
+    cachedWords.fill('');
+    cachedBuffers.fill(NO_BYTES);
+  }
+  slabUsed += length;
+  return slab.subarray(slabUsed - length, slabUsed);
 }

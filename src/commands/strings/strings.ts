@@ -4,7 +4,7 @@
 // the newest. In a keyspace with a merge function they return the merged value, or an error if the
 // merge failed, because the owner of such a keyspace relies on every sibling being counted.
 
-import { integer64 } from '../../base/integer64.ts';
+import { integer64, parseShortInteger } from '../../base/integer64.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { type Comparison, isComparison } from '../../datatypes/strings/comparisons.ts';
 import type { Change, GetOutcome, PutExpiry, WriteOutcome } from '../../protocol/request.ts';
@@ -223,8 +223,8 @@ export function parseSetExpiry(
   nowMs: number,
   command: string,
 ): ExpiryTime {
-  const amount = integer64(time);
-  if (amount !== undefined && amount <= 0n) {
+  const amount = parseShortInteger(time) ?? integer64(time);
+  if (amount !== undefined && amount <= 0) {
     return { kind: 'refused', reply: invalidExpireTime(command) };
   }
   return expiryTime(time, unit, nowMs, command);

@@ -3,7 +3,10 @@
 // only one job for each transaction across groups. But each push prolongs the reservation, so
 // pushes stop when another command has waited long.
 
+import { toByteString } from '../../base/byte-strings.ts';
+import { parseShortInteger } from '../../base/integer64.ts';
 import { DEFAULT_WAITER_RULE, type WaiterRule } from '../../protocol/execution.ts';
+import { optionOf } from '../arguments.ts';
 import type { Call } from '../call.ts';
 
 const ADDS: WaiterRule = { yields: 'if-congested', wakes: true };
@@ -37,13 +40,15 @@ export function waiterRuleOf({ args, command, transaction }: Call): WaiterRule {
 
 function mayTrimNewEntries(args: readonly Buffer[]): boolean {
   for (let at = 2; at < args.length; at++) {
-    const word = args[at]!.toString('latin1').toLowerCase();
-    if (ENTRY_ID.test(word)) break;
+    const word = toByteString(args[at]!).toLowerCase();
+    if (word === '*' || ENTRY_ID.test(word)) break;
     if (word === 'minid') return true;
     if (word === 'limit') at += 1;
     if (word !== 'maxlen') continue;
-    const hasOperator = /^[=~]$/.test(`${args[at + 1]}`);
-    return Number(`${args[at + (hasOperator ? 2 : 1)]}`) < KEPT_ENTRIES_MIN;
+    const operator = optionOf(args[at + 1]);
+    const threshold = args[at + (operator === '=' || operator === '~' ? 2 : 1)];
+    const kept = threshold && parseShortInteger(threshold);
+    return kept !== undefined && kept < KEPT_ENTRIES_MIN;
   }
   return false;
 }

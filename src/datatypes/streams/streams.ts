@@ -11,7 +11,7 @@
 
 import { ByteReader, ByteWriter, storeVarint, VARINT_BYTES_MAX } from '../../base/bytes.ts';
 import { crc32 } from '../../base/checksum.ts';
-import { integer64 } from '../../base/integer64.ts';
+import { integer64, parseShortInteger } from '../../base/integer64.ts';
 import type { Collection } from '../collection.ts';
 import type { EncodingLimits } from '../encoding-limits.ts';
 import type { Head } from '../head.ts';
@@ -20,6 +20,7 @@ import { type Entry, NO_BYTES, storeBytes, varintBytes } from '../tree/node.ts';
 import type { Tree } from '../tree/tree.ts';
 import { EMPTY_ROOT } from '../tree/tree-editor.ts';
 import {
+  firstIdAt,
   ID_BYTES,
   idOfKey,
   keyOfId,
@@ -27,10 +28,10 @@ import {
   MAX_ID,
   MIN_ID,
   msOf,
-  PART_MAX,
   type StreamId,
   storeId,
   streamId,
+  subtractIds,
 } from './stream-id.ts';
 
 export interface StreamEntry {
@@ -149,7 +150,7 @@ export class Stream {
 
   /** Returns the id for `XADD *`. It exceeds MAX_ID if there is none left. */
   nextId(nowMs: number): StreamId {
-    const now = streamId(BigInt(nowMs), 0n);
+    const now = firstIdAt(nowMs);
     const next = this.#state.lastId + 1n;
     return now > next ? now : next;
   }
@@ -226,7 +227,8 @@ export class Stream {
     if (isApproximate && blocks > 0 && 'fromId' in keep) {
       if (this.#lastIdOf(blocks - 1) >= keep.fromId) blocks -= 1;
     }
-    const removed = isApproximate ? (blocks === 0 ? 0 : this.#startOf(blocks)) : wanted;
+    if (isApproximate && blocks === 0) return 0;
+    const removed = isApproximate ? this.#startOf(blocks) : wanted;
     this.#entries.removeRange(0, removed);
     this.#removeBlocks(0, blocks);
     return removed;
@@ -333,10 +335,11 @@ export class Stream {
     // An entry has flags, its id relative to the block, its values, and the number of its items.
     const count = words.length / 2;
     const hasOwnFields = fields !== before.fields;
+    const { ms, sequence } = subtractIds(id, firstId);
     const added =
       packedIntegerBytes(0) +
-      packedIntegerBytes(Number(msOf(id) - msOf(firstId))) +
-      packedIntegerBytes(Number((id & PART_MAX) - (firstId & PART_MAX))) +
+      packedIntegerBytes(ms) +
+      packedIntegerBytes(sequence) +
       (hasOwnFields ? packedIntegerBytes(count) + packedBytesOf(words, 'fields') : 0) +
       packedBytesOf(words, 'values') +
       packedIntegerBytes(hasOwnFields ? 2 * count + 4 : count + 3);
@@ -373,7 +376,8 @@ function packedBytesOf(words: readonly Buffer[], part: 'fields' | 'values'): num
 /** Returns the size of an element in a listpack, with its header and its trailing length. */
 function packedBytes(word: Buffer): number {
   const { length } = word;
-  const number = length > 0 && word[length - 1]! <= 0x39 ? integer64(word) : undefined;
+  const mayBeInteger = length > 0 && word[length - 1]! <= 0x39;
+  const number = mayBeInteger ? (parseShortInteger(word) ?? integer64(word)) : undefined;
   if (number !== undefined) return packedIntegerBytes(Number(number));
   const bytes = length + (length < 64 ? 1 : length < 4_096 ? 2 : 5);
   return bytes + (bytes < 128 ? 1 : bytes < 16_383 ? 2 : 3);
@@ -452,10 +456,13 @@ export function readId(r: ByteReader): StreamId {
   return idOfKey(r.raw(ID_BYTES));
 }
 
+const countView = new DataView(new ArrayBuffer(8));
+
 /** Clients may set counts to any 64-bit integer, so a count is two varints of 32 bits. */
 export function writeCount(w: ByteWriter, count: bigint): void {
-  w.varint(Number(BigInt.asUintN(32, count >> 32n)));
-  w.varint(Number(BigInt.asUintN(32, count)));
+  countView.setBigInt64(0, count);
+  w.varint(countView.getUint32(0));
+  w.varint(countView.getUint32(4));
 }
 
 export function readCount(r: ByteReader): bigint {

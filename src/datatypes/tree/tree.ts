@@ -183,7 +183,8 @@ export class Tree {
   insertAt(index: number, entries: readonly Entry[]): void {
     assert(index >= 0 && index <= this.count, 'elements are inserted within the tree');
     if (entries.length === 0) return;
-    this.#editor().insert(this.#seekIndex(index), entries);
+    const cell = index === this.count ? this.#seekEnd() : this.#seekIndex(index);
+    this.#editor().insert(cell, entries);
   }
 
   /**
@@ -367,6 +368,20 @@ export class Tree {
     if (cell.from === cell.to && (rest > 0 || index < this.count)) {
       throw badBytes('a page has fewer elements than its parent states');
     }
+    return cell;
+  }
+
+  /** Returns the end of the last leaf, without reading its cells. */
+  #seekEnd(): Cell {
+    let cell = new Cell(this.#root.node);
+    while (!isLeaf(cell.node)) {
+      while (cell.next() && !cell.isLast);
+      cell.seek(cell.from);
+      cell.nextChild();
+      cell = this.#descend(cell);
+    }
+    cell.seek(cell.node.length);
+    cell.next();
     return cell;
   }
 

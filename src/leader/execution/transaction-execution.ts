@@ -98,6 +98,9 @@ export class TransactionExecution implements Execution {
   onKey: Execution['onKey'];
   onOverwrite: Execution['onOverwrite'];
   #home: Slot | undefined;
+  /** The key that was used last, and its slot, which is admitted. */
+  #lastKey: Buffer | undefined;
+  #lastSlot = 0 as Slot;
   #isDeclined = false;
   #admission: ReturnType<Partitioning['admit']> | 'unasked' = 'unasked';
 
@@ -122,6 +125,7 @@ export class TransactionExecution implements Execution {
     if (proposal.queue !== this.#queue) this.#queueStart = this.#writeSet.position;
     this.#queue = proposal.queue;
     this.#home = home;
+    this.#lastKey = undefined;
     this.#isDeclined = false;
     this.#admission = 'unasked';
   }
@@ -243,11 +247,15 @@ export class TransactionExecution implements Execution {
   };
 
   #enter(key: Buffer): Slot {
-    const slot = slotOf(key);
-    if (slot !== this.#home) this.#enterOther(slot);
+    if (key !== this.#lastKey) {
+      const slot = slotOf(key);
+      if (slot !== this.#home) this.#enterOther(slot);
+      this.#lastKey = key;
+      this.#lastSlot = slot;
+    }
     this.#reservations.checkKey(key, this.waiterRule);
     this.onKey?.(key);
-    return slot;
+    return this.#lastSlot;
   }
 
   #enterOther(slot: Slot): void {

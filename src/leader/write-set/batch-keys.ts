@@ -62,7 +62,8 @@ export class BatchKeys {
   readonly pages: BatchPages;
   readonly #merger: Merger;
   readonly #quorums: Quorums;
-  /** A command usually reads and then writes one key, and making its name takes long. */
+  /** A command usually reads and then writes one key, which it passes as the same buffer. */
+  #lastKey: Buffer | undefined;
   #last: KeyRecord | undefined;
 
   constructor(pages: BatchPages, merger: Merger, quorums: Quorums) {
@@ -219,12 +220,13 @@ export class BatchKeys {
   }
 
   #recordOf(slot: Slot, key: Buffer): KeyRecord {
-    if (this.#last?.hasKey(key)) return this.#last;
+    if (key === this.#lastKey) return this.#last as KeyRecord;
     if (key.length > KEY_BYTES_MAX) {
       throw new KvorumError('KEY_TOO_LONG', `a key has ${key.length} bytes`, 'Use a shorter key.');
     }
     const { keyspace, records } = this.writeSet.reads;
     const name = nameOfKey(key);
+    this.#lastKey = key;
     this.#last = records.get(name) as KeyRecord | undefined;
     if (this.#last === undefined) {
       this.#last = new KeyRecord(keyspace.number, slot, name);

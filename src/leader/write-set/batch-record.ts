@@ -4,6 +4,7 @@
 //   unread ──► loading ──► read          A page may be written while it is unread.
 //      ▲──────────┘ the read is slow, or the batch has no room for it
 
+import { toByteString } from '../../base/byte-strings.ts';
 import { type ByteWriter, LOOP_BYTES_MAX } from '../../base/bytes.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
@@ -14,7 +15,7 @@ import type { MergedValues } from '../../replication/quorum/merged-values.ts';
 import { ITEM_HEAD_BYTES } from '../log/items.ts';
 
 export function nameOfKey(key: Buffer): string {
-  return key.toString('latin1');
+  return toByteString(key);
 }
 
 /**
@@ -122,14 +123,6 @@ export class KeyRecord extends BatchRecord<StoredObject> {
 
   toObject(): StoredObject {
     return this.written as StoredObject;
-  }
-
-  /** Compares from the end, where the keys of one application differ. */
-  hasKey(key: Buffer): boolean {
-    const { name } = this;
-    if (name.length !== key.length) return false;
-    for (let at = name.length - 1; at >= 0; at--) if (name.charCodeAt(at) !== key[at]) return false;
-    return true;
   }
 
   protected writeKey(w: ByteWriter): void {
