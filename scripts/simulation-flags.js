@@ -6,6 +6,7 @@ export const SIMULATION_FLAGS = [
   '--single-threaded-gc',
   '--min-semi-space-size=32',
   '--initial-old-space-size=512',
+  '--heap-growing-percent=50',
   '--no-incremental-marking',
   '--no-memory-reducer',
   // Otherwise the buffers of every few simulated nodes cause a full collection.

@@ -1,10 +1,15 @@
 // A growing array of bytes: the contents of a simulated file. Holes read as zeros, as on a real
 // disk.
+//
+// The bytes are kept in chunks, so that a large file is not copied when it grows. A chunk may be
+// missing or short, and the rest of it is a hole. A preallocated log segment thus takes no memory.
 
-const EMPTY = Buffer.alloc(0);
+export const CHUNK_BYTES = 64 * 1024;
+const ZEROS = Buffer.alloc(CHUNK_BYTES);
+const EMPTY = new Uint8Array(0);
 
 export class SimBytes {
-  #bytes = EMPTY;
+  #chunks: (Uint8Array | undefined)[] = [];
   #length = 0;
 
   get length(): number {
@@ -13,30 +18,37 @@ export class SimBytes {
 
   /** Returns a copy of `length` bytes from `offset`, or fewer if the file ends earlier. */
   read(offset: number, length: number): Buffer {
-    const end = Math.min(offset + length, this.#length);
-    return copyInOwnMemory(this.#bytes.subarray(offset, end));
+    // The copy may live long, so it must not keep a block of the buffer pool alive.
+    const copy = Buffer.alloc(Math.max(0, Math.min(length, this.#length - offset)));
+    for (let done = 0; done < copy.length; ) {
+      const chunk = this.#chunks[Math.floor((offset + done) / CHUNK_BYTES)] ?? EMPTY;
+      const start = (offset + done) % CHUNK_BYTES;
+      copy.set(chunk.subarray(start, start + copy.length - done), done);
+      done += CHUNK_BYTES - start;
+    }
+    return copy;
   }
 
   write(offset: number, bytes: Uint8Array): void {
-    const end = Math.max(this.#length, offset + bytes.length);
-    if (end > this.#bytes.length) {
-      const larger = Buffer.alloc(Math.max(end, this.#bytes.length * 2));
-      larger.set(this.#bytes);
-      this.#bytes = larger;
+    for (let done = 0; done < bytes.length; ) {
+      const start = (offset + done) % CHUNK_BYTES;
+      const part = bytes.subarray(done, done + CHUNK_BYTES - start);
+      this.#writeInChunk(Math.floor((offset + done) / CHUNK_BYTES), start, part);
+      done += part.length;
     }
-    this.#bytes.set(bytes, offset);
-    this.#length = end;
+    this.#length = Math.max(this.#length, offset + bytes.length);
   }
 
   truncate(length: number): void {
-    if (length < this.#length) this.#bytes.fill(0, length, this.#length);
-    else this.write(length, EMPTY);
+    const last = Math.floor(length / CHUNK_BYTES);
+    this.#chunks.splice(last + 1);
+    this.#chunks[last]?.fill(0, length % CHUNK_BYTES);
     this.#length = length;
   }
 
   copyFrom(other: SimBytes): void {
-    this.truncate(0);
-    this.write(0, other.#bytes.subarray(0, other.#length));
+    this.#chunks = other.#chunks.map((chunk) => chunk?.slice());
+    this.#length = other.#length;
   }
 
   clone(): SimBytes {
@@ -44,14 +56,18 @@ export class SimBytes {
     copy.copyFrom(this);
     return copy;
   }
-}
 
-/**
- * Copies long-lived bytes into their own allocation. Node.js slices small buffers from 64 KiB pool
- * blocks, and a single slice keeps its whole block alive.
- */
-function copyInOwnMemory(bytes: Buffer): Buffer {
-  const copy = Buffer.allocUnsafeSlow(bytes.length);
-  copy.set(bytes);
-  return copy;
+  #writeInChunk(index: number, start: number, part: Uint8Array): void {
+    let chunk = this.#chunks[index] ?? EMPTY;
+    if (chunk === EMPTY && part.length === CHUNK_BYTES && ZEROS.equals(part)) return;
+    const end = start + part.length;
+    if (end > chunk.length) {
+      // Most files are tiny, so the first chunk grows gradually.
+      const larger = new Uint8Array(index === 0 ? Math.min(2 * end, CHUNK_BYTES) : CHUNK_BYTES);
+      larger.set(chunk);
+      chunk = larger;
+      this.#chunks[index] = chunk;
+    }
+    chunk.set(part, start);
+  }
 }
