@@ -159,14 +159,17 @@ test('a transaction beyond the size limit is refused, and writes nothing', async
 });
 
 test('a collection beyond that limit is renamed to another group', async () => {
-  const [from, to] = spread.map((key) => `{${key}}renamed`) as [string, string];
+  // The shared cluster would keep a gigabyte of memory until the process ends.
+  const s = await CostScenario.start(6, { decides: true });
+  const keys = s.oneOfEachGroup(s.keysWhere(() => true));
+  const [from, to] = keys.map((key) => `{${key}}renamed`) as [string, string];
   const elements = membersFrom(0, 24, 1_000_000);
-  for (const element of elements) await six.send('n1', 'RPUSH', from, element);
-  equal(await six.send('n2', 'RENAME', from, to), 'OK');
-  await six.world.runFor(5_000);
-  equal(await six.send('n3', 'EXISTS', from), 0);
+  for (const element of elements) await s.send('n1', 'RPUSH', from, element);
+  equal(await s.send('n2', 'RENAME', from, to), 'OK');
+  await s.world.runFor(5_000);
+  equal(await s.send('n3', 'EXISTS', from), 0);
   for (const [at, element] of elements.entries())
-    ok((await six.send('n3', 'LINDEX', to, at)) === element);
+    ok((await s.send('n3', 'LINDEX', to, at)) === element);
 });
 
 test('a script follows a chain of computed keys, and creates collections with pages', async () => {
@@ -219,8 +222,10 @@ test('a collection that is being read in chunks keeps its earlier pages', async 
     cursor = next;
     await transact(six, [['ZPOPMIN', 'frozen', 10], ...spread.map((key) => ['INCR', key])]);
   }
+  // A substring search for such repetitive members would take seconds.
+  const read = new Set(text.match(/\d{7}\.{793}/g));
   ok(
-    members.slice(0, 30).every((member) => text.includes(member)),
+    members.slice(0, 30).every((member) => read.has(member)),
     'the popped members are read',
   );
 });

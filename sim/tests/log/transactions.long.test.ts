@@ -54,7 +54,7 @@ for (const size of [3, 4]) {
   test(`no request fails while ${size} nodes restart, and one learns of it late`, async () => {
     const world = new SimWorld(1);
     const keyspaces = [DEFAULT_KEYSPACE, LINEAR];
-    const cluster = await RedisCluster.started(world, size, { keyspaces });
+    const cluster = await RedisCluster.started(world, size, { keyspaces, storage: {} });
     const { names } = cluster;
     const random = world.random.fork('clients');
     const failures: string[] = [];
