@@ -4,6 +4,7 @@
 import {
   type RunningCluster,
   type RunningNode,
+  runKvorum,
   startCluster,
 } from '../../test/support/cluster-fixture.ts';
 import { untilMembersAre } from '../../test/support/machine-processes.ts';
@@ -13,7 +14,7 @@ import { fixed, table } from '../cluster/markdown.ts';
 import type { Trial } from '../cluster/measurement.ts';
 import { System } from '../cluster/systems.ts';
 import { createTags, fetchRoutes, type Routes } from '../load/slot-routing.ts';
-import { writePlainKeys } from '../workloads/short-commands.ts';
+import { SHORT_COMMANDS, writePlainKeys } from '../workloads/short-commands.ts';
 import { createRoutedTrial, PER_NODE_DEFAULTS, selectCommands } from './commands.ts';
 
 const CLIENTS = ['cluster', 'standalone'] as const;
@@ -44,7 +45,16 @@ export const scaling: ClusterBenchmark = {
         workloads.set(`${client}: ${command.label}`, trials);
       }
     }
-    const rows = [...(await run.compareAll(workloads))].map(([label, measurements]) => [
+    const results = await run.compareAll(workloads);
+    // Of these workloads, only this pipeline pays for order across groups.
+    const pipeline = SHORT_COMMANDS.incr16.label;
+    const orderedTrials = workloads.get(`standalone: ${pipeline}`);
+    if (orderedTrials !== undefined) {
+      await Promise.all([grown.orderByKey(), control.orderByKey()]);
+      const label = `standalone, \`order = "key"\`: ${pipeline}`;
+      results.set(label, await run.compare(label, orderedTrials));
+    }
+    const rows = [...results].map(([label, measurements]) => [
       label,
       ...measurements.map(({ rate }) => fixed(rate)),
       ...formatRatio(measurements),
@@ -102,6 +112,14 @@ export class Clusters extends System {
     });
     this.routes.cluster = new Map([...this.routes.cluster, ...owned]);
     this.routes.standalone = new Map([...this.routes.standalone, ...all]);
+  }
+
+  async orderByKey(): Promise<void> {
+    for (const { nodes } of this.#clusters) {
+      const flags = ['--order', 'key', '--url', (nodes[0] as RunningNode).url];
+      const { code, stderr } = await runKvorum(['keyspace', 'alter', 'default', ...flags]);
+      if (code !== 0) throw new Error(stderr);
+    }
   }
 
   async stop(): Promise<void> {
