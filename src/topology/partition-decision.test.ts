@@ -20,6 +20,7 @@ const IDLE = {
   slotChanges: 0,
   coordinatedMs: 0,
   capacityFactor: 2,
+  hasSlowLinks: false,
   requestShare: 1,
   busy: 0,
   full: 0,
@@ -71,6 +72,18 @@ const STEADY_CASES: [name: string, PartitionChoice | undefined, Load, changes: s
     TOGETHER,
     { ...CACHE, busy: 0.9, slotChanges: 15_000 },
     [],
+  ],
+  [
+    'no number of nodes makes up for order over slow links',
+    TOGETHER,
+    { ...CACHE, busy: 0.9, capacityFactor: 30, hasSlowLinks: true },
+    [],
+  ],
+  [
+    'requests without order spread over slow links',
+    TOGETHER,
+    { requests: 20_000, transactions: 100, busy: 0.9, hasSlowLinks: true },
+    ['load 60'],
   ],
   ['rare and quick commits gather nothing', undefined, { ...RARE, coordinatedMs: 20 }, []],
   [

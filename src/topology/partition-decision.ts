@@ -44,6 +44,8 @@ export interface ObservedKeyspace extends KeyspaceLoad {
   readonly isOnAllNodes: boolean;
   /** How many times as many nodes serve the keyspace when it is spread. */
   readonly capacityFactor: number;
+  /** Whether round trips, and not processors, limit the requests with order across groups. */
+  readonly hasSlowLinks: boolean;
   /** The size of one copy; undefined if it has not been measured. */
   readonly bytes: number | undefined;
   /** Its fraction of the requests of all keyspaces. */
@@ -79,6 +81,8 @@ const CONTENTION = { rate: 20, shareOfTransactions: 0.1, shareOfRequests: 0.02 }
 const OCCUPIED_MS_PER_SECOND = 500;
 /** A request with order across groups costs about as much as this many in a gathered keyspace. */
 const ORDER_COST = 5;
+/** Further nodes shorten no round trip, so over slow links only this share may be ordered. */
+const SLOW_ORDERED_SHARE_MAX = 0.01;
 /** Contention ends only at this fraction of its thresholds. */
 const CONTENTION_END = 0.25;
 const CONTENDED_MS = 10_000;
@@ -125,6 +129,7 @@ function remember(before: PartitionMemory, keyspace: ObservedKeyspace): Partitio
 function gainsBySpreading(keyspace: ObservedKeyspace): boolean {
   const { capacityFactor, requests, slotChanges, transactions } = keyspace;
   const orderedShare = Math.min(1, (transactions + slotChanges) / Math.max(1, requests));
+  if (keyspace.hasSlowLinks && orderedShare > SLOW_ORDERED_SHARE_MAX) return false;
   return capacityFactor > 1 + (ORDER_COST - 1) * orderedShare;
 }
 

@@ -92,6 +92,27 @@ test('a busy keyspace spreads only when its pipelines need no order across slots
   match(statusOf(scenario), /because it overloaded its nodes/);
 });
 
+test('a busy keyspace with a little order across slots spreads only over fast links', async () => {
+  const scenario = await PartitionScenario.start(3, OPTIONS);
+  const { cluster, world } = scenario;
+  await scenario.transfer('n1');
+  scenario.startPolicy();
+  for (const name of cluster.names) world.node(name).quartz.setBusy(0.9);
+  const client = await scenario.connect('n2');
+  const commands = Array.from({ length: 20 }, (_, at) => ['INCR', at === 0 ? 'first' : 'second']);
+  const sendPipelines = async (delayMsMin: number) => {
+    world.network.setQuality({ delayMsMin, delayMsMean: 0, tailChance: 0 });
+    for (let second = 0; second < 80; second++) {
+      await world.settle(client.sendTogether(commands));
+      await world.runFor(1_000);
+    }
+  };
+  await sendPipelines(15);
+  match(statusOf(scenario), /is not partitioned/);
+  await sendPipelines(0.2);
+  match(statusOf(scenario), /because it overloaded its nodes/);
+});
+
 test('the cluster does not spread a keyspace that an operator has gathered', async () => {
   const scenario = await PartitionScenario.start(3, OPTIONS);
   await fill(scenario);

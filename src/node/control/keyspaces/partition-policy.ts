@@ -30,6 +30,8 @@ const TICK_MS = 2_000;
 /** The time between two surveys of an idle cluster. */
 const IDLE_MS = 20_000;
 const OVERLOAD_MS = 60_000;
+/** From this round-trip time on, a link within a data center counts as slow. */
+const SLOW_LINK_MS = 10;
 
 interface PolicyDependencies {
   readonly map: ClusterMap;
@@ -137,11 +139,22 @@ export class PartitionPolicy {
       isOnAllNodes: isOnAllOwners(topology.layouts, keyspace),
       // A cluster of N nodes spreads a keyspace so that a further node can help.
       capacityFactor: Math.max(map.present.length, keyspace.n + 1) / keyspace.n,
+      hasSlowLinks: this.#hasSlowLinks(keyspace),
       bytes: result.sizeOf(number),
       requestShare: load.requests / Math.max(1, result.requests),
       busy: Math.max(...loads.map((each) => utilizationOf(each, scaleRules?.requestsMax))),
       full: Math.max(...loads.map((each) => diskUsageFraction([each]))),
     };
+  }
+
+  #hasSlowLinks({ copies }: Keyspace): boolean {
+    const { map } = this.#dependencies;
+    const members = map.present.filter((each) => !copies || map.dataCenterOf(each) in copies);
+    if (new Set(members.map((each) => map.dataCenterOf(each))).size > 1) return true;
+    const loads = members.map((each) => readLoad(map, each));
+    // On overloaded nodes, a round trip also waits for the event loops at both ends.
+    const queueingMs = 2 * Math.max(...loads.map(({ lateMs }) => lateMs));
+    return loads.every(({ roundTripMs }) => roundTripMs - queueingMs >= SLOW_LINK_MS);
   }
 
   async #propose(topology: PlacedTopology, choice: PartitionChoice): Promise<void> {
