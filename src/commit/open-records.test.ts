@@ -42,6 +42,8 @@ test('trimming changes no open record, however many later entries are lost', () 
   const property = fc.property(texts, fc.nat(100), fc.nat(100), (entries, applied, kept) => {
     const log = logOf(...entries);
     const limit = findSettleLimit(log, applied);
+    const open = findOpenRecords(log, applied);
+    equal(limit, Math.min(applied, ...open.map(({ position }) => position - 1)));
     const trimmed = log.filter(({ position }) => position > limit);
     deepEqual(listOpen(trimmed, applied + kept), listOpen(log, applied + kept));
   });

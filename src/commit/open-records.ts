@@ -26,7 +26,11 @@ export interface OpenRecord {
   readonly position: number;
 }
 
+type RecordIndex = Map<TransactionId, CommitRecord>;
+
 const NO_RECORDS: readonly OpenRecord[] = [];
+/** An entry may have hundreds of records, and is examined at every step until it is trimmed. */
+const indexes = new WeakMap<readonly CommitRecord[], RecordIndex>();
 
 /** Returns the records that are open after the entries up to the position `last`. */
 export function findOpenRecords(
@@ -48,9 +52,33 @@ export function findOpenRecords(
 
 /** Returns how far a log may be settled that a majority has applied up to `applied`. */
 export function findSettleLimit(entries: readonly RecordedEntry[], applied: number): number {
-  let limit = applied;
-  for (const { position } of findOpenRecords(entries, applied)) {
-    limit = Math.min(limit, position - 1);
+  for (let at = 0; at < entries.length; at++) {
+    const { position, records } = entries[at]!;
+    if (position > applied) break;
+    if (records === undefined) continue;
+    for (const { id, kind } of indexOf(records).values()) {
+      if (kind !== 'end' && findNextPosition(entries, at, id) > applied) return position - 1;
+    }
   }
-  return limit;
+  return applied;
+}
+
+/** Returns the position of the first entry after `start` that has the transaction, or Infinity. */
+function findNextPosition(entries: readonly RecordedEntry[], start: number, id: TransactionId) {
+  for (let at = start + 1; at < entries.length; at++) {
+    const { position, records } = entries[at]!;
+    if (records !== undefined && indexOf(records).has(id)) return position;
+  }
+  return Number.POSITIVE_INFINITY;
+}
+
+/** Returns the last record of each transaction. */
+function indexOf(records: readonly CommitRecord[]): RecordIndex {
+  let index = indexes.get(records);
+  if (index === undefined) {
+    index = new Map();
+    for (const record of records) index.set(record.id, record);
+    indexes.set(records, index);
+  }
+  return index;
 }

@@ -222,8 +222,8 @@ export const COMMIT_MUTANTS: readonly Mutant[] = [
   {
     name: 'an uncommitted end lets a record be trimmed',
     file: OPEN_RECORDS,
-    text: 'findOpenRecords(entries, applied)',
-    becomes: 'findOpenRecords(entries)',
+    text: 'findNextPosition(entries, at, id) > applied',
+    becomes: 'findNextPosition(entries, at, id) === Infinity',
   },
   {
     name: 'nobody checks the term of a validating leader',
