@@ -21,12 +21,14 @@ import {
   type CoordinatedOptions,
   type CoordinationDependencies,
 } from './coordinated-batch.ts';
-import { Round } from './round.ts';
+import { MANY_CLIENTS, Round } from './round.ts';
 
 /** A round takes no further window once it has this many proposals. */
 const ROUND_PROPOSALS = 2_048;
 /** A window with more keys waits for its locks, because each attempt would lock many in vain. */
 const NON_WAITING_KEYS_MAX = 32;
+/** With more contended keys for each of its windows, a round frees its locks without lingering. */
+const CONTENDED_SHARE = 0.2;
 
 interface RoundQueue {
   readonly lockWait: 'never' | 'briefly';
@@ -92,9 +94,19 @@ export class Coordination {
     if (!queue.isRunning) void this.#serve(queue, contended);
   }
 
+  /** Records that a window within one group has followed a coordinated window of its client. */
+  noteDeparture(keyspace: KeyspaceNumber): void {
+    this.#queues[keyspace]?.nonWaiting.latestRound?.noteDeparture();
+  }
+
   #queuesOf(keyspace: KeyspaceNumber): KeyspaceQueues {
     return (this.#queues[keyspace] ??= {
-      nonWaiting: { lockWait: 'never', windows: [], linger: new Linger(), isRunning: false },
+      nonWaiting: {
+        lockWait: 'never',
+        windows: [],
+        linger: new Linger(MANY_CLIENTS),
+        isRunning: false,
+      },
       waiting: { lockWait: 'briefly', windows: [], isRunning: false },
       contended: new Map(),
     });
@@ -113,7 +125,9 @@ export class Coordination {
     while (queue.windows.length > 0) {
       await new Promise<void>((resolve) => clock.atTickEnd(resolve));
       const windows = takeRound(queue.windows);
-      await this.#runRound(queue, windows);
+      const isContended = contended.size > CONTENDED_SHARE * windows.length;
+      queue.linger?.noteRoundStart();
+      await this.#runRound(queue, windows, isContended ? undefined : queue.linger);
       for (const window of windows) {
         const name = window.names.at(-1) ?? '';
         if (contended.get(name) === window) contended.delete(name);
@@ -123,8 +137,12 @@ export class Coordination {
   }
 
   /** Resolves when the next round may begin. */
-  #runRound(queue: RoundQueue, windows: readonly Window[]): Promise<void> {
-    const { linger, lockWait } = queue;
+  #runRound(
+    queue: RoundQueue,
+    windows: readonly Window[],
+    linger: Linger | undefined,
+  ): Promise<void> {
+    const { lockWait } = queue;
     const byAwaitedKey = Map.groupBy(windows, (window) => {
       const awaitedKey = this.#awaitedKeyOf(window);
       return awaitedKey && nameOfSlotKey(awaitedKey);
@@ -139,10 +157,10 @@ export class Coordination {
     const round = new Round(this.#dependencies.context.clock, {
       batchCount: plans.length,
       clientCount: windows.length,
+      commandCount: windows.reduce((sum, { proposals }) => sum + proposals.length, 0),
       linger,
     });
     queue.latestRound = round;
-    linger?.noteRoundStart();
     const executions = plans.map(async (plan) => {
       const allowedGroups = plan.isMerged ? plan.groups : undefined;
       const batch = await this.#execute(plan.windows, { lockWait, allowedGroups, round });

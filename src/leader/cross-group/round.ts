@@ -9,14 +9,13 @@
 //   round 2                      │ lock   │ prepare │·│ commit
 
 import type { Clock, Timer } from '../../host/host.ts';
-import { LINGER_MS_MAX } from '../log/batch-rounds.ts';
 import type { Linger } from '../log/linger.ts';
 
 /** A node counts as busy above this utilization of its event loop during the round. */
 const BUSY_SHARE = 0.25;
 /** Nodes that share their cores never reach a high utilization, however many clients they have. */
 const BUSY_SHARE_WITH_MANY_CLIENTS = 0.15;
-const MANY_CLIENTS = 8;
+export const MANY_CLIENTS = 4;
 /**
  * The batches wait for a further batch to finish the same step as long as the fastest batch has
  * taken for its first step, within these limits.
@@ -25,8 +24,12 @@ const STEP_WAIT_MS_MIN = 20;
 const STEP_WAIT_MS_MAX = 50;
 /** A round lingers at most for this share of the time that it has taken. */
 const LINGER_SHARE = 0.25;
+const LINGER_MS_MAX = 20;
 /** The next round waits at most this long for a batch, which a lock or a far leader delays. */
 const OVERLAP_AFTER_MS = 100;
+/** A round with more commands takes longer, so its upper limits grow in proportion. */
+const UNSCALED_COMMANDS = 64;
+const SCALE_MAX = 3;
 
 type StepName = 'run' | 'decision';
 
@@ -38,6 +41,7 @@ interface Step extends PromiseWithResolvers<void> {
 interface RoundOptions {
   readonly batchCount: number;
   readonly clientCount: number;
+  readonly commandCount: number;
   /** Counts the clients of the next round. Without it, the round does not linger. */
   readonly linger: Linger | undefined;
 }
@@ -45,10 +49,12 @@ interface RoundOptions {
 export class Round {
   readonly #clock: Clock;
   readonly #options: RoundOptions;
+  readonly #scale: number;
   readonly #startMs: number;
   readonly #busyBeforeMs: number;
   readonly #steps: Partial<Record<StepName, Step>> = {};
   readonly #end = Promise.withResolvers<void>();
+  #nextBegins: Promise<void> | undefined;
   #timer: Timer;
   #stepWaitMs: number | undefined;
   #state: 'running' | 'lingering' | 'ended' = 'running';
@@ -56,9 +62,10 @@ export class Round {
   constructor(clock: Clock, options: RoundOptions) {
     this.#clock = clock;
     this.#options = options;
+    this.#scale = Math.min(Math.max(options.commandCount / UNSCALED_COMMANDS, 1), SCALE_MAX);
     this.#startMs = clock.monotonicMs();
     this.#busyBeforeMs = clock.busyMs();
-    this.#timer = clock.after(OVERLAP_AFTER_MS, () => this.#endNow());
+    this.#timer = clock.after(this.#scale * OVERLAP_AFTER_MS, () => this.#endNow());
   }
 
   /** Resolves when the next round may begin. */
@@ -72,7 +79,8 @@ export class Round {
 
   /** Whether a command is much cheaper in the next round than in a round of its own. */
   get isBusyWithManyClients(): boolean {
-    return this.#options.clientCount >= MANY_CLIENTS && this.#isBusy;
+    const { clientCount, linger } = this.#options;
+    return linger !== undefined && clientCount >= MANY_CLIENTS && this.#isBusy;
   }
 
   /** Records that all batches have ended. */
@@ -85,10 +93,18 @@ export class Round {
     if (this.isLingering && this.#options.linger?.isComplete) this.#endNow();
   }
 
+  /** Records that a client has gone on with a command within one group. */
+  noteDeparture(): void {
+    if (!this.isLingering) return;
+    this.#options.linger?.noteDeparture();
+    this.noteArrival();
+  }
+
   /** Resolves in the tick in which the next round asks for its locks, if there is such a round. */
-  async whenNextBegins(): Promise<void> {
-    await this.ended;
-    await new Promise<void>((resolve) => this.#clock.atTickEnd(resolve));
+  whenNextBegins(): Promise<void> {
+    return (this.#nextBegins ??= this.ended.then(() => {
+      return new Promise<void>((resolve) => this.#clock.atTickEnd(resolve));
+    }));
   }
 
   /** Records that a batch has finished the step, and resolves when that batch may go on. */
@@ -100,8 +116,11 @@ export class Round {
       step.resolve();
     };
     // If the round is slow for lack of CPU time, a further round would only add to the work.
-    if (isBusy && this.#state === 'running') this.#endAfter(OVERLAP_AFTER_MS);
-    this.#stepWaitMs ??= Math.min(Math.max(this.#passedMs, STEP_WAIT_MS_MIN), STEP_WAIT_MS_MAX);
+    if (isBusy && this.#state === 'running') this.#endAfter(this.#scale * OVERLAP_AFTER_MS);
+    this.#stepWaitMs ??= Math.min(
+      Math.max(this.#passedMs, STEP_WAIT_MS_MIN),
+      this.#scale * STEP_WAIT_MS_MAX,
+    );
     step.finishedCount += 1;
     step.timer?.cancel();
     if (step.finishedCount === this.#options.batchCount || !isBusy) endStep();
@@ -121,7 +140,7 @@ export class Round {
     if (this.#state !== 'running' || !linger?.isWorthwhile) return;
     this.#state = 'lingering';
     linger.begin();
-    this.#endAfter(Math.min(LINGER_SHARE * this.#passedMs, LINGER_MS_MAX));
+    this.#endAfter(Math.min(LINGER_SHARE * this.#passedMs, this.#scale * LINGER_MS_MAX));
   }
 
   #endAfter(ms: number): void {

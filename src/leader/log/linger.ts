@@ -29,11 +29,16 @@ export class Linger {
   #earlyCount = 0;
   #backoffRounds = 0;
   #nextBackoffRounds = 1;
+  readonly #clientsMin: number;
+
+  constructor(clientsMin = CLIENTS_MIN) {
+    this.#clientsMin = clientsMin;
+  }
 
   /** Whether the node would linger if the batches of the round ended now. */
   get isWorthwhile(): boolean {
     if (this.#backoffRounds > 0 || this.#commandCount >= COMMANDS_ENOUGH) return false;
-    return this.#awaitedCount > 0 && this.#awaitedCount + this.#clients.size >= CLIENTS_MIN;
+    return this.#awaitedCount > 0 && this.#awaitedCount + this.#clients.size >= this.#clientsMin;
   }
 
   /** Whether enough has arrived since begin(). */
@@ -49,6 +54,11 @@ export class Linger {
     if (this.#commandCount >= COMMANDS_ENOUGH) return;
     this.#commandCount += 1;
     this.#clients.add(client);
+  }
+
+  /** Records that an awaited client has sent a command which does not join the next round. */
+  noteDeparture(): void {
+    this.#awaitedCount -= 1;
   }
 
   /** Records that the next round has work which must not wait for further clients. */

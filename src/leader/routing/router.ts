@@ -249,6 +249,7 @@ export class Router implements QueueRouter {
         continue;
       }
       queue.executor = queue.isIdle || isSameExecutor ? executor : undefined;
+      if (queue.isCoordinated) coordination.noteDeparture(proposal.keyspace);
       queue.isCoordinated = false;
       proposal.markQueued();
       bytes += addToMessage(messages, group, proposal);
