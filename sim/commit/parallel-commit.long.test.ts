@@ -1,6 +1,6 @@
 // Small transactions, which all their groups decide in one step, and the clients of one round.
 
-import { deepEqual, ok } from 'node:assert/strict';
+import { deepEqual, equal, ok } from 'node:assert/strict';
 import { afterEach, test } from 'node:test';
 import { REQUEST_MS } from '../cluster/cluster.ts';
 import type { Value } from '../redis/redis-client.ts';
@@ -96,6 +96,27 @@ test('a busy node commits although a group is stuck and no round follows', async
   deepEqual(await world.settle(reading, 100), Array(2 * pairs.length).fill('1'));
   s.isLost = () => false;
   await world.settle(stranger!);
+});
+
+test('one request commits the transactions of a round in their common group', async (t) => {
+  const { quartz } = world.node(coordinator);
+  quartz.setBusy(0.9);
+  t.after(() => quartz.setBusy(0));
+  const steps: string[] = [];
+  s.isLost = (request, from, to) => {
+    if (from === coordinator && to === participant.leader) steps.push(...stepsIn(request));
+    return false;
+  };
+  const pairs = [
+    [`${a}first`, `${b}first`],
+    [`${c}second`, `${b}second`],
+  ];
+  await world.settle(Promise.all(sendInOneRound(pairs.map((keys) => multi('INCR', ...keys)))));
+  // The leaders would end the records by themselves only after a second.
+  await world.runFor(400);
+  deepEqual(steps, ['lock', 'lock', 'prepare', 'prepare', 'commit', 'forget']);
+  equal(s.countOpen(), 0);
+  deepEqual(await s.run(home.leader, 'MGET', ...pairs.flat()), ['1', '1', '1', '1']);
 });
 
 test('the survivors commit exactly if every group has its intent', async () => {

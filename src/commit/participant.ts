@@ -30,6 +30,7 @@ import type {
   SlotKey,
   TransactionId,
 } from '../protocol/messages/commit-messages.ts';
+import { listIds } from '../protocol/messages/commit-messages.ts';
 import type { LockHolder, LockTable } from './lock-table.ts';
 
 /** What a participant may know about its node. */
@@ -49,7 +50,7 @@ export interface Effect {
   readonly answer: Answer;
   readonly records?: readonly CommitRecord[] | undefined;
   /** The objects that take effect, in the same entry as the records. */
-  readonly writes?: Buffer | undefined;
+  readonly writes?: readonly Buffer[] | undefined;
 }
 
 export interface Locked {
@@ -143,6 +144,11 @@ export class Participant {
 
   /** After the answer `yes` to any request but `inquire`, the transaction needs no lease. */
   handle(request: Exclude<CommitRequest, LockRequest>): Effect {
+    if ('furtherIds' in request) {
+      const effects = listIds(request).map((id) => this.handle({ kind: request.kind, id }));
+      const records = effects.flatMap((each) => each.records ?? []);
+      return { answer: 'yes', records, writes: effects.flatMap((each) => each.writes ?? []) };
+    }
     const effect = this.#execute(request);
     // A late copy of the first request may have locked keys again.
     if (effect.answer === 'yes' && request.kind !== 'inquire') this.expire(request.id);
@@ -249,7 +255,8 @@ export class Participant {
   }
 
   #decide(request: DecideRequest): Effect {
-    const { id, participants, writes } = request;
+    const { id, participants } = request;
+    const writes = [request.writes];
     if (this.#decisions.has(id)) return YES;
     const active = this.#confirm(request);
     if (active === undefined) return NO;
@@ -274,7 +281,7 @@ export class Participant {
     this.#ended.push(holder);
     // A transaction that has read its keys before a flush is ordered before that flush.
     const takesEffect = outcome === 'commit' && intent.term > this.#view.flushedTerm();
-    const writes = takesEffect ? intent.writes : undefined;
+    const writes = takesEffect ? [intent.writes] : undefined;
     const records: CommitRecord[] = [{ kind: 'end', id }];
     const { epoch, loggedMs, peers } = intent;
     // A peer that finds neither an intent nor a decision here would abort.

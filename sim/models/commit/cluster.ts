@@ -5,7 +5,13 @@ import { abort, decide, finish, type Part, recover } from '../../../src/commit/c
 import type { Decision, Grant, Intent } from '../../../src/protocol/messages/commit-messages.ts';
 import { encodeWrites, Group, type Surroundings, slotKeyOf } from './group.ts';
 import { History, KEYS, type Key, type Operation, type Values } from './history.ts';
-import { indexOfGroup, type Message, type ModelProcedure, Network } from './network.ts';
+import {
+  type Exchange,
+  indexOfGroup,
+  type Message,
+  type ModelProcedure,
+  Network,
+} from './network.ts';
 
 /** The procedures under test. A canary replaces one of them. */
 export const COORDINATOR = { abort, decide, finish, recover };
@@ -22,6 +28,8 @@ export interface Setup {
   readonly sequential?: readonly number[];
   /** The indexes of the programs whose first attempt waits for no lock. */
   readonly nonWaiting?: readonly number[];
+  /** Whether a `commit` or `forget` also names the transactions of its kind that are under way. */
+  readonly combines?: boolean;
   readonly coordinator?: Coordinator | undefined;
 }
 
@@ -98,8 +106,16 @@ export class Cluster implements Surroundings {
   deliver(message: Message): void {
     const { exchange, reply } = message;
     this.network.messages.delete(message);
-    if (reply === undefined) this.groups[indexOfGroup(exchange.group)]?.handle(exchange);
-    else this.network.receive(exchange, reply);
+    if (reply !== undefined) this.network.receive(exchange, reply);
+    else if (this.#setup.combines) this.#deliverCombined(exchange);
+    else this.groups[indexOfGroup(exchange.group)]?.handle(exchange);
+  }
+
+  #deliverCombined(exchange: Exchange): void {
+    const { kind } = exchange.request;
+    const isCompletion = kind === 'commit' || kind === 'forget';
+    const further = isCompletion ? this.network.takeRequestsLike(exchange) : [];
+    this.groups[indexOfGroup(exchange.group)]?.handle(exchange, further);
   }
 
   /** The recovery outlives the term, as on a leader that has not learned of its successor. */

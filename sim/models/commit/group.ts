@@ -17,7 +17,7 @@ import type {
   SlotKey,
   TransactionId,
 } from '../../../src/protocol/messages/commit-messages.ts';
-import { isDeciding } from '../../../src/protocol/messages/commit-messages.ts';
+import { isDeciding, listIds } from '../../../src/protocol/messages/commit-messages.ts';
 import { type History, KEYS, type Key, keysOf, merge, type Writes } from './history.ts';
 import type { Exchange, Network, Reply } from './network.ts';
 
@@ -105,7 +105,8 @@ export class Group {
     });
   }
 
-  handle(exchange: Exchange): void {
+  /** The `further` calls share the request and its answer. */
+  handle(exchange: Exchange, further: readonly Exchange[] = []): void {
     const { network } = this.#surroundings;
     const { request } = exchange;
     if (request.kind === 'check-term') {
@@ -120,9 +121,13 @@ export class Group {
       }
     }
     const isRepeatedDecide = isDeciding(request) && exchange.isExecuted;
-    exchange.isExecuted = true;
+    const exchanges = [exchange, ...further];
+    const send = (reply?: Reply) => {
+      for (const each of exchanges) network.send(each, reply);
+    };
+    for (const each of exchanges) each.isExecuted = true;
     if (this.hasLeft) {
-      if (!isRepeatedDecide) network.send(exchange, request.kind === 'commit' ? 'yes' : 'no');
+      if (!isRepeatedDecide) send(request.kind === 'commit' ? 'yes' : 'no');
       return;
     }
     const { leases, participant } = this.leader;
@@ -130,17 +135,21 @@ export class Group {
     let reply: Reply;
     if (request.kind === 'lock') reply = this.#lock(request);
     else {
-      const { answer, records = [], writes } = participant.handle(request);
-      if (answer === 'yes' && request.kind !== 'inquire') leases.delete(request.id);
+      const furtherIds = further.map((each) => each.request.id);
+      const combined = further.length === 0 ? request : { ...request, furtherIds };
+      const { answer, records = [], writes = [] } = participant.handle(combined);
+      if (answer === 'yes' && request.kind !== 'inquire') {
+        for (const id of listIds(combined)) leases.delete(id);
+      }
       batch.records.push(...records);
-      batch.writes.push(...decodeWrites(writes));
+      batch.writes.push(...writes.flatMap(decodeWrites));
       reply = answer;
     }
     if (isRepeatedDecide) return;
     batch.replies.push((isCommitted) => {
-      if (isCommitted) network.send(exchange, reply);
-      else if (isDeciding(request)) network.send(exchange, 'unknown');
-      else network.send(exchange);
+      if (isCommitted) send(reply);
+      else if (isDeciding(request)) send('unknown');
+      else send();
     });
   }
 

@@ -77,6 +77,16 @@ export class Network {
     this.#continue(exchange.process);
   }
 
+  /** Removes and returns the requests of the same kind that are on their way to the same group. */
+  takeRequestsLike({ group, request }: Exchange): Exchange[] {
+    const alike = [...this.messages].filter(({ exchange, isDelayed, reply }) => {
+      if (isDelayed || reply !== undefined) return false;
+      return exchange.group === group && exchange.request.kind === request.kind;
+    });
+    for (const message of alike) this.messages.delete(message);
+    return alike.map(({ exchange }) => exchange);
+  }
+
   repeat(message: Message): void {
     this.messages.add({ ...message, isDelayed: true });
   }

@@ -124,7 +124,11 @@ export function searchRandomly(seed: number, coordinator?: Coordinator): Run {
   const unreliable = random.chance(0.5) ? random.pick(UNRELIABLE_KINDS) : undefined;
   let drawsLeft = random.pick(RANDOM_DRAWS);
   const pickPrograms = () => [...programs.keys()].filter(() => random.chance(0.5));
-  const modes = { sequential: pickPrograms(), nonWaiting: pickPrograms() };
+  const modes = {
+    sequential: pickPrograms(),
+    nonWaiting: pickPrograms(),
+    combines: seed % 4 === 0,
+  };
   const setup = { programs, hasEqualAges: random.chance(0.3), coordinator, ...modes };
   return runSchedule(setup, (cluster) => {
     while (drawsLeft-- > 0) {

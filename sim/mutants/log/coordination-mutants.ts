@@ -148,6 +148,12 @@ export const COORDINATION_MUTANTS: readonly Mutant[] = [
     becomes: '(takesEffect',
   },
   {
+    name: 'a combined request serves only its first transaction',
+    file: 'src/commit/participant.ts',
+    text: 'listIds(request).map(',
+    becomes: '[request.id].map(',
+  },
+  {
     name: 'one member confirms a term to a coordinator',
     file: 'src/leader/proposals/term-check.ts',
     text: 'group.isMajority(responses)',

@@ -1,8 +1,9 @@
 // Holds the frames and syncs of small batches and forwarded requests on six nodes, each of which
 // has 16 clients that send one request or pipeline after the other.
 
-import { deepEqual, ok } from 'node:assert/strict';
+import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import type { LogCounters } from '../../../src/leader/log/log-counters.ts';
 import { CostScenario, type Load } from '../scenarios/test-cost-scenario.ts';
 
 interface Case extends Pick<Load, 'client' | 'command' | 'depth' | 'rounds'> {
@@ -52,7 +53,7 @@ test('the transactions of a busy node share their frames and syncs across groups
   let count = 0;
   const transfer = async (name: string) => {
     const client = cluster.connect(name);
-    for (let round = 0; round < 6; round++) {
+    for (let round = 0; round < 5; round++) {
       count += 1;
       const tags = world.random.shuffle(keys).slice(0, 2);
       const commands = tags.map((tag) => incr(`{${tag}}transfer${count}`));
@@ -61,10 +62,21 @@ test('the transactions of a busy node share their frames and syncs across groups
     client.close();
   };
   const names = cluster.names.flatMap((name) => Array<string>(16).fill(name));
-  const costs = await s.costsOf(() => world.settle(Promise.all(names.map(transfer))));
-  const frames = costs.values().reduce((sum, cost) => sum + cost.frames, 0) / count;
-  const syncs = costs.values().reduce((sum, cost) => sum + cost.syncs, 0) / count;
-  const report = `${frames.toFixed(3)} frames and ${syncs.toFixed(3)} syncs`;
+  const transferOnAll = () => world.settle(Promise.all(names.map(transfer)));
+  const sumOf = (read: (counters: LogCounters) => number) => {
+    return cluster.running().reduce((sum, node) => sum + read(node.metrics().log), 0);
+  };
+  // The leaders notice their load.
+  await transferOnAll();
+  const before = { count, requests: sumOf(({ commands }) => commands) };
+  const costs = [...(await s.costsOf(transferOnAll)).values()];
+  const transfers = count - before.count;
+  const requests = (sumOf(({ commands }) => commands) - before.requests) / transfers;
+  const frames = costs.reduce((sum, cost) => sum + cost.frames, 0) / transfers;
+  const syncs = costs.reduce((sum, cost) => sum + cost.syncs, 0) / transfers;
+  const report = `requests, frames, syncs: ${[requests, frames, syncs].map((n) => n.toFixed(2))}`;
   t.diagnostic(report);
-  ok(frames <= 4.8 && syncs <= 1.8, report);
+  ok(requests <= 4 && frames <= 4.8 && syncs <= 1.8, report);
+  const conflicts = sumOf(({ acrossGroups }) => acrossGroups.conflict);
+  equal(conflicts, 0, 'clients that share no key have no conflicts');
 });

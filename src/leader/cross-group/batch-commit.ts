@@ -57,6 +57,7 @@ export class BatchCommit {
   /** Maps provisional to final positions. */
   readonly #positions = new Map<number, number>();
   #wantsPositions = false;
+  #isParallel = false;
   #hasFailure = false;
   #transferMs = 0;
   #renewal: Timer;
@@ -97,7 +98,8 @@ export class BatchCommit {
       return cause;
     }
     const parts = this.#partsOf(writeSet);
-    const transaction = { id: this.#id, parts, isParallel: this.#mayDecideInParallel(parts) };
+    this.#isParallel = this.#mayDecideInParallel(parts);
+    const transaction = { id: this.#id, parts, isParallel: this.#isParallel };
     const outcome = await runProcedure(decide(transaction), this.#perform);
     this.#renewal.cancel();
     await this.#round?.finishStep('decision');
@@ -196,6 +198,7 @@ export class BatchCommit {
       slot: group.slot,
       awaitsCopies,
       wantsPositions: this.#wantsPositions,
+      mayCombine: this.#isParallel && !awaitsCopies && !this.#wantsPositions,
       extraMs,
     };
     const { needsResolution, positions = [], receipt, response } = await calls.call(call, options);

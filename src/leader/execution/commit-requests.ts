@@ -5,7 +5,11 @@
 import { findOpenRecords } from '../../commit/open-records.ts';
 import { TRANSACTION_BYTES_MAX } from '../../protocol/execution.ts';
 import { ItemReader } from '../../protocol/messages/batch-items.ts';
-import type { CommitRequest, LockRequest } from '../../protocol/messages/commit-messages.ts';
+import {
+  type CommitRequest,
+  type LockRequest,
+  listIds,
+} from '../../protocol/messages/commit-messages.ts';
 import type { CommitCommand } from '../../protocol/messages/log-commands.ts';
 import { pageAt } from '../../protocol/page-keys.ts';
 import type { Proposal } from '../proposals/proposal.ts';
@@ -51,16 +55,17 @@ export class CommitRequests {
     this.entryBytes += this.#batch.leader.participation.entryBytesOf(request);
     const isValidating = request.kind === 'validate' && !request.skipsTermCheck;
     this.needsConfirmation ||= isValidating || request.kind === 'inquire';
-    const writes = this.#keys.pages.freezes.isEmpty ? undefined : this.#writesOf(request);
-    if (writes !== undefined) this.#readFrozenPages(writes, readBytesMax);
+    if (this.#keys.pages.freezes.isEmpty) return;
+    for (const writes of this.#writesOf(request)) this.#readFrozenPages(writes, readBytesMax);
   }
 
   /** Returns the writes that take effect with the request. */
-  #writesOf(request: CommitRequest): Buffer | undefined {
-    if (request.kind !== 'commit') return request.kind === 'decide' ? request.writes : undefined;
-    const open = findOpenRecords(this.#batch.leader.group.log.entries);
-    const found = open.find(({ record }) => record.id === request.id)?.record;
-    return found?.kind === 'intent' ? found.writes : undefined;
+  #writesOf(request: CommitRequest): Buffer[] {
+    if (request.kind !== 'commit') return request.kind === 'decide' ? [request.writes] : [];
+    const ids = listIds(request);
+    return findOpenRecords(this.#batch.leader.group.log.entries).flatMap(({ record }) => {
+      return record.kind === 'intent' && ids.includes(record.id) ? [record.writes] : [];
+    });
   }
 
   /** Reads the versions that a freeze must keep. A freeze ends if it would hold up the commit. */

@@ -6,13 +6,17 @@
 // spoil the cut that it has reported.
 
 import type { Participant } from '../../commit/participant.ts';
+import { listIds } from '../../protocol/messages/commit-messages.ts';
 import type { Proposal } from '../proposals/proposal.ts';
 
 /** Whether a paused leader executes the proposal. */
 export function isDraining({ command }: Proposal, participant: Participant): boolean {
   if (command.kind !== 'commit') return false;
-  const { id, kind } = command.request;
-  if (kind === 'commit') return participant.findIntent(id) !== undefined;
+  const { request } = command;
+  const { kind } = request;
+  if (kind === 'commit') {
+    return listIds(request).some((id) => participant.findIntent(id) !== undefined);
+  }
   return kind !== 'lock' && kind !== 'forget';
 }
 

@@ -6,6 +6,7 @@
 // The locks that a batch frees are released only after it. The commands and blocked clients that
 // wait for them therefore run before the next transaction can lock their keys.
 
+import { assert } from '../../base/assert.ts';
 import type { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import { encodeObject } from '../../causality/object-format.ts';
@@ -24,6 +25,7 @@ import {
   type LockedKey,
   type LockReply,
   type LockRequest,
+  listIds,
   sizeOfCommitPart,
   type TransactionId,
 } from '../../protocol/messages/commit-messages.ts';
@@ -105,7 +107,10 @@ export class Participation implements OpenTransactions {
 
   entryBytesOf(request: Request): number {
     const { id, kind } = request;
-    if (kind === 'commit') return sizeOfCommitPart(this.#core.findIntent(id) ?? request);
+    if (kind === 'commit') {
+      const parts = listIds(request).map((each) => this.#core.findIntent(each) ?? request);
+      return parts.reduce((sum, part) => sum + sizeOfCommitPart(part), 0);
+    }
     const lease = kind === 'prepare' ? this.#leases.get(id) : undefined;
     return sizeOfCommitPart(request) + (lease?.keyBytes ?? 0);
   }
@@ -176,14 +181,19 @@ export class Participation implements OpenTransactions {
     const { kind } = request;
     const opensRecord = kind === 'prepare' || kind === 'decide';
     if (opensRecord && this.#leader.snapshotPause.isActive) this.#core.expire(request.id);
-    const { answer, records: added = [], writes } = this.#core.handle(request);
+    const { answer, records: added = [], writes = [] } = this.#core.handle(request);
     const isYes = answer === 'yes';
-    if (isYes && kind !== 'inquire') this.#leases.delete(request.id);
+    if (isYes && kind !== 'inquire') for (const id of listIds(request)) this.#leases.delete(id);
     records.push(...added);
     run.writtenSlots?.delete(proposal);
     const positions: FinalPosition[] = [];
-    if (writes !== undefined) {
-      const slots = resolveWrites(run.keys, writes, command.wantsPositions ? positions : undefined);
+    assert(writes.length <= 1 || !command.awaitsCopies, 'a commit that awaits copies is alone');
+    for (const objects of writes) {
+      const slots = resolveWrites(
+        run.keys,
+        objects,
+        command.wantsPositions ? positions : undefined,
+      );
       run.writtenSlots?.set(proposal, slots);
       const { undo } = run.writeSet;
       for (let at = 0; at < undo.length; at++)

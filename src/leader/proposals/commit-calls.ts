@@ -8,9 +8,11 @@ import { termOfGrant } from '../../commit/participant.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import { COMMIT_REPLY, decodeWith } from '../../protocol/messages/commit-codec.ts';
 import {
+  type CompletionRequest,
   type FinalPosition,
   isDeciding,
   sizeOfCommitPart,
+  type TransactionId,
 } from '../../protocol/messages/commit-messages.ts';
 import type { Command, CommitCommand } from '../../protocol/messages/log-commands.ts';
 import type { WriteReceipt } from '../../protocol/request.ts';
@@ -23,6 +25,8 @@ import { TermChecks } from './term-check.ts';
 
 /** `forget` waits this long for a deciding request, whose message and entry it can share. */
 const FORGET_DELAY_MS = 100;
+/** Limits the writes that one request adds to an entry. */
+const FURTHER_IDS_MAX = 15;
 const NO_PAGES = Buffer.alloc(0);
 
 type Submit = (command: Command, request: RoutedRequest) => Promise<ProposalResult>;
@@ -30,6 +34,8 @@ type Submit = (command: Command, request: RoutedRequest) => Promise<ProposalResu
 export interface CallOptions extends Partial<Omit<CommitCommand, 'kind' | 'request'>> {
   /** The time that the request may take in addition to the request timeout. */
   readonly extraMs?: number;
+  /** Whether `commit` and `forget` may share the request and options of another transaction. */
+  readonly mayCombine?: boolean;
 }
 
 export interface CallResult {
@@ -40,6 +46,11 @@ export interface CallResult {
   readonly receipt?: WriteReceipt | undefined;
 }
 
+interface CombinedCall {
+  readonly furtherIds: TransactionId[];
+  readonly result: Promise<CallResult>;
+}
+
 export class CommitCalls {
   readonly #context: ReplicationContext;
   readonly #groups: Groups;
@@ -47,6 +58,11 @@ export class CommitCalls {
   readonly #termChecks: TermChecks;
   /** The groups for which `forget` requests wait. */
   readonly #delays = new Map<Group, { readonly ended: Promise<void>; end(): void }>();
+  /** The requests that leave after the current microtasks, and that others can join until then. */
+  readonly #combined = {
+    commit: new Map<Group, CombinedCall>(),
+    forget: new Map<Group, CombinedCall>(),
+  };
 
   constructor(context: ReplicationContext, groups: Groups, submit: Submit) {
     this.#context = context;
@@ -76,8 +92,35 @@ export class CommitCalls {
     return this.#submit({ kind: 'get', slot, key }, { keyspace });
   }
 
-  async call({ group, request }: Call, options: CallOptions = {}): Promise<CallResult> {
-    if (request.kind === 'forget') await this.#delayForget(this.#groups.named(group));
+  call(call: Call, options: CallOptions = {}): Promise<CallResult> {
+    const { request } = call;
+    if (request.kind !== 'commit' && request.kind !== 'forget') return this.#call(call, options);
+    const send = () => {
+      if (!options.mayCombine) return this.#call(call, options);
+      return this.#combine(this.#groups.named(call.group), request, options);
+    };
+    if (request.kind === 'commit') return send();
+    return this.#delayForget(this.#groups.named(call.group)).then(send);
+  }
+
+  #combine(group: Group, first: CompletionRequest, options: CallOptions): Promise<CallResult> {
+    const calls = this.#combined[first.kind];
+    const open = calls.get(group);
+    if (open !== undefined && open.furtherIds.length < FURTHER_IDS_MAX) {
+      open.furtherIds.push(first.id);
+      return open.result;
+    }
+    const furtherIds: TransactionId[] = [];
+    const result = Promise.resolve().then(() => {
+      calls.delete(group);
+      const request = furtherIds.length === 0 ? first : { ...first, furtherIds };
+      return this.#call({ group: group.id, request }, options);
+    });
+    calls.set(group, { furtherIds, result });
+    return result;
+  }
+
+  async #call({ group, request }: Call, options: CallOptions): Promise<CallResult> {
     if (!this.#groups.isKnown(group)) return { response: 'unexecuted' };
     // Members leave only after a barrier, which waits for the group's records. If they were
     // declared lost instead, so is the group's share of the transaction.

@@ -45,6 +45,7 @@ const REQUESTS: CommitRequest[] = [
   { kind: 'prepare', id, grant, writes, home, peers },
   { kind: 'validate', id, grant, skipsTermCheck: true },
   ...(['commit', 'abort', 'inquire', 'forget'] as const).map((kind) => ({ kind, id })),
+  ...(['commit', 'forget'] as const).map((kind) => ({ kind, id, furtherIds: ['b', 'c'] })),
 ];
 
 const RECORDS: CommitRecord[] = [

@@ -27,10 +27,17 @@ import type {
 } from './commit-messages.ts';
 
 const GROUP: Codec<GroupId> = { write: writeGroupId, read: readGroupId };
-const KEYS = list(record<SlotKey>({ slot: SLOT, key: BYTES }));
+/** Codecs that run for each key name their fields in code, which is faster than record(). */
+const KEYS = list<SlotKey>({
+  write(w, { key, slot }) {
+    SLOT.write(w, slot);
+    w.bytes(key);
+  },
+  read: (r) => ({ slot: SLOT.read(r), key: r.bytes() }),
+});
 const GROUPS = list(GROUP);
 /** The index alone tells that the flag is set. */
-const SET_FLAG: Codec<true> = { write: () => undefined, read: () => true };
+const SET_FLAG = implied(true);
 
 export const COMMIT_REQUEST = byKind<CommitRequest>(
   {
@@ -47,6 +54,8 @@ export const COMMIT_REQUEST = byKind<CommitRequest>(
     { kind: 'lock', field: 'neverWaits', codec: SET_FLAG },
     { kind: 'prepare', field: 'peers', codec: GROUPS },
     { kind: 'validate', field: 'skipsTermCheck', codec: SET_FLAG },
+    { kind: 'commit', field: 'furtherIds', codec: list(TEXT) },
+    { kind: 'forget', field: 'furtherIds', codec: list(TEXT) },
   ],
 );
 
@@ -83,25 +92,25 @@ const KEY_STATE = indexIn<LockedKey['obstacle' | 'waiters']>(
   [undefined, 'locked', 'undecided', 'moved', 'idle', 'unserved', 'congested'],
   'obstacle',
 );
-const KEY_FIELDS = record<Omit<LockedKey, 'obstacle' | 'waiters'>>({
-  unreachableHome: optional(GROUP),
-  object: BYTES,
-  purgedTime: VARINT,
-});
+const OPTIONAL_GROUP = optional(GROUP);
 
 /** A key has an obstacle or waiters, so both fields share the first byte. */
 const LOCKED_KEY: Codec<LockedKey> = {
   write(w, key) {
     KEY_STATE.write(w, key.obstacle ?? key.waiters);
-    KEY_FIELDS.write(w, key);
+    OPTIONAL_GROUP.write(w, key.unreachableHome);
+    w.bytes(key.object);
+    w.varint(key.purgedTime);
   },
   read(r) {
     const state = KEY_STATE.read(r);
-    const fields = KEY_FIELDS.read(r);
+    const unreachableHome = OPTIONAL_GROUP.read(r);
+    const object = r.bytes();
+    const purgedTime = r.varint();
     if (state !== 'idle' && state !== 'unserved' && state !== 'congested') {
-      return { obstacle: state, ...fields };
+      return { obstacle: state, unreachableHome, object, purgedTime };
     }
-    return { obstacle: undefined, waiters: state, ...fields };
+    return { obstacle: undefined, waiters: state, unreachableHome, object, purgedTime };
   },
 };
 
@@ -131,7 +140,12 @@ export function decodeWith<T>(codec: Codec<T>, payload: Payload): T {
   return value;
 }
 
-type OptionalField = 'neverWaits' | 'peers' | 'skipsTermCheck';
+/** A field that takes no bytes, because its format has only this value. */
+function implied<const T>(value: T): Codec<T> {
+  return { write: () => undefined, read: () => value };
+}
+
+type OptionalField = 'furtherIds' | 'neverWaits' | 'peers' | 'skipsTermCheck';
 
 type FieldsOfKind<T, Kind> = T extends { readonly kind: infer Kinds }
   ? Kind extends Kinds
@@ -142,7 +156,7 @@ type FieldsOfKind<T, Kind> = T extends { readonly kind: infer Kinds }
 interface Variant<Kind> {
   readonly kind: Kind;
   readonly field: OptionalField;
-  readonly codec: Codec<true> | Codec<readonly GroupId[]>;
+  readonly codec: Codec<true> | Codec<readonly GroupId[]> | Codec<readonly string[]>;
 }
 
 function byKind<T extends { readonly kind: string }>(
@@ -151,24 +165,23 @@ function byKind<T extends { readonly kind: string }>(
 ): Codec<T> {
   const formats = [
     ...Object.entries<Fields<object>>(table).map(([kind, fields]) => {
-      return { kind, field: undefined, codec: record<object>(fields) };
+      return { kind, field: undefined, codec: record<object>({ kind: implied(kind), ...fields }) };
     }),
     ...variants.map(({ codec, field, kind }) => {
-      return { kind, field, codec: record<object>({ ...table[kind], [field]: codec }) };
+      const fields = { kind: implied(kind), ...table[kind], [field]: codec };
+      return { kind, field, codec: record<object>(fields) };
     }),
   ];
   const indexes = indexIn(formats, 'kind');
+  const formatsByKind = Map.groupBy(formats, ({ kind }) => kind);
   return {
     write(w, value) {
-      const format = formats.findLast(({ field, kind }) => {
-        return kind === value.kind && (field === undefined || field in value);
-      })!;
+      const format = formatsByKind
+        .get(value.kind)!
+        .findLast(({ field }) => field === undefined || field in value)!;
       indexes.write(w, format);
       format.codec.write(w, value);
     },
-    read(r) {
-      const { codec, kind } = indexes.read(r);
-      return { kind, ...codec.read(r) } as T;
-    },
+    read: (r) => indexes.read(r).codec.read(r) as T,
   };
 }

@@ -73,16 +73,32 @@ export interface ValidateRequest {
   readonly skipsTermCheck?: true;
 }
 
+/**
+ * `commit` logs the writes of the intent, and releases its locks. `forget` lets a group drop its
+ * decision. The answer is always `yes`, so one request can serve several transactions.
+ */
+export interface CompletionRequest {
+  readonly kind: 'commit' | 'forget';
+  readonly id: TransactionId;
+  readonly furtherIds?: readonly TransactionId[];
+}
+
 export type CommitRequest =
   | LockRequest
   | PrepareRequest
   | DecideRequest
   | ValidateRequest
+  | CompletionRequest
   /**
-   * `commit` logs the writes of the intent, and `abort` discards them. Both release the locks.
-   * `inquire` asks a group what it knows of the outcome, and `forget` lets it drop its decision.
+   * `abort` discards the writes of the intent, and releases the locks. `inquire` asks a group what
+   * it knows of the outcome.
    */
-  | { readonly kind: 'commit' | 'abort' | 'inquire' | 'forget'; readonly id: TransactionId };
+  | { readonly kind: 'abort' | 'inquire'; readonly id: TransactionId };
+
+/** Returns the transactions that a request is for. */
+export function listIds(request: CommitRequest): TransactionId[] {
+  return 'furtherIds' in request ? [request.id, ...(request.furtherIds ?? [])] : [request.id];
+}
 
 /**
  * Whether the request can be the step that commits its transaction. A repetition may find the
@@ -185,6 +201,7 @@ const FIELD_BYTES = { record: 128, key: 5, member: 2 };
 export function sizeOfCommitPart(part: CommitRecord | CommitRequest): number {
   let bytes = FIELD_BYTES.record + ('writes' in part ? part.writes.length : 0);
   if ('keys' in part) for (const { key } of part.keys) bytes += FIELD_BYTES.key + key.length;
+  if ('furtherIds' in part) bytes += FIELD_BYTES.record * (part.furtherIds?.length ?? 0);
   const peers = 'peers' in part ? part.peers : undefined;
   for (const { members } of peers ?? []) bytes += FIELD_BYTES.member * (1 + members.length);
   return bytes;
