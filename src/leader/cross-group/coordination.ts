@@ -158,6 +158,7 @@ export class Coordination {
       batchCount: plans.length,
       clientCount: windows.length,
       commandCount: windows.reduce((sum, { proposals }) => sum + proposals.length, 0),
+      waitsForLocks: lockWait !== 'never',
       linger,
     });
     queue.latestRound = round;

@@ -42,6 +42,8 @@ interface RoundOptions {
   readonly batchCount: number;
   readonly clientCount: number;
   readonly commandCount: number;
+  /** Whether the round may be slow because of a lock. Its limits then do not grow. */
+  readonly waitsForLocks: boolean;
   /** Counts the clients of the next round. Without it, the round does not linger. */
   readonly linger: Linger | undefined;
 }
@@ -62,7 +64,8 @@ export class Round {
   constructor(clock: Clock, options: RoundOptions) {
     this.#clock = clock;
     this.#options = options;
-    this.#scale = Math.min(Math.max(options.commandCount / UNSCALED_COMMANDS, 1), SCALE_MAX);
+    const size = Math.max(options.commandCount / UNSCALED_COMMANDS, 1);
+    this.#scale = options.waitsForLocks ? 1 : Math.min(size, SCALE_MAX);
     this.#startMs = clock.monotonicMs();
     this.#busyBeforeMs = clock.busyMs();
     this.#timer = clock.after(this.#scale * OVERLAP_AFTER_MS, () => this.#endNow());
