@@ -210,9 +210,11 @@ test('a read does not join a round that was sent before it arrived', async () =>
   await s.world.runFor(2_000);
 });
 
-test('a pipeline reads its own writes of a hot key', async () => {
+test('a pipeline reads its own writes of a hot key', async (t) => {
   const s = await sixNodes();
   const { outsider, source } = await s.createHot('own');
+  // A put that the primary declines is retried later than a round would read the key.
+  for (const { plain } of s.cluster.running()) t.mock.method(plain.forwarded, 'put', () => false);
   for (const name of [outsider, source]) {
     const values = [`${name}a`, `${name}b`];
     const commands = values.flatMap((value) => [
