@@ -17,7 +17,7 @@ const SOURCE = fileURLToPath(new URL('../src/cli/kvorum.ts', import.meta.url));
 const COMPILE_CACHE = fileURLToPath(new URL('../../.cache/kvorum', import.meta.url));
 
 if (process.argv[2] === 'start') applyAllocatorSettings();
-if (process.argv[2] === 'dev') passAllocatorSettings();
+if (['dev', 'dev-temporary'].includes(process.argv[2])) passAllocatorSettings();
 handleSignalsAsInit();
 endWithNpm();
 if (existsSync(SOURCE)) {

@@ -4,6 +4,7 @@
 //   program/kvorum.js, …    the command line and the node; modules that load together share a file
 //   client/client.js .cjs   `kvorum/client` for import and for require, one file each
 //   client/client.d.ts …    its declarations
+//   testing/testing.js …    the same for `kvorum/testing`
 //   examples/….mjs          the programs in examples/, to be run where they are installed
 //   licenses.txt            licences of the bundled packages
 //
@@ -21,9 +22,8 @@ import { runChild } from './child.js';
 import { licensesOf } from './licenses.js';
 
 const DIST = join(ROOT, 'dist');
-const CLIENT = 'src/client/kvorum-client.ts';
 /** Files that declare the types of the client; each may import earlier ones. */
-const DECLARATIONS = [
+const CLIENT_DECLARATIONS = [
   'base/errors.d.ts',
   'client/kv-reply.d.ts',
   'client/request-options.d.ts',
@@ -40,6 +40,15 @@ const DECLARATIONS = [
   'client/subscriber.d.ts',
   'client/lock.d.ts',
   'client/kvorum-client.d.ts',
+];
+/** The modules that the package exports. The last declaration file is that of the entry. */
+const LIBRARIES = [
+  { name: 'client', entry: 'src/client/kvorum-client.ts', declarations: CLIENT_DECLARATIONS },
+  {
+    name: 'testing',
+    entry: 'src/testing/start-cluster.ts',
+    declarations: ['testing/start-cluster.d.ts'],
+  },
 ];
 /**
  * Matches `new URL('../bin/x.ts', import.meta.url)`, which refers to a module for a worker thread
@@ -124,12 +133,11 @@ else await buildProgram(folder, { sourcemap: 'hidden', sourcemapExcludeSources: 
 async function buildPackage() {
   rmSync(DIST, { recursive: true, force: true });
   const program = await buildProgram(join(DIST, 'program'));
-  await bundle(CLIENT, { file: join(DIST, 'client/client.js') });
-  await bundle(CLIENT, { file: join(DIST, 'client/client.cjs'), format: 'cjs' });
-  const declarations = await clientDeclarations();
-  for (const name of ['client.d.ts', 'client.d.cts']) {
-    writeFileSync(join(DIST, 'client', name), declarations);
+  for (const { name, entry } of LIBRARIES) {
+    await bundle(entry, { file: join(DIST, name, `${name}.js`) });
+    await bundle(entry, { file: join(DIST, name, `${name}.cjs`), format: 'cjs' });
   }
+  await writeDeclarations();
   writeFileSync(join(DIST, 'licenses.txt'), licensesOf(program));
   for (const name of readdirSync(join(ROOT, 'examples')).filter((each) => each.endsWith('.ts'))) {
     const file = join(DIST, 'examples', name.replace(/\.ts$/, '.mjs'));
@@ -167,18 +175,22 @@ async function bundle(entry, output, plugins = []) {
 }
 
 /**
- * Merges the type declarations into one file, because files that import each other would work only
- * with import or only with require.
+ * Merges the type declarations of each library into one file, because files that import each other
+ * would work only with import or only with require.
  */
-async function clientDeclarations() {
+async function writeDeclarations() {
   const folder = mkdtempSync(join(tmpdir(), 'kvorum-types-'));
   try {
     const tsc = join(ROOT, 'node_modules/typescript/bin/tsc');
     const args = [tsc, '-p', join(ROOT, 'tsconfig.client.json'), '--outDir', folder];
     const { code } = await runChild(process.execPath, args);
-    if (code !== 0) throw new Error('could not generate the type declarations of the client');
-    const texts = DECLARATIONS.map((file) => readFileSync(join(folder, file), 'utf8'));
-    return mergeDeclarations(texts, texts.at(-1));
+    if (code !== 0) throw new Error('could not generate the type declarations');
+    for (const { name, declarations } of LIBRARIES) {
+      const texts = declarations.map((file) => readFileSync(join(folder, file), 'utf8'));
+      const merged = mergeDeclarations(texts, texts.at(-1));
+      for (const suffix of ['d.ts', 'd.cts'])
+        writeFileSync(join(DIST, name, `${name}.${suffix}`), merged);
+    }
   } finally {
     rmSync(folder, { recursive: true });
   }

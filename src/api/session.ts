@@ -1,13 +1,14 @@
 // What the user of a request may do.
 
 import Type from 'typebox';
-import { boolean, integer, type Json, text } from './schema.ts';
+import { boolean, integer, type Json, optional, text } from './schema.ts';
 
 export const SessionResponse = Type.Object({
   user: text(),
   node: text('The name of the responding node.'),
   clusterName: text(),
   isAdmin: boolean('Whether the user may run all commands of @admin.'),
+  devControlUrl: optional(text('For administrators of `kvorum dev`: where faults are injected.')),
   isOpen: boolean('Whether requests without a password are accepted.'),
   commands: Type.Array(text(), { description: 'Allowed commands, such as `client|list`.' }),
   keyPatterns: Type.Array(text(), { description: 'The keys that the user may access.' }),

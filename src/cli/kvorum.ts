@@ -141,6 +141,20 @@ const COMMANDS: readonly CommandRow[] = [
   },
 ];
 
+/** The commands with which Kvorum starts its own child processes. No help lists them. */
+const INTERNAL_COMMANDS: readonly CommandRow[] = [
+  {
+    name: 'dev-node',
+    summary: 'run a node of a development cluster',
+    load: async () => (await import('./dev/dev-node.ts')).defineDevNode,
+  },
+  {
+    name: 'dev-temporary',
+    summary: 'run a development cluster for kvorum/testing',
+    load: async () => (await import('./dev/temporary-cluster.ts')).defineTemporaryCluster,
+  },
+];
+
 /** Builds the program with every command loaded, including all options. */
 async function buildFullProgram(): Promise<Command> {
   const root = new Command('kvorum');
@@ -182,6 +196,9 @@ function program(): Command {
     .addHelpText('after', HELP);
   const rows = new Map<Command, CommandRow>();
   for (const row of COMMANDS) rows.set(root.command(row.name).description(row.summary), row);
+  for (const row of INTERNAL_COMMANDS) {
+    rows.set(root.command(row.name, { hidden: true }).description(row.summary), row);
+  }
   root.hook('preSubcommand', async (_, command) => {
     const define = await rows.get(command)?.load();
     define?.(command);

@@ -172,7 +172,9 @@ function Page({ entry, user, route }: PageProps): Child {
   return empty(
     'user',
     'This page is not available',
-    `The user ${user.user} does not have the permission for it.`,
+    entry.right === 'dev' && user.isAdmin
+      ? 'Only a cluster of kvorum dev can inject faults.'
+      : `The user ${user.user} does not have the permission for it.`,
   );
 }
 

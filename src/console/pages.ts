@@ -1,6 +1,7 @@
 // The pages of the console, and the rights that they require.
 
 import { EventsPage } from './cluster/events-page.ts';
+import { FaultsPage } from './cluster/faults-page.ts';
 import { MetricsPage } from './cluster/metrics-page.ts';
 import { NodesPage } from './cluster/nodes-page.ts';
 import { OverviewPage } from './cluster/overview-page.ts';
@@ -25,7 +26,7 @@ export interface PageEntry {
   readonly path: string;
   readonly title: string;
   readonly icon: IconName;
-  /** A command that the user must be allowed to run, `admin`, `keys`, or `anyone`. */
+  /** A command that the user must be allowed to run, `admin`, `dev`, `keys`, or `anyone`. */
   readonly right: string;
   /** `route` is the rest of the fragment. */
   readonly component: (props: { readonly route: readonly string[] }) => Child;
@@ -41,6 +42,7 @@ const GROUPS: Readonly<Record<string, readonly Row[]>> = {
     ['ring', 'Ring', 'ring', 'info', RingPage],
     ['copies', 'Replication', 'copy', 'info', ReplicationPage],
     ['events', 'Events', 'events', 'info', EventsPage],
+    ['faults', 'Faults', 'warning', 'dev', FaultsPage],
   ],
   Data: [
     ['data', 'Keys', 'key', 'keys', KeysPage],
@@ -66,6 +68,7 @@ export const PAGES = Object.entries(GROUPS).flatMap(([group, rows]) => {
 
 export function mayOpen(user: CurrentUser, { right }: PageEntry): boolean {
   if (right === 'admin') return user.isAdmin;
+  if (right === 'dev') return user.devControlUrl !== undefined;
   if (right === 'keys') return user.keyPatterns.length > 0 && user.keyspaces.length > 0;
   return right === 'anyone' || user.may(right);
 }

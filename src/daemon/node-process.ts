@@ -71,7 +71,15 @@ const REDIS_PORT = {
 };
 const HTTP_PORT = { plainRefusal: TLS_REQUIRED_HTTP, tls: { ALPNProtocols: ['http/1.1'] } };
 
+/** What a development cluster adds to its nodes (cli/dev/dev-node.ts). */
+export interface DevHooks {
+  readonly controlUrl: string | undefined;
+  wrapNetwork(network: Host['network']): Host['network'];
+  onOpen(node: Node): void;
+}
+
 export interface NodeProcessParts {
+  readonly dev?: DevHooks | undefined;
   readonly log: NodeLog;
   readonly security: NodeSecurity;
   /** The link to the supervisor, if the node is one of several processes of a machine. */
@@ -93,6 +101,7 @@ export class NodeProcess implements LinkedNode {
   readonly #backups: BackupHistoryFile;
   #resp: RespServer | undefined;
   #http: HttpServer | undefined;
+  readonly #dev: DevHooks | undefined;
   readonly #link: SupervisorLink | undefined;
   /** Handles the connections that the supervisor has accepted. It listens on no port itself. */
   #sharedServer: Server | undefined;
@@ -101,7 +110,7 @@ export class NodeProcess implements LinkedNode {
   /** The choice of the data directory; known only to the first process of a machine. */
   defaultPorts: DefaultPorts | undefined;
 
-  constructor(config: NodeConfig, { link, log: output, security }: NodeProcessParts) {
+  constructor(config: NodeConfig, { dev, link, log: output, security }: NodeProcessParts) {
     const clock = nodeClock();
     this.#events = new EventLog(config.member.name, () => this.#store.wallMs());
     const log = this.#events.tap(output);
@@ -111,7 +120,9 @@ export class NodeProcess implements LinkedNode {
     this.#security = security;
     const jobs = nodeJobs({ directory: config.dataDirectory, modules: FILTERED_JOBS });
     const guests = createUserModuleJobs();
-    const network = tcpNetwork({ log, security });
+    const tcp = tcpNetwork({ log, security });
+    const network = dev?.wrapNetwork(tcp) ?? tcp;
+    this.#dev = dev;
     this.#host = { clock, log, random: nodeRandom(), network, jobs, guests };
     this.#store = new StartingStore(config.topology, config.member, () => clock.wallMs());
     this.#sentinelListeners = new SentinelListeners(config, {
@@ -205,6 +216,7 @@ export class NodeProcess implements LinkedNode {
       this.#warnIfMemberListDiffers(node);
       warnOfOverriddenKeyspaces(node.topology, this.#log);
       this.#store.node = node;
+      this.#dev?.onOpen(node);
       const { settings } = (this.#resp as RespServer).info;
       await keepSettings(settings, { config: this.#config, disk, node });
       node.firstDecision.start();
@@ -297,7 +309,9 @@ export class NodeProcess implements LinkedNode {
   async untilServing(): Promise<void> {
     const { clock } = this.#host;
     const openedMs = clock.monotonicMs();
-    while (this.stage === 'starting' && !this.#mayServe(clock.monotonicMs() - openedMs)) {
+    while (this.stage === 'starting') {
+      this.node?.startProgress.advance();
+      if (this.#mayServe(clock.monotonicMs() - openedMs)) break;
       await sleep(clock, POLL_MS);
     }
     if (this.stage === 'starting') await this.#store.servers.untilSeenAlive();
@@ -390,6 +404,7 @@ export class NodeProcess implements LinkedNode {
     const view = {
       name: member.name,
       machine: this.#link,
+      devControlUrl: this.#dev?.controlUrl,
       keyspaceFormat,
       stage: () => this.stage,
       ...shown,

@@ -191,10 +191,19 @@ export class Gossip {
     return Math.max(IDLE_TICK_MS - (wallMs % IDLE_TICK_MS), IDLE_TICK_MS - GOSSIP_TICK_MS);
   }
 
+  /** Sends a new heartbeat to enough members without waiting for the next round. */
+  announce(load: Load): Outgoing[] {
+    this.#table.beat(load);
+    return this.#spread(this.heartbeat(this.#options.self));
+  }
+
   /** Announces to enough members that this node is stopping. No message may be sent afterwards. */
   leave(): Outgoing[] {
-    const last = this.#table.leave();
-    const message = { kind: 'closing', heartbeats: [last] } as const;
+    return this.#spread(this.#table.leave());
+  }
+
+  #spread(heartbeat: Heartbeat): Outgoing[] {
+    const message = { kind: 'closing', heartbeats: [heartbeat] } as const;
     const alive = this.#listOthers((member) => this.detector.isAlive(member));
     const toSend = this.#pickRandom(alive, 3 * this.#options.preset.fanOut);
     return toSend.map((to) => ({ to, exchange: 0, message }));

@@ -83,6 +83,13 @@ export class GossipAgent {
     this.#tick();
   }
 
+  /** Tells the other members the current state of this node before the next round. */
+  announce(): void {
+    const { map, clock, send } = this.#dependencies;
+    if (this.#timer === undefined) return;
+    for (const outgoing of map.gossip.announce(this.#load(clock.monotonicMs()))) send(outgoing);
+  }
+
   /** Announces that this node is stopping. It sends no gossip afterwards. */
   leave(): void {
     this.#timer?.cancel();

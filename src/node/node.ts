@@ -83,6 +83,7 @@ import { RepairScheduler } from './repair-scheduler.ts';
 import { RequestMeter } from './request-meter.ts';
 import { type ServedRequests, servedRequests } from './served-requests.ts';
 import { ServerLink } from './server-link.ts';
+import { StartProgress } from './start-progress.ts';
 import type { ClusterInfo } from './status.ts';
 import type {
   ChangeLibraries,
@@ -134,6 +135,7 @@ export class Node implements Store {
   readonly firstDecision: FirstDecision;
   /** Not started by open() either. */
   readonly partitionPolicy: PartitionPolicy;
+  readonly startProgress: StartProgress;
   readonly partitioning: Partitioner;
   readonly plain: FastPath;
   readonly transactions: Transactions;
@@ -276,6 +278,7 @@ export class Node implements Store {
     startExpiryHorizon(context, map.time, options.expiryGraceMs);
     rollback.onRollback = () => this.#distrustDirectory(voter);
     this.#gossip = this.#createGossipAgent();
+    this.startProgress = new StartProgress({ map, context, gossip: this.#gossip, node: this });
   }
 
   #createForeignClusters({ onRejoin }: NodeOptions): ForeignClusters {

@@ -46,6 +46,11 @@ export class RepairScheduler {
     this.#antiEntropy.start();
   }
 
+  /** See AntiEntropy.runRoundEarly(). */
+  runRoundEarly(): boolean {
+    return this.#antiEntropy.runRoundEarly();
+  }
+
   close(): void {
     this.#antiEntropy.close();
   }

@@ -203,8 +203,8 @@ test('kvorum dev: three nodes, one store', async (t) => {
     deepEqual([...new Set(page.owners.map((row: unknown[]) => row[2]))].sort(), ['n1', 'n2', 'n3']);
   });
 
-  await t.test('creates only one data directory per node', async () => {
-    deepEqual(await readdir(dev.directory), ['n1', 'n2', 'n3']);
+  await t.test('creates only its control file and one data directory per node', async () => {
+    deepEqual(await readdir(dev.directory), ['control-url', 'n1', 'n2', 'n3']);
   });
 
   await t.test('leaves no orphan processes after SIGKILL', async () => {
@@ -282,7 +282,7 @@ test('kvorum dev keeps the data when the number of nodes changes', async (t) => 
   const again = await startDev(t, ['--nodes', '1'], alone);
   await until('n2 has left', () => again.stderr().includes('n2 has left'));
   equal((await runKvorum(['get', ...keyOn(again, 0)])).stdout, 'hello\n');
-  deepEqual(await readdir(again.directory), ['n1']);
+  deepEqual(await readdir(again.directory), ['control-url', 'n1']);
   equal(await stopWithSignal(again, 'SIGINT'), 0);
 });
 

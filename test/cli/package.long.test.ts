@@ -4,10 +4,9 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { cp, mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { cp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { type TestContext, test } from 'node:test';
@@ -16,12 +15,13 @@ import { rolldown } from 'rolldown';
 import { useAwsEnvironment } from '../support/aws-environment.ts';
 import { freePorts } from '../support/free-ports.ts';
 import { isThorough } from '../support/inputs/test-repeats.ts';
+import { installPackage } from '../support/install-package.ts';
 import { linkFindings } from '../tidy/document-rules.ts';
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 const TSC = join(ROOT, 'node_modules/typescript/bin/tsc');
 const NODE_TYPES = join(ROOT, 'node_modules/@types');
-/** Time limit of a command: installing and packing take seconds, more on a busy machine. */
+/** Time limit of a command, which allows for a busy machine. */
 const COMMAND_MS_MAX = 5 * 60_000;
 
 /**
@@ -38,6 +38,13 @@ await kv.close();
 
 const TYPED_CLIENT_PROGRAM = `
 import { connect, type KvorumClient, KvorumError, type Read } from 'kvorum/client';
+import { type Cluster, startCluster } from 'kvorum/testing';
+
+export async function split(): Promise<string> {
+  await using cluster: Cluster = await startCluster({ keyspaces: [{ number: 2, name: 'a' }] });
+  await cluster.partition(['n1'], [await cluster.addNode()]);
+  return cluster.nodes[0].url;
+}
 
 export async function visits(kv: KvorumClient): Promise<string> {
   await kv.update('visits', ([visits]) => String(Number(visits ?? 0) + 1), { w: 'quorum' });
@@ -66,7 +73,7 @@ merge = "./longer.ts"
 `;
 
 test('the package, installed into an empty project', async (t) => {
-  const project = await install(t);
+  const project = await installPackage(t);
   const cli = join(project, 'node_modules/.bin/kvorum');
 
   await t.test('installs no other packages', async () => {
@@ -198,7 +205,7 @@ test('the package, installed into an empty project', async (t) => {
     }
   });
 
-  await t.test("the client's types compile in a strict project", async () => {
+  await t.test('the types of both libraries compile in a strict project', async () => {
     await writeFile(join(project, 'visits.mts'), TYPED_CLIENT_PROGRAM);
     await writeFile(join(project, 'visits.cts'), TYPED_CLIENT_PROGRAM);
     for (const resolution of isThorough ? ['node16', 'nodenext', 'bundler'] : ['nodenext']) {
@@ -210,19 +217,6 @@ test('the package, installed into an empty project', async (t) => {
     }
   });
 });
-
-/** Returns the folder of a project in which only the package is installed. */
-async function install(t: TestContext): Promise<string> {
-  const directory = await mkdtemp(join(tmpdir(), 'kvorum-package-'));
-  t.after(() => rm(directory, { recursive: true, force: true }));
-  await npm(['pack', '--pack-destination', directory], ROOT);
-  const [packed] = await readdir(directory);
-  const project = join(directory, 'project');
-  await mkdir(project);
-  await npm(['init', '-y'], project);
-  await npm(['install', '--offline', '--no-audit', join(directory, packed as string)], project);
-  return project;
-}
 
 /** Starts three nodes, and returns the port of the first node when all are ready. */
 async function startDev(t: TestContext, cwd: string, flags: readonly string[]): Promise<number> {
@@ -245,13 +239,6 @@ async function stopProcess(child: ChildProcess): Promise<void> {
   const closed = once(child, 'close');
   child.kill('SIGTERM');
   await closed;
-}
-
-async function npm(args: readonly string[], cwd: string): Promise<void> {
-  const options = { cwd, timeout: COMMAND_MS_MAX, shell: process.platform === 'win32' };
-  await new Promise<void>((resolve, reject) => {
-    execFile('npm', args, options, (error) => (error === null ? resolve() : reject(error)));
-  });
 }
 
 function run(args: readonly string[]) {

@@ -24,7 +24,7 @@ const PAGES = [
   'guides/merge-functions.md',
   'concepts/overview.md',
 ];
-const DEV = 'npx kvorum dev';
+const START = /^npx kvorum dev( --|$)/;
 /** The commands that observe background work, so that their output needs time to settle. */
 const OBSERVATION = /^npx kvorum (status|explain|repair)|\/metrics/;
 
@@ -73,9 +73,13 @@ class Terminals {
   async follow(step: Step): Promise<void> {
     const command = this.#localize(step.command);
     const expected = patternOf(this.#localize(step.output));
-    if (command.startsWith(DEV)) return match(await this.#startCluster(command), expected);
+    if (START.test(command)) return match(await this.#startCluster(command), expected);
     if (OBSERVATION.test(command)) {
-      await until(`the output ${expected}`, async () => expected.test(await this.#run(command)));
+      let output = '';
+      await until(`the output ${expected}`, async () => {
+        output = await this.#run(command);
+        return expected.test(output);
+      }).catch(() => match(output, expected, `${command} has printed:\n${output}`));
     } else match(await this.#run(command), expected, command);
   }
 

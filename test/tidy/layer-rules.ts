@@ -205,6 +205,11 @@ export const LAYERS: readonly Layer[] = [
     why: 'it runs in other people’s programs',
   },
   {
+    folder: 'src/testing/',
+    may: ['src/base/', 'src/api/dev.ts', 'src/host/ipc-calls.ts'],
+    why: 'it runs in other people’s tests, and leaves the work to a child process',
+  },
+  {
     folder: 'src/api/',
     may: DATA_TYPES,
     why: 'it is shared with the console, which runs in browsers',
@@ -237,7 +242,7 @@ const PACKAGE_USERS: readonly { readonly folder: string; readonly only?: readonl
 ];
 
 /** Folders that may import modules of Node.js; others use the host interface. */
-const NODE_USERS = ['src/host/', 'src/server/', 'src/client/', ...PROCESS_FOLDERS];
+const NODE_USERS = ['src/host/', 'src/server/', 'src/client/', 'src/testing/', ...PROCESS_FOLDERS];
 const NODE_IN_CORE: Readonly<Record<string, readonly string[]>> = {
   // The core may use the zlib checksum because it is a pure function of its arguments.
   'src/base/checksum.ts': ['node:zlib'],

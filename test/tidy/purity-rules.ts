@@ -65,7 +65,7 @@ const PURE: readonly string[] = [
   'src/storage/table-entry.ts',
   'src/storage/values/value-pointer.ts',
 ];
-const EDGES = /^src\/(client|console|host|server|cli|daemon|admin|config|autoscale|rdb)\//;
+const EDGES = /^src\/(client|testing|console|host|server|cli|daemon|admin|config|autoscale|rdb)\//;
 /** The entry of a worker thread has no host, and reads the real clock for `os.clock`. */
 const SCRIPT_THREAD = 'src/commands/scripts/script-thread.ts';
 const DETERMINISTIC = /^sim\/(?!main\.ts)/;

@@ -1,14 +1,18 @@
 // `kvorum dev` runs a cluster of real nodes on this machine for trying things out.
 //
-// Each node is a `kvorum start` with a real disk and real sockets. Nodes that have data start
+// Each node is a process with a real disk and real sockets. Nodes that have data start
 // first; then nodes join or leave until their number matches --nodes.
 
 import type { Command } from 'commander';
-import { defaultMemoryFor, memoryAvailable, parseMemory } from '../../config/node-config.ts';
+import { badOption } from '../../base/errors.ts';
+import { didYouMean } from '../../config/config-errors.ts';
+import { parseMemory } from '../../config/node-config.ts';
 import { type Column, printOutput, styled, textTable } from '../terminal/output.ts';
 import { adaptCommands } from '../terminal/suggested-commands.ts';
+import { startControlServer } from './control-server.ts';
 import { readDevAccess } from './dev-access.ts';
-import { checkSettings, DevCluster, type DevOptions } from './dev-cluster.ts';
+import { performRequest } from './dev-actions.ts';
+import type { DevCluster } from './dev-cluster.ts';
 import { checkClusterId, type FoundNodes, findNodes, withDeletedNodes } from './dev-data.ts';
 import {
   checkPorts,
@@ -19,6 +23,9 @@ import {
   makeDirectories,
   numberOfNode,
 } from './dev-layout.ts';
+import { addFaultCommands } from './fault-commands.ts';
+import { ForegroundCluster } from './foreground-cluster.ts';
+import { checkSettings, type DevOptions, memoryPerNode } from './node-flags.ts';
 
 const HELP = `
 Examples:
@@ -40,7 +47,12 @@ Examples:
       --config "$(kvorum docs --path two-places.toml)"
 
 Ctrl-C stops all nodes; their data stays in --data for the next time.
-To see what a failure does: kill -9 one of these processes. The restart command is then printed.
+
+Faults, from another terminal or on the console's page "Faults":
+  $ kvorum dev partition n1,n2 n3    returns when the nodes have noticed
+  $ kvorum dev delay n2 50           milliseconds in each direction
+  $ kvorum dev heal
+  $ kvorum dev kill n1 --data /tmp/another
 
 Next: kvorum put greeting hello, then kvorum get greeting --url redis://127.0.0.1:7003`;
 
@@ -91,51 +103,75 @@ export function defineDev(command: Command): void {
     .option('--verbose', 'show everything that the nodes log')
     .option('--json', 'print the addresses and "ready" as JSON lines')
     .addHelpText('after', HELP)
-    .action(async (flags: DevFlags) => {
-      const { data, fresh, memory, nodes } = flags;
-      const layoutFor = (count: number) => devLayout({ ...flags, nodes: String(count) });
-      const { portFlags } = devLayout({ ...flags, nodes: nodes ?? DEFAULT_NODE_COUNT });
-      if (memory !== undefined) parseMemory({ value: memory, from: '--memory' });
-      const access = await readDevAccess(flags.config, process.env);
-      const optionsWith = (nodeMemory: string | undefined): DevOptions => ({
-        isVerbose: flags.verbose === true,
-        password: access.password,
-        flags: {
-          ...access.flags,
-          ...portFlags,
-          memory: nodeMemory,
-          config: flags.config,
-          scale: flags.scale,
-          maxmemory: flags.maxmemory,
-          'maxmemory-policy': flags.maxmemoryPolicy,
-          'maxmemory-samples': flags.maxmemorySamples,
-        },
-      });
-      const clusterIdOf = (listed: readonly DevNode[]) => {
-        return checkSettings({ ...NONE, nodes: listed }, optionsWith(memory));
-      };
-      const existing = fresh ? NONE : await findNodes(data, layoutFor);
-      const found = await withDeletedNodes(existing, layoutFor, clusterIdOf);
-      const count = Number(nodes ?? (found.nodes.length || DEFAULT_NODE_COUNT));
-      const layout = layoutFor(count);
-      const first = found.nodes.length === 0 ? { ...NONE, nodes: layout.nodes } : found;
-      const all = listAllNodes(first, layout.nodes);
-      const options = optionsWith(memory ?? memoryPerNode(all.length));
-      const clusterId = await checkSettings(first, options);
-      if (!found.haveTopology) await checkClusterId(found.nodes, clusterId);
-      await checkPorts(all);
-      eraseOthers(data, found.nodes);
-      makeDirectories(data, first.nodes);
-      const cluster = new DevCluster(layout, first, options);
-      const staying = all.slice(0, count);
-      const onStarted = () => {
-        const running = staying.map((node) => ({ ...node, pid: cluster.pidOf(node.name) }));
-        printOutput(flags, { event: 'nodes', nodes: running }, () => textTable(COLUMNS, running));
-      };
-      const ready = [formatHints(staying), styled(['green', 'bold'], 'ready', process.stdout)];
-      const onReady = () => printOutput(flags, { event: 'ready' }, () => ready.join('\n'));
-      process.exitCode = await cluster.run(count, { onStarted, onReady });
-    });
+    .action(runDev);
+  addFaultCommands(command);
+  // This is set last, because subcommands would inherit it.
+  command.allowExcessArguments();
+}
+
+async function runDev(flags: DevFlags, { args: [word], commands }: Command): Promise<void> {
+  if (word !== undefined) {
+    const names = commands.map((each) => each.name());
+    throw badOption(`kvorum dev has no command "${word}"`, didYouMean(word, names));
+  }
+  const { data, fresh, memory, nodes } = flags;
+  const layoutFor = (count: number) => devLayout({ ...flags, nodes: String(count) });
+  const { portFlags } = devLayout({ ...flags, nodes: nodes ?? DEFAULT_NODE_COUNT });
+  if (memory !== undefined) parseMemory({ value: memory, from: '--memory' });
+  const access = await readDevAccess(flags.config, process.env);
+  const optionsWith = (nodeMemory: string | undefined): DevOptions => ({
+    password: access.password,
+    flags: {
+      ...access.flags,
+      ...portFlags,
+      memory: nodeMemory,
+      config: flags.config,
+      scale: flags.scale,
+      maxmemory: flags.maxmemory,
+      'maxmemory-policy': flags.maxmemoryPolicy,
+      'maxmemory-samples': flags.maxmemorySamples,
+    },
+  });
+  const clusterIdOf = async (listed: readonly DevNode[]) => {
+    const config = await checkSettings({ ...NONE, nodes: listed }, optionsWith(memory));
+    return config.topology.clusterId;
+  };
+  const existing = fresh ? NONE : await findNodes(data, layoutFor);
+  const found = await withDeletedNodes(existing, layoutFor, clusterIdOf);
+  const count = Number(nodes ?? (found.nodes.length || DEFAULT_NODE_COUNT));
+  const layout = layoutFor(count);
+  const first = found.nodes.length === 0 ? { ...NONE, nodes: layout.nodes } : found;
+  const all = listAllNodes(first, layout.nodes);
+  const options = optionsWith(memory ?? memoryPerNode(all.length));
+  const { topology, processes } = await checkSettings(first, options);
+  if (!found.haveTopology) await checkClusterId(found.nodes, topology.clusterId);
+  await checkPorts(all);
+  eraseOthers(data, found.nodes);
+  makeDirectories(data, first.nodes);
+  const control = await startControlServer(data, {
+    listConsoles: () => cluster.children.map(({ node }) => node.httpAddress),
+    perform: (request) => (processes > 1 ? refuseFaults() : performRequest(cluster, request)),
+  });
+  const foreground = new ForegroundCluster(layout, first, {
+    ...options,
+    isVerbose: flags.verbose === true,
+    controlUrl: control.url,
+  });
+  const cluster: DevCluster = foreground.cluster;
+  const staying = all.slice(0, count);
+  const onStarted = () => {
+    const running = staying.map((node) => ({ ...node, pid: cluster.childOf(node.name)?.pid }));
+    printOutput(flags, { event: 'nodes', nodes: running }, () => textTable(COLUMNS, running));
+  };
+  const ready = [formatHints(staying), styled(['green', 'bold'], 'ready', process.stdout)];
+  const onReady = () => printOutput(flags, { event: 'ready' }, () => ready.join('\n'));
+  process.exitCode = await foreground.run(count, { onStarted, onReady });
+  control.close();
+}
+
+function refuseFaults(): never {
+  const why = 'kvorum dev cannot control nodes that have several processes';
+  throw badOption(why, 'Remove "processes" from the --config file.');
 }
 
 /** Default number of nodes in a new cluster. */
@@ -149,11 +185,6 @@ function listAllNodes({ nodes }: FoundNodes, wanted: readonly DevNode[]): DevNod
   const free = wanted.filter(({ name }) => !names.includes(name));
   const joining = free.slice(0, Math.max(0, wanted.length - nodes.length));
   return [...nodes, ...joining].sort((a, b) => numberOfNode(a.name) - numberOfNode(b.name));
-}
-
-/** Value of --memory for each node: the nodes divide the memory that a single one would use. */
-function memoryPerNode(count: number): string {
-  return `${Math.floor(defaultMemoryFor(memoryAvailable() / count) / 1024)}kb`;
 }
 
 function formatHints([first]: readonly DevNode[]): string {

@@ -8,7 +8,7 @@
 
 import type { NodeConfig } from '../../config/node-config.ts';
 import type { ProcessPlace } from '../../config/process-config.ts';
-import { NodeProcess } from '../../daemon/node-process.ts';
+import { type DevHooks, NodeProcess } from '../../daemon/node-process.ts';
 import { SupervisorLink } from '../../daemon/processes/supervisor-link.ts';
 import { fitCommandsToMemory } from '../../datatypes/command-memory.ts';
 import { governMainHeap } from '../../host/heap-governor.ts';
@@ -23,7 +23,7 @@ import { announce, openProcessLog, type RunOptions, untilStopped } from './serve
  */
 export async function runNode(
   config: NodeConfig,
-  options: RunOptions,
+  options: RunOptions & { readonly dev: DevHooks | undefined },
   place?: ProcessPlace,
 ): Promise<void> {
   governMainHeap(config.storage.memoryBytes);
@@ -35,7 +35,7 @@ export async function runNode(
   let isAnnounced = false;
   try {
     for (;;) {
-      const running = new NodeProcess(config, { link, log, security });
+      const running = new NodeProcess(config, { link, log, security, dev: options.dev });
       const ended = Promise.race([stopped, running.rejoinDue]);
       try {
         const isOpen = await Promise.race([running.open().then(() => true), stopped]);

@@ -9,6 +9,7 @@ import { addSettingFlags } from '../../config/node-setting.ts';
 import { type ProcessPlace, processConfig } from '../../config/process-config.ts';
 import { preloadSecretFiles } from '../../config/secret-files.ts';
 import { captureFile, listUserFiles } from '../../config/user-sources.ts';
+import type { DevHooks } from '../../daemon/node-process.ts';
 import { finishRemovals, listStoredProcesses } from '../../daemon/processes/process-directories.ts';
 import {
   INHERIT_FILES_FLAG,
@@ -75,10 +76,10 @@ export function defineStart(command: Command): void {
     .addOption(new Option('--supervised <place>').hideHelp())
     .addOption(new Option(INHERIT_FILES_FLAG).hideHelp())
     .addHelpText('after', HELP)
-    .action(start);
+    .action((flags) => start(flags));
 }
 
-async function start(flags: Record<string, unknown>): Promise<void> {
+export async function start(flags: Record<string, unknown>, dev?: DevHooks): Promise<void> {
   if (flags.inheritFiles === true) await inheritInputFiles();
   const config = await readNodeConfig(flags, process.env);
   const options = { asJson: flags.json === true, stopsWithParent: flags.stopWithParent === true };
@@ -95,7 +96,11 @@ async function start(flags: Record<string, unknown>): Promise<void> {
   }
   // The supervisor saves memory by not loading the code of a node.
   const { runNode } = await import('./run-node.ts');
-  await runNode(place === undefined ? config : processConfig(config, place), options, place);
+  await runNode(
+    place === undefined ? config : processConfig(config, place),
+    { ...options, dev },
+    place,
+  );
 }
 
 /**

@@ -54,6 +54,7 @@ export class AntiEntropy {
   #copiedEpoch = -1;
   /** Number of slots rebuilt during this round. */
   #slotsRecovered = 0;
+  /** Undefined during a round. */
   #timer: Timer | undefined;
 
   constructor(context: ReplicationContext, comparison: Comparison, pace: AntiEntropyOptions) {
@@ -82,6 +83,15 @@ export class AntiEntropy {
     this.#comparison.close();
   }
 
+  /** Ends the pause before the next round. Returns false if a round is in progress. */
+  runRoundEarly(): boolean {
+    if (this.#timer === undefined || this.#comparison.isClosed) return false;
+    this.#timer.cancel();
+    this.#rebuildPauseMs = REBUILD_PAUSE_MS;
+    this.#timer = this.#context.clock.after(0, () => this.#run());
+    return true;
+  }
+
   #scheduleNextRound(): void {
     const { clock, rebuild } = this.#context;
     const isUrgent = rebuild.slotsWaiting > 0 || this.#comparison.handOver.isWaiting;
@@ -94,6 +104,7 @@ export class AntiEntropy {
    * members needed for a rebuild.
    */
   async #run(): Promise<void> {
+    this.#timer = undefined;
     const { admission, clock, rebuild, view } = this.#context;
     const comparison = this.#comparison;
     const isDue = clock.monotonicMs() >= this.#dueMs;

@@ -86,6 +86,7 @@ async function send(reply: FastifyReply, type: string, text: string): Promise<Fa
  */
 function securityPolicy(view: NodeView): string {
   const nodes = httpAddresses(view).filter((address) => !address.startsWith('['));
+  if (view.devControlUrl !== undefined) nodes.push(new URL(view.devControlUrl).host);
   return [
     "default-src 'none'",
     "script-src 'self'",

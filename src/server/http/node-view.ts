@@ -47,6 +47,8 @@ export interface NodeView {
   readonly name: string;
   /** Undefined unless the node is one of several processes of a machine. */
   readonly machine?: MachineView | undefined;
+  /** The secret URL at which `kvorum dev` injects faults; undefined for any other node. */
+  readonly devControlUrl?: string | undefined;
   readonly clusterName: string;
   readonly events: Pick<EventLog, 'list'>;
   readonly backups: BackupHistory;

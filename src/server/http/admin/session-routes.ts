@@ -37,6 +37,7 @@ export const SESSION_ROUTE = route('GET /v1/session', {
       node: view.name,
       clusterName: view.clusterName,
       isAdmin: rights.isAdmin,
+      devControlUrl: rights.isAdmin ? view.devControlUrl : undefined,
       isOpen: view.resp.info.access.initialAccount.user !== undefined,
       commands: allowedCommands(rights, where, key),
       keyPatterns: keyPatternsOf(account),
