@@ -5,14 +5,14 @@ import type { TestContext } from 'node:test';
 import type { RespConnection } from '../../src/client/resp-connection.ts';
 import type { Explanation } from '../../src/node/store.ts';
 import { LONG_TIMEOUT } from './clients/load.ts';
-import type { RunningCluster, RunningNode } from './cluster-fixture.ts';
 import { metricsOf } from './node-metrics.ts';
+import type { ReachableCluster, ReachableNode } from './test-cluster.ts';
 import { until } from './until.ts';
 
 /** Opens a RESP3 connection that is closed after the test. */
 export async function connectResp3(
   t: TestContext,
-  cluster: RunningCluster,
+  cluster: ReachableCluster,
   node: number,
 ): Promise<RespConnection> {
   const connection = await cluster.connect(node, LONG_TIMEOUT);
@@ -22,11 +22,14 @@ export async function connectResp3(
 }
 
 /** Returns the total number of pending hints on these nodes. */
-export async function hintsOn(cluster: RunningCluster, nodes: readonly number[]): Promise<number> {
+export async function hintsOn(
+  cluster: ReachableCluster,
+  nodes: readonly number[],
+): Promise<number> {
   const all = cluster.nodes.map(({ name }) => `kvorum_hints_pending{node="${name}"}`);
   const counts = await Promise.all(
     nodes.map(async (node) => {
-      const metrics = await metricsOf(cluster.nodes[node] as RunningNode);
+      const metrics = await metricsOf(cluster.nodes[node] as ReachableNode);
       return sum(all.map((name) => metrics(name, 0)));
     }),
   );
@@ -34,18 +37,18 @@ export async function hintsOn(cluster: RunningCluster, nodes: readonly number[])
 }
 
 export async function waitForHintDelivery(
-  cluster: RunningCluster,
+  cluster: ReachableCluster,
   nodes: readonly number[],
 ): Promise<void> {
   await until('hints are delivered', async () => (await hintsOn(cluster, nodes)) === 0);
 }
 
 export async function explainKey(
-  { nodes }: RunningCluster,
+  { nodes }: ReachableCluster,
   key: string,
   node = 0,
 ): Promise<Explanation> {
-  const { httpUrl } = nodes[node] as RunningNode;
+  const { httpUrl } = nodes[node] as ReachableNode;
   const page = await fetch(`${httpUrl}/v1/keyspaces/default/keys/${key}/explanation`);
   return (await page.json()) as Explanation;
 }

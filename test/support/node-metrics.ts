@@ -2,7 +2,7 @@
 
 import { text } from 'node:stream/consumers';
 import { openResponse } from '../../src/admin/http-request.ts';
-import type { RunningNode } from './cluster-fixture.ts';
+import type { ReachableNode } from './test-cluster.ts';
 
 /**
  * Looks up the value of a sample. `ifAbsent` is the default for samples that are exported only
@@ -13,7 +13,7 @@ type Metrics = (sample: string, ifAbsent?: number) => number;
 const TIMEOUT_MS = 60_000;
 
 /** Returns one line for each sample. */
-export async function metricLinesOf(node: RunningNode): Promise<string[]> {
+export async function metricLinesOf(node: ReachableNode): Promise<string[]> {
   const url = new URL('/metrics', node.httpUrl);
   const page = await text(
     await openResponse({ url, method: 'GET', timeoutMs: TIMEOUT_MS, tls: node.tls }),
@@ -21,7 +21,7 @@ export async function metricLinesOf(node: RunningNode): Promise<string[]> {
   return page.split('\n').filter((line) => line !== '' && !line.startsWith('#'));
 }
 
-export async function metricsOf(node: RunningNode): Promise<Metrics> {
+export async function metricsOf(node: ReachableNode): Promise<Metrics> {
   const lines = await metricLinesOf(node);
   const samples = new Map(
     lines.map((line) => {

@@ -1,110 +1,32 @@
-// A network partition with real processes: a customer on each side continues shopping, and their
-// carts are merged when the partition heals (docs/concepts/guarantees.md).
+// Tests what three real nodes do while some of them cannot reach each other. The scenarios share a
+// cluster, and the last scenario leaves it without a majority.
 
-import { deepEqual, equal, match, ok } from 'node:assert/strict';
-import { type TestContext, test } from 'node:test';
-import { parseRead, parseWritten } from '../../../src/client/kv-reply.ts';
-import { connect } from '../../../src/client/kvorum-client.ts';
-import { ReplyError } from '../../../src/client/reply-parser.ts';
-import type { RespConnection } from '../../../src/client/resp-connection.ts';
-import type { Explanation } from '../../../src/node/store.ts';
-import { LONG_TIMEOUT } from '../../support/clients/load.ts';
-import {
-  type RunningCluster,
-  type RunningNode,
-  runKvorum,
-  startCluster,
-} from '../../support/cluster-fixture.ts';
-import { networkLab } from '../../support/network/network-lab.ts';
-import { requires } from '../../support/tools.ts';
+import { after, test } from 'node:test';
+import { isThorough } from '../../support/inputs/test-repeats.ts';
+import { startTestCluster } from '../../support/test-cluster.ts';
+import { testHintedHandoff } from './test-hinted-handoff.ts';
+import { testLeaderFaults } from './test-leader-faults.ts';
+import { testPartition } from './test-partition.ts';
 
-const PREREQUISITES = requires('network namespaces with VXLAN');
-const PARTITIONED = [[0], [1, 2]];
-const CONNECTED = [[0, 1, 2]];
+const CONTENTION = isThorough
+  ? { clientCount: 50, incrementsMin: 100_000 }
+  : { clientCount: 10, incrementsMin: 0 };
 
-test('both sides of a partition accept writes, and no write is lost', PREREQUISITES, async (t) => {
-  const lab = await networkLab(t, 3);
-  const cluster = await startCluster({ nodes: 3, sites: lab.sites, owner: t });
-  const [minority, majority, third] = await connectCustomers(t, cluster);
-  equal(await minority.send('SET', 'cart', JSON.stringify(['bread'])), 'OK');
-  const before = parseRead(await minority.send('KV.GET', 'cart', 'R', '3'));
+const cluster = await startTestCluster(
+  { after },
+  {
+    keyspaces: [{ number: 2, name: 'locks', consistency: 'linearizable' }],
+  },
+);
 
-  lab.cut(PARTITIONED);
-  await cluster.nodes[0]?.sees(1);
-  await cluster.nodes[1]?.sees(2);
-
-  await t.test('the minority side rejects a quorum write and explains why', async () => {
-    const reply = await minority.send('SET', 'cart', 'lost?');
-    ok(reply instanceof ReplyError);
-    match(reply.text, /^NOREPLICAS .*W=2, 1 reachable; nothing was written/);
-  });
-
-  await t.test('both customers are served', async () => {
-    const put = async (at: RespConnection, items: readonly string[], w: string) => {
-      const words = ['KV.PUT', 'cart', JSON.stringify(items), 'CONTEXT', before.context, 'W', w];
-      const written = parseWritten(await at.send(...words));
-      return written.isApplied && written.nodes.toSorted();
-    };
-    deepEqual(await put(minority, ['bread', 'milk'], '1'), ['n1']);
-    deepEqual(await put(majority, ['bread', 'eggs'], '2'), ['n2', 'n3']);
-    deepEqual(parseCarts(await minority.send('KV.GET', 'cart', 'R', '1')), [['bread', 'milk']]);
-    deepEqual(parseCarts(await majority.send('KV.GET', 'cart')), [['bread', 'eggs']]);
-    t.diagnostic('n1, alone, keeps ["bread","milk"]; n2 and n3 keep ["bread","eggs"]');
-  });
-
-  lab.cut(CONNECTED);
-  for (const node of cluster.nodes) await node.sees(3);
-
-  await t.test('after the partition a read shows both carts', async () => {
-    const carts = parseCarts(await third.send('KV.GET', 'cart', 'R', '3'));
-    deepEqual(carts.toSorted(), [
-      ['bread', 'eggs'],
-      ['bread', 'milk'],
-    ]);
-    t.diagnostic(`a read of all replicas: ${JSON.stringify(carts)}`);
-  });
-
-  await t.test('the next update merges the carts on every replica', async () => {
-    const nodes = cluster.nodes.map(({ address }) => address);
-    const kv = await connect({ nodes, keyspace: 'siblings' });
-    await kv.update(
-      'cart',
-      (carts) => {
-        const items = new Set(carts.flatMap((cart): string[] => JSON.parse(String(cart))));
-        return JSON.stringify([...items.add('jam')].sort());
-      },
-      { w: 3 },
-    );
-    await kv.close();
-    for (const each of [minority, majority, third]) {
-      const carts = parseCarts(await each.send('KV.GET', 'cart', 'R', '1'));
-      deepEqual(carts, [['bread', 'eggs', 'jam', 'milk']]);
-    }
-    const explanation = await explainCart(cluster);
-    ok(explanation.isAgreed, JSON.stringify(explanation));
-    equal(explanation.writes.filter(({ fate }) => fate === 'answered').length, 1);
-  });
+test('both sides of a partition accept writes, and no write is lost', (t) => {
+  return testPartition(t, cluster);
 });
 
-/** Connects one client to each node and selects the keyspace that keeps siblings. */
-async function connectCustomers(t: TestContext, cluster: RunningCluster) {
-  const at = async (node: number) => {
-    const connection = await cluster.connect(node, LONG_TIMEOUT);
-    t.after(() => connection.close());
-    await connection.send('HELLO', '3');
-    equal(await connection.send('SELECT', 'siblings'), 'OK');
-    return connection;
-  };
-  return [await at(0), await at(1), await at(2)] as const;
-}
+test('a lock and a counter stay correct during leader faults', (t) => {
+  return testLeaderFaults(t, cluster, CONTENTION);
+});
 
-function parseCarts(reply: Parameters<typeof parseRead>[0]): unknown[] {
-  return parseRead(reply).values.map((value) => JSON.parse(String(value)));
-}
-
-/** Returns the output of `kvorum explain` for the cart. */
-async function explainCart({ nodes }: RunningCluster): Promise<Explanation> {
-  const url = (nodes[0] as RunningNode).httpUrl;
-  const words = ['explain', 'cart', '--keyspace', 'siblings', '--json', '--url', url];
-  return JSON.parse((await runKvorum(words)).stdout);
-}
+test('one of three nodes restarts and receives the writes that it missed', (t) => {
+  return testHintedHandoff(t, cluster);
+});

@@ -3,23 +3,14 @@
 // must increase, and each acknowledged increment must count exactly once.
 
 import { deepEqual, ok } from 'node:assert/strict';
-import { type TestContext, test } from 'node:test';
+import type { TestContext } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect, type KvorumClient } from '../../../src/client/kvorum-client.ts';
 import { ReplyError } from '../../../src/client/reply-parser.ts';
 import type { RespConnection } from '../../../src/client/resp-connection.ts';
-import {
-  type RunningCluster,
-  type RunningNode,
-  startCluster,
-} from '../../support/cluster-fixture.ts';
-import { isThorough } from '../../support/inputs/test-repeats.ts';
-import { type NetworkLab, networkLab } from '../../support/network/network-lab.ts';
-import { isAvailable } from '../../support/tools.ts';
+import type { TestCluster } from '../../support/test-cluster.ts';
 import { until } from '../../support/until.ts';
 
-const KEYSPACE = '[[keyspaces]]\nnumber = 2\nname = "locks"\nconsistency = "linearizable"';
-const CLIENTS = isThorough ? 50 : 10;
 /** The lock and counter keys share a slot, so a fault of that slot's leader affects both keys. */
 const LOCK = '{contended}lock';
 const COUNTER = '{contended}count';
@@ -28,15 +19,27 @@ const COUNTER = '{contended}count';
  * fault.
  */
 const PROGRESS = { grants: 4, increments: 500 };
-const INCREMENTS_MIN = isThorough ? 100_000 : 0;
 /** The lock's TTL is much longer than any client holds the lock and than any node outage. */
 const TTL_MS = 60_000;
+/** The methods that begin and end each fault. */
+const FAULTS = [
+  ['kill', 'restart'],
+  ['isolate', 'heal'],
+  ['pause', 'resume'],
+] as const;
 
-test('a lock and a counter stay correct during leader faults', async (t) => {
-  const lab = isAvailable('network namespaces with VXLAN') ? await networkLab(t, 3) : undefined;
-  const sites = lab && { sites: lab.sites };
-  const cluster = await startCluster({ nodes: 3, configuration: KEYSPACE, ...sites, owner: t });
-  const nodes = cluster.nodes.map(({ address }) => address);
+interface Contention {
+  readonly clientCount: number;
+  readonly incrementsMin: number;
+}
+
+/** The cluster needs the linearizable keyspace `locks`. */
+export async function testLeaderFaults(
+  t: TestContext,
+  cluster: TestCluster,
+  { clientCount, incrementsMin }: Contention,
+): Promise<void> {
+  const nodes = cluster.nodes.map(({ url }) => url);
   const client = await connect({ nodes, keyspace: 'locks' });
   t.after(() => client.close());
   await t.test('every client finds the leader', { timeout: 60_000 }, (t) => findLeader(t, cluster));
@@ -50,27 +53,26 @@ test('a lock and a counter stay correct during leader faults', async (t) => {
     await until('increments succeed again', () => count.done >= increments);
   };
   let isStopped = false;
-  const isCounted = () => t.signal.aborted || (isStopped && count.done >= INCREMENTS_MIN);
-  const clients = Array.from({ length: CLIENTS }, (_, n) => [
+  const isCounted = () => t.signal.aborted || (isStopped && count.done >= incrementsMin);
+  const clients = Array.from({ length: clientCount }, (_, n) => [
     lock.contend(`worker-${n}`, () => isStopped || t.signal.aborted),
     count.run(n % nodes.length, isCounted),
   ]);
-  for (const inject of faultsOf(cluster, lab)) {
+  for (const [inject, repair] of FAULTS) {
     await awaitProgress();
-    const [leader] = (await retry(() => client.get(LOCK))).nodes;
-    const repair = await inject(cluster.nodes.findIndex(({ name }) => name === leader));
-    await awaitProgress().finally(repair);
-    for (const node of cluster.nodes) await node.sees(nodes.length);
+    const [leader = ''] = (await retry(() => client.get(LOCK))).nodes;
+    await cluster[inject](leader);
+    await awaitProgress().finally(() => cluster[repair](leader));
   }
   await awaitProgress();
   isStopped = true;
   await Promise.all(clients.flat());
   lock.check(t);
   await count.check(t);
-});
+}
 
-async function findLeader(t: TestContext, cluster: RunningCluster): Promise<void> {
-  const nodes = cluster.nodes.map(({ address }) => address);
+async function findLeader(t: TestContext, cluster: TestCluster): Promise<void> {
+  const nodes = cluster.nodes.map(({ url }) => url);
   for (let i = 0; i < 6; i++) {
     const client = await connect({ nodes, keyspace: 'locks' });
     t.after(() => client.close());
@@ -158,10 +160,10 @@ class Lock {
 
 class Counter {
   done = 0;
-  readonly #cluster: RunningCluster;
+  readonly #cluster: TestCluster;
   #unknown = 0;
 
-  constructor(cluster: RunningCluster) {
+  constructor(cluster: TestCluster) {
     this.#cluster = cluster;
   }
 
@@ -190,6 +192,7 @@ class Counter {
         const reply = await connection.send('INCR', COUNTER);
         if (!(reply instanceof ReplyError)) this.done += 1;
         else if (reply.text.startsWith('ERR indeterminate')) this.#unknown += 1;
+        else await sleep(20);
       } catch {
         this.#unknown += 1;
         return;
@@ -210,27 +213,6 @@ class Counter {
     t.diagnostic(`counter is ${count} after ${this.done} acknowledged, ${this.#unknown} unknown`);
     ok(this.done <= count && count <= this.done + this.#unknown, String(found));
   }
-}
-
-/** Injects a fault into the node with this index, and returns the function that repairs it. */
-type Fault = (index: number) => Promise<() => unknown>;
-
-function faultsOf(cluster: RunningCluster, lab: NetworkLab | undefined): Fault[] {
-  const all = [...cluster.nodes.keys()];
-  const kill: Fault = async (index) => {
-    await cluster.kill(index);
-    return () => cluster.restart(index);
-  };
-  const freeze: Fault = async (index) => {
-    const pid = (cluster.nodes[index] as RunningNode).pid as number;
-    process.kill(pid, 'SIGSTOP');
-    return () => process.kill(pid, 'SIGCONT');
-  };
-  const isolate: Fault = async (index) => {
-    lab?.cut([[index], all.filter((each) => each !== index)]);
-    return () => lab?.cut([all]);
-  };
-  return [kill, lab === undefined ? freeze : isolate, freeze];
 }
 
 /** Repeats a request until it succeeds. */
