@@ -49,6 +49,7 @@ interface Options {
   readonly short?: boolean;
   readonly redis?: boolean;
   readonly serial?: boolean;
+  readonly replicaReads?: boolean;
   readonly feed?: boolean;
   readonly backups?: boolean;
   readonly trees?: boolean;
@@ -83,6 +84,7 @@ const program = new Command('sim')
   .option('--feed', 'check that a copy from the change feed equals its keyspace')
   .option('--backups', 'check that each backup is a state that the cluster has had')
   .option('--trees', 'check that collections keep their members and leave no pages behind')
+  .option('--replica-reads', 'with --serial: check the reads of collections without the leader')
   .option('--spread', 'with --serial or --trees: six nodes, and transactions across their groups')
   .addOption(
     new Option('--slow', 'slow processors: time limits strike in the middle of work').conflicts([
@@ -123,6 +125,7 @@ const order: WorkerRequest = {
   isBackups: options.backups,
   isTrees: options.trees,
   isSpread: options.spread,
+  isReadingReplicas: options.replicaReads,
   ...(options.mutant === undefined ? {} : workerRequestFor(mutantNamed(options.mutant))),
 };
 if (options.raft) runRaftModel();
@@ -185,6 +188,7 @@ function print(report: Report): void {
     backups && '--backups',
     trees && '--trees',
     options.spread && '--spread',
+    options.replicaReads && '--replica-reads',
     options.slow && '--slow',
     short && '--short',
     options.keyspaces && '--keyspaces',

@@ -128,6 +128,12 @@ export const COMMAND_KINDS = {
     dataSet: SMALL_HASHES,
     create: (choose) => readSession(`${choose(SESSIONS)}`),
   },
+  zscore: {
+    count: 24_000,
+    dataSet: SORTED_SET,
+    create: (choose) =>
+      request(['ZSCORE', 'board', `m${4 * choose(ELEMENTS / 4)}`], (score) => score !== null),
+  },
   hset: {
     count: 8_000,
     dataSet: LARGE_HASHES,

@@ -26,7 +26,15 @@ const YCSB_LABELS = { a: 'YCSB A, 50% reads', b: 'YCSB B, 95% reads' };
 const NAMES = [...Object.keys(SHORT_COMMANDS), 'a', 'b'] as RowName[];
 /** These rows run only with --only, because their ratios are close to those of INCR and HSET. */
 const OPTIONAL: readonly RowName[] = ['hot', 'del', 'hsetex'];
-const BESIDE_KVROCKS: readonly RowName[] = ['hset16', 'hgetall16', 'list', 'zadd', 'hset'];
+const BESIDE_KVROCKS: readonly RowName[] = [
+  'hset16',
+  'hgetall16',
+  'hget16',
+  'zscore16',
+  'list',
+  'zadd',
+  'hset',
+];
 
 export const inMemory: ClusterBenchmark = {
   name: 'in-memory',

@@ -13,6 +13,8 @@ export interface ShortCommand {
   create(id: string, ids: readonly string[]): Request;
   /** Returns the write of the key that the operation reads, unless that is a plain key. */
   prepare?(id: string): Request;
+  /** The number of those writes, if it is not the number of ids. */
+  readonly preparedCount?: number;
 }
 
 export const VALUE = 'v'.repeat(100);
@@ -20,8 +22,10 @@ const RATE_LIMITER =
   "local n = redis.call('INCR', KEYS[1]) " +
   "if n == 1 then redis.call('PEXPIRE', KEYS[1], 60000) end return n";
 
-const READS = new Set(['GET', 'MGET', 'HGETALL', 'EXISTS', 'TTL']);
+const READS = new Set(['GET', 'MGET', 'HGETALL', 'HGET', 'ZSCORE', 'EXISTS', 'TTL']);
 const MGET_KEYS = 20;
+/** A large collection has 100,000 elements. */
+const LARGE = { writes: 1_000, elementsPerWrite: 100 };
 
 type Check = (reply: RespValue) => boolean;
 
@@ -61,6 +65,31 @@ const setField = () => request(['HSET', `hash:${anyOf(100)}`, anyOf(100), newVal
 export const writeSession = (id: string) =>
   request(['HSET', `session:${id}`, 'user', id, 'cart', VALUE], isInteger);
 export const readSession = (id: string) => request(['HGETALL', `session:${id}`], hasLength(4));
+
+const anyElement = () => anyOf(LARGE.writes * LARGE.elementsPerWrite);
+
+/** Returns the numbers of the elements that one write adds to a large collection. */
+function elementsOf(write: string): number[] {
+  const length = LARGE.elementsPerWrite;
+  return Array.from({ length }, (_, at) => Number(write) * length + at);
+}
+
+function fillHash(write: string): Request {
+  const fields = elementsOf(write).flatMap((number) => [`f${number}`, VALUE]);
+  return request(['HSET', 'large:hash', ...fields], isInteger);
+}
+
+function fillSortedSet(write: string): Request {
+  const members = elementsOf(write).flatMap((number) => [`${number}`, `m${number}`]);
+  return request(['ZADD', 'large:zset', ...members], isInteger);
+}
+
+const getField = () => request(['HGET', 'large:hash', `f${anyElement()}`], isValue);
+
+function getScore(): Request {
+  const score = anyElement();
+  return request(['ZSCORE', 'large:zset', `m${score}`], (reply) => String(reply) === score);
+}
 
 function getMany(_: string, ids: readonly string[]): Request {
   const keys = Array.from(
@@ -102,6 +131,20 @@ export const SHORT_COMMANDS = {
   hset16: { label: '`HSET`, P=16', pipeline: 16, create: setField },
   zadd16: { label: '`ZADD`, P=16', pipeline: 16, create: setScore },
   hgetall16: { label: '`HGETALL`, P=16', pipeline: 16, create: readSession, prepare: writeSession },
+  hget16: {
+    label: '`HGET` among 100,000, P=16',
+    pipeline: 16,
+    create: getField,
+    prepare: fillHash,
+    preparedCount: LARGE.writes,
+  },
+  zscore16: {
+    label: '`ZSCORE` among 100,000, P=16',
+    pipeline: 16,
+    create: getScore,
+    prepare: fillSortedSet,
+    preparedCount: LARGE.writes,
+  },
   mget: { label: `\`MGET\`, ${MGET_KEYS} keys`, pipeline: 1, create: getMany },
   set: { label: '`SET`', pipeline: 1, create: set },
   get: { label: '`GET`', pipeline: 1, create: get },
@@ -131,11 +174,12 @@ export function shortWorkload({ create }: ShortCommand, ids: readonly string[]):
 /** Writes the keys that a command reads in addition to the plain keys. */
 export async function prepareKeys(
   endpoint: Endpoint,
-  { prepare }: ShortCommand,
+  { prepare, preparedCount }: ShortCommand,
   ids: readonly string[],
 ): Promise<void> {
   if (prepare === undefined) return;
-  await writeAll(endpoint, { count: ids.length, write: (index) => prepare(ids[index] as string) });
+  const own = preparedCount === undefined ? ids : createKeyIds(preparedCount);
+  await writeAll(endpoint, { count: own.length, write: (index) => prepare(own[index] as string) });
 }
 
 /** Writes the keys that GET and MGET read. */

@@ -15,6 +15,7 @@ import { RACE_MUTANTS } from './log/race-mutants.ts';
 import { RAFT_MUTANTS } from './log/raft-mutants.ts';
 import { RECORD_MUTANTS } from './log/record-mutants.ts';
 import { REDIS_MUTANTS } from './log/redis-mutants.ts';
+import { REPLICA_READ_MUTANTS } from './log/replica-read-mutants.ts';
 import type { Mutant } from './mutant.ts';
 import { CAUSALITY_MUTANTS } from './store/causality-mutants.ts';
 import { CONSUMER_MUTANTS } from './store/consumer-mutants.ts';
@@ -47,6 +48,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...CONSUMER_MUTANTS,
   ...COORDINATION_MUTANTS,
   ...ORDER_MUTANTS,
+  ...REPLICA_READ_MUTANTS,
   ...EVICTION_MUTANTS,
   ...KEYSPACE_MUTANTS,
   ...LOCK_MUTANTS,

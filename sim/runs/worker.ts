@@ -25,6 +25,7 @@ export interface WorkerRequest {
   readonly isTrees?: boolean | undefined;
   /** See SerialRunOptions. */
   readonly isSpread?: boolean | undefined;
+  readonly isReadingReplicas?: boolean | undefined;
 }
 
 const workerRequest = JSON.parse(process.argv[2] as string) as WorkerRequest;
@@ -33,14 +34,14 @@ if (mutant !== undefined) loadWithMutant(mutant);
 const run = await loadRun();
 
 async function loadRun(): Promise<(seed: number) => Promise<Report>> {
-  const { isSpread } = workerRequest;
+  const { isReadingReplicas, isSpread } = workerRequest;
   if (workerRequest.isRedis) {
     const { runRedis } = await import('../redis/runs/redis-run.ts');
     return (seed) => runRedis(seed, workerRequest.scenario);
   }
   if (workerRequest.isSerial) {
     const { runSerial } = await import('../redis/runs/serial-run.ts');
-    return (seed) => runSerial(seed, { ...workerRequest.scenario, isSpread });
+    return (seed) => runSerial(seed, { ...workerRequest.scenario, isReadingReplicas, isSpread });
   }
   if (workerRequest.isFeed) {
     const { runFeed } = await import('../feed/feed-run.ts');

@@ -14,15 +14,17 @@ interface Traits {
   readonly mayBeEmpty: boolean;
   /** Whether the elements are fields that can expire individually. */
   readonly hasFieldExpiry: boolean;
+  /** Whether a command can wait for new elements, as BLPOP does. */
+  readonly hasBlockingReads: boolean;
 }
 
 /** The index of a row is stored (datatypes/head.ts), so a new row goes to the end. */
 export const COLLECTION_TRAITS = {
-  hash: { identity: 'name', mayBeEmpty: false, hasFieldExpiry: true },
-  set: { identity: 'name', mayBeEmpty: false, hasFieldExpiry: false },
-  zset: { identity: 'name', mayBeEmpty: false, hasFieldExpiry: false },
-  list: { identity: 'position', mayBeEmpty: false, hasFieldExpiry: false },
-  stream: { identity: 'id', mayBeEmpty: true, hasFieldExpiry: false },
+  hash: { identity: 'name', mayBeEmpty: false, hasFieldExpiry: true, hasBlockingReads: false },
+  set: { identity: 'name', mayBeEmpty: false, hasFieldExpiry: false, hasBlockingReads: false },
+  zset: { identity: 'name', mayBeEmpty: false, hasFieldExpiry: false, hasBlockingReads: true },
+  list: { identity: 'position', mayBeEmpty: false, hasFieldExpiry: false, hasBlockingReads: true },
+  stream: { identity: 'id', mayBeEmpty: true, hasFieldExpiry: false, hasBlockingReads: true },
 } as const satisfies Record<string, Traits>;
 
 export type CollectionType = keyof typeof COLLECTION_TRAITS;

@@ -15,7 +15,7 @@ import type { KeyspaceNumber, Slot } from '../base/ids.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
 import type { EncodingLimits } from '../datatypes/encoding-limits.ts';
 import type { Clock, Random } from '../host/host.ts';
-import type { Execution, Rewind } from '../protocol/execution.ts';
+import type { Execution, KeyView, Rewind } from '../protocol/execution.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
 import type { KeyAccesses } from '../protocol/messages/usage-messages.ts';
 import type {
@@ -179,6 +179,8 @@ export interface TransactionKeys extends Keys {
   savepoint(): Rewind | undefined;
   /** Returns the leader's view of the keys. In a trial run it throws DECLINED. */
   onLeader(): Execution;
+  /** Like onLeader(), for reading. It also works without the leader (read-only-run.ts). */
+  view(): KeyView;
   /** Loads the keys of a command before it uses onLeader(), if a repetition would be slow. */
   prepare(call: Call): Promise<void> | undefined;
 }

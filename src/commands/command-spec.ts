@@ -19,7 +19,7 @@ export interface CommandSpec {
 }
 
 export interface Routing {
-  /** Set if the command runs only on the leader (access/collection-keys.ts). */
+  /** Set if the command runs only in a transaction (access/collection-keys.ts). */
   readonly isOnLeader?: boolean;
   /** Whether a call may wait for a key (access/blocking.ts). */
   readonly mayBlock?: (args: readonly Buffer[]) => boolean;

@@ -49,7 +49,7 @@ function parseTime(call: Call, word: Buffer, { isAbsolute, isSeconds }: ExpiryUn
 }
 
 function nowOf({ transaction }: Call): number {
-  return Math.floor((transaction as Transaction).keys.onLeader().nowMs);
+  return Math.floor((transaction as Transaction).keys.view().nowMs);
 }
 
 /** Parses `key FIELDS numfields field …`. */

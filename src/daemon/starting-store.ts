@@ -117,6 +117,10 @@ export class StartingStore implements Store {
     await this.#requireNode().swapDatabases(databases);
   }
 
+  get replicaReads() {
+    return this.#servingNode?.replicaReads;
+  }
+
   get plain() {
     return this.#servingNode?.plain ?? NO_FAST_PATH;
   }

@@ -26,6 +26,7 @@ import { Snapshots } from '../keyspace/snapshot/snapshots.ts';
 import { ClientTransactions } from '../leader/client-transactions.ts';
 import type { LoadedContext, LogContext } from '../leader/log/log-context.ts';
 import { Sweeper } from '../leader/maintenance/sweeper.ts';
+import { ReplicaReader } from '../leader/replica-reads/replica-reader.ts';
 import { ReplicatedLog } from '../leader/replicated-log.ts';
 import { GOSSIP_PRESETS, type GossipPresetName } from '../membership/gossip-preset.ts';
 import { Merger } from '../merge/merger.ts';
@@ -138,6 +139,7 @@ export class Node implements Store {
   readonly startProgress: StartProgress;
   readonly partitioning: Partitioner;
   readonly plain: FastPath;
+  readonly replicaReads: ReplicaReader;
   readonly transactions: Transactions;
   readonly backup: Backup;
   readonly snapshots: Snapshots;
@@ -209,6 +211,7 @@ export class Node implements Store {
     this.transactions = this.#createTransactions();
     const meters = { gets: this.#gets, puts: this.#writes };
     this.plain = new FastPath(context, this.#coordinator, meters);
+    this.replicaReads = new ReplicaReader(context, this.plain, meters);
     this.#delivery = new HintDelivery(context);
     this.repairScheduler = new RepairScheduler(context, map, {
       periodMs: options.antiEntropyMs ?? ANTI_ENTROPY_INTERVAL_MS,

@@ -9,6 +9,7 @@ import type { KeyStatistics } from '../keyspace/listing/key-counts.ts';
 import type { Transactions } from '../protocol/execution.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
 import type { Partitioning } from '../protocol/partitioning.ts';
+import type { ReplicaReads } from '../protocol/replica-reads.ts';
 import type {
   FastPathRequests,
   GetOutcome,
@@ -102,6 +103,7 @@ export type { KeyAccesses } from '../protocol/messages/usage-messages.ts';
 export type { Partitioning } from '../protocol/partitioning.ts';
 export type { Payload } from '../protocol/payload.ts';
 export { describeValidLevels, parseConsistencyLevel } from '../protocol/quorum-requirement.ts';
+export type { ReplicaReads, ReplicaView } from '../protocol/replica-reads.ts';
 export type {
   Change,
   CommandStream,
@@ -202,6 +204,8 @@ export interface Store {
   readonly partitioning: Partitioning;
   /** The fast path, which batches simple reads and writes. */
   readonly plain: FastPathRequests;
+  /** Reads of collections without their leader. Absent until the node serves requests. */
+  readonly replicaReads?: ReplicaReads | undefined;
   /** The function libraries that the cluster stores; see AgreedTopology. */
   readonly libraries: readonly string[];
   /** Changes the function libraries on all nodes. Rejects with any error that `change` throws. */

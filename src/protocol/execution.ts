@@ -20,6 +20,7 @@ import type {
   CommandStream,
   Failure,
   GetOutcome,
+  LiveValue,
   NoResponse,
   NotApplied,
   WriteOutcome,
@@ -206,13 +207,22 @@ export interface StoredPages extends Pages {
  */
 export type Rewind = () => Promise<void> | undefined;
 
+/** What a command needs to read collections, on the leader or without it (replica-reads.ts). */
+export interface KeyView {
+  /** Cluster time in milliseconds since 1970. It does not advance during the run. */
+  readonly nowMs: number;
+  readonly heads: Pick<HeadCache, 'get' | 'set'>;
+  /** Returns the newest value of a key. Throws like Execution.get(). */
+  peek(key: Buffer): LiveValue | undefined;
+  /** Returns the pages of the key's collection, or with NO_PAGES those of a new collection. */
+  pagesOf(key: Buffer, id: CollectionId): StoredPages;
+}
+
 /**
  * The keyspace as one run of a transaction sees it: with all earlier commands and its own writes.
  */
-export interface Execution {
+export interface Execution extends KeyView {
   readonly keyspace: Keyspace;
-  /** Cluster time in milliseconds since 1970. It does not advance during the run. */
-  readonly nowMs: number;
   /**
    * Whether a key had to be read from disk and was reported as missing instead. The run is then
    * discarded, and repeated when all such keys are loaded, so the runner may return early.
@@ -251,8 +261,6 @@ export interface Execution {
     request: WriteRequest,
     isAlone?: boolean,
   ): Extract<WriteOutcome, { kind: 'ok' | 'condition-failed' }>;
-  /** Returns the pages of the key's collection, or with NO_PAGES those of a new collection. */
-  pagesOf(key: Buffer, id: CollectionId): StoredPages;
   /** Returns the reason why the transaction cannot use keys of the slot, or undefined if it can. */
   refusalOf(slot: Slot): KvorumError | undefined;
   /** Whether this run has tried to use a slot for which refusalOf() returns an error. */

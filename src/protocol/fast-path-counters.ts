@@ -19,11 +19,14 @@ export interface FastPathCounters {
   /** Number of requests that joined a local batch or a batch forwarded to a primary. */
   readonly batched: Record<'local' | 'forwarded', number>;
   readonly unbatched: Record<UnbatchedReason, number>;
+  /** Number of reads of collections that were tried without the leader, by their outcome. */
+  readonly replicaReads: Record<'confirmed' | 'abandoned', number>;
 }
 
 export function createFastPathCounters(): FastPathCounters {
   return {
     batched: { local: 0, forwarded: 0 },
     unbatched: { keyspace: 0, overload: 0, replicas: 0, key: 0, replies: 0, forwarding: 0 },
+    replicaReads: { confirmed: 0, abandoned: 0 },
   };
 }

@@ -39,8 +39,12 @@ export interface PageAt {
   readonly page: PageNumber;
 }
 
-export function pageKey({ slot, id, page }: PageAt): Buffer {
-  const key = Buffer.allocUnsafe(PAGE_KEY_BYTES);
+export function pageKey(at: PageAt): Buffer {
+  return writePageKey(Buffer.allocUnsafe(PAGE_KEY_BYTES), at);
+}
+
+/** Fills and returns a buffer of PAGE_KEY_BYTES. */
+export function writePageKey(key: Buffer, { slot, id, page }: PageAt): Buffer {
   key.set(prefixOf(slot));
   key.writeUInt32BE(
     firstHashOf(slot, id) + (Math.floor(page / PAGES_PER_HASH) % HASHES_PER_ID),

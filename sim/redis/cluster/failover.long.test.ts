@@ -46,7 +46,7 @@ async function killLeadersOfPipelines(s: QueueScenario): Promise<void> {
     await s.world.runUntil(() =>
       names.every((a) => names.every((b) => s.cluster.wouldSendTo(a, b))),
     );
-    await s.run(leader, 'LLEN q');
+    await s.run(leader, 'LREM q 0 none');
   }
 }
 

@@ -132,7 +132,7 @@ test('nothing is popped for the waiters of a node that has restarted', async () 
   cluster.crash('n2');
   await world.settle(cluster.start('n2'));
   await world.runUntil(() => cluster.wouldSendTo('n1', 'n2'));
-  await s.run('n2', 'LLEN restarted');
+  await s.run('n2', 'LPOP restarted');
   deepEqual(await s.pipeline('n1', 'RPUSH restarted x', 'LLEN restarted'), [1, 1]);
 });
 

@@ -10,7 +10,7 @@ import { QueueScenario, type Waiter } from '../scenarios/test-queue-scenario.ts'
 const s = await QueueScenario.start(6);
 const { cluster, world } = s;
 ok(cluster.holders('0/a').some((name) => !cluster.holders('0/b').includes(name)));
-await s.pipeline('n1', 'LLEN a', 'LLEN b');
+await s.pipeline('n1', 'LPOP a', 'LPOP b');
 
 function countWork() {
   const logs = cluster.running().map((node) => node.metrics().log);

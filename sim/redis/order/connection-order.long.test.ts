@@ -47,12 +47,13 @@ test('reads that need a leader keep their order across groups', async () => {
     const select = `SELECT ${database}`;
     await s.pipeline('n1', select, `INCR ${far}first`);
     world.network.setLink('n1', farLeader, { delayMsMin: 300 });
-    const commands = [select, `${read} ${far}flag`, `${read} ${near}data`];
+    // The reads go to the leaders together with the command behind them.
+    const commands = [select, `${read} ${far}flag`, `${read} ${near}data`, `LPOP ${near}none`];
     const reading = cluster.connect('n1').sendTogether(commands.map((each) => each.split(' ')));
     await world.runFor(30);
     await s.pipeline(observer, select, `${write} ${near}data x`);
     await s.pipeline(farLeader, select, `${write} ${far}flag x`);
-    deepEqual(await world.settle(reading), ['OK', 1, 1]);
+    deepEqual(await world.settle(reading), ['OK', 1, 1, null]);
     world.network.healAll();
   }
 });

@@ -1,6 +1,6 @@
 // One order explains all that concurrent clients of a healthy cluster see (test/support/histories).
 
-import { equal } from 'node:assert/strict';
+import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { generatePlan, MIX_NAMES } from '../../../test/support/histories/generated-pipelines.ts';
 import type { Reply } from '../../../test/support/histories/history.ts';
@@ -17,6 +17,7 @@ import { SimWorld } from '../../world/sim-host.ts';
 import { decideFirstTopology } from '../cluster/spread-keyspaces.ts';
 import { type RedisClient, ReplyError, type Value } from '../redis-client.ts';
 import { RedisCluster } from '../redis-cluster.ts';
+import { countReplicaReads } from '../scenarios/test-replica-read-scenario.ts';
 
 /** A blocking command reaches its leaders in this time, even if they have yet to be elected. */
 const BLOCKING_MS = 200;
@@ -81,6 +82,7 @@ for (const size of [3, 6]) {
         cluster ??= await startCluster(size);
         const seeds = seedsFrom(1, isLinearizable ? 2 : 6);
         const violations: string[] = [];
+        const before = countReplicaReads(cluster).confirmed;
         for (const seed of seeds) {
           const target = new SimulatedTarget(cluster, isLinearizable ? LINEAR.number : 0);
           const history = await cluster.world.settle(
@@ -91,6 +93,9 @@ for (const size of [3, 6]) {
           if (violation !== undefined) violations.push(violation);
         }
         equal(violations.length, 0, `${violations.length} of ${seeds.length}: ${violations[0]}`);
+        if (mix !== 'replica reads' || isLinearizable) return;
+        const confirmed = countReplicaReads(cluster).confirmed - before;
+        ok(confirmed >= seeds.length, `only ${confirmed} reads did without the leader`);
       });
     }
   }

@@ -62,7 +62,7 @@ test('reads of several replica groups, and writes of one group, share their batc
     return cluster.running().reduce((sum, node) => sum + node.metrics().log.batches, 0);
   };
   for (const commandAt of [
-    (at: number) => `LLEN ${at % 2 ? near : far}list`,
+    (at: number) => `SINTERCARD 2${` ${at % 2 ? near : far}set`.repeat(2)}`,
     (at: number) => `RPUSH ${far}${at} x`,
   ]) {
     const before = countBatches();

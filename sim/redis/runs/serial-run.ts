@@ -30,6 +30,7 @@ import {
 } from '../cluster/spread-keyspaces.ts';
 import { RedisCluster } from '../redis-cluster.ts';
 import { LedgerWorkload } from './ledger-workload.ts';
+import { ReplicaReadWorkload } from './replica-read-workload.ts';
 import { SequenceWorkload } from './sequence-workload.ts';
 import { SerialWorkload } from './serial-workload.ts';
 import { sendDueRequests, type Workload, watchProgress } from './workload.ts';
@@ -51,11 +52,14 @@ const BUSY_EVERY = 3;
 export interface SerialRunOptions extends Pick<ScenarioOptions, 'faultProfile' | 'nodes'> {
   /** Whether the keys of the workloads stay in several replica groups (spread-keyspaces.ts). */
   readonly isSpread?: boolean | undefined;
+  /** Whether replica-read-workload.ts runs instead. `reads` then counts the confirmed reads. */
+  readonly isReadingReplicas?: boolean | undefined;
 }
 
 export async function runSerial(seed: number, options: SerialRunOptions = {}): Promise<Report> {
-  const { isSpread = false } = options;
+  const { isReadingReplicas = false, isSpread = false } = options;
   const coverage = new Coverage();
+  let replicaReads = 0;
   let lossGuard: DiskLossGuard | undefined;
   const world = new SimWorld(seed, {
     hear: (line) => {
@@ -75,6 +79,7 @@ export async function runSerial(seed: number, options: SerialRunOptions = {}): P
     balancesLeaders: true,
     onEnd: (node, name) => {
       coverage.addMetrics(node.metrics());
+      replicaReads += node.metrics().fastPath.replicaReads.confirmed;
       if (node.metrics().slotsRebuilding > 0) lossGuard?.noteRebuilding(name);
     },
   });
@@ -95,8 +100,10 @@ export async function runSerial(seed: number, options: SerialRunOptions = {}): P
     areDisksIntact,
     isSpread,
   });
-  const workloads: Workload[] = [...serial, sequence];
-  if (isSpread)
+  const workloads: Workload[] = isReadingReplicas
+    ? [new ReplicaReadWorkload(cluster)]
+    : [...serial, sequence];
+  if (isSpread && !isReadingReplicas)
     workloads.push(new LedgerWorkload(cluster, random.pick(keyspaces).number, isSpread));
   const findings: string[] = [];
   try {
@@ -146,7 +153,8 @@ export async function runSerial(seed: number, options: SerialRunOptions = {}): P
     acknowledged: transactions.filter(({ outcome }) => outcome === 'ok').length,
     writes: transactions.length,
     progress: progress.counts(),
-    ...{ reads: sequence.checked, readsFailed: 0, sessionReads: 0, inspections: 0 },
+    reads: isReadingReplicas ? replicaReads : sequence.checked,
+    ...{ readsFailed: 0, sessionReads: 0, inspections: 0 },
     faults: counts,
     coverage: coverage.counts,
     events: world.eventCount(),

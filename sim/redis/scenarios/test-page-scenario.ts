@@ -50,10 +50,16 @@ export class PageScenario {
     equal(reply, members.length);
   }
 
+  /** Reads the members on the leader, and then with a single command, which needs no leader. */
   async expect(name: string, key: Word, members: readonly string[]): Promise<void> {
-    const reply = await this.send(name, 'ZRANGE', key, 0, -1);
-    ok(Array.isArray(reply), reply instanceof ReplyError ? reply.text : 'not an array');
-    ok(reply.join() === members.join(), `${key} has ${reply.length} other members`);
+    const read = ['ZRANGE', key, 0, -1];
+    for (const reply of [
+      await this.sendAll(name, [['MULTI'], read, ['EXEC']]),
+      await this.send(name, ...read),
+    ]) {
+      ok(Array.isArray(reply), reply instanceof ReplyError ? reply.text : 'not an array');
+      ok(reply.join() === members.join(), `${key} has ${reply.flat().length} other members`);
+    }
   }
 
   /** Returns the number of pages on a node's disk, and how many of them are tombstones. */

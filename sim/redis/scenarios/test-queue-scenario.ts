@@ -18,7 +18,7 @@ export class QueueScenario extends RedisScenario {
   static async start(size = 3, options: RedisClusterOptions = {}): Promise<QueueScenario> {
     const cluster = await RedisCluster.started(new SimWorld(1), size, { storage: {}, ...options });
     const scenario = new QueueScenario(cluster);
-    if (size === 3) for (const name of cluster.names) await scenario.run(name, 'LLEN first');
+    if (size === 3) for (const name of cluster.names) await scenario.run(name, 'LPOP first');
     return scenario;
   }
 

@@ -1,5 +1,6 @@
-// The keys of a command on collections. Such a command always runs on the leader, alone or as a
-// part of an EXEC or a script, and its handler is synchronous:
+// The keys of a command on collections. Such a command runs on the leader, alone or as a part of an
+// EXEC or a script. A single read may instead run on any node (transactions/read-only-run.ts). The
+// handler is the same, and it is synchronous:
 //
 //   run: onLeader(({ args }, keys) => (keys.read(args[1], 'list') === undefined ? 0 : 1))
 //
@@ -131,7 +132,7 @@ export class CollectionKeys {
 
   /** Cluster time in milliseconds since 1970. It does not advance during a transaction. */
   get nowMs(): number {
-    return this.#execution.nowMs;
+    return this.#transaction.keys.view().nowMs;
   }
 
   /** The protocol of the reply: the client's, or the one that a script has chosen. */
@@ -193,7 +194,7 @@ export class CollectionKeys {
 
   /** Returns the key's value as it was last saved, with its expiry. */
   peek(key: Buffer): LiveValue | undefined {
-    return newestOf(this.#execution.get(key));
+    return this.#transaction.keys.view().peek(key);
   }
 
   /** Like peek(), but ends the command if the value is no string, or could not be merged. */
@@ -331,7 +332,7 @@ export class CollectionKeys {
   #open(key: Buffer, live: LiveValue | undefined): Collection | Buffer | undefined {
     if (live?.isCollection !== true) return live?.value;
     const { value } = live;
-    const execution = this.#execution;
+    const execution = this.#transaction.keys.view();
     let decoded = execution.heads.get(value);
     if (decoded === undefined) execution.heads.set(value, (decoded = decodeValue(value)));
     const pages = execution.pagesOf(key, decoded.id);

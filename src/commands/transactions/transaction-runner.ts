@@ -358,6 +358,10 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
     return this.#execution;
   }
 
+  view(): Execution {
+    return this.onLeader();
+  }
+
   nowMs(): number {
     return this.#execution?.nowMs ?? this.environment.node.wallMs();
   }

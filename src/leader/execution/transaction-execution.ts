@@ -156,6 +156,11 @@ export class TransactionExecution implements Execution {
     return this.#keys.get(slot, key);
   }
 
+  peek(key: Buffer) {
+    const outcome = this.get(key);
+    return outcome.kind === 'found' ? outcome.values[0] : undefined;
+  }
+
   hadKey(key: Buffer): boolean {
     const object = this.#keys.objectBefore(this.#enter(key), key);
     return liveSiblings(object, this.nowMs).length > 0;

@@ -2,10 +2,14 @@
 // never forwarded. If a primary is late or unreachable, R primaries without it are asked once more,
 // and the first result wins.
 
+import type { Clock } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 import { type DirectBatchOptions, DirectRead, type Readers } from './direct-reads.ts';
 import type { Rules } from './replica-sets.ts';
+
+/** The wait for late responses when no further primary can be asked. */
+const LATE_MS_MAX = 500;
 
 /** Exactly one of these methods is called, once. */
 export interface CopyListener {
@@ -30,8 +34,10 @@ export class CopyRequest {
   #listener: CopyListener | undefined;
   /** Undefined once the request has been retried. */
   #retry: StartCopyRead | undefined;
+  readonly #clock: Clock;
 
-  constructor(listener: CopyListener, retry: StartCopyRead) {
+  constructor(listener: CopyListener, retry: StartCopyRead, clock: Clock) {
+    this.#clock = clock;
     this.#listener = listener;
     this.#retry = retry;
   }
@@ -42,9 +48,12 @@ export class CopyRequest {
 
   /** See DirectRead.fail(). */
   fail({ member, rules }: DirectBatchOptions, key: KeySpan, isSilent: boolean): void {
-    const retry = isSilent && this.#listener !== undefined ? this.#retry : undefined;
+    if (this.#listener === undefined) return;
+    const retry = this.#retry;
     this.#retry = undefined;
-    if (!retry?.(rules, this, key, member)) this.#takeListener()?.onUnconfirmed();
+    const giveUp = () => this.#takeListener()?.onUnconfirmed();
+    if (!isSilent) giveUp();
+    else if (!retry?.(rules, this, key, member)) this.#clock.after(LATE_MS_MAX, giveUp);
   }
 
   #takeListener(): CopyListener | undefined {

@@ -31,6 +31,7 @@ import { BatchScheduler } from './batch-scheduler.ts';
 import type { LocalRequests } from './forward-responder.ts';
 import { KeyLoads } from './key-loads.ts';
 import { LoggedRequests } from './logged-requests.ts';
+import { MajorityReads } from './majority-reads.ts';
 import { PendingPuts } from './pending-puts.ts';
 import { PlainReads } from './plain-reads.ts';
 import { PlainWrites } from './plain-writes.ts';
@@ -45,6 +46,7 @@ export class FastPath implements FastPathRequests {
   readonly copies: FastPathCopies;
   readonly hotKeys: HotKeys;
   readonly logged: LoggedRequests;
+  readonly majority: MajorityReads;
   readonly #context: ReplicationContext;
   readonly #coordinator: Coordinator;
   readonly #sets: ReplicaSets;
@@ -88,6 +90,7 @@ export class FastPath implements FastPathRequests {
     this.#reads = new PlainReads(dependencies, (key, replies) => this.#getLocally(key, replies));
     this.#writes = new PlainWrites(dependencies);
     this.#remote = new RemoteRequests(dependencies);
+    this.majority = new MajorityReads(dependencies, this.#reads, this.#remote);
     this.logged = new LoggedRequests(dependencies);
   }
 

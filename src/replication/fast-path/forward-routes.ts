@@ -26,7 +26,15 @@ interface MemberStatus {
   writeRank: number;
   isRemote: boolean;
   isLate: boolean;
+  /** Whether its clock is known, which a forwarded request needs. */
+  hasClock: boolean;
 }
+
+/**
+ * The primaries that may serve a direct read. `near` and `far`: those that could also coordinate
+ * it, in this data center or in all. `live`: all that are alive.
+ */
+type Candidates = 'near' | 'far' | 'live';
 
 export class ForwardRoutes {
   readonly #dependencies: BatchDependencies;
@@ -65,6 +73,7 @@ export class ForwardRoutes {
     this.avoided = undefined;
     for (const member of view.primaries(view.keyspace(rules.keyspace.number, slot), slot)) {
       const status = this.#statusOf(member);
+      if (!status.hasClock) continue;
       // `local-quorum` refers to the data center of the node that received the client's request.
       if (member === excluded || (status.isRemote && rules.dependsOnHome)) continue;
       if (status.isLate && !status.isRemote) this.avoided = member;
@@ -79,12 +88,11 @@ export class ForwardRoutes {
 
   /**
    * Returns the best R primaries other than `excluded`, or undefined if there are fewer than R.
-   * They are in this data center, unless `mayBeRemote` is set.
    */
   chooseReaders(
     rules: Rules,
     slot: Slot,
-    mayBeRemote: boolean,
+    candidates: Candidates,
     excluded?: MemberIndex,
   ): Readers | undefined {
     const { view } = this.#context;
@@ -99,8 +107,9 @@ export class ForwardRoutes {
     for (let count = 0; count < rules.r; count++) {
       let bestRank = UNUSABLE;
       for (const member of primaries) {
-        const { isLate, isRemote, readRank } = this.#statusOf(member);
-        if (member === excluded || (isRemote && !mayBeRemote) || readRank <= lastRank) continue;
+        const { hasClock, isLate, isRemote, readRank } = this.#statusOf(member);
+        if (member === excluded || readRank <= lastRank) continue;
+        if ((isRemote && candidates === 'near') || (!hasClock && candidates !== 'live')) continue;
         if (isLate) this.avoided = member;
         if (readRank >= bestRank) continue;
         chosen[count] = member;
@@ -143,18 +152,17 @@ export class ForwardRoutes {
     const { memberCount, self } = view;
     const isRemote = view.dataCenterOf(member) !== view.dataCenterOf(self);
     const nowMs = clock.monotonicMs();
-    const isUsable =
-      member !== self &&
-      view.isAlive(member) &&
-      this.#dependencies.coordinator.leaderClocks.at(member, nowMs) !== undefined;
+    const isUsable = member !== self && view.isAlive(member);
+    const hasClock =
+      isUsable && this.#dependencies.coordinator.leaderClocks.at(member, nowMs) !== undefined;
     if (!isUsable)
-      return { tick, readRank: UNUSABLE, writeRank: UNUSABLE, isRemote, isLate: false };
+      return { tick, readRank: UNUSABLE, writeRank: UNUSABLE, isRemote, isLate: false, hasClock };
     const isLate = this.#hedger.isLate(member, nowMs);
     const rank = rankOf(view, member) + (isRemote ? REMOTE_PENALTY * memberCount : 0);
     const isRebuilding = view.isRebuilding(member);
     const isUnfit = isRebuilding || view.isSlow(member) || view.isDiskFull(member);
     const readRank = rank + (isLate || isRebuilding ? IMPAIRED_PENALTY * memberCount : 0);
     const writeRank = rank + (isUnfit ? IMPAIRED_PENALTY * memberCount : 0);
-    return { tick, readRank, writeRank, isRemote, isLate };
+    return { tick, readRank, writeRank, isRemote, isLate, hasClock };
   }
 }

@@ -38,6 +38,14 @@ export interface GetBatchOptions {
   readonly needed: number;
 }
 
+/** Asks only whether the replicas agree on a version (majority-reads.ts). It takes no permit. */
+export interface VersionListener {
+  /** The local write that must be durable before the version counts. */
+  readonly sequence: number;
+  /** Called once. It must not start a request. */
+  onCompared(number: number, isConfirmed: boolean): void;
+}
+
 /** A receipt that names this node and the members that have confirmed its local copies. */
 export class ReadReceipt implements Receipt {
   readonly fallbacks = [];
@@ -72,7 +80,7 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
   readonly #startMs: number;
   readonly #batchNumber: number;
   /** For each read, the client's pending replies and the number of its reply among them. */
-  readonly #responses: PreparedReplies[] = [];
+  readonly #responses: (PreparedReplies | VersionListener)[] = [];
   readonly #numbers: number[] = [];
   /** The index of each read's item. Undefined while every read has an item of its own. */
   #itemIndexes: number[] | undefined;
@@ -134,11 +142,20 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
    * if there is no copy.
    */
   add(sequence: number, replies: PreparedReplies, number: number, isMissing: boolean): void {
+    if (isMissing && !replies.isForwarded) this.#missing += 1;
+    this.#register(sequence, replies, number);
+  }
+
+  /** Like add(), for an item that is not read again if the replicas differ. */
+  addComparison(listener: VersionListener, number: number): void {
+    this.#register(listener.sequence, listener, number);
+  }
+
+  #register(sequence: number, replies: PreparedReplies | VersionListener, number: number): void {
     const item = this.#dependencies.repeatedItems.deduplicateLast(this.#batchNumber, this.items);
     if (item !== this.count) this.#itemIndexes ??= [...this.#numbers.keys()];
     this.#itemIndexes?.push(item);
     if (sequence > this.#sequence) this.#sequence = sequence;
-    if (isMissing && !replies.isForwarded) this.#missing += 1;
     this.#responses.push(replies);
     this.#numbers.push(number);
   }
@@ -244,16 +261,22 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
     const unbatched = this.#unbatched;
     const count = this.#numbers.length;
     let forwarded = 0;
+    let comparisons = 0;
     for (let index = 0; index < count; index++) {
       if (unbatched?.has(index)) continue;
-      const replies = this.#responses[index] as PreparedReplies;
-      if (replies.isForwarded) forwarded += 1;
+      const replies = this.#responses[index]!;
       const number = this.#numbers[index] as number;
+      if ('onCompared' in replies) {
+        comparisons += 1;
+        replies.onCompared(number, true);
+        continue;
+      }
+      if (replies.isForwarded) forwarded += 1;
       const correction = this.#corrections?.[index];
       if (correction === undefined) replies.confirm(number);
       else replies.correct(number, correction);
     }
-    const confirmedCount = count - (unbatched?.size ?? 0) - forwarded;
+    const confirmedCount = count - (unbatched?.size ?? 0) - forwarded - comparisons;
     // Usually few items differ, so counting exactly how many of them were missing keys is not
     // worthwhile.
     const missing = Math.min(this.#missing, confirmedCount);
@@ -281,8 +304,14 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
     while (reader.next()) {
       const reads = readsByItem.get(reader.index);
       if (reads === undefined) continue;
-      for (const read of reads) unbatched.add(read);
-      this.#readAgain(reader, reads);
+      const plainReads: number[] = [];
+      for (const read of reads) {
+        const replies = this.#responses[read]!;
+        unbatched.add(read);
+        if ('onCompared' in replies) replies.onCompared(this.#numbers[read] as number, false);
+        else plainReads.push(read);
+      }
+      if (plainReads.length > 0) this.#readAgain(reader, plainReads);
     }
   }
 

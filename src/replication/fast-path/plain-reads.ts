@@ -3,6 +3,7 @@
 // read whose copy has to come from the device is accepted too, and continues when the copy has
 // arrived (deferred-read.ts).
 
+import type { ByteSpan } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { decodeObject } from '../../causality/object-format.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
@@ -15,13 +16,19 @@ import { visibleSiblings } from '../replica/expiry/expiring-head.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
 import { foundOutcome } from './batched-requests.ts';
 import { DeferredRead, DISK_VALUE_BYTES_MAX, type LocalRead } from './deferred-read.ts';
-import { GetBatch, type GetBatchDependencies } from './get-batch.ts';
+import { GetBatch, type GetBatchDependencies, type VersionListener } from './get-batch.ts';
 import { LocalReads } from './local-reads.ts';
 import { lengthOfVersion } from './read-responder.ts';
 import type { ReplicaSet } from './replica-sets.ts';
 
 /** Maximum size of a copy that a batched read decodes, and holds until it is confirmed. */
 const HEAD_BYTES_MAX = 16 * 1024;
+
+/** A key with the version of its local copy, which is empty if there is no copy. */
+export interface VersionItem {
+  readonly key: KeySpan;
+  readonly value: ByteSpan;
+}
 
 export class PlainReads {
   readonly #dependencies: BatchDependencies;
@@ -134,6 +141,17 @@ export class PlainReads {
     for (let i = 0; i < length; i++) buffer[at + i] = bytes[from + i] as number;
     items.end(at, at + length);
     return batch;
+  }
+
+  /** Implements MajorityReads.compare(). */
+  compare(set: ReplicaSet, item: VersionItem, listener: VersionListener, number: number): void {
+    const batch = set.gets ?? this.#beginBatch(set, set.r - 1);
+    const { items } = batch;
+    const at = items.begin(item.key, item.value.length);
+    items.end(at, item.value.copyTo(items.buffer, at));
+    batch.addComparison(listener, number);
+    if (items.length >= BATCH_BYTES_MAX) this.#dependencies.scheduler.close(set);
+    else this.#maybeSendEarly(set);
   }
 
   endTick(): void {

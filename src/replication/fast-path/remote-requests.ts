@@ -95,12 +95,18 @@ export class RemoteRequests {
    * listener, if no direct read is possible.
    */
   readCopy(rules: Rules, key: KeySpan, listener: CopyListener): boolean {
-    return this.#startCopyRead(rules, new CopyRequest(listener, this.#startCopyRead), key);
+    const { clock } = this.#dependencies.context;
+    return this.#startCopyRead(rules, new CopyRequest(listener, this.#startCopyRead, clock), key);
   }
 
   readonly #startCopyRead: StartCopyRead = (rules, request, key, excluded) => {
     const hot = this.#dependencies.hotKeys.recordRead(key);
-    const readers = this.#chooseReaders(rules, key, hot, excluded);
+    const readers = this.#routes.chooseReaders(
+      rules,
+      key.slot,
+      rules.dependsOnHome ? 'near' : 'live',
+      excluded,
+    );
     if (readers === undefined) return false;
     if (hot === undefined) this.#addToBatches(rules, key, new CopyRead(request, readers));
     else this.#openRoundOf(rules, hot, readers).addCopyRequest(request);
@@ -129,16 +135,11 @@ export class RemoteRequests {
    * If this data center has too few primaries, only a hot key is read directly. Its versions cost
    * less than its value would from a coordinator.
    */
-  #chooseReaders(
-    rules: Rules,
-    key: KeySpan,
-    hot: HotKey | undefined,
-    excluded?: MemberIndex,
-  ): Readers | undefined {
+  #chooseReaders(rules: Rules, key: KeySpan, hot: HotKey | undefined): Readers | undefined {
     if (this.#dependencies.openPuts.mayBeOpen(key)) return undefined;
-    const near = this.#routes.chooseReaders(rules, key.slot, false, excluded);
+    const near = this.#routes.chooseReaders(rules, key.slot, 'near');
     if (near !== undefined || hot === undefined || rules.dependsOnHome) return near;
-    return this.#routes.chooseReaders(rules, key.slot, true, excluded);
+    return this.#routes.chooseReaders(rules, key.slot, 'far');
   }
 
   /** No round spans two topologies, because all batches are sent before a change. */

@@ -34,6 +34,8 @@ const SEVERAL_KEYS = [
   'BITOP OR @bits $a $b',
 ];
 const HASHES = ['HINCRBY @hash field 1', 'HGET @hash field'];
+/** Only a pipeline that consists of reads is served without the leader. */
+const HASH_READS = ['HGET $a:hash field', 'HGET $a:hash field', 'HGET $a:hash field', 'MGET $a $b'];
 const LISTS = ['RPUSH $p #', 'RPUSH $p # #', 'LPOP $p', 'LLEN $p', 'LMOVE $p $q LEFT RIGHT'];
 /** These commands lack their timeout. */
 const BLOCKING = ['BLPOP $p', 'BLPOP $p $q', 'BLMOVE $p $q LEFT RIGHT'];
@@ -47,6 +49,13 @@ const MIXES = {
   queues: QUEUES,
   everything: [...PLAIN, ...PLAIN, ...STRINGS, ...SEVERAL_KEYS, ...HASHES, ...QUEUES],
   'one key': ['GET @x', 'GET @x', 'SET @x #', 'SET @x #', 'INCR @x'],
+  'replica reads': [
+    ...HASH_READS,
+    ...HASH_READS,
+    'HINCRBY $a:hash field 1',
+    'HINCRBY $a:hash field 1',
+    'INCR $a',
+  ],
 };
 
 export type Mix = keyof typeof MIXES;
@@ -94,6 +103,7 @@ export function generatePlan(mix: Mix, seed: number): Plan {
       ...[...STRING_KEYS, '@bits'].map((key) => `GET ${key}`),
       ...LIST_KEYS.map((key) => `LRANGE ${key} 0 -1`),
       'HGET @hash field',
+      ...STRING_KEYS.map((key) => `HGET ${key}:hash field`),
     ].map(parseTemplate),
   };
 }

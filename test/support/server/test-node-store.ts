@@ -92,6 +92,10 @@ export class NodeStore extends StartingStore {
     return NO_FAST_PATH;
   }
 
+  override get replicaReads() {
+    return undefined;
+  }
+
   /**
    * Eviction is disabled because nothing would run the simulation for it; a change is only stored.
    */

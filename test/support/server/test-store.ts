@@ -232,6 +232,10 @@ export class TestStore implements Store, ClusterInfo {
       hasRefusedSlot: false,
       heads: new HeadCache(),
       get: (key) => this.#get({ keyspace, key }),
+      peek: (key) => {
+        const outcome = this.#get({ keyspace, key });
+        return outcome.kind === 'found' ? outcome.values[0] : undefined;
+      },
       hadKey: (key) => existed.get(key.toString('latin1')) ?? exists(key),
       write: (request) => {
         const name = request.key.toString('latin1');

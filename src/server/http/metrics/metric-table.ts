@@ -177,6 +177,10 @@ const NODE_ROWS = defineMetrics((_, node) => node, {
     'Fast-path reads and writes that ran alone because a batch declined or abandoned them.',
     (node) => node.fastPath.unbatched,
   ],
+  'kvorum_replica_reads_total{outcome}': [
+    'Reads of collections that a majority confirmed without the leader, or that then needed it.',
+    (node) => node.fastPath.replicaReads,
+  ],
   'kvorum_read_hedges_total{what}': [
     'Hedged reads: sent to an extra replica, won by it, denied by the budget, or sent as probes.',
     ({ hedges }) => ({

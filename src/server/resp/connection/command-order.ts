@@ -57,10 +57,11 @@ export class CommandOrder {
   #admittedTransactions = 0;
   #transactions = 0;
   #admittedSequenced = 0;
-  /** Number of sequenced commands, admitted or held: all, the plain ones, and the instant reads. */
+  /** Number of sequenced commands, admitted or held: all of them, and the plain commands. */
   #sequenced = 0;
   #plainSequenced = 0;
-  #instantReads = 0;
+  /** Number of commands with a place in the client queue that are no instant reads. */
+  #forLeader = 0;
   /** Number of admitted ordered messages. */
   #orderedMessages = 0;
   #isBarrierRunning = false;
@@ -113,11 +114,12 @@ export class CommandOrder {
   arrive(command: ClientCommand): boolean {
     const { claim } = command;
     if (claim === 'transaction') this.#transactions++;
-    if (claim === 'sequenced') {
-      command.isBehindLeader = this.#transactions > 0 || this.#sequenced > this.#instantReads;
-      this.#countSequenced(command, 1);
+    if (claim === 'sequenced') this.#countSequenced(command, 1);
+    if (hasPlace(claim)) {
+      command.isBehindLeader = this.#forLeader > 0;
+      if (!command.isInstantRead) this.#forLeader++;
+      this.#queue.reserve(command);
     }
-    if (hasPlace(claim)) this.#queue.reserve(command);
     if (this.#held.length === 0 && this.#isAdmissible(command)) return this.#admit(command);
     this.#held.push(command);
     return false;
@@ -131,6 +133,7 @@ export class CommandOrder {
     this.#count(claim, -1);
     if (claim === 'transaction') this.#transactions--;
     if (claim === 'sequenced') this.#countSequenced(command, -1);
+    if (hasPlace(claim) && !command.isInstantRead) this.#forLeader--;
     if (claim === 'barrier') this.#isBarrierRunning = false;
     command.groups = undefined;
     if (Array.isArray(groups)) {
@@ -190,10 +193,9 @@ export class CommandOrder {
     else if (claim !== 'ordered') this.#unordered += change;
   }
 
-  #countSequenced({ isInstantRead, isPlain }: ClientCommand, change: 1 | -1): void {
+  #countSequenced({ isPlain }: ClientCommand, change: 1 | -1): void {
     this.#sequenced += change;
     if (isPlain) this.#plainSequenced += change;
-    if (isInstantRead) this.#instantReads += change;
   }
 
   /** Adds the command to its groups and returns whether it may start now. */

@@ -29,6 +29,7 @@ import { type Keyspace, keyspaceAt, type Store } from '../../../node/store.ts';
 import type { PlainName } from '../protocol/resp-parser.ts';
 import { type Claim, ClientCommand, NO_WORDS, SILENCE } from '../routing/client-command.ts';
 import type { ReceivedCommand } from '../routing/client-keys.ts';
+import { findReadId } from '../routing/collection-reads.ts';
 import {
   claimWithoutLeader,
   mustRunAlone,
@@ -362,6 +363,13 @@ export class Pipeline {
   #classify(command: ClientCommand, spec: ServerCommand): Claim {
     const { args } = command;
     if (this.#isQueueing && spec.name !== 'multi') return 'queued';
+    const keyspace = this.#keyspace;
+    const readId = findReadId(spec, args);
+    if (keyspace !== undefined && readId !== undefined && this.#mayReadReplica(keyspace, readId)) {
+      command.isInstantRead = true;
+      command.readId = readId;
+      return keyspace.order === 'key' ? 'ordered' : 'sequenced';
+    }
     const ordering = orderingOf(spec, args);
     // The commands behind a blocking command wait for as long as it blocks. A command that waits
     // for the node to be ready would not start in order.
@@ -370,7 +378,6 @@ export class Pipeline {
       const changesSession = spec.name === 'exec' && this.#mayChangeSession;
       return mayFollow && !changesSession ? 'transaction' : 'barrier';
     }
-    const keyspace = this.#keyspace;
     if (keyspace === undefined || keyspace.order === 'key') {
       if (ordering === undefined) return claimWithoutLeader(spec, args);
       const usesLeader = ordering === 'leader' || this.#order.isBehindLeader(args[1] as Buffer);
@@ -388,6 +395,13 @@ export class Pipeline {
     command.isPlain = isPlain;
     command.isInstantRead = !keyspace.isLinearizable && isInstantRead(spec.name, args);
     return 'sequenced';
+  }
+
+  #mayReadReplica({ number }: Keyspace, readId: number): boolean {
+    const { clock, isReady, session, store } = this.#dependencies;
+    const { undecidedUntilMs } = session;
+    if (undecidedUntilMs !== undefined && clock.monotonicMs() < undecidedUntilMs) return false;
+    return isReady() && store.replicaReads?.mayTry(number, readId) === true;
   }
 
   /**

@@ -90,6 +90,8 @@ export class ClientCommand extends Proposal implements ReplyReceiver {
   /** Whether instant-reads.ts can serve it, and whether it goes to the leader nevertheless. */
   isInstantRead = false;
   isBehindLeader = false;
+  /** Set for an instant read of a collection; see findReadId(). */
+  readId: number | undefined;
   /** The number of its keys on which another group runs first, plus 1 behind the fast path. */
   waitsFor = 0;
 

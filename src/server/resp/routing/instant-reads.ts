@@ -1,5 +1,5 @@
-// Runs MGET and EXISTS atomically without a leader. A _look_ starts the quorum reads of all keys at
-// one instant. A key is proven to have had its value at that instant in one of two ways:
+// Runs MGET, EXISTS and the reads of collections atomically without a leader. A _look_ reads all
+// keys at one instant. A key is proven to have had its value at that instant in one of two ways:
 //
 // - Its local copy was read at that instant, and the other replicas have confirmed the version. No
 //   committed transaction is missing from such a copy, because its keys are marked on a majority
@@ -7,9 +7,10 @@
 // - The previous look, which ended before that instant, has found the same version. This is the
 //   double collect of Afek et al.: "Atomic Snapshots of Shared Memory" (JACM 1993).
 //
-// A command without a proof after two looks goes to the leader. Consecutive reads of a connection
-// form a round, whose looks share an instant, so they keep their order without waiting for each
-// other. Each keeps its place in the client queue meanwhile, which holds back later commands.
+// A command without a proof after two looks goes to the leader. A collection can need further looks
+// to load its pages (collection-reads.ts). Consecutive reads of a connection form a round, whose
+// looks share an instant, so they keep their order without waiting for each other. Each keeps its
+// place in the client queue meanwhile, which holds back later commands.
 //
 // A round takes its permits later than its commands were admitted, so it passes admission control
 // again, as a whole. Overload never sends a command to the leader, where it would cost more.
@@ -30,6 +31,7 @@ import {
 } from '../../../node/store.ts';
 import { type ClientCall, SENT } from '../state/client-call.ts';
 import type { ClientCommand } from './client-command.ts';
+import { CollectionRead, CollectionReads } from './collection-reads.ts';
 
 /** The reads of a round start at once, so their number must be small for admission control. */
 const ROUND_KEYS_MAX = 1_024;
@@ -57,6 +59,7 @@ const RULES = new Map<string, ReplyRule>([
   ['touch', COUNT],
 ]);
 
+type Read = StringRead | CollectionRead;
 type RunOnLeader = (call: ClientCall, command: ClientCommand) => MaybePromise<Reply>;
 
 /** By client queue, the last round, while it has not begun. */
@@ -83,9 +86,11 @@ export function readAtOneInstant(
 
 class Round {
   readonly #runOnLeader: RunOnLeader;
-  readonly #reads: InstantRead[] = [];
+  readonly #reads: Read[] = [];
   #keyCount = 0;
-  /** The number of commands whose current look has not ended, and what to call after the last. */
+  #hasStrings = false;
+  #hasCollections = false;
+  /** The number of open parts of the current look, and what to call after the last. */
   #lookingCount = 0;
   #onLooked: (() => void) | undefined;
 
@@ -94,14 +99,20 @@ class Round {
     void this.#awaitTurn(first);
   }
 
-  hasRoomFor({ args, number }: ClientCommand): boolean {
-    const isNext = this.#reads.at(-1)?.command.number === number - 1;
-    return isNext && this.#keyCount + args.length - 1 <= ROUND_KEYS_MAX;
+  hasRoomFor(command: ClientCommand): boolean {
+    const isNext = this.#reads.at(-1)?.command.number === command.number - 1;
+    return isNext && this.#keyCount + countKeys(command) <= ROUND_KEYS_MAX;
   }
 
   add(call: ClientCall, command: ClientCommand): void {
-    this.#reads.push(new InstantRead(call, command, this));
-    this.#keyCount += call.args.length - 1;
+    if (command.readId === undefined) {
+      this.#reads.push(new StringRead(call, command, this));
+      this.#hasStrings = true;
+    } else {
+      this.#reads.push(new CollectionRead(call, command));
+      this.#hasCollections = true;
+    }
+    this.#keyCount += countKeys(command);
   }
 
   noteLooked(): void {
@@ -112,9 +123,16 @@ class Round {
     // Even without earlier commands, this lets the commands that have arrived together join.
     await first.whenFirst();
     if (openRounds.get(first.queue) === this) openRounds.delete(first.queue);
-    const { call } = this.#reads[0] as InstantRead;
-    if (call.store.gate.isFull('read')) this.#awaitAdmission(call);
+    const { call } = this.#reads[0] as Read;
+    if (this.#delaysLeader()) for (const read of this.#reads) this.#sendToLeader(read);
+    else if (call.store.gate.isFull('read')) this.#awaitAdmission(call);
     else void this.#run();
+  }
+
+  /** Whether the next command goes to the leader, where the reads could share its round trips. */
+  #delaysLeader(): boolean {
+    const next = this.#reads.at(-1)?.command.next as ClientCommand | undefined;
+    return this.#hasCollections && next !== undefined && !next.isInstantRead;
   }
 
   #awaitAdmission({ server, store }: ClientCall): void {
@@ -133,16 +151,18 @@ class Round {
   /** Takes the permits of the first look at once, before the next waiter is admitted. */
   async #run(): Promise<void> {
     const reads = this.#reads;
-    for (let looks = 0; looks < LOOKS_MAX && reads[0]?.mayLook; looks++) {
-      await this.#look();
-      // A single quorum read is atomic by itself.
-      const needsProof = this.#keyCount > 1;
-      while (reads[0]?.mayLook && (reads[0].isProven || !needsProof)) reads.shift()?.answer();
+    const { call } = reads[0] as Read;
+    const collections = this.#hasCollections ? new CollectionReads(call) : undefined;
+    // A single quorum read is atomic by itself.
+    const needsProof = this.#keyCount > 1;
+    while (reads[0]?.mayLook && !collections?.view.needsLeader) {
+      await this.#look(collections);
+      while (reads[0]?.mayAnswer(needsProof)) reads.shift()?.answer();
     }
     for (const read of reads) this.#sendToLeader(read);
   }
 
-  #sendToLeader({ call, command }: InstantRead): void {
+  #sendToLeader({ call, command }: Read): void {
     let reply: MaybePromise<Reply>;
     try {
       reply = this.#runOnLeader(call, command);
@@ -152,16 +172,31 @@ class Round {
     if (reply !== SENT) command.onReply(reply);
   }
 
-  #look(): Promise<void> {
-    return new Promise((resolve) => {
-      this.#onLooked = resolve;
-      this.#lookingCount = this.#reads.length;
-      for (const read of this.#reads) read.look();
-    });
+  #look(collections: CollectionReads | undefined): Promise<void> {
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.#onLooked = resolve;
+    this.#lookingCount = 1;
+    collections?.beginLook();
+    for (const read of this.#reads) {
+      if (read instanceof CollectionRead) read.look(collections as CollectionReads);
+    }
+    for (const read of this.#reads) {
+      if (read instanceof CollectionRead) continue;
+      if (collections?.view.needsLeader) read.giveUp();
+      this.#lookingCount += 1;
+      read.look();
+    }
+    if (collections === undefined) this.noteLooked();
+    else collections.view.finishLook(this.#hasStrings, () => this.noteLooked());
+    return promise;
   }
 }
 
-class InstantRead implements KeyList {
+function countKeys({ args, readId }: ClientCommand): number {
+  return readId === undefined ? args.length - 1 : 1;
+}
+
+class StringRead implements KeyList {
   readonly call: ClientCall;
   readonly command: ClientCommand;
   readonly count: number;
@@ -181,6 +216,7 @@ class InstantRead implements KeyList {
   /** The monotonic time at which retries end, unless a key is read before, and the error then. */
   #retryEndMs: number | undefined;
   #refusal: Reply | undefined;
+  #lookCount = 0;
   #openCount = 0;
   #valueBytes = 0;
 
@@ -195,20 +231,29 @@ class InstantRead implements KeyList {
     this.#outcomes = new Array(this.count);
   }
 
-  /** While slots migrate, quorum reads can see a part of a transaction across groups. */
   get mayLook(): boolean {
+    return this.#lookCount < LOOKS_MAX && this.#mayAvoidLeader;
+  }
+
+  /** While slots migrate, quorum reads can see a part of a transaction across groups. */
+  get #mayAvoidLeader(): boolean {
     const { keyspace, store } = this.call;
     return !this.#needsLeader && !store.partitioning.migratesAcrossGroups(keyspace);
   }
 
-  get isProven(): boolean {
-    return this.#isConsistent || this.#isUnanswered;
+  mayAnswer(needsProof: boolean): boolean {
+    return this.#mayAvoidLeader && (this.#isConsistent || this.#isUnanswered || !needsProof);
+  }
+
+  giveUp(): void {
+    this.#needsLeader = true;
   }
 
   look(): void {
     const { call } = this;
     const requests = new BatchedRequests(call.store, call.keyspace, this);
     this.#requests = requests;
+    this.#lookCount += 1;
     this.#isConsistent = true;
     this.#valueBytes = 0;
     // The loop counts as a request, because an outcome may arrive at once.

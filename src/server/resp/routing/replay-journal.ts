@@ -9,7 +9,7 @@ import { wordAt } from '../../../commands/logged-words.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
 import { commandOf } from '../../../commands/run-commands.ts';
 import { TimeSlices } from '../../../commands/time-slices.ts';
-import type { JournalEntry } from '../../../commands/transactions/journal.ts';
+import type { JournalContent, JournalEntry } from '../../../commands/transactions/journal.ts';
 import type { TransactionResult } from '../../../commands/transactions/transaction-result.ts';
 import { callsOf, countError, countTime } from '../session/counters.ts';
 import type { ClientCall, ServerCommand } from '../state/client-call.ts';
@@ -28,10 +28,9 @@ const UNSLICED_ENTRIES_MAX = 64;
 
 /** Returns the reply of the transaction, with the replies of its local commands. */
 export function replayJournal(replay: Replay, result: TransactionResult): MaybePromise<Reply> {
-  const { entries, keyspaceHits, keyspaceMisses } = result.journal;
-  const { server, proposal } = replay.call;
-  server.counters.keyspaceHits += keyspaceHits;
-  server.counters.keyspaceMisses += keyspaceMisses;
+  const { entries } = result.journal;
+  const { proposal } = replay.call;
+  countReads(replay.call, result.journal);
   // The messages of a connection are published in the order of its commands.
   const earlier = entries.some(isOrdered) ? proposal?.whenFirst() : undefined;
   if (earlier !== undefined || entries.length > UNSLICED_ENTRIES_MAX || entries.some(maySlowDown)) {
@@ -39,6 +38,17 @@ export function replayJournal(replay: Replay, result: TransactionResult): MaybeP
   }
   for (const entry of entries) perform(replay, entry);
   return result.reply;
+}
+
+/** Performs the effects of a read without the leader, after those of the earlier commands. */
+export function replayRead(call: ClientCall, journal: JournalContent): void {
+  countReads(call, journal);
+  for (const entry of journal.entries) perform({ call, wasTracked: () => true }, entry);
+}
+
+function countReads({ server: { counters } }: ClientCall, journal: JournalContent): void {
+  counters.keyspaceHits += journal.keyspaceHits;
+  counters.keyspaceMisses += journal.keyspaceMisses;
 }
 
 function isOrdered(entry: JournalEntry): boolean {
@@ -64,7 +74,7 @@ async function replayInSlices(
   return reply;
 }
 
-function perform(replay: Replay, entry: JournalEntry): undefined {
+function perform(replay: Omit<Replay, 'runLocal'>, entry: JournalEntry): undefined {
   const { call } = replay;
   const { keyspace, server, session } = call;
   const { counters, diagnostics, tracking } = server;

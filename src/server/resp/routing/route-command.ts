@@ -1,9 +1,10 @@
 // Decides where the command of a client runs:
 //
-//   on the leader   commands on collections, blocking commands, scripts, commands that modify a
+//   on the leader   writes of collections, blocking commands, scripts, commands that modify a
 //                   string or write several keys, and the commands behind them (leader-call.ts)
 //   on this node    the server's own commands, and other commands on strings, with quorum requests;
-//                   reads of several keys prove that they are atomic (instant-reads.ts)
+//                   reads of a collection or of several keys prove that they are atomic
+//                   (instant-reads.ts)
 
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { ReplyReceiver } from '../../../commands/command.ts';
@@ -34,6 +35,11 @@ export function routeCommand(call: ClientCall, receiver?: ReplyReceiver): MaybeP
   const { args, command } = call;
   const { run } = command;
   if (run === undefined) return null;
+  const { proposal } = call;
+  if (proposal instanceof ClientCommand && receiver !== undefined) {
+    const avoidsLeader = proposal.isInstantRead && !proposal.isBehindLeader;
+    if (avoidsLeader) return readAtOneInstant(call, proposal, runSequenced);
+  }
   if (run.isOnLeader) {
     return run.mayBlock?.(args) ? runBlocking(call) : runOnLeader(call, ON_COLLECTIONS, receiver);
   }
@@ -43,11 +49,7 @@ export function routeCommand(call: ClientCall, receiver?: ReplyReceiver): MaybeP
       ? routeScriptLater(call, found)
       : routeScript(call, found, receiver);
   }
-  const { proposal } = call;
   if (proposal instanceof ClientCommand && proposal.claim === 'sequenced') {
-    const avoidsLeader = proposal.isInstantRead && !proposal.isBehindLeader;
-    if (avoidsLeader && receiver !== undefined)
-      return readAtOneInstant(call, proposal, runSequenced);
     return runSequenced(call, receiver);
   }
   if (isSeparable(command) && !isOnOneString(command, args) && mayRunAtomically(call)) {
@@ -59,10 +61,11 @@ export function routeCommand(call: ClientCall, receiver?: ReplyReceiver): MaybeP
   return needsLeader ? runOnLeader(call, ON_STRING, receiver) : run(call, receiver);
 }
 
-/** Runs a command on strings behind all earlier commands of its client queue. */
+/** Runs a command behind all earlier commands of its client queue. */
 function runSequenced(call: ClientCall, receiver?: ReplyReceiver): MaybePromise<Reply> {
   const { args, command } = call;
   const proposal = call.proposal as ClientCommand;
+  if (command.run?.isOnLeader) return runOnLeader(call, ON_COLLECTIONS, receiver);
   if (proposal.isPlain) return runOnLeader(call, PLAIN, receiver);
   if (orderingOf(command, args) !== undefined) return runOnLeader(call, ON_STRING, receiver);
   // Any other command chooses its own path, unless it can share a commit with earlier commands.

@@ -113,6 +113,11 @@ export interface Session extends Listener, TransactionState {
   unblocksAtOnce: Unblocking | undefined;
   /** The time that the current command has waited, which does not count as its duration. */
   blockedMs: number;
+  /**
+   * Set after a write with an unknown outcome. Until this monotonic time, collections are read on
+   * their leaders, which decide that write first.
+   */
+  undecidedUntilMs: number | undefined;
   /** The number of running commands that wait for the disk or for other nodes (slow-log.ts). */
   waitingCount: number;
   /** The monotonic time at which the last such wait has ended. */
@@ -191,6 +196,7 @@ export function newSession(
     onBlocked: undefined,
     unblocksAtOnce: undefined,
     blockedMs: 0,
+    undecidedUntilMs: undefined,
     waitingCount: 0,
     waitEndedMs: Number.NEGATIVE_INFINITY,
     listening: undefined,

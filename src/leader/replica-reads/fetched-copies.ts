@@ -1,0 +1,141 @@
+// The objects that a view reads although this node has no replica of them. A look runs on copies
+// that were fetched earlier, and confirms them by fetching them again: a version that a majority
+// has before and after the look was current during the look.
+
+import { PlainObject } from '../../causality/plain-object.ts';
+import { idOfValue, NO_PAGES } from '../../datatypes/envelope.ts';
+import type { KeyAt } from '../../protocol/addressing.ts';
+import { isPage } from '../../protocol/page-keys.ts';
+import type { MajorityReads } from '../../replication/fast-path/majority-reads.ts';
+import { KeySpan } from '../../storage/engine.ts';
+import { type CopySource, type LookProgress, type Lookup, READ_BYTES_MAX } from './copy-source.ts';
+import type { PageCache } from './page-cache.ts';
+
+interface Dependencies {
+  readonly majority: MajorityReads;
+  readonly cache: PageCache;
+}
+
+interface FetchedCopy {
+  readonly name: string;
+  readonly at: KeyAt;
+  state: 'pending' | 'cached' | 'fetched';
+  /** Undefined if the object is absent. */
+  object: Buffer | undefined;
+  /** The index of the first read of this look that uses the copy. */
+  index: number | undefined;
+}
+
+/** Scratch objects that are reused for each copy. */
+const fetchedKey = new KeySpan();
+const fetched = new PlainObject();
+
+export class FetchedCopies implements CopySource {
+  readonly #dependencies: Dependencies;
+  readonly #progress: LookProgress;
+  readonly #copies = new Map<string, FetchedCopy>();
+  /** The copies that this look has asked for. */
+  #used: FetchedCopy[] = [];
+
+  constructor(dependencies: Dependencies, progress: LookProgress) {
+    this.#dependencies = dependencies;
+    this.#progress = progress;
+  }
+
+  get usedCount(): number {
+    return this.#used.length;
+  }
+
+  /** Whether this look has used only heads, which a majority has had since the view was opened. */
+  get hasOnlyFreshHeads(): boolean {
+    return this.#used.every(({ at, state }) => state === 'fetched' && !isPage(at));
+  }
+
+  find(key: KeySpan, index: number, copy: PlainObject): Lookup {
+    const known = this.#copyOf(key);
+    if (known.index === undefined) this.#used.push(known);
+    known.index ??= index;
+    const { object, state } = known;
+    if (state === 'pending') return 'pending';
+    if (object === undefined) return 'absent';
+    return copy.readAnyType(object, 0, object.length) ? 'found' : 'unusable';
+  }
+
+  #copyOf(key: KeySpan): FetchedCopy {
+    const { bytes, from, keyspace, length, slot } = key;
+    const name = `${keyspace}:${slot}:${bytes.toString('latin1', from, from + length)}`;
+    const known = this.#copies.get(name);
+    if (known !== undefined) return known;
+    const object = this.#dependencies.cache.get(name);
+    const at = { keyspace, slot, key: Buffer.from(key.view()) };
+    const state = object === undefined ? 'pending' : 'cached';
+    const copy: FetchedCopy = { name, at, state, object, index: undefined };
+    this.#copies.set(name, copy);
+    return copy;
+  }
+
+  /**
+   * Has load() fetch the cached copies of this look, because a read may have failed only for their
+   * age. Returns false if there are none.
+   */
+  distrustCache(): boolean {
+    const cached = this.#used.filter(({ state }) => state === 'cached');
+    for (const copy of cached) copy.state = 'pending';
+    return cached.length > 0;
+  }
+
+  /** Makes later views fetch the heads of this look again, whose collections may have shrunk. */
+  forgetHeads(): void {
+    for (const { at, name } of this.#used) if (!isPage(at)) this.#dependencies.cache.delete(name);
+  }
+
+  load(): void {
+    for (const copy of this.#used) if (copy.state === 'pending') this.#fetch(copy);
+  }
+
+  confirm(): void {
+    for (const copy of this.#used) this.#fetch(copy);
+  }
+
+  endLook(): void {
+    for (const copy of this.#used) copy.index = undefined;
+    this.#used = [];
+  }
+
+  #fetch(copy: FetchedCopy): void {
+    const progress = this.#progress;
+    const index = copy.index as number;
+    const onUnconfirmed = () => {
+      progress.refuse(index);
+      progress.endRequest();
+    };
+    const onCopy = (object: Buffer | undefined) => {
+      if (copy.state !== 'pending' && !areEqual(copy.object, object)) progress.repeat(index);
+      if (object !== undefined && object.length > READ_BYTES_MAX) progress.refuse(index);
+      else this.#store(copy, object);
+      progress.endRequest();
+    };
+    progress.beginRequest();
+    const key = fetchedKey.of(copy.at);
+    if (!this.#dependencies.majority.readCopy(key, { onCopy, onUnconfirmed })) onUnconfirmed();
+  }
+
+  #store(copy: FetchedCopy, object: Buffer | undefined): void {
+    const { cache } = this.#dependencies;
+    copy.state = 'fetched';
+    copy.object = object;
+    if (object !== undefined && (isPage(copy.at) || hasPages(object))) cache.set(copy.name, object);
+    else cache.delete(copy.name);
+  }
+}
+
+/** An object begins with its version, so equal objects are the result of the same write. */
+function areEqual(one: Buffer | undefined, other: Buffer | undefined): boolean {
+  return one === other || (one !== undefined && other !== undefined && one.equals(other));
+}
+
+function hasPages(object: Buffer): boolean {
+  if (!fetched.readAnyType(object, 0, object.length)) return false;
+  const { isCollection, valueFrom, valueLength } = fetched;
+  return isCollection && valueLength > 0 && idOfValue(object.subarray(valueFrom)) !== NO_PAGES;
+}

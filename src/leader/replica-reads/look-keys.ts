@@ -1,0 +1,200 @@
+// Turns the stored objects of one look into the values and pages that handlers read.
+
+import { assert } from '../../base/assert.ts';
+import { ByteSpan } from '../../base/bytes.ts';
+import { KvorumError } from '../../base/errors.ts';
+import { hasExpired } from '../../base/expiry.ts';
+import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
+import type { Actor, Dot } from '../../causality/dot.ts';
+import { decodeObjectCopy } from '../../causality/object-format.ts';
+import { PlainObject } from '../../causality/plain-object.ts';
+import { positionIn } from '../../causality/position.ts';
+import { EMPTY_OBJECT } from '../../causality/siblings.ts';
+import type { StoredObject } from '../../causality/stored-object.ts';
+import {
+  type CollectionId,
+  type DecodedValue,
+  decodeValue,
+  NO_PAGES,
+} from '../../datatypes/envelope.ts';
+import { PAGE_NOT_LOADED, type PageNumber } from '../../datatypes/tree/pages.ts';
+import type { KeyView, StoredPages } from '../../protocol/execution.ts';
+import { ANCHOR, PAGE_KEY_BYTES, type PageAt, writePageKey } from '../../protocol/page-keys.ts';
+import type { ReplicationContext } from '../../replication/replica/context.ts';
+import { KeySpan } from '../../storage/engine.ts';
+import { isFlushedHead } from '../pages/flushed-heads.ts';
+import type { Lookup } from './copy-source.ts';
+import { hasDueFields, isNearExpiry, mayBeReserved } from './head-rules.ts';
+
+/** Ends a read that then goes to the leader, so no client sees this error. */
+export const NEEDS_LEADER = new KvorumError(
+  'NO_ANSWER',
+  'the read needs the leader',
+  'Retry the request.',
+);
+
+/** The objects of the current read. */
+export interface ReadObjects {
+  readonly isRemote: boolean;
+  /** Like CopySource.find(), but throws NEEDS_LEADER for an unusable object. */
+  find(key: KeySpan, copy: PlainObject): Exclude<Lookup, 'unusable'>;
+}
+
+const NO_BYTES: Buffer = Buffer.alloc(0);
+/** Scratch objects that are reused for each look-up. */
+const copy = new PlainObject();
+const span = new ByteSpan();
+const pageSpan = new KeySpan();
+const pageKeyBytes = Buffer.alloc(PAGE_KEY_BYTES);
+
+/** The value of the current key. Handlers keep only its bytes, so the object is used again. */
+class CurrentValue {
+  readonly isTombstone = false;
+  value = NO_BYTES;
+  expiresAt = 0;
+  time = 0;
+  isCollection: true | undefined;
+  readonly dot: { -readonly [Field in keyof Dot]: Dot[Field] } = { actor: 0 as Actor, counter: 0 };
+  decoded: DecodedValue | undefined;
+
+  /** This and the next method implement KeyView.heads. */
+  get(): DecodedValue | undefined {
+    return this.decoded;
+  }
+
+  set(): void {}
+}
+
+export class LookKeys implements KeyView, StoredPages {
+  readonly nowMs: number;
+  readonly isSpread: boolean;
+  readonly heads = new CurrentValue();
+  /** The address of the current page. */
+  slot = 0 as Slot;
+  id: CollectionId = NO_PAGES;
+  page = ANCHOR;
+  /** The position of the last flush. */
+  readonly position: number;
+  readonly #keyspace: KeyspaceNumber;
+  readonly #objects: ReadObjects;
+  #key: Buffer | undefined;
+  #isLive = false;
+  /** The pages of the current key that have been looked up; undefined for a pending page. */
+  #pages: Map<PageNumber, Buffer | undefined> | undefined;
+
+  constructor(context: ReplicationContext, keyspace: KeyspaceNumber, objects: ReadObjects) {
+    this.nowMs = context.view.wallMs();
+    this.isSpread = context.partitioning.commitsAcrossGroups(keyspace);
+    this.position = positionIn(context.watermarks.keyspaceWatermarkOf(keyspace));
+    this.#keyspace = keyspace;
+    this.#objects = objects;
+  }
+
+  /**
+   * Makes a key the current key. Consecutive reads of a key share its head and its pages. Returns
+   * false if the head is pending, and throws like a handler.
+   */
+  open(key: KeySpan): boolean {
+    if (key.slot === this.slot && this.#key?.equals(key.bytes)) return true;
+    this.#key = undefined;
+    this.#pages = undefined;
+    this.slot = key.slot;
+    const lookup = this.#objects.find(key, copy);
+    if (lookup === 'pending') return false;
+    const hasValue = lookup === 'found' && !copy.isTombstone;
+    if (hasValue && isNearExpiry(copy.expiresAt, this.nowMs)) throw NEEDS_LEADER;
+    this.#isLive = hasValue && !hasExpired(copy.expiresAt, this.nowMs);
+    if (this.#isLive) this.#openValue();
+    this.#key = key.bytes;
+    return true;
+  }
+
+  #openValue(): void {
+    const current = this.heads;
+    current.value = copyValue();
+    current.expiresAt = copy.expiresAt;
+    current.time = copy.time;
+    current.dot.actor = copy.dotActor as Actor;
+    current.dot.counter = copy.dotCounter;
+    current.isCollection = copy.isCollection || undefined;
+    if (!copy.isCollection) return;
+    current.decoded = decodeValue(current.value);
+    const { head, id } = current.decoded;
+    this.id = id;
+    if (hasDueFields(head, this.nowMs) || mayBeReserved(head, current, this)) throw NEEDS_LEADER;
+    if (this.position > 0 && isFlushedHead(current, this.slot, this)) throw NEEDS_LEADER;
+    // A node that has never had a replica does not know of the flushes before it joined.
+    if (this.position === 0 && id !== NO_PAGES && this.#objects.isRemote) this.prefetch(ANCHOR);
+  }
+
+  peek(key: Buffer): CurrentValue | undefined {
+    assert(key === this.#key || this.#key?.equals(key) === true, 'a replica read has one key');
+    return this.#isLive ? this.heads : undefined;
+  }
+
+  pagesOf(): StoredPages {
+    return this;
+  }
+
+  /** Implements LastFlush.pageOf(). */
+  pageOf({ page }: PageAt): StoredObject {
+    const lookup = this.#findPage(page);
+    if (lookup === 'pending') throw PAGE_NOT_LOADED;
+    if (lookup === 'absent') return EMPTY_OBJECT;
+    span.pointAt(copy.bytes, copy.from, copy.length);
+    return decodeObjectCopy(span);
+  }
+
+  read(page: PageNumber): Buffer {
+    const bytes = this.#bytesOf(page);
+    if (bytes === undefined) throw PAGE_NOT_LOADED;
+    return bytes;
+  }
+
+  prefetch(page: PageNumber): boolean {
+    return this.#bytesOf(page) !== undefined;
+  }
+
+  #bytesOf(page: PageNumber): Buffer | undefined {
+    const pages = (this.#pages ??= new Map());
+    if (pages.has(page)) return pages.get(page);
+    const lookup = this.#findPage(page);
+    // The replica is stale or damaged.
+    if (lookup === 'absent' || (lookup === 'found' && copy.isTombstone)) throw NEEDS_LEADER;
+    const bytes = lookup === 'found' ? copyValue() : undefined;
+    pages.set(page, bytes);
+    return bytes;
+  }
+
+  #findPage(page: PageNumber) {
+    this.page = page;
+    pageSpan.keyspace = this.#keyspace;
+    pageSpan.slot = this.slot;
+    pageSpan.pointAt(writePageKey(pageKeyBytes, this));
+    return this.#objects.find(pageSpan, copy);
+  }
+
+  write(): never {
+    throw NEEDS_LEADER;
+  }
+
+  free(): never {
+    throw NEEDS_LEADER;
+  }
+
+  detach(): never {
+    throw NEEDS_LEADER;
+  }
+
+  moveTo(): never {
+    throw NEEDS_LEADER;
+  }
+}
+
+/** The engine reuses the bytes of a copy, while a reply may keep views of the value. */
+function copyValue(): Buffer {
+  const value = Buffer.allocUnsafe(copy.valueLength);
+  span.pointAt(copy.bytes, copy.valueFrom, copy.valueLength);
+  span.copyTo(value, 0);
+  return value;
+}

@@ -1,0 +1,28 @@
+// What the reads of collections without a leader share on one node (protocol/replica-reads.ts).
+
+import type { KeyspaceNumber } from '../../base/ids.ts';
+import type { ReplicaReads, ReplicaView } from '../../protocol/replica-reads.ts';
+import type { Meters } from '../../replication/fast-path/batch-dependencies.ts';
+import type { FastPath } from '../../replication/fast-path/fast-path.ts';
+import type { ReplicationContext } from '../../replication/replica/context.ts';
+import { ConfirmedView, type ViewDependencies } from './confirmed-view.ts';
+import { PageCache } from './page-cache.ts';
+import { ReadBackoff } from './read-backoff.ts';
+
+export class ReplicaReader implements ReplicaReads {
+  readonly #dependencies: ViewDependencies;
+
+  constructor(context: ReplicationContext, { counters, majority }: FastPath, meters: Meters) {
+    const backoff = new ReadBackoff(context.clock);
+    this.#dependencies = { context, majority, meters, counters, backoff, cache: new PageCache() };
+  }
+
+  mayTry(keyspace: KeyspaceNumber, readId: number): boolean {
+    const { backoff, majority } = this.#dependencies;
+    return majority.serves(keyspace) && !backoff.isPaused(readId);
+  }
+
+  openView(keyspace: KeyspaceNumber): ReplicaView {
+    return new ConfirmedView(this.#dependencies, keyspace);
+  }
+}
