@@ -165,6 +165,7 @@ async function bundle(entry, output, plugins = []) {
     external: ['kvorum/client'],
     plugins: [namedFiles, compactConsole, asciiOnly, ...plugins],
     transform: { inject: GLOBALS },
+    treeshake: { moduleSideEffects: mayHaveSideEffects },
   });
   try {
     const written = await bundler.write({ format: 'esm', comments: false, ...output });
@@ -172,6 +173,15 @@ async function bundle(entry, output, plugins = []) {
   } finally {
     await bundler.close();
   }
+}
+
+/**
+ * No module of src/ is imported for its side effects. So a command that takes a constant from
+ * node/store.ts does not load all other modules that this file exports. Packages declare their own
+ * side effects.
+ */
+function mayHaveSideEffects(id) {
+  return id.startsWith(join(ROOT, 'src')) && id.endsWith('.ts') ? false : undefined;
 }
 
 /**

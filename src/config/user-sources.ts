@@ -1,10 +1,7 @@
-// Reads the users in a node's settings: the password of the user `default`, and the users of an ACL
-// file. access/user-precedence.ts defines their precedence relative to ACL SETUSER.
+// The sources of a node's users: a password, a password file and an ACL file. The command line
+// reads its password here too, so the parser, which loads all commands, is in configured-users.ts.
 
 import { resolve } from 'node:path';
-import { DEFAULT_USER, OPEN_USER, type User, type UserRecord } from '../access/user.ts';
-import { applyAclRules, parseUserRules } from '../access/user-rules.ts';
-import { toByteString } from '../base/byte-text.ts';
 import { badOption, messageOf } from '../base/errors.ts';
 import {
   captureInputFile,
@@ -12,9 +9,6 @@ import {
   type InputFile,
   readInputFile,
 } from '../host/input-files.ts';
-import { hashPasswordRules, type Passwords } from '../server/access/passwords.ts';
-import { CATALOG } from '../server/resp/command-table.ts';
-import { parseAclFile } from './acl-file.ts';
 import type { Settings } from './node-setting.ts';
 import { decodeText } from './text-file.ts';
 
@@ -54,7 +48,7 @@ export function readPassword({ files, password, passwordFile }: UserSources): st
 
 /** Returns the only non-blank line of a password file. Throws BAD_OPTION. */
 export function readPasswordFile(path: string, files?: readonly InputFile[]): string {
-  const text = decodeText(readBytes(path, files), path);
+  const text = decodeText(readUserFile(path, files), path);
   const lines = text.split('\n').filter((line) => !/^[ \t]*$/.test(line));
   const [password] = lines;
   if (password !== undefined && lines.length === 1) return password;
@@ -62,39 +56,13 @@ export function readPasswordFile(path: string, files?: readonly InputFile[]): st
   throw badOption(`the password file ${path} ${what}`, 'The file must contain only the password.');
 }
 
-/**
- * Reads the users and hashes their passwords. A password that matches a hash of the same user in
- * `known` keeps that hash. Rejects with BAD_OPTION.
- */
-export async function readConfiguredUsers(
-  sources: UserSources,
-  passwords: Passwords,
-  known: readonly UserRecord[] = [],
-): Promise<readonly User[]> {
-  const byName = Map.groupBy(known, ({ name }) => name);
-  const hash = (name: string, words: readonly string[], own: readonly string[] = []) => {
-    const secrets = byName
-      .get(name)
-      ?.flatMap(({ rules = '' }) => parseUserRules(name, rules).secrets);
-    return hashPasswordRules(words, [...new Set([...own, ...(secrets ?? [])])], passwords);
-  };
-  const { aclFile, files } = sources;
-  const users =
-    aclFile === undefined ? [] : await parseAclFile(readBytes(aclFile, files), aclFile, hash);
-  const password = readPassword(sources);
-  if (password === undefined) return users;
-  const before = users.find(({ name }) => name === DEFAULT_USER) ?? OPEN_USER;
-  // The ACL file may have the same password, which must not get a second hash.
-  const rules = await hash(DEFAULT_USER, [`>${toByteString(password)}`], before.secrets);
-  return [...users.filter((user) => user !== before), applyAclRules(before, rules, CATALOG)];
-}
-
 /** Reads the current contents of a file. Throws BAD_OPTION. */
 export function captureFile(path: string): InputFile {
   return readOrExplain(path, captureInputFile);
 }
 
-function readBytes(path: string, files: readonly InputFile[] = []): Buffer {
+/** Returns the contents from `files`, or else reads the file. Throws BAD_OPTION. */
+export function readUserFile(path: string, files: readonly InputFile[] = []): Buffer {
   const file = files.find((each) => each.path === resolve(path));
   return file === undefined ? readOrExplain(path, readInputFile) : contentsOf(file);
 }

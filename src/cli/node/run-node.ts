@@ -6,6 +6,7 @@
 //
 // A node that must rejoin its cluster (node/identity/) is closed and started again in this process.
 
+import { flushCompileCache } from 'node:module';
 import type { NodeConfig } from '../../config/node-config.ts';
 import type { ProcessPlace } from '../../config/process-config.ts';
 import { type DevHooks, NodeProcess } from '../../daemon/node-process.ts';
@@ -26,6 +27,8 @@ export async function runNode(
   options: RunOptions & { readonly dev: DevHooks | undefined },
   place?: ProcessPlace,
 ): Promise<void> {
+  // Node.js writes the cache only at a clean exit, but the restart after a crash needs it most.
+  flushCompileCache();
   governMainHeap(config.storage.memoryBytes);
   fitCommandsToMemory(config.storage.memoryBytes ?? Number.POSITIVE_INFINITY);
   const log = openProcessLog(config);
