@@ -24,6 +24,8 @@ export interface Import {
   readonly path: string | undefined;
   /** True for `import type`, which does not exist at run time. */
   readonly isTypeOnly: boolean;
+  /** True for the URL of a module that another thread or process loads. */
+  readonly isUrl: boolean;
 }
 
 export interface Finding {
@@ -109,6 +111,7 @@ function importsOf(path: string, text: string, code: string): Import[] {
         specifier,
         path: specifier.startsWith('.') ? posix.join(posix.dirname(path), specifier) : undefined,
         isTypeOnly: match[1]?.startsWith('type') === true,
+        isUrl: match[0].startsWith('new URL'),
       };
     });
 }

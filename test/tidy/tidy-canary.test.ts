@@ -5,6 +5,7 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import * as documents from './document-rules.ts';
 import { errorPageFindings, unusedCodeFindings } from './error-codes.ts';
+import { fileCycleFindings } from './file-cycles.ts';
 import { folderCycleFindings } from './folder-cycles.ts';
 import { guaranteeFindings } from './guarantee-rules.ts';
 import { layerFindings, undeclaredPackages } from './layer-rules.ts';
@@ -56,6 +57,20 @@ canary('plain forms', plainFormFindings, [
   ['src/a.ts', 'function f(...[a, b]: Pair) {}', false],
   ['src/a.test.ts', 'const [a, b] = [c, d];', false],
 ]);
+
+test('cycles of files', () => {
+  const chain = [
+    sourceFile('src/a.ts', "import { b } from './b.ts';\nimport { c } from './c.ts';"),
+    sourceFile('src/b.ts', "export { c } from './c.ts';"),
+  ];
+  const countWith = (text: string) => {
+    return fileCycleFindings([...chain, sourceFile('src/c.ts', text)]).length;
+  };
+  equal(countWith("import { d } from './d.ts';"), 0);
+  equal(countWith("import type { A } from './a.ts';"), 1);
+  equal(countWith("await import('./b.ts');"), 1);
+  equal(countWith("new Worker(new URL('./a.ts', import.meta.url));"), 0);
+});
 
 test('cycles of folders', () => {
   const importing = (path: string, target: string) => {

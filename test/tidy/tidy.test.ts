@@ -10,6 +10,7 @@ import { ERROR_CODES } from '../../src/base/errors.ts';
 import { HISTOGRAM_ROWS, METRIC_ROWS } from '../../src/server/http/metrics/metric-table.ts';
 import * as documents from './document-rules.ts';
 import { errorPageFindings, unusedCodeFindings } from './error-codes.ts';
+import { fileCycleFindings } from './file-cycles.ts';
 import { folderCycleFindings } from './folder-cycles.ts';
 import { guaranteeFindings } from './guarantee-rules.ts';
 import { layerFindings, undeclaredPackages } from './layer-rules.ts';
@@ -43,6 +44,8 @@ const texts = paths.filter((path) => TEXT.test(path)).map((path) => ({ path, tex
 const pages = texts.filter(({ path }) => path.endsWith('.md'));
 
 test('imports follow the layer rules', () => expectNone(layerFindings(files)));
+
+test('no two files depend on each other', () => expectNone(fileCycleFindings(files)));
 
 test('no two folders depend on each other', () => expectNone(folderCycleFindings(files)));
 
