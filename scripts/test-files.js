@@ -27,7 +27,9 @@ const REAL_TIME = /^import .*\/(tools|node-clock|test-context)\.ts';$/m;
 /** This file spreads its work over all cores, so it comes last, when cores become idle. */
 export const MUTANTS_FILE = 'sim/mutants/mutants.long.test.ts';
 /** These files keep all cores busy by themselves, and would miss deadlines beside other nodes. */
-const RUNS_ALONE = /^test\/(upgrade\/upgrade|cluster\/command-cost|cli\/import-export)\./;
+const RUNS_ALONE = /^test\/(upgrade\/upgrade|cluster\/command-cost)\./;
+/** These files measure the memory of their nodes, which depends on the flags of V8. */
+const MEASURES_NODES = /\/(cost-meter|memory-load|process-memory)\.ts';$/m;
 /** Files with real nodes, from clusters under load and faults down to single commands. */
 const LOAD_ORDER = [
   /\/(job-queues|sentinel|races|backup-busy)\./,
@@ -64,6 +66,15 @@ export function kindOf(file) {
   if (SIMULATED.test(file)) return REAL_TIME.test(read(file)) ? 'real time' : 'simulated';
   if (file.startsWith('test/') && SHAPED.test(read(file))) return 'shaped';
   return /^test\/(?!differential)/.test(file) ? 'real nodes' : 'real time';
+}
+
+/**
+ * Whether V8 may optimize less in the file's nodes. The shapes, the tests that measure nodes and
+ * the release suite run their nodes as users do.
+ */
+export function mayOptimizeLate(file) {
+  const isRelease = process.env.KVORUM_FUZZ !== undefined || suiteOf(file) === 'release';
+  return !isRelease && kindOf(file) === 'real nodes' && !MEASURES_NODES.test(read(file));
 }
 
 export function runsAlone(file) {

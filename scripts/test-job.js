@@ -10,7 +10,7 @@ import { pathToFileURL } from 'node:url';
 import { ROOT, runtime } from './checkout.js';
 import { CACHE } from './program.js';
 import { SIMULATION_FLAGS } from './simulation-flags.js';
-import { isInstrumented, kindOf } from './test-files.js';
+import { isInstrumented, kindOf, mayOptimizeLate } from './test-files.js';
 
 /** Job timeout: longer than any healthy job takes, even on a busy machine. */
 const JOB_MS_MAX = 15 * 60 * 1000;
@@ -40,8 +40,14 @@ export function runJob(files, { inBackground = false, shape } = {}) {
     // Instrumented modules would replace the plain modules in the compile cache.
     const isPlain = !isInstrumented(files[0]);
     const env = { NODE_COMPILE_CACHE: isPlain ? CACHE : undefined, TEST_SHAPE: shape };
+    if (mayOptimizeLate(files[0])) {
+      const preload = `--import=${urlOf('test/support/late-optimization.js')}`;
+      env.NODE_OPTIONS = `${process.env.NODE_OPTIONS ?? ''} ${preload}`;
+    }
+    // The clients in test/ are as short-lived as simulations, and share their compile cache.
+    const isClient = files[0].startsWith('test/') && !files[0].endsWith('.release.test.ts');
     const args = [
-      ...(isSimulated && isPlain ? SIMULATION_FLAGS : []),
+      ...((isSimulated || isClient) && isPlain ? SIMULATION_FLAGS : []),
       `--import=${urlOf('test/support/test-process.ts')}`,
       ...['--test-reporter=spec', '--test-reporter-destination=stdout'],
       `--test-reporter=${urlOf('scripts/test-reporter.js')}`,

@@ -1,5 +1,8 @@
 // Imports from real Redis 7, Redis 8 and Valkey 9 servers with every supported method, and compares
 // the data key by key. Then exports a cluster and imports the export.
+//
+// The imports from Redis 8 go into three nodes. The other tests are about formats and options, and
+// use three nodes only in the release suite.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
@@ -19,6 +22,7 @@ import {
   runKvorum,
   startCluster,
 } from '../support/cluster-fixture.ts';
+import { isThorough } from '../support/inputs/test-repeats.ts';
 import { requires, toolPath } from '../support/tools.ts';
 import {
   fillWithEveryType,
@@ -41,15 +45,37 @@ let connection: RespConnection;
 
 before(async () => {
   directory = await mkdtemp(join(tmpdir(), 'kvorum-moving-'));
-  cluster = await startCluster({ nodes: 3 });
-  connection = await cluster.connect(1, { timeoutMs: 60_000 });
+  await startTarget(isThorough ? 3 : 1);
 });
 
 after(async () => {
-  await connection.close();
-  await cluster.stop();
+  await stopTarget();
   await rm(directory, { recursive: true });
 });
+
+async function startTarget(nodes: number): Promise<void> {
+  cluster = await startCluster({ nodes });
+  connection = await cluster.connect(nodes - 1);
+}
+
+async function stopTarget(): Promise<void> {
+  await connection.close();
+  await cluster.stop();
+}
+
+/** Gives the tests of the calling suite their own target with three nodes. */
+function useThreeNodes(): void {
+  let shared: { cluster: RunningCluster; connection: RespConnection };
+  before(() => {
+    shared = { cluster, connection };
+    return startTarget(3);
+  });
+  after(async () => {
+    await stopTarget();
+    cluster = shared.cluster;
+    connection = shared.connection;
+  });
+}
 
 const path = (name: string) => join(directory, name);
 const urlFlags = () => ['--url', cluster.nodes[0]?.url ?? ''];
@@ -93,6 +119,7 @@ async function readSortedLines(file: string): Promise<string[]> {
 for (const tool of SOURCE_TOOLS) {
   describe(`from ${tool}`, requires(tool), () => {
     let source: TestSource;
+    if (tool === 'redis8') useThreeNodes();
 
     before(async () => {
       source = await TestSource.start(
