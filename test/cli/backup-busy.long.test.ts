@@ -14,23 +14,19 @@ import { BULLMQ, LibraryRun } from '../support/library-run.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 
 const QUEUE = 'bull:numbers';
-const BATCH_JOBS = 600;
 
 test('backups and exports of a busy cluster', async (t) => {
   const cluster = await startCluster({ nodes: 3, owner: t });
   const [first, second] = cluster.nodes as [RunningNode, RunningNode];
   const redis = new Redis(first.url, { retryStrategy: () => null });
   t.after(() => redis.disconnect());
+  let jobCount = 0;
 
   await t.test('every job of BullMQ is in exactly one state', async (t) => {
     const directory = join(cluster.directory, 'backup');
     const file = join(cluster.directory, 'export.jsonl');
     const queue = new LibraryRun(t, BULLMQ, join(installLibraries(t), 'jobs'));
     const stopWorkers = queue.startWorkers(second);
-    let isCopied = false;
-    const produce = async () => {
-      while (!isCopied) await queue.runBatch(first, BATCH_JOBS);
-    };
     const copy = async () => {
       await queue.untilDone(50);
       // The second backup reuses the unchanged slots of the first.
@@ -44,7 +40,8 @@ test('backups and exports of a busy cluster', async (t) => {
         ok(Date.parse(snapshotAt) > 0);
       }
     };
-    await Promise.all([produce(), copy().finally(() => (isCopied = true))]);
+    await queue.runJobsDuring(first, copy);
+    jobCount = queue.doneJobs().length;
     await stopWorkers();
     for (const node of cluster.nodes) equal((await metricsOf(node))('kvorum_snapshots'), 0);
 
@@ -81,7 +78,7 @@ test('backups and exports of a busy cluster', async (t) => {
       const path = join(cluster.directory, `current-${command}`);
       const report = JSON.parse(await kvorum(first, command, path, '--no-snapshot', '--json'));
       equal(report.snapshotAt, undefined);
-      ok((report.fetched ?? report).keys > BATCH_JOBS);
+      ok((report.fetched ?? report).keys > jobCount);
     }
   });
 

@@ -7,6 +7,7 @@ import { mkdtemp, open, readdir, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { RespConnection } from '../../src/client/resp-connection.ts';
 import { LONG_TIMEOUT } from '../support/clients/load.ts';
 import {
@@ -17,6 +18,7 @@ import {
 } from '../support/cluster-fixture.ts';
 
 const KEYS = 2_000;
+const WRITE_PAUSE_MS = 10;
 const DAY_MS = 86_400_000;
 const SIBLINGS = '/v1/keyspaces/siblings/keys/cart';
 
@@ -75,9 +77,9 @@ test('a cluster is backed up while a node dies, and restored into a larger one',
     deepEqual([backup, keyspaces[1]], [3, { name: 'siblings', written: 1, deleted: 0, left: 0 }]);
     const redis = await cluster.connect(3, LONG_TIMEOUT);
     t.after(() => redis.close());
+    const found = await Promise.all(values.map((_, i) => redis.send('GET', `key-${i}`)));
     for (const [i, value] of values.entries()) {
-      const found = await redis.send('GET', `key-${i}`);
-      deepEqual(found, i % 10 === 0 ? null : value, `key-${i}`);
+      deepEqual(found[i], i % 10 === 0 ? null : value, `key-${i}`);
     }
     equal(await redis.send('PEXPIRETIME', 'key-1'), expiresAt);
     equal(String(await redis.send('GET', 'late')), 'yes');
@@ -117,7 +119,10 @@ class Load {
   }
 
   async #write(redis: RespConnection): Promise<void> {
-    for (let i = 0; !this.#isStopped; i++) await redis.send('SET', `load-${i % 500}`, String(i));
+    for (let i = 0; !this.#isStopped; i++) {
+      await redis.send('SET', `load-${i % 500}`, String(i));
+      await sleep(WRITE_PAUSE_MS);
+    }
   }
 
   async end(): Promise<void> {

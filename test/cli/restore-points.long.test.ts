@@ -8,6 +8,7 @@ import { readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { type TestContext, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { listBackupFiles } from '../../src/admin/backup/backup-directory.ts';
 import { type BackupReport, BackupSeries } from '../../src/admin/backup/backup-run.ts';
 import type { StoreWriter } from '../../src/admin/backup/backup-store.ts';
@@ -22,6 +23,8 @@ import { metricsOf } from '../support/node-metrics.ts';
 
 const ACCOUNTS = Array.from({ length: 40 }, (_, index) => `account:${index}`);
 const BALANCE = 100;
+/** The pause between transfers is much shorter than a backup, so every backup meets transfers. */
+const PAUSE_MS = 20;
 const TRANSFER = `
   redis.call('DECRBY', KEYS[1], 7)
   redis.call('INCRBY', KEYS[2], 7)
@@ -71,6 +74,7 @@ test('--at brings back the transfers from before a FLUSHDB', async (t) => {
       const keys = [round, round * round + 1].map((at) => ACCOUNTS[at % ACCOUNTS.length]!);
       const reply = await redis.send('EVAL', TRANSFER, 3, ...keys, 'journal');
       if (typeof reply === 'number') acknowledged = reply;
+      await sleep(PAUSE_MS);
     }
   })();
   const killed = startBackups(t, directory, second);

@@ -2,7 +2,7 @@
 // alongside nodes of the current checkout.
 
 import { execFile } from 'node:child_process';
-import { mkdir, mkdtemp, rm } from 'node:fs/promises';
+import { mkdir, mkdtemp, rm, symlink } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
@@ -16,12 +16,13 @@ const COMMAND_MS_MAX = 5 * 60_000;
  * installed.
  */
 const NPM = ['ci', '--omit=dev', '--ignore-scripts', '--no-audit', '--no-fund', '--prefer-offline'];
+const BUNDLER = 'node_modules/rolldown';
 
 const run = promisify(execFile);
 
 /**
- * Installs the release and returns the path of its program. The installation is removed after the
- * test.
+ * Installs and builds the release, and returns the path of its program. The installation is removed
+ * after the test.
  */
 export async function installRelease(commit: string, owner: TestContext): Promise<string> {
   // internal-errors/log-watcher.js recognizes an earlier release by this name.
@@ -34,5 +35,8 @@ export async function installRelease(commit: string, owner: TestContext): Promis
   await run('git', ['archive', '--output', archive, commit], { cwd: ROOT, timeout });
   await run('tar', ['-xf', archive, '-C', release], { timeout });
   await run('npm', NPM, { cwd: release, timeout });
-  return join(release, 'src/cli/kvorum.ts');
+  // From source, each node would take longer to start than the build takes.
+  await symlink(join(ROOT, BUNDLER), join(release, BUNDLER));
+  await run(process.execPath, ['scripts/build.js', 'dist/program'], { cwd: release, timeout });
+  return join(release, 'dist/program/kvorum.js');
 }

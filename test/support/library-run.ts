@@ -1,11 +1,13 @@
 // Runs the clients and the workers of a job queue library, as programs of test/libraries/jobs/.
 // test/clients/job-queues.long.test.ts describes their roles.
 
+import { ok } from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
+import { CACHE } from '../../scripts/program.js';
 import type { Endpoint } from './cluster-fixture.ts';
 import type { Tool } from './tools.ts';
 import { until } from './until.ts';
@@ -32,6 +34,7 @@ export interface Library {
 export const BULLMQ: Library = {
   name: 'BullMQ',
   tools: [],
+  env: { NODE_COMPILE_CACHE: CACHE },
   client: () => [process.execPath, 'bullmq.js'],
   worker: () => [process.execPath, 'bullmq.js', 'work'],
 };
@@ -77,6 +80,19 @@ export class LibraryRun {
   async runBatch(node: Target, count: number): Promise<void> {
     const first = new Set(this.doneJobs()).size;
     await this.runJobs(node, first, first + count);
+  }
+
+  /** Adds jobs throughout `action`, and waits until all are done. Only BullMQ has this role. */
+  async runJobsDuring(node: Target, action: () => Promise<void>): Promise<void> {
+    const first = new Set(this.doneJobs()).size;
+    const producer = this.#start(node, [...this.#library.client(), 'keep-adding', `${first}`]);
+    await this.untilDone(first + 1);
+    await action().finally(() => producer.child.kill('SIGTERM'));
+    await producer.closed;
+    this.#throwFailure();
+    const end = Number(/^end (\d+)$/m.exec(producer.readOutput())?.[1]);
+    ok(end > first, producer.readOutput());
+    await this.untilDone(end);
   }
 
   /** Waits until `count` different jobs are done. Rejects if a program fails or the jobs stall. */
@@ -135,6 +151,6 @@ export class LibraryRun {
       if (code === 0 || (child.killed && signal === 'SIGTERM')) return;
       this.#failure ??= new Error(`${args.join(' ')} ended with ${code ?? signal}:\n${output}`);
     });
-    return { child, closed };
+    return { child, closed, readOutput: () => output };
   }
 }

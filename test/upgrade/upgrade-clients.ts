@@ -24,10 +24,9 @@ import { textOf } from './mixed-commands.ts';
 const WRITES = 500;
 const COUNTERS = ['a', 'b', 'c'];
 const INCREMENTS = 10;
-/** Numbers of transfers and of jobs of each list in each phase, and of BullMQ jobs in a batch. */
+/** Numbers of transfers and of jobs of each list in each phase. */
 const TRANSFERS = 10;
 const PUSHES = 3;
-const JOBS = 50;
 /** Lists and streams in a default and in a linearizable keyspace. */
 const QUEUES = [0, 3].map((database) => ({ database, prefix: `{queue${database}}` }));
 /** Commands that involve all nodes, or that depend on their capabilities, with the replies. */
@@ -131,27 +130,26 @@ export class Clients {
   async #withJobs(nodes: readonly number[], action: () => Promise<void>): Promise<void> {
     const [producer, worker] = nodes.map((node) => this.#cluster.nodes[node] as RunningNode);
     const stopWorkers = this.#bullmq.startWorkers(worker as RunningNode);
-    await this.#bullmq.runBatch(producer as RunningNode, 1);
-    let isDone = false;
-    const runBatches = async () => {
-      while (!isDone) await this.#bullmq.runBatch(producer as RunningNode, JOBS);
-    };
-    await Promise.all([action().finally(() => (isDone = true)), runBatches()]);
+    await this.#bullmq.runJobsDuring(producer as RunningNode, action);
     await stopWorkers();
   }
 
   /** Checks that every kind of client makes progress while these nodes are up. */
   async #checkServed(load: Load, nodes: readonly number[]): Promise<void> {
-    const { rounds } = this.#featureClients;
     await Promise.all([
-      load.waitForMoreWrites(WRITES),
-      this.#bank.transferMore(TRANSFERS),
       this.#queues.untilProgress(PUSHES),
-      until('a round of all features', () => this.#featureClients.rounds > rounds),
       this.#checkCounters(nodes),
       this.#checkLock(nodes),
       this.#checkChannel(nodes),
     ]);
+    await this.#runAtFullSpeed(load);
+  }
+
+  /** Waits for the paced clients. A node that stops right afterwards has requests in flight. */
+  async #runAtFullSpeed(load: Load): Promise<void> {
+    await this.#featureClients.waitForRound();
+    const progress = [load.waitForMoreWrites(WRITES), this.#bank.transferMore(TRANSFERS)];
+    await this.#ledger.pace.hurryUntil(Promise.all(progress));
   }
 
   #takeErrorReplies(): string[] {

@@ -2,10 +2,13 @@
 
 import { deepEqual, equal } from 'node:assert/strict';
 import { appendFileSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { FlowProducer, Queue, QueueEvents, Worker } from 'bullmq';
 
 const WORKERS = 8;
 const PRODUCERS = 8;
+/** The pause of the role `keep-adding` leaves most of the processor time to the test. */
+const PAUSE_MS = 40;
 const [role, first, end] = process.argv.slice(2);
 const connection = { url: process.env.REDIS_URL };
 
@@ -21,7 +24,22 @@ if (role === 'work') {
   };
   await Promise.all(Array.from({ length: PRODUCERS }, produce));
   await queue.close();
-} else await runExample();
+} else if (role === 'keep-adding') await keepAdding();
+else await runExample();
+
+/** Adds jobs until SIGTERM, and then prints the number after that of the last job. */
+async function keepAdding() {
+  const queue = new Queue('numbers', { connection });
+  let isStopped = false;
+  process.on('SIGTERM', () => (isStopped = true));
+  let next = Number(first);
+  while (!isStopped) {
+    await queue.add('note', { number: next++ });
+    await sleep(PAUSE_MS);
+  }
+  await queue.close();
+  process.stdout.write(`end ${next}\n`);
+}
 
 /** Uses results, delays, priorities, retries, flows, schedules and the removal of a queue. */
 async function runExample() {

@@ -18,6 +18,7 @@ import { ReplyError, type RespValue } from '../../../src/client/reply-parser.ts'
 import type { RespConnection } from '../../../src/client/resp-connection.ts';
 import type { RunningCluster, RunningNode } from '../cluster-fixture.ts';
 import { until } from '../until.ts';
+import { Pace } from './pace.ts';
 
 const ACCOUNTS = Array.from({ length: 5 }, (_, n) => `account:${n}`);
 const OPENING = 1_000;
@@ -36,6 +37,7 @@ export class BankClients {
   readonly errors: string[] = [];
   readonly #cluster: RunningCluster;
   readonly #random = new SimRandom(1);
+  readonly #pace = new Pace();
   readonly #history: Transaction[] = [];
   #running: Promise<unknown> = Promise.resolve();
   #isOpen = true;
@@ -55,10 +57,8 @@ export class BankClients {
   /** Resolves when `count` more transfers are acknowledged. Rejects if a client has failed. */
   async transferMore(count: number): Promise<void> {
     const wanted = this.done + count;
-    await Promise.race([
-      this.#running,
-      until(`${count} more transfers`, () => this.done >= wanted),
-    ]);
+    const progress = until(`${count} more transfers`, () => this.done >= wanted);
+    await this.#pace.hurryUntil(Promise.race([this.#running, progress]));
   }
 
   async stop(): Promise<void> {
@@ -95,7 +95,7 @@ export class BankClients {
       const node = nodes[number % nodes.length] as RunningNode;
       const connection = await node.connect({ timeoutMs: REPLY_MS_MAX }).catch(unlessBug);
       const size = nodes.length;
-      do await sleep(PAUSE_MS);
+      do await Promise.all([sleep(PAUSE_MS), this.#pace.pause()]);
       while (
         connection &&
         this.#isOpen &&

@@ -12,7 +12,9 @@ import { messageOf } from '../../../src/base/errors.ts';
 import { ReplyError, type RespValue } from '../../../src/client/reply-parser.ts';
 import type { RespConnection } from '../../../src/client/resp-connection.ts';
 import type { RunningCluster, RunningNode } from '../cluster-fixture.ts';
+import { until } from '../until.ts';
 import { LONG_TIMEOUT, type RequestFailure } from './load.ts';
+import { Pace } from './pace.ts';
 
 /** Keyspaces that the cluster's configuration must contain. */
 export const FEATURE_KEYSPACES = `
@@ -50,6 +52,7 @@ export class FeatureClients {
   readonly #running: Promise<unknown>;
   /** Maps a key's URL path to its expected values. */
   readonly #stored = new Map<string, readonly string[]>();
+  readonly #pace = new Pace();
   #failures: RequestFailure[] = [];
   #isStopping = false;
 
@@ -58,6 +61,12 @@ export class FeatureClients {
     const nodes = [...cluster.nodes.keys()];
     const pairs = nodes.flatMap((a) => nodes.filter((b) => b !== a).map((b) => [a, b] as const));
     this.#running = Promise.all(pairs.map(([a, b]) => this.#run(a, b)));
+  }
+
+  /** Resolves when a client has completed another round. */
+  async waitForRound(): Promise<void> {
+    const { rounds } = this;
+    await this.#pace.hurryUntil(until('a round of all features', () => this.rounds > rounds));
   }
 
   /** Returns and clears the errors recorded since the last call. */
@@ -213,6 +222,7 @@ export class FeatureClients {
   }
 
   async #try<T>(node: number, command: string, request: () => Promise<T>): Promise<T> {
+    if (!this.#isStopping) await this.#pace.pause();
     try {
       return await request();
     } catch (error) {

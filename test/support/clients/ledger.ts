@@ -10,6 +10,8 @@
 // By default every tenth write is a delete, after which a read may find no value. Each value is
 // derived from its key and write number, so that torn or mixed-up values are detected.
 
+import { Pace } from './pace.ts';
+
 export type WriteOutcome = 'acknowledged' | 'refused' | 'open';
 
 export interface Attempt {
@@ -31,6 +33,8 @@ const LARGE = { every: 32, bytes: 96 * 1024 };
 const SMALL_BYTES = 64;
 
 export class Ledger {
+  /** The pace of the clients that use this ledger. */
+  readonly pace = new Pace();
   readonly #histories = new Map<string, KeyHistory>();
   readonly counts = { acknowledged: 0, refused: 0, open: 0 };
   readonly #deleteEvery: number;
@@ -71,7 +75,8 @@ export class Ledger {
   /** Resolves when `acknowledged` more writes have succeeded. */
   waitForMoreWrites(acknowledged: number): Promise<void> {
     const count = this.counts.acknowledged + acknowledged;
-    return new Promise((resolve) => this.#waiters.push({ count, resolve }));
+    const progress = new Promise<void>((resolve) => this.#waiters.push({ count, resolve }));
+    return this.pace.hurryUntil(progress);
   }
 
   /**

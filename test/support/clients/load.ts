@@ -99,6 +99,7 @@ export class Load {
       connections.set(node, connection);
       const batch = Array.from({ length: BATCH }, (_, i) => keyAt(keys, turn * BATCH + i));
       if (!(await this.#writeBatch(node, connection, new Set(batch)))) connections.delete(node);
+      await this.#options.ledger.pace.pause();
     }
     await Promise.all([...connections.values()].map((connection) => connection.close()));
   }
@@ -131,6 +132,7 @@ export class Load {
       const chosen = Array.from({ length: BATCH }, () => keyAt(keys, randomInt(keys.length)));
       const isGood = await Promise.all(chosen.map((key) => this.#readOne(node, connection, key)));
       if (isGood.includes(false)) break;
+      await this.#options.ledger.pace.pause();
     }
     await connection?.close();
   }
