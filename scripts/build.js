@@ -110,18 +110,19 @@ const asciiOnly = {
 };
 
 /**
- * A plugin that gets node:http without an import. An import reads every export, and the getter of
- * WebSocket loads all of undici, which is a twentieth of the start of a node.
+ * A plugin that gets the modules of Node.js without an import. An import reads every export, and
+ * many exports are getters that load further modules, such as all of undici for node:http.
  */
-const httpWithoutUndici = {
-  name: 'http-without-undici',
+const builtinsWithoutImports = {
+  name: 'builtins-without-imports',
   generateBundle(_, files) {
-    const declare = (_, names) => {
-      return `const ${names.replaceAll(' as ', ': ')} = process.getBuiltinModule("node:http");`;
+    const declare = (_, names, specifier) => {
+      const builtin = `globalThis.process.getBuiltinModule(${specifier})`;
+      return `const ${names.replaceAll(' as ', ': ')} = ${builtin};`;
     };
     for (const file of Object.values(files)) {
       if (file.type !== 'chunk') continue;
-      file.code = file.code.replace(/^import (\{.*\}) from "node:http";$/gm, declare);
+      file.code = file.code.replace(/^import (\{.*\}|[\w$]+) from ("node:.*");$/gm, declare);
     }
   },
 };
@@ -152,7 +153,7 @@ function buildProgram(dir, output = {}) {
     chunkFileNames: '[name].js',
     assetFileNames: '[name][extname]',
   };
-  return bundle('src/cli/kvorum.ts', { dir, ...names, ...output }, [httpWithoutUndici]);
+  return bundle('src/cli/kvorum.ts', { dir, ...names, ...output }, [builtinsWithoutImports]);
 }
 
 /** Returns the paths of all bundled modules. */

@@ -3,9 +3,10 @@
 // the lines from pino's diagnostics channel, so it does not matter where the log is written.
 
 import { subscribe } from 'node:diagnostics_channel';
-import { appendFileSync } from 'node:fs';
 import { describeInternalError } from './log-patterns.js';
 
+// An import would load the streams and promises of node:fs into every process.
+const { appendFileSync } = process.getBuiltinModule('node:fs');
 const file = process.env.INTERNAL_ERRORS_FILE;
 // The bugs of an earlier release cannot be fixed. See the directory in ../earlier-release.ts.
 const isEarlierRelease = process.argv[1]?.includes('/kvorum-release-');
