@@ -234,6 +234,7 @@ export class PurgeWatermarks {
   #coverKeyspace(keyspace: KeyspaceNumber, watermark: VersionVector, slots = SlotSet.ALL): void {
     this.#inEffect[keyspace] = watermark;
     const parts = new Map<readonly number[], StoredObject>();
+    let last: Record<'before' | 'part' | 'after', StoredObject> | undefined;
     for (const slot of slots) {
       const at = { keyspace, slot };
       const bystanders = this.#bystandersOf(at);
@@ -243,9 +244,16 @@ export class PurgeWatermarks {
         part = { context: without(watermark, bystanders), siblings: [] };
         parts.set(bystanders, part);
       }
-      // Most slots have no watermark of their own, and share one object.
-      if (this.objectAt(at) !== EMPTY_OBJECT) this.#cover(at, part.context);
-      else if (part.context.length > 0) put(this.#objects, at, part);
+      // Most slots have no watermark or that of an earlier flush, and share one object.
+      const before = this.objectAt(at);
+      if (before === EMPTY_OBJECT) {
+        if (part.context.length > 0) put(this.#objects, at, part);
+      } else if (last?.before === before && last.part === part) {
+        put(this.#objects, at, last.after);
+      } else {
+        this.#cover(at, part.context);
+        last = { before, part, after: this.objectAt(at) };
+      }
     }
   }
 
