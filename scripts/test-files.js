@@ -69,12 +69,13 @@ export function kindOf(file) {
 }
 
 /**
- * Whether V8 may optimize less in the file's nodes. The shapes, the tests that measure nodes and
- * the release suite run their nodes as users do.
+ * Whether V8 may optimize less in the file's nodes. The shapes, the tests that saturate or measure
+ * nodes, and the release suite run their nodes as users do.
  */
 export function mayOptimizeLate(file) {
   const isRelease = process.env.KVORUM_FUZZ !== undefined || suiteOf(file) === 'release';
-  return !isRelease && kindOf(file) === 'real nodes' && !MEASURES_NODES.test(read(file));
+  if (isRelease || runsAlone(file)) return false;
+  return kindOf(file) === 'real nodes' && !MEASURES_NODES.test(read(file));
 }
 
 export function runsAlone(file) {

@@ -2,12 +2,12 @@
 // alongside nodes of the current checkout.
 
 import { execFile } from 'node:child_process';
-import { mkdir, mkdtemp, rm, symlink } from 'node:fs/promises';
+import { mkdir, mkdtemp, readFile, rm, symlink } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { promisify } from 'node:util';
+import { isDeepStrictEqual, promisify } from 'node:util';
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 const COMMAND_MS_MAX = 5 * 60_000;
@@ -16,7 +16,6 @@ const COMMAND_MS_MAX = 5 * 60_000;
  * installed.
  */
 const NPM = ['ci', '--omit=dev', '--ignore-scripts', '--no-audit', '--no-fund', '--prefer-offline'];
-const BUNDLER = 'node_modules/rolldown';
 
 const run = promisify(execFile);
 
@@ -34,9 +33,16 @@ export async function installRelease(commit: string, owner: TestContext): Promis
   const timeout = COMMAND_MS_MAX;
   await run('git', ['archive', '--output', archive, commit], { cwd: ROOT, timeout });
   await run('tar', ['-xf', archive, '-C', release], { timeout });
-  await run('npm', NPM, { cwd: release, timeout });
+  // The release uses the bundler of this checkout, and also its dependencies if they are the same.
+  await symlink(join(ROOT, 'node_modules'), join(directory, 'node_modules'));
+  if (!isDeepStrictEqual(await readDependencies(release), await readDependencies(ROOT))) {
+    await run('npm', NPM, { cwd: release, timeout });
+  }
   // From source, each node would take longer to start than the build takes.
-  await symlink(join(ROOT, BUNDLER), join(release, BUNDLER));
   await run(process.execPath, ['scripts/build.js', 'dist/program'], { cwd: release, timeout });
   return join(release, 'dist/program/kvorum.js');
+}
+
+async function readDependencies(root: string): Promise<unknown> {
+  return JSON.parse(await readFile(join(root, 'src/package.json'), 'utf8')).dependencies;
 }

@@ -9,7 +9,6 @@ import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 
 const LISTEN_CHANNEL = 'tracing:net.server.listen:asyncStart';
 const FLAGS = [
-  '--invocation-count-for-maglev-osr=500',
   '--invocation-count-for-osr=15000',
   '--invocation-count-for-maglev=4000',
   '--invocation-count-for-turbofan=100000',
