@@ -138,6 +138,8 @@ export function isInstrumented(file) {
 }
 
 function mayShareProcess(file) {
+  // A promise hook disables optimizations of V8 for the rest of the process.
+  if (read(file).includes('promiseHooks')) return false;
   if (ISOLATED.test(file) || isInstrumented(file) || PROCESS_WIDE.test(read(file))) return false;
   return suiteOf(file) === 'quick' || (suiteOf(file) === 'long' && kindOf(file) === 'simulated');
 }

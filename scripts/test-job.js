@@ -47,7 +47,7 @@ export function runJob(files, { inBackground = false, shape } = {}) {
     // The clients in test/ are as short-lived as simulations, and share their compile cache.
     const isClient = files[0].startsWith('test/') && !files[0].endsWith('.release.test.ts');
     const args = [
-      ...((isSimulated || isClient) && isPlain ? SIMULATION_FLAGS : []),
+      ...(isSimulated || isClient ? SIMULATION_FLAGS : []),
       `--import=${urlOf('test/support/test-process.ts')}`,
       ...['--test-reporter=spec', '--test-reporter-destination=stdout'],
       `--test-reporter=${urlOf('scripts/test-reporter.js')}`,
