@@ -7,6 +7,7 @@ import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { SHORT_COMMANDS } from '../../bench/workloads/short-commands.ts';
+import { CACHE } from '../../scripts/program.js';
 import { PROGRAM } from '../support/cluster-fixture.ts';
 import { requires } from '../support/tools.ts';
 
@@ -15,7 +16,8 @@ const TINY = '--keys 500 --warm-seconds 0.1 --seconds 0.1 --rounds 1 --systems 1
 
 async function runBenchmark(name: string, ...options: readonly string[]): Promise<string> {
   const args = [MAIN, name, '--program', PROGRAM, ...TINY, ...options];
-  const { stdout } = await promisify(execFile)(process.execPath, args);
+  const env = { ...process.env, NODE_COMPILE_CACHE: CACHE };
+  const { stdout } = await promisify(execFile)(process.execPath, args, { env });
   doesNotMatch(stdout, /incorrect replies/);
   return stdout;
 }

@@ -19,4 +19,4 @@ function setFlags() {
   for (const flag of FLAGS) process.getBuiltinModule('node:v8').setFlagsFromString(flag);
 }
 
-if (process.argv[2] === 'start') subscribe(LISTEN_CHANNEL, setFlags);
+if (['start', 'dev-node'].includes(process.argv[2])) subscribe(LISTEN_CHANNEL, setFlags);

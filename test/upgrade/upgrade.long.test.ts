@@ -28,7 +28,8 @@ const ALL = [0, 1, 2];
 test('a cluster on the previous release is upgraded node by node', PREREQUISITES, async (t) => {
   const program = await installRelease(PREVIOUS_RELEASE, t);
   const programs = join(installLibraries(t), 'jobs');
-  const flags = ['--anti-entropy', '1s'];
+  // Frequent comparisons rebuild a lost disk sooner. Each step also runs a repair.
+  const flags = isThorough ? ['--anti-entropy', '1s'] : [];
   const configuration = CLIENT_KEYSPACES + MIXED_KEYSPACES;
   const cluster = await startCluster({ nodes: 3, owner: t, program, flags, configuration });
   await waitForLeaders(cluster);

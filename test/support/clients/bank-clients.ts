@@ -63,7 +63,7 @@ export class BankClients {
 
   async stop(): Promise<void> {
     this.#isOpen = false;
-    await this.#running;
+    await this.#pace.hurryUntil(this.#running);
   }
 
   /** Checks the sum and the history. Call it after stop(), when the cluster is healthy. */

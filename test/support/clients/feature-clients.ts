@@ -78,7 +78,7 @@ export class FeatureClients {
 
   async stop(): Promise<void> {
     this.#isStopping = true;
-    await this.#running;
+    await this.#pace.hurryUntil(this.#running);
   }
 
   /** Reads the last stored value of every key through one node, and returns the mismatches. */

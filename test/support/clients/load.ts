@@ -77,7 +77,7 @@ export class Load {
    */
   async stop(): Promise<void> {
     this.#isStopping = true;
-    await this.#running;
+    await this.#options.ledger.pace.hurryUntil(this.#running);
   }
 
   /** Returns the errors of requests that were sent to these nodes. */

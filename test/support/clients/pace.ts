@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isThorough } from '../inputs/test-repeats.ts';
 
 /** The pauses are random, so that the requests of several clients are spread over time. */
-const PAUSE_MS_MAX = 400;
+const PAUSE_MS_MAX = 1_000;
 /** Tests inject a fault right after they have waited for progress. It must meet the full load. */
 const LINGER_MS = 200;
 
