@@ -9,7 +9,7 @@ import { randomInt } from 'node:crypto';
 import { messageOf } from '../../../src/base/errors.ts';
 import { ReplyError, type RespValue } from '../../../src/client/reply-parser.ts';
 import type { RespConnection } from '../../../src/client/resp-connection.ts';
-import type { RunningCluster, RunningNode } from '../cluster-fixture.ts';
+import type { ReachableCluster } from '../test-cluster.ts';
 import type { Attempt, Ledger, WriteOutcome } from './ledger.ts';
 
 export interface RequestFailure {
@@ -21,7 +21,7 @@ export interface RequestFailure {
 }
 
 export interface LoadOptions {
-  readonly cluster: RunningCluster;
+  readonly cluster: ReachableCluster;
   readonly ledger: Ledger;
   /** For each writer, the nodes that it uses in turn. */
   readonly writers: readonly (readonly number[])[];
@@ -152,9 +152,8 @@ export class Load {
   }
 
   async #connect(node: number): Promise<RespConnection | undefined> {
-    const { nodes } = this.#options.cluster;
     try {
-      return await (nodes[node] as RunningNode).connect(LONG_TIMEOUT);
+      return await this.#options.cluster.connect(node, LONG_TIMEOUT);
     } catch (error) {
       this.complaints.push({ node, command: 'CONNECT', text: messageOf(error) });
       return undefined;
@@ -166,7 +165,7 @@ export class Load {
  * Reads all keys of the ledger through one node, and returns a description of each invalid result.
  */
 export async function findWrongReads(
-  cluster: RunningCluster,
+  cluster: ReachableCluster,
   node: number,
   ledger: Ledger,
 ): Promise<string[]> {

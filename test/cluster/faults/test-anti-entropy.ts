@@ -3,21 +3,27 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { rm } from 'node:fs/promises';
-import { test } from 'node:test';
+import type { TestContext } from 'node:test';
 import { parseRead } from '../../../src/client/kv-reply.ts';
+import type { ClusterNode } from '../../../src/testing/start-cluster.ts';
 import { LONG_TIMEOUT } from '../../support/clients/load.ts';
-import { type RunningNode, runKvorum, startCluster } from '../../support/cluster-fixture.ts';
+import { runKvorum } from '../../support/cluster-fixture.ts';
 import { metricsOf } from '../../support/node-metrics.ts';
+import type { TestCluster } from '../../support/test-cluster.ts';
 import { until } from '../../support/until.ts';
 
 const KEYS = 1_000;
 const VICTIM = 2;
 
-test('replicas are repaired on request, and a wiped disk automatically', async (t) => {
-  const flags = ['--anti-entropy', '300ms'];
-  const cluster = await startCluster({ nodes: 3, owner: t, flags });
-  const [first] = cluster.nodes as [RunningNode];
-  const victim = cluster.nodes[VICTIM] as RunningNode;
+/** Leaves only n3 running. */
+export async function testAntiEntropy(t: TestContext, cluster: TestCluster): Promise<void> {
+  const [first] = cluster.nodes;
+  const victim = cluster.nodes[VICTIM] as ClusterNode;
+  for (const node of cluster.nodes) {
+    await until(`${node.name} has no slot to rebuild`, async () => {
+      return (await metricsOf(node))('kvorum_refilling_slots') === 0;
+    });
+  }
   const redis = await cluster.connect(0, LONG_TIMEOUT);
   t.after(() => redis.close());
   const written = Array.from({ length: KEYS }, (_, i) => redis.send('SET', `key-${i}`, `${i}`));
@@ -30,9 +36,14 @@ test('replicas are repaired on request, and a wiped disk automatically', async (
     const { isRunning, slotsDone, slotsTotal, missed } = JSON.parse(whole.stdout);
     deepEqual([whole.code, isRunning, slotsDone, missed], [0, false, slotsTotal, []]);
     equal(slotsTotal, 2 * 2 * 16_384);
-    await until('no slot of the new cluster is waiting to be rebuilt', async () => {
-      return (await metricsOf(first))('kvorum_refilling_slots') === 0;
-    });
+    await until(
+      'anti-entropy has compared n1 with two nodes',
+      async () => {
+        const response = await fetch(`${first.httpUrl}/v1/status`);
+        return Object.keys(((await response.json()) as { sync: object }).sync).length === 2;
+      },
+      { everyMs: 250 },
+    );
     const status = JSON.parse((await runKvorum(['status', '--json', ...url])).stdout);
     deepEqual(Object.keys(status.sync).sort(), ['n2', 'n3']);
     const sync = await fetch(`${first.httpUrl}/v1/keyspaces/default/sync`);
@@ -40,7 +51,7 @@ test('replicas are repaired on request, and a wiped disk automatically', async (
     ok(slots[0]?.fromSlot === 0 && slots.every(({ inSyncMs }) => inSyncMs > 0));
   });
 
-  await cluster.kill(VICTIM);
+  await cluster.kill(victim);
 
   await t.test('repair reports unreachable nodes and rejects bad arguments', async () => {
     const some = ['--slots', '0-99', '--keyspace', 'default'];
@@ -58,14 +69,14 @@ test('replicas are repaired on request, and a wiped disk automatically', async (
 
   await t.test('a node with a wiped disk is rebuilt from its peers', async (t) => {
     await rm(victim.directory, { recursive: true });
-    await cluster.restart(VICTIM);
+    await cluster.restart(victim);
     await until('the victim votes in reads again', async () => {
       return (await metricsOf(victim))('kvorum_refilling_slots') === 0;
     });
     const metrics = await metricsOf(victim);
     ok(metrics('kvorum_antientropy_total{what="slots"}') > 0);
 
-    await Promise.all([cluster.kill(0), cluster.kill(1)]);
+    await Promise.all([cluster.kill('n1'), cluster.kill('n2')]);
     const alone = await cluster.connect(VICTIM, LONG_TIMEOUT);
     t.after(() => alone.close());
     await alone.send('HELLO', '3');
@@ -74,4 +85,4 @@ test('replicas are repaired on request, and a wiped disk automatically', async (
       equal(value?.toString(), i % 10 === 0 ? undefined : `${i}`, `key-${i}`);
     }
   });
-});
+}
