@@ -184,6 +184,27 @@ test('no command moves a hot value again', async () => {
   }
 });
 
+test('every node reads a hot small hash without the leader, and without moving it', async () => {
+  const s = await sixNodes();
+  for (const name of s.cluster.names) {
+    const value = name.repeat(30);
+    const fields = Array.from({ length: 16 }, (_, i) => [`f${i}`, value]).flat();
+    await s.write(s.rolesOf('hash').third, 'HSET', 'hash', ...fields);
+    deepEqual(await s.send(name, 'HGETALL', 'hash'), fields);
+    await s.heat(name, 'HGETALL', 'hash');
+    const client = s.cluster.connect(name);
+    const readAll = async () => {
+      const replies = client.sendTogether(Array(DEPTH).fill(['HGETALL', 'hash']));
+      deepEqual(await s.world.settle(replies), Array(DEPTH).fill(fields));
+    };
+    // A new connection runs few commands at once, until it knows the size of their replies.
+    await readAll();
+    const traffic = await s.trafficOf(readAll);
+    client.close();
+    assertTraffic(traffic, s.cluster.holders('0/hash').includes(name) ? ['compare-many 1'] : ROUND);
+  }
+});
+
 test('a changed value travels once, in the round that finds it', async () => {
   const s = await sixNodes();
   const { outsider, third } = await s.createHot('changed');
