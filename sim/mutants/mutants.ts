@@ -16,6 +16,7 @@ import { RAFT_MUTANTS } from './log/raft-mutants.ts';
 import { RECORD_MUTANTS } from './log/record-mutants.ts';
 import { REDIS_MUTANTS } from './log/redis-mutants.ts';
 import { REPLICA_READ_MUTANTS } from './log/replica-read-mutants.ts';
+import { STRING_MUTANTS } from './log/string-mutants.ts';
 import type { Mutant } from './mutant.ts';
 import { CAUSALITY_MUTANTS } from './store/causality-mutants.ts';
 import { CONSUMER_MUTANTS } from './store/consumer-mutants.ts';
@@ -57,6 +58,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...MARK_MUTANTS,
   ...MOVE_MUTANTS,
   ...PAGE_MUTANTS,
+  ...STRING_MUTANTS,
   ...SNAPSHOT_MUTANTS,
   ...PARTITION_MUTANTS,
   ...QUEUE_MUTANTS,

@@ -1,11 +1,14 @@
 // The tree oracle. It checks a disk of a cluster at rest:
 //
-//   broken tree     a head refers to a page that the disk does not have, or to wrong counts
+//   broken tree     a head refers to a page that the disk does not have, or to wrong counts or
+//                   revisions
 //   leftover page   the disk has a page that no live head refers to
 
 import { messageOf } from '../../src/base/errors.ts';
 import { isLive } from '../../src/causality/siblings.ts';
 import { decodeEnvelope, NO_PAGES } from '../../src/datatypes/envelope.ts';
+import { isStringHead } from '../../src/datatypes/head.ts';
+import { childrenOf, PagedString, revisionOf } from '../../src/datatypes/strings/paged-string.ts';
 import { bytesOfPage, decodeAnchor } from '../../src/leader/pages/anchor.ts';
 import { ANCHOR } from '../../src/protocol/page-keys.ts';
 import { checkTrees } from '../../test/support/datatypes/test-tree-check.ts';
@@ -27,7 +30,8 @@ export function checkPages(node: string, { objects, pages }: DiskImage, nowMs: n
         return bytes;
       };
       try {
-        checkTrees(head, read);
+        if (isStringHead(head)) checkRevisions(new PagedString(head).root, read);
+        else checkTrees(head, read);
         const key = id === NO_PAGES ? undefined : decodeAnchor(read(ANCHOR)).key.toString('latin1');
         if (key !== undefined && name !== `${keyspace}/${key}`) throw new Error(`anchor of ${key}`);
       } catch (error) {
@@ -39,4 +43,12 @@ export function checkPages(node: string, { objects, pages }: DiskImage, nowMs: n
   if (example !== undefined)
     findings.push(`leftover page: ${unused.size} on ${node}, as ${example}`);
   return findings;
+}
+
+function checkRevisions(node: Buffer, read: (page: number) => Buffer): void {
+  for (const [page, revision] of childrenOf(node)) {
+    const child = read(page);
+    if (revisionOf(child) !== revision) throw new Error(`page ${page} has another revision`);
+    checkRevisions(child, read);
+  }
 }

@@ -12,7 +12,7 @@ export interface SiblingFacts extends Ordered {
   readonly isTombstone: boolean;
   /** The origin of the deleted value, if this is a tombstone that is ordered as a blind write. */
   readonly deleted?: Origin | undefined;
-  /** Set if the value is no string, but the head of a collection. */
+  /** Set if the value is the head of a collection or of a paged string. */
   readonly isCollection?: true | undefined;
 }
 

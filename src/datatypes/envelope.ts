@@ -2,7 +2,8 @@
 //
 //   u8 format (1) │ varint id, or 0 if there are no pages │ head (head.ts)
 //
-// The first byte is neither a digit nor a sign, so the value is never taken for a counter.
+// The first byte is neither a digit nor a sign, so the value is never taken for a counter. A paged
+// string has the same envelope.
 
 import { ByteReader, ByteWriter, badBytes, storeVarint } from '../base/bytes.ts';
 import type { ValueType } from '../base/data-types.ts';
@@ -12,6 +13,7 @@ import {
   expiriesOfHead,
   type FieldExpiries,
   type Head,
+  isStringHead,
   pageBytesOfHead,
   typeOfHead,
 } from './head.ts';
@@ -78,17 +80,24 @@ export function decodeValue(value: Buffer): DecodedValue {
 interface Value {
   readonly value: Buffer;
   readonly isCollection?: true | undefined;
+  readonly excerpt?: { readonly length: number } | undefined;
+}
+
+/** Whether a value is the head of a string that is stored in pages (strings/paged-string.ts). */
+export function isPagedString({ value, isCollection }: Value): boolean {
+  return isCollection === true && isStringHead(value, headOffsetOf(value));
 }
 
 /** Returns the size of a value with its pages. An expired value may have lost its bytes. */
-export function sizeOfValue({ value, isCollection }: Value): number {
-  if (!isCollection || value.length === 0) return value.length;
+export function sizeOfValue({ excerpt, value, isCollection }: Value): number {
+  if (!isCollection || value.length === 0) return (excerpt ?? value).length;
   return value.length + pageBytesOfHead(decodeEnvelope(value).head);
 }
 
 /** Returns the type of a key's value, as TYPE names it. */
 export function typeOfValue(live: Value): ValueType {
-  return live.isCollection ? typeOfHead(decodeEnvelope(live.value).head) : 'string';
+  if (!live.isCollection || isPagedString(live)) return 'string';
+  return typeOfHead(decodeEnvelope(live.value).head);
 }
 
 /** Returns the expiries of a hash that has expiring fields. This decodes nothing else. */

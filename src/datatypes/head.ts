@@ -8,6 +8,10 @@
 // The type defines the meaning of the metadata and of each tree. Formats 1 and 2 differ only in
 // the hash of names (name-hash.ts). A collection keeps the format with which it was created. A
 // hash has format 3 or 4 instead while it has expiring fields (expiring-fields.ts).
+//
+// Format 5 is the head of a paged string (strings/paged-string.ts), which is no collection:
+//
+//   head      u8 format │ varint length of the string │ root node
 
 import { ByteReader, badBytes, storeVarint } from '../base/bytes.ts';
 import { COLLECTION_TYPES, type CollectionType } from '../base/data-types.ts';
@@ -27,6 +31,7 @@ const FIXED_BYTES = 3;
 const EXPIRIES_BYTES = 3 * TIME_BYTES;
 /** The expiries add this to the format. */
 const WITH_EXPIRIES = 2;
+const STRING_FORMAT = 5;
 
 /** The metadata of every large hash and set (dictionary.ts), for which no view is made. */
 export const IS_HASHED: Buffer = Buffer.from([1]);
@@ -136,13 +141,38 @@ export function typeOfHead(bytes: Buffer, from = 0): CollectionType {
   return type;
 }
 
+export interface StringHead {
+  readonly length: number;
+  readonly root: Buffer;
+}
+
+export function isStringHead(bytes: Buffer, from = 0): boolean {
+  return bytes[from] === STRING_FORMAT;
+}
+
+export function encodeStringHead({ length, root }: StringHead): Buffer {
+  const head = Buffer.allocUnsafe(1 + varintBytes(length) + root.length);
+  head[0] = STRING_FORMAT;
+  storeBytes(head, storeVarint(head, 1, length), root);
+  return head;
+}
+
+export function decodeStringHead(head: Buffer): StringHead {
+  if (!isStringHead(head)) throw badBytes(`a string has the unknown format ${head[0]}`);
+  const reader = new ByteReader(head, 1);
+  const length = reader.varint();
+  return { length, root: reader.raw(reader.left) };
+}
+
 /** Returns the pages that a head refers to directly. */
 export function pagesOfHead(head: Buffer): PageNumber[] {
+  if (isStringHead(head)) return pagesOfPage(decodeStringHead(head).root);
   return decodeHead(head).roots.flatMap(({ node }) => pagesOfPage(node));
 }
 
 /** Estimates the size of a collection's pages from its head. It is 0 if there are no pages. */
 export function pageBytesOfHead(head: Buffer): number {
+  if (isStringHead(head)) return decodeStringHead(head).length;
   let total = 0;
   for (const { node, bytes } of decodeHead(head).roots) if (!isLeaf(node)) total += bytes;
   return total;

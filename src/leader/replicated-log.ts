@@ -348,8 +348,8 @@ export class ReplicatedLog implements LeaderPath {
 
   /** Reads a key on its leader. Rejects with errors in the request. */
   async get(request: GetRequest, { slot }: Pick<SlotAt, 'slot'>): Promise<GetOutcome> {
-    const { keyspace, key, home } = request;
-    const command = { kind: 'get', slot, key } as const;
+    const { keyspace, key, home, ranges } = request;
+    const command = { kind: 'get', slot, key, ranges } as const;
     const result = await this.#run(command, request);
     if (result.kind === 'found' || result.kind === 'missing') return result;
     const failure = this.failureOf({ command, keyspace, home }, result);

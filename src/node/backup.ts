@@ -51,7 +51,8 @@ export class Backup {
     );
     const batches = new RestoreBatches(context, sendRequest);
     const { view } = context;
-    this.#restorer = new Restorer(view, this.#copies, createClusterWrites(batches, writers));
+    const writes = createClusterWrites(batches, writers, context.peers);
+    this.#restorer = new Restorer(view, this.#copies, writes);
     this.#dryRunRestorer = new Restorer(view, this.#copies, createDryRunWrites(view, this.#copies));
   }
 

@@ -14,6 +14,7 @@ import {
 } from '../causality/siblings.ts';
 import type { SiblingFacts } from '../causality/stored-object.ts';
 import { covers, EMPTY_VECTOR } from '../causality/version-vector.ts';
+import { isPagedString } from '../datatypes/envelope.ts';
 import type { LogContext } from '../leader/log/log-context.ts';
 import { findIntentOfKey } from '../leader/log/open-transactions.ts';
 import type { KeyAt, MemberIndex } from '../protocol/addressing.ts';
@@ -116,7 +117,7 @@ async function fetchEnvelope(
         : await callPeer(peers, member, { ...at, kind: 'read-object' }, requestMs);
     if (response.kind !== 'object') return undefined;
     const [newest] = liveSiblings(replica.objectOf(at, response.object), view.wallMs());
-    return newest?.isCollection ? newest.value : undefined;
+    return newest?.isCollection && !isPagedString(newest) ? newest.value : undefined;
   } catch (error) {
     if (!(error instanceof KvorumError)) throw error;
     return undefined;

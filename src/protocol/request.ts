@@ -9,6 +9,7 @@ import type { Dot } from '../causality/dot.ts';
 import type { HybridTime } from '../causality/hybrid-clock.ts';
 import type { VersionVector } from '../causality/version-vector.ts';
 import type { Edit } from '../datatypes/strings/edit.ts';
+import type { ByteRange, Excerpt } from '../datatypes/strings/excerpt.ts';
 import type { ConsistencyLevel } from './consistency-level.ts';
 import type { FastPathCounters } from './fast-path-counters.ts';
 import type { Durability } from './keyspace.ts';
@@ -37,6 +38,8 @@ export interface GetRequest {
    * gives read-your-writes and monotonic reads.
    */
   readonly after?: VersionVector;
+  /** The bytes that the reader needs, by default all. A large string may come as an excerpt. */
+  readonly ranges?: readonly ByteRange[] | undefined;
   /** If set, the leader executes the read, after the earlier commands of the stream. */
   readonly stream?: CommandStream | undefined;
 }
@@ -89,8 +92,13 @@ export interface LiveValue {
   /** The dot of the write that created the value. */
   readonly dot: Dot;
   readonly time: HybridTime;
-  /** Set if the value is no string, but the envelope of a collection (datatypes/envelope.ts). */
+  /**
+   * Set if the value is an envelope (datatypes/envelope.ts): that of a collection, or that of a
+   * paged string, which no GetRequest returns.
+   */
   readonly isCollection?: true | undefined;
+  /** Set if `value` has only the ranges that a read has requested, or that an edit has read. */
+  readonly excerpt?: Excerpt | undefined;
 }
 
 /** A change of one key. The coordinator checks its condition after a quorum read. */
@@ -292,6 +300,8 @@ export interface PreparedReplies {
    * The client then sends a GetRequest when it has room. Without this method, the store does.
    */
   takeBack?(response: number): void;
+  /** Returns the ranges with which the store runs a read that has left its batch. */
+  rangesOf?(response: number): GetRequest['ranges'];
   /** Confirms that the speculative result is correct. Never called from within get() or put(). */
   confirm(response: number): void;
   /**
@@ -413,6 +423,8 @@ export interface KeyList {
    * the call of onOutcome().
    */
   readonly needsVersions: boolean;
+  /** The ranges of all reads. */
+  readonly ranges?: GetRequest['ranges'];
   /** Whether the keys have been admitted together, so that batches take them at any load. */
   readonly isAdmitted?: boolean;
   keyAt(index: number): Buffer;

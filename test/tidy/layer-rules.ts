@@ -45,6 +45,7 @@ const BELOW_COMMANDS = [
   'src/lua/lua.ts',
   'src/rdb/',
   'src/ring/slot.ts',
+  'src/protocol/string-values.ts',
   // These files describe keyspaces, the requests on keys, and the leader's view of the keys.
   ...['execution', 'keyspace', 'payload', 'request', 'size-limit', 'messages/usage-messages'].map(
     (name) => `src/protocol/${name}.ts`,

@@ -4,7 +4,7 @@
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtemp, rm } from 'node:fs/promises';
+import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
@@ -234,6 +234,52 @@ test('the data of 0a0594dd, with expiring fields and a stream with a producer', 
   await t.test('its backup restores every key into the emptied cluster', async () => {
     await restoreIntoEmptied(release);
     await expectAll();
+  });
+});
+
+test('the data of 2855d45d, whose large strings get pages when they are edited', async (t) => {
+  const { connections, directory, httpUrls } = await openRelease(t, '2855d45d');
+  const [first, second] = connections as [RespConnection, RespConnection];
+  const url = httpUrls[0] as string;
+  const log = `${'line;'.repeat(20_000)}old;new;`;
+  const run = async (...words: string[]) => {
+    const { code, stderr, stdout } = await runKvorum([...words, '--url', url]);
+    equal(code, 0, stderr);
+    return stdout;
+  };
+  const reads: Reads = [
+    ['GET log', [log]],
+    ['EXPIRETIME log', [EXPIRES_AT]],
+    ['BITCOUNT bitmap', [3]],
+    ['BITFIELD_RO bitmap GET u1 7 GET u1 1000000 GET u1 2399999', [1, 1, 1]],
+  ];
+  equal(await first.send('APPEND', 'log', 'new;'), log.length);
+  equal(await first.send('SETBIT', 'bitmap', 1_000_000, 1), 0);
+  await expectReads(second, reads);
+
+  await t.test('HTTP, the change feed and an export have the whole string', async () => {
+    const keyspace = `${url}/v1/keyspaces/default`;
+    ok((await (await fetch(`${keyspace}/keys/log`)).text()).includes(log));
+    const headers = { 'Content-Type': 'application/json' };
+    let feed = '';
+    for (let page = { cursor: undefined, caughtUp: false }; page.caughtUp === false; ) {
+      const body = JSON.stringify({ consumer: 'test', cursor: page.cursor });
+      feed += await (await fetch(`${keyspace}/changes`, { method: 'POST', headers, body })).text();
+      page = JSON.parse(feed.trimEnd().split('\n').at(-1) as string);
+    }
+    ok(feed.includes(log), feed.slice(0, 300));
+    const file = join(directory, 'export.jsonl');
+    await run('export', file);
+    ok((await readFile(file, 'utf8')).includes(log));
+    await run('explain', 'log');
+  });
+
+  await t.test('a backup restores the strings, which can be edited again', async () => {
+    await run('backup', join(directory, 'backup'));
+    await restoreIntoEmptied({ connections, directory, httpUrls });
+    await expectReads(second, reads);
+    equal(await first.send('SETBIT', 'bitmap', 7, 0), 1);
+    equal(await second.send('BITCOUNT', 'bitmap'), 2);
   });
 });
 

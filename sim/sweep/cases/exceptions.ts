@@ -9,16 +9,8 @@ const STRING = 'SET @k $bytes';
 const HASH = 'HSET @k {%# v}';
 
 export const EXCEPTIONS: readonly SweepCase[] = [
-  // A string and its expiry are one object, which is read and written whole.
-  ...linear(
-    'bytes',
-    `${STRING} | APPEND @k v; GETRANGE @k -2 -1 => xv`,
-    `${STRING} | SETRANGE @k 1 v => $n`,
-    `${STRING} | SETBIT @k 1 0 => 1`,
-    `${STRING} | BITFIELD @k INCRBY u8 0 1 => 121`,
-    `${STRING} | EXPIRE @k 9000 => 1`,
-    `${STRING} | RENAME @k @to => OK`,
-  ),
+  // A string that has never been edited is one object with its expiry, so that GET stays cheap.
+  ...linear('bytes', `${STRING} | EXPIRE @k 9000 => 1`, `${STRING} | RENAME @k @to => OK`),
   // The pages of a collection are stored in its slot and keyspace, which other nodes may own.
   ...linear(
     'elements',

@@ -3,6 +3,8 @@
 import { constant, linear, type SweepCase, upTo } from '../sweep-case.ts';
 
 const STRING = 'SET @k $bytes';
+/** The first edit moves a string into pages, which costs about as much as its SET. */
+const EDITED = `${STRING}; SETRANGE @k 0 x`;
 const STRINGS = 'MSET {@k# %#}';
 
 export const STRING_CASES: readonly SweepCase[] = [
@@ -17,6 +19,7 @@ export const STRING_CASES: readonly SweepCase[] = [
     'SETRANGE @k 0 $bytes => $n',
     'KV.PUT @k $bytes => applied 1',
     `${STRING} | GET @k => $bytes`,
+    `${EDITED}; GET @k => $bytes`,
     `${STRING} | KV.GET @k => $bytes`,
     `${STRING} | KV.EXPLAIN @k => …`,
     `${STRING} | GETSET @k v => $bytes`,
@@ -44,6 +47,14 @@ export const STRING_CASES: readonly SweepCase[] = [
     `${STRING} | GETRANGE @k 0 1 => xx`,
     `${STRING} | GETBIT @k 1 => 1`,
     `${STRING} | BITFIELD_RO @k GET u8 0 => 120`,
+    `${EDITED} | APPEND @k v; GETRANGE @k -2 -1 => xv`,
+    `${EDITED} | SETRANGE @k 1 v; STRLEN @k => $n`,
+    `${EDITED} | SETBIT @k 1 0; GETBIT @k 1 => 1 0`,
+    `${EDITED} | BITFIELD @k INCRBY u8 0 1 => 121`,
+    `${EDITED} | BITCOUNT @k 0 1; BITPOS @k 1 0 1 => 8 1`,
+    `${EDITED} | EXPIRE @k 9000 => 1`,
+    'SETRANGE $tag@k $n x | RENAME $tag@k $tag@to => OK',
+    'SETRANGE @k $n x => …',
   ),
   ...linear(
     'keys',

@@ -19,6 +19,7 @@ import {
   decodeValue,
   encodeEnvelope,
   encodeValue,
+  isPagedString,
   NO_PAGES,
 } from '../../datatypes/envelope.ts';
 import { pagesOfHead } from '../../datatypes/head.ts';
@@ -27,6 +28,7 @@ import { stableBytes } from '../../datatypes/tree/dirty-nodes.ts';
 import { pagesOfPage } from '../../datatypes/tree/node.ts';
 import type { Execution, StoredPages } from '../../protocol/execution.ts';
 import type { Change, LiveValue, PutExpiry } from '../../protocol/request.ts';
+import { readString, readStrings } from '../../protocol/string-values.ts';
 import { type Call, protocolOf, type Transaction } from '../call.ts';
 import type { Handler } from '../command.ts';
 import type { EventName } from '../keyspace-events.ts';
@@ -192,14 +194,14 @@ export class CollectionKeys {
     return asString(this.updateAny(key));
   }
 
-  /** Returns the key's value as it was last saved, with its expiry. */
+  /** Returns the key's value as it was last saved, with its expiry. A paged string is its head. */
   peek(key: Buffer): LiveValue | undefined {
     return this.#transaction.keys.view().peek(key);
   }
 
   /** Like peek(), but ends the command if the value is no string, or could not be merged. */
   peekString(key: Buffer): LiveValue | undefined {
-    const outcome = this.#execution.get(key);
+    const outcome = readStrings(this.#execution.get(key), { key }, this.#execution);
     const refusal = readErrorReply(outcome);
     return refusal === undefined ? newestOf(outcome) : throwReply(refusal);
   }
@@ -331,6 +333,7 @@ export class CollectionKeys {
 
   #open(key: Buffer, live: LiveValue | undefined): Collection | Buffer | undefined {
     if (live?.isCollection !== true) return live?.value;
+    if (isPagedString(live)) return readString(live, { key }, this.#execution).value;
     const { value } = live;
     const execution = this.#transaction.keys.view();
     let decoded = execution.heads.get(value);

@@ -3,6 +3,7 @@
 
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { type Edit, evaluateEdit, validateEdit } from '../../datatypes/strings/edit.ts';
+import { type ByteRange, NO_RANGES } from '../../datatypes/strings/excerpt.ts';
 import type {
   Change,
   GetOutcome,
@@ -26,6 +27,8 @@ import type { Reply } from '../replies/reply.ts';
 type ReadOptions = Omit<GetRequest, 'keyspace' | 'key'>;
 type WriteOptions = Omit<WriteRequest, 'keyspace' | 'key' | 'change'>;
 
+/** The options of a read that needs no bytes of a string. */
+export const WITHOUT_BYTES: ReadOptions = { ranges: NO_RANGES };
 const ANY_PREVIOUS = { returnPrevious: true, replacesAnyType: true } as const;
 
 export class KeyAccess {
@@ -61,6 +64,16 @@ export class KeyAccess {
     const outcome = call.keys.get(options ? { keyspace, key, ...options } : { keyspace, key });
     if (outcome instanceof Promise) return this.#awaitRead(key, outcome, toResult);
     return toResult(this.recordRead(key, outcome));
+  }
+
+  /** Reads ranges of a string. `toReply` gets undefined if the key does not exist. */
+  readRanges(
+    key: Buffer,
+    ranges: readonly ByteRange[],
+    toReply: (found: LiveValue | undefined) => Reply,
+  ): MaybePromise<Reply> {
+    const toResult = (outcome: GetOutcome) => readErrorReply(outcome) ?? toReply(newestOf(outcome));
+    return this.readThen(key, toResult, { ranges });
   }
 
   /** A closure in readThen() itself would cost an allocation even if nothing has to wait. */

@@ -23,6 +23,7 @@ const RETRY_MS = 10;
 /** What a command does with its keys. */
 export interface KeyTask {
   readonly count: number;
+  readonly ranges?: KeyList['ranges'];
   keyAt(index: number): Buffer;
   /** Returns the change to write. Without this method, the keys are read. */
   changeAt?(index: number): Change;
@@ -59,6 +60,10 @@ export class KeyLoop implements KeyList {
     // The event for a new key needs the previous value, which a batched write does not return.
     const needsPrevious = task.changeAt !== undefined && call.effects.events.wants('new');
     this.#batched = needsPrevious ? undefined : call.keys.batch?.(call.keyspace, this);
+  }
+
+  get ranges(): KeyList['ranges'] {
+    return this.#task.ranges;
   }
 
   get needsVersions(): boolean {
@@ -113,9 +118,11 @@ export class KeyLoop implements KeyList {
 
   #startUnbatched(index: number, change: Change | undefined): void {
     const key = this.keyAt(index);
+    const options = this.ranges && { ranges: this.ranges };
     let outcome: MaybePromise<KeyOutcome>;
     try {
-      outcome = change === undefined ? this.#access.read(key) : this.#access.write(key, change);
+      outcome =
+        change === undefined ? this.#access.read(key, options) : this.#access.write(key, change);
     } catch (error) {
       outcome = { kind: 'failed', error };
     }

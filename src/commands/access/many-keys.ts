@@ -3,6 +3,7 @@
 
 import { KvorumError } from '../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
+import { NO_RANGES } from '../../datatypes/strings/excerpt.ts';
 import type { Change, GetOutcome, KeyOutcome, WriteOutcome } from '../../protocol/request.ts';
 import type { Call } from '../call.ts';
 import { keyHash } from '../command-keys.ts';
@@ -67,13 +68,23 @@ export class ManyKeys {
     return thenOrNow(written, () => summary);
   }
 
+  /** Like read(), for a caller that needs no bytes of a string. */
+  inspect(
+    keys: readonly Buffer[],
+    onOutcome: (outcome: GetOutcome, key: Buffer) => boolean,
+  ): MaybePromise<void> {
+    return this.read(keys, onOutcome, NO_RANGES);
+  }
+
   /** Reads the keys until `onOutcome` returns false. Throws or rejects if a read does. */
   read(
     keys: readonly Buffer[],
     onOutcome: (outcome: GetOutcome, key: Buffer) => boolean,
+    ranges?: KeyTask['ranges'],
   ): MaybePromise<void> {
     let isWanted = true;
     return this.#run({
+      ranges,
       count: keys.length,
       keyAt: (index) => keys[index] as Buffer,
       isWanted: () => isWanted,

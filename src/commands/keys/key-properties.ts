@@ -3,13 +3,13 @@
 
 import { typeOfValue } from '../../datatypes/envelope.ts';
 import type { GetOutcome, LiveValue } from '../../protocol/request.ts';
-import { KeyAccess, readErrorReply } from '../access/key-access.ts';
+import { KeyAccess, readErrorReply, WITHOUT_BYTES } from '../access/key-access.ts';
 import type { Call } from '../call.ts';
 import { readFailedReply } from '../replies/error-replies.ts';
 import { type Reply, simple } from '../replies/reply.ts';
 
 /** What a property may depend on. The bytes of a string need not have been read. */
-interface FoundValue extends Pick<LiveValue, 'expiresAt' | 'isCollection'> {
+interface FoundValue extends Pick<LiveValue, 'excerpt' | 'expiresAt' | 'isCollection'> {
   readonly value: { readonly length: number };
 }
 
@@ -46,7 +46,7 @@ export const KEY_PROPERTIES = {
     missing: simple('none'),
     of: (found) => (found.isCollection ? simple(typeOfValue(found as LiveValue)) : STRING_TYPE),
   },
-  strlen: { missing: 0, needsString: true, of: ({ value }) => value.length },
+  strlen: { missing: 0, needsString: true, of: ({ excerpt, value }) => (excerpt ?? value).length },
   ttl: expiryProperty(1000, 'now'),
   pttl: expiryProperty(1, 'now'),
   expiretime: expiryProperty(1000, 'epoch'),
@@ -69,7 +69,6 @@ export function propertyReply(
 
 /** Runs a command that returns a property of the key in its first argument. */
 export function readProperty(call: Call, name: PropertyName) {
-  return new KeyAccess(call).readThen(call.args[1] as Buffer, (outcome) => {
-    return propertyReply(KEY_PROPERTIES[name], outcome, call.keys);
-  });
+  const toReply = (outcome: GetOutcome) => propertyReply(KEY_PROPERTIES[name], outcome, call.keys);
+  return new KeyAccess(call).readThen(call.args[1] as Buffer, toReply, WITHOUT_BYTES);
 }

@@ -96,7 +96,7 @@ export function countExisting(call: Call): MaybePromise<Reply> {
   if (call.args.length === 2) return readProperty(call, 'exists');
   let count = 0;
   let refusal: Reply | undefined;
-  const read = new ManyKeys(call).read(call.args.slice(1), (outcome) => {
+  const read = new ManyKeys(call).inspect(call.args.slice(1), (outcome) => {
     if (outcome.kind === 'found') count++;
     else if (outcome.kind === 'no-answer') refusal ??= readFailedReply(outcome);
     return refusal === undefined;

@@ -7,7 +7,7 @@ import { decodeHead } from '../../datatypes/head.ts';
 import type { KeyAccesses } from '../../protocol/messages/usage-messages.ts';
 import type { LiveValue } from '../../protocol/request.ts';
 import type { EvictionPolicy } from '../../protocol/size-limit.ts';
-import { KeyAccess } from '../access/key-access.ts';
+import { KeyAccess, WITHOUT_BYTES } from '../access/key-access.ts';
 import { type Call, declineUnlessMayWait } from '../call.ts';
 import { commandGroup, type Row } from '../command.ts';
 import { oneKey } from '../key-specs.ts';
@@ -48,7 +48,7 @@ const objectRow = (
     const { keyspace } = call;
     const { limits } = call.environment.node;
     const key = call.args[2] as Buffer;
-    const read = await new KeyAccess(call).read(key);
+    const read = await new KeyAccess(call).read(key, WITHOUT_BYTES);
     if (read.kind === 'missing') return null;
     if (read.kind !== 'found') return readFailedReply(read);
     const live = read.values[0] as LiveValue;
@@ -67,11 +67,12 @@ const objectRow = (
   },
 });
 
-export function encodingOf({ value, isCollection }: LiveValue): string {
+export function encodingOf({ excerpt, value, isCollection }: LiveValue): string {
   if (isCollection) {
     const { encoding, expiries } = decodeHead(decodeEnvelope(value).head);
     return expiries && encoding === 'listpack' ? 'listpackex' : encoding;
   }
+  if (excerpt !== undefined) return 'raw';
   // Redis stores a value as a number if it is a canonical integer.
   if (integer64(value) !== undefined) return 'int';
   return value.length <= EMBEDDED_BYTES_MAX ? 'embstr' : 'raw';
@@ -141,7 +142,7 @@ export const MEMORY_USAGE: Row = {
       if (!isSamples || samples === undefined || samples < 0n) return SYNTAX_ERROR;
       if (call.args.length > 5) return SYNTAX_ERROR;
     }
-    const read = await new KeyAccess(call, 'none').read(key);
+    const read = await new KeyAccess(call, 'none').read(key, WITHOUT_BYTES);
     if (read.kind === 'missing') return null;
     if (read.kind !== 'found') return readFailedReply(read);
     const values = read.values.reduce((sum, live) => sum + sizeOfValue(live), 0);

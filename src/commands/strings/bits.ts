@@ -3,6 +3,7 @@
 import { hasCode } from '../../base/errors.ts';
 import { integer64 } from '../../base/integer64.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
+import { listFieldRanges } from '../../datatypes/strings/bit-fields.ts';
 import {
   BIT_OPERATORS,
   BitOperation,
@@ -11,7 +12,8 @@ import {
   singlesOutFirst,
 } from '../../datatypes/strings/bits.ts';
 import { evaluateEdit, validateEdit } from '../../datatypes/strings/edit.ts';
-import type { Change, GetOutcome } from '../../protocol/request.ts';
+import { type StringBytes, viewString } from '../../datatypes/strings/excerpt.ts';
+import type { Change } from '../../protocol/request.ts';
 import { KeyAccess } from '../access/key-access.ts';
 import { ManyKeys } from '../access/many-keys.ts';
 import { stringOf } from '../access/outcome-replies.ts';
@@ -27,7 +29,7 @@ import {
   writeFailedReply,
 } from '../replies/error-replies.ts';
 import { error, type Reply } from '../replies/reply.ts';
-import { isReversed, rangeOf } from './ranges.ts';
+import { isReversed, rangeOf, toByteRange } from './ranges.ts';
 
 const FIELD_NOTES = 'The operations decide whether the key is read, written or both';
 const RANGE = '[start [end [BYTE | BIT]]]';
@@ -66,7 +68,10 @@ export const BIT_COMMANDS = commandGroup('bitmap', [
       }
       const position = Number(offset / 8n);
       const bit = Number(offset % 8n);
-      return readBits(call, (value) => (((value[position] ?? 0) << bit) & 0x80) >> 7);
+      const ranges = [{ start: position, end: position }];
+      return new KeyAccess(call).readRanges(call.args[1] as Buffer, ranges, (found) => {
+        return (((viewString(found).at(position) ?? 0) << bit) & 0x80) >> 7;
+      });
     },
   },
   {
@@ -158,27 +163,28 @@ function onlyReads(words: readonly Buffer[]): boolean {
 
 function readFields(call: Call): Reply | Promise<Reply> {
   const edit = { kind: 'edit', name: 'bit-field', words: call.args.slice(2) } as const;
-  return readBits(call, (value) => evaluateEdit(edit, { value, expiresAt: 0 }).answer);
-}
-
-function readBits(call: Call, toReply: (value: Buffer) => Reply): Reply | Promise<Reply> {
-  return new KeyAccess(call).readThen(call.args[1] as Buffer, (outcome) => {
-    const value = stringOf(outcome);
-    return Buffer.isBuffer(value) ? toReply(value) : value;
+  const ranges = listFieldRanges(edit.words);
+  return new KeyAccess(call).readRanges(call.args[1] as Buffer, ranges, (found) => {
+    return evaluateEdit(edit, found).answer;
   });
 }
 
-/** Reads a value for a range command. A missing key yields `absent`. */
+/** Reads the bytes of a range. `toReply` gets undefined if the key does not exist. */
 function readRange(
   call: Call,
-  absent: number,
-  toReply: (value: Buffer) => Reply,
+  { start, end, unit }: RangeArguments,
+  toReply: (value: StringBytes | undefined) => Reply,
 ): Reply | Promise<Reply> {
-  return new KeyAccess(call).readThen(call.args[1] as Buffer, (outcome: GetOutcome) => {
-    const value = stringOf(outcome);
-    if (!Buffer.isBuffer(value)) return value;
-    return outcome.kind === 'missing' ? absent : toReply(value);
+  const range = unit === 'bit' ? toByteRange(start >> 3n, end >> 3n) : toByteRange(start, end);
+  return new KeyAccess(call).readRanges(call.args[1] as Buffer, [range], (found) => {
+    return toReply(found && viewString(found));
   });
+}
+
+/** Returns the bytes that have the bits of a range, and the number of bits before these bytes. */
+function cutRange(value: StringBytes, { from, to }: BitRange) {
+  const first = Math.floor(from / 8);
+  return { bytes: value.subarray(first, Math.floor(to / 8) + 1), skipped: 8 * first };
 }
 
 interface BitRange {
@@ -210,7 +216,7 @@ function parseRange(
 /** Returns the bits that a range selects in a value, or undefined if it selects no bits. */
 function resolveRange(
   { start, end, unit }: RangeArguments,
-  { length }: Buffer,
+  { length }: StringBytes,
 ): BitRange | undefined {
   const range = rangeOf(start, end, unit === 'bit' ? 8 * length : length);
   if (range === undefined || unit === 'bit') return range;
@@ -223,9 +229,12 @@ function countBits(call: Call): Reply | Promise<Reply> {
   if (args.length === 5 && integer64(args[3]) === undefined) return NOT_AN_INTEGER;
   const parsed = parseRange(args, 2);
   if ('refused' in parsed) return parsed.refused;
-  return readRange(call, 0, (value) => {
+  return readRange(call, parsed, (value) => {
+    if (value === undefined) return 0;
     const range = isReversed(parsed.start, parsed.end) ? undefined : resolveRange(parsed, value);
-    return range === undefined ? 0 : countOnesInRange(value, range.from, range.to);
+    if (range === undefined) return 0;
+    const { bytes, skipped } = cutRange(value, range);
+    return countOnesInRange(bytes, range.from - skipped, range.to - skipped);
   });
 }
 
@@ -236,13 +245,16 @@ function findBit(call: Call): Reply | Promise<Reply> {
   if (bit !== 0n && bit !== 1n) return error('ERR The bit argument must be 1 or 0.');
   const parsed = parseRange(args, 3);
   if ('refused' in parsed) return parsed.refused;
-  return readRange(call, bit === 1n ? -1 : 0, (value) => {
+  return readRange(call, parsed, (value) => {
+    if (value === undefined) return bit === 1n ? -1 : 0;
     const range = resolveRange(parsed, value);
     if (range === undefined) return -1;
     const { from, to } = range;
-    const position = firstBit(value, from, to, bit === 1n ? 1 : 0);
+    const { bytes, skipped } = cutRange(value, range);
+    const position = firstBit(bytes, from - skipped, to - skipped, bit === 1n ? 1 : 0);
+    if (position !== undefined) return skipped + position;
     // Unless the client gives an end, the value counts as padded with zeros.
-    return position === undefined ? (bit === 0n && args.length < 5 ? to + 1 : -1) : position;
+    return bit === 0n && args.length < 5 ? to + 1 : -1;
   });
 }
 

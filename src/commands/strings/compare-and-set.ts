@@ -3,6 +3,7 @@
 // compared.
 
 import type { MaybePromise } from '../../base/maybe-promise.ts';
+import { typeOfValue } from '../../datatypes/envelope.ts';
 import {
   BAD_DIGEST,
   COMPARED_BYTES_MAX,
@@ -70,7 +71,8 @@ function deleteConditionally({ args }: Call, keys: CollectionKeys): Reply {
   const [, key, word, operand] = args as readonly [Buffer, Buffer, Buffer, Buffer];
   if (args.length === 2) return deleteIf(keys, key, true);
   if (args.length !== 4) fail("wrong number of arguments for 'delex' command");
-  if (keys.peek(key)?.isCollection) {
+  const live = keys.peek(key);
+  if (live !== undefined && typeOfValue(live) !== 'string') {
     fail('Key should be of string type if conditions are specified');
   }
   const name = optionOf(word);

@@ -58,7 +58,7 @@ function setAllIfAbsent(call: Call): MaybePromise<Reply> {
   if (call.transaction === undefined) return runAtomically(call);
   const keys = args.filter((_, at) => at % 2 === 1);
   let refusal: Reply | undefined;
-  const reading = new ManyKeys(call, 'none').read(keys, (outcome) => {
+  const reading = new ManyKeys(call, 'none').inspect(keys, (outcome) => {
     if (outcome.kind === 'no-answer') refusal = readFailedReply(outcome);
     else if (outcome.kind === 'found') refusal ??= 0;
     return refusal === undefined;

@@ -1,6 +1,8 @@
 // Commands on parts of values: APPEND, GETRANGE, SUBSTR, SETRANGE and LCS.
 
 import { integer64 } from '../../base/integer64.ts';
+import { STRING_BYTES_MAX } from '../../datatypes/strings/edited.ts';
+import { type ByteRange, viewString } from '../../datatypes/strings/excerpt.ts';
 import { holdsCollection, KeyAccess } from '../access/key-access.ts';
 import { stringOf } from '../access/outcome-replies.ts';
 import { type Call, declineUnlessMayWait } from '../call.ts';
@@ -29,12 +31,15 @@ function rangeRow(name: string, summary: string, since: string): Row {
       const start = integer64(args[2]);
       const end = integer64(args[3]);
       if (start === undefined || end === undefined) return NOT_AN_INTEGER;
-      return new KeyAccess(call).readThen(args[1] as Buffer, (outcome) => {
-        const value = stringOf(outcome);
-        if (!Buffer.isBuffer(value)) return value;
-        const range = isReversed(start, end) ? undefined : rangeOf(start, end, value.length);
-        return range === undefined ? EMPTY : value.subarray(range.from, range.to + 1);
-      });
+      return new KeyAccess(call).readRanges(
+        args[1] as Buffer,
+        [toByteRange(start, end)],
+        (found) => {
+          const value = viewString(found);
+          const range = isReversed(start, end) ? undefined : rangeOf(start, end, value.length);
+          return range === undefined ? EMPTY : value.subarray(range.from, range.to + 1);
+        },
+      );
     },
   };
 }
@@ -49,7 +54,7 @@ export const RANGE_COMMANDS = commandGroup('string', [
     syntax: 'key value',
     summary: 'Appends to the value of a key and returns the new length.',
     since: '2.0.0',
-    complexity: 'O(N) for a resulting value of N bytes',
+    complexity: 'O(N) for an argument of N bytes',
     run(call) {
       return new KeyAccess(call).edit(call.args[1] as Buffer, 'append', call.args.slice(2));
     },
@@ -65,7 +70,7 @@ export const RANGE_COMMANDS = commandGroup('string', [
     syntax: 'key offset value',
     summary: 'Overwrites a range of the value, extending it if needed.',
     since: '2.2.0',
-    complexity: 'O(N) for a resulting value of N bytes',
+    complexity: 'O(N) for an argument of N bytes',
     run(call) {
       return new KeyAccess(call).edit(call.args[1] as Buffer, 'set-range', call.args.slice(2));
     },
@@ -120,4 +125,11 @@ export function rangeOf(
   const from = resolve(start);
   const to = resolve(end) >= size ? size - 1n : resolve(end);
   return from > to ? undefined : { from: Number(from), to: Number(to) };
+}
+
+/** Returns the range of a read. An index beyond the longest string is moved to its edge. */
+export function toByteRange(start: bigint, end: bigint): ByteRange {
+  const limit = (index: bigint) =>
+    Math.max(-STRING_BYTES_MAX, Math.min(Number(index), STRING_BYTES_MAX));
+  return { start: limit(start), end: limit(end) };
 }

@@ -1,7 +1,7 @@
 // Detects whether a key has changed between two reads, for WATCH.
 
 import { descends, type VersionVector } from '../../causality/version-vector.ts';
-import { decodeEnvelope, typeOfValue } from '../../datatypes/envelope.ts';
+import { decodeEnvelope, isPagedString, typeOfValue } from '../../datatypes/envelope.ts';
 import { decodeHead } from '../../datatypes/head.ts';
 import { versionOfEntries } from '../../datatypes/streams/streams.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
@@ -26,8 +26,9 @@ const DIGITS_MAX = 40;
  */
 export function versionOf(read: KnownOutcome): string {
   if (read.kind === 'missing') return '';
-  const versions = read.values.map(({ dot, value, expiresAt }) => {
-    const digits = value.length > DIGITS_MAX ? '' : value.toString('latin1');
+  const versions = read.values.map((live) => {
+    const { dot, value, expiresAt } = live;
+    const digits = value.length > DIGITS_MAX || isPagedString(live) ? '' : value.toString('latin1');
     return `${dot.actor}:${dot.counter}:${expiresAt}:${digits}`;
   });
   return versions.join();

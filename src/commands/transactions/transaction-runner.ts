@@ -14,6 +14,7 @@ import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import type { Execution } from '../../protocol/execution.ts';
 import { encodePayload, type Payload } from '../../protocol/payload.ts';
 import type { GetRequest, WriteRequest } from '../../protocol/request.ts';
+import { readStrings } from '../../protocol/string-values.ts';
 import { slotOf } from '../../ring/slot.ts';
 import {
   type Call,
@@ -366,8 +367,8 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
     return this.#execution?.nowMs ?? this.environment.node.wallMs();
   }
 
-  get({ key }: GetRequest) {
-    return this.mayWait ? this.#loadAndGet(key) : this.onLeader().get(key);
+  get(request: GetRequest) {
+    return this.mayWait ? this.#loadAndGet(request) : this.#getLoaded(request);
   }
 
   write(request: WriteRequest) {
@@ -381,8 +382,13 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
     return this.mayWait ? this.#execution?.load(keysOf(command, args)) : undefined;
   }
 
-  #loadAndGet(key: Buffer) {
-    return thenOrNow(this.#load(key), () => this.onLeader().get(key));
+  #loadAndGet(request: GetRequest) {
+    return thenOrNow(this.#load(request.key), () => this.#getLoaded(request));
+  }
+
+  #getLoaded(request: GetRequest) {
+    const execution = this.onLeader();
+    return readStrings(execution.get(request.key), request, execution);
   }
 
   #loadAndWrite(request: WriteRequest) {

@@ -2,15 +2,15 @@
 // string.
 
 import { INT64_MAX, integer64 } from '../../base/integer64.ts';
-import type { EditReply, EditResult, ValueBefore } from './edited.ts';
+import type { EditReply, EditResult, PatchTarget, ValueBefore } from './edited.ts';
 import {
-  EMPTY,
   malformedResult,
   NOT_AN_INTEGER,
   patchedResult,
   replyOnlyResult,
   STRING_BYTES_MAX,
 } from './edited.ts';
+import { type ByteRange, type StringBytes, viewString } from './excerpt.ts';
 
 type Overflow = 'wrap' | 'sat' | 'fail';
 
@@ -53,10 +53,19 @@ export function editBitField(
   return result;
 }
 
+/** Returns the bytes that BITFIELD reads. */
+export function listFieldRanges(words: readonly Buffer[]): ByteRange[] {
+  const operations = parseOperations(words);
+  if (typeof operations === 'string') return [];
+  return operations.map(({ bits, offset }) => {
+    return { start: Math.floor(offset / 8), end: Math.floor((offset + bits - 1) / 8) };
+  });
+}
+
 function applyOperations(words: readonly Buffer[], before: ValueBefore | undefined): EditResult {
   const operations = parseOperations(words);
   if (typeof operations === 'string') return malformedResult(ERRORS[operations]);
-  const old = before?.value ?? EMPTY;
+  const old = viewString(before);
   const value = new ChangedBytes(old);
   const answer = operations.map((operation) => run(operation, value));
   return operations.every(({ kind }) => kind === 'get')
@@ -69,15 +78,15 @@ function applyOperations(words: readonly Buffer[], before: ValueBefore | undefin
  * only once.
  */
 class ChangedBytes {
-  readonly #old: Buffer;
+  readonly #old: StringBytes;
   readonly #changed = new Map<number, number>();
 
-  constructor(old: Buffer) {
+  constructor(old: StringBytes) {
     this.#old = old;
   }
 
   at(index: number): number {
-    return this.#changed.get(index) ?? this.#old[index] ?? 0;
+    return this.#changed.get(index) ?? this.#old.at(index) ?? 0;
   }
 
   set(index: number, byte: number): void {
@@ -91,8 +100,8 @@ class ChangedBytes {
     return ends.reduce((longest, end) => Math.max(longest, end), this.#old.length);
   }
 
-  patch(value: Buffer): void {
-    for (const [index, byte] of this.#changed) value[index] = byte;
+  patch(value: PatchTarget): void {
+    for (const [index, byte] of this.#changed) value.set([byte], index);
   }
 }
 

@@ -7,11 +7,12 @@
 // anyway, to compute the reply.
 
 import { changeExpiry } from '../expiry.ts';
-import { editBitField } from './bit-fields.ts';
+import { editBitField, listFieldRanges } from './bit-fields.ts';
 import { setIf } from './comparisons.ts';
 import { addFloat, addInteger } from './counters.ts';
 import { type EditReply, type EditResult, NOT_A_STRING, type ValueBefore } from './edited.ts';
-import { appendBytes, setBit, setRange } from './ranges.ts';
+import { type ByteRange, NO_RANGES } from './excerpt.ts';
+import { appendBytes, listBitRanges, setBit, setRange } from './ranges.ts';
 
 export interface Edit {
   readonly kind: 'edit';
@@ -42,6 +43,23 @@ const FUNCTIONS = {
 export type EditName = keyof typeof FUNCTIONS;
 
 export const EDIT_NAMES = Object.keys(FUNCTIONS) as readonly EditName[];
+
+/** The edits that patch a string, with the ranges that they read. An excerpt is enough for them. */
+const READ_RANGES = new Map<EditName, (words: readonly Buffer[]) => readonly ByteRange[]>([
+  ['append', () => NO_RANGES],
+  ['set-range', () => NO_RANGES],
+  ['set-bit', listBitRanges],
+  ['bit-field', listFieldRanges],
+]);
+
+export function isPatch({ name }: Edit): boolean {
+  return READ_RANGES.has(name);
+}
+
+/** Returns undefined if the edit needs the whole value. */
+export function listReadRanges({ name, words }: Edit): readonly ByteRange[] | undefined {
+  return READ_RANGES.get(name)?.(words);
+}
 
 export function evaluateEdit({ name, words }: Edit, before: ValueBefore | undefined): EditResult {
   if (!before?.isCollection || name === 'expiry') return FUNCTIONS[name](words, before);

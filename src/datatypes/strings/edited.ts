@@ -1,6 +1,7 @@
 // Helpers that build the results of read-modify-write operations.
 
 import type { Effect } from '../../causality/counter.ts';
+import type { StringBytes, StringValue } from './excerpt.ts';
 
 /** Maximum string length. Redis rejects a longer string (proto-max-bulk-len). */
 export const STRING_BYTES_MAX = 512 * 1024 * 1024;
@@ -36,23 +37,27 @@ export function stringValueResult(text: string, answer: EditReply): EditResult {
 
 /** Returns a result that pads the old value with zeros to `length`, and then patches it. */
 export function patchedResult(
-  old: Buffer,
+  old: StringBytes,
   length: number,
   answer: EditReply,
-  patch: (value: Buffer) => void,
+  patch: (value: PatchTarget) => void,
 ): EditResult {
   const make = () => {
     const value = Buffer.allocUnsafe(length);
-    value.fill(0, old.copy(value));
+    value.fill(0, old.subarray(0, old.length).copy(value));
     patch(value);
     return value;
   };
   return { answer, next: { length, make, patch } };
 }
 
+/** What a patch writes to: a Buffer, or the pages of a string. */
+export interface PatchTarget {
+  set(bytes: ArrayLike<number>, offset: number): void;
+}
+
 /** The previous value, to which a read-modify-write is applied. */
-export interface ValueBefore {
-  readonly value: Buffer;
+export interface ValueBefore extends StringValue {
   /** Expiry time in milliseconds since 1970, or 0 for never. */
   readonly expiresAt: number;
   readonly isCollection?: true | undefined;
@@ -83,7 +88,7 @@ export interface NextValue {
    * Set if most bytes stay. Turns the previous value, padded with zeros to `length`, into the new
    * value in place.
    */
-  readonly patch?: (value: Buffer) => void;
+  readonly patch?: (value: PatchTarget) => void;
   /** The new expiry, as for a put. By default `keep`. */
   readonly expiresAt?: number | 'default' | 'keep';
   /**

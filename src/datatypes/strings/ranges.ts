@@ -11,6 +11,7 @@ import {
   STRING_BYTES_MAX,
   TOO_LONG,
 } from './edited.ts';
+import { type ByteRange, viewString } from './excerpt.ts';
 
 const BAD_OFFSET = malformedResult('ERR offset is out of range');
 const BAD_BIT_OFFSET = malformedResult('ERR bit offset is not an integer or out of range');
@@ -18,10 +19,10 @@ const BAD_BIT = malformedResult('ERR bit is not an integer or out of range');
 
 /** Applies APPEND. The only argument is the bytes to append. */
 export function appendBytes([tail = EMPTY]: readonly Buffer[], before?: ValueBefore): EditResult {
-  const old = before?.value ?? EMPTY;
+  const old = viewString(before);
   const length = old.length + tail.length;
   if (length > STRING_BYTES_MAX) return TOO_LONG;
-  return patchedResult(old, length, length, (value) => tail.copy(value, old.length));
+  return patchedResult(old, length, length, (value) => value.set(tail, old.length));
 }
 
 /** Applies SETRANGE. The arguments are an offset and the bytes to write there. */
@@ -29,12 +30,12 @@ export function setRange([at, bytes = EMPTY]: readonly Buffer[], before?: ValueB
   const offset = integer64(at);
   if (offset === undefined) return malformedResult(NOT_AN_INTEGER);
   if (offset < 0n) return BAD_OFFSET;
-  const old = before?.value ?? EMPTY;
+  const old = viewString(before);
   if (bytes.length === 0) return replyOnlyResult(old.length);
   if (offset + BigInt(bytes.length) > STRING_BYTES_MAX) return TOO_LONG;
   const from = Number(offset);
   const length = Math.max(old.length, from + bytes.length);
-  return patchedResult(old, length, length, (value) => bytes.copy(value, from));
+  return patchedResult(old, length, length, (value) => value.set(bytes, from));
 }
 
 /** Applies SETBIT. The arguments are a bit offset and 0 or 1. */
@@ -43,14 +44,20 @@ export function setBit([at, bit]: readonly Buffer[], before?: ValueBefore): Edit
   if (offset === undefined) return BAD_BIT_OFFSET;
   const wanted = integer64(bit);
   if (wanted !== 0n && wanted !== 1n) return BAD_BIT;
-  const old = before?.value ?? EMPTY;
+  const old = viewString(before);
   const index = Math.floor(offset / 8);
   const mask = 0x80 >> (offset % 8);
-  const answer = ((old[index] ?? 0) & mask) === 0 ? 0 : 1;
+  const byte = old.at(index) ?? 0;
+  const answer = (byte & mask) === 0 ? 0 : 1;
   return patchedResult(old, Math.max(old.length, index + 1), answer, (value) => {
-    const byte = value[index] as number;
-    value[index] = wanted === 1n ? byte | mask : byte & ~mask;
+    value.set([wanted === 1n ? byte | mask : byte & ~mask], index);
   });
+}
+
+/** Returns the byte that SETBIT reads. */
+export function listBitRanges([at]: readonly Buffer[]): ByteRange[] {
+  const index = Math.floor((bitOffset(at) ?? 0) / 8);
+  return [{ start: index, end: index }];
 }
 
 /** Parses a bit offset as Redis does. Returns undefined if it is invalid. */

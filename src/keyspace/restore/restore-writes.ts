@@ -5,9 +5,10 @@ import { KvorumError } from '../../base/errors.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
+import { isPagedString } from '../../datatypes/envelope.ts';
 import { mayLoadOver } from '../../leader/maintenance/chunks.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
-import type { ClusterView } from '../../protocol/cluster-view.ts';
+import type { ClusterView, Peers } from '../../protocol/cluster-view.ts';
 import type { Load, RunOnPages } from '../../protocol/messages/page-commands.ts';
 import type { WriteOutcome, WriteRequest } from '../../protocol/request.ts';
 import type { QuorumCopies } from '../slot-reads/quorum-copies.ts';
@@ -30,11 +31,20 @@ export interface RestoreWrites {
   load(at: KeyAt, task: Load, present?: StoredObject): Promise<boolean>;
 }
 
-export function createClusterWrites(batches: RestoreBatches, writers: Writers): RestoreWrites {
+export function createClusterWrites(
+  batches: RestoreBatches,
+  writers: Writers,
+  peers: Peers,
+): RestoreWrites {
   return {
     putMany: (keys, before) => batches.write(keys, before),
     write: async (request) => isDone(await writers.write(request)),
     async load({ keyspace, slot }, task) {
+      const { value } = task.chunk;
+      if (value && isPagedString(value) && peers.allSupport('paged-strings') === false) {
+        const why = 'the backup has a large string in a format that a node of 0.2.0 cannot read';
+        throw new KvorumError('BAD_OPTION', why, 'Upgrade all nodes, and run the restore again.');
+      }
       const [isWritten] = await writers.runOnPages(keyspace, { kind: 'pages', slot, task });
       return isWritten === 1;
     },

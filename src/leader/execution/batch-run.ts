@@ -17,6 +17,7 @@ import {
 } from '../../protocol/execution.ts';
 import type { LockedKey } from '../../protocol/messages/commit-messages.ts';
 import type { Result } from '../../protocol/messages/log-commands.ts';
+import { readStrings } from '../../protocol/string-values.ts';
 import { Wakeup } from '../blocking/wait-queue.ts';
 import { runPageTask } from '../maintenance/page-tasks.ts';
 import { type Proposal, waitOf } from '../proposals/proposal.ts';
@@ -202,7 +203,7 @@ export class BatchRun implements Reservations {
           return UNANSWERED;
         case 'get':
           this.checkKey(command.key);
-          return keys.get(command.slot, command.key);
+          return readStrings(keys.get(command.slot, command.key), command, keys.strings);
         case 'write':
           this.checkKey(command.request.key);
           return keys.write(command.slot, command.request, 'request');

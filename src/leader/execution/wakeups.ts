@@ -11,7 +11,7 @@
 
 import { KvorumError } from '../../base/errors.ts';
 import { Collection } from '../../datatypes/collection.ts';
-import { decodeValue } from '../../datatypes/envelope.ts';
+import { decodeValue, isPagedString } from '../../datatypes/envelope.ts';
 import { isSharedNeed, mayMeetNeed } from '../../datatypes/needs.ts';
 import {
   type BlockingKey,
@@ -204,7 +204,7 @@ export class Wakeups {
     if (outcome.kind === 'missing') return undefined;
     for (const { expiresAt } of outcome.values) this.#waiters.noteExpiry(key, expiresAt);
     const newest = outcome.values[0];
-    if (!newest?.isCollection) return undefined;
+    if (!newest?.isCollection || isPagedString(newest)) return undefined;
     const { head, id } = writeSet.reads.heads.get(newest.value) ?? decodeValue(newest.value);
     return new Collection(head, new WriteSetPages(pages, at, id));
   }

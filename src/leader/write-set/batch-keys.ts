@@ -5,11 +5,17 @@ import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import { encodeObject } from '../../causality/object-format.ts';
 import { LOG } from '../../causality/position.ts';
-import { EMPTY_OBJECT, isLive, latestOf, liveSiblings } from '../../causality/siblings.ts';
+import {
+  EMPTY_OBJECT,
+  isLive,
+  latestOf,
+  liveSiblings,
+  newestLive,
+} from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import type { WriteOrder } from '../../causality/successor.ts';
 import { descends } from '../../causality/version-vector.ts';
-import { hasOnlyExpiredFields, sizeOfValue } from '../../datatypes/envelope.ts';
+import { hasOnlyExpiredFields, isPagedString, sizeOfValue } from '../../datatypes/envelope.ts';
 import type { Merger } from '../../merge/merger.ts';
 import type { FieldExpiry } from '../../protocol/execution.ts';
 import type { SlotKey } from '../../protocol/messages/commit-messages.ts';
@@ -23,6 +29,7 @@ import type {
   WriteReceipt,
   WriteRequest,
 } from '../../protocol/request.ts';
+import { readString } from '../../protocol/string-values.ts';
 import {
   type MergedValues,
   mergedValues,
@@ -33,6 +40,7 @@ import {
   decideOnStaleCopy,
   orderOf,
   type ReadCoverage,
+  usesPreviousValue,
 } from '../../replication/replica/change.ts';
 import { expiringHeadOf } from '../../replication/replica/expiry/expiring-head.ts';
 import {
@@ -45,6 +53,7 @@ import {
 } from '../../replication/replica/next-object.ts';
 import type { BatchPages } from './batch-pages.ts';
 import { type BatchRecord, KeyRecord, nameOfKey } from './batch-record.ts';
+import { BatchStrings } from './batch-strings.ts';
 import { encodedBytesMax } from './object-size.ts';
 import type { WriteSet } from './write-set.ts';
 
@@ -60,6 +69,7 @@ interface Quorums {
 export class BatchKeys {
   readonly writeSet: WriteSet;
   readonly pages: BatchPages;
+  readonly strings: BatchStrings;
   readonly #merger: Merger;
   readonly #quorums: Quorums;
   /** A command usually reads and then writes one key, which it passes as the same buffer. */
@@ -69,6 +79,7 @@ export class BatchKeys {
   constructor(pages: BatchPages, merger: Merger, quorums: Quorums) {
     this.writeSet = pages.writeSet;
     this.pages = pages;
+    this.strings = new BatchStrings(pages);
     this.#merger = merger;
     this.#quorums = quorums;
   }
@@ -92,7 +103,9 @@ export class BatchKeys {
   prefetch(slot: Slot, key: Buffer): boolean {
     const record = this.#recordOf(slot, key);
     if (record.state === 'unread') this.writeSet.reads.read(record, key);
-    return record.state === 'read' && this.#mergedOf(record) !== undefined;
+    if (record.state !== 'read') return false;
+    // Only a command may read the pages that a merge function needs.
+    return record.object?.siblings.some(isPagedString) || this.#mergedOf(record) !== undefined;
   }
 
   /** Returns the current object of a key. */
@@ -139,7 +152,9 @@ export class BatchKeys {
     const isExact = coverage === 'all' || (isInTransaction && coverage === 'all-but-sloppy');
     const decideOn = isExact ? decide : decideOnStaleCopy;
     const shown = this.#asDecidedOn(record, known, request);
-    const decision = decideOn(keyspace, shown, request, this.writeSet.nowMs);
+    const paged = this.strings.editPages(shown, request);
+    const whole = paged ? shown : this.strings.withNeededBytes(shown, request);
+    const decision = paged ?? decideOn(keyspace, whole, request, this.writeSet.nowMs);
     if (decision.kind === 'condition-failed') return decision;
     const { previous } = decision;
     const isMiss = request.change.kind === 'delete' && previous === undefined;
@@ -150,15 +165,28 @@ export class BatchKeys {
     const order = isInTransaction && !isMiss ? 'derived' : ownOrder;
     // The merged value replaces all siblings, so none of them is rewritten with a new expiry.
     const effect = shown === known ? decision.effect : undefined;
-    const isCollection = request.change.kind === 'put' ? request.change.isCollection : undefined;
+    const isCollection =
+      request.change.kind === 'put' ? request.change.isCollection : paged && true;
+    // GETEX returns the bytes of a paged string, but rewrites only its head.
+    const head =
+      effect === 'expire' && whole !== shown ? newestLive(known, this.writeSet.nowMs) : undefined;
     // A string may be a view of a buffer that its caller reuses.
     const isReused = request.change.kind === 'put' && !isCollection && source !== 'request';
-    const value = isReused ? Buffer.from(decision.value) : decision.value;
-    if (isCollection) this.#checkCollectionsAllowed();
+    const value = isReused ? Buffer.from(decision.value) : (head ?? decision).value;
+    if (isCollection) this.#checkCollectionsAllowed(value);
     const { expiresAt, isTombstone, kind } = decision;
     const { dot, object } = this.#store(
       record,
-      { kind, seen: decision.seen, isTombstone, value, expiresAt, previous, effect, isCollection },
+      {
+        kind,
+        seen: decision.seen,
+        isTombstone,
+        value,
+        expiresAt,
+        previous: head ?? previous,
+        effect,
+        isCollection,
+      },
       order,
     );
     // A delete that found no value has deleted nothing, even if it has written a tombstone.
@@ -169,9 +197,9 @@ export class BatchKeys {
     return { kind: 'ok', dot, context: object.context, previous, receipt };
   }
 
-  #checkCollectionsAllowed(): void {
+  #checkCollectionsAllowed(value: Buffer): void {
     const { keyspace } = this.writeSet;
-    if (keyspace.merge !== undefined) {
+    if (keyspace.merge !== undefined && !isPagedString({ value, isCollection: true })) {
       const why = `keyspace "${keyspace.name}" has a merge function, so it holds only strings`;
       throw (this.writeSet.failure = new KvorumError('BAD_OPTION', why, 'Use another keyspace.'));
     }
@@ -294,7 +322,8 @@ export class BatchKeys {
     if (record.merged?.object === object) return record.merged.result;
     const values = liveSiblings(object, nowMs);
     if (values.length === 0 || keyspace.merge === undefined) return { values };
-    const merging = mergedValues(this.#merger, keyspace, record.at, values);
+    const strings = values.map((live) => readString(live, record.at, this.strings));
+    const merging = mergedValues(this.#merger, keyspace, record.at, strings);
     if (merging instanceof Promise) {
       reads.waitFor(merging.then((result) => (record.merged = { object, result })));
       return undefined;
@@ -305,10 +334,8 @@ export class BatchKeys {
 
   /** Returns the object on which a write is decided. Throws MERGE_FAILED. */
   #asDecidedOn(record: KeyRecord, known: StoredObject, request: WriteRequest): StoredObject {
-    const { change, condition, returnPrevious } = request;
-    const usesValue = change.kind === 'edit' || change.kind === 'expire' || returnPrevious === true;
-    if (this.writeSet.keyspace.merge === undefined || !usesValue) return known;
-    if (condition === 'unchanged') return known;
+    if (this.writeSet.keyspace.merge === undefined || !usesPreviousValue(request)) return known;
+    if (request.condition === 'unchanged') return known;
     const { values, merge } = this.#shown(record, known);
     if (merge?.kind === 'unmerged') throw mergeFailed(merge.why);
     const siblings = values.map((value) => ({ ...value, isTombstone: false }));

@@ -54,6 +54,7 @@ import { handleCopySlots } from '../../replication/repair/slot-copier.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
 import { countLocalKeys } from '../../replication/replica/local-keys.ts';
 import type { MergeResult } from '../../replication/replica/replica.ts';
+import { readStringPages } from '../../replication/strings/page-responder.ts';
 import type { RoundMember } from '../../replication/tombstone-gc/round-member.ts';
 
 const TOPOLOGY_CHANGED = new KvorumError(
@@ -161,9 +162,8 @@ export class Responder {
   }
 
   #respond(request: Request, lateMs: number, senderNode: number): MaybePromise<Reply> {
-    const { admission, replica, stalls, view } = this.#context;
-    const { comparison, coordinator, flushes, log, rounds, servers, topologies, voter } =
-      this.#services;
+    const { admission, stalls, view } = this.#context;
+    const { comparison, coordinator, flushes, log, rounds, topologies, voter } = this.#services;
     switch (request.kind) {
       case 'store-copy':
         return this.#store(request, view.memberNumbered(senderNode));
@@ -191,10 +191,11 @@ export class Responder {
           return this.#versionReply(request, found);
         });
       case 'read-object':
-        return thenOrNow(replica.read(view.keyspace(request.keyspace), request), (found) => {
-          return objectReply(found, replica.objectOf(request, undefined));
-        });
+        return this.#readObject(request);
+      case 'read-string-pages':
+        return readStringPages(this.#context, request);
       case 'coordinate-get':
+      case 'coordinate-ranges':
         return admission.run('read', 0, () => {
           return thenOrNow(coordinator.getForwarded(request), gotReply);
         });
@@ -256,9 +257,7 @@ export class Responder {
       case 'read-backlog':
         return this.#services.reservations.backlog();
       case 'ask-server':
-        return thenOrNow(servers.respond(request.call), (response): Reply => {
-          return { kind: 'server-says', response };
-        });
+        return thenOrNow(this.#services.servers.respond(request.call), serverReply);
       case 'read-clock':
         return { kind: 'clock', ms: Math.floor(this.#context.peers.clockMs()) };
       case 'count-keys':
@@ -267,6 +266,13 @@ export class Responder {
         if (isFeedRequest(request)) return this.#services.feed.respond(request, senderNode);
         return this.#services.snapshots.respond(request);
     }
+  }
+
+  #readObject(at: KeyAt): MaybePromise<Reply> {
+    const { replica, view } = this.#context;
+    return thenOrNow(replica.read(view.keyspace(at.keyspace), at), (found) => {
+      return objectReply(found, replica.objectOf(at, undefined));
+    });
   }
 
   async #vote(request: ConsensusRequest): Promise<Reply> {
@@ -362,6 +368,10 @@ export function objectReply(found: Buffer | undefined, absent: StoredObject): Re
 function versionOf(found: Buffer | undefined, absent: StoredObject): ObjectVersion | undefined {
   if (found !== undefined) return readVersion(new ByteReader(found));
   return absent === EMPTY_OBJECT ? undefined : absent;
+}
+
+function serverReply(response: Buffer): Reply {
+  return { kind: 'server-says', response };
 }
 
 function gotReply(outcome: GetOutcome | undefined): Reply {

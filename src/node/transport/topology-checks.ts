@@ -24,6 +24,7 @@ const SLOT_INDEPENDENT: ReadonlySet<Request['kind']> = new Set([
 
 const COORDINATED_REQUESTS: ReadonlySet<Request['kind']> = new Set([
   'coordinate-get',
+  'coordinate-ranges',
   'coordinate-write',
   'coordinate-many',
   'restore-many',

@@ -12,6 +12,7 @@ import { readGroupId, writeGroupId } from '../group-id.ts';
 import { encodePayload, type Payload } from '../payload.ts';
 import type {
   GetOutcome,
+  GetRequest,
   LiveValue,
   NoResponse,
   WriteOutcome,
@@ -31,9 +32,10 @@ import {
   writeValue,
 } from './outcome-codec.ts';
 import { type PageCommand, readTask, writeTask } from './page-commands.ts';
+import { RANGES } from './string-messages.ts';
 
 export type Command =
-  | { readonly kind: 'get'; readonly slot: Slot; readonly key: Buffer }
+  | ({ readonly kind: 'get'; readonly slot: Slot } & Pick<GetRequest, 'key' | 'ranges'>)
   | { readonly kind: 'write'; readonly slot: Slot; readonly request: WriteRequest }
   | {
       readonly kind: 'transaction';
@@ -136,7 +138,16 @@ export interface ForwardedCommand {
   readonly attempt: { readonly sender: number; readonly number: number; readonly ageMs: number };
 }
 
-const COMMANDS = ['get', 'write', 'transaction', 'barrier', 'pages', 'commit'] as const;
+/** The index is the code of a command. `get-ranges` is a `get` that has ranges. */
+const COMMANDS = [
+  'get',
+  'write',
+  'transaction',
+  'barrier',
+  'pages',
+  'commit',
+  'get-ranges',
+] as const;
 /** The index is the code of a result. The second `refused` only fills a reserved code. */
 const RESULTS = [
   'found',
@@ -207,7 +218,8 @@ export function decodeCommands(bytes: Buffer): ForwardedCommand[] {
 }
 
 function writeCommand(w: ByteWriter, command: Command): void {
-  w.u8(COMMANDS.indexOf(command.kind));
+  const ranges = command.kind === 'get' ? command.ranges : undefined;
+  w.u8(COMMANDS.indexOf(ranges === undefined ? command.kind : 'get-ranges'));
   if (command.kind === 'barrier') {
     w.varint(command.epoch);
     w.varint(command.above);
@@ -223,6 +235,7 @@ function writeCommand(w: ByteWriter, command: Command): void {
   else if (command.kind === 'pages') writeTask(w, command.task);
   else w.bytes(command.kind === 'get' ? command.key : encodePayload(command.transaction));
   if (command.kind === 'transaction') writeWait(w, command.wait);
+  if (ranges !== undefined) RANGES.write(w, ranges);
 }
 
 function writeCommitCommand(w: ByteWriter, command: CommitCommand): void {
@@ -300,6 +313,7 @@ function readCommand(r: ByteReader): Command {
     if (request === undefined) throw badBytes('a command has a retired kind of change');
     return { kind, slot, request };
   }
+  if (kind === 'get-ranges') return { kind: 'get', slot, key: r.bytes(), ranges: RANGES.read(r) };
   if (kind === 'get') return { kind, slot, key: r.bytes() };
   const transaction = r.bytes();
   const wait = readWait(r);

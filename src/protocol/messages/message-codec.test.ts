@@ -36,6 +36,19 @@ const REQUESTS: Request[] = [
   ...([undefined, 200, 'one', 'quorum', 'local-quorum', 'each-quorum', 'all'] as const).map(
     (r): Request => ({ kind: 'coordinate-get', keyspace, key, r, home: undefined, after: context }),
   ),
+  {
+    kind: 'coordinate-ranges',
+    keyspace,
+    key,
+    r: 2,
+    home: 'east',
+    after: undefined,
+    ranges: [
+      { start: 0, end: -1 },
+      { start: -300, end: 2 ** 29 },
+    ],
+  },
+  { kind: 'read-string-pages', keyspace, slot, key, id: 2 ** 51, revision: 9, pages: [1, 700] },
   { kind: 'coordinate-get', keyspace, key, r: 2, home: 'east', after: undefined },
   {
     kind: 'coordinate-write',
@@ -297,6 +310,7 @@ const REPLIES: Reply[] = [
   { kind: 'version', version },
   { kind: 'version', version: undefined },
   { kind: 'version', version, isRebuilding: true },
+  { kind: 'string-pages', object: key, copies: [{ page: 700, object: key }] },
   { kind: 'object', object: Buffer.from('o') },
   { kind: 'object', object: undefined },
   { kind: 'got', outcome: { kind: 'found', context, receipt, values: [value, value] } },

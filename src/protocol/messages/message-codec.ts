@@ -89,6 +89,7 @@ import {
   SURVEY_REQUEST,
   TAKE_REQUEST,
 } from './snapshot-messages.ts';
+import { RANGES, STRING_PAGES_REPLY, STRING_PAGES_REQUEST } from './string-messages.ts';
 import { USAGE_REPLY, USAGE_REQUEST } from './usage-messages.ts';
 
 /** Maps each kind of message to its number and to the codec of its other fields. */
@@ -232,20 +233,25 @@ const HANDED_OVER = checked(
   'the slot bitmap has an invalid length',
 );
 
-const GET_REQUEST = record<Omit<GetRequest, 'stream'>>({
+const GET_FIELDS: Fields<Omit<GetRequest, 'stream' | 'ranges'>> = {
   keyspace: KEYSPACE,
   key: BYTES,
   r: { write: writeLevel, read: readLevel },
   home: emptyIfAbsent(TEXT, ''),
   after: OPTIONAL_VECTOR,
-});
+};
 
 /** The numbers 10, 11, 19 and 25 to 33 are unused. */
 const REQUESTS: Formats<Request> = {
   'store-copy': [0, record({ ...KEY_AT, object: BYTES })],
   'read-version': [1, record(KEY_AT)],
   'read-object': [2, record(KEY_AT)],
-  'coordinate-get': [3, GET_REQUEST],
+  'coordinate-get': [3, record(GET_FIELDS)],
+  'coordinate-ranges': [
+    126,
+    record<Omit<Body<Request, 'coordinate-ranges'>, 'stream'>>({ ...GET_FIELDS, ranges: RANGES }),
+  ],
+  'read-string-pages': [125, STRING_PAGES_REQUEST],
   'coordinate-write': [
     4,
     {
@@ -353,6 +359,7 @@ const REQUESTS: Formats<Request> = {
 const REPLIES: Formats<Reply> = {
   stored: [0, record({ context: VECTOR })],
   version: [1, VERSION_REPLY],
+  'string-pages': [125, STRING_PAGES_REPLY],
   object: [2, record({ object: optional(BYTES) })],
   got: [3, record({ outcome: { write: writeGetOutcome, read: readGetOutcome } })],
   wrote: [4, record({ outcome: { write: writeWriteOutcome, read: readWriteOutcome } })],

@@ -8,6 +8,7 @@ import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import type { Dot } from '../../causality/dot.ts';
 import type { ObjectVersion } from '../../causality/siblings.ts';
 import type { VersionVector } from '../../causality/version-vector.ts';
+import type { ByteRange } from '../../datatypes/strings/excerpt.ts';
 import type { KeyAt } from '../addressing.ts';
 import type { NodeDigests } from '../hash-tree.ts';
 import type {
@@ -26,6 +27,7 @@ import type { LogReply, LogRequest } from './log-messages.ts';
 import type { PurgeReply, PurgeRequest, SlotWatermark } from './purge-messages.ts';
 import type { RangeBucketsRequest, RangesReply, RangesRequest } from './range-messages.ts';
 import type { SnapshotReply, SnapshotRequest } from './snapshot-messages.ts';
+import type { StringPagesReply, StringPagesRequest } from './string-messages.ts';
 import type { UsageReply, UsageRequest } from './usage-messages.ts';
 
 export type Request =
@@ -59,7 +61,10 @@ export type Request =
    * Forwards a read to a coordinator, because the sender is not a primary of the key. Reply: `got`
    * or `refused`.
    */
-  | (GetRequest & { readonly kind: 'coordinate-get' })
+  | (Omit<GetRequest, 'ranges'> & { readonly kind: 'coordinate-get' })
+  /** Like `coordinate-get`, for a read of ranges. */
+  | (GetRequest & { readonly kind: 'coordinate-ranges'; readonly ranges: readonly ByteRange[] })
+  | StringPagesRequest
   /**
    * Forwards a write to a coordinator, because the sender is not a primary of the key. Reply:
    * `wrote` or `refused`.
@@ -291,6 +296,7 @@ export type Reply =
   | { readonly kind: 'compared-many'; readonly differing: readonly number[] }
   | VersionReply
   | { readonly kind: 'object'; readonly object: Buffer | undefined }
+  | StringPagesReply
   | { readonly kind: 'got'; readonly outcome: GetOutcome }
   | CoordinatedMany
   | { readonly kind: 'read-copies'; readonly entries: Buffer }

@@ -10,7 +10,8 @@
 //             2 not-applied, 3 indeterminate  progress
 //   outcomes  varint count │ (u8: 0 not done, 1 got, 2 wrote │ outcome)*
 //   progress  varint needed │ varint got │ text data center of the counted replicas, empty for all
-//   value     varint expiry │ dot │ 00 01, for a collection │ varint hybrid time │ bytes value
+//   value     varint expiry │ dot │ 00 01, for a collection; 00 02 and an excerpt, for a part of a
+//             string (string-messages.ts) │ varint hybrid time │ bytes value
 //   merge     0 none; 1 merged: varint number of siblings; 2 not merged: text reason
 //   dot       varint actor: node number × 2^32 + incarnation │ varint counter
 //   receipt   nodes │ nodes: the fallbacks among them │ u8 durability: 0 fsync, 1 interval,
@@ -28,6 +29,7 @@ import type { Durability } from '../keyspace.ts';
 import type { Progress } from '../quorum-requirement.ts';
 import type { GetOutcome, LiveValue, MergeReport, Receipt } from '../request.ts';
 import type { RemoteWriteOutcome } from './messages.ts';
+import { EXCERPT } from './string-messages.ts';
 
 const GET_OUTCOMES = ['found', 'missing', 'no-answer'] as const;
 const WRITE_OUTCOMES = ['ok', 'condition-failed', 'not-applied', 'indeterminate'] as const;
@@ -36,6 +38,7 @@ const MERGE_REPORTS = [undefined, 'merged', 'unmerged'] as const;
 export const DURABILITIES = ['fsync', 'interval'] as const satisfies readonly Durability[];
 /** A durability byte that means `fsync` followed by a token. Linearizable keyspaces use it. */
 const FSYNC_WITH_TOKEN = 2;
+const VALUE_KINDS = ['string', 'collection', 'excerpt'] as const;
 export const NODE_ID_BYTES = 20;
 
 export function writeGetOutcome(w: ByteWriter, outcome: GetOutcome): void {
@@ -141,7 +144,9 @@ export function writeValue(w: ByteWriter, live: LiveValue): void {
   w.varint(live.expiresAt);
   writeDot(w, live.dot);
   // The time 0 announces a flag and the real time. Earlier releases write no value at time 0.
-  if (live.isCollection || live.time === 0) w.u16(Number(live.isCollection === true));
+  const kind = live.isCollection ? 'collection' : live.excerpt ? 'excerpt' : 'string';
+  if (kind !== 'string' || live.time === 0) w.u16(VALUE_KINDS.indexOf(kind));
+  if (live.excerpt !== undefined) EXCERPT.write(w, live.excerpt);
   w.varint(live.time);
   w.bytes(live.value);
 }
@@ -151,8 +156,11 @@ export function readValue(r: ByteReader): LiveValue {
   const dot = readDot(r);
   const time = r.varint();
   if (time !== 0) return { expiresAt, dot, time, value: r.bytes() };
-  const kind = oneOf([{}, { isCollection: true }] as const, r.u8(), 'kind of value');
-  return { ...kind, expiresAt, dot, time: r.varint(), value: r.bytes() };
+  const kind = oneOf(VALUE_KINDS, r.u8(), 'kind of value');
+  const excerpt = kind === 'excerpt' ? EXCERPT.read(r) : undefined;
+  const live = { expiresAt, dot, time: r.varint(), value: r.bytes() };
+  if (kind === 'collection') return { ...live, isCollection: true };
+  return excerpt === undefined ? live : { ...live, excerpt };
 }
 
 export function writeReceipt(w: ByteWriter, receipt: Receipt): void {

@@ -19,6 +19,8 @@ export const CAPABILITIES = {
   'subscription-leases': 50,
   /** The keyspace option `order`, and MGET as a transaction of its own. */
   'keyspace-order': 52,
+  /** Strings in pages, and reads of ranges (protocol/messages/string-messages.ts). */
+  'paged-strings': 57,
   /** The nomination of a successor by a leader (raft/transfer.ts). */
   'leadership-transfer': 49,
   /** The optional fields of commit-messages.ts, and checks without a term (term-check.ts). */

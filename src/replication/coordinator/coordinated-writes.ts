@@ -36,10 +36,16 @@ import { coverageOf } from '../quorum/read-coverage.ts';
 import { ReplicatedWrite, type ReplicatedWriteOptions } from '../quorum/replicated-write.ts';
 import type { RequestPlacement } from '../quorum/request-placement.ts';
 import type { StoreBatches } from '../quorum/store-batches.ts';
-import { isUnconditionalPut, needsRead, resolveEdit } from '../replica/change.ts';
+import {
+  isUnconditionalPut,
+  needsRead,
+  resolveEdit,
+  usesPreviousValue,
+} from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { KeyLocks } from '../replica/key-locks.ts';
 import type { LocallyAppliedWrite, Refusal, TooLate, VersionOptions } from '../replica/replica.ts';
+import { hasPagedString, StringAssembly } from '../strings/string-assembly.ts';
 
 export interface CoordinatedWriteDependencies {
   readonly merger: Merger;
@@ -266,16 +272,41 @@ export class CoordinatedWrites {
       // The write is ordered after the local copy, so that copy must include the version that the
       // client has read.
       const read = await this.#readIntoCopy(located, { need, deadlineMs, after: request.context });
-      if (read.kind === 'read') return this.#writeAndReplicate(request, located, options);
+      if (read.kind === 'read') return this.#writeOver(request, located, read.object, options);
       if (!read.isBehind) return notAppliedAfter(read);
       options.mayDerive = false;
     }
     const read = await this.#readIntoCopy(located, { need, deadlineMs });
     if (read.kind === 'no-answer') return notAppliedAfter(read);
-    const { kind } = request.change;
-    const usesValue = kind === 'edit' || kind === 'expire' || request.returnPrevious === true;
-    if (usesValue && isMerged) return this.#writeOverMerged(request, located, read.object, options);
+    return this.#writeOver(request, located, read.object, options);
+  }
+
+  /** Runs a write after its read has found `object`. */
+  #writeOver(
+    request: WriteRequest,
+    located: LocatedKey,
+    object: StoredObject,
+    options: CoordinatedWriteOptions,
+  ): MaybePromise<WriteOutcome> {
+    if (!usesPreviousValue(request)) return this.#writeAndReplicate(request, located, options);
+    if (hasPagedString(object)) return this.#writeOverPages(request, located, object, options);
+    const isMerged = located.keyspace.merge !== undefined;
+    if (isMerged) return this.#writeOverMerged(request, located, object, options);
     return this.#writeAndReplicate(request, located, options);
+  }
+
+  /** Only the log writes pages, so a direct write stores a paged string as one value again. */
+  async #writeOverPages(
+    request: WriteRequest,
+    located: LocatedKey,
+    object: StoredObject,
+    options: CoordinatedWriteOptions,
+  ): Promise<WriteOutcome> {
+    const { deadlineMs, need } = options;
+    const assembly = new StringAssembly(this.#context, object, { ...located, deadlineMs });
+    const assembled = await assembly.run();
+    if (assembled === undefined) return { kind: 'not-applied', ...noProgress(need) };
+    return await this.#writeOver(request, located, assembled, { ...options, assembled });
   }
 
   /** Runs a write that uses the merged value of `object`, which no replica has stored. */

@@ -40,6 +40,7 @@ import type {
   WriteOutcome,
   WriteRequest,
 } from '../../protocol/request.ts';
+import { narrowToRanges } from '../../protocol/string-values.ts';
 import { carriedBytesOf, extraMs } from '../load/admission.ts';
 import { DeadlineSweep } from '../quorum/deadline-sweep.ts';
 import { Forwarder } from '../quorum/forwarder.ts';
@@ -54,12 +55,15 @@ import { StoreBatches } from '../quorum/store-batches.ts';
 import { isUnconditionalPut, needsRead } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { visibleSiblings } from '../replica/expiry/expiring-head.ts';
+import { hasPagedString, StringAssembly } from '../strings/string-assembly.ts';
 import { CoordinatedWrites } from './coordinated-writes.ts';
 import type { LeaderPath, Routing } from './leader-path.ts';
 import { editOptimistically } from './optimistic-edits.ts';
 
 /** Delay before retrying a request that no node accepted. */
 const RETRY_DELAY_MS = 20;
+
+type Read = Extract<ReadResult, { kind: 'read' }>;
 
 interface CoordinatorDependencies {
   readonly clocks: LeaderClocks;
@@ -104,16 +108,17 @@ export class Coordinator {
 
   /**
    * Reads a key. Throws or rejects only with NO_SUCH_KEYSPACE, BAD_OPTION and LEVEL_IMPOSSIBLE (for
-   * R).
+   * R), and with CORRUPTION if a string has lost a page.
    */
   get(request: GetRequest, endMs?: number): MaybePromise<GetOutcome> {
     const located = this.#placement.locate(request);
     if (located.keyspace.isLinearizable) return this.#getLinearizable(request, located);
-    if (request.stream !== undefined) return this.#log.get(request, located.at);
+    if (request.stream !== undefined) return this.#log.get(this.#forPeers(request), located.at);
     const need = this.#placement.needOfRead(request, located);
     if (this.#placement.mayCoordinate(located)) return this.#getLocally(request, located, need);
     const near = localFirst(this.#context.view, this.#placement.coordinators(located));
-    const forwarded = this.forwarder.get(need, { home: this.#placement.home, ...request }, near);
+    const sent = { home: this.#placement.home, ...this.#forPeers(request) };
+    const forwarded = this.forwarder.get(need, sent, near);
     return this.#retryIfMoved(forwarded, (untilMs) => this.get(request, untilMs), endMs);
   }
 
@@ -131,9 +136,16 @@ export class Coordinator {
       : undefined;
   }
 
+  /** A member of an earlier release reads whole values only. */
+  #forPeers(request: GetRequest): GetRequest {
+    if (request.ranges === undefined) return request;
+    const isSupported = this.#context.peers.allSupport('paged-strings');
+    return isSupported ? request : { ...request, ranges: undefined };
+  }
+
   async #getLinearizable(request: GetRequest, { at, keyspace }: LocatedKey): Promise<GetOutcome> {
     rejectConsistencyLevel(keyspace, 'R', request.r);
-    return await this.#log.get(request, { slot: at.slot });
+    return await this.#log.get(this.#forPeers(request), { slot: at.slot });
   }
 
   #getLocally(
@@ -144,11 +156,28 @@ export class Coordinator {
     const { keyspace, at } = located;
     const terms = { need, after: request.after, deadlineMs: this.#placement.deadline() };
     const read = this.reader.read(keyspace, at, terms);
-    return thenOrNow(read, (result) => this.#outcomeOf(located, result));
+    return thenOrNow(read, (result) => {
+      if (result.kind === 'no-answer') return result;
+      if (hasPagedString(result.object)) return this.#readPages(request, located, result);
+      return this.#outcomeOf(located, result, request.ranges);
+    });
   }
 
-  #outcomeOf(located: LocatedKey, read: ReadResult): MaybePromise<GetOutcome> {
-    if (read.kind === 'no-answer') return read;
+  async #readPages(request: GetRequest, located: LocatedKey, read: Read): Promise<GetOutcome> {
+    const { at, keyspace } = located;
+    const ranges = keyspace.merge === undefined ? request.ranges : undefined;
+    const options = { keyspace, at, ranges, deadlineMs: this.#placement.deadline() };
+    const object = await new StringAssembly(this.#context, read.object, options).run();
+    if (object !== undefined) return await this.#outcomeOf(located, { ...read, object }, ranges);
+    // Only the leader can tell whether a flush has erased the pages, or whether they are damaged.
+    return await this.#log.get(this.#forPeers(request), at);
+  }
+
+  #outcomeOf(
+    located: LocatedKey,
+    read: Read,
+    ranges: GetRequest['ranges'],
+  ): MaybePromise<GetOutcome> {
     const { view } = this.#context;
     const { keyspace, at } = located;
     const { context } = read.object;
@@ -156,7 +185,10 @@ export class Coordinator {
     const values = visibleSiblings(read.object, view.wallMs());
     if (values.length === 0) return { kind: 'missing', context, receipt };
     const found = { kind: 'found', context, receipt, values } as const;
-    if (keyspace.merge === undefined) return found;
+    if (keyspace.merge === undefined) {
+      if (ranges === undefined) return found;
+      return { ...found, values: values.map((live) => narrowToRanges(live, ranges)) };
+    }
     const merged = mergedValues(this.#merger, keyspace, at, values);
     return thenOrNow(merged, (each) => ({ ...found, ...each }));
   }

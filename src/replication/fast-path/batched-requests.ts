@@ -156,6 +156,10 @@ export class BatchedRequests implements KeyRequests, PreparedReplies {
     this.#startWaitingReads();
   }
 
+  rangesOf(): KeyList['ranges'] {
+    return this.#keys.ranges;
+  }
+
   #startWaitingReads(): void {
     while (this.#unbatchedReadCount < this.#unbatchedReadsMax) {
       const index = this.#waitingReads?.shift();
@@ -170,7 +174,8 @@ export class BatchedRequests implements KeyRequests, PreparedReplies {
     const key = this.#keys.keyAt(index);
     let outcome: MaybePromise<KeyOutcome>;
     try {
-      if (change === undefined) outcome = this.#target.get({ keyspace, key });
+      if (change === undefined)
+        outcome = this.#target.get({ keyspace, key, ranges: this.rangesOf() });
       else outcome = this.#target.write({ keyspace, key, change });
     } catch (error) {
       outcome = { kind: 'failed', error };
@@ -243,7 +248,7 @@ export class BatchedRequests implements KeyRequests, PreparedReplies {
 /** Like Store.get(), but in a batch unless the request has options. */
 export function getBatched(target: RequestTarget, request: GetRequest): MaybePromise<GetOutcome> {
   if ((request.r ?? request.after) !== undefined) return target.get(request);
-  const single = new SingleKey(request.key);
+  const single = new SingleKey(request.key, request.ranges);
   new BatchedRequests(target, request.keyspace, single).read(0);
   return single.result() as MaybePromise<GetOutcome>;
 }
@@ -265,11 +270,13 @@ export function writeBatched(
 class SingleKey implements KeyList {
   readonly count = 1;
   readonly needsVersions = true;
+  readonly ranges: KeyList['ranges'];
   readonly #key: Buffer;
   #outcome: KeyOutcome | undefined;
   #completion: PromiseWithResolvers<KeyOutcome> | undefined;
 
-  constructor(key: Buffer) {
+  constructor(key: Buffer, ranges?: KeyList['ranges']) {
+    this.ranges = ranges;
     this.#key = key;
   }
 

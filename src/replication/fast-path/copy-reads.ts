@@ -72,9 +72,10 @@ export class CopyRead extends DirectRead {
     this.#request = request;
   }
 
-  complete(): void {
+  complete(): boolean {
     const { bytes, from, length, versionLength } = this;
     this.#request.complete(versionLength === 0 ? undefined : bytes?.subarray(from, from + length));
+    return true;
   }
 
   protected onFailure(options: DirectBatchOptions, key: KeySpan, isSilent: boolean): void {

@@ -153,6 +153,10 @@ export class DeferredRead implements PreparedReplies, PendingWrite {
     return 0;
   }
 
+  rangesOf() {
+    return this.#replies.rangesOf?.(this.#number);
+  }
+
   async #readIndividually(): Promise<void> {
     const { context, coordinator, openPuts } = this.#dependencies;
     const key = this.#key;
@@ -162,7 +166,8 @@ export class DeferredRead implements PreparedReplies, PendingWrite {
       if (openPuts.mayBeOpen(key)) {
         await openPuts.whenFinal(context.engine.lastSequence(), key);
       }
-      outcome = await coordinator.get({ keyspace: key.keyspace, key: key.bytes });
+      const ranges = this.rangesOf();
+      outcome = await coordinator.get({ keyspace: key.keyspace, key: key.bytes, ranges });
     } catch (error) {
       outcome = { kind: 'failed', error };
     }

@@ -24,6 +24,7 @@ import type { GetOutcome, Receipt } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 import type { ForwardedReads } from '../quorum/forwarder.ts';
 import { visibleSiblings } from '../replica/expiry/expiring-head.ts';
+import { hasPagedString } from '../strings/string-assembly.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
 import type { ForwardedRequest } from './forwarded-batch.ts';
 import type { Rules } from './replica-sets.ts';
@@ -74,8 +75,11 @@ export abstract class DirectRead {
     return 1;
   }
 
-  /** Called when all responses agree, which may happen after fail(). Throws BAD_BYTES. */
-  abstract complete(ended: EndedReads, options: DirectBatchOptions): void;
+  /**
+   * Called when all responses agree, which may happen after fail(). Returns false if the read must
+   * fail nevertheless. Throws BAD_BYTES.
+   */
+  abstract complete(ended: EndedReads, options: DirectBatchOptions): boolean;
 
   /** Called when the response of a member is of no use or, with `isSilent`, late or lost. */
   fail(options: DirectBatchOptions, key: KeySpan, isSilent = false): void {
@@ -117,8 +121,8 @@ export class ClientRead extends DirectRead {
     this.#request = request;
   }
 
-  complete(ended: EndedReads): void {
-    ended.end(this.#request, this);
+  complete(ended: EndedReads): boolean {
+    return ended.end(this.#request, this);
   }
 
   protected onFailure({ forward, member, rules }: DirectBatchOptions, key: KeySpan): void {
@@ -138,15 +142,20 @@ export class EndedReads {
     this.#wallMs = context.view.wallMs();
   }
 
-  /** Gives the request the outcome of `read`, unless it has an outcome. Throws BAD_BYTES. */
-  end(request: ForwardedRequest, read: DirectRead): void {
-    if (request.state === 'ended') return;
+  /**
+   * Gives the request the outcome of `read`, unless it has an outcome. Returns false for a paged
+   * string, which a primary must assemble. Throws BAD_BYTES.
+   */
+  end(request: ForwardedRequest, read: DirectRead): boolean {
+    if (request.state === 'ended') return true;
     const outcome = outcomeOf(read, this.#wallMs);
+    if (outcome === undefined) return false;
     if (request.startMs !== this.#startMs) this.flush();
     this.#startMs = request.startMs;
     this.#counts[outcome.kind] += 1;
     request.state = 'ended';
     request.replies.correct(request.reply, outcome);
+    return true;
   }
 
   /** Meters the reads that have ended. Must be called after the last read. */
@@ -253,7 +262,7 @@ export class DirectBatch implements ForwardedReads {
         const read = this.#reads[entry.index];
         if (read === undefined || agreed[entry.index] === 1) return;
         if (!read.add(this.#options.member, entry)) continue;
-        if (read.missing === 0) read.complete(ended, this.#options);
+        if (read.missing === 0 && !read.complete(ended, this.#options)) continue;
         agreed[entry.index] = 1;
       }
     } finally {
@@ -270,8 +279,11 @@ export class DirectBatch implements ForwardedReads {
   }
 }
 
-/** Returns the outcome of the read. Throws BAD_BYTES. */
-function outcomeOf(read: DirectRead, wallMs: number): Exclude<GetOutcome, { kind: 'no-answer' }> {
+/** Returns the outcome of the read, or undefined if it needs pages. Throws BAD_BYTES. */
+function outcomeOf(
+  read: DirectRead,
+  wallMs: number,
+): Exclude<GetOutcome, { kind: 'no-answer' }> | undefined {
   const { from, length, versionLength } = read;
   const { receipt } = read.readers;
   const bytes = read.bytes as Buffer;
@@ -281,6 +293,7 @@ function outcomeOf(read: DirectRead, wallMs: number): Exclude<GetOutcome, { kind
   if (!copy.read(bytes, from, length)) {
     // The object is a collection, or has several siblings.
     const object = decodeObject(bytes.subarray(from, from + length));
+    if (hasPagedString(object)) return undefined;
     const { context } = object;
     const values = visibleSiblings(object, wallMs);
     if (values.length === 0) return { kind: 'missing', context, receipt };

@@ -33,7 +33,7 @@ import type { Rules } from './replica-sets.ts';
 type Outcome = GetOutcome | WriteOutcome | Failure;
 
 /** The part of PreparedReplies that ends a forwarded request. */
-export interface OutcomeReceiver extends Pick<PreparedReplies, 'correct'> {
+export interface OutcomeReceiver extends Pick<PreparedReplies, 'correct' | 'rangesOf'> {
   readonly takeBack?: PreparedReplies['takeBack'] | undefined;
 }
 
@@ -280,7 +280,10 @@ export class ForwardedBatch implements ForwardedReads, OrderedBatch {
     request.state = 'alone';
     counters.unbatched.forwarding += 1;
     const run = async (): Promise<Outcome> => {
-      if (change === undefined) return coordinator.get(keyed, endMs);
+      if (change === undefined) {
+        const ranges = request.replies.rangesOf?.(request.reply);
+        return coordinator.get({ ...keyed, ranges }, endMs);
+      }
       if (context.clock.monotonicMs() >= endMs) {
         return { kind: 'not-applied', ...this.#noProgress() };
       }

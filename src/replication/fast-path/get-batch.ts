@@ -5,6 +5,7 @@
 //
 // Reads that have found the same version of a key share one item, and one such further read.
 
+import { uniteRanges } from '../../datatypes/strings/excerpt.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { ClusterView, PeerCall, PeerResponse } from '../../protocol/cluster-view.ts';
 import type { FastPathCounters } from '../../protocol/fast-path-counters.ts';
@@ -319,10 +320,12 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
     const key = Buffer.from(span.view());
     const { coordinator, counters, meter, openPuts } = this.#dependencies;
     counters.unbatched.replies += reads.length;
+    const rangesOf = (read: number) => this.#responses[read]?.rangesOf?.(this.#numbers[read]!);
+    const ranges = uniteRanges(reads.map(rangesOf));
     let outcome: GetOutcome | Failure;
     try {
       await openPuts.whenFinal(this.#sequence, span);
-      outcome = await coordinator.get({ keyspace: this.#options.keyspace.number, key });
+      outcome = await coordinator.get({ keyspace: this.#options.keyspace.number, key, ranges });
     } catch (error) {
       outcome = { kind: 'failed', error };
     }

@@ -65,9 +65,10 @@ export class LoggedRequests {
   async #read(request: GetRequest, replies: PreparedReplies, number: number): Promise<void> {
     const { context, coordinator, meters } = this.#dependencies;
     const startMs = context.clock.monotonicMs();
+    const ranges = replies.rangesOf?.(number);
     meters.gets.begin(0);
     // A reply must not be corrected before the caller knows its number, even after an error.
-    const start = async () => await coordinator.get(request);
+    const start = async () => await coordinator.get({ ...request, ranges });
     const outcome = await start().catch((error) => ({ kind: 'failed', error }) as const);
     meters.gets.end(outcome.kind === 'failed' ? 'error' : outcome.kind, 1, 0, startMs);
     replies.correct(number, outcome);

@@ -13,6 +13,7 @@ import type { KeySpan } from '../../storage/engine.ts';
 import { LargeCopies } from '../hot-keys/large-copies.ts';
 import { RepeatedItems } from '../hot-keys/repeated-items.ts';
 import { visibleSiblings } from '../replica/expiry/expiring-head.ts';
+import { hasPagedString } from '../strings/string-assembly.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
 import { foundOutcome } from './batched-requests.ts';
 import { DeferredRead, DISK_VALUE_BYTES_MAX, type LocalRead } from './deferred-read.ts';
@@ -116,7 +117,7 @@ export class PlainReads {
     if (openPuts.mayBeOpen(key)) return false;
     const bytes = Buffer.from(copies.stored.view());
     const object = decodeHead(bytes);
-    if (object === undefined) return false;
+    if (object === undefined || hasPagedString(object)) return false;
     const values = visibleSiblings(object, context.view.wallMs());
     const batch = this.#addVersion(set, key, lengthOfVersion(bytes));
     const { receipt } = batch;

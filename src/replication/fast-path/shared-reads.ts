@@ -11,6 +11,7 @@
 
 import { ByteReader, ByteSpan } from '../../base/bytes.ts';
 import { isCountedFormat, readVersion } from '../../causality/object-format.ts';
+import { uniteRanges } from '../../datatypes/strings/excerpt.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { BatchItems } from '../../protocol/messages/batch-items.ts';
 import { addConditionalItem, addReadItem } from '../../protocol/messages/read-items.ts';
@@ -86,21 +87,21 @@ export class SharedRead extends DirectRead {
     return this.#readCount;
   }
 
-  complete(ended: EndedReads, options: DirectBatchOptions): void {
+  complete(ended: EndedReads, options: DirectBatchOptions): boolean {
     const { hotKeys } = this.#dependencies;
     const hot = this.#hot;
     agreed.pointAt(this.bytes as Buffer, this.from, this.length);
     const kept = this.#ifAgreed(this.#known) ?? this.#ifAgreed(hot.copy);
-    if (kept !== undefined) this.#endWith(kept.object, ended);
-    else if (this.#hasWholeEntry()) {
+    if (kept !== undefined) return this.#endWith(kept.object, ended);
+    if (this.#hasWholeEntry()) {
       if (this.versionLength === 0) hotKeys.dropCopy(hot);
       else hotKeys.keep(hot, agreed, this.versionLength);
-      this.#endWith(agreed.view(), ended);
-    } else {
-      hotKeys.dropCopy(hot);
-      if (this.versionLength === 0) this.fail(options, hot.key);
-      else this.#fetchObject(options);
+      return this.#endWith(agreed.view(), ended);
     }
+    hotKeys.dropCopy(hot);
+    if (this.versionLength === 0) return false;
+    this.#fetchObject(options);
+    return true;
   }
 
   protected onFailure(options: DirectBatchOptions, key: KeySpan, isSilent: boolean): void {
@@ -132,19 +133,20 @@ export class SharedRead extends DirectRead {
         return;
       }
       const ended = new EndedReads(this.#dependencies);
-      this.#endWith(object, ended);
+      if (!this.#endWith(object, ended)) this.fail({ ...options, member }, hot.key);
       ended.flush();
     });
   }
 
-  #endWith(content: Buffer, ended: EndedReads): void {
+  #endWith(content: Buffer, ended: EndedReads): boolean {
     this.bytes = content;
     this.from = 0;
     this.length = content.length;
-    if (this.#request !== undefined) ended.end(this.#request, this);
-    if (this.#copyRequests === undefined) return;
+    if (this.#request !== undefined && !ended.end(this.#request, this)) return false;
+    if (this.#copyRequests === undefined) return true;
     const object = this.versionLength === 0 ? undefined : content;
     for (const request of this.#copyRequests) request.complete(object);
+    return true;
   }
 }
 
@@ -167,6 +169,11 @@ class SharedOutcome implements OutcomeReceiver {
   add(request: ForwardedRequest): void {
     this.#further.push(request);
     if (request.replies.takeBack === undefined) this.takeBack = undefined;
+  }
+
+  rangesOf(firstReply: number) {
+    const further = this.#further.map(({ replies, reply }) => replies.rangesOf?.(reply));
+    return uniteRanges([this.#first.rangesOf?.(firstReply), ...further]);
   }
 
   correct(firstReply: number, outcome: GetOutcome | Failure): void {

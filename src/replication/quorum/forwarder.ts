@@ -258,7 +258,11 @@ class ForwardedGet implements ForwardedReads {
   constructor(context: ReplicationContext, forwarder: Forwarder, task: ForwardedGetTask) {
     this.#context = context;
     this.#forwarder = forwarder;
-    this.request = { kind: 'coordinate-get', ...task.request };
+    const { ranges } = task.request;
+    this.request =
+      ranges === undefined
+        ? { kind: 'coordinate-get', ...task.request }
+        : { kind: 'coordinate-ranges', ...task.request, ranges };
     this.budgetMs = task.budgetMs;
     this.#untried = task.primaries.filter((member) => context.view.isAlive(member));
     this.#best = { kind: 'no-answer', ...noProgress(task.need) };

@@ -64,6 +64,11 @@ export function isUnconditionalPut({
   return isPut && condition === undefined && returnPrevious !== true && before === undefined;
 }
 
+/** Whether the write computes its value from the previous value, or returns that value. */
+export function usesPreviousValue({ change, returnPrevious }: WriteRequest): boolean {
+  return change.kind === 'edit' || change.kind === 'expire' || returnPrevious === true;
+}
+
 function isConditionMet(
   { before, condition, context = EMPTY_VECTOR, returnPrevious, replacesAnyType }: WriteRequest,
   known: StoredObject,
@@ -213,7 +218,7 @@ export function resolveEdit(
   return isTombstone ? { kind: 'delete' } : { kind: 'put', value, expiresAt };
 }
 
-function defaultExpiry({ ttlMs }: Keyspace, nowMs: number): number {
+export function defaultExpiry({ ttlMs }: Keyspace, nowMs: number): number {
   return ttlMs === 0 ? 0 : nowMs + ttlMs;
 }
 

@@ -14,7 +14,7 @@
 import { KvorumError } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
-import { withClosedContext } from '../../causality/counter.ts';
+import { hasCounter, withClosedContext } from '../../causality/counter.ts';
 import { type Dot, isSameDot } from '../../causality/dot.ts';
 import { type HybridTime, observe, tick } from '../../causality/hybrid-clock.ts';
 import { decodeObject, encodeObject } from '../../causality/object-format.ts';
@@ -28,6 +28,7 @@ import {
   type VersionVector,
   withDot,
 } from '../../causality/version-vector.ts';
+import { isPagedString } from '../../datatypes/envelope.ts';
 import type { Clock } from '../../host/host.ts';
 import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
@@ -36,7 +37,14 @@ import { anchoredIdAt, isPage, isPageSpan } from '../../protocol/page-keys.ts';
 import type { LiveValue, WriteRequest } from '../../protocol/request.ts';
 import type { Engine, KeySpan, Written } from '../../storage/engine.ts';
 import type { SpaceUse, Stored } from '../../storage/engine-key.ts';
-import { type Decision, decide, decideOnStaleCopy, orderOf, type ReadCoverage } from './change.ts';
+import {
+  type Decision,
+  decide,
+  decideOnStaleCopy,
+  orderOf,
+  type ReadCoverage,
+  usesPreviousValue,
+} from './change.ts';
 import {
   CopyWriter,
   isUnwritten,
@@ -100,6 +108,8 @@ export interface VersionOptions {
   readonly mayDerive?: boolean;
   /** The coverage of the read that preceded the write. Defaults to `all`. */
   readonly coverage?: ReadCoverage;
+  /** The result of that read with the bytes of its paged strings (strings/string-assembly.ts). */
+  readonly assembled?: StoredObject;
 }
 
 interface ImmediateWrite extends Pick<WriteRequest, 'change'> {
@@ -142,6 +152,12 @@ export interface CopyChange {
 const NEEDS_MAJORITY = new KvorumError(
   'NOT_ENOUGH_REPLICAS',
   'a collection can be changed only while a majority of its replicas is reachable',
+  'Nothing was written. It is safe to retry.',
+);
+
+const STRING_CHANGED = new KvorumError(
+  'NOT_ENOUGH_REPLICAS',
+  'a leader that this node cannot reach is editing the string',
   'Nothing was written. It is safe to retry.',
 );
 
@@ -627,21 +643,30 @@ export class Replica {
     at: KeyAt,
     request: WriteRequest,
     stored: Stored | undefined,
-    { mayCount = false, mayDerive = false, coverage = 'all' }: VersionOptions,
+    { mayCount = false, mayDerive = false, coverage = 'all', assembled }: VersionOptions,
   ): PreparedWrite | Refusal | undefined {
     const known = this.objectOf(at, stored?.value);
     if (this.learnContext(known.context)) return undefined;
     const decideOn = coverage === 'all' ? decide : decideOnStaleCopy;
-    const shown = withEndedHashExpired(known, this.#view.wallMs());
+    const whole = assembled === undefined ? known : withAssembledStrings(known, assembled);
+    const shown = withEndedHashExpired(whole, this.#view.wallMs());
     const decision = decideOn(keyspace, shown, request, this.#view.wallMs());
+    const { previous } = decision;
+    const isPaged = previous !== undefined && isPagedString(previous);
+    // The log has written the string after the read.
+    if (isPaged && usesPreviousValue(request)) throw STRING_CHANGED;
     if (decision.kind === 'condition-failed') return decision;
 
-    const { effect, previous } = decision;
+    // The merge of counters keeps either text of one base, so the bytes of a head need a new base.
+    const effect = whole !== known && hasCounter(known) ? undefined : decision.effect;
+    // Only a write with a context may leave siblings in place.
+    const replaced = request.context === undefined ? shown : known;
     // This copy may be stale, and an old head must never be written again.
+    const rewritten = request.context === undefined || known.siblings.length === 1 ? whole : known;
     const isHeadUsed =
       effect === 'expire'
-        ? liveSiblings(known, this.#view.wallMs()).some((each) => each.isCollection)
-        : previous?.isCollection;
+        ? liveSiblings(rewritten, this.#view.wallMs()).some((each) => each.isCollection)
+        : previous?.isCollection && !isPaged;
     if (isHeadUsed && request.change.kind !== 'put') throw NEEDS_MAJORITY;
     // The client has read a version that this copy is missing, and a derived write would lose to
     // that version.
@@ -651,16 +676,16 @@ export class Replica {
     if (wanted === 'derived' && previous !== undefined && !decision.isTombstone) {
       this.#writtenSlots.noteDerivedWrite(at.keyspace);
     }
-    // Only a write with a context may leave siblings in place.
-    const replaced = request.context === undefined ? shown : known;
-    const { dot, object } = nextObject(keyspace, replaced, decision, {
+    const write = effect === decision.effect ? decision : { ...decision, effect };
+    const { dot, object } = nextObject(keyspace, replaced, write, {
       author: this.#author,
       order: mayOrder(keyspace, known, mayDerive) ? order : undefined,
       mayCount,
       purgedTime: this.#watermarks.coveredTime(at),
       nowMs: this.#view.wallMs(),
     });
-    const sizeBefore = { siblings: known.siblings.length, bytes: stored?.value.length ?? 0 };
+    const bytes = whole === known ? (stored?.value.length ?? 0) : encodeObject(whole).length;
+    const sizeBefore = { siblings: known.siblings.length, bytes };
     const encoded = encodeChecked(keyspace, object, sizeBefore);
     const before = stored === undefined ? EMPTY_OBJECT : known;
     return { kind: 'ready', dot, previous, step: { before, after: object, encoded } };
@@ -723,6 +748,15 @@ export class Replica {
 }
 
 const IN_MEMORY: Promise<void> = Promise.resolve();
+
+function withAssembledStrings(known: StoredObject, assembled: StoredObject): StoredObject {
+  const siblings = known.siblings.map((sibling) => {
+    const whole = assembled.siblings.find(({ dot }) => isSameDot(dot, sibling.dot));
+    if (whole === undefined || !isPagedString(sibling)) return sibling;
+    return { ...sibling, value: whole.value, isCollection: undefined };
+  });
+  return { context: known.context, siblings };
+}
 
 function isVersionMissing(known: StoredObject, read: VersionVector = EMPTY_VECTOR): boolean {
   return known.siblings.length > 0 && !descends(known.context, read);

@@ -10,6 +10,8 @@ import {
 } from '../../datatypes/collection-part.ts';
 import { partsOf } from '../../datatypes/content.ts';
 import { decodeEnvelope } from '../../datatypes/envelope.ts';
+import { isStringHead } from '../../datatypes/head.ts';
+import { PagedString } from '../../datatypes/strings/paged-string.ts';
 import type { Pages } from '../../datatypes/tree/pages.ts';
 
 /** A value and its expiry time in Unix milliseconds; 0 means no expiry. */
@@ -44,13 +46,22 @@ export interface StoredCollection extends MovedValue {
   readonly key: Buffer;
 }
 
-/** Yields the pieces of a collection, without the fields that have expired by `nowMs`. */
+/**
+ * Yields the pieces of a collection, without the fields that have expired by `nowMs`. A paged
+ * string yields the entry of an ordinary string.
+ */
 export function* decodeCollection(
   { keyspace, key, value, expiresAt }: StoredCollection,
   pages: Pages,
   nowMs: number,
-): Generator<CollectionPiece, void> {
-  const collection = Collection.open(decodeEnvelope(value).head, pages);
+): Generator<CollectionPiece | Entry, void> {
+  const { head } = decodeEnvelope(value);
+  if (isStringHead(head)) {
+    const whole = new PagedString(head).read(undefined, pages);
+    yield { keyspace, key, values: [{ value: whole.value, expiresAt }] };
+    return;
+  }
+  const collection = Collection.open(head, pages);
   const pieces = new PieceSequence({ keyspace, key, type: collection.type, expiresAt });
   const live = partsOf(collection).filter((part) => isLivePart(part, nowMs));
   for (const parts of batchesOf(live, BATCH_LIMITS)) yield* pieces.add(parts);

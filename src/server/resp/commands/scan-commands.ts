@@ -289,7 +289,7 @@ async function keysOfType(
   const selected = new Set(typedKeys);
   const unknown = keys.filter((key) => !selected.has(key));
   let failure: Reply | undefined;
-  await new ManyKeys({ ...call, isTracked: false }, 'none').read(unknown, (outcome, key) => {
+  await new ManyKeys({ ...call, isTracked: false }, 'none').inspect(unknown, (outcome, key) => {
     if (outcome.kind === 'no-answer') failure ??= readFailedReply(outcome);
     const live = outcome.kind === 'found' ? (outcome.values[0] as LiveValue) : undefined;
     if (live !== undefined && typeOfValue(live) === type) selected.add(key);

@@ -7,6 +7,7 @@ import { readFailedReply, replyOf } from '../../../commands/replies/error-replie
 import { error, OK, type Reply } from '../../../commands/replies/reply.ts';
 import { TimeSlices } from '../../../commands/time-slices.ts';
 import { watchedVersionOf } from '../../../commands/transactions/key-version.ts';
+import { NO_RANGES } from '../../../datatypes/strings/excerpt.ts';
 import { exec } from '../routing/exec.ts';
 import {
   forgetTransaction,
@@ -106,7 +107,7 @@ async function watch({ args, server, session, store }: ClientCall): Promise<Repl
     const key = Buffer.from(word);
     const name = nameOf(keyspace, key);
     if (session.watched.has(name)) continue;
-    const read = await store.get({ keyspace, key, stream });
+    const read = await store.get({ keyspace, key, stream, ranges: NO_RANGES });
     if (read.kind === 'no-answer') return readFailedReply(read);
     // Check again after the read: the connection may have closed and released its keys, or a
     // concurrent WATCH may have added this key.

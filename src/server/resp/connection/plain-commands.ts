@@ -35,6 +35,7 @@ import { replyOfFailure } from '../../../commands/replies/error-replies.ts';
 import { bytesOf, isError, OK, type Reply } from '../../../commands/replies/reply.ts';
 import { COPIED_BYTES_MAX, RespWriter } from '../../../commands/replies/resp-writer.ts';
 import { valueReply, writtenReply } from '../../../commands/strings/strings.ts';
+import { NO_RANGES } from '../../../datatypes/strings/excerpt.ts';
 import type { Clock, Log } from '../../../host/host.ts';
 import {
   BATCHED_VALUE_BYTES_MAX,
@@ -131,9 +132,6 @@ const COMMANDS = ROWS.map(([name, flags, property], index): PlainCommand => {
   return { name, state: flags + (index << COMMAND_SHIFT), property };
 });
 const COMMANDS_BY_NAME = new Map(COMMANDS.map((command) => [command.name, command]));
-
-/** A property of a larger value is read on the regular path, since a retry fetches the value. */
-const PROPERTY_VALUE_BYTES_MAX = 64 * 1024;
 
 /** The arguments of the current command. No command retains them, so all connections share them. */
 const key = new ByteSpan();
@@ -376,7 +374,6 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
   }
 
   get valueBytesMax(): number {
-    if (this.ignoresValue) return PROPERTY_VALUE_BYTES_MAX;
     return this.#isKv ? COPIED_BYTES_MAX : Number.POSITIVE_INFINITY;
   }
 
@@ -430,6 +427,11 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     }
     this.#replies.write(OK);
     return this.#expect(state);
+  }
+
+  rangesOf(reply: number) {
+    const state = this.#states[reply - this.#first] as number;
+    return COMMANDS[state >> COMMAND_SHIFT]?.property && NO_RANGES;
   }
 
   confirm(reply: number): void {

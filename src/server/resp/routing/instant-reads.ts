@@ -21,6 +21,7 @@ import { KeyAccess, newestOf } from '../../../commands/access/key-access.ts';
 import { readFailedReply, replyOfRefusal } from '../../../commands/replies/error-replies.ts';
 import { isError, type Reply } from '../../../commands/replies/reply.ts';
 import { listedValueReply, valueReply } from '../../../commands/strings/strings.ts';
+import { NO_RANGES } from '../../../datatypes/strings/excerpt.ts';
 import {
   BatchedRequests,
   descends,
@@ -43,11 +44,13 @@ const RETRY_MS = 10;
 
 /** How a command turns the outcome of each key into an item, and the items into its reply. */
 interface ReplyRule {
+  readonly ranges?: KeyList['ranges'];
   itemOf(outcome: GetOutcome): Reply;
   combine(items: readonly Reply[]): Reply;
 }
 
 const COUNT: ReplyRule = {
+  ranges: NO_RANGES,
   itemOf: (outcome) =>
     outcome.kind === 'no-answer' ? readFailedReply(outcome) : Number(outcome.kind === 'found'),
   combine: (items) => items.filter((item) => item === 1).length,
@@ -247,6 +250,10 @@ class StringRead implements KeyList {
 
   giveUp(): void {
     this.#needsLeader = true;
+  }
+
+  get ranges(): KeyList['ranges'] {
+    return this.#rule.ranges;
   }
 
   look(): void {

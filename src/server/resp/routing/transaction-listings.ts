@@ -15,6 +15,7 @@ import { readFailedReply, replyOf } from '../../../commands/replies/error-replie
 import { OK, type Reply } from '../../../commands/replies/reply.ts';
 import { declaredKeys } from '../../../commands/run-commands.ts';
 import { inBatches, TimeSlices } from '../../../commands/time-slices.ts';
+import { NO_RANGES } from '../../../datatypes/strings/excerpt.ts';
 import type { KeyPage, KeyPosition } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import type { ClientCall } from '../state/client-call.ts';
@@ -54,7 +55,7 @@ export async function listInTransaction(
   changed.update(journal.scriptKeys ?? []);
   const keys = page.keys.filter((key) => !changed.has(key));
   for (const key of changed.onPage({ from, next: page.next })) {
-    const read = await view.get({ keyspace, key });
+    const read = await view.get({ keyspace, key, ranges: NO_RANGES });
     if (read.kind === 'no-answer') return read;
     if (read.kind === 'found') keys.push(key);
   }
@@ -71,7 +72,7 @@ export async function countInTransaction(
   let presentCount = 0;
   let storedCount = 0;
   for (const key of changedKeysOf(call).values()) {
-    if ((await view.get({ keyspace, key })).kind === 'found') presentCount++;
+    if ((await view.get({ keyspace, key, ranges: NO_RANGES })).kind === 'found') presentCount++;
     // In a linearizable keyspace, a read through the store would wait for this transaction's lock.
     if (view.onLeader().hadKey(key)) storedCount++;
   }

@@ -1,0 +1,305 @@
+// A large string that is edited in place is stored in pages, like a collection. Its tree has a
+// fixed shape, so the number of a page follows from an offset:
+//
+//   root, in the head   a cell for each index page
+//   index page          a cell for each of its 64 segments
+//   segment             a leaf with one cell, whose value has up to 4 KiB of the string
+//
+// Bytes that no segment has are zero. The nodes have the format of tree/node.ts, so the code that
+// copies, saves and frees collections handles them too.
+//
+// Each edit has the next _revision_. The key of a cell is the revision of the last edit in or below
+// it, as a u48. A head thereby determines the exact version of each page, and a reader can take the
+// pages from any replicas, however stale they are or however far ahead.
+
+import { badBytes } from '../../base/bytes.ts';
+import { KvorumError } from '../../base/errors.ts';
+import { decodeStringHead, encodeStringHead } from '../head.ts';
+import {
+  bytesOfChild,
+  bytesOfEntry,
+  Cell,
+  FIRST_CELL,
+  INNER,
+  LEAF,
+  NO_BYTES,
+  storeChild,
+  storeEntry,
+} from '../tree/node.ts';
+import type { PageNumber, Pages } from '../tree/pages.ts';
+import type { PatchTarget } from './edited.ts';
+import {
+  type ByteRange,
+  countBytes,
+  type Extent,
+  resolveRanges,
+  type StringValue,
+} from './excerpt.ts';
+
+/** Smaller segments would make an edit little cheaper, and a GET much more expensive. */
+export const SEGMENT_BYTES = 4096;
+/** An index page, and the root of the longest string, then have less than 1 KiB. */
+const SEGMENTS_PER_INDEX = 64;
+const REVISION_BYTES = 6;
+/** A shorter string costs little more to rewrite than its pages, and is faster to read whole. */
+export const LARGE_STRING_BYTES = 32 * 1024;
+
+const EMPTY_NODE = Buffer.of(INNER);
+const ZEROS = Buffer.alloc(SEGMENT_BYTES);
+
+/** On a leader, the check nearly always finds the right page, and the batch then runs again. */
+const WRONG_REVISION = new KvorumError(
+  'CORRUPTION',
+  'a page of the string does not belong to its current value',
+  'Nothing was written. Start all nodes and run "kvorum repair", or restore or delete the key.',
+);
+
+/** Returns a page if it is at hand with this revision. */
+export type PageLookup = (page: PageNumber, revision: number) => Buffer | undefined;
+
+export class PagedString {
+  static readonly EMPTY = new PagedString(encodeStringHead({ length: 0, root: EMPTY_NODE }));
+
+  readonly length: number;
+  readonly root: Buffer;
+
+  /** Throws BAD_BYTES, as do all methods. */
+  constructor(head: Buffer) {
+    const { length, root } = decodeStringHead(head);
+    this.length = length;
+    this.root = root;
+  }
+
+  /** Returns an excerpt, or without ranges the whole string. Throws like Pages.read(). */
+  read(ranges: readonly ByteRange[] | undefined, pages: Pages): StringValue {
+    this.#prefetch(listSegments(resolveRanges(ranges, this.length)), pages);
+    return this.assemble(ranges, (page, revision) => readExactly(pages, page, revision));
+  }
+
+  /** Returns the first pages that assemble() lacks. An index page leads to further pages. */
+  listMissing(
+    ranges: readonly ByteRange[] | undefined,
+    lookUp: PageLookup,
+    countMax: number,
+  ): PageNumber[] {
+    const missing: PageNumber[] = [];
+    const finder = new SegmentFinder(this.root, (page, revision) => {
+      const node = lookUp(page, revision);
+      if (node === undefined) missing.push(page);
+      return node;
+    });
+    for (const segment of listSegments(resolveRanges(ranges, this.length))) {
+      if (missing.length === countMax) break;
+      finder.find(segment);
+    }
+    return missing;
+  }
+
+  /** Like read(). No page may be missing. */
+  assemble(ranges: readonly ByteRange[] | undefined, lookUp: PageLookup): StringValue {
+    const extents = resolveRanges(ranges, this.length);
+    const value = Buffer.alloc(countBytes(extents));
+    const finder = new SegmentFinder(this.root, lookUp);
+    let filled = 0;
+    for (const { from, to } of extents) {
+      for (let at = from; at < to; ) {
+        const offset = at % SEGMENT_BYTES;
+        const count = Math.min(SEGMENT_BYTES - offset, to - at);
+        value.set(bytesOfLeaf(finder.find(segmentAt(at))).subarray(offset, offset + count), filled);
+        filled += count;
+        at += count;
+      }
+    }
+    return { value, excerpt: ranges && { length: this.length, extents } };
+  }
+
+  /**
+   * Extends the string to `length`, writes the pages that the patch changes, and returns the new
+   * head. All reads come before the first write.
+   */
+  edit(length: number, patch: (target: PatchTarget) => void, pages: Pages): Buffer {
+    const patches = new SegmentPatches();
+    // The pages get their id with the first page, so even a string of zeros has a segment.
+    const isNew = this.root.length === FIRST_CELL;
+    if (isNew) patches.set([0], 0);
+    patch(patches);
+    const segments = patches.listSegments();
+    this.#prefetch(segments, pages);
+    const finder = new SegmentFinder(this.root, (page, wanted) => readExactly(pages, page, wanted));
+    const revision = Buffer.allocUnsafe(REVISION_BYTES);
+    revision.writeUIntBE(revisionOf(this.root) + 1, 0, REVISION_BYTES);
+    const written = new Map<PageNumber, Buffer>();
+    let { root } = this;
+    for (const segment of segments) {
+      const before = bytesOfLeaf(finder.find(segment));
+      const after = patches.applyTo(segment, before);
+      if (hasSameBytes(before, after) && !(isNew && segment === 0)) continue;
+      const index = indexPageOf(segment);
+      if (!written.has(index)) root = withChild(root, index, revision);
+      written.set(pageOf(segment), encodeLeaf(revision, after));
+      written.set(index, withChild(written.get(index) ?? finder.index, pageOf(segment), revision));
+    }
+    for (const [page, node] of written) pages.write(page, node);
+    return encodeStringHead({ length, root });
+  }
+
+  /** Starts to load all pages of a level, so that a command runs again only once for each level. */
+  #prefetch(segments: readonly number[], pages: Pages): void {
+    if (segments.length < 2) return;
+    const visit = (page: PageNumber, revision: number) => {
+      const isLoadedIndex = pages.prefetch(page) && isIndexPage(page);
+      return isLoadedIndex ? readExactly(pages, page, revision) : undefined;
+    };
+    const indexes = new Set(segments.map(indexPageOf));
+    for (const page of childrenOf(this.root).keys()) if (indexes.has(page)) pages.prefetch(page);
+    const finder = new SegmentFinder(this.root, visit);
+    for (const segment of segments) finder.find(segment);
+  }
+}
+
+/** Finds the leaves of segments. For ascending segments it looks up each index page once. */
+class SegmentFinder {
+  /** The index page of the last segment. */
+  index: Buffer = EMPTY_NODE;
+  #indexPage: PageNumber | undefined;
+  #leaves: ReadonlyMap<PageNumber, number> | undefined;
+  readonly #indexes: ReadonlyMap<PageNumber, number>;
+  readonly #lookUp: PageLookup;
+
+  constructor(root: Buffer, lookUp: PageLookup) {
+    this.#indexes = childrenOf(root);
+    this.#lookUp = lookUp;
+  }
+
+  find(segment: number): Buffer | undefined {
+    const indexPage = indexPageOf(segment);
+    if (indexPage !== this.#indexPage) {
+      this.#indexPage = indexPage;
+      this.index = this.#findChild(this.#indexes, indexPage) ?? EMPTY_NODE;
+      this.#leaves = childrenOf(this.index);
+    }
+    return this.#findChild(this.#leaves, pageOf(segment));
+  }
+
+  #findChild(children: ReadonlyMap<PageNumber, number> | undefined, page: PageNumber) {
+    const revision = children?.get(page);
+    return revision === undefined ? undefined : this.#lookUp(page, revision);
+  }
+}
+
+/** Collects the bytes that an edit writes, by segment. */
+class SegmentPatches implements PatchTarget {
+  readonly #bySegment = new Map<number, { offset: number; bytes: Uint8Array }[]>();
+
+  set(source: ArrayLike<number>, from: number): void {
+    const all = source instanceof Uint8Array ? source : Uint8Array.from(source);
+    for (let done = 0; done < all.length; ) {
+      const segment = segmentAt(from + done);
+      const offset = (from + done) % SEGMENT_BYTES;
+      const bytes = all.subarray(done, done + SEGMENT_BYTES - offset);
+      const patches = this.#bySegment.get(segment) ?? [];
+      patches.push({ offset, bytes });
+      this.#bySegment.set(segment, patches);
+      done += bytes.length;
+    }
+  }
+
+  listSegments(): number[] {
+    return [...this.#bySegment.keys()].sort((a, b) => a - b);
+  }
+
+  applyTo(segment: number, before: Buffer): Buffer {
+    const patches = this.#bySegment.get(segment) ?? [];
+    const end = patches.reduce((max, { offset, bytes }) => Math.max(max, offset + bytes.length), 0);
+    const after = Buffer.concat([before], Math.max(before.length, end));
+    for (const { offset, bytes } of patches) after.set(bytes, offset);
+    return after;
+  }
+}
+
+/** Returns the revision of the last edit in or below a node. */
+export function revisionOf(node: Buffer): number {
+  let revision = 0;
+  for (const cell = new Cell(node); cell.next(); ) revision = Math.max(revision, revisionAt(cell));
+  return revision;
+}
+
+/** Maps the pages that a node refers to directly to their revisions. */
+export function childrenOf(node: Buffer): Map<PageNumber, number> {
+  const children = new Map<PageNumber, number>();
+  if (node[0] !== INNER) return children;
+  for (const cell = new Cell(node); cell.nextChild(); ) children.set(cell.page, revisionAt(cell));
+  return children;
+}
+
+function revisionAt({ keyFrom, node, valueFrom }: Cell): number {
+  if (valueFrom - keyFrom !== REVISION_BYTES) throw badBytes('a page of a string has no revision');
+  return node.readUIntBE(keyFrom, REVISION_BYTES);
+}
+
+function readExactly(pages: Pages, page: PageNumber, revision: number): Buffer {
+  const node = pages.read(page);
+  if (revisionOf(node) !== revision) throw WRONG_REVISION;
+  return node;
+}
+
+/** Returns a copy of an inner node in which the child has this revision. */
+function withChild(node: Buffer, page: PageNumber, revision: Buffer): Buffer {
+  const child = { separator: revision, page, count: 0 };
+  const cell = new Cell(node);
+  let isFound = false;
+  while (!isFound && cell.nextChild()) isFound = cell.page === page;
+  const copy = Buffer.concat([node], node.length + (isFound ? 0 : bytesOfChild(child)));
+  storeChild(copy, cell.from, child);
+  return copy;
+}
+
+function encodeLeaf(revision: Buffer, value: Buffer): Buffer {
+  const entry = { key: revision, value };
+  const leaf = Buffer.allocUnsafe(FIRST_CELL + bytesOfEntry(entry));
+  leaf[0] = LEAF;
+  storeEntry(leaf, FIRST_CELL, entry);
+  return leaf;
+}
+
+function bytesOfLeaf(leaf: Buffer | undefined): Buffer {
+  if (leaf === undefined) return NO_BYTES;
+  const cell = new Cell(leaf);
+  if (leaf[0] !== LEAF || !cell.next()) throw badBytes('a segment of a string has no bytes');
+  return cell.value();
+}
+
+/** Whether a segment has at most grown by zeros. */
+function hasSameBytes(before: Buffer, after: Buffer): boolean {
+  const tail = after.subarray(before.length);
+  return (
+    before.equals(after.subarray(0, before.length)) && tail.equals(ZEROS.subarray(0, tail.length))
+  );
+}
+
+function listSegments(extents: readonly Extent[]): number[] {
+  const segments: number[] = [];
+  for (const { from, to } of extents) {
+    for (let segment = segmentAt(from); segment * SEGMENT_BYTES < to; segment++) {
+      if (segment !== segments.at(-1)) segments.push(segment);
+    }
+  }
+  return segments;
+}
+
+function segmentAt(offset: number): number {
+  return Math.floor(offset / SEGMENT_BYTES);
+}
+
+/** The pages are numbered from 1, and each index page is followed by its segments. */
+function indexPageOf(segment: number): PageNumber {
+  return 1 + Math.floor(segment / SEGMENTS_PER_INDEX) * (SEGMENTS_PER_INDEX + 1);
+}
+
+function pageOf(segment: number): PageNumber {
+  return indexPageOf(segment) + 1 + (segment % SEGMENTS_PER_INDEX);
+}
+
+function isIndexPage(page: PageNumber): boolean {
+  return page % (SEGMENTS_PER_INDEX + 1) === 1;
+}

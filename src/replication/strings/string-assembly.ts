@@ -1,0 +1,203 @@
+// Completes a quorum read that has found the head of a paged string. It needs neither a leader nor
+// a majority: the head determines the revision of each page, so one copy of a page is enough. The
+// local copies usually have all pages. Others come from the other replicas, and repair this node.
+//
+// Replicas keep no old pages. If the key has been written meanwhile, the read therefore continues
+// with the newer object and the pages that it has already (page-responder.ts). That object was the
+// key's value at some time during the read.
+
+import { KvorumError } from '../../base/errors.ts';
+import { decodeObject } from '../../causality/object-format.ts';
+import { isLive, subsumes } from '../../causality/siblings.ts';
+import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
+import { type CollectionId, decodeEnvelope, isPagedString } from '../../datatypes/envelope.ts';
+import type { ByteRange } from '../../datatypes/strings/excerpt.ts';
+import { PagedString, type PageLookup, revisionOf } from '../../datatypes/strings/paged-string.ts';
+import type { PageNumber } from '../../datatypes/tree/pages.ts';
+import { sleep } from '../../host/host.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import { callPeer, localFirst } from '../../protocol/cluster-view.ts';
+import { mergeCopies } from '../../protocol/keyspace.ts';
+import {
+  REQUESTED_PAGES_MAX,
+  type StringPagesReply,
+  type StringPagesRequest,
+} from '../../protocol/messages/string-messages.ts';
+import { pageKey } from '../../protocol/page-keys.ts';
+import type { LocatedKey } from '../quorum/located-key.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import { readStringPages } from './page-responder.ts';
+
+/** After this time the next replica is asked too, so that no hung node or disk stops a read. */
+const HEDGE_AFTER_MS = 200;
+/** A replica may be in the middle of applying an entry, so all are asked again after a pause. */
+const PASSES_MAX = 5;
+const PAUSE_MS = 50;
+
+export interface AssemblyOptions extends Pick<LocatedKey, 'keyspace' | 'at'> {
+  readonly ranges?: readonly ByteRange[] | undefined;
+  readonly deadlineMs: number;
+}
+
+interface RevisedPage {
+  readonly revision: number;
+  readonly node: Buffer;
+}
+
+export function hasPagedString({ siblings }: StoredObject): boolean {
+  return siblings.some(isPagedString);
+}
+
+export class StringAssembly {
+  readonly #context: ReplicationContext;
+  readonly #options: AssemblyOptions;
+  #object: StoredObject;
+  /** The newest version of each page that has arrived. */
+  readonly #pages = new Map<CollectionId, Map<PageNumber, RevisedPage>>();
+  /** Counts the newer pages and objects that have arrived. */
+  #progress = 0;
+  readonly #outstanding = new Set<MemberIndex>();
+
+  constructor(context: ReplicationContext, object: StoredObject, options: AssemblyOptions) {
+    this.#context = context;
+    this.#object = object;
+    this.#options = options;
+  }
+
+  /**
+   * Returns the object with bytes in the place of each live head, and without expired heads. It
+   * must not be stored. Returns undefined if no reachable replica has one of the pages.
+   */
+  async run(): Promise<StoredObject | undefined> {
+    const { clock, view } = this.#context;
+    let unasked = this.#listSources();
+    for (let passes = 1; ; ) {
+      const nowMs = view.wallMs();
+      const request = this.#nextRequest(nowMs);
+      if (request === undefined) return this.#assemble(nowMs);
+      if (clock.monotonicMs() >= this.#options.deadlineMs) return undefined;
+      const member = unasked[0];
+      if (member === undefined) {
+        if (this.#outstanding.size === 0 && ++passes > PASSES_MAX) return undefined;
+        await sleep(clock, PAUSE_MS);
+        unasked = this.#listSources();
+        continue;
+      }
+      const progress = this.#progress;
+      await this.#askBriefly(member, request);
+      if (this.#progress === progress || this.#outstanding.has(member)) unasked.shift();
+      else {
+        passes = 1;
+        // A member that supplies only new edits must not keep the others from being asked.
+        if (this.#nextRequest(nowMs)?.pages[0] === request.pages[0]) unasked.push(unasked.shift()!);
+      }
+    }
+  }
+
+  #listSources(): MemberIndex[] {
+    const { view } = this.#context;
+    const { at, keyspace } = this.#options;
+    const holders = localFirst(view, view.holders(keyspace, at.slot));
+    const rankOf = (member: MemberIndex) =>
+      member === view.self ? 0 : view.isAlive(member) ? 1 : 2;
+    return holders
+      .filter((member) => !this.#outstanding.has(member))
+      .sort((a, b) => rankOf(a) - rankOf(b));
+  }
+
+  #nextRequest(nowMs: number): StringPagesRequest | undefined {
+    const { at, ranges } = this.#options;
+    for (const sibling of this.#object.siblings) {
+      if (!isPagedString(sibling) || !isLive(sibling, nowMs)) continue;
+      const { head, id } = decodeEnvelope(sibling.value);
+      const string = new PagedString(head);
+      const pages = string.listMissing(ranges, this.#lookupOf(id), REQUESTED_PAGES_MAX);
+      if (pages.length === 0) continue;
+      return { ...at, kind: 'read-string-pages', id, revision: revisionOf(string.root), pages };
+    }
+    return undefined;
+  }
+
+  #assemble(nowMs: number): StoredObject {
+    const siblings = this.#object.siblings.flatMap((sibling): Sibling[] => {
+      if (!isPagedString(sibling)) return [sibling];
+      if (!isLive(sibling, nowMs)) return [];
+      const { head, id } = decodeEnvelope(sibling.value);
+      const bytes = new PagedString(head).assemble(this.#options.ranges, this.#lookupOf(id));
+      return [{ ...sibling, ...bytes, isCollection: undefined }];
+    });
+    return { context: this.#object.context, siblings };
+  }
+
+  #lookupOf(id: CollectionId): PageLookup {
+    const pages = this.#pages.get(id);
+    return (page, revision) => {
+      const found = pages?.get(page);
+      return found?.revision === revision ? found.node : undefined;
+    };
+  }
+
+  /** Resolves when the member has replied or is late. A late reply still counts. */
+  #askBriefly(member: MemberIndex, request: StringPagesRequest): Promise<void> {
+    return new Promise((resolve, reject) => {
+      const timer = this.#context.clock.after(HEDGE_AFTER_MS, resolve);
+      this.#ask(member, request)
+        .finally(() => timer.cancel())
+        .then(resolve, reject);
+    });
+  }
+
+  async #ask(member: MemberIndex, request: StringPagesRequest): Promise<void> {
+    const { clock, peers, view } = this.#context;
+    const budgetMs = this.#options.deadlineMs - clock.monotonicMs();
+    this.#outstanding.add(member);
+    try {
+      const reply = await (member === view.self
+        ? readStringPages(this.#context, request)
+        : callPeer(peers, member, request, budgetMs));
+      if (reply.kind !== 'string-pages') return;
+      this.#add(request.id, reply);
+      if (member !== view.self) this.#repair(request.id, reply).catch(this.#noteFailure);
+    } catch (error) {
+      this.#noteFailure(error);
+    } finally {
+      this.#outstanding.delete(member);
+    }
+  }
+
+  readonly #noteFailure = (error: unknown): void => {
+    if (!(error instanceof KvorumError)) throw error;
+    this.#context.log.debug('pages of a string not read or repaired', { why: error.message });
+  };
+
+  #add(id: CollectionId, { copies, object }: StringPagesReply): void {
+    const pages = this.#pages.get(id) ?? new Map<PageNumber, RevisedPage>();
+    this.#pages.set(id, pages);
+    for (const copy of copies) {
+      for (const { value: node } of decodeObject(copy.object).siblings) {
+        // A freed page has no cells, and thereby the revision 0.
+        const revision = revisionOf(node);
+        if (revision <= (pages.get(copy.page)?.revision ?? 0)) continue;
+        pages.set(copy.page, { revision, node });
+        this.#progress += 1;
+      }
+    }
+    if (object === undefined) return;
+    const theirs = decodeObject(object);
+    if (subsumes(this.#object, theirs)) return;
+    this.#object = mergeCopies(this.#options.keyspace, this.#object, theirs);
+    this.#progress += 1;
+  }
+
+  async #repair(id: CollectionId, { copies, object }: StringPagesReply): Promise<void> {
+    const { replica, view } = this.#context;
+    const { at, keyspace } = this.#options;
+    if (!view.primaries(keyspace, at.slot).includes(view.self)) return;
+    const merges = copies.map(async (copy) => {
+      const key = pageKey({ slot: at.slot, id, page: copy.page });
+      await replica.merge(keyspace, { ...at, key }, copy.object);
+    });
+    const mergeKey = async () => object && (await replica.merge(keyspace, at, object));
+    await Promise.all([...merges, mergeKey()]);
+  }
+}
