@@ -266,7 +266,8 @@ test(
       },
       { everyMs: 1 },
     );
-    await repeat(3, "redis.call('SETRANGE', 'large' .. i, 8000000, 'x')");
+    await source.connection.send('SETRANGE', 'zeros', 8_000_000, 'x');
+    await repeat(3, "redis.call('BITOP', 'NOT', 'large' .. i, 'zeros')");
     await follower.cutOver();
     match(follower.stderr, /applied in parts/);
     await assertEqualData([source.connection], copy);

@@ -48,7 +48,7 @@ export const FIELD_MUTANTS: readonly Mutant[] = [
   {
     name: 'a write without a majority finds a hash whose last field has expired',
     file: 'src/replication/replica/replica.ts',
-    text: 'withEndedHashExpired(known, this.#view.wallMs())',
-    becomes: 'known',
+    text: 'withEndedHashExpired(whole, this.#view.wallMs())',
+    becomes: 'whole',
   },
 ];

@@ -11,12 +11,12 @@ export const HOT_KEY_MUTANTS: readonly Mutant[] = [
       '    return this.#readCount;\n' +
       '  }\n' +
       '\n' +
-      '  complete(ended: EndedReads, options: DirectBatchOptions): void {',
+      '  complete(ended: EndedReads, options: DirectBatchOptions): boolean {',
     becomes:
       'return this.#readCount;\n' +
       '  }\n' +
       '\n' +
-      '  complete(ended: EndedReads, options: DirectBatchOptions): void {\n' +
+      '  complete(ended: EndedReads, options: DirectBatchOptions): boolean {\n' +
       ' this.#dependencies.openRounds.delete(this.#hot);',
   },
   {
@@ -28,11 +28,11 @@ export const HOT_KEY_MUTANTS: readonly Mutant[] = [
   {
     name: 'a kept copy stands for an absent key',
     file: 'src/replication/fast-path/shared-reads.ts',
-    text: 'if (kept !== undefined) this.',
+    text: 'if (kept !== undefined) return this.',
     becomes:
       'if (this.versionLength === 0 && this.#known) {\n' +
-      ' this.versionLength = 1; this.#endWith(this.#known.object, ended);\n' +
-      ' } else if (kept !== undefined) this.',
+      ' this.versionLength = 1; return this.#endWith(this.#known.object, ended);\n' +
+      ' } else if (kept !== undefined) return this.',
   },
   {
     name: 'a direct read returns an expired value',

@@ -149,7 +149,9 @@ test('no node starves while all nodes want the same keys in different orders', a
 
 test('a transaction beyond the size limit is refused, and writes nothing', async () => {
   const keys = spread.slice(0, 3).map((key) => `{${key}}large`);
-  const commands = keys.map((key) => ['SETRANGE', key, 8_000_000, 'x']);
+  const zeros = `{${spread[0]}}zeros`;
+  await six.send('n1', 'SETRANGE', zeros, 8_000_000, 'x');
+  const commands = keys.map((key) => ['BITOP', 'NOT', key, zeros]);
   match(
     JSON.stringify(await transact(six, commands)),
     /writes more than \d+ bytes.*Nothing was written/,

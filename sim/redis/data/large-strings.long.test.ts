@@ -5,6 +5,7 @@ import { test } from 'node:test';
 import type { KeyspaceNumber } from '../../../src/base/ids.ts';
 import { DEFAULT_KEYSPACE, SIBLINGS_KEYSPACE } from '../../../src/protocol/keyspace.ts';
 import { READS_UNTIL_HOT } from '../../../src/replication/hot-keys/hot-keys.ts';
+import { StringAssembly } from '../../../src/replication/strings/string-assembly.ts';
 import { LogStructuredEngine } from '../../../src/storage/log-structured-engine.ts';
 import { hideCapability } from '../../cluster/hidden-capability.ts';
 import { loseRequests } from '../../cluster/led-group.ts';
@@ -12,7 +13,8 @@ import { LINEAR } from '../../workloads/linearizable-clients.ts';
 import { keepSpread } from '../cluster/spread-keyspaces.ts';
 import type { Value } from '../redis-client.ts';
 import { runStrings } from '../runs/string-run.ts';
-import { SMALL_STORAGE } from '../runs/tree-run.ts';
+import { checkPagesAtRest, SMALL_STORAGE } from '../runs/tree-run.ts';
+import { KeyspaceScenario } from '../scenarios/test-keyspace-scenario.ts';
 import { PageScenario } from '../scenarios/test-page-scenario.ts';
 
 const TEXT = 'abcdefghij'.repeat(30_000);
@@ -226,6 +228,36 @@ test('no string gets pages beside an earlier release, or where it could get sibl
   await s.world.runFor(3_000);
   await fill(s, 'k');
   ok((await s.pagesOn('n1')).all > 0);
+});
+
+test('a string survives a change of the conflict rule, and is whole as a sibling', async () => {
+  const s = await KeyspaceScenario.start(3);
+  for (const key of ['a', 'b']) await s.send('n1', 'SETRANGE', key, 40_000, 'x');
+  const text = 'x'.padStart(40_001, '\0');
+  await s.alter('default', { 'conflict-rule': 'siblings' });
+  await s.untilAtRest();
+  const at = { keyspace: DEFAULT_KEYSPACE.number, key: Buffer.from('a') };
+  const change = { kind: 'put', value: Buffer.from('new'), expiresAt: 0 } as const;
+  equal((await s.world.settle(s.node().write({ ...at, change, context: [] }))).kind, 'ok');
+  const { objects } = await s.world.settle(s.cluster.durableContents('n1'));
+  expectText(String(objects.get('0/a')?.siblings.map(({ value }) => value)), `${text},new`);
+  await s.alter('default', { merge: 'max' });
+  await s.untilAtRest();
+  expectText(await s.send('n2', 'GET', 'b'), text);
+  equal(await s.send('n2', 'APPEND', 'b', 'y'), 40_002);
+  expectText(await s.send('n3', 'GET', 'b'), `${text}y`);
+  deepEqual(await checkPagesAtRest(s.cluster), []);
+});
+
+test('concurrent reads share an assembly, and other types are refused', async (t) => {
+  const s = await PageScenario.begin(1);
+  await fill(s, 'k');
+  const assemblies = t.mock.method(StringAssembly.prototype, 'run');
+  const request = { keyspace: DEFAULT_KEYSPACE.number, key: Buffer.from('k') };
+  await s.world.settle(Promise.all([1, 2, 3].map(() => s.cluster.node('n1')?.get(request))));
+  equal(assemblies.mock.callCount(), 1);
+  match(await s.errorOf('n1', 'HLEN', 'k'), /^WRONGTYPE/);
+  match(await s.errorOf('n1', 'BLPOP', 'k', 1), /^WRONGTYPE/);
 });
 
 test('under random faults no read is torn or stale, and no page is left over', async () => {

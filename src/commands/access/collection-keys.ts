@@ -333,7 +333,7 @@ export class CollectionKeys {
 
   #open(key: Buffer, live: LiveValue | undefined): Collection | Buffer | undefined {
     if (live?.isCollection !== true) return live?.value;
-    if (isPagedString(live)) return readString(live, { key }, this.#execution).value;
+    if (isPagedString(live)) return readString(live, { key }, this.#transaction.keys.view()).value;
     const { value } = live;
     const execution = this.#transaction.keys.view();
     let decoded = execution.heads.get(value);

@@ -110,7 +110,7 @@ export class PagedString {
         at += count;
       }
     }
-    return { value, excerpt: ranges && { length: this.length, extents } };
+    return { value: deduplicate(value), excerpt: ranges && { length: this.length, extents } };
   }
 
   /**
@@ -155,6 +155,17 @@ export class PagedString {
     const finder = new SegmentFinder(this.root, visit);
     for (const segment of segments) finder.find(segment);
   }
+}
+
+let lastLargeResult: WeakRef<Buffer> | undefined;
+
+/** Lets the many replies with one large value share their memory while they wait for clients. */
+function deduplicate(value: Buffer): Buffer {
+  if (value.length < LARGE_STRING_BYTES) return value;
+  const last = lastLargeResult?.deref();
+  if (last?.equals(value)) return last;
+  lastLargeResult = new WeakRef(value);
+  return value;
 }
 
 /** Finds the leaves of segments. For ascending segments it looks up each index page once. */

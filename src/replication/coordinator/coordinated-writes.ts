@@ -7,7 +7,8 @@ import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { encodeObject } from '../../causality/object-format.ts';
 import { liveSiblings } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
-import type { VersionVector } from '../../causality/version-vector.ts';
+import { covers, type VersionVector } from '../../causality/version-vector.ts';
+import { isPagedString } from '../../datatypes/envelope.ts';
 import type { Merger } from '../../merge/merger.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
@@ -288,11 +289,51 @@ export class CoordinatedWrites {
     object: StoredObject,
     options: CoordinatedWriteOptions,
   ): MaybePromise<WriteOutcome> {
+    if (this.#leavesPagedSibling(request, located, object)) {
+      return this.#writeBesidePages(request, located, object, options);
+    }
     if (!usesPreviousValue(request)) return this.#writeAndReplicate(request, located, options);
     if (hasPagedString(object)) return this.#writeOverPages(request, located, object, options);
     const isMerged = located.keyspace.merge !== undefined;
     if (isMerged) return this.#writeOverMerged(request, located, object, options);
     return this.#writeAndReplicate(request, located, options);
+  }
+
+  /** Such a string is from before a change of the conflict rule, or from a restore. */
+  #leavesPagedSibling(
+    { condition, context }: WriteRequest,
+    { keyspace }: LocatedKey,
+    object: StoredObject,
+  ): boolean {
+    if (keyspace.conflictRule === 'latest' || !context || condition !== undefined) return false;
+    const [live, other] = liveSiblings(object, this.#context.view.wallMs());
+    if (live === undefined || other !== undefined) return false;
+    return isPagedString(live) && !covers(context, live.dot);
+  }
+
+  /** Backups and the feed need siblings whole, so the string is first rewritten without pages. */
+  async #writeBesidePages(
+    request: WriteRequest,
+    located: LocatedKey,
+    object: StoredObject,
+    options: CoordinatedWriteOptions,
+  ): Promise<WriteOutcome> {
+    const { deadlineMs, need } = options;
+    const assembly = new StringAssembly(this.#context, object, { ...located, deadlineMs });
+    const assembled = await assembly.run();
+    if (assembled === undefined) return { kind: 'not-applied', ...noProgress(need) };
+    const [live] = liveSiblings(assembled, this.#context.view.wallMs());
+    if (live !== undefined) {
+      const change = { kind: 'put', value: live.value, expiresAt: live.expiresAt } as const;
+      const rewrite = {
+        ...located.at,
+        change,
+        condition: 'unchanged',
+        context: object.context,
+      } as const;
+      await this.#writeAndReplicate(rewrite, located, { ...options, assembled });
+    }
+    return await this.#writeOver(request, located, assembled, options);
   }
 
   /** Only the log writes pages, so a direct write stores a paged string as one value again. */

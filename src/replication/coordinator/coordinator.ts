@@ -55,7 +55,8 @@ import { StoreBatches } from '../quorum/store-batches.ts';
 import { isUnconditionalPut, needsRead } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { visibleSiblings } from '../replica/expiry/expiring-head.ts';
-import { hasPagedString, StringAssembly } from '../strings/string-assembly.ts';
+import { hasPagedString } from '../strings/string-assembly.ts';
+import { StringReads } from '../strings/string-reads.ts';
 import { CoordinatedWrites } from './coordinated-writes.ts';
 import type { LeaderPath, Routing } from './leader-path.ts';
 import { editOptimistically } from './optimistic-edits.ts';
@@ -84,6 +85,7 @@ export class Coordinator {
   readonly #writer: CoordinatedWrites;
   readonly stores: StoreBatches;
   readonly #log: LeaderPath;
+  readonly #strings: StringReads;
 
   constructor(context: ReplicationContext, { clocks, log, merger }: CoordinatorDependencies) {
     this.#context = context;
@@ -93,6 +95,7 @@ export class Coordinator {
     this.forwarder = new Forwarder(context, this.hedges, this.leaderClocks);
     this.#placement = new RequestPlacement(context);
     this.#log = log;
+    this.#strings = new StringReads(context);
     this.ownDisk = new DeadlineSweep(context.clock);
     this.stores = new StoreBatches(context);
     const { ownDisk, reader, stores } = this;
@@ -166,8 +169,7 @@ export class Coordinator {
   async #readPages(request: GetRequest, located: LocatedKey, read: Read): Promise<GetOutcome> {
     const { at, keyspace } = located;
     const ranges = keyspace.merge === undefined ? request.ranges : undefined;
-    const options = { keyspace, at, ranges, deadlineMs: this.#placement.deadline() };
-    const object = await new StringAssembly(this.#context, read.object, options).run();
+    const object = await this.#strings.read(read.object, { keyspace, at, ranges });
     if (object !== undefined) return await this.#outcomeOf(located, { ...read, object }, ranges);
     // Only the leader can tell whether a flush has erased the pages, or whether they are damaged.
     return await this.#log.get(this.#forPeers(request), at);

@@ -320,7 +320,9 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
     const key = Buffer.from(span.view());
     const { coordinator, counters, meter, openPuts } = this.#dependencies;
     counters.unbatched.replies += reads.length;
-    const rangesOf = (read: number) => this.#responses[read]?.rangesOf?.(this.#numbers[read]!);
+    const rangesOf = (read: number) => {
+      return (this.#responses[read] as PreparedReplies).rangesOf?.(this.#numbers[read] as number);
+    };
     const ranges = uniteRanges(reads.map(rangesOf));
     let outcome: GetOutcome | Failure;
     try {

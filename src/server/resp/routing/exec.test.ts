@@ -75,7 +75,8 @@ test('watched keys count toward the memory of the node until they are released',
 test('short commands that create large values end a transaction before the commit', async () => {
   const { sendRequest: run } = connect(new NodeStore());
   await run('MULTI');
-  for (let key = 0; key < 500; key++) await run(`SETRANGE {a}${key} 16000000 x`);
+  await run('SETRANGE {a}zeros 16000000 x');
+  for (let key = 0; key < 500; key++) await run(`BITOP NOT {a}${key} {a}zeros`);
   // After these deletes, the remaining writes would be small enough to commit.
   for (let key = 1; key < 500; key++) await run(`DEL {a}${key}`);
   match(await run('EXEC'), /^-ERR a command, transaction or script writes more than/);
