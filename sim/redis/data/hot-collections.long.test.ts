@@ -84,12 +84,14 @@ test('commands in separate batches take hot pages from the cache', async (t) => 
   equal(reads.calls.filter(({ arguments: [record] }) => record.isPage).length, 0);
 });
 
+const READ_ON_LEADER = "return redis.call('LINDEX', KEYS[1], 50)";
+
 test('the pages of an aborted script do not reach the cache', async () => {
   const members = membersFrom(0, 100);
   await s.send('n1', 'RPUSH', 'paged', ...members);
   const script = "redis.call('LSET',KEYS[1],50,'x') local t={} t[1]=t return t";
   ok((await s.send('n1', 'EVAL', script, 1, 'paged')) instanceof ReplyError);
-  equal(String(await s.run('n1', 'LINDEX paged 50')), members[50]);
+  equal(String(await s.send('n1', 'EVAL', READ_ON_LEADER, 1, 'paged')), members[50]);
 });
 
 test('a node that leads again does not use the pages of its former leadership', async () => {
@@ -105,6 +107,6 @@ test('a node that leads again does not use the pages of its former leadership', 
   await scenario.waitForMembers();
   await world.runFor(1_000);
   for (const name of ['n2', 'n3'].filter(leads)) await scenario.crash(name);
-  equal(await scenario.send('n1', 'LINDEX', 'list', 50), 'newer');
+  equal(await scenario.send('n1', 'EVAL', READ_ON_LEADER, 1, 'list'), 'newer');
   ok(leads('n1'));
 });
