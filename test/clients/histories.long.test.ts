@@ -15,10 +15,10 @@ import { until } from '../support/until.ts';
 /** A healthy cluster has its leaders, but a group elects one only for its first command. */
 async function electLeaders(ports: readonly number[], database: number): Promise<void> {
   const target = new SocketTarget(ports, database);
-  const reads = Array.from({ length: 50 }, (_, index) => ['LLEN', `missing:${index}`]);
+  const writes = Array.from({ length: 50 }, (_, index) => ['SREM', `missing:${index}`, 'x']);
   for (const connection of ports.keys()) {
     await until('each group has a leader', async () => {
-      return (await target.send(connection, reads)).every((reply) => reply === 0);
+      return (await target.send(connection, writes)).every((reply) => reply === 0);
     });
   }
   target.close();

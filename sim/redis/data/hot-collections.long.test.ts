@@ -69,7 +69,7 @@ test('commands in separate batches take hot pages from the cache', async (t) => 
   for (const member of members.slice(0, 3)) {
     for (const command of [
       `HSET h ${member} 1`,
-      `HGET h ${member}`,
+      `EVAL return(redis.call('HGET',KEYS[1],ARGV[1])) 1 h ${member}`,
       `ZADD z 1 ${member}`,
       `LPUSH l ${member}`,
       'RPOP l',
