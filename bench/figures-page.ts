@@ -5,12 +5,12 @@
 //   The conditions and the tables
 //   <!-- end -->
 //
-// The page is the only record of the figures. The headline table of README.md, its chart and the
+// The page is the only record of the figures. The two tables of README.md, its chart and the
 // manual's table of sizes are derived from the page after each change, so that they agree with it
 // after a repeated part too.
 
 import { readFileSync, writeFileSync } from 'node:fs';
-import { formatHeadlines, readHeadlines } from './headlines.ts';
+import { formatGrowthTable, formatHeadlines, readHeadlines } from './headlines.ts';
 import { describeMachine } from './machine.ts';
 import { findSection, withSection } from './page-section.ts';
 import { drawRatioChart } from './ratio-chart.ts';
@@ -41,11 +41,12 @@ function describeRun(): string {
 
 function save(page: string): void {
   writeFileSync(PAGE, page);
-  const sizes = formatSizingTable(findSection(page, 'scaling'));
+  const scaling = findSection(page, 'scaling');
+  const sizes = formatSizingTable(scaling);
   writeFileSync(SCALE_GUIDE, withSection(readFileSync(SCALE_GUIDE, 'utf8'), 'sizes', sizes));
   const headlines = readHeadlines(page);
   writeFileSync(CHART, drawRatioChart(headlines));
-  const readme = readFileSync(README, 'utf8');
+  const readme = withSection(readFileSync(README, 'utf8'), 'growth', formatGrowthTable(scaling));
   const section = `${CHART_IMAGE}\n\n${formatHeadlines(headlines)}`;
   writeFileSync(README, withSection(readme, 'headline', section));
 }

@@ -1,8 +1,8 @@
 // Selects the rows of the benchmarks page that README.md shows. The selection is fixed, so it does
 // not depend on whether Kvorum wins a row.
 
-import { table } from './cluster/markdown.ts';
-import { findSection } from './page-section.ts';
+import { fixed, table } from './cluster/markdown.ts';
+import { findSection, splitCells } from './page-section.ts';
 
 export interface Headline {
   readonly title: string;
@@ -40,6 +40,10 @@ const SELECTION: readonly SelectedRow[] = [
   { part: 'linearizable', label: '`GET`', title: 'linearizable `GET`' },
 ];
 
+/** The part `scaling` compares six nodes with this many clusters of three. */
+const CONTROL_CLUSTERS = 2;
+const GROWTH_HEADER = ['client', 'work', 'by rate', 'range of rounds', 'by busiest node'];
+
 /** Reads the tables of ratioTable(). Rows without a measured ratio are left out. */
 export function readHeadlines(page: string): Headline[] {
   return SELECTION.flatMap(({ part, tableIndex = 0, label, title }) => {
@@ -62,9 +66,20 @@ export function formatHeadlines(headlines: readonly Headline[]): string {
   return table([header, ...rows], 2).join('\n');
 }
 
-function splitCells(line: string): string[] {
-  return line
-    .split('|')
-    .slice(1, -1)
-    .map((cell) => cell.trim());
+/** Converts every measured row of the part `scaling` to the growth from three nodes to six. */
+export function formatGrowthTable(results: string): string {
+  const rows = results.split('\n').flatMap((line) => {
+    const [label = '', , , ratio = '', range = '', , busiestUs = ''] = splitCells(line);
+    if (!(Number(ratio) > 0)) return [];
+    const [client = '', work = ''] = label.replace('P=16', 'pipelined').split(': ');
+    const [grownUs, controlUs] = busiestUs.replaceAll(',', '').split('/');
+    const byRate = formatGrowth(Number(ratio));
+    const byRound = range.split('–').map(Number).map(formatGrowth).join('–');
+    return [[client, work, byRate, byRound, formatGrowth(Number(controlUs) / Number(grownUs))]];
+  });
+  return rows.length === 0 ? 'Not measured.' : table([GROWTH_HEADER, ...rows], 2).join('\n');
+}
+
+function formatGrowth(ratio: number): string {
+  return fixed(CONTROL_CLUSTERS * ratio, 1);
 }

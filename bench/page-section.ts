@@ -18,3 +18,11 @@ export function withSection(page: string, name: string, text: string): string {
   const to = page.indexOf(END, from) + END.length;
   return page.slice(0, from) + section + page.slice(to);
 }
+
+/** Returns the cells of a row of a table. */
+export function splitCells(line: string): string[] {
+  return line
+    .split('|')
+    .slice(1, -1)
+    .map((cell) => cell.trim());
+}
