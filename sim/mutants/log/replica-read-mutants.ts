@@ -72,14 +72,20 @@ export const REPLICA_READ_MUTANTS: readonly Mutant[] = [
   {
     name: 'a replica read decides a close expiry by its own clock',
     file: 'src/leader/replica-reads/head-rules.ts',
-    text: 'Math.abs(expiresAt - nowMs) < EXPIRY_MARGIN_MS',
-    becomes: 'false',
+    text: 'expiresAt - nowMs < EXPIRY_MARGIN_MS',
+    becomes: 'expiresAt <= nowMs',
+  },
+  {
+    name: 'a replica read decides an old expiry without the leader',
+    file: 'src/leader/replica-reads/look-keys.ts',
+    text: '!copy.isTombstone;',
+    becomes: '!copy.isTombstone && !mayHaveExpired(copy.expiresAt, this.nowMs - 1e3);',
   },
   {
     name: 'a replica read returns an expired collection',
     file: 'src/leader/replica-reads/look-keys.ts',
-    text: ' && !hasExpired(copy.expiresAt, this.nowMs)',
-    becomes: '',
+    text: 'mayHaveExpired(copy.expiresAt, this.nowMs)',
+    becomes: 'false',
   },
   {
     name: 'a replica read sees a reserved element',
@@ -125,15 +131,21 @@ export const REPLICA_READ_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a replica read overtakes a write with an unknown outcome',
-    file: 'src/server/resp/connection/pipeline.ts',
-    text: 'clock.monotonicMs() < undecidedUntilMs',
+    file: 'src/server/resp/routing/instant-reads.ts',
+    text: 'server.clock.monotonicMs() < undecidedUntilMs',
     becomes: 'false',
   },
   {
     name: 'a replica read delays the write behind it',
     file: 'src/server/resp/routing/instant-reads.ts',
-    text: 'if (this.#delaysLeader())',
-    becomes: 'if (false)',
+    text: 'this.#delaysLeader() || ',
+    becomes: '',
+  },
+  {
+    name: 'a replica read joins a look that has used up its time slice',
+    file: 'src/leader/replica-reads/confirmed-view.ts',
+    text: 'tookMs >= LOOK_MS_MAX',
+    becomes: 'false',
   },
   {
     name: 'a replica read is tried before each read of a busy key',

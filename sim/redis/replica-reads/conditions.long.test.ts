@@ -5,9 +5,17 @@ import { test } from 'node:test';
 import type { Node } from '../../../src/node/node.ts';
 import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
 import { loseRequests, requestsIn } from '../../cluster/led-group.ts';
-import { CommitScenario, expectSuccess, textOf } from '../../commit/test-commit-scenario.ts';
+import {
+  CommitScenario,
+  expectSuccess,
+  stepsIn,
+  textOf,
+} from '../../commit/test-commit-scenario.ts';
 import { decideFirstTopology } from '../cluster/spread-keyspaces.ts';
 import { measure, QUIET_MS, ReplicaReadScenario } from '../scenarios/test-replica-read-scenario.ts';
+
+/** The pause of a real node. By default, a simulated node purges an expired key almost at once. */
+const PURGE_PAUSE_MS = 5_000;
 
 /** Has n1 and n2 apply writes of which n3 learns nothing. */
 async function writeWithoutN3(s: ReplicaReadScenario, ...commands: readonly string[]) {
@@ -97,7 +105,7 @@ test('a read is discarded if its node learns meanwhile that its disk was restore
 });
 
 test('the leader decides about due fields, and about a key that is just expiring', async () => {
-  const s = await ReplicaReadScenario.start();
+  const s = await ReplicaReadScenario.start(3, { purgePauseMs: PURGE_PAUSE_MS });
   const node = s.cluster.node('n2') as Node;
   const endMs = Math.ceil(node.wallMs()) + 3_000;
   await s.writeAndRest(`PEXPIREAT small ${endMs}`, `HPEXPIREAT large ${endMs} FIELDS 1 f`);
@@ -107,7 +115,38 @@ test('the leader decides about due fields, and about a key that is just expiring
   await s.world.runFor(endMs - node.wallMs() + 1);
   equal(await s.run('n2', 'HLEN large'), 600);
   await s.world.runFor(600);
-  await s.expectWithoutLeader('n2', 'HGET small f', null);
+  await s.expectOnLeader('n2', 'HGET small f', null);
+});
+
+test('a key does not vanish while a slow transaction removes its expiry', async () => {
+  const s = await CommitScenario.begin({ purgePauseMs: PURGE_PAUSE_MS, requestMs: 3_000 });
+  const { a, b, coordinator, participant, world } = s;
+  const key = `${b}hash`;
+  await s.run(participant.leader, 'HSET', key, 'f', 'old');
+  await s.run(participant.leader, 'PEXPIRE', key, 100);
+  world.network.onFrame = (from, to, frame) => {
+    const isPrepare = requestsIn(frame).flatMap(stepsIn).includes('prepare');
+    world.network.setLink(from, to, isPrepare ? { delayMsMin: 800, reorderChance: 1 } : {});
+  };
+  const writing = s.request(coordinator, [['MULTI'], ['INCR', a], ['PERSIST', key], ['EXEC']]);
+  await world.runFor(700);
+  const read = await s.run(participant.follower, 'HGET', key, 'f');
+  deepEqual([await world.settle(writing), read], [[11, 1], 'old']);
+});
+
+test('a fetched head does not expire on its way if the key has lost its expiry', async () => {
+  const s = await ReplicaReadScenario.start(6);
+  const holders = s.cluster.holders('0/small');
+  const node = s.cluster.names.find((name) => !holders.includes(name)) as string;
+  await s.writeAndRest(`PEXPIRE small ${QUIET_MS + 800}`);
+  for (const from of holders) s.world.network.setLink(from, node, { delayMsMin: 20 });
+  const reading = s.startPipeline(node, 'HGET small f');
+  await s.world.runFor(10);
+  s.world.node(node).pause();
+  equal(await s.run(holders[0] as string, 'PERSIST small'), 1);
+  await s.world.runFor(1_400);
+  s.world.node(node).resume();
+  deepEqual(await s.world.settle(reading), ['old']);
 });
 
 test('no node reads a head that has outlived a flush, not even a new node', async () => {
@@ -182,6 +221,18 @@ test('the read after a write with an unknown outcome decides that write', async 
   heal();
   const read = await s.world.settle(reading);
   deepEqual((await s.pipeline('n1', 'MULTI', 'HGET small f', 'EXEC')).at(-1), [read]);
+});
+
+test('a read that has waited for a write with an unknown outcome goes to the leader', async () => {
+  const s = await ReplicaReadScenario.start(3, { requestMs: 1_000 });
+  await s.writeAndRest('RPUSH jobs job');
+  loseRequests(s.world, ({ kind }, _, to) => {
+    return kind === 'log-append' || (kind === 'compare-many' && to === 'n1');
+  });
+  const commands = ['BLMOVE jobs {jobs}active LEFT LEFT 0', 'LLEN {jobs}active'];
+  const { confirmed, replies } = await s.measure('n2', ...commands);
+  match(replies.map(textOf).join(), /INDETERMINATE/);
+  equal(confirmed, 0);
 });
 
 test('a node without a replica confirms the pages that it has fetched earlier', async () => {

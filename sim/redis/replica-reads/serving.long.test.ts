@@ -112,6 +112,28 @@ test('a long read goes to the leader, and does not send short reads there', asyn
   await s.expectWithoutLeader('n2', 'HGET large f', 'old');
 });
 
+test('a pipeline of slow reads with short replies lets other clients in', async () => {
+  const s = await ReplicaReadScenario.start();
+  await s.writeAndRest(`RPUSH list ${repeat(8_000, () => ['e']).join(' ')}`);
+  const reader = s.cluster.connect('n2');
+  const send = (...words: string[]) => reader.sendTogether(Array(128).fill(words));
+  // Short replies widen the connection's window.
+  await s.world.settle(send('LLEN', 'list'));
+  const { processor } = s.world.node('n2');
+  processor.stepMs = 0.25;
+  let replies: Value[] | undefined;
+  void send('LPOS', 'list', 'none').then((all) => (replies = all));
+  const other = s.cluster.connect('n2');
+  let longestSteps = 0;
+  while (replies === undefined) {
+    const before = processor.stepCount;
+    await s.send(other, 'PING');
+    longestSteps = Math.max(longestSteps, processor.stepCount - before);
+  }
+  deepEqual(replies, Array(128).fill(null));
+  ok(longestSteps < 200, `a PING has waited for ${longestSteps} steps`);
+});
+
 test('reads share the batch of the writes in their pipeline', async () => {
   const s = await ReplicaReadScenario.start();
   const commands = ['HGET small f', 'HSET small f new', 'HGET small f', 'HGET large f'];

@@ -39,8 +39,10 @@ export interface ViewDependencies {
   readonly backoff: ReadBackoff;
 }
 
-/** A look cannot pause, so it takes no further read after this many bytes of copies and replies. */
+/** Limits the memory of the copies and replies of a look. */
 const LOOK_BYTES_MAX = 512 * 1024;
+/** The time slice of other long work. */
+const LOOK_MS_MAX = 4;
 /** Enough to load a head, and each level of the two trees of a very large sorted set. */
 const LOADS_MAX = 12;
 /** The first repetition replaces what was cached. A second one means that the key is busy. */
@@ -66,10 +68,12 @@ export class ConfirmedView implements ReplicaView, ReadObjects, LookProgress {
 
   /** This and the following fields belong to the current look. */
   #keys!: LookKeys;
+  #lookStartMs = 0;
   #readIds: number[] = [];
   #lookBytes = 0;
   #readBytes = 0;
   #missingCount = 0;
+  #isFull = false;
   #isIncomplete = false;
   #isOutdated = false;
   #openCount = 0;
@@ -91,16 +95,19 @@ export class ConfirmedView implements ReplicaView, ReadObjects, LookProgress {
   beginLook(): void {
     const { context, majority } = this.#dependencies;
     this.#keys = new LookKeys(context, this.#keyspace, this);
+    this.#lookStartMs = context.clock.monotonicMs();
     this.#readIds = [];
     this.#lookBytes = 0;
     this.#missingCount = 0;
+    this.#isFull = false;
     this.#isIncomplete = false;
     this.#isOutdated = false;
     if (!majority.serves(this.#keyspace)) this.needsLeader = true;
   }
 
   beginRead(key: Buffer, readId: number): boolean {
-    if (this.needsLeader || this.#lookBytes >= LOOK_BYTES_MAX) return false;
+    this.#isFull ||= this.#hasReachedLimit();
+    if (this.needsLeader || this.#isFull) return false;
     const { context, majority } = this.#dependencies;
     this.#readIds.push(readId);
     this.#readBytes = 0;
@@ -123,6 +130,14 @@ export class ConfirmedView implements ReplicaView, ReadObjects, LookProgress {
     }
     if (this.#keys.peek(key) === undefined) this.#missingCount += 1;
     return true;
+  }
+
+  /** A look cannot pause, so it leaves further reads to the next look after one time slice. */
+  #hasReachedLimit(): boolean {
+    if (this.#readIds.length === 0) return false;
+    if (this.#lookBytes >= LOOK_BYTES_MAX) return true;
+    const tookMs = this.#dependencies.context.clock.monotonicMs() - this.#lookStartMs;
+    return tookMs >= LOOK_MS_MAX;
   }
 
   find(key: KeySpan, copy: PlainObject) {
@@ -229,9 +244,9 @@ export class ConfirmedView implements ReplicaView, ReadObjects, LookProgress {
     // Few looks are confirmed only in part, so it does not matter which of the keys were missing.
     const missingCount = Math.min(this.#missingCount, confirmedCount);
     for (let index = 0; index < confirmedCount; index++) backoff.noteSuccess(this.#readIds[index]!);
-    meters.gets.end('found', confirmedCount - missingCount, 0, this.#openedMs);
-    meters.gets.end('missing', missingCount, 0, this.#openedMs);
-    meters.gets.end('forwarded', otherCount, 0, this.#openedMs);
+    meters.gets.end('found', confirmedCount - missingCount, 0, this.#lookStartMs);
+    meters.gets.end('missing', missingCount, 0, this.#lookStartMs);
+    meters.gets.end('forwarded', otherCount, 0, this.#lookStartMs);
     counters.replicaReads.confirmed += confirmedCount;
     if (this.needsLeader) counters.replicaReads.abandoned += otherCount;
   }

@@ -6,10 +6,7 @@ import { millisOf } from '../../causality/hybrid-clock.ts';
 import type { Head } from '../../datatypes/head.ts';
 import type { LiveValue } from '../../protocol/request.ts';
 
-/**
- * The leader's clock decides whether a key has expired, unless the clocks of all nodes agree. This
- * is far more than their cluster times differ.
- */
+/** This is far more than the cluster times of two nodes differ. */
 const EXPIRY_MARGIN_MS = 500;
 /**
  * For this long after a write, the leader may keep a key reserved for its blocked clients. Within a
@@ -17,8 +14,12 @@ const EXPIRY_MARGIN_MS = 500;
  */
 const RESERVED_MS = { withinGroup: 100, acrossGroups: 1_000 };
 
-export function isNearExpiry(expiresAt: number, nowMs: number): boolean {
-  return expiresAt !== 0 && Math.abs(expiresAt - nowMs) < EXPIRY_MARGIN_MS;
+/**
+ * Only the leader can tell that a key has expired, however long ago: a slow transaction that has
+ * found the key alive may still extend its life, and marks the key only when it is logged.
+ */
+export function mayHaveExpired(expiresAt: number, nowMs: number): boolean {
+  return expiresAt !== 0 && expiresAt - nowMs < EXPIRY_MARGIN_MS;
 }
 
 /** Fields expire through the log (maintenance/expire-fields.ts). */

@@ -3,7 +3,6 @@
 import { assert } from '../../base/assert.ts';
 import { ByteSpan } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
-import { hasExpired } from '../../base/expiry.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import type { Actor, Dot } from '../../causality/dot.ts';
 import { decodeObjectCopy } from '../../causality/object-format.ts';
@@ -24,7 +23,7 @@ import type { ReplicationContext } from '../../replication/replica/context.ts';
 import { KeySpan } from '../../storage/engine.ts';
 import { isFlushedHead } from '../pages/flushed-heads.ts';
 import type { Lookup } from './copy-source.ts';
-import { hasDueFields, isNearExpiry, mayBeReserved } from './head-rules.ts';
+import { hasDueFields, mayBeReserved, mayHaveExpired } from './head-rules.ts';
 
 /** Ends a read that then goes to the leader, so no client sees this error. */
 export const NEEDS_LEADER = new KvorumError(
@@ -101,9 +100,8 @@ export class LookKeys implements KeyView, StoredPages {
     this.slot = key.slot;
     const lookup = this.#objects.find(key, copy);
     if (lookup === 'pending') return false;
-    const hasValue = lookup === 'found' && !copy.isTombstone;
-    if (hasValue && isNearExpiry(copy.expiresAt, this.nowMs)) throw NEEDS_LEADER;
-    this.#isLive = hasValue && !hasExpired(copy.expiresAt, this.nowMs);
+    this.#isLive = lookup === 'found' && !copy.isTombstone;
+    if (this.#isLive && mayHaveExpired(copy.expiresAt, this.nowMs)) throw NEEDS_LEADER;
     if (this.#isLive) this.#openValue();
     this.#key = key.bytes;
     return true;

@@ -398,9 +398,7 @@ export class Pipeline {
   }
 
   #mayReadReplica({ number }: Keyspace, readId: number): boolean {
-    const { clock, isReady, session, store } = this.#dependencies;
-    const { undecidedUntilMs } = session;
-    if (undecidedUntilMs !== undefined && clock.monotonicMs() < undecidedUntilMs) return false;
+    const { isReady, store } = this.#dependencies;
     return isReady() && store.replicaReads?.mayTry(number, readId) === true;
   }
 

@@ -127,7 +127,8 @@ class Round {
     await first.whenFirst();
     if (openRounds.get(first.queue) === this) openRounds.delete(first.queue);
     const { call } = this.#reads[0] as Read;
-    if (this.#delaysLeader()) for (const read of this.#reads) this.#sendToLeader(read);
+    const needsLeader = this.#delaysLeader() || this.#followsUndecidedWrite(call);
+    if (needsLeader) for (const read of this.#reads) this.#sendToLeader(read);
     else if (call.store.gate.isFull('read')) this.#awaitAdmission(call);
     else void this.#run();
   }
@@ -136,6 +137,12 @@ class Round {
   #delaysLeader(): boolean {
     const next = this.#reads.at(-1)?.command.next as ClientCommand | undefined;
     return this.#hasCollections && next !== undefined && !next.isInstantRead;
+  }
+
+  /** The outcomes of the earlier writes are known only when the round has its turn. */
+  #followsUndecidedWrite({ server, session: { undecidedUntilMs } }: ClientCall): boolean {
+    if (!this.#hasCollections || undecidedUntilMs === undefined) return false;
+    return server.clock.monotonicMs() < undecidedUntilMs;
   }
 
   #awaitAdmission({ server, store }: ClientCall): void {
