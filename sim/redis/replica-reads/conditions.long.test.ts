@@ -27,15 +27,22 @@ async function writeWithoutN3(s: ReplicaReadScenario, ...commands: readonly stri
 async function restoreN2(s: ReplicaReadScenario): Promise<void> {
   const { cluster, world } = s;
   const { directory } = world.node('n2');
-  cluster.crash('n3');
+  await world.runUntil(() => cluster.isRebuilt());
+  await s.writeAndRest('HSET other f first');
+  world.network.partition(['n3'], ['n1', 'n2']);
   await world.runFor(QUIET_MS);
   const files = directory.backup();
   await s.writeAndRest('HSET small f new');
   cluster.crash('n2');
   directory.restore(files);
+  world.network.healAll();
   world.network.partition(['n1'], ['n2', 'n3']);
-  await world.settle(Promise.all([cluster.start('n2'), cluster.start('n3')]));
+  await world.settle(cluster.start('n2'));
   await world.runFor(10_000);
+  // A new leader ends the marks of the restart. Nobody can know yet that the value is old.
+  await s.run('n2', 'HSET other f v');
+  await world.runFor(QUIET_MS);
+  await s.expectWithoutLeader('n2', 'HGET small f', 'old');
 }
 
 /** Lets n1 tell n2 of the rollback, and nothing else. */
