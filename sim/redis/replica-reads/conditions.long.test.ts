@@ -119,8 +119,13 @@ test('the leader decides about due fields, and about a key that is just expiring
   for (const key of ['small', 'large']) await s.expectWithoutLeader('n2', `HGET ${key} f`, 'old');
   await s.world.runFor(endMs - node.wallMs() - 100);
   await s.expectOnLeader('n2', 'HGET small f', 'old');
-  await s.world.runFor(endMs - node.wallMs() + 1);
-  equal(await s.run('n2', 'HLEN large'), 600);
+  // The leader cannot expire the field before the read has begun.
+  s.world.node('n1').pause();
+  await s.world.runFor(endMs - node.wallMs() + 10);
+  const reading = s.startPipeline('n2', 'HLEN large');
+  await s.world.runFor(150);
+  s.world.node('n1').resume();
+  deepEqual(await s.world.settle(reading), [600]);
   await s.world.runFor(600);
   await s.expectOnLeader('n2', 'HGET small f', null);
 });
