@@ -8,7 +8,7 @@ import { READS_UNTIL_HOT } from '../../../src/replication/hot-keys/hot-keys.ts';
 import { StringAssembly } from '../../../src/replication/strings/string-assembly.ts';
 import { LogStructuredEngine } from '../../../src/storage/log-structured-engine.ts';
 import { hideCapability } from '../../cluster/hidden-capability.ts';
-import { loseRequests } from '../../cluster/led-group.ts';
+import { loseRequests, requestsIn } from '../../cluster/led-group.ts';
 import { LINEAR } from '../../workloads/linearizable-clients.ts';
 import { keepSpread } from '../cluster/spread-keyspaces.ts';
 import type { Value } from '../redis-client.ts';
@@ -133,21 +133,26 @@ test('edits neither starve nor tear the reads of a node that gets no entries', a
   const s = await PageScenario.begin(3, NO_REPAIR);
   await s.crash('n3');
   await fill(s, 'k');
-  loseRequests(
-    s.world,
-    ({ kind }, from, to) => kind.startsWith('log-') && [from, to].includes('n3'),
-  );
+  const { network } = s.world;
+  network.onFrame = (from, to, frame) => {
+    if (from !== 'n3' && to !== 'n3') return;
+    const isLost = requestsIn(frame).some(({ kind }) => kind.startsWith('log-'));
+    network.setLink(from, to, { delayMsMin: 40, lossChance: Number(isLost) });
+  };
   await s.start('n3');
-  for (const name of ['n1', 'n2']) s.world.network.setLink(name, 'n3', { delayMsMin: 40 });
   let isFinished = false;
   const write = async () => {
     const client = s.cluster.connect('n1');
     for (let count = 0; !isFinished; count++) {
       const letter = 65 + (count % 26);
-      await client.send('BITFIELD', 'k', 'SET', 'u8', 0, letter, 'SET', 'u8', '#299990', letter);
+      // The edit in the middle moves on, so that a reader cannot know which page it will need.
+      const offsets = [0, 4_096 * (1 + (count % 71)), 299_990];
+      await client.send('BITFIELD', 'k', ...offsets.flatMap((at) => ['SET', 'u8', 8 * at, letter]));
+      await s.world.sleep(5);
     }
   };
   const writing = write();
+  await s.world.runFor(500);
   for (let count = 0; count < 3; count++) {
     const value = await run(s, 'n3', 'GET k');
     ok(typeof value === 'string', JSON.stringify(value));
