@@ -21,10 +21,12 @@ export class ClusterProcess {
   #output = '';
   #isStopped = false;
 
+  /** Another `program` gets the whole environment, with which Kvorum's tests watch their nodes. */
   constructor(program = PROGRAM) {
     // In its own process group, the child survives a signal to the group of the test runner.
     this.#child = spawn(process.execPath, [program, 'dev-temporary'], {
       detached: true,
+      env: program === PROGRAM ? withoutRunnerOptions(process.env) : process.env,
       stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
     });
     this.#call = createIpcCall(this.#child);
@@ -68,4 +70,18 @@ export class ClusterProcess {
       if (this.#pendingCount === 0) for (const handle of handles) handle?.unref();
     }
   }
+}
+
+/**
+ * Removes the loaders, debugger and coverage of the test runner. With `--inspect-brk` no node would
+ * start, and a preloaded module that starts a cluster would start clusters without end.
+ */
+function withoutRunnerOptions(environment: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
+  return {
+    ...environment,
+    // Under Yarn's Plug'n'Play, the package cannot be read without the preloaded modules.
+    NODE_OPTIONS: process.versions.pnp === undefined ? undefined : environment.NODE_OPTIONS,
+    // Node.js restores this variable if it is missing.
+    NODE_V8_COVERAGE: '',
+  };
 }

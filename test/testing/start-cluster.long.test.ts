@@ -9,6 +9,7 @@ import { mkdtemp, readdir, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 import type { StatusResponse } from '../../src/api/status.ts';
 import { type ClusterNode, startCluster } from '../../src/testing/start-cluster.ts';
@@ -17,6 +18,8 @@ import { listProcessesUsing, untilNothingIsLeft } from '../support/leftovers.ts'
 import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
 
+/** After a pause of this length, a node rejects writes for a second. */
+const LONG_PAUSE_MS = 3_000;
 const PASSWORD = 'p@ss/word';
 const LIBRARY = import.meta.resolve('../../src/testing/start-cluster.ts');
 
@@ -54,7 +57,9 @@ test('every method has taken effect when it resolves', async (t) => {
   });
 
   await t.test('a write survives a short delay, but not one beyond its timeout', async () => {
-    await cluster.delay(n3, 20);
+    await Promise.all([cluster.delay(n3, 100), cluster.pause(n3)]);
+    await cluster.resume(n3);
+    deepEqual(await viewsOf(n1, n2, n3), Array(3).fill('n1,n2,n3'));
     equal(await send(n3.url, 'SET', 'delayed', 'briefly'), 'OK');
     await cluster.delay(n3, 10_000);
     await rejects(send(n3.url, 'SET', 'delayed', 'too long'), /indeterminate|NOREPLICAS/);
@@ -73,7 +78,12 @@ test('every method has taken effect when it resolves', async (t) => {
     await rejects(cluster.resume(n1), /cannot resume n1, which is not running \(Restart it/);
     await rejects(cluster.addNode(), /while n1 is not running/);
     await rejects(cluster.kill('n9'), { code: 'BAD_OPTION', fix: 'Name one of n1, n2, n3.' });
+  });
+
+  await t.test('a node accepts writes as soon as it is resumed from a long pause', async () => {
+    await sleep(LONG_PAUSE_MS);
     await cluster.resume(n2);
+    equal(await send(n2.url, 'SET', 'resumed', 'yes'), 'OK');
     deepEqual(await viewsOf(n2, n3), ['n2,n3', 'n2,n3']);
   });
 
@@ -82,6 +92,28 @@ test('every method has taken effect when it resolves', async (t) => {
     equal(existsSync(dirname(n1.directory)), false);
     await rejects(cluster.heal(), /the cluster has been stopped/);
   });
+});
+
+test('a preloaded module that prints does not make a node ready', async (t) => {
+  preload(t, 'console.log("loaded")');
+  await using cluster = await startCluster({ program: PROGRAM, nodes: 1 });
+  const [n1] = cluster.nodes;
+  equal(await send(n1.url, 'SET', 'key', 'value'), 'OK');
+
+  await t.test('a flush waits for a node that is starting', async () => {
+    await cluster.kill(n1);
+    const restarted = cluster.restart(n1);
+    // Any reply shows that the restart has begun.
+    await rejects(cluster.resume(n1));
+    await Promise.all([restarted, cluster.flush()]);
+    equal(await send(n1.url, 'GET', 'key'), null);
+  });
+});
+
+test('the process of the cluster does not get the NODE_OPTIONS of the test', async (t) => {
+  preload(t, 'process.exit(1)');
+  // Only that process can find this error.
+  await rejects(startCluster({ nodes: 0 }), { code: 'BAD_OPTION' });
 });
 
 test('an invalid setting is named without the generated file', async () => {
@@ -141,8 +173,17 @@ async function startPausedNode(t: TestContext) {
   return { child, directory, clusterPid: Number(/^PPid:\s+(\d+)/m.exec(status)?.[1]) };
 }
 
+/** Adds a module to NODE_OPTIONS until the end of the test. */
+function preload(t: TestContext, source: string): void {
+  const { NODE_OPTIONS = '' } = process.env;
+  const url = `data:text/javascript,${encodeURIComponent(source)}`;
+  process.env.NODE_OPTIONS = `${NODE_OPTIONS} --import=${url}`;
+  t.after(() => Object.assign(process.env, { NODE_OPTIONS }));
+}
+
+/** Fails instead of reconnecting, because a retry would hide a node that is not ready. */
 async function send(url: string, command: string, ...args: string[]): Promise<unknown> {
-  const redis = new Redis(url, { protocol: 2 });
+  const redis = new Redis(url, { protocol: 2, retryStrategy: null });
   return await redis.call(command, args).finally(() => redis.disconnect());
 }
 

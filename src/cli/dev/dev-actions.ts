@@ -18,6 +18,8 @@ const POLL_TIMEOUT_MS = 2_000;
 /** Failure detection takes two seconds. The rest allows for an overloaded machine. */
 const DETECTION_TIMEOUT_MS = 60_000;
 const MIGRATION_TIMEOUT_MS = 240_000;
+/** A link with a longer delay may look like a failure for as long as the delay lasts. */
+const TOLERATED_DELAY_MS = 250;
 
 /** Rejects with BAD_OPTION for an invalid request, and with NO_ANSWER if it has no effect. */
 export async function performRequest(cluster: DevCluster, input: unknown): Promise<DevResponse> {
@@ -25,7 +27,7 @@ export async function performRequest(cluster: DevCluster, input: unknown): Promi
   if (request.action === 'status') return { nodes: reportNodes(cluster) };
   let added: string | undefined;
   if (request.action === 'add-node') {
-    requireIntact(cluster, 'add a node');
+    await untilIntact(cluster, 'add a node');
     if (cluster.names.length >= NODES_MAX) {
       throw badOption(`a development cluster has at most ${NODES_MAX} nodes`, 'Use kvorum start.');
     }
@@ -54,7 +56,7 @@ async function apply(cluster: DevCluster, request: DevRequest): Promise<void> {
     case 'heal':
       return cluster.network.heal();
     case 'flush':
-      requireIntact(cluster, 'flush');
+      await untilIntact(cluster, 'flush');
       return cluster.flush();
   }
 }
@@ -76,6 +78,14 @@ function reportNodes(cluster: DevCluster): DevNodeReport[] {
   });
 }
 
+/** Waits for the nodes that are starting. Rejects with BAD_OPTION if there is any other fault. */
+async function untilIntact(cluster: DevCluster, purpose: string): Promise<void> {
+  requireIntact(cluster, purpose);
+  await Promise.all(cluster.children.map((child) => child.untilReady()));
+  await waitForEffect(cluster, undefined);
+  requireIntact(cluster, purpose);
+}
+
 function requireIntact(cluster: DevCluster, purpose: string): void {
   for (const { name, state, cutOffFrom } of reportNodes(cluster)) {
     if (cutOffFrom.length > 0) {
@@ -95,6 +105,7 @@ async function waitForEffect(cluster: DevCluster, added: string | undefined): Pr
     const timeout = sleep(POLL_TIMEOUT_MS, undefined, { ref: false });
     const observation = await Promise.race([cluster.update(name), timeout]);
     if (observation === undefined) return `${name} does not respond`;
+    if (observation.isResuming) return `${name} still rejects writes after a pause`;
     if (added !== undefined && (observation.isMigrating || !(added in observation.liveness))) {
       return `${added} is still receiving its keys`;
     }
@@ -124,10 +135,10 @@ function findDisagreement(
   if (!(observer in liveness)) return undefined;
   for (const name of cluster.names.filter((each) => each in liveness)) {
     const { state } = cluster.childOf(name);
-    const fault = cluster.network.faultBetween(observer, name);
-    // The user may have started an exited node by hand, and a delay may look like a failure.
+    const fault = cluster.network.faultBetween(observer, name) ?? 0;
+    // The user may have started an exited node by hand.
     const mustBeDown = fault === 'cut' || state === 'killed' || state === 'paused';
-    const mustBeAlive = fault === undefined && state === 'running';
+    const mustBeAlive = fault !== 'cut' && fault <= TOLERATED_DELAY_MS && state === 'running';
     if (liveness[name] ? mustBeDown : mustBeAlive) {
       return `${observer} still considers ${name} ${liveness[name] ? 'alive' : 'down'}`;
     }

@@ -22,6 +22,8 @@ export interface NodeObservation {
   readonly liveness: Readonly<Record<string, boolean>>;
   /** Whether a member is joining or slots are migrating. */
   readonly isMigrating: boolean;
+  /** Whether the node rejects writes, because they may have waited through its pause. */
+  readonly isResuming: boolean;
 }
 
 export function defineDevNode(command: Command): void {
@@ -55,7 +57,7 @@ function followParent(): Promise<DevHooks> {
   });
 }
 
-function observe({ cluster, topology }: Node): NodeObservation {
+function observe({ cluster, gate, topology }: Node): NodeObservation {
   const members = cluster.status().members.filter(({ state }) => {
     return state !== 'gone' && state !== 'lost';
   });
@@ -63,5 +65,6 @@ function observe({ cluster, topology }: Node): NodeObservation {
   return {
     liveness: Object.fromEntries(members.map(({ name, isAlive }) => [name, isAlive])),
     isMigrating: isJoining || topology.placement.moving !== undefined,
+    isResuming: gate.afterStop !== undefined,
   };
 }

@@ -14,6 +14,7 @@ import { startWatchdog, type Watchdog } from './watchdog.ts';
 
 /** Number of output lines kept to show why a node exited. */
 const LAST_LINES = 15;
+const READY_EVENT = '{"event":"ready",';
 
 interface NodeChildOptions {
   readonly node: DevNode;
@@ -65,7 +66,13 @@ export class NodeChild {
     passInputFiles(child);
     this.#process = child;
     this.update = createIpcCall(child);
-    this.ready = new Promise((resolve) => child.stdout?.once('data', () => resolve()));
+    this.ready = new Promise((resolve) => {
+      if (child.stdout === null) return;
+      // A module that NODE_OPTIONS preloads can print before the node does.
+      createInterface({ input: child.stdout }).on('line', (line) => {
+        if (line.includes(READY_EVENT)) resolve();
+      });
+    });
     this.ready.then(() => {
       if (this.#state === 'starting') this.#state = 'running';
     });
