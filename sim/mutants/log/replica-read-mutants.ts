@@ -165,4 +165,28 @@ export const REPLICA_READ_MUTANTS: readonly Mutant[] = [
     text: 'this.#own?.confirm();',
     becomes: '',
   },
+  {
+    name: 'a replica read is confirmed by a node before its first contacts',
+    file: 'src/replication/fast-path/batch-responder.ts',
+    text: '!contacts.hasHeardPrimariesOf(key)',
+    becomes: 'false',
+  },
+  {
+    name: 'a replica read fetches from a node before its first contacts',
+    file: 'src/replication/fast-path/read-responder.ts',
+    text: '!this.#context.contacts.hasHeardPrimariesOf(at)',
+    becomes: 'false',
+  },
+  {
+    name: 'a replica read uses its own copy before the first contacts',
+    file: 'src/replication/fast-path/majority-reads.ts',
+    text: '!contacts.hasHeardPrimariesOf(key)',
+    becomes: 'false',
+  },
+  {
+    name: 'a replica read counts a response of release 0.2.0',
+    file: 'src/leader/replica-reads/confirmed-view.ts',
+    text: '!this.#dependencies.majority.checkReleases()',
+    becomes: 'false',
+  },
 ];

@@ -4,6 +4,7 @@ import { deepEqual, equal, match, notEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Node } from '../../../src/node/node.ts';
 import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
+import { hideCapability } from '../../cluster/hidden-capability.ts';
 import { loseRequests, requestsIn } from '../../cluster/led-group.ts';
 import {
   CommitScenario,
@@ -98,6 +99,45 @@ test('a restored disk counts toward no read', async () => {
   await restoreN2(s);
   await exposeRollback(s);
   for (const name of ['n2', 'n3']) notEqual(await s.run(name, 'HGET small f'), 'old', name);
+});
+
+test('a restored node confirms no read before it has heard the live members', async () => {
+  const s = await ReplicaReadScenario.start(6);
+  const { cluster, world } = s;
+  const holders = cluster.holders('0/small');
+  const [witness, restored, stale] = holders as [string, string, string];
+  const outsider = cluster.names.find((name) => !holders.includes(name)) as string;
+  const others = (...names: string[]) => cluster.names.filter((name) => !names.includes(name));
+  await world.runUntil(() => cluster.isRebuilt());
+  // A restart marks the keys of the last entry.
+  await s.writeAndRest('HSET {small}other f v');
+  world.network.partition([witness, restored], others(witness, restored));
+  await world.runFor(QUIET_MS);
+  const files = world.node(restored).directory.backup();
+  equal(await s.run(witness, 'HSET small f new'), 0);
+  await world.runFor(QUIET_MS);
+  cluster.crash(restored);
+  world.node(restored).directory.restore(files);
+  world.network.healAll();
+  world.network.partition([witness], others(witness));
+  await world.runFor(10_000);
+  await world.settle(cluster.start(restored));
+  await world.runFor(200);
+  const reads = [restored, stale, outsider].map((name) => s.startPipeline(name, 'HGET small f'));
+  await world.runFor(50);
+  world.network.healAll();
+  deepEqual(await world.settle(Promise.all(reads)), [['new'], ['new'], ['new']]);
+});
+
+test('collections are read on the leader while a member runs release 0.2.0', async () => {
+  const s = await ReplicaReadScenario.start();
+  const oldNodes = new Set(['n1', 'n3']);
+  hideCapability(s.world, 'replica-reads', oldNodes);
+  await s.expectOnLeader('n2', 'HGET small f', 'old');
+  equal((await s.measure('n2', 'HGET large f')).abandoned, 0);
+  oldNodes.clear();
+  await s.writeAndRest('HSET small f new');
+  await s.expectWithoutLeader('n2', 'HGET small f', 'new');
 });
 
 test('a read is discarded if its node learns meanwhile that its disk was restored', async () => {

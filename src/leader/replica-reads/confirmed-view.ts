@@ -230,10 +230,11 @@ export class ConfirmedView implements ReplicaView, ReadObjects, LookProgress {
     this.#onFinished?.();
   }
 
-  /** A response may have shown that this node has an old topology, or runs on a restored disk. */
+  /** A response may have revealed a later topology, an old release, or that this disk is old. */
   #hasLostPremises(): boolean {
     const { rebuild, view } = this.#dependencies.context;
     if (view.isBehind || view.epoch !== this.#epoch) return true;
+    if (!this.#dependencies.majority.checkReleases()) return true;
     return this.#own !== undefined && rebuild.slotsIn(this.#keyspace) !== this.#rebuilding;
   }
 

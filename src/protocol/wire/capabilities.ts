@@ -27,6 +27,8 @@ export const CAPABILITIES = {
   'parallel-commit': 53,
   /** The blocked commands of a locked key (leader/cross-group/reserved-keys.ts). */
   'reserved-keys': 55,
+  /** Responses to batched reads that count as votes (replication/fast-path/majority-reads.ts). */
+  'replica-reads': 56,
   /** Reads that want a value only if it has changed (protocol/messages/read-items.ts). */
   'conditional-reads': 58,
 } as const;

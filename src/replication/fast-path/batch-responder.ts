@@ -134,12 +134,13 @@ export class BatchResponder {
    * at the moment. The coordinator reads those keys again, and then learns of an unreadable copy.
    */
   compareMany(request: ItemsRequest): MaybePromise<Reply> {
-    const { rebuild, replica, view } = this.#context;
+    const { contacts, rebuild, replica, view } = this.#context;
     const compared: CompareResult = { differing: [], lastSequence: 0 };
     const loading = serveItems(this.#context, request, {
       serve: ({ key, value, index }) => {
         const mayBeStale = rebuild.isRebuilding(key) || replica.marks.isMarked(key);
-        const sequence = mayBeStale ? DIFFERS : this.#copies.compare(key, value);
+        const mayBeRestored = !contacts.hasHeardPrimariesOf(key);
+        const sequence = mayBeStale || mayBeRestored ? DIFFERS : this.#copies.compare(key, value);
         if (sequence !== ON_DISK) addResult(compared, index, sequence);
         return sequence !== ON_DISK;
       },

@@ -17,6 +17,8 @@ export class MajorityReads {
   readonly #dependencies: BatchDependencies;
   readonly #local: PlainReads;
   readonly #remote: RemoteRequests;
+  /** The last result of checkReleases(), which is too slow to run for each read. */
+  #areReleasesSafe = true;
 
   constructor(dependencies: BatchDependencies, local: PlainReads, remote: RemoteRequests) {
     this.#dependencies = dependencies;
@@ -29,17 +31,28 @@ export class MajorityReads {
     const { context, sets } = this.#dependencies;
     const { hasReads, keyspace, r } = sets.rulesOf(number);
     if (!hasReads || keyspace.isLinearizable || context.view.isOverruled(number)) return false;
+    if (!this.#areReleasesSafe && !this.checkReleases()) return false;
     return r >= majority(keyspace.n);
+  }
+
+  /**
+   * Returns whether the responses so far count. Release 0.2.0 responds before its first contacts,
+   * and so possibly from a restored disk. A member whose release is unknown has not responded.
+   */
+  checkReleases(): boolean {
+    this.#areReleasesSafe = this.#dependencies.context.peers.allSupport('replica-reads') !== false;
+    return this.#areReleasesSafe;
   }
 
   /** Returns where the copies of the key's slot are, or undefined if none can be confirmed. */
   locate(key: KeySpan): 'local' | 'remote' | undefined {
     const { context, sets } = this.#dependencies;
-    const { rebuild, view } = context;
+    const { contacts, rebuild, view } = context;
     const rules = sets.rulesOf(key.keyspace);
     if (view.isMigrating && this.#isMigrating(key)) return undefined;
     const set = sets.setOf(rules, key);
     if (set === undefined || rebuild.isRebuilding(key)) return 'remote';
+    if (!contacts.hasHeardPrimariesOf(key)) return undefined;
     return sets.readableOf(set).length >= set.r - 1 ? 'local' : undefined;
   }
 

@@ -14,6 +14,7 @@ const [HELD, REBUILDING, GIVEN_UP] = [1, 2, 3] as [Slot, Slot, Slot];
 
 test('only a primary with a complete slot reports that a key is absent', async () => {
   const context = testContext({
+    contacts: { hasHeardPrimariesOf: () => true },
     view: {
       self: 0,
       keyspace: () => DEFAULT_KEYSPACE,

@@ -108,6 +108,7 @@ class ReadReply {
 
   /** Whether the local copies count for reads of the slot. */
   mayServe(at: SlotAt): boolean {
+    if (!this.#context.contacts.hasHeardPrimariesOf(at)) return false;
     return this.#isPrimary(at.slot) && !this.#context.rebuild.isRebuilding(at);
   }
 

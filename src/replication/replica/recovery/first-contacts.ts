@@ -1,12 +1,13 @@
 // Keeps a node that has just started from voting until the other members have had their chance to
 // tell it that its data directory was rolled back (rollback-detector.ts). Without this wait, a
 // member that knows nothing of the lost state could get a vote before a member that does is heard.
+// The same holds for the confirmation of a read (fast-path/majority-reads.ts).
 //
 // The node does not wait for a member that is down, because every restart during the failure of
 // another node would then stop a majority.
 
 import { sleep } from '../../../host/host.ts';
-import type { MemberIndex } from '../../../protocol/addressing.ts';
+import type { MemberIndex, SlotAt } from '../../../protocol/addressing.ts';
 import { callPeer, type Peers } from '../../../protocol/cluster-view.ts';
 import type { ReplicaContext } from '../replica-context.ts';
 
@@ -20,6 +21,9 @@ export class FirstContacts {
   readonly #peers: Peers;
   /** For each member, the attempt to reach it, or `done`. */
   readonly #contacts = new Map<MemberIndex, Promise<void> | 'done'>();
+  /** The latest topologies whose members have all been contacted, and have all been heard. */
+  #contactedEpoch = -1;
+  #heardEpoch = -1;
 
   constructor(context: ReplicaContext, peers: Peers) {
     this.#context = context;
@@ -34,6 +38,21 @@ export class FirstContacts {
     if (!members.some((member) => this.#isAwaited(member))) return undefined;
     const awaited = members.filter((member) => this.#isAwaited(member));
     return Promise.all(awaited.map((member) => this.#contacts.get(member) ?? this.#begin(member)));
+  }
+
+  /** Like whenHeard() for the primaries of a slot, but cheap enough for each key of a batch. */
+  hasHeardPrimariesOf({ keyspace, slot }: SlotAt): boolean {
+    const { view } = this.#context;
+    if (this.#heardEpoch === view.epoch) return true;
+    if (this.#contactedEpoch !== view.epoch) void this.#contactAll();
+    return this.whenHeard(view.primaries(view.keyspace(keyspace, slot), slot)) === undefined;
+  }
+
+  async #contactAll(): Promise<void> {
+    const { epoch, memberCount } = this.#context.view;
+    this.#contactedEpoch = epoch;
+    await this.whenHeard(Array.from({ length: memberCount }, (_, member) => member));
+    if (this.#contactedEpoch === epoch) this.#heardEpoch = epoch;
   }
 
   #isAwaited(member: MemberIndex): boolean {
