@@ -42,6 +42,15 @@ export class LockTable {
     return this.#holders.size === 0;
   }
 
+  /** Returns the start of the oldest active transaction that has locks, or Infinity. */
+  findOldestActiveMs(): number {
+    let oldestMs = Number.POSITIVE_INFINITY;
+    for (const { sinceMs, state } of this.#holders.values()) {
+      if (state === 'active' && sinceMs < oldestMs) oldestMs = sinceMs;
+    }
+    return oldestMs;
+  }
+
   open({ sinceMs, id }: Age): LockHolder {
     return { sinceMs, id, state: 'active', names: [] };
   }

@@ -259,6 +259,13 @@ export class ReplicatedLog implements LeaderPath {
     return this.#groups.ofSlot(keyspace, slot).raft.applied;
   }
 
+  /** Like Executor.findOldestRunMs(), for all leaders of the keyspace on this node. */
+  findOldestRunMs(keyspace: KeyspaceNumber): number {
+    const groups = [...this.#groups.all].filter(({ id }) => id.keyspace === keyspace);
+    const executors = groups.flatMap((group) => this.#leaders.runnerOf(group) ?? []);
+    return Math.min(...executors.map((executor) => executor.findOldestRunMs()));
+  }
+
   /** See Router.isBusy. */
   get isBusy(): boolean {
     return this.#router.isBusy;

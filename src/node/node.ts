@@ -217,7 +217,7 @@ export class Node implements Store {
       periodMs: options.antiEntropyMs ?? ANTI_ENTROPY_INTERVAL_MS,
       moveBytesPerSecond: options.moveBytesPerSecond,
     });
-    this.#rounds = new RoundMember(context, (at) => this.#log.appliedIn(at));
+    this.#rounds = new RoundMember(context, this.#log);
     this.#corruptionRepairer = new CorruptionRepairer(context, this.#rounds);
     this.#follower = this.#createFollower();
     this.servers.open({ map, peers, replica, ended: loaded.expiring.ended });

@@ -189,4 +189,22 @@ export const REPLICA_READ_MUTANTS: readonly Mutant[] = [
     text: '!this.#dependencies.majority.checkReleases()',
     becomes: 'false',
   },
+  {
+    name: 'a purge ignores the transactions that have locks',
+    file: 'src/leader/leadership/executor.ts',
+    text: 'this.leader.locks.findOldestActiveMs()',
+    becomes: 'Infinity',
+  },
+  {
+    name: 'a purge ignores the running batch',
+    file: 'src/leader/leadership/executor.ts',
+    text: 'this.#batch?.latestRun?.writeSet.nowMs ?? ',
+    becomes: '',
+  },
+  {
+    name: 'a purge ignores the entries that are not applied',
+    file: 'src/replication/tombstone-gc/round-member.ts',
+    text: 'await replica.marks.whenAllApplied(keyspace);',
+    becomes: '',
+  },
 ];

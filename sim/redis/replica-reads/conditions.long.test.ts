@@ -4,6 +4,7 @@ import { deepEqual, equal, match, notEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Node } from '../../../src/node/node.ts';
 import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
+import type { Request } from '../../../src/protocol/messages/messages.ts';
 import { hideCapability } from '../../cluster/hidden-capability.ts';
 import { loseRequests, requestsIn } from '../../cluster/led-group.ts';
 import {
@@ -12,11 +13,32 @@ import {
   stepsIn,
   textOf,
 } from '../../commit/test-commit-scenario.ts';
+import type { SimWorld } from '../../world/sim-host.ts';
 import { decideFirstTopology } from '../cluster/spread-keyspaces.ts';
-import { measure, QUIET_MS, ReplicaReadScenario } from '../scenarios/test-replica-read-scenario.ts';
+import {
+  measure,
+  QUIET_MS,
+  ReplicaReadScenario,
+  writeLargeHash,
+} from '../scenarios/test-replica-read-scenario.ts';
 
 /** The pause of a real node. By default, a simulated node purges an expired key almost at once. */
 const PURGE_PAUSE_MS = 5_000;
+
+/** Delays the frames with these requests, and lets other frames overtake them. */
+function delayRequests(
+  { network }: SimWorld,
+  delayMsMin: number,
+  isSlow: (request: Request) => boolean,
+): void {
+  network.onFrame = (from, to, frame) => {
+    network.setLink(
+      from,
+      to,
+      requestsIn(frame).some(isSlow) ? { delayMsMin, reorderChance: 1 } : {},
+    );
+  };
+}
 
 /** Has n1 and n2 apply writes of which n3 learns nothing. */
 async function writeWithoutN3(s: ReplicaReadScenario, ...commands: readonly string[]) {
@@ -176,14 +198,48 @@ test('a key does not vanish while a slow transaction removes its expiry', async 
   const key = `${b}hash`;
   await s.run(participant.leader, 'HSET', key, 'f', 'old');
   await s.run(participant.leader, 'PEXPIRE', key, 100);
-  world.network.onFrame = (from, to, frame) => {
-    const isPrepare = requestsIn(frame).flatMap(stepsIn).includes('prepare');
-    world.network.setLink(from, to, isPrepare ? { delayMsMin: 800, reorderChance: 1 } : {});
-  };
+  delayRequests(world, 800, (request) => stepsIn(request).includes('prepare'));
   const writing = s.request(coordinator, [['MULTI'], ['INCR', a], ['PERSIST', key], ['EXEC']]);
   await world.runFor(700);
   const read = await s.run(participant.follower, 'HGET', key, 'f');
   deepEqual([await world.settle(writing), read], [[11, 1], 'old']);
+});
+
+test('an expired key is not purged while an earlier PERSIST has its lock', async () => {
+  const s = await CommitScenario.begin({ requestMs: 3_000 });
+  const { a, b, coordinator, participant, world } = s;
+  const key = `${b}hash`;
+  await s.run(participant.leader, ...writeLargeHash(key, 60).split(' '));
+  await s.run(participant.leader, 'PEXPIRE', key, 100);
+  delayRequests(world, 900, (request) => stepsIn(request).includes('prepare'));
+  const writing = s.request(coordinator, [['MULTI'], ['INCR', a], ['PERSIST', key], ['EXEC']]);
+  await world.runFor(850);
+  const read = await s.run(participant.follower, 'HLEN', key);
+  deepEqual(await world.settle(writing), [11, 1]);
+  await world.runFor(3_000);
+  const values = (await s.run(participant.leader, 'HVALS', key)) as unknown[];
+  equal(values.length, 61, 'no page is lost');
+  equal(read, 61, 'the key is never missing');
+});
+
+/** Reads a key after its expiry, while requests of this kind hold up an earlier PERSIST. */
+async function readDuringSlowPersist(slowKind: Request['kind']): Promise<void> {
+  const s = await ReplicaReadScenario.start(3, { requestMs: 10_000 });
+  await s.writeAndRest(`PEXPIRE small ${QUIET_MS + 100}`);
+  delayRequests(s.world, 1_500, ({ kind }) => kind === slowKind);
+  const writing = s.startPipeline('n1', 'PERSIST small');
+  await s.world.runFor(1_300);
+  loseRequests(s.world, ({ kind }, _, to) => kind === 'compare-many' && to === 'n1');
+  const read = await s.run('n2', 'HGET small f');
+  deepEqual([await s.world.settle(writing), read], [[1], 'old']);
+}
+
+test('an expired key is not purged while an earlier PERSIST awaits its check', async () => {
+  await readDuringSlowPersist('log-check');
+});
+
+test('an expired key is not purged while an earlier PERSIST awaits its entry', async () => {
+  await readDuringSlowPersist('log-append');
 });
 
 test('a fetched head does not expire on its way if the key has lost its expiry', async () => {
@@ -249,10 +305,7 @@ test('a read is discarded if the topology changes meanwhile', async () => {
   const { cluster, world } = s;
   await decideFirstTopology(cluster);
   await world.runFor(QUIET_MS);
-  world.network.onFrame = (from, to, frame) => {
-    const isComparison = requestsIn(frame).some(({ kind }) => kind === 'compare-many');
-    world.network.setLink(from, to, isComparison ? { delayMsMin: 300, reorderChance: 1 } : {});
-  };
+  delayRequests(world, 300, ({ kind }) => kind === 'compare-many');
   const reading = measure(cluster, 'n2', 'HGET small f');
   await world.runFor(10);
   const library = "#!lua name=one\nredis.register_function('one', function() return 1 end)";

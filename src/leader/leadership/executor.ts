@@ -196,6 +196,12 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
     return this.#batch === undefined && reached === lastOf(this.#group.log);
   }
 
+  /** Returns the earliest time by which a command that is not logged yet has judged an expiry. */
+  findOldestRunMs(): number {
+    const batchMs = this.#batch?.latestRun?.writeSet.nowMs ?? Number.POSITIVE_INFINITY;
+    return Math.floor(Math.min(batchMs, this.leader.locks.findOldestActiveMs()));
+  }
+
   get expectsEntry(): boolean {
     if (this.leader.snapshotPause.isActive) return false;
     const hasPaused = this.#isIdle && !this.#pacer.isInSeries && !this.#waitsForRound;

@@ -19,7 +19,7 @@ async function startMember() {
   const { context } = new Side(0, await world.settle(openEngine(host, OWNER)), host.clock);
   const rebuilding = new Set<Slot>();
   context.rebuild.isRebuilding = ({ slot }) => rebuilding.has(slot);
-  const member = new RoundMember(context, () => 0);
+  const member = new RoundMember(context, { appliedIn: () => 0, findOldestRunMs: () => Infinity });
   const request = { keyspace, slots: SLOTS, leader: 1, epoch: 1, watermark: EMPTY_VECTOR };
   const tryOpen = (options: Partial<OpenPurgeRequest> = {}) => {
     return world.settle(member.open({ ...request, kind: 'open-purge', ...options }));

@@ -40,6 +40,12 @@ export interface LocalRaiseRequest extends RaiseWatermarksRequest {
   readonly coveredTime?: HybridTime | undefined;
 }
 
+/** What a round needs from ReplicatedLog. */
+export interface LogProgress {
+  appliedIn(at: SlotAt): number;
+  findOldestRunMs(keyspace: KeyspaceNumber): number;
+}
+
 interface OpenRound {
   readonly token: number;
   /** The node number of the purge round's leader. */
@@ -61,17 +67,16 @@ export class RoundMember {
   readonly sweeps: SweepPace;
   readonly #context: ReplicationContext;
   readonly #eraser: Eraser;
-  readonly #appliedIn: (at: SlotAt) => number;
+  readonly #log: LogProgress;
   /** Maps keyspace × SLOT_COUNT + slot to the round that the slot is in. */
   readonly #rounds = new Map<number, OpenRound>();
   readonly #byToken = new Map<number, OpenRound>();
   /** The slots whose watermarks are being raised or whose keys are being erased. */
   readonly #busy = new Map<number, Promise<void>>();
 
-  /** `appliedIn` is ReplicatedLog.appliedIn(). */
-  constructor(context: ReplicationContext, appliedIn: (at: SlotAt) => number) {
+  constructor(context: ReplicationContext, log: LogProgress) {
     this.#context = context;
-    this.#appliedIn = appliedIn;
+    this.#log = log;
     this.sweeps = new SweepPace(context);
     this.#eraser = new Eraser(context, this.counters, this.sweeps);
   }
@@ -79,12 +84,16 @@ export class RoundMember {
   /**
    * Handles an open-purge request. For a slot in the response of which this node is not a primary,
    * the response confirms that the node holds no hinted copies. Rejects if this node must become a
-   * new actor and cannot record that on disk.
+   * new actor and cannot record that on disk, or if its entries are not applied in time.
    */
   async open(request: OpenPurgeRequest): Promise<Reply> {
     const { actor, clock, dead, hints, random, replica, requestMs, view, watermarks } =
       this.#context;
     const { keyspace, leader } = request;
+    // A command that has found a key alive may extend its life. If the key were erased before that
+    // write is applied, a read without the leader would miss a key that then returns.
+    const erasableMs = Math.min(view.erasableMs(), this.#log.findOldestRunMs(keyspace));
+    await replica.marks.whenAllApplied(keyspace);
     replica.learnContext(request.watermark);
     if (actor.isStale) await actor.renewed();
     const last = actor.skipAhead();
@@ -107,7 +116,6 @@ export class RoundMember {
       untilMs: nowMs + ROUND_TIMEOUT_FACTOR * requestMs,
     };
     this.#enter(round);
-    const erasableMs = view.erasableMs();
     const unindexed: Slot[] = [];
     const outsiders: SlotWatermark[] = [];
     for (const at of slots) {
@@ -122,7 +130,7 @@ export class RoundMember {
     });
     const opened = { kind: 'purge-opened', token: round.token, last, erasableMs } as const;
     // All slots of a round have the same primaries, and therefore the same log.
-    const position = slots[0] === undefined ? 0 : this.#appliedIn(slots[0]);
+    const position = slots[0] === undefined ? 0 : this.#log.appliedIn(slots[0]);
     return { ...opened, position, slots: reported, unindexed, outsiders };
   }
 
