@@ -272,3 +272,30 @@ test('under random faults no read is torn or stale, and no page is left over', a
     ok(acknowledged > 20 && reads > 20);
   }
 });
+
+test('a string that is edited during a slow flush does not outlive its pages', async () => {
+  const s = await PageScenario.begin();
+  const { cluster, world } = s;
+  for (const key of 'abc') await fill(s, key, { text: TEXT.slice(0, 40_000) });
+  // The last step reaches n1 and n2 only after they have elected a leader again.
+  const isDelayed = Promise.withResolvers<void>();
+  world.network.onFrame = (from, to, frame) => {
+    if (!requestsIn(frame).some(({ kind }) => kind === 'flush')) return;
+    world.network.setLink(from, to, { delayMsMin: 1_800 });
+    isDelayed.resolve();
+  };
+  const flushing = cluster.node('n3')!.flush(DEFAULT_KEYSPACE.number);
+  await world.settle(isDelayed.promise);
+  await world.runFor(1_100);
+  for (const key of 'abc') equal(await run(s, 'n1', `APPEND ${key} x`), 40_001);
+  world.network.healAll();
+  // The repetition of the flush, which would erase the heads, fails.
+  const heal = loseRequests(world, ({ kind }) => kind === 'begin-flush');
+  equal(await world.settle(flushing), false);
+  heal();
+  await world.runFor(2_000);
+  const replies: Value[] = [];
+  for (const read of ['GET a', 'STRLEN b', 'GETRANGE c -3 -1'])
+    replies.push(await run(s, 'n2', read));
+  deepEqual(replies, [null, 0, '']);
+});

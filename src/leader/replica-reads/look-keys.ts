@@ -14,6 +14,7 @@ import {
   type CollectionId,
   type DecodedValue,
   decodeValue,
+  isPagedString,
   NO_PAGES,
 } from '../../datatypes/envelope.ts';
 import { PAGE_NOT_LOADED, type PageNumber } from '../../datatypes/tree/pages.ts';
@@ -116,6 +117,7 @@ export class LookKeys implements KeyView, StoredPages {
     current.dot.counter = copy.dotCounter;
     current.isCollection = copy.isCollection || undefined;
     if (!copy.isCollection) return;
+    if (isPagedString(current)) throw NEEDS_LEADER;
     current.decoded = decodeValue(current.value);
     const { head, id } = current.decoded;
     this.id = id;
