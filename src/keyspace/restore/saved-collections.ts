@@ -5,7 +5,7 @@
 
 import { ByteWriter } from '../../base/bytes.ts';
 import type { Slot } from '../../base/ids.ts';
-import { decodeObject } from '../../causality/object-format.ts';
+import { decodeObject, encodeObject } from '../../causality/object-format.ts';
 import { PlainObject } from '../../causality/plain-object.ts';
 import { EMPTY_OBJECT, newestLive } from '../../causality/siblings.ts';
 import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
@@ -27,6 +27,7 @@ import {
   type SlotItem,
 } from '../slot-reads/slot-items.ts';
 import { NO_DIGEST, type SlotPart } from '../slot-reads/slot-part.ts';
+import { hasPagedSibling, withWholeStrings } from '../slot-reads/whole-strings.ts';
 import { hasPagedHead } from './restore-counts.ts';
 
 /** If the heads of a slot need more memory, its pages are read again for the further heads. */
@@ -65,7 +66,7 @@ export async function* prepareForRestore(saved: SavedSlot): AsyncGenerator<SlotP
     hasHeads ||= isPagedHead(item);
     return true;
   });
-  yield* packItems(keys, { slot, keys: 0, digest: NO_DIGEST });
+  yield* packItems(assembleSiblings(saved, keys), { slot, keys: 0, digest: NO_DIGEST });
   if (!hasHeads) return;
   for await (const chunk of readChunks(saved)) {
     const w = new ByteWriter();
@@ -90,12 +91,49 @@ function isPagedHead({ object }: SlotItem): boolean {
   return hasPagedHead(decodeObject(object));
 }
 
+function needsAssembly({ savedAtMs }: SavedSlot, item: SlotItem): boolean {
+  return isPagedHead(item) && hasPagedSibling(decodeObject(item.object), savedAtMs);
+}
+
+/** Makes paged strings whole if they have siblings. That is rare, and takes a pass for each. */
+async function* assembleSiblings(saved: SavedSlot, keys: ItemStream): ItemStream {
+  for await (const items of keys) {
+    let from = 0;
+    for (const [index, item] of items.entries()) {
+      if (!needsAssembly(saved, item)) continue;
+      yield items.slice(from, index);
+      yield [await assembleItem(saved, item)];
+      from = index + 1;
+    }
+    yield items.slice(from);
+  }
+}
+
+async function assembleItem(saved: SavedSlot, item: SlotItem): Promise<SlotItem> {
+  const stored = decodeObject(item.object);
+  const whole = await withWholeStrings(stored, saved.savedAtMs, async (head, string) => {
+    const pages = new Map<PageNumber, StoredObject>();
+    for await (const { page, object } of readPages(saved, new Map([[idOf(head), head]]))) {
+      pages.set(page, decodeObject(Buffer.from(object)));
+    }
+    const flush = { position: saved.flushed, pageOf: () => pages.get(ANCHOR) ?? EMPTY_OBJECT };
+    if (saved.flushed > 0 && isFlushedHead(head, saved.slot, flush)) return undefined;
+    const lookUp = (page: PageNumber) => bytesOfPage(pages.get(page) ?? EMPTY_OBJECT);
+    const isComplete = string.listMissing(undefined, lookUp, 1).length === 0;
+    if (isComplete) return string.assemble(undefined, lookUp).value;
+    saved.onDamaged(item.key);
+    return undefined;
+  });
+  // The restorer skips a key with heads, but would delete a key without values.
+  return whole.siblings.length === 0 ? item : { ...item, object: encodeObject(whole) };
+}
+
 async function* readChunks(saved: SavedSlot): AsyncGenerator<Chunk> {
   const collections = new Map<CollectionId, Collection>();
   let bytes = 0;
   for await (const heads of filterItems(
     saved.read(),
-    (item) => !isPage(item) && isPagedHead(item),
+    (item) => !isPage(item) && isPagedHead(item) && !needsAssembly(saved, item),
   )) {
     for (const { key, object } of heads) {
       // The copies keep the buffers of the pass from staying in memory.
@@ -144,7 +182,7 @@ async function* readCollections(
   }
 }
 
-async function* readPages(saved: SavedSlot, collections: ReadonlyMap<CollectionId, Collection>) {
+async function* readPages<Owner>(saved: SavedSlot, collections: ReadonlyMap<CollectionId, Owner>) {
   const end = keyAfterPages(saved.slot);
   for await (const items of saved.read()) {
     for (const item of items) {

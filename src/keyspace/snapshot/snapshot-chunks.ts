@@ -15,7 +15,7 @@ import { slotOf } from '../../ring/slot.ts';
 import type { SnapshotSource } from './snapshot-source.ts';
 
 /** Number of pages that one request asks for. An inner page has about as many children. */
-const PAGES_PER_REQUEST = 128;
+export const PAGES_PER_REQUEST = 128;
 
 /** Returns the chunk at the cursor, and the cursor of the next chunk unless it is the last. */
 export async function readSnapshotChunk(
@@ -32,12 +32,21 @@ export async function readSnapshotChunk(
 
 /** Returns the newest value of the key, unless it has expired or a flush has ended it. */
 async function readValue(source: SnapshotSource, at: KeyAt): Promise<Sibling | undefined> {
-  const read = async (key: Buffer) => (await source.readMerged(at, [key]))[0] as StoredObject;
-  const [value] = liveSiblings(await read(at.key), source.wallMs());
+  const [value] = liveSiblings(await readObject(source, at), source.wallMs());
+  return value === undefined || (await isFlushed(source, at, value)) ? undefined : value;
+}
+
+/** Whether the value is a head that a flush has ended. */
+export async function isFlushed(source: SnapshotSource, at: SlotAt, value: Sibling) {
   const position = await source.findFlushedPosition(at.keyspace);
-  if (value === undefined || position === 0) return value;
-  const anchor = await read(pageKey({ slot: at.slot, id: idOf(value), page: ANCHOR }));
-  return isFlushedHead(value, at.slot, { position, pageOf: () => anchor }) ? undefined : value;
+  if (position === 0) return false;
+  const key = pageKey({ slot: at.slot, id: idOf(value), page: ANCHOR });
+  const anchor = await readObject(source, { ...at, key });
+  return isFlushedHead(value, at.slot, { position, pageOf: () => anchor });
+}
+
+async function readObject(source: SnapshotSource, at: KeyAt): Promise<StoredObject> {
+  return (await source.readMerged(at, [at.key]))[0] as StoredObject;
 }
 
 async function addPages(

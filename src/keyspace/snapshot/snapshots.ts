@@ -25,6 +25,7 @@ import { withMergedValues } from './merged-parts.ts';
 import { readSnapshotChunk } from './snapshot-chunks.ts';
 import type { SnapshotMember } from './snapshot-member.ts';
 import { SnapshotSource } from './snapshot-source.ts';
+import { assembleStrings } from './snapshot-strings.ts';
 import {
   listLiveMembers,
   type TakeDependencies,
@@ -49,7 +50,7 @@ export interface SnapshotKeyspace {
 }
 
 export interface SnapshotPageRequest extends Omit<CopiesRequest, 'keyspace'> {
-  /** Whether the keyspace's merge function is applied to siblings, as in a read. */
+  /** Whether strings are whole and the keyspace's merge function is applied, as in a read. */
   readonly isMerged?: boolean | undefined;
 }
 
@@ -90,8 +91,9 @@ export class Snapshots {
   /** See QuorumCopies.page(). */
   async copies(target: SnapshotKeyspace, request: SnapshotPageRequest): Promise<CopiesPage> {
     const { copies, keyspace, source } = await this.#open(target);
-    const page = await source.withFailover(() => {
-      return copies.page({ ...request, keyspace: keyspace.number });
+    const page = await source.withFailover(async () => {
+      const stored = await copies.page({ ...request, keyspace: keyspace.number });
+      return request.isMerged ? await assembleStrings(source, keyspace.number, stored) : stored;
     });
     if (!request.isMerged || keyspace.merge === undefined) return page;
     const { merger } = this.#dependencies;

@@ -8,6 +8,7 @@ import { descends } from '../../causality/version-vector.ts';
 import { NO_PAGES } from '../../datatypes/envelope.ts';
 import type { ChunkPage } from '../../keyspace/slot-reads/collection-parts.ts';
 import { readPart } from '../../keyspace/slot-reads/slot-part.ts';
+import { hasPagedSibling } from '../../keyspace/slot-reads/whole-strings.ts';
 import { idOf } from '../../leader/pages/anchor.ts';
 import {
   type Chunk,
@@ -17,6 +18,7 @@ import {
 } from '../../protocol/messages/collection-chunks.ts';
 import { mergedValues } from '../../replication/quorum/merged-values.ts';
 import { visibleSiblings } from '../../replication/replica/expiry/expiring-head.ts';
+import { StringAssembly } from '../../replication/strings/string-assembly.ts';
 import type { CollectionPace } from './collection-pace.ts';
 import { type KeyState, readMonotonically } from './monotonic-read.ts';
 import type { Participants } from './participants.ts';
@@ -35,6 +37,12 @@ const FETCHED_AT_ONCE = 16;
 const INTERRUPTED = new KvorumError(
   'NO_ANSWER',
   'the leader of a collection changed while the collection was read',
+  'Try again with the same cursor.',
+);
+
+const NOT_ASSEMBLED = new KvorumError(
+  'NO_ANSWER',
+  'a large string changed while it was read, or no reachable replica has all its pages',
   'Try again with the same cursor.',
 );
 
@@ -71,11 +79,28 @@ export class KeyEvents {
   }
 
   #needsPages({ object }: KeyState): boolean {
+    if (hasPagedSibling(object, this.#nowMs)) return false;
     const [newest] = visibleSiblings(object, this.#nowMs);
     return this.#options.hasValues && newest !== undefined && idOf(newest) !== NO_PAGES;
   }
 
-  async #valuesOf({ slot, key, object }: KeyState): Promise<readonly ChunkValue[]> {
+  /** Returns the object with the bytes of its paged strings. */
+  async #assemble({ slot, key, object }: KeyState) {
+    const { context, scope } = this.#participants;
+    const whole = await new StringAssembly(context, object, {
+      keyspace: context.view.keyspace(scope.keyspace, slot),
+      at: { keyspace: scope.keyspace, slot, key },
+      deadlineMs: context.clock.monotonicMs() + context.requestMs,
+    }).run();
+    // A newer object may be on one replica only, and the feed must never take a state back.
+    if (whole === undefined || !descends(object.context, whole.context)) throw NOT_ASSEMBLED;
+    return whole;
+  }
+
+  async #valuesOf(state: KeyState): Promise<readonly ChunkValue[]> {
+    const { slot, key } = state;
+    const needsAssembly = this.#options.hasValues && hasPagedSibling(state.object, this.#nowMs);
+    const object = needsAssembly ? await this.#assemble(state) : state.object;
     const { context, scope } = this.#participants;
     const live = visibleSiblings(object, this.#nowMs);
     if (live.length === 0 || live[0]?.isCollection) return live.slice(0, 1);

@@ -311,7 +311,7 @@ export class CoordinatedWrites {
     return isPagedString(live) && !covers(context, live.dot);
   }
 
-  /** Backups and the feed need siblings whole, so the string is first rewritten without pages. */
+  /** A backup without a snapshot needs siblings whole, so the string is first rewritten. */
   async #writeBesidePages(
     request: WriteRequest,
     located: LocatedKey,
