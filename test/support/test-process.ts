@@ -9,6 +9,7 @@ import hooks, { type HookCallbacks } from 'node:async_hooks';
 import type { TestContext } from 'node:test';
 import fc from 'fast-check';
 import { checkInternalErrors, watchChildProcesses } from './internal-errors/internal-errors.ts';
+import { restoreMocksInReverse } from './mock-order.ts';
 
 const wanted = process.env.KVORUM_PROPERTY_SEED ?? '1';
 if (wanted !== 'random') {
@@ -31,8 +32,10 @@ hooks.createHook = ({ init }: HookCallbacks) => {
     trackPromises: false,
   });
 };
-const { afterEach } = process.getBuiltinModule('node:test');
+const { afterEach, mock } = process.getBuiltinModule('node:test');
 hooks.createHook = createHook;
+
+restoreMocksInReverse(mock);
 
 const uncaught: unknown[] = [];
 process.on('unhandledRejection', (error) => uncaught.push(error));
