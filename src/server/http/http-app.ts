@@ -87,8 +87,15 @@ export async function newHttpApp(options: HttpAppOptions): Promise<FastifyInstan
       maxHeaderSize: HEADER_BYTES_MAX,
     },
     routerOptions: { maxParamLength: HEADER_BYTES_MAX },
-    // Reject misspelled parameters instead of dropping them.
-    ajv: { customOptions: { removeAdditional: false, verbose: true } },
+    ajv: {
+      customOptions: {
+        // Reject misspelled parameters instead of dropping them.
+        removeAdditional: false,
+        verbose: true,
+        // Compiling the meta-schema would block the node at its first request.
+        validateSchema: false,
+      },
+    },
     schemaController: { compilersFactory: createLazyCompilers() },
     rewriteUrl: ({ url = '' }) => routableUrl(url),
     schemaErrorFormatter: validationProblem,
