@@ -132,7 +132,7 @@ export const REPLICA_READ_MUTANTS: readonly Mutant[] = [
   {
     name: 'a replica read overtakes a write with an unknown outcome',
     file: 'src/server/resp/routing/instant-reads.ts',
-    text: 'server.clock.monotonicMs() < undecidedUntilMs',
+    text: 'session.hasUndecidedWrite',
     becomes: 'false',
   },
   {

@@ -24,6 +24,9 @@ import {
 
 /** The pause of a real node. By default, a simulated node purges an expired key almost at once. */
 const PURGE_PAUSE_MS = 5_000;
+const LINEARIZABLE = {
+  keyspaces: [{ ...DEFAULT_KEYSPACE, isLinearizable: true, isSloppy: false }],
+};
 
 /** Delays the frames with these requests, and lets other frames overtake them. */
 function delayRequests(
@@ -111,8 +114,7 @@ test('with R = 1, a read of a collection still finds every write', async () => {
 });
 
 test('a linearizable keyspace is read on its leader', async () => {
-  const keyspaces = [{ ...DEFAULT_KEYSPACE, isLinearizable: true, isSloppy: false }];
-  const s = await ReplicaReadScenario.start(3, { keyspaces });
+  const s = await ReplicaReadScenario.start(3, LINEARIZABLE);
   await s.expectOnLeader('n2', 'HGET small f', 'old');
 });
 
@@ -326,6 +328,33 @@ test('the read after a write with an unknown outcome decides that write', async 
   heal();
   const read = await s.world.settle(reading);
   deepEqual((await s.pipeline('n1', 'MULTI', 'HGET small f', 'EXEC')).at(-1), [read]);
+});
+
+/** Leaves a write in the log of n1 alone, and reads its key on n2 before n1 returns. */
+async function readAfterLostWrite(s: ReplicaReadScenario, by: 'writer' | 'other', afterMs: number) {
+  const { cluster, world } = s;
+  const writer = cluster.connect('n2');
+  loseRequests(world, ({ kind }) => kind === 'log-append');
+  const writing = writer.send('HSET', 'small', 'f', 'new');
+  await world.runFor(100);
+  const heal = loseRequests(world, ({ kind }) => kind.startsWith('log-'));
+  match(textOf(await world.settle(writing)), /INDETERMINATE/);
+  world.node('n1').pause();
+  await world.runFor(afterMs);
+  const reading = (by === 'writer' ? writer : cluster.connect('n2')).send('HGET', 'small', 'f');
+  await world.runFor(150);
+  world.node('n1').resume();
+  heal();
+  const final = await s.pipeline('n1', 'MULTI', 'HGET small f', 'EXEC');
+  deepEqual([await world.settle(reading)], final.at(-1));
+}
+
+test('a write with an unknown outcome never follows a much later read of its client', async () => {
+  await readAfterLostWrite(await ReplicaReadScenario.start(), 'writer', 65_000);
+});
+
+test('in a linearizable keyspace, a read of any client decides an unknown outcome', async () => {
+  await readAfterLostWrite(await ReplicaReadScenario.start(3, LINEARIZABLE), 'other', 0);
 });
 
 test('a read that has waited for a write with an unknown outcome goes to the leader', async () => {

@@ -140,9 +140,8 @@ class Round {
   }
 
   /** The outcomes of the earlier writes are known only when the round has its turn. */
-  #followsUndecidedWrite({ server, session: { undecidedUntilMs } }: ClientCall): boolean {
-    if (!this.#hasCollections || undecidedUntilMs === undefined) return false;
-    return server.clock.monotonicMs() < undecidedUntilMs;
+  #followsUndecidedWrite({ session }: ClientCall): boolean {
+    return this.#hasCollections && session.hasUndecidedWrite;
   }
 
   #awaitAdmission({ server, store }: ClientCall): void {

@@ -74,8 +74,6 @@ const TOPOLOGY_PAUSE_MS = 50;
 const OPEN_POLL_MS = 10;
 /** The pause after this node has had no permit for a command that it has admitted. */
 const OVERLOAD_PAUSE_MS = 10;
-/** See Session.undecidedUntilMs. This is many times as long as an election takes. */
-const UNDECIDED_MS = 60_000;
 const STILL_MOVING = new KvorumError(
   'KEYSPACE_GATHERING',
   'the slots of the keyspace are still moving',
@@ -314,8 +312,7 @@ class LeaderCall implements TransactionRequest, Replay {
   #replyOfFailure(outcome: FailedOutcome): Reply {
     if (outcome.kind === 'failed') return this.#explain(outcome.error);
     if (outcome.kind === 'indeterminate' && !this.#isReadOnly) {
-      const { server, session } = this.call;
-      session.undecidedUntilMs = server.clock.monotonicMs() + UNDECIDED_MS;
+      this.call.session.hasUndecidedWrite = true;
     }
     // A transaction that cannot write fails like a read, which clients retry.
     return this.#isReadOnly ? leaderReadFailedReply(outcome) : writeFailedReply(outcome);

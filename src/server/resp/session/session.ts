@@ -114,10 +114,10 @@ export interface Session extends Listener, TransactionState {
   /** The time that the current command has waited, which does not count as its duration. */
   blockedMs: number;
   /**
-   * Set after a write with an unknown outcome. Until this monotonic time, collections are read on
-   * their leaders, which decide that write first.
+   * Set after a write with an unknown outcome. Collections are then read on their leaders, which
+   * decide that write first. It stays set, because a group elects a leader only on demand.
    */
-  undecidedUntilMs: number | undefined;
+  hasUndecidedWrite: boolean;
   /** The number of running commands that wait for the disk or for other nodes (slow-log.ts). */
   waitingCount: number;
   /** The monotonic time at which the last such wait has ended. */
@@ -196,7 +196,7 @@ export function newSession(
     onBlocked: undefined,
     unblocksAtOnce: undefined,
     blockedMs: 0,
-    undecidedUntilMs: undefined,
+    hasUndecidedWrite: false,
     waitingCount: 0,
     waitEndedMs: Number.NEGATIVE_INFINITY,
     listening: undefined,
