@@ -207,4 +207,10 @@ export const REPLICA_READ_MUTANTS: readonly Mutant[] = [
     text: 'await replica.marks.whenAllApplied(keyspace);',
     becomes: '',
   },
+  {
+    name: 'a replica read fetches hot pages level by level',
+    file: 'src/leader/replica-reads/fetched-copies.ts',
+    text: 'isWorthGuessing(at, kept) ?',
+    becomes: 'false ?',
+  },
 ];

@@ -330,30 +330,31 @@ test('the read after a write with an unknown outcome decides that write', async 
   deepEqual((await s.pipeline('n1', 'MULTI', 'HGET small f', 'EXEC')).at(-1), [read]);
 });
 
-/** Leaves a write in the log of n1 alone, and reads its key on n2 before n1 returns. */
+/** Leaves a write in the log of n1 alone, and reads its key while no leader can decide it. */
 async function readAfterLostWrite(s: ReplicaReadScenario, by: 'writer' | 'other', afterMs: number) {
   const { cluster, world } = s;
   const writer = cluster.connect('n2');
   loseRequests(world, ({ kind }) => kind === 'log-append');
   const writing = writer.send('HSET', 'small', 'f', 'new');
   await world.runFor(100);
-  const heal = loseRequests(world, ({ kind }) => kind.startsWith('log-'));
+  const heal = loseRequests(world, ({ kind }, _, to) => {
+    return kind.startsWith('log-') || (kind === 'compare-many' && to === 'n1');
+  });
   match(textOf(await world.settle(writing)), /INDETERMINATE/);
-  world.node('n1').pause();
   await world.runFor(afterMs);
-  const reading = (by === 'writer' ? writer : cluster.connect('n2')).send('HGET', 'small', 'f');
-  await world.runFor(150);
-  world.node('n1').resume();
+  const reader = by === 'writer' ? writer : cluster.connect('n2');
+  match(textOf(await s.send(reader, 'HGET', 'small', 'f')), /CLUSTERDOWN/);
   heal();
-  const final = await s.pipeline('n1', 'MULTI', 'HGET small f', 'EXEC');
-  deepEqual([await world.settle(reading)], final.at(-1));
+  await world.runFor(QUIET_MS);
+  const read = await s.send(reader, 'HGET', 'small', 'f');
+  deepEqual((await s.pipeline('n1', 'MULTI', 'HGET small f', 'EXEC')).at(-1), [read]);
 }
 
 test('a write with an unknown outcome never follows a much later read of its client', async () => {
   await readAfterLostWrite(await ReplicaReadScenario.start(), 'writer', 65_000);
 });
 
-test('in a linearizable keyspace, a read of any client decides an unknown outcome', async () => {
+test('in a linearizable keyspace, no read of any client overtakes an undecided write', async () => {
   await readAfterLostWrite(await ReplicaReadScenario.start(3, LINEARIZABLE), 'other', 0);
 });
 
@@ -374,7 +375,7 @@ test('a node without a replica confirms the pages that it has fetched earlier', 
     keyspaces: [{ ...DEFAULT_KEYSPACE, order: 'key' }],
   });
   const node = s.cluster.names.find((name) => !s.cluster.holders('0/large').includes(name))!;
-  await s.expectWithoutLeader(node, 'HGET large f', 'old');
+  await s.heatLargeHash(node);
   await s.writeAndRest('HSET large f new');
   await s.expectWithoutLeader(node, 'HGET large f', 'new');
   await s.writeAndRest('DEL large', 'HSET large f7 small');

@@ -68,7 +68,7 @@ test('a read takes one round trip without a replica, unless it needs new pages',
   const outsiderOf = (key: string) =>
     s.cluster.names.find((name) => !s.cluster.holders(`0/${key}`).includes(name)) as string;
   equal(await countRoundTrips(s, outsiderOf('small'), 'HGETALL small', 'HLEN small'), 1);
-  await s.run(outsiderOf('large'), 'HGET large f');
+  await s.heatLargeHash(outsiderOf('large'));
   equal(await countRoundTrips(s, outsiderOf('large'), 'HGET large f'), 1);
 });
 

@@ -1,6 +1,7 @@
 // Data and counts for the tests of reads without the leader.
 
 import { deepEqual } from 'node:assert/strict';
+import { READS_UNTIL_HOT } from '../../../src/replication/hot-keys/hot-keys.ts';
 import type { Value } from '../redis-client.ts';
 import type { RedisCluster, RedisClusterOptions } from '../redis-cluster.ts';
 import { QueueScenario } from './test-queue-scenario.ts';
@@ -58,6 +59,12 @@ export class ReplicaReadScenario extends QueueScenario {
   async writeAndRest(...commands: readonly string[]): Promise<void> {
     await this.pipeline('n1', ...commands);
     await this.world.runFor(QUIET_MS);
+  }
+
+  /** Makes a node without a replica keep the head of `large`, and the pages that lead to `f`. */
+  async heatLargeHash(node: string): Promise<void> {
+    for (let count = 0; count <= READS_UNTIL_HOT; count++)
+      await this.expectWithoutLeader(node, 'HGET large f', 'old');
   }
 
   measure(node: string, ...commands: readonly string[]) {

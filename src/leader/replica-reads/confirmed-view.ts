@@ -20,6 +20,7 @@ import type { FastPathCounters } from '../../protocol/fast-path-counters.ts';
 import type { ReplicaView } from '../../protocol/replica-reads.ts';
 import type { Meters } from '../../replication/fast-path/batch-dependencies.ts';
 import type { MajorityReads } from '../../replication/fast-path/majority-reads.ts';
+import type { HotKeys } from '../../replication/hot-keys/hot-keys.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
 import { slotOf } from '../../ring/slot.ts';
 import { KeySpan } from '../../storage/engine.ts';
@@ -27,7 +28,6 @@ import { type CopySource, type LookProgress, READ_BYTES_MAX } from './copy-sourc
 import { FetchedCopies } from './fetched-copies.ts';
 import { LookKeys, NEEDS_LEADER, type ReadObjects } from './look-keys.ts';
 import { OwnCopies } from './own-copies.ts';
-import type { PageCache } from './page-cache.ts';
 import type { ReadBackoff } from './read-backoff.ts';
 
 export interface ViewDependencies {
@@ -35,7 +35,7 @@ export interface ViewDependencies {
   readonly majority: MajorityReads;
   readonly meters: Meters;
   readonly counters: FastPathCounters;
-  readonly cache: PageCache;
+  readonly hotKeys: HotKeys;
   readonly backoff: ReadBackoff;
 }
 

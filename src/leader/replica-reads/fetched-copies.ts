@@ -1,23 +1,25 @@
 // The objects that a view reads although this node has no replica of them. A look runs on copies
 // that were fetched earlier, and confirms them by fetching them again: a version that a majority
 // has before and after the look was current during the look.
+//
+// Each level of a tree would cost a round trip. So a look begins with the copies of the heads and
+// pages that are hot (replication/hot-keys/), which each fetch brings up to date.
 
 import { PlainObject } from '../../causality/plain-object.ts';
 import { idOfValue, NO_PAGES } from '../../datatypes/envelope.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import { isPage } from '../../protocol/page-keys.ts';
 import type { MajorityReads } from '../../replication/fast-path/majority-reads.ts';
+import type { HotKeys } from '../../replication/hot-keys/hot-keys.ts';
 import { KeySpan } from '../../storage/engine.ts';
 import { type CopySource, type LookProgress, type Lookup, READ_BYTES_MAX } from './copy-source.ts';
-import type { PageCache } from './page-cache.ts';
 
 interface Dependencies {
   readonly majority: MajorityReads;
-  readonly cache: PageCache;
+  readonly hotKeys: HotKeys;
 }
 
 interface FetchedCopy {
-  readonly name: string;
   readonly at: KeyAt;
   state: 'pending' | 'cached' | 'fetched';
   /** Undefined if the object is absent. */
@@ -66,10 +68,11 @@ export class FetchedCopies implements CopySource {
     const name = `${keyspace}:${slot}:${bytes.toString('latin1', from, from + length)}`;
     const known = this.#copies.get(name);
     if (known !== undefined) return known;
-    const object = this.#dependencies.cache.get(name);
     const at = { keyspace, slot, key: Buffer.from(key.view()) };
+    const kept = this.#dependencies.hotKeys.find(key)?.copy?.object;
+    const object = kept !== undefined && isWorthGuessing(at, kept) ? kept : undefined;
     const state = object === undefined ? 'pending' : 'cached';
-    const copy: FetchedCopy = { name, at, state, object, index: undefined };
+    const copy: FetchedCopy = { at, state, object, index: undefined };
     this.#copies.set(name, copy);
     return copy;
   }
@@ -86,7 +89,11 @@ export class FetchedCopies implements CopySource {
 
   /** Makes later views fetch the heads of this look again, whose collections may have shrunk. */
   forgetHeads(): void {
-    for (const { at, name } of this.#used) if (!isPage(at)) this.#dependencies.cache.delete(name);
+    const { hotKeys } = this.#dependencies;
+    for (const { at } of this.#used) {
+      const hot = isPage(at) ? undefined : hotKeys.find(fetchedKey.of(at));
+      if (hot !== undefined) hotKeys.dropCopy(hot);
+    }
   }
 
   load(): void {
@@ -112,26 +119,26 @@ export class FetchedCopies implements CopySource {
     const onCopy = (object: Buffer | undefined) => {
       if (copy.state !== 'pending' && !areEqual(copy.object, object)) progress.repeat(index);
       if (object !== undefined && object.length > READ_BYTES_MAX) progress.refuse(index);
-      else this.#store(copy, object);
+      else {
+        copy.state = 'fetched';
+        copy.object = object;
+      }
       progress.endRequest();
     };
     progress.beginRequest();
     const key = fetchedKey.of(copy.at);
     if (!this.#dependencies.majority.readCopy(key, { onCopy, onUnconfirmed })) onUnconfirmed();
   }
-
-  #store(copy: FetchedCopy, object: Buffer | undefined): void {
-    const { cache } = this.#dependencies;
-    copy.state = 'fetched';
-    copy.object = object;
-    if (object !== undefined && (isPage(copy.at) || hasPages(object))) cache.set(copy.name, object);
-    else cache.delete(copy.name);
-  }
 }
 
 /** An object begins with its version, so equal objects are the result of the same write. */
 function areEqual(one: Buffer | undefined, other: Buffer | undefined): boolean {
   return one === other || (one !== undefined && other !== undefined && one.equals(other));
+}
+
+/** A collection without pages takes one round trip anyway. */
+function isWorthGuessing(at: KeyAt, object: Buffer): boolean {
+  return object.length <= READ_BYTES_MAX && (isPage(at) || hasPages(object));
 }
 
 function hasPages(object: Buffer): boolean {

@@ -6,15 +6,18 @@ import type { Meters } from '../../replication/fast-path/batch-dependencies.ts';
 import type { FastPath } from '../../replication/fast-path/fast-path.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
 import { ConfirmedView, type ViewDependencies } from './confirmed-view.ts';
-import { PageCache } from './page-cache.ts';
 import { ReadBackoff } from './read-backoff.ts';
 
 export class ReplicaReader implements ReplicaReads {
   readonly #dependencies: ViewDependencies;
 
-  constructor(context: ReplicationContext, { counters, majority }: FastPath, meters: Meters) {
+  constructor(
+    context: ReplicationContext,
+    { counters, hotKeys, majority }: FastPath,
+    meters: Meters,
+  ) {
     const backoff = new ReadBackoff(context.clock);
-    this.#dependencies = { context, majority, meters, counters, backoff, cache: new PageCache() };
+    this.#dependencies = { context, majority, meters, counters, backoff, hotKeys };
   }
 
   mayTry(keyspace: KeyspaceNumber, readId: number): boolean {

@@ -67,7 +67,7 @@ export class HotKeys {
   /** Counts a read. Returns undefined unless the key is hot. */
   recordRead(key: KeySpan): HotKey | undefined {
     if (++this.#readsSinceAging >= AGING.reads) this.#age();
-    const hash = hashOf(key) ^ key.keyspace ^ (key.slot << 8);
+    const hash = hashAddress(key);
     const bucket = (hash ^ (hash >>> 15)) & (BUCKET_COUNT - 1);
     const streak = this.#hashes[bucket] === hash ? (this.#streaks[bucket] as number) + 1 : 1;
     this.#hashes[bucket] = hash;
@@ -77,6 +77,12 @@ export class HotKeys {
     if (!isSameKey(hot.key, key)) return undefined;
     hot.readCount += 1;
     return hot;
+  }
+
+  /** Like recordRead(), but counts nothing. */
+  find(key: KeySpan): HotKey | undefined {
+    const hot = this.#keysByHash.get(hashAddress(key));
+    return hot !== undefined && isSameKey(hot.key, key) ? hot : undefined;
   }
 
   /** Replaces the copy of the key. The key has no copy afterwards if there is no room. */
@@ -162,6 +168,10 @@ export class HotKeys {
 /** An object begins with its version, and no version is a prefix of another version. */
 export function hasVersion(object: ByteSpan, version: Buffer): boolean {
   return version.length > 0 && startsWith(object, version);
+}
+
+function hashAddress(key: KeySpan): number {
+  return hashOf(key) ^ key.keyspace ^ (key.slot << 8);
 }
 
 function isSameKey(kept: KeySpan, key: KeySpan): boolean {
