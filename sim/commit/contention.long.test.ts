@@ -1,7 +1,7 @@
 // What commands experience while transactions across groups have their keys.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
-import { afterEach, test } from 'node:test';
+import { test as nodeTest, type TestContext } from 'node:test';
 import type { LockRequest } from '../../src/protocol/messages/commit-messages.ts';
 import { decodeCommands } from '../../src/protocol/messages/log-commands.ts';
 import type { Request } from '../../src/protocol/messages/messages.ts';
@@ -18,10 +18,16 @@ const s = await CommitScenario.begin({
 });
 const { a, b, cluster, world } = s;
 
-afterEach(async () => {
-  s.isLost = () => false;
-  await s.recover();
-});
+/** Declares a test after which the shared cluster recovers. */
+function test(name: string, body: (t: TestContext) => Promise<void>): void {
+  nodeTest(name, async (t) => {
+    t.after(async () => {
+      s.isLost = () => false;
+      await s.recover();
+    });
+    await body(t);
+  });
+}
 
 function lockRequestsIn(request: Request): LockRequest[] {
   if (request.kind !== 'log-execute') return [];

@@ -2,7 +2,7 @@
 // leader/cross-group/ and locking/. The tests share a cluster, and use their own keys.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
-import { afterEach, test } from 'node:test';
+import { test as nodeTest, type TestContext } from 'node:test';
 import { PARALLEL_BYTES_MAX } from '../../src/leader/cross-group/batch-commit.ts';
 import { NO_TERM } from '../../src/leader/proposals/term-check.ts';
 import { LOCK_LEASE_MS } from '../../src/protocol/messages/commit-messages.ts';
@@ -21,12 +21,18 @@ const scenario = await CommitScenario.begin({
 });
 const { a, b, cluster, coordinator, home, participant, world } = scenario;
 
-afterEach(async () => {
-  scenario.isLost = () => false;
-  scenario.isDelayed = () => false;
-  scenario.release();
-  deepEqual(await findLeftovers(cluster), []);
-});
+/** Declares a test after which no lock or record may be left. */
+function test(name: string, body: (t: TestContext) => Promise<void>): void {
+  nodeTest(name, async (t) => {
+    t.after(async () => {
+      scenario.isLost = () => false;
+      scenario.isDelayed = () => false;
+      scenario.release();
+      deepEqual(await findLeftovers(cluster), []);
+    });
+    await body(t);
+  });
+}
 
 function transact(commands: Commands, node = coordinator): Promise<Value> {
   return scenario.request(node, [['MULTI'], ...commands, ['EXEC']]);

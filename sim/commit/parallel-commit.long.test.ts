@@ -1,7 +1,7 @@
 // Small transactions, which all their groups decide in one step, and the clients of one round.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
-import { afterEach, test } from 'node:test';
+import { test as nodeTest, type TestContext } from 'node:test';
 import { REQUEST_MS } from '../cluster/cluster.ts';
 import type { Value } from '../redis/redis-client.ts';
 import { type Commands, CommitScenario, stepsIn } from './test-commit-scenario.ts';
@@ -14,11 +14,17 @@ const c = Array.from({ length: 200 }, (_, index) => `{${index}}`).find((tag) => 
 }) as string;
 await s.run(s.holdersOf(c).find((name) => home.members.includes(name)) as string, 'INCR', c);
 
-afterEach(async () => {
-  s.isLost = () => false;
-  world.network.healAll();
-  await s.recover();
-});
+/** Declares a test after which the shared cluster recovers. */
+function test(name: string, body: (t: TestContext) => Promise<void>): void {
+  nodeTest(name, async (t) => {
+    t.after(async () => {
+      s.isLost = () => false;
+      world.network.healAll();
+      await s.recover();
+    });
+    await body(t);
+  });
+}
 
 function multi(name: string, ...keys: readonly string[]): Commands {
   return [['MULTI'], ...keys.map((key) => [name, key]), ['EXEC']];

@@ -1,22 +1,25 @@
 // Parallel commits beside snapshots, flushes, restored disks and write quorums above a majority.
 
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
-import { afterEach, beforeEach, test } from 'node:test';
+import { test as nodeTest, type TestContext } from 'node:test';
 import type { Value } from '../redis/redis-client.ts';
 import { CommitScenario, stepsIn } from './test-commit-scenario.ts';
 
 const s = await CommitScenario.begin();
 const { cluster, world } = s;
 
-beforeEach(async () => {
-  await s.run(s.home.leader, 'GETSET', s.a, 10);
-  await s.run(s.participant.leader, 'GETSET', s.b, 10);
-});
-
-afterEach(() => {
-  s.isLost = () => false;
-  s.isDelayed = () => false;
-});
+/** Declares a test that starts with both keys at 10, and whose network faults end with it. */
+function test(name: string, body: (t: TestContext) => Promise<void>): void {
+  nodeTest(name, async (t) => {
+    t.after(() => {
+      s.isLost = () => false;
+      s.isDelayed = () => false;
+    });
+    await s.run(s.home.leader, 'GETSET', s.a, 10);
+    await s.run(s.participant.leader, 'GETSET', s.b, 10);
+    await body(t);
+  });
+}
 
 function transfer(): Promise<Value> {
   return s.request(s.coordinator, [['MULTI'], ['DECR', s.a], ['INCR', s.b], ['EXEC']]);

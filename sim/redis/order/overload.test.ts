@@ -2,7 +2,7 @@
 // has no permit for them by then, they wait.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
-import { mock, test } from 'node:test';
+import { test } from 'node:test';
 import { KvorumError } from '../../../src/base/errors.ts';
 import type { Admission } from '../../../src/replication/load/admission.ts';
 import { ReplyError } from '../redis-client.ts';
@@ -50,13 +50,13 @@ test('a burst of reads of many keys is served without the leader', async () => {
   equal(admission.refused.read, 0);
 });
 
-test('rejected reads of values that fit no batch are repeated without the leader', async () => {
+test('rejected reads of values that fit no batch are repeated without the leader', async (t) => {
   await s.send('n1', 'SET', 'large', 'x'.repeat(70_000));
   await s.world.runFor(100);
   const batches = countAllBatches();
   const commands = Array(4).fill(['EXISTS', 'large', 'large', 'large', 'large']);
   const client = s.cluster.connect('n1');
-  const enter = mock.method(admission, 'enter');
+  const enter = t.mock.method(admission, 'enter');
   enter.mock.mockImplementationOnce(() => {
     throw new KvorumError('OVERLOADED', 'no permit is free', 'Retry the request.');
   });
