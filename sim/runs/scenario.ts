@@ -83,7 +83,7 @@ export interface ScenarioOptions {
   readonly sends?: ClientOptions['sends'];
   readonly after?: SessionOptions['after'];
   readonly isHasty?: PipelineOptions['isHasty'];
-  /** Ends the run after the first phase in which an oracle reports a matching violation. */
+  /** Ends the run as soon as an oracle reports a matching violation. */
   readonly stopsAt?: RegExp | undefined;
   /** Overrides for `DEFAULT_LOAD`. */
   readonly load?: Partial<Load> | undefined;
@@ -211,16 +211,14 @@ export async function runScenario(seed: number, options: ScenarioOptions = {}): 
     const found = history.violations.find((violation) => options.stopsAt?.test(violation));
     if (found !== undefined) throw new Error(`it was stopped at "${found}"`);
   };
+  if (options.stopsAt !== undefined) world.observe(POLL_INTERVAL_MS, stopIfDetected);
   try {
     await runUnderFaults(run);
-    stopIfDetected();
     await rebuildAll(run);
     if (faultProfile.hasMoves) await settleMembers(run);
     await world.settle(arrivals.finish());
-    stopIfDetected();
     const hasPipelines = (options.load?.pipelines ?? DEFAULT_LOAD.pipelines) > 0;
     await checkLivenessWithBrokenNode({ ...run, hasPipelines });
-    stopIfDetected();
     await healAndStop(run);
     const holders = (name: string) => cluster.holders(name);
     const disks = await disksOf(run);

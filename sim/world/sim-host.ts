@@ -87,12 +87,13 @@ export class SimWorld {
 
   /**
    * Calls `look` at every multiple of `everyMs` from now on. This adds no event, so a run is the
-   * same with and without an observer that changes nothing.
+   * same with and without an observer that changes nothing. An error of `look` ends the run.
    */
   observe(everyMs: number, look: (atMs: number) => void): void {
-    assert(this.#events.onAdvance === undefined, 'a world has one observer');
+    const notifyEarlierObservers = this.#events.onAdvance;
     let nextMs = Math.ceil(this.nowMs / everyMs) * everyMs;
     this.#events.onAdvance = (toMs) => {
+      notifyEarlierObservers?.(toMs);
       for (; nextMs < toMs; nextMs += everyMs) look(nextMs);
     };
   }
