@@ -17,6 +17,9 @@ import { firstFailure } from './test-run.ts';
 import type { WorkerRequest } from './worker.ts';
 import { runWorkers } from './worker-pool.ts';
 
+/** The canaries of the Redis runs and the tree runs show their defects after a few commands. */
+const CANARY_FAULTS_MS = 500;
+
 export interface HuntOptions {
   readonly recorded?: Killer | undefined;
   /** A test file to try before all other tests and seeds. */
@@ -94,5 +97,6 @@ async function findingsOf(seed: number, order: WorkerRequest): Promise<readonly 
 export function workerRequestFor(mutant: Mutant): WorkerRequest {
   const { faultProfile, isShort, isRedis, isSerial, isTrees, load, nodes } = mutant;
   const scenario = { faultProfile: faultProfile && onlyFaults(...faultProfile), load, nodes };
-  return { scenario, isShort, isRedis, isSerial, isTrees };
+  const faultsMs = mutant.oracle === undefined ? undefined : CANARY_FAULTS_MS;
+  return { scenario, faultsMs, isShort, isRedis, isSerial, isTrees };
 }

@@ -23,6 +23,8 @@ export interface WorkerRequest {
   readonly isBackups?: boolean | undefined;
   /** Whether to use the runs of runs/tree-run.ts. */
   readonly isTrees?: boolean | undefined;
+  /** Overrides the time for which a Redis run or a tree run injects faults. */
+  readonly faultsMs?: number | undefined;
   /** See SerialRunOptions. */
   readonly isSpread?: boolean | undefined;
   readonly isReadingReplicas?: boolean | undefined;
@@ -34,10 +36,10 @@ if (mutant !== undefined) loadWithMutant(mutant);
 const run = await loadRun();
 
 async function loadRun(): Promise<(seed: number) => Promise<Report>> {
-  const { isReadingReplicas, isSpread } = workerRequest;
+  const { faultsMs, isReadingReplicas, isSpread } = workerRequest;
   if (workerRequest.isRedis) {
     const { runRedis } = await import('../redis/runs/redis-run.ts');
-    return (seed) => runRedis(seed, workerRequest.scenario);
+    return (seed) => runRedis(seed, { ...workerRequest.scenario, faultsMs });
   }
   if (workerRequest.isSerial) {
     const { runSerial } = await import('../redis/runs/serial-run.ts');
@@ -53,7 +55,7 @@ async function loadRun(): Promise<(seed: number) => Promise<Report>> {
   }
   if (workerRequest.isTrees) {
     const { runTrees } = await import('../redis/runs/tree-run.ts');
-    return (seed) => runTrees(seed, { ...workerRequest.scenario, isSpread });
+    return (seed) => runTrees(seed, { ...workerRequest.scenario, faultsMs, isSpread });
   }
   if (workerRequest.isShort) {
     const { ShortRun } = await import('./short-run.ts');

@@ -65,7 +65,6 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'slots that have moved away are kept',
-    oracle: /^left behind:/,
     file: 'src/replication/repair/released-slots.ts',
     text: "dropSlots(context, rounds, keyspace, slots, 'giveUp');",
     becomes: '',

@@ -24,10 +24,15 @@ const FAULTS_MS = 8_000;
  */
 const WARM_UP_MS = 3_000;
 
+interface RedisRunOptions extends Pick<ScenarioOptions, 'faultProfile'> {
+  /** The time for which faults are injected. */
+  readonly faultsMs?: number | undefined;
+}
+
 /** Of a fault profile, this run uses only `hasSlowProcessors`. */
 export async function runRedis(
   seed: number,
-  { faultProfile }: Pick<ScenarioOptions, 'faultProfile'> = {},
+  { faultProfile, faultsMs = FAULTS_MS }: RedisRunOptions = {},
 ): Promise<Report> {
   const coverage = new Coverage();
   const world = new SimWorld(seed, { hear: (line) => coverage.addLogLine(line) });
@@ -53,7 +58,7 @@ export async function runRedis(
     let isFinished = false;
     if (faultProfile?.hasSlowProcessors) void slowDownProcessors(world, cluster, () => isFinished);
     const injectFaults = async () => {
-      await faults.injectFor(FAULTS_MS);
+      await faults.injectFor(faultsMs);
       isFinished = true;
     };
     await world.settle(

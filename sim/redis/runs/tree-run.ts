@@ -39,8 +39,13 @@ export const SMALL_STORAGE: EngineOptions = {
   sealedMax: 6,
 };
 
-export async function runTrees(seed: number, options: SerialRunOptions = {}): Promise<Report> {
-  const { isSpread = false } = options;
+interface TreeRunOptions extends SerialRunOptions {
+  /** The time for which faults are injected. */
+  readonly faultsMs?: number | undefined;
+}
+
+export async function runTrees(seed: number, options: TreeRunOptions = {}): Promise<Report> {
+  const { faultsMs = FAULTS_MS, isSpread = false } = options;
   const coverage = new Coverage();
   const world = new SimWorld(seed, { hear: (line) => coverage.addLogLine(line) });
   const random = world.random.fork('scenario');
@@ -72,8 +77,8 @@ export async function runTrees(seed: number, options: SerialRunOptions = {}): Pr
     await world.settle(queues.prepare());
     faults.start();
     if (isSpread) aimAtCommits(world, faults);
-    const endMs = world.nowMs + FAULTS_MS;
-    const stopping = world.sleep(FAULTS_MS).then(() => faults.stop());
+    const endMs = world.nowMs + faultsMs;
+    const stopping = world.sleep(faultsMs).then(() => faults.stop());
     const running = [workload, queues].map((each) => each.run(() => world.nowMs >= endMs));
     await world.settle(Promise.all([...running, stopping]));
     const nodes = { world, cluster, history, names: cluster.names };

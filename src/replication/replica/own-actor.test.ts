@@ -42,6 +42,11 @@ const anyContext: fc.Arbitrary<VersionVector> = fc
   )
   .map((entries) => entries.sort((a, b) => a.actor - b.actor));
 
+test('each write gets the next counter', () => {
+  const { actor } = ownActor(0);
+  for (let counter = 1; counter <= 100; counter++) equal(actor.nextDot().counter, counter);
+});
+
 test('knowsAllOf() on an encoded object agrees with learn() on its context', () => {
   let known = 0;
   const property = fc.property(anyContext, fc.nat(4), (context, writes) => {
