@@ -34,6 +34,11 @@ const UNFLUSHED = { memtableBytesMax: 256 * 1024, blockCacheBytes: 4 * 1024 };
 /** Upper bound on a node's monotonic clock at its first start in a run. */
 const FIRST_START_MS_MAX = 13_000;
 
+/** Only permanent data is written, so that no delete, expiry or flush hides the defect. */
+const WITHOUT_FAULTS = { faultProfile: onlyFaults(), load: { isLasting: true } };
+/** Replicas miss writes, and fallbacks take their place. */
+const WITH_OUTAGES = { ...WITHOUT_FAULTS, faultProfile: onlyFaults('hasPartitions', 'hasCrashes') };
+
 export interface Canary {
   readonly name: string;
   /** Matches the finding that the oracle must report. */
@@ -60,12 +65,21 @@ export const CANARIES: readonly Canary[] = [
   {
     name: 'a fallback that stores copies without hints',
     caughtAs: /^left behind:/,
-    options: { saboteur: (host) => tampering(host, { hear: withoutHint }), nodes: 5 },
+    options: {
+      ...WITH_OUTAGES,
+      saboteur: (host) => tampering(host, { hear: withoutHint }),
+      nodes: 5,
+    },
   },
   {
     name: 'a fallback that stores copies without hints, checked at acknowledgement',
     caughtAs: /^unaccounted:/,
-    options: { saboteur: (host) => tampering(host, { hear: withoutHint }), nodes: 5 },
+    options: {
+      ...WITH_OUTAGES,
+      saboteur: (host) => tampering(host, { hear: withoutHint }),
+      nodes: 5,
+      load: { isLasting: true, inspectionChance: 0.2 },
+    },
   },
   {
     name: 'coordinators that report every write as indeterminate',
@@ -80,7 +94,7 @@ export const CANARIES: readonly Canary[] = [
   {
     name: 'nodes whose anti-entropy never finds a difference',
     caughtAs: /^differs:/,
-    options: { saboteur: (host) => tampering(host, { hear: withoutDifferences }) },
+    options: { ...WITH_OUTAGES, saboteur: (host) => tampering(host, { hear: withoutDifferences }) },
   },
   {
     name: 'a node that stores no copies',
@@ -95,17 +109,17 @@ export const CANARIES: readonly Canary[] = [
   {
     name: 'a client that records contexts but sends none: false siblings',
     caughtAs: /^false siblings:/,
-    options: { sends: () => [] },
+    options: { ...WITHOUT_FAULTS, sends: () => [] },
   },
   {
     name: 'a client that records contexts but sends none: replaced values survive',
     caughtAs: /^came back:/,
-    options: { sends: () => [] },
+    options: { ...WITHOUT_FAULTS, sends: () => [] },
   },
   {
     name: 'a disk that loses a table',
     caughtAs: /^forgotten:/,
-    options: { saboteur: onlyOn('n1', withoutFirstTable) },
+    options: { ...WITHOUT_FAULTS, saboteur: onlyOn('n1', withoutFirstTable) },
   },
   {
     name: 'nodes that report every key as missing',
@@ -120,7 +134,7 @@ export const CANARIES: readonly Canary[] = [
   {
     name: 'a node whose key counts are wrong',
     caughtAs: /^miscounted:/,
-    options: { saboteur: onlyOn('n1', withWrongKeyCount) },
+    options: { ...WITHOUT_FAULTS, saboteur: onlyOn('n1', withWrongKeyCount) },
   },
   {
     name: 'a client that claims a session but sends no session token',
@@ -130,7 +144,11 @@ export const CANARIES: readonly Canary[] = [
   {
     name: 'a client that writes a key while its pipeline is still reading it',
     caughtAs: /^out of order:.* wrote later/,
-    options: { isHasty: true, load: { pipelines: 6, thinkMs: [5, 30] } },
+    options: {
+      faultProfile: onlyFaults(),
+      isHasty: true,
+      load: { pipelines: 6, thinkMs: [5, 30] },
+    },
   },
   {
     name: 'nodes that never report other writes they know of',
@@ -152,7 +170,7 @@ export const CANARIES: readonly Canary[] = [
   {
     name: 'a coordinator that reports applied writes as not applied',
     caughtAs: /^phantom:/,
-    options: { saboteur: (host) => tampering(host, { say: asNotApplied }) },
+    options: { ...WITHOUT_FAULTS, saboteur: (host) => tampering(host, { say: asNotApplied }) },
   },
 ];
 
