@@ -30,6 +30,8 @@ export interface Mutant {
   readonly isRedis?: boolean;
   /** Whether the mutant is tested with runs/serial-run.ts, which ignores `load`. */
   readonly isSerial?: boolean;
+  /** With `isSerial`: whether the clients are those of runs/replica-read-workload.ts. */
+  readonly isReadingReplicas?: boolean;
   /** Whether the mutant is tested with runs/tree-run.ts, which ignores `load`. */
   readonly isTrees?: boolean;
   /**

@@ -95,8 +95,9 @@ async function findingsOf(seed: number, order: WorkerRequest): Promise<readonly 
 
 /** Returns the worker options for the kind of run that should detect the mutant. */
 export function workerRequestFor(mutant: Mutant): WorkerRequest {
-  const { faultProfile, isShort, isRedis, isSerial, isTrees, load, nodes } = mutant;
+  const { faultProfile, isShort, isRedis, isSerial, isTrees, isReadingReplicas, load, nodes } =
+    mutant;
   const scenario = { faultProfile: faultProfile && onlyFaults(...faultProfile), load, nodes };
   const faultsMs = mutant.oracle === undefined ? undefined : CANARY_FAULTS_MS;
-  return { scenario, faultsMs, isShort, isRedis, isSerial, isTrees };
+  return { scenario, faultsMs, isShort, isRedis, isSerial, isTrees, isReadingReplicas };
 }

@@ -164,6 +164,11 @@ export const REPLICA_READ_MUTANTS: readonly Mutant[] = [
     file: 'src/leader/replica-reads/confirmed-view.ts',
     text: 'this.#own?.confirm();',
     becomes: '',
+    oracle: /^not strictly serializable/,
+    isSerial: true,
+    isReadingReplicas: true,
+    faultProfile: ['hasLossyNetwork', 'hasClogs'],
+    nodes: 3,
   },
   {
     name: 'a replica read is confirmed by a node before its first contacts',
