@@ -186,18 +186,24 @@ class Round {
     this.#onLooked = resolve;
     this.#lookingCount = 1;
     collections?.beginLook();
-    for (const read of this.#reads) {
+    // An iterator would allocate a result for each read.
+    for (let at = 0; at < this.#reads.length; at++) {
+      const read = this.#reads[at];
       if (read instanceof CollectionRead) read.look(collections as CollectionReads);
     }
+    if (this.#hasStrings) this.#lookAtStrings(collections);
+    if (collections === undefined) this.noteLooked();
+    else collections.view.finishLook(this.#hasStrings, () => this.noteLooked());
+    return promise;
+  }
+
+  #lookAtStrings(collections: CollectionReads | undefined): void {
     for (const read of this.#reads) {
       if (read instanceof CollectionRead) continue;
       if (collections?.view.needsLeader) read.giveUp();
       this.#lookingCount += 1;
       read.look();
     }
-    if (collections === undefined) this.noteLooked();
-    else collections.view.finishLook(this.#hasStrings, () => this.noteLooked());
-    return promise;
   }
 }
 
