@@ -25,7 +25,7 @@ const LIMITS: Record<KindName, Bytes> = {
   exec: { leaderHeap: 17_500, followerHeap: 900, betweenNodes: 520 },
   script: { leaderHeap: 15_000, followerHeap: 2_700, betweenNodes: 260 },
   hgetall: { leaderHeap: 3_400, followerHeap: 100, betweenNodes: 60 },
-  zscore: { leaderHeap: 4_400, followerHeap: 150, betweenNodes: 110 },
+  zscore: { leaderHeap: 3_800, followerHeap: 100, betweenNodes: 70 },
   hset: { leaderHeap: 12_700, followerHeap: 1_200, betweenNodes: 2_400 },
   zadd: { leaderHeap: 12_500, followerHeap: 1_200, betweenNodes: 4_000 },
   list: { leaderHeap: 17_000, followerHeap: 2_200, betweenNodes: 400 },
