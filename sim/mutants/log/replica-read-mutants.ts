@@ -209,8 +209,8 @@ export const REPLICA_READ_MUTANTS: readonly Mutant[] = [
   {
     name: 'a purge ignores the entries that are not applied',
     file: 'src/replication/tombstone-gc/round-member.ts',
-    text: 'await replica.marks.whenAllApplied(keyspace);',
-    becomes: '',
+    text: 'applying === undefined',
+    becomes: 'true',
   },
   {
     name: 'a replica read fetches hot pages level by level',

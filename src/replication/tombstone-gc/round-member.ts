@@ -28,6 +28,9 @@ import type { ReplicationContext } from '../replica/context.ts';
 import { Eraser, type PurgeCounters } from './eraser.ts';
 import { SweepPace } from './sweep-pace.ts';
 
+/** The fraction of the request timeout for which a round waits until logged entries are applied. */
+const APPLY_WAIT_SHARE = 1 / 4;
+
 /**
  * The raise request that the leader of a round passes to itself. Its extra field is not sent over
  * the network.
@@ -84,16 +87,13 @@ export class RoundMember {
   /**
    * Handles an open-purge request. For a slot in the response of which this node is not a primary,
    * the response confirms that the node holds no hinted copies. Rejects if this node must become a
-   * new actor and cannot record that on disk, or if its entries are not applied in time.
+   * new actor and cannot record that on disk.
    */
   async open(request: OpenPurgeRequest): Promise<Reply> {
     const { actor, clock, dead, hints, random, replica, requestMs, view, watermarks } =
       this.#context;
     const { keyspace, leader } = request;
-    // A command that has found a key alive may extend its life. If the key were erased before that
-    // write is applied, a read without the leader would miss a key that then returns.
-    const erasableMs = Math.min(view.erasableMs(), this.#log.findOldestRunMs(keyspace));
-    await replica.marks.whenAllApplied(keyspace);
+    const erasableMs = await this.#findErasableMs(keyspace);
     replica.learnContext(request.watermark);
     if (actor.isStale) await actor.renewed();
     const last = actor.skipAhead();
@@ -149,6 +149,25 @@ export class RoundMember {
       const round = this.#rounds.get(numberOf(at));
       return round === undefined || round.leader === leader || round.untilMs <= nowMs;
     });
+  }
+
+  /**
+   * Returns the time by which a key must have expired to be erased, or 0 for only tombstones. A
+   * command that has found a key alive may extend its life. If the key were erased before that
+   * write is applied, a read without the leader would miss a key that then returns.
+   */
+  async #findErasableMs(keyspace: KeyspaceNumber): Promise<number> {
+    const { clock, replica, view } = this.#context;
+    const erasableMs = Math.min(view.erasableMs(), this.#log.findOldestRunMs(keyspace));
+    const applying = replica.marks.whenAllApplied(keyspace);
+    if (applying === undefined) return erasableMs;
+    const { promise, resolve } = Promise.withResolvers<number>();
+    const timer = clock.after(this.#context.requestMs * APPLY_WAIT_SHARE, () => resolve(0));
+    applying.then(
+      () => resolve(erasableMs),
+      () => resolve(0),
+    );
+    return await promise.finally(() => timer.cancel());
   }
 
   #enter(round: OpenRound): void {
