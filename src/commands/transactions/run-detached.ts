@@ -40,6 +40,7 @@ export function runDetached(command: Command, args: readonly Buffer[], keys: Det
     nowMs: keys.nowMs,
     heads: new HeadCache(),
     pagesOf: (_: Buffer, id: CollectionId) => keys.pagesOf(id),
+    peek: (key: Buffer) => keys.get(key),
     get(key: Buffer) {
       const value = keys.get(key);
       return value === undefined ? { kind: 'missing' } : { kind: 'found', values: [value] };
@@ -53,6 +54,7 @@ export function runDetached(command: Command, args: readonly Buffer[], keys: Det
       get: ({ key }: GetRequest) => execution.get(key),
       write: execution.write,
       onLeader: () => execution,
+      view: () => execution,
       prepare: () => undefined,
     },
     journal,
