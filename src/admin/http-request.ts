@@ -21,6 +21,9 @@ import {
   withProtocol,
 } from './node-urls.ts';
 
+/** The cursor in X-Kvorum-Next may contain an encoded 16 KiB key, more than Node.js allows. */
+const HEADER_BYTES_MAX = 64 * 1024;
+
 export interface HttpFlags {
   readonly url: string;
   readonly timeout: string;
@@ -172,7 +175,13 @@ async function sendRequest(call: NodeRequest): Promise<IncomingMessage> {
   const { send, url, ...connection } = await chooseTransport(call, login);
   return new Promise((resolve, reject) => {
     let answer: IncomingMessage | undefined;
-    const options = { method, timeout: timeoutMs, auth, ...connection };
+    const options = {
+      method,
+      timeout: timeoutMs,
+      auth,
+      maxHeaderSize: HEADER_BYTES_MAX,
+      ...connection,
+    };
     const sent = send(url, options, (response) => {
       answer = response;
       resolve(response);
