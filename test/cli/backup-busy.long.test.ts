@@ -9,11 +9,14 @@ import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { Redis } from 'ioredis';
 import { PROGRAM, type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
+import { isThorough } from '../support/inputs/test-repeats.ts';
 import { installLibraries } from '../support/install-libraries.ts';
 import { BULLMQ, LibraryRun } from '../support/library-run.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 
 const QUEUE = 'bull:numbers';
+/** The copies begin after this many jobs. */
+const JOBS_MIN = isThorough ? 50 : 20;
 
 test('backups and exports of a busy cluster', async (t) => {
   const cluster = await startCluster({ nodes: 3, owner: t });
@@ -27,20 +30,16 @@ test('backups and exports of a busy cluster', async (t) => {
     const file = join(cluster.directory, 'export.jsonl');
     const queue = new LibraryRun(t, BULLMQ, join(installLibraries(t), 'jobs'));
     const stopWorkers = queue.startWorkers(second);
-    const copy = async () => {
-      await queue.untilDone(50);
-      // The second backup reuses the unchanged slots of the first.
-      const commands = [
-        ['backup', directory],
-        ['backup', directory],
-        ['export', file],
-      ];
-      for (const words of commands) {
-        const { snapshotAt } = JSON.parse(await kvorum(first, ...words, '--json'));
-        ok(Date.parse(snapshotAt) > 0);
-      }
+    const copy = async (...words: string[]) => {
+      const { snapshotAt } = JSON.parse(await kvorum(first, ...words, '--json'));
+      ok(Date.parse(snapshotAt) > 0);
     };
-    await queue.runJobsDuring(first, copy);
+    await queue.runJobsDuring(first, async () => {
+      await queue.untilDone(JOBS_MIN);
+      await Promise.all([copy('backup', directory), copy('export', file)]);
+      // The second backup reuses the unchanged slots of the first.
+      await copy('backup', directory);
+    });
     jobCount = queue.doneJobs().length;
     await stopWorkers();
     for (const node of cluster.nodes) equal((await metricsOf(node))('kvorum_snapshots'), 0);
@@ -53,7 +52,7 @@ test('backups and exports of a busy cluster', async (t) => {
       ['restore', directory],
       ['import', file],
     ]) {
-      await restored.flushall();
+      await restored.flushdb();
       await kvorum(target, ...words);
       await checkJobs(restored);
     }
@@ -123,7 +122,7 @@ async function checkJobs(redis: Redis): Promise<void> {
     { length: Number(await redis.get(`${QUEUE}:id`)) },
     (_, at) => `${at + 1}`,
   );
-  ok(ids.length >= 50);
+  ok(ids.length >= JOBS_MIN);
   const waiting = await redis.lrange(`${QUEUE}:wait`, 0, -1);
   const active = await redis.lrange(`${QUEUE}:active`, 0, -1);
   const completed = await redis.zrangebyscore(`${QUEUE}:completed`, '-inf', '+inf');

@@ -2,7 +2,8 @@
 // the data key by key. Then exports a cluster and imports the export.
 //
 // The imports from Redis 8 go into three nodes. The other tests are about formats and options, and
-// use three nodes only in the release suite.
+// use three nodes only in the release suite. Only that suite combines every method with every
+// server, because the tests in src/admin/import/files/ read the files of every server.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
@@ -30,11 +31,13 @@ import {
   type Listing,
   listServer,
   SOURCE_TOOLS,
+  type SourceTool,
   startSourceCluster,
   TestSource,
 } from '../support/transfer/test-source-server.ts';
 
-const KEYS = 300;
+const KEYS = isThorough ? 300 : 10;
+const CLUSTER_KEYS = isThorough ? 200 : 20;
 const EXPIRES_AT = 4_102_444_800_123;
 const PARTIAL = 6;
 const MIB = 1024 * 1024;
@@ -154,12 +157,22 @@ for (const tool of SOURCE_TOOLS) {
       equal(await connection.send('FCALL', 'hi', 0), 7);
     }
 
-    it('imports the RDB file', () => expectEverything(join(source.directory, 'dump.rdb')));
-    it('imports the AOF directory', () =>
-      expectEverything(join(source.directory, 'appendonlydir')));
-    it('imports from the running server', () => expectEverything(source.url));
+    /** Registers a test for these servers, and in the release suite for every server. */
+    function itFor(tools: readonly SourceTool[], name: string, body: () => Promise<void>): void {
+      if (isThorough || tools.includes(tool)) it(name, body);
+    }
 
-    it('imports the output of redis-cli --rdb -', async () => {
+    itFor(['redis7'], 'imports the RDB file', () =>
+      expectEverything(join(source.directory, 'dump.rdb')),
+    );
+    itFor(['redis7'], 'imports the AOF directory', () =>
+      expectEverything(join(source.directory, 'appendonlydir')),
+    );
+    itFor(['redis8', 'valkey9'], 'imports from the running server', () =>
+      expectEverything(source.url),
+    );
+
+    itFor(['valkey9'], 'imports the output of redis-cli --rdb -', async () => {
       // Valkey sends an older RDB version to its CLI, and then fails on hash fields with an expiry.
       if (tool === 'valkey9') await source.run('DEL', 'expiring-fields', 'large-expiring-fields');
       const cli = join(dirname(toolPath(tool)), 'redis-cli');
@@ -177,7 +190,7 @@ for (const tool of SOURCE_TOOLS) {
       const ownerOf = (key: string) => (slotOf(Buffer.from(key)) < 8_192 ? low : high);
       for (const database of databases) {
         for (const node of [low, high]) await node.run('SELECT', database);
-        const keys = Array.from({ length: 200 }, (_, n) => `k${n}`);
+        const keys = Array.from({ length: CLUSTER_KEYS }, (_, n) => `k${n}`);
         const set = (key: string, n: number) => {
           return ownerOf(key).run('SET', key, `${database}.${n}`, 'PXAT', EXPIRES_AT + n);
         };
@@ -187,11 +200,20 @@ for (const tool of SOURCE_TOOLS) {
       const expected = { ...(await low.list()), ...(await high.list()) };
       await clearTarget();
       if (tool === 'valkey9') {
-        deepEqual(await runImport([`${low.url}/3`]), { code: 0, written: 200, functions: 1 });
+        deepEqual(await runImport([`${low.url}/3`]), {
+          code: 0,
+          written: CLUSTER_KEYS,
+          functions: 1,
+        });
         ok(Object.keys(await listTarget()).every((name) => name.startsWith('3:')));
       }
-      const same = tool === 'valkey9' ? { same: 200 } : {};
-      deepEqual(await runImport([low.url]), { code: 0, written: 200, functions: 1, ...same });
+      const same = tool === 'valkey9' ? { same: CLUSTER_KEYS } : {};
+      deepEqual(await runImport([low.url]), {
+        code: 0,
+        written: CLUSTER_KEYS,
+        functions: 1,
+        ...same,
+      });
       deepEqual(await listTarget(), expected);
 
       await ownerOf('moved').run('SET', 'moved', 'abc'.repeat(100));

@@ -1,5 +1,5 @@
 // Opens the data directories and the backup that earlier releases wrote (test/releases/), and reads
-// every key back through every node. The directories hold tables, value files and unflushed logs.
+// every key back. The directories hold tables, value files and unflushed logs.
 
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
@@ -17,6 +17,7 @@ import { REPLICA_OFFSET, SENTINEL_OFFSET } from '../../src/config/sentinel-confi
 import { LONG_TIMEOUT } from '../support/clients/load.ts';
 import { addressOf, PROGRAM, runKvorum } from '../support/cluster-fixture.ts';
 import { freePorts } from '../support/free-ports.ts';
+import { isThorough } from '../support/inputs/test-repeats.ts';
 
 /** Keys and their values, with one character for each byte. */
 type Entries = readonly (readonly [key: string, value: string])[];
@@ -317,8 +318,12 @@ function text(reply: unknown): unknown {
 }
 
 async function expectContents(release: OpenRelease, contents: Contents): Promise<void> {
-  for (const connection of release.connections) {
-    for (const [keyspace, entries] of Object.entries(contents.keyspaces)) {
+  for (const [node, connection] of release.connections.entries()) {
+    for (const [keyspace, allEntries] of Object.entries(contents.keyspaces)) {
+      // The nodes share the reads. In the release suite, every node reads every key.
+      const entries = allEntries.filter(
+        (_, i) => isThorough || i % release.connections.length === node,
+      );
       equal(await connection.send('SELECT', keyspace), 'OK');
       const keys = entries.map(([key]) => key);
       const reads = keys.map((key) => connection.send('GET', Buffer.from(key, 'latin1')));
@@ -329,10 +334,13 @@ async function expectContents(release: OpenRelease, contents: Contents): Promise
       );
       // KEYS covers all nodes, so one listing is enough to show that no deleted or expired key has
       // reappeared.
-      if (connection !== release.connections[0]) continue;
+      if (node !== 0) continue;
       const listed = (await connection.send('KEYS', '*')) as Buffer[];
       const collections = keyspace === 'default' ? (contents.collections ?? []) : [];
-      deepEqual(listed.map(text).sort(), [...keys, ...collections].sort());
+      deepEqual(
+        listed.map(text).sort(),
+        [...allEntries.map(([key]) => key), ...collections].sort(),
+      );
     }
     await connection.send('SELECT', 'default');
     equal(await connection.send('EXPIRETIME', 'k:2'), -1);
