@@ -7,6 +7,7 @@ import { test } from 'node:test';
 import { SLOT_COUNT } from '../../../src/base/ids.ts';
 import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
 import { slotOf } from '../../../src/ring/slot.ts';
+import { isThorough } from '../../../test/support/inputs/test-repeats.ts';
 import { SimMachines } from '../../cluster/sim-machines.ts';
 import { Meter } from '../../world/metered-host.ts';
 import { SimWorld } from '../../world/sim-host.ts';
@@ -15,12 +16,14 @@ import { RedisCluster } from '../redis-cluster.ts';
 import { outcomeOf } from '../runs/workload.ts';
 
 const RULES = { min: 3, max: 6, upAfterMs: 6_000, downAfterMs: 4_000 };
+/** Slower processors are overloaded by fewer requests, which are cheaper to simulate. */
+const SLOWDOWN = isThorough ? 1 : 2;
 /** The processor time for a client's command, for a frame, and for each key in a frame. */
-const COMMAND_MS = 24;
+const COMMAND_MS = 24 * SLOWDOWN;
 const FRAME_MS = 1;
-const KEY_MS = 4;
-const HIGH_PER_SECOND = 100;
-const LOW_PER_SECOND = 10;
+const KEY_MS = 4 * SLOWDOWN;
+const HIGH_PER_SECOND = 100 / SLOWDOWN;
+const LOW_PER_SECOND = 10 / SLOWDOWN;
 const CONNECTIONS_PER_NODE = 4;
 /** A request counts as served if it succeeds within this time after it was due. */
 const DEADLINE_MS = 1_000;

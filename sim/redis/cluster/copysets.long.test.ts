@@ -6,6 +6,7 @@ import { test } from 'node:test';
 import type { Node } from '../../../src/node/node.ts';
 import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
 import { withNextEpoch } from '../../../src/topology/steps.ts';
+import { isThorough } from '../../../test/support/inputs/test-repeats.ts';
 import { CostScenario } from '../scenarios/test-cost-scenario.ts';
 
 const nodeOf = ({ cluster }: CostScenario, name = 'n1') => cluster.node(name) as Node;
@@ -152,7 +153,7 @@ test('an operator moves a cluster to copysets while clients count', async () => 
   await rejects(s.world.settle(members.placeInCopysets()), /slots are migrating already/);
   while (nodeOf(s).topology.placement.moving !== undefined) {
     await increment();
-    await s.world.runFor(100);
+    await s.world.runFor(isThorough ? 100 : 400);
   }
   await increment();
   equal(groupsOf(s), 6);

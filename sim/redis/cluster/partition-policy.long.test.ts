@@ -7,7 +7,8 @@ import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
 import { withChoice } from '../../../src/topology/partitions.ts';
 import { PartitionScenario } from '../scenarios/test-partition-scenario.ts';
 
-const OPTIONS = { gatherBytesMax: 2 ** 16 };
+/** The tests wait for minutes, so repair and purging run at the intervals of a real node. */
+const OPTIONS = { gatherBytesMax: 2 ** 16, antiEntropyMs: 10_000, purgePauseMs: 5_000 };
 const KEYS = Array.from({ length: 100 }, (_, number) => `page:${number}`);
 
 /** Writes more than the limit, as the pipelines of redis-py would. */

@@ -1,5 +1,5 @@
 // A request, and a node's background work, cost the same in a cluster of any size. One cluster with
-// keys grows from 3 nodes to 6, 12 and 48, with the usual intervals of gossip and repair.
+// keys grows from 3 nodes to each of `SIZES`, with the usual intervals of gossip and repair.
 
 import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -7,11 +7,12 @@ import { ByteReader } from '../../../src/base/bytes.ts';
 import { GOSSIP_PRESETS } from '../../../src/membership/gossip-preset.ts';
 import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
 import { readHeader, readMessage } from '../../../src/protocol/wire/wire.ts';
+import { isThorough } from '../../../test/support/inputs/test-repeats.ts';
 import { SimWorld } from '../../world/sim-host.ts';
 import { RedisCluster } from '../redis-cluster.ts';
 import { CostScenario, type Load } from '../scenarios/test-cost-scenario.ts';
 
-const SIZES = [6, 12, 48];
+const SIZES = isThorough ? [6, 12, 48] : [6, 24];
 const KEYS_PER_NODE = 32;
 const BACKGROUND = { antiEntropyMs: 10_000, purgePauseMs: 5_000 };
 /**
@@ -120,7 +121,7 @@ class GrowingCluster extends CostScenario {
   }
 }
 
-test('requests and background work cost the same on 6, 12 and 48 grown nodes', async (t) => {
+test('requests and background work cost the same at each size of a growing cluster', async (t) => {
   const s = await GrowingCluster.startWithKeys();
   for (const size of SIZES) {
     await s.growTo(size);

@@ -4,6 +4,7 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { slotOf } from '../../../src/ring/slot.ts';
+import { isThorough } from '../../../test/support/inputs/test-repeats.ts';
 import { assertSameKeys, keysOf, ListingScenario } from '../scenarios/test-listing-scenario.ts';
 
 /** A listing reads from this many replicas. */
@@ -21,7 +22,7 @@ async function pickKeys(s: ListingScenario, count: number): Promise<string[]> {
 
 test('in a large slot', async (t) => {
   const s = await ListingScenario.start(3);
-  const jobs = keysOf('{mail}:job:', 20_000);
+  const jobs = keysOf('{mail}:job:', isThorough ? 20_000 : 8_000);
   const measurePage = async () => {
     const { cursor } = await s.page('n1', 0);
     return await s.measure(() => s.page('n1', cursor));
@@ -66,7 +67,9 @@ test('in a large slot', async (t) => {
     const { result, entries, sampledBlocks } = await s.measure(() => pickKeys(s, 200));
     assertBetween(new Set(result).size, 190, 200);
     const sorted = jobs.toSorted();
-    const quarters = Map.groupBy(result, (key) => Math.floor(sorted.indexOf(key) / 5_000));
+    const quarters = Map.groupBy(result, (key) =>
+      Math.floor((4 * sorted.indexOf(key)) / jobs.length),
+    );
     equal(quarters.size, 4);
     for (const { length } of quarters.values()) assertBetween(length, 30, 70);
     assertBetween(sampledBlocks / 200, 1, 16);

@@ -10,7 +10,7 @@
 import { deepEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { hasExpiringHead } from '../../../src/replication/replica/expiry/expiring-head.ts';
-import { seedsFrom } from '../../../test/support/inputs/test-repeats.ts';
+import { isThorough, seedsFrom } from '../../../test/support/inputs/test-repeats.ts';
 import { WALL_MS_AT_START } from '../../world/sim-clock.ts';
 import { SimWorld } from '../../world/sim-host.ts';
 import type { SimRandom } from '../../world/sim-random.ts';
@@ -141,7 +141,7 @@ async function startRun(seed: number, durationMs: number): Promise<FieldRun> {
   return new FieldRun(cluster, durationMs);
 }
 
-for (const seed of seedsFrom(1, 2)) {
+for (const seed of seedsFrom(1, isThorough ? 2 : 1)) {
   test(`fields expire on time under faults and clock steps, seed ${seed}`, async () => {
     const run = await startRun(seed, 30_000);
     await run.run((random) => run.injectFaults(random));

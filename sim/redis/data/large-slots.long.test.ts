@@ -6,11 +6,14 @@ import { type TestContext, test } from 'node:test';
 import { thenOrNow } from '../../../src/base/maybe-promise.ts';
 import { KEY_OVERHEAD_BYTES } from '../../../src/protocol/size-limit.ts';
 import { LogStructuredEngine } from '../../../src/storage/log-structured-engine.ts';
+import { isThorough } from '../../../test/support/inputs/test-repeats.ts';
 import type { Word } from '../redis-client.ts';
 import type { RedisClusterOptions } from '../redis-cluster.ts';
 import { CacheScenario, VALUE } from '../scenarios/test-cache-scenario.ts';
 
 const KEYS = 20_000;
+/** Many times as many keys as a page of a scan or `SMALL_INDEX` holds. */
+const EXPIRING_KEYS = isThorough ? KEYS : 6_000;
 const KEY_BYTES = keyOf(0).length + VALUE.length + KEY_OVERHEAD_BYTES;
 const ON_DISK = { memtableBytesMax: 512 * 1024 };
 /** The index of expiring keys has room for a few hundred keys. */
@@ -28,8 +31,12 @@ function begin(options: RedisClusterOptions = {}, nodes = 3): Promise<CacheScena
   return CacheScenario.begin({ storage: ON_DISK, antiEntropyMs: 600_000, ...options }, nodes);
 }
 
-async function fill(scenario: CacheScenario, commandOf: (key: string, n: number) => Word[]) {
-  for (let first = 0; first < KEYS; first += 500) {
+async function fill(
+  scenario: CacheScenario,
+  commandOf: (key: string, n: number) => Word[],
+  count = KEYS,
+) {
+  for (let first = 0; first < count; first += 500) {
     const commands = keysFrom(first, 500).map((key, n) => commandOf(key, first + n));
     for (const reply of await scenario.pipeline('n1', commands)) ok(reply === 'OK' || reply === 1);
     await scenario.world.runFor(50);
@@ -116,20 +123,24 @@ test('a volatile policy does not read the slots without expiring keys', async (t
 test('a restarted node counts sizes and expiries exactly while clients write', async (t) => {
   const scenario = await begin({ storage: SMALL_INDEX }, 1);
   await scenario.configure('n1', 'maxmemory', '1gb');
-  await fill(scenario, (key) => ['SET', key, VALUE, 'EX', 3_600]);
+  await fill(scenario, (key) => ['SET', key, VALUE, 'EX', 3_600], EXPIRING_KEYS);
   scenario.cluster.crash('n1');
   await scenario.world.settle(scenario.cluster.start('n1'));
   const reads = countReads(t, () => scenario.world.sleep(30));
   // Each write makes another key longer by one byte, and removes its expiry.
-  const stop = keepWriting(scenario, 0, (n) => ['SET', keyOf((n * 7_919) % KEYS), `${VALUE}!`]);
+  const stop = keepWriting(scenario, 0, (n) => [
+    'SET',
+    keyOf((n * 7_919) % EXPIRING_KEYS),
+    `${VALUE}!`,
+  ]);
   await scenario.send('n1', 'INFO');
-  await scenario.world.runFor(5_000);
+  await scenario.world.runFor(EXPIRING_KEYS / 4);
   const written = await stop();
   await scenario.world.runFor(10_000);
-  equal(await scenario.info('n1', 'used_memory'), KEYS * KEY_BYTES + written);
+  equal(await scenario.info('n1', 'used_memory'), EXPIRING_KEYS * KEY_BYTES + written);
   const keyspace = String(await scenario.send('n1', 'INFO', 'keyspace'));
-  equal(Number(/expires=(\d+)/.exec(keyspace)?.[1]), KEYS - written);
-  ok(reads.entries < 2.5 * KEYS);
+  equal(Number(/expires=(\d+)/.exec(keyspace)?.[1]), EXPIRING_KEYS - written);
+  ok(reads.entries < 2.5 * EXPIRING_KEYS);
 });
 
 const EXPIRIES = {
@@ -141,17 +152,18 @@ for (const [event, commandOf] of Object.entries(EXPIRIES)) {
   test(`the event "${event}" of a key outside the index costs one page`, async (t) => {
     const scenario = await begin({ storage: SMALL_INDEX, purgePauseMs: 600_000 }, 1);
     await scenario.configure('n1', 'maxmemory', '1gb', 'notify-keyspace-events', 'EA');
-    // Fifty keys expire one after the other, and the others after the test.
-    await fill(scenario, (key, n) => commandOf(key, n % 400 === 0 ? 100_000 + n : 3_600_000));
+    // Every 400th key expires, each at another time. The other keys outlast the test.
+    const lifetimeMsOf = (n: number) => (n % 400 === 0 ? 100_000 + n : 3_600_000);
+    await fill(scenario, (key, n) => commandOf(key, lifetimeMsOf(n)), EXPIRING_KEYS);
     const listener = await scenario.connect('n1', `SUBSCRIBE __keyevent@0__:${event}`);
     await scenario.world.runFor(5_000);
     const reads = countReads(t);
     await scenario.world.runFor(130_000);
     deepEqual(
       listener.pushes.map(([, , key]) => String(key)).sort(),
-      keysFrom(0, KEYS).filter((_, n) => n % 400 === 0),
+      keysFrom(0, EXPIRING_KEYS).filter((_, n) => n % 400 === 0),
     );
-    ok(reads.entries < 2 * KEYS);
+    ok(reads.entries < 2 * EXPIRING_KEYS);
   });
 }
 

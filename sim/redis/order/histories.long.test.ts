@@ -10,7 +10,7 @@ import {
   recordHistory,
 } from '../../../test/support/histories/history-recorder.ts';
 import { listExcuses } from '../../../test/support/histories/order-rules.ts';
-import { seedsFrom } from '../../../test/support/inputs/test-repeats.ts';
+import { isThorough, seedsFrom } from '../../../test/support/inputs/test-repeats.ts';
 import { KEYSPACES } from '../../cluster/cluster.ts';
 import { LINEAR } from '../../workloads/linearizable-clients.ts';
 import { SimWorld } from '../../world/sim-host.ts';
@@ -22,6 +22,7 @@ import { countReplicaReads } from '../scenarios/test-replica-read-scenario.ts';
 /** A blocking command reaches its leaders in this time, even if they have yet to be elected. */
 const BLOCKING_MS = 200;
 const LINK_DELAYS_MS = [0.1, 0.1, 1, 4];
+const DEFAULT_KEYSPACE_SEEDS = isThorough ? 6 : 3;
 
 /** Each history has other nodes for its connections, and other delays between the nodes. */
 class SimulatedTarget implements HistoryTarget {
@@ -80,7 +81,7 @@ for (const size of [3, 6]) {
     for (const mix of MIX_NAMES) {
       test(`one order explains each history: ${shape}, ${mix}`, async () => {
         cluster ??= await startCluster(size);
-        const seeds = seedsFrom(1, isLinearizable ? 2 : 6);
+        const seeds = seedsFrom(1, isLinearizable ? 2 : DEFAULT_KEYSPACE_SEEDS);
         const violations: string[] = [];
         const before = countReplicaReads(cluster).confirmed;
         for (const seed of seeds) {

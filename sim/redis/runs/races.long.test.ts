@@ -37,7 +37,9 @@ test('any two commands that race on one key end in a serial order', async () => 
 
 for (const [where, cluster] of Object.entries(CLUSTERS)) {
   test(`racing commands end in a serial order ${where}`, async () => {
-    const only = (race: Race) => isThorough || hasSet(race);
+    // Outside the release suite, every command races with SET, in a third of the states.
+    let count = 0;
+    const only = (race: Race) => isThorough || (hasSet(race) && count++ % 3 === 0);
     deepEqual(await findRaceAnomalies(2, { ...cluster, repeats: 1, only }), []);
   });
 }
