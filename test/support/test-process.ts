@@ -8,6 +8,7 @@
 import hooks, { type HookCallbacks } from 'node:async_hooks';
 import type { TestContext } from 'node:test';
 import fc from 'fast-check';
+import { releaseFinishedTests, trackTest } from './finished-tests.ts';
 import { checkInternalErrors, watchChildProcesses } from './internal-errors/internal-errors.ts';
 import { restoreMocksInReverse } from './mock-order.ts';
 
@@ -27,7 +28,9 @@ const { createHook } = hooks;
 hooks.createHook = ({ init }: HookCallbacks) => {
   return createHook({
     init(asyncId, type, triggerAsyncId, resource) {
-      if (type === 'Test') init?.(asyncId, type, triggerAsyncId, resource);
+      if (type !== 'Test') return;
+      trackTest(resource);
+      init?.(asyncId, type, triggerAsyncId, resource);
     },
     trackPromises: false,
   });
@@ -36,6 +39,7 @@ const { afterEach, mock } = process.getBuiltinModule('node:test');
 hooks.createHook = createHook;
 
 restoreMocksInReverse(mock);
+afterEach(releaseFinishedTests);
 
 const uncaught: unknown[] = [];
 process.on('unhandledRejection', (error) => uncaught.push(error));
