@@ -11,6 +11,8 @@ export const SIMULATION_FLAGS = [
   '--no-memory-reducer',
   // Otherwise the buffers of every few simulated nodes cause a full collection.
   '--external-memory-accounted-in-global-limit',
+  // See test/support/finished-tests.ts.
+  '--expose-gc',
   // Later test files of a process need the same functions again.
   '--no-flush-bytecode',
   // Most functions run too briefly to repay their optimization.

@@ -11,7 +11,10 @@ interface InternalTest {
   fn: unknown;
 }
 
+const GROWTH_BYTES_MAX = 1024 ** 3;
+
 const unfinished = new Set<InternalTest>();
+let collectedRssBytes = 0;
 
 export function trackTest(resource: object): void {
   unfinished.add(resource as InternalTest);
@@ -25,4 +28,12 @@ export function releaseFinishedTests(): void {
     }
     if (test.finished || test.hookType !== undefined) unfinished.delete(test);
   }
+  collectIfGrown();
+}
+
+/** The shared buffers of simulated nodes do not count towards any limit of V8. */
+function collectIfGrown(): void {
+  if (process.memoryUsage.rss() < collectedRssBytes + GROWTH_BYTES_MAX) return;
+  globalThis.gc?.();
+  collectedRssBytes = process.memoryUsage.rss();
 }
