@@ -58,7 +58,9 @@ test('clients keep working while nodes join and leave', async (t) => {
 
   const crowd = await ClientCrowd.start(cluster);
   try {
-    await until('cluster clients are detected', () => crowd.requests > REQUESTS, MIGRATION_POLLING);
+    await crowd.pace.hurryUntil(
+      until('cluster clients are detected', () => crowd.requests > REQUESTS, MIGRATION_POLLING),
+    );
     const newcomer = await cluster.join();
     await settled('n1', 'n2', 'n3', 'n4');
     const redis = await newcomer.connect({ timeoutMs: 60_000 });

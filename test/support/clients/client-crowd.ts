@@ -13,6 +13,7 @@ import { connect } from '../../../src/client/kvorum-client.ts';
 import type { RunningCluster, RunningNode } from '../cluster-fixture.ts';
 import { isAvailable, toolPath } from '../tools.ts';
 import { CLIENT_KINDS } from './client-kinds.ts';
+import { Pace } from './pace.ts';
 import { PYTHON_CLIENT } from './redis-py.ts';
 
 const LOOPS = 2;
@@ -46,7 +47,15 @@ interface Tally {
   readonly failures: string[];
 }
 
+interface LoopOptions {
+  readonly prefix: string;
+  readonly tally: Tally;
+  readonly signal: AbortSignal;
+  readonly pace: Pace;
+}
+
 export class ClientCrowd {
+  readonly pace = new Pace();
   /** Maps a client's name to its request count and failures. */
   readonly #tallies = new Map<string, Tally>();
   readonly #load = new AbortController();
@@ -61,7 +70,9 @@ export class ClientCrowd {
       const tally: Tally = { requests: 0, failures: [] };
       this.#tallies.set(client.name, tally);
       const prefixes = Array.from({ length: LOOPS }, (_, loop) => `${client.name}:${loop}:`);
-      return prefixes.map((prefix) => setAndGet(client, { prefix, tally, signal }));
+      return prefixes.map((prefix) =>
+        setAndGet(client, { prefix, tally, signal, pace: this.pace }),
+      );
     });
     this.#python = isAvailable('redis-py') ? startPython(cluster) : undefined;
   }
@@ -87,7 +98,7 @@ export class ClientCrowd {
   async stop(): Promise<void> {
     this.#load.abort();
     if (this.#python !== undefined) this.#tallies.set('redis-py cluster', await this.#python.end());
-    await Promise.all(this.#loops);
+    await this.pace.hurryUntil(Promise.all(this.#loops));
     for (const client of this.#clients) client.close();
   }
 
@@ -153,7 +164,7 @@ async function waitingNodeRedis({ url }: RunningNode): Promise<Client> {
 
 async function setAndGet(
   client: Client,
-  { prefix, tally, signal }: { prefix: string; tally: Tally; signal: AbortSignal },
+  { prefix, tally, signal, pace }: LoopOptions,
 ): Promise<void> {
   for (let i = 0; !signal.aborted; i++) {
     const [key, value] = [`${prefix}${i % KEYS}`, String(i)];
@@ -165,7 +176,7 @@ async function setAndGet(
       tally.failures.push(messageOf(error));
     }
     tally.requests += 2;
-    await pause(PAUSE_MS);
+    await Promise.all([pause(PAUSE_MS), pace.pause()]);
   }
 }
 

@@ -98,7 +98,7 @@ def load():
         except Exception as error:
             failures.append(repr(error))
         made += 2
-        time.sleep(0.002)
+        time.sleep(0.01)
     print(json.dumps({"requests": made, "failures": failures[:100]}))
 
 
