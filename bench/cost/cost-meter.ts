@@ -98,9 +98,9 @@ export class CostMeter {
   }
 
   /** Writes the data set, and lets V8 optimize the code. */
-  async warmUp(load: Load): Promise<void> {
+  async warmUp(load: Load, rounds = WARM_UP_FACTOR): Promise<void> {
     if ('create' in load.kind) await this.#writeDataSet(load.kind);
-    for (let round = 0; round < WARM_UP_FACTOR; round++) {
+    for (let round = 0; round < rounds; round++) {
       await this.send(load, await this.findRoles());
     }
   }

@@ -58,14 +58,16 @@ const CASES: readonly Case[] = [
  * A busy machine only adds bytes: V8 optimizes the code later, and more background work falls into
  * a measurement. So the lowest count of several measurements decides.
  */
-const MEASUREMENTS_MAX = 8;
+const MEASUREMENTS_MAX = 9;
+/** A measurement that comes too early continues the warm-up. */
+const WARM_UP_ROUNDS = 1;
 
 test('commands stay within their limits of heap bytes and network bytes', async (t) => {
   const meter = await CostMeter.start({ nodes: 3, memory: '1gb' });
   t.after(() => meter.stop());
   for (const { name, load, limits } of CASES) {
     await t.test(name, async (each) => {
-      await meter.warmUp(load);
+      await meter.warmUp(load, WARM_UP_ROUNDS);
       let exceeded = [...COUNTS];
       for (let count = 0; count < MEASUREMENTS_MAX && exceeded.length > 0; count++) {
         const { leader, follower, peerBytes } = await meter.measure(load);
