@@ -28,7 +28,8 @@ export async function testAntiEntropy(t: TestContext, cluster: TestCluster): Pro
   t.after(() => redis.close());
   const written = Array.from({ length: KEYS }, (_, i) => redis.send('SET', `key-${i}`, `${i}`));
   ok((await Promise.all(written)).every((reply) => reply === 'OK'));
-  for (let i = 0; i < KEYS; i += 10) equal(await redis.send('DEL', `key-${i}`), 1);
+  const deleted = Array.from({ length: KEYS / 10 }, (_, i) => redis.send('DEL', `key-${10 * i}`));
+  ok((await Promise.all(deleted)).every((reply) => reply === 1));
   const url = ['--url', first.httpUrl];
 
   await t.test('kvorum repair reports what it did', async () => {
@@ -80,8 +81,11 @@ export async function testAntiEntropy(t: TestContext, cluster: TestCluster): Pro
     const alone = await cluster.connect(VICTIM, LONG_TIMEOUT);
     t.after(() => alone.close());
     await alone.send('HELLO', '3');
-    for (let i = 0; i < KEYS; i++) {
-      const { value } = parseRead(await alone.send('KV.GET', `key-${i}`, 'R', '1'));
+    const reads = Array.from({ length: KEYS }, (_, i) =>
+      alone.send('KV.GET', `key-${i}`, 'R', '1'),
+    );
+    for (const [i, reply] of (await Promise.all(reads)).entries()) {
+      const { value } = parseRead(reply);
       equal(value?.toString(), i % 10 === 0 ? undefined : `${i}`, `key-${i}`);
     }
   });

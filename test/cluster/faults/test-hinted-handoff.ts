@@ -6,10 +6,11 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { parseRead } from '../../../src/client/kv-reply.ts';
 import { connectResp3, explainKey, hintsOn, waitForHintDelivery } from '../../support/hints.ts';
+import { timesOf } from '../../support/inputs/test-repeats.ts';
 import type { TestCluster } from '../../support/test-cluster.ts';
 import { until } from '../../support/until.ts';
 
-const KEYS = Array.from({ length: 300 }, (_, i) => `key-${i}`);
+const KEYS = Array.from({ length: timesOf(100) }, (_, i) => `key-${i}`);
 
 /** Leaves only n3 running. */
 export async function testHintedHandoff(t: TestContext, cluster: TestCluster): Promise<void> {

@@ -126,6 +126,7 @@ async function testIoredisClients(cluster: TestCluster): Promise<void> {
           ledger.settle(attempt, 'open');
           failures.push({ node, command: word, text: String(error) });
         }
+        await ledger.pace.pause();
       }
     });
     await Promise.all(loops);
@@ -137,7 +138,7 @@ async function testIoredisClients(cluster: TestCluster): Promise<void> {
   await cluster.restart(VICTIM_NAME);
   await ledger.waitForMoreWrites(300);
   isStopped = true;
-  await Promise.all(programs);
+  await ledger.pace.hurryUntil(Promise.all(programs));
   deepEqual(tally(failures), {});
   for (const node of ALL) deepEqual(await findWrongReads(cluster, node, ledger), []);
 }

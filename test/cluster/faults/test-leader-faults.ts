@@ -8,6 +8,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { connect, type KvorumClient } from '../../../src/client/kvorum-client.ts';
 import { ReplyError } from '../../../src/client/reply-parser.ts';
 import type { RespConnection } from '../../../src/client/resp-connection.ts';
+import { Pace } from '../../support/clients/pace.ts';
+import { timesOf } from '../../support/inputs/test-repeats.ts';
 import type { TestCluster } from '../../support/test-cluster.ts';
 import { until } from '../../support/until.ts';
 
@@ -18,7 +20,7 @@ const COUNTER = '{contended}count';
  * The progress that the clients must make before each fault, during each fault, and after the last
  * fault.
  */
-const PROGRESS = { grants: 4, increments: 500 };
+const PROGRESS = { grants: 4, increments: timesOf(170) };
 /** The lock's TTL is much longer than any client holds the lock and than any node outage. */
 const TTL_MS = 60_000;
 /** The methods that begin and end each fault. */
@@ -44,13 +46,14 @@ export async function testLeaderFaults(
   t.after(() => client.close());
   await t.test('every client finds the leader', { timeout: 60_000 }, (t) => findLeader(t, cluster));
 
-  const lock = new Lock(client);
-  const count = new Counter(cluster);
+  const pace = new Pace();
+  const lock = new Lock(client, pace);
+  const count = new Counter(cluster, pace);
   const awaitProgress = async () => {
     const grants = lock.granted + PROGRESS.grants;
     const increments = count.done + PROGRESS.increments;
-    await until('the lock is granted again', () => lock.granted >= grants);
-    await until('increments succeed again', () => count.done >= increments);
+    await pace.hurryUntil(until('the lock is granted again', () => lock.granted >= grants));
+    await pace.hurryUntil(until('increments succeed again', () => count.done >= increments));
   };
   let isStopped = false;
   const isCounted = () => t.signal.aborted || (isStopped && count.done >= incrementsMin);
@@ -61,7 +64,7 @@ export async function testLeaderFaults(
   for (const [inject, repair] of FAULTS) {
     await awaitProgress();
     const [leader = ''] = (await retry(() => client.get(LOCK))).nodes;
-    await cluster[inject](leader);
+    await pace.hurryUntil(cluster[inject](leader));
     await awaitProgress().finally(() => cluster[repair](leader));
   }
   await awaitProgress();
@@ -97,14 +100,16 @@ async function findLeader(t: TestContext, cluster: TestCluster): Promise<void> {
 class Lock {
   granted = 0;
   readonly #client: KvorumClient;
+  readonly #pace: Pace;
   #holder: string | undefined;
   #token = 0;
   readonly #faults: string[] = [];
   /** Workers with a write of unknown outcome, which may take effect at any later time. */
   readonly #uncertain = new Set<string>();
 
-  constructor(client: KvorumClient) {
+  constructor(client: KvorumClient, pace: Pace) {
     this.#client = client;
+    this.#pace = pace;
   }
 
   async contend(worker: string, isStopped: () => boolean): Promise<void> {
@@ -112,6 +117,7 @@ class Lock {
       const token = await this.#acquire(worker);
       if (token === undefined) await sleep(20);
       else await this.#use(worker, token);
+      await this.#pace.pause();
     }
   }
 
@@ -161,10 +167,12 @@ class Lock {
 class Counter {
   done = 0;
   readonly #cluster: TestCluster;
+  readonly #pace: Pace;
   #unknown = 0;
 
-  constructor(cluster: TestCluster) {
+  constructor(cluster: TestCluster, pace: Pace) {
     this.#cluster = cluster;
+    this.#pace = pace;
   }
 
   async run(nodeIndex: number, isStopped: () => boolean): Promise<void> {
@@ -197,6 +205,7 @@ class Counter {
         this.#unknown += 1;
         return;
       }
+      await this.#pace.pause();
     }
     await connection.close();
   }
