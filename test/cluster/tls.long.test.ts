@@ -19,12 +19,14 @@ import {
   startCluster,
 } from '../support/cluster-fixture.ts';
 import { type Issued, TestAuthority } from '../support/host/test-certificates.ts';
-import { longTest } from '../support/inputs/test-repeats.ts';
+import { isThorough, longTest } from '../support/inputs/test-repeats.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 import { requires, toolPath } from '../support/tools.ts';
 import { until } from '../support/until.ts';
 
 const ALL = [0, 1, 2];
+/** A TLS record holds at most 16 KiB. */
+const LARGE_VALUE_BYTES = (isThorough ? 1024 : 128) * 1024;
 
 const authority = new TestAuthority();
 after(() => authority.remove());
@@ -83,7 +85,7 @@ async function testGetAndSet(client: ConnectedClient, name: string): Promise<voi
   await Promise.all(keys.map((key) => client.set(key, key)));
   deepEqual(await Promise.all(keys.map((key) => client.get(key))), keys);
   deepEqual(new Set(await client.scan(`${name}:*`)), new Set(keys));
-  const big = Buffer.alloc(1024 * 1024, name);
+  const big = Buffer.alloc(LARGE_VALUE_BYTES, name);
   await client.set(`${name}:big`, big);
   ok((await client.getBytes(Buffer.from(`${name}:big`)))?.equals(big));
 }
