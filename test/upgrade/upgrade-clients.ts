@@ -15,13 +15,18 @@ import {
   type RunningNode,
   runKvorum,
 } from '../support/cluster-fixture.ts';
+import { isThorough } from '../support/inputs/test-repeats.ts';
 import { BULLMQ, LibraryRun } from '../support/library-run.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 import { until } from '../support/until.ts';
 import { textOf } from './mixed-commands.ts';
 
 /** Number of writes in each phase of a step. */
-const WRITES = 500;
+const WRITES = isThorough ? 500 : 200;
+/** BullMQ adds jobs throughout a step, with this pause after each job. */
+const JOB_PAUSE_MS = isThorough ? 40 : 200;
+/** The slots of each keyspace that are repaired after a step. */
+const REPAIRED_SLOTS = isThorough ? '0-16383' : '0-2047';
 const COUNTERS = ['a', 'b', 'c'];
 const INCREMENTS = 10;
 /** Numbers of transfers and of jobs of each list in each phase. */
@@ -83,7 +88,8 @@ export class Clients {
     this.#featureClients = new FeatureClients(cluster);
     this.#bank = new BankClients(cluster);
     this.#queues = new QueueLoad(cluster, QUEUES);
-    this.#bullmq = new LibraryRun(t, BULLMQ, programs);
+    const env = { ...BULLMQ.env, JOB_PAUSE_MS: String(JOB_PAUSE_MS) };
+    this.#bullmq = new LibraryRun(t, { ...BULLMQ, env }, programs);
     t.after(() => this.#stop());
   }
 
@@ -103,7 +109,7 @@ export class Clients {
     const others = this.#nodes.filter((each) => each !== node);
     const load = this.#newLoad();
     await this.#withJobs(others, async () => {
-      await this.#checkServed(load, this.#nodes);
+      await this.#runAtFullSpeed(load);
       await cluster.kill(node, signal);
       await change?.(cluster.nodes[node] as RunningNode);
       await this.#checkServed(load, others);
@@ -148,7 +154,11 @@ export class Clients {
   /** Waits for the paced clients. A node that stops right afterwards has requests in flight. */
   async #runAtFullSpeed(load: Load): Promise<void> {
     await this.#featureClients.waitForRound();
-    const progress = [load.waitForMoreWrites(WRITES), this.#bank.transferMore(TRANSFERS)];
+    const progress = [
+      load.waitForMoreWrites(WRITES),
+      this.#bank.transferMore(TRANSFERS),
+      this.#queues.untilProgress(1),
+    ];
     await this.#ledger.pace.hurryUntil(Promise.all(progress));
   }
 
@@ -280,7 +290,14 @@ export class Clients {
     await until(`${name} is rebuilt`, async () => {
       return (await metricsOf(nodes[node] as RunningNode))('kvorum_refilling_slots') === 0;
     });
-    const repair = await runKvorum(['repair', '--wait', '--url', httpUrl]);
+    const repair = await runKvorum([
+      'repair',
+      '--slots',
+      REPAIRED_SLOTS,
+      '--wait',
+      '--url',
+      httpUrl,
+    ]);
     equal(repair.code, 0, repair.stderr + repair.stdout);
   }
 

@@ -8,7 +8,7 @@ import { FlowProducer, Queue, QueueEvents, Worker } from 'bullmq';
 const WORKERS = 8;
 const PRODUCERS = 8;
 /** The pause of the role `keep-adding` leaves most of the processor time to the test. */
-const PAUSE_MS = 40;
+const PAUSE_MS = Number(process.env.JOB_PAUSE_MS ?? 40);
 const [role, first, end] = process.argv.slice(2);
 const connection = { url: process.env.REDIS_URL };
 

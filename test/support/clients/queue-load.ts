@@ -8,6 +8,7 @@ import type { RespConnection } from '../../../src/client/resp-connection.ts';
 import type { RunningCluster } from '../cluster-fixture.ts';
 import { call, type Word } from '../sample-collections.ts';
 import { until } from '../until.ts';
+import { Pace } from './pace.ts';
 
 export interface QueueName {
   readonly database: number;
@@ -27,6 +28,7 @@ export class QueueLoad {
   readonly #cluster: RunningCluster;
   readonly #queues: Queue[];
   readonly #clients: Promise<void>[] = [];
+  readonly #pace = new Pace();
   #isProducing = true;
   #isConsuming = true;
 
@@ -43,9 +45,10 @@ export class QueueLoad {
   /** Resolves when each queue has had `count` further jobs acknowledged. */
   async untilProgress(count = 10): Promise<void> {
     const goals = this.#queues.map(({ acknowledged }) => acknowledged.length + count);
-    await until('all queues have taken more jobs', () => {
+    const progress = until('all queues have taken more jobs', () => {
       return this.#queues.every(({ acknowledged }, i) => acknowledged.length >= (goals[i] ?? 0));
     });
+    await this.#pace.hurryUntil(progress);
   }
 
   /** Ends the load, checks all queues through this node, and returns the number of jobs. */
@@ -104,7 +107,7 @@ export class QueueLoad {
     await Promise.all(commands.map((words) => call(connection, ...words)));
     this.slowestPushMs = Math.max(this.slowestPushMs, performance.now() - startMs);
     queue.acknowledged.push(job);
-    await sleep(PAUSE_MS);
+    await Promise.all([sleep(PAUSE_MS), this.#pace.pause()]);
   };
 
   readonly #move: Step = async (connection, { prefix }) => {
