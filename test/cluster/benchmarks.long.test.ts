@@ -12,7 +12,10 @@ import { PROGRAM } from '../support/cluster-fixture.ts';
 import { requires } from '../support/tools.ts';
 
 const MAIN = fileURLToPath(new URL('../../bench/main.ts', import.meta.url));
-const TINY = '--keys 500 --warm-seconds 0.1 --seconds 0.1 --rounds 1 --systems 1,valkey'.split(' ');
+/** However short a round is, each of its connections sends a batch. */
+const TINY = '--keys 500 --warm-seconds 0.01 --seconds 0.01 --rounds 1 --systems 1,valkey'.split(
+  ' ',
+);
 
 async function runBenchmark(name: string, ...options: readonly string[]): Promise<string> {
   const args = [MAIN, name, '--program', PROGRAM, ...TINY, ...options];
@@ -29,7 +32,15 @@ test('every short command runs on Kvorum and Valkey', requires('valkey9'), async
 });
 
 test('a ratio lies within the range of its rounds', requires('valkey9'), async () => {
-  const stdout = await runBenchmark('in-memory', '--only', 'a,b', '--rounds', '3');
+  const stdout = await runBenchmark(
+    'in-memory',
+    '--only',
+    'a,b',
+    '--rounds',
+    '3',
+    '--seconds',
+    '0.1',
+  );
   const rows = [...stdout.matchAll(/^\| YCSB .* ([\d.]+) \| +([\d.]+)–([\d.]+) \|/gm)];
   equal(rows.length, 2, stdout);
   for (const [row, ratio, lowest, highest] of rows) {

@@ -36,8 +36,8 @@ async function infoField(client: Redis, field: string): Promise<number> {
 
 test('a flood of writes stays near the limit, and each evicted key is counted once', async () => {
   const [client] = clients;
-  const value = 'v'.repeat(2_000);
-  const [rounds, perRound] = [15, 400];
+  const value = 'v'.repeat(4_000);
+  const [rounds, perRound] = [15, 200];
   for (let round = 0; round < rounds; round++) {
     const keys = Array.from({ length: perRound }, (_, n) => `flood:${round}:${n}`);
     await Promise.all(keys.map((key) => client.set(key, value)));
