@@ -242,6 +242,10 @@ test('kvorum dev reports a dead node, and the other nodes run until Ctrl-C', asy
   const env = { ...process.env, NODE: process.execPath, PROGRAM };
   const back = spawn('sh', ['-c', `exec "$NODE" "$PROGRAM" ${flags}`], { env, stdio: 'ignore' });
   t.after(() => back.kill('SIGKILL'));
+  await until('n1 is ready', async () => {
+    const url = `http://127.0.0.1:${dev.port + 1_000}/readyz`;
+    return (await fetch(url).catch(() => undefined))?.ok;
+  });
   await until('n1 is back', async () => {
     return (await runKvorum(['get', 'a', '--url', `redis://127.0.0.1:${dev.port}`])).code === 0;
   });
@@ -255,7 +259,7 @@ test('kvorum dev reports a dead node, and the other nodes run until Ctrl-C', asy
   await waitForFreePorts(dev.port);
 });
 
-test('kvorum dev keeps the data when the number of nodes changes', async (t) => {
+test('kvorum dev keeps data and keyspaces when its nodes and configuration change', async (t) => {
   const keyOn = (dev: RunningDev, node: number) => {
     return ['greeting', '--url', `redis://127.0.0.1:${dev.port + node}`];
   };
@@ -265,13 +269,18 @@ test('kvorum dev keeps the data when the number of nodes changes', async (t) => 
   const alone = await startDev(t, ['--nodes', '1']);
   match((await statusOf(alone)).stdout, /\nHealthy: 1 of 1 nodes up\nData: .*\nDisk of n1/);
   equal((await runKvorum(['put', ...keyOn(alone, 0), '--', 'hello'])).stdout, 'OK\n');
+  const url = `redis://127.0.0.1:${alone.port}`;
+  equal((await runKvorum(['keyspace', 'create', 'locks', '--number', '2', '--url', url])).code, 0);
   equal(await stopWithSignal(alone, 'SIGINT'), 0);
   const pair = await startDev(t, ['--nodes', '2'], alone);
   match(pair.lines.join('\n'), /^n2 +\S+ +http:\S+ +\d+ /m, 'the table has the new process');
   equal((await runKvorum(['get', ...keyOn(pair, 1)])).stdout, 'hello\n');
-  const { code, stdout } = await until('the new node has its replicas', async () => {
+  const readSettledStatus = async () => {
     const status = await statusOf(pair);
     return !status.stdout.includes('\nDegraded') && status;
+  };
+  const { code, stdout } = await until('n2 has its replicas', readSettledStatus, {
+    everyMs: 1_000,
   });
   equal(code, 0);
   match(
@@ -279,23 +288,14 @@ test('kvorum dev keeps the data when the number of nodes changes', async (t) => 
     /\nHealthy: 2 of 2 nodes up\n(Moving.*\n)? {2}keys have [12] of 3 copies: add more/,
   );
   equal(await stopWithSignal(pair, 'SIGINT'), 0);
-  const again = await startDev(t, ['--nodes', '1'], alone);
+  const file = join(alone.directory, 'kvorum.toml');
+  await writeFile(file, '[[keyspaces]]\nnumber = 2\nname = "carts"\n');
+  const again = await startDev(t, ['--nodes', '1', '--config', file], alone);
   await until('n2 has left', () => again.stderr().includes('n2 has left'));
   equal((await runKvorum(['get', ...keyOn(again, 0)])).stdout, 'hello\n');
-  deepEqual(await readdir(again.directory), ['control-url', 'n1']);
+  deepEqual(await readdir(again.directory), ['control-url', 'kvorum.toml', 'n1']);
   equal(await stopWithSignal(again, 'SIGINT'), 0);
-});
-
-test('kvorum dev shows that a keyspace of its configuration does not apply', async (t) => {
-  const first = await startDev(t, ['--nodes', '1']);
-  const url = `redis://127.0.0.1:${first.port}`;
-  equal((await runKvorum(['keyspace', 'create', 'locks', '--number', '2', '--url', url])).code, 0);
-  await stopWithSignal(first, 'SIGINT');
-  const file = join(first.directory, 'kvorum.toml');
-  await writeFile(file, '[[keyspaces]]\nnumber = 2\nname = "carts"\n');
-  const second = await startDev(t, ['--config', file], first);
-  await stopWithSignal(second, 'SIGINT');
-  match(second.stderr(), /"carts".*keyspace in the configuration is not read/);
+  match(again.stderr(), /"carts".*keyspace in the configuration is not read/);
 });
 
 test('help has examples, and misspelled words get a suggestion', async () => {

@@ -1,5 +1,5 @@
 // Tests ACL users on three real nodes: a user that is created on one node exists on all nodes, with
-// the same permissions on every API.
+// the same permissions on every API. Libraries of Redis functions reach new nodes as users do.
 
 import { deepEqual, equal, match, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -9,11 +9,16 @@ import { connect } from '../../src/client/kvorum-client.ts';
 import { ReplyError } from '../../src/client/reply-parser.ts';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
 import { until } from '../support/until.ts';
+import { STOCK } from './test-stock-library.ts';
 
 const ADMIN = { user: 'default', password: 'first' };
 const RULES = ['on', '>pä ss', '~app:*', '+@read', '+@write', '+@connection', '-keys', '+info'];
 const DENIED_KEY =
   'NOPERM this user has no permissions to access one of the keys used as arguments';
+/** Together with STOCK, this library reaches the total size limit. */
+const LARGE_LIBRARY = `#!lua name=large
+--${'ä'.repeat(130_000)}
+redis.register_function('large', function() return 1 end)`;
 
 const urlFor = ({ port }: RunningNode, login = 'alice:p%C3%A4%20ss') => {
   return `redis://${login}@127.0.0.1:${port}`;
@@ -201,13 +206,22 @@ test('users of a cluster', async (t) => {
     },
   );
 
-  await t.test('restarted and newly joined nodes have the users', async () => {
+  await t.test('restarted and newly joined nodes have the users and functions', async () => {
+    equal(String(await admin.send('FUNCTION', 'LOAD', STOCK)), 'stock');
+    equal(String(await admin.send('FUNCTION', 'LOAD', LARGE_LIBRARY)), 'large');
+    await admin.send('SET', 'shoes', '3');
     await cluster.kill(2);
     await cluster.restart(2);
     const back = await cluster.connect(2, { login: { user: 'alice', password: 'pä ss' } });
     equal(String(await back.send('GET', 'app:1')), 'x');
     await back.close();
     await cluster.join();
+    for (const index of [2, 3]) {
+      const redis = await cluster.connect(index, { login: ADMIN });
+      equal(await redis.send('FCALL', 'left', '1', 'shoes'), 3);
+      equal(await redis.send('FCALL', 'large', '0'), 1);
+      await redis.close();
+    }
     const joined = await cluster.connect(3, { login: { user: 'alice', password: 'pä ss' } });
     equal(String(await joined.send('GET', 'app:1')), 'x');
     equal(await admin.send('ACL', 'DELUSER', 'alice'), 1);
@@ -215,6 +229,9 @@ test('users of a cluster', async (t) => {
     equal(gone instanceof ReplyError && gone.word, 'NOAUTH');
     await joined.close();
     match(n1.log, /"user":"default",.*"what":"ACL DELUSER alice","event":"admin act"/);
+    equal(await admin.send('FUNCTION', 'FLUSH'), 'OK');
+    const flushed = await admin.send('FCALL', 'left', '1', 'shoes');
+    match(flushed instanceof ReplyError ? flushed.text : '', /Function not found/);
   });
 
   await t.test('a new password on one node ends a lock-out on all nodes', async () => {

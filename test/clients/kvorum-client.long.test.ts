@@ -7,8 +7,11 @@ import { type ErrorCode, hasCode } from '../../src/base/errors.ts';
 import { connect } from '../../src/client/kvorum-client.ts';
 import type { RespConnection } from '../../src/client/resp-connection.ts';
 import { startCluster } from '../support/cluster-fixture.ts';
+import { isThorough } from '../support/inputs/test-repeats.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 
+const TURNS = isThorough ? 30 : 10;
+const LATE_KEYS = isThorough ? 100 : 20;
 const KEYSPACES = `
 [[keyspaces]]
 number = 2
@@ -89,7 +92,7 @@ test('the TypeScript client', async (t) => {
       await first.send('SET', 'turn', '0');
       const counts = clients.map(async (redis) => {
         let count = 0;
-        for (let turn = 0; turn < 30; turn = Number(await redis.send('GET', 'turn'))) {
+        for (let turn = 0; turn < TURNS; turn = Number(await redis.send('GET', 'turn'))) {
           const set = await redis.send('SET', 'turn', `${turn + 1}`, 'IFEQ', `${turn}`);
           if (String(set) === 'OK') count += 1;
         }
@@ -97,10 +100,10 @@ test('the TypeScript client', async (t) => {
       });
       equal(
         (await Promise.all(counts)).reduce((sum, count) => sum + count),
-        30,
+        TURNS,
       );
-      const script = "return redis.call('SET', KEYS[1], 'x', 'IFEQ', '30')";
-      equal(String(await first.send('EVAL', script, '1', 'turn')), 'OK');
+      const script = "return redis.call('SET', KEYS[1], 'x', 'IFEQ', ARGV[1])";
+      equal(String(await first.send('EVAL', script, '1', 'turn', `${TURNS}`)), 'OK');
       equal(String(await first.send('GET', 'turn')), 'x');
       for (const redis of clients) await redis.close();
     }
@@ -185,8 +188,8 @@ test('the TypeScript client', async (t) => {
     // outcome is unknown.
     await kv.get('a');
     await kv.getMany(Array.from({ length: 20 }, (_, n) => `many:${n}`));
-    for (let n = 0; n < 100; n++) await kv.put(`late:${n}`, `${n}`);
-    const reads = await kv.getMany(Array.from({ length: 100 }, (_, n) => `late:${n}`));
+    for (let n = 0; n < LATE_KEYS; n++) await kv.put(`late:${n}`, `${n}`);
+    const reads = await kv.getMany(Array.from({ length: LATE_KEYS }, (_, n) => `late:${n}`));
     deepEqual(
       reads.map(({ value }) => String(value)),
       reads.map((_, n) => String(n)),

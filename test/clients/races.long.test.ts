@@ -7,10 +7,11 @@ import { test } from 'node:test';
 import { setImmediate as nextTick } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 import { startCluster } from '../support/cluster-fixture.ts';
-import { timesOf } from '../support/inputs/test-repeats.ts';
+import { isThorough, timesOf } from '../support/inputs/test-repeats.ts';
 import { until } from '../support/until.ts';
 
-const RACES = timesOf(3_000);
+/** The combinations of rival, nodes and delay repeat after 252 races. */
+const RACES = isThorough ? timesOf(3_000) : 3 * 252;
 const LANES = 20;
 const DELETE_OLD = `if redis.call('GET', KEYS[1]) == '100' then
   return redis.call('DEL', KEYS[1]) end return 0`;

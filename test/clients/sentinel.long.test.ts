@@ -7,7 +7,7 @@ import { once } from 'node:events';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { Redis, type RedisOptions } from 'ioredis';
 import { REPLICA_OFFSET, SENTINEL_OFFSET } from '../../src/config/sentinel-config.ts';
 import { DEFAULT_PORTS_NAME } from '../../src/daemon/default-ports-file.ts';
@@ -144,41 +144,6 @@ test('the processes of a machine share each port, with TLS and a login', async (
   }
 });
 
-test('a taken port stops the start only if the operator has chosen it', async (t) => {
-  const cluster = await startCluster({ nodes: 1, owner: t });
-  const node = cluster.nodes[0] as RunningNode;
-  await cluster.kill(0);
-  const taken = node.port + REPLICA_OFFSET;
-  const stranger = createServer().listen(taken, '127.0.0.1');
-  t.after(() => stranger.close());
-  await once(stranger, 'listening');
-  node.env = { KVORUM_REPLICA_PORT: `${taken}` };
-  await rejects(node.start(), /--replica-port/);
-  node.env = {};
-  await node.start();
-  deepEqual(await send({ port: node.port }, 'SENTINEL', 'REPLICAS', NAME), []);
-  await until('the node warns', () => node.log.includes('port for Sentinel clients not opened'));
-});
-
-test('clients get past the Redis port of a node without a quorum', OPTIONS, async (t) => {
-  const broken = await startCluster({ nodes: 2, owner: t });
-  await broken.kill(1);
-  const { port } = broken.nodes[0] as RunningNode;
-  const master = (await startCluster({ nodes: 1, owner: t })).nodes[0] as RunningNode;
-  await until('the quorum is lost', async () => {
-    return String(await send({ port }, 'SENTINEL', 'MASTERS')).includes('s_down');
-  });
-  const ports = [port, master.port];
-  const setup = { name: 'mymaster', password: null, ports, hasTimeouts: false };
-  const clients: Clients = {};
-  for (const [name, connect] of Object.entries(SENTINEL_CLIENTS)) clients[name] = connect(setup);
-  try {
-    await expectMaster(clients, master, 'found');
-  } finally {
-    await Promise.all(Object.values(clients).map((client) => client.close()));
-  }
-});
-
 test('clients read from replicas in a cluster with only Redis ports', OPTIONS, async (t) => {
   const flags = ['--sentinel-port', 'off', '--replica-port', 'off'];
   const cluster = await startCluster({ nodes: 2, flags, owner: t });
@@ -199,12 +164,55 @@ test('clients read from replicas in a cluster with only Redis ports', OPTIONS, a
   match(await direct.info().finally(() => direct.disconnect()), /^role:master/m);
 });
 
-test('the data directory decides the ports that no setting asks for', async (t) => {
-  const cluster = await startCluster({ nodes: 1, owner: t });
-  const node = cluster.nodes[0] as RunningNode;
+test('a single node', async (t) => {
+  const node = (await startCluster({ nodes: 1, owner: t })).nodes[0] as RunningNode;
+  await t.test('clients get past the Redis port of a node without a quorum', OPTIONS, (t) =>
+    testLostQuorum(t, node),
+  );
+  await t.test('a taken port stops the start only if the operator has chosen it', (t) =>
+    testTakenPort(t, node),
+  );
+  await t.test('the data directory decides the ports that no setting asks for', () =>
+    testDefaultPorts(node),
+  );
+});
+
+async function testLostQuorum(t: TestContext, master: RunningNode): Promise<void> {
+  const broken = await startCluster({ nodes: 2, owner: t });
+  await broken.kill(1);
+  const { port } = broken.nodes[0] as RunningNode;
+  await until('the quorum is lost', async () => {
+    return String(await send({ port }, 'SENTINEL', 'MASTERS')).includes('s_down');
+  });
+  const ports = [port, master.port];
+  const setup = { name: 'mymaster', password: null, ports, hasTimeouts: false };
+  const clients: Clients = {};
+  for (const [name, connect] of Object.entries(SENTINEL_CLIENTS)) clients[name] = connect(setup);
+  try {
+    await expectMaster(clients, master, 'found');
+  } finally {
+    await Promise.all(Object.values(clients).map((client) => client.close()));
+  }
+}
+
+async function testTakenPort(t: TestContext, node: RunningNode): Promise<void> {
+  await node.kill('SIGKILL');
+  const taken = node.port + REPLICA_OFFSET;
+  const stranger = createServer().listen(taken, '127.0.0.1');
+  t.after(() => stranger.close());
+  await once(stranger, 'listening');
+  node.env = { KVORUM_REPLICA_PORT: `${taken}` };
+  await rejects(node.start(), /--replica-port/);
+  node.env = {};
+  await node.start();
+  deepEqual(await send({ port: node.port }, 'SENTINEL', 'REPLICAS', NAME), []);
+  await until('the node warns', () => node.log.includes('port for Sentinel clients not opened'));
+}
+
+async function testDefaultPorts(node: RunningNode): Promise<void> {
   const file = join(node.directory, DEFAULT_PORTS_NAME);
   const restartWith = async (env: RunningNode['env']) => {
-    await cluster.kill(0, 'SIGTERM');
+    await node.kill('SIGTERM');
     node.env = env;
     await node.start();
     return await listExtraRoles(node);
@@ -215,7 +223,7 @@ test('the data directory decides the ports that no setting asks for', async (t) 
   rmSync(file);
   deepEqual(await restartWith({}), ['sentinel', 'slave']);
   equal(readFileSync(file, 'utf8'), 'open\n');
-});
+}
 
 /** Asserts that each client uses this master, without any error. */
 async function expectMaster(clients: Clients, { port }: RunningNode, value: string) {
@@ -233,7 +241,7 @@ async function expectSwitch(clients: Clients, { port }: RunningNode, value: stri
 }
 
 function untilNamed(master: RunningNode, nodes: readonly RunningNode[]): Promise<boolean> {
-  return until(`${master.name} is the master`, () => isNamed(master, nodes));
+  return until(`${master.name} is the master`, () => isNamed(master, nodes), { everyMs: 300 });
 }
 
 /** Whether each of the nodes names this master, and counts exactly these nodes as ready. */

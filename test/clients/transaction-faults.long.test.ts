@@ -1,7 +1,7 @@
 // Transfers money between accounts in different slots while nodes fail and are replaced. The total
-// must never change.
+// must never change. Each fault hits the leader, or in the release suite every node in turn.
 
-import { equal, match } from 'node:assert/strict';
+import { equal, match, ok } from 'node:assert/strict';
 import { after, type TestContext, test } from 'node:test';
 import { Redis } from 'ioredis';
 import type { TopologyReport } from '../../src/node/store.ts';
@@ -12,12 +12,14 @@ import {
   runKvorum,
   startCluster,
 } from '../support/cluster-fixture.ts';
+import { isThorough } from '../support/inputs/test-repeats.ts';
 import { PeerRelay, RELAYED_SITE } from '../support/network/peer-relay.ts';
+import { metricsOf } from '../support/node-metrics.ts';
 import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
 
 /** Number of transfers between two faults. */
-const TRANSFERS = 25;
+const TRANSFERS = isThorough ? 25 : 12;
 const clients: Redis[] = [];
 after(() => {
   for (const client of clients) client.disconnect();
@@ -51,30 +53,23 @@ async function testTransfers(
   const bank = new BankClients(cluster);
   t.after(() => bank.stop());
   await bank.start();
-  const during = async (begin: () => unknown, end: () => unknown) => {
-    await begin();
-    await bank.transferMore(TRANSFERS);
-    await end();
-    await Promise.all(cluster.nodes.map((node) => node.sees(cluster.nodes.length)));
-    await bank.transferMore(TRANSFERS);
+  const during = async (begin: (index: number) => unknown, end: (index: number) => unknown) => {
+    for (const index of isThorough ? [0, 1, 2] : [await findLeader(cluster, bank)]) {
+      await begin(index);
+      await bank.transferMore(TRANSFERS);
+      await end(index);
+      await Promise.all(cluster.nodes.map((node) => node.sees(cluster.nodes.length)));
+      await bank.transferMore(TRANSFERS);
+    }
   };
-  // Each fault hits every node in turn, and so the leader at least once.
-  for (const [index, relay] of relays.entries()) {
-    await during(
-      () => relay.cut(),
-      () => relay.heal(),
-    );
-    const signal = (name: NodeJS.Signals) =>
-      process.kill(cluster.nodes[index]?.pid as number, name);
-    await during(
-      () => signal('SIGSTOP'),
-      () => signal('SIGCONT'),
-    );
-    await during(
-      () => cluster.kill(index),
-      () => cluster.restart(index),
-    );
-  }
+  const signal = (name: NodeJS.Signals) => (index: number) =>
+    process.kill(cluster.nodes[index]?.pid as number, name);
+  await during(
+    (index) => relays[index]?.cut(),
+    (index) => relays[index]?.heal(),
+  );
+  await during(signal('SIGSTOP'), signal('SIGCONT'));
+  await during(cluster.kill, cluster.restart);
   await Promise.all([0, 1, 2].map((node) => cluster.kill(node)));
   await Promise.all([0, 1, 2].map((node) => cluster.restart(node)));
   await bank.transferMore(TRANSFERS);
@@ -91,6 +86,19 @@ async function testTransfers(
   await bank.stop();
   await bank.check();
   t.diagnostic(`${bank.done} transfers`);
+}
+
+/** Returns the index of the node that executes most of the next transfers. */
+async function findLeader({ nodes }: RunningCluster, bank: BankClients): Promise<number> {
+  const countCommands = async (node: RunningNode) =>
+    (await metricsOf(node))('kvorum_leader_commands_total');
+  const earlier = await Promise.all(nodes.map(countCommands));
+  await bank.transferMore(TRANSFERS);
+  const later = await Promise.all(nodes.map(countCommands));
+  const increases = later.map((count, index) => count - (earlier[index] as number));
+  const largest = Math.max(...increases);
+  ok(largest > 0, 'a leader has executed the transfers');
+  return increases.indexOf(largest);
 }
 
 async function testPartitionCommands({ httpUrl, url }: RunningNode): Promise<void> {

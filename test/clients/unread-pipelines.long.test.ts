@@ -34,7 +34,7 @@ test('pipelines that are written before any reply is read', PREREQUISITES, async
   const { cert, key } = authority.issue('node');
   const tls = ['--tls', 'optional', '--tls-cert', cert, '--tls-key', key, '--tls-ca', authority.ca];
   const flags = ['--memory', `${MEMORY_MIB}mb`, ...tls];
-  const cluster = await startCluster({ nodes: 3, owner: t, flags });
+  const cluster = await startCluster({ nodes: isThorough ? 3 : 1, owner: t, flags });
   const [node] = cluster.nodes as [RunningNode];
   const run = async (scenario: string, ...more: readonly string[]) => {
     const args = [PROGRAM, scenario, String(node.port), String(node.httpPort), ...more];
