@@ -36,9 +36,10 @@ function aclOf(...names: readonly string[]): string {
 /** Runs the program through a shell, which provides the pipes and descriptors. */
 function launch(t: TestContext, words: string, { program = PROGRAM, env = {} } = {}) {
   const line = `exec "$0" "$1" ${words}`;
+  const { PATH, NODE_OPTIONS } = process.env;
   const child = spawn('bash', ['-c', line, process.execPath, program], {
     cwd: mkdtempSync(join(directory, 'run-')),
-    env: { PATH: process.env.PATH, ...WATCHER_ENV, ...env },
+    env: { PATH, ...WATCHER_ENV, NODE_OPTIONS, ...env },
   });
   const run = { child, log: '', closed: once(child, 'close') };
   for (const stream of [child.stdout, child.stderr]) {

@@ -27,6 +27,8 @@ const PAGES = [
 const START = /^npx kvorum dev( --|$)/;
 /** The commands that observe background work, so that their output needs time to settle. */
 const OBSERVATION = /^npx kvorum (status|explain|repair)|\/metrics/;
+/** Each attempt starts a process. */
+const OBSERVATION_POLLING = { everyMs: 1_000 };
 
 function readPage(name: string): Promise<string> {
   return readFile(new URL(`../../docs/${name}`, import.meta.url), 'utf8');
@@ -76,10 +78,13 @@ class Terminals {
     if (START.test(command)) return match(await this.#startCluster(command), expected);
     if (OBSERVATION.test(command)) {
       let output = '';
-      await until(`the output ${expected}`, async () => {
+      const isExpected = async () => {
         output = await this.#run(command);
         return expected.test(output);
-      }).catch(() => match(output, expected, `${command} has printed:\n${output}`));
+      };
+      await until(`the output ${expected}`, isExpected, OBSERVATION_POLLING).catch(() =>
+        match(output, expected, `${command} has printed:\n${output}`),
+      );
     } else match(await this.#run(command), expected, command);
   }
 

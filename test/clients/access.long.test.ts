@@ -232,6 +232,8 @@ test('users of a cluster', async (t) => {
     equal(await admin.send('FUNCTION', 'FLUSH'), 'OK');
     const flushed = await admin.send('FCALL', 'left', '1', 'shoes');
     match(flushed instanceof ReplyError ? flushed.text : '', /Function not found/);
+    // No test needs the migration to the new node.
+    await cluster.kill(3);
   });
 
   await t.test('a new password on one node ends a lock-out on all nodes', async () => {

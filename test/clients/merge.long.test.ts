@@ -210,9 +210,9 @@ const INVALID_MODULES: readonly (readonly [
   ],
 ];
 
-/** The check of a merge function that never returns times out after five seconds. */
+/** This function never returns, but takes no processor time. Its check ends after five seconds. */
 const ENDLESS = [
-  'export const merge = () => { for (;;); };',
+  'export const merge = () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);',
   'BAD_MERGE',
   /not finish within 5000 ms/,
 ] as const;

@@ -8,7 +8,7 @@ import { after, before, describe, it } from 'node:test';
 import { SimRandom } from '../../sim/world/sim-random.ts';
 import { DATA_COMMANDS } from '../../src/commands/data-commands.ts';
 import { COMMANDS } from '../../src/server/resp/command-table.ts';
-import { timesOf } from '../support/inputs/test-repeats.ts';
+import { isThorough, timesOf } from '../support/inputs/test-repeats.ts';
 import { startTestServer } from '../support/server/test-resp-server.ts';
 import { requires } from '../support/tools.ts';
 import { TestRedisServer } from './test-redis-server.ts';
@@ -29,6 +29,8 @@ const CREATIONS: Readonly<Record<string, readonly string[]>> = {
   stream: ['XADD k 1 a 1', 'XGROUP CREATE k a 0'],
 };
 const BAD_WORDS = ['hello', '-1', '0', '', '1.5', '9223372036854775808'];
+/** A call can create these keys besides `k`. */
+const OTHER_KEYS = ['a', '1', ...BAD_WORDS];
 /** The replies of these commands depend on the time or on the implementation. */
 const UNREPEATABLE = /^(dump|object|xadd|xinfo)/;
 /** MOVE and COPY write to other databases, and XIDMPRECORD accepts deleted entries on purpose. */
@@ -122,6 +124,7 @@ describe('calls from the grammars of Redis 8 and Valkey 9', requires('redis8', '
   it('get the reply of one of them, on a missing key and on an existing key', async () => {
     const random = new SimRandom(1);
     const differences = new Set<string>();
+    let usedKeys: readonly string[] = [];
     for (const { name, docs, flags } of DATA_COMMANDS.flatMap((each) => each.subcommands ?? each)) {
       const creation = CREATIONS[docs.group]?.map((line) => line.split(' '));
       if (creation === undefined || SKIPPED.test(name)) continue;
@@ -134,10 +137,11 @@ describe('calls from the grammars of Redis 8 and Valkey 9', requires('redis8', '
           const hasKey = round % 2 === 0;
           const words = [...name.split('|'), ...(isDamaged ? damage(valid, random) : valid)];
           const [ours, ...theirs] = await sendToAll([
-            ['DEL', 'k', 'a', '1', ...BAD_WORDS],
+            ['DEL', 'k', ...usedKeys],
             ...(hasKey ? creation : []),
             ...(flags.includes('blocking') ? [['MULTI'], words, ['EXEC']] : [words]),
           ]);
+          usedKeys = OTHER_KEYS.filter((key) => words.includes(key));
           const mustAccept = !isDamaged && !isError(theirs[index]);
           const isRight = isError(ours)
             ? !mustAccept && theirs.includes(ours as string)
@@ -183,7 +187,7 @@ describe('calls from the grammars of Redis 8 and Valkey 9', requires('redis8', '
   it('a consumer group has the same counter and lag after any changes', async () => {
     const random = new SimRandom(2);
     const pickNumber = () => random.pick([0, 1, 2, 3, 4, 5, 7]);
-    for (let round = 0; round < timesOf(100); round++) {
+    for (let round = 0; round < timesOf(isThorough ? 100 : 40); round++) {
       const history = ['DEL s', 'XADD s 1 a 1', 'XADD s 2 a 1'];
       history.push(`XGROUP CREATE s g ${pickNumber()} ENTRIESREAD ${pickNumber() - 1}`);
       await sendToAll(history.map((line) => line.split(' ')));

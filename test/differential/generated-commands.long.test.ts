@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { RespWriter } from '../../src/commands/replies/resp-writer.ts';
-import { seedsFrom } from '../support/inputs/test-repeats.ts';
+import { isThorough, seedsFrom } from '../support/inputs/test-repeats.ts';
 import { TestConnection } from '../support/server/test-connection.ts';
 import { NodeStore } from '../support/server/test-node-store.ts';
 import { isAvailable, requires } from '../support/tools.ts';
@@ -20,7 +20,7 @@ before(async () => {
 });
 after(() => redis?.stop());
 
-for (const seed of seedsFrom(1, 3)) {
+for (const seed of seedsFrom(1, isThorough ? 3 : 1)) {
   test(`${COMMANDS_PER_SEED} random commands match redis-server, seed ${seed}`, NEEDS, async () => {
     await redis.send([Buffer.from('FLUSHALL')]);
     const store = new NodeStore();

@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { RespWriter } from '../../src/commands/replies/resp-writer.ts';
 import { findCommand } from '../../src/server/resp/command-table.ts';
-import { seedsFrom } from '../support/inputs/test-repeats.ts';
+import { isThorough, seedsFrom } from '../support/inputs/test-repeats.ts';
 import { TestConnection } from '../support/server/test-connection.ts';
 import { NodeStore } from '../support/server/test-node-store.ts';
 import { isAvailable, requires } from '../support/tools.ts';
@@ -121,7 +121,7 @@ function expressionScript(seed: number): readonly string[] {
   return ['EVAL', `return ${shown.replaceAll('V', expression)}`, '0'];
 }
 
-for (const seed of seedsFrom(1, 3)) {
+for (const seed of seedsFrom(1, isThorough ? 3 : 1)) {
   test(`${SCRIPTS_PER_SEED} scripts behave as in redis-server, seed ${seed}`, NEEDS, async () => {
     await redis.send([Buffer.from('FLUSHALL')]);
     const store = new NodeStore();

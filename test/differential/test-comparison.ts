@@ -4,7 +4,7 @@
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { seedsFrom } from '../support/inputs/test-repeats.ts';
+import { isThorough, seedsFrom } from '../support/inputs/test-repeats.ts';
 import type { ShapedCluster } from '../support/shapes/shaped-cluster.ts';
 import { GATHERED_DATABASE } from '../support/shapes/shared-cluster.ts';
 import { requires } from '../support/tools.ts';
@@ -53,6 +53,8 @@ const RESP3_SCRIPT = 'redis.setresp(3) return redis.pcall(unpack(ARGV))';
 /** The rounds use this many connections to one address in turn, as an application's pool does. */
 const POOL_SIZE = 3;
 const ROUNDS_PER_FLUSH = 60;
+/** Outside the release suite, a family is shortened to a third, but not below this length. */
+const SHORTENED_COMMANDS_MIN = 125;
 
 const CONTENT_READS: Readonly<Record<string, readonly [Words, Normalizer?]>> = {
   string: [['GET']],
@@ -313,11 +315,13 @@ export function compareFamilies(
   commandsPerSeed: number,
   reference: Reference = 'valkey9',
 ): void {
+  const shortened = Math.max(SHORTENED_COMMANDS_MIN, commandsPerSeed / 3);
+  const count = isThorough ? commandsPerSeed : Math.min(commandsPerSeed, shortened);
   for (const [index, family] of families.entries()) {
     for (const seed of seedsFrom(1, 1)) {
       test(`${family.name}: as ${reference}, seed ${seed}`, requires(reference), async (t) => {
         const comparison = await Comparison.start(t, reference, index + seed);
-        const reports = await comparison.compare(family, { seed, count: commandsPerSeed });
+        const reports = await comparison.compare(family, { seed, count });
         assert.ok(reports.length === 0, `\n${reports.join('\n\n')}`);
       });
     }
