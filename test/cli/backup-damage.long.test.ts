@@ -12,6 +12,7 @@ import { Progress } from '../../src/admin/progress.ts';
 import { DamagedBackups } from '../support/backup-damage.contract.ts';
 import { LONG_TIMEOUT } from '../support/clients/load.ts';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
+import { isThorough } from '../support/inputs/test-repeats.ts';
 
 test('damage to a backup directory', async (t) => {
   const fixture = await startCluster({ nodes: 1, owner: t });
@@ -38,7 +39,7 @@ test('damage to a backup directory', async (t) => {
   };
 
   await t.test('after damage to any one file, each point is exact or refused', async () => {
-    await backups.checkProperty(10, [
+    await backups.checkProperty(isThorough ? 10 : 1, [
       { kind: 'digit', name: 'backup-0007.json', position: 150 },
       { kind: 'truncate', name: 'backup-0003.json', position: 100 },
       { kind: 'remove', name: 'backup-0007.json', position: 0 },

@@ -21,6 +21,7 @@ import { DamagedBackups } from '../support/backup-damage.contract.ts';
 import { LONG_TIMEOUT } from '../support/clients/load.ts';
 import { PROGRAM, type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
 import { TestAuthority } from '../support/host/test-certificates.ts';
+import { isThorough } from '../support/inputs/test-repeats.ts';
 import { BUCKET, READER, ROLE, startSeaweedFs } from '../support/seaweedfs.ts';
 import { requires } from '../support/tools.ts';
 
@@ -83,7 +84,8 @@ test('backups in object storage', requires('seaweedfs', 'openssl'), async (t) =>
     const files = await Array.fromAsync((await open(where)).store.list());
     return files.map(({ name }) => name).sort();
   };
-  const value = randomBytes(1024 * 1024);
+  // Ten of the larger values need a multipart upload, which the test of faults also makes.
+  const value = randomBytes((isThorough ? 1024 : 64) * 1024);
   for (let key = 0; key < 10; key++) equal(await redis.send('SET', `big:${key}`, value), 'OK');
 
   await t.test('a backup that fails before its manifest is none, and is resumed', async () => {
@@ -184,7 +186,7 @@ test('backups in object storage', requires('seaweedfs', 'openssl'), async (t) =>
       write: async (name, bytes) => ok((await storage.request('PUT', pathOf(name), bytes)).ok),
       remove: async (name) => ok((await storage.request('DELETE', pathOf(name))).ok),
     });
-    await backups.checkProperty(1, [
+    await backups.checkProperty(isThorough ? 1 : 0, [
       { kind: 'remove', name: 'backup-0007.json', position: 0 },
       { kind: 'add', name: 'lock.txt', position: 0 },
     ]);

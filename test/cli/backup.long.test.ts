@@ -16,9 +16,10 @@ import {
   runKvorum,
   startCluster,
 } from '../support/cluster-fixture.ts';
+import { isThorough } from '../support/inputs/test-repeats.ts';
 
-const KEYS = 2_000;
-const WRITE_PAUSE_MS = 10;
+const KEYS = isThorough ? 2_000 : 100;
+const WRITE_PAUSE_MS = isThorough ? 10 : 50;
 const DAY_MS = 86_400_000;
 const SIBLINGS = '/v1/keyspaces/siblings/keys/cart';
 
@@ -120,7 +121,7 @@ class Load {
 
   async #write(redis: RespConnection): Promise<void> {
     for (let i = 0; !this.#isStopped; i++) {
-      await redis.send('SET', `load-${i % 500}`, String(i));
+      await redis.send('SET', `load-${i % (KEYS / 4)}`, String(i));
       await sleep(WRITE_PAUSE_MS);
     }
   }

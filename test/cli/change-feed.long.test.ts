@@ -3,8 +3,10 @@
 
 import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
+import { channel } from 'node:diagnostics_channel';
 import { once } from 'node:events';
 import { appendFileSync, readFileSync } from 'node:fs';
+import type { IncomingMessage } from 'node:http';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { text } from 'node:stream/consumers';
@@ -250,23 +252,35 @@ test('the consumers of the change feed', { ...requires('redis8'), timeout: 600_0
     }
   });
 
-  await t.test('the iterator survives the death of its node', async () => {
-    // Each feed chooses its node at random, so some of these feeds use the node that dies.
+  await t.test('the iterator survives the death of its node', async (t) => {
+    // A feed chooses its node at random, so the test observes where its responses come from.
+    let nodeIndex = -1;
+    const onResponse = (message: unknown) => {
+      const { socket } = (message as { response: IncomingMessage }).response;
+      nodeIndex = cluster.nodes.findIndex(({ port }) => port === socket.remotePort);
+    };
+    const responses = channel('http.client.response.finish');
+    responses.subscribe(onResponse);
+    t.after(() => responses.unsubscribe(onResponse));
     let retries = 0;
-    const options = { from: 'now', prefix: 'after', onRetry: () => void retries++ } as const;
-    const feeds = Array.from({ length: 40 }, (_, index) => kv.changes(`reader-${index}`, options));
-    await Promise.all(feeds.map((feed) => feed.next()));
-    const readers = feeds.map(async (feed) => {
+    const feed = kv.changes('reader', {
+      from: 'now',
+      prefix: 'after',
+      onRetry: () => void retries++,
+    });
+    await feed.next();
+    const readValue = async () => {
       for await (const change of feed) if (change.kind === 'string') return String(change.value);
       return undefined;
-    });
-    await cluster.kill(0);
-    const survivor = await cluster.connect(1);
+    };
+    const reading = readValue();
+    const survivor = await cluster.connect((nodeIndex + 1) % cluster.nodes.length);
+    await cluster.kill(nodeIndex);
     await until(
       'a write succeeds',
       async () => (await survivor.send('SET', 'after', 'a')) === 'OK',
     );
-    deepEqual([...new Set(await Promise.all(readers))], ['a']);
+    equal(await reading, 'a');
     ok(retries > 0);
   });
 });

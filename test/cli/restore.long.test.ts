@@ -20,7 +20,7 @@ import { ReplyError } from '../../src/client/reply-parser.ts';
 import type { RespConnection } from '../../src/client/resp-connection.ts';
 import { LONG_TIMEOUT } from '../support/clients/load.ts';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
-import { seedsFrom } from '../support/inputs/test-repeats.ts';
+import { isThorough, seedsFrom } from '../support/inputs/test-repeats.ts';
 import { until } from '../support/until.ts';
 import {
   type Contents,
@@ -155,7 +155,8 @@ test('restores into a cluster that has keys', async (t) => {
     return { names, ...(await cluster.definitions()) };
   };
 
-  for (const seed of seedsFrom(1, 3)) {
+  // Seed 2 makes its backup with a snapshot, and seed 3 without.
+  for (const seed of isThorough ? seedsFrom(1, 3) : [2, 3]) {
     await t.test(`the keys equal the model, seed ${seed}`, () => compareWithModel(site, seed));
   }
 
