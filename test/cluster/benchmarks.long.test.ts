@@ -13,9 +13,10 @@ import { requires } from '../support/tools.ts';
 
 const MAIN = fileURLToPath(new URL('../../bench/main.ts', import.meta.url));
 /** However short a round is, each of its connections sends a batch. */
-const TINY = '--keys 500 --warm-seconds 0.01 --seconds 0.01 --rounds 1 --systems 1,valkey'.split(
-  ' ',
-);
+const TINY = [
+  ...['--systems', '1,valkey', '--keys', '500', '--connections', '4'],
+  ...['--warm-seconds', '0.01', '--seconds', '0.01', '--rounds', '1'],
+];
 
 async function runBenchmark(name: string, ...options: readonly string[]): Promise<string> {
   const args = [MAIN, name, '--program', PROGRAM, ...TINY, ...options];
