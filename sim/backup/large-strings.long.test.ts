@@ -7,10 +7,11 @@ import { readContents } from '../../src/keyspace/slot-reads/part-contents.ts';
 import type { CopyPosition } from '../../src/node/store.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { slotOf } from '../../src/ring/slot.ts';
+import { loseRequests, requestsIn } from '../cluster/led-group.ts';
 import { FeedConsumer } from '../feed/feed-consumer.ts';
 import { KeyspaceScenario } from '../redis/scenarios/test-keyspace-scenario.ts';
 import { BackupChain } from './backup-chain.ts';
-import { restoreIntoNewCluster } from './take-backup.ts';
+import { readSnapshot, restoreIntoNewCluster } from './take-backup.ts';
 
 const AT = { keyspace: DEFAULT_KEYSPACE.number, key: Buffer.from('k') };
 
@@ -35,6 +36,20 @@ async function exportSlot(s: KeyspaceScenario): Promise<string[][]> {
     from = next;
   } while (from !== undefined);
   return pages.filter((keys) => keys.length > 0);
+}
+
+/** Backs the keyspace up and flushes it. Returns a function that restores the backup. */
+async function backUpAndFlush(s: KeyspaceScenario): Promise<() => Promise<void>> {
+  const { backup, snapshots } = s.node();
+  const taken = await s.world.settle(snapshots.take('default'));
+  const saved = await s.world.settle(readSnapshot(taken, (run) => run(s.node())));
+  equal(await s.send('n1', 'FLUSHDB'), 'OK');
+  return async () => {
+    const { time } = await backup.survey(AT.keyspace);
+    for (const parts of [...saved.values()].flat()) {
+      await backup.restore({ keyspace: AT.keyspace, extent: 'missing', time, parts });
+    }
+  };
 }
 
 test('an export gets whole strings, in pages of a limited size', async () => {
@@ -75,4 +90,82 @@ test('a paged string that has a sibling is exported, restored and followed', asy
       ['<40000>x', 'new'],
     );
   });
+});
+
+test('the feed sends each change of a paged string without a pause', async () => {
+  const s = await KeyspaceScenario.start(3);
+  const consumer = new FeedConsumer(s.cluster);
+  await s.send('n1', 'SET', 'k', 'a'.repeat(500_000));
+  for (const suffix of 'xy') {
+    await s.send('n1', 'APPEND', 'k', suffix);
+    await s.world.settle(consumer.readPage('n1'));
+    equal(consumer.copy.get('k')?.[0]?.at(-1), suffix);
+  }
+});
+
+test('the feed counts the zeros of sparse strings toward the size of a page', async () => {
+  const s = await KeyspaceScenario.start(3);
+  for (const key of 'abc') await s.send('n1', 'SETRANGE', key, 2_100_000, 'x');
+  const consumer = new FeedConsumer(s.cluster);
+  await s.world.settle(consumer.readPage('n1'));
+  equal(consumer.copy.size, 2);
+});
+
+test('under a merge function, an EXPIRE in the batch of a restore keeps the string', async () => {
+  const s = await KeyspaceScenario.start(3);
+  await s.send('n1', 'SETRANGE', 'k', 40_000, 'x');
+  const restore = await backUpAndFlush(s);
+  await s.alter('default', { 'conflict-rule': 'siblings' });
+  await s.alter('default', { merge: 'max' });
+  await s.untilAtRest();
+  const change = { kind: 'expire', expiresAt: 2 ** 42 } as const;
+  const expireOncePresent = async (delayMs: number) => {
+    await s.world.sleep(delayMs);
+    while ((await s.node().write({ ...AT, change })).kind !== 'ok') await s.world.sleep(delayMs);
+  };
+  const expiries = Array.from({ length: 20 }, (_, index) => expireOncePresent(index / 4));
+  await s.world.settle(Promise.all([restore(), ...expiries]));
+  equal(abbreviate(String(await s.send('n2', 'GET', 'k'))), '<40000>x');
+});
+
+test('a restored string that is edited during a slow flush does not outlive it', async () => {
+  const s = await KeyspaceScenario.start(3);
+  const { world } = s;
+  for (const key of 'ab') await s.send('n1', 'SETRANGE', key, 40_000, 'x');
+  const restore = await backUpAndFlush(s);
+  await world.settle(restore());
+  // The last step reaches n1 and n2 only after they have elected a leader again.
+  const isDelayed = Promise.withResolvers<void>();
+  world.network.onFrame = (from, to, frame) => {
+    if (!requestsIn(frame).some(({ kind }) => kind === 'flush')) return;
+    world.network.setLink(from, to, { delayMsMin: 1_800 });
+    isDelayed.resolve();
+  };
+  const flushing = s.node('n3').flush(AT.keyspace);
+  await world.settle(isDelayed.promise);
+  await world.runFor(1_100);
+  for (const key of 'ab') equal(await s.send('n1', 'APPEND', key, 'y'), 40_002);
+  world.network.healAll();
+  // The repetition of the flush, which would erase the heads, fails.
+  const heal = loseRequests(world, ({ kind }) => kind === 'begin-flush');
+  equal(await world.settle(flushing), false);
+  heal();
+  await world.runFor(2_000);
+  equal(await s.send('n2', 'STRLEN', 'a'), 0);
+  equal(await s.send('n2', 'GETRANGE', 'b', -2, -1), '');
+});
+
+test('a string that was restored after a flush is read without a leader', async () => {
+  const s = await KeyspaceScenario.start(3);
+  await s.send('n1', 'SETRANGE', 'k', 40_000, 'x');
+  const restore = await backUpAndFlush(s);
+  await s.world.settle(restore());
+  await s.world.runFor(2_000);
+  for (const name of ['n2', 'n3']) await s.kill(name);
+  const read = await s.world.settle(s.node().get({ ...AT, r: 1 }));
+  ok(read.kind === 'found');
+  deepEqual(
+    read.values.map(({ value }) => abbreviate(value)),
+    ['<40000>x'],
+  );
 });

@@ -338,7 +338,9 @@ export class BatchKeys {
     if (request.condition === 'unchanged') return known;
     const { values, merge } = this.#shown(record, known);
     if (merge?.kind === 'unmerged') throw mergeFailed(merge.why);
-    const siblings = values.map((value) => ({ ...value, isTombstone: false }));
+    // A head that this batch has written has not passed through #mergedOf().
+    const strings = values.map((live) => readString(live, record.at, this.strings));
+    const siblings = strings.map((value) => ({ ...value, isTombstone: false }));
     return siblings.length === 0 ? known : { context: known.context, siblings };
   }
 

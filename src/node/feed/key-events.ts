@@ -5,7 +5,7 @@ import { ByteReader } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { STUB_EXPIRY } from '../../causality/stub.ts';
 import { descends } from '../../causality/version-vector.ts';
-import { NO_PAGES } from '../../datatypes/envelope.ts';
+import { isPagedString, NO_PAGES, sizeOfValue } from '../../datatypes/envelope.ts';
 import type { ChunkPage } from '../../keyspace/slot-reads/collection-parts.ts';
 import { readPart } from '../../keyspace/slot-reads/slot-part.ts';
 import { hasPagedSibling } from '../../keyspace/slot-reads/whole-strings.ts';
@@ -137,6 +137,11 @@ export class KeyEvents {
       );
       if (pages.length > 0) yield { kind: 'pages', pages };
       pageBytes += fetched.parts.length;
+      if (value !== undefined && isPagedString(value)) {
+        // Like any string, it never pauses. The consumer also gets the zeros that no page has.
+        this.bytes += sizeOfValue(value);
+        return yield* this.#finish(state.key, [value], 0);
+      }
       if (value?.isCollection) return yield* this.#finish(state.key, [value], pageBytes);
       if (fetched.next === undefined) return yield* this.#readReplaced(state, value);
       fetched = await this.#fetchChunk(fetched.next);

@@ -8,6 +8,7 @@
 
 import { KvorumError } from '../../base/errors.ts';
 import { decodeObject } from '../../causality/object-format.ts';
+import { positionIn } from '../../causality/position.ts';
 import { isLive, subsumes } from '../../causality/siblings.ts';
 import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import { type CollectionId, decodeEnvelope, isPagedString } from '../../datatypes/envelope.ts';
@@ -18,12 +19,13 @@ import { sleep } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { callPeer, localFirst } from '../../protocol/cluster-view.ts';
 import { mergeCopies } from '../../protocol/keyspace.ts';
+import { TOKEN_COUNT } from '../../protocol/messages/collection-chunks.ts';
 import {
   REQUESTED_PAGES_MAX,
   type StringPagesReply,
   type StringPagesRequest,
 } from '../../protocol/messages/string-messages.ts';
-import { pageKey } from '../../protocol/page-keys.ts';
+import { ANCHOR, pageKey } from '../../protocol/page-keys.ts';
 import type { LocatedKey } from '../quorum/located-key.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { readStringPages } from './page-responder.ts';
@@ -54,6 +56,8 @@ export class StringAssembly {
   #object: StoredObject;
   /** The newest version of each page that has arrived. */
   readonly #pages = new Map<CollectionId, Map<PageNumber, RevisedPage>>();
+  /** The latest position in the log at which each anchor that has arrived was written. */
+  readonly #anchorPositions = new Map<CollectionId, number>();
   /** Counts the newer pages and objects that have arrived. */
   #progress = 0;
   readonly #outstanding = new Set<MemberIndex>();
@@ -112,10 +116,25 @@ export class StringAssembly {
       const { head, id } = decodeEnvelope(sibling.value);
       const string = new PagedString(head);
       const pages = string.listMissing(ranges, this.#lookupOf(id), REQUESTED_PAGES_MAX);
+      if (pages.length < REQUESTED_PAGES_MAX && this.#lacksAnchor(id)) pages.push(ANCHOR);
       if (pages.length === 0) continue;
       return { ...at, kind: 'read-string-pages', id, revision: revisionOf(string.root), pages };
     }
     return undefined;
+  }
+
+  /** Only its anchor shows that a string was restored after the last flush (flushed-heads.ts). */
+  #lacksAnchor(id: CollectionId): boolean {
+    if (id > TOKEN_COUNT) return false;
+    const { watermarks } = this.#context;
+    const flushed = positionIn(watermarks.keyspaceWatermarkOf(this.#options.at.keyspace));
+    return flushed > 0 && (this.#anchorPositions.get(id) ?? 0) <= flushed;
+  }
+
+  #addAnchor(id: CollectionId, position: number): void {
+    if (position <= (this.#anchorPositions.get(id) ?? 0)) return;
+    this.#anchorPositions.set(id, position);
+    this.#progress += 1;
   }
 
   #assemble(nowMs: number): StoredObject {
@@ -174,7 +193,11 @@ export class StringAssembly {
     const pages = this.#pages.get(id) ?? new Map<PageNumber, RevisedPage>();
     this.#pages.set(id, pages);
     for (const copy of copies) {
-      for (const { value: node } of decodeObject(copy.object).siblings) {
+      for (const { dot, value: node } of decodeObject(copy.object).siblings) {
+        if (copy.page === ANCHOR) {
+          this.#addAnchor(id, dot.counter);
+          continue;
+        }
         // A freed page has no cells, and thereby the revision 0.
         const revision = revisionOf(node);
         if (revision <= (pages.get(copy.page)?.revision ?? 0)) continue;
