@@ -4,7 +4,7 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { isPagedString } from '../../src/datatypes/envelope.ts';
 import { readContents } from '../../src/keyspace/slot-reads/part-contents.ts';
-import type { CopyPosition } from '../../src/node/store.ts';
+import { type CopyPosition, withCollections } from '../../src/node/store.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { slotOf } from '../../src/ring/slot.ts';
 import { loseRequests, requestsIn } from '../cluster/led-group.ts';
@@ -90,6 +90,40 @@ test('a paged string that has a sibling is exported, restored and followed', asy
       ['<40000>x', 'new'],
     );
   });
+});
+
+test('a backup without a snapshot has all siblings, in pages of a limited size', async () => {
+  const s = await KeyspaceScenario.start(3);
+  const keys = ['{k}a', '{k}b', '{k}c'];
+  for (const key of keys) await s.send('n1', 'SETRANGE', key, 700_000, 'x');
+  await s.alter('default', { 'conflict-rule': 'siblings' });
+  await s.untilAtRest();
+  const change = { kind: 'put', value: Buffer.from('new'), expiresAt: 0 } as const;
+  for (const key of keys) {
+    const at = { ...AT, key: Buffer.from(key) };
+    await s.world.settle(s.node().write({ ...at, change, context: [], condition: 'present' }));
+  }
+  await s.world.runFor(500);
+  const { backup } = s.node();
+  const saved: Buffer[] = [];
+  let from: CopyPosition | undefined;
+  do {
+    const request = { keyspace: AT.keyspace, slots: [slotOf(AT.key)], from };
+    const { next, parts } = await s.world.settle(backup.copies(request));
+    const pieces = withCollections(AT.keyspace, parts, (cursor) =>
+      backup.chunk(AT.keyspace, cursor),
+    );
+    saved.push(...(await s.world.settle(Array.fromAsync(pieces))));
+    from = next;
+  } while (from !== undefined);
+  const keyspace = { ...DEFAULT_KEYSPACE, conflictRule: 'siblings' } as const;
+  const other = await restoreIntoNewCluster(new Map([[keyspace, saved]]));
+  const { objects } = await other.world.settle(other.durableContents('n1'));
+  for (const key of keys) {
+    const values = objects.get(`0/${key}`)?.siblings.map(({ value }) => abbreviate(value));
+    deepEqual(values, ['<700000>x', 'new']);
+  }
+  equal(saved.length, 2);
 });
 
 test('the feed sends each change of a paged string without a pause', async () => {

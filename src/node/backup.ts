@@ -12,6 +12,7 @@ import {
   type Writers,
 } from '../keyspace/restore/restore-writes.ts';
 import { type RestoreRequest, Restorer } from '../keyspace/restore/restorer.ts';
+import { withAssembledSiblings } from '../keyspace/slot-reads/assembled-siblings.ts';
 import {
   type ChunkPage,
   encodeChunkPart,
@@ -68,7 +69,10 @@ export class Backup {
   /** Reads one page of a backup. Rejects with the errors of QuorumCopies.page(). */
   async copies(request: CopiesRequest): Promise<CopiesPage> {
     await this.#context.admission.waitUntilNotBusy();
-    return await this.#copies.page(request);
+    return await this.#copies.page({
+      ...request,
+      convert: (copies) => withAssembledSiblings(this.#context, request.keyspace, copies),
+    });
   }
 
   /**

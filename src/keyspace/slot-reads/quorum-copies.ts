@@ -45,6 +45,8 @@ export interface CopiesRequest {
   readonly from?: CopyPosition | undefined;
   /** Whether the parts are whole instead of chunked (slot-part.ts). */
   readonly includesPages?: boolean | undefined;
+  /** Replaces the copies that were read, before their digests and keys are counted. */
+  readonly convert?: (copies: Copies) => Promise<Copies>;
 }
 
 /** Consecutive slots that are read from the same members. */
@@ -56,10 +58,10 @@ interface SourceRange extends SlotVerdict {
   readonly toSlot: Slot;
 }
 
-type Copies = Pick<CopiesReply, 'items' | 'next'>;
+export type Copies = Pick<CopiesReply, 'items' | 'next'>;
 
 /** Maximum size of a page, excluding its last object. */
-const PAGE_BYTES = 1024 * 1024;
+export const PAGE_BYTES = 1024 * 1024;
 /** Number of slots whose digests are requested at a time. */
 const SURVEY_SLOTS = 256;
 /** Number of keys that are merged concurrently. */
@@ -130,7 +132,7 @@ export class QuorumCopies {
    */
   async #addSlots(
     w: ByteWriter,
-    { keyspace, slots, includesPages = false }: CopiesRequest,
+    { keyspace, slots, convert, includesPages = false }: CopiesRequest,
     from: CopyPosition,
   ): Promise<CopyPosition | undefined> {
     const { placement } = this.#source;
@@ -146,7 +148,7 @@ export class QuorumCopies {
       const range = { ...verdict, keyspace, includesPages, start, toSlot: slots[end] as Slot };
       const copies = await this.#read(range);
       if (placement.epoch !== epoch) throw migratingError();
-      const stopped = this.#addParts(w, range, copies);
+      const stopped = this.#addParts(w, range, convert ? await convert(copies) : copies);
       if (stopped === undefined) index = end + 1;
       else index = slots.indexOf(stopped.slot);
       start = stopped ?? startOf(slots[index]);

@@ -70,8 +70,8 @@ export class BatchStrings implements PageSource {
   }
 
   /**
-   * Under other conflict rules a head could become one of several siblings, of which a backup keeps
-   * only the newest. A paged string shows that a member which has not been heard supports it.
+   * Under other conflict rules a head could become one of several siblings, which are needed
+   * whole. A paged string shows that a member which has not been heard supports it.
    */
   #mayPage(isPaged: boolean): boolean {
     const { context, keyspace } = this.#pages.writeSet;

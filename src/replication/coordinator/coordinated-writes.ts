@@ -311,7 +311,7 @@ export class CoordinatedWrites {
     return isPagedString(live) && !covers(context, live.dot);
   }
 
-  /** A backup without a snapshot needs siblings whole, so the string is first rewritten. */
+  /** Siblings are compared, merged and saved whole, so the string is first rewritten. */
   async #writeBesidePages(
     request: WriteRequest,
     located: LocatedKey,
