@@ -39,7 +39,7 @@ const KILLS = isThorough ? 2 : 1;
 /** On six nodes, each library runs batches of this size for as long as a change takes. */
 const BATCH_JOBS = 50;
 const SPREAD_JOBS = 300;
-const READS_IN_FLIGHT = 50;
+const POLLS_IN_FLIGHT = 50;
 /** Celery has four lists for each queue, so its BRPOP names 800 keys. */
 const MANY_QUEUES = 200;
 
@@ -178,7 +178,7 @@ async function runRound(
   { first, end }: { readonly first: number; readonly end: number },
 ): Promise<number[]> {
   const leader = await findLeader(cluster);
-  const stopReading = keepReading(cluster, leader);
+  const stopPolling = keepPolling(cluster, leader);
   const follower = cluster.nodes[(leader + 1) % cluster.nodes.length] as RunningNode;
   const stops = runs.map((run) => run.startWorkers(follower));
   // One job shows that a library is ready, so that the kill finds all of them at work.
@@ -186,7 +186,7 @@ async function runRound(
   const third = first + Math.ceil((end - first) / 3);
   const killLeader = async () => {
     await Promise.race(runs.map((run) => run.untilDone(third)));
-    await stopReading();
+    await stopPolling();
     equal(await findLeader(cluster), leader);
     await cluster.kill(leader);
     return runs.map((run) => run.doneJobs().length);
@@ -204,16 +204,16 @@ async function runRound(
  * Gives the leader a client of its own, because the leadership would otherwise follow the workers
  * to their node. Returns the function that stops this client.
  */
-function keepReading(cluster: RunningCluster, leader: number): () => Promise<void> {
+function keepPolling(cluster: RunningCluster, leader: number): () => Promise<void> {
   let isStopped = false;
-  const reading = cluster.connect(leader).then(async (connection) => {
-    const read = () => connection.send('LLEN', 'probe');
-    while (!isStopped) await Promise.all(Array.from({ length: READS_IN_FLIGHT }, read));
+  const polling = cluster.connect(leader).then(async (connection) => {
+    const poll = () => connection.send('LPOP', 'probe');
+    while (!isStopped) await Promise.all(Array.from({ length: POLLS_IN_FLIGHT }, poll));
     await connection.close();
   });
   return () => {
     isStopped = true;
-    return reading;
+    return polling;
   };
 }
 
@@ -224,7 +224,7 @@ async function findLeader(cluster: RunningCluster): Promise<number> {
     );
   const before = await executed();
   const connection = await cluster.connect(0);
-  await connection.send('LLEN', 'probe');
+  await connection.send('LPOP', 'probe');
   await connection.close();
   return (await executed()).findIndex((count, index) => count > (before[index] as number));
 }
