@@ -25,12 +25,13 @@ export function toByteString(bytes: Buffer, from = 0, to = bytes.length): string
   }
   const index = hash >>> (32 - INDEX_BITS);
   const start = index * CACHED_BYTES_MAX;
-  let same = 0;
-  while (same < length && contents[start + same] === bytes[from + same]) same += 1;
-  if (same === length && lengths[index] === length) return strings[index]!;
-  const text = bytes.toString('latin1', from, to);
-  for (let at = same; at < length; at++) contents[start + at] = bytes[from + at]!;
+  let difference = lengths[index]! ^ length;
   lengths[index] = length;
-  strings[index] = text;
-  return text;
+  for (let at = 0; at < length; at++) {
+    const byte = bytes[from + at]!;
+    difference |= contents[start + at]! ^ byte;
+    contents[start + at] = byte;
+  }
+  if (difference !== 0) strings[index] = bytes.toString('latin1', from, to);
+  return strings[index]!;
 }
