@@ -169,9 +169,9 @@ test('invalid timestamps are rejected with the field name', () => {
   throws(() => readAfter([{ [AT]: { a: [1.5, 2] } }, 1]), /no \[time, digest\] for "a"/);
 });
 
-test('timestamps are encoded as in docs/guides/merge-functions.md', async () => {
+test('timestamps are encoded as in docs/internals/formats.md', async () => {
   const page = await readFile(
-    new URL('../../docs/guides/merge-functions.md', import.meta.url),
+    new URL('../../docs/internals/formats.md', import.meta.url),
     'utf8',
   );
   const [, example] = /written at 3619278029008896:\n\n```\n(.*)\n```/.exec(page) ?? [];
