@@ -65,13 +65,13 @@ export const REPLICA_READ_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a replica read returns due fields',
-    file: 'src/leader/replica-reads/head-rules.ts',
+    file: 'src/leader/replica-reads/look-keys.ts',
     text: 'expiries.nextMs <= nowMs',
     becomes: 'false',
   },
   {
     name: 'a replica read decides a close expiry by its own clock',
-    file: 'src/leader/replica-reads/head-rules.ts',
+    file: 'src/leader/replica-reads/look-keys.ts',
     text: 'expiresAt - nowMs < EXPIRY_MARGIN_MS',
     becomes: 'expiresAt <= nowMs',
   },
@@ -89,9 +89,15 @@ export const REPLICA_READ_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a replica read sees a reserved element',
-    file: 'src/leader/replica-reads/head-rules.ts',
+    file: 'src/leader/replica-reads/look-keys.ts',
     text: '!COLLECTION_TRAITS[type].hasBlockingReads',
     becomes: 'true',
+  },
+  {
+    name: 'a replica read takes a late copy for an old write',
+    file: 'src/leader/replica-reads/look-keys.ts',
+    text: ' - this.#objects.ageMsMax',
+    becomes: '',
   },
   {
     name: 'a replica read returns a head that has outlived a flush',

@@ -431,3 +431,21 @@ test('a read does not see an element that is reserved for a blocked client', asy
   world.node(coordinator).resume();
   deepEqual(await world.settle(Promise.all([reading, popping])), [0, [`${b}list`, 'job']]);
 });
+
+test('a read does not see a reserved element in a copy that has arrived late', async () => {
+  const s = await CommitScenario.begin();
+  const { a, b, coordinator, home, participant, world } = s;
+  const popping = s.request(coordinator, [['BLPOP', `${a}list`, `${b}list`, 0]]);
+  await world.runFor(200);
+  world.node(coordinator).pause();
+  equal(await s.run(participant.leader, 'RPUSH', `${b}list`, 'job'), 1);
+  await world.runFor(700);
+  world.network.onFrame = undefined;
+  for (const member of participant.members) {
+    world.network.setLink(member, home.follower, { delayMsMin: 400 });
+  }
+  const reading = s.request(home.follower, [['LLEN', `${b}list`]]);
+  await world.runFor(20);
+  world.node(coordinator).resume();
+  deepEqual(await world.settle(Promise.all([reading, popping])), [0, [`${b}list`, 'job']]);
+});

@@ -92,6 +92,10 @@ export class ConfirmedView implements ReplicaView, ReadObjects, LookProgress {
     return this.#keys;
   }
 
+  get ageMsMax(): number {
+    return this.isRemote ? this.#lookStartMs - this.#openedMs : 0;
+  }
+
   beginLook(): void {
     const { context, majority } = this.#dependencies;
     this.#keys = new LookKeys(context, this.#keyspace, this);

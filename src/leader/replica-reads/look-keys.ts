@@ -1,10 +1,13 @@
-// Turns the stored objects of one look into the values and pages that handlers read.
+// Turns the stored objects of one look into the values and pages that handlers read. A current copy
+// is not enough if the reply also depends on the clock or the memory of the leader.
 
 import { assert } from '../../base/assert.ts';
 import { ByteSpan } from '../../base/bytes.ts';
+import { COLLECTION_TRAITS } from '../../base/data-types.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import type { Actor, Dot } from '../../causality/dot.ts';
+import { millisOf } from '../../causality/hybrid-clock.ts';
 import { decodeObjectCopy } from '../../causality/object-format.ts';
 import { PlainObject } from '../../causality/plain-object.ts';
 import { positionIn } from '../../causality/position.ts';
@@ -17,6 +20,7 @@ import {
   isPagedString,
   NO_PAGES,
 } from '../../datatypes/envelope.ts';
+import type { Head } from '../../datatypes/head.ts';
 import { PAGE_NOT_LOADED, type PageNumber } from '../../datatypes/tree/pages.ts';
 import type { KeyView, StoredPages } from '../../protocol/execution.ts';
 import { ANCHOR, PAGE_KEY_BYTES, type PageAt, writePageKey } from '../../protocol/page-keys.ts';
@@ -24,7 +28,6 @@ import type { ReplicationContext } from '../../replication/replica/context.ts';
 import { KeySpan } from '../../storage/engine.ts';
 import { isFlushedHead } from '../pages/flushed-heads.ts';
 import type { Lookup } from './copy-source.ts';
-import { hasDueFields, mayBeReserved, mayHaveExpired } from './head-rules.ts';
 
 /** Ends a read that then goes to the leader, so no client sees this error. */
 export const NEEDS_LEADER = new KvorumError(
@@ -33,9 +36,19 @@ export const NEEDS_LEADER = new KvorumError(
   'Retry the request.',
 );
 
+/** This is far more than the cluster times of two nodes differ. */
+const EXPIRY_MARGIN_MS = 500;
+/**
+ * For this long after a write, the leader may keep a key reserved for its blocked clients. Within a
+ * group, the entry of the write serves them, or else the next entries do.
+ */
+const RESERVED_MS = { withinGroup: 100, acrossGroups: 1_000 };
+
 /** The objects of the current read. */
 export interface ReadObjects {
   readonly isRemote: boolean;
+  /** A fetched copy may have been current this long before the look, and not since. */
+  readonly ageMsMax: number;
   /** Like CopySource.find(), but throws NEEDS_LEADER for an unusable object. */
   find(key: KeySpan, copy: PlainObject): Exclude<Lookup, 'unusable'>;
 }
@@ -67,7 +80,6 @@ class CurrentValue {
 
 export class LookKeys implements KeyView, StoredPages {
   readonly nowMs: number;
-  readonly isSpread: boolean;
   readonly heads = new CurrentValue();
   /** The address of the current page. */
   slot = 0 as Slot;
@@ -77,6 +89,7 @@ export class LookKeys implements KeyView, StoredPages {
   readonly position: number;
   readonly #keyspace: KeyspaceNumber;
   readonly #objects: ReadObjects;
+  readonly #reservedMs: number;
   #key: Buffer | undefined;
   #isLive = false;
   /** The pages of the current key that have been looked up; undefined for a pending page. */
@@ -84,7 +97,8 @@ export class LookKeys implements KeyView, StoredPages {
 
   constructor(context: ReplicationContext, keyspace: KeyspaceNumber, objects: ReadObjects) {
     this.nowMs = context.view.wallMs();
-    this.isSpread = context.partitioning.commitsAcrossGroups(keyspace);
+    const isSpread = context.partitioning.commitsAcrossGroups(keyspace);
+    this.#reservedMs = isSpread ? RESERVED_MS.acrossGroups : RESERVED_MS.withinGroup;
     this.position = positionIn(context.watermarks.keyspaceWatermarkOf(keyspace));
     this.#keyspace = keyspace;
     this.#objects = objects;
@@ -121,10 +135,17 @@ export class LookKeys implements KeyView, StoredPages {
     current.decoded = decodeValue(current.value);
     const { head, id } = current.decoded;
     this.id = id;
-    if (hasDueFields(head, this.nowMs) || mayBeReserved(head, current, this)) throw NEEDS_LEADER;
+    if (hasDueFields(head, this.nowMs) || this.#mayBeReserved(head)) throw NEEDS_LEADER;
     if (this.position > 0 && isFlushedHead(current, this.slot, this)) throw NEEDS_LEADER;
     // A node that has never had a replica does not know of the flushes before it joined.
     if (this.position === 0 && id !== NO_PAGES && this.#objects.isRemote) this.prefetch(ANCHOR);
+  }
+
+  /** Whether a read might see an element that a blocked client is about to take. */
+  #mayBeReserved({ type }: Head): boolean {
+    if (!COLLECTION_TRAITS[type].hasBlockingReads) return false;
+    const readMs = this.nowMs - this.#objects.ageMsMax;
+    return readMs - millisOf(this.heads.time) < this.#reservedMs;
   }
 
   peek(key: Buffer): CurrentValue | undefined {
@@ -189,6 +210,19 @@ export class LookKeys implements KeyView, StoredPages {
   moveTo(): never {
     throw NEEDS_LEADER;
   }
+}
+
+/**
+ * Only the leader can tell that a key has expired, however long ago: a slow transaction that has
+ * found the key alive may still extend its life, and marks the key only when it is logged.
+ */
+function mayHaveExpired(expiresAt: number, nowMs: number): boolean {
+  return expiresAt !== 0 && expiresAt - nowMs < EXPIRY_MARGIN_MS;
+}
+
+/** Fields expire through the log (maintenance/expire-fields.ts). */
+function hasDueFields({ expiries }: Head, nowMs: number): boolean {
+  return expiries !== undefined && expiries.nextMs <= nowMs;
 }
 
 /** The engine reuses the bytes of a copy, while a reply may keep views of the value. */
