@@ -11,7 +11,6 @@ import { RespWriter } from './resp-writer.ts';
 
 /** A larger collection is listed in steps, and measured before it is copied (elements-reply.ts). */
 const BYTES_MAX = 16 * 1024;
-const NO_PARTS: readonly Uint8Array[] = [];
 const WRITERS = { names: writeName, values: writeValue, entries: writeEntry };
 const writer = new RespWriter();
 const span = new ByteSpan();
@@ -31,12 +30,12 @@ export function encodeEntries(
   if (!isAlone || caller.isHttp) return undefined;
   if (collection.expiries !== undefined || collection.tree(0).bytes > BYTES_MAX) return undefined;
   // An earlier command may have ended at a page that was on disk.
-  if (writer.length > 0) writer.drop(writer.length);
+  writer.discardUnshared();
   writer.protocol = caller.protocol;
   if (part === 'entries') writer.mapOf(collection.count);
   else writer.arrayOf(collection.count);
   collection.tree(0).visitAll(WRITERS[part], hashBytesOf(collection));
-  return { kind: 'encoded', resp2: [writer.takeCopy()], resp3: NO_PARTS };
+  return writer.share();
 }
 
 function writeName({ keyFrom, node, valueFrom }: Cell, skipped: number): void {

@@ -113,6 +113,11 @@ function writeNode(w: ByteWriter, reply: ReplyNode): void {
         for (const part of parts) w.raw(part);
       }
       break;
+    case 'encoded-span':
+      w.u8(TYPE.encoded);
+      w.bytes(reply.bytes.subarray(reply.from, reply.to));
+      w.bytes(NOTHING);
+      break;
     default:
       w.u8(TYPE[reply.kind]);
   }

@@ -34,6 +34,7 @@ export type ReplyNode =
   | { readonly kind: 'null-array' }
   | StreamedArray
   | EncodedReply
+  | EncodedSpan
   /** Out-of-band messages: pushes in RESP3, arrays in RESP2. */
   | { readonly kind: 'pushes'; readonly messages: readonly (readonly Reply[])[] }
   /** No reply is sent (CLIENT REPLY OFF). */
@@ -45,6 +46,14 @@ export interface EncodedReply {
   readonly resp2: readonly Uint8Array[];
   /** Empty if `resp2` is right for the client, whichever protocol that uses. */
   readonly resp3: readonly Uint8Array[];
+}
+
+/** A short reply that is encoded already, as a range of a buffer that it shares with others. */
+export interface EncodedSpan {
+  readonly kind: 'encoded-span';
+  readonly bytes: Buffer;
+  readonly from: number;
+  readonly to: number;
 }
 
 /** An array of any size, whose items are produced as fast as the client reads them. */
@@ -87,6 +96,7 @@ export function bytesOf(reply: Reply): number {
   if (isArray(reply))
     for (let at = 0; at < reply.length; at++) bytes += bytesOf(reply[at] as Reply);
   else if (!isNode(reply)) bytes = reply.length;
+  else if (reply.kind === 'encoded-span') bytes = reply.to - reply.from;
   else if (reply.kind === 'map') bytes = bytesOf(reply.entries);
   else if (reply.kind === 'set') bytes = bytesOf(reply.items);
   else if (reply.kind === 'encoded') for (const { length } of reply.resp2) bytes += length;

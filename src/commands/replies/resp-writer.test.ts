@@ -61,4 +61,16 @@ describe('RespWriter', () => {
     assert.equal(writer.take().length, 1_000 * 5_009);
     assert.equal(writer.length, 0);
   });
+
+  test('a shared reply is changed neither by later replies nor by discarded bytes', () => {
+    const writer = new RespWriter();
+    const values = Array.from({ length: 200 }, (_, at) => `${at}`.repeat(at % 9 ? at : 20 * at));
+    const replies = values.map((value) => {
+      writer.write('an interrupted reply');
+      writer.discardUnshared();
+      writer.write(value);
+      return writer.share();
+    });
+    assert.equal(written(replies, 2), written(values, 2));
+  });
 });

@@ -12,7 +12,7 @@
 // without an intermediate string or buffer.
 
 import type { ByteSpan } from '../../base/bytes.ts';
-import { OK, type Reply, type ReplyNode } from './reply.ts';
+import { type EncodedSpan, OK, type Reply, type ReplyNode } from './reply.ts';
 
 const CR = 0x0d;
 const LF = 0x0a;
@@ -48,6 +48,9 @@ const FIRST_CAPACITY = 64;
 /** Maximum allocation for a batch before its size is known; most batches are smaller. */
 const FIRST_CAPACITY_MAX = 16 * 1024;
 
+/** Leaves room for a typical reply, so that a shared buffer rarely has to grow. */
+const SHARED_BYTES_MAX = FIRST_CAPACITY_MAX - 2 * 1024;
+
 /** Larger values are not copied: another buffer in the write costs less than the copy. */
 export const COPIED_BYTES_MAX = 32 * 1024;
 
@@ -78,6 +81,8 @@ export class RespWriter {
   #bytes: Buffer = EMPTY;
   /** Number of bytes in use in `#bytes`. */
   #length = 0;
+  /** Number of bytes in `#bytes` to which replies refer; see share(). */
+  #sharedLength = 0;
   /** Finished parts that precede `#bytes`, and their total length. */
   #fullParts: Buffer[] = [];
   #fullPartsBytes = 0;
@@ -125,12 +130,22 @@ export class RespWriter {
     return batch;
   }
 
-  /** Like take(), but the writer keeps its buffer for the next reply. */
-  takeCopy(): Buffer {
-    const copy = Buffer.allocUnsafe(this.#length);
-    this.#bytes.copy(copy, 0, 0, this.#length);
-    this.#length = 0;
-    return copy;
+  /**
+   * Returns the bytes written since the last call as a reply. Later replies share its buffer until
+   * that is nearly full. A writer that is used in this way must not send, move or drop any bytes.
+   */
+  share(): EncodedSpan {
+    const bytes = this.#bytes;
+    const from = this.#sharedLength;
+    const to = this.#length;
+    if (to >= SHARED_BYTES_MAX) this.#beginBatch();
+    this.#sharedLength = this.#length;
+    return { kind: 'encoded-span', bytes, from, to };
+  }
+
+  /** Removes the bytes written since the last share(). */
+  discardUnshared(): void {
+    this.#length = this.#sharedLength;
   }
 
   #beginBatch(): void {
@@ -152,10 +167,10 @@ export class RespWriter {
   }
 
   /** Writes a bulk string, copying it regardless of its length. */
-  writeSpan({ bytes, from, length }: ByteSpan): void {
-    this.#ensureRoom(HEAD_BYTES_MAX + length + 2);
-    this.#head(TYPE.bulk, length);
-    this.#length += bytes.copy(this.#bytes, this.#length, from, from + length);
+  writeSpan(span: ByteSpan): void {
+    this.#ensureRoom(HEAD_BYTES_MAX + span.length + 2);
+    this.#head(TYPE.bulk, span.length);
+    this.#length = span.copyTo(this.#bytes, this.#length);
     this.#lineEnd();
   }
 
@@ -245,6 +260,11 @@ export class RespWriter {
           } else this.append(part);
         }
         break;
+      case 'encoded-span':
+        if (this.#length >= PART_BYTES) this.#endPart();
+        this.#ensureRoom(reply.to - reply.from);
+        this.#length += reply.bytes.copy(this.#bytes, this.#length, reply.from, reply.to);
+        break;
       case 'streamed-array':
       case 'silence':
         break;
@@ -293,7 +313,20 @@ export class RespWriter {
     this.#lineEnd();
   }
 
+  /** Writes a short text, such as a score, byte by byte. Returns false unless it is ASCII. */
+  #tryAscii(type: number, text: string): boolean {
+    const { length } = text;
+    for (let i = 0; i < length; i++) if (text.charCodeAt(i) >= 0x80) return false;
+    this.#ensureRoom(HEAD_BYTES_MAX + length + 2);
+    this.#head(type, length);
+    for (let i = 0; i < length; i++) this.#bytes[this.#length + i] = text.charCodeAt(i);
+    this.#length += length;
+    this.#lineEnd();
+    return true;
+  }
+
   #text(type: number, text: string): void {
+    if (text.length <= SHORT_BYTES_MAX && this.#tryAscii(type, text)) return;
     const length = Buffer.byteLength(text);
     this.#ensureRoom(HEAD_BYTES_MAX + length + 2);
     this.#head(type, length);

@@ -149,7 +149,10 @@ function tokenOf(reply: Reply): Token {
   if (Buffer.isBuffer(reply)) return { type: 'text', mark: '$', bytes: reply };
   if (!('kind' in reply)) return { type: 'array', items: reply };
   assert(reply.kind !== 'streamed-array' && reply.kind !== 'silence', 'a complete reply');
-  assert(reply.kind !== 'encoded', 'only Redis connections get encoded replies');
+  assert(
+    reply.kind !== 'encoded' && reply.kind !== 'encoded-span',
+    'only Redis connections get encoded replies',
+  );
   switch (reply.kind) {
     case 'simple':
       return { type: 'text', mark: '+', bytes: Buffer.from(reply.text) };

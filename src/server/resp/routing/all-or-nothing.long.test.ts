@@ -114,7 +114,7 @@ test('every command runs in its place in a transaction, or nothing runs', async 
       const outside = await runFrom(setup, lines);
       deepEqual(inside.state, outside.state, call);
       const isVarying = VARYING.test(name) || tips.includes('nondeterministic_output');
-      const isEncoded = (outside.replies[1] as ReplyNode | null)?.kind === 'encoded';
+      const isEncoded = (outside.replies[1] as ReplyNode | null)?.kind?.startsWith('encoded');
       const compared = (replies: readonly Reply[]) => {
         if (isVarying) return replies.map(isError);
         return isEncoded ? RespWriter.encode(replies, 2) : replies;
