@@ -34,20 +34,19 @@ export class Collection implements TreePages {
   expiries: FieldExpiries | undefined;
   readonly #pages: Pages;
   #changes: PageChanges | undefined;
-  readonly #trees: Tree[];
+  /** A tree is opened at its first use. Most commands use one, and need no array. */
+  #firstTree: Tree | undefined;
+  #laterTrees: (Tree | undefined)[] | undefined;
   #saved: Head;
   #isTouched = false;
 
   constructor(head: Head, pages: Pages, sizes = PAGE_SIZES) {
-    const { roots } = head;
     this.sizes = sizes;
     this.encoding = head.encoding;
     this.metadata = head.metadata;
     this.expiries = head.expiries;
     this.#saved = head;
     this.#pages = pages;
-    this.#trees = new Array<Tree>(roots.length);
-    for (let at = 0; at < roots.length; at++) this.#trees[at] = new Tree(this, roots[at]!);
   }
 
   static create(type: CollectionType, pages: Pages, sizes = PAGE_SIZES): Collection {
@@ -69,12 +68,12 @@ export class Collection implements TreePages {
 
   /** The number of elements. They are in the first tree, except for expiring fields. */
   get count(): number {
-    const count = this.#trees[0]?.count ?? 0;
+    const { count } = this.#sizeOf(0);
     return this.expiries ? count + this.tree(1).count - this.expiries.expiredCount : count;
   }
 
   get averageElementBytes(): number {
-    const { bytes, count } = this.#trees[0] ?? EMPTY_ROOT;
+    const { bytes, count } = this.#sizeOf(0);
     const expiring = this.expiries ? this.tree(1) : EMPTY_ROOT;
     return Math.ceil((bytes + expiring.bytes) / Math.max(1, count + expiring.count));
   }
@@ -110,13 +109,32 @@ export class Collection implements TreePages {
 
   /** Returns one of the trees, which are numbered from 0. A tree that was never used is empty. */
   tree(index: number): Tree {
-    while (this.#trees.length <= index) this.#trees.push(new Tree(this, EMPTY_ROOT));
-    return this.#trees[index]!;
+    const opened = this.#openedTree(index);
+    if (opened !== undefined) return opened;
+    const { roots } = this.#saved;
+    const tree = new Tree(this, roots[index] ?? EMPTY_ROOT);
+    if (index === 0) this.#firstTree = tree;
+    else (this.#laterTrees ??= new Array(Math.max(roots.length - 1, index)))[index - 1] = tree;
+    return tree;
+  }
+
+  #openedTree(index: number): Tree | undefined {
+    return index === 0 ? this.#firstTree : this.#laterTrees?.[index - 1];
+  }
+
+  /** All opened trees have lower indexes than this. */
+  get #openedEnd(): number {
+    if (this.#laterTrees !== undefined) return 1 + this.#laterTrees.length;
+    return this.#firstTree === undefined ? 0 : 1;
+  }
+
+  #sizeOf(index: number): Pick<Root, 'bytes' | 'count'> {
+    return this.#openedTree(index) ?? this.#saved.roots[index] ?? EMPTY_ROOT;
   }
 
   /** Whether a tree has elements. Unlike tree(), this adds no root to the head. */
   hasTree(index: number): boolean {
-    return (this.#trees[index]?.count ?? 0) > 0;
+    return this.#sizeOf(index).count > 0;
   }
 
   /** Like savePages(), but returns the encoded head. */
@@ -127,10 +145,13 @@ export class Collection implements TreePages {
   /** Passes the changed pages to storage, and returns the new head. The object stays usable. */
   savePages(): Head {
     const { format, type, encoding, expiries, metadata } = this;
-    const trees = this.#trees;
-    const hasUnusedTrees = type === 'hash' && !expiries && trees.length > 1;
-    const roots = new Array<Root>(hasUnusedTrees ? 1 : trees.length);
-    for (let at = 0; at < roots.length; at++) roots[at] = trees[at]!.saveRoot();
+    const saved = this.#saved.roots;
+    const treeCount = Math.max(saved.length, this.#openedEnd);
+    const hasUnusedTrees = type === 'hash' && !expiries && treeCount > 1;
+    const roots = new Array<Root>(hasUnusedTrees ? 1 : treeCount);
+    for (let at = 0; at < roots.length; at++) {
+      roots[at] = this.#openedTree(at)?.saveRoot() ?? saved[at] ?? EMPTY_ROOT;
+    }
     const { nextPage } = this.#changes ?? this.#saved;
     this.#changes?.save();
     this.#changes = undefined;

@@ -17,7 +17,7 @@ import {
   pageBytesOfHead,
   typeOfHead,
 } from './head.ts';
-import { varintBytes } from './tree/node.ts';
+import { loadVarint, varintBytes } from './tree/node.ts';
 
 const FORMAT = 1;
 const FRONT_BYTES_MAX = 9;
@@ -55,7 +55,7 @@ export function decodeEnvelope(value: Buffer): Envelope {
 export function idOfValue(value: Buffer): CollectionId {
   const format = value[0];
   if (format !== FORMAT) throw badBytes(`a collection has format ${format}; expected ${FORMAT}`);
-  return new ByteReader(value, 1).varint();
+  return loadVarint(value, 1);
 }
 
 function headOffsetOf(value: Buffer): number {

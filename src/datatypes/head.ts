@@ -15,7 +15,7 @@
 
 import { ByteReader, badBytes, storeVarint } from '../base/bytes.ts';
 import { COLLECTION_TYPES, type CollectionType } from '../base/data-types.ts';
-import { isLeaf, pagesOfPage, storeBytes, varintBytes } from './tree/node.ts';
+import { isLeaf, loadVarint, NO_BYTES, pagesOfPage, storeBytes, varintBytes } from './tree/node.ts';
 import type { PageNumber } from './tree/pages.ts';
 import type { Root } from './tree/tree-editor.ts';
 
@@ -60,9 +60,7 @@ export function encodeHead(decoded: Head, frontBytes = 0): Buffer {
   const { format, type, encoding, expiries, nextPage, metadata, roots } = decoded;
   const fixedBytes = expiries ? FIXED_BYTES + EXPIRIES_BYTES : FIXED_BYTES;
   let length = fixedBytes + varintBytes(nextPage) + varintBytes(metadata.length) + metadata.length;
-  for (const { node, count, bytes } of roots) {
-    length += varintBytes(count) + varintBytes(bytes) + varintBytes(node.length) + node.length;
-  }
+  for (const root of roots) length += bytesOfRoot(root);
   const head = Buffer.allocUnsafe(frontBytes + length);
   head[frontBytes] = expiries ? format + WITH_EXPIRIES : format;
   head[frontBytes + 1] = COLLECTION_TYPES.indexOf(type);
@@ -92,27 +90,51 @@ export function decodeHead(bytes: Buffer, from = 0): Head {
   if (encoding === undefined) {
     throw badBytes(`a collection has the unknown encoding ${bytes[from + 2]}`);
   }
-  const reader = new ByteReader(bytes, from + FIXED_BYTES + (expiries ? EXPIRIES_BYTES : 0));
-  const nextPage = reader.varint();
-  const metadata = readMetadata(reader);
-  // Most heads have one tree, and push() would reserve room for seventeen.
-  const roots = reader.left > 0 ? [readRoot(reader)] : [];
-  while (reader.left > 0) roots.push(readRoot(reader));
+  // This runs for nearly every command on a collection, and a ByteReader would be allocated.
+  let at = from + FIXED_BYTES + (expiries ? EXPIRIES_BYTES : 0);
+  const nextPage = loadVarint(bytes, at);
+  at += varintBytes(nextPage);
+  const metadata = metadataAt(bytes, at);
+  at += varintBytes(metadata.length) + metadata.length;
+  const roots = rootsAt(bytes, at);
   const format = (bytes[from]! - (expiries ? WITH_EXPIRIES : 0)) as HeadFormat;
   return { format, type, encoding, expiries, nextPage, metadata, roots };
 }
 
-function readMetadata(reader: ByteReader): Buffer {
-  const length = reader.varint();
-  if (length !== IS_HASHED.length) return reader.raw(length);
-  const byte = reader.u8();
-  return byte === IS_HASHED[0] ? IS_HASHED : Buffer.of(byte);
+function metadataAt(head: Buffer, at: number): Buffer {
+  const isHashed = head[at] === IS_HASHED.length && head[at + 1] === IS_HASHED[0];
+  return isHashed ? IS_HASHED : viewAt(head, at);
 }
 
-function readRoot(reader: ByteReader): Root {
-  const count = reader.varint();
-  const bytes = reader.varint();
-  return { node: reader.bytes(), count, bytes };
+/** Most heads have one or two trees, and push() would reserve room for seventeen. */
+function rootsAt(head: Buffer, from: number): Root[] {
+  if (from === head.length) return [];
+  const first = rootAt(head, from);
+  let at = from + bytesOfRoot(first);
+  if (at === head.length) return [first];
+  const roots = [first, rootAt(head, at)];
+  for (at += bytesOfRoot(roots[1]!); at < head.length; at += bytesOfRoot(roots.at(-1)!)) {
+    roots.push(rootAt(head, at));
+  }
+  return roots;
+}
+
+function rootAt(head: Buffer, at: number): Root {
+  const count = loadVarint(head, at);
+  const bytes = loadVarint(head, at + varintBytes(count));
+  return { node: viewAt(head, at + varintBytes(count) + varintBytes(bytes)), count, bytes };
+}
+
+/** Returns a view of length-prefixed bytes. */
+function viewAt(head: Buffer, at: number): Buffer {
+  const length = loadVarint(head, at);
+  const from = at + varintBytes(length);
+  if (from + length > head.length) throw badBytes('a head ends within its metadata or a root');
+  return length === 0 ? NO_BYTES : head.subarray(from, from + length);
+}
+
+function bytesOfRoot({ node, count, bytes }: Root): number {
+  return varintBytes(count) + varintBytes(bytes) + varintBytes(node.length) + node.length;
 }
 
 /** Reads only the expiries of the head that begins at the offset `from`. */

@@ -158,7 +158,7 @@ function compareBytes(node: Buffer, from: number, length: number, other: Buffer)
 }
 
 /** Reads the varint at an offset. varintBytes() returns its size. Throws BAD_BYTES. */
-function loadVarint(bytes: Buffer, from: number): number {
+export function loadVarint(bytes: Buffer, from: number): number {
   const first = bytes[from]!;
   if (first < 0x80) return first;
   const second = bytes[from + 1]!;
