@@ -92,8 +92,8 @@ export class LookKeys implements KeyView, StoredPages {
   readonly #reservedMs: number;
   #key: Buffer | undefined;
   #isLive = false;
-  /** The pages of the current key that have been looked up; undefined for a pending page. */
-  #pages: Map<PageNumber, Buffer | undefined> | undefined;
+  /** The pages of the current key that have been looked up; null for a pending page. */
+  #pages: Map<PageNumber, Buffer | null> | undefined;
 
   constructor(context: ReplicationContext, keyspace: KeyspaceNumber, objects: ReadObjects) {
     this.nowMs = context.view.wallMs();
@@ -109,7 +109,11 @@ export class LookKeys implements KeyView, StoredPages {
    * false if the head is pending, and throws like a handler.
    */
   open(key: KeySpan): boolean {
-    if (key.slot === this.slot && this.#key?.equals(key.bytes)) return true;
+    if (key.slot === this.slot && this.#key?.equals(key.bytes)) {
+      // This spares peek() the comparison of the bytes.
+      this.#key = key.bytes;
+      return true;
+    }
     this.#key = undefined;
     this.#pages = undefined;
     this.slot = key.slot;
@@ -168,21 +172,22 @@ export class LookKeys implements KeyView, StoredPages {
 
   read(page: PageNumber): Buffer {
     const bytes = this.#bytesOf(page);
-    if (bytes === undefined) throw PAGE_NOT_LOADED;
+    if (bytes === null) throw PAGE_NOT_LOADED;
     return bytes;
   }
 
   prefetch(page: PageNumber): boolean {
-    return this.#bytesOf(page) !== undefined;
+    return this.#bytesOf(page) !== null;
   }
 
-  #bytesOf(page: PageNumber): Buffer | undefined {
+  #bytesOf(page: PageNumber): Buffer | null {
     const pages = (this.#pages ??= new Map());
-    if (pages.has(page)) return pages.get(page);
+    const known = pages.get(page);
+    if (known !== undefined) return known;
     const lookup = this.#findPage(page);
     // The replica is stale or damaged.
     if (lookup === 'absent' || (lookup === 'found' && copy.isTombstone)) throw NEEDS_LEADER;
-    const bytes = lookup === 'found' ? copyValue() : undefined;
+    const bytes = lookup === 'found' ? copyValue() : null;
     pages.set(page, bytes);
     return bytes;
   }

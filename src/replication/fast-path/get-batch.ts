@@ -154,7 +154,7 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
 
   #register(sequence: number, replies: PreparedReplies | VersionListener, number: number): void {
     const item = this.#dependencies.repeatedItems.deduplicateLast(this.#batchNumber, this.items);
-    if (item !== this.count) this.#itemIndexes ??= [...this.#numbers.keys()];
+    if (item !== this.count) this.#itemIndexes ??= this.#numbers.map((_, index) => index);
     this.#itemIndexes?.push(item);
     if (sequence > this.#sequence) this.#sequence = sequence;
     this.#responses.push(replies);

@@ -431,8 +431,11 @@ export class Connection implements Waiter {
     /** The start time of the current regular command. Fast-path commands do not read the clock. */
     let sinceMs: number | undefined;
     while (!this.#isEnding) {
+      // The end of a regular command also serves as the start of the next.
+      let endMs: number | undefined;
       if (sinceMs !== undefined) {
-        this.#workedMs += clock.monotonicMs() - sinceMs;
+        endMs = clock.monotonicMs();
+        this.#workedMs += endMs - sinceMs;
         sinceMs = undefined;
       }
       if (this.#workedMs >= SLICE_MS) this.#requestFlush();
@@ -447,7 +450,7 @@ export class Connection implements Waiter {
         return;
       }
       if (plain === 'other' && (this.#parser.hasMore || this.#nextCommand !== undefined)) {
-        sinceMs = clock.monotonicMs();
+        sinceMs = endMs ?? clock.monotonicMs();
       }
       const args = plain === 'other' ? (this.#nextCommand ?? this.#parser.next()) : undefined;
       if (args === undefined) {

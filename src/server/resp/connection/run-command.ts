@@ -134,9 +134,16 @@ function replyWithoutRunning(
   const refused = checkFailedSelect(command, session);
   if (refused !== undefined) return refused;
   if (command.run === undefined) return error(`ERR ${command.name} needs a subcommand`);
-  if (command.keys.first === 0) return undefined;
+  // Most commands pass both checks without a list of their keys.
+  if (command.keys.first === 0 || (hasOnlyShortWords(call) && !mayRedirect(call))) return undefined;
   const keys = record?.keys.length ? record.keys : keysOf(command, call.args);
   return checkKeyAndValueSizes(call, keys) ?? maybeMoved(call, keys);
+}
+
+function hasOnlyShortWords({ args, environment: { limits } }: ClientCall): boolean {
+  const bytesMax = Math.min(limits.keyBytesMax, limits.valueBytesMax);
+  for (let at = 1; at < args.length; at++) if (args[at]!.length > bytesMax) return false;
+  return true;
 }
 
 /** Queues a command for EXEC, or rejects it, in which case EXEC executes nothing. */
@@ -250,9 +257,8 @@ const CROSS_SLOT = error("CROSSSLOT Keys in request don't hash to the same slot"
  */
 export function maybeMoved(call: ClientCall, keys: readonly Buffer[]): Reply | undefined {
   const { session, store, server } = call;
-  if (keys.length === 0 || server.redirect === 'forward' || session.isHttp) return undefined;
+  if (keys.length === 0 || !mayRedirect(call)) return undefined;
   const isForced = server.redirect === 'moved';
-  if (!isForced && !session.isClusterAware && !mayHaveStaleSlotMap(session)) return undefined;
   const slot = commonSlot(keys);
   if (slot === undefined) return isForced ? CROSS_SLOT : undefined;
   const hasStaleSlotMap =
@@ -269,6 +275,11 @@ export function maybeMoved(call: ClientCall, keys: readonly Buffer[]): Reply | u
   server.counters.moved++;
   const { host, port } = splitAddress(reachableAddress(clientAddress, session.localAddress));
   return error(`MOVED ${slot} ${host}:${port}`);
+}
+
+function mayRedirect({ server, session }: ClientCall): boolean {
+  if (server.redirect === 'forward' || session.isHttp) return false;
+  return server.redirect === 'moved' || session.isClusterAware || mayHaveStaleSlotMap(session);
 }
 
 function mayHaveStaleSlotMap({ clientDetector, isAlone, transaction, watched }: Session): boolean {

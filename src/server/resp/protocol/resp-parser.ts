@@ -243,7 +243,12 @@ export class RespParser {
 
   /** Returns the first two-word fast-path command that the unparsed bytes can begin with. */
   #commandWithoutValue() {
-    for (const command of KEY_ONLY) if (this.#startsWith(command.head)) return command;
+    const at = this.#from + NAME_LENGTH_OFFSET;
+    const nameLength = at < this.#end ? this.#bytes[at] : undefined;
+    for (const command of KEY_ONLY) {
+      const mayMatch = nameLength === undefined || nameLength === command.head[NAME_LENGTH_OFFSET];
+      if (mayMatch && this.#startsWith(command.head)) return command;
+    }
     return undefined;
   }
 

@@ -66,7 +66,8 @@ type Read = StringRead | CollectionRead;
 type RunOnLeader = (call: ClientCall, command: ClientCommand) => MaybePromise<Reply>;
 
 /** By client queue, the last round, while it has not begun. */
-const openRounds = new WeakMap<object, Round>();
+const openRounds = new WeakMap<object, Round | undefined>();
+const RESOLVED = Promise.resolve();
 
 export function isInstantRead(name: string, args: readonly Buffer[]): boolean {
   return RULES.has(name) && args.length - 1 <= ROUND_KEYS_MAX;
@@ -93,13 +94,15 @@ class Round {
   #keyCount = 0;
   #hasStrings = false;
   #hasCollections = false;
-  /** The number of open parts of the current look, and what to call after the last. */
+  /** Set when a round with collections begins. */
+  #collections: CollectionReads | undefined;
+  /** The number of open parts of the current look. */
   #lookingCount = 0;
-  #onLooked: (() => void) | undefined;
 
   constructor(first: ClientCommand, runOnLeader: RunOnLeader) {
     this.#runOnLeader = runOnLeader;
-    void this.#awaitTurn(first);
+    // Even without earlier commands, this lets the commands that have arrived together join.
+    void (first.whenFirst() ?? RESOLVED).then(() => this.#takeTurn());
   }
 
   hasRoomFor(command: ClientCommand): boolean {
@@ -118,19 +121,19 @@ class Round {
     this.#keyCount += countKeys(command);
   }
 
+  /** Its caller is in the middle of a batch, where no request may start. */
   noteLooked(): void {
-    if (--this.#lookingCount === 0) this.#onLooked?.();
+    if (--this.#lookingCount === 0) void RESOLVED.then(() => this.#answer());
   }
 
-  async #awaitTurn(first: ClientCommand): Promise<void> {
-    // Even without earlier commands, this lets the commands that have arrived together join.
-    await first.whenFirst();
-    if (openRounds.get(first.queue) === this) openRounds.delete(first.queue);
-    const { call } = this.#reads[0] as Read;
+  #takeTurn(): void {
+    const { call, command } = this.#reads[0] as Read;
+    // Deleting the entry would make the map shrink and grow again for each round.
+    if (openRounds.get(command.queue) === this) openRounds.set(command.queue, undefined);
     const needsLeader = this.#delaysLeader() || this.#followsUndecidedWrite(call);
     if (needsLeader) for (const read of this.#reads) this.#sendToLeader(read);
     else if (call.store.gate.isFull('read')) this.#awaitAdmission(call);
-    else void this.#run();
+    else this.#begin();
   }
 
   /** Whether the next command goes to the leader, where the reads could share its round trips. */
@@ -151,24 +154,31 @@ class Round {
       isOverdue: (nowMs) => nowMs >= endMs,
       resume: () => {
         const refusal = store.gate.refusal('read');
-        if (refusal === undefined) void this.#run();
+        if (refusal === undefined) this.#begin();
         else for (const { command } of this.#reads) command.onReply(replyOfRefusal(refusal));
       },
     });
   }
 
   /** Takes the permits of the first look at once, before the next waiter is admitted. */
-  async #run(): Promise<void> {
+  #begin(): void {
+    const { call } = this.#reads[0] as Read;
+    if (this.#hasCollections) this.#collections = new CollectionReads(call);
+    this.#proceed();
+  }
+
+  #proceed(): void {
+    if (this.#reads[0]?.mayLook && !this.#collections?.view.needsLeader) this.#look();
+    else for (const read of this.#reads) this.#sendToLeader(read);
+  }
+
+  /** Answers the reads at the front that the last look has proven. */
+  #answer(): void {
     const reads = this.#reads;
-    const { call } = reads[0] as Read;
-    const collections = this.#hasCollections ? new CollectionReads(call) : undefined;
     // A single quorum read is atomic by itself.
     const needsProof = this.#keyCount > 1;
-    while (reads[0]?.mayLook && !collections?.view.needsLeader) {
-      await this.#look(collections);
-      while (reads[0]?.mayAnswer(needsProof)) reads.shift()?.answer();
-    }
-    for (const read of reads) this.#sendToLeader(read);
+    while (reads[0]?.mayAnswer(needsProof)) reads.shift()?.answer();
+    this.#proceed();
   }
 
   #sendToLeader({ call, command }: Read): void {
@@ -181,9 +191,8 @@ class Round {
     if (reply !== SENT) command.onReply(reply);
   }
 
-  #look(collections: CollectionReads | undefined): Promise<void> {
-    const { promise, resolve } = Promise.withResolvers<void>();
-    this.#onLooked = resolve;
+  #look(): void {
+    const collections = this.#collections;
     this.#lookingCount = 1;
     collections?.beginLook();
     // An iterator would allocate a result for each read.
@@ -194,7 +203,6 @@ class Round {
     if (this.#hasStrings) this.#lookAtStrings(collections);
     if (collections === undefined) this.noteLooked();
     else collections.view.finishLook(this.#hasStrings, () => this.noteLooked());
-    return promise;
   }
 
   #lookAtStrings(collections: CollectionReads | undefined): void {
