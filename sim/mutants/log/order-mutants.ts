@@ -45,4 +45,10 @@ export const ORDER_MUTANTS: readonly Mutant[] = [
     text: ' || this.#mustFailAlone(thrown)',
     becomes: '',
   },
+  {
+    name: 'a script without keys lists them before its turn',
+    file: 'src/server/resp/routing/leader-call.ts',
+    text: 'isEarly && hasListedKeys(result)',
+    becomes: 'false',
+  },
 ];

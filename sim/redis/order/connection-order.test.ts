@@ -100,6 +100,20 @@ test('commands that inspect keys without naming them see the earlier writes', as
   }
 });
 
+test('a script without keys lists the keys that earlier commands have created', async () => {
+  for (const [tag, listing] of [
+    ['{e}', "#redis.call('KEYS','{e}*')"],
+    ['{f}', "#redis.call('SCAN',0,'MATCH','{f}*','COUNT',1000)[2]"],
+    ['{g}', "redis.call('DBSIZE')"],
+  ] as const) {
+    const script = `EVAL return(${listing}) 0`;
+    const commands = ['SELECT 5', script, `INCR ${tag}1`, script, `HSET ${tag}2 a 1`];
+    const { replies } = await countBatches(s, 'n2', [...commands, 'MULTI', script, 'EXEC']);
+    const added = [replies[3], replies[7]].map((count) => Number(count) - Number(replies[1]));
+    deepEqual(added, [1, 2], listing);
+  }
+});
+
 test('a plain write does not overtake a message, except with order = "key"', async () => {
   const subscriber = await s.connect('n3', 'SUBSCRIBE news');
   const seen = [];

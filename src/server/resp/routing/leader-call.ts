@@ -56,7 +56,7 @@ import { type ClientCall, SENT } from '../state/client-call.ts';
 
 import { ClientCommand } from './client-command.ts';
 import { describeWork, extraMsOf, type LeaderWork, type SubmitWaiter } from './leader-work.ts';
-import { type Replay, replayJournal } from './replay-journal.ts';
+import { hasListedKeys, type Replay, replayJournal } from './replay-journal.ts';
 import { trialDependenciesOf } from './script-server-commands.ts';
 
 /** The result of a waiter that was not served. */
@@ -226,11 +226,15 @@ class LeaderCall implements TransactionRequest, Replay {
   async #runTrial(): Promise<Reply> {
     const { call, keyspace } = this;
     const recordsReplies = this.#declineCount >= PROMPT_ATTEMPTS - 1;
+    const isEarly = (call.proposal?.countEarlier() ?? 0) > 0;
     const result = await runTrial(trialDependenciesOf(call), this.#message, {
       keyspace,
       recordsReplies,
     });
-    return result === undefined ? this.#submit() : replayJournal(this, result);
+    if (result === undefined) return this.#submit();
+    // The run may have missed the writes of earlier commands. It has had no effect.
+    if (isEarly && hasListedKeys(result)) return runInTurn(call, () => this.#sendAgain());
+    return replayJournal(this, result);
   }
 
   #submit(receiver?: ReplyReceiver): MaybePromise<Reply> {

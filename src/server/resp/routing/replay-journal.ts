@@ -25,6 +25,16 @@ export interface Replay {
 
 /** A longer journal is replayed in time slices. */
 const UNSLICED_ENTRIES_MAX = 64;
+const LISTINGS = new Set([
+  'cluster|countkeysinslot',
+  'cluster|getkeysinslot',
+  'dbsize',
+  'info',
+  'keys',
+  'kv.scan',
+  'randomkey',
+  'scan',
+]);
 
 /** Returns the reply of the transaction, with the replies of its local commands. */
 export function replayJournal(replay: Replay, result: TransactionResult): MaybePromise<Reply> {
@@ -44,6 +54,11 @@ export function replayJournal(replay: Replay, result: TransactionResult): MaybeP
 export function replayRead(call: ClientCall, journal: JournalContent): void {
   countReads(call, journal);
   for (const entry of journal.entries) perform({ call, wasTracked: () => true }, entry);
+}
+
+/** Whether the transaction has inspected keys without naming them. */
+export function hasListedKeys({ journal }: TransactionResult): boolean {
+  return journal.entries.some((entry) => entry[0] === 'call' && LISTINGS.has(entry[1]));
 }
 
 function countReads({ server: { counters } }: ClientCall, journal: JournalContent): void {
