@@ -51,4 +51,10 @@ export const ORDER_MUTANTS: readonly Mutant[] = [
     text: 'isEarly && hasListedKeys(result)',
     becomes: 'false',
   },
+  {
+    name: 'a command runs on its node behind a dropped command',
+    file: 'src/server/resp/routing/leader-call.ts',
+    text: 'call.proposal?.isDropped ? SILENCE : run(call)',
+    becomes: 'run(call)',
+  },
 ];

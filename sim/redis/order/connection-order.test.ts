@@ -154,6 +154,24 @@ test('beside release 0.2.0, MSET works key by key, and the option is refused', a
   await s.world.settle(rejects(altering, /does not know the option "order"/));
 });
 
+test('nothing takes effect behind a command that is dropped with its connection', async () => {
+  // Beside release 0.2.0, MSET runs on the client's node.
+  hideCapability(s.world, 'keyspace-order', new Set(['n1']));
+  const subscriber = await s.connect('n2', 'SUBSCRIBE left');
+  const client = s.cluster.connect('n2');
+  const id = await s.send(client, 'CLIENT', 'ID');
+  s.world.network.setQuality({ delayMsMin: 20 });
+  const script = "EVAL redis.call('PUBLISH','left',1) 0";
+  const commands = ['MGET a b', 'INCR left1', 'MSET left2 1 left3 1', script];
+  void client.sendTogether(commands.map((each) => each.split(' ')));
+  await s.world.runFor(10);
+  equal(await s.run('n2', `CLIENT KILL ID ${id}`), 1);
+  s.world.network.setQuality({});
+  await s.world.runFor(200);
+  deepEqual([await s.run('n2', 'MGET left1 left2'), subscriber.pushes], [[null, null], []]);
+  subscriber.close();
+});
+
 test('MGET without a read quorum fails as a whole', async () => {
   for (const name of ['n1', 'n3']) s.cluster.crash(name);
   match(JSON.stringify(await s.run('n2', 'MGET a b')), /CLUSTERDOWN/);

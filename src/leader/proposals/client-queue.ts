@@ -126,8 +126,7 @@ export class ClientQueue implements ProposalQueue {
       if (advancedMs !== undefined) {
         proposal.deadlineMs = Math.max(proposal.deadlineMs, advancedMs + proposal.budgetMs);
       }
-      const isClosed = this.#closedAfter !== undefined && proposal.number > this.#closedAfter;
-      if (!isClosed && proposal.deadlineMs > nowMs) return proposal;
+      if (!this.isDropped(proposal) && proposal.deadlineMs > nowMs) return proposal;
       // A coordinated window may wait for locks. If it is served, this proposal gets more time.
       if (this.isCoordinated && !this.isIdle) break;
       proposal.finish(LATE);
@@ -161,6 +160,11 @@ export class ClientQueue implements ProposalQueue {
 
   countOpenAfter({ number }: Proposal): number {
     return Math.max(0, this.#lastOpened - number);
+  }
+
+  /** Whether the proposal must not run, because close() may have dropped an earlier command. */
+  isDropped({ number }: Proposal): boolean {
+    return this.#closedAfter !== undefined && number > this.#closedAfter;
   }
 
   isBehindRefusal({ number }: Proposal): boolean {

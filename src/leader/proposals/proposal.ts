@@ -66,6 +66,7 @@ export interface ProposalQueue {
   whenFirst(proposal: Proposal): Promise<void> | undefined;
   countBefore(proposal: Proposal): number;
   countOpenAfter(proposal: Proposal): number;
+  isDropped(proposal: Proposal): boolean;
   isBehindRefusal(proposal: Proposal): boolean;
   refuseAfter(proposal: Proposal): void;
   skipPause(): void;
@@ -154,6 +155,11 @@ export class Proposal {
   /** Whether the proposal waits behind a command that the server, and not the log, is delaying. */
   get isSuspended(): boolean {
     return this.#isSuspended;
+  }
+
+  /** Whether the command must not run, because its client has gone. */
+  get isDropped(): boolean {
+    return this.queue.isDropped(this);
   }
 
   /** Whether repeating the proposal could repeat a write. */

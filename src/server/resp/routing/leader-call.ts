@@ -54,9 +54,9 @@ import { recordWrite } from '../session/session.ts';
 
 import { type ClientCall, SENT } from '../state/client-call.ts';
 
-import { ClientCommand } from './client-command.ts';
+import { ClientCommand, SILENCE } from './client-command.ts';
 import { describeWork, extraMsOf, type LeaderWork, type SubmitWaiter } from './leader-work.ts';
-import { hasListedKeys, type Replay, replayJournal } from './replay-journal.ts';
+import { hasListedKeys, hasOrderedEffects, type Replay, replayJournal } from './replay-journal.ts';
 import { trialDependenciesOf } from './script-server-commands.ts';
 
 /** The result of a waiter that was not served. */
@@ -97,9 +97,13 @@ export function runOnLeader(
   return new LeaderCall(call, work).attempt(receiver);
 }
 
-/** Runs a command on this node when the earlier commands of its client queue have finished. */
+/**
+ * Runs a command on this node when the earlier commands of its client queue have finished, unless
+ * the queue has dropped it.
+ */
 export function runInTurn(call: ClientCall, run: DirectRun): MaybePromise<Reply> {
-  return call.proposal?.whenFirst()?.then(() => run(call)) ?? run(call);
+  const start = () => (call.proposal?.isDropped ? SILENCE : run(call));
+  return call.proposal?.whenFirst()?.then(start) ?? start();
 }
 
 type DirectRun = NonNullable<LeaderWork['runDirectly']>;
@@ -234,7 +238,8 @@ class LeaderCall implements TransactionRequest, Replay {
     if (result === undefined) return this.#submit();
     // The run may have missed the writes of earlier commands. It has had no effect.
     if (isEarly && hasListedKeys(result)) return runInTurn(call, () => this.#sendAgain());
-    return replayJournal(this, result);
+    const replay = () => replayJournal(this, result);
+    return hasOrderedEffects(result) ? runInTurn(call, replay) : replay();
   }
 
   #submit(receiver?: ReplyReceiver): MaybePromise<Reply> {

@@ -42,7 +42,7 @@ export function replayJournal(replay: Replay, result: TransactionResult): MaybeP
   const { proposal } = replay.call;
   countReads(replay.call, result.journal);
   // The messages of a connection are published in the order of its commands.
-  const earlier = entries.some(isOrdered) ? proposal?.whenFirst() : undefined;
+  const earlier = hasOrderedEffects(result) ? proposal?.whenFirst() : undefined;
   if (earlier !== undefined || entries.length > UNSLICED_ENTRIES_MAX || entries.some(maySlowDown)) {
     return replayInSlices(replay, result, earlier);
   }
@@ -59,6 +59,11 @@ export function replayRead(call: ClientCall, journal: JournalContent): void {
 /** Whether the transaction has inspected keys without naming them. */
 export function hasListedKeys({ journal }: TransactionResult): boolean {
   return journal.entries.some((entry) => entry[0] === 'call' && LISTINGS.has(entry[1]));
+}
+
+/** Whether the replay must wait for the earlier commands of the connection. */
+export function hasOrderedEffects({ journal }: TransactionResult): boolean {
+  return journal.entries.some(isOrdered);
 }
 
 function countReads({ server: { counters } }: ClientCall, journal: JournalContent): void {
