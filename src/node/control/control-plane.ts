@@ -98,7 +98,8 @@ export class ControlPlane {
       addresses && new AddressUpdater({ map, clock, log, controller, addresses, host });
     this.#moves = new MoveProgress(map, clock, engine);
     const progress = this.#moves;
-    this.members = new MemberChanges({ map, identity, reservations, controller, progress });
+    const { peers } = context;
+    this.members = new MemberChanges({ map, identity, reservations, controller, progress, peers });
     const orderAdvice = new OrderAdvice({ clock, map, servers: dependencies.servers });
     this.#orderAdvice = orderAdvice;
     this.partitionPolicy = createPartitionPolicy(options, dependencies, {

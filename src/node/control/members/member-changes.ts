@@ -13,6 +13,7 @@ import { isFirstProcess, machineOf } from '../../../base/process-names.ts';
 import { UNKNOWN_DISK_ID } from '../../../consensus/acceptor.ts';
 import { quorumOf } from '../../../consensus/proposer.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
+import type { Peers } from '../../../protocol/cluster-view.ts';
 import { findKeyspace } from '../../../protocol/keyspace.ts';
 import { checkReplicationFactors, type KeyspaceCopies } from '../../../topology/keyspace-copies.ts';
 import {
@@ -125,6 +126,7 @@ interface MemberChangesDependencies {
   readonly reservations: StopReservations;
   readonly controller: Controller;
   readonly progress: MoveProgress;
+  readonly peers: Pick<Peers, 'allSupport'>;
 }
 
 export class MemberChanges {
@@ -133,14 +135,16 @@ export class MemberChanges {
   readonly #controller: Controller;
   readonly #progress: MoveProgress;
   readonly #reservations: StopReservations;
+  readonly #peers: Pick<Peers, 'allSupport'>;
 
   constructor(dependencies: MemberChangesDependencies) {
-    const { map, identity, reservations, controller, progress } = dependencies;
+    const { map, identity, reservations, controller, progress, peers } = dependencies;
     this.#map = map;
     this.#identity = identity;
     this.#controller = controller;
     this.#progress = progress;
     this.#reservations = reservations;
+    this.#peers = peers;
   }
 
   report(): TopologyReport {
@@ -236,11 +240,17 @@ export class MemberChanges {
     });
   }
 
-  /** Throws BAD_OPTION if a joining node of release 0.2.0 could not read the topology. */
-  refuseNodeWithoutCopysets(name: string): void {
-    if (this.#map.topology.layouts.every(({ copysets }) => copysets === undefined)) return;
-    const why = `"${name}" runs a release that does not support the copysets of this cluster`;
-    throw new KvorumError('BAD_OPTION', why, 'Start it with the release of the other nodes.');
+  /** Throws BAD_OPTION if a joining node of release 0.2.0 could not read the topology or data. */
+  refuseEarlierRelease(name: string): void {
+    const refusal = (feature: string) => {
+      const why = `"${name}" runs a release that does not support the ${feature} of this cluster`;
+      return new KvorumError('BAD_OPTION', why, 'Start it with the release of the other nodes.');
+    };
+    const { layouts, members } = this.#map.topology;
+    if (layouts.some(({ copysets }) => copysets !== undefined)) throw refusal('copysets');
+    // A member that this node has not heard yet may be the last one that runs that release.
+    const isMember = members.some((member) => member.name === name && isPresent(member));
+    if (this.#peers.allSupport('paged-strings') ?? !isMember) throw refusal('large strings');
   }
 
   /**

@@ -82,7 +82,7 @@ export const MEMBER_ROUTES = [
       const request = { ...parseJoinRequest(body), clusterUuid: uuid };
       // A node of release 0.2.0 sends no User-Agent, unlike the scripts that use this route.
       const supportsCopysets = query.copysets ?? headers['user-agent'] !== undefined;
-      if (!supportsCopysets) node.members.refuseNodeWithoutCopysets(request.name);
+      if (!supportsCopysets) node.members.refuseEarlierRelease(request.name);
       const outcome = await node.members.join(request);
       const topology = JSON.parse(requireDecided(outcome).toString());
       return { clusterUuid: node.cluster.status().clusterUuid, epoch: topology.epoch, topology };
