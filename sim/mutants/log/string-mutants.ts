@@ -25,6 +25,18 @@ export const STRING_MUTANTS: readonly Mutant[] = [
     becomes: 'if (theirs) return;',
   },
   {
+    name: 'read repair gives a replica the head of a string without its pages',
+    file: 'src/replication/quorum/quorum-reader.ts',
+    text: 'quorum.got > 1 && !isHead',
+    becomes: 'quorum.got > 1',
+  },
+  {
+    name: 'the read of a range gives its node the head of a string without its pages',
+    file: ASSEMBLY,
+    text: 'if (!isCurrent && ranges !== undefined) return;',
+    becomes: '',
+  },
+  {
     name: 'a string gets pages beside an earlier release',
     file: BATCH,
     text: "context.peers.allSupport('paged-strings') ?? isPaged",

@@ -1,6 +1,6 @@
 // Tests strings that are stored in pages where they meet the other mechanisms of a cluster.
 
-import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { deepEqual, equal, match, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyspaceNumber } from '../../../src/base/ids.ts';
 import { DEFAULT_KEYSPACE, SIBLINGS_KEYSPACE } from '../../../src/protocol/keyspace.ts';
@@ -116,7 +116,7 @@ test('a string is read without a leader, also by a node without a replica', asyn
   }
 });
 
-test('a replica with a current head and a stale page reads the page elsewhere', async () => {
+test('a replica with a stale page reads the page elsewhere', async () => {
   const s = await PageScenario.begin(3, NO_REPAIR);
   await fill(s, 'k');
   await s.crash('n3');
@@ -127,6 +127,30 @@ test('a replica with a current head and a stale page reads the page elsewhere', 
   await s.start('n3');
   equal(await run(s, 'n3', 'STRLEN k'), TEXT.length);
   expectText(await run(s, 'n3', 'GET k'), `new${TEXT.slice(3)}`);
+});
+
+test('reads never leave a stale replica unable to serve a string alone', async () => {
+  const s = await PageScenario.begin(3, NO_REPAIR);
+  const keys = ['local', 'remote', 'whole'];
+  const text = TEXT.slice(0, 40_000);
+  for (const key of keys) await fill(s, key, { text });
+  await s.crash('n3');
+  for (const key of keys) await run(s, 'n1', `SETRANGE ${key} 0 new; APPEND ${key} x`);
+  await s.world.runFor(100);
+  loseRequests(s.world, ({ kind }) => /^(log-|compare-digests)/.test(kind));
+  await s.start('n3');
+  await s.crash('n2');
+  equal(await run(s, 'n3', 'GETRANGE local 0 2'), 'new');
+  equal(await run(s, 'n1', 'STRLEN remote'), text.length + 1);
+  const edited = `new${text.slice(3)}x`;
+  expectText(await run(s, 'n3', 'GET whole'), edited);
+  await s.crash('n1');
+  for (const key of keys) {
+    const request = { keyspace: DEFAULT_KEYSPACE.number, key: Buffer.from(key), r: 1 };
+    const read = await s.world.settle(s.cluster.node('n3')!.get(request));
+    ok(read.kind === 'found', `${key}: ${read.kind}`);
+    expectText(String(read.values[0]?.value), key === 'whole' ? edited : text);
+  }
 });
 
 test('edits neither starve nor tear the reads of a node that gets no entries', async () => {
@@ -233,6 +257,15 @@ test('no string gets pages beside an earlier release, or where it could get sibl
   await s.world.runFor(3_000);
   await fill(s, 'k');
   ok((await s.pagesOn('n1')).all > 0);
+});
+
+test('a node of an earlier release joins only while no string can have pages', async () => {
+  const s = await PageScenario.begin();
+  const { members } = s.cluster.node('n1')!;
+  throws(() => members.refuseEarlierRelease('n4'), /does not support the large strings/);
+  hideCapability(s.world, 'paged-strings', new Set(['n3']));
+  await s.world.runFor(3_000);
+  members.refuseEarlierRelease('n4');
 });
 
 test('a string survives a change of the conflict rule, and is whole as a sibling', async () => {

@@ -12,6 +12,7 @@ import { decodeObject, encodeObject } from '../../causality/object-format.ts';
 import { EMPTY_OBJECT, mergeObjects } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import type { VersionVector } from '../../causality/version-vector.ts';
+import { isPagedString } from '../../datatypes/envelope.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import {
   availableFallbacks,
@@ -151,7 +152,10 @@ export class QuorumReader {
 
   #buildResult({ own, task }: ResponseCollector, object: StoredObject): ReadResult {
     const { quorum } = task;
-    if (quorum.got > 1) this.#repair(task, object);
+    // A new head would leave a replica unable to serve the string whose older pages it has. The log
+    // has put the head on a majority, so no later quorum needs the repair.
+    const isHead = object.siblings.length === 1 && isPagedString(object.siblings[0]!);
+    if (quorum.got > 1 && !isHead) this.#repair(task, object);
     return { kind: 'read', object, isOwn: object === own, members: quorum.answered };
   }
 

@@ -1,17 +1,26 @@
 // Completes a quorum read that has found the head of a paged string. It needs neither a leader nor
 // a majority: the head determines the revision of each page, so one copy of a page is enough. The
-// local copies usually have all pages. Others come from the other replicas, and repair this node.
+// local copies usually have all pages. Others come from the other replicas.
 //
 // Replicas keep no old pages. If the key has been written meanwhile, the read therefore continues
 // with the newer object and the pages that it has already (page-responder.ts). That object was the
 // key's value at some time during the read.
+//
+// A replica that has a head without its pages cannot serve the string alone, not even in an older
+// version. So a read repairs this node only if it has all pages, or if the local head is current.
 
 import { KvorumError } from '../../base/errors.ts';
-import { decodeObject } from '../../causality/object-format.ts';
+import { fanOut } from '../../base/fan-out.ts';
+import { decodeObject, encodeObject } from '../../causality/object-format.ts';
 import { positionIn } from '../../causality/position.ts';
-import { isLive, subsumes } from '../../causality/siblings.ts';
+import { isLive, newestLive, subsumes } from '../../causality/siblings.ts';
 import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
-import { type CollectionId, decodeEnvelope, isPagedString } from '../../datatypes/envelope.ts';
+import {
+  type CollectionId,
+  decodeEnvelope,
+  idOfValue,
+  isPagedString,
+} from '../../datatypes/envelope.ts';
 import type { ByteRange } from '../../datatypes/strings/excerpt.ts';
 import { PagedString, type PageLookup, revisionOf } from '../../datatypes/strings/paged-string.ts';
 import type { PageNumber } from '../../datatypes/tree/pages.ts';
@@ -21,6 +30,7 @@ import { callPeer, localFirst } from '../../protocol/cluster-view.ts';
 import { mergeCopies } from '../../protocol/keyspace.ts';
 import { TOKEN_COUNT } from '../../protocol/messages/collection-chunks.ts';
 import {
+  type PageCopy,
   REQUESTED_PAGES_MAX,
   type StringPagesReply,
   type StringPagesRequest,
@@ -54,6 +64,10 @@ export class StringAssembly {
   readonly #context: ReplicationContext;
   readonly #options: AssemblyOptions;
   #object: StoredObject;
+  /** The local copy of the key, once this node has replied. */
+  #ownObject: StoredObject | undefined;
+  /** The pages that another replica has supplied, by their id and number. */
+  readonly #fetched = new Map<string, PageCopy & { readonly id: CollectionId }>();
   /** The newest version of each page that has arrived. */
   readonly #pages = new Map<CollectionId, Map<PageNumber, RevisedPage>>();
   /** The latest position in the log at which each anchor that has arrived was written. */
@@ -70,15 +84,20 @@ export class StringAssembly {
 
   /**
    * Returns the object with bytes in the place of each live head, and without expired heads. It
-   * must not be stored. Returns undefined if no reachable replica has one of the pages.
+   * must not be stored. Returns undefined if no reachable replica has one of the pages, or if a
+   * flush has ended the string.
    */
   async run(): Promise<StoredObject | undefined> {
     const { clock, view } = this.#context;
     let unasked = this.#listSources();
     for (let passes = 1; ; ) {
       const nowMs = view.wallMs();
+      if (this.#isFlushed(nowMs)) return undefined;
       const request = this.#nextRequest(nowMs);
-      if (request === undefined) return this.#assemble(nowMs);
+      if (request === undefined) {
+        this.#repair().catch(this.#noteFailure);
+        return this.#assemble(nowMs);
+      }
       if (clock.monotonicMs() >= this.#options.deadlineMs) return undefined;
       const member = unasked[0];
       if (member === undefined) {
@@ -123,18 +142,24 @@ export class StringAssembly {
     return undefined;
   }
 
-  /** Only its anchor shows that a string was restored after the last flush (flushed-heads.ts). */
+  /** An edit during a flush leaves a head and some pages behind (leader/pages/flushed-heads.ts). */
+  #isFlushed(nowMs: number): boolean {
+    const newest = newestLive(this.#object, nowMs);
+    if (newest === undefined || !isPagedString(newest)) return false;
+    // The id is the position at which the string got its pages, unless it was restored.
+    const id = idOfValue(newest.value);
+    return id > TOKEN_COUNT && id <= this.#flushedPosition;
+  }
+
+  /** Only its anchor shows that a string was restored after the last flush. */
   #lacksAnchor(id: CollectionId): boolean {
     if (id > TOKEN_COUNT) return false;
-    const { watermarks } = this.#context;
-    const flushed = positionIn(watermarks.keyspaceWatermarkOf(this.#options.at.keyspace));
+    const flushed = this.#flushedPosition;
     return flushed > 0 && (this.#anchorPositions.get(id) ?? 0) <= flushed;
   }
 
-  #addAnchor(id: CollectionId, position: number): void {
-    if (position <= (this.#anchorPositions.get(id) ?? 0)) return;
-    this.#anchorPositions.set(id, position);
-    this.#progress += 1;
+  get #flushedPosition(): number {
+    return positionIn(this.#context.watermarks.keyspaceWatermarkOf(this.#options.at.keyspace));
   }
 
   #assemble(nowMs: number): StoredObject {
@@ -174,9 +199,7 @@ export class StringAssembly {
       const reply = await (member === view.self
         ? readStringPages(this.#context, request)
         : callPeer(peers, member, request, budgetMs));
-      if (reply.kind !== 'string-pages') return;
-      this.#add(request.id, reply);
-      if (member !== view.self) this.#repair(request.id, reply).catch(this.#noteFailure);
+      if (reply.kind === 'string-pages') this.#add(member, request.id, reply);
     } catch (error) {
       this.#noteFailure(error);
     } finally {
@@ -189,38 +212,49 @@ export class StringAssembly {
     this.#context.log.debug('pages of a string not read or repaired', { why: error.message });
   };
 
-  #add(id: CollectionId, { copies, object }: StringPagesReply): void {
-    const pages = this.#pages.get(id) ?? new Map<PageNumber, RevisedPage>();
-    this.#pages.set(id, pages);
+  #add(member: MemberIndex, id: CollectionId, { copies, object }: StringPagesReply): void {
+    const isOwn = member === this.#context.view.self;
     for (const copy of copies) {
-      for (const { dot, value: node } of decodeObject(copy.object).siblings) {
-        if (copy.page === ANCHOR) {
-          this.#addAnchor(id, dot.counter);
-          continue;
-        }
-        // A freed page has no cells, and thereby the revision 0.
-        const revision = revisionOf(node);
-        if (revision <= (pages.get(copy.page)?.revision ?? 0)) continue;
-        pages.set(copy.page, { revision, node });
+      for (const sibling of decodeObject(copy.object).siblings) {
+        if (!this.#addPage(id, copy.page, sibling)) continue;
         this.#progress += 1;
+        if (!isOwn) this.#fetched.set(`${id}:${copy.page}`, { ...copy, id });
       }
     }
     if (object === undefined) return;
     const theirs = decodeObject(object);
+    if (isOwn) this.#ownObject = theirs;
     if (subsumes(this.#object, theirs)) return;
     this.#object = mergeCopies(this.#options.keyspace, this.#object, theirs);
     this.#progress += 1;
   }
 
-  async #repair(id: CollectionId, { copies, object }: StringPagesReply): Promise<void> {
+  /** Returns whether this is the newest version of the page so far. */
+  #addPage(id: CollectionId, page: PageNumber, { dot, value: node }: Sibling): boolean {
+    if (page === ANCHOR) {
+      if (dot.counter <= (this.#anchorPositions.get(id) ?? 0)) return false;
+      this.#anchorPositions.set(id, dot.counter);
+      return true;
+    }
+    const pages = this.#pages.get(id) ?? new Map<PageNumber, RevisedPage>();
+    // A freed page has no cells, and thereby the revision 0.
+    const revision = revisionOf(node);
+    if (revision <= (pages.get(page)?.revision ?? 0)) return false;
+    this.#pages.set(id, pages.set(page, { revision, node }));
+    return true;
+  }
+
+  async #repair(): Promise<void> {
     const { replica, view } = this.#context;
-    const { at, keyspace } = this.#options;
+    const { at, keyspace, ranges } = this.#options;
+    const object = this.#object;
+    const isCurrent = this.#ownObject !== undefined && subsumes(this.#ownObject, object);
+    if (!isCurrent && ranges !== undefined) return;
     if (!view.primaries(keyspace, at.slot).includes(view.self)) return;
-    const merges = copies.map(async (copy) => {
-      const key = pageKey({ slot: at.slot, id, page: copy.page });
+    await fanOut([...this.#fetched.values()], REQUESTED_PAGES_MAX, async (copy) => {
+      const key = pageKey({ slot: at.slot, id: copy.id, page: copy.page });
       await replica.merge(keyspace, { ...at, key }, copy.object);
     });
-    const mergeKey = async () => object && (await replica.merge(keyspace, at, object));
-    await Promise.all([...merges, mergeKey()]);
+    if (!isCurrent) await replica.merge(keyspace, at, encodeObject(object));
   }
 }

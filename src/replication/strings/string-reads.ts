@@ -3,12 +3,9 @@
 // large assemblies wait for room, like the edits that create large values.
 
 import { encodeObject } from '../../causality/object-format.ts';
-import { positionIn } from '../../causality/position.ts';
-import { newestLive } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
-import { idOfValue, isPagedString, sizeOfValue } from '../../datatypes/envelope.ts';
+import { isPagedString, sizeOfValue } from '../../datatypes/envelope.ts';
 import { countBytes, resolveRanges } from '../../datatypes/strings/excerpt.ts';
-import { TOKEN_COUNT } from '../../protocol/messages/collection-chunks.ts';
 import { GrowingEdits } from '../quorum/growing-edits.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { type AssemblyOptions, StringAssembly } from './string-assembly.ts';
@@ -26,10 +23,9 @@ export class StringReads {
     this.#context = context;
   }
 
-  /** See StringAssembly.run(). Also returns undefined for a string that a flush has ended. */
+  /** See StringAssembly.run(). */
   read(object: StoredObject, options: ReadOptions): Assembled {
     const { at, ranges } = options;
-    if (this.#isFlushed(object, options)) return Promise.resolve(undefined);
     if (ranges !== undefined || object.siblings.length > 1) return this.#assemble(object, options);
     const bytes = Buffer.concat([encodeObject(object), at.key]);
     const name = `${at.keyspace}:${bytes.toString('latin1')}`;
@@ -39,16 +35,6 @@ export class StringReads {
       this.#shared.set(name, assembled);
     }
     return assembled;
-  }
-
-  /** An edit during a flush leaves a head and some pages behind (leader/pages/flushed-heads.ts). */
-  #isFlushed(object: StoredObject, { at }: ReadOptions): boolean {
-    const { view, watermarks } = this.#context;
-    const newest = newestLive(object, view.wallMs());
-    if (newest === undefined || !isPagedString(newest)) return false;
-    // The id is the position at which the string got its pages, unless it was restored.
-    const id = idOfValue(newest.value);
-    return id > TOKEN_COUNT && id <= positionIn(watermarks.keyspaceWatermarkOf(at.keyspace));
   }
 
   async #assemble(object: StoredObject, options: ReadOptions): Assembled {
