@@ -126,6 +126,18 @@ test('a backup without a snapshot has all siblings, in pages of a limited size',
   equal(saved.length, 2);
 });
 
+test('a backup without a snapshot has whole strings, which every release restores', async () => {
+  const s = await KeyspaceScenario.start(3);
+  await s.send('n1', 'SETRANGE', 'k', 40_000, 'x');
+  const request = { keyspace: AT.keyspace, slots: [slotOf(AT.key)] };
+  const { parts } = await s.world.settle(s.node().backup.copies(request));
+  const keys = [...readContents(AT.keyspace, parts, 0)].filter((each) => 'values' in each);
+  deepEqual(
+    keys.flatMap(({ values }) => values.map(({ value }) => abbreviate(value))),
+    ['<40000>x'],
+  );
+});
+
 test('the feed sends each change of a paged string without a pause', async () => {
   const s = await KeyspaceScenario.start(3);
   const consumer = new FeedConsumer(s.cluster);

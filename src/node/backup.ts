@@ -12,7 +12,7 @@ import {
   type Writers,
 } from '../keyspace/restore/restore-writes.ts';
 import { type RestoreRequest, Restorer } from '../keyspace/restore/restorer.ts';
-import { withAssembledSiblings } from '../keyspace/slot-reads/assembled-siblings.ts';
+import { withAssembledStrings } from '../keyspace/slot-reads/assembled-strings.ts';
 import {
   type ChunkPage,
   encodeChunkPart,
@@ -71,7 +71,7 @@ export class Backup {
     await this.#context.admission.waitUntilNotBusy();
     return await this.#copies.page({
       ...request,
-      convert: (copies) => withAssembledSiblings(this.#context, request.keyspace, copies),
+      convert: (copies) => withAssembledStrings(this.#context, request.keyspace, copies),
     });
   }
 

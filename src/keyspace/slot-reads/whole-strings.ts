@@ -6,7 +6,7 @@ import { decodeEnvelope, isPagedString, typeOfValue } from '../../datatypes/enve
 import { PagedString } from '../../datatypes/strings/paged-string.ts';
 
 /** Returns a key's live strings, newest first, if one is paged and no collection hides them. */
-function findPagedStrings(object: StoredObject, nowMs: number): Sibling[] | undefined {
+export function findPagedStrings(object: StoredObject, nowMs: number): Sibling[] | undefined {
   if (!object.siblings.some(isPagedString)) return undefined;
   const live = liveSiblings(object, nowMs);
   const strings = live.filter((sibling) => typeOfValue(sibling) === 'string');

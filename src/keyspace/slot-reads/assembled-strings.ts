@@ -1,5 +1,5 @@
-// Makes paged strings whole if they have siblings, for a backup without a snapshot. The chunks of
-// such a backup have only the newest value of a key.
+// Makes paged strings whole, for a backup without a snapshot. The chunks of such a backup have only
+// the newest value of a key, and release 0.2.0 would restore a head that it cannot read.
 
 import { KvorumError } from '../../base/errors.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
@@ -11,12 +11,18 @@ import type { ReplicationContext } from '../../replication/replica/context.ts';
 import { StringAssembly } from '../../replication/strings/string-assembly.ts';
 import { type Copies, PAGE_BYTES } from './quorum-copies.ts';
 import { decodeItems, encodeItems } from './slot-items.ts';
-import { hasPagedSibling } from './whole-strings.ts';
+import { findPagedStrings } from './whole-strings.ts';
+
+const INCOMPLETE = new KvorumError(
+  'NO_ANSWER',
+  'no reachable replica has all pages of a large string',
+  'Start all nodes, and run the backup again.',
+);
 
 const plain = new PlainObject();
 
 /** The copies end early once the assembled strings fill a page. Rejects with NO_ANSWER. */
-export async function withAssembledSiblings(
+export async function withAssembledStrings(
   context: ReplicationContext,
   keyspace: KeyspaceNumber,
   copies: Copies,
@@ -24,10 +30,17 @@ export async function withAssembledSiblings(
   const items = decodeItems(copies.items);
   let assembledBytes = 0;
   for (const [index, { key, object, slot }] of items.entries()) {
-    if (plain.readAnyType(object, 0, object.length)) continue;
+    if (plain.read(object, 0, object.length)) continue;
     const stored = decodeObject(object);
-    if (!hasPagedSibling(stored, context.view.wallMs())) continue;
-    const whole = encodeObject(await assemble(context, { keyspace, slot, key }, stored));
+    const strings = findPagedStrings(stored, context.view.wallMs());
+    if (strings === undefined) continue;
+    const assembled = await assemble(context, { keyspace, slot, key }, stored);
+    if (assembled === undefined) {
+      if (strings.length > 1) throw INCOMPLETE;
+      // The head stays, and its chunks come from the leader, which knows if a flush has ended it.
+      continue;
+    }
+    const whole = encodeObject(assembled);
     items[index] = { slot, key, object: whole };
     assembledBytes += whole.length;
     if (assembledBytes < PAGE_BYTES) continue;
@@ -36,11 +49,8 @@ export async function withAssembledSiblings(
   return assembledBytes === 0 ? copies : { items: encodeItems(items), next: copies.next };
 }
 
-async function assemble(context: ReplicationContext, at: KeyAt, object: StoredObject) {
+function assemble(context: ReplicationContext, at: KeyAt, object: StoredObject) {
   const keyspace = context.view.keyspace(at.keyspace, at.slot);
   const deadlineMs = context.clock.monotonicMs() + context.requestMs;
-  const whole = await new StringAssembly(context, object, { keyspace, at, deadlineMs }).run();
-  if (whole !== undefined) return whole;
-  const why = 'no reachable replica has all pages of a large string';
-  throw new KvorumError('NO_ANSWER', why, 'Start all nodes, and run the backup again.');
+  return new StringAssembly(context, object, { keyspace, at, deadlineMs }).run();
 }
