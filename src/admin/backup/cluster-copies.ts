@@ -53,6 +53,8 @@ export type RestoreOptions = {
   readonly time: string;
   readonly match?: string | undefined;
   readonly dryRun?: boolean | undefined;
+  /** Whether the page has the head of a paged string. */
+  readonly hasPagedString?: boolean | undefined;
 };
 
 type KeyPage = { readonly keys: readonly unknown[]; readonly next: string | null };
@@ -169,15 +171,19 @@ export class ClusterCopies {
     return true;
   }
 
-  /** Restores a page. Rejects with NOT_UPGRADED if the node does not know an option. */
+  /** Restores a page. Rejects with NOT_UPGRADED if the node is too old for it or an option. */
   async restore(keyspace: string, options: RestoreOptions, parts: Buffer): Promise<RestoreCounts> {
-    const path = `${keyspacePath(keyspace)}/copies${queryOf(options)}`;
+    const { hasPagedString, ...query } = options;
+    // A node of 0.2.0 would store a head that it cannot read, but rejects any value of `dryRun`.
+    const dryRun = hasPagedString && !query.dryRun ? 'false' : query.dryRun;
+    const path = `${keyspacePath(keyspace)}/copies${queryOf({ ...query, dryRun })}`;
     try {
       return await this.#json('POST', path, parts);
     } catch (error) {
       // Every release that can share a cluster with this release rejects unknown parameters.
       const isUnknown = error instanceof KvorumError && error.message.includes('unknown parameter');
-      throw isUnknown ? missingOptionsError() : error;
+      if (!isUnknown) throw error;
+      throw hasPagedString ? pagedStringError() : missingOptionsError();
     }
   }
 
@@ -244,6 +250,11 @@ function missingOptionsError(): KvorumError {
   const why = 'the node runs an earlier release, which cannot restore with --dry-run or --match';
   const fix = 'That node has changed nothing. Upgrade it, or name an upgraded node with --url.';
   return new KvorumError('NOT_UPGRADED', why, fix);
+}
+
+function pagedStringError(): KvorumError {
+  const why = 'the backup has a large string in a format that a node of 0.2.0 cannot read';
+  return new KvorumError('NOT_UPGRADED', why, 'Upgrade all nodes, and run the restore again.');
 }
 
 function isTransient(error: unknown): boolean {

@@ -4,6 +4,7 @@
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import type { Glob } from '../../base/glob.ts';
 import type { Slot } from '../../base/ids.ts';
+import { isPagedString } from '../../datatypes/envelope.ts';
 import {
   filterItems,
   hasPages,
@@ -39,6 +40,7 @@ export interface RestorePage {
   readonly isContinuation: boolean;
   /** Number of slots that end in the page. */
   readonly slotCount: number;
+  readonly hasPagedString: boolean;
 }
 
 /** Yields the pages for these ascending slots. A slot that the backup lacks is sent as empty. */
@@ -50,19 +52,25 @@ export async function* readRestorePages(
   const w = new ByteWriter();
   let isContinuation = false;
   let slotCount = 0;
+  let hasPagedString = false;
   for (const slot of slots) {
     for await (const part of readSlot(contents, reader, slot)) {
       writePart(w, part);
-      if (part.isChunk) isContinuation ||= !readChunk(new ByteReader(part.items)).isFirst;
+      if (part.isChunk) {
+        const { isFirst, value } = readChunk(new ByteReader(part.items));
+        isContinuation ||= !isFirst;
+        hasPagedString ||= value !== undefined && isPagedString(value);
+      }
       if (part.isLast) slotCount += 1;
       if (w.length < PAGE_BYTES && slotCount < SLOTS_PER_PAGE) continue;
-      yield { parts: w.copy(), isContinuation, slotCount };
+      yield { parts: w.copy(), isContinuation, slotCount, hasPagedString };
       w.clear();
       isContinuation = false;
       slotCount = 0;
+      hasPagedString = false;
     }
   }
-  if (w.length > 0) yield { parts: w.view(), isContinuation, slotCount };
+  if (w.length > 0) yield { parts: w.view(), isContinuation, slotCount, hasPagedString };
 }
 
 async function* readSlot(

@@ -33,7 +33,7 @@ interface ComparedKeyspace extends PlannedKeyspace {
   readonly differing: readonly Slot[];
   /** The saved slots that the cluster has unchanged. */
   readonly unchanged: readonly Slot[];
-  restorePage(parts: Buffer): Promise<RestoreCounts>;
+  restorePage(page: RestorePage): Promise<RestoreCounts>;
 }
 
 const CONCURRENT_PAGES = 4;
@@ -57,11 +57,11 @@ export async function restoreKeys(plan: RestorePlan): Promise<RestoredKeyspace[]
       const { differing, dropped, saved } = keyspace;
       const sum = await countUnchangedKeys(plan, keyspace);
       const pages = readRestorePages(selectContents(plan, saved, onDamaged), differing);
-      await sendPages(pages, async ({ parts, slotCount }) => {
-        const counts = await keyspace.restorePage(parts);
+      await sendPages(pages, async (page) => {
+        const counts = await keyspace.restorePage(page);
         addCounts(sum, counts);
-        done.slots += slotCount;
-        done.bytes += parts.length;
+        done.slots += page.slotCount;
+        done.bytes += page.parts.length;
         done.keys += sumCounts(counts);
         progress.show({ share: done.slots / total, keys: done.keys, bytes: done.bytes });
       });
@@ -94,7 +94,7 @@ async function compareSlots(
   const slots = listMatchingSlots(match);
   if (isDryRun && keyspace.isNew) {
     // No node can count the keys, because a dry run does not define the keyspace.
-    const restorePage = async (parts: Buffer) => {
+    const restorePage = async ({ parts }: RestorePage) => {
       return countSavedKeys(parts, { outcome: 'written', match: plan.glob, nowMs: Date.now() });
     };
     return { ...keyspace, differing: slots.filter(isSaved), unchanged: [], restorePage };
@@ -110,7 +110,10 @@ async function compareSlots(
     ...keyspace,
     differing: slots.filter((slot) => (extent === 'all' || isSaved(slot)) && !isUnchanged(slot)),
     unchanged: slots.filter((slot) => isSaved(slot) && isUnchanged(slot)),
-    restorePage: (parts) => cluster.restore(name, { extent, time, match, dryRun: isDryRun }, parts),
+    restorePage: ({ hasPagedString, parts }) => {
+      const options = { extent, time, match, dryRun: isDryRun, hasPagedString };
+      return cluster.restore(name, options, parts);
+    },
   };
 }
 

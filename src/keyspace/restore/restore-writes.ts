@@ -43,7 +43,7 @@ export function createClusterWrites(
       const { value } = task.chunk;
       if (value && isPagedString(value) && peers.allSupport('paged-strings') === false) {
         const why = 'the backup has a large string in a format that a node of 0.2.0 cannot read';
-        throw new KvorumError('BAD_OPTION', why, 'Upgrade all nodes, and run the restore again.');
+        throw new KvorumError('NOT_UPGRADED', why, 'Upgrade all nodes, and run the restore again.');
       }
       const [isWritten] = await writers.runOnPages(keyspace, { kind: 'pages', slot, task });
       return isWritten === 1;
