@@ -344,6 +344,8 @@ export interface CommandResult {
 }
 
 export interface CommandInput {
+  /** Path of the program of another release. */
+  readonly program?: string;
   readonly stdin?: string | Buffer;
   readonly env?: Readonly<Record<string, string>>;
   readonly cwd?: string;
@@ -354,9 +356,9 @@ export interface CommandInput {
 /** Runs `kvorum …args` to completion. After a minute the process is killed, and `code` is null. */
 export async function runKvorum(
   args: readonly string[],
-  { stdin = '', env = {}, cwd, onStderr }: CommandInput = {},
+  { stdin = '', env = {}, cwd, onStderr, program = PROGRAM }: CommandInput = {},
 ): Promise<CommandResult> {
-  const child = spawn(process.execPath, [PROGRAM, ...args], {
+  const child = spawn(process.execPath, [program, ...args], {
     env: { ...cleanEnvironment(), ...env },
     cwd,
     timeout: 60_000,

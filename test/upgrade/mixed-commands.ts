@@ -14,10 +14,10 @@ interface Keyspace {
   readonly name: string;
 }
 
-const LINEARIZABLE: Keyspace = { database: 3, name: 'locks' };
-/** Only this file uses these keyspaces, so it can choose their leaders. */
+export const LINEARIZABLE: Keyspace = { database: 3, name: 'locks' };
+/** This file is the first to use these keyspaces, so it can choose their leaders. */
 const LED_BY_OLD: Keyspace = { database: 10, name: 'led-by-old' };
-const LED_BY_NEW: Keyspace = { database: 11, name: 'led-by-new' };
+export const LED_BY_NEW: Keyspace = { database: 11, name: 'led-by-new' };
 export const MIXED_KEYSPACES = [LED_BY_OLD, LED_BY_NEW]
   .map(({ database, name }) => `[[keyspaces]]\nnumber = ${database}\nname = "${name}"\n`)
   .join('');

@@ -3,7 +3,7 @@
 // also killed and lose their disks during the upgrade, so that hinted handoff, anti-entropy and the
 // recovery of the log run in both directions between the releases.
 
-import { deepEqual, doesNotMatch, equal, match, ok } from 'node:assert/strict';
+import { deepEqual, doesNotMatch, equal, match, ok, rejects } from 'node:assert/strict';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -18,7 +18,14 @@ import { isThorough } from '../support/inputs/test-repeats.ts';
 import { installLibraries } from '../support/install-libraries.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 import { requires } from '../support/tools.ts';
-import { checkMixedCommands, MIXED_KEYSPACES, textOf } from './mixed-commands.ts';
+import { LargeString } from './large-strings.ts';
+import {
+  checkMixedCommands,
+  LED_BY_NEW,
+  LINEARIZABLE,
+  MIXED_KEYSPACES,
+  textOf,
+} from './mixed-commands.ts';
 import { CLIENT_KEYSPACES, Clients, waitForLeaders } from './upgrade-clients.ts';
 
 const PREREQUISITES = requires('the git history');
@@ -36,8 +43,12 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
   const clients = new Clients(t, cluster, programs);
   const scan = new SlotScan(cluster);
   await scan.start();
+  const strings = [0, LINEARIZABLE.database].map((each) => new LargeString(cluster, each));
+  const ledByNew = new LargeString(cluster, LED_BY_NEW.database);
+  for (const string of strings) await string.edit();
   const upgrade = async (node: number) => {
     await clients.upgradeNode(node);
+    for (const string of strings) await string.edit();
     await scan.readPageFromEachNode();
   };
   await clients.start();
@@ -70,8 +81,10 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
     });
   }
   await t.test('the second node is upgraded', () => upgrade(1));
-  await t.test('leaders of each release serve the clients of both releases', () => {
-    return checkMixedCommands(cluster.nodes);
+  await t.test('leaders of each release serve the clients of both releases', async () => {
+    await checkMixedCommands(cluster.nodes);
+    await ledByNew.edit();
+    strings.push(ledByNew);
   });
   if (isThorough) {
     await t.test('a new node loses its disk, and is rebuilt from both releases', () => {
@@ -86,6 +99,32 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
   await t.test('no acknowledged write, transfer or job is lost', () => clients.finish());
   await t.test('the next backup is a snapshot', async () => {
     doesNotMatch(await copyCluster(cluster, 'backup', 1), /warning/);
+  });
+  const restoreArgs = ({ nodes }: RunningCluster) => {
+    const { url } = nodes[0] as RunningNode;
+    const location = join(cluster.directory, 'backup');
+    return ['restore', location, '--replace', '--keyspace', LED_BY_NEW.name, '--url', url];
+  };
+  await t.test(
+    'the previous program stops at a paged string, which this one restores',
+    async () => {
+      const revert = ledByNew.save();
+      await ledByNew.edit();
+      const stopped = await runKvorum(restoreArgs(cluster), { program });
+      match(stopped.stderr, /a collection has the unknown format 5/);
+      equal(stopped.code, 1);
+      await ledByNew.check();
+      const { code, stderr } = await runKvorum(restoreArgs(cluster));
+      equal(code, 0, stderr);
+      revert();
+      await ledByNew.check();
+    },
+  );
+  await t.test('no old node gets a paged string, from a backup or by joining', async (t) => {
+    const old = await startCluster({ nodes: 1, owner: t, program, configuration });
+    match((await runKvorum(restoreArgs(old))).stderr, /a large string.*NOT_UPGRADED/s);
+    await rejects(cluster.join());
+    match(cluster.nodes.at(-1)?.log ?? '', /does not support the large strings/);
   });
 });
 
