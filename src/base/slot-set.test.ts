@@ -59,3 +59,15 @@ test('a span ends wherever one of the tables changes', () => {
   const spans = uniformSpans(one, other).map(({ fromSlot, toSlot }) => `${fromSlot}-${toSlot}`);
   deepEqual(spans, ['0-4', '5-8', '9-16382', '16383-16383']);
 });
+
+test('uniform spans begin exactly where a value changes', () => {
+  const check = fc.property(anySlots, fc.constantFrom(1, 256), (slots, value) => {
+    const table = value === 1 ? new Uint8Array(SLOT_COUNT) : new Uint16Array(SLOT_COUNT);
+    for (const slot of slots) table[slot] = value;
+    const candidates = sorted(new Set([0, ...slots, ...slots.map((slot) => slot + 1)] as Slot[]));
+    const isChange = (slot: Slot) => slot < SLOT_COUNT && table[slot] !== table[slot - 1];
+    const starts = uniformSpans(table).map(({ fromSlot }) => fromSlot);
+    deepEqual(starts, candidates.filter(isChange));
+  });
+  fc.assert(check);
+});

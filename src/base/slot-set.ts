@@ -168,18 +168,22 @@ function append(borders: number[], from: number, end: number): void {
  */
 export function uniformSpans(...tables: readonly (Uint8Array | Uint16Array)[]): SlotSpan[] {
   const starts = new Set([0, SLOT_COUNT]);
-  for (const table of tables) {
-    for (let slot = 0; slot < SLOT_COUNT; slot = nextChange(table, slot)) starts.add(slot);
-  }
+  for (const table of tables) addChanges(table, starts);
   const sorted = [...starts].sort((a, b) => a - b) as Slot[];
   return sorted.slice(1).map((end, at) => {
     return { fromSlot: sorted[at] as Slot, toSlot: (end - 1) as Slot };
   });
 }
 
-function nextChange(table: Uint8Array | Uint16Array, from: number): number {
-  const value = table[from];
-  let slot = from + 1;
-  while (slot < SLOT_COUNT && table[slot] === value) slot++;
-  return slot;
+/** Adds the slots whose value differs from that of the previous slot. */
+function addChanges(table: Uint8Array | Uint16Array, slots: Set<number>): void {
+  const view = new DataView(table.buffer, table.byteOffset, table.byteLength);
+  const width = table.BYTES_PER_ELEMENT;
+  const end = SLOT_COUNT * width;
+  for (let at = width; at < end; at += width) {
+    // Changes are rare, so four bytes are compared at a time.
+    while (at + 4 < end && view.getInt32(at, true) === view.getInt32(at - width, true)) at += 4;
+    const slot = at / width;
+    if (table[slot] !== table[slot - 1]) slots.add(slot);
+  }
 }
