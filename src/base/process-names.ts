@@ -15,7 +15,8 @@ export function nameProcess(machine: string, number: number): string {
 
 /** Returns the name of the machine that runs a node. */
 export function machineOf(name: string): string {
-  return name.split(SEPARATOR, 1)[0] as string;
+  const end = name.indexOf(SEPARATOR);
+  return end < 0 ? name : name.slice(0, end);
 }
 
 /** Returns the number of a node among the processes of its machine. */

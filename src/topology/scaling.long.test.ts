@@ -21,6 +21,7 @@ const MINUTE = 60 * SECOND;
 const HOUR = 60 * MINUTE;
 const TICK_MS = 10 * SECOND;
 const RULES: ScaleRules = { min: 3, max: 12, ...DEFAULT_SCALE_DELAYS };
+const NAMES = Array.from({ length: RULES.max }, (_, at) => `n${at + 1}`);
 
 interface Run {
   /** The sequence of wanted node counts, without consecutive duplicates. */
@@ -74,9 +75,8 @@ function turnsOf(counts: readonly number[]): number {
 }
 
 function membersWith(count: number, load: Partial<Load>): ScaledCluster['members'] {
-  return Array.from({ length: count }, (_, at) => {
-    return { name: `n${at + 1}`, isAlive: true, load: { ...IDLE, busyPercent: 0, ...load } };
-  });
+  const shared = { ...IDLE, busyPercent: 0, ...load };
+  return NAMES.slice(0, count).map((name) => ({ name, isAlive: true, load: shared }));
 }
 
 /** Park and Miller's generator. */
