@@ -7,7 +7,7 @@ const nearBorder = fc
   .tuple(fc.nat(2), fc.integer({ min: -3, max: 3 }))
   .map(([chunks, bytes]) => Math.abs(chunks * CHUNK_BYTES + bytes));
 const operation = fc.record({
-  kind: fc.constantFrom('write', 'read', 'truncate', 'clone'),
+  kind: fc.constantFrom('write', 'read', 'truncate', 'clone', 'keep a copy'),
   offset: nearBorder,
   length: nearBorder,
   pattern: fc.constantFrom('\0', 'abc', 'vwxyz'),
@@ -18,6 +18,7 @@ test('chunks and holes behave like one array of bytes', () => {
     const model = Buffer.alloc(5 * CHUNK_BYTES);
     let size = 0;
     let bytes = new SimBytes();
+    const copies: { copy: SimBytes; expected: Buffer }[] = [];
     for (const { kind, offset, length, pattern } of operations) {
       if (kind === 'write') {
         bytes.write(offset, Buffer.alloc(length, pattern));
@@ -30,7 +31,10 @@ test('chunks and holes behave like one array of bytes', () => {
       } else if (kind === 'clone') {
         const original = bytes;
         bytes = original.clone();
+        original.write(offset, Buffer.alloc(length, '!'));
         original.truncate(0);
+      } else if (kind === 'keep a copy') {
+        copies.push({ copy: bytes.clone(), expected: Buffer.from(model.subarray(0, size)) });
       }
       equal(bytes.length, size);
       ok(
@@ -38,6 +42,7 @@ test('chunks and holes behave like one array of bytes', () => {
       );
     }
     ok(bytes.read(0, size).equals(model.subarray(0, size)));
+    for (const { copy, expected } of copies) ok(copy.read(0, copy.length).equals(expected));
   });
   fc.assert(property);
 });

@@ -3,6 +3,7 @@
 //
 // The bytes are kept in chunks, so that a large file is not copied when it grows. A chunk may be
 // missing or short, and the rest of it is a hole. A preallocated log segment thus takes no memory.
+// Copies share their chunks until they write to them.
 
 export const CHUNK_BYTES = 64 * 1024;
 const ZEROS = Buffer.alloc(CHUNK_BYTES);
@@ -10,6 +11,8 @@ const EMPTY = new Uint8Array(0);
 
 export class SimBytes {
   #chunks: (Uint8Array | undefined)[] = [];
+  /** For each chunk, whether no copy refers to it, so that it may be changed in place. */
+  #isOwned: boolean[] = [];
   #length = 0;
 
   get length(): number {
@@ -42,12 +45,14 @@ export class SimBytes {
   truncate(length: number): void {
     const last = Math.floor(length / CHUNK_BYTES);
     this.#chunks.splice(last + 1);
-    this.#chunks[last]?.fill(0, length % CHUNK_BYTES);
+    this.#chunks[last] &&= this.#chunks[last].subarray(0, length % CHUNK_BYTES);
     this.#length = length;
   }
 
   copyFrom(other: SimBytes): void {
-    this.#chunks = other.#chunks.map((chunk) => chunk?.slice());
+    this.#chunks = [...other.#chunks];
+    this.#isOwned = [];
+    other.#isOwned = [];
     this.#length = other.#length;
   }
 
@@ -61,12 +66,14 @@ export class SimBytes {
     let chunk = this.#chunks[index] ?? EMPTY;
     if (chunk === EMPTY && part.length === CHUNK_BYTES && ZEROS.equals(part)) return;
     const end = start + part.length;
-    if (end > chunk.length) {
+    if (end > chunk.length || !this.#isOwned[index]) {
       // Most files are tiny, so the first chunk grows gradually.
-      const larger = new Uint8Array(index === 0 ? Math.min(2 * end, CHUNK_BYTES) : CHUNK_BYTES);
-      larger.set(chunk);
-      chunk = larger;
+      const wanted = index === 0 ? Math.max(chunk.length, 2 * end) : CHUNK_BYTES;
+      const own = new Uint8Array(Math.min(wanted, CHUNK_BYTES));
+      own.set(chunk);
+      chunk = own;
       this.#chunks[index] = chunk;
+      this.#isOwned[index] = true;
     }
     chunk.set(part, start);
   }

@@ -10,6 +10,7 @@
 //
 // Invariant: #nowUs never decreases. An event runs late only after spend().
 
+import { executionAsyncResource } from 'node:async_hooks';
 import { assert } from '../../src/base/assert.ts';
 import { messageOf } from '../../src/base/errors.ts';
 import type { SimRandom } from './sim-random.ts';
@@ -20,6 +21,13 @@ import type { SimTrace } from './sim-trace.ts';
  * signals.
  */
 const STEPS_PER_TICK = 1_000;
+
+/**
+ * Keeps one of the objects that `process.nextTick` creates. If a full collection finds none, V8
+ * forgets their shape, and each later call takes twice as long.
+ */
+const retainedTicks: object[] = [];
+process.nextTick(() => retainedTicks.push(executionAsyncResource()));
 
 export class SimEvent {
   readonly atUs: number;
