@@ -352,12 +352,12 @@ export class SimCluster {
 
   /** Number of slots that the node is rebuilding; undefined while it is down. */
   slotsRebuilding(name: string): number | undefined {
-    return this.#nodes.get(name)?.metrics().slotsRebuilding;
+    return this.#nodes.get(name)?.slotsRebuilding;
   }
 
   /** Whether no node that is up is rebuilding slots. A new cluster begins with rebuilding. */
   isRebuilt(): boolean {
-    return this.running().every((node) => node.metrics().slotsRebuilding === 0);
+    return this.running().every((node) => node.slotsRebuilding === 0);
   }
 
   /** Whether a failed sync has poisoned the log, so that the node must be restarted. */

@@ -28,6 +28,8 @@ export interface SimOptions {
 
 /** Virtual time after which an unsettled promise counts as stuck. */
 const SETTLE_MS_MAX = 600_000;
+/** The virtual time between two checks of `pollUntil()`, which is one tick of gossip. */
+const POLL_MS = 100;
 
 export class SimWorld {
   readonly seed: number;
@@ -134,10 +136,17 @@ export class SimWorld {
   runUntil(condition: () => boolean, withinMs = SETTLE_MS_MAX): Promise<void> {
     const limitUs = this.#events.nowUs + Math.ceil(withinMs * 1000);
     return this.#run(async () => {
-      if (await this.#events.runUntil(condition, limitUs)) return;
-      const where = `seed ${this.seed}, ${this.nowMs} ms`;
-      throw new Error(`${where}: what was waited for did not happen within ${withinMs} ms`);
+      if (!(await this.#events.runUntil(condition, limitUs))) throw this.#describeTimeout(withinMs);
     });
+  }
+
+  /** Like `runUntil()`, for a lasting condition that is too expensive to check after each event. */
+  async pollUntil(condition: () => boolean, withinMs: number): Promise<void> {
+    const endMs = this.nowMs + withinMs;
+    while (!condition()) {
+      if (this.nowMs >= endMs) throw this.#describeTimeout(withinMs);
+      await this.runFor(Math.min(POLL_MS, endMs - this.nowMs));
+    }
   }
 
   /**
@@ -170,6 +179,11 @@ export class SimWorld {
     } finally {
       this.#isRunning = false;
     }
+  }
+
+  #describeTimeout(withinMs: number): Error {
+    const where = `seed ${this.seed}, ${this.nowMs} ms`;
+    return new Error(`${where}: what was waited for did not happen within ${withinMs} ms`);
   }
 
   #recordLogLine(line: LogLine): void {

@@ -537,6 +537,11 @@ export class Node implements Store {
     return this.#map.isBehind;
   }
 
+  /** The number of slots whose data this node is still copying from the other replicas. */
+  get slotsRebuilding(): number {
+    return this.#context.rebuild.slotsWaiting;
+  }
+
   /** The topology by which requests are routed. */
   get topology(): PlacedTopology {
     return this.#map.topology;

@@ -30,7 +30,7 @@ test('a cache that outgrows its nodes spreads, and keeps its transactions', asyn
   await world.runFor(30_000);
   match(statusOf(scenario), /stays on n1, n2, n3, because a transaction/);
   await fill(scenario);
-  await world.runUntil(() => / is partitioned/.test(statusOf(scenario)), 60_000);
+  await world.pollUntil(() => / is partitioned/.test(statusOf(scenario)), 60_000);
   match(statusOf(scenario), /because it had outgrown one replica group/);
   ok(KEYS.filter((key) => cluster.holders(`0/${key}`).includes('n4')).length > 50);
   equal(await scenario.send('n4', 'EXISTS', ...KEYS), KEYS.length);
@@ -150,5 +150,5 @@ test('an upgrade moves no data, but the next node gets its share', async () => {
   equal(statusOf(scenario), before);
   ok(await world.settle(cluster.join('n5')));
   cluster.node('n5')!.partitionPolicy.start();
-  await world.runUntil(() => /outgrown/.test(statusOf(scenario)), 60_000);
+  await world.pollUntil(() => /outgrown/.test(statusOf(scenario)), 60_000);
 });

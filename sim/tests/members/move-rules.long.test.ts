@@ -174,7 +174,8 @@ test('a slot is not read from its new primaries before they have its data', asyn
   const never = t.mock.method(Handover.prototype, 'begin', async () => undefined);
   ok(await world.settle(cluster.join('n4')));
   const stages = () => [...new Set(cluster.topology.placement.moving?.stages)];
-  await world.runUntil(() => stages().includes(FILLING), MOVED_MS);
+  const isFilling = () => cluster.topology.placement.moving?.stages.includes(FILLING) === true;
+  await world.runUntil(isFilling, MOVED_MS);
   await world.runFor(15_000);
   deepEqual(stages(), [FILLING]);
   never.mock.restore();
@@ -194,7 +195,7 @@ test('canary: a node that falsely claims to have adopted a topology', async () =
     const inspector = new DiskInspector(cluster, history);
     const watch = new ArrivalWatch({ cluster, history, inspector, areDisksIntact: () => true });
     ok(await world.settle(cluster.join('n8')));
-    for (let ms = 0; ms < 20_000; ms += 50) {
+    for (let ms = 0; ms < 20_000 && history.violations.length === 0; ms += 50) {
       await world.runFor(50);
       watch.handleTopologyChange();
     }
