@@ -27,7 +27,16 @@ function forMessages(verb: string, act: (cluster: Cluster, message: Message) => 
 }
 
 function forGroups(list: (group: Group, cluster: Cluster) => Event | Event[]) {
-  return (cluster: Cluster) => cluster.groups.flatMap((group) => list(group, cluster));
+  return (cluster: Cluster) => {
+    // This is a hot path of the search, and flatMap() is slow.
+    const events: Event[] = [];
+    for (const group of cluster.groups) {
+      const listed = list(group, cluster);
+      if (Array.isArray(listed)) events.push(...listed);
+      else events.push(listed);
+    }
+    return events;
+  };
 }
 
 function maySend({ history }: Cluster, command: keyof typeof COMMANDS_MAX): boolean {
@@ -118,7 +127,9 @@ export const EVENTS = {
 export type EventKind = keyof typeof EVENTS;
 
 export function listEvents(cluster: Cluster): Event[] {
-  return Object.values(EVENTS).flatMap((list) => list(cluster));
+  const events: Event[] = [];
+  for (const list of Object.values(EVENTS)) events.push(...list(cluster));
+  return events;
 }
 
 /** Returns the next event of a fair schedule without faults, or undefined if all is quiet. */

@@ -1,6 +1,7 @@
 // A replication context for unit tests of single components.
 
-import { SlotSet } from '../../../src/base/slot-set.ts';
+import { SLOT_COUNT, type Slot } from '../../../src/base/ids.ts';
+import { SlotSet, type SlotSpan } from '../../../src/base/slot-set.ts';
 import type { Clock } from '../../../src/host/host.ts';
 import { nodeClock } from '../../../src/host/node-clock.ts';
 import { nodeRandom } from '../../../src/host/node-random.ts';
@@ -35,8 +36,14 @@ export function testContext(
 export function createSlotQueries(
   holders: ClusterView['holders'],
 ): Pick<ClusterView, 'holders' | 'heldBy' | 'slotsWhere'> {
-  const slotsWhere: ClusterView['slotsWhere'] = (predicate) =>
-    SlotSet.of([...SlotSet.ALL].filter(predicate));
+  const slotsWhere: ClusterView['slotsWhere'] = (predicate) => {
+    const spans: SlotSpan[] = [];
+    for (let from = 0, end = 0; from < SLOT_COUNT; from = ++end) {
+      while (end < SLOT_COUNT && predicate(end as Slot)) end++;
+      if (end > from) spans.push({ fromSlot: from as Slot, toSlot: (end - 1) as Slot });
+    }
+    return SlotSet.ofSpans(spans);
+  };
   return {
     holders,
     slotsWhere,
