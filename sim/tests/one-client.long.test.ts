@@ -4,7 +4,7 @@
 import { equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Change, WriteRequest } from '../../src/node/store.ts';
-import { seedsFrom } from '../../test/support/inputs/test-repeats.ts';
+import { isThorough, seedsFrom } from '../../test/support/inputs/test-repeats.ts';
 import { LATEST, SimCluster } from '../cluster/cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
@@ -116,7 +116,7 @@ class Client {
   }
 }
 
-for (const seed of seedsFrom(1, 3)) {
+for (const seed of seedsFrom(1, isThorough ? 3 : 1)) {
   test(`each request sees all previously completed requests, seed ${seed}`, async () => {
     const client = new Client(seed);
     await client.open();

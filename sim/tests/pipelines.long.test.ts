@@ -4,6 +4,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { isThorough } from '../../test/support/inputs/test-repeats.ts';
 import { SimCluster } from '../cluster/cluster.ts';
 import { DiskInspector } from '../oracles/disk-inspector.ts';
 import { History } from '../oracles/history.ts';
@@ -46,7 +47,7 @@ function startFaults(world: SimWorld, cluster: SimCluster): () => void {
 /** With six nodes half of the requests are forwarded, and fallbacks replace crashed nodes. */
 const RUNS = [
   { seed: 1, nodes: 3 },
-  { seed: 2, nodes: 3 },
+  ...(isThorough ? [{ seed: 2, nodes: 3 }] : []),
   { seed: 3, nodes: 6 },
 ];
 

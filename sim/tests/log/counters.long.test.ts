@@ -89,7 +89,7 @@ class Counts {
   }
 }
 
-for (const seed of seedsFrom(1, 3)) {
+for (const seed of seedsFrom(1, isThorough ? 3 : 1)) {
   test(`increments on both sides of a partition add up, seed ${seed}`, async (t) => {
     const counts = new Counts(seed);
     const { cluster, world } = counts;

@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { SimRandom } from '../../../sim/world/sim-random.ts';
-import { seedsFrom } from '../../../test/support/inputs/test-repeats.ts';
+import { isThorough, seedsFrom } from '../../../test/support/inputs/test-repeats.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { NO_DROPS } from '../drop-map.ts';
 import type { TableInfo } from '../table-entry.ts';
@@ -424,7 +424,8 @@ const LOADS: readonly Load[] = [
   },
 ];
 
-const RUNS = LOADS.flatMap((load) => seedsFrom(1, 2).map((seed) => ({ load, seed })));
+const SEEDS = seedsFrom(1, isThorough ? 2 : 1);
+const RUNS = LOADS.flatMap((load) => SEEDS.map((seed) => ({ load, seed })));
 
 for (const { load, seed } of RUNS) {
   test(`${load.name}, seed ${seed}: amplification and steps are bounded`, () => {
