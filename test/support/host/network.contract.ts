@@ -26,12 +26,22 @@ export interface NetworkPair {
   readonly clock: Clock;
 }
 
-export type WithNetworks = (body: (pair: NetworkPair) => Promise<void>) => Promise<void>;
+type Guarantee = (pair: NetworkPair) => Promise<void>;
+export type WithNetworks = (body: Guarantee) => Promise<void>;
 
 export function networkContract(kind: string, withNetworks: WithNetworks): void {
   for (const [guarantee, body] of Object.entries(guarantees)) {
-    test(`${kind}: ${guarantee}`, () => withNetworks(body));
+    test(`${kind}: ${guarantee}`, () => withNetworks((pair) => runAndClose(body, pair)));
   }
+}
+
+/** An endpoint that a failed test has left open would keep its process alive. */
+async function runAndClose(body: Guarantee, pair: NetworkPair): Promise<void> {
+  await using endpoints = new AsyncDisposableStack();
+  const track = (network: Network): Network => ({
+    open: async (...args) => endpoints.adopt(await network.open(...args), (each) => each.close()),
+  });
+  await body({ ...pair, here: track(pair.here), there: track(pair.there) });
 }
 
 /** A receiver that records what it receives. */
@@ -62,7 +72,7 @@ export async function eventually(clock: Clock, condition: () => boolean): Promis
   }
 }
 
-const guarantees: Record<string, (pair: NetworkPair) => Promise<void>> = {
+const guarantees: Record<string, Guarantee> = {
   'frames arrive whole in both directions': async (pair) => {
     const [a, b] = [new Listener(), new Listener()];
     const { here, there } = await openBoth(pair, a, b);
