@@ -8,6 +8,8 @@
 // `about` rounds to a time at which other such work is due too, and all of it shares one timer.
 // These are round times of the wall clock, at which idle nodes also gossip.
 
+// The global of this name is a getter, which would run for each reading of the clock.
+import { performance } from 'node:perf_hooks';
 import { withDistinctTimes } from './distinct-times.ts';
 import type { Clock, Timer } from './host.ts';
 
