@@ -64,6 +64,8 @@ export async function sendPieces(
     if (isLast) reply.header('content-length', heldBytes);
     if (isLast || heldBytes > heldBytesMax || !memory.tryReserve(reply, chunk.length)) break;
   }
+  // fastify would report a stream for a closed connection as an error of the server.
+  if (reply.request.socket.destroyed) return reply.send();
   async function* all(): AsyncGenerator<Buffer> {
     yield* held.splice(0);
     if (reply.request.method !== 'HEAD') yield* chunks;
