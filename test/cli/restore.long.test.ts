@@ -179,7 +179,8 @@ test('restores into a cluster that has keys', async (t) => {
     const full = (await backUp()).manifest.number - 1;
     const { number, snapshotAt } = (await backUp()).manifest;
     const { stdout, stderr } = await restore('--keyspace 0');
-    ok(stdout.startsWith(`backup ${number} has the state of ${snapshotAt}\n`), stdout);
+    ok(stderr.startsWith(`backup ${number} has the state of ${snapshotAt}\n`), stderr);
+    match(stdout, /^default: 0 keys written/);
     match(
       stderr,
       new RegExp(`^warning: keyspace default is empty .* 3 keys .*--backup ${full}\\.$`, 'm'),

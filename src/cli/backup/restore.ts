@@ -143,8 +143,7 @@ export function defineRestore(command: Command): void {
       if (flags.list) return await list(store, flags);
       const manifest = await selectBackup(store, { backup, atMs }, warn);
       if (flags.printKeyspaces) return printSavedKeyspaces(manifest);
-      const isNamed = !flags.json && (atMs !== undefined || !flags.check);
-      if (isNamed) printData(`${describeChoice(manifest, atMs)}\n`);
+      if (!flags.json) printChoice(manifest, atMs, flags);
       await checkFiles(store, manifest);
       if (flags.check) return printCheckResult(manifest, flags);
       await restoreAll(store, manifest, flags);
@@ -241,6 +240,12 @@ function parseExtent({ missing, replace }: RestoreFlags): 'missing' | 'all' | un
   if (missing && replace) throw badOption('--missing and --replace cannot be combined', 'Choose.');
   if (replace) return 'all';
   return missing ? 'missing' : undefined;
+}
+
+/** Without `--at`, scripts expect the first line of the standard output to be a result. */
+function printChoice(manifest: Manifest, atMs: number | undefined, { check }: RestoreFlags): void {
+  if (atMs !== undefined) printData(`${describeChoice(manifest, atMs)}\n`);
+  else if (!check) printNote(describeChoice(manifest, atMs));
 }
 
 function describeChoice(manifest: Manifest, atMs: number | undefined): string {
