@@ -105,6 +105,7 @@ export class ReplicatedLog implements LeaderPath {
   readonly #leaders: Leaders;
   readonly #forwarding: Forwarding;
   readonly #router: Router;
+  readonly #calls: CommitCalls;
   readonly #snapshotPause: SnapshotPause = { isActive: false };
   readonly #blocked: BlockedCommands;
   #runner: TransactionRunner | undefined;
@@ -133,6 +134,7 @@ export class ReplicatedLog implements LeaderPath {
     const calls = new CommitCalls(context, groups, (command, request) =>
       this.#run(command, request),
     );
+    this.#calls = calls;
     const shared = {
       calls,
       context,
@@ -266,9 +268,9 @@ export class ReplicatedLog implements LeaderPath {
     return Math.min(...executors.map((executor) => executor.findOldestRunMs()));
   }
 
-  /** See Router.isBusy. */
+  /** Whether a node that stops should wait, because commands are under way or about to leave. */
   get isBusy(): boolean {
-    return this.#router.isBusy;
+    return this.#router.isBusy || this.#calls.hasDelayedRequests;
   }
 
   get groupsLed(): number {

@@ -71,6 +71,10 @@ export class CommitCalls {
     this.#submit = submit;
   }
 
+  get hasDelayedRequests(): boolean {
+    return this.#delays.size > 0;
+  }
+
   send(group: Group, request: CommitCommand['request'], options: CallOptions) {
     const {
       awaitsCopies = false,
