@@ -9,7 +9,7 @@ import { SimWorld } from '../world/sim-host.ts';
 import { CaseRun } from './case-run.ts';
 import { type Cost, measureCost } from './cost-meter.ts';
 import { StepTime } from './step-time.ts';
-import { expand, parseActions, type SweepCase } from './sweep-case.ts';
+import { expand, type Form, parseActions, type SweepCase } from './sweep-case.ts';
 
 export interface Measurement extends Cost {
   readonly size: number;
@@ -21,6 +21,8 @@ export interface Measurement extends Cost {
 
 /** The time in which all replicas apply a committed write. */
 const APPLY_MS = 10;
+/** The followers apply the large entries of a full preparation well after its last reply. */
+const PREPARATION_APPLY_MS: Readonly<Record<Form, number>> = { quick: APPLY_MS, full: 200 };
 const BYSTANDER_PAUSE_MS = 50;
 const LATE_REPLY_MS_MAX = 5_000;
 const HOUR_MS = 3_600_000;
@@ -29,14 +31,16 @@ const SECOND_DATABASE = { ...DEFAULT_KEYSPACE, name: 'second', number: 1 as Keys
 export class SweepCluster {
   readonly #cluster: RedisCluster;
   readonly #time: StepTime;
+  readonly #form: Form;
   #runCount = 0;
 
-  private constructor(cluster: RedisCluster, time: StepTime) {
+  private constructor(cluster: RedisCluster, time: StepTime, form: Form) {
+    this.#form = form;
     this.#time = time;
     this.#cluster = cluster;
   }
 
-  static async start(nodeCount: number): Promise<SweepCluster> {
+  static async start(nodeCount: number, form: Form): Promise<SweepCluster> {
     const world = new SimWorld(1);
     const time = new StepTime();
     const cluster = await RedisCluster.started(world, nodeCount, {
@@ -52,7 +56,7 @@ export class SweepCluster {
     const run = new CaseRun(cluster, { size: 200, prefix: 'first_' });
     await world.settle(run.perform(parseActions('each INCR @#')));
     run.close();
-    return new SweepCluster(cluster, time);
+    return new SweepCluster(cluster, time, form);
   }
 
   /** Throws if the commands of the case, or of the bystander, do not succeed. */
@@ -63,7 +67,7 @@ export class SweepCluster {
     const run = new CaseRun(this.#cluster, bindings);
     this.#time.restart();
     await world.settle(run.perform([...parseActions('PING'), ...sweepCase.preparation]));
-    await world.runFor(APPLY_MS);
+    await world.runFor(PREPARATION_APPLY_MS[this.#form]);
     run.checkReplies([]);
     const perform = async () => {
       await run.perform(sweepCase.measured);

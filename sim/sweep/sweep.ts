@@ -63,7 +63,8 @@ export class Sweep {
       this.#clusters.clear();
       this.#replaceAtSteps = readTotalSteps() + STEPS_PER_CLUSTER;
     }
-    const cluster = this.#clusters.get(nodeCount) ?? (await SweepCluster.start(nodeCount));
+    const cluster =
+      this.#clusters.get(nodeCount) ?? (await SweepCluster.start(nodeCount, this.#form));
     this.#clusters.set(nodeCount, cluster);
     return cluster;
   }
