@@ -21,9 +21,9 @@ test('a page is found by its title', () => {
 });
 
 test('a section includes its subsections, and a comment in a code block is no heading', () => {
-  const { text } = manual.find('backup#making-backups');
-  match(text, /^## Making backups\n.*\n### Object storage\n/s);
-  doesNotMatch(text, /^## Restore/m);
+  const { text } = manual.find('backup#restore');
+  match(text, /^## Restore\n.*\n### Keyspaces\n/s);
+  doesNotMatch(text, /^## Object storage/m);
   equal(
     parseHeadings('# A `b`\n```sh\n# c\n```\n## D')
       .map(({ anchor }) => anchor)

@@ -170,10 +170,7 @@ test('invalid timestamps are rejected with the field name', () => {
 });
 
 test('timestamps are encoded as in docs/internals/formats.md', async () => {
-  const page = await readFile(
-    new URL('../../docs/internals/formats.md', import.meta.url),
-    'utf8',
-  );
+  const page = await readFile(new URL('../../docs/internals/formats.md', import.meta.url), 'utf8');
   const [, example] = /written at 3619278029008896:\n\n```\n(.*)\n```/.exec(page) ?? [];
   const value = bytes({ name: 'Ann', town: 'Ulm' });
   const merged = mergeAll(jsonFields, [{ value, time: 3_619_278_029_008_896 }]);
