@@ -24,7 +24,7 @@ const MANY_CLIENTS = 3;
 const BUSY_SHARE_WITH_MANY_CLIENTS = 0.15;
 /** The fixed cost matters little for a batch whose commands take this long. */
 const LARGE_BATCH_MS = 8;
-/** A batch that begins within this time after a reply continues a series. */
+/** A batch that begins within this time after a reply or a batch continues a series. */
 const SERIES_GAP_MS = 4;
 /**
  * A series of this many batches is expected to go on, and a longer gap cancels as many batches. If
@@ -49,7 +49,8 @@ export class BatchPacer {
   #batchCount = 0;
   #clientCount = 0;
   #wasLarge = false;
-  #repliedMs = Number.NEGATIVE_INFINITY;
+  /** The time of the last reply, or the end of the last batch if that is later. */
+  #activeMs = Number.NEGATIVE_INFINITY;
   #seriesBatches = 0;
   /** The number of small batches as which the last batch counts. */
   #lastWeight = 1;
@@ -72,11 +73,11 @@ export class BatchPacer {
   }
 
   noteReply(): void {
-    this.#repliedMs = this.#context.clock.monotonicMs();
+    this.#activeMs = this.#context.clock.monotonicMs();
   }
 
   noteBatchStart(): void {
-    const gapMs = this.#context.clock.monotonicMs() - this.#repliedMs;
+    const gapMs = this.#context.clock.monotonicMs() - this.#activeMs;
     const batches =
       this.#seriesBatches + (gapMs <= SERIES_GAP_MS ? this.#lastWeight : -SERIES_BATCHES);
     this.#seriesBatches = Math.min(Math.max(batches, 0), SERIES_BATCHES_MAX);
@@ -88,7 +89,8 @@ export class BatchPacer {
     this.#lastWeight = Math.max(1, Math.min(runMs, LARGE_BATCH_MS) / SMALL_BATCH_MS);
     this.#batchCount += 1;
     this.#clientCount += countClients(proposals);
-    const passedMs = clock.monotonicMs() - this.#sinceMs;
+    this.#activeMs = clock.monotonicMs();
+    const passedMs = this.#activeMs - this.#sinceMs;
     if (passedMs < PERIOD_MS) return;
     const busyMs = clock.busyMs() - this.#busyBeforeMs;
     const hasManyClients = this.#clientCount >= MANY_CLIENTS * this.#batchCount;
