@@ -164,6 +164,36 @@ test('a loopback endpoint is reached without the proxy', async (t) => {
   deepEqual(await listAll(await open()), []);
 });
 
+test('a loopback endpoint where nothing listens is tried through the proxy', async (t) => {
+  let answer = EMPTY;
+  let proxiedCount = 0;
+  const HTTP_PROXY = await serve(t, () => {
+    proxiedCount += 1;
+    return answer;
+  });
+  const storage = createServer((_, response) => response.end(EMPTY[1]));
+  await once(storage.listen(0, '127.0.0.1'), 'listening');
+  const url = `http://127.0.0.1:${(storage.address() as AddressInfo).port}`;
+  useAwsEnvironment(t, url, { HOME: makeHome(t), ...KEYS, HTTP_PROXY });
+  const local = await open();
+  await listAll(local);
+  storage.close().closeAllConnections();
+  await rejects(listAll(local), StorageOutage);
+  equal(proxiedCount, 0, 'the proxy gets no request for a storage that is restarting');
+
+  deepEqual(await listAll(await open()), []);
+  answer = [403, errorXml('AccessDenied'), { 'x-amz-request-id': '1' }];
+  await rejects(listAll(await open()), /403 AccessDenied/);
+  for (const status of [403, 407, 502]) {
+    answer = [status, ''];
+    await rejects(listAll(await open()), /ECONNREFUSED/);
+  }
+  proxiedCount = 0;
+  process.env.NO_PROXY = '127.0.0.1';
+  await rejects(listAll(await open()), /ECONNREFUSED/);
+  equal(proxiedCount, 0, 'NO_PROXY exempts the endpoint');
+});
+
 test('a range is read whatever its status, and also from a whole object', async (t) => {
   const padding = '.'.repeat(9 * 1024 * 1024);
   const offset = padding.length;

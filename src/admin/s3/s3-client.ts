@@ -4,8 +4,6 @@
 //
 // Redirects are not followed: credentials go only to the endpoint that the user has named.
 
-import { Agent } from 'node:http';
-import { Agent as TlsAgent } from 'node:https';
 import { Readable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
 import {
@@ -15,12 +13,12 @@ import {
   type ServiceInputTypes,
   type ServiceOutputTypes,
 } from '@aws-sdk/client-s3';
-import { NodeHttpHandler } from '@smithy/node-http-handler';
 import { badOption, hasCode, KvorumError, messageOf } from '../../base/errors.ts';
 import { tlsFault } from '../../base/tls-fault.ts';
 import { errnoOf } from '../../host/disk/node-disk-file.ts';
 import { readAuthorities } from '../../host/network/tls-files.ts';
 import { type ByteRange, readBody, type SdkResponse } from './s3-body.ts';
+import { S3Connections } from './s3-connections.ts';
 import {
   CREDENTIALS_FIX,
   type CredentialSource,
@@ -51,10 +49,6 @@ const ATTEMPTS = 9;
 /** A server that has never answered is more likely a wrong address, which is reported quickly. */
 const ATTEMPTS_AT_FIRST_CONTACT = 3;
 const FIRST_PAUSE_MS = 250;
-/** On a proxy, these addresses would mean the machine of the proxy. */
-const LOOPBACK_HOSTS = 'localhost,.localhost,127.0.0.0-127.255.255.255,0.0.0.0,::1,[::1]';
-/** As in Chromium, this entry of NO_PROXY sends loopback addresses through the proxy too. */
-const PROXY_LOOPBACK = '<-loopback>';
 const PASSING_CODES = new Set([
   'BadDigest',
   'ConditionalRequestConflict',
@@ -69,7 +63,7 @@ const PASSING_CODES = new Set([
 export class S3Client {
   readonly settings: S3Settings;
   readonly #timing: S3Timing;
-  readonly #handler: NodeHttpHandler;
+  readonly #handler: S3Connections;
   #source: CredentialSource;
   #sdk: SdkClient;
   #hasAnswered = false;
@@ -81,7 +75,7 @@ export class S3Client {
   ) {
     this.settings = settings;
     this.#timing = timing;
-    this.#handler = createHandler(timing.timeoutMs, access.ca);
+    this.#handler = new S3Connections(timing.timeoutMs, access.ca);
     this.#source = access.source;
     this.#sdk = this.#createSdk();
   }
@@ -210,35 +204,6 @@ export class S3Client {
     const message = `cannot ${action} at ${describeServer(this.settings)}: ${why}`;
     return new KvorumError('OBJECT_STORAGE_FAILED', message, fix);
   }
-}
-
-/** The agents of Node.js apply HTTPS_PROXY, HTTP_PROXY and NO_PROXY. Throws BAD_OPTION. */
-function createHandler(timeoutMs: number, ca: Buffer | undefined): NodeHttpHandler {
-  const exempt = process.env.no_proxy || process.env.NO_PROXY || '';
-  const proxyEnv = {
-    http_proxy: readProxy('HTTP_PROXY'),
-    https_proxy: readProxy('HTTPS_PROXY'),
-    no_proxy: exempt.includes(PROXY_LOOPBACK) ? exempt : `${exempt},${LOOPBACK_HOSTS}`,
-  };
-  const options = { keepAlive: true, timeout: timeoutMs, proxyEnv };
-  return new NodeHttpHandler({
-    httpAgent: new Agent(options),
-    httpsAgent: new TlsAgent({ ...options, ca }),
-    connectionTimeout: timeoutMs,
-    socketTimeout: timeoutMs,
-  });
-}
-
-/** Node.js would ignore a proxy without a scheme, which the AWS command line accepts. */
-function readProxy(variable: string): string | undefined {
-  const value = process.env[variable.toLowerCase()] || process.env[variable];
-  if (!value) return undefined;
-  const url = URL.parse(value.includes('://') ? value : `http://${value}`);
-  if (url !== null && /^https?:$/.test(url.protocol)) return url.href;
-  throw badOption(
-    `${variable} is not an HTTP or HTTPS URL`,
-    'Write http://HOST:PORT, or unset it.',
-  );
 }
 
 /** Leaves out the login of a proxy, which Node.js quotes, and the name of the SDK's package. */
