@@ -10,6 +10,7 @@ import { type ErrorCode, hasCode, KvorumError } from '../../base/errors.ts';
 import { splitAddress } from '../../base/ids.ts';
 import type { KeyspaceOptions } from '../../config/keyspace-options.ts';
 import { parseTimeoutMs } from '../../config/node-setting.ts';
+import { pagedStringError } from '../../datatypes/strings/paged-string.ts';
 import type { Keyspace, RestoreCounts, RestoreExtent } from '../../node/store.ts';
 import type { StatusPage } from '../../server/http/admin/status-routes.ts';
 import { otherClusterError, requireCluster } from '../cluster-check.ts';
@@ -250,11 +251,6 @@ function missingOptionsError(): KvorumError {
   const why = 'the node runs an earlier release, which cannot restore with --dry-run or --match';
   const fix = 'That node has changed nothing. Upgrade it, or name an upgraded node with --url.';
   return new KvorumError('NOT_UPGRADED', why, fix);
-}
-
-function pagedStringError(): KvorumError {
-  const why = 'the backup has a large string in a format that a node of 0.2.0 cannot read';
-  return new KvorumError('NOT_UPGRADED', why, 'Upgrade all nodes, and run the restore again.');
 }
 
 function isTransient(error: unknown): boolean {

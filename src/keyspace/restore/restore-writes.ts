@@ -6,6 +6,7 @@ import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import { isPagedString } from '../../datatypes/envelope.ts';
+import { pagedStringError } from '../../datatypes/strings/paged-string.ts';
 import { mayLoadOver } from '../../leader/maintenance/chunks.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import type { ClusterView, Peers } from '../../protocol/cluster-view.ts';
@@ -42,8 +43,7 @@ export function createClusterWrites(
     async load({ keyspace, slot }, task) {
       const { value } = task.chunk;
       if (value && isPagedString(value) && peers.allSupport('paged-strings') === false) {
-        const why = 'the backup has a large string in a format that a node of 0.2.0 cannot read';
-        throw new KvorumError('NOT_UPGRADED', why, 'Upgrade all nodes, and run the restore again.');
+        throw pagedStringError();
       }
       const [isWritten] = await writers.runOnPages(keyspace, { kind: 'pages', slot, task });
       return isWritten === 1;
