@@ -181,12 +181,17 @@ test('a loopback endpoint where nothing listens is tried through the proxy', asy
   await rejects(listAll(local), StorageOutage);
   equal(proxiedCount, 0, 'the proxy gets no request for a storage that is restarting');
 
-  deepEqual(await listAll(await open()), []);
+  const proxied = await open();
+  deepEqual(await listAll(proxied), []);
+  answer = [407, ''];
+  await rejects(listAll(proxied), /answered 407/);
   answer = [403, errorXml('AccessDenied'), { 'x-amz-request-id': '1' }];
   await rejects(listAll(await open()), /403 AccessDenied/);
-  for (const status of [403, 407, 502]) {
-    answer = [status, ''];
-    await rejects(listAll(await open()), /ECONNREFUSED/);
+  for (const status of [200, 302, 403, 404, 407, 502]) {
+    answer = [status, '<html></html>', { 'content-type': 'text/html' }];
+    const listing = listAll(await open());
+    await rejects(listing, StorageOutage);
+    await rejects(listing, new RegExp(`ECONNREFUSED, and through the proxy: status ${status}`));
   }
   proxiedCount = 0;
   process.env.NO_PROXY = '127.0.0.1';

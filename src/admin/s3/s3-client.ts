@@ -2,7 +2,8 @@
 // reason. Bodies are buffers of bounded size, so that every request can be repeated. The SDK's own
 // retries are off, because they cover neither a download that is cut off nor a server's restart.
 //
-// Redirects are not followed: credentials go only to the endpoint that the user has named.
+// Redirects are not followed: credentials go only to the endpoint and the proxy that the user has
+// named.
 
 import { Readable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';

@@ -1,11 +1,13 @@
 // The HTTP connections of the AWS SDK. The agents of Node.js apply HTTPS_PROXY, HTTP_PROXY and
 // NO_PROXY. A loopback address usually means this machine, so it is tried without the proxy first.
-// If nothing has ever listened there, it may mean the machine of the proxy, which is tried next.
+// If that connection is refused, the address may mean the machine of the proxy, which is tried
+// next. The route that has worked is kept.
 
 import { Agent } from 'node:http';
 import { Agent as TlsAgent } from 'node:https';
 import { NodeHttpHandler } from '@smithy/node-http-handler';
-import { badOption } from '../../base/errors.ts';
+import { badOption, messageOf } from '../../base/errors.ts';
+import { tlsFault } from '../../base/tls-fault.ts';
 import { errnoOf } from '../../host/disk/node-disk-file.ts';
 
 type Handle = NodeHttpHandler['handle'];
@@ -14,12 +16,13 @@ type Response = Awaited<ReturnType<Handle>>['response'];
 const LOOPBACK_HOSTS = 'localhost,.localhost,127.0.0.0-127.255.255.255,0.0.0.0,::1,[::1]';
 /** As in Chromium, this entry of NO_PROXY sends loopback addresses through the proxy at once. */
 const PROXY_LOOPBACK = '<-loopback>';
+const REFUSED = 'ECONNREFUSED';
 
 export class S3Connections extends NodeHttpHandler {
   /** Exempts only the hosts of NO_PROXY. Undefined if that would make no difference. */
   readonly #throughProxy: NodeHttpHandler | undefined;
-  /** The servers that have answered a first attempt. If such a server refuses, it is restarting. */
-  readonly #reachedServers = new Set<string>();
+  /** The attempt by which each server has answered. If it refuses later, it is restarting. */
+  readonly #routes = new Map<string, 'first' | 'proxy'>();
 
   /** Throws BAD_OPTION. */
   constructor(timeoutMs: number, ca: Buffer | undefined) {
@@ -45,24 +48,43 @@ export class S3Connections extends NodeHttpHandler {
   override async handle(...args: Parameters<Handle>): ReturnType<Handle> {
     const [{ hostname, port }] = args;
     const server = `${hostname}:${port}`;
+    const throughProxy = this.#throughProxy;
+    if (throughProxy === undefined || this.#routes.get(server) === 'first') {
+      return await super.handle(...args);
+    }
+    if (this.#routes.get(server) === 'proxy') return await throughProxy.handle(...args);
     try {
       const result = await super.handle(...args);
-      this.#reachedServers.add(server);
+      this.#routes.set(server, 'first');
       return result;
     } catch (error) {
-      if (errnoOf(error) !== 'ECONNREFUSED' || this.#reachedServers.has(server)) throw error;
-      const result = await this.#throughProxy?.handle(...args).catch(() => undefined);
-      if (result !== undefined && !isRefusalOfProxy(result.response)) return result;
-      // The storage on this machine may be down, so the first error says more.
-      result?.response.body.destroy();
-      throw error;
+      if (errnoOf(error) !== REFUSED) throw error;
+      const result = await tryProxy(throughProxy, args);
+      this.#routes.set(server, 'proxy');
+      return result;
     }
   }
 }
 
-function isRefusalOfProxy({ headers, statusCode }: Response): boolean {
-  const isRefusal = statusCode === 403 || statusCode === 407 || statusCode >= 500;
-  return isRefusal && headers['x-amz-request-id'] === undefined;
+/** Rejects like a refused connection unless the storage answers, which may yet start locally. */
+async function tryProxy(handler: NodeHttpHandler, args: Parameters<Handle>): ReturnType<Handle> {
+  let why: string;
+  try {
+    const result = await handler.handle(...args);
+    if (isFromStorage(result.response)) return result;
+    result.response.body.destroy();
+    why = `status ${result.response.statusCode}`;
+  } catch (error) {
+    if (tlsFault(errnoOf(error)) !== undefined) throw error;
+    why = messageOf(error);
+  }
+  throw Object.assign(new Error(`${REFUSED}, and through the proxy: ${why}`), { code: REFUSED });
+}
+
+/** A proxy may answer with an error, a login page or a redirect of its own. */
+function isFromStorage({ headers, statusCode }: Response): boolean {
+  if ('x-amz-request-id' in headers || 'x-amzn-requestid' in headers) return true;
+  return (statusCode < 300 || statusCode === 404) && !headers['content-type']?.includes('html');
 }
 
 /** Node.js would ignore a proxy without a scheme, which the AWS command line accepts. */

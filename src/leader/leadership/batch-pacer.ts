@@ -3,8 +3,9 @@
 // that is short of CPU time lets its queue grow until the previous entry is visible, unless the
 // round trips are long or its batches are large anyway.
 //
-// The pacer also notices clients that send each command right after the last reply. Their next
-// entry can carry the commit, which saves an append to each follower and a sync on each member.
+// The pacer also notices a series: batches that follow each other without a pause, as when clients
+// send each command right after the last reply. The next entry can then carry the commit, which
+// saves an append to each follower and a sync on each member.
 
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
