@@ -1,4 +1,4 @@
-import { deepEqual, equal, throws } from 'node:assert/strict';
+import { deepEqual, equal, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import type { KeyspaceNumber } from '../../base/ids.ts';
@@ -128,6 +128,36 @@ test('a command is suspended, and keeps its time, while an earlier command prepa
   slow.deadlineMs = 11 * BUDGET_MS;
   deepEqual(client.take(10 * BUDGET_MS), [1, 2]);
   equal(behind.isSuspended, false);
+});
+
+test('behind a decline, all waiting commands are suspended, each with few visits', (t) => {
+  const client = new Client();
+  const proposals = Array.from({ length: 100 }, () => client.arrive('declined'));
+  const setSuspended = t.mock.method(Proposal.prototype, 'setSuspended');
+  let suspendedCount = 0;
+  while (client.steps.length > 0) {
+    client.steps.shift()?.();
+    if (client.executed.length === 50 && proposals.length === 100) {
+      client.take();
+      const waiting = proposals.slice(52);
+      suspendedCount = waiting.filter(({ isSuspended }) => isSuspended).length;
+      proposals.push(client.arrive());
+    }
+  }
+  deepEqual([client.executed.length, suspendedCount], [101, 48]);
+  ok(setSuspended.mock.callCount() < 1_000, `${setSuspended.mock.callCount()} visits`);
+});
+
+test('a command that arrives or is submitted behind suspended commands is suspended too', () => {
+  const client = new Client();
+  client.arrive('slow');
+  const middle = client.arrive('slow');
+  client.arrive();
+  client.take();
+  client.submit(middle);
+  const last = client.arrive();
+  client.take();
+  deepEqual([middle.isSuspended, last.isSuspended], [true, true]);
 });
 
 test('the wait for an earlier command counts against a deadline only after a timeout', () => {

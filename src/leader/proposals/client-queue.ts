@@ -55,6 +55,9 @@ export class ClientQueue implements ProposalQueue {
   /** `advanced`: a command has ended since `#advancedMs`. `stalled`: the log has not served it. */
   #progress: 'none' | 'advanced' | 'stalled' = 'none';
   #advancedMs: number | undefined;
+  /** All waiting proposals from this number up to `#lastSuspended` are suspended. */
+  #suspendedFrom = 0;
+  #lastSuspended: Proposal | undefined;
   #onFirst: Map<Proposal, () => void> | undefined;
 
   constructor(kind: QueueKind) {
@@ -122,6 +125,7 @@ export class ClientQueue implements ProposalQueue {
       }
       if (proposal.isSuspended && this.#progress !== 'stalled') this.#advancedMs = nowMs;
       proposal.setSuspended(false);
+      this.#noteUnsuspended(proposal);
       const advancedMs = this.#advancedMs;
       if (advancedMs !== undefined) {
         proposal.deadlineMs = Math.max(proposal.deadlineMs, advancedMs + proposal.budgetMs);
@@ -190,6 +194,7 @@ export class ClientQueue implements ProposalQueue {
   // A proposal reports its transitions through the following methods.
 
   noteSubmitted(proposal: Proposal): void {
+    this.#noteUnsuspended(proposal);
     if (proposal.number <= this.#aloneUntil) this.#cursor = this.#first;
     this.#schedule();
   }
@@ -202,6 +207,7 @@ export class ClientQueue implements ProposalQueue {
   }
 
   noteRefused(proposal: Proposal): void {
+    this.#noteUnsuspended(proposal);
     // A large proposal waits on its leader instead.
     this.#isRetry ||= !this.isBehindRefusal(proposal) && !proposal.isLarge;
     this.#noteClosed();
@@ -240,10 +246,21 @@ export class ClientQueue implements ProposalQueue {
     return proposal !== first && first.number <= this.#aloneUntil;
   }
 
+  /** Skips the suspended proposals, so that a pipeline of declined commands takes linear time. */
   #suspendWaiting(): void {
+    const from = this.#suspendedFrom;
+    const last = this.#lastSuspended;
+    this.#suspendedFrom = (this.#cursor as Proposal).number;
+    this.#lastSuspended = this.#last;
     for (let each = this.#cursor; each !== undefined; each = each.next) {
-      if (each.state === 'waiting') each.setSuspended(true);
+      if (last && each.number >= from && each.number <= last.number) each = last;
+      else if (each.state === 'waiting') each.setSuspended(true);
     }
+  }
+
+  #noteUnsuspended({ number }: Proposal): void {
+    if (this.#lastSuspended === undefined || number > this.#lastSuspended.number) return;
+    this.#suspendedFrom = Math.max(this.#suspendedFrom, number + 1);
   }
 
   #removeDone(): void {
@@ -251,6 +268,7 @@ export class ClientQueue implements ProposalQueue {
     while (first?.isDone && !first.isReserved) {
       const { next } = first;
       if (this.#cursor === first) this.#cursor = next;
+      if (this.#lastSuspended === first) this.#lastSuspended = undefined;
       // A dead proposal in the old generation would keep all later proposals from dying young.
       first.next = undefined;
       first = next;
