@@ -11,7 +11,7 @@ import type { Proposal } from '../proposals/proposal.ts';
 import { nameOfKey } from '../write-set/batch-record.ts';
 
 /** A transaction with more keys loads them itself, in time slices. */
-export const PREFETCHED_KEYS_MAX = 1_000;
+const PREFETCHED_KEYS_MAX = 1_000;
 
 /** Consecutive proposals of one client queue and one keyspace. */
 export interface Window {
@@ -28,15 +28,23 @@ export interface PlannedBatch {
   readonly isMerged: boolean;
 }
 
+/** Lists the keys only once, because that decodes all commands of a long transaction. */
+export function prefetchedKeysOf(proposal: Proposal): readonly Buffer[] {
+  if (proposal.prefetchedKeys !== undefined) return proposal.prefetchedKeys;
+  const keys: Buffer[] = [];
+  for (const key of proposal.request.listKeys?.() ?? []) {
+    if (keys.push(key) === PREFETCHED_KEYS_MAX) break;
+  }
+  return (proposal.prefetchedKeys = keys);
+}
+
 export function describeWindow(proposals: readonly Proposal[], allGroups: Groups): Window {
   const names: string[] = [];
   const groups = new Set<Group>();
-  for (const { keyspace, request } of proposals) {
-    let count = 0;
-    for (const key of request.listKeys?.() ?? []) {
-      if (++count > PREFETCHED_KEYS_MAX) break;
+  for (const proposal of proposals) {
+    for (const key of prefetchedKeysOf(proposal)) {
       names.push(nameOfKey(key));
-      groups.add(allGroups.ofSlot(keyspace, slotOf(key)));
+      groups.add(allGroups.ofSlot(proposal.keyspace, slotOf(key)));
     }
   }
   return { proposals, names, groups };

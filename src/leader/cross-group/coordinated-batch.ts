@@ -31,7 +31,7 @@ import { BatchKeys, KEY_BYTES_MAX } from '../write-set/batch-keys.ts';
 import { BatchPages } from '../write-set/batch-pages.ts';
 import { type KeyGuard, type Obstacle, WriteSet } from '../write-set/write-set.ts';
 import { BatchCommit } from './batch-commit.ts';
-import { PREFETCHED_KEYS_MAX } from './batch-plan.ts';
+import { prefetchedKeysOf } from './batch-plan.ts';
 import { RemoteReads, type RetryCause } from './remote-reads.ts';
 import { ReservedKeys } from './reserved-keys.ts';
 import type { Round } from './round.ts';
@@ -228,10 +228,8 @@ export class CoordinatedBatch implements KeyGuard {
 
   /** Asks for the declared keys, so that most batches run only once. */
   #prefetch(keys: BatchKeys): void {
-    for (const { request } of this.#proposals) {
-      let count = 0;
-      for (const key of request.listKeys?.() ?? []) {
-        if (++count > PREFETCHED_KEYS_MAX) break;
+    for (const proposal of this.#proposals) {
+      for (const key of prefetchedKeysOf(proposal)) {
         if (key.length <= KEY_BYTES_MAX) keys.prefetch(slotOf(key), key);
       }
     }

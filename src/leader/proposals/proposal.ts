@@ -124,6 +124,8 @@ export class Proposal {
   hasWritten = false;
   /** The keys at which a large transaction has given way to others. It then locks them first. */
   contestedKeys: Set<string> | undefined;
+  /** The declared keys that a coordinator asks for in advance, once it has listed them. */
+  prefetchedKeys: readonly Buffer[] | undefined;
   /** The result that the submitter gets. */
   finalResult: ProposalResult | undefined;
   #state: State = 'preparing';
@@ -226,6 +228,7 @@ export class Proposal {
     this.hasWritten = false;
     this.result = undefined;
     this.finalResult = undefined;
+    this.prefetchedKeys = undefined;
     this.queue.noteSubmitted(this);
   }
 
