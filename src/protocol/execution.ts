@@ -76,7 +76,7 @@ export interface ProposalRequest {
    * transaction because it has used a slot of another replica group.
    */
   readonly otherSlots?: 'declared' | 'refused' | undefined;
-  /** Yields the keys that a transaction declares or watches. Each is valid until the next. */
+  /** Yields the keys that a transaction declares or watches. They are valid until the outcome. */
   listKeys?(): Iterable<Buffer>;
   /**
    * This method runs the command without the log, if there is no majority when its turn comes. It

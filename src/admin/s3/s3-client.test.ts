@@ -191,8 +191,13 @@ test('a loopback endpoint where nothing listens is tried through the proxy', asy
     answer = [status, '<html></html>', { 'content-type': 'text/html' }];
     const listing = listAll(await open());
     await rejects(listing, StorageOutage);
-    await rejects(listing, new RegExp(`ECONNREFUSED, and through the proxy: status ${status}`));
+    await rejects(
+      listing,
+      new RegExp(`ECONNREFUSED, and with the proxy settings: status ${status}`),
+    );
   }
+  answer = [404, 'no route'];
+  await rejects(listAll(await open()), StorageOutage);
   proxiedCount = 0;
   process.env.NO_PROXY = '127.0.0.1';
   await rejects(listAll(await open()), /ECONNREFUSED/);

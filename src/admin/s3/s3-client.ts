@@ -15,11 +15,10 @@ import {
   type ServiceOutputTypes,
 } from '@aws-sdk/client-s3';
 import { badOption, hasCode, KvorumError, messageOf } from '../../base/errors.ts';
-import { tlsFault } from '../../base/tls-fault.ts';
 import { errnoOf } from '../../host/disk/node-disk-file.ts';
 import { readAuthorities } from '../../host/network/tls-files.ts';
 import { type ByteRange, readBody, type SdkResponse } from './s3-body.ts';
-import { S3Connections } from './s3-connections.ts';
+import { describeTlsFailure, S3Connections } from './s3-connections.ts';
 import {
   CREDENTIALS_FIX,
   type CredentialSource,
@@ -214,13 +213,6 @@ function describeFailure(error: unknown): string | undefined {
       .replace(/\/\/\S*@/, '//')
       .replace(/^@smithy\S+ - /, '') || errnoOf(error)
   );
-}
-
-function describeTlsFailure(error: unknown): string | undefined {
-  const code = errnoOf(error);
-  if (code === 'ERR_TLS_CERT_ALTNAME_INVALID') return 'its certificate is for another host name';
-  if (code === 'EPROTO') return 'it does not speak TLS';
-  return tlsFault(code);
 }
 
 /** Reads the body before the SDK parses it. Rejects if it is cut off or too large. */

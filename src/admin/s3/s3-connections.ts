@@ -55,12 +55,12 @@ export class S3Connections extends NodeHttpHandler {
     if (this.#routes.get(server) === 'proxy') return await throughProxy.handle(...args);
     try {
       const result = await super.handle(...args);
-      this.#routes.set(server, 'first');
+      if (!this.#routes.has(server)) this.#routes.set(server, 'first');
       return result;
     } catch (error) {
-      if (errnoOf(error) !== REFUSED) throw error;
+      if (errnoOf(error) !== REFUSED || this.#routes.get(server) === 'first') throw error;
       const result = await tryProxy(throughProxy, args);
-      this.#routes.set(server, 'proxy');
+      if (!this.#routes.has(server)) this.#routes.set(server, 'proxy');
       return result;
     }
   }
@@ -75,16 +75,28 @@ async function tryProxy(handler: NodeHttpHandler, args: Parameters<Handle>): Ret
     result.response.body.destroy();
     why = `status ${result.response.statusCode}`;
   } catch (error) {
-    if (tlsFault(errnoOf(error)) !== undefined) throw error;
+    if (describeTlsFailure(error) !== undefined) throw error;
     why = messageOf(error);
   }
-  throw Object.assign(new Error(`${REFUSED}, and through the proxy: ${why}`), { code: REFUSED });
+  throw Object.assign(new Error(`${REFUSED}, and with the proxy settings: ${why}`), {
+    code: REFUSED,
+  });
 }
 
 /** A proxy may answer with an error, a login page or a redirect of its own. */
 function isFromStorage({ headers, statusCode }: Response): boolean {
   if ('x-amz-request-id' in headers || 'x-amzn-requestid' in headers) return true;
-  return (statusCode < 300 || statusCode === 404) && !headers['content-type']?.includes('html');
+  const type = headers['content-type'] ?? '';
+  return (
+    !type.includes('html') && (statusCode < 300 || (statusCode === 404 && type.includes('xml')))
+  );
+}
+
+export function describeTlsFailure(error: unknown): string | undefined {
+  const code = errnoOf(error);
+  if (code === 'ERR_TLS_CERT_ALTNAME_INVALID') return 'its certificate is for another host name';
+  if (code === 'EPROTO') return 'it does not speak TLS';
+  return tlsFault(code);
 }
 
 /** Node.js would ignore a proxy without a scheme, which the AWS command line accepts. */
