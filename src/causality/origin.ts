@@ -15,7 +15,8 @@
 // undo days of later changes. A derived write therefore yields only to blind writes of the last
 // RACE_WINDOW_MS, and is ordered by time against older ones.
 //
-// Invariant: a write is ordered after every write that its context covers (see keepLatest).
+// Invariant: under the rule `latest`, a write is ordered after every write that its context covers
+// (see keepLatest).
 //
 // Source: the carstamps of Burke, Cheng, Lloyd: "Gryff: Unifying Consensus and Shared Registers"
 // (NSDI 2020), section 3.

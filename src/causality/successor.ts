@@ -21,7 +21,7 @@ import {
   type Origin,
   originAfter,
 } from './origin.ts';
-import { latestOf } from './siblings.ts';
+import { latestOf, newestLive } from './siblings.ts';
 import type { Sibling, StoredObject, UnfinishedSibling } from './stored-object.ts';
 import { covers, type VersionVector } from './version-vector.ts';
 
@@ -60,7 +60,8 @@ export function successorOf(
   const { order, effect = 'replace', keepsLatest, mayCount, purgedTime, nowMs } = options;
   const isCounted = keepsLatest && (hasCounter(known) || (mayCount && isIncrement(effect)));
   if (order === 'blind' && !isCounted) return write;
-  const before = latestOf(known);
+  // A dead sibling hides no value, so the write follows the live sibling that it has read.
+  const before = (keepsLatest ? undefined : newestLive(known, nowMs)) ?? latestOf(known);
   const inherited = before === undefined ? originAfter(purgedTime) : newestOriginIn(before);
   const time = Math.max(write.time, inherited.time, (before ? newestTimeIn(before) : 0) + 1);
   // An expiry change carries the old value with it, so it must not win over any later SET.

@@ -27,6 +27,18 @@ export const RACE_MUTANTS: readonly Mutant[] = [
     becomes: 'false',
   },
   {
+    name: 'a write among siblings follows a dead sibling instead of the value that it has read',
+    file: SUCCESSOR,
+    text: '(keepsLatest ? undefined : newestLive(known, nowMs)) ?? ',
+    becomes: '',
+  },
+  {
+    name: 'a put is written again because of an expired sibling',
+    file: 'src/replication/quorum/missed-writes.ts',
+    text: '!isLive(sibling, nowMs)',
+    becomes: 'sibling.isTombstone',
+  },
+  {
     name: 'a key that was deleted and purged counts as unchanged',
     file: CHANGE,
     text: 'if (siblings.length === 0) return context.length === 0 || descends(context, known);',

@@ -218,7 +218,7 @@ export class CoordinatedWrites {
         deadlineMs,
       });
       if (read.kind === 'no-answer') return indeterminateOutcome(need);
-      const repeat = planRepeat(keyspace, read.object, minted, missed);
+      const repeat = planRepeat(keyspace, read.object, minted, missed, this.#context.view.wallMs());
       if (repeat.kind === 'none') return written;
       if (repeat.kind === 'discard' && options.targets.length === 0) {
         const discarding = this.#context.replica.discard(keyspace, located.at, repeat.dots);

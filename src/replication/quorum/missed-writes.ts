@@ -8,6 +8,7 @@ import { ByteReader } from '../../base/bytes.ts';
 import { type Dot, isSameDot } from '../../causality/dot.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import { compareOrigins, originOf } from '../../causality/origin.ts';
+import { isLive } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import { outlasts } from '../../causality/successor.ts';
 import type { VersionVector } from '../../causality/version-vector.ts';
@@ -29,6 +30,7 @@ export function planRepeat(
   object: StoredObject,
   { dot, object: encoded }: Pick<LocallyAppliedWrite, 'dot' | 'object'>,
   missed: VersionVector,
+  nowMs: number,
 ): Repeat {
   const written = readVersion(new ByteReader(encoded)).siblings;
   const put = written.find((sibling) => isSameDot(sibling.dot, dot));
@@ -36,10 +38,11 @@ export function planRepeat(
   const origin = originOf(put);
   const obsolete = object.siblings.filter((sibling) => outlasts(sibling, missed, origin));
   if (obsolete.length === 0) return { kind: 'none' };
-  // If two puts miss each other, only the later put may discard siblings, because otherwise both
-  // values would be lost.
+  // If two puts miss each other, only the later put may discard a live sibling, because otherwise
+  // both values would be lost. A deleted or expired sibling does not hide the put, even if it is
+  // later.
   const isNewest = obsolete.every((sibling) => {
-    return sibling.isTombstone || compareOrigins(originOf(sibling), origin) < 0;
+    return !isLive(sibling, nowMs) || compareOrigins(originOf(sibling), origin) < 0;
   });
   if (conflictRule === 'latest' || !isNewest) return { kind: 'write-again' };
   return { kind: 'discard', dots: obsolete.map((sibling) => sibling.dot) };
