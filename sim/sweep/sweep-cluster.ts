@@ -1,7 +1,8 @@
 // A simulated cluster that measures the cases of the sweep, while a bystander increments a counter.
 
-import type { KeyspaceNumber } from '../../src/base/ids.ts';
+import { type KeyspaceNumber, SLOT_COUNT } from '../../src/base/ids.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { slotOf } from '../../src/ring/slot.ts';
 import { decideFirstTopology } from '../redis/cluster/spread-keyspaces.ts';
 import { ReplyError } from '../redis/redis-client.ts';
 import { RedisCluster } from '../redis/redis-cluster.ts';
@@ -85,6 +86,19 @@ export class SweepCluster {
     run.close();
     await world.settle(this.#deleteUsers());
     return { ...cost, size, bystanderWaitMs, uninterruptedMs };
+  }
+
+  async addExpiringKeyToEachSlot(): Promise<void> {
+    const keys = new Map<number, string>();
+    for (let number = 0; keys.size < SLOT_COUNT; number++) {
+      keys.set(slotOf(Buffer.from(`expiring_${number}`)), `expiring_${number}`);
+    }
+    const commands = [...keys.values()].map((key) => ['SET', key, 'x', 'PX', HOUR_MS]);
+    const client = this.#cluster.connect('n1');
+    const replies = await this.#cluster.world.settle(client.sendTogether(commands));
+    client.close();
+    const failure = replies.find((reply) => reply instanceof ReplyError);
+    if (failure !== undefined) throw new Error(`an expiring key received ${failure.text}`);
   }
 
   /** The users of earlier runs would hide how a cost grows with the number of users. */

@@ -48,9 +48,17 @@ export class Sweep {
   }
 
   async run(sweepCase: SweepCase): Promise<Outcome> {
-    const cluster = await this.#findCluster(sweepCase.isSpread ? SPREAD_NODES : 3);
+    const nodeCount = sweepCase.isSpread ? SPREAD_NODES : 3;
+    const cluster = await this.#findCluster(nodeCount);
     const size = chooseSize(sweepCase, this.#form);
     try {
+      const outcome = await compareSizes(cluster, sweepCase, size);
+      if (outcome.findings.length === 0) return outcome;
+      // An expiring key takes the fast path only if its slot has had such a key, so earlier cases
+      // can send the two sizes along different paths. A finding counts if it appears on either path.
+      const unused = await SweepCluster.start(nodeCount, this.#form);
+      if ((await compareSizes(unused, sweepCase, size)).findings.length > 0) return outcome;
+      await cluster.addExpiringKeyToEachSlot();
       return await compareSizes(cluster, sweepCase, size);
     } catch (error) {
       this.#clusters.clear();
