@@ -51,6 +51,11 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
     for (const string of strings) await string.edit();
     await scan.readPageFromEachNode();
   };
+  // The scan goes on after each restart, because the nodes keep its position only in memory.
+  const crash = async (node: number, change?: typeof loseDisk) => {
+    await clients.interruptNode(node, { signal: 'SIGKILL', change });
+    await scan.readPageFromEachNode();
+  };
   await clients.start();
 
   await t.test('the first node is upgraded', () => upgrade(0));
@@ -73,11 +78,9 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
     match((await restore(0, ...pattern)).stdout, /default: 1 keys written, 0 deleted, 9 left/);
   });
   if (isThorough) {
-    await t.test('the upgraded node is killed, and old nodes keep its writes', () => {
-      return clients.interruptNode(0, { signal: 'SIGKILL' });
-    });
+    await t.test('the upgraded node is killed, and old nodes keep its writes', () => crash(0));
     await t.test('an old node loses its disk, and is rebuilt from both releases', () => {
-      return clients.interruptNode(2, { signal: 'SIGKILL', change: loseDisk });
+      return crash(2, loseDisk);
     });
   }
   await t.test('the second node is upgraded', () => upgrade(1));
@@ -88,7 +91,7 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
   });
   if (isThorough) {
     await t.test('a new node loses its disk, and is rebuilt from both releases', () => {
-      return clients.interruptNode(1, { signal: 'SIGKILL', change: loseDisk });
+      return crash(1, loseDisk);
     });
   }
   await t.test('the last node is upgraded, and fast-path requests are batched', async () => {
