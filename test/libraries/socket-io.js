@@ -22,9 +22,11 @@ for (const [create, clientFor] of [
   for (const url of urls.slice(0, 2)) {
     const publisher = await clientFor(url).connect();
     const subscriber = await publisher.duplicate().connect();
+    const subscriptions = recordSubscriptions(subscriber);
     const http = createServer().listen(0, '127.0.0.1');
     await once(http, 'listening');
     const server = new Server(http, { adapter: create(publisher, subscriber) });
+    await Promise.all(subscriptions);
     server.on('connection', (socket) => socket.join('news'));
     clients.push(publisher, subscriber);
     servers.push({ server, port: http.address().port });
@@ -45,3 +47,17 @@ for (const [create, clientFor] of [
   await Promise.all(clients.map((client) => client.close()));
 }
 await listAsUnsupported('`fetchSockets` with a cluster client');
+
+/** The adapters do not wait for the replies to their subscriptions, so the program does. */
+function recordSubscriptions(client) {
+  const replies = [];
+  for (const method of ['subscribe', 'pSubscribe', 'sSubscribe']) {
+    const subscribe = client[method].bind(client);
+    client[method] = (...args) => {
+      const reply = subscribe(...args);
+      replies.push(reply);
+      return reply;
+    };
+  }
+  return replies;
+}
