@@ -55,7 +55,7 @@ export class Sweep {
       const outcome = await compareSizes(cluster, sweepCase, size);
       if (outcome.findings.length === 0) return outcome;
       // An expiring key takes the fast path only if its slot has had such a key, so earlier cases
-      // can send the two sizes along different paths. A finding counts if it appears on either path.
+      // can send the two sizes along different paths. A finding on either path counts.
       const unused = await SweepCluster.start(nodeCount, this.#form);
       if ((await compareSizes(unused, sweepCase, size)).findings.length > 0) return outcome;
       await cluster.addExpiringKeyToEachSlot();
