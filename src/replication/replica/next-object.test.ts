@@ -10,7 +10,7 @@ import { actorOf } from '../../causality/dot.ts';
 import { fromMillis } from '../../causality/hybrid-clock.ts';
 import { decodeObject, encodeObject } from '../../causality/object-format.ts';
 import { LOG } from '../../causality/position.ts';
-import { EMPTY_OBJECT } from '../../causality/siblings.ts';
+import { EMPTY_OBJECT, latestOf, liveSiblings } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import { DEFAULT_KEYSPACE, type Keyspace, mergeCopies } from '../../protocol/keyspace.ts';
 import type { Change } from '../../protocol/request.ts';
@@ -65,9 +65,13 @@ class History {
     const order = this.#pick([usual, usual, usual, 'derived', undefined] as const);
     const hasOrigin = known.siblings.some(({ origin }) => origin !== undefined);
     const options = { author, mayCount: true, purgedTime: 0, nowMs };
+    // Beside a later dead sibling, 0.1.0 chose a wrong origin (quorum/missed-writes.test.ts). Only
+    // the author of a write computes its origin, so the releases need not agree on that choice.
+    const [live] = liveSiblings(known, nowMs);
+    const isCorrected = live !== undefined && live !== latestOf(known);
     return nextObject(keyspace, known, decision, {
       ...options,
-      order: order ?? (hasOrigin ? usual : undefined),
+      order: isCorrected ? 'blind' : (order ?? (hasOrigin ? usual : undefined)),
     }).object;
   }
 
@@ -94,7 +98,7 @@ class History {
 
 const DIGESTS = [
   ['latest', 'dcec53d37e683de0aa6147793e28b93921ffd717'],
-  ['siblings', '03d8e90de81428ae2c53e472e3844c61cf5e9edf'],
+  ['siblings', 'e32771b98600ac8e160f7b03ef7db53c7c2fcd00'],
 ] as const;
 
 for (const [conflictRule, digest] of DIGESTS) {
