@@ -18,8 +18,8 @@ Examples:
   $ kvorum safe-to-stop n2 --wait && systemctl restart kvorum
 
 A node may stop when all keys can be read and written without it, most voters are left, no copies
-are being rebuilt, no hints are pending for any node, and no slots are migrating. Exit code 0 if
-so, otherwise 1, 2 if there is no such node, and 124 after --wait-timeout.
+are being rebuilt, and no slots are migrating. If all other nodes are up, no hints may be pending.
+Exit code 0 if so, otherwise 1, 2 if there is no such node, and 124 after --wait-timeout.
 The processes of a machine are judged together.
 A node that may stop counts as down for other such requests, until it has restarted or for 60
 seconds. So scripts on several machines cannot stop too many nodes at once.
