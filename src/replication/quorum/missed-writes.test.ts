@@ -73,3 +73,11 @@ test('a put does not undo a command that has found the key deleted after the put
   const created = write(deleted.object, { node: 3, order: 'derived', value: 'SET NX' });
   equal(plan(created.object).kind, 'none');
 });
+
+test('a put does not discard a value that was created after a later put and its delete', () => {
+  // The later put may discard this put at the same time, which would leave the key without a value.
+  const later = write(EMPTY_OBJECT, { node: 2, value: 'later put' });
+  const deleted = write(later.object, { node: 3, order: 'derived' });
+  const created = write(deleted.object, { node: 4, order: 'derived', value: 'SET NX' });
+  equal(plan(created.object).kind, 'write-again');
+});
