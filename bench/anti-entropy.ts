@@ -24,12 +24,14 @@ import { nodeClock } from '../src/host/node-clock.ts';
 import { nodeJobs } from '../src/host/node-jobs.ts';
 import { silentLog } from '../src/host/node-log.ts';
 import { nodeRandom } from '../src/host/node-random.ts';
+import { startOfSlot } from '../src/keyspace/listing/key-positions.ts';
+import { scanReplica } from '../src/keyspace/listing/replica-scan.ts';
 import type { KeyAt } from '../src/protocol/addressing.ts';
 import { digestChange } from '../src/protocol/key-digest.ts';
 import { DEFAULT_KEYSPACE } from '../src/protocol/keyspace.ts';
 import { writeReply } from '../src/protocol/messages/message-codec.ts';
+import type { KeyPosition } from '../src/protocol/request.ts';
 import { AntiEntropy } from '../src/replication/repair/anti-entropy.ts';
-import { listInHashOrder } from '../src/replication/replica/hash-order.ts';
 import type { MergeResult } from '../src/replication/replica/replica.ts';
 import { slotOf } from '../src/ring/slot.ts';
 import { openEngine, STORAGE_JOBS } from '../src/storage/open-engine.ts';
@@ -195,14 +197,11 @@ function keyAt(n: number): KeyAt {
 /** Returns the wire size of a complete list of keys and versions. */
 async function listBytes(side: Side): Promise<number> {
   let bytes = 0;
-  const request = { kind: 'list-slots', keyspace: KEYSPACE.number, count: 10_000 } as const;
+  const request = { kind: 'scan-keys', keyspace: KEYSPACE.number, count: 10_000 } as const;
   const toSlot = 16_383 as KeyAt['slot'];
-  let from: { slot: KeyAt['slot']; hash: number } | undefined = {
-    slot: 0 as KeyAt['slot'],
-    hash: 0,
-  };
+  let from: KeyPosition | undefined = startOfSlot(0);
   while (from !== undefined) {
-    const listing = await listInHashOrder(side.context, { ...request, from, toSlot });
+    const listing = await scanReplica(side.context, { ...request, from, toSlot });
     const writer = new ByteWriter();
     writeReply(writer, listing);
     bytes += writer.length + FRAME_BYTES;

@@ -21,10 +21,4 @@ export const LEADER_TRANSFER_MUTANTS: readonly Mutant[] = [
     text: 'if (this.#retirement !== retirement) return;',
     becomes: 'return;',
   },
-  {
-    name: 'a node of an earlier release is nominated',
-    file: 'src/leader/balancing/leader-balancer.ts',
-    text: "if (peers.supports(member, 'leadership-transfer') !== true) return false;",
-    becomes: '',
-  },
 ];

@@ -195,12 +195,6 @@ export const REPLICA_READ_MUTANTS: readonly Mutant[] = [
     becomes: 'false',
   },
   {
-    name: 'a replica read counts a response of release 0.2.0',
-    file: 'src/leader/replica-reads/confirmed-view.ts',
-    text: '!this.#dependencies.majority.checkReleases()',
-    becomes: 'false',
-  },
-  {
     name: 'a purge ignores the transactions that have locks',
     file: 'src/leader/leadership/executor.ts',
     text: 'this.leader.locks.findOldestActiveMs()',

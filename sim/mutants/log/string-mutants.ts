@@ -37,12 +37,6 @@ export const STRING_MUTANTS: readonly Mutant[] = [
     becomes: '',
   },
   {
-    name: 'a string gets pages beside an earlier release',
-    file: BATCH,
-    text: "context.peers.allSupport('paged-strings') ?? isPaged",
-    becomes: 'true',
-  },
-  {
     name: 'a string gets pages where it could get siblings',
     file: BATCH,
     text: "keyspace.conflictRule !== 'latest'",

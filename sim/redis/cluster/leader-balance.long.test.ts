@@ -6,7 +6,6 @@ import type { KeyspaceNumber, NodeId } from '../../../src/base/ids.ts';
 import type { Node } from '../../../src/node/node.ts';
 import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
 import { slotOf } from '../../../src/ring/slot.ts';
-import { hideCapability } from '../../cluster/hidden-capability.ts';
 import { requestsIn } from '../../cluster/led-group.ts';
 import { RedisScenario } from '../scenarios/test-scenario.ts';
 
@@ -155,18 +154,6 @@ test('a group recovers if the successor crashes before it campaigns', async () =
   equal(countTransfers(s), 1);
   s.cluster.crash('n2');
   equal(await s.send('n1', 'INCR', 'first'), 2);
-});
-
-test('a node of release 0.2.0 is not nominated', async () => {
-  const s = await startLed();
-  hideCapability(s.world, 'leadership-transfer', new Set(['n2']));
-  const stop = startCounting(s, 'n2', { gapMs: 100 });
-  await s.world.runFor(16_000);
-  deepEqual(countLed(s), [1, 0, 0]);
-  s.world.network.onFrame = undefined;
-  await s.world.runFor(10_000);
-  deepEqual(countLed(s), [0, 1, 0]);
-  await stop();
 });
 
 test('the leadership leaves a slow node, and returns only when it has recovered', async () => {

@@ -15,7 +15,6 @@ import { READS_UNTIL_HOT } from '../../../src/replication/hot-keys/hot-keys.ts';
 import type { Admission } from '../../../src/replication/load/admission.ts';
 import { ValueFile } from '../../../src/storage/values/value-file.ts';
 import { KEYSPACES, LATEST, SIBLINGS } from '../../cluster/cluster.ts';
-import { hideCapability } from '../../cluster/hidden-capability.ts';
 import { SimWorld } from '../../world/sim-host.ts';
 import type { Value } from '../redis-client.ts';
 import { RedisCluster, type RedisClusterOptions } from '../redis-cluster.ts';
@@ -299,21 +298,6 @@ test('a value that is too large for a batch travels once', async () => {
   ok(s.keptBytesOf(outsider) > HUGE_BYTES);
   await s.heat(source, 'GET', 'huge');
   assertTraffic(await s.expectReads(source, 'huge', value), ['compare-many 1']);
-});
-
-test('beside an earlier release, a hot value still travels once for each change', async (t) => {
-  const s = await sixNodes();
-  hideCapability(s.world, 'conditional-reads', new Set(s.cluster.holders('0/mixed')));
-  t.after(() => {
-    s.world.network.onFrame = undefined;
-  });
-  const { outsider, third } = await s.createHot('mixed');
-  assertTraffic(await s.expectReads(outsider, 'mixed', OLD), ROUND);
-  await s.write(third, 'SET', 'mixed', NEW);
-  assertTraffic(await s.expectReads(outsider, 'mixed', NEW), [...ROUND, 'read-object'], NEW.length);
-  assertTraffic(await s.expectReads(outsider, 'mixed', NEW), ROUND);
-  await s.write(third, 'FLUSHDB');
-  await s.expectReads(outsider, 'mixed', 'missing');
 });
 
 test('a stale replica does not confirm a hot key, whose reads are retried together', async () => {

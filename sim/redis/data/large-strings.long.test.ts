@@ -245,16 +245,10 @@ test('a string counts with its length for eviction and for object-max', async ()
   await s.expectNoLeftovers(40_000);
 });
 
-test('no string gets pages beside an earlier release, or where it could get siblings', async () => {
+test('no string gets pages where it could get siblings', async () => {
   const s = await PageScenario.begin();
   await fill(s, 'k', { database: SIBLINGS_KEYSPACE.number });
-  const earlier = new Set(s.cluster.names);
-  hideCapability(s.world, 'paged-strings', earlier);
-  await s.world.runFor(3_000);
-  await fill(s, 'k');
   equal((await s.pagesOn('n1')).all, 0);
-  earlier.clear();
-  await s.world.runFor(3_000);
   await fill(s, 'k');
   ok((await s.pagesOn('n1')).all > 0);
 });

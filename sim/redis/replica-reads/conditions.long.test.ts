@@ -5,7 +5,6 @@ import { test } from 'node:test';
 import type { Node } from '../../../src/node/node.ts';
 import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
 import type { Request } from '../../../src/protocol/messages/messages.ts';
-import { hideCapability } from '../../cluster/hidden-capability.ts';
 import { loseRequests, requestsIn } from '../../cluster/led-group.ts';
 import {
   CommitScenario,
@@ -151,17 +150,6 @@ test('a restored node confirms no read before it has heard the live members', as
   await world.runFor(50);
   world.network.healAll();
   deepEqual(await world.settle(Promise.all(reads)), [['new'], ['new'], ['new']]);
-});
-
-test('collections are read on the leader while a member runs release 0.2.0', async () => {
-  const s = await ReplicaReadScenario.start();
-  const oldNodes = new Set(['n1', 'n3']);
-  hideCapability(s.world, 'replica-reads', oldNodes);
-  await s.expectOnLeader('n2', 'HGET small f', 'old');
-  equal((await s.measure('n2', 'HGET large f')).abandoned, 0);
-  oldNodes.clear();
-  await s.writeAndRest('HSET small f new');
-  await s.expectWithoutLeader('n2', 'HGET small f', 'new');
 });
 
 test('a read is discarded if its node learns meanwhile that its disk was restored', async () => {

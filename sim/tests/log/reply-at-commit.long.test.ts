@@ -369,7 +369,7 @@ for (const cause of ['barrier', 'skip']) {
     };
     ok(await isIncomplete({ kind: 'read-version', ...at }));
     const from = { slot: at.slot, hash: 0 };
-    ok(await isIncomplete({ kind: 'list-slots', keyspace, from, toSlot: at.slot, count: 1 }));
+    ok(await isIncomplete({ kind: 'scan-keys', keyspace, from, toSlot: at.slot, count: 1 }));
     // Before it stores a copy, the replica reads the key from a quorum.
     const stale = await world.settle(send({ kind: 'read-object', ...at }));
     ok(stale.kind === 'object' && stale.object !== undefined);

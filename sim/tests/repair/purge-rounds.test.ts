@@ -154,7 +154,7 @@ test('a constantly written slot is purged and compared without a scan', async ()
   await scenario.world.settle(Promise.all(writers));
   ok(scenario.count('digest-keys') > 0, 'writes were in flight');
   deepEqual(scenario.counters('keysRead'), [10, 10, 10]);
-  equal(scenario.count('compare-ranges', 'compare-range-buckets', 'list-slots'), 0);
+  equal(scenario.count('compare-ranges', 'compare-range-buckets', 'scan-keys'), 0);
 });
 
 test('a watermark does not cover a write that a primary is missing', async () => {

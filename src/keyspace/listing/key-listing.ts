@@ -13,7 +13,6 @@ import type { MemberIndex } from '../../protocol/addressing.ts';
 import { type ClusterView, callPeer, localFirst } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { ScanKeysRequest, ScannedKeys } from '../../protocol/messages/listing-messages.ts';
-import type { Listing, SlotsRequest } from '../../protocol/messages/messages.ts';
 import {
   countsTowardShare,
   mayCountRebuilding,
@@ -29,7 +28,6 @@ import type {
 } from '../../protocol/request.ts';
 import { reportsUndecided, UNDECIDED_TRANSACTION } from '../../protocol/undecided.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
-import { listInHashOrder } from '../../replication/replica/hash-order.ts';
 import { isBefore, startOfSlot } from './key-positions.ts';
 import { commonEnd, type KeyVersions, versionsByKey } from './listing-merge.ts';
 import { SKIPPED_ENTRIES_MAX, scanReplica } from './replica-scan.ts';
@@ -141,8 +139,6 @@ function areSame(some: readonly MemberIndex[], others: readonly MemberIndex[]): 
   return some.length === others.length && some.every((member) => others.includes(member));
 }
 
-export type ReplicaRequest = ScanKeysRequest | SlotsRequest;
-
 interface ListingOptions {
   readonly need: QuorumRequirement;
   readonly request: ScanKeysRequest;
@@ -212,15 +208,6 @@ async function localListing(
     if (error instanceof KvorumError) return error;
     throw error;
   }
-}
-
-/** Lists the keys that this node stores. Rejects if Engine.scan does. */
-export function listReplica(
-  context: ReplicationContext,
-  request: ReplicaRequest,
-): Promise<ScannedKeys | Listing> {
-  if (request.kind === 'scan-keys') return scanReplica(context, request);
-  return listInHashOrder(context, request);
 }
 
 /**

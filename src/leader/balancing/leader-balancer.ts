@@ -88,12 +88,11 @@ export class LeaderBalancer {
 
   /** Whether the member is a follower that keeps up, and could take over without a long pause. */
   #isReady(executor: Executor, member: MemberIndex): boolean {
-    const { peers, view } = this.#context;
+    const { view } = this.#context;
     const { leader } = executor.leader.group.raft;
     const follower = leader?.followers.find((each) => each.member === member);
     if (follower === undefined || follower.isFailing) return false;
     if (!view.isPresent(member) || view.isSlow(member) || view.isRebuilding(member)) return false;
-    if (peers.supports(member, 'leadership-transfer') !== true) return false;
     return follower.applied >= (this.#reviews.get(executor)?.committed ?? 0);
   }
 

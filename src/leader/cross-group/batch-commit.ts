@@ -152,7 +152,6 @@ export class BatchCommit {
   }
 
   #mayDecideInParallel(parts: readonly Part[]): boolean {
-    if (!this.#dependencies.context.peers.allSupport('parallel-commit')) return false;
     const bytes = Math.max(...parts.map(({ writes }) => writes.length));
     if (bytes > 0) return bytes <= PARALLEL_BYTES_MAX;
     // A leader may reach the members that this node cannot ask for their terms.

@@ -115,8 +115,7 @@ export class Coordination {
   #mustWait({ names, proposals }: Window): boolean {
     const first = proposals[0] as Proposal;
     if (this.#setbacks.has(first) || first.request.otherSlots === 'refused') return true;
-    const { peers } = this.#dependencies.context;
-    return names.length > NON_WAITING_KEYS_MAX || !peers.allSupport('parallel-commit');
+    return names.length > NON_WAITING_KEYS_MAX;
   }
 
   async #serve(queue: RoundQueue, contended: KeyspaceQueues['contended']): Promise<void> {

@@ -30,7 +30,7 @@ const LOADING_RUNS_MAX = 64;
 /** A report outlasts its leadership for the time of an election, while gossip spreads it. */
 const ELECTION_MS = 1_500;
 
-/** The code is one that no client retries by itself, and that nodes of release 0.2.0 know. */
+/** No client retries this error code by itself. */
 export const STALLED_LEADER = new KvorumError(
   'JOB_FAILED',
   'the command was stopped, because it held up all other commands of its replica group',

@@ -327,9 +327,7 @@ export class Participation implements OpenTransactions {
     }
     const object = encodeObject(record.written === undefined ? record.object! : record.toObject());
     const purgedTime = reads.purgedTimeOf(record);
-    const state = run.describeWaiters(record.name);
-    const waiters =
-      state && this.#leader.context.peers.allSupport('reserved-keys') ? state : undefined;
+    const waiters = run.describeWaiters(record.name);
     return { obstacle: undefined, waiters, unreachableHome: undefined, object, purgedTime };
   }
 

@@ -234,11 +234,10 @@ export class ConfirmedView implements ReplicaView, ReadObjects, LookProgress {
     this.#onFinished?.();
   }
 
-  /** A response may have revealed a later topology, an old release, or that this disk is old. */
+  /** A response may have revealed a later topology, or that this disk is old. */
   #hasLostPremises(): boolean {
     const { rebuild, view } = this.#dependencies.context;
     if (view.isBehind || view.epoch !== this.#epoch) return true;
-    if (!this.#dependencies.majority.checkReleases()) return true;
     return this.#own !== undefined && rebuild.slotsIn(this.#keyspace) !== this.#rebuilding;
   }
 

@@ -45,9 +45,11 @@ export class BatchStrings implements PageSource {
     if (change.kind !== 'edit' || !isPatch(change) || returnsValue(request)) return undefined;
     if ((before ?? condition ?? context) !== undefined) return undefined;
     const { keyspace, nowMs } = this.#pages.writeSet;
+    // Under other conflict rules a head could become one of several siblings, which are read whole.
+    if (keyspace.conflictRule !== 'latest') return undefined;
     const stored = newestLive(known, nowMs);
     const isPaged = stored !== undefined && isPagedString(stored);
-    if (!(isPaged || gainsFromPages(stored, change)) || !this.#mayPage(isPaged)) return undefined;
+    if (!(isPaged || gainsFromPages(stored, change))) return undefined;
     const previous = stored && readString(stored, { key, ranges: listReadRanges(change) }, this);
     const next = evaluateEdit(change, previous).next as NextValue | undefined;
     if (next === undefined) return { kind: 'condition-failed', previous };
@@ -67,16 +69,6 @@ export class BatchStrings implements PageSource {
     if (stored === undefined || !isPagedString(stored)) return known;
     const whole = readString(stored, request, this);
     return { ...known, siblings: known.siblings.with(known.siblings.indexOf(stored), whole) };
-  }
-
-  /**
-   * Under other conflict rules a head could become one of several siblings, which are needed
-   * whole. A paged string shows that a member which has not been heard supports it.
-   */
-  #mayPage(isPaged: boolean): boolean {
-    const { context, keyspace } = this.#pages.writeSet;
-    if (keyspace.conflictRule !== 'latest') return false;
-    return context.peers.allSupport('paged-strings') ?? isPaged;
   }
 
   #writePages(key: Buffer, stored: LiveValue | undefined, next: NextValue): Buffer {

@@ -10,8 +10,8 @@ import { EMPTY_OBJECT, type ObjectVersion } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import type { Log } from '../../host/host.ts';
 import type { FlushMember } from '../../keyspace/flush/flush-round.ts';
-import { listReplica, type ReplicaRequest } from '../../keyspace/listing/key-listing.ts';
 import { pickLocalKey } from '../../keyspace/listing/random-key.ts';
+import { scanReplica } from '../../keyspace/listing/replica-scan.ts';
 import type { SavedCursors } from '../../keyspace/listing/saved-cursors.ts';
 import { restoreMany } from '../../keyspace/restore/restore-batches.ts';
 import type { SnapshotMember } from '../../keyspace/snapshot/snapshot-member.ts';
@@ -23,7 +23,7 @@ import type {
   ConsensusRequest,
 } from '../../protocol/messages/consensus-messages.ts';
 import { type FeedRequest, isFeedRequest } from '../../protocol/messages/feed-messages.ts';
-import type { PickKeyRequest } from '../../protocol/messages/listing-messages.ts';
+import type { PickKeyRequest, ScanKeysRequest } from '../../protocol/messages/listing-messages.ts';
 import type {
   CompareRequest,
   CountRequest,
@@ -135,7 +135,6 @@ export class Responder {
       case 'read-version':
       case 'read-object':
         return replica.marks.whenApplied(request, { sender: view.memberNumbered(senderNode) });
-      case 'list-slots':
       case 'scan-keys':
         return replica.marks.whenListable(request, { sender: view.memberNumbered(senderNode) });
       case 'count-keys':
@@ -203,7 +202,6 @@ export class Responder {
         return admission.run('write', carriedBytesOf(request), () => {
           return thenOrNow(coordinator.writeForwarded(request, lateMs), wroteReply);
         });
-      case 'list-slots':
       case 'scan-keys':
         return admission.run('scan', 0, () => this.#list(request));
       case 'pick-key':
@@ -281,9 +279,9 @@ export class Responder {
     return await this.#services.voter.handleRequest(request);
   }
 
-  async #list(request: ReplicaRequest): Promise<Reply> {
+  async #list(request: ScanKeysRequest): Promise<Reply> {
     const isIncomplete = this.#context.replica.marks.isAnyDropped(request.keyspace);
-    const listing = await listReplica(this.#context, request);
+    const listing = await scanReplica(this.#context, request);
     return isIncomplete ? { ...listing, isRebuilding: true } : listing;
   }
 

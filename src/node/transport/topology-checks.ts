@@ -34,7 +34,6 @@ const COORDINATED_REQUESTS: ReadonlySet<Request['kind']> = new Set([
 const MULTI_KEY_READS: ReadonlySet<Request['kind']> = new Set([
   'compare-many',
   'read-many',
-  'list-slots',
   'scan-keys',
   'count-keys',
 ]);

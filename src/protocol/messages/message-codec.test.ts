@@ -163,7 +163,6 @@ const REQUESTS: Request[] = [
   },
   { kind: 'read-backlog' },
   { kind: 'reserve-stop', node: 7, generation: 2 ** 35, token: 2 ** 32 - 1, forMs: 60_000 },
-  { kind: 'list-slots', keyspace, from: { slot, hash: 2 ** 32 - 1 }, toSlot: slot, count: 10 },
   {
     kind: 'scan-keys',
     keyspace,
@@ -351,8 +350,6 @@ const REPLIES: Reply[] = [
   { kind: 'scanned-keys', examined: 3, next: undefined, entries: [], isRebuilding: true },
   { kind: 'picked-key', key },
   { kind: 'cursor', position: { slot, hash: 0, after: key } },
-  { kind: 'listing', next: { slot, hash: 1 }, entries: [{ slot, hash: 2, key, version }] },
-  { kind: 'listing', next: undefined, entries: [], isRebuilding: true },
   {
     ...{ kind: 'purge-opened', token: 7, last: dot, erasableMs: 2 ** 45, unindexed: [slot] },
     position: 2 ** 50,

@@ -64,7 +64,7 @@ import {
   writeLogReply,
   writeLogRequest,
 } from './log-messages.ts';
-import type { CopyPosition, Listing, Reply, Request, VersionReply } from './messages.ts';
+import type { CopyPosition, Reply, Request, VersionReply } from './messages.ts';
 import {
   readGetOutcome,
   readLevel,
@@ -113,7 +113,6 @@ const DOT = { write: writeDot, read: readDot };
 const SLOTS = list(SLOT);
 const SLOT_BITS = raw(SLOT_COUNT / 8);
 const SLOT_KEYS = list(record({ slot: SLOT, key: BYTES }));
-const HASH_POSITION = record({ slot: SLOT, hash: U32 });
 const KEY_POSITION = record<KeyPosition>({ slot: SLOT, hash: U32, after: optional(BYTES) });
 const COPY_POSITION = record<CopyPosition>({ slot: SLOT, after: optional(BYTES) });
 const TOPOLOGY = emptyIfAbsent(BYTES, Buffer.alloc(0));
@@ -212,9 +211,6 @@ function flagged<T extends { readonly isRebuilding?: true }, Name extends keyof 
 }
 
 const VERSION_REPLY = flagged<Omit<VersionReply, 'kind'>, 'version'>('version', VERSION, {});
-const LISTING = flagged<Omit<Listing, 'kind'>, 'next'>('next', HASH_POSITION, {
-  entries: list(record({ slot: SLOT, hash: U32, key: BYTES, version: VERSION })),
-});
 const SCANNED_KEYS = flagged<Omit<ScannedKeys, 'kind'>, 'next'>('next', KEY_POSITION, {
   examined: VARINT,
   entries: list(
@@ -261,10 +257,6 @@ const REQUESTS: Formats<Request> = {
       },
       read: (r) => ({ sentMs: r.varint(), ...readWriteRequest(r) }),
     },
-  ],
-  'list-slots': [
-    5,
-    record({ keyspace: KEYSPACE, from: HASH_POSITION, toSlot: SLOT, count: VARINT }),
   ],
   'count-keys': [6, record({ keyspace: KEYSPACE, slots: SLOT_BITS })],
   'store-hint': [7, record({ ...KEY_AT, target: U32, object: BYTES })],
@@ -363,7 +355,6 @@ const REPLIES: Formats<Reply> = {
   object: [2, record({ object: optional(BYTES) })],
   got: [3, record({ outcome: { write: writeGetOutcome, read: readGetOutcome } })],
   wrote: [4, record({ outcome: { write: writeWriteOutcome, read: readWriteOutcome } })],
-  listing: [5, LISTING],
   count: [6, record({ count: VARINT })],
   refused: [7, record({ code: indexIn(ERROR_CODES, 'error'), why: TEXT, fix: TEXT })],
   digests: [8, record({ nodes: TREE_NODES })],

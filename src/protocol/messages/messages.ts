@@ -14,7 +14,6 @@ import type { NodeDigests } from '../hash-tree.ts';
 import type {
   GetOutcome,
   GetRequest,
-  KeyPosition,
   Receipt,
   WriteOk,
   WriteOutcome,
@@ -70,8 +69,6 @@ export type Request =
    * `wrote` or `refused`.
    */
   | (WriteRequest & Sent & { readonly kind: 'coordinate-write' })
-  /** Lists the receiver's keys in hash order, for release 0.2.0. Reply: `listing`. */
-  | SlotsRequest
   /** Counts the receiver's live keys in a set of slots. Reply: `count`. */
   | CountRequest
   | ListingRequest
@@ -272,15 +269,6 @@ export interface CountRequest {
   readonly slots: Buffer;
 }
 
-export interface SlotsRequest {
-  readonly kind: 'list-slots';
-  readonly keyspace: KeyspaceNumber;
-  readonly from: KeyPosition;
-  /** The last slot of the range, inclusive. */
-  readonly toSlot: Slot;
-  readonly count: number;
-}
-
 export type Reply =
   /**
    * `context` is the context of the stored copy. It lets a coordinator detect that its own disk was
@@ -301,7 +289,6 @@ export type Reply =
   | CoordinatedMany
   | { readonly kind: 'read-copies'; readonly entries: Buffer }
   | { readonly kind: 'wrote'; readonly outcome: RemoteWriteOutcome }
-  | Listing
   | ListingReply
   | { readonly kind: 'count'; readonly count: number }
   /** The hash tree nodes that differ. */
@@ -404,25 +391,7 @@ export type RemoteWriteOutcome =
   | Exclude<WriteOutcome, WriteOk>
   | (Omit<WriteOk, 'receipt'> & { readonly receipt: Receipt });
 
-export interface Listing {
-  readonly kind: 'listing';
-  /**
-   * The listed keys, ordered by slot, hash and key. The list is complete from the start of the
-   * request up to `next`.
-   */
-  readonly entries: readonly ListedKey[];
-  /** Where the next page begins; undefined if the range has been listed to its end. */
-  readonly next: KeyPosition | undefined;
-  /** Set if one of the slots is being rebuilt, so the listing does not count toward a quorum. */
-  readonly isRebuilding?: true;
-}
-
 export interface KeyVersion {
   readonly key: Buffer;
   readonly version: ObjectVersion;
-}
-
-export interface ListedKey extends KeyVersion {
-  readonly slot: Slot;
-  readonly hash: number;
 }

@@ -116,11 +116,11 @@ export class Coordinator {
   get(request: GetRequest, endMs?: number): MaybePromise<GetOutcome> {
     const located = this.#placement.locate(request);
     if (located.keyspace.isLinearizable) return this.#getLinearizable(request, located);
-    if (request.stream !== undefined) return this.#log.get(this.#forPeers(request), located.at);
+    if (request.stream !== undefined) return this.#log.get(request, located.at);
     const need = this.#placement.needOfRead(request, located);
     if (this.#placement.mayCoordinate(located)) return this.#getLocally(request, located, need);
     const near = localFirst(this.#context.view, this.#placement.coordinators(located));
-    const sent = { home: this.#placement.home, ...this.#forPeers(request) };
+    const sent = { home: this.#placement.home, ...request };
     const forwarded = this.forwarder.get(need, sent, near);
     return this.#retryIfMoved(forwarded, (untilMs) => this.get(request, untilMs), endMs);
   }
@@ -139,16 +139,9 @@ export class Coordinator {
       : undefined;
   }
 
-  /** A member of an earlier release reads whole values only. */
-  #forPeers(request: GetRequest): GetRequest {
-    if (request.ranges === undefined) return request;
-    const isSupported = this.#context.peers.allSupport('paged-strings');
-    return isSupported ? request : { ...request, ranges: undefined };
-  }
-
   async #getLinearizable(request: GetRequest, { at, keyspace }: LocatedKey): Promise<GetOutcome> {
     rejectConsistencyLevel(keyspace, 'R', request.r);
-    return await this.#log.get(this.#forPeers(request), { slot: at.slot });
+    return await this.#log.get(request, { slot: at.slot });
   }
 
   #getLocally(
@@ -172,7 +165,7 @@ export class Coordinator {
     const object = await this.#strings.read(read.object, { keyspace, at, ranges });
     if (object !== undefined) return await this.#outcomeOf(located, { ...read, object }, ranges);
     // Only the leader can tell whether a flush has erased the pages, or whether they are damaged.
-    return await this.#log.get(this.#forPeers(request), at);
+    return await this.#log.get(request, at);
   }
 
   #outcomeOf(

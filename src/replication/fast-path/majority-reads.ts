@@ -17,8 +17,6 @@ export class MajorityReads {
   readonly #dependencies: BatchDependencies;
   readonly #local: PlainReads;
   readonly #remote: RemoteRequests;
-  /** The last result of checkReleases(), which is too slow to run for each read. */
-  #areReleasesSafe = true;
 
   constructor(dependencies: BatchDependencies, local: PlainReads, remote: RemoteRequests) {
     this.#dependencies = dependencies;
@@ -31,17 +29,7 @@ export class MajorityReads {
     const { context, sets } = this.#dependencies;
     const { hasReads, keyspace, r } = sets.rulesOf(number);
     if (!hasReads || keyspace.isLinearizable || context.view.isOverruled(number)) return false;
-    if (!this.#areReleasesSafe && !this.checkReleases()) return false;
     return r >= majority(keyspace.n);
-  }
-
-  /**
-   * Returns whether the responses so far count. Release 0.2.0 responds before its first contacts,
-   * and so possibly from a restored disk. A member whose release is unknown has not responded.
-   */
-  checkReleases(): boolean {
-    this.#areReleasesSafe = this.#dependencies.context.peers.allSupport('replica-reads') !== false;
-    return this.#areReleasesSafe;
   }
 
   /** Returns where the copies of the key's slot are, or undefined if none can be confirmed. */

@@ -76,10 +76,8 @@ export class SharedRead extends DirectRead {
   }
 
   override addItem(items: BatchItems, key: KeySpan, member: MemberIndex): void {
-    const isSource = member === this.readers.members[0];
-    if (isSource && this.#dependencies.context.peers.supports(member, 'conditional-reads')) {
-      addConditionalItem(items, key, this.#known?.version);
-    } else addReadItem(items, key, isSource && this.#known === undefined);
+    if (member === this.readers.members[0]) addConditionalItem(items, key, this.#known?.version);
+    else addReadItem(items, key, false);
   }
 
   override close(): number {

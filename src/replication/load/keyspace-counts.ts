@@ -7,14 +7,14 @@ import { KEYSPACE_NUMBER_MAX } from '../../protocol/keyspace.ts';
 
 export interface KeyspaceCount {
   readonly keyspace: KeyspaceNumber;
-  /** See KeyspaceLoad. Release 0.2.0 reports neither of these two fields. */
-  readonly slotChanges?: number;
-  readonly coordinatedMs?: number;
+  /** See KeyspaceLoad. */
+  readonly slotChanges: number;
+  readonly coordinatedMs: number;
   readonly requests: number;
   readonly transactions: number;
   readonly hottestTransactions: number;
-  /** The requests that have paid for order across keys. Release 0.2.0 does not report them. */
-  readonly ordered?: number;
+  /** The requests that have paid for order across keys. */
+  readonly ordered: number;
 }
 
 export class KeyspaceCounts {

@@ -4,15 +4,15 @@ import fc from 'fast-check';
 import { SimWorld } from '../../../sim/world/sim-host.ts';
 import { Side, Traffic } from '../../../test/support/replication/test-sides.ts';
 import { OWNER } from '../../../test/support/storage/test-engine.ts';
+import { ByteReader } from '../../base/bytes.ts';
 import { ALL_SLOTS, type Slot } from '../../base/ids.ts';
 import { actorOf } from '../../causality/dot.ts';
-import { encodeObject } from '../../causality/object-format.ts';
+import { encodeObject, readVersion } from '../../causality/object-format.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import { slotOf } from '../../ring/slot.ts';
 import type { Engine } from '../../storage/engine.ts';
 import { openEngine } from '../../storage/open-engine.ts';
 import { corruption, diskFull } from '../../storage/storage-errors.ts';
-import { listInHashOrder } from '../replica/hash-order.ts';
 import type { ComparisonResult } from './comparison.ts';
 
 const KEYSPACE = DEFAULT_KEYSPACE;
@@ -79,12 +79,13 @@ class Pair {
   }
 
   async contents(side: Side): Promise<string[]> {
-    const request = { keyspace: KEYSPACE.number, toSlot: ALL_SLOTS.toSlot, count: 10_000 } as const;
-    const from = { slot: 0 as Slot, hash: 0 };
-    const listing = listInHashOrder(side.context, { kind: 'list-slots', ...request, from });
-    const { entries, next } = await this.world.settle(listing);
+    const range = { keyspace: KEYSPACE.number, ...ALL_SLOTS };
+    const scan = side.context.engine.scan(range, { entriesMax: 10_000, bytesMax: 2 ** 30 });
+    const { entries, next } = await this.world.settle(Promise.resolve(scan));
     equal(next, undefined);
-    return entries.map(({ key, version }) => `${key} ${JSON.stringify(version)}`);
+    return entries.map(
+      ({ key, value }) => `${key} ${JSON.stringify(readVersion(new ByteReader(value)))}`,
+    );
   }
 
   get moved(): { sent: number; fetched: number } {

@@ -4,15 +4,15 @@ import { setImmediate } from 'node:timers/promises';
 import { SimWorld } from '../../../sim/world/sim-host.ts';
 import { Side, Traffic } from '../../../test/support/replication/test-sides.ts';
 import { OWNER } from '../../../test/support/storage/test-engine.ts';
+import { ByteReader } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { ALL_SLOTS, type Slot } from '../../base/ids.ts';
 import { actorOf } from '../../causality/dot.ts';
-import { encodeObject } from '../../causality/object-format.ts';
+import { encodeObject, readVersion } from '../../causality/object-format.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import { pageKey } from '../../protocol/page-keys.ts';
 import { slotOf } from '../../ring/slot.ts';
 import { openEngine } from '../../storage/open-engine.ts';
-import { listInHashOrder } from '../replica/hash-order.ts';
 import { isLargeSlot } from '../replica/local-pages.ts';
 import { handleCopySlots, SlotCopier } from './slot-copier.ts';
 
@@ -73,11 +73,13 @@ class DiskLossScenario {
   }
 
   async contents({ context }: Side): Promise<string[]> {
-    const request = { keyspace: KEYSPACE.number, toSlot: ALL_SLOTS.toSlot, count: 10_000 } as const;
-    const from = { slot: 0 as Slot, hash: 0 };
-    const listing = listInHashOrder(context, { kind: 'list-slots', ...request, from });
-    const { entries } = await this.world.settle(listing);
-    return entries.map(({ key, version }) => `${key} ${JSON.stringify(version)}`);
+    const range = { keyspace: KEYSPACE.number, ...ALL_SLOTS };
+    const scan = context.engine.scan(range, { entriesMax: 10_000, bytesMax: 2 ** 30 });
+    const { entries, next } = await this.world.settle(Promise.resolve(scan));
+    equal(next, undefined);
+    return entries.map(
+      ({ key, value }) => `${key} ${JSON.stringify(readVersion(new ByteReader(value)))}`,
+    );
   }
 }
 
