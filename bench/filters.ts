@@ -4,6 +4,7 @@
 // Times are CPU times of this thread, because the machine may be shared.
 
 import { Filter, FilterWriter, hashOfTableKey } from '../src/storage/sstable/filter.ts';
+import { readThreadCpuUsage } from '../test/support/host/pinned-node.ts';
 import * as candidates from './filter-candidates.ts';
 
 const KEYS = [100_000, 1_000_000, 5_000_000] as const;
@@ -92,6 +93,6 @@ function createHashes(start: number, count: number): Float64Array {
 }
 
 function cpuMs(): number {
-  const { user, system } = process.threadCpuUsage();
+  const { user, system } = readThreadCpuUsage();
   return (user + system) / 1000;
 }

@@ -2,6 +2,8 @@
 // every millisecond. The CPU time of the thread during the stall, according to the kernel,
 // separates work of the engine from time in which the thread was not scheduled.
 
+import { readThreadCpuUsage } from '../../test/support/host/pinned-node.ts';
+
 export interface Stall {
   readonly ms: number;
   /** Maximum CPU time of this thread within one stall, garbage collection included. */
@@ -45,6 +47,6 @@ export class StallMeter {
 }
 
 function threadCpuMs(): number {
-  const { user, system } = process.threadCpuUsage();
+  const { user, system } = readThreadCpuUsage();
   return (user + system) / 1000;
 }

@@ -1,5 +1,6 @@
 // Measures BullMQ: producers add jobs to one queue while a worker completes them.
 
+import { createCleanupStack } from '../../test/support/host/pinned-node.ts';
 import type { ClusterBenchmark } from '../cluster/benchmark-run.ts';
 import { ratioTable } from '../cluster/comparison-table.ts';
 import type { Trial } from '../cluster/measurement.ts';
@@ -24,7 +25,7 @@ export const jobs: ClusterBenchmark = {
     const [count, concurrency] = [options.integer('jobs'), options.integer('connections')];
     const bullmq = loadBullmq();
     const systems = await run.startSystems();
-    await using cleanup = new AsyncDisposableStack();
+    await using cleanup = createCleanupStack();
     const trials: Trial[] = [];
     for (const system of systems) {
       const queues: JobQueue[] = [];

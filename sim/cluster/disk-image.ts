@@ -119,7 +119,9 @@ function loggedObjectsIn({ logs }: LogStore): Map<string, StoredObject[]> {
   for (const { id, state } of logs) {
     for (const { items } of state.entries) {
       for (const reader = new ItemReader(id.keyspace, items); reader.next(); ) {
-        const objects = logged.getOrInsert(nameOf(id.keyspace, reader.key.view()), []);
+        const name = nameOf(id.keyspace, reader.key.view());
+        const objects = logged.get(name) ?? [];
+        logged.set(name, objects);
         objects.push(decodeObject(reader.value.view()));
       }
     }

@@ -2,6 +2,7 @@
 
 import { GCProfiler, getHeapStatistics } from 'node:v8';
 import { COMMANDS } from '../../src/server/resp/command-table.ts';
+import { readThreadCpuUsage } from '../../test/support/host/pinned-node.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
 import { readTotalSteps, takeStepsByPlace } from './step-counter.ts';
 
@@ -42,10 +43,10 @@ export async function measureCost(cluster: SimCluster, work: () => Promise<void>
   const stepsBefore = readTotalSteps();
   takeStepsByPlace();
   handlerRuns = 0;
-  const cpuBefore = process.threadCpuUsage();
+  const cpuBefore = readThreadCpuUsage();
   const heapBytes = await countHeapBytes(work);
   return {
-    cpuMs: process.threadCpuUsage(cpuBefore).user / 1_000,
+    cpuMs: readThreadCpuUsage(cpuBefore).user / 1_000,
     steps: readTotalSteps() - stepsBefore,
     stepsByPlace: takeStepsByPlace(),
     handlerRuns,

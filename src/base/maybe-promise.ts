@@ -10,3 +10,8 @@ export function thenOrNow<T, Result>(
 ): MaybePromise<Result> {
   return value instanceof Promise ? value.then(act) : act(value);
 }
+
+/** Calls `act` immediately. An error that it throws rejects the promise. */
+export function callAsPromise<Result>(act: () => MaybePromise<Result>): Promise<Result> {
+  return new Promise((resolve) => resolve(act()));
+}

@@ -45,7 +45,8 @@ export class HttpTunnel {
         (socket) => onCreated?.(null, socket),
         (error) => onCreated?.(error, undefined as never),
       );
-      return undefined;
+      // An agent may pass its socket to the callback instead, which the types do not express.
+      return undefined as never;
     };
   }
 

@@ -88,7 +88,7 @@ test('the HTTP port', async (t) => {
       ['POST', '/v1/status', 'x'.repeat(70_000), 413, 'BODY_TOO_LARGE'],
     ] as const;
     for (const [method, path, body, status, code] of cases) {
-      const headers = body === undefined ? {} : { 'content-type': 'text/plain' };
+      const headers = body === undefined ? undefined : { 'content-type': 'text/plain' };
       const result = await sendHttp(node, path, { method, body: body ?? null, headers });
       equal(result.status, status, `${method} ${path}: ${result.body}`);
       const problem = JSON.parse(result.body);

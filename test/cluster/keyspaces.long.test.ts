@@ -33,7 +33,7 @@ async function send(node: RunningNode, ...commands: string[]): Promise<string> {
 
 async function request(node: RunningNode, line: string, body?: object, authorization?: string) {
   const [method, path] = line.split(' ');
-  const headers = authorization === undefined ? {} : { authorization };
+  const headers: Record<string, string> = authorization === undefined ? {} : { authorization };
   const response = await fetch(node.httpUrl + path, {
     method,
     headers,

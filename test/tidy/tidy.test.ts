@@ -70,6 +70,14 @@ test('the package asks for the Node.js that its command needs', () => {
   deepEqual(JSON.parse(read('package.json')).engines, { node: `>=${NODE_MIN}` });
 });
 
+test('the types are those of the oldest supported Node.js', () => {
+  deepEqual(JSON.parse(read('package.json')).devDependencies['@types/node'], `${NODE_MIN}.0`);
+  // This fails to compile if tsconfig.json or the types of a package bring in a later library.
+  type Declared = keyof PromiseConstructor | keyof Map<0, 0> | keyof typeof globalThis;
+  type Later = 'try' | 'getOrInsert' | 'DisposableStack' | 'Float16Array' | 'Temporal';
+  true satisfies [Declared & Later] extends [never] ? true : false;
+});
+
 test('pure files perform no I/O', () => expectNone(purityFindings(files)));
 
 test('the core uses only the host interface', () => expectNone(machineFindings(files)));

@@ -123,9 +123,9 @@ class ReactionCache {
 
   reactionTo({ members }: Group, { member: index, stimulus }: Event): Reaction {
     const member = members[index] as Member;
-    const known = this.#reactions.getOrInsertComputed(this.#numberOf(member), () => new Map());
+    const known = getOrInsert(this.#reactions, this.#numberOf(member), () => new Map());
     const key = Object.keys(stimulus).length === 1 ? stimulus.kind : this.#numberOf(stimulus);
-    return known.getOrInsertComputed(key, () => react(this.#setup, member, stimulus));
+    return getOrInsert(known, key, () => react(this.#setup, member, stimulus));
   }
 
   /** The order of the delayed messages does not matter. */
@@ -148,9 +148,17 @@ class ReactionCache {
         if (key === 'items' || part === undefined) continue;
         text += typeof part === 'object' ? `${key}#${this.#numberOf(part)},` : `${key}=${part},`;
       }
-      number = this.#numbersByText.getOrInsert(text, this.#numbersByText.size);
+      number = getOrInsert(this.#numbersByText, text, () => this.#numbersByText.size);
       this.#numbersByObject.set(value, number);
     }
     return number;
   }
+}
+
+function getOrInsert<Key, Value>(map: Map<Key, Value>, key: Key, create: () => Value): Value {
+  const known = map.get(key);
+  if (known !== undefined || map.has(key)) return known as Value;
+  const created = create();
+  map.set(key, created);
+  return created;
 }

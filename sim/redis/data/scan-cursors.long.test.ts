@@ -128,7 +128,9 @@ test('cursors are long while a node runs release 0.2.0, and stay valid afterward
 });
 
 test('a cursor whose serial number comes round again skips no key', async (t) => {
-  t.mock.property(SHORT_CURSORS, 'serials', 2);
+  const { serials } = SHORT_CURSORS;
+  Object.assign(SHORT_CURSORS, { serials: 2 });
+  t.after(() => Object.assign(SHORT_CURSORS, { serials }));
   const s = await startWithJobs(3);
   const slow = await s.page('n1', 0);
   const second = await s.page('n1', slow.cursor);

@@ -5,6 +5,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { callAsPromise } from '../../../src/base/maybe-promise.ts';
 import type { Node } from '../../../src/node/node.ts';
 import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
 import { slotOf } from '../../../src/ring/slot.ts';
@@ -106,7 +107,7 @@ test('a write that no read returned does not reappear from a pending replica', a
     network.setLink(from, to, { lossChance: isLost ? 1 : 0 });
   };
   world.node(LEADER).directory.failNextSync();
-  Promise.try(async () => leader.write(put(key, 'second'))).catch(() => undefined);
+  callAsPromise(async () => leader.write(put(key, 'second'))).catch(() => undefined);
   await world.runFor(5);
   cluster.crash(LEADER);
   network.onFrame = undefined;

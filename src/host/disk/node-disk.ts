@@ -69,9 +69,7 @@ export async function openNodeDisk(directory: string): Promise<Disk> {
  * the same on most file systems, but 256 times as much on virtiofs. Older versions of Node.js have
  * only `bsize`.
  */
-export function spaceOf(
-  stats: Pick<StatsFs, 'bavail' | 'blocks' | 'bsize'> & Partial<Pick<StatsFs, 'frsize'>>,
-): DiskSpace {
+export function spaceOf(stats: Pick<StatsFs, 'bavail' | 'blocks' | 'bsize' | 'frsize'>): DiskSpace {
   const { bavail, blocks, bsize, frsize = bsize } = stats;
   return { freeBytes: bavail * frsize, totalBytes: blocks * frsize };
 }

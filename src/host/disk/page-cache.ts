@@ -36,6 +36,17 @@ const FUNCTIONS = {
   getpagesize: { arguments: [], return: 'int32' },
 } as const;
 
+type NativeFunction = (...args: readonly (number | bigint)[]) => number | bigint;
+
+/** The part of node:ffi that this file uses. */
+interface Ffi {
+  dlopen(
+    library: null,
+    signatures: typeof FUNCTIONS,
+  ): { readonly functions: Record<keyof typeof FUNCTIONS, NativeFunction> };
+  getRawPointer(memory: ArrayBuffer | Buffer): bigint;
+}
+
 let opened: { readonly pageCache: PageCache | undefined } | undefined;
 
 /** Returns undefined if the system lacks the calls, and on other threads, which may wait. */
@@ -98,11 +109,11 @@ function mayBeKilledForNewCalls(): boolean {
 }
 
 /** Loads node:ffi, if this version of Node.js has it, without its warning about being new. */
-function loadFfi(): typeof import('node:ffi') | undefined {
+function loadFfi(): Ffi | undefined {
   const { emitWarning } = process;
   process.emitWarning = () => undefined;
   try {
-    return process.getBuiltinModule('node:ffi');
+    return process.getBuiltinModule('node:ffi') as Ffi | undefined;
   } finally {
     process.emitWarning = emitWarning;
   }

@@ -15,6 +15,7 @@ import {
   type Sender,
   sleep,
 } from '../../../src/host/host.ts';
+import { createCleanupStack } from './pinned-node.ts';
 
 /** Two nodes that can reach each other. */
 export interface NetworkPair {
@@ -37,7 +38,7 @@ export function networkContract(kind: string, withNetworks: WithNetworks): void 
 
 /** An endpoint that a failed test has left open would keep its process alive. */
 async function runAndClose(body: Guarantee, pair: NetworkPair): Promise<void> {
-  await using endpoints = new AsyncDisposableStack();
+  await using endpoints = createCleanupStack();
   const track = (network: Network): Network => ({
     open: async (...args) => endpoints.adopt(await network.open(...args), (each) => each.close()),
   });

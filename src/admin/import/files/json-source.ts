@@ -1,6 +1,7 @@
 // Reads a JSON file of entries, in UTF-8 or UTF-16. From the first header of a change feed on, the
 // lines are changes.
 
+import { TextDecoder } from 'node:util';
 import { badOption } from '../../../base/errors.ts';
 import { ContentDigest } from '../../../server/content-digest.ts';
 import { isEntry, isUnsupportedKey, type SourceItem } from '../../entries/entry.ts';

@@ -17,7 +17,7 @@
 import { assert } from '../../../base/assert.ts';
 import { hasCode, KvorumError } from '../../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
-import type { MaybePromise } from '../../../base/maybe-promise.ts';
+import { callAsPromise, type MaybePromise } from '../../../base/maybe-promise.ts';
 import { NULL_ARRAY } from '../../../commands/access/blocking.ts';
 import type { ReplyReceiver } from '../../../commands/command.ts';
 import { isSeparable, tracksReads } from '../../../commands/command-keys.ts';
@@ -212,7 +212,7 @@ class LeaderCall implements TransactionRequest, Replay {
     const { runDirectly } = this.#work;
     return runDirectly
       ? runInTurn(this.call, runDirectly)
-      : Promise.try(() => this.#explain(refusal));
+      : callAsPromise(() => this.#explain(refusal));
   }
 
   #send(receiver?: ReplyReceiver): MaybePromise<Reply> {
@@ -267,12 +267,8 @@ class LeaderCall implements TransactionRequest, Replay {
 
   async #submitWaiter(submit: SubmitWaiter): Promise<void> {
     const { keyspace, slot, transaction } = this;
-    const waiting = Promise.try(submit, {
-      keyspace,
-      slot,
-      transaction,
-      isReadOnly: this.#isReadOnly,
-    });
+    const isReadOnly = this.#isReadOnly;
+    const waiting = callAsPromise(() => submit({ keyspace, slot, transaction, isReadOnly }));
     this.onOutcome(await waiting.catch((error) => ({ kind: 'failed', error }) as const));
   }
 
