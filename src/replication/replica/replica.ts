@@ -56,6 +56,7 @@ import {
   type SizeListener,
 } from './copy-writer.ts';
 import { withEndedHashExpired } from './expiry/expiring-head.ts';
+import { ExpiryMarks } from './expiry/expiry-marks.ts';
 import type { Hint, HintStore, NeededHint } from './hint-store.ts';
 import { KeyListeners } from './key-listeners.ts';
 import { KeyLocks } from './key-locks.ts';
@@ -175,6 +176,7 @@ export class Replica {
    */
   onWidened: ((at: KeyAt) => void) | undefined;
   readonly marks: KeyMarks;
+  readonly expiryMarks: ExpiryMarks;
   readonly listeners = new KeyListeners();
   readonly #engine: Engine;
   readonly #clock: Clock;
@@ -196,6 +198,7 @@ export class Replica {
 
   constructor(context: ReplicaContext) {
     this.marks = new KeyMarks(context);
+    this.expiryMarks = new ExpiryMarks(context);
     this.#engine = context.engine;
     this.#clock = context.clock;
     this.#view = context.view;

@@ -1,0 +1,18 @@
+// The rule by which a copy is confirmed. Every read takes a copy, and has R primaries vouch for its
+// version. Two equal versions also prove that a peer has accepted the put (put-rules.ts), so such a
+// read never waits for a tentative copy. In any other case a quorum read merges the copies.
+
+/** What a replica knows about its copy of a key. */
+export interface CopyState {
+  /** Whether the disk has everything that it has acknowledged: it is neither new nor restored. */
+  readonly isTrusted: boolean;
+  /** Whether a logged write of the key is not applied yet (replica/key-marks.ts). */
+  readonly isMarked: boolean;
+  /** Whether the value has expired, but the leader may still extend it (expiry-rules.ts). */
+  readonly isExpiryUndecided: boolean;
+}
+
+/** Whether a primary may confirm the version of its copy without waiting for anything. */
+export function mayVouch({ isExpiryUndecided, isMarked, isTrusted }: CopyState): boolean {
+  return isTrusted && !isMarked && !isExpiryUndecided;
+}

@@ -1,0 +1,52 @@
+// Remembers the keys that a leader has recently checked, and whose lives it may be extending
+// (register/expiry-rules.ts). The marks need no release and take a fixed amount of memory: keys
+// share the buckets of a table, and a collision only sends a read of an expired key to the leader.
+
+import { ByteReader, type ByteSpan } from '../../../base/bytes.ts';
+import { readVersion } from '../../../causality/object-format.ts';
+import type { KeySpan } from '../../../storage/engine.ts';
+import { EXPIRY_MARK_MS, mayBeExtended } from '../../register/expiry-rules.ts';
+import type { BaseContext } from '../base-context.ts';
+import { hashOf } from '../key-marks.ts';
+
+/** A power of two. The table takes 512 KiB. */
+const BUCKET_COUNT = 2 ** 17;
+
+export class ExpiryMarks {
+  readonly #context: Pick<BaseContext, 'clock' | 'view'>;
+  /** For each bucket, the monotonic time in seconds at which its mark ends, or 0. */
+  #endsS: Uint32Array | undefined;
+
+  constructor(context: Pick<BaseContext, 'clock' | 'view'>) {
+    this.#context = context;
+  }
+
+  add(key: KeySpan): void {
+    const endMs = this.#context.clock.monotonicMs() + EXPIRY_MARK_MS;
+    this.#endsS ??= new Uint32Array(BUCKET_COUNT);
+    this.#endsS[bucketOf(key)] = Math.ceil(endMs / 1000);
+  }
+
+  has(key: KeySpan): boolean {
+    if (this.#endsS === undefined) return false;
+    const bucket = bucketOf(key);
+    const endS = this.#endsS[bucket] as number;
+    if (endS === 0) return false;
+    if (this.#context.clock.monotonicMs() < endS * 1000) return true;
+    this.#endsS[bucket] = 0;
+    return false;
+  }
+
+  /** Implements CopyState.isExpiryUndecided for the encoded copy of a key. Throws BAD_BYTES. */
+  isUndecided(key: KeySpan, { bytes, from }: ByteSpan): boolean {
+    if (!this.has(key)) return false;
+    const nowMs = this.#context.view.wallMs();
+    const { siblings } = readVersion(new ByteReader(bytes, from));
+    return siblings.some(({ expiresAt }) => mayBeExtended(expiresAt, nowMs));
+  }
+}
+
+function bucketOf(key: KeySpan): number {
+  const hash = hashOf(key);
+  return (hash ^ (hash >>> 15) ^ key.keyspace) & (BUCKET_COUNT - 1);
+}
