@@ -53,7 +53,7 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a version that differs is reported for the read before it',
-    file: 'src/replication/fast-path/batch-responder.ts',
+    file: 'src/replication/reads/read-responder.ts',
     text: 'differing.push(index);',
     becomes: 'differing.push(Math.max(0, index - 1));',
     faultProfile: ['hasSlowNetwork'],
@@ -61,9 +61,9 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a copy that could not be loaded from the disk confirms any version',
-    file: 'src/replication/fast-path/batch-responder.ts',
-    text: 'addResult(compared, index, DIFFERS),',
-    becomes: 'addResult(compared, index, 0),',
+    file: 'src/replication/reads/read-responder.ts',
+    text: 'differing.push(item.index)',
+    becomes: 'undefined',
   },
   {
     name: 'a read whose block could not be loaded returns its placeholder',

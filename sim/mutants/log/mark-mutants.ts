@@ -18,9 +18,9 @@ export const MARK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a replica confirms the version of a marked key',
-    file: 'src/replication/fast-path/batch-responder.ts',
-    text: ' || replica.marks.isMarked(key);',
-    becomes: ';',
+    file: 'src/replication/reads/read-responder.ts',
+    text: '!mayVouchFor(context, key, own) || ',
+    becomes: '',
   },
   {
     name: 'a replica reports the version of a marked key',

@@ -178,15 +178,15 @@ export const REPLICA_READ_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a replica read is confirmed by a node before its first contacts',
-    file: 'src/replication/fast-path/batch-responder.ts',
-    text: '!contacts.hasHeardPrimariesOf(key)',
-    becomes: 'false',
+    file: 'src/replication/reads/vouching.ts',
+    text: 'contacts.hasHeardPrimariesOf(key)',
+    becomes: 'true',
   },
   {
     name: 'a replica read fetches from a node before its first contacts',
-    file: 'src/replication/fast-path/read-responder.ts',
-    text: '!this.#context.contacts.hasHeardPrimariesOf(at)',
-    becomes: 'false',
+    file: 'src/replication/reads/read-responder.ts',
+    text: ' && mayVouchFor(this.#context, key, own)',
+    becomes: '',
   },
   {
     name: 'a replica read uses its own copy before the first contacts',

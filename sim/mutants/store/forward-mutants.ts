@@ -33,16 +33,16 @@ export const FORWARD_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a direct read shows a copy that is not durable',
-    file: 'src/replication/fast-path/read-responder.ts',
+    file: 'src/replication/reads/read-responder.ts',
     text: 'if (sequence > this.#lastSequence) this.#lastSequence = sequence;',
     becomes: '',
     nodes: 6,
   },
   {
     name: 'a replica that is being rebuilt answers direct reads',
-    file: 'src/replication/fast-path/read-responder.ts',
-    text: ' && !this.#context.rebuild.isRebuilding(at);',
-    becomes: ';',
+    file: 'src/replication/reads/vouching.ts',
+    text: ' && !rebuild.isRebuilding(key)',
+    becomes: '',
     nodes: 6,
   },
   {

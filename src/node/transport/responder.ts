@@ -46,9 +46,13 @@ import {
   coordinateMany,
   type LocalRequests,
 } from '../../replication/fast-path/forward-responder.ts';
-import { handleDirectReads, readVersionBytes } from '../../replication/fast-path/read-responder.ts';
 import { storeHints } from '../../replication/fast-path/store-hints.ts';
 import { carriedBytesOf } from '../../replication/load/admission.ts';
+import {
+  compareVersions,
+  handleDirectReads,
+  readVersionBytes,
+} from '../../replication/reads/read-responder.ts';
 import type { Comparison } from '../../replication/repair/comparison.ts';
 import { handleCopySlots } from '../../replication/repair/slot-copier.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
@@ -169,7 +173,7 @@ export class Responder {
       case 'store-many':
         return this.#batches.storeMany(request, view.memberNumbered(senderNode));
       case 'compare-many':
-        return this.#batches.compareMany(request);
+        return compareVersions(this.#context, request);
       case 'store-hint':
         return this.#storeHint(request);
       case 'read-many':

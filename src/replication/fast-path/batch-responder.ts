@@ -1,6 +1,5 @@
-// Handles batches from other nodes: copies to store or versions to compare. Ordinary items are
-// processed without allocating an object. For the remaining items, the reply either waits or lists
-// them.
+// Stores the batches of copies from other nodes. Ordinary items are processed without allocating an
+// object. For the remaining items, the reply either waits or lists them.
 
 import { ByteReader } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
@@ -20,8 +19,8 @@ import type {
 } from '../../protocol/messages/messages.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { DIFFERS, FastPathCopies, ON_DISK } from '../replica/fast-path-copies.ts';
-import { DeferredItems, serveItems } from './key-loads.ts';
+import { FastPathCopies, ON_DISK } from '../replica/fast-path-copies.ts';
+import { DeferredItems } from './key-loads.ts';
 import { RebuildChecks } from './rebuild-checks.ts';
 
 /** Handles a request to store a single copy. */
@@ -129,34 +128,6 @@ export class BatchResponder {
     return durable === undefined ? ALL_STORED : durable.then(() => ALL_STORED);
   }
 
-  /**
-   * Lists the items whose versions differ from the local versions, or that this node cannot compare
-   * at the moment. The coordinator reads those keys again, and then learns of an unreadable copy.
-   */
-  compareMany(request: ItemsRequest): MaybePromise<Reply> {
-    const { contacts, rebuild, replica, view } = this.#context;
-    const compared: CompareResult = { differing: [], lastSequence: 0 };
-    const loading = serveItems(this.#context, request, {
-      serve: ({ key, value, index }) => {
-        const mayBeStale = rebuild.isRebuilding(key) || replica.marks.isMarked(key);
-        const mayBeRestored = !contacts.hasHeardPrimariesOf(key);
-        const sequence = mayBeStale || mayBeRestored ? DIFFERS : this.#copies.compare(key, value);
-        if (sequence !== ON_DISK) addResult(compared, index, sequence);
-        return sequence !== ON_DISK;
-      },
-      giveUp: ({ index }) => addResult(compared, index, DIFFERS),
-    });
-    const reply = () => this.#replyWhenDurable(view.keyspace(request.keyspace), compared);
-    return loading === undefined ? reply() : loading.then(reply);
-  }
-
-  #replyWhenDurable(keyspace: Keyspace, compared: CompareResult): MaybePromise<Reply> {
-    const differing = compared.differing.sort((a, b) => a - b);
-    const reply = { kind: 'compared-many', differing } as const;
-    const durable = this.#context.replica.whenKept(keyspace, { sequence: compared.lastSequence });
-    return durable === undefined ? reply : durable.then(() => reply);
-  }
-
   async #storeOne(
     index: number,
     request: StoreRequest,
@@ -210,19 +181,4 @@ interface StoreProgress {
   loading?: Promise<void>;
   /** The copies that are stored individually. */
   single?: Promise<OtherCopy | undefined>[];
-}
-
-interface CompareResult {
-  /** Indexes of the items whose versions differ. */
-  readonly differing: number[];
-  /**
-   * Sequence number of the latest matching copy. That copy must be durable before the reply is
-   * sent.
-   */
-  lastSequence: number;
-}
-
-function addResult(compared: CompareResult, index: number, sequence: number): void {
-  if (sequence === DIFFERS) compared.differing.push(index);
-  else if (sequence > compared.lastSequence) compared.lastSequence = sequence;
 }

@@ -12,6 +12,7 @@ import type { PreparedReplies, Receipt } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 import { LargeCopies } from '../hot-keys/large-copies.ts';
 import { RepeatedItems } from '../hot-keys/repeated-items.ts';
+import { lengthOfVersion } from '../reads/read-responder.ts';
 import { visibleSiblings } from '../replica/expiry/expiring-head.ts';
 import { hasPagedString } from '../strings/string-assembly.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
@@ -19,7 +20,6 @@ import { foundOutcome } from './batched-requests.ts';
 import { DeferredRead, DISK_VALUE_BYTES_MAX, type LocalRead } from './deferred-read.ts';
 import { GetBatch, type GetBatchDependencies, type VersionListener } from './get-batch.ts';
 import { LocalReads } from './local-reads.ts';
-import { lengthOfVersion } from './read-responder.ts';
 import type { ReplicaSet } from './replica-sets.ts';
 
 /** Maximum size of a copy that a batched read decodes, and holds until it is confirmed. */

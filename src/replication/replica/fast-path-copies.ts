@@ -31,8 +31,7 @@ import type { ReplicaContext } from './replica-context.ts';
 
 const NO_BYTES = Buffer.alloc(0);
 
-/** Special results of the methods that otherwise return a sequence number. */
-export const DIFFERS = -1;
+/** A special result of the methods that otherwise return a sequence number. */
 export const ON_DISK = -2;
 
 export class FastPathCopies implements FoundCopy {
@@ -244,24 +243,6 @@ export class FastPathCopies implements FoundCopy {
     if (replica.needsDecoded(before, incoming)) return 0;
     replica.observeCopy(this.#context.view.keyspace(key.keyspace), incoming.time);
     return this.#store(key, before, incoming);
-  }
-
-  /**
-   * Compares the local copy with another node's version, which is empty if that node has no copy.
-   * Returns the copy's sequence number if they are equal, 0 if neither node has a copy, ON_DISK if
-   * the copy must be read first, and DIFFERS if the versions differ.
-   */
-  compare(key: KeySpan, version: ByteSpan): number {
-    const peeked = this.peek(key);
-    if (peeked === 'absent') return version.length === 0 ? 0 : DIFFERS;
-    if (this.isOnDisk) return ON_DISK;
-    // An object begins with its version, and no version is a prefix of another version.
-    const { bytes, from, length } = this.#found;
-    if (version.length === 0 || version.length > length) return DIFFERS;
-    for (let i = 0; i < version.length; i++) {
-      if (bytes[from + i] !== version.bytes[version.from + i]) return DIFFERS;
-    }
-    return this.sequence;
   }
 
   /**

@@ -1,6 +1,6 @@
-// Serves a batch of reads for a node that holds no copy of the keys (direct-reads.ts), and single
-// requests for a version, using only the local copies. Like every read, they expose only durable
-// data. A version is read without its value.
+// Responds to the reads of other nodes from the local copies: it compares a batch of versions,
+// serves a batch of direct reads, or returns a single version. Like every read, these expose only
+// durable data. A version is read without its value.
 
 import { ByteReader, ByteSpan, ByteWriter } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
@@ -13,9 +13,10 @@ import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
 import type { ItemsRequest, Reply } from '../../protocol/messages/messages.ts';
 import { isValueWanted, knownVersionOf, writeEntry } from '../../protocol/messages/read-items.ts';
 import { KeySpan, StoredSpan } from '../../storage/engine.ts';
+import { KeyLoads, serveItems } from '../fast-path/key-loads.ts';
 import { hasVersion } from '../hot-keys/hot-keys.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { KeyLoads, serveItems } from './key-loads.ts';
+import { mayVouchFor } from './vouching.ts';
 
 /** Values that would make the response longer than this limit are omitted. */
 const REPLY_BYTES_MAX = 1024 * 1024;
@@ -29,12 +30,50 @@ const copy = new PlainObject();
 const content = new ByteSpan();
 const watermark = new ByteWriter();
 
+/**
+ * Lists the items whose versions this node does not confirm. Their sender reads those keys again,
+ * and then learns of an unreadable copy. Throws BAD_BYTES.
+ */
+export function compareVersions(
+  context: ReplicationContext,
+  request: ItemsRequest,
+): MaybePromise<Reply> {
+  const { engine, replica, view } = context;
+  const differing: number[] = [];
+  let sequence = 0;
+  const loading = serveItems(context, request, {
+    serve: ({ index, key, value }) => {
+      const peeked = engine.peekPrefix(key, found);
+      if (peeked === 'on-disk') return false;
+      const own = peeked === 'found' ? found : undefined;
+      if (!mayVouchFor(context, key, own) || !isVersionOf(own, value)) differing.push(index);
+      else if (own !== undefined) sequence = Math.max(sequence, own.sequence);
+      return true;
+    },
+    giveUp: (item) => differing.push(item.index),
+  });
+  return thenOrNow(loading, () => {
+    const reply = { kind: 'compared-many', differing: differing.sort((a, b) => a - b) } as const;
+    return thenOrNow(replica.whenKept(view.keyspace(request.keyspace), { sequence }), () => reply);
+  });
+}
+
+/** An object begins with its version, and no version is a prefix of another version. */
+function isVersionOf(object: ByteSpan | undefined, { bytes, from, length }: ByteSpan): boolean {
+  if (object === undefined) return length === 0;
+  if (length === 0 || length > object.length) return false;
+  for (let i = 0; i < length; i++) {
+    if (object.bytes[object.from + i] !== bytes[from + i]) return false;
+  }
+  return true;
+}
+
 /** Handles a batch of direct reads. Throws BAD_BYTES. */
 export function handleDirectReads(
   context: ReplicationContext,
   request: ItemsRequest,
 ): MaybePromise<Reply> {
-  const { engine, replica, traffic } = context;
+  const { engine, traffic } = context;
   const { keyspace } = request;
   const reply = new ReadReply(context, request);
   const largeReads: Promise<void>[] = [];
@@ -42,9 +81,9 @@ export function handleDirectReads(
     serve: ({ index, key, value }) => {
       const known = knownVersionOf(value);
       const wantsValue = known !== undefined || isValueWanted(value);
-      if (!reply.mayServe(key) || replica.marks.isMarked(key)) return true;
       const peeked = engine.peekPrefix(key, found);
       if (peeked === 'on-disk') return false;
+      if (!reply.mayServe(key, peeked === 'found' ? found : undefined)) return true;
       if (wantsValue) traffic.note(keyspace, key.slot);
       const length = found.length + found.omittedBytes;
       if (peeked === 'absent') reply.addAbsent(index, key, wantsValue);
@@ -106,10 +145,8 @@ class ReadReply {
     this.#keyspace = keyspace;
   }
 
-  /** Whether the local copies count for reads of the slot. */
-  mayServe(at: SlotAt): boolean {
-    if (!this.#context.contacts.hasHeardPrimariesOf(at)) return false;
-    return this.#isPrimary(at.slot) && !this.#context.rebuild.isRebuilding(at);
+  mayServe(key: KeySpan, own: ByteSpan | undefined): boolean {
+    return this.#isPrimary(key.slot) && mayVouchFor(this.#context, key, own);
   }
 
   addAbsent(index: number, at: SlotAt, wantsValue: boolean): void {
@@ -142,10 +179,10 @@ class ReadReply {
     try {
       const stored = await this.#context.engine.get(at);
       this.#reservedBytes -= reservedBytes;
-      if (stored === undefined || !this.mayServe(at)) return;
+      if (stored === undefined) return;
       found.pointAt(stored.value);
       found.sequence = stored.sequence;
-      this.addCopy(index, found, found.length, true);
+      if (this.mayServe(singleKey.of(at), found)) this.addCopy(index, found, found.length, true);
     } catch (error) {
       if (!(error instanceof KvorumError)) throw error;
     }
