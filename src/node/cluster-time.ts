@@ -10,13 +10,14 @@
 // As long as our own clock is close to the median, it is used unchanged. Otherwise the median is
 // extrapolated with our monotonic clock, which does not jump with our wall clock and keeps running
 // while no other node is reachable.
+//
+// A key must not expire on one node and live on another. So cluster time never goes back behind a
+// time that a frame has reported (replication/register/expiry-rules.ts). To spare a slow node these
+// jumps, which would shorten each time to live, it also follows the fastest clock that is close to
+// the median. A reading is never ahead of its clock, so that changes nothing if the clocks agree.
 
+import { CLOCK_TOLERANCE_MS, followTime } from '../replication/register/expiry-rules.ts';
 import type { Clock } from '../host/host.ts';
-
-/**
- * Tolerated clock error. NTP keeps clocks within milliseconds, but a digest may be a second late.
- */
-const TOLERANCE_MS = 3_000;
 
 /** Upper bound for the drift of a clock without NTP. It widens the tolerance for old readings. */
 const DRIFT_RATE_MAX = 500e-6;
@@ -53,6 +54,10 @@ export class ClusterTime {
   /** The two readings between which our own clock is the median; undefined if there is no bound. */
   #earliest: Reading | undefined;
   #latest: Reading | undefined;
+  /** The fastest clock that is close to the median. */
+  #fastest: Reading | undefined;
+  /** The latest cluster time that this node has used or heard of. */
+  #reachedMs = 0;
 
   constructor(clock: Clock, memberCount: number) {
     this.#clock = clock;
@@ -91,10 +96,31 @@ export class ClusterTime {
     const middle = Math.floor(sorted.length / 2);
     this.#earliest = sorted[middle - 1];
     this.#latest = sorted[middle];
+    const offsetMax = this.#medianWith(this.#clock.wallMs() - receivedMs) + CLOCK_TOLERANCE_MS;
+    this.#fastest = sorted.findLast((each) => {
+      return offsetOf(each) <= offsetMax && receivedMs - each.receivedMs <= 2 * WINDOW_MS;
+    });
   }
 
-  /** Returns Unix milliseconds: our own clock, or cluster time if our clock is clearly wrong. */
+  /** Records the cluster time in a frame, before the messages of that frame are handled. */
+  observe(reachedMs: number): void {
+    if (reachedMs <= this.#reachedMs) return;
+    this.#reachedMs = Math.max(this.#reachedMs, followTime(this.#clockMs(), reachedMs));
+  }
+
+  /** Returns the cluster time in Unix milliseconds. */
   wallMs(): number {
+    const wallMs = followTime(this.#clockMs(), this.#reachedMs);
+    if (this.#knowsMajority) this.#reachedMs = wallMs;
+    return wallMs;
+  }
+
+  get #knowsMajority(): boolean {
+    return 2 * (this.#readings.size + 1) > this.#memberCount;
+  }
+
+  /** Returns the time by the clocks alone. */
+  #clockMs(): number {
     const wallMs = this.#clock.wallMs();
     if (this.#latest === undefined) return wallMs;
     const nowMs = this.#clock.monotonicMs();
@@ -102,7 +128,8 @@ export class ClusterTime {
     const median = this.#medianWith(own);
     const bound = own > median ? this.#latest : this.#earliest;
     const isOff = bound !== undefined && Math.abs(own - median) > toleranceOf(bound, nowMs);
-    return isOff ? Math.floor(nowMs + median) : wallMs;
+    const fastestMs = this.#fastest ? Math.floor(nowMs + offsetOf(this.#fastest)) : 0;
+    return followTime(isOff ? Math.floor(nowMs + median) : wallMs, fastestMs);
   }
 
   /**
@@ -110,8 +137,7 @@ export class ClusterTime {
    * 0, so nothing may be erased, until a majority of clocks is known.
    */
   erasableMs(): number {
-    const hasMajority = 2 * (this.#readings.size + 1) > this.#memberCount;
-    return hasMajority ? this.wallMs() : 0;
+    return this.#knowsMajority ? this.wallMs() : 0;
   }
 
   /**
@@ -149,7 +175,7 @@ export class ClusterTime {
 
 /** Whether a clock deviates from cluster time by enough to warn an operator. */
 export function isClockOff(aheadMs: number | undefined): boolean {
-  return aheadMs !== undefined && Math.abs(aheadMs) > TOLERANCE_MS;
+  return aheadMs !== undefined && Math.abs(aheadMs) > CLOCK_TOLERANCE_MS;
 }
 
 /**
@@ -173,5 +199,5 @@ function offsetOf({ maxOffset, previousMaxOffset }: Reading): number {
 }
 
 function toleranceOf({ receivedMs }: Reading, nowMs: number): number {
-  return TOLERANCE_MS + DRIFT_RATE_MAX * (nowMs - receivedMs);
+  return CLOCK_TOLERANCE_MS + DRIFT_RATE_MAX * (nowMs - receivedMs);
 }

@@ -189,6 +189,8 @@ export interface WriteOk {
   readonly context: VersionVector;
   readonly previous: LiveValue | undefined;
   readonly receipt: WriteReceipt;
+  /** The encoded object that the replicas have stored. Only the coordinator may have it. */
+  readonly object?: Buffer;
 }
 
 /**

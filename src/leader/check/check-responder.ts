@@ -1,6 +1,10 @@
 // The follower's side of a check (check.ts). It compares the leader's contexts with its own copies
-// as bytes, and returns the copies that have writes which the leader has not seen.
+// as bytes, and returns the copies that have writes which the leader has not seen. It also marks
+// the keys whose lives the leader may extend (replication/register/expiry-rules.ts).
 
+import { PlainObject } from '../../causality/plain-object.ts';
+import { isPageSpan } from '../../protocol/page-keys.ts';
+import { needsExpiryMark } from '../../replication/register/expiry-rules.ts';
 import { ByteReader, type ByteSpan, ByteWriter } from '../../base/bytes.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { encodeObject, readContext } from '../../causality/object-format.ts';
@@ -11,7 +15,7 @@ import type { ItemReader } from '../../protocol/messages/batch-items.ts';
 import type { CheckReply, CheckRequest } from '../../protocol/messages/log-messages.ts';
 import { serveItems } from '../../replication/fast-path/key-loads.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
-import { StoredSpan } from '../../storage/engine.ts';
+import { StoredSpan, type KeySpan } from '../../storage/engine.ts';
 import type { Stored } from '../../storage/engine-key.ts';
 import type { Group } from '../log/group.ts';
 import { writeItem } from '../log/items.ts';
@@ -23,6 +27,7 @@ import { readCopy } from './local-copies.ts';
 const REPLY_BYTES = 1024 * 1024;
 const NOTHING = Buffer.alloc(0);
 const found = new StoredSpan();
+const plain = new PlainObject();
 
 /** A key whose local copy may have writes that the leader's context does not cover. */
 interface Difference {
@@ -30,6 +35,8 @@ interface Difference {
   readonly at: KeyAt;
   readonly context: Buffer;
   readonly stored: MaybePromise<Stored | undefined | 'unreadable'>;
+  /** See TentativePuts.whenSettled(). */
+  readonly settling: Promise<readonly Buffer[]> | undefined;
 }
 
 /** Rejects with the errors of Engine.write. */
@@ -39,14 +46,20 @@ export function respondToCheck(
   { keyspace, items, term }: CheckRequest,
   leader: MemberIndex,
 ): MaybePromise<CheckReply> {
-  const { engine, rebuild, watermarks } = context;
+  const { engine, rebuild, replica, view, watermarks } = context;
+  const nowMs = view.wallMs();
   let { isTrusted } = group;
   const differences: Difference[] = [];
   if (term !== NO_TERM) driver.step(group, { kind: 'leader-heard', from: leader, term });
   let count = 0;
   const addDifference = ({ index, key, value }: ItemReader) => {
     const at = { keyspace, slot: key.slot, key: key.view() };
-    differences.push({ index, at, context: value.view(), stored: readCopy(context, at) });
+    const settling = replica.tentative.whenSettled(at);
+    differences.push({ index, at, context: value.view(), stored: readCopy(context, at), settling });
+    markExpiry(key, undefined);
+  };
+  const markExpiry = (key: KeySpan, expiresAt: number | undefined) => {
+    if (!isPageSpan(key) && needsExpiryMark(expiresAt, nowMs)) replica.expiryMarks.add(key);
   };
   const request = { keyspace, items: term >= group.log.term ? items : NOTHING };
   const loading = serveItems(context, request, {
@@ -59,6 +72,8 @@ export function respondToCheck(
       const isSeen =
         peeked === 'found' ? isSeenBy(value, found) : coversOwn(value, watermarks.watermarkOf(key));
       if (!isSeen) addDifference(item);
+      else if (peeked === 'found') markExpiry(key, expiryOfSameVersion(value, found));
+      else if (!isAbsentToo(value, watermarks.watermarkOf(key))) markExpiry(key, undefined);
       return true;
     },
     giveUp: addDifference,
@@ -81,12 +96,24 @@ export function respondToCheck(
   });
 }
 
+/** Returns the expiry time of a local copy, if the leader has the same version. */
+function expiryOfSameVersion(context: ByteSpan, copy: StoredSpan): number | undefined {
+  if (!hasContext(copy, context)) return undefined;
+  const isPlain = plain.readAnyType(copy.bytes, copy.from, copy.length + copy.omittedBytes);
+  return isPlain ? plain.expiresAt : undefined;
+}
+
 /** Whether the leader's context certainly covers a local copy. */
 function isSeenBy(context: ByteSpan, copy: StoredSpan): boolean {
   if (hasContext(copy, context)) return true;
   // A key that is written often is usually behind here, because the last entry is not applied yet.
   if (copy.omittedBytes > 0) return false;
   return coversOwn(context, readContext(new ByteReader(copy.bytes, copy.from)));
+}
+
+/** Whether the leader's context has no write beyond the watermark of a key that is absent here. */
+function isAbsentToo({ bytes, from }: ByteSpan, watermark: VersionVector): boolean {
+  return descends(watermark, readVector(new ByteReader(bytes, from)));
 }
 
 function coversOwn({ bytes, from }: ByteSpan, own: VersionVector): boolean {
@@ -110,14 +137,16 @@ async function addNewer(
   const w = new ByteWriter();
   let { count, isTrusted } = reply;
   let sequence = 0;
-  for (const { at, context, index, stored: reading } of differences) {
+  for (const { at, context, index, settling, stored: reading } of differences) {
     const stored = reading instanceof Promise ? await reading : reading;
     isTrusted &&= stored !== 'unreadable';
     if (stored === 'unreadable') continue;
     const absent = replica.objectOf(at, undefined);
     const own = stored === undefined ? absent.context : readContext(new ByteReader(stored.value));
     if (descends(readVector(new ByteReader(context)), own)) continue;
-    writeItem(w, at.slot, at.key, stored?.value ?? encodeObject(absent));
+    const copy = stored?.value ?? encodeObject(absent);
+    const settled = settling ? replica.tentative.merge(at, copy, await settling) : copy;
+    writeItem(w, at.slot, at.key, settled);
     if (view.keyspace(at.keyspace).durability === 'fsync') {
       sequence = Math.max(sequence, stored?.sequence ?? 0);
     }

@@ -6,7 +6,7 @@
 // - entries that it has skipped, or that another group logged before the slot moved
 // - a later leader, because the followers also report their terms
 //
-// Followers keep no state for this and need no sync, and a check carries only keys and contexts.
+// Followers store nothing for this and need no sync, and a check carries only keys and contexts.
 // This file sends the requests, check-quorum.ts decides, and check-responder.ts replies.
 
 import { assert } from '../../base/assert.ts';

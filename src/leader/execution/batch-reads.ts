@@ -3,6 +3,7 @@
 // the check (check.ts) has found. A batch that runs again therefore sees the same objects, or newer
 // ones that a follower has reported, and needs no second check for them.
 
+import { BatchExpiries } from './batch-expiries.ts';
 import { assert } from '../../base/assert.ts';
 import { ByteWriter } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
@@ -54,16 +55,17 @@ export class BatchReads implements Reads {
   /** The local write that must be durable before anybody learns what the batch has read. */
   sequence = 0;
   bytes = 0;
-  /** The latest expiry time that had already passed when its key was read. */
-  passedExpiryMs = 0;
   /** Whether the batch has waited for keys on disk. */
   hasLoaded = false;
+  readonly expiries: BatchExpiries;
   readonly heads = new HeadCache();
   readonly records = new Map<string, BatchRecord>();
   readonly context: ReplicationContext;
   readonly keyspace: Keyspace;
   readonly #options: ReadOptions;
   #unchecked: BatchRecord[] = [];
+  /** The records whose local copies were tentative. See TentativePuts.whenSettled(). */
+  #tentative: { record: BatchRecord; settling: Promise<readonly Buffer[]> }[] | undefined;
   /** Undefined until the batch has to wait for a read. */
   #loads: BatchLoads<Load> | undefined;
   /** The monotonic time since which the batch has waited in whenDurable(). */
@@ -71,6 +73,7 @@ export class BatchReads implements Reads {
 
   constructor(context: ReplicationContext, options: ReadOptions) {
     this.context = context;
+    this.expiries = new BatchExpiries(context);
     this.keyspace = options.keyspace;
     this.#options = options;
   }
@@ -82,6 +85,10 @@ export class BatchReads implements Reads {
 
   get hasUnchecked(): boolean {
     return this.#unchecked.length > 0;
+  }
+
+  get hasTentative(): boolean {
+    return this.#tentative !== undefined;
   }
 
   get isLoading(): boolean {
@@ -121,6 +128,26 @@ export class BatchReads implements Reads {
         ? this.#openLoads().read({ at: record.at, name, record, logged })
         : peeked;
     if (copy !== 'loading') this.#complete(record, copy, logged);
+    else this.#watchPuts(record);
+  }
+
+  /** A copy from disk may be that of the start or of the end of its read, so both call this. */
+  #watchPuts(record: BatchRecord): void {
+    const { tentative } = this.context.replica;
+    if (record.isPage || !tentative.mayHaveSlot(record)) return;
+    const settling = tentative.whenSettled(record.at);
+    if (settling !== undefined) (this.#tentative ??= []).push({ record, settling });
+  }
+
+  /** Waits for the tentative puts that the batch has read. Returns whether a value has changed. */
+  async settlePuts(): Promise<boolean> {
+    const tentative = this.#tentative ?? [];
+    let hasChanged = false;
+    this.#tentative = undefined;
+    for (const { record, settling } of tentative) {
+      for (const object of await settling) hasChanged = this.#merge(record, object) || hasChanged;
+    }
+    return hasChanged;
   }
 
   adopt(record: BatchRecord, object: StoredObject, bytes: number): void {
@@ -179,7 +206,10 @@ export class BatchReads implements Reads {
     const isTrusted = !isUnreadable && !rebuild.isRebuilding(record);
     this.isTrusted &&= isTrusted;
     this.hasUnreadable ||= isUnreadable;
-    if (hasPlainWrite(object)) this.sequence = Math.max(this.sequence, stored?.sequence ?? 0);
+    if (hasPlainWrite(object)) {
+      this.sequence = Math.max(this.sequence, stored?.sequence ?? 0);
+      this.#watchPuts(record);
+    }
     if (logged !== undefined) {
       object = mergeCopies(this.keyspace, logged.object, object);
     }
@@ -189,10 +219,7 @@ export class BatchReads implements Reads {
 
   #set(record: BatchRecord, object: StoredObject): void {
     record.object = object;
-    for (const { expiresAt } of object.siblings) {
-      const hasPassed = expiresAt > this.passedExpiryMs && expiresAt <= this.context.view.wallMs();
-      if (hasPassed) this.passedExpiryMs = expiresAt;
-    }
+    this.expiries.add(record);
     this.#notePosition(positionIn(object.context));
     // In a linearizable keyspace, a later write must also get a greater timestamp.
     if (this.keyspace.isLinearizable) this.#notePosition(latestOf(object)?.time ?? 0);
@@ -233,20 +260,26 @@ export class BatchReads implements Reads {
       for (const reader = new ItemReader(this.keyspace.number, items); reader.next(); ) {
         const key = reader.key.view();
         const record = this.records.get(nameOfSlotKey({ slot: reader.key.slot, key }));
-        if (record?.object === undefined) continue;
         const encoded = reader.value.view();
-        const theirs = decodeObject(encoded);
-        const object = mergeCopies(this.keyspace, record.object, theirs);
-        this.#notePosition(positionIn(theirs.context));
-        if (haveSameValues(record.object, object)) continue;
+        if (record === undefined || !this.#merge(record, encoded)) continue;
         hasChanged = true;
-        this.bytes += encoded.length;
-        record.readBytes = Math.max(record.readBytes, encoded.length);
-        this.#set(record, object);
         void this.#repair(record.at, encoded);
       }
     }
     return hasChanged;
+  }
+
+  /** Returns whether the value of the record has changed. */
+  #merge(record: BatchRecord, encoded: Buffer): boolean {
+    if (record.object === undefined) return false;
+    const theirs = decodeObject(encoded);
+    const object = mergeCopies(this.keyspace, record.object, theirs);
+    this.#notePosition(positionIn(theirs.context));
+    if (haveSameValues(record.object, object)) return false;
+    this.bytes += encoded.length;
+    record.readBytes = Math.max(record.readBytes, encoded.length);
+    this.#set(record, object);
+    return true;
   }
 
   /** Updates the local copy, so that the next batch need not run twice. That may fail. */

@@ -2,7 +2,7 @@
 // reads.
 //
 //   idle ──► running ──► loading    a key was on disk ──────────────► running
-//                    └─► checking   a follower has a newer value ───► running
+//                    └─► checking   a value is newer or expired ────► running
 //                            └────► checked ──► logged
 //                                      └─ it is no longer valid ────► running
 //
@@ -146,22 +146,26 @@ export class Batch implements RunningBatch {
       if (run.writeSet.isIncomplete) continue;
 
       this.#enter('checking');
-      if (reads.hasUnchecked || this.#mustConfirmTerm(run)) {
+      if (reads.hasUnchecked || this.#mustConfirmTerm(run) || this.#mustAnnounceTime(run)) {
         const check = {
           parts: reads.takeUnchecked(),
           isTrusted: reads.isTrusted,
           need: this.#need,
         };
+        reads.expiries.beginCheck();
         const checked = await leader.checker.run(check);
         if (typeof checked === 'string') return this.#fail(checked);
         if (reads.hasUnreadable && !checked.hasTrustedMember) return this.#fail('unreadable');
         this.#isConfirmed = true;
         this.receipts.noteChecked(checked.members);
-        const hasChanged = reads.learn(checked.newer);
+        const wasRepeated = reads.hasTentative && (await reads.settlePuts());
+        const hasChanged = reads.learn(checked.newer) || wasRepeated;
+        reads.expiries.endCheck();
         if (this.#isOutranked) return this.#fail('outranked');
         reruns.newer += Number(hasChanged);
         if (hasChanged) continue;
       }
+      if (reads.expiries.requires('run-again', run.writeSet.nowMs)) continue;
       if (!reads.isDurable && !(await reads.whenDurable())) return this.#fail('unconfirmed');
       this.#enter('checked');
       return 'checked';
@@ -245,6 +249,11 @@ export class Batch implements RunningBatch {
     const hasProbed = wakeups !== undefined && wakeups.probeCount > 0;
     const hasRead = slots.length > 0 || hasProbed || commitRequests?.needsConfirmation === true;
     return !this.#isConfirmed && writeSet.isEmpty && hasRead;
+  }
+
+  /** A majority must know the time of a run that has found a key expired. An entry tells it too. */
+  #mustAnnounceTime({ writeSet }: BatchRun): boolean {
+    return writeSet.isEmpty && this.reads.expiries.requires('check-again', writeSet.nowMs);
   }
 
   #fail(failure: BatchFailure): BatchFailure {

@@ -105,12 +105,7 @@ export class LargeTransaction implements BatchGuard, LockingTransaction {
     for (const name of this.proposal.contestedKeys ?? []) {
       if (this.claim(name) === 'locked') return 'interrupted';
     }
-    for (;;) {
-      const end = await batch.prepare();
-      // Another batch may have found a key expired between the transaction's start and its lock.
-      // The transaction then runs again at a later time, with its locks.
-      if (end !== 'checked' || batch.reads.passedExpiryMs <= batch.run.writeSet.nowMs) return end;
-    }
+    return await batch.prepare();
   }
 
   async commit(): Promise<void> {

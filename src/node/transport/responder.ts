@@ -1,6 +1,8 @@
 // Handles requests from other nodes. An error is turned into a `refused` reply with its reason, so
 // the sender always gets a reply.
 
+import { KeySpan } from '../../storage/engine.ts';
+import { mayPassIntents } from '../../replication/register/put-rules.ts';
 import { ByteReader } from '../../base/bytes.ts';
 import { KvorumError, messageOf } from '../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
@@ -24,19 +26,7 @@ import type {
 } from '../../protocol/messages/consensus-messages.ts';
 import { type FeedRequest, isFeedRequest } from '../../protocol/messages/feed-messages.ts';
 import type { PickKeyRequest, ScanKeysRequest } from '../../protocol/messages/listing-messages.ts';
-import type {
-  CompareRequest,
-  CountRequest,
-  HintRequest,
-  RemoteWriteOutcome,
-  Reply,
-  Request,
-  ReservationRequest,
-  StoreRequest,
-  TopologyRequest,
-  Watermarks,
-  WatermarksRequest,
-} from '../../protocol/messages/messages.ts';
+import { type CompareRequest, type CountRequest, type HintRequest, type RemoteWriteOutcome, type Reply, type Request, type ReservationRequest, type StoreRequest, type TopologyRequest, type Watermarks, type WatermarksRequest, type VersionReply } from '../../protocol/messages/messages.ts';
 import type { UsageRequest } from '../../protocol/messages/usage-messages.ts';
 import type { GetOutcome, WriteOutcome } from '../../protocol/request.ts';
 import { UNDECIDED_TRANSACTION, UNDECIDED_WRITE } from '../../protocol/undecided.ts';
@@ -138,6 +128,7 @@ export class Responder {
     switch (request.kind) {
       case 'read-version':
       case 'read-object':
+      case 'read-tentative':
         return replica.marks.whenApplied(request, { sender: view.memberNumbered(senderNode) });
       case 'scan-keys':
         return replica.marks.whenListable(request, { sender: view.memberNumbered(senderNode) });
@@ -194,6 +185,7 @@ export class Responder {
           return this.#versionReply(request, found);
         });
       case 'read-object':
+      case 'read-tentative':
         return this.#readObject(request);
       case 'read-string-pages':
         return readStringPages(this.#context, request);
@@ -270,9 +262,11 @@ export class Responder {
     }
   }
 
-  #readObject(at: KeyAt): MaybePromise<Reply> {
+  #readObject(at: KeyAt & Pick<Request, 'kind'>): MaybePromise<Reply> {
     const { replica, view } = this.#context;
-    return thenOrNow(replica.read(view.keyspace(at.keyspace), at), (found) => {
+    const reading = replica.read(view.keyspace(at.keyspace), at);
+    const copy = at.kind === 'read-tentative' ? reading : replica.tentative.settle(at, reading);
+    return thenOrNow(copy, (found) => {
       return objectReply(found, replica.objectOf(at, undefined));
     });
   }
@@ -302,15 +296,22 @@ export class Responder {
     const { rebuild, replica } = this.#context;
     const version = versionOf(found, replica.objectOf(at, undefined));
     const isIncomplete = rebuild.isRebuilding(at) || replica.marks.isDropped(at, version?.context);
-    if (isIncomplete) return { kind: 'version', version, isRebuilding: true };
-    return { kind: 'version', version };
+    const reply: VersionReply = replica.expiryMarks.has(new KeySpan().of(at))
+      ? { kind: 'version', version, hasExpiryMark: true }
+      : { kind: 'version', version };
+    return isIncomplete ? { ...reply, isRebuilding: true } : reply;
   }
 
   /**
    * The reply must report the logged writes that the coordinator has missed, so marks come first.
    */
   #store(request: StoreRequest, sender: MemberIndex | undefined): MaybePromise<Reply> {
-    const applying = this.#context.replica.marks.whenApplied(request, { sender, isWrite: true });
+    const { replica, view } = this.#context;
+    const passesIntents =
+      replica.marks.hasIntent(request) &&
+      view.keyspace(request.keyspace).conflictRule === 'latest' &&
+      mayPassIntents(readVersion(new ByteReader(request.object)), view.wallMs());
+    const applying = replica.marks.whenApplied(request, { sender, isWrite: true, passesIntents });
     return applying?.then(() => this.#storeNow(request)) ?? this.#storeNow(request);
   }
 
@@ -322,7 +323,7 @@ export class Responder {
       !rebuild.isRebuilding(request) ||
       view.isFilling(view.keyspace(request.keyspace), request.slot);
     if (isKnown && !replica.marks.isDropped(request)) return this.#merge(keyspace, request);
-    // The reply reports which writes the coordinator was missing (see Coordinator.#repeatPut).
+    // The reply reports which writes the coordinator was missing (register/put-rules.ts).
     const learned = this.#services.coordinator.learn(keyspace, request);
     return learned.then(() => this.#merge(keyspace, request));
   }
@@ -345,7 +346,8 @@ export class Responder {
   #replyWhenStored(keyspace: Keyspace, merging: MaybePromise<MergeResult>): MaybePromise<Reply> {
     return thenOrNow(merging, (merged) => {
       const kept = this.#context.replica.whenKept(keyspace, merged);
-      return thenOrNow(kept, (): Reply => ({ kind: 'stored', context: merged.context }));
+      const { context, verdict } = merged;
+      return thenOrNow(kept, (): Reply => ({ kind: 'stored', context, verdict }));
     });
   }
 }

@@ -64,7 +64,7 @@ import {
   writeLogReply,
   writeLogRequest,
 } from './log-messages.ts';
-import type { CopyPosition, Reply, Request, VersionReply } from './messages.ts';
+import { type CopyPosition, type Reply, type Request, type VersionReply, type OtherCopy, type StoreReport } from './messages.ts';
 import {
   readGetOutcome,
   readLevel,
@@ -184,31 +184,61 @@ const KEY_RANGE = { slot: SLOT, after: optional(BYTES), last: optional(BYTES) };
 // Replies that may come from a slot that is being rebuilt.
 
 const REBUILDING_FLAG = 2;
+const EXPIRY_MARK_FLAG = 4;
+
+type Flags = Pick<VersionReply, 'isRebuilding' | 'hasExpiryMark'>;
 
 /**
  * A reply that begins with a byte of flags. Bit 0 says whether the optional field `name` follows,
- * and REBUILDING_FLAG stands for `isRebuilding`. The `others` come last.
+ * and a reader ignores the flags that it does not know. The `others` come last.
  */
-function flagged<T extends { readonly isRebuilding?: true }, Name extends keyof T>(
+function flagged<T extends Flags, Name extends keyof T>(
   name: Name,
   field: Codec<NonNullable<T[Name]>>,
-  others: Fields<Omit<T, Name | 'isRebuilding'>>,
+  others: Fields<Omit<T, Name | keyof Flags>>,
 ): Codec<T> {
   const rest = record(others);
   return {
     write(w, reply) {
       const value = reply[name];
-      w.u8((value ? 1 : 0) + (reply.isRebuilding ? REBUILDING_FLAG : 0));
+      const rebuilding = reply.isRebuilding ? REBUILDING_FLAG : 0;
+      w.u8((value ? 1 : 0) + rebuilding + (reply.hasExpiryMark ? EXPIRY_MARK_FLAG : 0));
       if (value) field.write(w, value);
       rest.write(w, reply);
     },
     read(r) {
       const flags = r.u8();
-      const reply: object = { [name]: flags & 1 ? field.read(r) : undefined, ...rest.read(r) };
+      let reply: object = { [name]: flags & 1 ? field.read(r) : undefined, ...rest.read(r) };
+      if (flags & EXPIRY_MARK_FLAG) reply = { ...reply, hasExpiryMark: true };
       return (flags & REBUILDING_FLAG ? { ...reply, isRebuilding: true } : reply) as T;
     },
   };
 }
+
+/** No vector begins with these bytes, because a varint has no leading zeros. */
+const VERDICT_MARK = Buffer.of(0x80, 0);
+
+/** A report: VERDICT_MARK │ varint verdict, both optional │ vector context */
+const STORE_REPORT: Codec<StoreReport> = {
+  write(w, { context, verdict }) {
+    if (verdict !== undefined) {
+      w.raw(VERDICT_MARK);
+      w.varint(verdict);
+    }
+    writeVector(w, context);
+  },
+  read(r) {
+    if (!r.skipIfNext(VERDICT_MARK)) return { context: readVector(r) };
+    return { verdict: r.varint(), context: readVector(r) };
+  },
+};
+const OTHER_COPY: Codec<OtherCopy> = {
+  write(w, other) {
+    w.varint(other.index);
+    STORE_REPORT.write(w, other);
+  },
+  read: (r) => ({ index: r.varint(), ...STORE_REPORT.read(r) }),
+};
 
 const VERSION_REPLY = flagged<Omit<VersionReply, 'kind'>, 'version'>('version', VERSION, {});
 const SCANNED_KEYS = flagged<Omit<ScannedKeys, 'kind'>, 'next'>('next', KEY_POSITION, {
@@ -242,6 +272,7 @@ const REQUESTS: Formats<Request> = {
   'store-copy': [0, record({ ...KEY_AT, object: BYTES })],
   'read-version': [1, record(KEY_AT)],
   'read-object': [2, record(KEY_AT)],
+  'read-tentative': [80, record(KEY_AT)],
   'coordinate-get': [3, record(GET_FIELDS)],
   'coordinate-ranges': [
     126,
@@ -349,7 +380,7 @@ const REQUESTS: Formats<Request> = {
 
 /** The numbers 10 and 26 to 29 are unused. */
 const REPLIES: Formats<Reply> = {
-  stored: [0, record({ context: VECTOR })],
+  stored: [0, STORE_REPORT],
   version: [1, VERSION_REPLY],
   'string-pages': [125, STRING_PAGES_REPLY],
   object: [2, record({ object: optional(BYTES) })],
@@ -362,7 +393,7 @@ const REPLIES: Formats<Reply> = {
   raised: [11, NOTHING],
   position: [12, record({ token: U32, last: DOT })],
   flushed: [13, NOTHING],
-  'stored-many': [15, record({ others: list(record({ index: VARINT, context: VECTOR })) })],
+  'stored-many': [15, record({ others: list(OTHER_COPY) })],
   'compared-many': [16, record({ differing: list(VARINT) })],
   promised: [17, record({ accepted: ACCEPTED })],
   accepted: [18, NOTHING],

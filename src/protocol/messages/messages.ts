@@ -56,6 +56,8 @@ export type Request =
   | (KeyAt & { readonly kind: 'read-version' })
   /** Reads the receiver's full copy of a key. Reply: `object`. */
   | (KeyAt & { readonly kind: 'read-object' })
+  /** Like `read-object`, without the wait for tentative puts. It needs ATOMIC_KEYS_RELEASE. */
+  | (KeyAt & { readonly kind: 'read-tentative' })
   /**
    * Forwards a read to a coordinator, because the sender is not a primary of the key. Reply: `got`
    * or `refused`.
@@ -159,11 +161,18 @@ export interface ItemsRequest {
   readonly items: Buffer;
 }
 
+/** What a replica has after it has stored an object. */
+export interface StoreReport {
+  /** It also lets a coordinator detect that its own disk was rolled back. */
+  readonly context: VersionVector;
+  /** See replication/register/put-rules.ts. It needs ATOMIC_KEYS_RELEASE. */
+  readonly verdict?: number | undefined;
+}
+
 /** The report of a replica whose copy has writes that an item of a batch does not cover. */
-export interface OtherCopy {
+export interface OtherCopy extends StoreReport {
   /** Zero-based index of the item in the request. */
   readonly index: number;
-  readonly context: VersionVector;
 }
 
 export interface StoreManyRequest extends ItemsRequest {
@@ -270,11 +279,7 @@ export interface CountRequest {
 }
 
 export type Reply =
-  /**
-   * `context` is the context of the stored copy. It lets a coordinator detect that its own disk was
-   * rolled back.
-   */
-  | { readonly kind: 'stored'; readonly context: VersionVector }
+  | (StoreReport & { readonly kind: 'stored' })
   /**
    * `others` lists the items whose stored copies contain writes that the sent object does not
    * cover.
@@ -365,6 +370,8 @@ export interface VersionReply {
   readonly version: ObjectVersion | undefined;
   /** Set if the slot is being rebuilt, so the reply does not count toward a quorum. */
   readonly isRebuilding?: true;
+  /** See replication/register/expiry-rules.ts. */
+  readonly hasExpiryMark?: true;
 }
 
 /** The reply to `begin-flush`. */

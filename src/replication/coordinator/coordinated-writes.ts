@@ -2,15 +2,18 @@
 // read first brings the local copy up to date. The write then gets a new dot in the local copy, the
 // object goes to all other replicas, and the outcome is decided when W copies are durable.
 
+import { ByteReader } from '../../base/bytes.ts';
+import { PutVerdicts, type OverdueVerdicts } from '../quorum/put-verdicts.ts';
+import { planRepeat, isSettledByOnePeer } from '../register/put-rules.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
-import { encodeObject } from '../../causality/object-format.ts';
+import { encodeObject, readVersion } from '../../causality/object-format.ts';
 import { liveSiblings } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import { covers, type VersionVector } from '../../causality/version-vector.ts';
 import { isPagedString } from '../../datatypes/envelope.ts';
 import type { Merger } from '../../merge/merger.ts';
-import type { KeyAt } from '../../protocol/addressing.ts';
+import { type KeyAt, type MemberIndex } from '../../protocol/addressing.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import {
   fromAny,
@@ -31,7 +34,6 @@ import { carriedBytesOf, extraMs } from '../load/admission.ts';
 import type { DeadlineSweep } from '../quorum/deadline-sweep.ts';
 import { availableFor, type LocatedKey } from '../quorum/located-key.ts';
 import { mergedValues, mergeFailed } from '../quorum/merged-values.ts';
-import { planRepeat } from '../quorum/missed-writes.ts';
 import type { QuorumReader, QuorumReadOptions, ReadResult } from '../quorum/quorum-reader.ts';
 import { coverageOf } from '../quorum/read-coverage.ts';
 import { ReplicatedWrite, type ReplicatedWriteOptions } from '../quorum/replicated-write.ts';
@@ -57,20 +59,21 @@ export interface CoordinatedWriteDependencies {
 }
 
 interface CoordinatedWriteOptions
-  extends Pick<ReplicatedWriteOptions, 'need' | 'deadlineMs' | 'onMissed'>,
+  extends Pick<ReplicatedWriteOptions, 'need' | 'deadlineMs' | 'firstAttempt'>,
     VersionOptions {
   /** Node numbers of all replicas if this node is a fallback coordinator, otherwise empty. */
   readonly targets: readonly number[];
 }
 
 interface SentPut extends Pick<ReplicatedWriteOptions, 'holders' | 'need' | 'deadlineMs'> {
+  readonly primaries: readonly MemberIndex[];
   /** An acknowledged put is never repeated, because it would replace the writes that follow it. */
   readonly isAcknowledged: boolean;
 }
 
 interface MissedPut {
   readonly written: WriteOk;
-  readonly missed: VersionVector;
+  readonly verdicts: PutVerdicts;
   readonly minted: LocallyAppliedWrite;
 }
 
@@ -85,6 +88,7 @@ export class CoordinatedWrites {
   readonly #stores: StoreBatches;
   /** A merge function may run on another thread, for which the replica's own lock is too short. */
   readonly #mergeLocks = new KeyLocks();
+  readonly #overdue: OverdueVerdicts = [];
 
   constructor(context: ReplicationContext, dependencies: CoordinatedWriteDependencies) {
     const { ownDisk, reader } = dependencies;
@@ -133,10 +137,10 @@ export class CoordinatedWrites {
   resumePut(
     request: WriteRequest,
     minted: LocallyAppliedWrite,
-    { holders, need, deadlineMs, isAcknowledged }: SentPut,
+    { holders, primaries, need, deadlineMs, isAcknowledged }: SentPut,
   ): { write: ReplicatedWrite; outcome: Promise<WriteOutcome> } {
     // The slot may have migrated away from this node in the meantime.
-    const located = { ...this.#placement.locate(request, true), primaries: holders, holders };
+    const located = { ...this.#placement.locate(request, true), primaries, holders };
     const baseOptions = { need, deadlineMs, targets: NO_TARGETS };
     const options = isAcknowledged
       ? baseOptions
@@ -157,10 +161,29 @@ export class CoordinatedWrites {
   ): CoordinatedWriteOptions {
     const { conflictRule } = located.keyspace;
     if (conflictRule === 'siblings' && request.context !== undefined) return options;
-    const onMissed = (written: WriteOk, missed: VersionVector, minted: LocallyAppliedWrite) => {
-      return this.#repeatPut(request, located, options, { written, missed, minted });
+    const { self } = this.#context.view;
+    const peers = this.#isTentative(located, options) ? located.primaries : [];
+    const verdicts = new PutVerdicts(peers.filter((member) => member !== self), this.#overdue);
+    const repeat = (written: WriteOk, minted: LocallyAppliedWrite) => {
+      return this.#repeatPut(request, located, options, { written, verdicts, minted });
     };
-    return { ...options, onMissed };
+    return { ...options, firstAttempt: { verdicts, repeat } };
+  }
+
+  #isTentative(located: LocatedKey, { need }: CoordinatedWriteOptions): boolean {
+    return this.#placement.isPrimary(located) && isSettledByOnePeer(located.keyspace, need);
+  }
+
+  /** Runs an attempt of a put. Readers of the local copy wait for its outcome. */
+  #attempt(
+    request: WriteRequest,
+    located: LocatedKey,
+    options: CoordinatedWriteOptions,
+  ): MaybePromise<WriteOutcome> {
+    if (!this.#isTentative(located, options)) return this.#writeAndReplicate(request, located, options);
+    const { promise, resolve } = Promise.withResolvers<WriteOutcome>();
+    resolve(this.#writeAndReplicate(request, located, { ...options, tentativeUntil: promise }));
+    return promise;
   }
 
   /**
@@ -173,7 +196,7 @@ export class CoordinatedWrites {
     options: CoordinatedWriteOptions,
   ): MaybePromise<WriteOutcome> {
     const write = () => {
-      return this.#writeAndReplicate(
+      return this.#attempt(
         request,
         located,
         this.#withRepeatOnMiss(request, located, options),
@@ -195,39 +218,26 @@ export class CoordinatedWrites {
   }
 
   /**
-   * A put must replace every write that was acknowledged before it began, regardless of clocks. The
-   * local copy may have been missing such a write, and that write may have a later timestamp than
-   * the put. If 2W > N, at least one of the W replicas that stored the put knew of that write and
-   * reported it in `missed`. If such a write, or a write derived from it, still exists, a second
-   * write replaces it (missed-writes.ts). The second write covers everything that was acknowledged
-   * before the put began, so a third write is never needed.
+   * A put must replace every write that was acknowledged before it began, regardless of clocks. If
+   * 2W > N, one of the W replicas that stored the put had each such write, and has reported it.
    */
   async #repeatPut(
     request: WriteRequest,
     located: LocatedKey,
     options: CoordinatedWriteOptions,
-    { written, missed, minted }: MissedPut,
+    put: MissedPut,
   ): Promise<WriteOutcome> {
     const { keyspace } = located;
-    const { deadlineMs, need } = options;
-    if (!intersects(need, need, keyspace)) return written;
+    const { need } = options;
+    const { verdict } = put.verdicts;
+    if (!intersects(need, need, keyspace)) return put.written;
     try {
-      const read = await this.#readIntoCopy(located, {
-        need: fromAny(1),
-        after: missed,
-        deadlineMs,
-      });
-      if (read.kind === 'no-answer') return indeterminateOutcome(need);
-      const repeat = planRepeat(keyspace, read.object, minted, missed, this.#context.view.wallMs());
-      if (repeat.kind === 'none') return written;
-      if (repeat.kind === 'discard' && options.targets.length === 0) {
-        const discarding = this.#context.replica.discard(keyspace, located.at, repeat.dots);
-        const discarded = await this.#beforeDeadline(Promise.resolve(discarding), deadlineMs);
-        const outcome = discarded && (await this.#replicate(discarded, located, options));
-        if (outcome?.kind === 'ok') return { ...written, context: outcome.context };
+      // A restore yields to later writes, so it must see them.
+      if (verdict === undefined || request.before !== undefined) {
+        const outcome = await this.#readMissed(located, options, put);
         if (outcome !== undefined) return outcome;
       }
-      const again = await this.#writeAndReplicate(request, located, options);
+      const again = await this.#attempt(request, located, { ...options, afterTime: verdict ?? 0 });
       return again.kind === 'not-applied' ? indeterminateOutcome(need) : again;
     } catch (error) {
       // A disk may reject the second write, for example. The first write may still become visible.
@@ -236,12 +246,33 @@ export class CoordinatedWrites {
     }
   }
 
+  /** Fetches the writes that a put has missed. Returns undefined if it must be written again. */
+  async #readMissed(
+    located: LocatedKey,
+    options: CoordinatedWriteOptions,
+    { written, verdicts: { missed }, minted }: MissedPut,
+  ): Promise<WriteOutcome | undefined> {
+    const { replica, view } = this.#context;
+    const { at, keyspace } = located;
+    const { deadlineMs, need } = options;
+    const read = await this.#readIntoCopy(located, { need: fromAny(1), after: missed, deadlineMs });
+    if (read.kind === 'no-answer') return indeterminateOutcome(need);
+    const put = { dot: minted.dot, version: readVersion(new ByteReader(minted.object)) };
+    const repeat = planRepeat(keyspace, read.object, put, missed, view.wallMs());
+    if (repeat.kind === 'none') return written;
+    if (repeat.kind === 'write-again' || options.targets.length > 0) return undefined;
+    const discarding = Promise.resolve(replica.discard(keyspace, at, repeat.dots));
+    const discarded = await this.#beforeDeadline(discarding, deadlineMs);
+    const outcome = discarded && (await this.#replicate(discarded, located, options));
+    return outcome?.kind === 'ok' ? { ...written, context: outcome.context } : outcome;
+  }
+
   /** Reads a quorum and merges the result into the local copy. */
   async #readIntoCopy(
     { keyspace, at }: LocatedKey,
     options: QuorumReadOptions,
   ): Promise<ReadResult> {
-    const read = await this.#reader.read(keyspace, at, options);
+    const read = await this.#reader.read(keyspace, at, { ...options, isForWrite: true });
     if (read.kind === 'no-answer' || read.isOwn) return read;
     const { replica, stalls } = this.#context;
     const object = encodeObject(read.object);
@@ -430,13 +461,13 @@ export class CoordinatedWrites {
 
   #writeOptions(
     located: LocatedKey,
-    { need, deadlineMs, onMissed }: CoordinatedWriteOptions,
+    { need, deadlineMs, firstAttempt }: CoordinatedWriteOptions,
   ): ReplicatedWriteOptions {
     const { keyspace, at, holders } = located;
     const own = this.#placement.countedAs(located);
     const ownDisk = this.#ownDisk;
     const batches = this.#stores;
-    return { keyspace, at, holders, own, need, deadlineMs, ownDisk, batches, onMissed };
+    return { keyspace, at, holders, own, need, deadlineMs, ownDisk, batches, firstAttempt };
   }
 }
 

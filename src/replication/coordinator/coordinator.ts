@@ -21,6 +21,9 @@
 //
 // Source: DeCandia et al.: "Dynamo" (SOSP 2007), sections 4.5 and 5.
 
+import { majority } from '../../protocol/consistency-level.ts';
+import { isMajorityRead } from '../register/read-rules.ts';
+import { judgeObject } from '../register/expiry-rules.ts';
 import { formatErrorWithFix, KvorumError } from '../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { rejectFutureIncarnations } from '../../causality/context.ts';
@@ -148,36 +151,58 @@ export class Coordinator {
     request: GetRequest,
     located: LocatedKey,
     need: QuorumRequirement,
+    isRepeated = false,
   ): MaybePromise<GetOutcome> {
+    const { view } = this.#context;
     const { keyspace, at } = located;
+    const askedMs = view.wallMs();
     const terms = { need, after: request.after, deadlineMs: this.#placement.deadline() };
-    const read = this.reader.read(keyspace, at, terms);
-    return thenOrNow(read, (result) => {
-      if (result.kind === 'no-answer') return result;
-      if (hasPagedString(result.object)) return this.#readPages(request, located, result);
-      return this.#outcomeOf(located, result, request.ranges);
+    const reading = thenOrNow(this.reader.read(keyspace, at, terms), (read) => {
+      return this.#withPages(request, located, read);
+    });
+    return thenOrNow(reading, (read) => {
+      // Only the leader can tell whether a flush has erased the pages, or whether they are damaged.
+      if (read === undefined) return this.#log.get(request, at);
+      if (read.kind === 'no-answer') return read;
+      const { hasExpiryMark, object } = read;
+      const answeredMs = view.wallMs();
+      const verdict = judgeObject(object, { askedMs, answeredMs, hasExpiryMark });
+      if (verdict === 'decided' || !this.#isAtomic(located, need)) {
+        return this.#outcomeOf(located, read, { ranges: request.ranges, nowMs: answeredMs });
+      }
+      if (verdict === 'ask-leader' || isRepeated) return this.#log.get(request, at);
+      return this.#getLocally(request, located, need, true);
     });
   }
 
-  async #readPages(request: GetRequest, located: LocatedKey, read: Read): Promise<GetOutcome> {
-    const { at, keyspace } = located;
+  /** Whether a read follows the rules of register/. Without a majority it stays available. */
+  #isAtomic({ keyspace, primaries }: LocatedKey, need: QuorumRequirement): boolean {
+    const share = { needed: majority(keyspace.n) };
+    const hasMajority = countAlive(this.#context.view, primaries, share) >= share.needed;
+    return hasMajority && isMajorityRead(keyspace, need);
+  }
+
+  /** Replaces the head of a paged string with its bytes. Returns undefined if a page is missing. */
+  #withPages(
+    request: GetRequest,
+    { at, keyspace }: LocatedKey,
+    read: ReadResult,
+  ): MaybePromise<ReadResult | undefined> {
+    if (read.kind === 'no-answer' || !hasPagedString(read.object)) return read;
     const ranges = keyspace.merge === undefined ? request.ranges : undefined;
-    const object = await this.#strings.read(read.object, { keyspace, at, ranges });
-    if (object !== undefined) return await this.#outcomeOf(located, { ...read, object }, ranges);
-    // Only the leader can tell whether a flush has erased the pages, or whether they are damaged.
-    return await this.#log.get(request, at);
+    const assembling = this.#strings.read(read.object, { keyspace, at, ranges });
+    return assembling.then((object) => object && { ...read, object });
   }
 
   #outcomeOf(
     located: LocatedKey,
     read: Read,
-    ranges: GetRequest['ranges'],
+    { nowMs, ranges }: Pick<GetRequest, 'ranges'> & { readonly nowMs: number },
   ): MaybePromise<GetOutcome> {
-    const { view } = this.#context;
     const { keyspace, at } = located;
     const { context } = read.object;
     const receipt = this.#receiptOf(located, read.members);
-    const values = visibleSiblings(read.object, view.wallMs());
+    const values = visibleSiblings(read.object, nowMs);
     if (values.length === 0) return { kind: 'missing', context, receipt };
     const found = { kind: 'found', context, receipt, values } as const;
     if (keyspace.merge === undefined) {

@@ -135,9 +135,9 @@ export class BatchResponder {
   ): Promise<OtherCopy | undefined> {
     const reply = await this.#store(request, sender);
     if (reply.kind !== 'stored') return undefined;
-    const { context } = reply;
+    const { context, verdict } = reply;
     const sent = readVersion(new ByteReader(request.object)).context;
-    return descends(sent, context) ? undefined : { index, context };
+    return descends(sent, context) ? undefined : { index, context, verdict };
   }
 
   async #replyWhenAllStored(

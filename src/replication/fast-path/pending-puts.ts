@@ -1,12 +1,14 @@
 // Makes it safe to retry fast-path requests while puts of their keys wait for other replicas. It
 // knows no clients and queues nothing: the local copy has already ordered these puts.
 //
-// A put leaves its batch if a replica knew of other writes or is unreachable. It may then be
+// A put leaves its batch if a replica outranks it or is unreachable. It may then be
 // repeated with a new dot, which would replace the later puts of its key. So only the last pending
 // put of the key continues as an individual write, and the earlier puts share its outcome. Until
 // that is known, batches accept no request for the key. A put also shares the outcome of a later
 // put that has overtaken it. Without these rules, each put of a hot key would need its own round.
 
+import { type KeyAt, type SlotAt } from '../../protocol/addressing.ts';
+import { type PendingPut, type BatchedPuts, nameOfKeyAt } from '../replica/tentative-puts.ts';
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { compareDots, type Dot } from '../../causality/dot.ts';
 import type { PlainObject } from '../../causality/plain-object.ts';
@@ -20,6 +22,7 @@ export interface PendingBatch {
   mayShareKeysWith(other: this): boolean;
   resumeLast(names: ReadonlySet<string>, slots: ReadonlySet<Slot>): Iterable<string>;
   whenFinished(): Promise<void>;
+  findTentative(name: string): PendingPut | undefined;
 }
 
 /** A put that has finished while earlier puts are still pending. */
@@ -28,11 +31,15 @@ interface OvertakingPut {
   readonly outcome: Promise<WriteOutcome>;
 }
 
-export class PendingPuts {
+interface ResumedPut extends OvertakingPut {
+  readonly isTentative: boolean;
+}
+
+export class PendingPuts implements BatchedPuts {
   /** The pending batches, in the order in which they were started. */
   readonly #batches = new Set<PendingBatch>();
-  /** Maps a key to the outcome of its put that has left its batch. */
-  readonly #resumed = new Map<string, Promise<WriteOutcome>>();
+  /** Maps a key to its put that has left its batch. */
+  readonly #resumed = new Map<string, ResumedPut>();
   /** The last overtaking put of each key, in order of completion. */
   readonly #overtaking = new Map<string, OvertakingPut>();
 
@@ -118,10 +125,30 @@ export class PendingPuts {
 
   /** Returns false if the key certainly has no pending put. */
   mayBeOpen(key: KeySpan): boolean {
-    const last = this.#lastSequences[key.slot] as number;
-    if (last === 0) return false;
+    return this.#mayBeBatched(key) || this.isResumed(key);
+  }
+
+  #mayBeBatched({ slot }: SlotAt): boolean {
+    const last = this.#lastSequences[slot] as number;
+    if (last === 0 || this.#batches.size === 0) return false;
     const [first] = this.#batches;
-    return (first !== undefined && first.firstSequence <= last) || this.isResumed(key);
+    return (first as PendingBatch).firstSequence <= last;
+  }
+
+  mayHaveSlot(at: SlotAt): boolean {
+    return this.#resumed.size > 0 || this.#mayBeBatched(at);
+  }
+
+  findTentative(at: KeyAt): PendingPut | undefined {
+    const name = nameOfKeyAt(at);
+    const resumed = this.#resumed.get(name);
+    if (resumed?.isTentative) return resumed.outcome;
+    if (!this.#mayBeBatched(at)) return undefined;
+    for (const batch of [...this.#batches].reverse()) {
+      const put = batch.findTentative(name);
+      if (put !== undefined) return put;
+    }
+    return undefined;
   }
 
   isResumed(key: KeySpan): boolean {
@@ -129,7 +156,7 @@ export class PendingPuts {
   }
 
   outcomeOf(name: string): Promise<WriteOutcome> | undefined {
-    return this.#resumed.get(name);
+    return this.#resumed.get(name)?.outcome;
   }
 
   /**
@@ -150,13 +177,13 @@ export class PendingPuts {
    * Records the outcome promise of a put that continues as an individual write. Must be called for
    * each such put.
    */
-  recordResumed(name: string, dot: Dot, outcome: Promise<WriteOutcome>): void {
-    this.#resumed.set(name, outcome);
+  recordResumed(name: string, put: ResumedPut): void {
+    this.#resumed.set(name, put);
     const end = () => {
       this.#resumed.delete(name);
-      this.recordFinished(name, { dot, outcome });
+      this.recordFinished(name, put);
     };
-    outcome.then(end, end);
+    put.outcome.then(end, end);
   }
 
   /**
@@ -168,10 +195,10 @@ export class PendingPuts {
     const last = Math.min(sequence, this.#lastSequences[key.slot] as number);
     const seen = [...this.#batches].filter((batch) => batch.firstSequence <= last);
     await Promise.all(seen.map((batch) => batch.whenFinished()));
-    await this.#resumed.get(name)?.catch(() => {});
+    await this.outcomeOf(name)?.catch(() => {});
   }
 }
 
 export function nameOf(key: KeySpan): string {
-  return `${key.keyspace}:${key.view().toString('latin1')}`;
+  return nameOfKeyAt({ keyspace: key.keyspace, key: key.view() });
 }

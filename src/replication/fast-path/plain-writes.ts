@@ -16,6 +16,7 @@ export class PlainWrites {
   constructor(dependencies: BatchDependencies) {
     const { context, coordinator, counters, meters, openPuts } = dependencies;
     this.#dependencies = dependencies;
+    context.replica.tentative.batched = openPuts;
     this.#batchDependencies = { context, coordinator, counters, openPuts, meter: meters.puts };
   }
 

@@ -3,12 +3,15 @@
 // one request. For a replica that is known to be down, a fallback receives all of them in one
 // request, with hints.
 //
-// As long as every response confirms every object, the batch is tracked as one write. Other
-// responses affect individual puts: a replica may know of other writes, or may fail unexpectedly,
+// As long as the responses accept every object, the batch is tracked as one write. Other
+// responses affect individual puts: a replica may outrank a put, or may fail unexpectedly,
 // in which case its fallback depends on the slot. An affected put continues as an individual
 // ReplicatedWrite, which receives all past and future responses. If several puts of its key are
 // pending, the last of them continues (pending-puts.ts).
 
+import { type PendingPut } from '../replica/tentative-puts.ts';
+import { splitStoreReplies } from '../quorum/store-batches.ts';
+import { decidePut, isSettledByOnePeer } from '../register/put-rules.ts';
 import type { Slot } from '../../base/ids.ts';
 import type { Actor, Dot } from '../../causality/dot.ts';
 import { decodeObject } from '../../causality/object-format.ts';
@@ -99,6 +102,8 @@ export interface PutBatchOptions {
   readonly keyspace: Keyspace;
   /** The primaries, including both old and new primaries during a slot migration. */
   readonly holders: readonly MemberIndex[];
+  /** The replicas that serve reads. */
+  readonly primaries: readonly MemberIndex[];
   /**
    * Replicas that currently accept no writes. Each has the same fallback for all slots of the
    * batch.
@@ -149,6 +154,10 @@ export class PutBatch implements RelayableCall, PendingWrite {
   readonly #lost: MemberIndex[] = [];
   /** The puts that have left the batch, by item index. */
   #unbatched: Map<number, UnbatchedPut> | undefined;
+  /** The outcomes of these puts. */
+  #outcomes: Map<number, Promise<WriteOutcome>> | undefined;
+  /** The index of each key's last put among the first `count` puts. Few batches need it. */
+  #lastPuts: { count: number; readonly indexes: Map<string, number> } | undefined;
   /** The fallbacks contacted so far. Allocated on first use, because few batches need fallbacks. */
   #triedFallbacks: MemberIndex[] | undefined;
   /** Ends the wait for primaries when the quorum is reached only with fallbacks. */
@@ -209,6 +218,18 @@ export class PutBatch implements RelayableCall, PendingWrite {
     this.#finished ??= Promise.withResolvers();
     if (this.#isFinished) this.#finished.resolve();
     return this.#finished.promise;
+  }
+
+  /** Returns the outcome of the key's last put in this batch, if it makes the copy tentative. */
+  findTentative(name: string): PendingPut | undefined {
+    if (!isSettledByOnePeer(this.#options.keyspace, this.#options.need)) return undefined;
+    const last = (this.#lastPuts ??= { count: 0, indexes: new Map() });
+    for (const item = this.#readItems(); last.count < this.count && item.next(); ) {
+      if (item.index === last.count) last.indexes.set(nameOf(item.key), last.count++);
+    }
+    const index = last.indexes.get(name);
+    if (index === undefined) return undefined;
+    return this.#outcomes?.get(index) ?? this.whenFinished().then(() => this.#outcomes?.get(index));
   }
 
   /**
@@ -287,11 +308,8 @@ export class PutBatch implements RelayableCall, PendingWrite {
   }
 
   #passToUnbatched(member: MemberIndex, others: readonly OtherCopy[]): void {
-    const contexts = new Map(others.map(({ index, context }) => [index, context]));
-    for (const [index, write] of this.#unbatched ?? []) {
-      // If an item is not listed in `others`, the replica knows of no write beyond that put.
-      write?.onResponse(member, { kind: 'stored', context: contexts.get(index) ?? EMPTY_VECTOR });
-    }
+    const replyTo = splitStoreReplies(others);
+    for (const [index, write] of this.#unbatched ?? []) write?.onResponse(member, replyTo(index));
   }
 
   /** Lets a fallback store the puts that `member` did not store, or keeps hints for it. */
@@ -339,14 +357,22 @@ export class PutBatch implements RelayableCall, PendingWrite {
     peers.sendRequest([fallback], { request, budgetMs, onResponse });
   }
 
-  /** Removes from the batch the puts for which a node knew of other writes. */
+  /** Removes from the batch the puts that are not settled, given a node's other writes. */
   #handleOtherWrites(others: readonly OtherCopy[]): void {
     if (others.length === 0) return;
-    for (const { context, index } of others) {
-      this.#dependencies.context.replica.learnContext(context);
+    const { keyspace, need, primaries } = this.#options;
+    const progress = {
+      isSettledByOnePeer: isSettledByOnePeer(keyspace, need),
+      isAccepted: this.#confirmed.some((member) => primaries.includes(member)),
+      awaitsVerdict: true,
+    };
+    const leaving: number[] = [];
+    for (const { context, index, verdict } of others) {
+      const isRolledBack = this.#dependencies.context.replica.learnContext(context);
+      if (isRolledBack || decidePut({ ...progress, verdict }) !== 'settled') leaving.push(index);
       this.#closable?.delete(index);
     }
-    if (!this.#isDecided) this.#unbatch(others.map(({ index }) => index));
+    if (!this.#isDecided) this.#unbatch(leaving);
   }
 
   /**
@@ -419,8 +445,10 @@ export class PutBatch implements RelayableCall, PendingWrite {
     for (const item = this.#readItems(); item.next(); ) {
       const { index, key, value } = item;
       if (this.#unbatched?.has(index)) continue;
-      const object = decodeObject(value.view());
-      const known = { dot: firstSibling(object).dot, context: object.context, previous: undefined };
+      const object = Buffer.from(value.view());
+      const decoded = decodeObject(object);
+      const { context } = decoded;
+      const known = { dot: firstSibling(decoded).dot, context, previous: undefined, object };
       const outcome = Promise.resolve({ kind: 'ok', ...known, receipt: this.receipt } as const);
       this.#dependencies.openPuts.recordFinished(nameOf(key), { dot: known.dot, outcome });
     }
@@ -496,14 +524,16 @@ export class PutBatch implements RelayableCall, PendingWrite {
     const request = before === undefined ? blind : { ...blind, before };
     const durable = this.#durable ?? this.#whenDurable();
     const applied = { kind: 'minted', dot, context, object, previous: undefined, durable } as const;
-    const { need, holders } = this.#options;
-    const sent = { need, holders, deadlineMs: this.deadlineMs, isAcknowledged: this.#isDecided };
+    const { need, holders, primaries } = this.#options;
+    const { deadlineMs } = this;
+    const sent = { need, holders, primaries, deadlineMs, isAcknowledged: this.#isDecided };
     const { write, outcome } = this.#dependencies.coordinator.resumePut(request, applied, sent);
     this.#addUnbatched(index, write);
     for (const member of this.#confirmed) write.onResponse(member, { kind: 'stored', context });
     for (const member of this.#lost) write.onResponse(member, { kind: 'lost', wasSent: true });
     if (this.#isDecided) return;
-    this.#dependencies.openPuts.recordResumed(nameOf(key), dot, outcome);
+    const isTentative = isSettledByOnePeer(this.#options.keyspace, need);
+    this.#dependencies.openPuts.recordResumed(nameOf(key), { dot, outcome, isTentative });
     this.#correctWith(index, outcome);
   }
 
@@ -523,6 +553,7 @@ export class PutBatch implements RelayableCall, PendingWrite {
     const replies = this.#responses[index] as WriteReplies;
     const number = this.#numbers[index] as number;
     this.#dependencies.counters.unbatched.replies += 1;
+    (this.#outcomes ??= new Map()).set(index, outcome);
     try {
       const result = await outcome;
       this.#count(replies.isForwarded ? 'forwarded' : result.kind, 1);

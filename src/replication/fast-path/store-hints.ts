@@ -20,9 +20,9 @@ export async function storeHints(
     const at = { keyspace, slot: reader.key.slot, key: reader.key.view() };
     const object = reader.value.view();
     const merged = await replica.mergeFor(target, configured, at, object);
-    const { context } = merged;
+    const { context, verdict } = merged;
     if (!descends(readVersion(new ByteReader(object)).context, context))
-      others.push({ index, context });
+      others.push({ index, context, verdict });
     await replica.whenKept(configured, merged);
   };
   const reader = new ItemReader(keyspace, items);

@@ -7,6 +7,9 @@
 // The first replica to contact is chosen in a pseudorandom order. Clients that repeatedly read the
 // same keys in the same order therefore still reach every stale replica.
 
+import { isMajorityRead } from '../register/read-rules.ts';
+import { KeySpan } from '../../storage/engine.ts';
+import { ATOMIC_KEYS_RELEASE } from '../../protocol/release.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { decodeObject, encodeObject } from '../../causality/object-format.ts';
 import { EMPTY_OBJECT, mergeObjects } from '../../causality/siblings.ts';
@@ -48,6 +51,8 @@ export type ReadResult =
       readonly isOwn: boolean;
       /** The members whose copies were merged into the object. */
       readonly members: readonly MemberIndex[];
+      /** See register/expiry-rules.ts. */
+      readonly hasExpiryMark: boolean;
     }
   | NoResponse;
 
@@ -57,6 +62,8 @@ export interface QuorumReadOptions {
   /** A context that the result must cover. If necessary, every replica is queried. */
   readonly after?: VersionVector | undefined;
   readonly deadlineMs: number;
+  /** Such a read waits for no tentative put, because that put may be waiting for the read. */
+  readonly isForWrite?: boolean;
 }
 
 export interface ReadCounters {
@@ -88,7 +95,7 @@ export class QuorumReader {
       keyspace,
       at,
       quorum,
-      after: options.after,
+      options,
       deadlineMs: options.deadlineMs,
       rotation: this.nextRotation(),
     };
@@ -113,13 +120,13 @@ export class QuorumReader {
   }
 
   #complete(collector: ResponseCollector): MaybePromise<ReadResult> {
-    const { after, at, deadlineMs, quorum, keyspace } = collector.task;
+    const { at, options, quorum, keyspace } = collector.task;
     if (!quorum.isDecided()) {
       const failure = quorum.noResponse();
       return collector.hasMetIntent ? { ...failure, isUndecided: true } : failure;
     }
     if (collector.isOutdated)
-      return this.read(keyspace, at, { need: quorum.need, after, deadlineMs });
+      return this.read(keyspace, at, options);
     const own = quorum.withAbsences(collector.own);
     const sources = quorum.sources(own);
     if (sources.length > 0) return this.#fetchAll(collector, own, sources);
@@ -150,18 +157,20 @@ export class QuorumReader {
     return this.#buildResult(collector, applyConflictRule(task.keyspace, object));
   }
 
-  #buildResult({ own, task }: ResponseCollector, object: StoredObject): ReadResult {
+  #buildResult({ hasExpiryMark, own, task }: ResponseCollector, object: StoredObject): ReadResult {
     const { quorum } = task;
     // A new head would leave a replica unable to serve the string whose older pages it has. The log
     // has put the head on a majority, so no later quorum needs the repair.
     const isHead = object.siblings.length === 1 && isPagedString(object.siblings[0]!);
     if (quorum.got > 1 && !isHead) this.#repair(task, object);
-    return { kind: 'read', object, isOwn: object === own, members: quorum.answered };
+    return { kind: 'read', object, isOwn: object === own, members: quorum.answered, hasExpiryMark };
   }
 
-  #fetch(member: MemberIndex, { at, deadlineMs }: ReadTask): Promise<PeerResponse> {
-    const budgetMs = deadlineMs - this.#context.clock.monotonicMs();
-    return callPeer(this.#context.peers, member, { ...at, kind: 'read-object' }, budgetMs);
+  #fetch(member: MemberIndex, { at, deadlineMs, options }: ReadTask): Promise<PeerResponse> {
+    const { clock, peers, view } = this.#context;
+    const skipsWait = options.isForWrite && view.hasRelease(ATOMIC_KEYS_RELEASE);
+    const kind = skipsWait ? 'read-tentative' : 'read-object';
+    return callPeer(peers, member, { ...at, kind }, deadlineMs - clock.monotonicMs());
   }
 
   #repair({ keyspace, at, quorum, deadlineMs }: ReadTask, object: StoredObject): void {
@@ -217,7 +226,7 @@ interface ReadTask {
   readonly keyspace: Keyspace;
   readonly at: KeyAt;
   readonly quorum: ReadQuorum;
-  readonly after: VersionVector | undefined;
+  readonly options: QuorumReadOptions;
   readonly deadlineMs: number;
   /** A number that differs between reads and determines which replica is contacted first. */
   readonly rotation: number;
@@ -249,6 +258,7 @@ class ResponseCollector implements PeerCall, PendingRead {
   isOutdated = false;
   /** Whether a primary has waited in vain for an intent. No fallback may then take its place. */
   hasMetIntent = false;
+  hasExpiryMark = false;
   readonly task: ReadTask;
   readonly #context: ReplicationContext;
   readonly #hedger: Hedger;
@@ -290,13 +300,17 @@ class ResponseCollector implements PeerCall, PendingRead {
   readLocal(): void {
     const { replica } = this.#context;
     try {
-      const { at, keyspace, quorum } = this.task;
-      const replicas = quorum.need.reduce((sum, { needed }) => sum + needed, 0);
-      const isWeak = replicas + majority(keyspace.n) <= keyspace.n;
+      const { at, keyspace, options } = this.task;
+      const isWeak = !isMajorityRead(keyspace, options.need);
+      const read = () => {
+        const reading = replica.read(keyspace, at);
+        return isWeak || options.isForWrite ? reading : replica.tentative.settle(at, reading);
+      };
+      this.hasExpiryMark = replica.expiryMarks.has(new KeySpan().of(at));
       const applying = replica.marks.whenApplied(at, { isWeak })?.then(() => {
         this.isOutdated = replica.marks.isDropped(at);
       });
-      const bytes = applying?.then(() => replica.read(keyspace, at)) ?? replica.read(keyspace, at);
+      const bytes = applying?.then(read) ?? read();
       if (!(bytes instanceof Promise)) {
         this.#acceptLocal(bytes);
         return;
@@ -338,6 +352,7 @@ class ResponseCollector implements PeerCall, PendingRead {
     const { quorum } = this.task;
     this.#recordResponseTime(member, response);
     this.hasMetIntent ||= reportsUndecided(response);
+    this.hasExpiryMark ||= response.kind === 'version' && response.hasExpiryMark === true;
     if (response.kind !== 'version') quorum.addFailure(member);
     else if (response.isRebuilding) quorum.addRebuilding(member, response.version);
     // A fallback without a copy does not count as a response, because it is not expected to have a

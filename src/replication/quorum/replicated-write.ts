@@ -16,6 +16,8 @@
 //
 // Source: DeCandia et al.: "Dynamo" (SOSP 2007), section 4.6.
 
+import { type PutVerdicts } from './put-verdicts.ts';
+import { decidePut } from '../register/put-rules.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { hasEarlierIncarnations } from '../../causality/pruning.ts';
 import {
@@ -36,7 +38,7 @@ import {
   type RelayableCall,
 } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import type { StoreRequest } from '../../protocol/messages/messages.ts';
+import { type StoreRequest, type StoreReport } from '../../protocol/messages/messages.ts';
 import type { QuorumRequirement } from '../../protocol/quorum-requirement.ts';
 import type { WriteOk, WriteOutcome } from '../../protocol/request.ts';
 import type { ReplicationContext } from '../replica/context.ts';
@@ -64,16 +66,15 @@ export interface ReplicatedWriteOptions {
    */
   readonly ownDisk: DeadlineSweep;
   readonly batches: StoreBatches;
-  /**
-   * Decides the outcome of a write with W durable copies if replicas reported writes that the
-   * coordinator did not know. Their merged contexts are `missed`. Without this function, the write
-   * is `ok` at once.
-   */
-  readonly onMissed?: (
-    written: WriteOk,
-    missed: VersionVector,
-    localWrite: LocallyAppliedWrite,
-  ) => Promise<WriteOutcome>;
+  /** Undefined for a write that is never repeated. It is `ok` as soon as it has W copies. */
+  readonly firstAttempt?: FirstAttempt | undefined;
+}
+
+/** The first attempt of a put (register/put-rules.ts). */
+export interface FirstAttempt {
+  readonly verdicts: PutVerdicts;
+  /** Makes the put replace the writes that it has missed. */
+  repeat(written: WriteOk, localWrite: LocallyAppliedWrite): Promise<WriteOutcome>;
 }
 
 /** How long a write that has reached W only with fallback copies keeps waiting for primaries. */
@@ -100,11 +101,9 @@ export class ReplicatedWrite implements RelayableCall, PendingWrite {
   #primariesTimer: Timer | undefined;
   /** Whether all responses so far confirm exactly this object, and its context could be pruned. */
   #isUnanimous: boolean;
-  /** Merged contexts of the replicas that have writes which this write does not cover. */
-  #missed: VersionVector = EMPTY_VECTOR;
-  /**
-   * Resolves the outcome. Undefined once the outcome is known or has been delegated to `onMissed`.
-   */
+  /** Whether the write has its W copies, and waits only for a verdict. */
+  #isStored = false;
+  /** Resolves the outcome. Undefined once the outcome is known, or left to a repetition. */
   #resolve: ((outcome: WriteOutcome | Promise<WriteOutcome>) => void) | undefined;
 
   constructor(
@@ -159,16 +158,21 @@ export class ReplicatedWrite implements RelayableCall, PendingWrite {
 
   /** Counts a primary's copy, or turns to a fallback if the primary has not stored it. */
   onResponse(member: MemberIndex, response: PeerResponse): void {
+    const verdicts = this.#options.firstAttempt?.verdicts;
     if (response.kind !== 'stored') {
+      verdicts?.stopAwaiting(member);
       this.#quorum.recordAbsent(member);
       this.#sendToFallbackFor(member);
-      if (this.#primariesTimer !== undefined && this.#resolve !== undefined) this.#maybeDecide();
+      const isReached = this.#isStored || this.#primariesTimer !== undefined;
+      if (isReached && this.#resolve !== undefined) this.#maybeDecide();
       return;
     }
     // If the replica's copy contains dots of this node that the node itself has forgotten, this
     // write may have reused such a dot, and the replica may have ignored the write.
     const isKept = !this.#context.replica.learnContext(response.context);
-    const isKnown = this.#coversAll(response.context);
+    const isKnown = descends(this.#localWrite.context, response.context);
+    if (!isKept) verdicts?.stopAwaiting(member);
+    verdicts?.add(member, this.#localWrite.context, isKept ? response : { context: response.context });
     this.#isUnanimous &&= isKept && isKnown;
     this.#count(member, isKept);
   }
@@ -190,7 +194,7 @@ export class ReplicatedWrite implements RelayableCall, PendingWrite {
     const request = { ...this.request, kind: 'store-hint', target } as const;
     const onResponse = (_: MemberIndex, response: PeerResponse) => {
       if (response.kind !== 'stored') this.#sendToFallbackFor(primary);
-      else this.#countFallback(primary, fallback, response.context);
+      else this.#countFallback(primary, fallback, response);
     };
     peers.sendRequest([fallback], { request, budgetMs, onResponse });
   }
@@ -209,16 +213,6 @@ export class ReplicatedWrite implements RelayableCall, PendingWrite {
     return undefined;
   }
 
-  /**
-   * Returns whether this write covers a replica's context. If not, merges that context into
-   * #missed.
-   */
-  #coversAll(context: VersionVector): boolean {
-    if (descends(this.#localWrite.context, context)) return true;
-    this.#missed = mergeVectors(this.#missed, context);
-    return false;
-  }
-
   #sendToOthers(call: RelayableCall): void {
     const { peers, view } = this.#context;
     if (areLocal(view, this.#others)) peers.sendRequest(this.#others, call);
@@ -230,8 +224,9 @@ export class ReplicatedWrite implements RelayableCall, PendingWrite {
     this.#decide({ kind: 'indeterminate', ...this.#quorum.progress() });
   }
 
-  #countFallback(primary: MemberIndex, fallback: MemberIndex, context: VersionVector): void {
-    this.#coversAll(context);
+  #countFallback(primary: MemberIndex, fallback: MemberIndex, report: StoreReport): void {
+    const { context } = report;
+    this.#options.firstAttempt?.verdicts.add(fallback, this.#localWrite.context, report);
     if (this.#context.replica.learnContext(context)) this.#quorum.addFailure(primary);
     else this.#quorum.addFallback(primary, fallback);
     this.#conclude();
@@ -265,7 +260,7 @@ export class ReplicatedWrite implements RelayableCall, PendingWrite {
     const quorum = this.#quorum;
     const state = quorum.state();
     if (state === 'reached') {
-      if (quorum.canSucceedWithoutFallbacks()) this.#awaitPrimaries();
+      if (!this.#isStored && quorum.canSucceedWithoutFallbacks()) this.#awaitPrimaries();
       else this.#succeed();
     } else if (state === 'impossible') this.giveUp();
     else if (quorum.waitsOnlyFor(this.#options.own)) this.#options.ownDisk.add(this);
@@ -277,11 +272,18 @@ export class ReplicatedWrite implements RelayableCall, PendingWrite {
   }
 
   #succeed(): void {
-    const { dot, context, previous } = this.#localWrite;
-    const written = { kind: 'ok', dot, context, previous, receipt: this.#receipt } as const;
-    const { onMissed } = this.#options;
-    if (this.#missed === EMPTY_VECTOR || onMissed === undefined) this.#decide(written);
-    else this.#decide(onMissed(written, this.#missed, this.#localWrite));
+    if (this.#resolve === undefined) return;
+    this.#isStored = true;
+    const { dot, context, object, previous } = this.#localWrite;
+    const written = { kind: 'ok', dot, context, previous, receipt: this.#receipt, object } as const;
+    const { firstAttempt } = this.#options;
+    const decision = firstAttempt && decidePut(firstAttempt.verdicts);
+    if (firstAttempt === undefined || decision === 'settled') {
+      this.#decide(written);
+      return;
+    }
+    firstAttempt.verdicts.watch(this.#context.clock, () => this.#succeed());
+    if (decision !== 'wait') this.#decide(firstAttempt.repeat(written, this.#localWrite));
   }
 
   #decide(outcome: WriteOutcome | Promise<WriteOutcome>): void {

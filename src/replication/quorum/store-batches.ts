@@ -5,7 +5,7 @@ import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { PeerCall, PeerResponse, Peers } from '../../protocol/cluster-view.ts';
 import { BatchItems } from '../../protocol/messages/batch-items.ts';
-import type { Request, StoreRequest } from '../../protocol/messages/messages.ts';
+import { type Request, type StoreRequest, type OtherCopy, type Reply } from '../../protocol/messages/messages.ts';
 import { KeySpan } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { FillingBatches } from './filling-batches.ts';
@@ -100,11 +100,17 @@ class StoreBatch implements PeerCall {
       for (const call of this.#pendingRequests) call.onResponse(member, response);
       return;
     }
-    // For every item not listed in `others`, the member has no writes beyond those it was sent.
-    const contexts = new Map(response.others.map(({ index, context }) => [index, context]));
-    for (const [index, call] of this.#pendingRequests.entries()) {
-      const context = contexts.get(index) ?? EMPTY_VECTOR;
-      call.onResponse(member, { kind: 'stored', context });
-    }
+    const replyTo = splitStoreReplies(response.others);
+    for (const [index, call] of this.#pendingRequests.entries()) call.onResponse(member, replyTo(index));
   }
+}
+
+/** Returns a function that gives the reply to one item of a batch of copies. */
+export function splitStoreReplies(others: readonly OtherCopy[]): (index: number) => Reply {
+  const reports = new Map(others.map((other) => [other.index, other]));
+  return (index) => {
+    // For an item that is not listed, the member has no writes beyond those it was sent.
+    const report = reports.get(index);
+    return { kind: 'stored', context: report?.context ?? EMPTY_VECTOR, verdict: report?.verdict };
+  };
 }

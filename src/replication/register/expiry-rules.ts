@@ -12,6 +12,8 @@
 //   reader   ──────────── finds the key expired ──► a replica has a mark ──► asks the leader
 //   leader   finds it live ──► check, which marks ──► expired meanwhile? ──► runs again, or logs
 
+import { hasOnlyExpiredFields } from '../../datatypes/envelope.ts';
+import { type StoredObject } from '../../causality/stored-object.ts';
 import { hasExpired } from '../../base/expiry.ts';
 
 /**
@@ -21,8 +23,8 @@ import { hasExpired } from '../../base/expiry.ts';
 export const CLOCK_TOLERANCE_MS = 3_000;
 
 /**
- * How long an expiry mark lasts, and how long before its expiry a key gets one. A batch relies on a
- * check for a quarter of this time. The rest is for its entry to arrive, and for steps of clocks.
+ * How long an expiry mark lasts, and how long before its expiry a key gets one. That covers a
+ * request timeout for the batch, another for its entry, and a step between two clocks that count.
  */
 export const EXPIRY_MARK_MS = 12_000;
 
@@ -43,6 +45,20 @@ export function judgeExpiry(expiresAt: number, read: ReadInterval): ExpiryVerdic
   if (!hasExpired(expiresAt, read.answeredMs)) return 'live';
   if (read.hasExpiryMark && mayBeExtended(expiresAt, read.answeredMs)) return 'ask-leader';
   return hasExpired(expiresAt, read.askedMs) ? 'expired' : 'read-again';
+}
+
+/** Applies judgeExpiry() to all siblings. `decided`: they are as they appear at `answeredMs`. */
+export function judgeObject(
+  { siblings }: StoredObject,
+  read: ReadInterval,
+): 'decided' | 'read-again' | 'ask-leader' {
+  for (const sibling of siblings) {
+    const verdict = judgeExpiry(sibling.expiresAt, read);
+    if (verdict === 'read-again' || verdict === 'ask-leader') return verdict;
+    // The fields of a hash get no marks, because they expire through the log.
+    if (verdict === 'live' && hasOnlyExpiredFields(sibling, read.answeredMs)) return 'ask-leader';
+  }
+  return 'decided';
 }
 
 /** Whether a value that has expired could have been live when a current mark was made. */

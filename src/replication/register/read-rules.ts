@@ -2,6 +2,15 @@
 // version. Two equal versions also prove that a peer has accepted the put (put-rules.ts), so such a
 // read never waits for a tentative copy. In any other case a quorum read merges the copies.
 
+import { majority } from '../../protocol/consistency-level.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
+import type { QuorumRequirement } from '../../protocol/quorum-requirement.ts';
+
+/** Whether a read meets every majority. Any other read may be stale, and follows no rule here. */
+export function isMajorityRead({ n }: Pick<Keyspace, 'n'>, need: QuorumRequirement): boolean {
+  return need.reduce((sum, { needed }) => sum + needed, 0) + majority(n) > n;
+}
+
 /** What a replica knows about its copy of a key. */
 export interface CopyState {
   /** Whether the disk has everything that it has acknowledged: it is neither new nor restored. */

@@ -135,7 +135,7 @@ export class HintDelivery {
     try {
       const keyspace = view.keyspace(at.keyspace, at.slot);
       await replica.beginHintDelivery(hint);
-      const object = await replica.read(keyspace, at);
+      const object = await replica.tentative.settle(at, replica.read(keyspace, at));
       if (object === undefined) {
         await replica.removeDeliveredHint(hint, [EMPTY_VECTOR], undefined);
         return;

@@ -371,7 +371,8 @@ class ObjectExchange {
     const { slot, key, missingLocally } = difference;
     const at = { keyspace: keyspace.number, slot, key };
     try {
-      const sent = replica.objectOf(at, await replica.read(keyspace, at));
+      const copy = await replica.tentative.settle(at, replica.read(keyspace, at));
+      const sent = replica.objectOf(at, copy);
       const object = encodeObject(sent);
       const fromMs = clock.monotonicMs();
       const request = { ...at, kind: 'store-copy', object } as const;

@@ -95,6 +95,8 @@ export interface WaitOptions {
   readonly includesDropped?: boolean;
   /** Whether the request may miss the writes of an intent that stays open. */
   readonly mayMissIntents?: boolean;
+  /** Whether the request waits for no intent at all. */
+  readonly passesIntents?: boolean;
 }
 
 /** The keys that a listing may return. */
@@ -357,6 +359,7 @@ export class KeyMarks {
     const { clock, requestMs } = this.#context;
     if (!this.#marks.has(mark)) return true;
     if (mark.isDropped) return !includesDropped;
+    if (mark.kind === 'intent' && waiter.passesIntents) return true;
     if (mark.kind === 'intent' && !isWeak) {
       if (!isWrite && !mayMissIntents) return false;
       return clock.monotonicMs() - mark.sinceMs >= INTENT_TIMEOUTS.brief * requestMs;

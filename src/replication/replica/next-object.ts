@@ -26,6 +26,8 @@ export interface Author {
 
 export interface NextObjectOptions {
   readonly author: Author;
+  /** A time that the write must exceed. */
+  readonly afterTime?: HybridTime | undefined;
   /** Undefined if the write must not get an origin, so that it is ordered by its time. */
   readonly order: WriteOrder | undefined;
   /** See SuccessorOptions. */
@@ -60,12 +62,13 @@ export function nextObject(
   decision: DecidedWrite,
   options: NextObjectOptions,
 ): NextObject {
-  const { author, mayCount, nowMs, order = 'blind', purgedTime } = options;
+  const { afterTime, author, mayCount, nowMs, order = 'blind', purgedTime } = options;
   const { effect, expiresAt, isTombstone, value } = decision;
   const rewritesOthers = effect === 'expire' && known.siblings.length > 1;
   const kept = rewritesOthers ? rewriteOlderSiblings(known, decision, options) : known;
   const dot = author.nextDot();
-  const time = author.nextTime();
+  const ownTime = author.nextTime();
+  const time = afterTime === undefined ? ownTime : Math.max(ownTime, afterTime + 1);
   const isCollection =
     effect === 'expire' ? decision.previous?.isCollection : decision.isCollection;
   const write = {

@@ -11,6 +11,10 @@
 //   returns data that a power failure could undo.
 // - A copy never loses causal history: a new object covers everything that the old object covered.
 
+import { type StoreReport } from '../../protocol/messages/messages.ts';
+import { ATOMIC_KEYS_RELEASE } from '../../protocol/release.ts';
+import { judgePut } from '../register/put-rules.ts';
+import { TentativePuts, type PendingPut } from './tentative-puts.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
@@ -111,6 +115,10 @@ export interface VersionOptions {
   readonly coverage?: ReadCoverage;
   /** The result of that read with the bytes of its paged strings (strings/string-assembly.ts). */
   readonly assembled?: StoredObject;
+  /** A time that the write must exceed, however far ahead of this node's clock it is. */
+  readonly afterTime?: HybridTime;
+  /** The local copy is tentative until this outcome is known. */
+  readonly tentativeUntil?: PendingPut;
 }
 
 interface ImmediateWrite extends Pick<WriteRequest, 'change'> {
@@ -133,9 +141,7 @@ export interface WriteDurability {
 }
 
 /** The state of this copy after a merge. */
-export interface MergeResult extends WriteDurability {
-  readonly context: VersionVector;
-}
+export type MergeResult = WriteDurability & StoreReport;
 
 /** Describes a change to a local copy. */
 export interface CopyChange {
@@ -177,6 +183,7 @@ export class Replica {
   onWidened: ((at: KeyAt) => void) | undefined;
   readonly marks: KeyMarks;
   readonly expiryMarks: ExpiryMarks;
+  readonly tentative: TentativePuts;
   readonly listeners = new KeyListeners();
   readonly #engine: Engine;
   readonly #clock: Clock;
@@ -199,6 +206,7 @@ export class Replica {
   constructor(context: ReplicaContext) {
     this.marks = new KeyMarks(context);
     this.expiryMarks = new ExpiryMarks(context);
+    this.tentative = new TentativePuts(context);
     this.#engine = context.engine;
     this.#clock = context.clock;
     this.#view = context.view;
@@ -627,7 +635,9 @@ export class Replica {
   ): LocallyAppliedWrite | Refusal | undefined {
     const ready = this.#prepare(keyspace, at, request, stored, options);
     if (ready === undefined || ready.kind === 'condition-failed') return ready;
-    return this.#toAppliedWrite(keyspace, ready, this.#put(keyspace, at, ready.step, neededHints));
+    const written = this.#put(keyspace, at, ready.step, neededHints);
+    if (options.tentativeUntil !== undefined) this.tentative.add(at, options.tentativeUntil);
+    return this.#toAppliedWrite(keyspace, ready, written);
   }
 
   #toAppliedWrite(
@@ -646,7 +656,7 @@ export class Replica {
     at: KeyAt,
     request: WriteRequest,
     stored: Stored | undefined,
-    { mayCount = false, mayDerive = false, coverage = 'all', assembled }: VersionOptions,
+    { mayCount = false, mayDerive = false, coverage = 'all', assembled, afterTime }: VersionOptions,
   ): PreparedWrite | Refusal | undefined {
     const known = this.objectOf(at, stored?.value);
     if (this.learnContext(known.context)) return undefined;
@@ -682,6 +692,7 @@ export class Replica {
     const write = effect === decision.effect ? decision : { ...decision, effect };
     const { dot, object } = nextObject(keyspace, replaced, write, {
       author: this.#author,
+      afterTime,
       order: mayOrder(keyspace, known, mayDerive) ? order : undefined,
       mayCount,
       purgedTime: this.#watermarks.coveredTime(at),
@@ -708,12 +719,14 @@ export class Replica {
     const ours = this.objectOf(at, stored?.value);
     const merged = mergeCopies(keyspace, ours, theirs);
     const { context } = merged;
+    const isJudged = keyspace.conflictRule === 'latest' && this.#view.hasRelease(ATOMIC_KEYS_RELEASE);
+    const verdict = isJudged ? judgePut(theirs, merged) : undefined;
     // An absent key needs no stored object, even if its context has grown.
     const isNew = stored === undefined ? merged.siblings.length > 0 : merged !== ours;
     if (!isNew && !neededHints.some(isUnwritten)) {
       const sequences = neededHints.map(({ sequence }) => sequence);
       const sequence = Math.max(stored?.sequence ?? 0, ...sequences);
-      return { context, sequence, durable: undefined };
+      return { context, verdict, sequence, durable: undefined };
     }
     if (stored === undefined && merged !== theirs) this.onWidened?.(at);
     const encoded = merged === theirs ? incoming : encodeObject(merged);
@@ -722,7 +735,7 @@ export class Replica {
     const { sequence, durable } = isNew
       ? this.#put(keyspace, at, step, neededHints)
       : this.#writer.putHints(this.#time, neededHints);
-    return { context, sequence, durable };
+    return { context, verdict, sequence, durable };
   }
 
   #put(keyspace: Keyspace, at: KeyAt, step: ObjectChange, neededHints = NO_HINTS): Written {

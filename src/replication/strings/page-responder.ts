@@ -31,13 +31,15 @@ export async function readStringPages(
     if (stored !== undefined) copies.push({ page, object: stored.value });
   });
   await Promise.all(reads);
+  const settling = replica.tentative.whenSettled(request);
   const reading = engine.get(request);
   const stored = reading instanceof Promise ? await reading : reading;
   if (stored === undefined) return { kind: 'string-pages', object: undefined, copies };
   copies.push(...(await readChangedPages(engine, request, stored.value)));
   // A page is durable in the log before it becomes a copy, but the key may have a plain write.
   await replica.whenKept(view.keyspace(request.keyspace), stored);
-  return { kind: 'string-pages', object: stored.value, copies };
+  const object = replica.tentative.merge(request, stored.value, (await settling) ?? []);
+  return { kind: 'string-pages', object, copies };
 }
 
 /** Does not pause unless a page is on disk. */

@@ -83,7 +83,7 @@ export class StringAssembly {
   }
 
   /**
-   * Returns the object with bytes in the place of each live head, and without expired heads. It
+   * Returns the object with bytes in the place of each head; an expired head gets none. It
    * must not be stored. Returns undefined if no reachable replica has one of the pages, or if a
    * flush has ended the string.
    */
@@ -165,7 +165,7 @@ export class StringAssembly {
   #assemble(nowMs: number): StoredObject {
     const siblings = this.#object.siblings.flatMap((sibling): Sibling[] => {
       if (!isPagedString(sibling)) return [sibling];
-      if (!isLive(sibling, nowMs)) return [];
+      if (!isLive(sibling, nowMs)) return [{ ...sibling, value: Buffer.alloc(0), isCollection: undefined }];
       const { head, id } = decodeEnvelope(sibling.value);
       const bytes = new PagedString(head).assemble(this.#options.ranges, this.#lookupOf(id));
       return [{ ...sibling, ...bytes, isCollection: undefined }];

@@ -10,7 +10,7 @@ import type { StoredObject } from '../../causality/stored-object.ts';
 import type { WriteOrder } from '../../causality/successor.ts';
 import { SIBLINGS_KEYSPACE } from '../../protocol/keyspace.ts';
 import { nextObject, replacement } from '../replica/next-object.ts';
-import { planRepeat } from './missed-writes.ts';
+import { planRepeat } from './put-rules.ts';
 
 const NOW_MS = 1_800_000_000_000;
 
@@ -41,7 +41,7 @@ const DEAD_WRITES = {
 
 /** The replica with the copy `reported` has told the coordinator of the put what it has missed. */
 function plan(reported: StoredObject) {
-  const minted = { dot: PUT.dot, object: encodeObject(PUT.object) };
+  const minted = { dot: PUT.dot, version: PUT.object };
   const object = mergeObjects(PUT.object, reported);
   return planRepeat(SIBLINGS_KEYSPACE, object, minted, reported.context, NOW_MS);
 }
