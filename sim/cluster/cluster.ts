@@ -7,6 +7,7 @@ import type { UserRecord } from '../../src/access/user.ts';
 import { assert } from '../../src/base/assert.ts';
 import { messageOf } from '../../src/base/errors.ts';
 import type { Address, ClusterId, NodeId } from '../../src/base/ids.ts';
+import { OWN_RELEASE } from '../../src/base/release.ts';
 import { type Dot, nodeNumberOf } from '../../src/causality/dot.ts';
 import { LOG } from '../../src/causality/position.ts';
 import type { Host } from '../../src/host/host.ts';
@@ -70,6 +71,8 @@ export const COPY_MARK = '#';
 export type Saboteur = (host: Host, name: string) => Host;
 
 export interface ClusterOptions {
+  /** The release of the first topology and of the nodes; this release by default. */
+  readonly release?: number;
   readonly saboteur?: Saboteur;
   readonly storage?: EngineOptions;
   /** The request timeout in milliseconds; 1,000 by default. */
@@ -112,6 +115,8 @@ export interface ClusterOptions {
 export class SimCluster {
   /** Names of the current members, whether up or down. */
   readonly names: string[];
+  /** The release that a node announces from its next start on. A test raises it for an upgrade. */
+  release: number;
   readonly topologyHistory: TopologyHistory;
   readonly #world: SimWorld;
   readonly #topology: PlacedTopology;
@@ -135,7 +140,8 @@ export class SimCluster {
     this.names = Array.from({ length: size }, (_, index) => `n${index + 1}`);
     const members = this.names.map((name, index) => member(name, options.dataCenters?.[index]));
     const keyspaces = options.keyspaces ?? KEYSPACES;
-    const stated = { clusterId: CLUSTER_ID, epoch: 1, members, keyspaces };
+    this.release = options.release ?? OWN_RELEASE;
+    const stated = { clusterId: CLUSTER_ID, epoch: 1, members, keyspaces, release: this.release };
     this.#topology = new PlacedTopology(stated);
     this.#allMembers = new Set(this.names);
     this.topologyHistory = new TopologyHistory(this.#topology);
@@ -275,6 +281,7 @@ export class SimCluster {
         ? this.#placedWith(keyspaces)
         : (this.#joined.get(name) ?? this.#topology),
       self: nodeId(name),
+      release: this.release,
       requestMs: this.#options.requestMs ?? REQUEST_MS,
       antiEntropyMs: this.#antiEntropyMs,
       storage: this.#storage,
@@ -315,8 +322,8 @@ export class SimCluster {
   }
 
   #placedWith(keyspaces: readonly Keyspace[]): PlacedTopology {
-    const { clusterId, epoch, members } = this.#topology;
-    return new PlacedTopology({ clusterId, epoch, members, keyspaces });
+    const { clusterId, epoch, members, release } = this.#topology;
+    return new PlacedTopology({ clusterId, epoch, members, keyspaces, release });
   }
 
   crash(name: string): void {

@@ -3,10 +3,10 @@
 
 import { ByteReader, ByteWriter } from '../../src/base/bytes.ts';
 import type { Address, ClusterId } from '../../src/base/ids.ts';
+import { OWN_RELEASE } from '../../src/base/release.ts';
 import type { Endpoint } from '../../src/host/host.ts';
 import type { Node } from '../../src/node/node.ts';
 import type { Reply } from '../../src/protocol/messages/messages.ts';
-import { OWN_CAPABILITIES } from '../../src/protocol/wire/capabilities.ts';
 import {
   clusterTagOf,
   type Message,
@@ -35,11 +35,11 @@ export class FakePeer {
     this.#opening = network.open(addressOf(name), { onFrame, onLost: () => undefined });
   }
 
-  async send(name: string, message: Message, capabilities = OWN_CAPABILITIES): Promise<void> {
+  async send(name: string, message: Message, release = OWN_RELEASE): Promise<void> {
     const { clusterId, epoch } = (this.#cluster.node(name) as Node).cluster.status();
     const frame = new ByteWriter();
     const clusterTag = clusterTagOf(clusterId as ClusterId);
-    writeHeader(frame, { clusterTag, sender: this.number, epoch, capabilities });
+    writeHeader(frame, { clusterTag, sender: this.number, epoch, release });
     writeMessage(frame, message);
     (await this.#opening).send(addressOf(name), frame.view());
   }

@@ -500,7 +500,7 @@ test('one request lists all keys if every node replicates every key', async () =
   for (let i = 0; i < 20; i++) assert.ok(pipeline.put(LATEST, `k${i}`, 'v'));
   await world.settle(pipeline.done());
   const { framesSent } = node.metrics().peers;
-  const from = { slot: 0 as Slot, hash: 0 };
+  const from = { slot: 0 as Slot };
   const page = await world.settle(node.listKeys({ keyspace: LATEST, from, count: 100 }));
   assert.ok(page.kind === 'page' && page.keys.length === 20 && page.next === undefined);
   const sent = node.metrics().peers.framesSent - framesSent;

@@ -237,7 +237,7 @@ test('one data center of a new cluster serves before the other one starts', asyn
   equal(await deployment.value('n1', 'key'), undefined);
   equal((await deployment.put('n2', 'key', 'value')).kind, 'ok');
   for (const name of EAST) equal(await deployment.value(name, 'key'), 'value');
-  const page = { keyspace: LATEST, from: { slot: 0 as Slot, hash: 0 }, count: 100 };
+  const page = { keyspace: LATEST, from: { slot: 0 as Slot }, count: 100 };
   equal((await deployment.world.settle(deployment.node('n3').listKeys(page))).kind, 'page');
   await deployment.world.settle(Promise.all(WEST.map((name) => deployment.cluster.start(name))));
   await deployment.waitForMembership();

@@ -28,7 +28,7 @@ test('the second node lists what the first one has just written', async () => {
     return (await n1.write({ keyspace: LATEST, key: Buffer.from(name), change })).kind;
   });
   deepEqual([...new Set(await world.settle(Promise.all(puts)))], ['ok']);
-  const from = { slot: 0 as Slot, hash: 0 };
+  const from = { slot: 0 as Slot };
   const page = await world.settle(n2.listKeys({ keyspace: LATEST, from, count: 100 }));
   ok(page.kind === 'page');
   deepEqual(page.keys.map(String).sort(), keys.sort());

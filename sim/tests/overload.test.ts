@@ -9,7 +9,7 @@ import { longTest } from '../../test/support/inputs/test-repeats.ts';
 import { LATEST, SimCluster } from '../cluster/cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
-const START = { slot: 0, hash: 0 } as Parameters<Node['listKeys']>[0]['from'];
+const START = { slot: 0 } as Parameters<Node['listKeys']>[0]['from'];
 
 async function started() {
   const world = new SimWorld(3);

@@ -157,8 +157,6 @@ export interface Transaction {
    * transaction, so that a repeated run uses the keys that were loaded for it.
    */
   seed: number;
-  /** The subscriptions on the client's node, which PUBLISH counts while a member runs 0.2.0. */
-  readonly subscriptions: Buffer | undefined;
   /** For a single blocking command: whether it runs for the first time, or as a waiter. */
   readonly blocking: 'first' | 'waiting' | undefined;
   /** Throws if the run has been given up. Call it after each pause; see Execution.checkActive(). */

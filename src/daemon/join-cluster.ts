@@ -10,6 +10,7 @@ import { readClusterUuid, requireCluster } from '../admin/cluster-check.ts';
 import { isOtherProtocol, requestJson } from '../admin/http-request.ts';
 import { badOption, type ErrorCode, hasCode, KvorumError, messageOf } from '../base/errors.ts';
 import { type Address, asAddress, asClusterUuid, type ClusterUuid } from '../base/ids.ts';
+import { OWN_RELEASE } from '../base/release.ts';
 import type { Login } from '../client/node-url.ts';
 import type { TlsTrust } from '../client/open-socket.ts';
 import { RespConnection } from '../client/resp-connection.ts';
@@ -58,7 +59,9 @@ export async function joinCluster(
   const { keyspaces } = config.topology;
   const { body, isMember, known, uuid } = await readJoinRequest(config, disk, log);
   const canStart = isMember || config.isListed;
-  const path = `/v1/members?copysets=true${uuid === undefined ? '' : `&clusterUuid=${uuid}`}`;
+  // A member of release 0.3.0 admits only nodes that send `copysets`.
+  const query = `copysets=true&release=${OWN_RELEASE}`;
+  const path = `/v1/members?${query}${uuid === undefined ? '' : `&clusterUuid=${uuid}`}`;
   const stored = await listEndpoints(otherMemberAddresses(known, body.name), config);
   const endpoints = [
     ...(await listEndpoints(config.join, config)),

@@ -25,8 +25,7 @@
 //               varint data in per cent │ varint rejections per second
 //
 // The load extension is encoded and counted as the heartbeat of a member that cannot exist, because
-// node numbers have 21 bits. Release 0.2.0 ignores the round trip and the stalled groups, and
-// sends 0.
+// node numbers have 21 bits.
 
 import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
 

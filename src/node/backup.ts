@@ -52,7 +52,7 @@ export class Backup {
     );
     const batches = new RestoreBatches(context, sendRequest);
     const { view } = context;
-    const writes = createClusterWrites(batches, writers, context.peers);
+    const writes = createClusterWrites(batches, writers);
     this.#restorer = new Restorer(view, this.#copies, writes);
     this.#dryRunRestorer = new Restorer(view, this.#copies, createDryRunWrites(view, this.#copies));
   }

@@ -21,6 +21,7 @@ import type { ClusterView, OtherSide } from '../protocol/cluster-view.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
 import { clusterTagOf } from '../protocol/wire/wire.ts';
 import { findRecord } from '../topology/keyspace-records.ts';
+import { MemberReleases } from '../topology/member-releases.ts';
 import {
   type Addresses,
   type ClusterMember,
@@ -37,6 +38,8 @@ export interface ClusterMapOptions {
   readonly clock: Clock;
   readonly random: Random;
   readonly preset: GossipPreset;
+  /** See NodeOptions. */
+  readonly release?: number | undefined;
 }
 
 /**
@@ -63,6 +66,7 @@ export class ClusterMap implements ClusterView {
   highestSeenEpoch = 0;
   readonly gossip: Gossip;
   readonly time: ClusterTime;
+  readonly releases: MemberReleases;
   readonly fingerprints: KeyspaceFingerprints;
   /** When this node started, by the monotonic clock. */
   readonly startMs: number;
@@ -78,7 +82,7 @@ export class ClusterMap implements ClusterView {
   #absent: ReadonlySet<MemberIndex> = new Set();
 
   /** Throws BAD_OPTION if `self` is not a member. */
-  constructor({ topology, self, clock, random, preset }: ClusterMapOptions) {
+  constructor({ topology, self, clock, random, preset, release }: ClusterMapOptions) {
     this.clock = clock;
     this.startMs = clock.monotonicMs();
     this.topology = topology;
@@ -86,6 +90,7 @@ export class ClusterMap implements ClusterView {
     this.members = topology.members;
     this.self = this.members.findIndex((member) => member.id === self);
     if (this.self < 0) throw notAMember(self);
+    this.releases = new MemberReleases(this.self, release);
     this.time = new ClusterTime(clock, this.members.length);
     this.#rebuildIndexes();
     this.selfNumber = this.#numbers[this.self] as number;
@@ -105,6 +110,16 @@ export class ClusterMap implements ClusterView {
 
   get epoch(): number {
     return this.topology.epoch;
+  }
+
+  /** The cluster's release. A single node needs no decision to use its own release. */
+  get release(): number {
+    const isAlone = this.present.length === 1 && this.present[0] === this.self;
+    return isAlone ? this.releases.own : this.topology.release;
+  }
+
+  hasRelease(release: number): boolean {
+    return this.release >= release;
   }
 
   get isChanging(): boolean {

@@ -14,6 +14,8 @@ import type { ServerLink } from './server-link.ts';
 export interface NodeOptions {
   readonly topology: PlacedTopology;
   readonly self: NodeId;
+  /** The release that the node announces. The simulator lets a node pass for an earlier release. */
+  readonly release?: number | undefined;
   /** The cluster UUID that a joining node has received from the cluster. */
   readonly clusterUuid?: ClusterUuid | undefined;
   /** Called if the node must be closed, to rejoin its cluster with an empty directory. */

@@ -189,7 +189,7 @@ export class Node implements Store {
     const peers = new RemotePeers({ ...loaded, map, identity, replica });
     this.servers = options.servers ?? new ServerLink();
     const bytesMax = options.gatherBytesMax ?? GATHER_BYTES_MAX;
-    const sizes = new KeyspaceSizes({ map, clock, engine, servers: this.servers, bytesMax });
+    const sizes = new KeyspaceSizes({ map, clock, engine, bytesMax });
     const change = this.changeTopology.bind(this);
     this.partitioning = new Partitioner({ ...loaded, map, change });
     const traffic = new SlotTraffic();
@@ -347,7 +347,7 @@ export class Node implements Store {
 
   #tick(nowMs: number): void {
     this.#context.admission.recordTick(nowMs);
-    this.#control.controller.tick(nowMs);
+    this.#control.tick(nowMs);
     this.#identity.tick(nowMs);
     this.feed.consumers.tick(nowMs);
     this.#context.rollback.save();
@@ -405,7 +405,6 @@ export class Node implements Store {
       members: this.members,
       countKeys: (keyspace) => this.countKeys(keyspace),
       hasCopies: (keyspace) => hasCopies(this.#context.engine, keyspace),
-      anyLacksOrder: () => this.servers.anyLacks('keyspace-order'),
     });
   }
 

@@ -16,7 +16,6 @@ import type { ClientCommands } from '../keyspace/snapshot/snapshot-member.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
 import type { Peers } from '../protocol/cluster-view.ts';
 import type { FieldExpiryListener } from '../protocol/execution.ts';
-import type { Capability } from '../protocol/wire/capabilities.ts';
 import type {
   CopyExpiryListener,
   ExpiryListener,
@@ -168,17 +167,6 @@ export class ServerLink {
   get reachable(): readonly number[] {
     const map = this.#node?.map;
     return map === undefined ? [] : this.#reachable().map((each) => map.nodeNumber(each));
-  }
-
-  /** Whether the node with this number is known to lack a capability. */
-  lacks(number: number, capability: Capability): boolean {
-    const member = this.#node?.map.memberNumbered(number);
-    return member !== undefined && this.#node?.peers.supports(member, capability) === false;
-  }
-
-  /** Whether any member is known to lack a capability. */
-  anyLacks(capability: Capability): boolean {
-    return this.#node?.peers.allSupport(capability) === false;
   }
 
   /**

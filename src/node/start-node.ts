@@ -15,7 +15,7 @@ const REQUEST_TIMEOUT_MS = 3_000;
 
 /** Starts a node. Rejects with the errors of Engine, Network.open and ClusterMap. */
 export async function startNode(host: Host, options: NodeOptions): Promise<Node> {
-  const { topology: configured, self } = options;
+  const { topology: configured, self, release } = options;
   const preset = GOSSIP_PRESETS[options.gossip ?? 'lan'];
   const owner = { clusterId: configured.clusterId, nodeId: self };
   if (!configured.members.some(({ id }) => id === self)) throw notAMember(self);
@@ -25,7 +25,8 @@ export async function startNode(host: Host, options: NodeOptions): Promise<Node>
     if (options.onDirectoryOpen !== undefined) await options.onDirectoryOpen(directory);
     const known = { directory: engine.identity, joined: options.clusterUuid };
     const topology = await loadTopology(engine, configured);
-    const map = new ClusterMap({ topology, self, clock: host.clock, random: host.random, preset });
+    const { clock, random } = host;
+    const map = new ClusterMap({ topology, self, clock, random, preset, release });
     const requestMs = options.requestMs ?? REQUEST_TIMEOUT_MS;
     const context = baseContext(host, map, engine, requestMs);
     const loaded = await loadContext(context, options.hintLimits);

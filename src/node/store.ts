@@ -36,6 +36,7 @@ export type { EditReply } from '../datatypes/strings/edited.ts';
 export { formatLongDouble, parseLongDouble, sumOf } from '../datatypes/strings/long-double.ts';
 export type { SettingsFile } from '../keyspace/eviction/limit-settings.ts';
 export { type LimitStatus, NO_LIMITS } from '../keyspace/eviction/size-limits.ts';
+export { isSavedCursor } from '../keyspace/listing/cursor-numbers.ts';
 export type { KeyStatistics } from '../keyspace/listing/key-counts.ts';
 export {
   isOnPage,
@@ -43,7 +44,6 @@ export {
   positionBefore,
   startOfSlot,
 } from '../keyspace/listing/key-positions.ts';
-export { isSavedCursor } from '../keyspace/listing/saved-cursors.ts';
 export type { RestoreCounts } from '../keyspace/restore/restore-counts.ts';
 export {
   RESTORE_EXTENTS,

@@ -7,7 +7,6 @@ import type { SlotSet, SlotSpan } from '../base/slot-set.ts';
 import type { MemberIndex } from './addressing.ts';
 import type { Keyspace } from './keyspace.ts';
 import type { RelayableRequest, Reply, Request } from './messages/messages.ts';
-import type { Capability } from './wire/capabilities.ts';
 
 export interface ClusterView {
   readonly self: MemberIndex;
@@ -21,6 +20,11 @@ export interface ClusterView {
   readonly isBehind: boolean;
   /** Whether some nodes may be routing by an earlier or a later epoch. */
   readonly isChanging: boolean;
+  /**
+   * Whether all members, including members that are down, understand the formats of this release
+   * (base/release.ts). Other nodes may learn that earlier or later than this node.
+   */
+  hasRelease(release: number): boolean;
   /**
    * Number of members, including members that have left or are lost, because a member index is
    * never reused.
@@ -314,18 +318,6 @@ export interface Peers extends RequestSender {
    * that differs after each start.
    */
   clockMs(): number;
-  /**
-   * Whether the member supports the capability, according to its latest frame. The result is
-   * retained while the member is down. Returns undefined if no frame from the member has arrived
-   * since this node started.
-   */
-  supports(member: MemberIndex, capability: Capability): boolean | undefined;
-  /**
-   * Whether all members support the capability, including members that are down. Returns false if
-   * any member is known not to support it, and otherwise undefined if any member's support is
-   * unknown.
-   */
-  allSupport(capability: Capability): boolean | undefined;
   /**
    * Like sendRequest(), for members behind a link that the request should cross only once. One
    * member receives the request and relays it to the other members, and each responds directly. If

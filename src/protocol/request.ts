@@ -391,12 +391,10 @@ export interface ListRequest extends KeyFilter {
 
 /**
  * A position in a listing. It is followed by all keys of later slots, and by the keys of `slot`
- * that are greater than `after` and whose CRC-32 is at least `hash`.
+ * that are greater than `after`.
  */
 export interface KeyPosition {
   readonly slot: Slot;
-  /** 0, unless a node of release 0.2.0 has listed a part of the slot in hash order. */
-  readonly hash: number;
   readonly after?: Buffer | undefined;
 }
 

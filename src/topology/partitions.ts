@@ -10,7 +10,7 @@ import { KvorumError } from '../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
 import { haveSameSlots, ownersIn } from '../ring/ring.ts';
-import { type PlanOptions, planNewCopysets, planSlots } from './slot-plans.ts';
+import { planNewCopysets, planSlots } from './slot-plans.ts';
 import { isBalanced, withMigrationTo, withNextEpoch } from './steps.ts';
 import {
   type AgreedTopology,
@@ -126,19 +126,12 @@ export function needsPlan(topology: AgreedTopology, keyspaces: readonly Keyspace
  * so that a keyspace is never scattered by the migration that is meant to keep it together. Takes
  * up to a second of CPU time. Throws PLACEMENT_IMPOSSIBLE or LEVEL_IMPOSSIBLE.
  */
-export function withPlan(
-  topology: AgreedTopology,
-  keyspaces: readonly Keyspace[],
-  options?: PlanOptions,
-): AgreedTopology {
+export function withPlan(topology: AgreedTopology, keyspaces: readonly Keyspace[]): AgreedTopology {
   const current = placed(topology, keyspaces);
   const placement = withFreeChanges(current, topology);
   const ready = { ...withNextEpoch(topology), placement };
   if (!needsPlan(ready, keyspaces)) return ready;
-  const planned = withMigrationTo(
-    ready,
-    isBalanced(ready) ? placement : planSlots(current, options),
-  );
+  const planned = withMigrationTo(ready, isBalanced(ready) ? placement : planSlots(current));
   return { ...withChosenHomes(planned, keyspaces, current), epoch: ready.epoch };
 }
 

@@ -1,5 +1,5 @@
-// Plans changes of the members for a cluster whose ring is still scattered. Release 0.2.0 can
-// follow these plans, and they move much less data than a conversion to copysets.
+// Plans changes of the members for a cluster whose ring is still scattered. These plans move
+// much less data than a conversion to copysets.
 
 import type { MemberIndex } from '../protocol/addressing.ts';
 import type { Replication } from '../ring/replica-rule.ts';

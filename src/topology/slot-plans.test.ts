@@ -81,10 +81,16 @@ test('a conversion that changes primaries is a migration, even if it changes no 
   deepEqual(placement?.moving?.owners, owners);
 });
 
-test('a plan beside release 0.2.0 has the format of that release', () => {
-  const joined = withJoinedMember(createScattered(3), createMember(3));
-  equal(toJson(withPlan(joined, keyspaces, { keepsScattered: true })).format, 1);
-  notEqual(toJson(withPlan(joined, keyspaces)).format, 1);
+test('a topology keeps the formats of 0.3.0 until it records a later release', () => {
+  const scattered = withJoinedMember(createScattered(3), createMember(3));
+  const planned = withPlan(scattered, keyspaces);
+  equal(toJson({ ...scattered, release: 3 }).format, 1);
+  equal(toJson({ ...planned, release: 3 }).format, 2);
+  notEqual(toJson({ ...planned, release: 4 }).format, 2);
+  const decode = (release: number) => decodeTopology(encodeTopology({ ...planned, release }));
+  equal(decode(4).release, 4);
+  throws(() => decode(2), { code: 'BAD_BYTES' });
+  throws(() => decode(9), { code: 'NEWER_FORMAT', fix: /release 0.9.0/ });
 });
 
 test('a large scattered cluster grows and shrinks without being converted', () => {

@@ -9,22 +9,14 @@ import { planReplacement, planScatteredOwners } from './scattered-plans.ts';
 import { findHotSlots, isBalanced, isStaying, withEffectiveCapacity } from './steps.ts';
 import { balancedCopies, type Layout, type PlacedTopology } from './topology.ts';
 
-export interface PlanOptions {
-  /** Whether a member may run release 0.2.0, which knows only scattered rings. */
-  readonly keepsScattered?: boolean;
-}
-
 /** Returns an assignment that gives each member its share. Throws PLACEMENT_IMPOSSIBLE. */
-export function planSlots(
-  topology: PlacedTopology,
-  { keepsScattered }: PlanOptions = {},
-): SlotAssignment {
+export function planSlots(topology: PlacedTopology): SlotAssignment {
   const planner = createPlanner(topology);
   if (topology.placement.copysets !== undefined) return planner.planChange().assignment;
   const inherited = planReplacement(topology);
   if (inherited !== undefined) return { owners: inherited };
-  const conversion = keepsScattered ? undefined : planner.planAsNew();
-  if (conversion !== undefined && planner.isAffordable(conversion)) return conversion.assignment;
+  const conversion = planner.planAsNew();
+  if (planner.isAffordable(conversion)) return conversion.assignment;
   return { owners: planScatteredOwners(topology, balancedCopies(topology.configured)) };
 }
 

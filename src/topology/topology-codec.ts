@@ -13,12 +13,15 @@
 //   consumers      [{ id, name, user, database, retentionMs, registeredMs }, …]
 //   users          [{ name, rules }, …]; a deleted user has no rules
 //   libraries      [text, …], one character per byte
+//   release        the cluster's release (base/release.ts), from 4 on
 //
 // Unknown fields are ignored, because a later release may add fields.
 
 import type { UserRecord } from '../access/user.ts';
 import { badBytes } from '../base/bytes.ts';
+import { KvorumError } from '../base/errors.ts';
 import { asClusterId, asNodeId, type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
+import { formatRelease, OLDEST_RELEASE, OWN_RELEASE } from '../base/release.ts';
 import { uniformSpans } from '../base/slot-set.ts';
 import type { DiskState } from '../protocol/disk-state.ts';
 import { type Copysets, ownersIn, type SlotAssignment } from '../ring/ring.ts';
@@ -40,15 +43,23 @@ import {
 } from './topology.ts';
 
 const SCATTERED_FORMAT = 1;
-/** Release 0.2.0 rejects this format. If it ignored the copysets, it would use wrong primaries. */
 const COPYSET_FORMAT = 2;
+/**
+ * The format of a topology with a release. Releases up to 0.3.0 would ignore that field, but refuse
+ * to start with an unknown format. Their error quotes the format, so it tells the operator the way.
+ */
+const RELEASE_FORMAT = '3: the cluster is upgraded, so start this node with release 0.4.0 or later';
+const FORMATS: readonly unknown[] = [SCATTERED_FORMAT, COPYSET_FORMAT, RELEASE_FORMAT];
 
 export function encodeTopology(topology: AgreedTopology): Buffer {
   const { clusterId, copies, epoch, members, placement, voters, wanted } = topology;
   const { closing, definitions, libraries, partitions, users } = topology;
   const { owners, copysets, homes, moving, quorums } = placement;
+  const release = topology.release === OLDEST_RELEASE ? undefined : topology.release;
+  const earlierFormat = copysets || moving?.copysets ? COPYSET_FORMAT : SCATTERED_FORMAT;
   const text = JSON.stringify({
-    format: copysets || moving?.copysets ? COPYSET_FORMAT : SCATTERED_FORMAT,
+    format: release === undefined ? earlierFormat : RELEASE_FORMAT,
+    release,
     clusterId,
     epoch,
     wanted,
@@ -75,10 +86,11 @@ export function encodeTopology(topology: AgreedTopology): Buffer {
   return Buffer.from(text);
 }
 
-/** Decodes and validates a topology. Throws BAD_BYTES. */
+/** Decodes and validates a topology. Throws BAD_BYTES or NEWER_FORMAT. */
 export function decodeTopology(bytes: Buffer): AgreedTopology {
   const json = parseJson(bytes);
-  if (json.format !== SCATTERED_FORMAT && json.format !== COPYSET_FORMAT) {
+  const release = parseRelease(json.release);
+  if (!FORMATS.includes(json.format)) {
     throw badBytes(`unsupported topology format ${json.format}`);
   }
   const members = requireList(json, 'members').map(parseMember);
@@ -104,6 +116,7 @@ export function decodeTopology(bytes: Buffer): AgreedTopology {
   const definitions = {
     users,
     libraries,
+    ...release,
     ...(partitions && { partitions }),
     ...(json.hasTwoPhaseCommit === true && { hasTwoPhaseCommit: true as const }),
     ...parseRecords(json.definitions),
@@ -118,6 +131,16 @@ export function decodeTopology(bytes: Buffer): AgreedTopology {
     const next = { ...parseAssignment(owners, json.nextCopysets), ...parseHomes(json.nextHomes) };
     return { ...next, ...parsePins(json.nextQuorums), stages: new Uint8Array(stages) };
   }
+}
+
+function parseRelease(value: unknown): { release?: number } {
+  if (value === undefined) return {};
+  const release = requireInteger(value, 'the release');
+  if (release < OLDEST_RELEASE) throw badBytes('the release of a topology is too low');
+  if (release <= OWN_RELEASE) return { release };
+  const needed = formatRelease(release);
+  const why = `the cluster has been upgraded to release ${needed}`;
+  throw new KvorumError('NEWER_FORMAT', why, `Start this node with release ${needed}.`);
 }
 
 function encodeCopysets({ order, lists, listOf }: Copysets): Json {

@@ -34,6 +34,7 @@ import {
   type Slot,
 } from '../base/ids.ts';
 import { countMachines, machineOf } from '../base/process-names.ts';
+import { OLDEST_RELEASE } from '../base/release.ts';
 import { SlotSet, type SlotSpan, uniformSpans } from '../base/slot-set.ts';
 import { NODE_NUMBER_MAX } from '../causality/dot.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
@@ -174,10 +175,9 @@ export interface AgreedTopology {
   readonly users?: readonly UserRecord[] | undefined;
   /** The source code of the function libraries (FUNCTION LOAD), one character per byte. */
   readonly libraries?: readonly string[] | undefined;
-  /**
-   * Set in every topology that a release after 0.1.0 decides. Without it, release 0.2.0 does not
-   * commit across replica groups until it has had a frame from each member.
-   */
+  /** The lowest release that all members have run; OLDEST_RELEASE by default. It never falls. */
+  readonly release?: number | undefined;
+  /** Set in every topology that a release after 0.1.0 decides. */
   readonly hasTwoPhaseCommit?: true | undefined;
   /** The choices that the homes follow. A keyspace without a choice is partitioned. */
   readonly partitions?: readonly PartitionChoice[] | undefined;
@@ -245,6 +245,7 @@ export class PlacedTopology implements AgreedTopology {
   readonly copies: readonly KeyspaceCopies[];
   readonly users: readonly UserRecord[];
   readonly libraries: readonly string[];
+  readonly release: number;
   readonly hasTwoPhaseCommit: true | undefined;
   readonly partitions: readonly PartitionChoice[] | undefined;
   /** The members that own slots, before or after the current migration. */
@@ -290,6 +291,7 @@ export class PlacedTopology implements AgreedTopology {
     this.users = topology.users ?? [];
     this.consumers = topology.consumers;
     this.libraries = topology.libraries ?? [];
+    this.release = topology.release ?? OLDEST_RELEASE;
     this.hasTwoPhaseCommit = topology.hasTwoPhaseCommit;
     this.partitions = topology.partitions;
     this.copies = topology.copies ?? copiesOf(keyspaces);

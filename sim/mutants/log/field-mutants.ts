@@ -42,8 +42,20 @@ export const FIELD_MUTANTS: readonly Mutant[] = [
   {
     name: 'an earlier release joins an upgraded cluster',
     file: 'src/node/transport/remote-peers.ts',
-    text: 'capabilities.isSupportedRelease ?',
-    becomes: 'true ?',
+    text: 'release < map.topology.release',
+    becomes: 'false',
+  },
+  {
+    name: 'an unheard member counts as upgraded',
+    file: 'src/topology/member-releases.ts',
+    text: '?? OLDEST_RELEASE',
+    becomes: '?? this.own',
+  },
+  {
+    name: 'the release of the cluster falls after a restart',
+    file: 'src/node/control/decisions/controller.ts',
+    text: 'Math.max(map.release, map.releases.findLowest(next))',
+    becomes: 'map.releases.findLowest(next)',
   },
   {
     name: 'a write without a majority finds a hash whose last field has expired',

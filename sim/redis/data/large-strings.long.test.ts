@@ -1,13 +1,12 @@
 // Tests strings that are stored in pages where they meet the other mechanisms of a cluster.
 
-import { deepEqual, equal, match, ok, throws } from 'node:assert/strict';
+import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyspaceNumber } from '../../../src/base/ids.ts';
 import { DEFAULT_KEYSPACE, SIBLINGS_KEYSPACE } from '../../../src/protocol/keyspace.ts';
 import { READS_UNTIL_HOT } from '../../../src/replication/hot-keys/hot-keys.ts';
 import { StringAssembly } from '../../../src/replication/strings/string-assembly.ts';
 import { LogStructuredEngine } from '../../../src/storage/log-structured-engine.ts';
-import { hideCapability } from '../../cluster/hidden-capability.ts';
 import { loseRequests, requestsIn } from '../../cluster/led-group.ts';
 import { LINEAR } from '../../workloads/linearizable-clients.ts';
 import { keepSpread } from '../cluster/spread-keyspaces.ts';
@@ -251,15 +250,6 @@ test('no string gets pages where it could get siblings', async () => {
   equal((await s.pagesOn('n1')).all, 0);
   await fill(s, 'k');
   ok((await s.pagesOn('n1')).all > 0);
-});
-
-test('a node of an earlier release joins only while no string can have pages', async () => {
-  const s = await PageScenario.begin();
-  const { members } = s.cluster.node('n1')!;
-  throws(() => members.refuseEarlierRelease('n4'), /does not support the large strings/);
-  hideCapability(s.world, 'paged-strings', new Set(['n3']));
-  await s.world.runFor(3_000);
-  members.refuseEarlierRelease('n4');
 });
 
 test('a string survives a change of the conflict rule, and is whole as a sibling', async () => {

@@ -3,13 +3,9 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { crc32 } from '../../../src/base/checksum.ts';
-import { SHORT_CURSORS } from '../../../src/keyspace/listing/cursor-numbers.ts';
+import { CURSOR_FORMAT } from '../../../src/keyspace/listing/cursor-numbers.ts';
 import { startOfSlot } from '../../../src/node/store.ts';
-import type { KeyPage, KeyPosition } from '../../../src/protocol/request.ts';
-import { slotOf } from '../../../src/ring/slot.ts';
 import { LATEST } from '../../cluster/cluster.ts';
-import { hideCapability } from '../../cluster/hidden-capability.ts';
 import { loseRequests } from '../../cluster/led-group.ts';
 import { assertSameKeys, keysOf, ListingScenario } from '../scenarios/test-listing-scenario.ts';
 
@@ -93,44 +89,10 @@ test('a replica that has missed writes changes no listing', async () => {
   assertSameKeys(await scanType('hash'), hashes);
 });
 
-test('a scan that release 0.2.0 has begun in hash order returns the remaining keys', async () => {
-  const s = await startWithJobs(3);
-  const hash = 2 ** 31;
-  const keys: string[] = [];
-  let from: KeyPosition | undefined = { slot: slotOf(Buffer.from('mail')), hash };
-  while (from !== undefined) {
-    const listing = s.cluster.node('n1')!.listKeys({ keyspace: LATEST, from, count: 50 });
-    const page: KeyPage = await s.world.settle(listing);
-    ok(page.kind === 'page');
-    keys.push(...page.keys.map(String));
-    from = page.next;
-  }
-  assertSameKeys(
-    keys,
-    JOBS.filter((key) => crc32(Buffer.from(key)) >= hash),
-  );
-});
-
-test('cursors are long while a node runs release 0.2.0, and stay valid afterwards', async () => {
-  const s = await startWithJobs(3);
-  const oldNodes = new Set(s.cluster.names);
-  hideCapability(s.world, 'short-cursors', oldNodes);
-  await s.world.runFor(3_000);
-  const afterPage = async (pages: number) => {
-    if (pages !== 3) return;
-    oldNodes.clear();
-    await s.world.runFor(3_000);
-  };
-  const { keys, cursors } = await s.scan({ afterPage });
-  assertSameKeys(keys, JOBS);
-  const digits = cursors.map((cursor) => String(cursor).length);
-  deepEqual(digits, [16, 16, 16, 14, 14, 14, 14, 1]);
-});
-
 test('a cursor whose serial number comes round again skips no key', async (t) => {
-  const { serials } = SHORT_CURSORS;
-  Object.assign(SHORT_CURSORS, { serials: 2 });
-  t.after(() => Object.assign(SHORT_CURSORS, { serials }));
+  const { serials } = CURSOR_FORMAT;
+  Object.assign(CURSOR_FORMAT, { serials: 2 });
+  t.after(() => Object.assign(CURSOR_FORMAT, { serials }));
   const s = await startWithJobs(3);
   const slow = await s.page('n1', 0);
   const second = await s.page('n1', slow.cursor);

@@ -1,12 +1,12 @@
 // The order of a connection across keys, and the atomicity of MSET and its relatives, on three
 // nodes. connection-order.long.test.ts has the cases with several replica groups.
 
-import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
+import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { Leaders } from '../../../src/leader/routing/leaders.ts';
+import { TRANSACTION_BYTES_MAX } from '../../../src/protocol/execution.ts';
 import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
 import { slotOf } from '../../../src/ring/slot.ts';
-import { hideCapability } from '../../cluster/hidden-capability.ts';
 import {
   BY_KEY,
   countBatches,
@@ -143,26 +143,16 @@ test('commands that need no leader are served in order while none can be found',
   equal(replies.join(' '), 'OK OK 3,2 2');
 });
 
-test('beside release 0.2.0, MSET works key by key, and the option is refused', async () => {
-  hideCapability(s.world, 'keyspace-order', new Set(['n1']));
-  await s.world.runFor(2_000);
-  const { batches, replies } = await countBatches(s, 'n2', ['MSET a 4 b 5', 'MGET a b']);
-  deepEqual([batches, replies.join(' ')], [0, 'OK 4,5']);
-  const node = s.cluster.node('n2');
-  ok(node);
-  const altering = node.keyspaceChanges.alter('default', (old) => ({ ...old, order: 'key' }));
-  await s.world.settle(rejects(altering, /does not know the option "order"/));
-});
-
 test('nothing takes effect behind a command that is dropped with its connection', async () => {
-  // Beside release 0.2.0, MSET runs on the client's node.
-  hideCapability(s.world, 'keyspace-order', new Set(['n1']));
+  // An MSET that is too large for a transaction runs on the client's node.
+  const pair = ` left2 ${'x'.repeat(TRANSACTION_BYTES_MAX / 4)}`;
+  const largeWrite = `MSET${pair.repeat(4)}`;
   const subscriber = await s.connect('n2', 'SUBSCRIBE left');
   const client = s.cluster.connect('n2');
   const id = await s.send(client, 'CLIENT', 'ID');
   s.world.network.setQuality({ delayMsMin: 20 });
   const script = "EVAL redis.call('PUBLISH','left',1) 0";
-  const commands = ['MGET a b', 'INCR left1', 'MSET left2 1 left3 1', script];
+  const commands = ['MGET a b', 'INCR left1', largeWrite, script];
   void client.sendTogether(commands.map((each) => each.split(' ')));
   await s.world.runFor(10);
   equal(await s.run('n2', `CLIENT KILL ID ${id}`), 1);

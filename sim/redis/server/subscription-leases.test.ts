@@ -4,7 +4,6 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { LEASE_MS } from '../../../src/server/resp/notify/subscription-leases.ts';
-import { hideCapability } from '../../cluster/hidden-capability.ts';
 import { RedisScenario } from '../scenarios/test-scenario.ts';
 
 const SCRIPT = "redis.call('INCR', KEYS[1]) return redis.call('PUBLISH', ARGV[1], 'text')";
@@ -105,15 +104,6 @@ test('a node that joins exchanges messages with the earlier members', async () =
   equal(await publish(s), 1);
   await s.connect('n4', 'SUBSCRIBE news');
   deepEqual([await publish(s), await publish(s, 'n4')], [2, 2]);
-});
-
-test('a node of release 0.2.0 gets every message, even within a lease', async () => {
-  const s = await beginWithLeases();
-  hideCapability(s.world, 'subscription-leases', new Set(['n3']));
-  await s.world.runFor(LEASE_MS / 2);
-  deepEqual(await findRecipients(s, 'news', 'PUBLISH news text'), ['n3']);
-  await s.connect('n1', 'SUBSCRIBE news');
-  equal(await s.send('n1', 'EVAL', SCRIPT, 1, 'runs', 'news'), 1);
 });
 
 test('PUBLISH in a script counts the subscribers of all nodes', async () => {

@@ -368,7 +368,7 @@ for (const cause of ['barrier', 'skip']) {
       return 'isRebuilding' in (await world.settle(send(request)));
     };
     ok(await isIncomplete({ kind: 'read-version', ...at }));
-    const from = { slot: at.slot, hash: 0 };
+    const from = { slot: at.slot };
     ok(await isIncomplete({ kind: 'scan-keys', keyspace, from, toSlot: at.slot, count: 1 }));
     // Before it stores a copy, the replica reads the key from a quorum.
     const stale = await world.settle(send({ kind: 'read-object', ...at }));

@@ -246,7 +246,7 @@ test('a listing does not show keys that only a stale node still has, and repairs
     await scenario.delete('n1');
     await scenario.waitForPurge();
   });
-  const from = { slot: 0, hash: 0 } as never;
+  const from = { slot: 0 } as never;
   const page = await scenario.world.settle(
     scenario.node('n3').listKeys({ keyspace: SIBLINGS, from, count: 100_000 }),
     10_000,

@@ -21,7 +21,6 @@ export class ReadOnlyRun implements Transaction, TransactionKeys {
   readonly mayWait = false;
   readonly isOutOfMemory = false;
   readonly isIncomplete = false;
-  readonly subscriptions = undefined;
   readonly blocking = undefined;
   /** The caller sets these two fields before each run. */
   journal!: Journal;

@@ -161,7 +161,6 @@ function createTransaction(execution: Execution): Transaction {
     mayWait: true,
     isOutOfMemory: false,
     seed: 0,
-    subscriptions: undefined,
     blocking: undefined,
     checkActive: doNothing,
     beginCommand: doNothing,

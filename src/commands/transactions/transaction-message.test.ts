@@ -35,7 +35,6 @@ const TRANSACTIONS = [
       isNoLoop: true,
     },
     seed: 2 ** 48 - 1,
-    subscriptions: KEY,
     database: 3,
     recordedReplies: KEY,
     queued: ENCODED_COMMANDS,

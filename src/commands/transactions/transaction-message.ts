@@ -8,7 +8,7 @@
 //
 //   kind 0     head │ u16 flags │ text rights │ u32 libraries │ text event classes
 //              │ text monitored address │ varint slow log threshold + 1, or 0 │ varint seed
-//              │ u8 parts │ bytes subscriptions, with bit 0 of parts │ u8 database, with bit 1
+//              │ u8 parts │ u8 database, with bit 1 of parts
 //              │ bytes recorded replies, with their flag │ commands (command-list.ts)
 //
 // Kind 3 is in server/resp/state/oversized-messages.ts, and kind 4 in probe.ts. The kinds 1 and 2
@@ -88,7 +88,6 @@ export class TransactionMessage implements Encodable {
   journal = NO_EFFECTS;
   /** See Transaction. */
   seed = 0;
-  subscriptions: Buffer | undefined;
   /** The database number that the client has selected, if it is not the stored number. */
   database: number | undefined;
   /** The replies that the server's commands have given in the trial run (trial-run.ts). */
@@ -106,12 +105,12 @@ export class TransactionMessage implements Encodable {
     for (const { key, version, context } of this.versions) {
       bytes += key.length + version.length + VARINT_BYTES_MAX * (1 + 2 * context.length);
     }
-    bytes += (this.subscriptions?.length ?? 0) + (this.recordedReplies?.length ?? 0);
+    bytes += this.recordedReplies?.length ?? 0;
     return FIXED_BYTES + this.rights.length + bytes;
   }
 
   encode(): Buffer {
-    const { database, journal, queued, recordedReplies, subscriptions } = this;
+    const { database, journal, queued, recordedReplies } = this;
     const w = new ByteWriter(this.length);
     w.u8(MESSAGE_KIND.commands);
     writeHead(w, this);
@@ -126,8 +125,7 @@ export class TransactionMessage implements Encodable {
     w.text(journal.monitoredAddress);
     w.varint(Math.min(Math.max(journal.slowerThanUs + 1, 0), Number.MAX_SAFE_INTEGER));
     w.varint(this.seed);
-    w.u8((subscriptions === undefined ? 0 : 1) | (database === undefined ? 0 : 2));
-    if (subscriptions !== undefined) w.bytes(subscriptions);
+    w.u8(database === undefined ? 0 : 2);
     if (database !== undefined) w.u8(database);
     if (recordedReplies !== undefined) w.bytes(recordedReplies);
     if (queued === undefined) writeCommand(w, this.args);
@@ -151,7 +149,7 @@ export function decodeMessage(bytes: Buffer): TransactionMessage {
   message.journal = readJournalOptions(r, (flags & IS_NO_LOOP) !== 0);
   message.seed = r.varint();
   const parts = r.u8();
-  if (parts & 1) message.subscriptions = r.bytes();
+  if (parts & 1) throw badBytes('a transaction has a reserved part');
   if (parts & 2) message.database = r.u8();
   if (flags & HAS_REPLIES) message.recordedReplies = r.bytes();
   if (flags & IS_MULTI) message.queued = r.rest();

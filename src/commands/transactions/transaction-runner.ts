@@ -434,10 +434,6 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
     return this.#message.has(FLAG.isOutOfMemory);
   }
 
-  get subscriptions(): Buffer | undefined {
-    return this.#message.subscriptions;
-  }
-
   get blocking(): Transaction['blocking'] {
     if (this.#message.has(FLAG.isWaiting)) return 'waiting';
     return this.#message.has(FLAG.mayBlock) ? 'first' : undefined;

@@ -1,4 +1,4 @@
-// Arranges key names in a tree of prefixes. A scan returns keys in hash order, so the tree is built
+// Arranges key names in a tree of prefixes. A scan returns keys in slot order, so the tree is built
 // from whatever has been scanned so far. It counts every key, but lists only a bounded number, so
 // that a million keys fit into a browser tab.
 

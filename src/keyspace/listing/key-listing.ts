@@ -106,7 +106,7 @@ async function listRange(
   const request: ScanKeysRequest = { kind: 'scan-keys', ...range, pattern, type };
   const listings = await collectListings(context, primaries, { need, request, deadlineMs });
   if ('kind' in listings) return listings;
-  const end = commonEnd(listings, from);
+  const end = commonEnd(listings);
   const nowMs = view.wallMs();
   const found = versionsByKey(listings, { from, next: end });
   const keys = page.includesStale

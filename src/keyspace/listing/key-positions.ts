@@ -1,7 +1,6 @@
 // Compares the positions of a listing with each other and with keys. KeyPosition in
 // protocol/request.ts defines which keys a position has passed.
 
-import { crc32 } from '../../base/checksum.ts';
 import type { Slot } from '../../base/ids.ts';
 import type { KeyPosition } from '../../protocol/request.ts';
 import { slotOf } from '../../ring/slot.ts';
@@ -10,12 +9,12 @@ import { slotOf } from '../../ring/slot.ts';
 const HIGH_BYTES = Buffer.alloc(16, 0xff);
 
 export function startOfSlot(slot: number): KeyPosition {
-  return { slot: slot as Slot, hash: 0 };
+  return { slot: slot as Slot };
 }
 
 /** Returns a position shortly before the key. */
 export function positionBefore(key: Buffer): KeyPosition {
-  return { slot: slotOf(key), hash: 0, after: keyBefore(key) };
+  return { slot: slotOf(key), after: keyBefore(key) };
 }
 
 /** Returns bytes that sort shortly before the key, or undefined if the key is empty. */
@@ -29,7 +28,6 @@ export function keyBefore(key: Buffer): Buffer | undefined {
 /** Compares two positions of the same listing. */
 export function isBefore(a: KeyPosition, b: KeyPosition): boolean {
   if (a.slot !== b.slot) return a.slot < b.slot;
-  if (a.hash !== b.hash) return a.hash < b.hash;
   return b.after !== undefined && (a.after === undefined || a.after.compare(b.after) < 0);
 }
 
@@ -45,6 +43,5 @@ export function isOnPage({ from, next }: PageBounds, slot: Slot, key: Buffer): b
 
 function hasPassed(position: KeyPosition, slot: Slot, key: Buffer): boolean {
   if (slot !== position.slot) return slot < position.slot;
-  if (position.hash > 0 && crc32(key) < position.hash) return true;
   return position.after !== undefined && key.compare(position.after) <= 0;
 }

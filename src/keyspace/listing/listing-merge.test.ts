@@ -17,12 +17,12 @@ function parseKey(text: string) {
 function listing(keys: string[], lastKey?: string): ScannedKeys {
   const entries = keys.map((text) => ({ ...parseKey(text), version, hasType: false }));
   const last = lastKey === undefined ? undefined : parseKey(lastKey);
-  const next = last && { slot: last.slot, hash: 0, after: last.key };
+  const next = last && { slot: last.slot, after: last.key };
   return { kind: 'scanned-keys', examined: 3, entries, next };
 }
 
 function table(listings: ScannedKeys[]): [string, string][] {
-  const page = { from, next: commonEnd(listings, from) };
+  const page = { from, next: commonEnd(listings) };
   return versionsByKey(listings, page).map(({ key, versions }) => {
     return [`${key}`, versions.map((each) => (each === undefined ? '-' : 'x')).join('')];
   });
@@ -38,7 +38,7 @@ test('the keys of all listings are combined', () => {
 
 test('keys beyond the end of the shortest listing are left to the next page', () => {
   const short = listing(['a@1'], 'a@1');
-  deepEqual(commonEnd([listing([], 'b@1'), short, listing([])], from), short.next);
+  deepEqual(commonEnd([listing([], 'b@1'), short, listing([])]), short.next);
   deepEqual(table([short, listing(['a@1', 'b@1', 'c@2'], 'c@2')]), [['a', 'xx']]);
-  deepEqual(commonEnd([listing([]), listing([])], from), undefined);
+  deepEqual(commonEnd([listing([]), listing([])]), undefined);
 });

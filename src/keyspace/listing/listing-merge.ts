@@ -36,15 +36,10 @@ export function versionsByKey(listings: readonly ScannedKeys[], page: PageBounds
 }
 
 /** The position up to which all listings are complete; undefined if all are complete to the end. */
-export function commonEnd(
-  listings: readonly ScannedKeys[],
-  from: KeyPosition,
-): KeyPosition | undefined {
+export function commonEnd(listings: readonly ScannedKeys[]): KeyPosition | undefined {
   let first: KeyPosition | undefined;
   for (const { next } of listings) {
     if (next !== undefined && (first === undefined || isBefore(next, first))) first = next;
   }
-  if (first?.slot !== from.slot) return first;
-  // A node of release 0.2.0 may have listed the earlier pages of this slot in hash order.
-  return { ...first, hash: from.hash, after: first.after ?? from.after };
+  return first;
 }

@@ -100,7 +100,7 @@ class ReplicaScan {
     let work = 0;
     let steppedMs = clock.monotonicMs();
     while (range !== undefined) {
-      if (this.#isLastRead) return { slot: range.fromSlot, hash: 0, after: range.after };
+      if (this.#isLastRead) return { slot: range.fromSlot, after: range.after };
       this.#isLastRead = work >= this.#count + SKIPPED_ENTRIES_MAX;
       const { entries, next } = await scanClientKeys(engine, range, {
         ...READ_OPTIONS,
@@ -157,7 +157,7 @@ class ReplicaScan {
     const isFull = this.#keyBytes >= KEY_BYTES_MAX || this.#liveKeys >= COUNT_MAX;
     if (slot === last.slot) {
       const endsInSlot = isFull || (hasCount && this.#liveKeysInSlot >= KEYS_MIN);
-      return endsInSlot ? { slot, hash: 0, after: last.key } : undefined;
+      return endsInSlot ? { slot, after: last.key } : undefined;
     }
     const hasMinimum = this.#liveKeys >= KEYS_MIN || slot - this.#request.from.slot >= SLOTS_MIN;
     return isFull || this.#isLastRead || (hasCount && hasMinimum) ? startOfSlot(slot) : undefined;

@@ -11,13 +11,7 @@ import { callPeer } from '../../protocol/cluster-view.ts';
 import type { CursorReply, CursorRequest } from '../../protocol/messages/listing-messages.ts';
 import type { KeyPosition } from '../../protocol/request.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
-import {
-  decodeCursor,
-  encodeCursor,
-  hasFormat,
-  LONG_CURSORS,
-  SHORT_CURSORS,
-} from './cursor-numbers.ts';
+import { CURSOR_FORMAT, decodeCursor, encodeCursor } from './cursor-numbers.ts';
 import { isBefore, startOfSlot } from './key-positions.ts';
 
 /** Multiples of this ratio spread evenly, so that the runs of a node begin far from each other. */
@@ -27,10 +21,6 @@ const GOLDEN_RATIO = (1 + Math.sqrt(5)) / 2;
 const UNUSED_BYTES_MAX = 4 * 1024 * 1024;
 const USED_BYTES_MAX = 1024 * 1024;
 const POSITION_OVERHEAD_BYTES = 160;
-
-export function isSavedCursor(cursor: number): boolean {
-  return hasFormat(cursor, SHORT_CURSORS) || hasFormat(cursor, LONG_CURSORS);
-}
 
 export class SavedCursors {
   readonly #context: ReplicationContext;
@@ -42,7 +32,7 @@ export class SavedCursors {
   constructor(context: ReplicationContext) {
     this.#context = context;
     const run = context.engine.identity.incarnation + context.view.self;
-    this.#serial = Math.floor(((run * GOLDEN_RATIO) % 1) * SHORT_CURSORS.serials);
+    this.#serial = Math.floor(((run * GOLDEN_RATIO) % 1) * CURSOR_FORMAT.serials);
   }
 
   /** Returns a new cursor for the position. `previous` is the cursor that the client has sent. */
@@ -87,12 +77,10 @@ export class SavedCursors {
   }
 
   #chooseNumber(slot: Slot): number {
-    const { peers, view } = this.#context;
-    // A member that has been down since this node started does not hold the short cursors back.
-    const format = peers.allSupport('short-cursors') === false ? LONG_CURSORS : SHORT_CURSORS;
+    const { view } = this.#context;
     for (;;) {
       this.#serial += 1;
-      const cursor = encodeCursor(format, { slot, issuer: view.self, serial: this.#serial });
+      const cursor = encodeCursor({ slot, issuer: view.self, serial: this.#serial });
       if (!this.#unused.has(cursor) && !this.#used.has(cursor)) return cursor;
     }
   }
@@ -117,7 +105,7 @@ export class SavedCursors {
 class RecentPositions {
   readonly #bytesMax: number;
   /** A key is kept as a string, because a small buffer would retain the memory around it. */
-  readonly #positions = new Map<number, { slot: Slot; hash: number; after: string | undefined }>();
+  readonly #positions = new Map<number, { slot: Slot; after: string | undefined }>();
   #bytes = 0;
 
   constructor(bytesMax: number) {
@@ -129,8 +117,8 @@ class RecentPositions {
   }
 
   /** The cursor must not be in the map. */
-  add(cursor: number, { slot, hash, after }: KeyPosition): void {
-    this.#positions.set(cursor, { slot, hash, after: after?.toString('latin1') });
+  add(cursor: number, { slot, after }: KeyPosition): void {
+    this.#positions.set(cursor, { slot, after: after?.toString('latin1') });
     this.#bytes += POSITION_OVERHEAD_BYTES + (after?.length ?? 0);
     while (this.#bytes > this.#bytesMax) this.take(this.#positions.keys().next().value as number);
   }
@@ -138,9 +126,9 @@ class RecentPositions {
   take(cursor: number): KeyPosition | undefined {
     const found = this.#positions.get(cursor);
     if (found === undefined) return undefined;
-    const { slot, hash, after } = found;
+    const { slot, after } = found;
     this.#positions.delete(cursor);
     this.#bytes -= POSITION_OVERHEAD_BYTES + (after?.length ?? 0);
-    return { slot, hash, after: after === undefined ? undefined : Buffer.from(after, 'latin1') };
+    return { slot, after: after === undefined ? undefined : Buffer.from(after, 'latin1') };
   }
 }

@@ -5,11 +5,9 @@ import { KvorumError } from '../../base/errors.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
-import { isPagedString } from '../../datatypes/envelope.ts';
-import { pagedStringError } from '../../datatypes/strings/paged-string.ts';
 import { mayLoadOver } from '../../leader/maintenance/chunks.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
-import type { ClusterView, Peers } from '../../protocol/cluster-view.ts';
+import type { ClusterView } from '../../protocol/cluster-view.ts';
 import type { Load, RunOnPages } from '../../protocol/messages/page-commands.ts';
 import type { WriteOutcome, WriteRequest } from '../../protocol/request.ts';
 import type { QuorumCopies } from '../slot-reads/quorum-copies.ts';
@@ -32,19 +30,11 @@ export interface RestoreWrites {
   load(at: KeyAt, task: Load, present?: StoredObject): Promise<boolean>;
 }
 
-export function createClusterWrites(
-  batches: RestoreBatches,
-  writers: Writers,
-  peers: Peers,
-): RestoreWrites {
+export function createClusterWrites(batches: RestoreBatches, writers: Writers): RestoreWrites {
   return {
     putMany: (keys, before) => batches.write(keys, before),
     write: async (request) => isDone(await writers.write(request)),
     async load({ keyspace, slot }, task) {
-      const { value } = task.chunk;
-      if (value && isPagedString(value) && peers.allSupport('paged-strings') === false) {
-        throw pagedStringError();
-      }
       const [isWritten] = await writers.runOnPages(keyspace, { kind: 'pages', slot, task });
       return isWritten === 1;
     },

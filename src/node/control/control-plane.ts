@@ -12,6 +12,7 @@ import type { ServerLink } from '../server-link.ts';
 import type { ClusterWarning } from '../status.ts';
 import { Controller } from './decisions/controller.ts';
 import { createEmptyClusterCheck } from './decisions/empty-cluster.ts';
+import { ReleaseRecorder } from './decisions/release-recorder.ts';
 import type { TopologyFollower } from './decisions/topology-follower.ts';
 import type { KeyspaceSizes } from './keyspaces/keyspace-sizes.ts';
 import { KeyspaceSurvey } from './keyspaces/keyspace-survey.ts';
@@ -51,6 +52,7 @@ export class ControlPlane {
   readonly members: MemberChanges;
   readonly partitionPolicy: PartitionPolicy;
   readonly #map: ClusterMap;
+  readonly #releaseRecorder: ReleaseRecorder;
   readonly #orderAdvice: OrderAdvice;
   readonly #moves: MoveProgress;
   /** The autoscaler; undefined without autoscaling. */
@@ -76,12 +78,12 @@ export class ControlPlane {
       follower,
       proposer: this.proposer,
       sendRequest: requestWithin(requestMs),
-      supportsCopysets: (member) => context.peers.supports(member, 'copysets'),
       vote: () => voter.vote(),
       slotBytes: () => this.#moves.slotBytes,
       isEmpty: createEmptyClusterCheck({ map, engine, servers: dependencies.servers }),
     });
     this.controller = controller;
+    this.#releaseRecorder = new ReleaseRecorder(map, controller, log);
     const { addresses, scaling, relieveAfterMs: afterMs = REBALANCE_HOT_NODE_AFTER_MS } = options;
     if (Number.isFinite(afterMs)) {
       this.#hotNodeDetector = new HotNodeDetector({
@@ -98,8 +100,7 @@ export class ControlPlane {
       addresses && new AddressUpdater({ map, clock, log, controller, addresses, host });
     this.#moves = new MoveProgress(map, clock, engine);
     const progress = this.#moves;
-    const { peers } = context;
-    this.members = new MemberChanges({ map, identity, reservations, controller, progress, peers });
+    this.members = new MemberChanges({ map, identity, reservations, controller, progress });
     const orderAdvice = new OrderAdvice({ clock, map, servers: dependencies.servers });
     this.#orderAdvice = orderAdvice;
     this.partitionPolicy = createPartitionPolicy(options, dependencies, {
@@ -127,8 +128,7 @@ export class ControlPlane {
   }
 
   warnings(): ClusterWarning[] {
-    const { keepsScattered } = this.controller.planOptions;
-    const advice = keepsScattered ? [] : adviseConversion(this.#map.topology);
+    const advice = adviseConversion(this.#map.topology);
     return [...advice, ...this.#orderAdvice.warnings(), ...(this.#scaler?.warnings() ?? [])];
   }
 
@@ -141,6 +141,11 @@ export class ControlPlane {
     this.#addressUpdater?.start();
     this.#hotNodeDetector?.start();
     this.#scaler?.start();
+  }
+
+  tick(nowMs: number): void {
+    this.controller.tick(nowMs);
+    this.#releaseRecorder.tick();
   }
 
   /**

@@ -11,6 +11,7 @@
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { messageOf } from '../../base/errors.ts';
 import type { Address } from '../../base/ids.ts';
+import { explainOldRelease } from '../../base/release.ts';
 import { TickEndQueue } from '../../base/tick-end-queue.ts';
 import type { Clock, Endpoint, Log, Network, Random, Receiver, Sender } from '../../host/host.ts';
 import type { Outgoing } from '../../membership/gossip.ts';
@@ -22,15 +23,9 @@ import { reserveDiskStates, setDiskStates } from '../../protocol/disk-state.ts';
 import { COPIES_MAX } from '../../protocol/keyspace.ts';
 import type { Reply, Request } from '../../protocol/messages/messages.ts';
 import {
-  type Capability,
-  type CapabilitySet,
-  combineSupport,
-} from '../../protocol/wire/capabilities.ts';
-import {
   type FrameHeader,
   isBatchAt,
   type Message,
-  OLD_RELEASE,
   type Relay,
   readHeader,
   readMessage,
@@ -134,10 +129,6 @@ export class RemotePeers implements Peers, Receiver {
   readonly #outboxes: Outbox[] = [];
   readonly #tickEnd: TickEndQueue<MemberIndex>;
   readonly #pendingRequests: PendingRequests;
-  /**
-   * The capabilities in each member's latest frame. A member that has sent no frame has no entry.
-   */
-  readonly #capabilities: CapabilitySet[] = [];
   readonly #deduplicator = new RequestDeduplicator();
   readonly #lateWrites: LateWrites;
   readonly #silentPeers = new SilentPeers();
@@ -158,6 +149,7 @@ export class RemotePeers implements Peers, Receiver {
     this.#sender = {
       clusterTag,
       sender,
+      release: map.releases.own,
       get epoch() {
         return map.epoch;
       },
@@ -240,17 +232,6 @@ export class RemotePeers implements Peers, Receiver {
 
   clockMs(): number {
     return this.#lateWrites.clockMs();
-  }
-
-  supports(member: MemberIndex, capability: Capability): boolean | undefined {
-    if (member === this.#dependencies.map.self) return true;
-    return this.#capabilities[member]?.has(capability);
-  }
-
-  allSupport(capability: Capability): boolean | undefined {
-    const { present } = this.#dependencies.map;
-    if (present.every((member) => this.supports(member, capability))) return true;
-    return combineSupport(present.map((member) => this.supports(member, capability)));
   }
 
   requestThrough(members: readonly MemberIndex[], call: RelayableCall): void {
@@ -347,7 +328,7 @@ export class RemotePeers implements Peers, Receiver {
         this.#handlers?.foreignClusters.handleFrame(header, r, from.address);
       if (typeof member !== 'number') return;
       this.#dependencies.identity.observeHeader(member, header);
-      this.#capabilities[member] = header.capabilities;
+      this.#dependencies.map.releases.record(member, header.release);
       if (header.diskStates) this.#dependencies.rollback.observe(member, header.diskStates);
       if (this.#dependencies.map.members[member]?.peerAddress !== from.address) {
         this.#dependencies.map.recordAddresses(member, { peerAddress: from.address });
@@ -399,7 +380,7 @@ export class RemotePeers implements Peers, Receiver {
    * reason.
    */
   #memberOf(
-    { sender, clusterTag, clusterUuid, epoch, capabilities }: FrameHeader,
+    { sender, clusterTag, clusterUuid, epoch, release }: FrameHeader,
     from: Sender,
   ): MemberIndex | 'unknown' | 'foreign' | undefined {
     const { identity, map, log } = this.#dependencies;
@@ -412,14 +393,16 @@ export class RemotePeers implements Peers, Receiver {
     // A frame from this node itself was meant for a node that previously had this address.
     if (isSameCluster && member === map.self) return undefined;
     const isLost = member !== undefined && map.isLost(member);
-    const obstacle = capabilities.isSupportedRelease ? undefined : OLD_RELEASE;
-    const isOld = obstacle !== undefined;
+    const isOld = release < map.topology.release;
     if (isSameCluster && member !== undefined && !isLost && !isOld) return member;
     this.counters.framesRefused += 1;
     if (isSameCluster && isLost) map.recordLostMemberContact(member);
     if (isSameCluster && !isLost && !isOld && epoch > map.epoch) return 'unknown';
-    const why = isLost ? LOST : (obstacle ?? (isSameCluster ? NO_MEMBER : OTHER_CLUSTER));
-    log.warn('frame of a stranger refused', { ...this.#nameOf(from), sender, why });
+    const reason =
+      isSameCluster && isOld && !isLost
+        ? explainOldRelease('the sender', map.topology.release)
+        : { why: isLost ? LOST : isSameCluster ? NO_MEMBER : OTHER_CLUSTER };
+    log.warn('frame of a stranger refused', { ...this.#nameOf(from), sender, ...reason });
     return undefined;
   }
 

@@ -166,7 +166,7 @@ const REQUESTS: Request[] = [
   {
     kind: 'scan-keys',
     keyspace,
-    from: { slot, hash: 0, after: key },
+    from: { slot, after: key },
     toSlot: slot,
     count: 10,
     pattern: Buffer.from('user:*'),
@@ -176,7 +176,7 @@ const REQUESTS: Request[] = [
   {
     kind: 'save-cursor',
     cursor: 2 ** 53 - 1,
-    position: { slot, hash: 7, after: key },
+    position: { slot, after: key },
     previous: 0,
   },
   { kind: 'read-cursor', cursor: 2 ** 52 },
@@ -344,12 +344,12 @@ const REPLIES: Reply[] = [
   {
     kind: 'scanned-keys',
     examined: 3,
-    next: { slot, hash: 0, after: Buffer.alloc(0) },
+    next: { slot, after: Buffer.alloc(0) },
     entries: [{ slot, key, version, hasType: true }],
   },
   { kind: 'scanned-keys', examined: 3, next: undefined, entries: [], isRebuilding: true },
   { kind: 'picked-key', key },
-  { kind: 'cursor', position: { slot, hash: 0, after: key } },
+  { kind: 'cursor', position: { slot, after: key } },
   {
     ...{ kind: 'purge-opened', token: 7, last: dot, erasableMs: 2 ** 45, unindexed: [slot] },
     position: 2 ** 50,

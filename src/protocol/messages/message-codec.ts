@@ -113,7 +113,10 @@ const DOT = { write: writeDot, read: readDot };
 const SLOTS = list(SLOT);
 const SLOT_BITS = raw(SLOT_COUNT / 8);
 const SLOT_KEYS = list(record({ slot: SLOT, key: BYTES }));
-const KEY_POSITION = record<KeyPosition>({ slot: SLOT, hash: U32, after: optional(BYTES) });
+const KEY_POSITION = converted(record({ slot: SLOT, reserved: U32, after: optional(BYTES) }), {
+  encode: ({ slot, after }: KeyPosition) => ({ slot, reserved: 0, after }),
+  decode: ({ slot, after }): KeyPosition => ({ slot, after }),
+});
 const COPY_POSITION = record<CopyPosition>({ slot: SLOT, after: optional(BYTES) });
 const TOPOLOGY = emptyIfAbsent(BYTES, Buffer.alloc(0));
 const KEY_AT = { keyspace: KEYSPACE, slot: SLOT, key: BYTES };
@@ -237,7 +240,7 @@ const GET_FIELDS: Fields<Omit<GetRequest, 'stream' | 'ranges'>> = {
   after: OPTIONAL_VECTOR,
 };
 
-/** The numbers 10, 11, 19 and 25 to 33 are unused. */
+/** The numbers 5, 10, 11, 19 and 25 to 33 are unused. */
 const REQUESTS: Formats<Request> = {
   'store-copy': [0, record({ ...KEY_AT, object: BYTES })],
   'read-version': [1, record(KEY_AT)],
@@ -347,7 +350,7 @@ const REQUESTS: Formats<Request> = {
   'read-cursor': [68, record({ cursor: VARINT })],
 };
 
-/** The numbers 10 and 26 to 29 are unused. */
+/** The numbers 5, 10 and 26 to 29 are unused. */
 const REPLIES: Formats<Reply> = {
   stored: [0, record({ context: VECTOR })],
   version: [1, VERSION_REPLY],

@@ -24,7 +24,6 @@ export function addReadItem(items: BatchItems, key: KeySpan, wantsValue: boolean
   items.end(at, at + 1);
 }
 
-/** Needs the capability `conditional-reads`. */
 export function addConditionalItem(items: BatchItems, key: KeySpan, known?: Buffer): void {
   const length = 1 + (known?.length ?? 0);
   const at = items.begin(key, length);

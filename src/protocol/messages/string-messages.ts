@@ -1,5 +1,4 @@
-// The messages and fields with which large strings are read. They need the capability
-// `paged-strings`.
+// The messages and fields with which large strings are read.
 //
 //   ranges   varint count │ (index start │ index end)*
 //   index    varint: twice the index, or for a negative index twice its magnitude minus 1

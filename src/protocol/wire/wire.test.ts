@@ -1,5 +1,4 @@
-import { deepEqual, equal, ok, throws } from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
+import { deepEqual, equal, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import {
@@ -11,17 +10,11 @@ import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { hasCode } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
+import { OWN_RELEASE, UNSUPPORTED_RELEASE } from '../../base/release.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { FRAME_BYTES_MAX } from '../../host/host.ts';
 import { MESSAGE_BYTES_MAX, Outbox } from '../../node/transport/outbox.ts';
 import { type DiskStates, reserveDiskStates, setDiskStates } from '../disk-state.ts';
-import {
-  CAPABILITIES,
-  type Capability,
-  CapabilitySet,
-  combineSupport,
-  OWN_CAPABILITIES,
-} from './capabilities.ts';
 import {
   FRAME_HEADER_BYTES_MAX,
   type FrameHeader,
@@ -38,7 +31,7 @@ refuseLargeAllocations(1024 * 1024);
 const HEADER: FrameHeader = {
   ...{ clusterTag: 0xfedcba98, sender: 7, epoch: 3 },
   time: (1_800_000_000_000 * 2048 + 5) as HybridTime,
-  capabilities: OWN_CAPABILITIES,
+  release: OWN_RELEASE,
   clusterUuid: Buffer.alloc(16, 0xa7),
 };
 const AT = { keyspace: 0 as KeyspaceNumber, slot: 12_182 as Slot, key: Buffer.from('foo') };
@@ -60,8 +53,6 @@ const MESSAGES: readonly Message[] = [
   { kind: 'relay', requestId: 6, targets: [], request: COPY },
   { kind: 'relayed', requestId: 7, requester: 2 ** 21 - 1, request: COPY },
 ];
-
-const NAMES = Object.keys(CAPABILITIES) as Capability[];
 
 const DISK_STATES: DiskStates = {
   sender: { run: 2 ** 48 - 1, sequence: 2 ** 40 + 3 },
@@ -99,51 +90,25 @@ function frameEndingIn(format: number, hex: string): Buffer {
   return Buffer.concat([Buffer.of(format), written([]).subarray(1, 17), Buffer.from(hex, 'hex')]);
 }
 
-function namesIn(capabilities: CapabilitySet): Capability[] {
-  return NAMES.filter((name) => capabilities.has(name));
-}
-
-test('any set of capabilities survives a frame, in any epoch', () => {
+test('any release survives a frame, in any epoch', () => {
   const epochs = fc.oneof(fc.nat(2 ** 22), fc.constantFrom(127, 128, 16_384, 2 ** 21, 2 ** 40));
-  const property = fc.property(fc.subarray(NAMES), epochs, (names, epoch) => {
+  const property = fc.property(fc.integer({ min: 3, max: 34 }), epochs, (release, epoch) => {
     const w = new ByteWriter();
-    writeHeader(w, { ...HEADER, epoch, capabilities: CapabilitySet.of(names) });
+    writeHeader(w, { ...HEADER, epoch, release });
     const { header, messages } = read(w.copy());
-    deepEqual([header.epoch, namesIn(header.capabilities), messages], [epoch, names, []]);
+    deepEqual([header.epoch, header.release, messages], [epoch, release, []]);
   });
   fc.assert(property, casesOf(200));
 });
 
-test('unknown capabilities are ignored, and missing bytes mean no support', () => {
-  const namesOf = (hex: string) => namesIn(read(frameEndingIn(14, hex)).header.capabilities);
-  deepEqual(namesOf(`0340${'ff'.repeat(64)}`), NAMES);
-  deepEqual(namesOf(`0340000000000008${'00'.repeat(57)}ff`), ['short-cursors']);
-  deepEqual(namesOf('0300'), []);
-});
-
-test('each capability has its own number, and its row in docs/internals/wire-protocol.md', () => {
-  equal(new Set(Object.values(CAPABILITIES)).size, NAMES.length);
-  const page = readFileSync(
-    new URL('../../../docs/internals/wire-protocol.md', import.meta.url),
-    'utf8',
-  );
-  for (const [name, number] of Object.entries(CAPABILITIES)) {
-    ok(page.includes(`| ${number} \`${name}\``), name);
+test('the frames of earlier and later releases are recognized', () => {
+  throws(() => read(frameEndingIn(13, '03')), { message: /upgrade all nodes to 0.3.0 first/ });
+  const releaseOf = (hex: string) => read(frameEndingIn(14, hex)).header.release;
+  for (const hex of ['0300', '0304ffdf0057', '0305ffdfa9d73f', '0306ffdfa9d7ffe7']) {
+    equal(releaseOf(hex), UNSUPPORTED_RELEASE);
   }
-});
-
-test('one member without a capability outweighs members whose support is unknown', () => {
-  equal(combineSupport([true, true]), true);
-  equal(combineSupport([true, undefined]), undefined);
-  equal(combineSupport([undefined, false, true]), false);
-});
-
-test('releases before 0.2.0 are recognized by their format or their capabilities', () => {
-  throws(() => read(frameEndingIn(13, '03')), { message: /upgrade all nodes to 0.2.0 first/ });
-  const capabilitiesOf = (hex: string) => read(frameEndingIn(14, hex)).header.capabilities;
-  equal(capabilitiesOf('0304ffdf0057').isSupportedRelease, false);
-  equal(capabilitiesOf('0305ffdfa9d73f').isSupportedRelease, false);
-  equal(capabilitiesOf('0306ffdfa9d7ffe7').isSupportedRelease, true);
+  equal(releaseOf('0308ffdfa9d7ffefb707'), 3);
+  equal(releaseOf('030affdfa9d7ffefb717ffff'), 5);
 });
 
 test('a frame contains its header and its messages in order', () => {
@@ -158,11 +123,11 @@ test('the disk states of a frame are optional', () => {
 test('the example frame matches docs/internals/wire-protocol.md', () => {
   const counted: Message = { kind: 'reply', requestId: 258, reply: { kind: 'count', count: 5 } };
   const w = new ByteWriter();
-  const capabilities = CapabilitySet.decode(Buffer.of(0x3f));
-  writeHeader(w, { ...HEADER, capabilities, clusterUuid: undefined });
+  writeHeader(w, { ...HEADER, clusterUuid: undefined });
   setTime(w, HEADER.time);
   writeMessage(w, counted);
-  const documented = '0e 000d18c2e2800005 fedcba98 00000007 03 01 3f 02 00000102 06 05';
+  const documented =
+    '0e 000d18c2e2800005 fedcba98 00000007 03 08 ffdfa9d7ffefb70f 02 00000102 06 05';
   deepEqual(read(Buffer.from(documented.replaceAll(' ', ''), 'hex')), read(w.copy()));
 });
 

@@ -4,7 +4,7 @@
 // cluster that reaches the wrong port is rejected immediately.
 //
 //   frame    u8 format = 14 │ u64 hybrid time │ u32 cluster tag │ u32 sender's node number
-//            varint epoch │ bytes capabilities (protocol/wire/capabilities.ts)
+//            varint epoch │ the sender's release (release-field.ts)
 //            u8 6 │ 16 bytes cluster UUID, both only if the sender has one
 //            disk states (disk-state.ts), optional │ message*
 //   message  u8 direction: 1 request, 2 reply │ u32 request id │ message-codec.ts
@@ -18,6 +18,7 @@
 
 import { type ByteReader, type ByteWriter, badBytes } from '../../base/bytes.ts';
 import { type ClusterId, UUID_BYTES } from '../../base/ids.ts';
+import { explainOldRelease, OLDEST_RELEASE, OWN_RELEASE } from '../../base/release.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { type GossipMessage, readGossip, writeGossip } from '../../membership/gossip-message.ts';
 import { DISK_STATES_BYTES, type DiskStates, readDiskStates } from '../disk-state.ts';
@@ -31,7 +32,7 @@ import {
   writeRequest,
 } from '../messages/message-codec.ts';
 import type { RelayableRequest, Reply, Request } from '../messages/messages.ts';
-import { CAPABILITY_BYTES, CapabilitySet, OWN_CAPABILITIES } from './capabilities.ts';
+import { RELEASE_BYTES, readRelease, writeRelease } from './release-field.ts';
 
 const WIRE_FORMAT = 14;
 const TIME_OFFSET = 1;
@@ -50,12 +51,7 @@ const DIRECTIONS = {
   relayed: RELAYED,
 } as const;
 
-/** Why a frame is refused that has an earlier format, or lacks a required capability. */
-export const OLD_RELEASE =
-  'the sender runs a release before 0.2.0, which is too old to share a cluster with this ' +
-  'node: stop all nodes and start them with this release, or upgrade all nodes to 0.2.0 first';
-
-export const FRAME_HEADER_BYTES_MAX = 27 + CAPABILITY_BYTES + UUID_BYTES + DISK_STATES_BYTES;
+export const FRAME_HEADER_BYTES_MAX = 27 + RELEASE_BYTES + UUID_BYTES + DISK_STATES_BYTES;
 
 /** The part of a header that stays the same for all frames of a sender within an epoch. */
 export interface SenderIdentity {
@@ -67,13 +63,13 @@ export interface SenderIdentity {
    * The cluster UUID (identity/cluster-identity.ts). In a parsed header it is a view of the frame.
    */
   readonly clusterUuid?: Buffer | undefined;
-  /** The sender's capabilities; defaults to those of this release. */
-  readonly capabilities?: CapabilitySet;
+  /** The sender's release; defaults to this release. */
+  readonly release?: number;
 }
 
 export interface FrameHeader extends SenderIdentity {
   readonly time: HybridTime;
-  readonly capabilities: CapabilitySet;
+  readonly release: number;
   readonly diskStates?: DiskStates;
 }
 
@@ -111,9 +107,9 @@ export function writeHeader(w: ByteWriter, senderIdentity: SenderIdentity): void
   w.u32(0);
   w.u32(senderIdentity.clusterTag);
   w.u32(senderIdentity.sender);
-  const { clusterUuid, epoch, capabilities = OWN_CAPABILITIES } = senderIdentity;
+  const { clusterUuid, epoch, release = OWN_RELEASE } = senderIdentity;
   w.varint(epoch);
-  w.bytes(capabilities.bits);
+  writeRelease(w, release);
   if (clusterUuid !== undefined) {
     w.raw(UUID_MARK);
     w.raw(clusterUuid);
@@ -153,17 +149,18 @@ export function readHeader(r: ByteReader): FrameHeader {
   const format = r.u8();
   if (format !== WIRE_FORMAT) {
     const why = `unsupported wire format ${format}; this node supports ${WIRE_FORMAT}`;
-    throw badBytes(format < WIRE_FORMAT ? `${why}; ${OLD_RELEASE}` : why);
+    const old = explainOldRelease('the sender', OLDEST_RELEASE);
+    throw badBytes(format < WIRE_FORMAT ? `${why}; ${old.why}. ${old.fix}` : why);
   }
   const time = r.u32() * 2 ** 32 + r.u32();
   if (time > Number.MAX_SAFE_INTEGER) throw badBytes('a hybrid time has more than 53 bits');
   const clusterTag = r.u32();
   const sender = r.u32();
   const epoch = r.varint();
-  const capabilities = CapabilitySet.decode(r.bytes());
+  const release = readRelease(r);
   const clusterUuid = r.skipIfNext(UUID_MARK) ? r.raw(UUID_BYTES) : undefined;
   const diskStates = readDiskStates(r);
-  const header = { time, clusterTag, sender, epoch, capabilities, clusterUuid };
+  const header = { time, clusterTag, sender, epoch, release, clusterUuid };
   return diskStates === undefined ? header : Object.assign(header, { diskStates });
 }
 

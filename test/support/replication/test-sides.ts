@@ -198,6 +198,7 @@ function viewOf(self: MemberIndex, clock: Clock): ClusterView {
     nodeId: (member) => `a${member}`.repeat(20) as NodeId,
     nodeNumber: (member) => member + 1,
     nameOf: (member: number) => `n${member + 1}`,
+    hasRelease: () => true,
     memberNumbered: (number) => number - 1,
   };
 }

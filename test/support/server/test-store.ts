@@ -4,11 +4,12 @@
 
 import { assert } from '../../../src/base/assert.ts';
 import { ByteSpan } from '../../../src/base/bytes.ts';
-import { crc32 } from '../../../src/base/checksum.ts';
 import { KvorumError } from '../../../src/base/errors.ts';
 import type { Address, ClusterId, KeyspaceNumber, NodeId, Slot } from '../../../src/base/ids.ts';
 import type { Actor } from '../../../src/causality/dot.ts';
 import { HeadCache } from '../../../src/datatypes/head-cache.ts';
+import { encodeCursor } from '../../../src/keyspace/listing/cursor-numbers.ts';
+import { isOnPage, startOfSlot } from '../../../src/keyspace/listing/key-positions.ts';
 import { ServerLink } from '../../../src/node/server-link.ts';
 import {
   type Change,
@@ -48,6 +49,7 @@ import {
   type WriteRequest,
 } from '../../../src/node/store.ts';
 import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
+import type { KeyPosition } from '../../../src/protocol/request.ts';
 import { slotOf } from '../../../src/ring/slot.ts';
 
 const SECOND = { ...DEFAULT_KEYSPACE, number: 1 as KeyspaceNumber, name: 'second' };
@@ -139,6 +141,7 @@ export class TestStore implements Store, ClusterInfo {
   nowMs = 1_700_000_000_000;
   #writes = 0;
   #entries = this.keyspaces.map(() => new Map<string, StoredEntry>());
+  readonly #cursors = new Map<number, KeyPosition>();
 
   readonly #pages = new Map<string, Buffer>();
   #runner: TransactionRunner | undefined;
@@ -317,20 +320,23 @@ export class TestStore implements Store, ClusterInfo {
   async listKeys({ keyspace, from, count, lastSlot }: ListRequest): Promise<KeyPage> {
     const sorted = [...this.#entries[keyspace]!.values()]
       .filter(({ key }) => this.#liveValue(keyspace, key))
-      .map(({ key }) => ({ key, slot: slotOf(key), hash: crc32(key) }))
+      .map(({ key }) => ({ key, slot: slotOf(key) }))
       .filter(({ slot }) => slot <= (lastSlot ?? slot))
-      .sort((a, b) => a.slot - b.slot || a.hash - b.hash)
-      .filter(({ slot, hash }) => slot > from.slot || (slot === from.slot && hash >= from.hash));
-    const next = sorted[count];
+      .sort((a, b) => a.slot - b.slot || a.key.compare(b.key))
+      .filter(({ slot, key }) => isOnPage({ from, next: undefined }, slot, key));
+    const last = sorted.length > count ? sorted[count - 1] : undefined;
+    const next = last && { slot: last.slot, after: last.key };
     return { kind: 'page', keys: sorted.slice(0, count).map(({ key }) => key), next };
   }
 
-  saveCursor(): never {
-    throw new Error('this store lists keys in hash order, which needs no saved cursors');
+  saveCursor(_keyspace: KeyspaceNumber, position: KeyPosition): number {
+    const cursor = encodeCursor({ slot: position.slot, issuer: 0, serial: this.#cursors.size });
+    this.#cursors.set(cursor, position);
+    return cursor;
   }
 
-  async loadCursor() {
-    return { slot: 0 as Slot, hash: 0 };
+  async loadCursor(_keyspace: KeyspaceNumber, cursor: number): Promise<KeyPosition> {
+    return this.#cursors.get(cursor) ?? startOfSlot(0);
   }
 
   async pickKey(): Promise<undefined> {

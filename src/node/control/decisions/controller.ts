@@ -31,7 +31,6 @@ import {
   withCopysets,
   withPlan,
 } from '../../../topology/partitions.ts';
-import type { PlanOptions } from '../../../topology/slot-plans.ts';
 import {
   computeWaveSize,
   isBalanced,
@@ -78,8 +77,6 @@ export interface ControllerDependencies {
   readonly slotBytes: () => number | undefined;
   /** Resolves with whether no member has any key. */
   readonly isEmpty: () => Promise<boolean>;
-  /** Returns undefined if this node has had no frame from the member. */
-  readonly supportsCopysets: (member: MemberIndex) => boolean | undefined;
   /** Sends a request to any member, including this node. */
   readonly sendRequest: (
     member: MemberIndex,
@@ -327,33 +324,14 @@ export class Controller {
 
   async #plan(topology: PlacedTopology): Promise<AgreedTopology> {
     const inCopysets = isBalanced(topology) ? undefined : await this.planIfEmpty(topology);
-    return inCopysets ?? withPlan(topology, topology.configured, this.planOptions);
+    return inCopysets ?? withPlan(topology, topology.configured);
   }
 
   /** Plans the copysets of a new cluster for an idle topology, if the cluster has no keys. */
   async planIfEmpty(topology: AgreedTopology): Promise<AgreedTopology | undefined> {
     const { isEmpty, map } = this.#dependencies;
-    // The responses also tell this node the capabilities of all members.
-    if (!(await isEmpty()) || this.planOptions.keepsScattered) return undefined;
+    if (!(await isEmpty())) return undefined;
     return withCopysets(topology, map.topology.configured);
-  }
-
-  get planOptions(): PlanOptions {
-    return { keepsScattered: this.findMembersWithoutCopysets().length > 0 };
-  }
-
-  /**
-   * Returns the members that prevent the conversion of a scattered ring. A joining node that has
-   * not started yet is assumed to have this release, because it has no data that depends on it.
-   */
-  findMembersWithoutCopysets(): MemberIndex[] {
-    const { map, supportsCopysets } = this.#dependencies;
-    const { placement, slotHolders } = map.topology;
-    if (placement.copysets !== undefined) return [];
-    return map.present.filter((member) => {
-      const isSupported = supportsCopysets(member) ?? !slotHolders.includes(member);
-      return !isSupported;
-    });
   }
 
   /**
@@ -481,7 +459,9 @@ export class Controller {
   }
 
   #encode(next: AgreedTopology): Buffer {
-    return encodeTopology({ ...next, hasTwoPhaseCommit: true });
+    const { map } = this.#dependencies;
+    const release = Math.max(map.release, map.releases.findLowest(next));
+    return encodeTopology({ ...next, release, hasTwoPhaseCommit: true });
   }
 
   /**

@@ -12,6 +12,7 @@
 // steps apart.
 
 import { messageOf } from '../../../base/errors.ts';
+import { formatRelease } from '../../../base/release.ts';
 import { type Host, sleep, type Timer } from '../../../host/host.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
 import { callPeer } from '../../../protocol/cluster-view.ts';
@@ -196,6 +197,9 @@ export class TopologyFollower {
     this.#encoded = Buffer.from(encoded);
     this.#mayHaveReleasedSlots = true;
     host.log.info('topology', { epoch: agreed.epoch, ...describeChanges(agreed, before) });
+    if (placed.release > before.release) {
+      host.log.info('cluster release recorded', { release: formatRelease(placed.release) });
+    }
     this.#record(agreed.epoch);
   }
 

@@ -91,8 +91,6 @@ interface KeyspaceChangesDependencies {
   /** Counts the live keys in the cluster. Rejects with NO_ANSWER. */
   countKeys(keyspace: KeyspaceNumber): Promise<number>;
   hasCopies(keyspace: KeyspaceNumber): boolean;
-  /** Whether a member runs release 0.2.0, which would ignore the option `order`. */
-  anyLacksOrder(): boolean;
 }
 
 export class KeyspaceChanges {
@@ -234,10 +232,6 @@ export class KeyspaceChanges {
     const { members } = this.#dependencies;
     let keyspace = define();
     const before = this.#find(keyspace.number);
-    if (keyspace.order === 'key' && before?.order !== 'key' && this.#dependencies.anyLacksOrder()) {
-      const why = 'a member runs a release that does not know the option "order"';
-      throw new KvorumError('BAD_OPTION', why, 'Nothing was changed. Upgrade all nodes first.');
-    }
     const keys = await this.#countIfNeeded(before, keyspace);
     const plan = this.#plan(before, keyspace, keys);
     if (options.isDryRun) return { before, keyspace, plan, outcome: undefined };

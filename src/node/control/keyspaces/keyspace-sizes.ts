@@ -1,26 +1,16 @@
 // Finds out whether a keyspace is small enough to be gathered (partition-policy.ts). The
 // storage engine knows no size by keyspace, and a count of keys says nothing about large values and
 // collections. So every live node scans its copies, and stops when they alone exceed the limit.
-//
-// Only release 0.2.0 sends this request, while it does not know the releases of all members:
-//
-//   ask-server   u8 40 │ u8 keyspace   → varint bytes │ varint slots of which the node has copies
 
-import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { type Clock, sleep } from '../../../host/host.ts';
 import type { Engine, ScanPage, ScanRange } from '../../../storage/engine.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
-import type { ServerLink } from '../../server-link.ts';
 
-const SIZE_REQUEST = 40;
 /** Enough for a busy node to scan a million small keys. */
 const SCAN_MS_MAX = 10_000;
 const SCAN_PAGE_LIMITS = { entriesMax: 1_000, bytesMax: 1024 * 1024, skipsCorrupt: true };
-/**
- * A result is reused for this multiple of the time that its scan took, so that clients which keep
- * getting the error for a large keyspace cost a node little.
- */
+/** A result is reused for this multiple of the time that its scan took, which bounds the cost. */
 const REUSE_FACTOR = 30;
 /**
  * A size is measured again after this time if anything was written, which may have been deletes.
@@ -31,7 +21,6 @@ interface KeyspaceSizesDependencies {
   readonly map: ClusterMap;
   readonly clock: Clock;
   readonly engine: Engine;
-  readonly servers: ServerLink;
   /** The size up to which a keyspace is small. */
   readonly bytesMax: number;
 }
@@ -63,10 +52,6 @@ export class KeyspaceSizes {
 
   constructor(dependencies: KeyspaceSizesDependencies) {
     this.#dependencies = dependencies;
-    dependencies.servers.setKindHandler(SIZE_REQUEST, async (request) => {
-      const keyspace = new ByteReader(request.subarray(1)).u8() as KeyspaceNumber;
-      return encodeSize(await this.#measureLocally(keyspace));
-    });
   }
 
   get bytesMax(): number {
@@ -136,11 +121,4 @@ export function estimateSize(localSizes: readonly LocalSize[]): number | undefin
   const bytes = sizes.map((size) => size.bytes);
   const copies = sizes.reduce((sum, { slots }) => sum + slots, 0) / SLOT_COUNT;
   return Math.max(...bytes, bytes.reduce((sum, each) => sum + each) / copies);
-}
-
-function encodeSize({ bytes, slots }: LocalSize): Buffer {
-  const w = new ByteWriter();
-  w.varint(bytes);
-  w.varint(slots);
-  return w.view();
 }

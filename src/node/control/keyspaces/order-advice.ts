@@ -46,7 +46,7 @@ export class OrderAdvice {
       const rateMin = Math.max(COSTLY.rate, COSTLY.share * survey.loadOf(number).requests);
       return survey.orderedRateOf(number) >= rateMin ? number : [];
     });
-    if (costly.length === 0 || servers.anyLacks('keyspace-order')) return;
+    if (costly.length === 0) return;
     this.#record(costly);
     await servers.broadcast(Buffer.of(ADVICE_REQUEST, ...costly));
   }

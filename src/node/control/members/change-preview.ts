@@ -3,7 +3,6 @@
 import { type Address, asNodeId } from '../../../base/ids.ts';
 import type { Keyspace } from '../../../protocol/keyspace.ts';
 import { needsPlan, withPlan } from '../../../topology/partitions.ts';
-import type { PlanOptions } from '../../../topology/slot-plans.ts';
 import {
   assignContiguousOwners,
   finalPlacement,
@@ -73,11 +72,10 @@ export function withProposedChange(
 export function withNextPlan(
   topology: AgreedTopology,
   keyspaces: readonly Keyspace[],
-  options?: PlanOptions,
 ): PlacedTopology {
   const afterMigration = { ...topology, placement: finalPlacement(topology) };
   const next = needsPlan(afterMigration, keyspaces)
-    ? withPlan(afterMigration, keyspaces, options)
+    ? withPlan(afterMigration, keyspaces)
     : afterMigration;
   return new PlacedTopology({ ...next, keyspaces });
 }

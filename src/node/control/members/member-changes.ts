@@ -10,10 +10,10 @@ import type { UserRecord } from '../../../access/user.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import type { ClusterId, ClusterUuid } from '../../../base/ids.ts';
 import { isFirstProcess, machineOf } from '../../../base/process-names.ts';
+import { explainOldRelease } from '../../../base/release.ts';
 import { UNKNOWN_DISK_ID } from '../../../consensus/acceptor.ts';
 import { quorumOf } from '../../../consensus/proposer.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
-import type { Peers } from '../../../protocol/cluster-view.ts';
 import { findKeyspace } from '../../../protocol/keyspace.ts';
 import { checkReplicationFactors, type KeyspaceCopies } from '../../../topology/keyspace-copies.ts';
 import {
@@ -67,6 +67,8 @@ export interface TopologyReport {
   readonly clusterId: ClusterId;
   readonly clusterUuid?: ClusterUuid | undefined;
   readonly epoch: number;
+  /** The lowest release that all members have run. */
+  readonly release: number;
   /** All members that have ever belonged to the cluster. */
   readonly members: readonly MemberReport[];
   /** Names of the members that decide the next topology. */
@@ -101,6 +103,8 @@ export interface JoiningNode extends MemberDescription {
   /** The cluster UUID that the node's directory records, if any. */
   readonly clusterUuid?: ClusterUuid | undefined;
   readonly keyspaces: readonly KeyspaceCopies[];
+  /** The node's release; undefined if a script or a process of this machine sends the request. */
+  readonly release?: number | undefined;
   /** Name of the member that the joining node replaces. */
   readonly replace?: string | undefined;
 }
@@ -126,7 +130,6 @@ interface MemberChangesDependencies {
   readonly reservations: StopReservations;
   readonly controller: Controller;
   readonly progress: MoveProgress;
-  readonly peers: Pick<Peers, 'allSupport'>;
 }
 
 export class MemberChanges {
@@ -135,16 +138,14 @@ export class MemberChanges {
   readonly #controller: Controller;
   readonly #progress: MoveProgress;
   readonly #reservations: StopReservations;
-  readonly #peers: Pick<Peers, 'allSupport'>;
 
   constructor(dependencies: MemberChangesDependencies) {
-    const { map, identity, reservations, controller, progress, peers } = dependencies;
+    const { map, identity, reservations, controller, progress } = dependencies;
     this.#map = map;
     this.#identity = identity;
     this.#controller = controller;
     this.#progress = progress;
     this.#reservations = reservations;
-    this.#peers = peers;
   }
 
   report(): TopologyReport {
@@ -169,6 +170,7 @@ export class MemberChanges {
       clusterId,
       clusterUuid,
       epoch,
+      release: this.#map.release,
       members: described,
       voters: names,
       moves: this.#progress.moves,
@@ -201,7 +203,7 @@ export class MemberChanges {
    * FOREIGN_DIRECTORY, NO_ANSWER, PLACEMENT_IMPOSSIBLE or LEVEL_IMPOSSIBLE.
    */
   async join(request: JoiningNode): Promise<ChangeOutcome> {
-    const { clusterId, clusterUuid, keyspaces, replace, ...newcomer } = request;
+    const { clusterId, clusterUuid, keyspaces, release, replace, ...newcomer } = request;
     const { members, topology } = this.#map;
     if (clusterId !== undefined && clusterId !== topology.clusterId) {
       const why = `the directory of "${newcomer.name}" belongs to another cluster (${clusterId})`;
@@ -216,6 +218,7 @@ export class MemberChanges {
       const why = `the directory of "${newcomer.name}" belongs to another, same-named cluster`;
       throw new KvorumError('FOREIGN_DIRECTORY', why, OTHER_DIRECTORY_FIX);
     }
+    this.#checkRelease(request);
     // A node with an empty directory may be a member that has lost its disk, and so keeps its id.
     const id = clusterId === undefined ? (known?.id ?? newcomer.id) : newcomer.id;
     const member = { ...newcomer, id };
@@ -228,11 +231,15 @@ export class MemberChanges {
     }
     const replacedIndex = replace === undefined ? index : this.#indexOfMachine(replace);
     if (isMember || replacedIndex === index || !this.#map.isPresent(replacedIndex)) {
-      return await this.#change((latest) => withJoinedMember(latest, member));
+      return await this.#change((latest) => {
+        this.#checkRelease(request);
+        return withJoinedMember(latest, member);
+      });
     }
     const to = (await this.#isMachineSilent(replacedIndex)) ? 'lost' : 'leaving';
     const left = { id: (members[replacedIndex] as ClusterMember).id, to } as const;
     return await this.#change((latest) => {
+      this.#checkRelease(request);
       const old = latest.members.find((each) => each.id === left.id);
       return old !== undefined && isPresent(old)
         ? withReplacedMember(latest, member, left)
@@ -240,17 +247,11 @@ export class MemberChanges {
     });
   }
 
-  /** Throws BAD_OPTION if a joining node of release 0.2.0 could not read the topology or data. */
-  refuseEarlierRelease(name: string): void {
-    const refusal = (feature: string) => {
-      const why = `"${name}" runs a release that does not support the ${feature} of this cluster`;
-      return new KvorumError('BAD_OPTION', why, 'Start it with the release of the other nodes.');
-    };
-    const { layouts, members } = this.#map.topology;
-    if (layouts.some(({ copysets }) => copysets !== undefined)) throw refusal('copysets');
-    // A member that this node has not heard yet may be the last one that runs that release.
-    const isMember = members.some((member) => member.name === name && isPresent(member));
-    if (this.#peers.allSupport('paged-strings') ?? !isMember) throw refusal('large strings');
+  /** Runs before each attempt of a join, because a concurrent decision may raise the release. */
+  #checkRelease({ name, release }: JoiningNode): void {
+    if (release === undefined || release >= this.#map.release) return;
+    const { why, fix } = explainOldRelease(`"${name}"`, this.#map.release);
+    throw new KvorumError('BAD_OPTION', why, fix);
   }
 
   /**
@@ -365,16 +366,13 @@ export class MemberChanges {
     return (latest: AgreedTopology) => withChoice(latest, choice, configured);
   }
 
-  /** Places the slots as in a new cluster. Rejects with NOT_UPGRADED, or like join(). */
+  /** Places the slots as in a new cluster. Rejects like join(). */
   async placeInCopysets(): Promise<ChangeOutcome> {
     return await this.#change((latest) => this.#planCopysets(latest) ?? latest);
   }
 
   #planCopysets(topology: AgreedTopology): AgreedTopology | undefined {
-    const names = this.#controller.findMembersWithoutCopysets().map((each) => this.#nameOf(each));
-    if (names.length === 0) return withCopysets(topology, this.#map.topology.configured);
-    const why = `these nodes are not known to support copysets: ${names.join(', ')}`;
-    throw new KvorumError('NOT_UPGRADED', why, 'Start them with this release, and try again.');
+    return withCopysets(topology, this.#map.topology.configured);
   }
 
   /** Changes the cluster's users. Rejects with any error that `change` throws. */
@@ -444,7 +442,7 @@ export class MemberChanges {
     const marked = withDownMembers(plan ?? next, down);
     const planned =
       plan === undefined
-        ? withNextPlan(marked, configured, this.#controller.planOptions)
+        ? withNextPlan(marked, configured)
         : new PlacedTopology({ ...marked, keyspaces: configured });
     const { keyspaces } = planned.layouts.at(-1) as Layout;
     const known = copyWarnings(topology).map(({ message }) => message);

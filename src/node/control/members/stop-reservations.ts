@@ -38,7 +38,7 @@ export interface StopReservationsDependencies {
   readonly map: ClusterMap;
   readonly clock: Clock;
   readonly random: Random;
-  readonly peers: Pick<Peers, 'sendRequest' | 'supports'>;
+  readonly peers: Pick<Peers, 'sendRequest'>;
   readonly ownBacklog: () => Backlog;
 }
 

@@ -23,8 +23,8 @@ import {
 import { KeyspaceParams, NO_KEYSPACE, route } from '../route.ts';
 import { accountOf } from '../route-rights.ts';
 
-/** The fields of a KeyPosition: the slot, the hash, and perhaps a key in base64url. */
-const CURSOR = /^(\d{1,5})-([0-9a-f]{8})(?:-([\w-]*))?$/;
+/** The fields of a KeyPosition: the slot, eight unused digits, and perhaps a key in base64url. */
+const CURSOR = /^(\d{1,5})-[0-9a-f]{8}(?:-([\w-]*))?$/;
 /** Approximate number of keys in a page of a listing. */
 const PAGE_KEYS = 100;
 
@@ -128,13 +128,13 @@ function* pageJson(keys: readonly Buffer[], next: string | null): Pieces {
   yield `],"next":${JSON.stringify(next)}}`;
 }
 
-function formatCursor({ slot, hash, after }: KeyPosition): string {
-  const front = `${slot}-${hash.toString(16).padStart(8, '0')}`;
+function formatCursor({ slot, after }: KeyPosition): string {
+  const front = `${slot}-00000000`;
   return after === undefined ? front : `${front}-${after.toString('base64url')}`;
 }
 
 function parseCursor(cursor: string): KeyPosition {
-  const [, slot = '', hash = '', key] = CURSOR.exec(cursor) ?? [];
+  const [, slot = '', key] = CURSOR.exec(cursor) ?? [];
   if (slot === '' || Number(slot) >= SLOT_COUNT) {
     throw badRequest(
       `"${cursor}" is not a valid cursor`,
@@ -142,5 +142,5 @@ function parseCursor(cursor: string): KeyPosition {
     );
   }
   const after = key === undefined ? undefined : Buffer.from(key, 'base64url');
-  return { slot: Number(slot) as Slot, hash: Number.parseInt(hash, 16), after };
+  return { slot: Number(slot) as Slot, after };
 }

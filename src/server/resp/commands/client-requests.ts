@@ -20,7 +20,7 @@ import type { ClientCall } from '../state/client-call.ts';
 import type { RespServerInfo } from '../state/server-state.ts';
 import { type ClientAction, parseClientFilter } from './client-filter.ts';
 
-// Kind 8 is reserved. Release 0.2.0 sends it only to word an error, and needs no response.
+// Kind 8 is reserved.
 const KILL_CLIENTS = 9;
 const UNBLOCK_CLIENT = 10;
 const LIST_CLIENTS = 12;

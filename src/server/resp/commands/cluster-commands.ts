@@ -156,7 +156,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
       if (!isSlot(slot) || count < 0n) return error('ERR Invalid slot or number of keys');
       const wanted = Math.min(Number(count), await countStoredKeys(call, Number(slot) as Slot));
       const keys: Buffer[] = [];
-      let from = { slot: Number(slot) as Slot, hash: 0 };
+      let from = { slot: Number(slot) as Slot };
       while (keys.length < wanted) {
         const page = await store.listKeys({
           keyspace,

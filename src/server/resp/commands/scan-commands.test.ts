@@ -128,10 +128,9 @@ describe('the cursor', () => {
     await call.store.countKeys(call.keyspace);
     const fields = {
       slot: fc.integer({ min: 0, max: 16_383 }),
-      hash: fc.integer({ min: 0, max: 2 ** 32 - 1 }),
       after: fc.uint8Array().map((bytes) => Buffer.from(bytes)),
     };
-    const positions = fc.record(fields, { requiredKeys: ['slot', 'hash'], noNullPrototype: true });
+    const positions = fc.record(fields, { requiredKeys: ['slot'], noNullPrototype: true });
     await fc.assert(
       fc.asyncProperty(positions, async (position) => {
         const cursor = Number(issueCursor(call, position as KeyPosition, 0));
@@ -144,7 +143,7 @@ describe('the cursor', () => {
   it('begins and ends with 0', async () => {
     const call = scan();
     assert.equal(issueCursor(call, undefined, 0), '0');
-    assert.deepEqual(await resolveCursor(call, 0), { slot: 0, hash: 0 });
+    assert.deepEqual(await resolveCursor(call, 0), { slot: 0 });
   });
 
   it('is rejected unless it is a 64-bit integer', async () => {
@@ -155,6 +154,6 @@ describe('the cursor', () => {
     for (const text of ['18446744073709551615', '70368744177665', '9007199254740991']) {
       assert.deepEqual(shown(await client.run(`SCAN ${text}`)), ['0', []], text);
     }
-    assert.deepEqual(await resolveCursor(scan(), 2 ** 46), { slot: 16_383, hash: 2 ** 32 - 1 });
+    assert.deepEqual(await resolveCursor(scan(), 2 ** 46), { slot: 16_383 });
   });
 });

@@ -2,14 +2,14 @@
 // position in the order of all keys, and is valid on every node.
 //
 //   0                          begins and ends a scan
-//   slot × 2^32 + hash + 1     a position without a key, which needs no state; at most 2^46
+//   slot × 2^32 + 1            the start of a slot, which needs no state; at most 2^46
 //   above 2^46                 a position after a key (keyspace/listing/saved-cursors.ts)
 
-import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
+import { SLOT_COUNT } from '../../../base/ids.ts';
 import { isSavedCursor, type KeyPosition, startOfSlot } from '../../../node/store.ts';
 import type { ClientCall } from '../state/client-call.ts';
 
-const HASHES = 2 ** 32;
+const SLOT_STEP = 2 ** 32;
 
 type Scan = Pick<ClientCall, 'keyspace' | 'store'>;
 
@@ -21,7 +21,7 @@ export function issueCursor(
 ): string {
   if (next === undefined) return '0';
   if (next.after !== undefined) return String(store.saveCursor(keyspace, next, previous));
-  return String(next.slot * HASHES + next.hash + 1);
+  return String(next.slot * SLOT_STEP + 1);
 }
 
 /** Returns the position of a cursor. A number that no node issues ends the scan: undefined. */
@@ -31,6 +31,6 @@ export async function resolveCursor(
 ): Promise<KeyPosition | undefined> {
   if (cursor === 0) return startOfSlot(0);
   if (isSavedCursor(cursor)) return await store.loadCursor(keyspace, cursor);
-  if (cursor > SLOT_COUNT * HASHES) return undefined;
-  return { slot: Math.floor((cursor - 1) / HASHES) as Slot, hash: (cursor - 1) % HASHES };
+  if (cursor > SLOT_COUNT * SLOT_STEP) return undefined;
+  return startOfSlot(Math.floor((cursor - 1) / SLOT_STEP));
 }

@@ -75,7 +75,6 @@ export class RemoteSubscribers {
     let known = 0;
     for (const node of this.#servers.reachable) {
       const lease = this.#useLease(node, nowMs);
-      if (lease === undefined) continue;
       const summary = findValidSummary(lease, nowMs);
       if (summary?.listsAll(destination) || lease.isSilent || nowMs >= deadlineMs) {
         known += lease.summary?.countListed(destination) ?? 0;
@@ -97,14 +96,12 @@ export class RemoteSubscribers {
     w.u32(this.#run);
     for (const [node, lease] of this.#leases) {
       invalidate(lease);
-      if (this.#servers.lacks(node, 'subscription-leases')) continue;
       this.#servers.requestFromNode(node, w.view());
     }
   }
 
   /** Returns the state of a node's lease, and renews it if that is due. */
-  #useLease(node: number, nowMs: number): Lease | undefined {
-    if (this.#servers.lacks(node, 'subscription-leases')) return undefined;
+  #useLease(node: number, nowMs: number): Lease {
     const lease = this.#leases.get(node) ?? this.#addLease(node);
     if (nowMs >= lease.renewAtMs) this.#acquire(node, lease);
     return lease;
@@ -178,6 +175,6 @@ function invalidate(lease: Lease): void {
   lease.revocations += 1;
 }
 
-function findValidSummary(lease: Lease | undefined, nowMs: number) {
-  return lease !== undefined && nowMs < lease.untilMs ? lease.summary : undefined;
+function findValidSummary(lease: Lease, nowMs: number) {
+  return nowMs < lease.untilMs ? lease.summary : undefined;
 }

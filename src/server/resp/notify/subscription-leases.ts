@@ -118,7 +118,6 @@ export class SubscriptionLeases {
     w.u8(REVOKE);
     w.u32(this.#servers.number);
     while (this.#clock.monotonicMs() < untilMs) {
-      if (this.#servers.lacks(node, 'subscription-leases')) return;
       if ((await this.#servers.request(node, w.view())) !== undefined) return;
       await sleep(this.#clock, RETRY_MS);
     }

@@ -31,8 +31,7 @@ export class ChangedKeys {
   *onPage(page: PageBounds): Generator<Buffer> {
     const { from, next } = page;
     const first = this.#indexOf(nameOf(from.slot, from.after));
-    // A position with a hash may have passed any key of its slot.
-    const last = next && (next.hash > 0 ? nameOf(next.slot + 1) : nameOf(next.slot, next.after));
+    const last = next && nameOf(next.slot, next.after);
     const end = last === undefined ? undefined : this.#indexOf(last) + 1;
     for (const name of this.#sorted.slice(first, end)) {
       const key = Buffer.from(name.slice(1), 'latin1');

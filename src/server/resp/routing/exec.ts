@@ -86,10 +86,6 @@ class ClosedTransaction implements QueuedWork, ReplyReceiver {
     return !this.#transaction.usedCommands.some(mayWrite);
   }
 
-  get hasScript(): boolean {
-    return this.#transaction.usedCommands.some(isScript);
-  }
-
   get setsParameters(): boolean {
     return this.#transaction.usedCommands.some(isConfigSet);
   }

@@ -4,11 +4,7 @@ import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { isOnOneString, keysOf, onlyKeyOf } from '../../../commands/command-keys.ts';
 import type { CommandList } from '../../../commands/command-list.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
-import {
-  isLongText,
-  type Script,
-  type ScriptCall,
-} from '../../../commands/scripts/script-cache.ts';
+import type { ScriptCall } from '../../../commands/scripts/script-cache.ts';
 import { type JournalOptions, NO_EFFECTS } from '../../../commands/transactions/journal.ts';
 import type { KeyVersion } from '../../../commands/transactions/key-version.ts';
 import { FLAG, TransactionMessage } from '../../../commands/transactions/transaction-message.ts';
@@ -37,7 +33,6 @@ export interface QueuedWork {
   readonly commands: CommandList;
   readonly watched: readonly KeyVersion[];
   readonly isReadOnly: boolean;
-  readonly hasScript: boolean;
   /** Whether the commands list or flush their whole keyspace. */
   readonly hasListing: boolean;
   /** Whether the settings of keyspace events or of the slow log may change between commands. */
@@ -64,8 +59,6 @@ const SLOW_COMMAND_MS = 30_000;
 /** These commands can write the largest value with a few bytes, and get the time to copy it. */
 const GROWING = new Set(['append', 'setrange', 'setbit', 'bitfield']);
 const GROWING_MS = 8_000;
-/** A larger summary of subscriptions is not sent with a script. */
-const SUMMARY_BYTES_MAX = 2_048;
 const ALL_EVENTS = 'AnKEm';
 
 /** Returns the message for one attempt, with the rights and settings of this moment. */
@@ -101,9 +94,6 @@ export function describeWork(call: ClientCall, work: LeaderWork): TransactionMes
   if (findsKeys) {
     message.rights = server.permissions.encode(session.account);
     message.libraries = server.scripts.libraries.checksumOf(store.libraries);
-  }
-  if (multi?.hasScript || (script !== undefined && mayPublish(script.script))) {
-    message.subscriptions = summarizeForOldLeader(call);
   }
   const maySpanSlots = (findsKeys || message.otherSlot !== undefined) && !server.isSingleSlot;
   if (maySpanSlots && !message.has(FLAG.isWaiting)) {
@@ -152,23 +142,6 @@ function journalOptionsOf(
     slowerThanUs: recordsAll ? 0 : diagnostics.slowLog.slowerThanUs,
     isNoLoop,
   };
-}
-
-/** Release 0.2.0 cannot count the subscribers of the cluster, so it counts those of this node. */
-function summarizeForOldLeader({ server, store }: ClientCall): Buffer | undefined {
-  if (!store.servers.anyLacks('subscription-leases')) return undefined;
-  const summary = server.channels.summary();
-  return summary.length <= SUMMARY_BYTES_MAX ? summary : undefined;
-}
-
-const mentionsPublish = new WeakMap<Script, boolean>();
-
-function mayPublish(script: Script): boolean {
-  const known = mentionsPublish.get(script);
-  if (known !== undefined) return known;
-  const isMentioned = isLongText(script.text) || /publish/i.test(script.text.toString('latin1'));
-  mentionsPublish.set(script, isMentioned);
-  return isMentioned;
 }
 
 /** Returns the time that a transaction gets in addition to the request timeout. */

@@ -77,7 +77,7 @@ function runSequenced(call: ClientCall, receiver?: ReplyReceiver): MaybePromise<
 function mayRunAtomically({ args, command, keyspace, store }: ClientCall): boolean {
   if (keyspaceAt(store.keyspaces, keyspace)?.order === 'key') return false;
   if (args.length - 1 > ATOMIC_KEYS_MAX * command.keys.step) return false;
-  return bytesOf(args) <= TRANSACTION_BYTES_MAX && !store.servers.anyLacks('keyspace-order');
+  return bytesOf(args) <= TRANSACTION_BYTES_MAX;
 }
 
 /** The log keeps the order of the connection meanwhile. */

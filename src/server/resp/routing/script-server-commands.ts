@@ -14,7 +14,7 @@ import type { Execution, Store, TransactionRunner } from '../../../node/store.ts
 import { COUNT_WAIT_MS } from '../notify/remote-subscribers.ts';
 import { checkChannelName } from '../session/channels.ts';
 import { newSession } from '../session/session.ts';
-import { SubscriptionSummary, toDestination } from '../session/subscription-summary.ts';
+import { toDestination } from '../session/subscription-summary.ts';
 import type { ClientCall, ServerCommand } from '../state/client-call.ts';
 import { isReference } from '../state/oversized-messages.ts';
 import type { RespServerInfo } from '../state/server-state.ts';
@@ -68,15 +68,12 @@ function runForScript(
   }
   // The message is sent when the script commits. The reply is the number of subscribers.
   const transaction = call.transaction as Transaction;
-  const { journal, subscriptions } = transaction;
+  const { journal } = transaction;
   const channel = call.args[1] as Buffer;
   checkChannelName(channel);
   journal.add(['message', call.args]);
   const scope = command.name === 'publish' ? 'channels' : 'shardChannels';
   const destination = toDestination(scope, channel);
-  if (subscriptions !== undefined) {
-    return new SubscriptionSummary(subscriptions).countListed(destination);
-  }
   const deadlineMs = countDeadlines.get(transaction) ?? server.clock.monotonicMs() + COUNT_WAIT_MS;
   const local = server.channels.reach(scope, channel);
   const remote = server.remoteSubscribers.count(destination, deadlineMs);

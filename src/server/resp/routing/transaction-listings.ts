@@ -30,7 +30,7 @@ const LISTINGS_MAX = 5;
 const PAGE_KEYS = 1_000;
 /** Every flush locks this key, so that two flushes of an empty keyspace have an order too. */
 const FLUSH_LOCK = Buffer.alloc(0);
-const START: KeyPosition = { slot: 0 as Slot, hash: 0 };
+const START: KeyPosition = { slot: 0 as Slot };
 const LAST_PAGE: KeyPage = { kind: 'page', keys: [], next: undefined };
 
 const changedKeysByJournal = new WeakMap<Transaction['journal'], ChangedKeys>();

@@ -6,8 +6,6 @@
 //
 //   summary   (u8 scope │ bytes name │ varint subscribers)* │ filter?
 //   filter    u8 3 │ bytes bits │ varint 0
-//
-// Release 0.2.0 reads the same format in a transaction, and ignores the filter.
 
 import { ByteReader, ByteWriter, badBytes } from '../../../base/bytes.ts';
 import { type Glob, parseClientGlob } from '../../../base/glob.ts';

@@ -1,0 +1,30 @@
+// The numbers by which nodes tell releases apart: release 0.N.0 has the number N. Every frame names
+// the release of its sender, and the topology records the lowest release that all members have run.
+// A node sends or stores a new format only if ClusterView.hasRelease() allows it, but always
+// accepts that format, because other nodes may learn of the release first.
+//
+// Source: `metadata.version` of Kafka (KIP-778).
+
+export const OWN_RELEASE = 4;
+
+/** The oldest release that can share a cluster with this release. */
+export const OLDEST_RELEASE = 3;
+
+/** Stands for all releases before OLDEST_RELEASE. */
+export const UNSUPPORTED_RELEASE = 0;
+
+export function formatRelease(release: number): string {
+  return `0.${release}.0`;
+}
+
+/** Explains the refusal of a node whose release is older than the release of the cluster. */
+export function explainOldRelease(node: string, clusterRelease: number) {
+  const needed = formatRelease(clusterRelease);
+  const why = `${node} runs a release before ${needed}, which is too old for this cluster`;
+  const fix =
+    clusterRelease > OLDEST_RELEASE
+      ? `Start it with release ${needed}, which all members have run.`
+      : `Stop all nodes and start them with release ${formatRelease(OWN_RELEASE)}, ` +
+        `or upgrade all nodes to ${needed} first.`;
+  return { why, fix };
+}

@@ -1,0 +1,30 @@
+// The field of a frame's header that names the release of the sender (base/release.ts).
+//
+//   varint length = 8 │ bits 0 to 58: capabilities │ bits 59 to 63: release − 3
+//
+// Bit n is bit n mod 8 of byte n / 8. The capabilities are constant. Release 0.3.0 tests them one
+// by one and ignores the other bits, and older releases send a shorter field.
+
+import type { ByteReader, ByteWriter } from '../../base/bytes.ts';
+import { UNSUPPORTED_RELEASE } from '../../base/release.ts';
+
+const LEADING_CAPABILITIES = Buffer.of(0xff, 0xdf, 0xa9, 0xd7, 0xff, 0xef, 0xb7);
+const LAST_CAPABILITIES = 0b111;
+const RELEASE_SHIFT = 3;
+const BASE_RELEASE = 3;
+
+/** The length of the field without its prefix. */
+export const RELEASE_BYTES = LEADING_CAPABILITIES.length + 1;
+
+export function writeRelease(w: ByteWriter, release: number): void {
+  w.varint(RELEASE_BYTES);
+  w.raw(LEADING_CAPABILITIES);
+  w.u8(((release - BASE_RELEASE) << RELEASE_SHIFT) | LAST_CAPABILITIES);
+}
+
+/** Ignores any further bytes that a later release appends. Throws BAD_BYTES. */
+export function readRelease(r: ByteReader): number {
+  const last = r.bytes()[RELEASE_BYTES - 1] ?? 0;
+  if ((last & LAST_CAPABILITIES) !== LAST_CAPABILITIES) return UNSUPPORTED_RELEASE;
+  return BASE_RELEASE + (last >> RELEASE_SHIFT);
+}
