@@ -295,11 +295,11 @@ export class ByteReader {
 
   /** Skips `expected` if these bytes come next, and returns whether they did. */
   skipIfNext(expected: Buffer): boolean {
-    const end = this.#at + expected.length;
-    if (expected.length > this.left || expected.compare(this.#bytes, this.#at, end) !== 0) {
-      return false;
+    if (expected.length > this.left) return false;
+    for (let i = 0; i < expected.length; i++) {
+      if (this.#bytes[this.#at + i] !== expected[i]) return false;
     }
-    this.#at = end;
+    this.#at += expected.length;
     return true;
   }
 

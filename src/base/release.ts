@@ -10,6 +10,9 @@ export const OWN_RELEASE = 4;
 /** The oldest release that can share a cluster with this release. */
 export const OLDEST_RELEASE = 3;
 
+/** The first release with the messages for the rules of replication/register/. */
+export const ATOMIC_KEYS_RELEASE = 4;
+
 /** Stands for all releases before OLDEST_RELEASE. */
 export const UNSUPPORTED_RELEASE = 0;
 

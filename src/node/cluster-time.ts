@@ -16,8 +16,8 @@
 // jumps, which would shorten each time to live, it also follows the fastest clock that is close to
 // the median. A reading is never ahead of its clock, so that changes nothing if the clocks agree.
 
-import { CLOCK_TOLERANCE_MS, followTime } from '../replication/register/expiry-rules.ts';
 import type { Clock } from '../host/host.ts';
+import { CLOCK_TOLERANCE_MS, followTime } from '../replication/register/expiry-rules.ts';
 
 /** Upper bound for the drift of a clock without NTP. It widens the tolerance for old readings. */
 const DRIFT_RATE_MAX = 500e-6;

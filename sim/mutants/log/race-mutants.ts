@@ -34,7 +34,7 @@ export const RACE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a put is written again because of an expired sibling',
-    file: 'src/replication/quorum/missed-writes.ts',
+    file: 'src/replication/register/put-rules.ts',
     text: '!isLive(sibling, nowMs)',
     becomes: 'sibling.isTombstone',
   },

@@ -2,20 +2,20 @@
 // as bytes, and returns the copies that have writes which the leader has not seen. It also marks
 // the keys whose lives the leader may extend (replication/register/expiry-rules.ts).
 
-import { PlainObject } from '../../causality/plain-object.ts';
-import { isPageSpan } from '../../protocol/page-keys.ts';
-import { needsExpiryMark } from '../../replication/register/expiry-rules.ts';
 import { ByteReader, type ByteSpan, ByteWriter } from '../../base/bytes.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { encodeObject, readContext } from '../../causality/object-format.ts';
+import { PlainObject } from '../../causality/plain-object.ts';
 import { readVector } from '../../causality/vector-format.ts';
 import { descends, type VersionVector } from '../../causality/version-vector.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import type { ItemReader } from '../../protocol/messages/batch-items.ts';
 import type { CheckReply, CheckRequest } from '../../protocol/messages/log-messages.ts';
+import { isPageSpan } from '../../protocol/page-keys.ts';
 import { serveItems } from '../../replication/fast-path/key-loads.ts';
+import { needsExpiryMark } from '../../replication/register/expiry-rules.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
-import { StoredSpan, type KeySpan } from '../../storage/engine.ts';
+import { type KeySpan, StoredSpan } from '../../storage/engine.ts';
 import type { Stored } from '../../storage/engine-key.ts';
 import type { Group } from '../log/group.ts';
 import { writeItem } from '../log/items.ts';

@@ -3,7 +3,6 @@
 // the check (check.ts) has found. A batch that runs again therefore sees the same objects, or newer
 // ones that a follower has reported, and needs no second check for them.
 
-import { BatchExpiries } from './batch-expiries.ts';
 import { assert } from '../../base/assert.ts';
 import { ByteWriter } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
@@ -26,6 +25,7 @@ import { type Copy, peekSpan } from '../check/local-copies.ts';
 import { type BatchRecord, nameOfSlotKey } from '../write-set/batch-record.ts';
 import type { LoggedObject, Overlay } from '../write-set/overlay.ts';
 import type { Reads } from '../write-set/reads.ts';
+import { BatchExpiries } from './batch-expiries.ts';
 import { BatchLoads, type CopyRequest, type SlowReads } from './batch-loads.ts';
 
 /** A part of a check takes no further key once it has this size. */

@@ -2,15 +2,19 @@
 // sent before the tick ends, so that it does not delay other messages.
 
 import { ByteWriter } from '../../base/bytes.ts';
+import { ATOMIC_KEYS_RELEASE } from '../../base/release.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { FRAME_BYTES_MAX } from '../../host/host.ts';
 import { type DiskStates, reserveDiskStates, setDiskStates } from '../../protocol/disk-state.ts';
 import {
   FRAME_HEADER_BYTES_MAX,
+  reserveClusterTime,
   type SenderIdentity,
+  setClusterTime,
   setTime,
   writeHeader,
 } from '../../protocol/wire/wire.ts';
+import type { ClusterMap } from '../cluster-map.ts';
 
 /** Size at which a frame is sent early. Beyond it, sharing a frame saves nothing. */
 const FULL_BYTES = 64 * 1024;
@@ -22,11 +26,15 @@ export const MESSAGE_BYTES_MAX = FRAME_BYTES_MAX - FULL_BYTES - FRAME_HEADER_BYT
 
 export class Outbox {
   readonly #sender: SenderIdentity;
+  readonly #map: ClusterMap;
   #frame = new ByteWriter(1024);
   /** The offset of the disk states in the frame. */
   #diskStatesAt = 0;
+  /** The offset of the cluster time, or 0 if the frame has none. */
+  #clusterTimeAt = 0;
 
-  constructor(sender: SenderIdentity) {
+  constructor(sender: SenderIdentity, map: ClusterMap) {
+    this.#map = map;
     this.#sender = sender;
   }
 
@@ -43,6 +51,8 @@ export class Outbox {
     if (this.#frame.length === 0) {
       writeHeader(this.#frame, this.#sender);
       this.#diskStatesAt = reserveDiskStates(this.#frame);
+      const hasTime = this.#map.hasRelease(ATOMIC_KEYS_RELEASE);
+      this.#clusterTimeAt = hasTime ? reserveClusterTime(this.#frame) : 0;
     }
     this.#frame.append(message);
   }
@@ -52,6 +62,8 @@ export class Outbox {
     setTime(this.#frame, time);
     const frame = this.#frame.view();
     setDiskStates(frame, this.#diskStatesAt, diskStates);
+    if (this.#clusterTimeAt > 0)
+      setClusterTime(frame, this.#clusterTimeAt, this.#map.time.erasableMs());
     if (frame.length > REUSED_BUFFER_BYTES_MAX) this.#frame = new ByteWriter(1024);
     else this.#frame.clear();
     return frame;

@@ -336,6 +336,7 @@ export class RemotePeers implements Peers, Receiver {
       if (header.epoch > this.#dependencies.map.epoch)
         this.#handlers?.topology.observeEpoch(member, header.epoch);
       this.#dependencies.replica.observeTime(header.time);
+      this.#dependencies.map.time.observe(header.clusterMs ?? 0);
       let hasDirectReply = false;
       while (r.left > 0) {
         if (!isCopied && !isBatchAt(frame, r.at)) {
@@ -519,7 +520,7 @@ export class RemotePeers implements Peers, Receiver {
   }
 
   #outboxTo(member: MemberIndex): Outbox {
-    const outbox = new Outbox(this.#sender);
+    const outbox = new Outbox(this.#sender, this.#dependencies.map);
     this.#outboxes[member] = outbox;
     return outbox;
   }

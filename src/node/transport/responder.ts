@@ -1,8 +1,6 @@
 // Handles requests from other nodes. An error is turned into a `refused` reply with its reason, so
 // the sender always gets a reply.
 
-import { KeySpan } from '../../storage/engine.ts';
-import { mayPassIntents } from '../../replication/register/put-rules.ts';
 import { ByteReader } from '../../base/bytes.ts';
 import { KvorumError, messageOf } from '../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
@@ -26,7 +24,20 @@ import type {
 } from '../../protocol/messages/consensus-messages.ts';
 import { type FeedRequest, isFeedRequest } from '../../protocol/messages/feed-messages.ts';
 import type { PickKeyRequest, ScanKeysRequest } from '../../protocol/messages/listing-messages.ts';
-import { type CompareRequest, type CountRequest, type HintRequest, type RemoteWriteOutcome, type Reply, type Request, type ReservationRequest, type StoreRequest, type TopologyRequest, type Watermarks, type WatermarksRequest, type VersionReply } from '../../protocol/messages/messages.ts';
+import type {
+  CompareRequest,
+  CountRequest,
+  HintRequest,
+  RemoteWriteOutcome,
+  Reply,
+  Request,
+  ReservationRequest,
+  StoreRequest,
+  TopologyRequest,
+  VersionReply,
+  Watermarks,
+  WatermarksRequest,
+} from '../../protocol/messages/messages.ts';
 import type { UsageRequest } from '../../protocol/messages/usage-messages.ts';
 import type { GetOutcome, WriteOutcome } from '../../protocol/request.ts';
 import { UNDECIDED_TRANSACTION, UNDECIDED_WRITE } from '../../protocol/undecided.ts';
@@ -43,6 +54,7 @@ import {
   handleDirectReads,
   readVersionBytes,
 } from '../../replication/reads/read-responder.ts';
+import { mayPassIntents } from '../../replication/register/put-rules.ts';
 import type { Comparison } from '../../replication/repair/comparison.ts';
 import { handleCopySlots } from '../../replication/repair/slot-copier.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
@@ -50,6 +62,7 @@ import { countLocalKeys } from '../../replication/replica/local-keys.ts';
 import type { MergeResult } from '../../replication/replica/replica.ts';
 import { readStringPages } from '../../replication/strings/page-responder.ts';
 import type { RoundMember } from '../../replication/tombstone-gc/round-member.ts';
+import { KeySpan } from '../../storage/engine.ts';
 
 const TOPOLOGY_CHANGED = new KvorumError(
   'NOT_ENOUGH_REPLICAS',

@@ -98,7 +98,10 @@ export function checkTopology(
   const isFarBehind = epoch < map.epoch - 1;
   if (isFarBehind && MULTI_KEY_READS.has(request.kind)) return OTHER_TOPOLOGY;
   if (isFarBehind && request.kind === 'log-vote') return OTHER_TOPOLOGY;
-  const isRead = request.kind === 'read-version' || request.kind === 'read-object' || request.kind === 'read-tentative';
+  const isRead =
+    request.kind === 'read-version' ||
+    request.kind === 'read-object' ||
+    request.kind === 'read-tentative';
   const isCopy = request.kind === 'store-copy';
   if ((isCopy && epoch <= map.epoch) || (isRead && isFarBehind)) {
     // The responder rejects requests for a keyspace that only the sender has.

@@ -64,7 +64,14 @@ import {
   writeLogReply,
   writeLogRequest,
 } from './log-messages.ts';
-import { type CopyPosition, type Reply, type Request, type VersionReply, type OtherCopy, type StoreReport } from './messages.ts';
+import type {
+  CopyPosition,
+  OtherCopy,
+  Reply,
+  Request,
+  StoreReport,
+  VersionReply,
+} from './messages.ts';
 import {
   readGetOutcome,
   readLevel,

@@ -6,7 +6,8 @@
 //   frame    u8 format = 14 │ u64 hybrid time │ u32 cluster tag │ u32 sender's node number
 //            varint epoch │ the sender's release (release-field.ts)
 //            u8 6 │ 16 bytes cluster UUID, both only if the sender has one
-//            disk states (disk-state.ts), optional │ message*
+//            disk states (disk-state.ts), optional
+//            u8 8 │ u48 cluster time, both optional │ message*
 //   message  u8 direction: 1 request, 2 reply │ u32 request id │ message-codec.ts
 //            u8 direction: 3 gossip │ u32 exchange │ membership/gossip-message.ts
 //            u8 direction: 4 relay │ u32 request id │ varint count │ u32 node number* │ request
@@ -43,6 +44,9 @@ const RELAY = 4;
 const RELAYED = 5;
 /** The byte that precedes the cluster UUID. No message begins with this byte. */
 const UUID_MARK = Buffer.of(6);
+/** The same for the cluster time. */
+const CLUSTER_TIME_MARK = Buffer.of(8);
+const CLUSTER_TIME_BYTES = 6;
 const DIRECTIONS = {
   request: REQUEST,
   reply: REPLY,
@@ -51,7 +55,8 @@ const DIRECTIONS = {
   relayed: RELAYED,
 } as const;
 
-export const FRAME_HEADER_BYTES_MAX = 27 + RELEASE_BYTES + UUID_BYTES + DISK_STATES_BYTES;
+export const FRAME_HEADER_BYTES_MAX =
+  27 + RELEASE_BYTES + UUID_BYTES + DISK_STATES_BYTES + 1 + CLUSTER_TIME_BYTES;
 
 /** The part of a header that stays the same for all frames of a sender within an epoch. */
 export interface SenderIdentity {
@@ -71,6 +76,8 @@ export interface FrameHeader extends SenderIdentity {
   readonly time: HybridTime;
   readonly release: number;
   readonly diskStates?: DiskStates;
+  /** The sender's cluster time when the frame left (node/cluster-time.ts). */
+  readonly clusterMs?: number;
 }
 
 export type Message =
@@ -122,6 +129,18 @@ export function setTime(w: ByteWriter, time: HybridTime): void {
   w.patchU32(TIME_OFFSET + 4, time >>> 0);
 }
 
+/** Writes room for the cluster time, and returns its offset. It needs ATOMIC_KEYS_RELEASE. */
+export function reserveClusterTime(w: ByteWriter): number {
+  w.raw(CLUSTER_TIME_MARK);
+  w.u16(0);
+  w.u32(0);
+  return w.length - CLUSTER_TIME_BYTES;
+}
+
+export function setClusterTime(frame: Buffer, at: number, clusterMs: number): void {
+  frame.writeUIntBE(clusterMs, at, CLUSTER_TIME_BYTES);
+}
+
 export function writeMessage(w: ByteWriter, message: Message): void {
   w.u8(DIRECTIONS[message.kind]);
   w.u32(message.requestId);
@@ -161,7 +180,9 @@ export function readHeader(r: ByteReader): FrameHeader {
   const clusterUuid = r.skipIfNext(UUID_MARK) ? r.raw(UUID_BYTES) : undefined;
   const diskStates = readDiskStates(r);
   const header = { time, clusterTag, sender, epoch, release, clusterUuid };
-  return diskStates === undefined ? header : Object.assign(header, { diskStates });
+  if (diskStates === undefined) return header;
+  if (!r.skipIfNext(CLUSTER_TIME_MARK)) return Object.assign(header, { diskStates });
+  return Object.assign(header, { diskStates, clusterMs: r.u16() * 2 ** 32 + r.u32() });
 }
 
 /**

@@ -3,17 +3,15 @@
 // object goes to all other replicas, and the outcome is decided when W copies are durable.
 
 import { ByteReader } from '../../base/bytes.ts';
-import { PutVerdicts, type OverdueVerdicts } from '../quorum/put-verdicts.ts';
-import { planRepeat, isSettledByOnePeer } from '../register/put-rules.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { encodeObject, readVersion } from '../../causality/object-format.ts';
 import { liveSiblings } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
-import { covers, type VersionVector } from '../../causality/version-vector.ts';
+import { covers } from '../../causality/version-vector.ts';
 import { isPagedString } from '../../datatypes/envelope.ts';
 import type { Merger } from '../../merge/merger.ts';
-import { type KeyAt, type MemberIndex } from '../../protocol/addressing.ts';
+import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import {
   fromAny,
@@ -34,11 +32,13 @@ import { carriedBytesOf, extraMs } from '../load/admission.ts';
 import type { DeadlineSweep } from '../quorum/deadline-sweep.ts';
 import { availableFor, type LocatedKey } from '../quorum/located-key.ts';
 import { mergedValues, mergeFailed } from '../quorum/merged-values.ts';
+import { type OverdueVerdicts, PutVerdicts } from '../quorum/put-verdicts.ts';
 import type { QuorumReader, QuorumReadOptions, ReadResult } from '../quorum/quorum-reader.ts';
 import { coverageOf } from '../quorum/read-coverage.ts';
 import { ReplicatedWrite, type ReplicatedWriteOptions } from '../quorum/replicated-write.ts';
 import type { RequestPlacement } from '../quorum/request-placement.ts';
 import type { StoreBatches } from '../quorum/store-batches.ts';
+import { isSettledByOnePeer, planRepeat } from '../register/put-rules.ts';
 import {
   isUnconditionalPut,
   needsRead,
@@ -163,7 +163,10 @@ export class CoordinatedWrites {
     if (conflictRule === 'siblings' && request.context !== undefined) return options;
     const { self } = this.#context.view;
     const peers = this.#isTentative(located, options) ? located.primaries : [];
-    const verdicts = new PutVerdicts(peers.filter((member) => member !== self), this.#overdue);
+    const verdicts = new PutVerdicts(
+      peers.filter((member) => member !== self),
+      this.#overdue,
+    );
     const repeat = (written: WriteOk, minted: LocallyAppliedWrite) => {
       return this.#repeatPut(request, located, options, { written, verdicts, minted });
     };
@@ -180,7 +183,8 @@ export class CoordinatedWrites {
     located: LocatedKey,
     options: CoordinatedWriteOptions,
   ): MaybePromise<WriteOutcome> {
-    if (!this.#isTentative(located, options)) return this.#writeAndReplicate(request, located, options);
+    if (!this.#isTentative(located, options))
+      return this.#writeAndReplicate(request, located, options);
     const { promise, resolve } = Promise.withResolvers<WriteOutcome>();
     resolve(this.#writeAndReplicate(request, located, { ...options, tentativeUntil: promise }));
     return promise;
@@ -196,11 +200,7 @@ export class CoordinatedWrites {
     options: CoordinatedWriteOptions,
   ): MaybePromise<WriteOutcome> {
     const write = () => {
-      return this.#attempt(
-        request,
-        located,
-        this.#withRepeatOnMiss(request, located, options),
-      );
+      return this.#attempt(request, located, this.#withRepeatOnMiss(request, located, options));
     };
     if (!this.#context.rebuild.isRebuilding(located.at)) return write();
     return this.learn(located.keyspace, located.at).then(write);

@@ -21,9 +21,6 @@
 //
 // Source: DeCandia et al.: "Dynamo" (SOSP 2007), sections 4.5 and 5.
 
-import { majority } from '../../protocol/consistency-level.ts';
-import { isMajorityRead } from '../register/read-rules.ts';
-import { judgeObject } from '../register/expiry-rules.ts';
 import { formatErrorWithFix, KvorumError } from '../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { rejectFutureIncarnations } from '../../causality/context.ts';
@@ -33,6 +30,7 @@ import { sleep } from '../../host/host.ts';
 import type { Merger } from '../../merge/merger.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { availableFallbacks, localFirst } from '../../protocol/cluster-view.ts';
+import { majority } from '../../protocol/consistency-level.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import { noProgress, type QuorumRequirement } from '../../protocol/quorum-requirement.ts';
 import type {
@@ -55,6 +53,8 @@ import { QuorumReader, type ReadResult } from '../quorum/quorum-reader.ts';
 import { RequestPlacement } from '../quorum/request-placement.ts';
 import { isRequestError } from '../quorum/retry-rules.ts';
 import { StoreBatches } from '../quorum/store-batches.ts';
+import { judgeObject } from '../register/expiry-rules.ts';
+import { isMajorityRead } from '../register/read-rules.ts';
 import { isUnconditionalPut, needsRead } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { visibleSiblings } from '../replica/expiry/expiring-head.ts';

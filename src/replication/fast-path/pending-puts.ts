@@ -7,13 +7,13 @@
 // that is known, batches accept no request for the key. A put also shares the outcome of a later
 // put that has overtaken it. Without these rules, each put of a hot key would need its own round.
 
-import { type KeyAt, type SlotAt } from '../../protocol/addressing.ts';
-import { type PendingPut, type BatchedPuts, nameOfKeyAt } from '../replica/tentative-puts.ts';
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { compareDots, type Dot } from '../../causality/dot.ts';
 import type { PlainObject } from '../../causality/plain-object.ts';
+import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
 import type { WriteOutcome } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
+import { type BatchedPuts, nameOfKeyAt, type PendingPut } from '../replica/tentative-puts.ts';
 
 /** The part of PutBatch that PendingPuts uses. */
 export interface PendingBatch {

@@ -9,14 +9,10 @@
 // ReplicatedWrite, which receives all past and future responses. If several puts of its key are
 // pending, the last of them continues (pending-puts.ts).
 
-import { type PendingPut } from '../replica/tentative-puts.ts';
-import { splitStoreReplies } from '../quorum/store-batches.ts';
-import { decidePut, isSettledByOnePeer } from '../register/put-rules.ts';
 import type { Slot } from '../../base/ids.ts';
 import type { Actor, Dot } from '../../causality/dot.ts';
 import { decodeObject } from '../../causality/object-format.ts';
 import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
-import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import type { Timer } from '../../host/host.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import {
@@ -50,9 +46,12 @@ import {
   type ReplicatedWrite,
   sendAcrossDataCenters,
 } from '../quorum/replicated-write.ts';
+import { splitStoreReplies } from '../quorum/store-batches.ts';
 import { WriteQuorum } from '../quorum/write-quorum.ts';
+import { decidePut, isSettledByOnePeer } from '../register/put-rules.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { FastPathCopies } from '../replica/fast-path-copies.ts';
+import type { PendingPut } from '../replica/tentative-puts.ts';
 import type { MergedRequests } from './merged-requests.ts';
 import { nameOf, type PendingPuts } from './pending-puts.ts';
 

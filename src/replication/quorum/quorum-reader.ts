@@ -7,10 +7,8 @@
 // The first replica to contact is chosen in a pseudorandom order. Clients that repeatedly read the
 // same keys in the same order therefore still reach every stale replica.
 
-import { isMajorityRead } from '../register/read-rules.ts';
-import { KeySpan } from '../../storage/engine.ts';
-import { ATOMIC_KEYS_RELEASE } from '../../protocol/release.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
+import { ATOMIC_KEYS_RELEASE } from '../../base/release.ts';
 import { decodeObject, encodeObject } from '../../causality/object-format.ts';
 import { EMPTY_OBJECT, mergeObjects } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
@@ -23,7 +21,6 @@ import {
   type PeerCall,
   type PeerResponse,
 } from '../../protocol/cluster-view.ts';
-import { majority } from '../../protocol/consistency-level.ts';
 import { applyConflictRule, type Keyspace } from '../../protocol/keyspace.ts';
 import type { Request } from '../../protocol/messages/messages.ts';
 import {
@@ -34,6 +31,8 @@ import {
 } from '../../protocol/quorum-requirement.ts';
 import type { NoResponse } from '../../protocol/request.ts';
 import { reportsUndecided, UNDECIDED_TRANSACTION } from '../../protocol/undecided.ts';
+import { KeySpan } from '../../storage/engine.ts';
+import { isMajorityRead } from '../register/read-rules.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { DISK_SLOW_MS, type HedgeCounters, Hedger, type PendingRead } from './hedger.ts';
 import { ReadQuorum } from './read-quorum.ts';
@@ -125,8 +124,7 @@ export class QuorumReader {
       const failure = quorum.noResponse();
       return collector.hasMetIntent ? { ...failure, isUndecided: true } : failure;
     }
-    if (collector.isOutdated)
-      return this.read(keyspace, at, options);
+    if (collector.isOutdated) return this.read(keyspace, at, options);
     const own = quorum.withAbsences(collector.own);
     const sources = quorum.sources(own);
     if (sources.length > 0) return this.#fetchAll(collector, own, sources);

@@ -16,16 +16,9 @@
 //
 // Source: DeCandia et al.: "Dynamo" (SOSP 2007), section 4.6.
 
-import { type PutVerdicts } from './put-verdicts.ts';
-import { decidePut } from '../register/put-rules.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { hasEarlierIncarnations } from '../../causality/pruning.ts';
-import {
-  descends,
-  EMPTY_VECTOR,
-  mergeVectors,
-  type VersionVector,
-} from '../../causality/version-vector.ts';
+import { descends } from '../../causality/version-vector.ts';
 import type { Clock, Timer } from '../../host/host.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import {
@@ -38,13 +31,15 @@ import {
   type RelayableCall,
 } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import { type StoreRequest, type StoreReport } from '../../protocol/messages/messages.ts';
+import type { StoreReport, StoreRequest } from '../../protocol/messages/messages.ts';
 import type { QuorumRequirement } from '../../protocol/quorum-requirement.ts';
 import type { WriteOk, WriteOutcome } from '../../protocol/request.ts';
+import { decidePut } from '../register/put-rules.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { LocallyAppliedWrite } from '../replica/replica.ts';
 import type { DeadlineSweep, PendingWrite } from './deadline-sweep.ts';
 import { GrowingReceipt } from './growing-receipt.ts';
+import type { PutVerdicts } from './put-verdicts.ts';
 import type { StoreBatches } from './store-batches.ts';
 import { WriteQuorum } from './write-quorum.ts';
 
@@ -172,7 +167,11 @@ export class ReplicatedWrite implements RelayableCall, PendingWrite {
     const isKept = !this.#context.replica.learnContext(response.context);
     const isKnown = descends(this.#localWrite.context, response.context);
     if (!isKept) verdicts?.stopAwaiting(member);
-    verdicts?.add(member, this.#localWrite.context, isKept ? response : { context: response.context });
+    verdicts?.add(
+      member,
+      this.#localWrite.context,
+      isKept ? response : { context: response.context },
+    );
     this.#isUnanimous &&= isKept && isKnown;
     this.#count(member, isKept);
   }

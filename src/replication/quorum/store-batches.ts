@@ -5,7 +5,7 @@ import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { PeerCall, PeerResponse, Peers } from '../../protocol/cluster-view.ts';
 import { BatchItems } from '../../protocol/messages/batch-items.ts';
-import { type Request, type StoreRequest, type OtherCopy, type Reply } from '../../protocol/messages/messages.ts';
+import type { OtherCopy, Reply, Request, StoreRequest } from '../../protocol/messages/messages.ts';
 import { KeySpan } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { FillingBatches } from './filling-batches.ts';
@@ -101,7 +101,8 @@ class StoreBatch implements PeerCall {
       return;
     }
     const replyTo = splitStoreReplies(response.others);
-    for (const [index, call] of this.#pendingRequests.entries()) call.onResponse(member, replyTo(index));
+    for (const [index, call] of this.#pendingRequests.entries())
+      call.onResponse(member, replyTo(index));
   }
 }
 

@@ -12,9 +12,9 @@
 //   reader   ──────────── finds the key expired ──► a replica has a mark ──► asks the leader
 //   leader   finds it live ──► check, which marks ──► expired meanwhile? ──► runs again, or logs
 
-import { hasOnlyExpiredFields } from '../../datatypes/envelope.ts';
-import { type StoredObject } from '../../causality/stored-object.ts';
 import { hasExpired } from '../../base/expiry.ts';
+import type { StoredObject } from '../../causality/stored-object.ts';
+import { hasOnlyExpiredFields } from '../../datatypes/envelope.ts';
 
 /**
  * How far a clock may be from the median of all clocks, and still count. NTP keeps clocks within

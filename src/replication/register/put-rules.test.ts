@@ -4,7 +4,6 @@ import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import { actorOf } from '../../causality/dot.ts';
 import { fromMillis } from '../../causality/hybrid-clock.ts';
-import { encodeObject } from '../../causality/object-format.ts';
 import { EMPTY_OBJECT, mergeObjects } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import type { WriteOrder } from '../../causality/successor.ts';

@@ -11,13 +11,10 @@
 //   returns data that a power failure could undo.
 // - A copy never loses causal history: a new object covers everything that the old object covered.
 
-import { type StoreReport } from '../../protocol/messages/messages.ts';
-import { ATOMIC_KEYS_RELEASE } from '../../protocol/release.ts';
-import { judgePut } from '../register/put-rules.ts';
-import { TentativePuts, type PendingPut } from './tentative-puts.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
+import { ATOMIC_KEYS_RELEASE } from '../../base/release.ts';
 import { hasCounter, withClosedContext } from '../../causality/counter.ts';
 import { type Dot, isSameDot } from '../../causality/dot.ts';
 import { type HybridTime, observe, tick } from '../../causality/hybrid-clock.ts';
@@ -37,10 +34,12 @@ import type { Clock } from '../../host/host.ts';
 import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
 import { type Keyspace, mergeCopies } from '../../protocol/keyspace.ts';
+import type { StoreReport } from '../../protocol/messages/messages.ts';
 import { anchoredIdAt, isPage, isPageSpan } from '../../protocol/page-keys.ts';
 import type { LiveValue, WriteRequest } from '../../protocol/request.ts';
 import type { Engine, KeySpan, Written } from '../../storage/engine.ts';
 import type { SpaceUse, Stored } from '../../storage/engine-key.ts';
+import { judgePut } from '../register/put-rules.ts';
 import {
   type Decision,
   decide,
@@ -69,6 +68,7 @@ import { type Author, encodeChecked, mayOrder, nextObject, replacement } from '.
 import type { OwnActor } from './own-actor.ts';
 import { isErasable, type PurgeWatermarks } from './purge-watermarks.ts';
 import type { ReplicaContext } from './replica-context.ts';
+import { type PendingPut, TentativePuts } from './tentative-puts.ts';
 import { type SlotRecord, WrittenSlots } from './written-slots.ts';
 
 /** A write that this node coordinated and applied to its local copy. */
@@ -719,7 +719,8 @@ export class Replica {
     const ours = this.objectOf(at, stored?.value);
     const merged = mergeCopies(keyspace, ours, theirs);
     const { context } = merged;
-    const isJudged = keyspace.conflictRule === 'latest' && this.#view.hasRelease(ATOMIC_KEYS_RELEASE);
+    const isJudged =
+      keyspace.conflictRule === 'latest' && this.#view.hasRelease(ATOMIC_KEYS_RELEASE);
     const verdict = isJudged ? judgePut(theirs, merged) : undefined;
     // An absent key needs no stored object, even if its context has grown.
     const isNew = stored === undefined ? merged.siblings.length > 0 : merged !== ours;

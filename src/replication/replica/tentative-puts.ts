@@ -4,10 +4,10 @@
 // looks at the local copy again, so a key that is written all the time starves nobody.
 
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
+import { ATOMIC_KEYS_RELEASE } from '../../base/release.ts';
 import { decodeObject, encodeObject } from '../../causality/object-format.ts';
 import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
 import { mergeCopies } from '../../protocol/keyspace.ts';
-import { ATOMIC_KEYS_RELEASE } from '../../protocol/release.ts';
 import type { WriteOutcome } from '../../protocol/request.ts';
 import type { BaseContext } from './base-context.ts';
 

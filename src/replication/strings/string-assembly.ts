@@ -165,7 +165,8 @@ export class StringAssembly {
   #assemble(nowMs: number): StoredObject {
     const siblings = this.#object.siblings.flatMap((sibling): Sibling[] => {
       if (!isPagedString(sibling)) return [sibling];
-      if (!isLive(sibling, nowMs)) return [{ ...sibling, value: Buffer.alloc(0), isCollection: undefined }];
+      if (!isLive(sibling, nowMs))
+        return [{ ...sibling, value: Buffer.alloc(0), isCollection: undefined }];
       const { head, id } = decodeEnvelope(sibling.value);
       const bytes = new PagedString(head).assemble(this.#options.ranges, this.#lookupOf(id));
       return [{ ...sibling, ...bytes, isCollection: undefined }];
