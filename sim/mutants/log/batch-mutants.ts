@@ -45,9 +45,8 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
   {
     name: 'what a replica knew besides a put is reported for the put before it',
     file: 'src/replication/fast-path/batch-responder.ts',
-    text: 'return descends(sent, context) ? undefined : { index, context };',
-    becomes:
-      'return descends(sent, context) ? undefined : { index: Math.max(0, index - 1), context };',
+    text: '{ index, context, verdict }',
+    becomes: '{ index: Math.max(0, index - 1), context, verdict }',
     faultProfile: ['hasSkewedClocks', 'hasSlowNetwork'],
     load: MANY_PIPELINES,
   },
@@ -90,8 +89,8 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
   {
     name: 'a put of a batch is not repeated if an older write has a later time',
     file: 'src/replication/fast-path/put-batch.ts',
-    text: 'context: contexts.get(index) ?? EMPTY_VECTOR });',
-    becomes: 'context: EMPTY_VECTOR });',
+    text: 'splitStoreReplies(others)',
+    becomes: 'splitStoreReplies([])',
     faultProfile: ['hasClockJumps', 'hasSlowNetwork'],
     load: MANY_PIPELINES,
   },

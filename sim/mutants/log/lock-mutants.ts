@@ -29,9 +29,9 @@ export const LOCK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a large transaction finds a key that expired before it was locked',
-    file: 'src/leader/locking/large-transaction.ts',
-    text: 'batch.reads.passedExpiryMs <= batch.run.writeSet.nowMs',
-    becomes: 'true',
+    file: 'src/leader/execution/batch.ts',
+    text: "reads.expiries.requires('run-again', run.writeSet.nowMs)",
+    becomes: 'false',
   },
   {
     name: 'a large transaction takes the keys of the commands before it in its batch',

@@ -32,8 +32,8 @@ const EXECUTION: readonly Mutant[] = [
     oracle: /^out of real-time order:/,
     isSerial: true,
     file: BATCH,
-    text: 'reads.learn(checked.newer);',
-    becomes: 'false;',
+    text: 'reads.learn(checked.newer)',
+    becomes: 'false',
     faultProfile: ['hasLossyNetwork', 'hasClogs'],
     nodes: 3,
   },
@@ -46,8 +46,8 @@ const EXECUTION: readonly Mutant[] = [
   {
     name: 'a read does not ask whether its node still leads',
     file: BATCH,
-    text: 'if (reads.hasUnchecked || this.#mustConfirmTerm(run)) {',
-    becomes: 'if (reads.hasUnchecked) {',
+    text: ' || this.#mustConfirmTerm(run)',
+    becomes: '',
   },
   {
     name: 'a check ignores that a follower has promised a later term',

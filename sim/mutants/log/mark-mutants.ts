@@ -49,7 +49,7 @@ export const MARK_MUTANTS: readonly Mutant[] = [
   {
     name: 'a replica stores a write of a marked key at once',
     file: 'src/node/transport/responder.ts',
-    text: 'this.#context.replica.marks.whenApplied(request, { sender, isWrite: true })',
+    text: 'replica.marks.whenApplied(request, { sender, isWrite: true, passesIntents })',
     becomes: 'undefined',
   },
   {

@@ -12,14 +12,13 @@ import { majority } from '../../protocol/consistency-level.ts';
 import { fromAny } from '../../protocol/quorum-requirement.ts';
 import type { EvictionPolicy } from '../../protocol/size-limit.ts';
 import type { Coordinator } from '../../replication/coordinator/coordinator.ts';
+import { PutVerdicts } from '../../replication/quorum/put-verdicts.ts';
 import { ReplicatedWrite } from '../../replication/quorum/replicated-write.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
 import type { LocallyAppliedWrite } from '../../replication/replica/replica.ts';
 import { KeyMetadata } from './key-lists.ts';
 import { describeObject } from './key-sizes.ts';
 import { type Candidate, isEvictable } from './victims.ts';
-
-const OUTDATED = Promise.resolve({ kind: 'condition-failed', previous: undefined } as const);
 
 export class KeyEvictor {
   readonly #context: ReplicationContext;
@@ -54,6 +53,7 @@ export class KeyEvictor {
     const holders = view.holders(keyspace, at.slot);
     // The slot has migrated away while the copy was being read from disk.
     if (!holders.includes(view.self)) return false;
+    const verdicts = new PutVerdicts([], []);
     const write = new ReplicatedWrite(this.#context, applied, {
       keyspace,
       at,
@@ -63,9 +63,9 @@ export class KeyEvictor {
       batches,
       need: fromAny(majority(holders.filter((member) => view.isAlive(member)).length)),
       deadlineMs: clock.monotonicMs() + requestMs,
-      onMissed: () => OUTDATED,
+      firstAttempt: { verdicts, repeat: async (written) => written },
     });
-    return (await write.run()).kind !== 'condition-failed';
+    return (await write.run()).kind !== 'ok' || verdicts.missed.length === 0;
   }
 
   #mayEvict(victim: Candidate, policy: EvictionPolicy, object: StoredObject): boolean {

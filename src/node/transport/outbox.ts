@@ -24,16 +24,18 @@ const REUSED_BUFFER_BYTES_MAX = 1024 * 1024;
 /** The longest message that add() accepts: a frame that is not full has room for one more. */
 export const MESSAGE_BYTES_MAX = FRAME_BYTES_MAX - FULL_BYTES - FRAME_HEADER_BYTES_MAX;
 
+type TimeSource = Pick<ClusterMap, 'hasRelease' | 'erasableMs'>;
+
 export class Outbox {
   readonly #sender: SenderIdentity;
-  readonly #map: ClusterMap;
+  readonly #map: TimeSource;
   #frame = new ByteWriter(1024);
   /** The offset of the disk states in the frame. */
   #diskStatesAt = 0;
   /** The offset of the cluster time, or 0 if the frame has none. */
   #clusterTimeAt = 0;
 
-  constructor(sender: SenderIdentity, map: ClusterMap) {
+  constructor(sender: SenderIdentity, map: TimeSource) {
     this.#map = map;
     this.#sender = sender;
   }
@@ -62,8 +64,7 @@ export class Outbox {
     setTime(this.#frame, time);
     const frame = this.#frame.view();
     setDiskStates(frame, this.#diskStatesAt, diskStates);
-    if (this.#clusterTimeAt > 0)
-      setClusterTime(frame, this.#clusterTimeAt, this.#map.time.erasableMs());
+    if (this.#clusterTimeAt > 0) setClusterTime(frame, this.#clusterTimeAt, this.#map.erasableMs());
     if (frame.length > REUSED_BUFFER_BYTES_MAX) this.#frame = new ByteWriter(1024);
     else this.#frame.clear();
     return frame;

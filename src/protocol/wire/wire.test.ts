@@ -21,6 +21,7 @@ import {
   type Message,
   readHeader,
   readMessage,
+  reserveClusterTime,
   setTime,
   writeHeader,
   writeMessage,
@@ -215,7 +216,7 @@ test('a mutated frame is decoded or rejected with BAD_BYTES', () => {
 });
 
 test('an outbox puts all messages into one frame, then starts another', () => {
-  const outbox = new Outbox(HEADER);
+  const outbox = new Outbox(HEADER, { hasRelease: () => false, erasableMs: () => 1 });
   const frames = MESSAGES.map((_, count) => {
     for (const message of MESSAGES.slice(0, count + 1)) {
       const w = new ByteWriter();
@@ -231,10 +232,23 @@ test('an outbox puts all messages into one frame, then starts another', () => {
   deepEqual(frames.at(-1), written(MESSAGES));
 });
 
+test('a frame carries the cluster time at which it leaves', () => {
+  let nowMs = 1_800_000_000_000;
+  const outbox = new Outbox(HEADER, { hasRelease: () => true, erasableMs: () => nowMs });
+  const w = new ByteWriter();
+  for (const message of MESSAGES) writeMessage(w, message);
+  outbox.add(w);
+  nowMs += 7;
+  const frame = outbox.take(HEADER.time, DISK_STATES);
+  equal(readHeader(new ByteReader(frame)).clusterMs, nowMs);
+  equal(read(frame).messages.length, MESSAGES.length);
+});
+
 test('no header and no frame exceeds its maximum size', () => {
   const w = new ByteWriter();
   writeHeader(w, { ...HEADER, epoch: Number.MAX_SAFE_INTEGER });
   reserveDiskStates(w);
+  reserveClusterTime(w);
   equal(w.length, FRAME_HEADER_BYTES_MAX);
   equal(MESSAGE_BYTES_MAX + 64 * 1024 + FRAME_HEADER_BYTES_MAX, FRAME_BYTES_MAX);
 });
