@@ -325,6 +325,7 @@ for (const isRepeated of [false, true]) {
     const cluster = await readyCluster(world);
     const [n1, n2] = [cluster.node('n1')!, cluster.node('n2')!];
     if (isRepeated) {
+      world.node('n2').quartz.setSkew(120_000);
       world.network.setLink('n2', 'n1', { delayMsMin: 200 });
       await world.settle(n2.write(putRequest('before')));
     }
