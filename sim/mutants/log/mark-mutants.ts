@@ -6,9 +6,9 @@ import type { Mutant } from '../mutant.ts';
 export const MARK_MUTANTS: readonly Mutant[] = [
   {
     name: 'a batched read uses the marked copy of its coordinator',
-    file: 'src/replication/fast-path/plain-reads.ts',
-    text: 'if (context.replica.marks.isMarked(key)) return false;',
-    becomes: '',
+    file: 'src/replication/reads/local-reads.ts',
+    text: '!mayVouchFor(context, key, isKnown ? stored : undefined)',
+    becomes: 'false',
   },
   {
     name: 'a read uses the marked copy of its coordinator',

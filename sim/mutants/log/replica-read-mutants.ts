@@ -6,7 +6,7 @@ export const REPLICA_READ_MUTANTS: readonly Mutant[] = [
   {
     name: 'a replica read ignores a differing version',
     file: 'src/leader/replica-reads/own-copies.ts',
-    text: 'if (!isConfirmed) this.#progress.refuse(index);',
+    text: 'this.#progress.refuse(index);',
     becomes: '',
   },
   {
@@ -24,31 +24,31 @@ export const REPLICA_READ_MUTANTS: readonly Mutant[] = [
   {
     name: 'a replica read ignores the marks of its own node',
     file: 'src/leader/replica-reads/own-copies.ts',
-    text: "if (replica.marks.isMarked(key)) return 'unusable';",
-    becomes: '',
+    text: "!mayVouchFor(context, key, peeked === 'found' ? stored : undefined)",
+    becomes: 'false',
   },
   {
     name: 'a replica read is content with R below a majority',
-    file: 'src/replication/fast-path/majority-reads.ts',
+    file: 'src/replication/replica-reads/look-conditions.ts',
     text: 'return r >= majority(keyspace.n);',
     becomes: 'return true;',
   },
   {
     name: 'a replica read serves a linearizable keyspace',
-    file: 'src/replication/fast-path/majority-reads.ts',
+    file: 'src/replication/replica-reads/look-conditions.ts',
     text: ' || keyspace.isLinearizable',
     becomes: '',
   },
   {
     name: 'a replica read uses a slot that is being rebuilt',
-    file: 'src/replication/fast-path/majority-reads.ts',
+    file: 'src/replication/replica-reads/look-conditions.ts',
     text: ' || rebuild.isRebuilding(key)',
     becomes: '',
   },
   {
     name: 'a replica read serves a migrating slot',
-    file: 'src/replication/fast-path/majority-reads.ts',
-    text: 'view.isMigrating && this.#isMigrating(key)',
+    file: 'src/leader/replica-reads/look-conditions.ts',
+    text: 'view.isMigrating && isMigrating(view, key)',
     becomes: 'false',
   },
   {
@@ -66,26 +66,26 @@ export const REPLICA_READ_MUTANTS: readonly Mutant[] = [
   {
     name: 'a replica read returns due fields',
     file: 'src/leader/replica-reads/look-keys.ts',
-    text: 'expiries.nextMs <= nowMs',
-    becomes: 'false',
+    text: 'head.expiries?.nextMs ?? 0',
+    becomes: '0',
   },
   {
     name: 'a replica read decides a close expiry by its own clock',
-    file: 'src/leader/replica-reads/look-keys.ts',
-    text: 'expiresAt - nowMs < EXPIRY_MARGIN_MS',
-    becomes: 'expiresAt <= nowMs',
+    file: 'src/leader/replica-reads/confirmed-view.ts',
+    text: '!isStillLive(expiresAt, view.wallMs())',
+    becomes: 'false',
   },
   {
     name: 'a replica read decides an old expiry without the leader',
     file: 'src/leader/replica-reads/look-keys.ts',
     text: '!copy.isTombstone;',
-    becomes: '!copy.isTombstone && !mayHaveExpired(copy.expiresAt, this.nowMs - 1e3);',
+    becomes: '!copy.isTombstone && isStillLive(copy.expiresAt, this.nowMs - 500);',
   },
   {
     name: 'a replica read returns an expired collection',
     file: 'src/leader/replica-reads/look-keys.ts',
-    text: 'mayHaveExpired(copy.expiresAt, this.nowMs)',
-    becomes: 'false',
+    text: 'this.#requireLive(copy.expiresAt);',
+    becomes: '',
   },
   {
     name: 'a replica read sees a reserved element',
@@ -168,7 +168,7 @@ export const REPLICA_READ_MUTANTS: readonly Mutant[] = [
   {
     name: 'a replica read asks no other replica',
     file: 'src/leader/replica-reads/confirmed-view.ts',
-    text: 'this.#own?.confirm();',
+    text: 'this.#own?.confirmAll();',
     becomes: '',
     oracle: /^not strictly serializable/,
     isSerial: true,
@@ -190,9 +190,9 @@ export const REPLICA_READ_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a replica read uses its own copy before the first contacts',
-    file: 'src/replication/fast-path/majority-reads.ts',
-    text: '!contacts.hasHeardPrimariesOf(key)',
-    becomes: 'false',
+    file: 'src/leader/replica-reads/own-copies.ts',
+    text: "!mayVouchFor(context, key, peeked === 'found' ? stored : undefined)",
+    becomes: 'context.replica.marks.isMarked(key)',
   },
   {
     name: 'a purge ignores the transactions that have locks',

@@ -26,9 +26,9 @@ export const FORWARD_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a direct read does not compare the versions of its replicas',
-    file: 'src/replication/fast-path/direct-reads.ts',
-    text: '    if (bytes !== undefined) {\n',
-    becomes: '    if (bytes !== undefined && from < 0) {\n',
+    file: 'src/replication/reads/read-round.ts',
+    text: '!this.#hasVersionOf(entry)',
+    becomes: 'false',
     nodes: 6,
   },
   {

@@ -5,56 +5,46 @@ import type { Mutant } from '../mutant.ts';
 export const HOT_KEY_MUTANTS: readonly Mutant[] = [
   {
     name: 'a read joins a round that has been sent',
-    file: 'src/replication/fast-path/shared-reads.ts',
-    text:
-      'this.#dependencies.openRounds.delete(this.#hot);\n' +
-      '    return this.#readCount;\n' +
-      '  }\n' +
-      '\n' +
-      '  complete(ended: EndedReads, options: DirectBatchOptions): boolean {',
+    file: 'src/replication/reads/remote-reads.ts',
+    text: 'hot && openRounds.get(hot)',
     becomes:
-      'return this.#readCount;\n' +
-      '  }\n' +
-      '\n' +
-      '  complete(ended: EndedReads, options: DirectBatchOptions): boolean {\n' +
-      ' this.#dependencies.openRounds.delete(this.#hot);',
+      'hot && (hot.last?.isOpen ? hot.last : (hot.last = new ReadRound(this.#dependencies, key, primaries, hot)))',
   },
   {
     name: 'a kept copy stands for any version',
-    file: 'src/replication/fast-path/shared-reads.ts',
-    text: ' && hasVersion(agreed, copy.version)',
+    file: 'src/replication/reads/read-round.ts',
+    text: ' && hasVersion(this.#content, copy.version)',
     becomes: '',
   },
   {
     name: 'a kept copy stands for an absent key',
-    file: 'src/replication/fast-path/shared-reads.ts',
-    text: 'if (kept !== undefined) return this.',
+    file: 'src/replication/reads/read-round.ts',
+    text: 'return copy && ',
     becomes:
-      'if (this.versionLength === 0 && this.#known) {\n' +
-      ' this.versionLength = 1; return this.#endWith(this.#known.object, ended);\n' +
-      ' } else if (kept !== undefined) return this.',
+      'if (copy && this.#versionLength === 0) return ++this.#versionLength;\nreturn copy && ',
   },
   {
     name: 'a direct read returns an expired value',
-    file: 'src/replication/fast-path/direct-reads.ts',
-    text: ' && !hasExpired(expiresAt, wallMs)',
-    becomes: '',
+    file: 'src/replication/reads/outcomes.ts',
+    text: '{ expiresAt, isTombstone, time, valueFrom, valueLength } = copy;',
+    becomes: '{ isTombstone, time, valueFrom, valueLength } = copy, expiresAt = 0;',
   },
   {
     name: 'one replica confirms a kept copy',
-    file: 'src/replication/fast-path/remote-requests.ts',
-    text: '{ hot, readers, startMs }',
-    becomes: '{ hot, readers: { ...readers, members: readers.members.slice(0, 1) }, startMs }',
+    file: 'src/replication/reads/remote-reads.ts',
+    text: 'key, primaries, hot)',
+    becomes:
+      'key, hot ? { ...primaries, members: primaries.members.slice(0, 1) } : primaries, hot)',
   },
   {
     name: 'a read joins a round instead of following its own write',
-    file: 'src/replication/fast-path/remote-requests.ts',
-    text: 'joined === undefined && this.#readDirectly',
-    becomes: 'this.#readDirectly',
+    file: 'src/replication/fast-path/fast-path.ts',
+    text: 'this.remoteReads : this.#forwarding',
+    becomes: 'this.remoteReads : this.remoteReads',
   },
   {
     name: 'only the first read of a differing item is retried',
-    file: 'src/replication/fast-path/get-batch.ts',
+    file: 'src/replication/reads/get-batch.ts',
     text: 'this.#itemIndexes?.[read] ?? read',
     becomes: 'read',
   },

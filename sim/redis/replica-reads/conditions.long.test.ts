@@ -170,7 +170,7 @@ test('the leader decides about due fields, and about a key that is just expiring
   await s.writeAndRest(`PEXPIREAT small ${endMs}`, `HPEXPIREAT large ${endMs} FIELDS 1 f`);
   for (const key of ['small', 'large']) await s.expectWithoutLeader('n2', `HGET ${key} f`, 'old');
   await s.world.runFor(endMs - node.wallMs() - 100);
-  await s.expectOnLeader('n2', 'HGET small f', 'old');
+  await s.expectWithoutLeader('n2', 'HGET small f', 'old');
   // The leader cannot expire the field before the read has begun.
   s.world.node('n1').pause();
   await s.world.runFor(endMs - node.wallMs() + 10);

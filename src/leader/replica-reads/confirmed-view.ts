@@ -16,28 +16,20 @@ import type { SlotSet } from '../../base/slot-set.ts';
 import type { PlainObject } from '../../causality/plain-object.ts';
 import { PAGE_SIZES } from '../../datatypes/tree/pages.ts';
 import type { KeyView } from '../../protocol/execution.ts';
-import type { FastPathCounters } from '../../protocol/fast-path-counters.ts';
 import type { ReplicaView } from '../../protocol/replica-reads.ts';
-import type { Meters } from '../../replication/fast-path/batch-dependencies.ts';
-import type { MajorityReads } from '../../replication/fast-path/majority-reads.ts';
-import type { HotKeys } from '../../replication/hot-keys/hot-keys.ts';
-import type { ReplicationContext } from '../../replication/replica/context.ts';
+import { isStillLive } from '../../replication/reads/outcomes.ts';
 import { slotOf } from '../../ring/slot.ts';
 import { KeySpan } from '../../storage/engine.ts';
-import { type CopySource, type LookProgress, READ_BYTES_MAX } from './copy-source.ts';
+import {
+  type CopySource,
+  type LookProgress,
+  READ_BYTES_MAX,
+  type ViewDependencies,
+} from './copy-source.ts';
 import { FetchedCopies } from './fetched-copies.ts';
+import { allowsLooks, locateCopies } from './look-conditions.ts';
 import { LookKeys, NEEDS_LEADER, type ReadObjects } from './look-keys.ts';
 import { OwnCopies } from './own-copies.ts';
-import type { ReadBackoff } from './read-backoff.ts';
-
-export interface ViewDependencies {
-  readonly context: ReplicationContext;
-  readonly majority: MajorityReads;
-  readonly meters: Meters;
-  readonly counters: FastPathCounters;
-  readonly hotKeys: HotKeys;
-  readonly backoff: ReadBackoff;
-}
 
 /** Limits the memory of the copies and replies of a look. */
 const LOOK_BYTES_MAX = 512 * 1024;
@@ -97,7 +89,7 @@ export class ConfirmedView implements ReplicaView, ReadObjects, LookProgress {
   }
 
   beginLook(): void {
-    const { context, majority } = this.#dependencies;
+    const { context } = this.#dependencies;
     this.#keys = new LookKeys(context, this.#keyspace, this);
     this.#lookStartMs = context.clock.monotonicMs();
     this.#readIds = [];
@@ -106,19 +98,19 @@ export class ConfirmedView implements ReplicaView, ReadObjects, LookProgress {
     this.#isFull = false;
     this.#isIncomplete = false;
     this.#isOutdated = false;
-    if (!majority.serves(this.#keyspace)) this.needsLeader = true;
+    if (!allowsLooks(this.#dependencies, this.#keyspace)) this.needsLeader = true;
   }
 
   beginRead(key: Buffer, readId: number): boolean {
     this.#isFull ||= this.#hasReachedLimit();
     if (this.needsLeader || this.#isFull) return false;
-    const { context, majority } = this.#dependencies;
+    const { context } = this.#dependencies;
     this.#readIds.push(readId);
     this.#readBytes = 0;
     keySpan.keyspace = this.#keyspace;
     keySpan.slot = slotOf(key);
     keySpan.pointAt(key);
-    const place = majority.locate(keySpan);
+    const place = locateCopies(this.#dependencies, keySpan);
     if (place === undefined) {
       this.refuse(this.#index);
       return false;
@@ -184,8 +176,8 @@ export class ConfirmedView implements ReplicaView, ReadObjects, LookProgress {
     this.confirmedCount = this.needsLeader || this.#isIncomplete ? 0 : length;
     this.beginRequest();
     if (this.confirmedCount > 0) {
-      this.#own?.confirm();
-      if (!this.#isProvenByFetch(isShared)) this.#fetched?.confirm();
+      this.#own?.confirmAll();
+      if (!this.#isProvenByFetch(isShared)) this.#fetched?.confirmAll();
     } else if (!this.needsLeader) {
       this.#own?.load();
       this.#fetched?.load();
@@ -234,15 +226,17 @@ export class ConfirmedView implements ReplicaView, ReadObjects, LookProgress {
     this.#onFinished?.();
   }
 
-  /** A response may have revealed a later topology, or that this disk is old. */
+  /** A response may have revealed an expiry, a later topology, or that this disk is old. */
   #hasLostPremises(): boolean {
     const { rebuild, view } = this.#dependencies.context;
+    const { expiresAt } = this.#keys;
+    if (expiresAt !== 0 && !isStillLive(expiresAt, view.wallMs())) return true;
     if (view.isBehind || view.epoch !== this.#epoch) return true;
     return this.#own !== undefined && rebuild.slotsIn(this.#keyspace) !== this.#rebuilding;
   }
 
   #count(): void {
-    const { backoff, counters, meters } = this.#dependencies;
+    const { backoff, meters, plain } = this.#dependencies;
     const { confirmedCount } = this;
     const otherCount = this.#readIds.length - confirmedCount;
     // Few looks are confirmed only in part, so it does not matter which of the keys were missing.
@@ -251,7 +245,7 @@ export class ConfirmedView implements ReplicaView, ReadObjects, LookProgress {
     meters.gets.end('found', confirmedCount - missingCount, 0, this.#lookStartMs);
     meters.gets.end('missing', missingCount, 0, this.#lookStartMs);
     meters.gets.end('forwarded', otherCount, 0, this.#lookStartMs);
-    counters.replicaReads.confirmed += confirmedCount;
-    if (this.needsLeader) counters.replicaReads.abandoned += otherCount;
+    plain.counters.replicaReads.confirmed += confirmedCount;
+    if (this.needsLeader) plain.counters.replicaReads.abandoned += otherCount;
   }
 }

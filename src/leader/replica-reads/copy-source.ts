@@ -1,7 +1,18 @@
 // What a view (confirmed-view.ts) needs from the local replica and from remote replicas.
 
 import type { PlainObject } from '../../causality/plain-object.ts';
+import type { Meters } from '../../replication/fast-path/batch-dependencies.ts';
+import type { FastPath } from '../../replication/fast-path/fast-path.ts';
+import type { ReplicationContext } from '../../replication/replica/context.ts';
 import type { KeySpan } from '../../storage/engine.ts';
+import type { ReadBackoff } from './read-backoff.ts';
+
+export interface ViewDependencies {
+  readonly context: ReplicationContext;
+  readonly plain: FastPath;
+  readonly meters: Meters;
+  readonly backoff: ReadBackoff;
+}
 
 /** A read that needs more bytes than this goes to the leader, which runs it in time slices. */
 export const READ_BYTES_MAX = 64 * 1024;
@@ -25,7 +36,7 @@ export interface CopySource {
   /** Loads the pending copies of this look. */
   load(): void;
   /** Has a majority confirm the copies of this look, and the absence of the absent objects. */
-  confirm(): void;
+  confirmAll(): void;
   /** Ends a look, whether or not it has started any requests. */
   endLook(): void;
 }

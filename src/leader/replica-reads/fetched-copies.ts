@@ -9,15 +9,14 @@ import { PlainObject } from '../../causality/plain-object.ts';
 import { idOfValue, NO_PAGES } from '../../datatypes/envelope.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import { isPage } from '../../protocol/page-keys.ts';
-import type { MajorityReads } from '../../replication/fast-path/majority-reads.ts';
-import type { HotKeys } from '../../replication/hot-keys/hot-keys.ts';
 import { KeySpan } from '../../storage/engine.ts';
-import { type CopySource, type LookProgress, type Lookup, READ_BYTES_MAX } from './copy-source.ts';
-
-interface Dependencies {
-  readonly majority: MajorityReads;
-  readonly hotKeys: HotKeys;
-}
+import {
+  type CopySource,
+  type LookProgress,
+  type Lookup,
+  READ_BYTES_MAX,
+  type ViewDependencies,
+} from './copy-source.ts';
 
 interface FetchedCopy {
   readonly at: KeyAt;
@@ -33,13 +32,13 @@ const fetchedKey = new KeySpan();
 const fetched = new PlainObject();
 
 export class FetchedCopies implements CopySource {
-  readonly #dependencies: Dependencies;
+  readonly #dependencies: ViewDependencies;
   readonly #progress: LookProgress;
   readonly #copies = new Map<string, FetchedCopy>();
   /** The copies that this look has asked for. */
   #used: FetchedCopy[] = [];
 
-  constructor(dependencies: Dependencies, progress: LookProgress) {
+  constructor(dependencies: ViewDependencies, progress: LookProgress) {
     this.#dependencies = dependencies;
     this.#progress = progress;
   }
@@ -69,7 +68,7 @@ export class FetchedCopies implements CopySource {
     const known = this.#copies.get(name);
     if (known !== undefined) return known;
     const at = { keyspace, slot, key: Buffer.from(key.view()) };
-    const kept = this.#dependencies.hotKeys.find(key)?.copy?.object;
+    const kept = this.#dependencies.plain.hotKeys.find(key)?.copy?.object;
     const object = kept !== undefined && isWorthGuessing(at, kept) ? kept : undefined;
     const state = object === undefined ? 'pending' : 'cached';
     const copy: FetchedCopy = { at, state, object, index: undefined };
@@ -89,7 +88,7 @@ export class FetchedCopies implements CopySource {
 
   /** Makes later views fetch the heads of this look again, whose collections may have shrunk. */
   forgetHeads(): void {
-    const { hotKeys } = this.#dependencies;
+    const { hotKeys } = this.#dependencies.plain;
     for (const { at } of this.#used) {
       const hot = isPage(at) ? undefined : hotKeys.find(fetchedKey.of(at));
       if (hot !== undefined) hotKeys.dropCopy(hot);
@@ -100,7 +99,7 @@ export class FetchedCopies implements CopySource {
     for (const copy of this.#used) if (copy.state === 'pending') this.#fetch(copy);
   }
 
-  confirm(): void {
+  confirmAll(): void {
     for (const copy of this.#used) this.#fetch(copy);
   }
 
@@ -116,7 +115,7 @@ export class FetchedCopies implements CopySource {
       progress.refuse(index);
       progress.endRequest();
     };
-    const onCopy = (object: Buffer | undefined) => {
+    const confirm = (object: Buffer | undefined) => {
       if (copy.state !== 'pending' && !areEqual(copy.object, object)) progress.repeat(index);
       if (object !== undefined && object.length > READ_BYTES_MAX) progress.refuse(index);
       else {
@@ -127,7 +126,8 @@ export class FetchedCopies implements CopySource {
     };
     progress.beginRequest();
     const key = fetchedKey.of(copy.at);
-    if (!this.#dependencies.majority.readCopy(key, { onCopy, onUnconfirmed })) onUnconfirmed();
+    if (!this.#dependencies.plain.remoteReads.fetch(key, { confirm, onUnconfirmed }))
+      onUnconfirmed();
   }
 }
 

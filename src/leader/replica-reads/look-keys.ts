@@ -24,6 +24,7 @@ import type { Head } from '../../datatypes/head.ts';
 import { PAGE_NOT_LOADED, type PageNumber } from '../../datatypes/tree/pages.ts';
 import type { KeyView, StoredPages } from '../../protocol/execution.ts';
 import { ANCHOR, PAGE_KEY_BYTES, type PageAt, writePageKey } from '../../protocol/page-keys.ts';
+import { earlierExpiry, isStillLive } from '../../replication/reads/outcomes.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
 import { KeySpan } from '../../storage/engine.ts';
 import { isFlushedHead } from '../pages/flushed-heads.ts';
@@ -36,8 +37,6 @@ export const NEEDS_LEADER = new KvorumError(
   'Retry the request.',
 );
 
-/** This is far more than the cluster times of two nodes differ. */
-const EXPIRY_MARGIN_MS = 500;
 /**
  * For this long after a write, the leader may keep a key reserved for its blocked clients. Within a
  * group, the entry of the write serves them, or else the next entries do.
@@ -80,6 +79,8 @@ class CurrentValue {
 
 export class LookKeys implements KeyView, StoredPages {
   readonly nowMs: number;
+  /** The first expiry among the keys and fields of this look, or 0 if there is none. */
+  expiresAt = 0;
   readonly heads = new CurrentValue();
   /** The address of the current page. */
   slot = 0 as Slot;
@@ -120,7 +121,6 @@ export class LookKeys implements KeyView, StoredPages {
     const lookup = this.#objects.find(key, copy);
     if (lookup === 'pending') return false;
     this.#isLive = lookup === 'found' && !copy.isTombstone;
-    if (this.#isLive && mayHaveExpired(copy.expiresAt, this.nowMs)) throw NEEDS_LEADER;
     if (this.#isLive) this.#openValue();
     this.#key = key.bytes;
     return true;
@@ -128,6 +128,7 @@ export class LookKeys implements KeyView, StoredPages {
 
   #openValue(): void {
     const current = this.heads;
+    this.#requireLive(copy.expiresAt);
     current.value = copyValue();
     current.expiresAt = copy.expiresAt;
     current.time = copy.time;
@@ -139,10 +140,17 @@ export class LookKeys implements KeyView, StoredPages {
     current.decoded = decodeValue(current.value);
     const { head, id } = current.decoded;
     this.id = id;
-    if (hasDueFields(head, this.nowMs) || this.#mayBeReserved(head)) throw NEEDS_LEADER;
+    this.#requireLive(head.expiries?.nextMs ?? 0);
+    if (this.#mayBeReserved(head)) throw NEEDS_LEADER;
     if (this.position > 0 && isFlushedHead(current, this.slot, this)) throw NEEDS_LEADER;
     // A node that has never had a replica does not know of the flushes before it joined.
     if (this.position === 0 && id !== NO_PAGES && this.#objects.isRemote) this.prefetch(ANCHOR);
+  }
+
+  /** A look leaves every expiry to the leader, which also logs the end of fields. */
+  #requireLive(expiresAt: number): void {
+    if (!isStillLive(expiresAt, this.nowMs)) throw NEEDS_LEADER;
+    this.expiresAt = earlierExpiry(this.expiresAt, expiresAt);
   }
 
   /** Whether a read might see an element that a blocked client is about to take. */
@@ -215,19 +223,6 @@ export class LookKeys implements KeyView, StoredPages {
   moveTo(): never {
     throw NEEDS_LEADER;
   }
-}
-
-/**
- * Only the leader can tell that a key has expired, however long ago: a slow transaction that has
- * found the key alive may still extend its life, and marks the key only when it is logged.
- */
-function mayHaveExpired(expiresAt: number, nowMs: number): boolean {
-  return expiresAt !== 0 && expiresAt - nowMs < EXPIRY_MARGIN_MS;
-}
-
-/** Fields expire through the log (maintenance/expire-fields.ts). */
-function hasDueFields({ expiries }: Head, nowMs: number): boolean {
-  return expiries !== undefined && expiries.nextMs <= nowMs;
 }
 
 /** The engine reuses the bytes of a copy, while a reply may keep views of the value. */

@@ -7,19 +7,19 @@ import type { PlainObject } from '../../causality/plain-object.ts';
 import { LOG } from '../../causality/position.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import { BatchItems, ItemReader } from '../../protocol/messages/batch-items.ts';
-import type { VersionListener } from '../../replication/fast-path/get-batch.ts';
 import { KeyLoads } from '../../replication/fast-path/key-loads.ts';
-import type { MajorityReads } from '../../replication/fast-path/majority-reads.ts';
-import type { ReplicationContext } from '../../replication/replica/context.ts';
+import type { Fallback, Reader } from '../../replication/reads/client-read.ts';
+import { mayVouchFor } from '../../replication/reads/vouching.ts';
 import { KeySpan, StoredSpan } from '../../storage/engine.ts';
 import type { Stored } from '../../storage/engine-key.ts';
 import { nameOfSlotKey } from '../write-set/batch-record.ts';
-import { type CopySource, type LookProgress, type Lookup, READ_BYTES_MAX } from './copy-source.ts';
-
-interface Dependencies {
-  readonly context: ReplicationContext;
-  readonly majority: MajorityReads;
-}
+import {
+  type CopySource,
+  type LookProgress,
+  type Lookup,
+  READ_BYTES_MAX,
+  type ViewDependencies,
+} from './copy-source.ts';
 
 interface PendingCopy {
   readonly at: KeyAt;
@@ -32,10 +32,10 @@ interface PendingCopy {
 const stored = new StoredSpan();
 const pendingKey = new KeySpan();
 
-export class OwnCopies implements CopySource, VersionListener {
+export class OwnCopies implements CopySource, Reader<number> {
   /** The latest plain write among the copies. A write of the log is durable already. */
-  sequence = 0;
-  readonly #dependencies: Dependencies;
+  #sequence = 0;
+  readonly #dependencies: ViewDependencies;
   readonly #keyspace: KeyspaceNumber;
   readonly #progress: LookProgress;
   /** The versions that this look has read, and the index of the read for each version. */
@@ -44,17 +44,17 @@ export class OwnCopies implements CopySource, VersionListener {
   #pending: PendingCopy[] | undefined;
   #largeObjects: Map<string, Stored> | undefined;
 
-  constructor(dependencies: Dependencies, keyspace: KeyspaceNumber, progress: LookProgress) {
+  constructor(dependencies: ViewDependencies, keyspace: KeyspaceNumber, progress: LookProgress) {
     this.#dependencies = dependencies;
     this.#keyspace = keyspace;
     this.#progress = progress;
   }
 
   find(key: KeySpan, index: number, copy: PlainObject): Lookup {
-    const { engine, replica } = this.#dependencies.context;
-    if (replica.marks.isMarked(key)) return 'unusable';
-    const peeked = engine.peekPrefix(key, stored);
+    const { context } = this.#dependencies;
+    const peeked = context.engine.peekPrefix(key, stored);
     if (peeked === 'on-disk') return this.#defer(key, index, false);
+    if (!mayVouchFor(context, key, peeked === 'found' ? stored : undefined)) return 'unusable';
     if (peeked === 'absent') {
       this.#addVersion(key, index, 0);
       return 'absent';
@@ -66,19 +66,14 @@ export class OwnCopies implements CopySource, VersionListener {
       stored.pointAt(whole.value);
     }
     if (!copy.readAnyType(stored.bytes, stored.from, stored.length)) return 'unusable';
-    if (copy.dotActor !== LOG) this.sequence = Math.max(this.sequence, stored.sequence);
+    if (copy.dotActor !== LOG) this.#sequence = Math.max(this.#sequence, stored.sequence);
     this.#addVersion(key, index, copy.versionEnd - copy.from);
     return 'found';
   }
 
   /** The version is the first `length` bytes of the object that was just found. */
   #addVersion(key: KeySpan, index: number, length: number): void {
-    const versions = (this.#versions ??= BatchItems.take());
-    const at = versions.begin(key, length);
-    const { buffer } = versions;
-    const { bytes, from } = stored;
-    for (let i = 0; i < length; i++) buffer[at + i] = bytes[from + i] as number;
-    versions.end(at, at + length);
+    (this.#versions ??= BatchItems.take()).addPrefix(key, stored, length);
     this.#indexes.push(index);
   }
 
@@ -114,18 +109,22 @@ export class OwnCopies implements CopySource, VersionListener {
     }
   }
 
-  confirm(): void {
+  confirmAll(): void {
     this.#largeObjects = undefined;
     if (this.#versions === undefined) return;
     for (const item = new ItemReader(this.#keyspace, this.#versions.view()); item.next(); ) {
       const index = this.#indexes[item.index] as number;
       this.#progress.beginRequest();
-      this.#dependencies.majority.compare(item, this, index);
+      this.#dependencies.plain.localReads.compare(item, this.#sequence, this, index);
     }
   }
 
-  onCompared(index: number, isConfirmed: boolean): void {
-    if (!isConfirmed) this.#progress.refuse(index);
+  confirm(): void {
+    this.#progress.endRequest();
+  }
+
+  onUnconfirmed(_: Fallback, index: number): void {
+    this.#progress.refuse(index);
     this.#progress.endRequest();
   }
 

@@ -5,24 +5,22 @@ import type { ReplicaReads, ReplicaView } from '../../protocol/replica-reads.ts'
 import type { Meters } from '../../replication/fast-path/batch-dependencies.ts';
 import type { FastPath } from '../../replication/fast-path/fast-path.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
-import { ConfirmedView, type ViewDependencies } from './confirmed-view.ts';
+import { ConfirmedView } from './confirmed-view.ts';
+import type { ViewDependencies } from './copy-source.ts';
+import { allowsLooks } from './look-conditions.ts';
 import { ReadBackoff } from './read-backoff.ts';
 
 export class ReplicaReader implements ReplicaReads {
   readonly #dependencies: ViewDependencies;
 
-  constructor(
-    context: ReplicationContext,
-    { counters, hotKeys, majority }: FastPath,
-    meters: Meters,
-  ) {
+  constructor(context: ReplicationContext, plain: FastPath, meters: Meters) {
     const backoff = new ReadBackoff(context.clock);
-    this.#dependencies = { context, majority, meters, counters, backoff, hotKeys };
+    this.#dependencies = { context, plain, meters, backoff };
   }
 
   mayTry(keyspace: KeyspaceNumber, readId: number): boolean {
-    const { backoff, majority } = this.#dependencies;
-    return majority.serves(keyspace) && !backoff.isPaused(readId);
+    const { backoff } = this.#dependencies;
+    return allowsLooks(this.#dependencies, keyspace) && !backoff.isPaused(readId);
   }
 
   openView(keyspace: KeyspaceNumber): ReplicaView {

@@ -102,6 +102,14 @@ export class BatchItems {
     this.#count += 1;
   }
 
+  /** Appends an item with the first few bytes of a span, such as the version of an object. */
+  addPrefix(key: KeySpan, { bytes, from }: ByteSpan, length: number): void {
+    const at = this.begin(key, length);
+    const { buffer } = this;
+    for (let i = 0; i < length; i++) buffer[at + i] = bytes[from + i] as number;
+    this.end(at, at + length);
+  }
+
   /** The offset of the item that end() has just added. The next three methods use that item too. */
   get lastOffset(): number {
     return this.#lastOffset;

@@ -5,8 +5,8 @@
 
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { Clock, Timer } from '../../host/host.ts';
+import type { GetBatch } from '../reads/get-batch.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import type { GetBatch } from './get-batch.ts';
 import { MergedRequests } from './merged-requests.ts';
 import type { PutBatch, PutListener } from './put-batch.ts';
 
@@ -17,11 +17,8 @@ export interface BatchQueue {
   readonly window: SendWindow;
 }
 
-/**
- * A batch forwarded to another coordinator. It is sent in the same frames as this node's own
- * batches.
- */
-export interface ForwardedRequests {
+/** A batch for keys without a local replica. It shares the frames of the other batches. */
+export interface RemoteBatch {
   send(): void;
 }
 
@@ -34,8 +31,8 @@ export class SendWindow {
   logging = 0;
   /** The queues of the replica sets that have an unsent batch. */
   readonly queues = new Set<BatchQueue>();
-  readonly forwardedGets: ForwardedRequests[] = [];
-  readonly forwardedPuts: ForwardedRequests[] = [];
+  readonly forwardedGets: RemoteBatch[] = [];
+  readonly forwardedPuts: RemoteBatch[] = [];
   /** Sends the batches if they are held back for too long. */
   timer: Timer | undefined;
 
@@ -124,7 +121,7 @@ export class BatchScheduler {
   }
 
   /** Sends a forwarded batch at the end of the tick, or when the send window has room. */
-  forwardLater(window: SendWindow, batch: ForwardedRequests, isReadOnly: boolean): void {
+  forwardLater(window: SendWindow, batch: RemoteBatch, isReadOnly: boolean): void {
     (isReadOnly ? window.forwardedGets : window.forwardedPuts).push(batch);
     this.#markDue(window);
   }

@@ -322,8 +322,8 @@ export function foundOutcome(copy: FoundCopy, receipt: Receipt): GetOutcome {
   return { kind: 'found', values: [found], context: vectorOf(copy.context), receipt };
 }
 
-export function missingOutcome(context: VersionVector | ByteSpan, receipt: Receipt): GetOutcome {
-  return { kind: 'missing', context: vectorOf(context), receipt };
+export function missingOutcome(context: VersionVector | ByteSpan, receipt: Receipt) {
+  return { kind: 'missing', context: vectorOf(context), receipt } as const;
 }
 
 function stableValueOf({ isValueStable, value }: FoundCopy): Buffer {

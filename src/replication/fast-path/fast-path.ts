@@ -3,7 +3,7 @@
 // batch, one frame to each peer, and almost no allocation per key.
 //
 //   this node is a primary   local copy ──► prepared reply ──► other replicas confirm or correct
-//   it is not                forwarded to a primary, which does the above (remote-requests.ts)
+//   it is not                a put is forwarded to a primary, and a read asks R primaries (reads/)
 //   it needs a leader        passed to the replicated log (logged-requests.ts)
 //
 // A request that does not fit the fast path is declined and goes to the coordinator, for example if
@@ -24,18 +24,20 @@ import { slotOfBytes } from '../../ring/slot.ts';
 import { KeySpan } from '../../storage/engine.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
 import { HotKeys } from '../hot-keys/hot-keys.ts';
+import type { DeferredRead } from '../reads/deferred-read.ts';
+import { LocalReads } from '../reads/local-reads.ts';
+import { RemoteReads } from '../reads/remote-reads.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { FastPathCopies } from '../replica/fast-path-copies.ts';
 import type { Meters } from './batch-dependencies.ts';
 import { BatchScheduler } from './batch-scheduler.ts';
 import type { LocalRequests } from './forward-responder.ts';
+import { ForwardRoutes } from './forward-routes.ts';
+import { ForwardedRequests } from './forwarded-requests.ts';
 import { KeyLoads } from './key-loads.ts';
 import { LoggedRequests } from './logged-requests.ts';
-import { MajorityReads } from './majority-reads.ts';
 import { PendingPuts } from './pending-puts.ts';
-import { PlainReads } from './plain-reads.ts';
 import { PlainWrites } from './plain-writes.ts';
-import { RemoteRequests } from './remote-requests.ts';
 import { type ReplicaSet, ReplicaSets, type Rules } from './replica-sets.ts';
 
 const DELETE = { kind: 'delete' } as const;
@@ -46,13 +48,13 @@ export class FastPath implements FastPathRequests {
   readonly copies: FastPathCopies;
   readonly hotKeys: HotKeys;
   readonly logged: LoggedRequests;
-  readonly majority: MajorityReads;
+  readonly localReads: LocalReads;
+  readonly remoteReads: RemoteReads;
+  readonly sets: ReplicaSets;
   readonly #context: ReplicationContext;
   readonly #coordinator: Coordinator;
-  readonly #sets: ReplicaSets;
-  readonly #reads: PlainReads;
   readonly #writes: PlainWrites;
-  readonly #remote: RemoteRequests;
+  readonly #forwarding: ForwardedRequests;
   readonly #key = new KeySpan();
   /** Accepts the requests that another node has forwarded and admitted as a batch. */
   readonly forwarded: LocalRequests = {
@@ -68,7 +70,7 @@ export class FastPath implements FastPathRequests {
   constructor(context: ReplicationContext, coordinator: Coordinator, meters: Meters) {
     const { counters } = this;
     const copies = new FastPathCopies(context, context.replica);
-    const scheduler = new BatchScheduler(context, () => this.#reads.endTick());
+    const scheduler = new BatchScheduler(context, () => this.localReads.finalReads.flush());
     const sets = new ReplicaSets(context, coordinator, scheduler);
     const openPuts = new PendingPuts();
     this.hotKeys = new HotKeys(context);
@@ -86,16 +88,20 @@ export class FastPath implements FastPathRequests {
     this.copies = copies;
     this.#context = context;
     this.#coordinator = coordinator;
-    this.#sets = sets;
-    this.#reads = new PlainReads(dependencies, (key, replies) => this.#getLocally(key, replies));
+    this.sets = sets;
+    this.localReads = new LocalReads({
+      ...dependencies,
+      readAgain: (deferred) => this.#getLocally(deferred.key, deferred.read.replies, deferred),
+    });
     this.#writes = new PlainWrites(dependencies);
-    this.#remote = new RemoteRequests(dependencies);
-    this.majority = new MajorityReads(dependencies, this.#reads, this.#remote);
+    const routes = new ForwardRoutes(dependencies);
+    this.#forwarding = new ForwardedRequests(dependencies, routes);
+    this.remoteReads = new RemoteReads(dependencies, routes);
     this.logged = new LoggedRequests(dependencies);
   }
 
   get(keyspace: KeyspaceNumber, span: ByteSpan, replies: PreparedReplies): boolean {
-    const rules = this.#sets.rulesOf(keyspace);
+    const rules = this.sets.rulesOf(keyspace);
     const declineReason = this.#declineReason(rules, 'read', replies);
     if (declineReason !== undefined) return this.#decline(declineReason);
     const key = this.#locate(keyspace, span);
@@ -106,11 +112,12 @@ export class FastPath implements FastPathRequests {
     }
     const set = this.#setForClient(rules, key, replies);
     if (set === undefined) {
-      const isForwarded = replies.mayForward && this.#remote.get(rules, key, replies);
+      const route = replies.follows === undefined ? this.remoteReads : this.#forwarding;
+      const isForwarded = replies.mayForward && route.get(key, replies);
       return isForwarded ? this.#accept('forwarded') : this.#decline('replicas');
     }
-    if (this.#reads.get(set, key, replies)) return this.#accept('local');
-    return this.#decline(this.#sets.readableOf(set).length < set.r - 1 ? 'replicas' : 'key');
+    if (this.localReads.get(set, key, replies)) return this.#accept('local');
+    return this.#decline(this.sets.readableOf(set).length < set.r - 1 ? 'replicas' : 'key');
   }
 
   put(
@@ -119,7 +126,7 @@ export class FastPath implements FastPathRequests {
     value: FastPathValue,
     replies: PreparedReplies,
   ): boolean {
-    const rules = this.#sets.rulesOf(keyspace);
+    const rules = this.sets.rulesOf(keyspace);
     const declineReason = this.#declineReason(rules, 'write', replies);
     if (declineReason !== undefined) return this.#decline(declineReason);
     const { ttlMs } = rules.keyspace;
@@ -131,7 +138,7 @@ export class FastPath implements FastPathRequests {
     }
     const set = this.#setForClient(rules, key, replies);
     if (set === undefined) {
-      const isForwarded = replies.mayForward && this.#remote.put(rules, key, value, replies);
+      const isForwarded = replies.mayForward && this.#forwarding.put(rules, key, value, replies);
       return isForwarded ? this.#accept('forwarded') : this.#decline('replicas');
     }
     const result = this.#writes.put(set, key, value, replies);
@@ -141,7 +148,7 @@ export class FastPath implements FastPathRequests {
   }
 
   delete(keyspace: KeyspaceNumber, span: ByteSpan, replies: PreparedReplies): boolean {
-    const rules = this.#sets.rulesOf(keyspace);
+    const rules = this.sets.rulesOf(keyspace);
     const declineReason = this.#declineReason(rules, 'write', replies);
     if (declineReason !== undefined) return this.#decline(declineReason);
     const key = this.#locate(keyspace, span);
@@ -171,7 +178,7 @@ export class FastPath implements FastPathRequests {
    * Sends all queued batches and discards the replica sets. Call this before the topology changes.
    */
   renew(): void {
-    this.#sets.reset();
+    this.sets.reset();
     this.#coordinator.stores.sendAll();
   }
 
@@ -191,23 +198,23 @@ export class FastPath implements FastPathRequests {
 
   /** Returns the key's replica set, or undefined if another node should coordinate the request. */
   #setForClient(rules: Rules, key: KeySpan, replies: PreparedReplies): ReplicaSet | undefined {
-    const set = this.#sets.setOf(rules, key);
+    const set = this.sets.setOf(rules, key);
     if (set === undefined || this.#context.rebuild.isRebuilding(key)) return undefined;
     return replies.follows === undefined ? set : undefined;
   }
 
   /** Starts a read that is already admitted, if this node can coordinate it. */
-  #getLocally(key: KeySpan, replies: PreparedReplies): boolean {
+  #getLocally(key: KeySpan, replies: PreparedReplies, deferred?: DeferredRead): boolean {
     const set = this.#setForForwarded(key);
     if (set === undefined || !set.rules.hasReads) return false;
-    return this.#reads.get(set, key, replies);
+    return this.localReads.get(set, key, replies, deferred);
   }
 
   #setForForwarded(key: KeySpan): ReplicaSet | undefined {
     const { rebuild, view } = this.#context;
-    const rules = this.#sets.rulesOf(key.keyspace);
+    const rules = this.sets.rulesOf(key.keyspace);
     if (rules.keyspace.isLinearizable || view.isOverruled(key.keyspace)) return undefined;
-    const set = this.#sets.setOf(rules, key);
+    const set = this.sets.setOf(rules, key);
     // A node that has just started would skip live primaries and rely on its stale copy.
     return set?.hasUnknownHolder || rebuild.isRebuilding(key) ? undefined : set;
   }

@@ -5,10 +5,8 @@
 
 import type { Slot } from '../../base/ids.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import type { Hedger } from '../quorum/hedger.ts';
-import type { ReplicationContext } from '../replica/context.ts';
+import type { Receipt } from '../../protocol/request.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
-import type { Readers } from './direct-reads.ts';
 import { type Rules, rankOf } from './replica-sets.ts';
 
 /**
@@ -25,144 +23,134 @@ interface MemberStatus {
   readRank: number;
   writeRank: number;
   isRemote: boolean;
-  isLate: boolean;
-  /** Whether its clock is known, which a forwarded request needs. */
-  hasClock: boolean;
 }
 
-/**
- * The primaries that may serve a direct read. `near` and `far`: those that could also coordinate
- * it, in this data center or in all. `live`: all that are alive.
- */
-type Candidates = 'near' | 'far' | 'live';
+/** The R primaries that a direct read asks first, and the receipt if these agree. */
+export interface ChosenPrimaries {
+  readonly rules: Rules;
+  readonly members: readonly MemberIndex[];
+  readonly receipt: Receipt;
+}
 
 export class ForwardRoutes {
   readonly #dependencies: BatchDependencies;
-  readonly #context: ReplicationContext;
-  readonly #hedger: Hedger;
   /** The cached status of each member, by member index. */
   readonly #statuses: MemberStatus[] = [];
   /**
-   * Caches reader sets per Rules object, which lasts for one epoch. The inner key encodes the
+   * Caches the choices per Rules object, which lasts for one epoch. The inner key encodes the
    * members as the digits of a number.
    */
-  readonly #readers = new WeakMap<Rules, Map<number, Readers>>();
+  readonly #choices = new WeakMap<Rules, Map<number, ChosenPrimaries>>();
   readonly #chosen: MemberIndex[] = [];
-  /** A late member that the most recent choice skipped; undefined if none was skipped. */
-  avoided: MemberIndex | undefined;
 
   constructor(dependencies: BatchDependencies) {
     this.#dependencies = dependencies;
-    this.#context = dependencies.context;
-    this.#hedger = dependencies.coordinator.forwarder.hedger;
   }
 
-  /**
-   * Returns the best primary of the slot other than `excluded`, or undefined if no primary accepts
-   * batches.
-   */
-  choose(
-    rules: Rules,
-    slot: Slot,
-    isWrite: boolean,
-    excluded?: MemberIndex,
-  ): MemberIndex | undefined {
-    const { view } = this.#context;
+  /** Returns the best primary for a put, or undefined if no primary accepts batches. */
+  chooseCoordinator(rules: Rules, slot: Slot): MemberIndex | undefined {
     let best: MemberIndex | undefined;
     let bestRank = UNUSABLE;
-    this.avoided = undefined;
-    for (const member of view.primaries(view.keyspace(rules.keyspace.number, slot), slot)) {
-      const status = this.#statusOf(member);
-      if (!status.hasClock) continue;
+    for (const member of this.#primariesOf(rules, slot)) {
+      const { isRemote, writeRank } = this.#statusOf(rules, member);
       // `local-quorum` refers to the data center of the node that received the client's request.
-      if (member === excluded || (status.isRemote && rules.dependsOnHome)) continue;
-      if (status.isLate && !status.isRemote) this.avoided = member;
-      const rank = isWrite ? status.writeRank : status.readRank;
-      if (rank >= bestRank) continue;
+      if (writeRank >= bestRank || (isRemote && rules.dependsOnHome)) continue;
       best = member;
-      bestRank = rank;
+      bestRank = writeRank;
     }
-    if (this.avoided === best) this.avoided = undefined;
     return best;
   }
 
-  /**
-   * Returns the best R primaries other than `excluded`, or undefined if there are fewer than R.
-   */
-  chooseReaders(
-    rules: Rules,
-    slot: Slot,
-    candidates: Candidates,
-    excluded?: MemberIndex,
-  ): Readers | undefined {
-    const { view } = this.#context;
+  /** Returns the best R primaries for a read, or undefined if there are fewer than R. */
+  choosePrimaries(rules: Rules, slot: Slot): ChosenPrimaries | undefined {
+    const { view } = this.#dependencies.context;
     const keyspace = view.keyspace(rules.keyspace.number, slot);
-    if (keyspace.n !== rules.keyspace.n || keyspace.r !== rules.keyspace.r) return undefined;
+    const isChanging = keyspace.n !== rules.keyspace.n || keyspace.r !== rules.keyspace.r;
+    const count = isChanging ? keyspace.r : rules.r;
+    if (typeof count !== 'number') return undefined;
     const primaries = view.primaries(keyspace, slot);
-    const chosen = this.#chosen;
-    let cacheKey = 0;
+    let cacheKey = 1;
     let lastRank = -1;
-    this.avoided = undefined;
     // Selection sort is fastest here because the lists are very short. Ranks are distinct.
-    for (let count = 0; count < rules.r; count++) {
-      let bestRank = UNUSABLE;
-      for (const member of primaries) {
-        const { hasClock, isLate, isRemote, readRank } = this.#statusOf(member);
-        if (member === excluded || readRank <= lastRank) continue;
-        if ((isRemote && candidates === 'near') || (!hasClock && candidates !== 'live')) continue;
-        if (isLate) this.avoided = member;
-        if (readRank >= bestRank) continue;
-        chosen[count] = member;
-        bestRank = readRank;
-      }
-      if (bestRank === UNUSABLE) return undefined;
-      if (this.avoided === chosen[count]) this.avoided = undefined;
-      lastRank = bestRank;
-      cacheKey = cacheKey * view.memberCount + (chosen[count] as number);
+    for (let index = 0; index < count; index++) {
+      const member = this.#nextReader(rules, primaries, lastRank);
+      if (member === undefined) return undefined;
+      this.#chosen[index] = member;
+      lastRank = this.#statusOf(rules, member).readRank;
+      cacheKey = cacheKey * view.memberCount + member;
     }
-    return Number.isSafeInteger(cacheKey) ? this.#cachedReaders(rules, cacheKey) : undefined;
+    return Number.isSafeInteger(cacheKey) ? this.#cachedChoice(rules, cacheKey, count) : undefined;
   }
 
-  /** Returns the members in `#chosen`, with the receipt that their reads share. */
-  #cachedReaders(rules: Rules, cacheKey: number): Readers {
-    const { view } = this.#context;
-    const known = this.#readers.get(rules) ?? new Map<number, Readers>();
+  /** Returns the best primary that a read has not asked. A quorum must not mix two topologies. */
+  chooseAnother({ receipt, rules }: ChosenPrimaries, slot: Slot, asked: readonly MemberIndex[]) {
+    if (receipt.epoch !== this.#dependencies.context.view.epoch) return undefined;
+    const others = this.#primariesOf(rules, slot).filter((member) => !asked.includes(member));
+    return this.#nextReader(rules, others, -1);
+  }
+
+  #nextReader(rules: Rules, members: readonly MemberIndex[], lastRank: number) {
+    let best: MemberIndex | undefined;
+    let bestRank = UNUSABLE;
+    for (const member of members) {
+      const { isRemote, readRank } = this.#statusOf(rules, member);
+      if (isRemote && rules.keyspace.r === 'local-quorum') continue;
+      if (readRank <= lastRank || readRank >= bestRank) continue;
+      best = member;
+      bestRank = readRank;
+    }
+    return best;
+  }
+
+  #primariesOf({ keyspace }: Rules, slot: Slot): readonly MemberIndex[] {
+    const { view } = this.#dependencies.context;
+    return view.primaries(view.keyspace(keyspace.number, slot), slot);
+  }
+
+  /** Returns the first `count` members in `#chosen`, with the receipt that their reads share. */
+  #cachedChoice(rules: Rules, cacheKey: number, count: number): ChosenPrimaries {
+    const { view } = this.#dependencies.context;
+    const known = this.#choices.get(rules) ?? new Map<number, ChosenPrimaries>();
     const cached = known.get(cacheKey);
     if (cached !== undefined) return cached;
-    const members = this.#chosen.slice(0, rules.r);
+    const members = this.#chosen.slice(0, count);
     const nodes = members.map((member) => view.nodeId(member));
     const { durability } = rules.keyspace;
-    const readers = { members, receipt: { nodes, fallbacks: [], durability, epoch: view.epoch } };
-    this.#readers.set(rules, known.set(cacheKey, readers));
-    return readers;
+    const receipt = { nodes, fallbacks: [], durability, epoch: view.epoch };
+    const choice = { rules, members, receipt };
+    this.#choices.set(rules, known.set(cacheKey, choice));
+    return choice;
   }
 
-  #statusOf(member: MemberIndex): MemberStatus {
+  #statusOf(rules: Rules, member: MemberIndex): MemberStatus {
     const { scheduler } = this.#dependencies;
     const known = this.#statuses[member];
     if (known?.tick === scheduler.tick) return known;
     scheduler.awaitTickEnd();
-    const status = this.#assess(member, scheduler.tick);
+    const status = this.#assess(rules, member, scheduler.tick);
     this.#statuses[member] = status;
     return status;
   }
 
-  #assess(member: MemberIndex, tick: number): MemberStatus {
-    const { clock, view } = this.#context;
+  #assess({ keyspace }: Rules, member: MemberIndex, tick: number): MemberStatus {
+    const { context, coordinator, sets } = this.#dependencies;
+    const { clock, view } = context;
     const { memberCount, self } = view;
     const isRemote = view.dataCenterOf(member) !== view.dataCenterOf(self);
+    if (member === self || !view.isAlive(member)) {
+      return { tick, readRank: UNUSABLE, writeRank: UNUSABLE, isRemote };
+    }
     const nowMs = clock.monotonicMs();
-    const isUsable = member !== self && view.isAlive(member);
-    const hasClock =
-      isUsable && this.#dependencies.coordinator.leaderClocks.at(member, nowMs) !== undefined;
-    if (!isUsable)
-      return { tick, readRank: UNUSABLE, writeRank: UNUSABLE, isRemote, isLate: false, hasClock };
-    const isLate = this.#hedger.isLate(member, nowMs);
+    const { hedger } = coordinator.forwarder;
+    const isLate = hedger.isLate(member, nowMs);
+    if (isLate) sets.maybeProbe(hedger, keyspace, member);
     const rank = rankOf(view, member) + (isRemote ? REMOTE_PENALTY * memberCount : 0);
     const isRebuilding = view.isRebuilding(member);
     const isUnfit = isRebuilding || view.isSlow(member) || view.isDiskFull(member);
     const readRank = rank + (isLate || isRebuilding ? IMPAIRED_PENALTY * memberCount : 0);
     const writeRank = rank + (isUnfit ? IMPAIRED_PENALTY * memberCount : 0);
-    return { tick, readRank, writeRank, isRemote, isLate, hasClock };
+    // A forwarded put is dated by the clock of its coordinator.
+    const hasClock = coordinator.leaderClocks.at(member, nowMs) !== undefined;
+    return { tick, readRank, writeRank: hasClock ? writeRank : UNUSABLE, isRemote };
   }
 }

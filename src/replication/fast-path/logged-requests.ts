@@ -13,7 +13,7 @@ import type {
 } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
-import { NO_CONTEXT, NO_DOT, NO_RECEIPT } from './remote-requests.ts';
+import { NO_CONTEXT, NO_DOT, NO_RECEIPT } from './forwarded-requests.ts';
 
 export class LoggedRequests {
   readonly #dependencies: BatchDependencies;

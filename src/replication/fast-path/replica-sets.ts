@@ -25,10 +25,11 @@ import {
 import type { Receipt } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
+import type { Hedger } from '../quorum/hedger.ts';
 import { availableFor } from '../quorum/located-key.ts';
+import { ReadReceipt } from '../reads/get-batch.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { BatchQueue, BatchScheduler, SendWindow } from './batch-scheduler.ts';
-import { ReadReceipt } from './get-batch.ts';
 import type { PutBatchOptions } from './put-batch.ts';
 
 /** Describes how the fast-path requests of a keyspace are served. */
@@ -270,16 +271,16 @@ export class ReplicaSets {
     if (others.every((member) => isAvailable(member) && !isImpaired(member))) return others;
     const available = others.filter(isAvailable);
     const impaired = available.filter(isImpaired);
-    for (const member of impaired) {
-      if (reader.hedger.maybeProbe(member, nowMs)) this.#probe(keyspace, member, nowMs);
-    }
+    for (const member of impaired) this.maybeProbe(reader.hedger, keyspace, member);
     return [...available.filter((member) => !impaired.includes(member)), ...impaired];
   }
 
-  /** Sends an empty batch to a member that reads currently avoid, to detect its recovery. */
-  #probe({ number: keyspace }: Keyspace, member: MemberIndex, nowMs: number): void {
+  /** Sends an occasional empty batch to a member that reads avoid, to detect its recovery. */
+  maybeProbe(hedger: Hedger, { number: keyspace }: Keyspace, member: MemberIndex): void {
     const { clock, peers, requestMs } = this.#context;
-    const { times } = this.#coordinator.reader.hedger;
+    const { times } = hedger;
+    const nowMs = clock.monotonicMs();
+    if (!hedger.maybeProbe(member, nowMs)) return;
     const onResponse = (_: MemberIndex, response: PeerResponse) => {
       if (response.kind === 'lost') times.recordLoss(member);
       else times.recordResponse(member, clock.monotonicMs() - nowMs, false);

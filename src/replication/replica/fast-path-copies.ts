@@ -113,7 +113,7 @@ export class FastPathCopies implements FoundCopy {
 
   /**
    * Replaces that copy with the whole object, and calls loadValue(). Returns false if `stored` is
-   * the object of another write, or its value is not live.
+   * the object of another write.
    */
   addValue(stored: Stored | undefined): boolean {
     if (stored?.sequence !== this.sequence) return false;
@@ -135,18 +135,14 @@ export class FastPathCopies implements FoundCopy {
     return this.copy.time;
   }
 
-  /**
-   * Points `value` and `context` at the copy found by peek(). Returns whether the copy has a live
-   * value.
-   */
+  /** Points `value` and `context` at the copy found by peek(). Returns false for a tombstone. */
   loadValue(): boolean {
     const { copy } = this;
-    const { bytes, expiresAt, isTombstone, valueFrom, valueLength } = copy;
+    const { bytes, isTombstone, valueFrom, valueLength } = copy;
     this.isValueStable = false;
     copy.pointAtContext(this.context);
-    if (isTombstone) return false;
-    this.value.pointAt(bytes, valueFrom, valueLength);
-    return expiresAt === 0 || expiresAt > this.#context.view.wallMs();
+    if (!isTombstone) this.value.pointAt(bytes, valueFrom, valueLength);
+    return !isTombstone;
   }
 
   /**

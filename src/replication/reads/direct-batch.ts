@@ -1,0 +1,119 @@
+// The items that the rounds of one tick (read-round.ts) send to one primary, in one request.
+
+import { KvorumError } from '../../base/errors.ts';
+import type { Timer } from '../../host/host.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import type { PeerResponse } from '../../protocol/cluster-view.ts';
+import { BATCH_BYTES_MAX, BatchItems, ItemReader } from '../../protocol/messages/batch-items.ts';
+import type { Request } from '../../protocol/messages/messages.ts';
+import { EntryReader } from '../../protocol/messages/read-items.ts';
+import type { BatchDependencies } from '../fast-path/batch-dependencies.ts';
+import type { Rules } from '../fast-path/replica-sets.ts';
+import type { ForwardedReads } from '../quorum/forwarder.ts';
+import type { ReadRound } from './read-round.ts';
+import { ReadTally } from './read-tally.ts';
+
+/** How long rounds wait for a slow primary if no other primary answers in its place. */
+const SLOW_MS_MAX = 500;
+
+export class DirectBatch implements ForwardedReads {
+  readonly items = BatchItems.take();
+  /** The round of each item. */
+  readonly rounds: ReadRound[] = [];
+  /** The monotonic time and the cluster time at which the batch was created. */
+  readonly startMs: number;
+  readonly askedMs: number;
+  readonly budgetMs: number;
+  wasHedged = false;
+  isFinished = false;
+  readonly #dependencies: BatchDependencies;
+  readonly #rules: Rules;
+  readonly #member: MemberIndex;
+  #isSent = false;
+  /** Number of reads in the sent batch, of which several may share an item. */
+  #readCount = 0;
+  #timer: Timer | undefined;
+
+  constructor(dependencies: BatchDependencies, rules: Rules, member: MemberIndex) {
+    const { clock, requestMs, view } = dependencies.context;
+    this.#dependencies = dependencies;
+    this.#rules = rules;
+    this.#member = member;
+    this.startMs = clock.monotonicMs();
+    this.askedMs = view.wallMs();
+    this.budgetMs = requestMs;
+  }
+
+  get hasRoom(): boolean {
+    return !this.#isSent && this.items.length < BATCH_BYTES_MAX;
+  }
+
+  get request(): Request {
+    return { kind: 'read-many', keyspace: this.#rules.keyspace.number, items: this.items.view() };
+  }
+
+  /** Sends the batch. Must be called only once. */
+  send(): void {
+    this.#isSent = true;
+    for (const round of this.rounds) {
+      round.close();
+      this.#readCount += round.readers.length;
+    }
+    this.#rules.window.getsInFlight += this.#readCount;
+    this.#dependencies.coordinator.forwarder.sendReads(this.#member, this);
+  }
+
+  onResponse(_: MemberIndex, reply: PeerResponse): void {
+    this.isFinished = true;
+    this.#timer?.cancel();
+    if (!this.wasHedged) this.#dependencies.scheduler.endGets(this.#rules, this.#readCount);
+    if (reply.kind === 'read-copies') this.#addEntries(reply.entries);
+    else {
+      this.#forEachRound((round, { key }) => {
+        if (round.isOpen && !round.askAnother(key)) round.fallBack(key, false);
+      });
+    }
+    this.items.release();
+  }
+
+  onSlow(): void {
+    this.hedge();
+    this.#timer ??= this.#dependencies.context.clock.after(SLOW_MS_MAX, () => {
+      this.#forEachRound((round, { key }) => round.isOpen && round.fallBack(key, false));
+    });
+  }
+
+  hedge(): boolean {
+    if (this.isFinished || this.wasHedged) return false;
+    this.wasHedged = true;
+    // A member that hangs must not hold back the next batches.
+    this.#dependencies.scheduler.endGets(this.#rules, this.#readCount);
+    this.#forEachRound((round, { key }) => round.isOpen && round.askAnother(key));
+    return true;
+  }
+
+  /** Passes each entry to its round. An open round without a usable entry falls back. */
+  #addEntries(entries: Buffer): void {
+    const { context, meters } = this.#dependencies;
+    const answeredMs = context.view.wallMs();
+    const tally = new ReadTally(meters);
+    const needsEntry = this.rounds.map((round) => round.isOpen);
+    try {
+      for (const entry = new EntryReader(entries); entry.next(); ) {
+        const { index } = entry;
+        if (!needsEntry[index]) continue;
+        needsEntry[index] = !this.rounds[index]!.addEntry(this.#member, entry, answeredMs, tally);
+      }
+    } catch (error) {
+      if (!(error instanceof KvorumError)) throw error;
+    }
+    tally.flush();
+    if (!needsEntry.includes(true)) return;
+    this.#forEachRound((round, { index, key }) => needsEntry[index] && round.fallBack(key, true));
+  }
+
+  #forEachRound(visit: (round: ReadRound, item: ItemReader) => void): void {
+    const item = new ItemReader(this.#rules.keyspace.number, this.items.view());
+    while (item.next()) visit(this.rounds[item.index] as ReadRound, item);
+  }
+}

@@ -1,0 +1,217 @@
+// The read of one key from R primaries, by a node without a replica. The first primary is asked for
+// its copy and the others for their versions. A further primary stands in for a late primary.
+//
+// The reads of a hot key that arrive before its batches are sent share a round. Each of them began
+// before any replica was asked, so the round is a quorum read for each. Such a round names the
+// version that this node has kept, and takes the agreed object from the first of these sources:
+//
+//   the kept copy of that version ──► the response ──► a request of its own (object-fetches.ts)
+
+import { ByteReader, ByteSpan } from '../../base/bytes.ts';
+import { isCountedFormat, readVersion } from '../../causality/object-format.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import {
+  addConditionalItem,
+  addReadItem,
+  type EntryReader,
+} from '../../protocol/messages/read-items.ts';
+import type { KeySpan } from '../../storage/engine.ts';
+import type { BatchDependencies } from '../fast-path/batch-dependencies.ts';
+import { missingOutcome } from '../fast-path/batched-requests.ts';
+import type { ChosenPrimaries, ForwardRoutes } from '../fast-path/forward-routes.ts';
+import type { Rules } from '../fast-path/replica-sets.ts';
+import { type HotKey, hasVersion, type KeptCopy } from '../hot-keys/hot-keys.ts';
+import type { ObjectFetches } from '../hot-keys/object-fetches.ts';
+import { ClientRead, Fallback, type Reader } from './client-read.ts';
+import type { DirectBatch } from './direct-batch.ts';
+import { type CopyOutcome, expiryOf, isStillLive, outcomeOf } from './outcomes.ts';
+import { ReadTally } from './read-tally.ts';
+
+export interface RoundDependencies extends BatchDependencies {
+  readonly fetches: ObjectFetches;
+  readonly routes: ForwardRoutes;
+  /** The round of each hot key that has not been sent. */
+  readonly openRounds: Map<HotKey, ReadRound>;
+  /** Returns the batch that is being filled for a member. */
+  batchFor(rules: Rules, member: MemberIndex): DirectBatch;
+}
+
+/** A client, or a reader of the encoded object, which is undefined for an absent key. */
+type RoundReader = ClientRead | Reader<Buffer | undefined>;
+
+export class ReadRound {
+  readonly primaries: ChosenPrimaries;
+  /** The batch for the first primary. It was created before any primary was asked. */
+  readonly firstBatch: DirectBatch;
+  /** The readers that are still waiting. */
+  readers: RoundReader[] = [];
+  readonly #dependencies: RoundDependencies;
+  readonly #hot: HotKey | undefined;
+  /** The copy whose version the round names. The key may lose it before the responses arrive. */
+  readonly #known: KeptCopy | undefined;
+  #asked: readonly MemberIndex[];
+  /** A bit for each of `#asked` that has reported the version of `#content`, and their number. */
+  #agreedBits = 0;
+  #agreedCount = 0;
+  #hasDiffered = false;
+  /** The longest entry so far; see read-items.ts. */
+  readonly #content = new ByteSpan();
+  #versionLength = 0;
+
+  /** Adds the key to the batches for the primaries. */
+  constructor(
+    dependencies: RoundDependencies,
+    key: KeySpan,
+    primaries: ChosenPrimaries,
+    hot?: HotKey,
+  ) {
+    const { members, rules } = primaries;
+    this.#dependencies = dependencies;
+    this.primaries = primaries;
+    this.firstBatch = dependencies.batchFor(rules, members[0] as MemberIndex);
+    this.#asked = members;
+    this.#hot = hot;
+    this.#known = hot?.copy;
+    for (const member of members) this.#ask(member, key, member === members[0]);
+  }
+
+  addReader(reader: RoundReader): void {
+    // Most rounds have one reader, and push() would reserve room for many.
+    if (this.readers.length === 0) this.readers = [reader];
+    else this.readers.push(reader);
+  }
+
+  /** Called when a batch with the key is sent. A later read must see later writes. */
+  close(): void {
+    if (this.#hot !== undefined) this.#dependencies.openRounds.delete(this.#hot);
+  }
+
+  /** Whether the round needs further responses. */
+  get isOpen(): boolean {
+    return this.readers.length > 0 && this.#agreedCount < this.primaries.members.length;
+  }
+
+  /** Asks a further primary. Returns false if there is none. */
+  askAnother(key: KeySpan): boolean {
+    const member = this.#dependencies.routes.chooseAnother(this.primaries, key.slot, this.#asked);
+    if (member === undefined) return false;
+    this.#asked = [...this.#asked, member];
+    this.#ask(member, key, true);
+    return true;
+  }
+
+  /** Adds a response to an open round. Returns false if it must fall back. Throws BAD_BYTES. */
+  addEntry(member: MemberIndex, entry: EntryReader, answeredMs: number, tally: ReadTally): boolean {
+    const { bytes, from, length } = entry.content;
+    this.#hasDiffered = this.#agreedCount > 0 && !this.#hasVersionOf(entry);
+    if (this.#hasDiffered) return false;
+    if (length >= this.#content.length) this.#content.pointAt(bytes, from, length);
+    this.#versionLength = entry.versionLength;
+    this.#agreedBits |= 1 << this.#asked.indexOf(member);
+    this.#agreedCount += 1;
+    if (this.isOpen) return true;
+    if (this.#hot === undefined || this.#takeObject(this.#hot))
+      return this.#confirm(answeredMs, tally);
+    if (this.#versionLength === 0) return false;
+    this.#fetchObject(this.#hot);
+    return true;
+  }
+
+  /** `hasResponse` means that a primary may have omitted the value because of its size. */
+  fallBack(key: KeySpan, hasResponse: boolean): void {
+    const mayBeLarge = hasResponse && !this.#hasDiffered;
+    const options = { key, reason: 'replies', sequence: 0, mayBeLarge } as const;
+    const fallback = new Fallback(this.#dependencies, options);
+    for (const reader of this.readers.splice(0)) reader.onUnconfirmed(fallback, 0);
+  }
+
+  #ask(member: MemberIndex, key: KeySpan, wantsValue: boolean): void {
+    const { items, rounds } = this.#dependencies.batchFor(this.primaries.rules, member);
+    if (wantsValue && this.#hot !== undefined) addConditionalItem(items, key, this.#known?.version);
+    else addReadItem(items, key, wantsValue);
+    rounds.push(this);
+  }
+
+  #hasVersionOf({ content, versionLength }: EntryReader): boolean {
+    const { bytes, from } = this.#content;
+    if (versionLength !== this.#versionLength) return false;
+    for (let i = 0; i < versionLength; i++) {
+      if (bytes[from + i] !== content.bytes[content.from + i]) return false;
+    }
+    return true;
+  }
+
+  /** Uses or replaces the kept copy. Returns false if the content remains a mere version. */
+  #takeObject(hot: HotKey): boolean {
+    const { hotKeys } = this.#dependencies;
+    const kept = [this.#known, hot.copy].find((copy) => {
+      return copy && this.#versionLength > 0 && hasVersion(this.#content, copy.version);
+    });
+    if (kept !== undefined) {
+      this.#content.pointAt(kept.object);
+      return true;
+    }
+    const isWhole = this.#hasWholeEntry();
+    if (isWhole && this.#versionLength > 0) hotKeys.keep(hot, this.#content, this.#versionLength);
+    else hotKeys.dropCopy(hot);
+    return isWhole;
+  }
+
+  /** Whether the content is an object or a watermark. A tombstone ends with its version. */
+  #hasWholeEntry(): boolean {
+    const { bytes, from, length } = this.#content;
+    if (length > this.#versionLength) return true;
+    if (length === 0 || isCountedFormat(bytes[from] as number)) return false;
+    return readVersion(new ByteReader(bytes, from)).siblings.every((each) => each.isTombstone);
+  }
+
+  #fetchObject(hot: HotKey): void {
+    const { context, fetches, meters } = this.#dependencies;
+    const member = this.#listAgreed()[0] as MemberIndex;
+    fetches.request({ hot, member, version: this.#content.view() }, (object) => {
+      if (object !== undefined) {
+        const tally = new ReadTally(meters);
+        this.#content.pointAt(object);
+        this.#confirm(context.view.wallMs(), tally);
+        tally.flush();
+      }
+      this.fallBack(hot.key, true);
+    });
+  }
+
+  /** Gives the readers the agreed object. Returns false if it does not answer the clients. */
+  #confirm(answeredMs: number, tally: ReadTally): boolean {
+    const { readers } = this;
+    const outcome = readers.some(isClient) ? this.#outcomeAt(answeredMs) : undefined;
+    this.readers = [];
+    for (const reader of readers) {
+      if (!isClient(reader))
+        reader.confirm(this.#versionLength > 0 ? this.#content.view() : undefined);
+      else if (outcome === undefined) this.readers.push(reader);
+      else {
+        tally.add(outcome.kind, reader.startMs);
+        reader.replies.correct(reader.number, outcome);
+      }
+    }
+    return this.readers.length === 0;
+  }
+
+  #outcomeAt(answeredMs: number): CopyOutcome | undefined {
+    const { view } = this.#dependencies.context;
+    let { receipt } = this.primaries;
+    if (this.#asked !== this.primaries.members) {
+      receipt = { ...receipt, nodes: this.#listAgreed().map((member) => view.nodeId(member)) };
+    }
+    if (this.#versionLength === 0) return missingOutcome(this.#content, receipt);
+    const outcome = outcomeOf(this.#content, receipt, this.firstBatch.askedMs);
+    return outcome && isStillLive(expiryOf(outcome), answeredMs) ? outcome : undefined;
+  }
+
+  #listAgreed(): MemberIndex[] {
+    return this.#asked.filter((_, index) => (this.#agreedBits & (1 << index)) !== 0);
+  }
+}
+
+function isClient(reader: RoundReader): reader is ClientRead {
+  return reader instanceof ClientRead;
+}
