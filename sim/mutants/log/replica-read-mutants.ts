@@ -218,4 +218,22 @@ export const REPLICA_READ_MUTANTS: readonly Mutant[] = [
     text: 'isWorthGuessing(at, kept) ?',
     becomes: 'false ?',
   },
+  {
+    name: 'a batch confirms a value that has expired meanwhile',
+    file: 'src/replication/reads/get-batch.ts',
+    text: '!isStillLive(expiresAt, answeredMs)',
+    becomes: 'false',
+  },
+  {
+    name: 'a round confirms a value that has expired meanwhile',
+    file: 'src/replication/reads/read-round.ts',
+    text: ' && isStillLive(expiryOf(outcome), answeredMs)',
+    becomes: '',
+  },
+  {
+    name: 'a replica vouches for an expired key despite its expiry mark',
+    file: 'src/replication/reads/vouching.ts',
+    text: 'replica.expiryMarks.isUndecided(key, copy)',
+    becomes: 'false',
+  },
 ];

@@ -48,7 +48,7 @@ function decodeOutcome(bytes: Buffer, receipt: Receipt, askedMs: number): CopyOu
     const { context } = object;
     const values = liveSiblings(object, askedMs);
     if (values[0] === undefined) return { kind: 'missing', context, receipt };
-    // A version does not show the end of a hash, so its replicas vouch despite their expiry marks.
+    // Fields get no expiry marks, so the leader decides when a hash ends.
     if (hasOnlyExpiredFields(values[0], askedMs)) return undefined;
     return { kind: 'found', values, context, receipt };
   } catch (error) {
