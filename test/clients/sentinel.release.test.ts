@@ -4,7 +4,7 @@ import { equal } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { SENTINEL_OFFSET } from '../../src/config/sentinel-config.ts';
 import { PROGRAM, type RunningNode, startCluster } from '../support/cluster-fixture.ts';
-import { installRelease } from '../support/earlier-release.ts';
+import { installRelease, PREVIOUS_RELEASE } from '../support/earlier-release.ts';
 import { retryRoundTrip, SENTINEL_CLIENTS } from '../support/sentinel/sentinel-clients.ts';
 import { requires } from '../support/tools.ts';
 
@@ -42,7 +42,7 @@ test('clients switch between the shared ports of machines', TOOLS, async (t) => 
 });
 
 test('an upgraded node names the nodes of the previous release', TOOLS, async (t) => {
-  const program = await installRelease('2855d45d', t);
+  const program = await installRelease(PREVIOUS_RELEASE, t);
   const env = OPEN_SENTINEL;
   const cluster = await startCluster({ nodes: 3, program, env, owner: t });
   const [first, second, third] = cluster.nodes as ThreeNodes;

@@ -17,6 +17,9 @@ const COMMAND_MS_MAX = 5 * 60_000;
  */
 const NPM = ['ci', '--omit=dev', '--ignore-scripts', '--no-audit', '--no-fund', '--prefer-offline'];
 
+/** Release 0.3.0, the only earlier release that can share a cluster with this release. */
+export const PREVIOUS_RELEASE = 'af0b58be';
+
 const run = promisify(execFile);
 
 /**

@@ -1,5 +1,5 @@
-// A cluster that has grown under release 0.2.0 is upgraded and converted to copysets, while clients
-// use every kind of command. sim/redis/cluster/copysets.long.test.ts simulates the conversion.
+// A cluster that has grown under release 0.2.0 is stopped and upgraded, and then converted to
+// copysets under load. sim/redis/cluster/copysets.long.test.ts simulates the conversion.
 
 import { deepEqual, doesNotMatch, equal, match, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -10,7 +10,6 @@ import { installRelease } from '../support/earlier-release.ts';
 import { untilMembersAre } from '../support/machine-processes.ts';
 import { requires } from '../support/tools.ts';
 import { SteadyClient } from './steady-client.ts';
-import { waitUntilSafeToStop } from './upgrade-clients.ts';
 
 const PREREQUISITES = requires('the git history');
 const SCATTERING_RELEASE = '2855d45d';
@@ -32,22 +31,14 @@ test('a grown cluster of 0.2.0 is upgraded and converted under load', PREREQUISI
   await untilSettled();
   equal((await kvorum('plan', '--spread', 'default', '--yes')).code, 0);
   const client = new SteadyClient();
-  const upgradeNode = (node: number) => {
-    return client.serveDuring(cluster.nodes[(node + 2) % NAMES.length] as RunningNode, async () => {
-      await waitUntilSafeToStop(cluster, node);
-      await cluster.kill(node, 'SIGTERM');
-      (cluster.nodes[node] as RunningNode).program = PROGRAM;
-      await cluster.restart(node);
-    });
-  };
+  await untilSettled();
   const scattered = await readPlacement(first);
 
-  await t.test('the conversion is refused until all nodes are upgraded', async () => {
-    await upgradeNode(0);
-    match((await kvorum('plan', '--copysets', '--yes')).stderr, /not known to support copysets/);
-  });
   await t.test('the upgrade moves no slot, and status advises the conversion', async () => {
-    for (let node = 1; node < NAMES.length; node++) await upgradeNode(node);
+    await Promise.all(NAMES.map((_, node) => cluster.kill(node, 'SIGTERM')));
+    for (const node of cluster.nodes) node.program = PROGRAM;
+    await Promise.all(NAMES.map((_, node) => cluster.restart(node)));
+    await untilSettled();
     deepEqual(await readPlacement(first), scattered);
     const { stdout } = await kvorum('status');
     match(stdout, /5 nodes are scattered over \d+ replica groups/);
@@ -69,7 +60,7 @@ test('a grown cluster of 0.2.0 is upgraded and converted under load', PREREQUISI
   });
   await t.test('a node of 0.2.0 cannot join the converted cluster', async () => {
     await rejects(cluster.join());
-    match(cluster.nodes.at(-1)?.log ?? '', /does not support the copysets/);
+    match(cluster.nodes.at(-1)?.log ?? '', /Start it with release 0.4.0/);
     await untilMembersAre(first, NAMES);
   });
 });

@@ -8,7 +8,7 @@ import {
   type RunningNode,
   startCluster,
 } from '../support/cluster-fixture.ts';
-import { installRelease } from '../support/earlier-release.ts';
+import { installRelease, PREVIOUS_RELEASE } from '../support/earlier-release.ts';
 import { listExtraRoles } from '../support/sentinel/extra-roles.ts';
 import { requires } from '../support/tools.ts';
 
@@ -22,6 +22,7 @@ test('an upgrade neither opens nor closes a port', requires('the git history'), 
   const releases = [
     { name: '0.1.0', program: await installRelease('0a0594dd', t), roles: [] },
     { name: '0.2.0', program: await installRelease('2855d45d', t), roles: ['sentinel', 'slave'] },
+    { name: '0.3.0', program: await installRelease(PREVIOUS_RELEASE, t), roles: ['sentinel', 'slave'] },
   ];
   for (const [label, machine] of Object.entries(MACHINES)) {
     for (const { name, program, roles } of releases) {

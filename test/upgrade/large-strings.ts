@@ -1,5 +1,4 @@
-// Edits large strings through the nodes of both releases, and compares them with a model. They get
-// pages only after the last node is upgraded, because release 0.2.0 cannot read pages.
+// Edits large strings through the nodes of both releases, and compares them with a model.
 
 import { equal, ok } from 'node:assert/strict';
 import type { RespConnection } from '../../src/client/resp-connection.ts';

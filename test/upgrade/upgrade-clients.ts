@@ -34,7 +34,7 @@ const TRANSFERS = 10;
 const PUSHES = 3;
 /** Lists and streams in a default and in a linearizable keyspace. */
 const QUEUES = [0, 3].map((database) => ({ database, prefix: `{queue${database}}` }));
-/** Commands that involve all nodes, or that depend on their capabilities, with the replies. */
+/** Commands that involve all nodes, or that depend on their releases, with the replies. */
 const CLUSTER_COMMANDS: readonly (readonly [command: string, reply: unknown])[] = [
   ['SELECT 5', 'OK'],
   ['HSET fields f value', 1],

@@ -3,6 +3,7 @@
 // also killed and lose their disks during the upgrade, so that hinted handoff, anti-entropy and the
 // recovery of the log run in both directions between the releases.
 
+import { until } from '../support/until.ts';
 import { deepEqual, doesNotMatch, equal, match, ok, rejects } from 'node:assert/strict';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -13,7 +14,7 @@ import {
   runKvorum,
   startCluster,
 } from '../support/cluster-fixture.ts';
-import { installRelease } from '../support/earlier-release.ts';
+import { installRelease, PREVIOUS_RELEASE } from '../support/earlier-release.ts';
 import { isThorough } from '../support/inputs/test-repeats.ts';
 import { installLibraries } from '../support/install-libraries.ts';
 import { metricsOf } from '../support/node-metrics.ts';
@@ -29,7 +30,7 @@ import {
 import { CLIENT_KEYSPACES, Clients, waitForLeaders } from './upgrade-clients.ts';
 
 const PREREQUISITES = requires('the git history');
-const PREVIOUS_RELEASE = '2855d45d';
+const RELEASE_WITHOUT_PAGED_STRINGS = '2855d45d';
 const ALL = [0, 1, 2];
 
 test('a cluster on the previous release is upgraded node by node', PREREQUISITES, async (t) => {
@@ -63,19 +64,19 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
     doesNotMatch(await copyCluster(cluster, 'backup', 0), /warning/);
     doesNotMatch(await copyCluster(cluster, 'export', 1), /warning/);
   });
-  await t.test('only an upgraded node previews a restore or applies its pattern', async () => {
+  await t.test('a restore applies its pattern through both releases', async () => {
     const restore = (node: number, ...options: string[]) => {
       const { url } = cluster.nodes[node] as RunningNode;
       const location = join(cluster.directory, 'backup');
       return runKvorum(['restore', location, '--replace', '--url', url, ...options]);
     };
     const pattern = ['--match', '{scanned}:1?'];
-    match((await restore(1, '--dry-run')).stderr, /NOT_UPGRADED/);
-    match((await restore(1, ...pattern)).stderr, /NOT_UPGRADED/);
+    for (const node of [0, 1]) {
     const connection = await cluster.connect(1);
     equal(await connection.send('SET', '{scanned}:10', 'changed'), 'OK');
     await connection.close();
-    match((await restore(0, ...pattern)).stdout, /default: 1 keys written, 0 deleted, 9 left/);
+    match((await restore(node, ...pattern)).stdout, /default: 1 keys written, 0 deleted, 9 left/);
+    }
   });
   if (isThorough) {
     await t.test('the upgraded node is killed, and old nodes keep its writes', () => crash(0));
@@ -95,7 +96,11 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
     });
   }
   await t.test('the last node is upgraded, and fast-path requests are batched', async () => {
+    for (const node of [0, 1]) equal(await readRelease(cluster, node), 3);
     await upgrade(2);
+    for (const node of ALL) {
+      await until('the release is recorded', async () => (await readRelease(cluster, node)) === 4);
+    }
     for (const node of ALL) ok((await batchesOf(cluster, node)) > 0, `n${node + 1}`);
   });
   await t.test('a scan that spans the upgrade returns each key once', () => scan.finish());
@@ -108,28 +113,39 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
     const location = join(cluster.directory, 'backup');
     return ['restore', location, '--replace', '--keyspace', LED_BY_NEW.name, '--url', url];
   };
-  await t.test(
-    'the previous program stops at a paged string, which this one restores',
-    async () => {
-      const revert = ledByNew.save();
+  await t.test('the programs of both releases restore a paged string', async () => {
+    const revert = ledByNew.save();
+    for (const options of [{ program }, {}]) {
       await ledByNew.edit();
-      const stopped = await runKvorum(restoreArgs(cluster), { program });
-      match(stopped.stderr, /a collection has the unknown format 5/);
-      equal(stopped.code, 1);
-      await ledByNew.check();
-      const { code, stderr } = await runKvorum(restoreArgs(cluster));
+      const { code, stderr } = await runKvorum(restoreArgs(cluster), options);
       equal(code, 0, stderr);
       revert();
       await ledByNew.check();
-    },
-  );
-  await t.test('no old node gets a paged string, from a backup or by joining', async (t) => {
-    const old = await startCluster({ nodes: 1, owner: t, program, configuration });
-    match((await runKvorum(restoreArgs(old))).stderr, /a large string.*NOT_UPGRADED/s);
+    }
+  });
+  await t.test('a restore sends a cluster of 0.2.0 nothing that it would misread', async (t) => {
+    const program = await installRelease(RELEASE_WITHOUT_PAGED_STRINGS, t);
+    const args = restoreArgs(await startCluster({ nodes: 1, owner: t, program, configuration }));
+    match((await runKvorum(args)).stderr, /a large string.*NOT_UPGRADED/s);
+    for (const options of [['--dry-run'], ['--match', 'none']]) {
+      match((await runKvorum([...args, ...options])).stderr, /--match.*NOT_UPGRADED/s);
+    }
+  });
+  await t.test('a node of the previous release can neither join nor return', async () => {
     await rejects(cluster.join());
-    match(cluster.nodes.at(-1)?.log ?? '', /does not support the large strings/);
+    match(cluster.nodes.at(-1)?.log ?? '', /Start it with release 0.4.0/);
+    const downgraded = cluster.nodes[2] as RunningNode;
+    await cluster.kill(2, 'SIGTERM');
+    downgraded.program = program;
+    await rejects(cluster.restart(2));
+    match(downgraded.log, /start this node with release 0.4.0/);
   });
 });
+
+async function readRelease(cluster: RunningCluster, node: number): Promise<number> {
+  const response = await fetch(`${(cluster.nodes[node] as RunningNode).httpUrl}/v1/topology`);
+  return ((await response.json()) as { release: number }).release;
+}
 
 /** Runs the command of this release through a node, and returns its messages. */
 async function copyCluster(cluster: RunningCluster, command: 'backup' | 'export', node: number) {
