@@ -22,7 +22,11 @@ test('an upgrade neither opens nor closes a port', requires('the git history'), 
   const releases = [
     { name: '0.1.0', program: await installRelease('0a0594dd', t), roles: [] },
     { name: '0.2.0', program: await installRelease('2855d45d', t), roles: ['sentinel', 'slave'] },
-    { name: '0.3.0', program: await installRelease(PREVIOUS_RELEASE, t), roles: ['sentinel', 'slave'] },
+    {
+      name: '0.3.0',
+      program: await installRelease(PREVIOUS_RELEASE, t),
+      roles: ['sentinel', 'slave'],
+    },
   ];
   for (const [label, machine] of Object.entries(MACHINES)) {
     for (const { name, program, roles } of releases) {

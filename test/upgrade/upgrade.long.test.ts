@@ -3,7 +3,6 @@
 // also killed and lose their disks during the upgrade, so that hinted handoff, anti-entropy and the
 // recovery of the log run in both directions between the releases.
 
-import { until } from '../support/until.ts';
 import { deepEqual, doesNotMatch, equal, match, ok, rejects } from 'node:assert/strict';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -19,6 +18,7 @@ import { isThorough } from '../support/inputs/test-repeats.ts';
 import { installLibraries } from '../support/install-libraries.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 import { requires } from '../support/tools.ts';
+import { until } from '../support/until.ts';
 import { LargeString } from './large-strings.ts';
 import {
   checkMixedCommands,
@@ -72,10 +72,10 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
     };
     const pattern = ['--match', '{scanned}:1?'];
     for (const node of [0, 1]) {
-    const connection = await cluster.connect(1);
-    equal(await connection.send('SET', '{scanned}:10', 'changed'), 'OK');
-    await connection.close();
-    match((await restore(node, ...pattern)).stdout, /default: 1 keys written, 0 deleted, 9 left/);
+      const connection = await cluster.connect(1);
+      equal(await connection.send('SET', '{scanned}:10', 'changed'), 'OK');
+      await connection.close();
+      match((await restore(node, ...pattern)).stdout, /default: 1 keys written, 0 deleted, 9 left/);
     }
   });
   if (isThorough) {

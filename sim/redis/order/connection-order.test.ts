@@ -4,7 +4,6 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { Leaders } from '../../../src/leader/routing/leaders.ts';
-import { TRANSACTION_BYTES_MAX } from '../../../src/protocol/execution.ts';
 import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
 import { slotOf } from '../../../src/ring/slot.ts';
 import {
@@ -144,9 +143,8 @@ test('commands that need no leader are served in order while none can be found',
 });
 
 test('nothing takes effect behind a command that is dropped with its connection', async () => {
-  // An MSET that is too large for a transaction runs on the client's node.
-  const pair = ` left2 ${'x'.repeat(TRANSACTION_BYTES_MAX / 4)}`;
-  const largeWrite = `MSET${pair.repeat(4)}`;
+  // An MSET with so many keys runs on the client's node.
+  const largeWrite = `MSET left2 1${' k 1'.repeat(100_000)}`;
   const subscriber = await s.connect('n2', 'SUBSCRIBE left');
   const client = s.cluster.connect('n2');
   const id = await s.send(client, 'CLIENT', 'ID');
