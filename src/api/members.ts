@@ -2,7 +2,13 @@
 
 import Type from 'typebox';
 import { boolean, exactObject, integer, type Json, optional, text } from './schema.ts';
-import { ClusterUuidResponse, MovesResponse, PartitionsResponse, Standing } from './status.ts';
+import {
+  ClusterUuidResponse,
+  MinorityResponse,
+  MovesResponse,
+  PartitionsResponse,
+  Standing,
+} from './status.ts';
 
 const Member = {
   id: text('40 hex digits.'),
@@ -29,6 +35,7 @@ export const TopologyResponse = Type.Object({
     }),
   ),
   voters: Type.Array(text(), { description: 'The members that decide the next topology.' }),
+  isInMinority: MinorityResponse,
   moves: optional(MovesResponse),
   partitions: PartitionsResponse,
 });

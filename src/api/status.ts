@@ -46,6 +46,21 @@ const Health = Type.Object({
   }),
 });
 
+const Outage = Type.Object(
+  {
+    state: Type.Enum(['down', 'unreachable'], {
+      description: 'An unreachable node may be running, and serving other nodes.',
+    }),
+    cause: text('One of the causes in docs/operating/troubleshoot.md, such as `secret`.'),
+    why: text(),
+  },
+  { description: 'Why the node does not respond; absent while it is alive.' },
+);
+
+export const MinorityResponse = optional(
+  boolean('Whether the responding node reaches no majority, so that it may be cut off.'),
+);
+
 export const Member = Type.Object({
   id: text(),
   name: text(),
@@ -59,6 +74,7 @@ export const Member = Type.Object({
   isAlive: boolean(),
   state: Standing,
   health: Health,
+  outage: optional(Outage),
   slots: integer('Number of slots for which the node is the first replica.'),
 });
 
@@ -131,6 +147,7 @@ export const StatusResponse = Type.Object({
     { id: text(), name: text(), stage: Stage },
     { description: 'The responding node.' },
   ),
+  isInMinority: MinorityResponse,
   isServing: boolean('Whether every slot has a live replica.'),
   hasQuorum: boolean('Whether every slot has enough live replicas for its read and write quorums.'),
   reads: Extent,

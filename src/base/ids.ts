@@ -88,6 +88,10 @@ function matching(text: string, pattern: RegExp, rule: string): string {
   throw new KvorumError('BAD_OPTION', `"${text}" is not valid: ${rule}`, `Check its spelling.`);
 }
 
+export function isLoopback(host: string): boolean {
+  return host === 'localhost' || host === '::1' || /^127\.\d+\.\d+\.\d+$/.test(host);
+}
+
 /** Whether an address stands for all addresses of a machine, which only that machine can use. */
 export function isWildcard(address: string): boolean {
   return ['', '0.0.0.0', '::'].includes(splitAddress(address).host);

@@ -223,8 +223,18 @@ const COMMAND_ADVICE = new Map([
 /** Commands that accept node settings as flags. */
 const NODE_COMMANDS = ['start', 'dev', 'config', 'doctor'];
 
+/** Returns advice if an unknown flag of a node is the name of a setting in other programs. */
+async function adviseOnNodeFlag(command: string, flag: string): Promise<string | undefined> {
+  if (!NODE_COMMANDS.includes(command)) return undefined;
+  const { translateSetting } = await import('../config/node-setting.ts');
+  // kvorum dev chooses the names and addresses of its nodes itself.
+  const meant = command === 'dev' ? undefined : translateSetting(flag.replace(/^-+|=.*/gs, ''));
+  if (meant === undefined) return adviseOnRedisSetting(flag);
+  return `Did you mean --${meant}${meant === 'listen' ? ' HOST:PORT' : ''}?`;
+}
+
 /** Converts a commander usage error to a BAD_OPTION error. */
-function usageError(error: CommanderError): Error {
+async function usageError(error: CommanderError): Promise<Error> {
   const [what = '', suggestion] = error.message.replace(/^error: /, '').split('\n');
   const command = COMMANDS.find(({ name }) => name === process.argv[2])?.name;
   const help = ['kvorum', ...(command === undefined ? [] : [command]), '--help'].join(' ');
@@ -232,7 +242,7 @@ function usageError(error: CommanderError): Error {
   const option = /^unknown option '(.*)'$/.exec(what)?.[1] ?? '';
   const fix =
     COMMAND_ADVICE.get(unknownCommand) ??
-    (NODE_COMMANDS.includes(command ?? '') ? adviseOnRedisSetting(option) : undefined) ??
+    (await adviseOnNodeFlag(command ?? '', option)) ??
     suggestion?.replace(/^\((.*)\)$/, '$1') ??
     `See ${help} for usage.`;
   return badOption(what, fix);
@@ -279,7 +289,7 @@ async function main(): Promise<void> {
   } catch (error) {
     // Commander reports --help and --version as errors with exit code 0.
     if (error instanceof CommanderError && error.exitCode === 0) return;
-    const shown = error instanceof CommanderError ? usageError(error) : error;
+    const shown = error instanceof CommanderError ? await usageError(error) : error;
     printError(shown, process.argv.includes('--json'));
     process.exitCode = error instanceof CommanderError ? EXIT.usage : exitCodeOf(error);
   }

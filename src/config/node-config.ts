@@ -10,7 +10,7 @@ import { availableParallelism, totalmem } from 'node:os';
 import { join } from 'node:path';
 import type { KvorumError } from '../base/errors.ts';
 import { badOption } from '../base/errors.ts';
-import { type Address, joinAddress, splitAddress } from '../base/ids.ts';
+import { type Address, isLoopback, joinAddress, splitAddress } from '../base/ids.ts';
 import { parseEventClasses } from '../commands/keyspace-events.ts';
 import type { SecurityOptions } from '../host/network/security.ts';
 import type { LogLevel } from '../host/node-log.ts';
@@ -68,7 +68,7 @@ import {
   authenticatesPeers,
   parseSecuritySettings,
   rejectUnauthenticatedTls,
-  withPeerKeyUsages,
+  withPeerDemands,
 } from './security-config.ts';
 import {
   configureSentinel,
@@ -303,7 +303,9 @@ function ownConfig(
   const isJoining = shared.join.length > 0 && !shared.isListed;
   const member = isJoining ? advertisedMember(own, advertised) : own;
   const hasPeers = shared.topology.members.length > 1 || isJoining;
-  const security = hasPeers ? withPeerKeyUsages(shared.security) : shared.security;
+  const security = hasPeers
+    ? withPeerDemands(shared.security, member.peerAddress)
+    : shared.security;
   const config = {
     ...shared,
     topology: isJoining ? { ...shared.topology, members: [member] } : shared.topology,
@@ -543,10 +545,6 @@ const PEER_PORT_TEXTS = {
 export function refuseOpenClients(config: NodeConfig, isOpen: boolean): void {
   if (!config.security.isOpen && config.security.tls?.clientCa === undefined)
     rejectUnauthenticatedPorts(config, { clients: !isOpen, peers: true });
-}
-
-function isLoopback(host: string): boolean {
-  return host === 'localhost' || host === '::1' || /^127\.\d+\.\d+\.\d+$/.test(host);
 }
 
 export type StorageOptions = NonNullable<NodeOptions['storage']>;

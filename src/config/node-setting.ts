@@ -165,11 +165,15 @@ const OTHER_NAMES: Readonly<Record<string, SettingName>> = {
   secret: 'cluster-secret-file',
 };
 
+/** Returns the setting that other programs know under the name `typed`. */
+export function translateSetting(typed: string): SettingName | undefined {
+  return Object.entries(OTHER_NAMES).find(([name]) => isSameKey(name, typed))?.[1];
+}
+
 /** Returns the setting that an unknown name probably refers to. */
 export function suggestSetting(typed: string): string | undefined {
   const own = typed.replace(/^kvorum[-_]/i, '').replaceAll('_', '-');
-  const other = Object.keys(OTHER_NAMES).find((name) => isSameKey(name, own));
-  return other === undefined ? nearestName(own, NODE_SETTINGS) : OTHER_NAMES[other];
+  return translateSetting(own) ?? nearestName(own, NODE_SETTINGS);
 }
 
 /** Settings that are used exactly as written: paths, and names that identify the cluster. */

@@ -16,7 +16,7 @@ import { nameProcess } from '../base/process-names.ts';
 import { NAME_LENGTH_MAX, nodeIdOf, PORT_MAX } from './member-list.ts';
 import { MEMORY_BYTES_MIN, type NodeConfig } from './node-config.ts';
 import { PORT_STEP, PROCESSES_MAX } from './process-count.ts';
-import { rejectUnauthenticatedTls, withPeerKeyUsages } from './security-config.ts';
+import { rejectUnauthenticatedTls, withPeerDemands } from './security-config.ts';
 
 const DIRECTORY_PREFIX = 'process-';
 
@@ -58,7 +58,7 @@ export function processConfig(machine: NodeConfig, place: ProcessPlace): NodeCon
       memoryBytes: Math.max(MEMORY_BYTES_MIN, Math.floor((storage.memoryBytes ?? 0) / running)),
     },
     moveBytesPerSecond: moveBytesPerSecond && moveBytesPerSecond / running,
-    security: { ...security, ...withPeerKeyUsages(security) },
+    security: { ...security, ...withPeerDemands(security, member.peerAddress) },
   };
   if (number === 1) return first;
   const name = nameProcess(member.name, number);

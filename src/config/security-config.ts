@@ -2,6 +2,7 @@
 // starts (host/network/security.ts).
 
 import { badOption } from '../base/errors.ts';
+import { type Address, splitAddress } from '../base/ids.ts';
 import type { SecurityOptions } from '../host/network/security.ts';
 import type { KeyUsage, TlsPath } from '../host/network/tls-files.ts';
 import { oneOf, SETTING_CHOICES, type SettingName, type Settings } from './node-setting.ts';
@@ -40,15 +41,15 @@ export function parseSecuritySettings(settings: Settings): TlsSettings {
 }
 
 /**
- * Returns the settings of a node that has peers, with the key usages that they demand of its
- * certificate. With a cluster secret, peers do not ask a connecting node for its certificate.
+ * Returns the settings of a node that has peers, with the host and key usages that they demand of
+ * its certificate. With a cluster secret, peers do not ask a connecting node for its certificate.
  */
-export function withPeerKeyUsages(settings: TlsSettings): TlsSettings {
+export function withPeerDemands(settings: TlsSettings, peerAddress: Address): TlsSettings {
   const { tls, secret, isTlsRequired } = settings;
   if (tls?.ca === undefined) return settings;
   const isMutual = secret === undefined && isTlsRequired;
   const usages: KeyUsage[] = isMutual ? ['serverAuth', 'clientAuth'] : ['serverAuth'];
-  return { ...settings, tls: { ...tls, usages } };
+  return { ...settings, tls: { ...tls, usages, peerHost: splitAddress(peerAddress).host } };
 }
 
 /** Returns whether other nodes must authenticate. */

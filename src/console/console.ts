@@ -21,6 +21,7 @@ import type { StatusResponse } from '../api/status.ts';
 import { isLoggedIn, isRefused, NodeError, requestJson, setFallbacks } from './api/node-api.ts';
 import { setFirstKeyspace } from './api/redis.ts';
 import { verdictOf } from './cluster/advice.ts';
+import { minorityNotice } from './cluster/minority-notice.ts';
 import { mayOpen, PAGES, type PageEntry } from './pages.ts';
 import { parseRoute } from './shell/addresses.ts';
 import { type Cluster, ClusterContext, type CurrentUser, UserContext } from './shell/contexts.ts';
@@ -100,7 +101,7 @@ function useClusterState(user: CurrentUser) {
   const members = status.members
     .filter(({ state }) => state !== 'gone' && state !== 'lost')
     .sort((x, y) => compareNames(x.name, y.name));
-  setFallbacks(members.filter(({ isAlive }) => isAlive).map(({ httpAddress }) => httpAddress));
+  setFallbacks(members);
   // A node that has joined knows the name of the cluster only if it was given the setting.
   const names = [user.clusterName, ...nodes.flatMap(({ report }) => report?.clusterName ?? [])];
   const name = names.find((each) => each !== DEFAULT_CLUSTER_NAME) ?? DEFAULT_CLUSTER_NAME;
@@ -141,6 +142,7 @@ function Frame({ user, sessionError, onLogIn }: FrameProps): Child {
     tag('main')(
       { ref: main, tabIndex: -1 },
       outage !== undefined && renderOutage(outage, ageMs),
+      cluster?.status.isInMinority && !cluster.isStale && minorityNotice(cluster),
       content,
     ),
     use(Overlays, {}),

@@ -3,11 +3,14 @@
 // belongs to the cluster, the node also starts without a response, and uses its stored topology.
 //
 //   address → HTTP address (as given, or as the Redis port reports it) → POST /v1/members
+//
+// A new node answers handshakes on its peer port meanwhile, for the checks of join-checks.ts.
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DEFAULT_USER } from '../access/user.ts';
 import { readClusterUuid, requireCluster } from '../admin/cluster-check.ts';
-import { isOtherProtocol, requestJson } from '../admin/http-request.ts';
+import { isOtherProtocol, queryOf, requestJson } from '../admin/http-request.ts';
+import { NodeError } from '../admin/node-refusal.ts';
 import { badOption, type ErrorCode, hasCode, KvorumError, messageOf } from '../base/errors.ts';
 import { type Address, asAddress, asClusterUuid, type ClusterUuid } from '../base/ids.ts';
 import { OWN_RELEASE } from '../base/release.ts';
@@ -17,6 +20,8 @@ import { RespConnection } from '../client/resp-connection.ts';
 import type { NodeConfig } from '../config/node-config.ts';
 import { readPassword } from '../config/user-sources.ts';
 import type { Disk, Log } from '../host/host.ts';
+import type { PeerSecurity } from '../host/network/peer-security.ts';
+import { tcpNetwork } from '../host/network/tcp-network.ts';
 import { readAuthorities, readTlsFile } from '../host/network/tls-files.ts';
 import { readIntactRecord } from '../node/identity/cluster-identity.ts';
 import type { Node } from '../node/node.ts';
@@ -25,6 +30,7 @@ import type { StatusPage } from '../server/http/admin/status-routes.ts';
 import { readIdentity } from '../storage/open-engine.ts';
 import { type AgreedTopology, isPresent, type Topology } from '../topology/topology.ts';
 import { decodeTopology } from '../topology/topology-codec.ts';
+import { refuseLoopback, requireLink } from './join-checks.ts';
 
 /** Timeout for joining. It is long enough for seed nodes that start at the same time. */
 const JOIN_TIMEOUT_MS = 30_000;
@@ -47,21 +53,46 @@ export interface JoinedCluster {
   readonly clusterUuid?: ClusterUuid | undefined;
 }
 
+interface JoinParts {
+  readonly disk: Disk;
+  readonly log: Log;
+  readonly security: PeerSecurity;
+}
+
 /**
  * Joins the cluster. Rejects with BAD_OPTION if the cluster rejects this node, and otherwise with
  * the error of the last attempt.
  */
-export async function joinCluster(
+export async function joinCluster(config: NodeConfig, parts: JoinParts): Promise<JoinedCluster> {
+  const request = await readJoinRequest(config, parts.disk, parts.log);
+  if (request.canStart) return await requestUntilJoined(config, request, parts);
+  const receiver = { onFrame: () => undefined, onLost: () => undefined };
+  const peerPort = await tcpNetwork(parts).open(
+    config.member.peerAddress,
+    receiver,
+    config.peerBind,
+  );
+  try {
+    return await requestUntilJoined(config, request, parts);
+  } finally {
+    await peerPort.close();
+  }
+}
+
+async function requestUntilJoined(
   config: NodeConfig,
-  disk: Disk,
-  log: Log,
+  { body, canStart, known, uuid }: Awaited<ReturnType<typeof readJoinRequest>>,
+  { log, security }: JoinParts,
 ): Promise<JoinedCluster> {
   const { keyspaces } = config.topology;
-  const { body, isMember, known, uuid } = await readJoinRequest(config, disk, log);
-  const canStart = isMember || config.isListed;
   // A member of release 0.3.0 admits only nodes that send `copysets`.
-  const query = `copysets=true&release=${OWN_RELEASE}`;
-  const path = `/v1/members?${query}${uuid === undefined ? '' : `&clusterUuid=${uuid}`}`;
+  const query = {
+    copysets: true,
+    release: String(OWN_RELEASE),
+    clusterUuid: uuid,
+    probe: !canStart,
+  };
+  const path = `/v1/members${queryOf(query)}`;
   const stored = await listEndpoints(otherMemberAddresses(known, body.name), config);
   const endpoints = [
     ...(await listEndpoints(config.join, config)),
@@ -69,12 +100,14 @@ export async function joinCluster(
   ];
   const endMs = performance.now() + (canStart ? 0 : JOIN_TIMEOUT_MS);
   const checkFounders = newFounderCheck(config);
-  for (let attempt = 1; ; attempt++) {
+  let loggedReason: string | undefined;
+  for (;;) {
     try {
       if (!canStart) await checkFounders(endpoints);
       const timeoutMs = canStart ? SHORT_REQUEST_TIMEOUT_MS : JOIN_REQUEST_TIMEOUT_MS;
-      const { agreed, clusterUuid } = await firstResponse(endpoints, (endpoint) => {
-        return requestMembership({ ...endpoint, timeoutMs }, path, body);
+      const { agreed, clusterUuid } = await firstResponse(endpoints, async (endpoint) => {
+        if (!canStart) await checkLinkToSeed(config, endpoint, security);
+        return await requestMembership({ ...endpoint, timeoutMs }, path, body);
       });
       return { topology: { ...agreed, keyspaces }, clusterUuid };
     } catch (error) {
@@ -86,10 +119,26 @@ export async function joinCluster(
       }
       if (performance.now() > endMs || PERMANENT_ERRORS.some((code) => hasCode(error, code)))
         throw error;
-      if (attempt === 1) log.warn('not joined yet', { why });
+      if (why !== loggedReason) log.warn('not joined yet', { why });
+      loggedReason = why;
       await sleep(RETRY_MS);
     }
   }
+}
+
+/** Rejects if this node could not talk to the member that it asks for membership. */
+async function checkLinkToSeed({ member }: NodeConfig, endpoint: Endpoint, security: PeerSecurity) {
+  let status: StatusPage;
+  try {
+    status = await getJson<StatusPage>(endpoint, '/v1/status', JOIN_REQUEST_TIMEOUT_MS);
+  } catch (error) {
+    // A user may have the right to add nodes without the right to read the status.
+    if (hasCode(error, 'NOT_PERMITTED')) return;
+    throw error;
+  }
+  await refuseLoopback(member, status.members);
+  const seed = status.members.find(({ id }) => id === status.self.id);
+  if (seed !== undefined) await requireLink({ from: member, to: seed, security });
 }
 
 /** Returns the request with which a node joins, and what its directory knows of the cluster. */
@@ -106,7 +155,7 @@ export async function readJoinRequest(config: NodeConfig, disk: Disk, log: Log) 
     replace: config.replace,
   };
   const uuid = identity && (await readIntactRecord({ disk, log }))?.uuid;
-  return { body, isMember, known, uuid };
+  return { body, isMember, canStart: isMember || config.isListed, known, uuid };
 }
 
 /**
@@ -158,8 +207,12 @@ export async function findMembers(config: NodeConfig, node: Node, isClosed: () =
   }
 }
 
-async function getJson<Body>(endpoint: Endpoint, path: string): Promise<Body> {
-  const target = { ...endpoint, timeoutMs: SHORT_REQUEST_TIMEOUT_MS };
+async function getJson<Body>(
+  endpoint: Endpoint,
+  path: string,
+  timeoutMs = SHORT_REQUEST_TIMEOUT_MS,
+): Promise<Body> {
+  const target = { ...endpoint, timeoutMs };
   const http = await resolveHttpAddress(target);
   return await requestJson({ ...buildRequest(http, path, target), method: 'GET' });
 }
@@ -208,21 +261,21 @@ async function listEndpoints(
   ]);
 }
 
-/** Tries the endpoints in order. Rejects with the first error if none responds. */
+/** Tries the endpoints in order. If all fail, rejects with a node's error, or else the first. */
 async function firstResponse<Result>(
   endpoints: readonly Endpoint[],
   request: (endpoint: Endpoint) => Promise<Result>,
 ): Promise<Result> {
-  let first: unknown;
+  const errors: unknown[] = [];
   for (const endpoint of endpoints) {
     try {
       return await request(endpoint);
     } catch (error) {
       if (hasCode(error, 'BAD_OPTION')) throw error;
-      first ??= error;
+      errors.push(error);
     }
   }
-  throw first;
+  throw errors.find((error) => error instanceof NodeError) ?? errors[0];
 }
 
 interface TimedEndpoint extends Endpoint {

@@ -30,7 +30,7 @@ import { beginRejoin, finishRejoin, type Rejoin } from '../node/identity/rejoin.
 import type { Node } from '../node/node.ts';
 import type { OpenedDirectory } from '../node/node-options.ts';
 import { startNode } from '../node/start-node.ts';
-import type { ClusterWarning } from '../node/store.ts';
+import type { ClusterWarning, JoiningNode } from '../node/store.ts';
 import type { AccessControl } from '../server/access/access-control.ts';
 import { requireClientCertificates } from '../server/http/client-certificates.ts';
 import { type HttpServer, startHttpServer } from '../server/http/http-server.ts';
@@ -43,6 +43,7 @@ import { type ClusterMember, isPresent, PlacedTopology } from '../topology/topol
 import { BackupHistoryFile } from './backup-history-file.ts';
 import { keepSettings } from './cluster-settings.ts';
 import { type DefaultPorts, decideDefaultPorts } from './default-ports-file.ts';
+import { refuseLoopback, requireLink } from './join-checks.ts';
 import { findMembers, type JoinedCluster, joinCluster } from './join-cluster.ts';
 import { checkMergeFunctions, createUserModuleJobs } from './merge-candidates.ts';
 import { applyUserSettings, openAccessControl } from './node-access.ts';
@@ -267,9 +268,16 @@ export class NodeProcess implements LinkedNode {
     const log = this.#log;
     if (link !== undefined && link.place.number > 1)
       return joinMachine(config, { disk, link, log });
-    if (config.join.length > 0) return joinCluster(config, disk, log);
+    if (config.join.length > 0) return joinCluster(config, { disk, log, security: this.#security });
     if (link !== undefined && !config.isListed) await refuseUnreachableMachine(config, disk);
     return { topology: await firstTopology(config, disk) };
+  }
+
+  async #checkJoiningNode(joining: JoiningNode, isListening: boolean): Promise<void> {
+    const { members, self } = this.#store.cluster.status();
+    await refuseLoopback(joining, members);
+    const from = members.find(({ id }) => id === self) ?? this.#config.member;
+    if (isListening) await requireLink({ from, to: joining, security: this.#security });
   }
 
   /**
@@ -407,6 +415,7 @@ export class NodeProcess implements LinkedNode {
       devControlUrl: this.#dev?.controlUrl,
       keyspaceFormat,
       stage: () => this.stage,
+      checkJoiningNode: this.#checkJoiningNode.bind(this),
       ...shown,
       ...reported,
     };

@@ -5,6 +5,7 @@
 // Math.random, timers, node:fs or node:net; the tidy test checks this.
 
 import type { Address } from '../base/ids.ts';
+import type { LinkFault } from '../base/link-fault.ts';
 
 export interface Host {
   readonly clock: Clock;
@@ -168,9 +169,9 @@ export interface Receiver {
   onFrame(frame: Buffer, from: Sender): void;
   /**
    * Called when the connection to `peer` broke or could not be opened. Frames sent there may be
-   * lost.
+   * lost. `fault` has the cause, if that is known.
    */
-  onLost(peer: Address): void;
+  onLost(peer: Address, fault?: LinkFault): void;
 }
 
 /** The other end of a connection, for log lines. */

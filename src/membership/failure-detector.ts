@@ -50,8 +50,13 @@ const FORGET_FAILURES_AFTER_ROUNDS = 8;
 /** Weight of a new sample in the smoothed response time. */
 const RESPONSE_WEIGHT = 1 / 8;
 
+/** Gossip spreads a heartbeat to all members within this time. */
+const SPREAD_MS = 4_000;
+
 interface MemberRecord {
   state: MemberState;
+  /** Monotonic time at which the member last went down. */
+  downSinceMs: number;
   readonly arrivals: ArrivalWindow;
   /** Monotonic time of the last heartbeat; undefined if the next interval must not be measured. */
   arrivedMs: number | undefined;
@@ -100,6 +105,7 @@ export class FailureDetector {
     while (this.#records.length < count) {
       this.#records.push({
         state: 'unheard',
+        downSinceMs: 0,
         arrivals: new ArrivalWindow(this.#preset.intervalMs),
         arrivedMs: undefined,
         receivedMs: undefined,
@@ -133,6 +139,13 @@ export class FailureDetector {
     if (state !== 'unheard' || isBroken) return false;
     const { answerMs, pauseMs } = this.#preset;
     return nowMs - (this.#firstTickMs ?? nowMs) < pauseMs + answerMs;
+  }
+
+  /** Returns whether new heartbeats of a member keep arriving, although it does not respond. */
+  isHeardWhileDown(member: number, nowMs: number): boolean {
+    const { state, arrivedMs, downSinceMs } = this.#recordOf(member);
+    if (state !== 'down' || arrivedMs === undefined) return false;
+    return arrivedMs - downSinceMs > SPREAD_MS && nowMs - arrivedMs < SPREAD_MS;
   }
 
   isSilent(member: number): boolean {
@@ -303,7 +316,10 @@ export class FailureDetector {
   #updateState(member: number, nowMs: number): void {
     const record = this.#recordOf(member);
     const state = this.#stateOf(member, nowMs);
-    if (state === 'down' && record.state !== 'down') this.downs += 1;
+    if (state === 'down' && record.state !== 'down') {
+      this.downs += 1;
+      record.downSinceMs = nowMs;
+    }
     record.state = state;
   }
 

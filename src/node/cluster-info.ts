@@ -13,6 +13,7 @@ import { coordinators } from '../protocol/cluster-view.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
 import type { ClusterMember } from '../topology/topology.ts';
 import type { ClusterMap } from './cluster-map.ts';
+import { findOutage } from './reachability.ts';
 import {
   type ClusterInfo,
   type ClusterStatus,
@@ -131,6 +132,7 @@ export function memberStatus(map: ClusterMap, index: MemberIndex): MemberStatus 
     slots: map.topology.slotCounts[index] as number,
     isAlive: map.isAlive(index),
     health: memberHealth(map, index),
+    outage: findOutage(map, index),
     state: standingOf(map, index),
   };
 }

@@ -9,6 +9,7 @@ import {
   type NodeId,
   type Slot,
 } from '../base/ids.ts';
+import type { LinkFault } from '../base/link-fault.ts';
 import { isSameMachine } from '../base/process-names.ts';
 import type { SlotSet, SlotSpan } from '../base/slot-set.ts';
 import { actorOf, compareDots } from '../causality/dot.ts';
@@ -72,6 +73,8 @@ export class ClusterMap implements ClusterView {
   readonly startMs: number;
   /** Maps each lost member that is still running to the time of its last message. */
   readonly lostContactMs = new Map<MemberIndex, number>();
+  /** Maps a member to the latest fault of its link, until the member responds again. */
+  readonly linkFaults = new Map<MemberIndex, { fault: LinkFault; atMs: number }>();
   readonly clock: Clock;
   readonly #byAddress = new Map<Address, MemberIndex>();
   readonly #addressChanges = new Map<MemberIndex, AddressChange>();
@@ -332,6 +335,13 @@ export class ClusterMap implements ClusterView {
   /** Records that a lost member is still running. Its messages are still ignored. */
   recordLostMemberContact(member: MemberIndex): void {
     this.lostContactMs.set(member, this.clock.monotonicMs());
+  }
+
+  /** Records why this node cannot talk to the node at `peer`, if that is a member's address. */
+  recordLinkFault(peer: Address, fault: LinkFault): void {
+    const member = this.memberAt(peer);
+    if (member !== undefined)
+      this.linkFaults.set(member, { fault, atMs: this.clock.monotonicMs() });
   }
 
   hasClients(): boolean {

@@ -8,6 +8,7 @@ import type { MemberIndex } from '../protocol/addressing.ts';
 import { memberHealth } from './cluster-info.ts';
 import type { ClusterMap } from './cluster-map.ts';
 import { clusterWarnings } from './cluster-warnings.ts';
+import { findOutage } from './reachability.ts';
 import type { ClusterWarning, MemberHealth } from './status.ts';
 
 /** Interval at which the cluster is checked for warnings to log. */
@@ -190,6 +191,7 @@ export class GossipAgent {
         phi: round(phi),
         silentMs: round(silentMs ?? 0),
         was: logged?.state,
+        cause: findOutage(map, member)?.cause,
       };
       if (state === 'alive' || state === 'left') log.info(`node ${state}`, change);
       else log.warn(`node ${state}`, change);

@@ -2,6 +2,7 @@
 // warnings.
 
 import type { Address, ClusterId, ClusterUuid, KeyspaceNumber, NodeId, Slot } from '../base/ids.ts';
+import type { LinkFault } from '../base/link-fault.ts';
 import type { MemberState } from '../membership/failure-detector.ts';
 import { IDLE, type Load } from '../membership/gossip-message.ts';
 import { MEMBERSHIPS } from '../topology/topology.ts';
@@ -67,8 +68,15 @@ export interface MemberStatus {
   readonly isAlive: boolean;
   readonly state: Standing;
   readonly health: MemberHealth;
+  /** Undefined while the member is alive. */
+  readonly outage?: Outage | undefined;
   /** Number of slots for which the member is the first primary, whether it is alive or not. */
   readonly slots: number;
+}
+
+/** Why a member does not respond. An `unreachable` member may be serving other nodes. */
+export interface Outage extends LinkFault {
+  readonly state: 'down' | 'unreachable';
 }
 
 /** This node's view of a member, combined with what the member reports about itself. */
@@ -135,6 +143,7 @@ export interface ClusterWarning {
     | 'copies-given-up'
     | 'keyspace'
     | 'lost-node'
+    | 'minority'
     | 'missing-process'
     | 'order'
     | 'other-cluster'
@@ -143,7 +152,8 @@ export interface ClusterWarning {
     | 'scaling'
     | 'security'
     | 'set-aside'
-    | 'stalled-leader';
+    | 'stalled-leader'
+    | 'unreachable';
   /** Name of the node or keyspace concerned. */
   readonly name: string;
   readonly message: string;

@@ -18,6 +18,20 @@ const warning = { severity: 'warning' };
 
 export const ALERT_CASES: readonly AlertCase[] = [
   {
+    name: 'a node that is cut off does not report the other nodes as down',
+    after: '30m',
+    fires: {
+      KvorumNodeInMinority: [{ ...JOB, ...warning, instance: 'n1' }],
+      KvorumNodeUnreachable: [{ ...JOB, ...warning, cause: 'secret' }],
+    },
+    series: {
+      'kvorum_in_minority{job="kvorum", instance="n1"}': '1x60',
+      'kvorum_members_by_state{job="kvorum", instance="n1", state="down"}': '2x60',
+      'kvorum_members_unreachable{job="kvorum", instance="n1", cause="secret"}': '2x60',
+      'kvorum_members_unreachable{job="kvorum", instance="n1", cause="network"}': '0x60',
+    },
+  },
+  {
     name: 'a leader is stalled, and another leader has stepped down between two scrapes',
     after: '30m',
     fires: {

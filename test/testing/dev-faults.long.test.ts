@@ -70,6 +70,9 @@ test('faults in kvorum dev', async (t) => {
     const browser = await Browser.start(toolPath('chromium'));
     t.after(() => browser.close());
     await browser.open(`${httpUrl}/#/faults`);
+    await browser.page.setViewportSize({ width: 375, height: 800 });
+    const kill = await browser.page.getByRole('button', { name: 'Kill' }).first().boundingBox();
+    ok(kill !== null && kill.x + kill.width <= 375, 'the buttons fit on a phone');
     await browser.click('Right');
     await browser.click('Split the network');
     await until('the split', async () => (await listNodes())[0]?.cutOffFrom.includes('n2'));

@@ -211,7 +211,8 @@ export function formatChange({ change, name }: ReportResponse): string | undefin
 export function formatAwaited(names: readonly string[]): string {
   const [first] = names.map(machineOf);
   if (first === undefined) return '';
-  return `; down: ${names.join(', ')} (start or replace, or kvorum leave ${first} --lost)`;
+  const remedies = `start or replace, or kvorum leave ${first} --lost`;
+  return `; down: ${names.join(', ')} (if kvorum status on the other nodes agrees, ${remedies})`;
 }
 
 async function drop(nameOrNumber: string, flags: ChangeFlags): Promise<void> {

@@ -98,7 +98,7 @@ function formatPercent(percent: number | undefined): string {
   return percent === undefined ? UNKNOWN : `${percent.toFixed(1)}%`;
 }
 
-function formatState({ state, health }: MemberRow): string {
+function formatState({ state, health, outage }: MemberRow): string {
   const since = health.silentMs ? ` for ${formatSilence(health.silentMs)}` : '';
   const liveness = {
     alive: 'up',
@@ -115,7 +115,7 @@ function formatState({ state, health }: MemberRow): string {
     rebuilding: health.load.isRebuilding,
   };
   const words = Object.entries(conditions).flatMap(([word, applies]) => (applies ? [word] : []));
-  return [liveness, ...words].join(', ');
+  return [outage?.state === 'unreachable' ? 'unreachable' : liveness, ...words].join(', ');
 }
 
 export function formatSilence(silentMs: number): string {

@@ -23,15 +23,22 @@ export function formatDurationMs(ms: number): string {
   return seconds < 120 ? `${seconds} s` : `${Math.ceil(seconds / 60)} min`;
 }
 
-/**
- * Returns a line for each dead node that blocks the migration, with what an operator can do.
- * `sinceOf` returns a node's downtime, as ` for 14min`.
- */
+interface BlockingNodes {
+  /** Returns a node's downtime, as ` for 14min`. */
+  readonly sinceOf?: (name: string) => string;
+  /** Whether the queried node cannot tell that a node is down. */
+  readonly mayBeRunning?: (name: string) => boolean;
+}
+
+/** Returns a line for each node that blocks the migration, with what an operator can do. */
 export function formatBlockingNodes(
   { slotsWaiting, waitsFor }: MigrationProgress,
-  sinceOf: (name: string) => string = () => '',
+  { sinceOf = () => '', mayBeRunning }: BlockingNodes = {},
 ): string[] {
   return waitsFor.map((name) => {
+    if (mayBeRunning?.(name)) {
+      return `  ${slotsWaiting} slots wait for ${name}, unreachable: run kvorum status there`;
+    }
     const remedies = `start it, replace it, or kvorum leave ${machineOf(name)} --lost`;
     return `  ${slotsWaiting} slots wait for ${name}, down${sinceOf(name)}: ${remedies}`;
   });

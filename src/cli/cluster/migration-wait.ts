@@ -61,8 +61,11 @@ export async function waitForMigration(
   return await pollWithProgress(flags, initial, {
     fetch: () => fetchJson<TopologyReport>(flags, '/v1/topology'),
     isFinished,
-    describe: ({ moves }) =>
-      moves && [formatMigration(moves), ...formatBlockingNodes(moves)].join('\n'),
+    describe: ({ isInMinority, moves }) => {
+      if (moves === undefined) return undefined;
+      const blocking = formatBlockingNodes(moves, { mayBeRunning: () => isInMinority });
+      return [formatMigration(moves), ...blocking].join('\n');
+    },
   });
 }
 

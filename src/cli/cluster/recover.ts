@@ -14,6 +14,7 @@ Examples:
   $ kvorum recover
   n1, n2, n3 decide about the members from now on
 
+First run kvorum status on the other nodes: to a node that is cut off, healthy nodes look dead.
 Use it when kvorum leave --lost reports too few voters, so that no node can join or leave.
 Keys with enough replicas left stay available; the rest return after recovery. Writes that only
 the lost nodes had are gone. These nodes must never come back: they would be a cluster of their own.

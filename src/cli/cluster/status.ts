@@ -43,6 +43,9 @@ the block cache, and its hit rate. Large commands and the autoscaler have lines 
   Large command on n2: ZUNIONSTORE in slot 866 of keyspace default, for 4 s; 3 commands wait
   Autoscaling within 3 to 12 nodes stays at 3: it waits while n3 is down
 
+A node is "unreachable" if it may be running, and a line names the cause. If the queried node
+reaches no majority, it may itself be cut off: ask another node with --url.
+
 During a slot migration, a node that is down blocks the slots that it holds:
   Moving: 3011 of 8190 slots moved, 13 MB left
     5179 slots wait for n3, down for 14 min: start it, replace it, or kvorum leave n3 --lost
@@ -106,7 +109,8 @@ function formatStatus(page: StatusPage): string {
     ...largeCommandLines(members),
     ...formatPartitions(page.partitions),
     ...consumerLines(page),
-    ...totalLines(members),
+    // The nodes of a minority may hold only a part of the keys.
+    ...(page.isInMinority ? [] : totalLines(members)),
     ...storageLines(page),
     ...syncLines(page),
     ...machineLines(page),
@@ -152,13 +156,17 @@ export function scaleLines({ scale }: Partial<Pick<StatusPage, 'scale'>>): strin
 }
 
 /** Returns lines on the slot migration, and on the dead nodes that block it. */
-function migrationLines({ members, moves }: StatusPage): string[] {
+function migrationLines({ isInMinority, members, moves }: StatusPage): string[] {
   if (moves === undefined) return [];
   const sinceOf = (name: string) => {
     const silentMs = members.find((member) => member.name === name)?.health.silentMs;
     return silentMs === undefined ? '' : ` for ${formatSilence(silentMs)}`;
   };
-  const blocking = formatBlockingNodes(moves, sinceOf);
+  const mayBeRunning = (name: string) => {
+    const outage = members.find((member) => member.name === name)?.outage;
+    return isInMinority || outage?.state === 'unreachable';
+  };
+  const blocking = formatBlockingNodes(moves, { sinceOf, mayBeRunning });
   const warnings = blocking.map((line) => styled('yellow', line, process.stdout));
   return [`Moving: ${formatMigration(moves)}`, ...warnings];
 }
@@ -184,13 +192,16 @@ function areAllServed({ isServing, reads, writes }: StatusPage): boolean {
 function healthLine(page: StatusPage): string {
   const { members } = page;
   const up = members.filter(({ isAlive }) => isAlive).length;
-  const count = `${up} of ${members.length} nodes up${formatDataCenters(members)}`;
+  const isOwnView = members.some(({ outage }) => outage?.state === 'unreachable');
+  const state = isOwnView ? `reachable from ${page.self.name}` : 'up';
+  const count = `${up} of ${members.length} nodes ${state}${formatDataCenters(members)}`;
   const { stdout } = process;
   if (!areAllServed(page)) {
     const isLost = !page.isServing || page.reads === 'none' || page.writes === 'none';
+    const where = isOwnView ? ' on this node' : '';
     return styled(
       'red',
-      `${isLost ? 'Unhealthy' : 'Degraded'}: ${count}, ${formatRejections(page)}`,
+      `${isLost ? 'Unhealthy' : 'Degraded'}: ${count}, ${formatRejections(page)}${where}`,
       stdout,
     );
   }
@@ -280,8 +291,9 @@ export function syncLines(
   const lines =
     others.length === 0 ? [] : [`Copies of ${self.name}, compared: ${others.join('; ')}`];
   if (slotsRefilling === 0) return lines;
-  const text = `  being rebuilt: ${slotsRefilling} slots do not vote in reads yet`;
-  return [...lines, styled('yellow', text, process.stdout)];
+  const text = '  being rebuilt: its copies count in reads after a comparison with other nodes';
+  const left = others.length === 0 ? '' : ` (${slotsRefilling} slots of all keyspaces are left)`;
+  return [...lines, styled('yellow', text + left, process.stdout)];
 }
 
 function formatSync({ slotsDiffering, inSyncMs, oldestSlotMs }: Sync, nowMs: number): string {

@@ -50,7 +50,9 @@ export class FaultyLinks {
       onFrame: (frame, from) => {
         if (this.#faults[from.address] !== 'cut') receiver.onFrame(frame, from);
       },
-      onLost: (peer) => receiver.onLost(peer),
+      onLost: (peer, fault) => {
+        receiver.onLost(peer, this.#faults[peer] === 'cut' ? undefined : fault);
+      },
     };
   }
 

@@ -13,12 +13,13 @@ import { addSettingFlags, type Setting } from '../../config/node-setting.ts';
 import { listWantedProcesses, processConfigs } from '../../config/process-config.ts';
 import { checkMergeFunctionsAlone, formatCheckResult } from '../../daemon/merge-candidates.ts';
 import { createAccessControl } from '../../daemon/node-access.ts';
-import { openSecurity } from '../../host/network/security.ts';
+import { type NodeSecurity, openSecurity } from '../../host/network/security.ts';
+import { tlsFileError } from '../../host/network/tls-files.ts';
 import { nodeClock } from '../../host/node-clock.ts';
 import { silentLog } from '../../host/node-log.ts';
 import { PlacedTopology } from '../../topology/topology.ts';
 import { keyspaceTable } from '../cluster/keyspace.ts';
-import { type Column, printData, printJson, textTable } from '../terminal/output.ts';
+import { type Column, printData, printJson, printNote, textTable } from '../terminal/output.ts';
 
 const HELP = `
 Examples:
@@ -114,6 +115,28 @@ async function checkFiles(configs: readonly [NodeConfig, ...NodeConfig[]]): Prom
   const parts = { clock: nodeClock(), log: silentLog };
   const opened = await openSecurity(configs[0].security, parts);
   opened.close();
+  checkCertificateHost(opened, configs);
   const access = await createAccessControl(configs[0], { ...parts, running: () => undefined });
   for (const config of configs) refuseOpenClients(config, access.initialAccount.mayAll);
+}
+
+/**
+ * Throws BAD_OPTION if the certificate fits none of the nodes. One node is enough, because each
+ * machine may have its own certificate under the same path.
+ */
+function checkCertificateHost(
+  opened: NodeSecurity,
+  configs: readonly [NodeConfig, ...NodeConfig[]],
+): void {
+  const { tls, isTlsRequired } = configs[0].security;
+  if (tls === undefined) return;
+  const faults = configs.flatMap(({ member, security }) => {
+    const mismatch = opened.findHostMismatch(security.tls?.peerHost);
+    if (mismatch === undefined) return [];
+    const fix =
+      'Other nodes reject it. Issue a certificate that has this address as a subjectAltName.';
+    return tlsFileError(tls.cert, `${mismatch} of ${member.name}`, fix);
+  });
+  if (isTlsRequired && faults.length === configs.length) throw faults[0];
+  for (const { message } of faults) printNote(`note: ${message}`);
 }

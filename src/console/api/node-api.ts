@@ -1,5 +1,7 @@
 // The console's HTTP API client. Reads fail over to another node, while writes are sent only once.
 
+import type { Member } from '../../api/status.ts';
+
 /** An error reported by a node, or the failure to reach any node. */
 export class NodeError extends Error {
   /** The HTTP status; 0 if no node responded. */
@@ -34,6 +36,8 @@ const SAVED_LOGIN = 'kvorum-login';
 
 let origin = location.origin;
 let others: readonly string[] = [];
+/** The members that the current node does not reach. The browser may still reach them. */
+let lastResorts: readonly string[] = [];
 /** Maps a node's origin to the time at which it failed to respond. */
 const silentSince = new Map<string, number>();
 let login = sessionStorage.getItem(SAVED_LOGIN);
@@ -138,7 +142,10 @@ export async function requestCluster(
 ): Promise<Response> {
   const nodes = options.method === undefined || options.isRead ? candidates() : [origin];
   let failure: unknown;
+  let hasResponse = false;
   for (const node of nodes) {
+    // While a node responds, a page must not mix its view with that of the other side of a split.
+    if (hasResponse && lastResorts.includes(node)) break;
     try {
       const response = await requestNode(node, path, options);
       origin = node;
@@ -148,6 +155,7 @@ export async function requestCluster(
       if (!(error instanceof NodeError) || (error.status !== 0 && error.status !== 503))
         throw error;
       if (error.status === 0) silentSince.set(node, performance.now());
+      else hasResponse = true;
       failure ??= error;
     }
   }
@@ -155,7 +163,7 @@ export async function requestCluster(
 }
 
 function candidates(): readonly string[] {
-  const all = [...new Set([location.origin, ...others])];
+  const all = [...new Set([location.origin, ...others, ...lastResorts])];
   const available = all.filter((node) => {
     const silent = silentSince.get(node);
     return silent === undefined || performance.now() - silent > RETRY_MS;
@@ -172,13 +180,15 @@ export function sendJson<T>(method: string, path: string, body?: object): Promis
 }
 
 /**
- * Sets the HTTP addresses of the nodes to which reads fail over. Behind a forwarded port or a proxy
+ * Sets the members to which reads fail over. Behind a forwarded port or a proxy
  * there are none: the addresses of the members may mean something else on the browser's machine.
  */
-export function setFallbacks(addresses: readonly string[]): void {
+export function setFallbacks(members: readonly Member[]): void {
   if (!allowed.includes(location.host.replace(/^localhost:/, '127.0.0.1:'))) return;
-  const usable = addresses.filter((address) => allowed.includes(address));
-  others = usable.map((address) => `${location.protocol}//${address}`);
+  const usable = members.filter(({ httpAddress }) => allowed.includes(httpAddress));
+  const toOrigin = ({ httpAddress }: Member) => `${location.protocol}//${httpAddress}`;
+  others = usable.filter(({ isAlive }) => isAlive).map(toOrigin);
+  lastResorts = usable.filter(({ isAlive }) => !isAlive).map(toOrigin);
 }
 
 /** Whether the error means that the user must log in, or may not make the request. */

@@ -21,6 +21,11 @@ export function isDown({ isAlive, state }: Member): boolean {
   return state !== 'gone' && state !== 'lost' && !isAlive;
 }
 
+/** Whether the queried node does not reach a member, but cannot tell that it is down. */
+export function mayBeRunning(member: Member, { isInMinority = false }: StatusResponse): boolean {
+  return isDown(member) && (isInMinority || member.outage?.state === 'unreachable');
+}
+
 /** Returns the problems that an operator should know about, worst first. */
 export function collectAdvice(status: StatusResponse): readonly Advice[] {
   const { members, moves, reads, writes } = status;
@@ -29,12 +34,12 @@ export function collectAdvice(status: StatusResponse): readonly Advice[] {
   // A suspended node explains its rejections in a warning of its own.
   if (refused.length > 0 && status.self.stage !== 'suspended') {
     const extent = reads === 'none' || writes === 'none' ? 'all' : 'some';
-    const what = `The nodes reject ${refused.join(' and ')} of ${extent} keys`;
-    advice.push({
-      level: 'bad',
-      what,
-      remedy: 'Start the nodes that are down, and free space on disks that are full.',
-    });
+    const subject = status.isInMinority ? `${status.self.name} rejects` : 'The nodes reject';
+    const what = `${subject} ${refused.join(' and ')} of ${extent} keys`;
+    const remedy = status.isInMinority
+      ? 'Open the console of another node. If that node serves, send the clients there.'
+      : 'Start the nodes that are down, and free space on disks that are full.';
+    advice.push({ level: 'bad', what, remedy });
   }
   for (const member of members.filter(isDown)) {
     const outage = describeOutage(member, status);
@@ -63,13 +68,13 @@ export function collectAdvice(status: StatusResponse): readonly Advice[] {
       advice.push({ level: 'info', what: `${name} is being rebuilt`, remedy });
     }
   }
-  const warningAdvice = status.warnings.map(({ kind, message }): Advice => {
-    const colon = message.indexOf(': ');
-    const what = colon < 0 ? message : message.slice(0, colon);
-    const level = ['copies', 'order', 'placement', 'scaling'].includes(kind) ? 'info' : 'warning';
-    const fix = colon < 0 ? '' : message.slice(colon + 2);
-    return { level, what, remedy: fix.replace(/^[a-z]+ /, capitalize) };
-  });
+  // The outages above and the notice of a minority cover the other kinds.
+  const warningAdvice = status.warnings
+    .filter(({ kind }) => kind !== 'minority' && kind !== 'unreachable')
+    .map(({ kind, message }): Advice => {
+      const level = ['copies', 'order', 'placement', 'scaling'].includes(kind) ? 'info' : 'warning';
+      return { level, ...splitWarning(message) };
+    });
   if (
     countMachines(members) === 1 &&
     !status.warnings.some(({ kind }) => kind === 'copies-given-up')
@@ -93,16 +98,31 @@ export function collectAdvice(status: StatusResponse): readonly Advice[] {
   );
 }
 
+function splitWarning(message: string): Omit<Advice, 'level'> {
+  const colon = message.indexOf(': ');
+  if (colon < 0) return { what: message, remedy: '' };
+  const remedy = message.slice(colon + 2).replace(/^[a-z]+ /, capitalize);
+  return { what: message.slice(0, colon), remedy };
+}
+
 /** Returns undefined for a process that the advice on its machine covers. */
-function describeOutage({ name, health }: Member, { members, warnings }: StatusResponse) {
+function describeOutage(member: Member, status: StatusResponse) {
+  const { name, health, outage, peerAddress } = member;
+  const { members, warnings } = status;
+  if (mayBeRunning(member, status)) {
+    const warning = warnings.find((each) => each.kind === 'unreachable' && each.name === name);
+    return warning && splitWarning(warning.message);
+  }
   const machine = machineOf(name);
   const { silentMs } = health;
   const since =
     silentMs === undefined ? '' : ` and has not responded for ${formatDuration(silentMs)}`;
   const what = `${name} is down${since}`;
   if (listProcesses(members, name).every(isDown)) {
+    const evidence = outage ? `Its address is ${peerAddress}, and ${outage.why}. ` : '';
     const remedy =
-      'Restart it, and it will catch up on missed writes. If its machine is permanently lost, ' +
+      `${evidence}If it is running, check that address and the network. Otherwise ` +
+      'restart it, and it will catch up on missed writes. If its machine is permanently lost, ' +
       `start another node with --join and --replace ${machine}, or declare it lost.`;
     return name === machine ? { what, remedy } : undefined;
   }
@@ -122,4 +142,10 @@ export const VERDICTS = {
 export function verdictOf({ status, isStale }: Cluster): keyof typeof VERDICTS {
   if (isStale || status.reads !== 'all' || status.writes !== 'all') return 'bad';
   return collectAdvice(status).some(({ level }) => level !== 'info') ? 'warning' : 'ok';
+}
+
+/** Each key is counted by its first live replica, so the total needs the reports of all of them. */
+export function areAllKeysCounted({ nodes, status }: Cluster): boolean {
+  const haveAllReported = nodes.every(({ missing }) => missing === undefined || missing === 'down');
+  return haveAllReported && status.isServing && !status.isInMinority;
 }

@@ -60,7 +60,7 @@ export function FaultsPage(): Child {
     whenLoaded(status, ({ nodes }) => {
       const controls = { nodes, isDisabled, perform };
       return [
-        section({ class: 'card' }, faultTable(controls)),
+        section({ class: 'card faults' }, faultTable(controls)),
         nodes.length > 1 && use(PartitionCard, controls),
       ];
     }),

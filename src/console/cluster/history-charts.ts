@@ -143,7 +143,7 @@ export function nodeCharts(
 export function headlineTiles(
   reports: readonly NodeReport[],
   { points }: Series,
-  scope: 'cluster' | 'node',
+  scope: 'cluster' | 'part' | 'node',
 ): Child {
   const latest = points.at(-1);
   const total = (figure: (report: NodeReport) => number, format: (value: number) => string) => {
@@ -166,25 +166,29 @@ export function headlineTiles(
       : 'No requests';
   const cpu = latest && `CPU ${formatPercent(latest.cpuPercent)} of a core`;
   const stored = reports[0]?.storedKeys;
+  const keyTiles = {
+    cluster: () => {
+      const count = total(({ keys }) => keys, large);
+      return tile('Keys', count, `${expiring} with an expiry`, ({ keys }) => keys);
+    },
+    part: () => tile('Keys', '–', 'Too few nodes report', () => 0),
+    node: () => {
+      const count = stored === undefined ? '–' : large(stored);
+      return tile('Keys', count, 'All its replicas', (point) => point.storedKeys);
+    },
+  };
+  const diskNotes = {
+    cluster: 'All replicas and logs',
+    part: 'Some nodes only',
+    node: 'Its replicas and log',
+  };
   return div(
     { class: 'tiles' },
-    scope === 'cluster'
-      ? tile(
-          'Keys',
-          total(({ keys }) => keys, large),
-          `${expiring} with an expiry`,
-          ({ keys }) => keys,
-        )
-      : tile(
-          'Keys',
-          stored === undefined ? '–' : large(stored),
-          'All its replicas',
-          (point) => point.storedKeys,
-        ),
+    keyTiles[scope](),
     tile(
       'Data on disk',
       total(({ dataBytes }) => dataBytes, formatSize),
-      scope === 'cluster' ? 'All replicas and logs' : 'Its replicas and log',
+      diskNotes[scope],
       ({ dataBytes }) => dataBytes,
     ),
     tile('Requests / s', latest ? large(rate(latest)) : '–', mix, rate),

@@ -16,7 +16,7 @@ import { action, card, field, meter, notice, whenLoaded } from '../ui/components
 import { confirm, dialog, openDialog, openForm } from '../ui/dialog.ts';
 import { useLoaded } from '../ui/hooks.ts';
 import { type Child, input, p } from '../ui/tags.ts';
-import { isDown } from './advice.ts';
+import { isDown, mayBeRunning } from './advice.ts';
 
 interface Change {
   readonly name: string;
@@ -28,12 +28,15 @@ interface Change {
   readonly query?: string;
 }
 
-export function memberActions(member: Member): Child {
+export function memberActions(member: Member, status: StatusResponse): Child {
   const { name } = member;
+  const doubt = mayBeRunning(member, status)
+    ? `${name} may be running, so look at its own console first. `
+    : '';
   const removal = { name, plan: { remove: name }, request: { method: 'DELETE' } };
   const lost = {
     title: `Declare ${name} lost`,
-    warning: `${name} must never be restarted with its data.`,
+    warning: `${doubt}${name} must never be restarted with its data.`,
     query: 'lost=true',
   };
   const remove = () =>
@@ -112,7 +115,8 @@ export function describeMigration({ slots, bytes }: Pick<PlanResponse, 'slots' |
   return `${formatAmount(slots, 'slot')} would move${size}.`;
 }
 
-export function migrationCard({ moves }: StatusResponse, isAdmin: boolean): Child {
+export function migrationCard(status: StatusResponse, isAdmin: boolean): Child {
+  const { members, moves } = status;
   if (moves === undefined) return null;
   const { slotsTotal, slotsLeft, bytesLeft, leftMs, slotsWaiting, waitsFor } = moves;
   const progress = [
@@ -131,6 +135,9 @@ export function migrationCard({ moves }: StatusResponse, isAdmin: boolean): Chil
       return 'The slots are migrating back';
     });
   const blocked = `${formatAmount(slotsWaiting, 'slot')} must wait for ${formatList(waitsFor)}`;
+  const remedy = members.some((each) => waitsFor.includes(each.name) && mayBeRunning(each, status))
+    ? 'it may be running, so look at its own console'
+    : 'restart it, replace it, or declare it lost';
   return card(
     {
       title: 'Migration in progress',
@@ -138,7 +145,6 @@ export function migrationCard({ moves }: StatusResponse, isAdmin: boolean): Chil
       actions: isAdmin && action('Cancel migration…', cancel, { kind: 'danger' }),
     },
     meter(1 - slotsLeft / slotsTotal, 'Slots moved'),
-    waitsFor.length > 0 &&
-      notice('warning', `${blocked}: restart it, replace it, or declare it lost.`),
+    waitsFor.length > 0 && notice('warning', `${blocked}: ${remedy}.`),
   );
 }

@@ -24,6 +24,7 @@ export function nodeLink(cluster: Cluster, name: string): Child {
 
 export function statePill(member: Member): Child {
   const { state, health } = member;
+  if (member.outage?.state === 'unreachable') return pill('Unreachable', 'bad');
   if (isDown(member)) return pill('Down', 'bad');
   if (health.isDiskFull) return pill('Disk full', 'bad');
   if (health.state === 'suspect') return pill('Suspect', 'warning');

@@ -139,7 +139,11 @@ function NodePage({ name, history, recent, rangeButtons }: NodePageProps): Child
     div(
       { class: 'grid' },
       card(
-        { title: 'Membership', note: shared, actions: isAdmin && memberActions(machine) },
+        {
+          title: 'Membership',
+          note: shared,
+          actions: isAdmin && memberActions(machine, cluster.status),
+        },
         memberFacts(member, report, processes.length > 1 && links),
       ),
       report && card('Storage', storageFacts(report)),

@@ -7,7 +7,7 @@ import { card, page, renderMissing } from '../ui/components.ts';
 import { icon } from '../ui/icons.ts';
 import { a, b, type Child, div, h2, li, p, section, span, ul, use } from '../ui/tags.ts';
 import { autoscalingCard, largeCommandsCard, transactionsCard } from './activity-cards.ts';
-import { collectAdvice, isDown, VERDICTS, verdictOf } from './advice.ts';
+import { areAllKeysCounted, collectAdvice, isDown, VERDICTS, verdictOf } from './advice.ts';
 import { RecentEvents } from './events-page.ts';
 import { headlineTiles, seriesOf, trafficCharts, useHistory } from './history-charts.ts';
 import { formatClusterSize } from './machines.ts';
@@ -34,7 +34,7 @@ export function OverviewPage(): Child {
     renderMissing({ missing }),
     largeCommandsCard(cluster),
     transactionsCard(cluster),
-    headlineTiles(reports, seriesOf(recent), 'cluster'),
+    headlineTiles(reports, seriesOf(recent), areAllKeysCounted(cluster) ? 'cluster' : 'part'),
     autoscalingCard(cluster.status),
     div({ class: 'grid' }, trafficCharts(history)),
     div(
@@ -56,13 +56,14 @@ function renderVerdict(cluster: Cluster): Child {
   const keys = `${verdict === 'bad' ? 'Not every' : 'Every'} key can be read and written.`;
   const nodes =
     members.length === 1 ? 'The node is up.' : `${up} of ${members.length} nodes are up.`;
+  const ownView = `${status.self.name} reaches ${up} of ${members.length} nodes, including itself.`;
   return section(
     { class: `verdict ${verdict}` },
     p(
       { role: 'status' },
       icon(verdict === 'ok' ? 'ok' : 'warning'),
       b(VERDICTS[verdict]),
-      span(`${keys} ${nodes}`),
+      span(status.isInMinority ? ownView : `${keys} ${nodes}`),
     ),
     advice.length > 0 &&
       div(

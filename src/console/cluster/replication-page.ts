@@ -72,7 +72,7 @@ function pairTable(cluster: Cluster, reports: readonly NamedReport[]): Child {
   if (rows.length === 0) return empty('copy', 'No other node holds replicas');
   const down = cluster.members.filter(isDown).map(({ name }) => name);
   const stateOf = ({ pair, inSyncMs, slotsDiffering }: (typeof rows)[number]) => {
-    if (pair.some((name) => down.includes(name))) return pill('Node down', 'bad');
+    if (pair.some((name) => down.includes(name))) return pill('No contact', 'bad');
     if (slotsDiffering > 0) return pill(`${formatAmount(slotsDiffering, 'slot')} differed`, 'info');
     return inSyncMs > 0 ? pill('In sync', 'ok') : pill('Not compared yet');
   };

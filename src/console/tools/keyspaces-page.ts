@@ -7,6 +7,7 @@ import type {
   SettingsResponse,
 } from '../../api/keyspaces.ts';
 import { sendJson } from '../api/node-api.ts';
+import { areAllKeysCounted } from '../cluster/advice.ts';
 import { describePlacement, explainPlacement } from '../cluster/placement.ts';
 import { keyAddress } from '../shell/addresses.ts';
 import { useCluster, useUser } from '../shell/contexts.ts';
@@ -34,7 +35,8 @@ const POLL_MS = 2_000;
 
 export function KeyspacesPage(): Child {
   const user = useUser();
-  const { nodes, status } = useCluster();
+  const cluster = useCluster();
+  const { nodes, status } = cluster;
   const [showsAll, setShowsAll] = useState(false);
   const loaded = useReport<ListResponse>('/v1/keyspaces', POLL_MS);
   const onChange = () => {
@@ -88,7 +90,7 @@ export function KeyspacesPage(): Child {
             cell: ({ number }) => number,
             sortBy: ({ number }) => number,
           },
-          numberColumn('Keys', keysOf),
+          numberColumn('Keys', keysOf, areAllKeysCounted(cluster) ? undefined : () => '–'),
           { title: 'Copies', kind: 'number', cell: ({ n }) => n },
           { title: 'Placement', kind: 'text', from: 'medium', cell: placementCell },
           { title: 'Quorums', from: 'medium', cell: ({ r, w }) => `R ${r} · W ${w}` },

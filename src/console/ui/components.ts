@@ -159,7 +159,7 @@ export function whenLoaded<T>({ data, error }: Loaded<T>, render: (data: T) => C
 }
 
 export const ABSENCE_TEXTS: Readonly<Record<Absence, string>> = {
-  down: 'down',
+  down: 'down or unreachable',
   'no-response': 'no response',
 };
 

@@ -21,10 +21,12 @@ import { connect, type Socket } from 'node:net';
 import { TLSSocket, connect as tlsConnect } from 'node:tls';
 import { messageOf } from '../../base/errors.ts';
 import { type Address, splitAddress } from '../../base/ids.ts';
+import { type LinkFault, NO_RESPONSE } from '../../base/link-fault.ts';
 import { reasonOfFailure } from '../../base/tls-fault.ts';
 import type { Channel, Log } from '../host.ts';
 import { writeAtOnce } from './cheap-sockets.ts';
 import { FrameReader, FrameWriter, PREAMBLE_BYTES_MAX } from './frame-stream.ts';
+import { diagnoseLink, type FailedAttempt } from './link-diagnosis.ts';
 import { CallerHandshake } from './peer-greeting.ts';
 import type { PeerNames } from './peer-names.ts';
 import type { PeerSecurity } from './peer-security.ts';
@@ -57,7 +59,9 @@ export interface OutgoingOptions {
   readonly security: PeerSecurity;
   readonly names: PeerNames;
   readonly log: Log;
-  readonly onLost: (peer: Address) => void;
+  readonly onLost: (peer: Address, fault?: LinkFault) => void;
+  /** Called after each handshake, with the address that the other node advertises. */
+  readonly onGreeted?: (answerer: Address) => void;
 }
 
 export class OutgoingConnection {
@@ -68,6 +72,9 @@ export class OutgoingConnection {
    * is not ready.
    */
   #openedMs: number | undefined;
+  #step: FailedAttempt['step'] = 'connect';
+  /** Why the last connection failed; undefined if this node has given it up. */
+  #fault: LinkFault | undefined;
   #isClosed = false;
   #writer: FrameWriter | undefined;
   #backOffMs = BACK_OFF_MS_MIN;
@@ -96,8 +103,12 @@ export class OutgoingConnection {
       this.#fail(`more than ${QUEUED_BYTES_MAX} bytes are queued for the peer`);
       return;
     }
-    this.#socket ??= this.#dial();
+    this.connect();
     this.#flush();
+  }
+
+  connect(): void {
+    this.#socket ??= this.#dial();
   }
 
   /**
@@ -169,36 +180,39 @@ export class OutgoingConnection {
     const address = { ...splitAddress(peer), lookup: names.lookup, timeout: CONNECT_TIMEOUT_MS };
     const tls = isPlain ? undefined : security.dialOptions();
     const socket = tls === undefined ? connect(address) : tlsConnect({ ...address, ...tls });
-    let isConnected = false;
-    let isReady = false;
-    const lost = (why: string) => {
+    this.#step = 'connect';
+    const lost = (why: string, error?: unknown) => {
       if (this.#socket !== socket) return;
-      if (tls === undefined || isReady || !isConnected || !security.mayBePlain) {
-        return this.#fail(why);
+      const step = this.#step;
+      if (step !== 'tls' || !security.mayBePlain) {
+        const usesTls = tls !== undefined;
+        const hasSecret = security.proofs().secrets.length > 0;
+        return this.#fail(why, diagnoseLink({ step, usesTls, hasSecret, error }));
       }
       this.#options.log.info('peer-not-encrypted', { ...this.#logFields, why });
       this.#socket = this.#dial(true);
       socket.destroy();
     };
     socket.on('connect', () => {
-      isConnected = true;
+      if (tls !== undefined) this.#step = 'tls';
       socket.setNoDelay(true);
       socket.setKeepAlive(true, KEEP_ALIVE_MS);
     });
     socket.on(tls === undefined ? 'connect' : 'secureConnect', () => {
-      isReady = true;
+      this.#step = 'preamble';
       this.#startHandshake(socket, lost);
     });
     socket.on('timeout', () => {
-      if (this.#socket === socket) this.#fail(`no connection within ${CONNECT_TIMEOUT_MS} ms`);
+      if (this.#socket !== socket) return;
+      this.#fail(`no connection within ${CONNECT_TIMEOUT_MS} ms`, NO_RESPONSE);
     });
-    socket.on('error', (error) => lost(reasonOf(error)));
+    socket.on('error', (error) => lost(reasonOf(error), error));
     socket.on('end', () => lost('the peer closed the connection'));
     socket.on('close', () => lost('the connection closed'));
     return socket;
   }
 
-  #startHandshake(socket: Socket, lost: (why: string) => void): void {
+  #startHandshake(socket: Socket, lost: (why: string, error?: unknown) => void): void {
     const { own, security } = this.#options;
     const send = (bytes: Buffer) => socket.write(bytes, this.#onWritten);
     const greeting = new CallerHandshake({ socket, send, own, ...security.proofs() });
@@ -211,7 +225,9 @@ export class OutgoingConnection {
     const reader = new FrameReader((frame) => {
       if (isAnswered) return lost('the peer sent frames in the wrong direction');
       const answerer = greeting.read(frame);
-      if (answerer === undefined || this.#socket !== socket) return;
+      if (this.#socket !== socket) return;
+      if (greeting.hasSentProof) this.#step = 'proof';
+      if (answerer === undefined) return;
       isAnswered = true;
       this.#handleHandshakeDone(answerer, socket);
       if (this.#openedMs === undefined) open();
@@ -220,7 +236,7 @@ export class OutgoingConnection {
       try {
         reader.read(chunk);
       } catch (error) {
-        lost(messageOf(error));
+        lost(messageOf(error), error);
       }
     });
     if (greeting.begin()) open();
@@ -229,17 +245,20 @@ export class OutgoingConnection {
   #handleHandshakeDone(answerer: Address, socket: Socket): void {
     this.#backOffMs = BACK_OFF_MS_MIN;
     this.#loggedReason = undefined;
+    this.#step = 'open';
     // If host names or published ports are misconfigured, a different node than expected responds.
     const callsItself = answerer === this.#options.peer ? undefined : answerer;
     const tls = socket instanceof TLSSocket ? (socket.getProtocol() ?? undefined) : undefined;
     this.#options.log.info('peer-connected', { ...this.#logFields, callsItself, tls });
+    this.#options.onGreeted?.(answerer);
   }
 
   get #logFields() {
     return { peer: this.#options.peer, lane: this.#options.channel };
   }
 
-  #fail(why: string): void {
+  #fail(why: string, fault?: LinkFault): void {
+    this.#fault = fault;
     this.#release()?.destroy();
     if (this.#isClosed) return;
     this.#mayDialAtMs = performance.now() + this.#backOffMs;
@@ -265,7 +284,7 @@ export class OutgoingConnection {
     this.#isLossScheduled = true;
     setImmediate(() => {
       this.#isLossScheduled = false;
-      if (!this.#isClosed) this.#options.onLost(this.#options.peer);
+      if (!this.#isClosed) this.#options.onLost(this.#options.peer, this.#fault);
     });
   }
 }

@@ -56,6 +56,10 @@ export class CallerHandshake {
     this.#options = options;
   }
 
+  get hasSentProof(): boolean {
+    return this.#nonces !== undefined;
+  }
+
   /** Sends the preamble. Returns whether other frames may follow immediately. */
   begin(): boolean {
     const { send, own, secrets } = this.#options;
@@ -153,7 +157,7 @@ export class AcceptorHandshake {
 }
 
 const UNPROVEN = 'it does not prove that it knows the cluster secret';
-const OTHER_SECRET = 'it has a different cluster secret';
+export const OTHER_SECRET = 'it has a different cluster secret';
 
 function handshakeError(why: string): KvorumError {
   return new KvorumError('UNREACHABLE', why, 'See docs/operating/tls.md.');

@@ -21,6 +21,7 @@ import type { Endpoint, Log, LogFields } from '../host.ts';
 import { nodeClock } from '../node-clock.ts';
 import { silentLog } from '../node-log.ts';
 import { frameOf, preambleOf } from './frame-stream.ts';
+import { probePeer } from './probe-peer.ts';
 import { type NodeSecurity, openSecurity, type SecurityOptions } from './security.ts';
 import { tcpNetwork } from './tcp-network.ts';
 
@@ -153,6 +154,46 @@ test('a peer with a missing or different secret is rejected in both directions',
   equal(ours.logged('connection-refused')?.sender, outsider.endpoint.address);
   ours.lines.length = 0;
   equal(await refusal(ours, outsider), 'it does not prove that it knows the cluster secret');
+});
+
+test('a caller finds out why it cannot talk to a peer', async () => {
+  const foreign = new TestAuthority();
+  closers.push(() => foreign.remove());
+  const plain = { tls: 'off' } as const;
+  const withSecret = { ...plain, secret };
+  const mutual = { ca: authority.ca };
+  const misnamed = { ...mutual, issued: authority.issue('n2', { hosts: 'DNS:n2.test' }) };
+  const cases: readonly (readonly [caller: Kind, peer: Kind, RegExp])[] = [
+    [plain, plain, /^none$/],
+    [{ secret, tls: 'optional' }, withSecret, /^none$/],
+    [withSecret, { ...plain, secret: secretFile('other', 'b'.repeat(32)) }, /^secret: .*different/],
+    [withSecret, plain, /^secret: it does not prove/],
+    [plain, withSecret, /^handshake: .*requires a cluster secret/],
+    [withSecret, { secret }, /^handshake: .*requires a TLS certificate$/],
+    [mutual, plain, /^handshake: .*has no TLS certificate/],
+    [mutual, misnamed, /^certificate: .*for another address/],
+    [misnamed, mutual, /^handshake: .*rejects the caller's certificate/],
+    [mutual, { ...mutual, issued: foreign.issue('n2') }, /^certificate: .*trusted authority/],
+  ];
+  for (const [caller, kind, expected] of cases) {
+    const peer = (await TestEndpoint.open(kind)).endpoint.address;
+    const own = '127.0.0.1:1' as Address;
+    const fault = await probePeer({ peer, own, security: await secured(caller) });
+    match(fault === undefined ? 'none' : `${fault.cause}: ${fault.why}`, expected);
+  }
+});
+
+test('a probe fails if another node or another service has the address', async () => {
+  const security = await secured({ tls: 'off' });
+  const { address: own } = (await TestEndpoint.open('plain')).endpoint;
+  const alias = own.replace('127.0.0.1', 'localhost') as Address;
+  match((await probePeer({ peer: alias, own, security }))?.why ?? '', /^another node/);
+  const service = createServer((socket) => socket.resume().end('-ERR unknown command\r\n'));
+  await once(service.listen(0, '127.0.0.1'), 'listening');
+  const peer = `127.0.0.1:${(service.address() as { port: number }).port}` as Address;
+  equal((await probePeer({ peer, own, security }))?.cause, 'address');
+  await once(service.close(), 'close');
+  equal((await probePeer({ peer, own, security }))?.cause, 'closed-port');
 });
 
 test('a replayed handshake is rejected', async () => {

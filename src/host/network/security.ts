@@ -19,6 +19,7 @@ import {
   TLSSocket,
   type TlsOptions,
 } from 'node:tls';
+import { escapeControls } from '../../base/byte-text.ts';
 import { type Address, joinAddress, splitAddress } from '../../base/ids.ts';
 import { tlsFault } from '../../base/tls-fault.ts';
 import { utf16Form } from '../../base/utf16.ts';
@@ -146,12 +147,27 @@ export class NodeSecurity implements PeerSecurity {
     const warnings = faults.map((why) => `it still uses the previous files, because ${why}`);
     if (secrets !== undefined && this.#options.isOpen) warnings.push(OPEN_CLUSTER_WARNING);
     if (credentials === undefined) return warnings;
+    const mismatch = this.findHostMismatch(this.#options.tls?.peerHost);
+    if (mismatch !== undefined) {
+      warnings.push(
+        `its certificate ${mismatch}, so other nodes reject it: issue a new certificate`,
+      );
+    }
     const { certificate, endsMs } = credentials.content;
     const leftMs = endsMs - this.#clock.wallMs();
     const lifeMs = endsMs - Date.parse(certificate.validFrom);
     if (leftMs > Math.min(MS_LEFT, lifeMs * SHARE_LEFT)) return warnings;
     const verb = leftMs > 0 ? 'expires' : 'expired';
     return [`its certificate ${verb} on ${certificate.validTo}: renew it`, ...warnings];
+  }
+
+  /** Describes the certificate if a node that connects to `host` would reject its names. */
+  findHostMismatch(host: string | undefined): string | undefined {
+    const certificate = this.#files.credentials?.content.certificate;
+    if (host === undefined || certificate === undefined) return undefined;
+    if (checkServerIdentity(host, certificate.toLegacyObject()) === undefined) return undefined;
+    const names = escapeControls(certificate.subjectAltName ?? certificate.subject ?? 'no name');
+    return `is for ${names}, not for the address ${host}`;
   }
 
   /** Logs each warning when it begins to apply. */

@@ -162,7 +162,7 @@ class TcpEndpoint implements Endpoint {
       security: this.#security,
       names: this.#names,
       log: this.#log,
-      onLost: (lost) => this.#receiver.onLost(lost),
+      onLost: (lost, fault) => this.#receiver.onLost(lost, fault),
     });
     this.#outgoing[channel].set(peer, connection);
     return connection;

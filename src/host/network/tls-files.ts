@@ -27,6 +27,8 @@ export interface TlsPaths {
   readonly clientCa?: TlsPath;
   /** The extended key usages that other nodes demand of the certificate. */
   readonly usages?: readonly KeyUsage[];
+  /** The host at which other nodes connect, and for which they verify the certificate. */
+  readonly peerHost?: string;
 }
 
 /** The object identifiers of the extended key usages of TLS (RFC 5280, 4.2.1.12). */

@@ -11,6 +11,7 @@
 
 import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
+import { OUTAGE_FIX } from '../../base/link-fault.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { firstPositionOf, POSITIONS_PER_TERM, termOf } from '../../causality/position.ts';
 import { type LockHolder, LockTable } from '../../commit/lock-table.ts';
@@ -57,7 +58,7 @@ const UNTRUSTED = {
   error: new KvorumError(
     'NOT_ENOUGH_REPLICAS',
     'a replica of the key is down while another is being rebuilt',
-    'Nothing was done. Start the node that is down, or declare it lost.',
+    `Nothing was done. ${OUTAGE_FIX}`,
   ),
 } as const;
 const UNREADABLE = {

@@ -1,10 +1,11 @@
 // The errors for a key that cannot be locked until an operator or a restart repairs another group.
 
 import { KvorumError } from '../../base/errors.ts';
+import { OUTAGE_FIX } from '../../base/link-fault.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
 import type { GroupId } from '../../protocol/group-id.ts';
 
-const FIX = 'Nothing was done. Start the nodes that are down, or declare them lost.';
+const FIX = `Nothing was done. ${OUTAGE_FIX}`;
 
 export function undecidedKeyError(view: ClusterView, home: GroupId): KvorumError {
   const why =

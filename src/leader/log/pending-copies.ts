@@ -12,6 +12,7 @@
 import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
+import { OUTAGE_FIX } from '../../base/link-fault.ts';
 import type { LogEntry } from '../../protocol/messages/log-messages.ts';
 import type { Group } from './group.ts';
 import type { HandOver } from './hand-over.ts';
@@ -22,7 +23,7 @@ const REPEATED_BYTES = 1024 * 1024;
 const UNREACHABLE = new KvorumError(
   'NOT_ENOUGH_REPLICAS',
   'the slot of the key is moving, and too few replicas on the other side accept writes',
-  'Nothing was done. Start the nodes that are down, or declare them lost.',
+  `Nothing was done. ${OUTAGE_FIX}`,
 );
 
 interface Copy {

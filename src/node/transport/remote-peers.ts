@@ -11,6 +11,7 @@
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { messageOf } from '../../base/errors.ts';
 import type { Address } from '../../base/ids.ts';
+import type { LinkFault } from '../../base/link-fault.ts';
 import { explainOldRelease } from '../../base/release.ts';
 import { TickEndQueue } from '../../base/tick-end-queue.ts';
 import type { Clock, Endpoint, Log, Network, Random, Receiver, Sender } from '../../host/host.ts';
@@ -74,6 +75,19 @@ const OTHER_CLUSTER =
 
 const NO_MEMBER = 'the sender is not in the list of members';
 const LOST = 'the sender was declared lost';
+
+const OTHER_CLUSTER_FAULT: LinkFault = {
+  cause: 'cluster-name',
+  why: 'it has a different cluster name, member list or number of copies',
+};
+const OTHER_UUID_FAULT: LinkFault = {
+  cause: 'cluster-name',
+  why: 'its data belongs to another cluster with the same cluster name',
+};
+const OLD_RELEASE_FAULT: LinkFault = {
+  cause: 'release',
+  why: 'it runs a release that is too old for this cluster',
+};
 
 export interface RemotePeersDependencies {
   readonly map: ClusterMap;
@@ -361,10 +375,11 @@ export class RemotePeers implements Peers, Receiver {
     }
   }
 
-  onLost(peer: Address): void {
+  onLost(peer: Address, fault?: LinkFault): void {
     const { map, clock } = this.#dependencies;
     const member = map.memberAt(peer);
     if (member === undefined) return;
+    if (fault !== undefined) map.recordLinkFault(peer, fault);
     map.gossip.detector.recordDisconnect(member, clock.monotonicMs());
     for (const open of this.#pendingRequests.list()) {
       if (open.relay?.delegate === member) this.#resendDirectly(open);
@@ -388,6 +403,7 @@ export class RemotePeers implements Peers, Receiver {
     const isSameCluster = clusterTag === map.clusterTag;
     if (isSameCluster && identity.conflictsWith(clusterUuid)) {
       this.counters.framesRefused += 1;
+      map.recordLinkFault(from.address, OTHER_UUID_FAULT);
       return 'foreign';
     }
     // A frame from this node itself was meant for a node that previously had this address.
@@ -398,6 +414,8 @@ export class RemotePeers implements Peers, Receiver {
     this.counters.framesRefused += 1;
     if (isSameCluster && isLost) map.recordLostMemberContact(member);
     if (isSameCluster && !isLost && !isOld && epoch > map.epoch) return 'unknown';
+    if (!isSameCluster) map.recordLinkFault(from.address, OTHER_CLUSTER_FAULT);
+    else if (isOld && !isLost) map.recordLinkFault(from.address, OLD_RELEASE_FAULT);
     const reason =
       isSameCluster && isOld && !isLost
         ? explainOldRelease('the sender', map.topology.release)
@@ -499,7 +517,10 @@ export class RemotePeers implements Peers, Receiver {
     if (message.kind === 'digest') {
       map.time.recordReading(member, message.sentMs);
       map.fingerprints.recordDigest(member, message.stamps);
-    } else this.#silentPeers.recordResponse(member, 'gossip');
+    } else {
+      this.#silentPeers.recordResponse(member, 'gossip');
+      map.linkFaults.delete(member);
+    }
     this.#handlers?.gossip.receive(member, exchange, message);
   }
 

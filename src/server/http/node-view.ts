@@ -7,6 +7,7 @@ import type {
   ChangeFeed,
   ClusterInfo,
   ClusterWarning,
+  JoiningNode,
   KeyspaceChanges,
   MemberChanges,
   RepairScheduler,
@@ -57,6 +58,11 @@ export interface NodeView {
   stage(): Stage;
   /** Warnings about the data directory of this node. */
   directoryWarnings?(): readonly ClusterWarning[];
+  /**
+   * Rejects if the members could not reach a node that wants to join. `isListening` says whether
+   * its peer port is open already.
+   */
+  checkJoiningNode?(node: JoiningNode, isListening: boolean): Promise<void>;
   /** Returns the running node, or undefined while the node is opening its data directory. */
   running(): RunningNode | undefined;
   /** The store. Its operations reject with UNREACHABLE while the node is opening. */

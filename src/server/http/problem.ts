@@ -5,6 +5,7 @@
 // (INDETERMINATE) the outcome is unknown, and after 412 the condition did not hold.
 
 import { ERROR_CODES, type ErrorCode, KvorumError, messageOf } from '../../base/errors.ts';
+import { ASK_OTHER_NODES } from '../../base/link-fault.ts';
 import { UNDECIDED_CAUSE } from '../../commands/replies/error-replies.ts';
 import {
   type FailedWrite,
@@ -284,8 +285,8 @@ export function requireDecided(outcome: ChangeOutcome): Buffer {
   const again =
     'Start the voters that are down and retry. Retrying is safe: the change is applied only once.';
   const fix =
-    `${again} If a majority of the voters is dead or has lost its disks, see kvorum ` +
-    'recover --help.';
+    `${ASK_OTHER_NODES} ${again} If a majority of the voters is dead or has lost its disks, ` +
+    'see kvorum recover --help.';
   throw new Problem({ status: 504, code: 'INDETERMINATE', message, fix });
 }
 

@@ -26,14 +26,24 @@ export function readinessOf(
   const { reads, writes, hasQuorum } = view.running()?.served() ?? NOTHING_SERVED;
   const refused = kinds.filter((kind) => ({ reads, writes })[kind] === 'none');
   const isReady = stage === 'serving' && refused.length < kinds.length;
-  const why = hasQuorum ? 'the disks of too many nodes are full' : 'too few nodes are alive';
-  const reason = stage === 'serving' ? `${refused.join(' and ')} are refused: ${why}` : undefined;
+  const explain = () => {
+    if (stage !== 'serving') return `this node is ${stage}`;
+    const why = hasQuorum ? 'the disks of too many nodes are full' : explainMissingQuorum(view);
+    return `${refused.join(' and ')} are refused: ${why}`;
+  };
   return {
     isReady,
     stage,
     hasQuorum,
     reads,
     writes,
-    reason: isReady ? undefined : (reason ?? `this node is ${stage}`),
+    reason: isReady ? undefined : explain(),
   };
+}
+
+function explainMissingQuorum(view: NodeView): string {
+  const members = view.running()?.cluster.status().members ?? [];
+  return members.some(({ outage }) => outage?.state === 'unreachable')
+    ? 'this node reaches too few nodes, and may be cut off'
+    : 'too few nodes are alive';
 }

@@ -252,6 +252,6 @@ test('a tour of the console', requires('chromium'), async (t) => {
     await see('n3 is down');
     await see('n3 went down');
     await go('copies');
-    await see('no figures from n3 (down)');
+    await see('no figures from n3 (down or unreachable)');
   });
 });

@@ -19,7 +19,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: No node can serve reads or writes of some keys.
-          remedy: Restart the nodes that are down, or free space on full disks.
+          remedy: Run kvorum status on each node. Restart stopped nodes, repair the network, or free space on full disks.
           docs: docs/operating/monitor.md#readiness
       - alert: KvorumLeaderStalled
         expr: kvorum_groups_stalled > 0 or increase(kvorum_leader_stalls_total[10m]) > 0
@@ -34,7 +34,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} does not respond to scrapes."
-          remedy: Restart the node. If its disk or machine is gone, replace it.
+          remedy: Run kvorum status on another node. If the node is down there too, restart or replace it.
           docs: docs/operating/scale.md#replacing-a-dead-node
       - alert: KvorumNodeNotServing
         expr: kvorum_serving == 0
@@ -44,13 +44,32 @@ groups:
           summary: "{{ $labels.instance }} is not serving requests."
           remedy: Its /readyz endpoint reports the reason.
           docs: docs/operating/monitor.md#readiness
-      - alert: KvorumNodeDown
-        expr: max by (job) (kvorum_members_by_state{state="down"}) > 0
+      - alert: KvorumNodeInMinority
+        expr: kvorum_in_minority == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} reaches no majority of the nodes, and may be cut off."
+          remedy: Run kvorum status on another node before you change anything.
+          docs: docs/operating/troubleshoot.md#a-network-partition
+      - alert: KvorumNodeUnreachable
+        expr: max by (job, cause) (kvorum_members_unreachable) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} members are down, and other nodes store hints for them."
-          remedy: Find them with kvorum status. Restart or replace them.
+          summary: "Nodes that may be running cannot talk to each other. Cause: {{ $labels.cause }}."
+          remedy: Run kvorum status on each node, which names the nodes and the fix.
+          docs: docs/operating/troubleshoot.md#nodes-cannot-talk-to-each-other
+      # A node in a minority cannot tell whether the other nodes are down.
+      - alert: KvorumNodeDown
+        expr: >-
+          max by (job) (kvorum_members_by_state{state="down"}
+          unless on (job, instance) kvorum_in_minority == 1) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} members are down or cut off, and the majority stores hints for them."
+          remedy: Find them and the cause with kvorum status. If they are not running, restart or replace them.
           docs: docs/operating/scale.md#replacing-a-dead-node
       - alert: KvorumStorageFailed
         expr: kvorum_engine_state{state="poisoned"} == 1
@@ -111,7 +130,7 @@ groups:
           remedy: Add nodes, each on its own host.
           docs: docs/operating/troubleshoot.md#keys-have-too-few-replicas
       - alert: KvorumDeletesNotPurged
-        expr: kvorum_reaping_waits > 0
+        expr: kvorum_reaping_waits > 0 unless on (job, instance) kvorum_in_minority == 1
         for: 2d
         labels: { severity: warning }
         annotations:

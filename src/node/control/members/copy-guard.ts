@@ -3,16 +3,22 @@
 // against the latest topology, so two requests that are harmless alone cannot add up unnoticed.
 
 import { KvorumError } from '../../../base/errors.ts';
+import { ASK_OTHER_NODES } from '../../../base/link-fault.ts';
 import { isPlainDatabase, type Keyspace } from '../../../protocol/keyspace.ts';
 import type { AgreedTopology, ClusterMember, PlacedTopology } from '../../../topology/topology.ts';
+import type { ClusterMap } from '../../cluster-map.ts';
+import { isInMinority } from '../../reachability.ts';
 
 /** Throws CONFIRMATION_REQUIRED if the change to `after` discards replicas. */
-export function refuseCopyLoss(before: PlacedTopology, after: AgreedTopology): void {
-  const losses = describeCopyLoss(before, after);
+export function refuseCopyLoss(map: ClusterMap, after: AgreedTopology): void {
+  const losses = describeCopyLoss(map.topology, after);
   if (losses.length === 0) return;
+  const condition = isInMinority(map)
+    ? `${ASK_OTHER_NODES} Only if they are permanently dead,`
+    : 'Add another node first, or';
   const fix =
-    'Nothing was changed. Add another node first, or accept this with --force (?force=true ' +
-    'over HTTP) on kvorum leave, plan or recover.';
+    `Nothing was changed. ${condition} accept this with --force (?force=true over HTTP) on ` +
+    'kvorum leave, plan or recover.';
   throw new KvorumError('CONFIRMATION_REQUIRED', losses.join('; '), fix);
 }
 

@@ -9,6 +9,7 @@
 import type { UserRecord } from '../../../access/user.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import type { ClusterId, ClusterUuid } from '../../../base/ids.ts';
+import { ASK_OTHER_NODES } from '../../../base/link-fault.ts';
 import { isFirstProcess, machineOf } from '../../../base/process-names.ts';
 import { explainOldRelease } from '../../../base/release.ts';
 import { UNKNOWN_DISK_ID } from '../../../consensus/acceptor.ts';
@@ -49,7 +50,8 @@ import { standingOf } from '../../cluster-info.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import { copyWarnings } from '../../cluster-warnings.ts';
 import type { ClusterIdentity } from '../../identity/cluster-identity.ts';
-import type { Standing } from '../../status.ts';
+import { isInMinority, reachabilityWarnings } from '../../reachability.ts';
+import type { ClusterWarning, Standing } from '../../status.ts';
 import { type Controller, decidersOf } from '../decisions/controller.ts';
 import {
   checkPlacementPossible,
@@ -73,6 +75,8 @@ export interface TopologyReport {
   readonly members: readonly MemberReport[];
   /** Names of the members that decide the next topology. */
   readonly voters: readonly string[];
+  /** Whether the reporting node reaches no majority, so that it may be cut off. */
+  readonly isInMinority: boolean;
   /** The progress of slot migration; undefined if no slot is migrating. */
   readonly moves: MigrationProgress | undefined;
   readonly partitions: readonly PartitionReport[];
@@ -173,6 +177,7 @@ export class MemberChanges {
       release: this.#map.release,
       members: described,
       voters: names,
+      isInMinority: this.isInMinority,
       moves: this.#progress.moves,
       partitions: reportPartitions(this.#map.topology),
     };
@@ -181,6 +186,15 @@ export class MemberChanges {
   /** Whether any member is unreachable, perhaps because its address has changed. */
   get isAnyMissing(): boolean {
     return this.#map.present.some((member) => !this.#map.isAlive(member));
+  }
+
+  get isInMinority(): boolean {
+    return isInMinority(this.#map);
+  }
+
+  /** Returns the warnings about members that this node does not reach. */
+  explainMissing(): ClusterWarning[] {
+    return reachabilityWarnings(this.#map);
   }
 
   /** Learns the new addresses of members from another node's topology report, or a member list. */
@@ -326,17 +340,19 @@ export class MemberChanges {
     }
     if (names.length === 0 && intact.length >= quorumOf(deciders)) {
       const absent = down.map(({ member }) => machineOf(this.#nameOf(member))).join(',');
-      const fix = `Start them. If they are permanently dead: kvorum recover --lost ${absent}`;
+      const fix =
+        `${ASK_OTHER_NODES} Start the voters that are down. If they are permanently dead: ` +
+        `kvorum recover --lost ${absent}`;
       throw new KvorumError(
         'BAD_OPTION',
-        `recovery refused: these voters are down but have not been declared lost: ${absent}`,
+        `recovery refused: these voters do not respond but have not been declared lost: ${absent}`,
         fix,
       );
     }
     checkPlacementPossible(next, topology.configured);
     await this.#controller.recover((latest) => {
       const without = withRecovery(latest, ids);
-      if (!isConfirmed) refuseCopyLoss(this.#map.topology, without);
+      if (!isConfirmed) refuseCopyLoss(this.#map, without);
       return without;
     });
   }
@@ -488,7 +504,7 @@ export class MemberChanges {
       const next = change(latest);
       voters = decidersOf(latest, next);
       checkPlacementPossible(next, configured);
-      if (!isConfirmed) refuseCopyLoss(this.#map.topology, next);
+      if (!isConfirmed) refuseCopyLoss(this.#map, next);
       return next;
     });
     if (outcome.kind === 'decided') {

@@ -173,7 +173,7 @@ export class Scaler {
     await controller.change((latest) => {
       const next = withSurplusMemberLeaving(latest, leaver.id);
       if (next === latest) return next;
-      refuseCopyLoss(map.topology, next);
+      refuseCopyLoss(map, next);
       withNextPlan(next, map.topology.configured);
       return next;
     });

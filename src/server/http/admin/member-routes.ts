@@ -73,6 +73,7 @@ export const MEMBER_ROUTES = [
       clusterUuid: optional(text('As recorded in the data directory.')),
       copysets: optional(boolean('The node runs release 0.3.0 or later.')),
       release: optional(integer('The release of the node: 4 stands for 0.4.0.')),
+      probe: optional(boolean('Add the node only if it responds at its peer address.')),
     }),
     body: JoinBody,
     returns: ['The node is a member. The request is idempotent.', JoinResponse],
@@ -83,6 +84,7 @@ export const MEMBER_ROUTES = [
       const uuid = query.clusterUuid === undefined ? undefined : asClusterUuid(query.clusterUuid);
       const release = query.release ?? inferRelease(query.copysets, headers['user-agent']);
       const request = { ...parseJoinRequest(body), clusterUuid: uuid, release };
+      await view.checkJoiningNode?.(request, query.probe === true);
       const outcome = await node.members.join(request);
       const topology = JSON.parse(requireDecided(outcome).toString());
       return { clusterUuid: node.cluster.status().clusterUuid, epoch: topology.epoch, topology };

@@ -66,16 +66,18 @@ function statusPage(node: RunningNode, view: NodeView) {
   const { name, security } = view;
   const status = node.cluster.status();
   const { consumers, engine, sync, slotsRebuilding } = node.metrics();
-  const { moves, partitions } = node.members.report();
+  const { isInMinority, moves, partitions } = node.members.report();
   const names = new Map(status.members.map(({ id, name }) => [id, name]));
   return {
     clusterId: status.clusterId,
     clusterUuid: status.clusterUuid,
     epoch: status.epoch,
     self: { id: status.self as string, name: view.name, stage: view.stage() },
+    isInMinority,
     isServing: status.isServing,
     ...node.served(),
     warnings: [
+      ...node.members.explainMissing(),
       ...node.warnings(),
       ...(view.directoryWarnings?.() ?? []),
       ...security.warnings().map((why) => {

@@ -1,5 +1,6 @@
 // All metrics of a node, grouped by the source from which they are read (metric-row.ts).
 
+import { LINK_CAUSES } from '../../../base/link-fault.ts';
 import {
   EXTENTS,
   findKeyspaceByNumber,
@@ -360,6 +361,22 @@ const GOSSIP_ROWS = defineMetrics((_, node) => node, {
   ],
 });
 
+const REACHABILITY_ROWS = defineMetrics((view) => view.running(), {
+  kvorum_in_minority: [
+    '1 if this node reaches at most half of the machines, so that it may be cut off.',
+    ({ members }) => Number(members.isInMinority),
+  ],
+  'kvorum_members_unreachable{cause}': [
+    'Members that this node cannot talk to although they may be running, by cause.',
+    ({ cluster }) => {
+      const causes = cluster.status().members.flatMap(({ outage }) => {
+        return outage?.state === 'unreachable' ? [outage.cause] : [];
+      });
+      return countsOf(LINK_CAUSES, causes);
+    },
+  ],
+});
+
 const RESP_ROWS = defineMetrics((view) => view.resp, {
   kvorum_resp_connections: [
     'Open Redis client connections.',
@@ -413,6 +430,7 @@ export const METRIC_ROWS: readonly MetricRow[] = [
   PROCESS_ROWS,
   NODE_ROWS,
   GOSSIP_ROWS,
+  REACHABILITY_ROWS,
   ENGINE_ROWS,
   RESP_ROWS,
 ].flat();

@@ -20,7 +20,8 @@ type Describe = (fields: LogFields, node: string) => string | undefined;
 /** Maps log events to their sentences. */
 const PUBLIC_EVENTS: Readonly<Record<string, Describe>> = {
   'node started': (_, node) => `${node} started`,
-  'node down': ({ member }) => `${member} went down`,
+  'node down': ({ member, cause }) =>
+    cause === 'network' ? `${member} became unreachable` : `${member} went down`,
   'node left': ({ member }) => `${member} was shut down`,
   'node alive': ({ member, was }) =>
     was === 'down' || was === 'left' ? `${member} is up again` : undefined,
