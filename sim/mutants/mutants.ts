@@ -35,6 +35,7 @@ import { REGRESSION_MUTANTS } from './store/regression-mutants.ts';
 import { REPAIR_MUTANTS } from './store/repair-mutants.ts';
 import { ROLLBACK_MUTANTS } from './store/rollback-mutants.ts';
 import { SNAPSHOT_MUTANTS } from './store/snapshot-mutants.ts';
+import { SPLIT_MUTANTS } from './store/split-mutants.ts';
 import { STORAGE_MUTANTS } from './store/storage-mutants.ts';
 
 export const MUTANTS: readonly Mutant[] = [
@@ -63,6 +64,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...PARTITION_MUTANTS,
   ...QUEUE_MUTANTS,
   ...QUORUM_MUTANTS,
+  ...SPLIT_MUTANTS,
   ...RACE_MUTANTS,
   ...RAFT_MUTANTS,
   ...LEADER_TRANSFER_MUTANTS,

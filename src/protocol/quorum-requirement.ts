@@ -156,7 +156,7 @@ export function intersects(
   });
 }
 
-function totalOf(need: QuorumRequirement): number {
+export function totalOf(need: QuorumRequirement): number {
   return need.reduce((sum, { needed }) => sum + needed, 0);
 }
 

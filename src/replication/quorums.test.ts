@@ -170,3 +170,11 @@ for (const [n, w, rebuilding, areBelieved] of REBUILDING_CASES) {
     assert.equal(mayCountRebuilding(rebuilding, { n, w }), areBelieved);
   });
 }
+
+test('the purge watermark of a fallback does not count as a copy', () => {
+  const quorum = new ReadQuorum(fromAny(2), HERE);
+  const watermark = { context: [{ actor: actorOf(1, 1), counter: 7 }], siblings: [] };
+  quorum.addVersion(0, undefined);
+  quorum.addFallback(3, watermark, { n: 3, reachesPrimaries: false });
+  assert.equal(quorum.isDecided(), false);
+});

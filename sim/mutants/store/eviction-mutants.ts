@@ -6,8 +6,8 @@ export const EVICTION_MUTANTS: readonly Mutant[] = [
   {
     name: 'an eviction is ordered by the present time',
     file: 'src/replication/replica/replica.ts',
-    text: "() => 0 },\n        order: mayOrder(keyspace, before, true) ? 'derived' :",
-    becomes: '() => this.nextTime() },\n        order:',
+    text: "#successorAuthor,\n        order: mayOrder(keyspace, before, true) ? 'derived' :",
+    becomes: '#author,\n        order:',
   },
   {
     name: 'eviction ignores reads through other nodes',

@@ -99,9 +99,10 @@ test('five nodes split, and both sides write', async () => {
   equal(await run(right, 'SET {a}session ann'), 'OK');
   for (const node of [left, right]) {
     equal(await run(node, 'INCR {a}visits'), 11);
-    equal(await run(node, `SET {a}lock ${node} NX`), 'OK');
     await run(node, IN_SIBLINGS, `KV.PUT {a}cart ${node} CONTEXT ${context}`);
   }
+  equal(await run(left, 'SET {a}lock a NX'), 'OK');
+  expectRefusal(await run(right, 'SET {a}lock b NX'));
   equal(await run(left, IN_LOCKS, 'SET {a}lock a NX'), 'OK');
   expectRefusal(await run(right, IN_LOCKS, 'SET {a}lock b NX'));
   equal(await run(left, IN_STRICT, 'SET {a}session ann'), 'OK');

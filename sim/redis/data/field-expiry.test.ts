@@ -4,6 +4,7 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import { decodeValue } from '../../../src/datatypes/envelope.ts';
+import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
 import type { Word } from '../redis-client.ts';
 import { PageScenario } from '../scenarios/test-page-scenario.ts';
 
@@ -109,7 +110,7 @@ test('a node without a replica sees a hash end with its last field', async () =>
 });
 
 test('without a majority, a write sees a hash end with its last field', async () => {
-  const scenario = await PageScenario.begin(5);
+  const scenario = await PageScenario.begin(5, { keyspaces: [{ ...DEFAULT_KEYSPACE, r: 1 }] });
   const { cluster, world } = scenario;
   const [last, ...others] = cluster.holders('0/{h}') as [string, ...string[]];
   await scenario.sendAll(last, [

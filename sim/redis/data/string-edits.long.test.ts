@@ -19,7 +19,10 @@ const MAXIMA: Keyspace = {
 };
 
 const world = new SimWorld(1);
-const keyspaces = [DEFAULT_KEYSPACE, MAXIMA];
+/** With R = 1, every command on a string runs without a majority. */
+const WEAK = { ...DEFAULT_KEYSPACE, number: 2 as KeyspaceNumber, name: 'weak', r: 1 };
+const WEAK_MAXIMA = { ...MAXIMA, number: 3 as KeyspaceNumber, name: 'weak-maxima', r: 1 };
+const keyspaces = [DEFAULT_KEYSPACE, MAXIMA, WEAK, WEAK_MAXIMA];
 const cluster = await RedisCluster.started(world, 5, { storage: {}, keyspaces });
 const [survivor, ...victims] = cluster.holders('0/{c}') as [string, ...string[]];
 const entries = cluster.names.filter((name) => !victims.includes(name));
@@ -46,19 +49,23 @@ function forEachClient(commandOf: (client: number) => string): string[] {
 }
 
 /** Gives the key the siblings 10 and 3, of which the smaller is the newer. */
-async function writeSiblings(name: string): Promise<void> {
+async function writeSiblings(keyspace: KeyspaceNumber, name: string): Promise<void> {
   for (const text of ['10', '3']) {
     const change = { kind: 'put', value: Buffer.from(text), expiresAt: 0 } as const;
-    const request = { keyspace: MAXIMA.number, key: Buffer.from(name), change, context: [] };
+    const request = { keyspace, key: Buffer.from(name), change, context: [] };
     equal((await world.settle(cluster.node(survivor)!.write(request))).kind, 'ok');
   }
 }
 
-async function checkRaces(key: string): Promise<void> {
-  await run(0, `SET ${key} free PXAT 4102444800000`);
+async function checkRaces(
+  key: string,
+  { number: plain }: Keyspace,
+  { number: maxima }: Keyspace,
+): Promise<void> {
+  await run(plain, `SET ${key} free PXAT 4102444800000`);
   const swaps = (
     await race(
-      0,
+      plain,
       forEachClient((at) => `SET ${key} ${at} IFEQ free KEEPTTL`),
     )
   ).map(String);
@@ -66,33 +73,34 @@ async function checkRaces(key: string): Promise<void> {
     swaps.filter((reply) => reply !== 'null'),
     ['OK'],
   );
-  equal(await run(0, `RENAME ${key} ${key}2`), 'OK');
-  equal(await run(0, `COPY ${key}2 ${key}`), '1');
-  equal(await run(0, `GET ${key}`), String(swaps.indexOf('OK')));
-  equal(await run(0, `PEXPIRETIME ${key}`), '4102444800000');
+  equal(await run(plain, `RENAME ${key} ${key}2`), 'OK');
+  equal(await run(plain, `COPY ${key}2 ${key}`), '1');
+  equal(await run(plain, `GET ${key}`), String(swaps.indexOf('OK')));
+  equal(await run(plain, `PEXPIRETIME ${key}`), '4102444800000');
 
-  await run(0, `SETBIT ${key}bits 0 0`);
+  await run(plain, `SETBIT ${key}bits 0 0`);
   await race(
-    0,
+    plain,
     forEachClient((at) => `SETBIT ${key}bit${at} ${at} 1`),
   );
   await race(
-    0,
+    plain,
     forEachClient((at) => `BITOP OR ${key}bits ${key}bits ${key}bit${at}`),
   );
-  equal(await run(0, `BITCOUNT ${key}bits`), String(CLIENT_COUNT));
+  equal(await run(plain, `BITCOUNT ${key}bits`), String(CLIENT_COUNT));
 
-  await writeSiblings(key);
+  await writeSiblings(maxima, key);
   const sums = await race(
-    1,
+    maxima,
     forEachClient(() => `INCR ${key}`),
   );
   deepEqual(sums.sort(), [11, 12, 13, 14, 15, 16]);
-  equal(await run(1, `SET ${key} 2 IFEQ 16 GET`), '16');
-  equal(await run(1, `GET ${key}`), '2');
+  equal(await run(maxima, `SET ${key} 2 IFEQ 16 GET`), '16');
+  equal(await run(maxima, `GET ${key}`), '2');
 }
 
-test('on the leader, each of the racing commands takes effect once', () => checkRaces('{c}led'));
+test('on the leader, each of the racing commands takes effect once', () =>
+  checkRaces('{c}led', DEFAULT_KEYSPACE, MAXIMA));
 
 test('a transaction never sees half of a RENAME within a slot', async () => {
   await run(0, 'SET {c}left v');
@@ -113,5 +121,5 @@ test('a transaction never sees half of a RENAME within a slot', async () => {
 test('without a majority, each of the racing commands takes effect once', async () => {
   for (const name of victims) cluster.crash(name);
   await world.runFor(10_000);
-  await checkRaces('{c}direct');
+  await checkRaces('{c}direct', WEAK, WEAK_MAXIMA);
 });

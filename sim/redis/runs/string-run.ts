@@ -18,15 +18,13 @@ const PAUSE_MS = 60;
 const COUNTERS = [4_095, 20_000, 100_000, 266_000];
 const TOTAL = 280_000;
 const OFFSETS = [...COUNTERS, TOTAL];
-/** A sloppy quorum could lose an edit to a direct write. */
-const STRICT = { ...DEFAULT_KEYSPACE, isSloppy: false };
 
 export async function runStrings(seed: number): Promise<Report> {
   const run = await prepareFaultRun(seed, {}, (random) => {
-    return { keyspaces: [STRICT, LINEAR], storage: random.pick([SMALL_STORAGE, {}]) };
+    return { keyspaces: [DEFAULT_KEYSPACE, LINEAR], storage: random.pick([SMALL_STORAGE, {}]) };
   });
   const { cluster, faults, progress, random, world } = run;
-  const database = seed % 4 === 0 ? LINEAR.number : STRICT.number;
+  const database = seed % 4 === 0 ? LINEAR.number : DEFAULT_KEYSPACE.number;
   const counts = { acknowledged: 0, writes: 0, reads: 0, readsFailed: 0 };
   const findings: string[] = [];
 

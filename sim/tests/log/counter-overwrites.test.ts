@@ -4,13 +4,14 @@
 import { equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Change, WriteRequest } from '../../../src/node/store.ts';
+import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
 import { LATEST as keyspace } from '../../cluster/cluster.ts';
 import { KEY as key, startLedGroup } from '../../cluster/led-group.ts';
 
 const putOf = (text: string): Change => ({ kind: 'put', value: Buffer.from(text), expiresAt: 0 });
 
-async function start() {
-  const fixture = await startLedGroup();
+async function start(definition = DEFAULT_KEYSPACE) {
+  const fixture = await startLedGroup(3, definition);
   const write = async (name: string, change: Change, options: Partial<WriteRequest> = {}) => {
     const writing = fixture.node(name).write({ keyspace, key, change, ...options });
     equal((await fixture.world.settle(writing)).kind, 'ok');
@@ -22,7 +23,10 @@ async function start() {
 }
 
 test('a text, a counter and an overwrite on three isolated nodes leave a value', async () => {
-  const { world, cluster, node, editOf, whenDown, write } = await start();
+  const { world, cluster, node, editOf, whenDown, write } = await start({
+    ...DEFAULT_KEYSPACE,
+    r: 1,
+  });
   await write('n1', putOf('100'), { w: 'all' });
   world.network.isolate('n1');
   await whenDown('n2', 'n1');

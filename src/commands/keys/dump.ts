@@ -8,7 +8,7 @@ import { Collection } from '../../datatypes/collection.ts';
 import { type CollectionPart, isLivePart, partBytes } from '../../datatypes/collection-part.ts';
 import { CollectionBuilder, consistencyCheck, partsOf } from '../../datatypes/content.ts';
 import { forEachRange, STEP_ELEMENTS, type Steps } from '../../datatypes/steps.ts';
-import type { LiveValue } from '../../protocol/request.ts';
+import type { LiveValue, Receipt } from '../../protocol/request.ts';
 import {
   collectionTypeOfDump,
   dumpOf,
@@ -100,6 +100,7 @@ function* restoreCollection(
 
 interface Read extends LiveValue {
   readonly context: VersionVector;
+  readonly receipt: Receipt;
 }
 
 /**
@@ -113,7 +114,11 @@ export async function readNewest(
   const reply = holdsCollection(outcome) ? undefined : readErrorReply(outcome);
   if (reply !== undefined) return { reply };
   if (outcome.kind !== 'found') return undefined;
-  return { ...(outcome.values[0] as LiveValue), context: outcome.context };
+  return {
+    ...(outcome.values[0] as LiveValue),
+    context: outcome.context,
+    receipt: outcome.receipt,
+  };
 }
 
 /** Returns a call of another command, on behalf of the same client. */

@@ -10,13 +10,14 @@ import { assert } from '../../base/assert.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { VersionVector } from '../../causality/version-vector.ts';
 import { consistentReadLevel, findKeyspaceByNumber } from '../../protocol/keyspace.ts';
-import type { Change, LiveValue } from '../../protocol/request.ts';
+import type { Change, LiveValue, Receipt } from '../../protocol/request.ts';
 import { type CollectionKeys, runAtomically } from '../access/collection-keys.ts';
 import { KeyAccess } from '../access/key-access.ts';
 import { stringOf, writtenCount } from '../access/outcome-replies.ts';
 import type { Call } from '../call.ts';
-import { isFailedWrite, writeFailedReply } from '../replies/error-replies.ts';
+import { describeFailedWrite, isFailedWrite, writeFailedReply } from '../replies/error-replies.ts';
 import { error, isError, OK, type Reply } from '../replies/reply.ts';
+import type { FailedWrite } from '../replies/write-failure.ts';
 import { callOf, dumpKey, readNewest, restore } from './dump.ts';
 
 const NOT_UNDONE = error(
@@ -60,6 +61,8 @@ export async function renameInSteps(call: Call, onlyIfAbsent: boolean): Promise<
       if (written !== undefined && !(await undo(keys, to, written))) return NOT_UNDONE;
       return live === undefined ? NO_SUCH_KEY : runAtomically(call);
     }
+    const refusal = written ? undefined : await probeSource(keys, from, live.receipt);
+    if (refusal !== undefined) return refusal;
     const { value, expiresAt, context } = live;
     const condition = written === undefined ? 'absent' : 'unchanged';
     const put = await keys.write(
@@ -75,12 +78,34 @@ export async function renameInSteps(call: Call, onlyIfAbsent: boolean): Promise<
       { kind: 'delete' },
       { condition: 'unchanged', context },
     );
-    if (isFailedWrite(deletion)) return writeFailedReply(deletion);
+    if (isFailedWrite(deletion)) return sourceRemainsReply(deletion);
     if (deletion.kind !== 'ok') continue;
     publishRename(keys, call);
     return onlyIfAbsent ? 1 : OK;
   }
   return TOO_BUSY;
+}
+
+/**
+ * Returns the error that the conditional delete of the source would get on the minority side of a
+ * split, so that the target stays untouched. A delete of a key that must be absent changes nothing.
+ */
+async function probeSource(
+  keys: KeyAccess,
+  key: Buffer,
+  read: Receipt,
+): Promise<Reply | undefined> {
+  if (read.fallbacks.length === 0) return undefined;
+  const probe = await keys.write(key, { kind: 'delete' }, { condition: 'absent' });
+  return isFailedWrite(probe) ? writeFailedReply(probe) : undefined;
+}
+
+/** The error of the delete itself might claim that the command has written nothing. */
+function sourceRemainsReply(deletion: FailedWrite): Reply {
+  return error(
+    'ERR indeterminate: the target was written, but the delete of the source failed with ' +
+      `${describeFailedWrite(deletion).code}; read both keys before writing again [INDETERMINATE]`,
+  );
 }
 
 export function publishRename(keys: KeyAccess | CollectionKeys, { args }: Call): void {
@@ -150,13 +175,15 @@ export async function moveInSteps(call: Call, keyspace: KeyspaceNumber): Promise
         : 0;
     }
     if ('reply' in live) return live.reply;
+    const refusal = isCopied ? undefined : await probeSource(source, key, live.receipt);
+    if (refusal !== undefined) return refusal;
     const copied = await writeCopy(call, live, { keyspace, key, replaces: isCopied });
     if (copied === 0 && isCopied) continue;
     if (copied !== 1) return copied;
     isCopied = true;
     const unchanged = { condition: 'unchanged', context: live.context } as const;
     const deletion = await source.write(key, { kind: 'delete' }, unchanged);
-    if (isFailedWrite(deletion)) return writeFailedReply(deletion);
+    if (isFailedWrite(deletion)) return sourceRemainsReply(deletion);
     if (deletion.kind !== 'ok') continue;
     source.publish('move_from', key);
     target.publish('move_to', key);

@@ -45,7 +45,7 @@ export function compareAndSet(
   { comparison, expiresAt, returnPrevious }: CompareAndSetOptions,
 ): MaybePromise<Reply> {
   const { name, operand } = comparison;
-  // Only IFEQ works without a majority.
+  // Only IFEQ can run as a direct write.
   if (name !== 'ifeq' && call.transaction === undefined) return runAtomically(call);
   const [, key, value] = call.args as readonly [Buffer, Buffer, Buffer];
   const words = [value, Buffer.from(String(expiresAt)), Buffer.from(name), operand];

@@ -50,7 +50,7 @@ function setAllIfAbsent(call: Call): MaybePromise<Reply> {
   const { args } = call;
   if (args.length % 2 === 0) return WRONG_COUNT;
   if (args.length === 3) {
-    // A single key needs no transaction, and so no majority.
+    // A single key needs no transaction, so with R = 1 it needs no majority.
     const change = { kind: 'put', value: args[2] as Buffer, expiresAt: 'default' } as const;
     const options = { condition: 'absent' } as const;
     return new KeyAccess(call).writeThen(args[1] as Buffer, change, writtenCount, options);

@@ -49,6 +49,7 @@ import {
 import { handleDirectReads, readVersionBytes } from '../../replication/fast-path/read-responder.ts';
 import { storeHints } from '../../replication/fast-path/store-hints.ts';
 import { carriedBytesOf } from '../../replication/load/admission.ts';
+import { isFallbackWithPrimaries } from '../../replication/quorum/located-key.ts';
 import type { Comparison } from '../../replication/repair/comparison.ts';
 import { handleCopySlots } from '../../replication/repair/slot-copier.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
@@ -295,10 +296,11 @@ export class Responder {
   }
 
   #versionReply(at: KeyAt, found: Buffer | undefined): Reply {
-    const { rebuild, replica } = this.#context;
+    const { rebuild, replica, view } = this.#context;
     const version = versionOf(found, replica.objectOf(at, undefined));
     const isIncomplete = rebuild.isRebuilding(at) || replica.marks.isDropped(at, version?.context);
-    if (isIncomplete) return { kind: 'version', version, isRebuilding: true };
+    const isOldCopy = found !== undefined && isFallbackWithPrimaries(view, at);
+    if (isIncomplete || isOldCopy) return { kind: 'version', version, isRebuilding: true };
     return { kind: 'version', version };
   }
 

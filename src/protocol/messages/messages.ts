@@ -363,7 +363,10 @@ export interface TopologyReply {
 export interface VersionReply {
   readonly kind: 'version';
   readonly version: ObjectVersion | undefined;
-  /** Set if the slot is being rebuilt, so the reply does not count toward a quorum. */
+  /**
+   * Set if the copy may lack acknowledged writes, so the reply does not count toward a majority:
+   * the slot is being rebuilt, or the sender is a fallback that reaches R primaries.
+   */
   readonly isRebuilding?: true;
 }
 

@@ -119,6 +119,8 @@ export class CoordinatedWrites {
     }
     const options = { need, deadlineMs, targets: NO_TARGETS };
     if (!needsRead(request)) return this.#put(request, located, options);
+    const refusal = this.#placement.refuseDirectWrite(request, located, need);
+    if (refusal !== undefined) return refusal;
     const mayCount = request.change.kind === 'edit';
     const run = () => this.#readAndWrite(request, located, { ...options, mayCount });
     const needsLock = located.keyspace.merge !== undefined && !isUnconditionalPut(request);

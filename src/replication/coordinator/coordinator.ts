@@ -14,7 +14,7 @@
 //
 // A write that depends on the old value goes to the replicated log
 // (leader/replicated-log.ts). Without a majority it is a direct write: the first live
-// primary reads whom it can, and continues like PUT.
+// primary reads whom it can, and continues like PUT, if register/split-rules.ts allows that.
 //
 // This file routes requests. request-placement.ts finds their replicas and quorums, and
 // coordinated-writes.ts runs a write once it has reached its coordinator.
@@ -264,8 +264,8 @@ export class Coordinator {
 
   /**
    * Writes a key without the log. A write that depends on the old value then runs on the first live
-   * primary, so that SET NX succeeds once among the nodes that agree on the topology and on which
-   * of them are alive.
+   * primary, so that such writes take turns among the nodes that agree on the topology and on
+   * which of them are alive.
    */
   #writeDirectly(
     request: WriteRequest,

@@ -4,7 +4,13 @@
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import { availableFallbacks, type ClusterView } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import { countsTowardShare, type Progress, type Share } from '../../protocol/quorum-requirement.ts';
+import {
+  countsTowardShare,
+  defaultRequirement,
+  type Progress,
+  type Share,
+} from '../../protocol/quorum-requirement.ts';
+import { readsMajority } from '../register/split-rules.ts';
 
 /** A key with its keyspace, its primaries and all its replicas. */
 export interface LocatedKey {
@@ -35,6 +41,15 @@ export function countAlive(view: ClusterView, primaries: LocatedKey['primaries']
     if (countsTowardShare(share, view, member) && view.isAlive(member)) alive += 1;
   }
   return alive;
+}
+
+/** Whether this node is a fallback of the key that reaches R primaries, with R a majority. */
+export function isFallbackWithPrimaries(view: ClusterView, at: KeyAt): boolean {
+  const keyspace = view.keyspace(at.keyspace, at.slot);
+  if (view.holders(keyspace, at.slot).includes(view.self) || !readsMajority(keyspace)) return false;
+  const primaries = view.primaries(keyspace, at.slot);
+  const need = defaultRequirement(keyspace, 'R', view.dataCenterOf(view.self)) ?? [];
+  return need.every((share) => countAlive(view, primaries, share) >= share.needed);
 }
 
 function countAvailable(view: ClusterView, located: LocatedKey, share: Share): number {

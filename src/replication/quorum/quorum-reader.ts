@@ -339,12 +339,11 @@ class ResponseCollector implements PeerCall, PendingRead {
     this.#recordResponseTime(member, response);
     this.hasMetIntent ||= reportsUndecided(response);
     if (response.kind !== 'version') quorum.addFailure(member);
-    else if (response.isRebuilding) quorum.addRebuilding(member, response.version);
-    // A fallback without a copy does not count as a response, because it is not expected to have a
-    // copy.
-    else if (response.version !== undefined || this.#primaries.includes(member)) {
-      quorum.addVersion(member, response.version);
-    }
+    else if (!this.#primaries.includes(member)) {
+      const copy = { n: this.#primaries.length, reachesPrimaries: response.isRebuilding === true };
+      quorum.addFallback(member, response.version, copy);
+    } else if (response.isRebuilding) quorum.addRebuilding(member, response.version);
+    else quorum.addVersion(member, response.version);
     const wasFinished = this.isFinished;
     this.#conclude(member);
     const hasDecided = this.isFinished && !wasFinished;

@@ -14,8 +14,10 @@ import {
   type Progress,
   type QuorumRequirement,
   type Share,
+  totalOf,
 } from '../../protocol/quorum-requirement.ts';
 import type { NoResponse } from '../../protocol/request.ts';
+import { countsFallback, type FallbackCopy } from '../register/split-rules.ts';
 
 const EMPTY_VERSION: ObjectVersion = { context: EMPTY_VECTOR, siblings: [] };
 const NO_MEMBERS: readonly MemberIndex[] = [];
@@ -32,6 +34,8 @@ export class ReadQuorum {
   #rebuilding: readonly MemberIndex[] = NO_MEMBERS;
   /** The responding members that count toward the quorum although they are being rebuilt. */
   #trusted: readonly MemberIndex[] = NO_MEMBERS;
+  /** The responding fallbacks. Allocated on first use, because few reads need fallbacks. */
+  #fallbacks: Map<MemberIndex, FallbackCopy> | undefined;
 
   /**
    * `after` is a context that the merged responses must cover, however many responses that takes.
@@ -66,6 +70,14 @@ export class ReadQuorum {
     this.#rebuilding = [...this.#rebuilding, member];
   }
 
+  /** Adds the version of a fallback, unless it has no copy. A purge watermark is no copy. */
+  addFallback(member: MemberIndex, version: ObjectVersion | undefined, copy: FallbackCopy): void {
+    if (version === undefined || version.siblings.length === 0) return;
+    this.addVersion(member, version);
+    this.#fallbacks ??= new Map();
+    this.#fallbacks.set(member, copy);
+  }
+
   get rebuilding(): number {
     return this.#rebuilding.length;
   }
@@ -82,6 +94,7 @@ export class ReadQuorum {
     if (index < 0) return;
     this.#rebuilding = [...this.#rebuilding, ...this.#trusted].filter((each) => each !== member);
     this.#trusted = NO_MEMBERS;
+    this.#fallbacks?.delete(member);
     this.#members.splice(index, 1);
     this.#versions.splice(index, 1);
     this.#responseCount -= 1;
@@ -186,13 +199,20 @@ export class ReadQuorum {
   }
 
   #responseCountOf(share: Share): number {
-    if (share.dataCenter === undefined) return this.#responseCount - this.#rebuilding.length;
+    const areAllAlike = share.dataCenter === undefined && this.#fallbacks === undefined;
+    if (areAllAlike) return this.#responseCount - this.#rebuilding.length;
     let got = 0;
     for (let i = 0; i < this.#responseCount; i++) {
       const member = this.#members[i] as MemberIndex;
-      if (countsTowardShare(share, this.#locations, member) && !this.#rebuilding.includes(member))
-        got += 1;
+      if (countsTowardShare(share, this.#locations, member) && this.#counts(member)) got += 1;
     }
     return got;
+  }
+
+  #counts(member: MemberIndex): boolean {
+    const copy = this.#fallbacks?.get(member);
+    if (!this.#fallbacks || !copy) return !this.#rebuilding.includes(member);
+    const primaries = this.#responseCount - this.#rebuilding.length - this.#fallbacks.size;
+    return countsFallback(copy, { needed: totalOf(this.need), primaries });
   }
 }

@@ -3,18 +3,28 @@
 
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import { coordinators, fallbackDataCenter } from '../../protocol/cluster-view.ts';
+import { majority } from '../../protocol/consistency-level.ts';
 import { type Keyspace, refuseDropped } from '../../protocol/keyspace.ts';
 import {
   limitedTo,
   type QuorumRequirement,
   requirementOf,
   restrictToMembers,
+  type Share,
 } from '../../protocol/quorum-requirement.ts';
-import type { GetRequest, WriteRequest } from '../../protocol/request.ts';
+import type { GetRequest, NotApplied, WriteRequest } from '../../protocol/request.ts';
 import { slotOf } from '../../ring/slot.ts';
+import { requiredPrimaries } from '../register/split-rules.ts';
 import { needsRead } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { countAlive, type LocatedKey } from './located-key.ts';
+
+const NEEDS_PRIMARIES = {
+  code: 'NOT_ENOUGH_REPLICAS',
+  message:
+    'the write depends on the old value, and too few primaries of the key are reachable; nothing ' +
+    'was written; safe to retry',
+} as const;
 
 export class RequestPlacement {
   readonly #context: ReplicationContext;
@@ -127,6 +137,20 @@ export class RequestPlacement {
       level: w ?? keyspace.w,
       home: home ?? this.home,
     });
+  }
+
+  /** Returns the outcome of a write that must not run without the log, or else undefined. */
+  refuseDirectWrite(
+    request: WriteRequest,
+    { keyspace, primaries }: LocatedKey,
+    need: QuorumRequirement,
+  ): NotApplied | undefined {
+    const required = requiredPrimaries(keyspace, request);
+    const needed = required === 'log' ? majority(keyspace.n) : required;
+    const count = (share: Share) => countAlive(this.#context.view, primaries, share);
+    if (required !== 'log' && count({ needed }) >= needed) return undefined;
+    const short = need.find((share) => count(share) < share.needed) ?? { needed };
+    return { kind: 'not-applied', ...short, got: count(short), why: NEEDS_PRIMARIES };
   }
 
   limitedToAlive(need: QuorumRequirement, { primaries }: LocatedKey): QuorumRequirement {

@@ -37,6 +37,7 @@ import { anchoredIdAt, isPage, isPageSpan } from '../../protocol/page-keys.ts';
 import type { LiveValue, WriteRequest } from '../../protocol/request.ts';
 import type { Engine, KeySpan, Written } from '../../storage/engine.ts';
 import type { SpaceUse, Stored } from '../../storage/engine-key.ts';
+import { readsMajority } from '../register/split-rules.ts';
 import {
   type Decision,
   decide,
@@ -192,6 +193,8 @@ export class Replica {
     nextDot: () => this.#actor.nextDot(),
     nextTime: () => this.nextTime(),
   };
+  /** Gives the successor of a version the smallest time that follows that version. */
+  readonly #successorAuthor: Author = { nextDot: this.#author.nextDot, nextTime: () => 0 };
   #time: HybridTime = 0;
 
   constructor(context: ReplicaContext) {
@@ -356,8 +359,7 @@ export class Replica {
       if (this.learnContext(before.context) || this.#actor.isStale) return undefined;
       if (!mayEvict(before)) return undefined;
       const { dot, object } = nextObject(keyspace, before, replacement(before, undefined), {
-        // The successor of a version gets the smallest time that follows it.
-        author: { nextDot: this.#author.nextDot, nextTime: () => 0 },
+        author: this.#successorAuthor,
         order: mayOrder(keyspace, before, true) ? 'derived' : undefined,
         mayCount: false,
         purgedTime: this.#watermarks.coveredTime(at),
@@ -677,13 +679,16 @@ export class Replica {
       this.#writtenSlots.noteDerivedWrite(at.keyspace);
     }
     const write = effect === decision.effect ? decision : { ...decision, effect };
+    // An expiry change carries the old value, so it must lose to whatever a leader has written.
+    const yieldsToLeader = decision.effect === 'expire' && readsMajority(keyspace);
     const { dot, object } = nextObject(keyspace, replaced, write, {
-      author: this.#author,
+      author: yieldsToLeader ? this.#successorAuthor : this.#author,
       order: mayOrder(keyspace, known, mayDerive) ? order : undefined,
       mayCount,
       purgedTime: this.#watermarks.coveredTime(at),
       nowMs: this.#view.wallMs(),
     });
+    if (yieldsToLeader) for (const { time } of object.siblings) this.observeTime(time);
     const bytes = whole === known ? (stored?.value.length ?? 0) : encodeObject(whole).length;
     const sizeBefore = { siblings: known.siblings.length, bytes };
     const encoded = encodeChecked(keyspace, object, sizeBefore);

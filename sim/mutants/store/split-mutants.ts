@@ -1,0 +1,54 @@
+// Mutants of the rules for network splits.
+
+import type { Mutant } from '../mutant.ts';
+
+export const SPLIT_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'both sides of a split accept a conditional write',
+    file: 'src/replication/register/split-rules.ts',
+    text: 'if (condition !== undefined) return false;',
+    becomes: '',
+  },
+  {
+    name: 'both sides of a split accept every edit',
+    file: 'src/replication/register/split-rules.ts',
+    text: "change.name === 'add' || change.name === 'expiry'",
+    becomes: 'true',
+  },
+  {
+    name: 'both sides of a split return the previous value',
+    file: 'src/replication/register/split-rules.ts',
+    text: 'if (returnPrevious && !replacesAnyType) return false;',
+    becomes: '',
+  },
+  {
+    name: 'a read quorum grants a lock beside the leader',
+    file: 'src/replication/register/split-rules.ts',
+    text: "return 'log';",
+    becomes: 'return majority(keyspace.n);',
+  },
+  {
+    name: 'a direct expiry change is ordered by the present time',
+    file: 'src/replication/replica/replica.ts',
+    text: 'yieldsToLeader ? this.#successorAuthor : this.#author',
+    becomes: 'this.#author',
+  },
+  {
+    name: 'RENAME writes its target although its source cannot be deleted',
+    file: 'src/commands/keys/separate-steps.ts',
+    text: 'read.fallbacks.length === 0',
+    becomes: 'true',
+  },
+  {
+    name: 'a fallback that reaches R primaries completes a majority',
+    file: 'src/replication/register/split-rules.ts',
+    text: 'return !reachesPrimaries ||',
+    becomes: 'return true ||',
+  },
+  {
+    name: 'the purge watermark of a fallback counts towards R',
+    file: 'src/replication/quorum/read-quorum.ts',
+    text: 'version === undefined || version.siblings.length === 0',
+    becomes: 'version === undefined',
+  },
+];
