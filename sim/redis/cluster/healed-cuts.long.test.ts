@@ -29,13 +29,16 @@ test('no read is stale while a node with fallback copies regains link after link
   const writeAll = async (node: string, command: string, value: string) => {
     for (const key of keys) ok(!((await s.send(node, command, key, value)) instanceof ReplyError));
   };
-  for (const first of [0, 2]) {
-    const [absent, lone, writer] = names.slice(first) as [string, string, string];
-    const cut = names.filter((name) => name !== lone);
+  const [writer, ...others] = s.primaries;
+  for (const absent of others) {
     await s.split([absent]);
     await writeAll(writer, 'SET', 'oldest');
+    const lone = names.find((name) => {
+      return name !== writer && s.cluster.node(name)?.metrics().hintsPending.size;
+    });
+    ok(lone !== undefined, 'a node holds fallback copies');
+    const cut = names.filter((name) => name !== lone);
     await s.split([lone]);
-    ok(s.cluster.node(lone)?.metrics().hintsPending.size, 'the node holds fallback copies');
     s.reconnect(absent, cut);
     await s.world.runFor(SETTLE_MS);
     await writeAll(writer, 'SET', 'old');
