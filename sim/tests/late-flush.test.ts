@@ -93,7 +93,7 @@ test('a member that has made a direct write since a flush began does not confirm
     return (await send({ kind: 'flush', keyspace, token: begun.token, watermark }))?.kind;
   };
   const value = Buffer.from('1');
-  equal(await flushAround({ kind: 'edit', name: 'append', words: [value] }), 'refused');
+  equal(await flushAround({ kind: 'expire', expiresAt: 0 }), 'refused');
   equal(await flushAround({ kind: 'put', value, expiresAt: 0 }), 'flushed');
 });
 

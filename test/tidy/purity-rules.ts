@@ -46,6 +46,7 @@ const PURE: readonly string[] = [
   'src/replication/load/latency-quantile.ts',
   'src/replication/quorum/response-times.ts',
   'src/replication/quorum/read-quorum.ts',
+  'src/replication/register/',
   'src/replication/replica/change.ts',
   'src/keyspace/snapshot/consistent-cut.ts',
   'src/replication/quorum/write-quorum.ts',
