@@ -9,6 +9,7 @@ import {
 export class MemoryStore implements BackupStore, StoreWriter {
   readonly location = 'memory';
   readonly #files = new Map<string, Buffer>();
+  readonly #pins = new Set<{ readonly backupNumber: number }>();
 
   async *list() {
     for (const name of this.#files.keys()) yield { name };
@@ -24,6 +25,16 @@ export class MemoryStore implements BackupStore, StoreWriter {
 
   async lock(): Promise<StoreWriter> {
     return this;
+  }
+
+  async pin(backupNumber: number) {
+    const pin = { backupNumber };
+    this.#pins.add(pin);
+    return { release: async () => void this.#pins.delete(pin) };
+  }
+
+  async listPinned(): Promise<number[]> {
+    return Array.from(this.#pins, ({ backupNumber }) => backupNumber);
   }
 
   async create(name: string) {

@@ -43,6 +43,7 @@ import { type ClusterMember, isPresent, PlacedTopology } from '../topology/topol
 import { BackupHistoryFile } from './backup-history-file.ts';
 import { keepSettings } from './cluster-settings.ts';
 import { type DefaultPorts, decideDefaultPorts } from './default-ports-file.ts';
+import { refuseForeignFiles } from './directory-entries.ts';
 import { refuseLoopback, requireLink } from './join-checks.ts';
 import { findMembers, type JoinedCluster, joinCluster } from './join-cluster.ts';
 import { checkMergeFunctions, createUserModuleJobs } from './merge-candidates.ts';
@@ -189,8 +190,9 @@ export class NodeProcess implements LinkedNode {
       running: () => this.#store.node,
     });
     await this.#startServers(access);
+    const disk = await openNodeDisk(dataDirectory);
+    await refuseForeignFiles(dataDirectory, disk);
     try {
-      const disk = await openNodeDisk(dataDirectory);
       const moveFiles = fileMoverFor(dataDirectory);
       await finishRejoin({ disk, log: this.#log }, this.#config.member.id, moveFiles);
       const { placed, self, clusterUuid } = await this.#initialTopology(disk);
@@ -257,7 +259,10 @@ export class NodeProcess implements LinkedNode {
    */
   async #initialTopology(disk: Disk) {
     const { member } = this.#config;
-    const { topology: stated, clusterUuid } = await this.#findCluster(disk);
+    // A join from the directory of a running node could replace that node's addresses.
+    const lock = await disk.lock();
+    const finding = this.#findCluster(disk).finally(() => lock.release());
+    const { topology: stated, clusterUuid } = await finding;
     const own = stated.members.find(({ name }) => name === member.name) ?? member;
     return { placed: new PlacedTopology(stated), self: own.id, clusterUuid };
   }

@@ -8,15 +8,10 @@
 import { chmod, readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { messageOf } from '../base/errors.ts';
-import { parseProcessDirectory } from '../config/process-config.ts';
-import { SAVED_USERS_NAME } from '../config/saved-users.ts';
-import { LOCK_NAME_PREFIX, readSharedGroupMode } from '../host/disk/node-disk.ts';
+import { readSharedGroupMode } from '../host/disk/node-disk.ts';
 import { errnoOf } from '../host/disk/node-disk-file.ts';
 import type { Log } from '../host/host.ts';
-import { temporaryNameOf } from '../storage/files/whole-file.ts';
-import { isNodeFile } from '../storage/open-engine.ts';
-import { BACKUP_HISTORY_NAME } from './backup-history-file.ts';
-import { DEFAULT_PORTS_NAME } from './default-ports-file.ts';
+import { isNodeEntry } from './directory-entries.ts';
 import { isSetAsideFolder } from './set-aside.ts';
 
 const GROUP_AND_OTHERS = 0o077;
@@ -33,19 +28,11 @@ export async function makePrivate(directory: string, log: Pick<Log, 'warn'>): Pr
   try {
     const entries = await readdir(directory);
     const names = entries.filter((name) => name !== VOLUME_ENTRY && !isSetAsideFolder(name));
-    const own = names.filter(isOwnFile);
+    const own = names.filter(isNodeEntry);
     await restrictAccess(directory, own.length === names.length ? ['.', ...own] : own);
   } catch (error) {
     log.warn('data directory not made private', { directory, why: messageOf(error) });
   }
-}
-
-function isOwnFile(name: string): boolean {
-  const isProcessFile = [SAVED_USERS_NAME, BACKUP_HISTORY_NAME, DEFAULT_PORTS_NAME].some((own) => {
-    return name === own || name === temporaryNameOf(own);
-  });
-  if (isNodeFile(name) || isProcessFile) return true;
-  return name.startsWith(LOCK_NAME_PREFIX) || parseProcessDirectory(name) !== undefined;
 }
 
 /**

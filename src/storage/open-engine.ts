@@ -234,6 +234,11 @@ function isData(name: string): boolean {
   return isNumbered || name === MANIFEST_NAME;
 }
 
+/** Whether a file of this name shows that a node has opened the directory. */
+export function isStoredData(name: string): boolean {
+  return name === IDENTITY_NAME || isData(name);
+}
+
 /** Whether a node writes a file of this name into its data directory. */
 export function isNodeFile(name: string): boolean {
   const isOwn = [CLUSTER_NAME, LIMIT_NAME, SETTINGS_NAME].some(

@@ -24,6 +24,7 @@ import { TestAuthority } from '../support/host/test-certificates.ts';
 import { isThorough } from '../support/inputs/test-repeats.ts';
 import { BUCKET, READER, ROLE, startSeaweedFs } from '../support/seaweedfs.ts';
 import { requires } from '../support/tools.ts';
+import { until } from '../support/until.ts';
 
 type Fault = 'busy' | 'denied' | 'lost response' | 'cut response' | undefined;
 type Variables = Readonly<Record<string, string>>;
@@ -254,6 +255,22 @@ test('backups in object storage', requires('seaweedfs', 'openssl'), async (t) =>
     await rejects(paused.remove(['backup-0001.json']), /was taken over/);
     await Promise.all([paused.release(), successor.release()]);
     deepEqual(await names(where), []);
+  });
+
+  await t.test('a pin is seen until it is released or expires', async () => {
+    const where = `s3://${BUCKET}/pins`;
+    const { client, store } = await open(where);
+    const [first, second] = [await store.pin(7), await store.pin(8)];
+    const writer = await store.lock();
+    deepEqual(await writer.listPinned(), [7, 8]);
+    await first.release();
+    deepEqual(await writer.listPinned(), [8]);
+    await writer.release();
+    const impatient = await new S3Store(client, { notify: fail, pinExpiryMs: 1 }).lock();
+    await until('the pin has expired', async () => (await impatient.listPinned()).length === 0);
+    await impatient.release();
+    deepEqual(await names(where), []);
+    await second.release();
   });
 
   await t.test('wrong settings are explained, without credentials', async () => {

@@ -203,8 +203,8 @@ test('kvorum dev: three nodes, one store', async (t) => {
     deepEqual([...new Set(page.owners.map((row: unknown[]) => row[2]))].sort(), ['n1', 'n2', 'n3']);
   });
 
-  await t.test('creates only its control file and one data directory per node', async () => {
-    deepEqual(await readdir(dev.directory), ['control-url', 'n1', 'n2', 'n3']);
+  await t.test('creates only its lock, its control file and a directory per node', async () => {
+    deepEqual(await readdir(dev.directory), ['.kvorum-dev.lock', 'control-url', 'n1', 'n2', 'n3']);
   });
 
   await t.test('leaves no orphan processes after SIGKILL', async () => {
@@ -293,7 +293,12 @@ test('kvorum dev keeps data and keyspaces when its nodes and configuration chang
   const again = await startDev(t, ['--nodes', '1', '--config', file], alone);
   await until('n2 has left', () => again.stderr().includes('n2 has left'));
   equal((await runKvorum(['get', ...keyOn(again, 0)])).stdout, 'hello\n');
-  deepEqual(await readdir(again.directory), ['control-url', 'kvorum.toml', 'n1']);
+  deepEqual(await readdir(again.directory), [
+    '.kvorum-dev.lock',
+    'control-url',
+    'kvorum.toml',
+    'n1',
+  ]);
   equal(await stopWithSignal(again, 'SIGINT'), 0);
   match(again.stderr(), /"carts".*keyspace in the configuration is not read/);
 });

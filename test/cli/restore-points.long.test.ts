@@ -1,7 +1,7 @@
 // Tests `kvorum backup --every` and `kvorum restore --at` with real processes, and what a crash
 // between any two steps leaves in a backup directory.
 
-import { deepEqual, equal, fail, match, ok } from 'node:assert/strict';
+import { deepEqual, equal, fail, match, ok, rejects } from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readdir, rm } from 'node:fs/promises';
@@ -9,7 +9,8 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { type TestContext, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { listBackupFiles } from '../../src/admin/backup/backup-directory.ts';
+import { listBackupFiles, manifestName } from '../../src/admin/backup/backup-directory.ts';
+import type { BackupPin } from '../../src/admin/backup/backup-pins.ts';
 import { type BackupReport, BackupSeries } from '../../src/admin/backup/backup-run.ts';
 import type { StoreWriter } from '../../src/admin/backup/backup-store.ts';
 import { checkFiles } from '../../src/admin/backup/check-backup.ts';
@@ -17,6 +18,7 @@ import { ClusterCopies } from '../../src/admin/backup/cluster-copies.ts';
 import { DirectoryStore } from '../../src/admin/backup/directory-store.ts';
 import { readManifests } from '../../src/admin/backup/manifest-file.ts';
 import { Progress } from '../../src/admin/progress.ts';
+import { selectAndPinBackup } from '../../src/admin/restore/select-backup.ts';
 import { LONG_TIMEOUT } from '../support/clients/load.ts';
 import { PROGRAM, type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
 import { metricsOf } from '../support/node-metrics.ts';
@@ -180,5 +182,34 @@ test('a series of backups', async (t) => {
     ok((await fetch(`${first.httpUrl}/v1/consumers/${consumer?.name}`, { method: 'DELETE' })).ok);
     equal((await addKey()).fetched.keys, keyCount);
     equal((await addKey()).fetched.keys, 1);
+  });
+
+  await t.test('a backup that is pinned just before its removal keeps its files', async (t) => {
+    const doomed = await addKey();
+    let pin: BackupPin | undefined;
+    t.mock.method(writer, 'remove', async (names: readonly string[]) => {
+      if (names.includes(manifestName(doomed.number))) pin = await store.pin(doomed.number);
+      await lock.remove(names);
+    });
+    const [oldest] = doomed.files;
+    while ((await addKey()).files.some(({ name }) => name === oldest?.name)) ok(keyCount < 100);
+    await addKey();
+    await checkFiles(store, doomed);
+    await pin?.release();
+    await addKey();
+    await rejects(checkFiles(store, doomed), /it is missing/);
+  });
+
+  await t.test('a restore chooses again if its backup is removed before the pin', async (t) => {
+    const { number } = await addKey();
+    const pinLate = async () => {
+      await addKey();
+      await addKey();
+      return await new DirectoryStore(store.location).pin(number);
+    };
+    t.mock.method(store, 'pin', pinLate, { times: 1 });
+    const { manifest, pin } = await selectAndPinBackup(store, {}, fail);
+    deepEqual([manifest.number, await lock.listPinned()], [number + 2, [number + 2]]);
+    await pin?.release();
   });
 });

@@ -97,6 +97,10 @@ export class BackupCatalog {
     });
   }
 
+  has(number: number): boolean {
+    return this.#intact.has(number);
+  }
+
   remove(number: number): void {
     this.#intact.delete(number);
   }

@@ -5,6 +5,7 @@
 //   slots-000001.kvslots …   data files (slot-file.ts)
 //   merged-000007.kvslots …  data files that a compaction has written (compaction.ts)
 //   latest-0001.new          the marker of the latest backup, with its time
+//   .restore-1-….lock        the pin of a running restore (backup-pins.ts)
 //
 // The manifest follows the data, so an interrupted backup does not count as a backup. The next
 // backup reuses its finished data files. A manifest lists all files that its backup needs, so any
@@ -92,6 +93,10 @@ const INCIDENTAL_ENTRIES = [
 
 export function isBackupFile(name: string): boolean {
   return MANIFEST.test(name) || MARKER.test(name) || isDataFile(name);
+}
+
+export function isManifestFile(name: string): boolean {
+  return MANIFEST.test(name);
 }
 
 export function isDataFile(name: string): boolean {

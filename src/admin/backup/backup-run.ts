@@ -127,7 +127,8 @@ export class BackupSeries {
     this.#catalog.add(manifest, await writeManifest(writer, manifest));
     this.#last = manifest;
     await snapshot?.acknowledge(state.positions);
-    return { ...manifest, fetched, spared: await this.#removeExpired(cluster), damage, warnings };
+    const spared = await this.#removeExpired(attempt);
+    return { ...manifest, fetched, spared, damage, warnings };
   }
 
   close(): Promise<void> {
@@ -259,15 +260,21 @@ export class BackupSeries {
    * Removes the expired backups, and the data files that no backup needs. Returns the numbers of
    * the expired backups that stay because they may belong to another cluster.
    */
-  async #removeExpired(cluster: ClusterCopies): Promise<number[]> {
+  async #removeExpired({ cluster, warnings }: Attempt): Promise<number[]> {
     const { retention, store, writer } = this.#options;
     const catalog = this.#catalog;
     const { dataFiles, markerNames } = await listBackupFiles(store);
     const successor = catalog.findSuccessorOfDamaged();
     const spared: number[] = [];
+    const expired = retention ? selectExpired(catalog.listIntact(), retention) : [];
+    const pinned = await writer.listPinned();
     // Manifests are removed first, so that every existing manifest has all of its files.
-    for (const backup of retention ? selectExpired(catalog.listIntact(), retention) : []) {
+    for (const backup of expired) {
       if (backup === successor) continue;
+      if (pinned.includes(backup.number)) {
+        warnings.push(`backup ${backup.number} has expired, but stays while a restore reads it`);
+        continue;
+      }
       const name = manifestName(backup.number);
       const doubtful = hasSameUuid(backup, cluster) ? undefined : await readManifest(store, name);
       if (doubtful && 'error' in doubtful) continue;
@@ -280,7 +287,10 @@ export class BackupSeries {
     }
     const unneeded = catalog.selectUnneeded(dataFiles.map(({ name }) => name));
     const unused = unneeded.filter((name) => !this.#dataFiles.isInUse(name));
-    await writer.remove([...markerNames.slice(0, -1), ...unused]);
+    // A restore may have pinned a backup just before its manifest was removed.
+    const latePins = unused.length === 0 ? [] : await writer.listPinned();
+    const removable = latePins.every((number) => catalog.has(number)) ? unused : [];
+    await writer.remove([...markerNames.slice(0, -1), ...removable]);
     return spared;
   }
 }

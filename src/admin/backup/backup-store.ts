@@ -2,6 +2,7 @@
 // Files never change, and a file appears under its name only when it is complete and durable.
 
 import { KvorumError } from '../../base/errors.ts';
+import type { BackupPin } from './backup-pins.ts';
 
 export interface ListedFile {
   readonly name: string;
@@ -23,12 +24,16 @@ export interface BackupStore {
    * DIRECTORY_LOCKED.
    */
   lock(): Promise<StoreWriter>;
+  /** Protects a backup from removal. Rejects if this process may only read the store. */
+  pin(backupNumber: number): Promise<BackupPin>;
 }
 
 export interface StoreWriter {
   create(name: string): Promise<PendingFile>;
   /** Removes the files. They are durably gone when this resolves. */
   remove(names: readonly string[]): Promise<void>;
+  /** Returns the numbers of the pinned backups, and removes the pins of killed processes. */
+  listPinned(): Promise<number[]>;
   release(): Promise<void>;
 }
 

@@ -1,13 +1,15 @@
 // Stores backups in a local directory. A file is written under a temporary name, synced, and then
 // renamed.
 
-import { type FileHandle, open, readdir, stat } from 'node:fs/promises';
-import { join } from 'node:path';
+import { chmod, type FileHandle, open, readdir, stat } from 'node:fs/promises';
+import { join, resolve } from 'node:path';
 import { badOption, hasCode, KvorumError, messageOf } from '../../base/errors.ts';
+import { tryLockTemporaryFile } from '../../host/disk/file-lock.ts';
 import { openNodeDisk } from '../../host/disk/node-disk.ts';
 import { diskError, errnoOf } from '../../host/disk/node-disk-file.ts';
 import type { Disk } from '../../host/host.ts';
 import { isBackupFile } from './backup-directory.ts';
+import { type BackupPin, namePin, parsePinName } from './backup-pins.ts';
 import {
   type BackupStore,
   corruptionError,
@@ -71,8 +73,19 @@ export class DirectoryStore implements BackupStore {
     return {
       create: (name) => createFile(disk, name, () => readTag(this.location, name)),
       remove,
+      listPinned: () => listPinned(this.location, disk),
       release: () => lock.release(),
     };
+  }
+
+  async pin(backupNumber: number): Promise<BackupPin> {
+    const path = resolve(this.location, namePin(backupNumber));
+    const lock = await tryLockTemporaryFile(path);
+    // A backup is examining the new file, and is going to remove it.
+    if (lock === undefined) return await this.pin(backupNumber);
+    // The backup job must be able to test a pin of root. The directory keeps other users out.
+    await chmod(path, 0o666).catch(() => undefined);
+    return { release: async () => lock.release() };
   }
 
   async #withFile<T>(name: string, read: (file: FileHandle) => Promise<T>): Promise<T> {
@@ -86,6 +99,19 @@ export class DirectoryStore implements BackupStore {
       await file?.close();
     }
   }
+}
+
+/** A pin counts as long as its file cannot be locked. */
+async function listPinned(directory: string, disk: Disk): Promise<number[]> {
+  const numbers: number[] = [];
+  for (const name of await disk.list()) {
+    const number = parsePinName(name);
+    if (number === undefined) continue;
+    const lock = await tryLockTemporaryFile(resolve(directory, name)).catch(() => undefined);
+    if (lock === undefined) numbers.push(number);
+    else lock.release();
+  }
+  return numbers;
 }
 
 function isUnfinished(name: string): boolean {

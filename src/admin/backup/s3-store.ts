@@ -7,8 +7,9 @@ import type { S3Client } from '../s3/s3-client.ts';
 import { S3Error, type S3Response } from '../s3/s3-error.ts';
 import { S3Lease } from '../s3/s3-lease.ts';
 import { listObjects, listUploads } from '../s3/s3-listing.ts';
-import { abortUpload, deleteObject, S3Upload } from '../s3/s3-upload.ts';
+import { abortUpload, deleteObject, putObject, S3Upload } from '../s3/s3-upload.ts';
 import { isBackupFile } from './backup-directory.ts';
+import { type BackupPin, namePin, PIN_PREFIX, parsePinName } from './backup-pins.ts';
 import {
   type BackupStore,
   corruptionError,
@@ -17,11 +18,17 @@ import {
   type StoreWriter,
 } from './backup-store.ts';
 
+/** A stale pin only delays a removal, so it may outlast a long outage of the storage. */
+const PIN_EXPIRY_MS = 600_000;
+const PIN_RENEWALS_PER_EXPIRY = 10;
+
 export interface S3StoreOptions {
   /** Prints a remark on something that does not prevent the backup. */
   readonly notify: (text: string) => void;
   /** The age at which the lock of a killed backup expires. */
   readonly lockExpiryMs?: number;
+  /** The age at which the pin of a killed restore expires. */
+  readonly pinExpiryMs?: number;
 }
 
 export class S3Store implements BackupStore {
@@ -76,8 +83,41 @@ export class S3Store implements BackupStore {
           await deleteObject(client, name);
         }
       },
+      listPinned: () => this.#listPinned(),
       release: () => this.#tidy('remove the lock, which will expire', () => lease.release()),
     };
+  }
+
+  async pin(backupNumber: number): Promise<BackupPin> {
+    const { pinExpiryMs = PIN_EXPIRY_MS } = this.#options;
+    const name = namePin(backupNumber);
+    const write = () => putObject(this.#client, name, Buffer.alloc(0));
+    await write();
+    let renewal = Promise.resolve();
+    const renew = () => {
+      renewal = renewal.then(() => this.#tidy('renew the pin of the backup', write));
+    };
+    const timer = setInterval(renew, pinExpiryMs / PIN_RENEWALS_PER_EXPIRY).unref();
+    return {
+      release: async () => {
+        clearInterval(timer);
+        await renewal;
+        const remove = () => deleteObject(this.#client, name);
+        await this.#tidy('remove the pin of the backup, which will expire', remove);
+      },
+    };
+  }
+
+  async #listPinned(): Promise<number[]> {
+    const { pinExpiryMs = PIN_EXPIRY_MS } = this.#options;
+    const numbers: number[] = [];
+    for await (const { name, ageMs } of listObjects(this.#client, PIN_PREFIX)) {
+      const number = parsePinName(name);
+      if (number === undefined) continue;
+      if (ageMs < pinExpiryMs) numbers.push(number);
+      else await this.#tidy('remove an expired pin', () => deleteObject(this.#client, name));
+    }
+    return numbers;
   }
 
   #createFile(name: string, lease: S3Lease): PendingFile {

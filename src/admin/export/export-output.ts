@@ -51,7 +51,7 @@ export class ExportOutput {
     if (this.#stream !== file) this.#stream.pipe(file);
     this.#finished = finished(file);
     this.#finished.catch((error: Error) => this.#stream.destroy(error));
-    // A stream error is ignored here, because write() or complete() reports it.
+    // A stream error is ignored here, because write() or end() reports it.
     this.#stream.on('error', () => undefined);
   }
 
@@ -77,12 +77,21 @@ export class ExportOutput {
     });
   }
 
-  async complete(): Promise<void> {
+  /** Resolves when all text is written. Rejects with IO_ERROR. */
+  async end(): Promise<void> {
     this.#isEnded = true;
     if (this.#path === undefined) return;
     this.#stream.end();
     try {
       await this.#finished;
+    } catch (error) {
+      throw this.#writeError(error);
+    }
+  }
+
+  /** Gives a file its final name, after end(). Rejects with IO_ERROR. */
+  async publish(): Promise<void> {
+    try {
       if (this.#renaming !== undefined) await rename(this.#renaming.from, this.#renaming.to);
     } catch (error) {
       throw this.#writeError(error);
@@ -93,7 +102,7 @@ export class ExportOutput {
   async discard(): Promise<void> {
     if (this.#renaming === undefined) {
       const marked = this.write(INCOMPLETE_LINE).catch(() => undefined);
-      const ended = this.complete().catch(() => undefined);
+      const ended = this.end().catch(() => undefined);
       await Promise.all([marked, ended]);
       return;
     }

@@ -5,7 +5,7 @@
 // it cannot be the requested backup: because an older backup is already too late, or because the
 // next manifest or the marker records its time.
 
-import { badOption, KvorumError } from '../../base/errors.ts';
+import { badOption, KvorumError, messageOf } from '../../base/errors.ts';
 import {
   type BackupDirectory,
   isCompacted,
@@ -15,6 +15,7 @@ import {
   numberOf,
   timeOf,
 } from '../backup/backup-directory.ts';
+import type { BackupPin } from '../backup/backup-pins.ts';
 import type { BackupStore } from '../backup/backup-store.ts';
 import {
   type DamagedManifest,
@@ -30,6 +31,33 @@ export interface BackupChoice {
   /** A number, or the beginning of a start time. */
   readonly backup?: string | undefined;
   readonly atMs?: number | undefined;
+}
+
+/**
+ * Selects a backup, and protects it from removal until the pin is released. There is no pin if the
+ * store is read-only. Rejects like selectBackup().
+ */
+export async function selectAndPinBackup(
+  store: BackupStore,
+  choice: BackupChoice,
+  warn: (text: string) => void,
+): Promise<{ manifest: Manifest; pin: BackupPin | undefined }> {
+  for (;;) {
+    const manifest = await selectBackup(store, choice, warn);
+    const { everyMs, number } = manifest;
+    const pin = await store.pin(number).catch((error) => {
+      const risk = `a running kvorum backup --every may remove backup ${number} while it is read`;
+      if (everyMs !== undefined) warn(`${risk}, because it cannot be pinned: ${messageOf(error)}`);
+      return undefined;
+    });
+    let isPresent = false;
+    try {
+      isPresent = (await listBackupFiles(store)).manifestTags.has(number);
+    } finally {
+      if (!isPresent) await pin?.release();
+    }
+    if (isPresent) return { manifest, pin };
+  }
 }
 
 /**

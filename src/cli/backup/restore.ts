@@ -35,7 +35,7 @@ import {
 import { type RestoredKeyspace, restoreKeys } from '../../admin/restore/restore-run.ts';
 import { parseRestoreTime } from '../../admin/restore/restore-time.ts';
 import { printKeyspaces } from '../../admin/restore/saved-keyspaces.ts';
-import { selectBackup } from '../../admin/restore/select-backup.ts';
+import { selectAndPinBackup } from '../../admin/restore/select-backup.ts';
 import { badOption } from '../../base/errors.ts';
 import { formatByteSize } from '../../base/size-text.ts';
 import { EXIT } from '../terminal/exit-code.ts';
@@ -141,12 +141,16 @@ export function defineRestore(command: Command): void {
       const atMs = at === undefined ? undefined : parseRestoreTime(at, Date.now());
       const store = await openStore(location, flags);
       if (flags.list) return await list(store, flags);
-      const manifest = await selectBackup(store, { backup, atMs }, warn);
-      if (flags.printKeyspaces) return printSavedKeyspaces(manifest);
-      if (!flags.json) printChoice(manifest, atMs, flags);
-      await checkFiles(store, manifest);
-      if (flags.check) return printCheckResult(manifest, flags);
-      await restoreAll(store, manifest, flags);
+      const { manifest, pin } = await selectAndPinBackup(store, { backup, atMs }, warn);
+      try {
+        if (flags.printKeyspaces) return printSavedKeyspaces(manifest);
+        if (!flags.json) printChoice(manifest, atMs, flags);
+        await checkFiles(store, manifest);
+        if (flags.check) return printCheckResult(manifest, flags);
+        await restoreAll(store, manifest, flags);
+      } finally {
+        await pin?.release();
+      }
     });
 }
 

@@ -2,11 +2,16 @@
 // `kvorum/testing`. A new node joins as it would on another machine. If a node exits by itself, the
 // other nodes continue.
 
-import { rmSync } from 'node:fs';
 import type { Writable } from 'node:stream';
 import { KvorumError } from '../../base/errors.ts';
 import type { FoundNodes } from './dev-data.ts';
-import { type DevLayout, type DevNode, makeDirectories, numberOfNode } from './dev-layout.ts';
+import {
+  type DevLayout,
+  type DevNode,
+  listNodeNumbers,
+  makeDirectories,
+  numberOfNode,
+} from './dev-layout.ts';
 import type { NodeObservation } from './dev-node.ts';
 import { NetworkFaults } from './network-faults.ts';
 import { type ChildExit, NodeChild } from './node-child.ts';
@@ -69,10 +74,11 @@ export class DevCluster {
    * it exits.
    */
   async add(): Promise<string> {
+    // A directory without a child belongs to a node that the user has started by hand.
+    const stored = listNodeNumbers(this.#layout.directory);
     let number = 1;
-    while (this.#children.has(`n${number}`)) number += 1;
+    while (this.#children.has(`n${number}`) || stored.includes(number)) number += 1;
     const node = this.#layout.nodeNumbered(number);
-    rmSync(node.directory, { recursive: true, force: true });
     makeDirectories(this.#layout.directory, [node]);
     const others = this.children.map((each) => each.node);
     await this.#spawn(node, startFlags(node, joinFlags(node, others), this.#options)).untilReady();
@@ -88,12 +94,10 @@ export class DevCluster {
     await this.#children.get(name)?.untilReady();
   }
 
-  /** Stops a node that has left the cluster, and erases its data. */
-  async erase(name: string): Promise<void> {
-    const child = this.childOf(name);
-    await child.kill('SIGTERM');
+  /** Stops a node that has left the cluster. */
+  async remove(name: string): Promise<void> {
+    await this.childOf(name).kill('SIGTERM');
     this.#children.delete(name);
-    rmSync(child.node.directory, { recursive: true, force: true });
   }
 
   /** Sends a node the faults of its links. Resolves with its view, if it has opened its data. */

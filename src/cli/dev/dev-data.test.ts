@@ -9,7 +9,7 @@ import { openNodeDisk } from '../../host/disk/node-disk.ts';
 import { readIdentity, writeIdentity } from '../../storage/open-engine.ts';
 import type { ClusterMember } from '../../topology/topology.ts';
 import { decodeTopology, encodeTopology } from '../../topology/topology-codec.ts';
-import { checkClusterId, findNodes, withDeletedNodes } from './dev-data.ts';
+import { checkClusterId, findNodes, updateAddresses, withDeletedNodes } from './dev-data.ts';
 import { type DevNode, devLayout, makeDirectories } from './dev-layout.ts';
 
 async function scratch(t: TestContext) {
@@ -95,6 +95,7 @@ test('the latest topology lists the nodes, and their ports are updated in it', a
     nodes.map(({ name, clientAddress }) => `${name} ${clientAddress}`),
     ['n1 127.0.0.1:7501', 'n3 127.0.0.1:7503', 'n4 127.0.0.1:7504'],
   );
+  await updateAddresses({ nodes, haveTopology }, layoutFrom('7501')(3));
   const identity = await readIdentity(await openNodeDisk((before[2] as DevNode).directory));
   const { members } = decodeTopology(identity?.topology as Buffer);
   deepEqual(

@@ -33,8 +33,8 @@ export interface FoundNodes {
 }
 
 /**
- * Finds the nodes that have data. Rejects with DIRECTORY_LOCKED if a node is running, and with the
- * errors of a corrupt directory. `layoutFor` returns the layout for a given number of nodes.
+ * Finds the nodes that have data, and changes nothing. Rejects with the errors of a corrupt
+ * directory. `layoutFor` returns the layout for a given number of nodes.
  */
 export async function findNodes(
   directory: string,
@@ -56,10 +56,12 @@ export async function findNodes(
       dataCenter: isOneDataCenter ? undefined : dataCenter,
     };
   });
-  await Promise.all(
-    numbers.map((number) => replaceAddresses(nodeNumbered, nodeNumbered(number).directory)),
-  );
   return { nodes: present, haveTopology: true };
+}
+
+/** Stores the addresses of this run. Rejects with DIRECTORY_LOCKED if a node is running. */
+export async function updateAddresses({ nodes }: FoundNodes, layout: DevLayout): Promise<void> {
+  for (const { directory } of nodes) await replaceAddresses(layout.nodeNumbered, directory);
 }
 
 /**

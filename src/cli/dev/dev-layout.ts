@@ -4,7 +4,7 @@
 //
 // Ports that are in use are detected before any node starts.
 
-import { mkdirSync, readdirSync, rmSync } from 'node:fs';
+import { mkdirSync, readdirSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { badOption, KvorumError } from '../../base/errors.ts';
@@ -150,15 +150,6 @@ export function makeDirectories(directory: string, nodes: readonly DevNode[]): v
   } catch (error) {
     const fix = 'Give a directory that you may read and write with --data.';
     throw new KvorumError('IO_ERROR', `cannot write to ${directory}`, fix, error);
-  }
-}
-
-/** Removes the directories of all nodes except `kept`. Other files are left alone. */
-export function eraseOthers(directory: string, kept: readonly DevNode[]): void {
-  for (const number of listNodeNumbers(directory)) {
-    const name = `n${number}`;
-    if (!kept.some((node) => node.name === name))
-      rmSync(join(directory, name), { recursive: true });
   }
 }
 

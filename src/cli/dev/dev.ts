@@ -13,13 +13,19 @@ import { startControlServer } from './control-server.ts';
 import { readDevAccess } from './dev-access.ts';
 import { performRequest } from './dev-actions.ts';
 import type { DevCluster } from './dev-cluster.ts';
-import { checkClusterId, type FoundNodes, findNodes, withDeletedNodes } from './dev-data.ts';
+import {
+  checkClusterId,
+  type FoundNodes,
+  findNodes,
+  updateAddresses,
+  withDeletedNodes,
+} from './dev-data.ts';
+import { claimDevDirectory } from './dev-directory.ts';
 import {
   checkPorts,
   type DevLayoutOptions,
   type DevNode,
   devLayout,
-  eraseOthers,
   makeDirectories,
   numberOfNode,
 } from './dev-layout.ts';
@@ -99,7 +105,7 @@ export function defineDev(command: Command): void {
     .option('--maxmemory-policy <policy>', 'which keys are evicted at that limit (noeviction)')
     .option('--maxmemory-samples <number>', 'keys examined for each evicted key (5)')
     .option('--scale <range>', 'let the number of nodes follow the traffic: 3..6')
-    .option('--fresh', 'erase the existing data first')
+    .option('--fresh', 'erase the existing data first, unless it is in use')
     .option('--verbose', 'show everything that the nodes log')
     .option('--json', 'print the addresses and "ready" as JSON lines')
     .addHelpText('after', HELP)
@@ -146,8 +152,9 @@ async function runDev(flags: DevFlags, { args: [word], commands }: Command): Pro
   const { topology, processes } = await checkSettings(first, options);
   if (!found.haveTopology) await checkClusterId(found.nodes, topology.clusterId);
   await checkPorts(all);
-  eraseOthers(data, found.nodes);
+  const lock = await claimDevDirectory(data, found.nodes);
   makeDirectories(data, first.nodes);
+  await updateAddresses(found, layout);
   const control = await startControlServer(data, {
     listConsoles: () => cluster.children.map(({ node }) => node.httpAddress),
     perform: (request) => (processes > 1 ? refuseFaults() : performRequest(cluster, request)),
@@ -167,6 +174,7 @@ async function runDev(flags: DevFlags, { args: [word], commands }: Command): Pro
   const onReady = () => printOutput(flags, { event: 'ready' }, () => ready.join('\n'));
   process.exitCode = await foreground.run(count, { onStarted, onReady });
   control.close();
+  lock.release();
 }
 
 function refuseFaults(): never {

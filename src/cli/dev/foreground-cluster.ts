@@ -1,15 +1,17 @@
 // Runs a development cluster in the terminal of `kvorum dev` until a signal stops it. It prints the
 // warnings and exits of the nodes, and adds or removes nodes as --nodes and --scale demand.
 
+import { existsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { queryOf, requestJson } from '../../admin/http-request.ts';
-import { hasCode, KvorumError } from '../../base/errors.ts';
+import { hasCode, KvorumError, messageOf } from '../../base/errors.ts';
 import { onStopSignals } from '../../host/stop-signals.ts';
 import type { ScaleReport, TopologyReport } from '../../node/store.ts';
 import { EXIT, type ExitCode } from '../terminal/exit-code.ts';
 import { printNote, styled } from '../terminal/output.ts';
 import { DevCluster } from './dev-cluster.ts';
 import type { FoundNodes } from './dev-data.ts';
+import { eraseNodes } from './dev-directory.ts';
 import type { DevLayout } from './dev-layout.ts';
 import type { ChildExit, NodeChild } from './node-child.ts';
 import type { DevOptions } from './node-flags.ts';
@@ -146,7 +148,11 @@ export class ForegroundCluster {
       topology = await this.#request<TopologyReport>('GET', '/v1/topology', name);
     }
     if (this.cluster.isStopping) return;
-    await this.cluster.erase(name);
+    const { directory } = this.cluster.childOf(name).node;
+    await this.cluster.remove(name);
+    await eraseNodes([directory].filter(existsSync)).catch((error) => {
+      printNote(`the directory of ${name} stays: ${messageOf(error)}`);
+    });
     printNote(`${name} has left`);
   }
 

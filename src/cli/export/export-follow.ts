@@ -23,6 +23,7 @@ import { onStopSignals } from '../../host/stop-signals.ts';
 import { describeDestination, type KeyFlags } from '../keys/key-command.ts';
 import { exitBySignal } from '../terminal/exit-code.ts';
 import { printNote } from '../terminal/output.ts';
+import { withOutputFiles } from '../terminal/output-files.ts';
 
 export interface FollowFlags extends KeyFlags {
   readonly follow?: boolean;
@@ -72,10 +73,17 @@ export async function runFollowingExport(
   file: string | undefined,
   flags: FollowFlags,
 ): Promise<void> {
-  const { cursorFile, consumer, options } = await planFeed(flags);
+  const cursorFile = flags.cursor ?? flags.resumeFrom;
   if (file !== undefined && cursorFile !== undefined && resolve(file) === resolve(cursorFile)) {
     throw badOption(`${file} is both the output and the cursor file`, 'Name two files.');
   }
+  // The file of --resume-from is written, and locked, by the reader of the pipe.
+  const paths = [file === '-' ? undefined : file, flags.cursor];
+  await withOutputFiles(paths, () => follow(file, flags));
+}
+
+async function follow(file: string | undefined, flags: FollowFlags): Promise<void> {
+  const { cursorFile, consumer, options } = await planFeed(flags);
   const cluster = await createClient(flags);
   const output = new FeedOutput(file);
   const stopping = new AbortController();

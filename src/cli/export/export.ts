@@ -11,6 +11,7 @@ import { onStopSignals } from '../../host/stop-signals.ts';
 import { addKeyOptions, resolveDestination } from '../keys/key-command.ts';
 import { exitBySignal } from '../terminal/exit-code.ts';
 import { printJson, printNote } from '../terminal/output.ts';
+import { withOutputFiles } from '../terminal/output-files.ts';
 import {
   addFollowOptions,
   type FollowFlags,
@@ -45,7 +46,9 @@ export function defineExport(command: Command): void {
     .action(async (file: string | undefined, flags: ExportFlags) => {
       if (flags.follow) return await runFollowingExport(file, flags);
       rejectFollowOptions(flags);
-      let output = await ExportOutput.open(file);
+      // Only the final rename changes the file. The first check spares the user a futile export.
+      const paths = file === '-' ? [] : [file];
+      let output = await withOutputFiles(paths, () => ExportOutput.open(file));
       // For other commands a closed pipe is no failure, but here it leaves a partial copy.
       process.stdout.prependListener('error', (error: NodeJS.ErrnoException) => {
         if (error.code === 'EPIPE') exitBySignal('SIGPIPE');
@@ -70,7 +73,8 @@ export function defineExport(command: Command): void {
         for (const note of notes) printNote(note);
         // An import rejects an empty file, because a failed copy leaves such a file.
         if (keys === 0) await output.write('\n');
-        await output.complete();
+        await output.end();
+        await withOutputFiles(paths, () => output.publish());
         if (flags.json && file !== undefined && file !== '-')
           printJson({ file, keys, seconds, snapshotAt });
         else printNote(`${formatKeyCount(keys)} in ${formatSeconds(seconds)}`);

@@ -22,11 +22,13 @@ import { onStopSignals } from '../../host/stop-signals.ts';
 import { addKeyOptions, resolveDestination } from '../keys/key-command.ts';
 import { EXIT, exitBySignal } from '../terminal/exit-code.ts';
 import { printNote } from '../terminal/output.ts';
+import { withOutputFiles } from '../terminal/output-files.ts';
 import { runCheck } from './check.ts';
 import { EXPIRY_MARGIN, type FollowFlags, runCutover, runFollow } from './follow.ts';
 import { runFeedImport } from './import-feed.ts';
 import { printDryRun, printResult } from './import-summary.ts';
 import { parseLiveSource, type SourceFlags } from './live-source.ts';
+import { refuseReportOverSource } from './report-path.ts';
 
 const HELP = `
 Examples:
@@ -107,7 +109,9 @@ async function runImport(from: string, flags: ImportFlags): Promise<void> {
   if (flags.expiryMargin !== undefined && !(server && flags.follow)) {
     throw badOption('--expiry-margin applies only to following a server', 'Remove it.');
   }
-  if (server === undefined && flags.follow) return await runFeedImport(from, flags);
+  if (server === undefined && flags.follow) {
+    return await withOutputFiles([flags.cursor], () => runFeedImport(from, flags));
+  }
   if (flags.cursor !== undefined) {
     throw badOption('--cursor applies only to following an export', 'Remove it.');
   }
@@ -119,7 +123,11 @@ async function runImport(from: string, flags: ImportFlags): Promise<void> {
   if (flags.cutover) {
     throw badOption('the source is not a running server', 'Write it as redis://HOST:PORT.');
   }
-  await importOnce(from, server, flags);
+  const { report } = flags;
+  if (report !== undefined && server === undefined) {
+    await refuseReportOverSource({ report, source: from });
+  }
+  await withOutputFiles([report], () => importOnce(from, server, flags));
 }
 
 async function importOnce(from: string, server: LiveSource | undefined, flags: ImportFlags) {

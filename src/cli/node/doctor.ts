@@ -14,6 +14,7 @@ import {
   type DirectoryFinding,
   type DirectoryReport,
 } from '../../storage/directory-check.ts';
+import { isStoredData } from '../../storage/open-engine.ts';
 import { EXIT } from '../terminal/exit-code.ts';
 import { printOutput, styled } from '../terminal/output.ts';
 
@@ -54,7 +55,7 @@ export function defineDoctor(command: Command): void {
 
 /**
  * Checks a data directory, including the subdirectories of further processes. Rejects with
- * BAD_OPTION if the directory does not exist, so that it is not created.
+ * BAD_OPTION if the directory is not that of a node, so that neither it nor a lock is created.
  */
 async function examine(directory: string): Promise<DirectoryReport> {
   const status = await stat(directory).catch(() => undefined);
@@ -64,9 +65,15 @@ async function examine(directory: string): Promise<DirectoryReport> {
       'Name the data directory of a node (--data).',
     );
   }
+  const names = await (await openNodeDisk(directory)).list();
+  const processes = await listStoredProcesses(directory);
+  if (!names.some(isStoredData) && processes.length === 0) {
+    const fix = 'Name the data directory of one node, such as .kvorum/dev/n1.';
+    throw badOption(`${directory} has no data of a node`, fix);
+  }
   const { identity, findings: own } = await examineProcess(directory);
   const findings = [...own];
-  for (const number of await listStoredProcesses(directory)) {
+  for (const number of processes) {
     const path = processDirectory(directory, number);
     const report = await examineProcess(path);
     findings.push(

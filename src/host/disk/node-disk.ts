@@ -7,7 +7,7 @@
 // The exception is a setgid directory, which an operator or Kubernetes' fsGroup has given to a
 // group: its files grant that group what the directory grants it.
 
-import { readFileSync, type StatsFs, truncateSync, writeFileSync } from 'node:fs';
+import { readFileSync, type StatsFs, truncateSync } from 'node:fs';
 import {
   mkdir,
   open,
@@ -20,10 +20,10 @@ import {
   writeFile,
 } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
-import type { DatabaseSync } from 'node:sqlite';
 import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { Disk, DiskFile, DiskLock, DiskSpace } from '../host.ts';
+import { type FileLock, isDamagedLockError, tryLockFile } from './file-lock.ts';
 import { DirectReads, type DiskReads, diskError, errnoOf, NodeDiskFile } from './node-disk-file.ts';
 import { openPageCache } from './page-cache.ts';
 import { ReadQueue } from './read-queue.ts';
@@ -185,75 +185,39 @@ async function withDiskErrors<T>(name: string, operation: () => Promise<T>): Pro
   }
 }
 
-const SQLITE_BUSY = 5;
-const SQLITE_CORRUPT = 11;
-const SQLITE_NOTADB = 26;
-/**
- * The journal is in memory, because a file would need disk space and a node must start on a full
- * disk.
- */
-const TAKE_LOCK = 'PRAGMA journal_mode = MEMORY; PRAGMA locking_mode = EXCLUSIVE; BEGIN EXCLUSIVE';
-
 /** Prefix of the lock's files, which the disk neither lists nor opens. */
 export const LOCK_NAME_PREFIX = 'lock.';
+export const LOCK_FILE_NAME = 'lock.db';
 
 /**
  * Locks a data directory against other processes. Rejects with DIRECTORY_LOCKED if it is locked
- * already, by this process or another one.
- *
- * The kernel must release the lock however the process ends, so the mere existence of a file is not
- * enough. Node.js has no flock, but its SQLite takes a real fcntl lock on a database during an
- * exclusive transaction. lock.db is an empty database that serves only for this lock. lock.pid is
- * only for the error message of the second process.
+ * already, by any process. lock.pid is only for the error message of the second process.
  */
 async function lockDirectory(directory: string): Promise<DiskLock> {
   const pidFile = join(directory, 'lock.pid');
   const mode = await readFileMode(directory);
-  const database = lockDatabase(join(directory, 'lock.db'), mode);
-  if (database === undefined) throw await lockedError(directory, pidFile);
+  const path = join(directory, LOCK_FILE_NAME);
+  const lock = await withDiskErrors(LOCK_FILE_NAME, () => repairAndLock(path, mode));
+  if (lock === undefined) throw await lockedError(directory, pidFile);
   const ignoreError = () => undefined;
   await writeFile(pidFile, `${process.pid}\n`, { mode }).catch(ignoreError);
   return {
     async release() {
-      if (!database.isOpen) return;
+      if (!lock.isHeld()) return;
       await rm(pidFile, { force: true }).catch(ignoreError);
-      if (database.isOpen) database.close();
+      lock.release();
     },
   };
 }
 
-function lockDatabase(path: string, mode: number, isDamaged = false): DatabaseSync | undefined {
-  // An import would also load SQLite on the job thread, where Node.js 22 warns about it.
-  const sqlite = process.getBuiltinModule('node:sqlite');
-  let database: DatabaseSync | undefined;
+async function repairAndLock(path: string, mode: number): Promise<FileLock | undefined> {
   try {
-    createIfMissing(path, mode);
+    return await tryLockFile(path, mode);
+  } catch (error) {
+    if (!isDamagedLockError(error)) throw error;
     // The file has no data. It is emptied in place, because a lock belongs to its inode.
-    if (isDamaged) truncateSync(path);
-    database = new sqlite.DatabaseSync(path);
-    database.exec(TAKE_LOCK);
-    return database;
-  } catch (error) {
-    database?.close();
-    const code = error instanceof Error && 'errcode' in error ? error.errcode : undefined;
-    if (code === SQLITE_BUSY) return undefined;
-    if (!isDamaged && (code === SQLITE_CORRUPT || code === SQLITE_NOTADB)) {
-      return lockDatabase(path, mode, true);
-    }
-    throw diskError('lock.db', error);
-  }
-}
-
-/**
- * Creates the lock file with private permissions, because SQLite would make it readable by all. An
- * existing file is not opened here, because closing it would release a lock that this process holds
- * on it.
- */
-function createIfMissing(path: string, mode: number): void {
-  try {
-    writeFileSync(path, '', { flag: 'wx', mode });
-  } catch (error) {
-    if (errnoOf(error) !== 'EEXIST') throw error;
+    truncateSync(path);
+    return await tryLockFile(path, mode);
   }
 }
 

@@ -3,6 +3,7 @@
 
 import { open, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
+import { LOCK_FILE_NAME } from './node-disk.ts';
 import { openPageCache } from './page-cache.ts';
 
 export interface ReadFallback {
@@ -21,7 +22,8 @@ export async function findReadFallback(directory: string): Promise<ReadFallback 
     };
   }
   const entries = await readdir(directory, { withFileTypes: true }).catch(() => []);
-  const entry = entries.find((each) => each.isFile());
+  // Closing the lock file would release the lock of this process.
+  const entry = entries.find((each) => each.isFile() && each.name !== LOCK_FILE_NAME);
   const file = entry && (await open(join(directory, entry.name)).catch(() => undefined));
   const isSupported = file === undefined || pageCache.supports(file.fd);
   await file?.close();
