@@ -326,8 +326,10 @@ for (const isRepeated of [false, true]) {
     const [n1, n2] = [cluster.node('n1')!, cluster.node('n2')!];
     if (isRepeated) {
       world.node('n2').quartz.setSkew(120_000);
-      world.network.setLink('n2', 'n1', { delayMsMin: 200 });
+      world.network.setLink('n2', 'n1', { delayMsMin: 200, reorderChance: 1 });
       await world.settle(n2.write(putRequest('before')));
+      // The verdict of n2 overtakes its write.
+      world.network.setLink('n2', 'n1', { delayMsMin: 0.1, reorderChance: 1 });
     }
     const pipeline = await sendDelayedPut(world, n1, 'first');
     assert.ok(pipeline.put(LATEST, 'k', 'second'));

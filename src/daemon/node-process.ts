@@ -30,7 +30,7 @@ import { beginRejoin, finishRejoin, type Rejoin } from '../node/identity/rejoin.
 import type { Node } from '../node/node.ts';
 import type { OpenedDirectory } from '../node/node-options.ts';
 import { startNode } from '../node/start-node.ts';
-import type { ClusterWarning } from '../node/store.ts';
+import type { ClusterWarning, JoiningNode } from '../node/store.ts';
 import type { AccessControl } from '../server/access/access-control.ts';
 import { requireClientCertificates } from '../server/http/client-certificates.ts';
 import { type HttpServer, startHttpServer } from '../server/http/http-server.ts';
@@ -43,6 +43,8 @@ import { type ClusterMember, isPresent, PlacedTopology } from '../topology/topol
 import { BackupHistoryFile } from './backup-history-file.ts';
 import { keepSettings } from './cluster-settings.ts';
 import { type DefaultPorts, decideDefaultPorts } from './default-ports-file.ts';
+import { refuseForeignFiles } from './directory-entries.ts';
+import { refuseLoopback, requireLink } from './join-checks.ts';
 import { findMembers, type JoinedCluster, joinCluster } from './join-cluster.ts';
 import { checkMergeFunctions, createUserModuleJobs } from './merge-candidates.ts';
 import { applyUserSettings, openAccessControl } from './node-access.ts';
@@ -188,8 +190,9 @@ export class NodeProcess implements LinkedNode {
       running: () => this.#store.node,
     });
     await this.#startServers(access);
+    const disk = await openNodeDisk(dataDirectory);
+    await refuseForeignFiles(dataDirectory, disk);
     try {
-      const disk = await openNodeDisk(dataDirectory);
       const moveFiles = fileMoverFor(dataDirectory);
       await finishRejoin({ disk, log: this.#log }, this.#config.member.id, moveFiles);
       const { placed, self, clusterUuid } = await this.#initialTopology(disk);
@@ -256,7 +259,10 @@ export class NodeProcess implements LinkedNode {
    */
   async #initialTopology(disk: Disk) {
     const { member } = this.#config;
-    const { topology: stated, clusterUuid } = await this.#findCluster(disk);
+    // A join from the directory of a running node could replace that node's addresses.
+    const lock = await disk.lock();
+    const finding = this.#findCluster(disk).finally(() => lock.release());
+    const { topology: stated, clusterUuid } = await finding;
     const own = stated.members.find(({ name }) => name === member.name) ?? member;
     return { placed: new PlacedTopology(stated), self: own.id, clusterUuid };
   }
@@ -267,9 +273,16 @@ export class NodeProcess implements LinkedNode {
     const log = this.#log;
     if (link !== undefined && link.place.number > 1)
       return joinMachine(config, { disk, link, log });
-    if (config.join.length > 0) return joinCluster(config, disk, log);
+    if (config.join.length > 0) return joinCluster(config, { disk, log, security: this.#security });
     if (link !== undefined && !config.isListed) await refuseUnreachableMachine(config, disk);
     return { topology: await firstTopology(config, disk) };
+  }
+
+  async #checkJoiningNode(joining: JoiningNode, isListening: boolean): Promise<void> {
+    const { members, self } = this.#store.cluster.status();
+    await refuseLoopback(joining, members);
+    const from = members.find(({ id }) => id === self) ?? this.#config.member;
+    if (isListening) await requireLink({ from, to: joining, security: this.#security });
   }
 
   /**
@@ -407,6 +420,7 @@ export class NodeProcess implements LinkedNode {
       devControlUrl: this.#dev?.controlUrl,
       keyspaceFormat,
       stage: () => this.stage,
+      checkJoiningNode: this.#checkJoiningNode.bind(this),
       ...shown,
       ...reported,
     };

@@ -49,6 +49,7 @@ import {
 } from '../../replication/fast-path/forward-responder.ts';
 import { storeHints } from '../../replication/fast-path/store-hints.ts';
 import { carriedBytesOf } from '../../replication/load/admission.ts';
+import { isFallbackWithPrimaries } from '../../replication/quorum/located-key.ts';
 import {
   compareVersions,
   handleDirectReads,
@@ -306,13 +307,15 @@ export class Responder {
   }
 
   #versionReply(at: KeyAt, found: Buffer | undefined): Reply {
-    const { rebuild, replica } = this.#context;
+    const { rebuild, replica, view } = this.#context;
     const version = versionOf(found, replica.objectOf(at, undefined));
     const isIncomplete = rebuild.isRebuilding(at) || replica.marks.isDropped(at, version?.context);
     const reply: VersionReply = replica.expiryMarks.has(new KeySpan().of(at))
       ? { kind: 'version', version, hasExpiryMark: true }
       : { kind: 'version', version };
-    return isIncomplete ? { ...reply, isRebuilding: true } : reply;
+    const isOldCopy = found !== undefined && isFallbackWithPrimaries(view, at);
+    if (isIncomplete || isOldCopy) return { ...reply, isRebuilding: true };
+    return reply;
   }
 
   /**
