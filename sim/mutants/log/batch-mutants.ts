@@ -52,7 +52,7 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a version that differs is reported for the read before it',
-    file: 'src/replication/reads/read-responder.ts',
+    file: 'src/replication/fast-path/reads/read-responder.ts',
     text: 'differing.push(index);',
     becomes: 'differing.push(Math.max(0, index - 1));',
     faultProfile: ['hasSlowNetwork'],
@@ -60,19 +60,19 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a copy that could not be loaded from the disk confirms any version',
-    file: 'src/replication/reads/read-responder.ts',
+    file: 'src/replication/fast-path/reads/read-responder.ts',
     text: 'differing.push(item.index)',
     becomes: 'undefined',
   },
   {
     name: 'a read whose block could not be loaded returns its placeholder',
-    file: 'src/replication/reads/deferred-read.ts',
+    file: 'src/replication/fast-path/reads/deferred-read.ts',
     text: 'readAgain(this)) this.giveUp();',
     becomes: 'readAgain(this)) this.endWait().replies.confirm(this.read.number);',
   },
   {
     name: 'a batch of reads needs one answer less than R',
-    file: 'src/replication/reads/get-batch.ts',
+    file: 'src/replication/fast-path/reads/get-batch.ts',
     text: 'members.length >= this.#set.r',
     becomes: 'members.length >= this.#set.r - 1',
     faultProfile: ['hasSlowNetwork'],
@@ -80,7 +80,7 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a read of a batch is repeated before the puts that it has seen are done',
-    file: 'src/replication/reads/client-read.ts',
+    file: 'src/replication/fast-path/reads/client-read.ts',
     text: 'openPuts.whenFinal(sequence, key)',
     becomes: 'undefined',
     faultProfile: ['hasClockJumps', 'hasSlowNetwork', 'hasCrashes', 'hasPartitions'],

@@ -6,7 +6,7 @@ import type { Mutant } from '../mutant.ts';
 export const MARK_MUTANTS: readonly Mutant[] = [
   {
     name: 'a batched read uses the marked copy of its coordinator',
-    file: 'src/replication/reads/local-reads.ts',
+    file: 'src/replication/fast-path/reads/local-reads.ts',
     text: '!mayVouchFor(context, key, isKnown ? stored : undefined)',
     becomes: 'false',
   },
@@ -18,7 +18,7 @@ export const MARK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a replica confirms the version of a marked key',
-    file: 'src/replication/reads/read-responder.ts',
+    file: 'src/replication/fast-path/reads/read-responder.ts',
     text: '!mayVouchFor(context, key, own) || ',
     becomes: '',
   },

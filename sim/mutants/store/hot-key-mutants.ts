@@ -5,33 +5,34 @@ import type { Mutant } from '../mutant.ts';
 export const HOT_KEY_MUTANTS: readonly Mutant[] = [
   {
     name: 'a read joins a round that has been sent',
-    file: 'src/replication/reads/remote-reads.ts',
+    file: 'src/replication/fast-path/reads/remote-reads.ts',
     text: 'hot && openRounds.get(hot)',
     becomes:
-      'hot && (hot.last?.isOpen ? hot.last : (hot.last = new ReadRound(this.#dependencies, key, primaries, hot)))',
+      'hot && (hot.last?.isOpen ? hot.last : ' +
+      '(hot.last = new ReadRound(this.#dependencies, key, primaries, hot)))',
   },
   {
     name: 'a kept copy stands for any version',
-    file: 'src/replication/reads/read-round.ts',
+    file: 'src/replication/fast-path/reads/read-round.ts',
     text: ' && hasVersion(this.#content, copy.version)',
     becomes: '',
   },
   {
     name: 'a kept copy stands for an absent key',
-    file: 'src/replication/reads/read-round.ts',
+    file: 'src/replication/fast-path/reads/read-round.ts',
     text: 'return copy && ',
     becomes:
       'if (copy && this.#versionLength === 0) return ++this.#versionLength;\nreturn copy && ',
   },
   {
     name: 'a direct read returns an expired value',
-    file: 'src/replication/reads/outcomes.ts',
+    file: 'src/replication/fast-path/reads/outcomes.ts',
     text: '{ expiresAt, isTombstone, time, valueFrom, valueLength } = copy;',
     becomes: '{ isTombstone, time, valueFrom, valueLength } = copy, expiresAt = 0;',
   },
   {
     name: 'one replica confirms a kept copy',
-    file: 'src/replication/reads/remote-reads.ts',
+    file: 'src/replication/fast-path/reads/remote-reads.ts',
     text: 'key, primaries, hot)',
     becomes:
       'key, hot ? { ...primaries, members: primaries.members.slice(0, 1) } : primaries, hot)',
@@ -44,7 +45,7 @@ export const HOT_KEY_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'only the first read of a differing item is retried',
-    file: 'src/replication/reads/get-batch.ts',
+    file: 'src/replication/fast-path/reads/get-batch.ts',
     text: 'this.#itemIndexes?.[read] ?? read',
     becomes: 'read',
   },

@@ -213,7 +213,7 @@ test('an expired key is not purged while an earlier PERSIST has its lock', async
 });
 
 /** Reads a key after its expiry, while requests of this kind hold up an earlier PERSIST. */
-async function readDuringSlowPersist(slowKind: Request['kind']): Promise<void> {
+async function readDuringSlowPersist(slowKind: Request['kind']) {
   const s = await ReplicaReadScenario.start(3, { requestMs: 10_000 });
   await s.writeAndRest(`PEXPIRE small ${QUIET_MS + 100}`);
   delayRequests(s.world, 1_500, ({ kind }) => kind === slowKind);
@@ -221,15 +221,31 @@ async function readDuringSlowPersist(slowKind: Request['kind']): Promise<void> {
   await s.world.runFor(1_300);
   loseRequests(s.world, ({ kind }, _, to) => kind === 'compare-many' && to === 'n1');
   const read = await s.run('n2', 'HGET small f');
-  deepEqual([await s.world.settle(writing), read], [[1], 'old']);
+  return [await s.world.settle(writing), read];
 }
 
+test('a key that expires while an earlier PERSIST awaits its check stays expired', async () => {
+  deepEqual(await readDuringSlowPersist('log-check'), [[0], null]);
+});
+
 test('an expired key is not purged while an earlier PERSIST awaits its check', async () => {
-  await readDuringSlowPersist('log-check');
+  const s = await ReplicaReadScenario.start(3, { requestMs: 10_000 });
+  await s.writeAndRest(`PEXPIRE small ${QUIET_MS + 100}`);
+  // The first check finds the key live. It also finds a write, which leads to a slow second check.
+  loseRequests(s.world, ({ kind }, _, to) => kind === 'store-many' && to === 'n1');
+  await s.run('n2', 'SET {small}next {small}slow');
+  delayRequests(s.world, 1_500, (each) => each.kind === 'log-check' && each.items.includes('slow'));
+  const follow = "redis.call('GET',redis.call('GET',KEYS[2])or(KEYS[2]))";
+  const script = `${follow};return(redis.call('PERSIST',KEYS[1]))`;
+  const writing = s.startPipeline('n1', `EVAL ${script} 2 small {small}next`);
+  await s.world.runFor(1_300);
+  loseRequests(s.world, ({ kind }, _, to) => kind === 'compare-many' && to === 'n1');
+  const read = await s.run('n2', 'HGET small f');
+  deepEqual([await s.world.settle(writing), read], [[1], 'old']);
 });
 
 test('an expired key is not purged while an earlier PERSIST awaits its entry', async () => {
-  await readDuringSlowPersist('log-append');
+  deepEqual(await readDuringSlowPersist('log-append'), [[1], 'old']);
 });
 
 test('a fetched head does not expire on its way if the key has lost its expiry', async () => {

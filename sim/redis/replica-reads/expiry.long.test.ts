@@ -1,4 +1,4 @@
-// Every way to take a copy follows the same rules of expiry (src/replication/reads/).
+// Every way to take a copy follows the same rules of expiry (src/replication/fast-path/reads/).
 
 import { deepEqual } from 'node:assert/strict';
 import { test } from 'node:test';

@@ -17,7 +17,7 @@ import type { PlainObject } from '../../causality/plain-object.ts';
 import { PAGE_SIZES } from '../../datatypes/tree/pages.ts';
 import type { KeyView } from '../../protocol/execution.ts';
 import type { ReplicaView } from '../../protocol/replica-reads.ts';
-import { isStillLive } from '../../replication/reads/outcomes.ts';
+import { isStillLive } from '../../replication/fast-path/reads/outcomes.ts';
 import { slotOf } from '../../ring/slot.ts';
 import { KeySpan } from '../../storage/engine.ts';
 import {

@@ -126,7 +126,7 @@ export class FetchedCopies implements CopySource {
     };
     progress.beginRequest();
     const key = fetchedKey.of(copy.at);
-    if (!this.#dependencies.plain.remoteReads.fetch(key, { confirm, onUnconfirmed }))
+    if (!this.#dependencies.plain.remoteReads.readObject(key, { confirm, onUnconfirmed }))
       onUnconfirmed();
   }
 }

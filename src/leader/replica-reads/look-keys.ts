@@ -24,7 +24,7 @@ import type { Head } from '../../datatypes/head.ts';
 import { PAGE_NOT_LOADED, type PageNumber } from '../../datatypes/tree/pages.ts';
 import type { KeyView, StoredPages } from '../../protocol/execution.ts';
 import { ANCHOR, PAGE_KEY_BYTES, type PageAt, writePageKey } from '../../protocol/page-keys.ts';
-import { earlierExpiry, isStillLive } from '../../replication/reads/outcomes.ts';
+import { earlierExpiry, isStillLive } from '../../replication/fast-path/reads/outcomes.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
 import { KeySpan } from '../../storage/engine.ts';
 import { isFlushedHead } from '../pages/flushed-heads.ts';

@@ -47,14 +47,14 @@ import {
   coordinateMany,
   type LocalRequests,
 } from '../../replication/fast-path/forward-responder.ts';
-import { storeHints } from '../../replication/fast-path/store-hints.ts';
-import { carriedBytesOf } from '../../replication/load/admission.ts';
-import { isFallbackWithPrimaries } from '../../replication/quorum/located-key.ts';
 import {
   compareVersions,
   handleDirectReads,
   readVersionBytes,
-} from '../../replication/reads/read-responder.ts';
+} from '../../replication/fast-path/reads/read-responder.ts';
+import { storeHints } from '../../replication/fast-path/store-hints.ts';
+import { carriedBytesOf } from '../../replication/load/admission.ts';
+import { isFallbackWithPrimaries } from '../../replication/quorum/located-key.ts';
 import { mayPassIntents } from '../../replication/register/put-rules.ts';
 import type { Comparison } from '../../replication/repair/comparison.ts';
 import { handleCopySlots } from '../../replication/repair/slot-copier.ts';

@@ -5,14 +5,21 @@
 
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { Clock, Timer } from '../../host/host.ts';
-import type { GetBatch } from '../reads/get-batch.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { MergedRequests } from './merged-requests.ts';
+import { type BatchCall, MergedRequests } from './merged-requests.ts';
 import type { PutBatch, PutListener } from './put-batch.ts';
+
+/** The part of GetBatch that the scheduler uses. */
+interface QueuedGets extends BatchCall {
+  readonly count: number;
+  readonly lastSequence: number;
+  leavesAtOnce: boolean;
+  send(via: MergedRequests): void;
+}
 
 /** The batches that are being filled for one replica set. */
 export interface BatchQueue {
-  gets: GetBatch | undefined;
+  gets: QueuedGets | undefined;
   puts: PutBatch | undefined;
   readonly window: SendWindow;
 }
@@ -73,7 +80,7 @@ export class BatchScheduler {
   /** Windows with batches that may be sent at the end of this tick. */
   #due: SendWindow[] = [];
   /** Batches that accept no more requests, in send order. */
-  #full: (GetBatch | PutBatch)[] = [];
+  #full: (QueuedGets | PutBatch)[] = [];
   #isTickEndAwaited = false;
 
   /** `onTickEnd` runs before the batches of a tick are sent. */
@@ -258,7 +265,7 @@ function notePutsSent(window: SendWindow, count: number): void {
  * A batch can be empty because it is created for the first put of a tick, which may turn out not to
  * be batchable.
  */
-function sendUnlessEmpty(batch: GetBatch | PutBatch, via: MergedRequests): void {
+function sendUnlessEmpty(batch: QueuedGets | PutBatch, via: MergedRequests): void {
   if (batch.count > 0) batch.send(via);
   else batch.items.release();
 }

@@ -41,8 +41,7 @@ export class RebuildChecks {
     for (const member of primaries) {
       if (member === view.self) continue;
       const { items, indexes } = this.#checkFor(member);
-      const at = items.begin(key, copy.versionEnd - copy.from);
-      items.end(at, at + copy.bytes.copy(items.buffer, at, copy.from, copy.versionEnd));
+      items.addPrefix(key, value, copy.versionEnd - copy.from);
       indexes.push(index);
     }
     this.indexes.add(index);

@@ -15,7 +15,7 @@ import {
   localFirst,
   type PeerResponse,
 } from '../../protocol/cluster-view.ts';
-import { haveSameLevels, type Keyspace } from '../../protocol/keyspace.ts';
+import { type Durability, haveSameLevels, type Keyspace } from '../../protocol/keyspace.ts';
 import {
   countsTowardShare,
   defaultRequirement,
@@ -27,7 +27,6 @@ import type { KeySpan } from '../../storage/engine.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
 import type { Hedger } from '../quorum/hedger.ts';
 import { availableFor } from '../quorum/located-key.ts';
-import { ReadReceipt } from '../reads/get-batch.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { BatchQueue, BatchScheduler, SendWindow } from './batch-scheduler.ts';
 import type { PutBatchOptions } from './put-batch.ts';
@@ -82,6 +81,26 @@ export interface ReplicaSet extends PutBatchOptions, BatchQueue {
   isWritable: boolean;
   /** Whether a replica seems down only because this node has just started. */
   hasUnknownHolder: boolean;
+}
+
+/** A receipt that names this node and the members that have confirmed its local copies. */
+export class ReadReceipt implements Receipt {
+  readonly fallbacks = [];
+  readonly durability: Durability;
+  readonly epoch: number;
+  readonly members: MemberIndex[];
+  readonly #view: ClusterView;
+
+  constructor(view: ClusterView, { durability }: Keyspace) {
+    this.durability = durability;
+    this.epoch = view.epoch;
+    this.members = [view.self];
+    this.#view = view;
+  }
+
+  get nodes() {
+    return this.members.map((member) => this.#view.nodeId(member));
+  }
 }
 
 const UNKNOWN = 0;

@@ -1,7 +1,7 @@
 // Sends the requests for keys of which this node is not a primary to the nodes that are. Every such
 // message leaves through sendReads(), which times and hedges it, or through sendWrites(), which
 // dates it by the receiver's clock. A message holds a batch of fast-path requests
-// (fast-path/forwarded-batch.ts, reads/direct-batch.ts), or one request with any options.
+// (fast-path/), or one request with any options.
 //
 // get() and write() take one request from primary to primary, as far as retry-rules.ts allows. A
 // request that has failed in a batch continues there.

@@ -1,7 +1,7 @@
 // Keeps a node that has just started from voting until the other members have had their chance to
 // tell it that its data directory was rolled back (rollback-detector.ts). Without this wait, a
 // member that knows nothing of the lost state could get a vote before a member that does is heard.
-// The same holds for the confirmation of a read (reads/vouching.ts).
+// The same holds for the confirmation of a read (fast-path/reads/vouching.ts).
 //
 // The node does not wait for a member that is down, because every restart during the failure of
 // another node would then stop a majority.

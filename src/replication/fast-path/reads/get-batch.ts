@@ -5,46 +5,25 @@
 //
 // Reads that have found the same version of a key share one item, and one fallback.
 
-import type { ByteSpan } from '../../base/bytes.ts';
-import type { MemberIndex } from '../../protocol/addressing.ts';
-import type { ClusterView, PeerCall, PeerResponse } from '../../protocol/cluster-view.ts';
-import type { Durability, Keyspace } from '../../protocol/keyspace.ts';
-import { BatchItems, ItemReader } from '../../protocol/messages/batch-items.ts';
-import type { Request } from '../../protocol/messages/messages.ts';
-import type { PreparedReplies, Receipt } from '../../protocol/request.ts';
-import type { KeySpan } from '../../storage/engine.ts';
-import type { BatchDependencies } from '../fast-path/batch-dependencies.ts';
-import type { MergedRequests } from '../fast-path/merged-requests.ts';
-import type { ReplicaSet } from '../fast-path/replica-sets.ts';
-import type { RepeatedItems } from '../hot-keys/repeated-items.ts';
-import type { PendingWrite } from '../quorum/deadline-sweep.ts';
-import { DISK_SLOW_MS, type PendingRead } from '../quorum/hedger.ts';
-import { expiresSoon } from '../register/expiry-rules.ts';
+import type { ByteSpan } from '../../../base/bytes.ts';
+import type { MemberIndex } from '../../../protocol/addressing.ts';
+import type { PeerCall, PeerResponse } from '../../../protocol/cluster-view.ts';
+import { BatchItems, ItemReader } from '../../../protocol/messages/batch-items.ts';
+import type { Request } from '../../../protocol/messages/messages.ts';
+import type { PreparedReplies } from '../../../protocol/request.ts';
+import type { KeySpan } from '../../../storage/engine.ts';
+import type { RepeatedItems } from '../../hot-keys/repeated-items.ts';
+import type { PendingWrite } from '../../quorum/deadline-sweep.ts';
+import { DISK_SLOW_MS, type PendingRead } from '../../quorum/hedger.ts';
+import { expiresSoon } from '../../register/expiry-rules.ts';
+import type { BatchDependencies } from '../batch-dependencies.ts';
+import type { MergedRequests } from '../merged-requests.ts';
+import { ReadReceipt, type ReplicaSet } from '../replica-sets.ts';
 import { ClientRead, Fallback, type Reader } from './client-read.ts';
 import { isStillLive } from './outcomes.ts';
 
 export interface GetBatchDependencies extends BatchDependencies {
   readonly repeatedItems: RepeatedItems;
-}
-
-/** A receipt that names this node and the members that have confirmed its local copies. */
-export class ReadReceipt implements Receipt {
-  readonly fallbacks = [];
-  readonly durability: Durability;
-  readonly epoch: number;
-  readonly members: MemberIndex[];
-  readonly #view: ClusterView;
-
-  constructor(view: ClusterView, { durability }: Keyspace) {
-    this.durability = durability;
-    this.epoch = view.epoch;
-    this.members = [view.self];
-    this.#view = view;
-  }
-
-  get nodes() {
-    return this.members.map((member) => this.#view.nodeId(member));
-  }
 }
 
 export class GetBatch implements PeerCall, PendingRead, PendingWrite {

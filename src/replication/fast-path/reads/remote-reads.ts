@@ -1,13 +1,13 @@
 // Reads keys of which this node has no usable copy, without a second coordinator. Each read joins a
 // round (read-round.ts), and each primary receives one request for all rounds of a tick.
 
-import type { MemberIndex } from '../../protocol/addressing.ts';
-import type { PreparedReplies } from '../../protocol/request.ts';
-import type { KeySpan } from '../../storage/engine.ts';
-import type { BatchDependencies } from '../fast-path/batch-dependencies.ts';
-import type { ForwardRoutes } from '../fast-path/forward-routes.ts';
-import type { Rules } from '../fast-path/replica-sets.ts';
-import { ObjectFetches } from '../hot-keys/object-fetches.ts';
+import type { MemberIndex } from '../../../protocol/addressing.ts';
+import type { PreparedReplies } from '../../../protocol/request.ts';
+import type { KeySpan } from '../../../storage/engine.ts';
+import { ObjectFetches } from '../../hot-keys/object-fetches.ts';
+import type { BatchDependencies } from '../batch-dependencies.ts';
+import type { ForwardRoutes } from '../forward-routes.ts';
+import type { Rules } from '../replica-sets.ts';
 import { ClientRead, type Reader } from './client-read.ts';
 import { DirectBatch } from './direct-batch.ts';
 import { ReadRound, type RoundDependencies } from './read-round.ts';
@@ -33,7 +33,7 @@ export class RemoteReads {
   }
 
   /** Reads an encoded object, whose bytes never change. Returns false without R live primaries. */
-  fetch(key: KeySpan, reader: Reader<Buffer | undefined>): boolean {
+  readObject(key: KeySpan, reader: Reader<Buffer | undefined>): boolean {
     const round = this.#roundOf(key);
     round?.addReader(reader);
     return round !== undefined;

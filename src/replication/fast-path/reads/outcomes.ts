@@ -1,18 +1,18 @@
 // Turns a copy into the outcome of a read. The outcome describes a time before any replica was
 // asked, and holds if its values are still live after the last response (register/expiry-rules.ts).
 
-import { ByteReader, ByteSpan } from '../../base/bytes.ts';
-import { KvorumError } from '../../base/errors.ts';
-import { hasExpired } from '../../base/expiry.ts';
-import type { Actor } from '../../causality/dot.ts';
-import { decodeObject } from '../../causality/object-format.ts';
-import { PlainObject } from '../../causality/plain-object.ts';
-import { liveSiblings } from '../../causality/siblings.ts';
-import { readVector } from '../../causality/vector-format.ts';
-import { fieldExpiriesOf, hasOnlyExpiredFields } from '../../datatypes/envelope.ts';
-import type { GetOutcome, Receipt } from '../../protocol/request.ts';
-import { judgeExpiry } from '../register/expiry-rules.ts';
-import { hasPagedString } from '../strings/string-assembly.ts';
+import { ByteReader, ByteSpan } from '../../../base/bytes.ts';
+import { KvorumError } from '../../../base/errors.ts';
+import { hasExpired } from '../../../base/expiry.ts';
+import type { Actor } from '../../../causality/dot.ts';
+import { decodeObject } from '../../../causality/object-format.ts';
+import { PlainObject } from '../../../causality/plain-object.ts';
+import { liveSiblings } from '../../../causality/siblings.ts';
+import { readVector } from '../../../causality/vector-format.ts';
+import { fieldExpiriesOf, hasOnlyExpiredFields } from '../../../datatypes/envelope.ts';
+import type { GetOutcome, Receipt } from '../../../protocol/request.ts';
+import { judgeExpiry } from '../../register/expiry-rules.ts';
+import { hasPagedString } from '../../strings/string-assembly.ts';
 
 export type CopyOutcome = Exclude<GetOutcome, { kind: 'no-answer' }>;
 

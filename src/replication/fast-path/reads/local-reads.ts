@@ -2,17 +2,17 @@
 // batch that other replicas confirm (get-batch.ts). The reply to a read of a plain value is
 // prepared at once, without an allocation. Any other read keeps its outcome in a ClientRead.
 
-import { ByteSpan } from '../../base/bytes.ts';
-import { KvorumError } from '../../base/errors.ts';
-import { hasExpired } from '../../base/expiry.ts';
-import { BATCH_BYTES_MAX, type ItemReader } from '../../protocol/messages/batch-items.ts';
-import type { PreparedReplies } from '../../protocol/request.ts';
-import type { KeySpan } from '../../storage/engine.ts';
-import { foundOutcome, missingOutcome } from '../fast-path/batched-requests.ts';
-import { NO_RECEIPT } from '../fast-path/forwarded-requests.ts';
-import type { ReplicaSet } from '../fast-path/replica-sets.ts';
-import { LargeCopies } from '../hot-keys/large-copies.ts';
-import { RepeatedItems } from '../hot-keys/repeated-items.ts';
+import { ByteSpan } from '../../../base/bytes.ts';
+import { KvorumError } from '../../../base/errors.ts';
+import { hasExpired } from '../../../base/expiry.ts';
+import { BATCH_BYTES_MAX, type ItemReader } from '../../../protocol/messages/batch-items.ts';
+import type { PreparedReplies } from '../../../protocol/request.ts';
+import type { KeySpan } from '../../../storage/engine.ts';
+import { LargeCopies } from '../../hot-keys/large-copies.ts';
+import { RepeatedItems } from '../../hot-keys/repeated-items.ts';
+import { foundOutcome, missingOutcome } from '../batched-requests.ts';
+import { NO_RECEIPT } from '../forwarded-requests.ts';
+import type { ReplicaSet } from '../replica-sets.ts';
 import { ClientRead, type Reader } from './client-read.ts';
 import { DeferredRead, type DeferredReadDependencies } from './deferred-read.ts';
 import { GetBatch, type GetBatchDependencies } from './get-batch.ts';
@@ -190,6 +190,6 @@ export class LocalReads {
       set.gets = new GetBatch(this.#dependencies, set);
       this.#dependencies.scheduler.sendLater(set);
     }
-    return set.gets;
+    return set.gets as GetBatch;
   }
 }

@@ -7,25 +7,34 @@
 //
 //   the kept copy of that version ──► the response ──► a request of its own (object-fetches.ts)
 
-import { ByteReader, ByteSpan } from '../../base/bytes.ts';
-import { isCountedFormat, readVersion } from '../../causality/object-format.ts';
-import type { MemberIndex } from '../../protocol/addressing.ts';
+import { ByteReader, ByteSpan } from '../../../base/bytes.ts';
+import { isCountedFormat, readVersion } from '../../../causality/object-format.ts';
+import type { MemberIndex } from '../../../protocol/addressing.ts';
+import type { BatchItems } from '../../../protocol/messages/batch-items.ts';
 import {
   addConditionalItem,
   addReadItem,
   type EntryReader,
-} from '../../protocol/messages/read-items.ts';
-import type { KeySpan } from '../../storage/engine.ts';
-import type { BatchDependencies } from '../fast-path/batch-dependencies.ts';
-import { missingOutcome } from '../fast-path/batched-requests.ts';
-import type { ChosenPrimaries, ForwardRoutes } from '../fast-path/forward-routes.ts';
-import type { Rules } from '../fast-path/replica-sets.ts';
-import { type HotKey, hasVersion, type KeptCopy } from '../hot-keys/hot-keys.ts';
-import type { ObjectFetches } from '../hot-keys/object-fetches.ts';
+} from '../../../protocol/messages/read-items.ts';
+import type { KeySpan } from '../../../storage/engine.ts';
+import { type HotKey, hasVersion, type KeptCopy } from '../../hot-keys/hot-keys.ts';
+import type { ObjectFetches } from '../../hot-keys/object-fetches.ts';
+import type { BatchDependencies } from '../batch-dependencies.ts';
+import { missingOutcome } from '../batched-requests.ts';
+import type { ChosenPrimaries, ForwardRoutes } from '../forward-routes.ts';
+import type { Rules } from '../replica-sets.ts';
 import { ClientRead, Fallback, type Reader } from './client-read.ts';
-import type { DirectBatch } from './direct-batch.ts';
 import { type CopyOutcome, expiryOf, isStillLive, outcomeOf } from './outcomes.ts';
 import { ReadTally } from './read-tally.ts';
+
+export interface RoundBatch {
+  readonly items: BatchItems;
+  /** The round of each item. */
+  readonly rounds: ReadRound[];
+  /** The monotonic time and the cluster time at which the batch was created. */
+  readonly startMs: number;
+  readonly askedMs: number;
+}
 
 export interface RoundDependencies extends BatchDependencies {
   readonly fetches: ObjectFetches;
@@ -33,7 +42,7 @@ export interface RoundDependencies extends BatchDependencies {
   /** The round of each hot key that has not been sent. */
   readonly openRounds: Map<HotKey, ReadRound>;
   /** Returns the batch that is being filled for a member. */
-  batchFor(rules: Rules, member: MemberIndex): DirectBatch;
+  batchFor(rules: Rules, member: MemberIndex): RoundBatch;
 }
 
 /** A client, or a reader of the encoded object, which is undefined for an absent key. */
@@ -42,7 +51,7 @@ type RoundReader = ClientRead | Reader<Buffer | undefined>;
 export class ReadRound {
   readonly primaries: ChosenPrimaries;
   /** The batch for the first primary. It was created before any primary was asked. */
-  readonly firstBatch: DirectBatch;
+  readonly firstBatch: RoundBatch;
   /** The readers that are still waiting. */
   readers: RoundReader[] = [];
   readonly #dependencies: RoundDependencies;

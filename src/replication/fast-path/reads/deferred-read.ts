@@ -6,12 +6,12 @@
 //
 // A read waits for each of the two at most once, so it ends even if the cache forgets its block.
 
-import type { PreparedReplies } from '../../protocol/request.ts';
-import { KeySpan } from '../../storage/engine.ts';
-import type { Stored } from '../../storage/engine-key.ts';
-import type { BatchDependencies } from '../fast-path/batch-dependencies.ts';
-import type { PendingWrite } from '../quorum/deadline-sweep.ts';
-import { DISK_SLOW_MS } from '../quorum/hedger.ts';
+import type { PreparedReplies } from '../../../protocol/request.ts';
+import { KeySpan } from '../../../storage/engine.ts';
+import type { Stored } from '../../../storage/engine-key.ts';
+import type { PendingWrite } from '../../quorum/deadline-sweep.ts';
+import { DISK_SLOW_MS } from '../../quorum/hedger.ts';
+import type { BatchDependencies } from '../batch-dependencies.ts';
 import { ClientRead, Fallback } from './client-read.ts';
 
 export interface DeferredReadDependencies extends BatchDependencies {

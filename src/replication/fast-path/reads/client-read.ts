@@ -6,13 +6,13 @@
 // The read of a client falls back to the coordinator. A look at the head and the pages of a
 // collection falls back to the leader (leader/replica-reads/).
 
-import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
-import { uniteRanges } from '../../datatypes/strings/excerpt.ts';
-import type { UnbatchedReason } from '../../protocol/fast-path-counters.ts';
-import type { Failure, GetOutcome, PreparedReplies } from '../../protocol/request.ts';
-import type { KeySpan } from '../../storage/engine.ts';
-import type { BatchDependencies, Meters } from '../fast-path/batch-dependencies.ts';
-import { NO_RECEIPT } from '../fast-path/forwarded-requests.ts';
+import { EMPTY_VECTOR } from '../../../causality/version-vector.ts';
+import { uniteRanges } from '../../../datatypes/strings/excerpt.ts';
+import type { UnbatchedReason } from '../../../protocol/fast-path-counters.ts';
+import type { Failure, GetOutcome, PreparedReplies } from '../../../protocol/request.ts';
+import type { KeySpan } from '../../../storage/engine.ts';
+import type { BatchDependencies, Meters } from '../batch-dependencies.ts';
+import { NO_RECEIPT } from '../forwarded-requests.ts';
 
 /** Waits for R primaries. `Result` is the number of a local copy, or a fetched copy. */
 export interface Reader<Result> {

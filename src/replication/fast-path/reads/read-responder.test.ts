@@ -1,13 +1,13 @@
 import { deepEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { testContext } from '../../../test/support/replication/test-context.ts';
-import type { Slot } from '../../base/ids.ts';
-import { EMPTY_OBJECT } from '../../causality/siblings.ts';
-import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
-import { BatchItems } from '../../protocol/messages/batch-items.ts';
-import { addReadItem, EntryReader } from '../../protocol/messages/read-items.ts';
-import { KeySpan } from '../../storage/engine.ts';
-import type { KeyMarks } from '../replica/key-marks.ts';
+import { testContext } from '../../../../test/support/replication/test-context.ts';
+import type { Slot } from '../../../base/ids.ts';
+import { EMPTY_OBJECT } from '../../../causality/siblings.ts';
+import { DEFAULT_KEYSPACE } from '../../../protocol/keyspace.ts';
+import { BatchItems } from '../../../protocol/messages/batch-items.ts';
+import { addReadItem, EntryReader } from '../../../protocol/messages/read-items.ts';
+import { KeySpan } from '../../../storage/engine.ts';
+import type { KeyMarks } from '../../replica/key-marks.ts';
 import { handleDirectReads } from './read-responder.ts';
 
 const [HELD, REBUILDING, GIVEN_UP] = [1, 2, 3] as [Slot, Slot, Slot];

@@ -1,26 +1,24 @@
 // The items that the rounds of one tick (read-round.ts) send to one primary, in one request.
 
-import { KvorumError } from '../../base/errors.ts';
-import type { Timer } from '../../host/host.ts';
-import type { MemberIndex } from '../../protocol/addressing.ts';
-import type { PeerResponse } from '../../protocol/cluster-view.ts';
-import { BATCH_BYTES_MAX, BatchItems, ItemReader } from '../../protocol/messages/batch-items.ts';
-import type { Request } from '../../protocol/messages/messages.ts';
-import { EntryReader } from '../../protocol/messages/read-items.ts';
-import type { BatchDependencies } from '../fast-path/batch-dependencies.ts';
-import type { Rules } from '../fast-path/replica-sets.ts';
-import type { ForwardedReads } from '../quorum/forwarder.ts';
-import type { ReadRound } from './read-round.ts';
+import { KvorumError } from '../../../base/errors.ts';
+import type { Timer } from '../../../host/host.ts';
+import type { MemberIndex } from '../../../protocol/addressing.ts';
+import type { PeerResponse } from '../../../protocol/cluster-view.ts';
+import { BATCH_BYTES_MAX, BatchItems, ItemReader } from '../../../protocol/messages/batch-items.ts';
+import type { Request } from '../../../protocol/messages/messages.ts';
+import { EntryReader } from '../../../protocol/messages/read-items.ts';
+import type { ForwardedReads } from '../../quorum/forwarder.ts';
+import type { BatchDependencies } from '../batch-dependencies.ts';
+import type { Rules } from '../replica-sets.ts';
+import type { ReadRound, RoundBatch } from './read-round.ts';
 import { ReadTally } from './read-tally.ts';
 
 /** How long rounds wait for a slow primary if no other primary answers in its place. */
 const SLOW_MS_MAX = 500;
 
-export class DirectBatch implements ForwardedReads {
+export class DirectBatch implements ForwardedReads, RoundBatch {
   readonly items = BatchItems.take();
-  /** The round of each item. */
   readonly rounds: ReadRound[] = [];
-  /** The monotonic time and the cluster time at which the batch was created. */
   readonly startMs: number;
   readonly askedMs: number;
   readonly budgetMs: number;

@@ -2,20 +2,24 @@
 // serves a batch of direct reads, or returns a single version. Like every read, these expose only
 // durable data. A version is read without its value.
 
-import { ByteReader, ByteSpan, ByteWriter } from '../../base/bytes.ts';
-import { KvorumError } from '../../base/errors.ts';
-import type { Slot } from '../../base/ids.ts';
-import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
-import { readVersion } from '../../causality/object-format.ts';
-import { PlainObject } from '../../causality/plain-object.ts';
-import { writeVector } from '../../causality/vector-format.ts';
-import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
-import type { ItemsRequest, Reply } from '../../protocol/messages/messages.ts';
-import { isValueWanted, knownVersionOf, writeEntry } from '../../protocol/messages/read-items.ts';
-import { KeySpan, StoredSpan } from '../../storage/engine.ts';
-import { KeyLoads, serveItems } from '../fast-path/key-loads.ts';
-import { hasVersion } from '../hot-keys/hot-keys.ts';
-import type { ReplicationContext } from '../replica/context.ts';
+import { ByteReader, ByteSpan, ByteWriter } from '../../../base/bytes.ts';
+import { KvorumError } from '../../../base/errors.ts';
+import type { Slot } from '../../../base/ids.ts';
+import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
+import { readVersion } from '../../../causality/object-format.ts';
+import { PlainObject } from '../../../causality/plain-object.ts';
+import { writeVector } from '../../../causality/vector-format.ts';
+import type { KeyAt, SlotAt } from '../../../protocol/addressing.ts';
+import type { ItemsRequest, Reply } from '../../../protocol/messages/messages.ts';
+import {
+  isValueWanted,
+  knownVersionOf,
+  writeEntry,
+} from '../../../protocol/messages/read-items.ts';
+import { KeySpan, StoredSpan } from '../../../storage/engine.ts';
+import { hasVersion } from '../../hot-keys/hot-keys.ts';
+import type { ReplicationContext } from '../../replica/context.ts';
+import { KeyLoads, serveItems } from '../key-loads.ts';
 import { mayVouchFor } from './vouching.ts';
 
 /** Values that would make the response longer than this limit are omitted. */

@@ -1,10 +1,10 @@
 // Decides whether the local copy of a key counts toward the R copies that confirm a read. The
 // coordinator of a read and the primaries that respond to it all ask here.
 
-import type { ByteSpan } from '../../base/bytes.ts';
-import type { KeySpan } from '../../storage/engine.ts';
-import { mayVouch } from '../register/read-rules.ts';
-import type { ReplicationContext } from '../replica/context.ts';
+import type { ByteSpan } from '../../../base/bytes.ts';
+import type { KeySpan } from '../../../storage/engine.ts';
+import { mayVouch } from '../../register/read-rules.ts';
+import type { ReplicationContext } from '../../replica/context.ts';
 
 /** A scratch object that is reused for each copy. */
 const state = { isTrusted: false, isMarked: false, isExpiryUndecided: false };
