@@ -19,6 +19,7 @@ import { HeadCache } from '../../datatypes/head-cache.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import { type Keyspace, mergeCopies } from '../../protocol/keyspace.ts';
 import { ItemReader } from '../../protocol/messages/batch-items.ts';
+import { needsExpiryMark } from '../../replication/register/expiry-rules.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
 import { StoredSpan } from '../../storage/engine.ts';
 import { type Copy, peekSpan } from '../check/local-copies.ts';
@@ -145,7 +146,13 @@ export class BatchReads implements Reads {
     let hasChanged = false;
     this.#tentative = undefined;
     for (const { record, settling } of tentative) {
-      for (const object of await settling) hasChanged = this.#merge(record, object) || hasChanged;
+      for (const object of await settling) {
+        if (!this.#merge(record, object)) continue;
+        hasChanged = true;
+        // The followers have judged by the expiry of the first attempt whether to mark the key.
+        const expiresAt = record.object?.siblings[0]?.expiresAt ?? 0;
+        if (needsExpiryMark(expiresAt, this.nowMs())) this.#unchecked.push(record);
+      }
     }
     return hasChanged;
   }

@@ -158,9 +158,10 @@ export class Batch implements RunningBatch {
         if (reads.hasUnreadable && !checked.hasTrustedMember) return this.#fail('unreadable');
         this.#isConfirmed = true;
         this.receipts.noteChecked(checked.members);
-        const wasRepeated = reads.hasTentative && (await reads.settlePuts());
-        const hasChanged = reads.learn(checked.newer) || wasRepeated;
+        const hasLearned = reads.learn(checked.newer);
         reads.expiries.endCheck();
+        const wasRepeated = reads.hasTentative && (await reads.settlePuts());
+        const hasChanged = hasLearned || wasRepeated;
         if (this.#isOutranked) return this.#fail('outranked');
         reruns.newer += Number(hasChanged);
         if (hasChanged) continue;

@@ -5,7 +5,7 @@ import { ByteReader } from '../../base/bytes.ts';
 import { KvorumError, messageOf } from '../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { SlotSet } from '../../base/slot-set.ts';
-import { encodeObject, readVersion } from '../../causality/object-format.ts';
+import { decodeObject, encodeObject, readVersion } from '../../causality/object-format.ts';
 import { EMPTY_OBJECT, type ObjectVersion } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import type { Log } from '../../host/host.ts';
@@ -55,7 +55,7 @@ import {
 import { storeHints } from '../../replication/fast-path/store-hints.ts';
 import { carriedBytesOf } from '../../replication/load/admission.ts';
 import { isFallbackWithPrimaries } from '../../replication/quorum/located-key.ts';
-import { mayPassIntents } from '../../replication/register/put-rules.ts';
+import { combineVerdicts, judgePut } from '../../replication/register/put-rules.ts';
 import type { Comparison } from '../../replication/repair/comparison.ts';
 import { handleCopySlots } from '../../replication/repair/slot-copier.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
@@ -323,12 +323,17 @@ export class Responder {
    */
   #store(request: StoreRequest, sender: MemberIndex | undefined): MaybePromise<Reply> {
     const { replica, view } = this.#context;
-    const passesIntents =
-      replica.marks.hasIntent(request) &&
-      view.keyspace(request.keyspace).conflictRule === 'latest' &&
-      mayPassIntents(readVersion(new ByteReader(request.object)), view.wallMs());
+    // The leader that ends an intent may be waiting for this put, so the verdict covers the intent.
+    const passesIntents = replica.givesVerdicts(view.keyspace(request.keyspace));
+    const intended = passesIntents ? replica.marks.findIntended(request) : undefined;
     const applying = replica.marks.whenApplied(request, { sender, isWrite: true, passesIntents });
-    return applying?.then(() => this.#storeNow(request)) ?? this.#storeNow(request);
+    const storing = applying?.then(() => this.#storeNow(request)) ?? this.#storeNow(request);
+    if (intended === undefined) return storing;
+    return thenOrNow(storing, (reply) => {
+      if (reply.kind !== 'stored') return reply;
+      const verdict = judgePut(decodeObject(request.object), decodeObject(intended));
+      return { ...reply, verdict: combineVerdicts(reply.verdict, verdict) };
+    });
   }
 
   #storeNow(request: StoreRequest): MaybePromise<Reply> {

@@ -231,15 +231,15 @@ export class CoordinatedWrites {
   ): Promise<WriteOutcome> {
     const { keyspace } = located;
     const { need } = options;
-    const { verdict } = put.verdicts;
+    // A restore yields to later writes, so it must see them.
+    const afterTime = request.before === undefined ? put.verdicts.verdict : undefined;
     if (!intersects(need, need, keyspace)) return put.written;
     try {
-      // A restore yields to later writes, so it must see them.
-      if (verdict === undefined || request.before !== undefined) {
+      if (afterTime === undefined) {
         const outcome = await this.#readMissed(located, options, put);
         if (outcome !== undefined) return outcome;
       }
-      const again = await this.#attempt(request, located, { ...options, afterTime: verdict ?? 0 });
+      const again = await this.#attempt(request, located, { ...options, afterTime });
       return again.kind === 'not-applied' ? indeterminateOutcome(need) : again;
     } catch (error) {
       // A disk may reject the second write, for example. The first write may still become visible.

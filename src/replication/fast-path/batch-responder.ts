@@ -18,6 +18,7 @@ import type {
   StoreRequest,
 } from '../../protocol/messages/messages.ts';
 import type { KeySpan } from '../../storage/engine.ts';
+import { ACCEPTED } from '../register/put-rules.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { FastPathCopies, ON_DISK } from '../replica/fast-path-copies.ts';
 import { DeferredItems } from './key-loads.ts';
@@ -137,7 +138,8 @@ export class BatchResponder {
     if (reply.kind !== 'stored') return undefined;
     const { context, verdict } = reply;
     const sent = readVersion(new ByteReader(request.object)).context;
-    return descends(sent, context) ? undefined : { index, context, verdict };
+    const isOutranked = verdict !== undefined && verdict !== ACCEPTED;
+    return descends(sent, context) && !isOutranked ? undefined : { index, context, verdict };
   }
 
   async #replyWhenAllStored(

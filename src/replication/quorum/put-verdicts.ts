@@ -23,8 +23,8 @@ import {
 /** The wait has several steps, so that a pause of this node does not count against the peer. */
 const WAIT = { steps: 10, stepMs: 25 };
 
-/** For each member, the number of puts to which it owes an overdue verdict. */
-export type OverdueVerdicts = number[];
+/** For each member, the puts to which it owes an overdue verdict. */
+export type OverdueVerdicts = (Set<PutVerdicts> | undefined)[];
 
 export class PutVerdicts implements PutProgress {
   readonly isSettledByOnePeer: boolean;
@@ -44,13 +44,15 @@ export class PutVerdicts implements PutProgress {
   }
 
   get awaitsVerdict(): boolean {
-    return this.#awaited.some((member) => !this.#overdue[member]);
+    return this.#awaited.some((member) => !this.#overdue[member]?.size);
   }
 
   /** Adds the report of a primary or fallback that has stored a put with the context `sent`. */
   add(member: MemberIndex, sent: VersionVector, report: StoreReport): void {
     const isCovered = descends(sent, report.context);
-    const verdict = isCovered ? ACCEPTED : report.verdict;
+    const verdict = report.verdict ?? (isCovered ? ACCEPTED : undefined);
+    // A verdict that is still of use shows that only single requests are slow on the member.
+    if (this.#state !== 'overdue' && !this.isAccepted) this.#overdue[member]?.clear();
     if (!isCovered) this.missed = mergeVectors(this.missed, report.context);
     this.verdict = combineVerdicts(this.verdict, verdict);
     this.isAccepted ||= verdict === ACCEPTED && this.#awaited.includes(member);
@@ -60,7 +62,7 @@ export class PutVerdicts implements PutProgress {
   stopAwaiting(member: MemberIndex): void {
     if (!this.#awaited.includes(member)) return;
     this.#awaited = this.#awaited.filter((each) => each !== member);
-    if (this.#state === 'overdue') this.#overdue[member]! -= 1;
+    this.#overdue[member]?.delete(this);
   }
 
   /** Calls `onStep` from time to time, until the remaining verdicts have arrived or are overdue. */
@@ -79,6 +81,6 @@ export class PutVerdicts implements PutProgress {
 
   #markOverdue(): void {
     this.#state = 'overdue';
-    for (const member of this.#awaited) this.#overdue[member] = (this.#overdue[member] ?? 0) + 1;
+    for (const member of this.#awaited) (this.#overdue[member] ??= new Set()).add(this);
   }
 }

@@ -20,8 +20,8 @@
 import { assert } from '../../base/assert.ts';
 import { baseOriginOf, newestOriginIn, shareCounts } from '../../causality/counter.ts';
 import { type Dot, isSameDot } from '../../causality/dot.ts';
-import { type HybridTime, millisOf } from '../../causality/hybrid-clock.ts';
-import { compareOrigins, originOf, RACE_WINDOW_MS } from '../../causality/origin.ts';
+import type { HybridTime } from '../../causality/hybrid-clock.ts';
+import { compareOrigins, originOf } from '../../causality/origin.ts';
 import { isLive, type ObjectVersion } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import { outlasts } from '../../causality/successor.ts';
@@ -60,7 +60,8 @@ export function isSettledByOnePeer(
 
 /**
  * Returns the verdict of a replica under the rule `latest`. `copy` is what it has after storing
- * `put`. A write that was derived from the put has the put's origin, and so does not outrank it.
+ * `put`, or what an intent is about to write. A write that was derived from the put has the put's
+ * origin, and so does not outrank it.
  */
 export function judgePut(put: ObjectVersion, copy: StoredObject): Verdict {
   const [written] = put.siblings;
@@ -71,15 +72,6 @@ export function judgePut(put: ObjectVersion, copy: StoredObject): Verdict {
     if (share.origin === undefined && shareCounts(share, baseOriginOf(latest))) return undefined;
   }
   return compareOrigins(newestOriginIn(latest), originOf(written)) > 0 ? latest.time : ACCEPTED;
-}
-
-/**
- * Whether a replica can judge a put without waiting for an intent of its key. A transaction ranks
- * directly after the version that it has read, which a majority has, or at the start of the race
- * window. The wait could be a deadlock, because the leader that ends the intent may wait for a put.
- */
-export function mayPassIntents(put: ObjectVersion, nowMs: number): boolean {
-  return put.siblings.every(({ time }) => millisOf(time) > nowMs - RACE_WINDOW_MS / 2);
 }
 
 export function combineVerdicts(one: Verdict, other: Verdict): Verdict {

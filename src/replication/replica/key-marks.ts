@@ -26,8 +26,8 @@ import { ByteReader, type ByteSpan } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { Glob } from '../../base/glob.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
-import { readVersion } from '../../causality/object-format.ts';
-import { descends, EMPTY_VECTOR, type VersionVector } from '../../causality/version-vector.ts';
+import { readContext } from '../../causality/object-format.ts';
+import { descends, EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import { ItemReader } from '../../protocol/messages/batch-items.ts';
 import type { TransactionId } from '../../protocol/messages/commit-messages.ts';
@@ -80,8 +80,8 @@ interface Mark {
   /** The slot of each indexed key. */
   readonly slots: Slot[];
   isDropped: boolean;
-  /** The context of each key, by its name. Only intents and dropped marks need them. */
-  contexts?: ReadonlyMap<string, VersionVector>;
+  /** The encoded object of each key, by its name. Only intents and dropped marks need them. */
+  objects?: Map<string, Buffer>;
 }
 
 export interface WaitOptions {
@@ -95,7 +95,7 @@ export interface WaitOptions {
   readonly includesDropped?: boolean;
   /** Whether the request may miss the writes of an intent that stays open. */
   readonly mayMissIntents?: boolean;
-  /** Whether the request waits for no intent at all. */
+  /** Whether the request uses findIntended() instead of waiting for the key's latest intent. */
   readonly passesIntents?: boolean;
 }
 
@@ -181,8 +181,14 @@ export class KeyMarks {
   }
 
   hasIntent(at: KeyAt): boolean {
-    if (this.#intentsByGroup.size === 0) return false;
-    return this.#marksOf(this.#span.of(at))?.some(({ kind }) => kind === 'intent') ?? false;
+    return this.findIntended(at) !== undefined;
+  }
+
+  /** Returns the encoded object that the latest intent of the key writes. */
+  findIntended(at: KeyAt): Buffer | undefined {
+    if (this.#intentsByGroup.size === 0) return undefined;
+    const mark = this.#marksOf(this.#span.of(at))?.findLast(isIntent);
+    return mark && objectIn(mark, at.key);
   }
 
   /**
@@ -216,8 +222,8 @@ export class KeyMarks {
     return marks.some((mark) => {
       if (!mark.isDropped) return false;
       if (mark.kind === 'intent') return true;
-      mark.contexts ??= contextsOf(mark);
-      return !descends(context, mark.contexts.get(at.key.toString('latin1')) ?? EMPTY_VECTOR);
+      const object = objectIn(mark, at.key);
+      return object !== undefined && !descends(context, readContext(new ByteReader(object)));
     });
   }
 
@@ -359,7 +365,7 @@ export class KeyMarks {
     const { clock, requestMs } = this.#context;
     if (!this.#marks.has(mark)) return true;
     if (mark.isDropped) return !includesDropped;
-    if (mark.kind === 'intent' && waiter.passesIntents) return true;
+    if (waiter.passesIntents && mark === waiter.marks.findLast(isIntent)) return true;
     if (mark.kind === 'intent' && !isWeak) {
       if (!isWrite && !mayMissIntents) return false;
       return clock.monotonicMs() - mark.sinceMs >= INTENT_TIMEOUTS.brief * requestMs;
@@ -436,8 +442,11 @@ export class KeyMarks {
 }
 
 function hasKey(mark: Mark, key: KeySpan): boolean {
-  mark.contexts ??= contextsOf(mark);
-  return mark.contexts.has(key.view().toString('latin1'));
+  return objectIn(mark, key.view()) !== undefined;
+}
+
+function isIntent({ kind }: Mark): boolean {
+  return kind === 'intent';
 }
 
 function hasListedKey({ items }: Mark, { keyspace, from, toSlot, pattern }: ListedKeys): boolean {
@@ -450,13 +459,14 @@ function hasListedKey({ items }: Mark, { keyspace, from, toSlot, pattern }: List
   return false;
 }
 
-function contextsOf({ group, items }: Mark): Map<string, VersionVector> {
-  const contexts = new Map<string, VersionVector>();
-  for (const reader = new ItemReader(group.id.keyspace, items); reader.next(); ) {
-    const { context } = readVersion(new ByteReader(reader.value.view()));
-    contexts.set(reader.key.view().toString('latin1'), context);
+function objectIn(mark: Mark, key: Buffer): Buffer | undefined {
+  if (mark.objects === undefined) {
+    mark.objects = new Map();
+    for (const reader = new ItemReader(mark.group.id.keyspace, mark.items); reader.next(); ) {
+      mark.objects.set(reader.key.view().toString('latin1'), reader.value.view());
+    }
   }
-  return contexts;
+  return mark.objects.get(key.toString('latin1'));
 }
 
 /** FNV-1a, cut to 30 bits so that the result is a small integer for the JavaScript engine. */

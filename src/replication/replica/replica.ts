@@ -116,8 +116,8 @@ export interface VersionOptions {
   readonly coverage?: ReadCoverage;
   /** The result of that read with the bytes of its paged strings (strings/string-assembly.ts). */
   readonly assembled?: StoredObject;
-  /** A time that the write must exceed, however far ahead of this node's clock it is. */
-  readonly afterTime?: HybridTime;
+  /** The verdict that a repeated put must exceed, however far ahead of this node's clock. */
+  readonly afterTime?: HybridTime | undefined;
   /** The local copy is tentative until this outcome is known. */
   readonly tentativeUntil?: PendingPut;
 }
@@ -308,6 +308,8 @@ export class Replica {
     writeOptions: ReplicaWriteOptions,
   ): MaybePromise<LocallyAppliedWrite | Refusal | TooLate> {
     const write = () => this.#write(keyspace, at, request, writeOptions);
+    // The verdicts cover the marks that matter, and a leader may be waiting for the repetition.
+    if (writeOptions.afterTime !== undefined) return write();
     const isReady = this.marks.whenApplied(at)?.then(
       () => true,
       () => false,
@@ -418,6 +420,10 @@ export class Replica {
     return this.#withKeyLock(at, (before) => {
       return this.#mergeInto(keyspace, at, incoming, before, NO_HINTS, use);
     });
+  }
+
+  givesVerdicts({ conflictRule }: Keyspace): boolean {
+    return conflictRule === 'latest' && this.#view.hasRelease(ATOMIC_KEYS_RELEASE);
   }
 
   /** Like merge(), with a hint for the node numbered `target`. Also rejects with HINTS_FULL. */
@@ -724,9 +730,7 @@ export class Replica {
     const ours = this.objectOf(at, stored?.value);
     const merged = mergeCopies(keyspace, ours, theirs);
     const { context } = merged;
-    const isJudged =
-      keyspace.conflictRule === 'latest' && this.#view.hasRelease(ATOMIC_KEYS_RELEASE);
-    const verdict = isJudged ? judgePut(theirs, merged) : undefined;
+    const verdict = this.givesVerdicts(keyspace) ? judgePut(theirs, merged) : undefined;
     // An absent key needs no stored object, even if its context has grown.
     const isNew = stored === undefined ? merged.siblings.length > 0 : merged !== ours;
     if (!isNew && !neededHints.some(isUnwritten)) {
