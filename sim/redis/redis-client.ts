@@ -118,9 +118,7 @@ export class RedisClient {
   /** Like send() for each command, but all commands arrive in one chunk. */
   sendTogether(commands: readonly (readonly Word[])[]): Promise<Value[]> {
     this.#unsent = [];
-    const replies = commands.map((words) => {
-      return new Promise<Value>((resolve) => this.request(words, resolve));
-    });
+    const replies = commands.map((words) => this.send(...words));
     this.#socket?.toServer(Buffer.concat(this.#unsent));
     this.#unsent = undefined;
     return Promise.all(replies);

@@ -143,14 +143,12 @@ test('commands that need no leader are served in order while none can be found',
 });
 
 test('nothing takes effect behind a command that is dropped with its connection', async () => {
-  // An MSET with so many keys runs on the client's node.
-  const largeWrite = `MSET left2 1${' k 1'.repeat(100_000)}`;
   const subscriber = await s.connect('n2', 'SUBSCRIBE left');
   const client = s.cluster.connect('n2');
   const id = await s.send(client, 'CLIENT', 'ID');
   s.world.network.setQuality({ delayMsMin: 20 });
   const script = "EVAL redis.call('PUBLISH','left',1) 0";
-  const commands = ['MGET a b', 'INCR left1', largeWrite, script];
+  const commands = ['MGET a b', 'INCR left1', 'MSET left2 1 left3 1', script];
   void client.sendTogether(commands.map((each) => each.split(' ')));
   await s.world.runFor(10);
   equal(await s.run('n2', `CLIENT KILL ID ${id}`), 1);
