@@ -1,15 +1,15 @@
 // Installs the third-party libraries of test/libraries/ into .kvorum/tools/libraries, in the
-// versions of their lock file, unless they are there already. With the argument `runners`, it
-// installs test/runners/ into .kvorum/runners instead.
+// versions of their lock file, unless they are there already. With the argument `runners` or
+// `glide`, it installs that folder of test/ into the folder of the same name in .kvorum instead.
 
 import { spawnSync } from 'node:child_process';
 import { copyFileSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { ROOT, readIfThere } from './checkout.js';
 
-const NAME = process.argv[2] === 'runners' ? 'runners' : 'libraries';
+const NAME = process.argv[2] ?? 'libraries';
 const SOURCE = join(ROOT, 'test', NAME);
-const FOLDER = join(ROOT, NAME === 'runners' ? '.kvorum/runners' : '.kvorum/tools/libraries');
+const FOLDER = join(ROOT, NAME === 'libraries' ? '.kvorum/tools' : '.kvorum', NAME);
 const LOCK = 'package-lock.json';
 /** A copy of the lock file that is made after the installation has succeeded. */
 const STAMP = join(FOLDER, 'node_modules/.installed-lock.json');

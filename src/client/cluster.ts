@@ -121,7 +121,7 @@ export class Cluster {
     const { key } = request;
     let address = this.#addressFor(request, attempt);
     for (let hops = 0; ; hops++) {
-      const reply = await this.#sendTo(address, request);
+      const reply = await this.#sendTo(address, request, hops > 0);
       if (reply instanceof Map && isLinearizableReply(request, reply)) this.#noteLeader(reply);
       if (!(reply instanceof ReplyError)) return reply;
       const [, target] = /^MOVED \d+ (\S+:\d+)$/.exec(reply.text) ?? [];
@@ -137,6 +137,7 @@ export class Cluster {
   async #sendTo(
     address: Address,
     request: Pick<ClusterRequest, 'words' | 'exchange' | 'exchangeAlone'>,
+    isRedirected = false,
   ): Promise<RespValue | Failure> {
     const { words, exchange, exchangeAlone } = request;
     let wasSent = false;
@@ -145,7 +146,11 @@ export class Cluster {
       const lease = exchangeAlone && (await this.#pool.lease(connection.address));
       wasSent = (lease?.connection ?? connection).isOpen;
       if (lease !== undefined && exchangeAlone !== undefined) return await exchangeAlone(lease);
-      return await (exchange === undefined ? connection.sendWords(words) : exchange(connection));
+      // A node repeats MOVED until ASKING tells it that the client cannot reach the target.
+      const mustAsk = isRedirected && connection.address !== address;
+      const asking = mustAsk ? connection.sendWords(['ASKING']) : undefined;
+      const reply = exchange === undefined ? connection.sendWords(words) : exchange(connection);
+      return asking === undefined ? await reply : (await Promise.all([asking, reply]))[1];
     } catch (error) {
       return failureOfConnection(error, wasSent);
     }

@@ -236,9 +236,10 @@ export class NodePool {
     const known = this.#connections.get(address);
     if (known !== undefined && this.#ready.get(address)?.isOpen !== false) return known;
     this.#ready.delete(address);
-    // After READONLY a node replies MOVED for keys that it does not have, instead of forwarding
-    // each request.
-    const opening = this.#connect(address, this.#onPush, [['READONLY']]);
+    // After these commands a node replies MOVED for keys that it does not have, instead of
+    // forwarding each request.
+    const setup = [['READONLY'], ['CLIENT', 'CAPA', 'redirect']];
+    const opening = this.#connect(address, this.#onPush, setup);
     this.#connections.set(address, opening);
     const forget = () => {
       if (this.#connections.get(address) === opening) this.#connections.delete(address);

@@ -10,6 +10,7 @@ const LEASES = 'src/server/resp/notify/subscription-leases.ts';
 const REMOTE = 'src/server/resp/notify/remote-subscribers.ts';
 const NEWS = 'src/server/resp/notify/write-notifier.ts';
 const TRACKING = 'src/server/resp/notify/tracking.ts';
+const REDIRECTS = 'src/server/resp/connection/redirects.ts';
 const SETTINGS = 'src/server/resp/state/shared-settings.ts';
 
 const MUTANTS: readonly Mutant[] = [
@@ -236,6 +237,36 @@ const MUTANTS: readonly Mutant[] = [
     file: 'src/server/resp/resp-server.ts',
     text: 'firstClientId(options.random);',
     becomes: '1;',
+  },
+  {
+    name: 'only the first command of a slot is redirected',
+    file: REDIRECTS,
+    text: 'redirect.firstHash ??= hashCommand(args);',
+    becomes: 'this.#open.delete(slot);',
+  },
+  {
+    name: 'a redirect ends at the next pause of its connection',
+    file: REDIRECTS,
+    text: 'if (this.#idleMs - openedMs < OPEN_MS) return;',
+    becomes: '',
+  },
+  {
+    name: 'a command on several slots overtakes a redirect',
+    file: REDIRECTS,
+    text: 'return this.#checkSeveralSlots(keys);',
+    becomes: 'return undefined;',
+  },
+  {
+    name: 'the fast path overtakes a redirect',
+    file: REDIRECTS,
+    text: 'if (this.#open.has(slot)) return false;',
+    becomes: '',
+  },
+  {
+    name: 'the first read of a pipeline is redirected as a lone command',
+    file: 'src/server/resp/connection/connection.ts',
+    text: 'this.#redirectGate.release();',
+    becomes: '',
   },
 ];
 

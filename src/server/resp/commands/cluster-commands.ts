@@ -89,7 +89,8 @@ const SUBCOMMANDS: readonly ServerRow[] = [
     tips: NONDETERMINISTIC,
     summary: 'Returns whether every slot is served, and the epoch.',
     since: '3.0.0',
-    run({ store }) {
+    run({ session, store }) {
+      session.clientDetector.recordClusterInfo(session.libraryName);
       return { kind: 'verbatim', text: infoText(store.cluster.status()) };
     },
   }),

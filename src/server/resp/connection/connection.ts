@@ -50,6 +50,8 @@ import { type Chunk, Inbox } from './inbox.ts';
 import type { ReceiptEncoder } from './kv-replies.ts';
 import { Pipeline, type PipelineDependencies } from './pipeline.ts';
 import { PlainCommands, type TakeResult } from './plain-commands.ts';
+import { RedirectGate } from './redirect-gate.ts';
+import { Redirects } from './redirects.ts';
 
 export interface ConnectionDependencies
   extends Pick<
@@ -108,11 +110,6 @@ const SCARCE_PIPELINE_BYTES_MAX = 32 * 1024;
 const PIPELINE_GROWTH_BYTES_MIN = 1024;
 /** Interval at which a waiting connection checks whether other connections have freed memory. */
 const BUDGET_POLL_MS = 20;
-/**
- * Minimum gap in the input that counts as a pause. The chunks of one pipeline arrive closer
- * together.
- */
-const PAUSE_MS = 2;
 const WORK_DEBT_MS_MAX = 5 * SLICE_MS;
 const NO_BYTES = Buffer.alloc(0);
 
@@ -126,6 +123,8 @@ export class Connection implements Waiter {
   readonly #writer = new RespWriter();
   readonly #pipeline: Pipeline;
   readonly #fastPath: PlainCommands;
+  readonly #redirects: Redirects;
+  readonly #redirectGate: RedirectGate;
   readonly #backlogBytesMax: number;
   /** Created when reading first stops. Its spool has the input that follows the inbox. */
   #readAhead: ReadAhead | undefined;
@@ -145,11 +144,6 @@ export class Connection implements Waiter {
    * the node is overloaded, and writes are rejected if the node process was suspended.
    */
   #isRejecting = false;
-  /**
-   * Whether the next command is the first after a pause, and so may be used to send a MOVED
-   * redirect.
-   */
-  #isFirstAfterPause = false;
   /** Whether the last regular command was a write that started while flushes were behind. */
   #isWriteThrottled = false;
   #isQueued = false;
@@ -214,8 +208,15 @@ export class Connection implements Waiter {
         this.session.isQuitting = true;
       };
     }
+    const { clock, commands, isReady, server, store } = dependencies;
+    const { session } = this;
+    const redirects = new Redirects({ isReady, server, session, store });
+    this.#redirects = redirects;
+    const onOpen = () => this.#pump();
+    this.#redirectGate = new RedirectGate({ clock, commands, onOpen, redirects, server, session });
     this.#fastPath = new PlainCommands({
       ...dependencies,
+      redirects,
       session: this.session,
       writer: this.#writer,
       allowsFastPath: (key, name) => this.#pipeline.allowsFastPath(key, name),
@@ -223,6 +224,7 @@ export class Connection implements Waiter {
     });
     this.#pipeline = new Pipeline({
       ...dependencies,
+      redirects,
       fastPath: this.#fastPath,
       session: this.session,
       writer: this.#writer,
@@ -394,9 +396,9 @@ export class Connection implements Waiter {
     this.#dependencies.server.counters.bytesIn += chunk.length;
     const nowMs = this.#dependencies.clock.monotonicMs();
     this.session.lastActiveMs = nowMs;
-    if (this.session.clientDetector.mayBeOutdated) {
-      const isIdle = this.#fastPath.count + this.#pipeline.inFlight === 0 && !this.#parser.hasMore;
-      this.#isFirstAfterPause = isIdle && nowMs - this.#inbox.newestMs >= PAUSE_MS;
+    this.#redirectGate.release();
+    if (this.#redirects.isActive && this.#isIdle) {
+      this.#redirectGate.inspect(chunk, nowMs - this.#inbox.newestMs);
     }
     const readAhead = this.#readAhead;
     if (readAhead?.isActive || readAhead?.spool.isEmpty === false) readAhead.spool.push(chunk);
@@ -404,12 +406,20 @@ export class Connection implements Waiter {
     this.#pump();
   }
 
+  /** Whether all input so far has been answered. */
+  get #isIdle(): boolean {
+    if (this.#isPaused || !this.#inbox.isEmpty || this.#hasSpooledInput) return false;
+    if (this.#parser.hasMore || this.#parser.hasPartialCommand) return false;
+    const unsentBytes = this.#writer.length + this.#socket.writableLength;
+    return unsentBytes === 0 && this.#fastPath.count + this.#pipeline.inFlight === 0;
+  }
+
   /** Executes received commands as far as the limits allow, then sends finished replies. */
   #pump(): void {
     if (this.#isClosed) return;
     if (this.#readAhead?.hasWaited && !this.#isWaitingForClient()) this.#endWaitForClient();
     if (this.#isPaused && this.#mayResume()) this.#isPaused = false;
-    if (!this.#isPaused) this.#execute();
+    if (!this.#isPaused && !this.#redirectGate.isHolding) this.#execute();
     this.#countPipeline(this.#expectedBytes);
     this.#setReading(this.#shouldRead());
     if (this.#fastPath.count > 0) return;
@@ -465,10 +475,7 @@ export class Connection implements Waiter {
         return;
       }
       this.#nextCommand = undefined;
-      this.session.isAlone = this.#isFirstAfterPause && !this.#parser.hasMore;
-      this.#isFirstAfterPause = false;
       pipeline.execute(args, this.#isRejecting, this.#reservedBytes);
-      this.session.isAlone = false;
       this.#isWriteThrottled =
         store.gate.isBacklogged && pipeline.admissionClassOf(args) === 'write';
       this.#reservedBytes = 0;
@@ -489,7 +496,7 @@ export class Connection implements Waiter {
 
   /** Starts the next command on the fast path if possible. The store applies admission control. */
   #tryFastPath(): TakeResult {
-    if (!this.#dependencies.takesPlain || this.#isFirstAfterPause) return 'other';
+    if (!this.#dependencies.takesPlain) return 'other';
     if (this.#nextCommand !== undefined || this.#isRejecting) return 'other';
     if (this.session.listening !== undefined || this.session.tracking !== undefined) return 'other';
     const found = this.#fastPath.take(this.#parser);

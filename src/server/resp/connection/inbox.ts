@@ -23,6 +23,10 @@ export class Inbox {
    */
   #unreadSinceMs: number | undefined;
 
+  get isEmpty(): boolean {
+    return this.#chunks.length === 0;
+  }
+
   get isFull(): boolean {
     return this.#bytes >= INBOX_BYTES_MAX;
   }

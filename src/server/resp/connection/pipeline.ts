@@ -46,6 +46,7 @@ import { pauseOf } from '../state/paused-writes.ts';
 import { CommandOrder, isKeyed } from './command-order.ts';
 import { type FastPathReplies, NO_FAST_PATH } from './fast-path-replies.ts';
 import { OrderedReplies, type ReplyDependencies } from './ordered-replies.ts';
+import type { Redirects } from './redirects.ts';
 import { admissionClassOf, findRejection, LOADING, mayWait } from './refusal.ts';
 
 /** Finds and runs commands: see command-table.ts and run-command.ts. */
@@ -68,6 +69,8 @@ const READY_POLL_MS = 20;
 
 export interface PipelineDependencies extends ReplyDependencies {
   readonly fastPath?: FastPathReplies;
+  /** Absent for an HTTP session, which cannot be redirected. */
+  readonly redirects?: Redirects;
   readonly store: Store;
   readonly commands: CommandSet;
   /** The shared budget for large commands. */
@@ -243,6 +246,7 @@ export class Pipeline {
     if (spec !== undefined) session.lastCommand = spec.name;
     const rejection =
       findRejection(found, args, this.#dependencies.isReady() || mayWait(spec)) ??
+      (spec && this.#dependencies.redirects?.check(spec, args)) ??
       (isOverdue ? this.#overloadReply(spec, args) : undefined);
     if (spec === undefined || rejection !== undefined) {
       if (spec !== undefined) callsOf(server.counters, spec).rejected += 1;

@@ -70,6 +70,7 @@ import { mayRunOnFastPath } from '../state/client-rights.ts';
 import type { RespServerInfo } from '../state/server-state.ts';
 import type { FastPathReplies } from './fast-path-replies.ts';
 import { beginFound, beginMissing, beginWritten, type ReceiptEncoder } from './kv-replies.ts';
+import type { Redirects } from './redirects.ts';
 
 export interface PlainCommandsDependencies {
   readonly session: Session;
@@ -80,6 +81,7 @@ export interface PlainCommandsDependencies {
   /** The receipt encoder, shared by all connections. */
   readonly receipts: ReceiptEncoder;
   readonly writer: RespWriter;
+  readonly redirects: Redirects;
   isReady(): boolean;
   /** See Pipeline.allowsFastPath(). */
   allowsFastPath(key: ByteSpan, name: PlainName): boolean;
@@ -320,6 +322,7 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     if (found === 'incomplete' || found === 'other') return found;
     if (!session.account.mayAll && !mayRunOnFastPath(session, found, key)) return 'other';
     if (!this.#dependencies.allowsFastPath(key, found)) return 'other';
+    if (!this.#dependencies.redirects.allowsFastPath(key)) return 'other';
     if (!this.#followRemoteWrite()) return 'loading';
     const ttlMs = parser.plainTtlMs;
     value.expiresAt = ttlMs === 0 ? 0 : this.#dependencies.store.wallMs() + ttlMs;
@@ -346,18 +349,10 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     return false;
   }
 
-  /**
-   * Whether requests may be forwarded; false if run-command.ts might redirect the client with
-   * MOVED.
-   */
+  /** Whether requests may be forwarded; false if the client might get MOVED instead. */
   get mayForward(): boolean {
-    const { server, session } = this.#dependencies;
-    if (server.redirect === 'forward' || session.isHttp) return true;
-    return (
-      server.redirect !== 'moved' &&
-      !session.isClusterAware &&
-      !session.clientDetector.mayBeOutdated
-    );
+    const { redirects, server } = this.#dependencies;
+    return server.redirect !== 'moved' && redirects.start !== 'anywhere';
   }
 
   get #isKv(): boolean {

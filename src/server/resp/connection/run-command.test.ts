@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { shown, TestConnection } from '../../../../test/support/server/test-connection.ts';
-import { TEST_MEMBERS, TestStore } from '../../../../test/support/server/test-store.ts';
+import { TestStore } from '../../../../test/support/server/test-store.ts';
 import { isBarrier, keysOf } from '../../../commands/command-keys.ts';
 import { findCommand } from '../command-table.ts';
 import type { Redirect } from '../state/server-state.ts';
@@ -22,51 +22,12 @@ async function transcript(client: TestConnection, lines: readonly (readonly [str
 }
 
 describe('a key of another node', () => {
-  it('is forwarded for a client that only ran CLUSTER NODES and INFO', async () => {
-    const client = connection('auto');
-    await client.run('CLUSTER NODES');
-    await client.run('CLUSTER INFO');
-    await transcript(client, [
-      ['GET foo', null],
-      ['SET foo 1', '+OK'],
-    ]);
-  });
-
-  for (const hint of ['CLUSTER SLOTS', 'CLUSTER SHARDS', 'READONLY', 'ASKING']) {
-    it(`is MOVED once per slot and target after ${hint}`, async () => {
-      const client = connection('auto');
-      await client.run(hint);
-      await transcript(client, [
-        ['GET bar', null],
-        ['GET foo', MOVED],
-        ['GET foo', null],
-        ['SET {foo}2 1', '+OK'],
-        ['MGET foo bar', [null, null]],
-        ['PING', '+PONG'],
-      ]);
-      const store = client.store as TestStore;
-      store.owners = store.owners.map((range) => ({ ...range, owner: TEST_MEMBERS[1]!.id }));
-      await transcript(client, [
-        ['MGET foo {foo}2', '-MOVED 12182 127.0.0.1:7002'],
-        ['GET foo', null],
-      ]);
-      assert.equal(client.server.counters.moved, 2);
-    });
-  }
-
   it("is always MOVED with redirect 'moved', but never across slots", async () => {
     await transcript(connection('moved'), [
       ['GET foo', MOVED],
       ['GET foo', MOVED],
       ['GET bar', null],
       ['MGET foo bar', "-CROSSSLOT Keys in request don't hash to the same slot"],
-    ]);
-  });
-
-  it("is never MOVED with redirect 'forward'", async () => {
-    await transcript(connection('forward'), [
-      ['READONLY', '+OK'],
-      ['GET foo', null],
     ]);
   });
 });

@@ -3,7 +3,6 @@
 // an earlier rejected SELECT, key and value size limits, and redirection. After MULTI it only
 // queues the command.
 
-import { reachableAddress, splitAddress } from '../../../base/ids.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import {
   addsData,
@@ -38,6 +37,7 @@ import type { ClientCall, ServerCommand } from '../state/client-call.ts';
 import { DATABASE_CLOSED } from '../state/database-gate.ts';
 import { pauseOf } from '../state/paused-writes.ts';
 import { findSelected } from '../state/selected-keyspace.ts';
+import { replyMoved } from './redirects.ts';
 
 /** Commands that run immediately even after MULTI. MULTI and WATCH then return their own errors. */
 const RUNS_IN_TRANSACTION = new Set(['exec', 'discard', 'multi', 'watch', 'reset', 'quit']);
@@ -233,55 +233,20 @@ function displayNameOf({ name }: ServerCommand): string {
   return name.replace('|', ' ').toUpperCase();
 }
 
-/**
- * Number of remembered redirections. Beyond it the set is cleared, so a redirection may be
- * repeated.
- */
-const REMEMBERED_MAX = 16_384;
 const CROSS_SLOT = error("CROSSSLOT Keys in request don't hash to the same slot");
 
 /**
- * Returns the redirection for this call, or undefined if this node executes it.
- *
- * A non-cluster client gets its reply from any node, because the store forwards the request. A
- * client that routes by slots gets MOVED, so that it corrects its slot map, but only once for each
- * slot and target: if it keeps sending to this node, forwarding is better than a redirection loop.
- * A slot gets a new target with a new epoch or when its node goes down.
- *
- * With `redirect: 'moved'` the answer is always MOVED, as in Redis Cluster; with `'forward'` never.
- * Cluster clients that never request the slot map on this connection get MOVED only when slots have
- * moved (cluster-client-detection.ts).
- *
- * Commands with keys in several slots are forwarded, because no single node would be right. Only
- * `'moved'` replies CROSSSLOT, as Redis does.
+ * Returns MOVED or CROSSSLOT as Redis Cluster does, if the node has `redirect = "moved"`. The
+ * default setting is the subject of redirects.ts.
  */
-export function maybeMoved(call: ClientCall, keys: readonly Buffer[]): Reply | undefined {
-  const { session, store, server } = call;
+function maybeMoved(call: ClientCall, keys: readonly Buffer[]): Reply | undefined {
   if (keys.length === 0 || !mayRedirect(call)) return undefined;
-  const isForced = server.redirect === 'moved';
   const slot = commonSlot(keys);
-  if (slot === undefined) return isForced ? CROSS_SLOT : undefined;
-  const hasStaleSlotMap =
-    mayHaveStaleSlotMap(session) && session.clientDetector.check(slot, server.ownSlots);
-  const route = store.cluster.route(keyspaceOf(session), slot);
-  if (route.isLocal && !hasStaleSlotMap) return undefined;
-  const { id, clientAddress } = route.target;
-  if (!isForced) {
-    const redirectId = `${keyspaceOf(session)}:${slot}@${id}`;
-    if (session.movedFrom.has(redirectId)) return undefined;
-    if (session.movedFrom.size >= REMEMBERED_MAX) session.movedFrom.clear();
-    session.movedFrom.add(redirectId);
-  }
-  server.counters.moved++;
-  const { host, port } = splitAddress(reachableAddress(clientAddress, session.localAddress));
-  return error(`MOVED ${slot} ${host}:${port}`);
+  if (slot === undefined) return CROSS_SLOT;
+  const { isLocal, target } = call.store.cluster.route(keyspaceOf(call.session), slot);
+  return isLocal ? undefined : replyMoved(call, slot, target);
 }
 
 function mayRedirect({ server, session }: ClientCall): boolean {
-  if (server.redirect === 'forward' || session.isHttp) return false;
-  return server.redirect === 'moved' || session.isClusterAware || mayHaveStaleSlotMap(session);
-}
-
-function mayHaveStaleSlotMap({ clientDetector, isAlone, transaction, watched }: Session): boolean {
-  return isAlone && clientDetector.mayBeOutdated && transaction === undefined && watched.size === 0;
+  return server.redirect === 'moved' && !session.isHttp;
 }

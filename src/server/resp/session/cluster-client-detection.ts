@@ -4,18 +4,28 @@
 // they contact, which a non-cluster client cannot keep up for long by chance.
 //
 // As long as this node still serves requests for slots that have moved, nothing prompts such a
-// client to refresh its slot map. So it gets MOVED once, for a command that arrived alone, because
-// within a pipeline some clients pass the error on to the application.
+// client to refresh its slot map. So it gets MOVED, at a moment that connection/redirects.ts
+// chooses.
 
-import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
+import { type NodeId, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import type { Store } from '../../../node/store.ts';
 
 /** Evidence threshold in nats. A non-cluster client reaches it once in 10^15 connections. */
 const THRESHOLD_NATS = 35;
 /**
- * Number of commands checked after a migration. If all are for local slots, the client is current.
+ * The threshold for a connection of ioredis that sends CLUSTER INFO before its first key, as the
+ * ready check of its cluster client does. On three nodes, three hash tags reach it.
  */
-const CHECKED_COMMANDS = 50;
+const READY_CHECK_THRESHOLD_NATS = 3;
+/** After this many consecutive commands for this node's slots, the client's map is current. */
+const CHECKED_COMMANDS = 1_000;
+/** Nodes that do not agree on the owners yet would send a client back and forth. */
+const STABLE_MS_MIN = 1_000;
+
+/** Whether a name from CLIENT SETINFO is that of ioredis, or of its fork. */
+export function isIoredis(libraryName: string): boolean {
+  return libraryName.startsWith('ioredis') || libraryName.startsWith('iovalkey');
+}
 
 /** The slots for which clients should contact this node. */
 export class OwnSlots {
@@ -23,6 +33,9 @@ export class OwnSlots {
   readonly #isOwn = new Uint8Array(SLOT_COUNT);
   #tag = '';
   #nats = 0;
+  #self: NodeId | undefined;
+  /** When isStable() first saw the current owners. */
+  #seenMs: number | undefined;
 
   constructor(store: Store) {
     this.#store = store;
@@ -39,10 +52,24 @@ export class OwnSlots {
     return this.#nats;
   }
 
+  /** The id of this node. */
+  get self(): NodeId {
+    this.#self ??= this.#store.cluster.status().self;
+    return this.#self;
+  }
+
+  /** Whether the other nodes have had time to learn of the current owners. */
+  isStable(nowMs: number): boolean {
+    this.#refresh();
+    this.#seenMs ??= nowMs;
+    return nowMs - this.#seenMs >= STABLE_MS_MIN;
+  }
+
   #refresh(): void {
     const tag = this.#store.cluster.ownersTag();
     if (tag === this.#tag) return;
     this.#tag = tag;
+    this.#seenMs = undefined;
     const { owners, self } = this.#store.cluster.status();
     this.#isOwn.fill(0);
     for (const { from, to, owner } of owners) {
@@ -58,6 +85,7 @@ export class ClusterClientDetector {
   /** The slots that the client has accessed; undefined once the client has been classified. */
   #slots: Set<Slot> | undefined = new Set();
   #nats = 0;
+  #thresholdNats = THRESHOLD_NATS;
   #isClusterClient = false;
   #checksLeft = 0;
 
@@ -74,26 +102,36 @@ export class ClusterClientDetector {
     return this.#checksLeft > 0;
   }
 
+  /** Records that the client has sent CLUSTER INFO. */
+  recordClusterInfo(libraryName: string): void {
+    if (this.#slots?.size !== 0 || !isIoredis(libraryName)) return;
+    this.#thresholdNats = READY_CHECK_THRESHOLD_NATS;
+  }
+
   /** Records the slot of a key. Call it for each key until the client is classified. */
   record(slot: Slot, own: OwnSlots): void {
     if (this.#slots === undefined || this.#slots.has(slot)) return;
     this.#slots.add(slot);
     this.#nats += own.nats;
-    this.#isClusterClient = own.has(slot) && this.#nats >= THRESHOLD_NATS;
+    this.#isClusterClient = own.has(slot) && this.#nats >= this.#thresholdNats;
     // With a single node all slots are local, so nothing can be learned.
-    if (this.#isClusterClient || !own.has(slot) || own.nats === 0) this.#slots = undefined;
+    if (this.#nats >= THRESHOLD_NATS || !own.has(slot) || own.nats === 0) this.#slots = undefined;
   }
 
   /** Restarts the checks. Call it when this node has given up slots. */
   afterMove(): void {
-    if (this.#isClusterClient) this.#checksLeft = CHECKED_COMMANDS;
+    if (!this.#isClusterClient) return;
+    this.#slots = undefined;
+    this.#checksLeft = CHECKED_COMMANDS;
   }
 
   /**
    * Checks a command after a migration. Returns whether the client must be redirected for `slot`.
    */
-  check(slot: Slot, own: OwnSlots): boolean {
-    this.#checksLeft -= 1;
-    return !own.has(slot);
+  check(slot: Slot, own: OwnSlots, nowMs: number): boolean {
+    if (!this.mayBeOutdated) return false;
+    const isOwn = own.has(slot);
+    this.#checksLeft = isOwn ? this.#checksLeft - 1 : CHECKED_COMMANDS;
+    return own.isStable(nowMs) && !isOwn;
   }
 }

@@ -71,15 +71,6 @@ export interface Session extends Listener, TransactionState {
   isKvorumClient: boolean;
   /** Detects a cluster client that routes by slot without having sent a cluster command. */
   readonly clientDetector: ClusterClientDetector;
-  /**
-   * Whether no other command is in flight on the connection and none arrived with the current one.
-   */
-  isAlone: boolean;
-  /**
-   * `keyspace:slot@node id` of each MOVED that was sent. Each is sent once; later commands are
-   * forwarded.
-   */
-  readonly movedFrom: Set<string>;
   /** Whether this is an HTTP session, which cannot be redirected and so never gets MOVED. */
   isHttp: boolean;
   /** Set if the client wants to be notified when it should switch nodes: see slot-notices.ts. */
@@ -177,8 +168,6 @@ export function newSession(
     isClusterAware: false,
     isKvorumClient: false,
     clientDetector: new ClusterClientDetector(),
-    isAlone: false,
-    movedFrom: new Set(),
     isHttp: false,
     notices: undefined,
     lastReceipt: undefined,

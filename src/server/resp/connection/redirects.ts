@@ -1,0 +1,233 @@
+// Decides which commands of a connection get MOVED under `redirect = "auto"`. Any node can serve
+// any key, so a redirect only corrects the slot map of a client, and must do no harm.
+//
+// A client repeats a redirected command after it has sent the rest of its pipeline. So a redirect
+// stays open: the later commands on its slot get MOVED too, however the input is split into reads.
+// The decision is made when a command arrives, because commands may start in another order.
+//
+// Clients differ in where a redirect may begin:
+//
+//   anywhere         redis-py, and other connections that have sent a cluster command.
+//                    These clients repeat each redirected command, in order.
+//   whole pipeline   ioredis repeats a pipeline only if all its commands got the same error.
+//   lone command     Any other client that cluster-client-detection.ts has recognized. node-redis
+//                    passes MOVED in a pipeline on to the application, and valkey-glide repeats
+//                    concurrent commands independently of each other.
+//
+// A slot is redirected once for each target. A client that cannot reach the target is served here,
+// as soon as it is clear that the client has read the redirect.
+
+import type { ByteSpan } from '../../../base/bytes.ts';
+import { reachableAddress, type Slot, splitAddress } from '../../../base/ids.ts';
+import { commonSlot, keyHash, keysOf } from '../../../commands/command-keys.ts';
+import { error, type Reply } from '../../../commands/replies/reply.ts';
+import { keyspaceAt, type MemberStatus, type Store } from '../../../node/store.ts';
+import { slotOf } from '../../../ring/slot.ts';
+import { isIoredis } from '../session/cluster-client-detection.ts';
+import type { Session } from '../session/session.ts';
+import type { ServerCommand } from '../state/client-call.ts';
+import type { RespServerInfo } from '../state/server-state.ts';
+
+/** A gap in the input of this length is a pause. The reads of a pipeline are closer together. */
+export const PAUSE_MS = 2;
+/** A redirect ends at the first pause after this time, which outlasts retransmissions of TCP. */
+const OPEN_MS = 10_000;
+/** After they have failed to reach a node, ioredis waits for 100 ms and redis-py for 250 ms. */
+const RETRY_DELAY_MS_MIN = 80;
+/** A redirect ends when its first command has come back this often, each time after that delay. */
+const RETRIES_MAX = 3;
+/** Beyond this number the past redirects are forgotten, so a redirect may be repeated. */
+const REMEMBERED_MAX = 16_384;
+
+export interface RedirectDependencies {
+  readonly session: Session;
+  readonly store: Store;
+  readonly server: RespServerInfo;
+  isReady(): boolean;
+}
+
+interface OpenRedirect {
+  readonly slot: Slot;
+  target: MemberStatus;
+  readonly openedMs: number;
+  /** When the latest redirected command arrived. */
+  usedMs: number;
+  /** The hash of the first redirected command, and how often the client has sent it again. */
+  firstHash: number | undefined;
+  retries: number;
+}
+
+export class Redirects {
+  readonly #dependencies: RedirectDependencies;
+  /** The open redirects, oldest first. */
+  readonly #open = new Map<Slot, OpenRedirect>();
+  /** `keyspace:slot@node id` of each redirect so far. */
+  readonly #past = new Set<string>();
+  /** When input last arrived while all earlier commands were answered. */
+  #idleMs = 0;
+  /** Whether ASKING has requested that this node serves the slot of the next key. */
+  #isAsking = false;
+  #hasListedCommands = false;
+
+  constructor(dependencies: RedirectDependencies) {
+    this.#dependencies = dependencies;
+  }
+
+  /** Whether a redirect is open or due. Otherwise the timing of the input does not matter. */
+  get isActive(): boolean {
+    return this.#open.size > 0 || this.#dependencies.session.clientDetector.mayBeOutdated;
+  }
+
+  /** Where a redirect may begin for this client. */
+  get start(): 'anywhere' | 'whole-pipeline' | 'lone-command' | 'nowhere' {
+    const { server, session } = this.#dependencies;
+    if (!session.isClusterAware && !session.clientDetector.mayBeOutdated) return 'nowhere';
+    // Sentinel clients send READONLY to replicas, but do not follow MOVED.
+    if (server.redirect !== 'auto' || session.role !== 'master') return 'nowhere';
+    // Up to release 0.3.0, the TypeScript client does not end a redirect that it cannot follow.
+    if (session.isKvorumClient && !session.acceptsRedirect) return 'nowhere';
+    if (isIoredis(session.libraryName)) return 'whole-pipeline';
+    if (session.libraryName.startsWith('Glide')) return 'lone-command';
+    return session.isClusterAware || this.#isRedisPy ? 'anywhere' : 'lone-command';
+  }
+
+  /** redis-py 4 does not send its name, but its cluster client sends COMMAND to one node. */
+  get #isRedisPy(): boolean {
+    const { libraryName } = this.#dependencies.session;
+    return libraryName === '' ? this.#hasListedCommands : libraryName.startsWith('redis-py');
+  }
+
+  /** Notes input that arrives after a gap of `gapMs`, while all earlier commands are answered. */
+  noteIdle(gapMs: number): void {
+    this.#idleMs = this.#dependencies.session.lastActiveMs;
+    if (gapMs < PAUSE_MS) return;
+    for (const [slot, { openedMs }] of this.#open) {
+      if (this.#idleMs - openedMs < OPEN_MS) return;
+      this.#open.delete(slot);
+    }
+  }
+
+  /** Whether a request may skip check(). The store declines keys of which it has no replica. */
+  allowsFastPath(key: ByteSpan): boolean {
+    if (this.#isAsking) return false;
+    if (!this.isActive) return true;
+    const mayBegin = this.start === 'anywhere';
+    if (!mayBegin && this.#open.size === 0) return true;
+    const slot = slotOf(key.view());
+    if (this.#open.has(slot)) return false;
+    return !mayBegin || this.findTarget(slot) === undefined;
+  }
+
+  /** Returns MOVED, or undefined if this node serves the command. Call it in order of arrival. */
+  check(command: ServerCommand, args: readonly Buffer[]): Reply | undefined {
+    if (command.keys.first === 0) {
+      this.#isAsking ||= command.name === 'asking';
+      this.#hasListedCommands ||= command.name === 'command';
+      return undefined;
+    }
+    const isAsking = this.#isAsking;
+    this.#isAsking = false;
+    const mayBegin = this.start === 'anywhere';
+    if (!mayBegin && this.#open.size === 0) return undefined;
+    const keys = keysOf(command, args);
+    const slot = commonSlot(keys);
+    if (slot === undefined) return this.#checkSeveralSlots(keys);
+    const earlier = this.#open.get(slot);
+    if (earlier !== undefined) this.#review(slot, earlier, args);
+    if (mayBegin) this.begin(slot);
+    if (isAsking) this.#open.delete(slot);
+    const redirect = this.#open.get(slot);
+    if (redirect === undefined) return undefined;
+    redirect.firstHash ??= hashCommand(args);
+    return this.#reply(redirect);
+  }
+
+  /** Returns the node of which the client should learn for this slot, if there is such a node. */
+  findTarget(slot: Slot): MemberStatus | undefined {
+    const { server, session } = this.#dependencies;
+    // A client that gets no replies would lose the command.
+    if (session.replyMode !== 'on' || session.account.user === undefined) return undefined;
+    const route = this.#route(slot);
+    if (route === undefined) return undefined;
+    const { clientDetector, lastActiveMs } = session;
+    const hasMoved = clientDetector.check(slot, server.ownSlots, lastActiveMs);
+    if (!hasMoved && (route.isLocal || !session.isClusterAware || this.start !== 'anywhere'))
+      return undefined;
+    const { target } = route;
+    const isNew = target.id !== server.ownSlots.self && !this.#past.has(this.#idOf(slot, target));
+    return isNew ? target : undefined;
+  }
+
+  /** Redirects the commands on this slot from the next command on, if the slot has a target. */
+  begin(slot: Slot): void {
+    const target = this.#open.has(slot) ? undefined : this.findTarget(slot);
+    if (target === undefined) return;
+    if (this.#past.size >= REMEMBERED_MAX) this.#past.clear();
+    this.#past.add(this.#idOf(slot, target));
+    const nowMs = this.#dependencies.session.lastActiveMs;
+    const redirect = {
+      slot,
+      target,
+      openedMs: nowMs,
+      usedMs: nowMs,
+      firstHash: undefined,
+      retries: 0,
+    };
+    this.#open.set(slot, redirect);
+  }
+
+  /** No node is right for a command on several slots, but it must not overtake a redirect. */
+  #checkSeveralSlots(keys: readonly Buffer[]): Reply | undefined {
+    if (this.#open.size === 0) return undefined;
+    const slots = keys.map((key) => slotOf(key));
+    const redirect = slots.map((slot) => this.#open.get(slot)).find((each) => each !== undefined);
+    if (redirect === undefined) return undefined;
+    for (const slot of slots) if (!this.#open.has(slot)) this.#open.set(slot, redirect);
+    return this.#reply(redirect);
+  }
+
+  /** Updates or ends a redirect, unless its latest reply may not have been sent yet. */
+  #review(slot: Slot, redirect: OpenRedirect, args: readonly Buffer[]): void {
+    const gapMs = this.#idleMs - redirect.usedMs;
+    if (gapMs <= 0) return;
+    if (gapMs >= RETRY_DELAY_MS_MIN && hashCommand(args) === redirect.firstHash) {
+      redirect.retries += 1;
+    }
+    const target = this.#route(redirect.slot)?.target;
+    const isServedHere =
+      target === undefined || target.id === this.#dependencies.server.ownSlots.self;
+    if (isServedHere || redirect.retries >= RETRIES_MAX) this.#open.delete(slot);
+    else redirect.target = target;
+  }
+
+  #reply(redirect: OpenRedirect): Reply {
+    redirect.usedMs = this.#dependencies.session.lastActiveMs;
+    return replyMoved(this.#dependencies, redirect.slot, redirect.target);
+  }
+
+  /** Returns undefined while the node starts, or if the selected keyspace has been dropped. */
+  #route(slot: Slot) {
+    const { isReady, session, store } = this.#dependencies;
+    if (!isReady() || keyspaceAt(store.keyspaces, session.keyspace) === undefined) return undefined;
+    return store.cluster.route(session.keyspace, slot);
+  }
+
+  #idOf(slot: Slot, target: MemberStatus): string {
+    return `${this.#dependencies.session.keyspace}:${slot}@${target.id}`;
+  }
+}
+
+/** Returns and counts a MOVED error. */
+export function replyMoved(
+  { server, session }: Pick<RedirectDependencies, 'server' | 'session'>,
+  slot: Slot,
+  target: MemberStatus,
+): Reply {
+  server.counters.moved++;
+  const { host, port } = splitAddress(reachableAddress(target.clientAddress, session.localAddress));
+  return error(`MOVED ${slot} ${host}:${port}`);
+}
+
+function hashCommand(args: readonly Buffer[]): number {
+  return args.reduce((hash, word) => (Math.imul(hash, 31) + keyHash(word)) | 0, 0);
+}
