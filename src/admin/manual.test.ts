@@ -43,3 +43,18 @@ test('other files are not found, and a wrong section is answered with the right 
   }
   throws(() => manual.find('backup#nothing'), { fix: /It has: .*object-storage/ });
 });
+
+test('a search finds whole words, in sections that can be printed', () => {
+  const matches = manual.search('noreplicas');
+  ok(matches.some(({ reference }) => reference.startsWith('docs/reference/')));
+  for (const { reference } of matches) match(manual.find(reference).text, /NOREPLICAS/);
+  ok(manual.search('--source-ca').length > 0);
+  for (const words of ['', ' ', 'OREPLICA', 'NOREPL.*', '([\\'])
+    equal(manual.search(words).length, 0);
+});
+
+test('the list begins with the tutorial, and ends with the internals', () => {
+  const pages = manual.listPages();
+  equal(pages[0]?.name, 'docs/start.md');
+  ok(pages.at(-1)?.name.startsWith('docs/internals/'));
+});

@@ -1,6 +1,6 @@
 // Finds the pages, examples and deployment files of the installed package by the references that
 // messages cite, such as `docs/operating/tls.md#renewing`, or by their endings: `tls#renewing`.
-// A page is also found by its title.
+// A page is also found by its title. Any other words are searched for in the text of the pages.
 
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { join, resolve, sep } from 'node:path';
@@ -13,6 +13,13 @@ export interface Found {
   readonly path: string;
   /** The text of the file or section; for a folder, the names of its files. */
   readonly text: string;
+}
+
+/** A section that contains the words of a search. */
+export interface Match {
+  /** The page and the anchor, which find() accepts. */
+  readonly reference: string;
+  readonly lines: readonly string[];
 }
 
 export interface Heading {
@@ -28,6 +35,22 @@ const PACKAGE_ROOT = resolve(import.meta.dirname, '../..');
 const TOP_PAGES = ['README.md', 'CHANGELOG.md', 'ARCHITECTURE.md', 'CONTRIBUTING.md'];
 const FOLDERS = ['docs', 'examples', 'deploy'];
 const ERRORS_PAGE = 'docs/reference/errors.md';
+/** The beginnings of the names of pages, in the order in which a new user needs them. */
+const READING_ORDER = [
+  'docs/start.md',
+  'README.md',
+  'docs/concepts/overview.md',
+  'docs/concepts/',
+  'docs/guides/',
+  'docs/operating/install.md',
+  'docs/operating/',
+  'docs/reference/',
+  'examples/',
+  'deploy/',
+  'CHANGELOG.md',
+  'ARCHITECTURE.md',
+  'CONTRIBUTING.md',
+];
 
 export class Manual {
   readonly root = PACKAGE_ROOT;
@@ -40,6 +63,7 @@ export class Manual {
   listPages(): { name: string; title: string }[] {
     return this.#names
       .filter((name) => name.endsWith('.md'))
+      .sort((a, b) => rankPage(a) - rankPage(b))
       .map((name) => {
         const [, title = ''] = /^# (.*)/m.exec(readFileSync(join(this.root, name), 'utf8')) ?? [];
         return { name, title };
@@ -48,6 +72,31 @@ export class Manual {
 
   /** Throws BAD_OPTION if there is no such file or section. */
   find(reference: string): Found {
+    const found = this.lookUp(reference);
+    if (found !== undefined) return found;
+    throw badOption(`the manual has no page "${reference}"`, 'kvorum docs lists the pages.');
+  }
+
+  /** Returns the sections that contain these whole words, in upper or lower case. */
+  search(words: string): Match[] {
+    if (words.trim() === '') return [];
+    const literal = words.trim().replace(/[^\w\s]/g, '\\$&');
+    const pattern = new RegExp(`(?<!\\w)${literal}(?!\\w)`, 'i');
+    return this.listPages().flatMap(({ name }) => {
+      const page = readFileSync(join(this.root, name), 'utf8');
+      return parseHeadings(page).flatMap(({ anchor, start }, index, headings) => {
+        const section = page.slice(start, headings[index + 1]?.start);
+        const lines = section
+          .split('\n')
+          .filter((line) => pattern.test(line))
+          .map((line) => line.trim().replace(/\s+/g, ' '));
+        return lines.length > 0 ? { reference: `${name}#${anchor}`, lines } : [];
+      });
+    });
+  }
+
+  /** Returns undefined if there is no such file. Throws BAD_OPTION if it lacks the section. */
+  lookUp(reference: string): Found | undefined {
     // A reference that is copied from a sentence may bring its punctuation along.
     const bare = reference.replace(/^\(|[).,;:/]{1,3}$/g, '');
     const isCode = ERROR_CODES.some((code) => code === bare.toUpperCase());
@@ -73,15 +122,19 @@ export class Manual {
   }
 
   /** The codes that occur only over HTTP share one section. */
-  #findHttpCode(code: string): Found {
+  #findHttpCode(code: string): Found | undefined {
     if (!this.#names.includes(ERRORS_PAGE)) {
       const fix = 'Install the whole package, with its folder docs.';
       throw badOption(`the manual is missing in ${this.root}`, fix);
     }
     const found = this.find(`${ERRORS_PAGE}#over-http`);
-    if (found.text.includes(`| \`${code.toUpperCase()}\``)) return found;
-    throw badOption(`the manual has no page "${code}"`, 'kvorum docs lists the pages.');
+    return found.text.includes(`| \`${code.toUpperCase()}\``) ? found : undefined;
   }
+}
+
+function rankPage(name: string): number {
+  const rank = READING_ORDER.findIndex((beginning) => name.startsWith(beginning));
+  return rank < 0 ? READING_ORDER.length : rank;
 }
 
 /** Returns the paths below a folder, without the secrets that deploy/compose.yaml keeps there. */

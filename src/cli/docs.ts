@@ -2,7 +2,7 @@
 // accepts every reference that a message cites, so that a reference needs no checkout.
 
 import type { Command } from 'commander';
-import { Manual } from '../admin/manual.ts';
+import { Manual, type Match } from '../admin/manual.ts';
 import { printData, printJson, textTable } from './terminal/output.ts';
 import { adaptCommands } from './terminal/suggested-commands.ts';
 
@@ -12,6 +12,7 @@ Examples:
   $ kvorum docs start                              the tutorial
   $ kvorum docs docs/operating/tls.md#renewing     a reference in a message; or: tls#renewing
   $ kvorum docs DISK_FULL                          an error code
+  $ kvorum docs NOREPLICAS                         searches the text for any other words
   $ kvorum docs deploy/kubernetes.yaml > kubernetes.yaml
   $ cp -r "$(kvorum docs --path examples)" .`;
 
@@ -22,17 +23,34 @@ interface DocsFlags {
 
 export function defineDocs(command: Command): void {
   command
-    .argument('[page]', 'a page, page#section, an error code, or a file in examples/ or deploy/')
+    .argument(
+      '[page]',
+      'a page, page#section, an error code, a file in examples/ or deploy/, or words',
+    )
     .option('--path', 'print where the file or folder is installed, instead of its text')
     .option('--json', 'print JSON')
     .addHelpText('after', HELP)
     .action((reference: string | undefined, flags: DocsFlags) => {
       const manual = new Manual();
       if (reference === undefined && !flags.path) return printContents(manual, flags);
+      if (reference !== undefined && !flags.path && manual.lookUp(reference) === undefined) {
+        const matches = manual.search(reference);
+        if (matches.length > 0) return printMatches(matches, flags);
+      }
       const found = manual.find(reference ?? 'docs');
       if (flags.json) printJson(found);
       else printData(flags.path ? `${found.path}\n` : found.text);
     });
+}
+
+function printMatches(matches: readonly Match[], { json }: DocsFlags): void {
+  if (json) {
+    printJson({ matches });
+    return;
+  }
+  const sections = matches.map(({ reference, lines }) => [reference, ...lines].join('\n  '));
+  const hint = `${adaptCommands('kvorum docs PAGE#SECTION')} prints a section.`;
+  printData(`${[...sections, hint].join('\n\n')}\n`);
 }
 
 function printContents(manual: Manual, { json }: DocsFlags): void {

@@ -115,6 +115,7 @@ test('the package, installed into an empty project', async (t) => {
     for (const page of [reference, code]) {
       match((await run([cli, 'docs', page])).stdout, /^## BAD_OPTION\n/);
     }
+    match((await run([cli, 'docs', 'NOREPLICAS'])).stdout, /^docs\/\S+#\S+\n .*NOREPLICAS/m);
   });
 
   await t.test('has the AWS SDK, and loads it only for object storage', async (t) => {
