@@ -3,7 +3,7 @@
 import { type IncomingMessage, request } from 'node:http';
 import { text } from 'node:stream/consumers';
 import { badOption, ERROR_CODES, KvorumError, messageOf } from '../base/errors.ts';
-import { tlsFault } from '../base/tls-fault.ts';
+import { adviseOnTlsFault, NOT_TLS, tlsFault } from '../base/tls-fault.ts';
 import { type Login, parseLogin } from '../client/node-url.ts';
 import { openRedisTunnel, type TlsTrust } from '../client/open-socket.ts';
 import { parseTimeoutMs } from '../config/node-setting.ts';
@@ -253,11 +253,15 @@ function toRequestError({ url, timeoutMs }: NodeRequest, cause: unknown): Kvorum
     const message = `${originOf(url)} did not answer within ${timeoutMs} ms`;
     return new KvorumError('NO_ANSWER', message, 'Check whether the node is overloaded.', cause);
   }
-  const fault = tlsFault(errnoOf(cause));
+  // A request that is written during the handshake fails with a general code.
+  const isPlaintext = /EPROTO.*(wrong version number|packet length too long)/.test(
+    messageOf(cause),
+  );
+  const fault = isPlaintext ? NOT_TLS : tlsFault(errnoOf(cause));
   const fix =
     fault === undefined
       ? 'Start a cluster with kvorum dev, or give the address of a node with --url or KVORUM_URL.'
-      : 'Give the certificate authority of the nodes with --ca, or see docs/operating/tls.md.';
+      : adviseOnTlsFault(fault, '--ca');
   const message = `cannot talk to ${originOf(url)}: ${fault ?? messageOf(cause)}`;
   return new KvorumError('UNREACHABLE', message, fix, cause);
 }

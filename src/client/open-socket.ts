@@ -8,7 +8,7 @@ import { connect as connectSocket, isIP, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { KvorumError, messageOf } from '../base/errors.ts';
 import { type Address, splitAddress } from '../base/ids.ts';
-import { tlsFault } from '../base/tls-fault.ts';
+import { adviseOnTlsFault, tlsFault } from '../base/tls-fault.ts';
 
 export interface TlsTrust {
   /**
@@ -117,7 +117,7 @@ function tlsOptionsFor(host: string, { ca, cert, key }: TlsTrust) {
 export function connectionError(address: Address, cause: Error): KvorumError {
   const fault = tlsFault('code' in cause && cause.code);
   if (fault === undefined) return unreachable(address, messageOf(cause), cause);
-  const fix = 'Provide the CA certificate (tls.ca, --ca), or see docs/operating/tls.md.';
+  const fix = adviseOnTlsFault(fault, '--ca or tls.ca');
   return new KvorumError('UNREACHABLE', `cannot talk to ${address}: ${fault}`, fix, cause);
 }
 

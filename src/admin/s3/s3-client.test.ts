@@ -4,6 +4,7 @@
 
 import { deepEqual, doesNotMatch, equal, match, rejects } from 'node:assert/strict';
 import { hash } from 'node:crypto';
+import dns from 'node:dns';
 import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer, type IncomingMessage } from 'node:http';
@@ -154,6 +155,23 @@ test('an endpoint may have a path, and NO_PROXY exempts it from the proxy', asyn
     await listAll(await open());
   }
   deepEqual(paths, ['/s3/bucket/', '/s3/bucket/']);
+});
+
+test('a domain in NO_PROXY includes its subdomains, but no similar name', async (t) => {
+  // Not every system resolves the subdomains of localhost.
+  const { lookup } = dns;
+  t.mock.method(dns, 'lookup', (_: string, ...rest: unknown[]) => {
+    Reflect.apply(lookup, dns, ['127.0.0.1', ...rest]);
+  });
+  const HTTP_PROXY = await serve(t, () => [407, '']);
+  await connect(t, { ...KEYS, HTTP_PROXY, NO_PROXY: '<-loopback>, corp.localhost' }, () => EMPTY);
+  const listAt = async (host: string) => {
+    process.env.AWS_ENDPOINT_URL_S3 = process.env.AWS_ENDPOINT_URL?.replace('127.0.0.1', host);
+    return await listAll(await open());
+  };
+  deepEqual(await listAt('corp.localhost'), []);
+  deepEqual(await listAt('s3.eu.corp.localhost'), []);
+  await rejects(listAt('othercorp.localhost'), /answered 407/);
 });
 
 test('a loopback endpoint is reached without the proxy', async (t) => {

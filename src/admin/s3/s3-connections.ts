@@ -7,7 +7,7 @@ import { Agent } from 'node:http';
 import { Agent as TlsAgent } from 'node:https';
 import { NodeHttpHandler } from '@smithy/node-http-handler';
 import { badOption, messageOf } from '../../base/errors.ts';
-import { tlsFault } from '../../base/tls-fault.ts';
+import { NOT_TLS, tlsFault } from '../../base/tls-fault.ts';
 import { errnoOf } from '../../host/disk/node-disk-file.ts';
 
 type Handle = NodeHttpHandler['handle'];
@@ -16,6 +16,7 @@ type Response = Awaited<ReturnType<Handle>>['response'];
 const LOOPBACK_HOSTS = 'localhost,.localhost,127.0.0.0-127.255.255.255,0.0.0.0,::1,[::1]';
 /** As in Chromium, this entry of NO_PROXY sends loopback addresses through the proxy at once. */
 const PROXY_LOOPBACK = '<-loopback>';
+const DOMAIN = /^([\w-]+\.)*[a-z][\w-]*$/i;
 const REFUSED = 'ECONNREFUSED';
 
 export class S3Connections extends NodeHttpHandler {
@@ -27,7 +28,7 @@ export class S3Connections extends NodeHttpHandler {
   /** Throws BAD_OPTION. */
   constructor(timeoutMs: number, ca: Buffer | undefined) {
     const proxies = { http_proxy: readProxy('HTTP_PROXY'), https_proxy: readProxy('HTTPS_PROXY') };
-    const exempt = process.env.no_proxy || process.env.NO_PROXY || '';
+    const exempt = readExemptHosts();
     const isLoopbackDirect = !exempt.includes(PROXY_LOOPBACK);
     const createOptions = (noProxy: string) => {
       const proxyEnv = { ...proxies, no_proxy: noProxy };
@@ -95,8 +96,14 @@ function isFromStorage({ headers, statusCode }: Response): boolean {
 export function describeTlsFailure(error: unknown): string | undefined {
   const code = errnoOf(error);
   if (code === 'ERR_TLS_CERT_ALTNAME_INVALID') return 'its certificate is for another host name';
-  if (code === 'EPROTO') return 'it does not speak TLS';
+  if (code === 'EPROTO') return NOT_TLS;
   return tlsFault(code);
+}
+
+/** As in curl, a domain includes its subdomains. Node.js wants a leading dot for them. */
+function readExemptHosts(): string {
+  const entries = (process.env.no_proxy || process.env.NO_PROXY || '').split(/[\s,]+/);
+  return entries.flatMap((entry) => (DOMAIN.test(entry) ? [entry, `.${entry}`] : entry)).join();
 }
 
 /** Node.js would ignore a proxy without a scheme, which the AWS command line accepts. */

@@ -5,6 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { badOption, hasCode, KvorumError } from '../../../base/errors.ts';
 import { type Address, joinAddress, splitAddress } from '../../../base/ids.ts';
+import { NOT_TLS } from '../../../base/tls-fault.ts';
 import type { TlsTrust } from '../../../client/open-socket.ts';
 import { ReplyError, type RespValue } from '../../../client/reply-parser.ts';
 import { isLoginError, RespConnection } from '../../../client/resp-connection.ts';
@@ -153,7 +154,7 @@ export function refusal(address: Address, reply: ReplyError): KvorumError {
  * closes the connection in various ways.
  */
 function withTlsAdvice(error: unknown, tls: TlsTrust | undefined): unknown {
-  if (!hasCode(error, 'UNREACHABLE')) return error;
+  if (!hasCode(error, 'UNREACHABLE') || error.message.endsWith(NOT_TLS)) return error;
   const fix =
     tls === undefined
       ? 'Check the address of the source. If it needs TLS, use rediss://.'
