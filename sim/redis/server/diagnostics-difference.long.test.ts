@@ -125,7 +125,7 @@ const ABSENT_FIELDS = [
   /^(atomicvar_api|gcc_version|multiplexing_api|monotonic_clock|lru_clock|(configured_)?hz)$/,
   /^(redis_git_\w+|redis_build_id|process_supervised|executable|config_file|io_thread\w+)$/,
   /^(client_recent_\w+|clients_in_timeout_table|cluster_connections|reply_buffer_\w+)$/,
-  /^(allocator|rss_overhead|mem|lazyfreed?|used_memory_(overhead|startup|dataset|lua|vm))(_|$)/,
+  /^(allocator|rss_overhead|mem|used_memory_(overhead|startup|dataset|lua|vm))(_|$)/,
   /^used_memory_(scripts|functions)|^number_of_|defrag|fork|cow|^(rdb|aof|current)_/,
   /repl|^sync_|^slave_|^migrate_|^expired?_(stale|time|cycle)|eviction|^tracking_total_/,
   /^(dump_payload_sanitizations|total_(reads|writes)_processed|used_cpu_\w+_main_thread)$/,

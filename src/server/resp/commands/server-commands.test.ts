@@ -137,6 +137,16 @@ describe('WAIT', () => {
   });
 });
 
+it('INFO counts successful writes as changes, and no value waits to be freed', async () => {
+  const client = newClient();
+  const script = `EVAL "return redis.call('SET', KEYS[1], 1)" 1 c`;
+  const lines = ['SET a x', 'GET a', 'INCR a', 'MULTI', 'SET b 1', 'EXEC', script, 'UNLINK a'];
+  for (const line of lines) await client.run(line);
+  const text = textOf(await client.run('INFO'));
+  assert.match(text, /^rdb_changes_since_last_save:4\r$/m);
+  assert.match(text, /^lazyfree_pending_objects:0\r$/m);
+});
+
 it('no command reports a file as saved, and LASTSAVE holds only if writes are synced', async () => {
   const store = new TestStore();
   const client = new TestConnection(store);

@@ -6,7 +6,7 @@ import { thenOrNow } from '../../../base/maybe-promise.ts';
 import { machineOf } from '../../../base/process-names.ts';
 import { KVORUM_VERSION, REDIS_VERSION } from '../../../base/versions.ts';
 import type { ClusterStatus } from '../../../node/store.ts';
-import type { Figures } from '../machine/process-figures.ts';
+import { type Figures, sumOf } from '../machine/process-figures.ts';
 import type { CallCounts } from '../session/counters.ts';
 import { type ClientCall, serverCommands } from '../state/client-call.ts';
 import { CONFIG_SUBCOMMANDS } from './config-commands.ts';
@@ -199,11 +199,15 @@ function memoryFields({ store }: ClientCall, { maxima, totals }: Figures): Field
     ['maxmemory_human', humanBytes(bytes)],
     ['maxmemory_policy', policy],
     ['mem_fragmentation_ratio', '1.00'],
+    // No queue of deleted values exists, so a tool that waits for it to drain can go on.
+    ['lazyfree_pending_objects', 0],
+    ['lazyfreed_objects', 0],
   ];
 }
 
 /** ioredis sends no command until it reads `loading:0`, and polls after `loading_eta_seconds`. */
-function persistenceFields({ server }: ClientCall): Fields {
+function persistenceFields(call: ClientCall, figures: Figures): Fields {
+  const { server } = call;
   const loading: Fields = [
     ['loading', 1],
     ['loading_eta_seconds', 1],
@@ -211,7 +215,8 @@ function persistenceFields({ server }: ClientCall): Fields {
   return [
     ...(server.isReady() ? [['loading', 0] as const] : loading),
     ['async_loading', 0],
-    ['rdb_changes_since_last_save', 0],
+    // As in a Redis that has only an append-only file, no snapshot resets this count.
+    ['rdb_changes_since_last_save', countWrites(call, figures)],
     ['rdb_bgsave_in_progress', 0],
     // Every acknowledged write is saved, so alerts about an old snapshot stay quiet.
     ['rdb_last_save_time', Math.floor(server.clock.wallMs() / 1000)],
@@ -221,6 +226,16 @@ function persistenceFields({ server }: ClientCall): Fields {
     ['aof_last_bgrewrite_status', 'ok'],
     ['aof_last_write_status', 'ok'],
   ];
+}
+
+/** Counts the calls of write commands that have not failed, also in scripts and transactions. */
+function countWrites({ server }: ClientCall, { commands }: Figures): number {
+  const writes = commands.filter(([name]) => {
+    const found = server.commands.find(name.split('|').map((word) => Buffer.from(word)));
+    return found.kind === 'command' && found.command.flags.includes('write');
+  });
+  // A call may fail after CONFIG RESETSTAT has forgotten its start.
+  return sumOf(writes.map(([, { calls, failed }]) => Math.max(0, calls - failed)));
 }
 
 function statsFields(_: ClientCall, { denials, perSecond, sets, totals }: Figures): Fields {
