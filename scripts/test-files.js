@@ -27,7 +27,7 @@ const REAL_TIME = /^import .*\/(tools|node-clock|test-context)\.ts';$/m;
 /** This file spreads its work over all cores, so it comes last, when cores become idle. */
 export const MUTANTS_FILE = 'sim/mutants/mutants.long.test.ts';
 /** These files keep all cores busy by themselves, and would miss deadlines beside other nodes. */
-const RUNS_ALONE = /^test\/(testing\/runners|upgrade\/upgrade|cluster\/command-cost)\./;
+const RUNS_ALONE = /^test\/\w+\/(runners|installed-package|upgrade|command-cost)\./;
 /** These files measure the memory of their nodes, which depends on the flags of V8. */
 const MEASURES_NODES = /\/(cost-meter|memory-load|process-memory)\.ts';$/m;
 /** Files with real nodes, from clusters under load and faults down to single commands. */

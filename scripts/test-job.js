@@ -30,16 +30,23 @@ for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) {
 /**
  * Returns the counts of passed, failed and skipped tests, the output, and the result and times of
  * each file. With `inBackground`, the job runs at a lower priority. With `shape`, the files share a
- * cluster of that shape, and are reported together.
+ * cluster of that shape, and are reported together. `env` has further variables.
+ *
+ * @param {string[]} files
+ * @param {{ inBackground?: boolean, shape?: string, env?: Record<string, string> }} options
  */
-export function runJob(files, { inBackground = false, shape } = {}) {
+export function runJob(files, { inBackground = false, shape, env: variables } = {}) {
   return inTemporaryDirectory(async (directory) => {
     const reportFile = join(directory, 'report');
     writeFileSync(reportFile, '');
     const isSimulated = kindOf(files[0]) === 'simulated';
     // Instrumented modules would replace the plain modules in the compile cache.
     const isPlain = !isInstrumented(files[0]);
-    const env = { NODE_COMPILE_CACHE: isPlain ? CACHE : undefined, TEST_SHAPE: shape };
+    const env = {
+      NODE_COMPILE_CACHE: isPlain ? CACHE : undefined,
+      TEST_SHAPE: shape,
+      ...variables,
+    };
     if (mayOptimizeLate(files[0])) {
       const preload = `--import=${urlOf('test/support/late-optimization.js')}`;
       env.NODE_OPTIONS = `${process.env.NODE_OPTIONS ?? ''} ${preload}`;

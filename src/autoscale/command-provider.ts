@@ -8,6 +8,7 @@
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { messageOf } from '../base/errors.ts';
+import { withoutRunnerVariables } from '../host/inherited-options.ts';
 import type { MachineTarget } from '../node/control/scaling/machines.ts';
 import { lastOf, type MachineProvider, scalingFailed } from './machine-driver.ts';
 
@@ -41,7 +42,7 @@ async function runProgram(
   signal: AbortSignal,
 ): Promise<void> {
   const child = spawn(program, [String(target.nodes), ...target.gone], {
-    env: { ...withoutSettings(environment), ...variablesOf(target) },
+    env: { ...withoutRunnerVariables(withoutSettings(environment)), ...variablesOf(target) },
     stdio: ['ignore', 'pipe', 'pipe'],
     // The program gets its own process group, so that its children can be killed with it.
     detached: true,

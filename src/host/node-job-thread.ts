@@ -12,6 +12,7 @@ import { JobPacer } from './job-pacer.ts';
 import { detectModuleSyntax } from './module-syntax.ts';
 import { nodeClock } from './node-clock.ts';
 import type { ThreadData, ThreadMessage, ThreadOutcome, ThreadResponse } from './node-jobs.ts';
+import type { WorkerData } from './worker-thread.ts';
 
 /**
  * Period of a timer that keeps the thread alive while a job is throttled. Any long period will do.
@@ -28,7 +29,7 @@ const NICENESS_MAX = 19;
 /** The placeholder disk for jobs without a data directory, which must not use it. */
 const NO_DISK = undefined as unknown as Disk;
 
-const { directory, modules, loadsUserModules } = workerData as ThreadData;
+const { directory, modules, loadsUserModules, replyPort } = workerData as WorkerData<ThreadData>;
 const port = parentPort;
 assert(port !== null, 'this module runs on a worker thread');
 if (process.platform === 'linux') yieldToRequests();
@@ -63,7 +64,7 @@ async function run(name: string, request: unknown): Promise<void> {
   const outcome = await outcomeOf(name, request, pacer);
   clearInterval(awake);
   pacers.delete(name);
-  port?.postMessage({ name, ...outcome } satisfies ThreadResponse);
+  replyPort.postMessage({ name, ...outcome } satisfies ThreadResponse);
 }
 
 async function outcomeOf(name: string, request: unknown, pacer: JobPacer): Promise<ThreadOutcome> {

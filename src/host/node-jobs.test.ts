@@ -40,6 +40,13 @@ test('a thread that dies rejects its job, and the next job gets a new thread', (
     ok(await echo.done);
   }));
 
+test('a foreign message of the thread is not taken for a result', () =>
+  withJobs(async ({ jobs }) => {
+    for (const message of [null, { name: 'test', kind: 'done' }]) {
+      equal(await jobs.start('test', { kind: 'post', message }).done, 'posted');
+    }
+  }));
+
 test('a module that cannot be loaded is a rejection, not a crash', () =>
   withJobs(async ({ jobs }) => {
     await rejects(jobs.start('unknown', {}).done);

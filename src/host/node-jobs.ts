@@ -4,9 +4,10 @@
 // time that requests need. If the thread dies, only its jobs fail, and the next job starts a new
 // thread. The composition root specifies the modules that the thread loads.
 
-import { Worker } from 'node:worker_threads';
+import type { Worker } from 'node:worker_threads';
 import { type ErrorCode, KvorumError, messageOf } from '../base/errors.ts';
 import type { Job, Jobs } from './host.ts';
+import { startWorkerThread } from './worker-thread.ts';
 
 /**
  * Maximum size of the young generation of the worker's heap, which holds a job's short-lived
@@ -113,17 +114,21 @@ class NodeJobs implements Jobs {
 
   #newThread(): Worker {
     const url = new URL('./node-job-thread.ts', import.meta.url);
-    const { heapMb } = this.#options;
+    const { heapMb, loadsUserModules } = this.#options;
     const oldGeneration = heapMb === undefined ? {} : { maxOldGenerationSizeMb: heapMb };
     const resourceLimits = { maxYoungGenerationSizeMb: YOUNG_MB_MAX, ...oldGeneration };
-    const workerData: ThreadData = this.#options;
-    const thread = new Worker(url, { workerData, name: 'kvorum jobs', resourceLimits });
-    let why: unknown;
-    thread.on('message', (answer: ThreadResponse) => {
-      // Ignore messages from a replaced thread: after an abort, a job of the same name may be
-      // running on the new thread.
-      if (this.#thread === thread) this.#handleResponse(answer);
+    const thread = startWorkerThread(url, {
+      name: 'kvorum jobs',
+      data: this.#options satisfies ThreadData,
+      resourceLimits,
+      loadsUserModules,
+      onReply: (answer: ThreadResponse) => {
+        // Ignore messages from a replaced thread: after an abort, a job of the same name may be
+        // running on the new thread.
+        if (this.#thread === thread) this.#handleResponse(answer);
+      },
     });
+    let why: unknown;
     thread.on('error', (error) => {
       why = error;
     });

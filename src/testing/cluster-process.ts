@@ -7,7 +7,9 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { ClusterRequest, DevResponse } from '../api/dev.ts';
 import { formatErrorWithFix, KvorumError } from '../base/errors.ts';
+import { withoutNodeOptions } from '../host/inherited-options.ts';
 import { createIpcCall, type IpcCall } from '../host/ipc-calls.ts';
+import { findNodeExecutable } from './node-executable.ts';
 
 /** This module is two folders deep in the package, both as a source and as a bundle. */
 const PROGRAM = join(fileURLToPath(import.meta.url), '../../../bin/kvorum.js');
@@ -23,10 +25,12 @@ export class ClusterProcess {
 
   /** Another `program` gets the whole environment, with which Kvorum's tests watch their nodes. */
   constructor(program = PROGRAM) {
+    // A preloaded module that starts a cluster would start clusters without end.
+    const env = program === PROGRAM ? withoutNodeOptions(process.env) : process.env;
     // In its own process group, the child survives a signal to the group of the test runner.
-    this.#child = spawn(process.execPath, [program, 'dev-temporary'], {
+    this.#child = spawn(findNodeExecutable(env), [program, 'dev-temporary'], {
       detached: true,
-      env: program === PROGRAM ? withoutRunnerOptions(process.env) : process.env,
+      env,
       stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
     });
     this.#call = createIpcCall(this.#child);
@@ -35,6 +39,7 @@ export class ClusterProcess {
     };
     this.#child.on('error', ({ message }) => record(message));
     this.#child.stderr?.setEncoding('utf8').on('data', record);
+    this.#callHandles('unref');
   }
 
   /** The message of an error includes the fix, because test runners print nothing else. */
@@ -59,29 +64,21 @@ export class ClusterProcess {
   }
 
   async #send(request: ClusterRequest): Promise<DevResponse | undefined> {
-    const child = this.#child;
-    const handles = [child, child.channel, child.stderr as Socket | null];
     this.#pendingCount += 1;
-    for (const handle of handles) handle?.ref();
+    if (this.#pendingCount === 1) this.#callHandles('ref');
     try {
       return await this.#call(request);
     } finally {
       this.#pendingCount -= 1;
-      if (this.#pendingCount === 0) for (const handle of handles) handle?.unref();
+      if (this.#pendingCount === 0) this.#callHandles('unref');
     }
   }
-}
 
-/**
- * Removes the loaders, debugger and coverage of the test runner. With `--inspect-brk` no node would
- * start, and a preloaded module that starts a cluster would start clusters without end.
- */
-function withoutRunnerOptions(environment: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
-  return {
-    ...environment,
-    // Under Yarn's Plug'n'Play, the package cannot be read without the preloaded modules.
-    NODE_OPTIONS: process.versions.pnp === undefined ? undefined : environment.NODE_OPTIONS,
-    // Node.js restores this variable if it is missing.
-    NODE_V8_COVERAGE: '',
-  };
+  /** The calls must alternate, because Bun counts them. Its channel lacks both methods. */
+  #callHandles(method: 'ref' | 'unref'): void {
+    const child = this.#child;
+    for (const handle of [child, child.channel, child.stderr as Socket | null]) {
+      handle?.[method]?.();
+    }
+  }
 }

@@ -13,6 +13,8 @@ type SettingValue = string | number | boolean;
 export interface ClusterOptions {
   /** The number of nodes, from 1 to 16. The default is 3. */
   readonly nodes?: number | undefined;
+  /** The Redis port of `n1`, as for `kvorum dev --port`. By default, free ports are chosen. */
+  readonly port?: number | undefined;
   /** Keyspaces besides the predefined databases, or in their place. */
   readonly keyspaces?: readonly KeyspaceOptions[] | undefined;
   /** Settings of every node, named as in the configuration file: `{ maxmemory: '64mb' }`. */

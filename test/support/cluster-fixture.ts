@@ -32,7 +32,9 @@ import { until } from './until.ts';
 /** `npm test` builds the program first, which halves the startup time of each node. */
 export const PROGRAM =
   process.env.TESTED_PROGRAM ?? fileURLToPath(new URL('../../src/cli/kvorum.ts', import.meta.url));
-const READY_MS_MAX = 120_000;
+/** The Node.js that runs the program. */
+const NODE = process.env.TESTED_NODE ?? process.execPath;
+export const READY_MS_MAX = 120_000;
 /**
  * This timeout is longer than any request may take, so that the node times out before the client
  * does.
@@ -203,7 +205,7 @@ export class RunningNode {
 
   /** Starts the process and resolves when it reports that it is ready. */
   async start(): Promise<void> {
-    const program = [process.execPath, ...this.#runtimeFlags, this.program];
+    const program = [NODE, ...this.#runtimeFlags, this.program];
     const start = ['start', ...this.#flags, '--stop-with-parent'];
     const [command = '', ...args] = [...this.site.launcher, ...program, ...start];
     const child = spawn(command, args, {
@@ -358,7 +360,7 @@ export async function runKvorum(
   args: readonly string[],
   { stdin = '', env = {}, cwd, onStderr, program = PROGRAM }: CommandInput = {},
 ): Promise<CommandResult> {
-  const child = spawn(process.execPath, [program, ...args], {
+  const child = spawn(NODE, [program, ...args], {
     env: { ...cleanEnvironment(), ...env },
     cwd,
     timeout: 60_000,

@@ -12,6 +12,7 @@ import { accessSync, constants, mkdtempSync, rmdirSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { delimiter, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { NODE_MIN } from '../../bin/node-version.js';
 
 const INSTALLED = fileURLToPath(new URL('../../.kvorum/tools', import.meta.url));
 
@@ -35,7 +36,19 @@ function pythonWith(module: string): Program {
   return { file: 'python3', directory: '/usr/bin', probe };
 }
 
+function nodeOfVersion(number: string): Program {
+  const directory = join(INSTALLED, `node-${number}/node_modules/.bin`);
+  return { file: 'node', directory, probe: version(new RegExp(`^v${number}\\s`)) };
+}
+
 const PROGRAMS = {
+  node22: nodeOfVersion(`${NODE_MIN}.0`),
+  node23: nodeOfVersion('23.11.1'),
+  node24: nodeOfVersion('24.0.0'),
+  node25: nodeOfVersion('25.0.0'),
+  node26: nodeOfVersion('26.0.0'),
+  bun: { directory: join(INSTALLED, 'bun/bin') },
+  deno: { directory: join(INSTALLED, 'deno/bin') },
   redis7: { file: 'redis-server', probe: version(/^Redis server v=7\./) },
   redis8: {
     file: 'redis-server',

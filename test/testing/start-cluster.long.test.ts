@@ -14,6 +14,7 @@ import { Redis } from 'ioredis';
 import type { StatusResponse } from '../../src/api/status.ts';
 import { type ClusterNode, startCluster } from '../../src/testing/start-cluster.ts';
 import { PROGRAM } from '../support/cluster-fixture.ts';
+import { freePorts } from '../support/free-ports.ts';
 import { listProcessesUsing, untilNothingIsLeft } from '../support/leftovers.ts';
 import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
@@ -114,6 +115,14 @@ test('the process of the cluster does not get the NODE_OPTIONS of the test', asy
   preload(t, 'process.exit(1)');
   // Only that process can find this error.
   await rejects(startCluster({ nodes: 0 }), { code: 'BAD_OPTION' });
+});
+
+test('a cluster takes a fixed port, unless that port is in use', async () => {
+  const options = { program: PROGRAM, nodes: 1, port: await freePorts(1) };
+  await using cluster = await startCluster(options);
+  equal(cluster.nodes[0].port, options.port);
+  await rejects(startCluster(options), { code: 'PORT_IN_USE', message: /another "port"/ });
+  equal(await send(`redis://127.0.0.1:${options.port}`, 'PING'), 'PONG');
 });
 
 test('an invalid setting is named without the generated file', async () => {

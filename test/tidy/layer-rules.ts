@@ -136,7 +136,11 @@ export const LAYERS: readonly Layer[] = [
     why: 'a file format of Redis, without I/O',
   },
   { folder: 'src/protocol/', may: BELOW_PROTOCOL, why: 'it defines messages, not their senders' },
-  { folder: 'src/commands/', may: BELOW_COMMANDS, why: 'it knows no socket, session, peer or log' },
+  {
+    folder: 'src/commands/',
+    may: [...BELOW_COMMANDS, 'src/host/worker-thread.ts'],
+    why: 'it knows no socket, session, peer or log',
+  },
   {
     folder: 'src/raft/',
     may: [
@@ -207,7 +211,7 @@ export const LAYERS: readonly Layer[] = [
   },
   {
     folder: 'src/testing/',
-    may: ['src/base/', 'src/api/dev.ts', 'src/host/ipc-calls.ts'],
+    may: ['src/base/', 'src/api/dev.ts', 'src/host/inherited-options.ts', 'src/host/ipc-calls.ts'],
     why: 'it runs in other people’s tests, and leaves the work to a child process',
   },
   {

@@ -6,6 +6,7 @@ import type { Writable } from 'node:stream';
 import type { DevNodeReport } from '../../api/dev.ts';
 import { withoutSettings } from '../../autoscale/command-provider.ts';
 import { badOption, KvorumError } from '../../base/errors.ts';
+import { withoutRunnerFlags, withoutRunnerVariables } from '../../host/inherited-options.ts';
 import { INHERIT_FILES_FLAG, passInputFiles } from '../../host/input-files.ts';
 import { createIpcCall, type IpcCall } from '../../host/ipc-calls.ts';
 import type { DevNode } from './dev-layout.ts';
@@ -53,14 +54,14 @@ export class NodeChild {
     this.node = node;
     this.flags = flags;
     const program = [
-      ...process.execArgv,
+      ...withoutRunnerFlags(process.execArgv),
       process.argv[1] as string,
       'dev-node',
       INHERIT_FILES_FLAG,
     ];
     const child = spawn(process.execPath, [...program, ...flags, '--stop-with-parent', '--json'], {
       detached: true,
-      env: { ...withoutSettings(process.env), KVORUM_PASSWORD: password },
+      env: { ...withoutRunnerVariables(withoutSettings(process.env)), KVORUM_PASSWORD: password },
       stdio: ['pipe', 'pipe', 'pipe', 'ipc', inheritedPipe?.writable ? inheritedPipe : 'ignore'],
     });
     passInputFiles(child);

@@ -14,7 +14,7 @@ import { onStopSignals } from '../../host/stop-signals.ts';
 import { EXIT } from '../terminal/exit-code.ts';
 import { performRequest } from './dev-actions.ts';
 import { DevCluster } from './dev-cluster.ts';
-import { devLayout, makeDirectories, NODES_MAX } from './dev-layout.ts';
+import { checkPorts, type DevNode, devLayout, makeDirectories, NODES_MAX } from './dev-layout.ts';
 import { checkSettings, memoryPerNode } from './node-flags.ts';
 import { reservePorts } from './port-reservation.ts';
 import { parseTemporaryOptions } from './temporary-options.ts';
@@ -54,12 +54,13 @@ class TemporaryCluster {
   }
 
   async #start(input: unknown): Promise<DevCluster> {
-    const { count, password, configuration } = parseTemporaryOptions(input);
-    const port = await reservePorts(NODES_MAX);
+    const { count, port: fixedPort, password, configuration } = parseTemporaryOptions(input);
+    const port = fixedPort ?? (await reservePorts(NODES_MAX));
     const data = makeTemporaryDirectory();
     this.#directory = data;
     this.#watchdog = startWatchdog(['rm', '-rf', data]);
     const layout = devLayout({ nodes: String(count), port: String(port), data });
+    if (fixedPort !== undefined) await checkFixedPorts(layout.nodes);
     makeDirectories(data, layout.nodes);
     const config = Object.keys(configuration).length > 0 ? join(data, 'kvorum.toml') : undefined;
     if (config !== undefined) writeFileSync(config, stringify(configuration));
@@ -81,6 +82,17 @@ class TemporaryCluster {
       throw error;
     }
     return this.#cluster;
+  }
+}
+
+/** Rejects with PORT_IN_USE, and with advice for a test instead of the command line. */
+async function checkFixedPorts(nodes: readonly DevNode[]): Promise<void> {
+  try {
+    await checkPorts(nodes);
+  } catch (error) {
+    if (!hasCode(error, 'PORT_IN_USE')) throw error;
+    const fix = 'Give another "port", or leave it out so that tests can run in parallel.';
+    throw new KvorumError(error.code, error.message, fix);
   }
 }
 

@@ -13,6 +13,8 @@ test('invalid options are explained', () => {
     [3, /is 3, not an object/],
     [{ node: 3 }, /no option "node"/],
     [{ nodes: 17 }, /"nodes" cannot be 17/],
+    [{ port: '6379' }, /"port" cannot be "6379"/],
+    [{ port: 65_000 }, /"port" cannot be 65000/],
     [{ password: '' }, /"password" is empty/],
     [{ keyspaces: ['locks'] }, /keyspaces\[0\] is "locks"/],
     [{ settings: { nodeId: 'a' } }, /cannot set "nodeId"/],

@@ -3,24 +3,29 @@
 
 import { resolve } from 'node:path';
 import { badOption } from '../../base/errors.ts';
+import { REPLICA_OFFSET } from '../../config/sentinel-config.ts';
 import { NODES_MAX } from './dev-layout.ts';
 import { quote } from './dev-request.ts';
 
 const DEFAULT_NODE_COUNT = 3;
+/** The highest port that leaves room for all ports of all nodes. */
+const FIRST_PORT_MAX = 65_536 - REPLICA_OFFSET - NODES_MAX;
 
 /** The settings that a temporary cluster cannot take, in lower case and without separators. */
 const REFUSED_SETTINGS: readonly (readonly [names: RegExp, fix: string])[] = [
   [
-    /^(nodeid|data|listen|http|peer|metricslisten|advertise|cluster(name)?|join|replace|members)$/,
+    /^(nodeid|data|http|peer|metricslisten|advertise|cluster(name)?|join|replace|members)$/,
     'Leave it out: the cluster chooses its names, ports and directories.',
   ],
   [/^(password(file)?|requirepass)$/, 'Use the option "password".'],
+  [/^(listen|port)$/, 'Use the option "port".'],
   [/^keyspaces$/, 'Use the option "keyspaces".'],
   [/^(processes$|tls|scale)/, 'Run such nodes with kvorum start.'],
 ];
 
 export interface TemporaryOptions {
   readonly count: number;
+  readonly port: number | undefined;
   readonly password: string | undefined;
   readonly configuration: Readonly<Record<string, unknown>>;
 }
@@ -28,10 +33,17 @@ export interface TemporaryOptions {
 /** Throws BAD_OPTION. */
 export function parseTemporaryOptions(input: unknown): TemporaryOptions {
   const options = parseObject(input, 'the argument of startCluster()', '{ nodes: 3 }');
-  const { nodes = DEFAULT_NODE_COUNT, keyspaces = [], settings = {}, password, ...rest } = options;
+  const {
+    nodes = DEFAULT_NODE_COUNT,
+    keyspaces = [],
+    settings = {},
+    password,
+    port,
+    ...rest
+  } = options;
   const unknown = Object.keys(rest).find((name) => name !== 'program');
   if (unknown !== undefined) {
-    const fix = 'The options are nodes, keyspaces, settings and password.';
+    const fix = 'The options are nodes, port, keyspaces, settings and password.';
     throw badOption(`startCluster() has no option ${quote(unknown)}`, fix);
   }
   if (typeof nodes !== 'number' || !Number.isInteger(nodes) || nodes < 1 || nodes > NODES_MAX) {
@@ -44,7 +56,16 @@ export function parseTemporaryOptions(input: unknown): TemporaryOptions {
   const configuration = { ...parseSettings(settings) };
   const tables = parseKeyspaces(keyspaces);
   if (tables.length > 0) configuration.keyspaces = tables;
-  return { count: nodes, password, configuration };
+  return { count: nodes, port: parsePort(port), password, configuration };
+}
+
+function parsePort(port: unknown): number | undefined {
+  if (port === undefined) return undefined;
+  if (typeof port === 'number' && Number.isInteger(port) && port >= 1 && port <= FIRST_PORT_MAX) {
+    return port;
+  }
+  const fix = `Give a whole number from 1 to ${FIRST_PORT_MAX}, or leave it out.`;
+  throw badOption(`"port" cannot be ${quote(port)}`, fix);
 }
 
 function parseSettings(input: unknown): Record<string, unknown> {

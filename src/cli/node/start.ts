@@ -11,6 +11,7 @@ import { preloadSecretFiles } from '../../config/secret-files.ts';
 import { captureFile, listUserFiles } from '../../config/user-sources.ts';
 import type { DevHooks } from '../../daemon/node-process.ts';
 import { finishRemovals, listStoredProcesses } from '../../daemon/processes/process-directories.ts';
+import { withoutRunnerFlags, withoutRunnerVariables } from '../../host/inherited-options.ts';
 import {
   INHERIT_FILES_FLAG,
   inheritInputFiles,
@@ -136,7 +137,8 @@ function spawnProcess(place: ProcessPlace): ChildProcess {
     INHERIT_FILES_FLAG,
     ...flags,
   ];
-  const child = spawn(process.execPath, [...process.execArgv, ...words], {
+  const child = spawn(process.execPath, [...withoutRunnerFlags(process.execArgv), ...words], {
+    env: withoutRunnerVariables(process.env),
     stdio: ['pipe', 'ignore', 'inherit', 'ipc'],
   });
   passInputFiles(child);

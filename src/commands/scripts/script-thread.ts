@@ -3,6 +3,7 @@
 
 import { parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads';
 import { adoptCommandLimits } from '../../datatypes/command-memory.ts';
+import type { WorkerData } from '../../host/worker-thread.ts';
 import { isError } from '../replies/reply.ts';
 import { RespWriter } from '../replies/resp-writer.ts';
 import { syntaxErrorReply } from './script-cache.ts';
@@ -24,7 +25,7 @@ import type { ThreadData, ThreadJob, ThreadRequest, ThreadResponse } from './slo
 const UNENCODED_BYTES_MAX = 128 * 1024;
 
 const port = parentPort as NonNullable<typeof parentPort>;
-const { signal } = workerData as ThreadData;
+const { signal, replyPort } = workerData as WorkerData<ThreadData>;
 const compiled = new CompiledScripts();
 
 port.on('message', ({ job, limits, sinceMs }: ThreadJob) => {
@@ -80,7 +81,7 @@ function sendEncoded(value: ScriptValue, work: number): boolean {
     reply: { kind: 'encoded', resp2, resp3 },
     work,
   };
-  port.postMessage(
+  replyPort.postMessage(
     message,
     [...resp2, ...resp3].map(({ buffer }) => buffer),
   );
@@ -93,7 +94,7 @@ function isSameInBothProtocols(value: ScriptValue): boolean {
 }
 
 function send(message: ThreadRequest): void {
-  port.postMessage(message);
+  replyPort.postMessage(message);
 }
 
 function request(message: ThreadRequest): ThreadResponse {

@@ -2,10 +2,11 @@
 // point. A terminated script has no effect, because its commands run in the main thread, which
 // undoes their writes.
 
-import { Worker } from 'node:worker_threads';
+import type { Worker } from 'node:worker_threads';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { type CommandLimits, commandLimits } from '../../datatypes/command-memory.ts';
 import type { Clock, Timer } from '../../host/host.ts';
+import { readCpuMs, startWorkerThread } from '../../host/worker-thread.ts';
 import { type EncodedReply, error, type Reply } from '../replies/reply.ts';
 import type { CheckResult, ScriptInput, ScriptSource } from './script-engine.ts';
 import { type LogLevel, ScriptAborted, type ScriptHost } from './script-host.ts';
@@ -105,10 +106,6 @@ function tooLong(limitMs: number): Reply {
   return error(
     `ERR the script ran for more than ${limitMs} ms and was terminated; nothing was done`,
   );
-}
-
-function millisOf({ user, system }: NodeJS.CpuUsage): number {
-  return (user + system) / 1_000;
 }
 
 /** The time that a script has used on the server's thread. */
@@ -311,13 +308,13 @@ class ScriptThread {
 
   constructor(clock: Clock) {
     this.#clock = clock;
-    const workerData: ThreadData = { signal: this.#signal };
-    this.#worker = new Worker(new URL('./script-thread.ts', import.meta.url), {
-      workerData,
+    const data: ThreadData = { signal: this.#signal };
+    this.#worker = startWorkerThread(new URL('./script-thread.ts', import.meta.url), {
+      data,
       name: 'kvorum script',
       resourceLimits: { maxOldGenerationSizeMb: HEAP_MB_MAX },
+      onReply: (request: ThreadRequest) => void this.#respond(request),
     });
-    this.#worker.on('message', (request: ThreadRequest) => void this.#respond(request));
     // A thread that exceeds its heap limit exits with an error.
     this.#worker.on('error', () => this.terminate(CRASHED));
     this.#worker.on('exit', () => this.terminate(CRASHED));
@@ -334,7 +331,7 @@ class ScriptThread {
         sinceMs: this.#clock.monotonicMs(),
       };
       const time = new RunTime(this.#clock, limitMs);
-      this.#run = { ...message, host, time, usedBeforeMs: this.#usedMs(), settle };
+      this.#run = { ...message, host, time, usedBeforeMs: readCpuMs(this.#worker), settle };
       this.#worker.postMessage(message);
       this.#checkActiveLater(this.#run);
     });
@@ -362,19 +359,13 @@ class ScriptThread {
     this.terminate(null);
   }
 
-  /** A thread that has not started yet, or has exited, reports no time. */
-  #usedMs(): Promise<number> {
-    // Node.js 22.18 and 24.5 do not report the processor time of a worker.
-    if (this.#worker.cpuUsage === undefined) return Promise.resolve(this.#clock.monotonicMs());
-    return this.#worker.cpuUsage().then(millisOf, () => 0);
-  }
-
   async #checkTime(): Promise<void> {
     const run = this.#run;
     if (run === undefined) return;
-    const threadMs = (await this.#usedMs()) - (await run.usedBeforeMs);
+    const threadMs = (await readCpuMs(this.#worker)) - (await run.usedBeforeMs);
     if (run !== this.#run) return;
-    const leftMs = run.time.leftMs(threadMs);
+    // A reading that includes other threads can exceed the time that has passed.
+    const leftMs = run.time.leftMs(Math.min(threadMs, run.time.elapsedMs));
     if (leftMs <= 0) this.terminate(tooLong(run.time.limitMs));
     else
       this.#timer = this.#clock.after(Math.max(leftMs, CHECK_MS_MIN), () => void this.#checkTime());

@@ -1,6 +1,7 @@
 // A background job for tests. It executes a TestRequest and returns what it observed.
 
 import { getPriority } from 'node:os';
+import { parentPort } from 'node:worker_threads';
 import { KvorumError } from '../../../src/base/errors.ts';
 import type { Disk, JobPace } from '../../../src/host/host.ts';
 
@@ -16,6 +17,8 @@ export type TestRequest =
       readonly steps: number;
       readonly bytes: number;
     }
+  /** Posts a message to the parent of the thread, as a foreign module may. */
+  | { readonly kind: 'post'; readonly message: unknown }
   | { readonly kind: 'fail' }
   | { readonly kind: 'bug' }
   /** Never returns. */
@@ -35,6 +38,9 @@ export async function runJob(disk: Disk, order: unknown, pace: JobPace): Promise
       return undefined;
     case 'steps':
       return steps(disk, request, pace);
+    case 'post':
+      parentPort?.postMessage(request.message);
+      return 'posted';
     case 'fail':
       throw new KvorumError('DISK_FULL', 'no space left for a', 'Free some.');
     case 'bug':

@@ -1,0 +1,128 @@
+// Runs the packed and installed package on the oldest supported Node.js, and `kvorum/testing` under
+// Bun and Deno. The release suite adds each later major version. A checkout would switch to the
+// Node.js that it pins, so no other test sees what these versions lack.
+
+import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { mkdir, readdir, readFile, symlink, writeFile } from 'node:fs/promises';
+import { delimiter, dirname, join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { promisify } from 'node:util';
+import { ROOT } from '../../scripts/checkout.js';
+import { runJob } from '../../scripts/test-job.js';
+import { isThorough } from '../support/inputs/test-repeats.ts';
+import { installPackage } from '../support/install-package.ts';
+import { untilNothingIsLeft } from '../support/leftovers.ts';
+import { requires, type Tool, toolPath } from '../support/tools.ts';
+
+const LATER_VERSIONS: readonly Tool[] = ['node23', 'node24', 'node25', 'node26'];
+const VERSIONS: readonly Tool[] = isThorough ? ['node22', ...LATER_VERSIONS] : ['node22'];
+/** These tests run on the pinned Node.js, against nodes of the package. */
+const CLIENT_TESTS = [
+  'test/runtimes/served-runtime.test.ts',
+  'test/differential/commands.test.ts',
+  'test/differential/bytes-in-replies.test.ts',
+  'test/differential/keyspace-events.test.ts',
+  'test/differential/pubsub.test.ts',
+  'test/clients/job-features.long.test.ts',
+];
+const OTHER_RUNTIMES = [
+  { tool: 'bun', args: ['--no-install'] },
+  { tool: 'deno', args: ['run', '--allow-all', '--cached-only'] },
+] as const;
+/** The time limit of a program, which allows for a busy machine. */
+const PROGRAM_MS_MAX = 3 * 60_000;
+
+/** Parses the files that it is given, without running them. */
+const PARSER = `
+for (const identifier of process.argv.slice(1)) {
+  new vm.SourceTextModule(fs.readFileSync(identifier, 'utf8'), { identifier });
+}`;
+
+/** This program ends without stopping its second cluster. */
+const CLUSTER_PROGRAM = `
+import { startCluster } from 'kvorum/testing';
+
+console.log(await startCluster({ nodes: 0 }).catch(({ message }) => message));
+const cluster = await startCluster({ nodes: 1 });
+const metrics = await (await fetch(cluster.nodes[0].httpUrl + '/metrics')).text();
+console.log(/^nodejs_version_info.*/m.exec(metrics)[0]);
+await cluster.pause('n1');
+`;
+
+test('the installed package on other runtimes', requires('linux'), async (t) => {
+  const project = await installPackage(t);
+  await symlink(join(ROOT, 'node_modules/ioredis'), join(project, 'node_modules/ioredis'));
+  await mkdir(join(project, 'temporary'));
+  for (const version of VERSIONS) {
+    await t.test(version, requires(version), (t) => testNode(t, project, toolPath(version)));
+  }
+
+  await writeFile(join(project, 'cluster.mjs'), CLUSTER_PROGRAM);
+  for (const { tool, args } of OTHER_RUNTIMES) {
+    const name = `under ${tool}, kvorum/testing uses Node.js, or says that it needs it`;
+    await t.test(name, requires(tool, 'node22'), async () => {
+      const command = [toolPath(tool), ...args, 'cluster.mjs'];
+      const aliases = join(project, tool);
+      await mkdir(aliases);
+      await symlink(toolPath(tool), join(aliases, 'node'));
+      await rejects(
+        run(project, command, { PATH: aliases }),
+        /needs Node\.js .* also under (Bun|Deno)/,
+      );
+      const PATH = [aliases, dirname(toolPath('node22')), process.env.PATH].join(delimiter);
+      const { stdout } = await run(project, command, { PATH });
+      match(stdout, /^"nodes" cannot be 0.*\n.*version="v22\.18\.0"/);
+      await untilNothingIsLeft(join(project, 'temporary'));
+    });
+  }
+});
+
+async function testNode(t: TestContext, project: string, node: string): Promise<void> {
+  const installed = join(project, 'node_modules/kvorum');
+  const program = join(installed, 'bin/kvorum.js');
+
+  await t.test('parses every file, with the bundled dependencies', async () => {
+    const paths = await readdir(installed, { recursive: true });
+    const scripts = paths.filter((path) => /\.[cm]?js$/.test(path));
+    ok(scripts.includes('dist/program/kvorum.js'));
+    await run(installed, [node, '--experimental-vm-modules', '-e', PARSER, ...scripts]);
+  });
+
+  await t.test('loads every command and a typed merge module, without a warning', async () => {
+    equal((await run(project, [node, program, 'completion', 'bash'])).stderr, '');
+    const module = join(ROOT, 'examples/cart-merge.ts');
+    const { stdout, stderr } = await run(project, [node, program, 'keyspace', 'check', module]);
+    match(stdout, /: lawful, /);
+    equal(stderr, '');
+  });
+
+  await t.test('replies as Redis does, and runs job queues', requires('redis7'), async (t) => {
+    const env = { TESTED_NODE: node, TESTED_PROGRAM: program };
+    const { failed, output, passed } = await runJob(CLIENT_TESTS, { shape: 'three-nodes', env });
+    ok(failed === 0 && passed >= CLIENT_TESTS.length, output);
+    t.diagnostic(`${passed} tests have passed`);
+  });
+
+  await t.test('runs the example of kvorum/testing, with coverage', async () => {
+    const page = await readFile(join(installed, 'docs/guides/testing.md'), 'utf8');
+    await writeFile(join(project, 'split.test.mjs'), /```js\n([^`]+)```/.exec(page)?.[1] as string);
+    const flags = ['--test', '--test-reporter=tap', '--experimental-test-coverage'];
+    const { stdout } = await run(project, [node, ...flags]);
+    deepEqual(stdout.match(/^# (pass|fail) \d+/gm), ['# pass 1', '# fail 0']);
+  });
+}
+
+/** Rejects if the command fails. It gets none of the variables of this test. */
+function run(cwd: string, [file = '', ...args]: readonly string[], variables = {}) {
+  const env = {
+    PATH: process.env.PATH,
+    HOME: cwd,
+    TMPDIR: join(cwd, 'temporary'),
+    // Bun and Deno must not contact their makers.
+    DO_NOT_TRACK: '1',
+    DENO_NO_UPDATE_CHECK: '1',
+    ...variables,
+  };
+  return promisify(execFile)(file, args, { cwd, env, timeout: PROGRAM_MS_MAX });
+}
