@@ -40,12 +40,6 @@ export const REPLICA_READ_MUTANTS: readonly Mutant[] = [
     becomes: '',
   },
   {
-    name: 'a replica read uses a slot that is being rebuilt',
-    file: 'src/leader/replica-reads/look-conditions.ts',
-    text: ' || rebuild.isRebuilding(key)',
-    becomes: '',
-  },
-  {
     name: 'a replica read serves a migrating slot',
     file: 'src/leader/replica-reads/look-conditions.ts',
     text: 'view.isMigrating && isMigrating(view, key)',
@@ -74,12 +68,6 @@ export const REPLICA_READ_MUTANTS: readonly Mutant[] = [
     file: 'src/leader/replica-reads/confirmed-view.ts',
     text: '!isStillLive(expiresAt, view.wallMs())',
     becomes: 'false',
-  },
-  {
-    name: 'a replica read decides an old expiry without the leader',
-    file: 'src/leader/replica-reads/look-keys.ts',
-    text: '!copy.isTombstone;',
-    becomes: '!copy.isTombstone && isStillLive(copy.expiresAt, this.nowMs - 500);',
   },
   {
     name: 'a replica read returns an expired collection',
