@@ -6,23 +6,10 @@ import { generatePlan, MIX_NAMES } from '../support/histories/generated-pipeline
 import { findViolation } from '../support/histories/history-checker.ts';
 import { recordHistory } from '../support/histories/history-recorder.ts';
 import { listExcuses } from '../support/histories/order-rules.ts';
-import { SocketTarget } from '../support/histories/socket-target.ts';
+import { electLeaders, SocketTarget } from '../support/histories/socket-target.ts';
 import { seedsFrom } from '../support/inputs/test-repeats.ts';
 import { IS_PARTITIONED } from '../support/shapes/shaped-cluster.ts';
 import { LINEARIZABLE_DATABASE, useSharedCluster } from '../support/shapes/shared-cluster.ts';
-import { until } from '../support/until.ts';
-
-/** A healthy cluster has its leaders, but a group elects one only for its first command. */
-async function electLeaders(ports: readonly number[], database: number): Promise<void> {
-  const target = new SocketTarget(ports, database);
-  const writes = Array.from({ length: 50 }, (_, index) => ['SREM', `missing:${index}`, 'x']);
-  for (const connection of ports.keys()) {
-    await until('each group has a leader', async () => {
-      return (await target.send(connection, writes)).every((reply) => reply === 0);
-    });
-  }
-  target.close();
-}
 
 for (const database of [0, LINEARIZABLE_DATABASE]) {
   test(`one order explains each history of database ${database}`, async (t) => {

@@ -48,6 +48,11 @@ const CANARIES: Readonly<Record<string, readonly string[]>> = {
   'a read misses an acknowledged write': ['0 1-2 SET a 1 → "OK"', '1 3-4 GET a → null'],
   'a read sees a future write': ['0 1-2 GET a → "1"', '1 3-4 SET a 1 → "OK"'],
   'a write repeats without a rival': ['0 1-4 SET a 10 → "OK"', '1 2-3 INCR a → 11; INCR a → 11'],
+  'a read goes back': ['0 1-6 SET a 1 → "OK"', '1 2-3 GET a → "1"', '1 4-5 GET a → null'],
+  'a write repeats after a rival': [
+    '0 1-4 SET a 10 → "OK"',
+    '1 2-3 INCR a → 11; SET a 20 → "OK"; INCR a → 11',
+  ],
   'an increment is lost': ['0 1-3 INCR a → 1', '1 2-4 INCR a → 1'],
   'the final state is a mixture': [
     '0 1-3 MSET a 1 b 2 → "OK"',
@@ -67,8 +72,6 @@ const CANARIES: Readonly<Record<string, readonly string[]>> = {
 
 const EXCUSED: Readonly<Record<Excuse, readonly string[]>> = {
   'plain-pipeline': ['0 1-3 SET a 1 → "OK"; GET b → null', '1 2-4 SET b 2 → "OK"; GET a → null'],
-  'unfinished-set': ['0 1-6 SET a 1 → "OK"', '1 2-3 GET a → "1"', '1 4-5 GET a → null'],
-  'repeated-set': ['0 1-4 SET a 10 → "OK"', '1 2-3 INCR a → 11; SET a 20 → "OK"; INCR a → 11'],
   'racing-set': [
     '0 1-6 MULTI INCR a, INCR b → [1,1]',
     '1 2-3 SET a 500 → "OK"',

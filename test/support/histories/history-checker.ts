@@ -13,8 +13,6 @@ interface Step {
   readonly operation: Operation;
   readonly bit: bigint;
   readonly predecessors: bigint;
-  /** If the operation may take effect twice, the bit that stands for the first time. */
-  readonly firstBit: bigint | undefined;
 }
 
 /** Returns undefined if an order explains the history, and otherwise a report. */
@@ -42,14 +40,12 @@ function findLongestOrder(history: History, rules: OrderRules): History {
     visited.add(name);
     const remaining = steps.filter(({ bit }) => (executed & bit) === 0n);
     const blocked = remaining.map(({ operation }) => operation).filter((each) => each.isBlocked);
-    return remaining.some(({ bit, firstBit, operation, predecessors }) => {
+    return remaining.some(({ bit, operation, predecessors }) => {
       if ((executed & predecessors) !== predecessors) return false;
       if (rules.overtakesBlocked(operation, blocked, state)) return false;
       const nextState = new Map(state);
       if (!isDeepStrictEqual(execute(nextState, operation), operation.reply)) return false;
-      if (extend([...order, operation], executed | bit | (firstBit ?? 0n), nextState)) return true;
-      if (firstBit === undefined || (executed & firstBit) !== 0n) return false;
-      return extend(order, executed | firstBit, nextState);
+      return extend([...order, operation], executed | bit, nextState);
     });
   }
 
@@ -64,7 +60,6 @@ function listSteps(history: History, rules: OrderRules): Step[] {
       if (rules.mustPrecede(other, operation)) predecessors |= 1n << BigInt(at);
     }
     const bit = 1n << BigInt(index);
-    const firstBit = rules.mayRepeat(operation) ? bit << BigInt(history.length) : undefined;
-    return { operation, bit, firstBit, predecessors };
+    return { operation, bit, predecessors };
   });
 }

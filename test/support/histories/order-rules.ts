@@ -12,20 +12,15 @@ import { awaitedKeysOf, keysOf, type State } from './redis-model.ts';
 /** Maps each excuse to the words with which its line in the guarantees begins. */
 export const EXCUSES = {
   'plain-pipeline': 'Consecutive plain commands run side by side.',
-  'unfinished-set': 'A plain `SET` appears gradually.',
-  'repeated-set': 'A plain `SET` can take effect twice.',
   'racing-set': 'A plain `SET` does not wait for commands that race with it.',
   'reserved-key': 'Across groups, a blocked client is served a moment after the push.',
 } as const;
 
 export type Excuse = keyof typeof EXCUSES;
 
-const OVERWRITES = ['SET', 'MSET', 'DEL'];
-
 export function listExcuses(keyspace: { isLinearizable: boolean; isSpread: boolean }): Excuse[] {
   const excuses: Excuse[] = keyspace.isSpread ? ['reserved-key'] : [];
-  if (!keyspace.isLinearizable)
-    excuses.push('plain-pipeline', 'unfinished-set', 'repeated-set', 'racing-set');
+  if (!keyspace.isLinearizable) excuses.push('plain-pipeline', 'racing-set');
   return excuses;
 }
 
@@ -43,24 +38,12 @@ export class OrderRules {
     const excuses = this.#excuses;
     const between = this.#listPipelined(earlier, later);
     if (between.length === 0 && earlier.repliedAt > later.sentAt) return false;
-    const set = this.#findSetOf(earlier);
-    if (excuses.has('unfinished-set') && set && race(set, earlier)) {
-      if (later.sentAt < set.repliedAt) return false;
-    }
     if (excuses.has('plain-pipeline') && between.length > 0 && between.every(isPlain)) {
       return shareKey(earlier, later) && (isPlainSet(earlier) || isPlainSet(later));
     }
     if (shareKey(earlier, later)) return true;
+    const set = this.#findSetOf(earlier);
     return !(excuses.has('racing-set') && set && this.#hasRivalUntil(set, later));
-  }
-
-  /** Whether the operation may take effect once more before its final place in the order. */
-  mayRepeat(operation: Operation): boolean {
-    if (!this.#excuses.has('repeated-set') || !isPlainSet(operation)) return false;
-    return this.#history.some((other) => {
-      const isOverwrite = other.commands.some(([name]) => OVERWRITES.includes(name!));
-      return isOverwrite && race(operation, other);
-    });
   }
 
   /** Applies the third rule. `blocked` has the clients that still wait, the longest first. */

@@ -1,6 +1,7 @@
 // Connects the recorder of histories to real servers.
 
 import { itemsOf, textOf, type Wire, WireClient } from '../../differential/test-wire-client.ts';
+import { until } from '../until.ts';
 import type { Reply, Words } from './history.ts';
 import type { HistoryTarget } from './history-recorder.ts';
 
@@ -28,6 +29,18 @@ export class SocketTarget implements HistoryTarget {
   close(): void {
     for (const client of this.#clients.values()) client.close();
   }
+}
+
+/** A healthy cluster has its leaders, but a group elects one only for its first command. */
+export async function electLeaders(ports: readonly number[], database: number): Promise<void> {
+  const target = new SocketTarget(ports, database);
+  const writes = Array.from({ length: 50 }, (_, index) => ['SREM', `missing:${index}`, 'x']);
+  for (const connection of ports.keys()) {
+    await until('each group has a leader', async () => {
+      return (await target.send(connection, writes)).every((reply) => reply === 0);
+    });
+  }
+  target.close();
 }
 
 function decodeReply(wire: Wire): Reply {
