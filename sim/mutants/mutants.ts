@@ -31,6 +31,7 @@ import { MOVE_MUTANTS } from './store/move-mutants.ts';
 import { PARTITION_MUTANTS } from './store/partition-mutants.ts';
 import { QUORUM_MUTANTS } from './store/quorum-mutants.ts';
 import { RECLAIM_MUTANTS } from './store/reclaim-mutants.ts';
+import { REGISTER_MUTANTS } from './store/register-mutants.ts';
 import { REGRESSION_MUTANTS } from './store/regression-mutants.ts';
 import { REPAIR_MUTANTS } from './store/repair-mutants.ts';
 import { ROLLBACK_MUTANTS } from './store/rollback-mutants.ts';
@@ -71,6 +72,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...RECLAIM_MUTANTS,
   ...RECORD_MUTANTS,
   ...REDIS_MUTANTS,
+  ...REGISTER_MUTANTS,
   ...REGRESSION_MUTANTS,
   ...REPAIR_MUTANTS,
   ...ROLLBACK_MUTANTS,

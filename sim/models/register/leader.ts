@@ -1,0 +1,166 @@
+// The leader in the model. It reads the key, checks it with a follower, and logs a derived write.
+// The next command may begin before that entry is committed. Elections are left to ../raft/.
+
+import { LOG } from '../../../src/causality/position.ts';
+import { EMPTY_OBJECT, newestLive, subsumes } from '../../../src/causality/siblings.ts';
+import type { StoredObject } from '../../../src/causality/stored-object.ts';
+import type { WriteOrder } from '../../../src/causality/successor.ts';
+import { descends } from '../../../src/causality/version-vector.ts';
+import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
+import { judgeRun } from '../../../src/replication/register/expiry-rules.ts';
+import {
+  type DecidedWrite,
+  nextObject,
+  replacement,
+} from '../../../src/replication/replica/next-object.ts';
+import type { KeyCommand, KeyReply } from '../../../test/support/key-races/key-history.ts';
+import { type Cluster, send, type Task, waitUntil } from './cluster.ts';
+import { expiryOf, type ModelNode, merge } from './node.ts';
+
+/** What a command has read, and the time at which it runs. */
+interface Run {
+  readonly object: StoredObject;
+  readonly runMs: number;
+}
+
+interface Outcome {
+  readonly reply: KeyReply;
+  readonly write?: DecidedWrite;
+  readonly order?: WriteOrder;
+}
+
+export class ModelLeader {
+  readonly #cluster: Cluster;
+  readonly #node: ModelNode;
+  readonly #entries: StoredObject[] = [];
+  #committedCount = 0;
+  #isBusy = false;
+
+  constructor(cluster: Cluster, node: ModelNode) {
+    this.#cluster = cluster;
+    this.#node = node;
+  }
+
+  *run(command: KeyCommand, sender: ModelNode): Task<KeyReply> {
+    const node = this.#node;
+    yield* send([sender, node], 'the command');
+    yield* waitUntil(node, 'begins the batch', () => !this.#isBusy);
+    this.#isBusy = true;
+    const run = yield* this.#readChecked();
+    yield { kind: 'local', text: `${node.name} ends the batch`, node };
+    const { order = 'derived', reply, write } = execute(command, run);
+    if (write !== undefined) this.#log(run, write, order);
+    this.#isBusy = false;
+    const count = this.#entries.length;
+    yield* waitUntil(node, 'replies', () => this.#committedCount >= count);
+    yield* send([node, sender], 'the reply');
+    return reply;
+  }
+
+  *#readChecked(): Task<Run> {
+    const node = this.#node;
+    const own = merge(this.#entries.at(-1) ?? EMPTY_OBJECT, yield* this.#cluster.takeCopy(node));
+    let runMs = node.nowMs;
+    let announcedMs = runMs;
+    const newer = yield* this.#check(own);
+    const object = merge(own, newer);
+    const markedMs = node.nowMs;
+    node.markExpiry(expiryOf(object));
+    if (!subsumes(own, object)) {
+      node.store(newer);
+      runMs = node.nowMs;
+    }
+    for (;;) {
+      const verdict = judgeRun(expiryOf(object), { announcedMs, markedMs, runMs });
+      if (verdict === 'valid') return { object, runMs };
+      if (verdict === 'run-again') {
+        runMs = node.nowMs;
+      } else {
+        announcedMs = node.nowMs;
+        yield* this.#check(undefined);
+      }
+    }
+  }
+
+  /** Returns what the first follower adds to `own`. A check without the key only spreads the time. */
+  *#check(own: StoredObject | undefined): Task<StoredObject> {
+    const responses: StoredObject[] = [];
+    for (const follower of this.#cluster.peersOf(this.#node)) {
+      this.#cluster.run(this.#ask(follower, own, responses));
+    }
+    yield* waitUntil(this.#node, 'ends the check', () => responses.length > 0);
+    return responses[0]!;
+  }
+
+  *#ask(follower: ModelNode, own: StoredObject | undefined, responses: StoredObject[]): Task {
+    const name = own === undefined ? 'the empty check' : 'the check';
+    yield* send([this.#node, follower], name);
+    let newer = EMPTY_OBJECT;
+    if (own !== undefined) {
+      const { copy } = follower;
+      const isSeen = descends(own.context, copy.context);
+      const isSame = isSeen && descends(copy.context, own.context);
+      follower.markExpiry(isSame ? expiryOf(copy) : undefined);
+      if (!isSeen) newer = yield* this.#cluster.takeCopy(follower);
+    }
+    yield* send([follower, this.#node], `the response to ${name}`);
+    responses.push(newer);
+  }
+
+  #log({ object, runMs }: Run, write: DecidedWrite, order: WriteOrder): void {
+    const node = this.#node;
+    const count = ++node.loggedCount;
+    const author = {
+      nextDot: () => ({ actor: LOG, counter: count }),
+      nextTime: () => node.nextTime(),
+    };
+    const options = { author, order, mayCount: true, purgedTime: 0, nowMs: runMs };
+    this.#entries.push(nextObject(DEFAULT_KEYSPACE, object, write, options).object);
+    for (const replica of this.#cluster.replicas) this.#cluster.run(this.#append(replica, count));
+  }
+
+  /** Has a replica log and apply the first `count` entries. */
+  *#append(replica: ModelNode, count: number): Task {
+    if (replica === this.#node) {
+      yield* waitUntil(replica, 'applies the entry', () => this.#committedCount >= count);
+    } else {
+      yield* send([this.#node, replica], 'the entry', 'write');
+      replica.loggedCount = Math.max(replica.loggedCount, count);
+      yield* send([replica, this.#node], 'an acknowledgement');
+      this.#committedCount = Math.max(this.#committedCount, count);
+      yield* send([this.#node, replica], 'the commit', 'write');
+    }
+    while (replica.appliedCount < count) replica.store(this.#entries[replica.appliedCount++]!);
+  }
+}
+
+function execute({ name, ttlMs = 0, value }: KeyCommand, { object, runMs }: Run): Outcome {
+  const live = newestLive(object, runMs);
+  const found = live === undefined ? null : Number(live.value);
+  const deletion = replacement(object, undefined);
+  const put = (number: number, expiresAt = 0) => {
+    return replacement(object, { value: Buffer.from(`${number}`), expiresAt });
+  };
+  switch (name) {
+    case 'GET':
+      return { reply: found };
+    case 'SET':
+      return { reply: 'OK', write: put(value, ttlMs && runMs + ttlMs), order: 'blind' };
+    case 'SETNX':
+      return found === null ? { reply: 'OK', write: put(value) } : { reply: null };
+    case 'GETSET':
+      return { reply: found, write: put(value) };
+    case 'GETDEL':
+      return { reply: found, write: deletion };
+    case 'DEL':
+      if (found === null) return { reply: 0, write: deletion };
+      return { reply: 1, write: deletion, order: 'blind-delete' };
+    case 'INCR': {
+      const sum = (found ?? 0) + 1;
+      return { reply: sum, write: { ...put(sum, live?.expiresAt), effect: 1 } };
+    }
+    case 'PEXPIRE':
+      if (found === null) return { reply: 0 };
+      return { reply: 1, write: { ...put(found, runMs + ttlMs), effect: 'expire' } };
+  }
+}

@@ -1,0 +1,88 @@
+// The state of a node in the model: its copy of the only key, its marks and its clocks.
+
+import { actorOf, type Dot } from '../../../src/causality/dot.ts';
+import { type HybridTime, tick } from '../../../src/causality/hybrid-clock.ts';
+import { EMPTY_OBJECT } from '../../../src/causality/siblings.ts';
+import type { StoredObject } from '../../../src/causality/stored-object.ts';
+import { DEFAULT_KEYSPACE, mergeCopies } from '../../../src/protocol/keyspace.ts';
+import { EXPIRY_MARK_MS, mayBeExtended } from '../../../src/replication/register/expiry-rules.ts';
+import { mayVouch } from '../../../src/replication/register/read-rules.ts';
+import type { Rules } from './rules.ts';
+
+export interface Put {
+  /** The result of the last attempt. */
+  object: StoredObject;
+  state: 'tentative' | 'settled' | 'abandoned';
+}
+
+export class ModelNode {
+  readonly name: string;
+  copy = EMPTY_OBJECT;
+  isUp = true;
+  clockMs: number;
+  /** The put whose attempt, first or second, was the last that this node has written. */
+  lastPut: Put | undefined;
+  /** The key is marked while fewer entries are applied than logged. */
+  loggedCount = 0;
+  appliedCount = 0;
+  readonly #number: number;
+  readonly #rules: Rules;
+  #reachedMs = 0;
+  #expiryMarkUntilMs = 0;
+  #time: HybridTime = 0;
+  #dotCount = 0;
+
+  constructor({ clockMs, number }: { clockMs: number; number: number }, rules: Rules) {
+    this.name = `n${number}`;
+    this.clockMs = clockMs;
+    this.#number = number;
+    this.#rules = rules;
+  }
+
+  get nowMs(): number {
+    return this.#rules.followTime(this.clockMs, this.#reachedMs);
+  }
+
+  get hasExpiryMark(): boolean {
+    return this.nowMs < this.#expiryMarkUntilMs;
+  }
+
+  get mayVouch(): boolean {
+    return mayVouch({
+      isTrusted: true,
+      isMarked: this.appliedCount < this.loggedCount,
+      isExpiryUndecided: this.hasExpiryMark && mayBeExtended(expiryOf(this.copy), this.nowMs),
+    });
+  }
+
+  noteTime(senderMs: number): void {
+    this.#reachedMs = Math.max(this.#reachedMs, senderMs);
+  }
+
+  markExpiry(expiresAt: number | undefined): void {
+    if (!this.#rules.needsExpiryMark(expiresAt, this.nowMs)) return;
+    this.#expiryMarkUntilMs = this.nowMs + EXPIRY_MARK_MS;
+  }
+
+  store(object: StoredObject): void {
+    this.copy = merge(this.copy, object);
+  }
+
+  nextDot(): Dot {
+    return { actor: actorOf(this.#number, 1), counter: ++this.#dotCount };
+  }
+
+  /** It ignores the times of other nodes, which makes a wrong guess as likely as possible. */
+  nextTime(): HybridTime {
+    this.#time = tick(this.#time, this.clockMs);
+    return this.#time;
+  }
+}
+
+export function merge(one: StoredObject, other: StoredObject): StoredObject {
+  return mergeCopies(DEFAULT_KEYSPACE, one, other);
+}
+
+export function expiryOf({ siblings }: StoredObject): number {
+  return siblings[0]?.expiresAt ?? 0;
+}

@@ -1,0 +1,117 @@
+// A plain SET in the model, from its first attempt to its outcome.
+
+import { ok } from 'node:assert/strict';
+import type { HybridTime } from '../../../src/causality/hybrid-clock.ts';
+import { EMPTY_OBJECT } from '../../../src/causality/siblings.ts';
+import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
+import { fromAny } from '../../../src/protocol/quorum-requirement.ts';
+import {
+  ACCEPTED,
+  combineVerdicts,
+  isSettledByOnePeer,
+  judgePut,
+  type Verdict,
+} from '../../../src/replication/register/put-rules.ts';
+import { nextObject, replacement } from '../../../src/replication/replica/next-object.ts';
+import type { KeyCommand } from '../../../test/support/key-races/key-history.ts';
+import { type Cluster, send, type Task, waitForMarks, waitUntil } from './cluster.ts';
+import type { ModelNode, Put } from './node.ts';
+
+interface Attempt {
+  readonly name: string;
+  /** The verdicts that have reached the coordinator. */
+  readonly verdicts: Verdict[];
+  /** Whether a peer has accepted the attempt, which the coordinator may never learn. */
+  isAcceptedAnywhere: boolean;
+  isOverdue: boolean;
+}
+
+export class ModelPut implements Put {
+  object = EMPTY_OBJECT;
+  state: Put['state'] = 'tentative';
+  readonly attempts: Attempt[] = [];
+  readonly #cluster: Cluster;
+  readonly #node: ModelNode;
+  readonly #content: { readonly value: Buffer; readonly expiresAt: number };
+
+  constructor(cluster: Cluster, node: ModelNode, { ttlMs, value }: KeyCommand) {
+    this.#cluster = cluster;
+    this.#node = node;
+    const expiresAt = ttlMs === undefined ? 0 : node.nowMs + ttlMs;
+    this.#content = { value: Buffer.from(`${value}`), expiresAt };
+  }
+
+  /** Whether the put was repeated because the verdict of an accepting peer was lost or overdue. */
+  get hasMissedAcceptance(): boolean {
+    const [first, second] = this.attempts;
+    return second !== undefined && first!.isOverdue && first!.isAcceptedAnywhere;
+  }
+
+  /** Returns undefined if the outcome is unknown. */
+  *run(): Task<'OK' | undefined> {
+    yield* waitForMarks(this.#node);
+    let attempt = yield* this.#attempt('the put', 0);
+    yield* waitUntil(this.#node, 'decides', () => this.#decide(attempt) !== 'wait');
+    if (this.#decide(attempt) !== 'settled') {
+      const above = attempt.verdicts.reduce(combineVerdicts);
+      ok(above !== undefined, 'no verdict: only the counters of early releases lack an origin');
+      attempt = yield* this.#attempt('the repetition', above);
+    }
+    this.state = attempt.verdicts.length > 0 ? 'settled' : 'abandoned';
+    if (this.state === 'settled') return 'OK';
+    this.#cluster.abandonedPuts.push(this);
+    return undefined;
+  }
+
+  #decide({ isOverdue, verdicts }: Attempt) {
+    return this.#cluster.rules.decidePut({
+      isSettledByOnePeer: isSettledByOnePeer(DEFAULT_KEYSPACE, fromAny(2)),
+      isAccepted: verdicts.includes(ACCEPTED),
+      awaitsVerdict: verdicts.length < 2 && !isOverdue,
+      verdict: verdicts.reduce(combineVerdicts, ACCEPTED),
+    });
+  }
+
+  /** Writes the value with a time after `above`, and waits for the first reply or a timeout. */
+  *#attempt(name: string, above: HybridTime): Task<Attempt> {
+    const node = this.#node;
+    this.object = nextObject(DEFAULT_KEYSPACE, node.copy, replacement(node.copy, this.#content), {
+      author: node,
+      afterTime: above,
+      order: 'blind',
+      mayCount: true,
+      purgedTime: 0,
+      nowMs: node.nowMs,
+    }).object;
+    node.copy = this.object;
+    node.lastPut = this;
+    const attempt: Attempt = { name, verdicts: [], isAcceptedAnywhere: false, isOverdue: false };
+    this.attempts.push(attempt);
+    for (const peer of this.#cluster.peersOf(node)) this.#cluster.run(this.#store(attempt, peer));
+    this.#cluster.run(this.#timeOut(attempt));
+    yield* waitUntil(node, `counts the copies of ${name}`, () => {
+      return attempt.verdicts.length > 0 || attempt.isOverdue;
+    });
+    return attempt;
+  }
+
+  *#store(attempt: Attempt, peer: ModelNode): Task {
+    const { object } = this;
+    yield* send([this.#node, peer], attempt.name, 'write');
+    yield* waitForMarks(peer);
+    peer.store(object);
+    const verdict = judgePut(object, peer.copy);
+    attempt.isAcceptedAnywhere ||= verdict === ACCEPTED;
+    yield* send([peer, this.#node], `a verdict on ${attempt.name}`, 'verdict');
+    attempt.verdicts.push(verdict);
+  }
+
+  *#timeOut(attempt: Attempt): Task {
+    const isReady = () => {
+      const isCurrent = this.state === 'tentative' && this.attempts.at(-1) === attempt;
+      return isCurrent && !attempt.verdicts.includes(ACCEPTED);
+    };
+    yield { kind: 'timeout', text: `${attempt.name} times out`, node: this.#node, isReady };
+    attempt.isOverdue = true;
+  }
+}

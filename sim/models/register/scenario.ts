@@ -1,0 +1,137 @@
+// One run of the model: clients send their commands, while time passes and a replica may crash.
+
+import {
+  END_OF_TIME,
+  findAnomaly,
+  formatCommand,
+  type Instant,
+  type KeyCommand,
+  type KeyOperation,
+  type KeyReply,
+} from '../../../test/support/key-races/key-history.ts';
+import { Cluster, type Task } from './cluster.ts';
+import { ModelLeader } from './leader.ts';
+import { ModelPut } from './put.ts';
+import { ModelRead } from './read.ts';
+import type { Rules } from './rules.ts';
+
+export interface Request extends KeyCommand {
+  /** The index of the node that gets the command. */
+  readonly node: number;
+  readonly path: 'put' | 'confirmed read' | 'quorum read' | 'leader';
+}
+
+export interface Setup {
+  readonly rules: Rules;
+  readonly clocksMs: readonly number[];
+  /** The indexes of the leader, and of the replica that may crash. */
+  readonly leader: number;
+  readonly victim: number;
+  /** Commands that reach all replicas before the others begin, and the time until then. */
+  readonly prelude: readonly Request[];
+  readonly pauseMs: number;
+  readonly requests: readonly Request[];
+}
+
+/**
+ * The two faults after which a history need not be linearizable.
+ *
+ * - `missed acceptance`: one peer outranks a put, and the other accepts it, but its verdict is lost
+ *   or overdue. This put may take effect twice, and nothing else may go wrong.
+ * - `abandoned put`: a put times out, and a reader takes its value before any peer has stored it.
+ */
+export const EXCEPTIONS = ['missed acceptance', 'abandoned put'] as const;
+
+export type Exception = (typeof EXCEPTIONS)[number];
+
+/** The ticks add up to a request timeout, so that no batch outlives its expiry marks. */
+export const TICK_MS = 1_000;
+const TICKS = 3;
+
+export class Scenario {
+  readonly cluster: Cluster;
+  readonly operations = new Map<Request, KeyOperation>();
+  readonly puts = new Map<Request, ModelPut>();
+  readsSentToLeader = 0;
+  openCount = 0;
+  readonly #leader: ModelLeader;
+  #order = 0;
+
+  constructor({ clocksMs, leader, pauseMs, prelude, requests, rules, victim }: Setup) {
+    const cluster = new Cluster(clocksMs, rules);
+    this.cluster = cluster;
+    this.#leader = new ModelLeader(cluster, cluster.replicas[leader]!);
+    for (const request of prelude) this.#runAlone(request);
+    for (const node of cluster.nodes) node.clockMs += pauseMs;
+    for (const [index, request] of requests.entries()) {
+      cluster.run(this.#record(request), `${prelude.length + index} (${formatCommand(request)})`);
+    }
+    cluster.run(this.#passTime(), 'time');
+    cluster.run(this.#crash(victim), 'fault');
+  }
+
+  findViolation(exceptions: readonly Exception[]): string | undefined {
+    if (exceptions.includes('abandoned put') && this.cluster.hasShownAbandonedPut) return undefined;
+    const operations = [...this.operations.values()].filter(({ command, reply }) => {
+      return command.name !== 'GET' || reply !== undefined;
+    });
+    for (const [request, put] of this.puts) {
+      if (!exceptions.includes('missed acceptance') || !put.hasMissedAcceptance) continue;
+      operations.push(this.operations.get(request)!);
+    }
+    return findAnomaly(operations.map((operation) => [operation]));
+  }
+
+  #runAlone(request: Request): void {
+    const { cluster } = this;
+    const findNext = () => cluster.listReady().find(({ step }) => step.kind !== 'timeout');
+    cluster.run(this.#record(request));
+    for (let next = findNext(); next !== undefined; next = findNext()) cluster.resume(next);
+  }
+
+  *#record(command: Request): Task {
+    const node = this.cluster.nodes[command.node]!;
+    yield { kind: 'command', text: `${node.name} begins it (${command.path})`, node };
+    const sent = this.#now();
+    this.operations.set(command, { command, sent, replied: END_OF_TIME, reply: undefined });
+    this.openCount += 1;
+    const reply = yield* this.#serve(command);
+    this.openCount -= 1;
+    if (reply === undefined) return;
+    this.operations.set(command, { command, sent, replied: this.#now(), reply });
+  }
+
+  *#serve(request: Request): Task<KeyReply | undefined> {
+    const node = this.cluster.nodes[request.node]!;
+    if (request.path === 'put') {
+      const put = new ModelPut(this.cluster, node, request);
+      this.puts.set(request, put);
+      return yield* put.run();
+    }
+    if (request.path !== 'leader') {
+      const reply = yield* new ModelRead(this.cluster, node).run(request.path === 'confirmed read');
+      if (reply !== 'ask-leader') return reply;
+      this.readsSentToLeader += 1;
+    }
+    return yield* this.#leader.run(request, node);
+  }
+
+  *#passTime(): Task {
+    for (let tick = 0; tick < TICKS; tick++) {
+      yield { kind: 'tick', text: `${TICK_MS} ms pass` };
+      for (const node of this.cluster.nodes) node.clockMs += TICK_MS;
+    }
+  }
+
+  *#crash(victim: number): Task {
+    const node = this.cluster.replicas[victim]!;
+    yield { kind: 'crash', text: `${node.name} crashes` };
+    node.isUp = false;
+  }
+
+  #now(): Instant {
+    const clocksMs = this.cluster.nodes.map(({ clockMs }) => clockMs);
+    const order = ++this.#order;
+    return { order, slowestMs: Math.min(...clocksMs), fastestMs: Math.max(...clocksMs) };
+  }
+}

@@ -1,0 +1,171 @@
+// Draws a setup and a schedule from a seed, and shrinks a schedule that is not linearizable.
+//
+// An anomaly needs a message that is under way while whole commands begin and end. A uniform choice
+// of the next step almost never gives that, so each step gets a delay from a very wide range.
+
+import { formatCommand } from '../../../test/support/key-races/key-history.ts';
+import { SimRandom } from '../../world/sim-random.ts';
+import { formatCounterexample, type Model, shrink } from '../model-search.ts';
+import type { Step, WaitingTask } from './cluster.ts';
+import { PRODUCT_RULES, type Rules } from './rules.ts';
+import { type Exception, type Request, Scenario, type Setup, TICK_MS } from './scenario.ts';
+
+export interface SearchOptions {
+  /** Whether messages are lost, puts time out, and a replica crashes. */
+  readonly hasFaults: boolean;
+  readonly exceptions: readonly Exception[];
+  readonly rules?: Partial<Rules>;
+}
+
+const START_MS = 1_800_000_000_000;
+const CLOCK_OFFSETS_MS = [[0], [0, 1, 2], [0, 0, TICK_MS], [-2_900, 0, 0, 2_900]];
+const LONG_TTL_MS = 60_000;
+const NEVER = Number.POSITIVE_INFINITY;
+
+type Mix = readonly Request['name'][];
+
+const READ_PATHS: readonly (readonly Request['path'][])[] = [
+  ['confirmed read', 'quorum read'],
+  ['confirmed read', 'quorum read', 'leader'],
+];
+const RACE_MIXES: readonly Mix[] = [
+  ['SET', 'GET'],
+  ['SET', 'GET', 'GET'],
+  ['SET', 'INCR', 'GET'],
+  ['SET', 'SET', 'GET', 'GET', 'DEL', 'INCR'],
+  ['SET', 'SET', 'SET', 'GET', 'GET', 'GETSET', 'GETDEL', 'SETNX', 'DEL', 'INCR', 'PEXPIRE'],
+];
+const EXPIRY_MIXES: readonly Mix[] = [
+  ['GET', 'GET', 'GET', 'GET', 'GET', 'GET', 'PEXPIRE'],
+  ['GET', 'GET', 'GET', 'PEXPIRE'],
+  ['GET', 'GET', 'GET', 'PEXPIRE', 'SET'],
+  ['GET', 'GET', 'PEXPIRE', 'SET', 'INCR'],
+  RACE_MIXES.at(-1)!,
+];
+
+/** `explain` is defined if the history is not linearizable, and returns a short schedule for it. */
+export function searchRandomly(
+  seed: number,
+  { exceptions, hasFaults, rules }: SearchOptions,
+): { scenario: Scenario; explain?: () => string } {
+  const random = new SimRandom(seed);
+  const setup = drawSetup(random, { ...PRODUCT_RULES, ...rules });
+  const scenario = new Scenario(setup);
+  const schedule = runSchedule(scenario, drawDelays(random, hasFaults));
+  const violation = scenario.findViolation(exceptions);
+  if (violation === undefined) return { scenario };
+  const explain = () => {
+    const found = { violation, trace: schedule.map(describe) };
+    const shortest = shrink(modelOf(setup, exceptions), undefined, found);
+    const offsetsMs = setup.clocksMs.map((clockMs) => clockMs - START_MS);
+    const prelude = `[${setup.prelude.map(formatCommand)}] and ${setup.pauseMs} ms`;
+    return `seed ${seed}, clocks ${offsetsMs}, after ${prelude}: ${formatCounterexample(shortest)}`;
+  };
+  return { scenario, explain };
+}
+
+function drawSetup(random: SimRandom, rules: Rules): Setup {
+  const expires = random.chance(0.5);
+  const mix = random.pick(expires ? EXPIRY_MIXES : RACE_MIXES);
+  const preludes: Mix[] = [expires ? ['SET'] : [], ['SET'], ['SET', 'INCR']];
+  const readPaths = random.pick(READ_PATHS);
+  let value = 0;
+  const drawRequest = (name: Request['name']): Request => {
+    let path: Request['path'] = 'leader';
+    if (name === 'SET' && random.chance(0.9)) path = 'put';
+    if (name === 'GET') path = random.pick(readPaths);
+    let ttlMs: number | undefined;
+    if (name === 'SET' && expires) ttlMs = random.between(1, 2) * TICK_MS;
+    if (name === 'PEXPIRE') ttlMs = expires && random.chance(0.3) ? TICK_MS : LONG_TTL_MS;
+    value += 100;
+    return { name, value, ttlMs, path, node: random.between(0, path === 'put' ? 2 : 3) };
+  };
+  const offsetsMs = random.pick(CLOCK_OFFSETS_MS);
+  return {
+    rules,
+    clocksMs: Array.from({ length: 4 }, () => START_MS + random.pick(offsetsMs)),
+    leader: random.between(0, 2),
+    victim: random.between(0, 2),
+    prelude: random.pick(preludes).map(drawRequest),
+    pauseMs: expires ? 0 : random.pick([0, 20_000]),
+    requests: Array.from({ length: 16 }, () => drawRequest(random.pick(mix))),
+  };
+}
+
+/** Returns the function that gives each step its delay. Most commands begin within one unit. */
+function drawDelays(random: SimRandom, hasFaults: boolean): (step: Step) => number {
+  const slowDelay = random.pick([0.1, 0.3]);
+  const slowChances = {
+    message: random.pick([0, 0.05, 0.3]),
+    write: random.pick([0.4, 0.7]),
+    verdict: random.pick([0.2, 0.6]),
+  };
+  const lossChance = hasFaults ? random.pick([0, 0.1, 0.3]) : 0;
+  return ({ kind }) => {
+    switch (kind) {
+      case 'command':
+        return random.unit() * (random.chance(0.1) ? 3 : 1);
+      case 'message':
+      case 'write':
+      case 'verdict':
+        if (!random.chance(slowChances[kind])) return random.exponential(0.002);
+        return random.chance(lossChance) ? NEVER : random.exponential(slowDelay);
+      case 'local':
+        return random.chance(slowChances.message) ? random.exponential(slowDelay) : 0;
+      case 'tick':
+        return random.exponential(0.2);
+      case 'timeout':
+        return hasFaults ? random.exponential(2 * slowDelay) : NEVER;
+      case 'crash':
+        return hasFaults ? random.exponential(3) : NEVER;
+    }
+  };
+}
+
+function runSchedule({ cluster }: Scenario, drawDelay: (step: Step) => number): WaitingTask[] {
+  const schedule: WaitingTask[] = [];
+  const dueTimes = new Map<WaitingTask, number>();
+  for (let now = 0; ; ) {
+    let next: WaitingTask | undefined;
+    let earliest = NEVER;
+    for (const waiting of cluster.listReady()) {
+      let due = dueTimes.get(waiting);
+      if (due === undefined) {
+        due = now + drawDelay(waiting.step);
+        dueTimes.set(waiting, due);
+      }
+      if (due >= earliest) continue;
+      next = waiting;
+      earliest = due;
+    }
+    if (next === undefined) return schedule;
+    now = Math.max(now, earliest);
+    schedule.push(next);
+    cluster.resume(next);
+  }
+}
+
+function describe({ name, step }: WaitingTask): string {
+  return `${name}: ${step.text}`;
+}
+
+/** A scenario changes in place, so each replay begins with undefined, and makes a new scenario. */
+function modelOf(
+  setup: Setup,
+  exceptions: readonly Exception[],
+): Model<Scenario | undefined, string> {
+  return {
+    eventsIn: (scenario = new Scenario(setup)) => scenario.cluster.listReady().map(describe),
+    next(before, event) {
+      const scenario = before ?? new Scenario(setup);
+      const { cluster } = scenario;
+      cluster.resume(cluster.listReady().find((each) => describe(each) === event)!);
+      return scenario;
+    },
+    check(scenario) {
+      const violation = scenario?.findViolation(exceptions);
+      if (violation !== undefined) throw new Error(violation);
+    },
+    describe: (event) => event,
+  };
+}
