@@ -22,7 +22,10 @@ interface Link {
 
 /** Rejects with BAD_OPTION if the settings do not fit, and with UNREACHABLE if a retry may help. */
 export async function requireLink({ from, to, security }: Link): Promise<void> {
-  const fault = await probePeer({ own: from.peerAddress, peer: to.peerAddress, security });
+  const probe = () => probePeer({ own: from.peerAddress, peer: to.peerAddress, security });
+  let fault = await probe();
+  // A connection that breaks during the handshake looks like a wrong secret or certificate.
+  if (fault !== undefined && isMismatch(fault.cause)) fault = await probe();
   if (fault === undefined) return;
   const why = `${from.name} cannot reach ${to.name} at ${to.peerAddress}, because ${fault.why}`;
   if (isMismatch(fault.cause)) {

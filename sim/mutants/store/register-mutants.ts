@@ -64,10 +64,16 @@ export const REGISTER_MUTANTS: readonly Mutant[] = [
     becomes: '',
   },
   {
-    name: 'a put of any age passes an intent',
-    file: 'src/replication/register/put-rules.ts',
-    text: 'millisOf(time) > nowMs - RACE_WINDOW_MS / 2',
-    becomes: 'true',
+    name: 'a put is not judged against an intent',
+    file: 'src/node/transport/responder.ts',
+    text: 'combineVerdicts(reply.verdict, verdict)',
+    becomes: 'reply.verdict',
+  },
+  {
+    name: 'a repeated put waits for an intent',
+    file: 'src/replication/replica/replica.ts',
+    text: 'if (writeOptions.afterTime !== undefined) return write();',
+    becomes: '',
   },
   {
     name: 'one copy of three counts as a majority read',

@@ -6,7 +6,7 @@ export const SPLIT_MUTANTS: readonly Mutant[] = [
   {
     name: 'both sides of a split accept a conditional write',
     file: 'src/replication/register/split-rules.ts',
-    text: 'if (condition !== undefined) return false;',
+    text: 'if (condition !== undefined && !keepsOthers) return false;',
     becomes: '',
   },
   {

@@ -121,3 +121,24 @@ for (const conflictRule of ['latest', 'siblings'] as const) {
     equal(await s.run(left, 'TTL {a}idle'), -1);
   });
 }
+
+test('with W = 3, the majority side alone grants a lock, with the help of a fallback', async () => {
+  const s = await SplitScenario.start({ w: 3 });
+  const [left, beside, right] = s.primaries;
+  await s.split([left, beside, s.fallbacks[0] as string]);
+  equal(await s.run(left, 'SET {a}lock 1 NX'), 'OK');
+  equal(await s.run(beside, 'SET {a}lock 2 NX'), null);
+  await s.heal();
+  await s.split([left, beside]);
+  await s.expectRefusal(right, 'SET {a}free 1 NX');
+});
+
+test('the minority side updates a cart, whose concurrent versions remain as siblings', async () => {
+  const s = await SplitScenario.start({ conflictRule: 'siblings' });
+  const [left, beside, right] = s.primaries;
+  await s.split([left, beside]);
+  equal(await s.run(right, 'SET {a} milk'), 'OK');
+  await s.run(right, `KV.PUT {a} milk,eggs CONTEXT ${await readContext(s, right)} IF unchanged`);
+  equal(await s.run(right, 'GET {a}'), 'milk,eggs');
+  await s.expectRefusal(right, 'SET {a}free 1 NX');
+});

@@ -145,9 +145,9 @@ export class RequestPlacement {
     { keyspace, primaries }: LocatedKey,
     need: QuorumRequirement,
   ): NotApplied | undefined {
-    const required = requiredPrimaries(keyspace, request);
-    const needed = required === 'log' ? majority(keyspace.n) : required;
     const count = (share: Share) => countAlive(this.#context.view, primaries, share);
+    const required = requiredPrimaries(keyspace, request, count({ needed: keyspace.n }));
+    const needed = required === 'log' ? majority(keyspace.n) : required;
     if (required !== 'log' && count({ needed }) >= needed) return undefined;
     const short = need.find((share) => count(share) < share.needed) ?? { needed };
     return { kind: 'not-applied', ...short, got: count(short), why: NEEDS_PRIMARIES };

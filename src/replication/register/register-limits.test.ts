@@ -4,19 +4,12 @@ import { equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import { actorOf } from '../../causality/dot.ts';
 import { fromMillis } from '../../causality/hybrid-clock.ts';
-import { RACE_WINDOW_MS } from '../../causality/origin.ts';
 import { EMPTY_OBJECT } from '../../causality/siblings.ts';
 import { DEFAULT_KEYSPACE, mergeCopies, SIBLINGS_KEYSPACE } from '../../protocol/keyspace.ts';
 import { fromAny } from '../../protocol/quorum-requirement.ts';
 import { nextObject, replacement } from '../replica/next-object.ts';
 import { followTime } from './expiry-rules.ts';
-import {
-  combineVerdicts,
-  decidePut,
-  isSettledByOnePeer,
-  judgePut,
-  mayPassIntents,
-} from './put-rules.ts';
+import { combineVerdicts, decidePut, isSettledByOnePeer, judgePut } from './put-rules.ts';
 import { isMajorityRead, mayVouch } from './read-rules.ts';
 
 const NOW_MS = 1_800_000_000_000;
@@ -45,11 +38,6 @@ test('a put fetches the increments without an origin that it has missed', () => 
   const verdict = combineVerdicts(fromMillis(NOW_MS), judgePut(put, copy));
   const progress = { isSettledByOnePeer: true, isAccepted: false, awaitsVerdict: false, verdict };
   equal(decidePut(progress), 'read-missed');
-});
-
-test('a put that a transaction may outrank waits for its intent', () => {
-  equal(mayPassIntents(write({ node: 1 }), NOW_MS), true);
-  equal(mayPassIntents(write({ node: 1 }), NOW_MS + RACE_WINDOW_MS), false);
 });
 
 test('a read relies on neither a single copy of three nor an untrusted disk', () => {

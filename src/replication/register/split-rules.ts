@@ -18,9 +18,12 @@ export function readsMajority({ n, r }: ReadSettings): boolean {
 }
 
 /** Whether both sides of a split may accept the write: SET, DEL, INCR, EXPIRE and the like. */
-function isMergeable(request: WriteRequest): boolean {
+function isMergeable({ conflictRule }: Keyspace, request: WriteRequest): boolean {
   const { change, condition, replacesAnyType, returnPrevious } = request;
-  if (condition !== undefined) return false;
+  // A put with a context leaves the values of the other side as its siblings.
+  const keepsOthers =
+    condition === 'unchanged' && change.kind === 'put' && conflictRule !== 'latest';
+  if (condition !== undefined && !keepsOthers) return false;
   // With `replacesAnyType`, the previous value only decides about a keyspace notification.
   if (returnPrevious && !replacesAnyType) return false;
   if (change.kind === 'edit') return change.name === 'add' || change.name === 'expiry';
@@ -28,10 +31,18 @@ function isMergeable(request: WriteRequest): boolean {
 }
 
 /** Returns how many live primaries a direct write needs, or `log` if it must not be direct. */
-export function requiredPrimaries(keyspace: ReadSettings, request: WriteRequest): number | 'log' {
-  if (isMergeable(request)) return 1;
-  if (readsMajority(keyspace)) return 'log';
-  return typeof keyspace.r === 'number' ? keyspace.r : 1;
+export function requiredPrimaries(
+  keyspace: Keyspace,
+  request: WriteRequest,
+  aliveCount: number,
+): number | 'log' {
+  if (isMergeable(keyspace, request)) return 1;
+  const { n, r, w } = keyspace;
+  if (!readsMajority(keyspace)) return typeof r === 'number' ? r : 1;
+  // No leader writes while W needs a fallback, so the majority side goes on without the log.
+  const copies = w === 'all' ? n : w;
+  if (typeof copies === 'number' && aliveCount < copies) return majority(n);
+  return 'log';
 }
 
 export interface FallbackCopy {
