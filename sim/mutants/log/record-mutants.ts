@@ -127,7 +127,7 @@ export const RECORD_MUTANTS: readonly Mutant[] = [
   {
     name: 'the key of an intent is evicted',
     file: 'src/replication/replica/key-marks.ts',
-    text: 'if (this.#intentsByGroup.size === 0) return false;',
+    text: 'return this.findIntended(at) !== undefined;',
     becomes: 'return false;',
   },
   {
