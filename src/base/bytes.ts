@@ -218,6 +218,14 @@ export class ByteSpan {
   view(): Buffer {
     return this.bytes.subarray(this.from, this.from + this.length);
   }
+
+  /** Whether the span begins with these bytes. For a few bytes, a loop is faster than compare(). */
+  startsWith(prefix: Buffer, prefixFrom = 0, length = prefix.length): boolean {
+    const { bytes, from } = this;
+    if (this.length < length) return false;
+    for (let i = 0; i < length; i++) if (bytes[from + i] !== prefix[prefixFrom + i]) return false;
+    return true;
+  }
 }
 
 /** Reads what ByteWriter wrote. Every method throws BAD_BYTES if the bytes end too early. */

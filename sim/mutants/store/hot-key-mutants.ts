@@ -82,7 +82,7 @@ export const HOT_KEY_MUTANTS: readonly Mutant[] = [
   {
     name: 'a fetched object may have an unconfirmed version',
     file: 'src/replication/hot-keys/object-fetches.ts',
-    text: '!hasVersion(span, version) || ',
-    becomes: '',
+    text: '!hasVersion(span, version)',
+    becomes: 'false',
   },
 ];

@@ -109,7 +109,7 @@ export class Coordinator {
   /** Call this when members have been added. */
   extend(): void {
     this.reader.hedger.extend();
-    this.forwarder.extend();
+    this.forwarder.hedger.extend();
   }
 
   /**

@@ -151,7 +151,7 @@ export class ForwardedBatch implements OrderedBatch {
       const request = this.requests[reader.index] as ForwardedRequest;
       if (!unfinished.has(reader.index)) continue;
       if (request.isWrite && mayBeExecuted) {
-        this.#end(request, { kind: 'indeterminate', ...this.#noProgress() });
+        this.#end(request, { kind: 'indeterminate', ...noProgress(this.#rules.w ?? []) });
         continue;
       }
       const retry = this.#prepareRetry(request, reader);
@@ -177,17 +177,13 @@ export class ForwardedBatch implements OrderedBatch {
         return coordinator.get({ ...keyed, ranges }, endMs);
       }
       if (context.clock.monotonicMs() >= endMs) {
-        return { kind: 'not-applied', ...this.#noProgress() };
+        return { kind: 'not-applied', ...noProgress(this.#rules.w ?? []) };
       }
       return coordinator.write({ ...keyed, change }, endMs);
     };
     return async () => {
       this.#end(request, await run().catch((error): Failure => ({ kind: 'failed', error })));
     };
-  }
-
-  #noProgress() {
-    return noProgress(this.#rules.w ?? []);
   }
 }
 

@@ -167,7 +167,7 @@ export class HotKeys {
 
 /** An object begins with its version, and no version is a prefix of another version. */
 export function hasVersion(object: ByteSpan, version: Buffer): boolean {
-  return version.length > 0 && startsWith(object, version);
+  return version.length > 0 && object.startsWith(version);
 }
 
 function hashAddress(key: KeySpan): number {
@@ -176,13 +176,7 @@ function hashAddress(key: KeySpan): number {
 
 function isSameKey(kept: KeySpan, key: KeySpan): boolean {
   if (kept.keyspace !== key.keyspace || kept.slot !== key.slot) return false;
-  return kept.length === key.length && startsWith(key, kept.bytes);
-}
-
-function startsWith({ bytes, from, length }: ByteSpan, prefix: Buffer): boolean {
-  if (length < prefix.length) return false;
-  for (let i = 0; i < prefix.length; i++) if (bytes[from + i] !== prefix[i]) return false;
-  return true;
+  return kept.length === key.length && key.startsWith(kept.bytes);
 }
 
 /** A buffer from the pool of Node.js would keep the memory of its neighbors alive. */

@@ -3,8 +3,6 @@
 // rounds that find the same version wait for one transfer, whenever it began.
 
 import { ByteSpan } from '../../base/bytes.ts';
-import { KvorumError } from '../../base/errors.ts';
-import { decodeObject } from '../../causality/object-format.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { PeerResponse } from '../../protocol/cluster-view.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
@@ -23,7 +21,7 @@ export interface WantedObject {
   readonly member: MemberIndex;
 }
 
-/** Receives a valid object of the wanted version, or undefined. */
+/** Receives an object of the wanted version, or undefined. */
 type FetchListener = (object: Buffer | undefined) => void;
 
 interface Transfer extends WantedObject {
@@ -83,18 +81,8 @@ export class ObjectFetches {
     if (response.kind !== 'object' || response.object === undefined) return undefined;
     const span = new ByteSpan();
     span.pointAt(response.object);
-    if (!hasVersion(span, version) || !isValid(response.object)) return undefined;
+    if (!hasVersion(span, version)) return undefined;
     this.#dependencies.hotKeys.keep(hot, span, version.length);
     return response.object;
-  }
-}
-
-function isValid(object: Buffer): boolean {
-  try {
-    decodeObject(object);
-    return true;
-  } catch (error) {
-    if (error instanceof KvorumError) return false;
-    throw error;
   }
 }

@@ -78,11 +78,6 @@ export class Forwarder {
     this.hedger = new Hedger(context, hedges);
   }
 
-  /** Extends the hedger's per-member state. Call this when members have been added. */
-  extend(): void {
-    this.hedger.extend();
-  }
-
   /** Sends reads to a member, and has them hedged if its response is late. */
   sendReads(member: MemberIndex, reads: ForwardedReads): void {
     const call = new TimedCall(this.#context.clock, this.hedger, member, reads);
@@ -106,9 +101,7 @@ export class Forwarder {
     request: GetRequest,
     primaries: readonly MemberIndex[],
   ): Promise<GetOutcome> {
-    const budgetMs = this.#context.requestMs + GRACE_MS;
-    const task = { request, primaries, need, budgetMs };
-    return new ForwardedGet(this.#context, this, task).run();
+    return new ForwardedGet(this.#context, this, { request, primaries, need }).run();
   }
 
   /** Forwards a write. Rejects if the request itself is invalid. */
@@ -232,7 +225,6 @@ interface ForwardedGetTask {
   readonly primaries: readonly MemberIndex[];
   /** Quorum requirement to report if no node responds. */
   readonly need: QuorumRequirement;
-  readonly budgetMs: number;
 }
 
 /**
@@ -263,7 +255,7 @@ class ForwardedGet implements ForwardedReads {
       ranges === undefined
         ? { kind: 'coordinate-get', ...task.request }
         : { kind: 'coordinate-ranges', ...task.request, ranges };
-    this.budgetMs = task.budgetMs;
+    this.budgetMs = context.requestMs + GRACE_MS;
     this.#untried = task.primaries.filter((member) => context.view.isAlive(member));
     this.#best = { kind: 'no-answer', ...noProgress(task.need) };
   }

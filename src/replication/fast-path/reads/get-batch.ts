@@ -113,7 +113,7 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
     const { replica } = this.#dependencies.context;
     this.request = { kind: 'compare-many', keyspace: keyspace.number, items: this.items.view() };
     const kept = replica.whenKept(keyspace, { sequence: this.lastSequence });
-    if (kept !== undefined) this.#awaitLocalDurability(kept);
+    if (kept !== undefined) void this.#awaitLocalDurability(kept);
     for (let i = 1; i < this.#set.r; i++) this.#sendToNext(via);
     this.#conclude();
   }
@@ -155,22 +155,14 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
     this.items.release();
   }
 
-  #awaitLocalDurability(durable: Promise<void>): void {
-    const { coordinator } = this.#dependencies;
+  async #awaitLocalDurability(durable: Promise<void>): Promise<void> {
+    const { ownDisk } = this.#dependencies.coordinator;
     this.#isLocalDurable = false;
-    coordinator.ownDisk.add(this);
-    const end = () => coordinator.ownDisk.delete(this);
-    durable.then(
-      () => {
-        end();
-        this.#isLocalDurable = true;
-        this.#conclude();
-      },
-      () => {
-        end();
-        this.giveUp();
-      },
-    );
+    ownDisk.add(this);
+    await durable.catch(() => this.giveUp());
+    ownDisk.delete(this);
+    this.#isLocalDurable = true;
+    this.#conclude();
   }
 
   /**

@@ -4,7 +4,6 @@
 
 import { ByteReader, ByteSpan, ByteWriter } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
-import type { Slot } from '../../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { readVersion } from '../../../causality/object-format.ts';
 import { PlainObject } from '../../../causality/plain-object.ts';
@@ -65,11 +64,7 @@ export function compareVersions(
 /** An object begins with its version, and no version is a prefix of another version. */
 function isVersionOf(object: ByteSpan | undefined, { bytes, from, length }: ByteSpan): boolean {
   if (object === undefined) return length === 0;
-  if (length === 0 || length > object.length) return false;
-  for (let i = 0; i < length; i++) {
-    if (object.bytes[object.from + i] !== bytes[from + i]) return false;
-  }
-  return true;
+  return length > 0 && object.startsWith(bytes, from, length);
 }
 
 /** Handles a batch of direct reads. Throws BAD_BYTES. */
@@ -150,7 +145,9 @@ class ReadReply {
   }
 
   mayServe(key: KeySpan, own: ByteSpan | undefined): boolean {
-    return this.#isPrimary(key.slot) && mayVouchFor(this.#context, key, own);
+    const { view } = this.#context;
+    const primaries = view.primaries(view.keyspace(this.#keyspace, key.slot), key.slot);
+    return primaries.includes(view.self) && mayVouchFor(this.#context, key, own);
   }
 
   addAbsent(index: number, at: SlotAt, wantsValue: boolean): void {
@@ -202,10 +199,5 @@ class ReadReply {
 
   hasRoomFor(length: number): boolean {
     return this.#entries.length + this.#reservedBytes + length <= REPLY_BYTES_MAX;
-  }
-
-  #isPrimary(slot: Slot): boolean {
-    const { view } = this.#context;
-    return view.primaries(view.keyspace(this.#keyspace, slot), slot).includes(view.self);
   }
 }

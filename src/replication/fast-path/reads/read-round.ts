@@ -142,12 +142,8 @@ export class ReadRound {
   }
 
   #hasVersionOf({ content, versionLength }: EntryReader): boolean {
-    const { bytes, from } = this.#content;
     if (versionLength !== this.#versionLength) return false;
-    for (let i = 0; i < versionLength; i++) {
-      if (bytes[from + i] !== content.bytes[content.from + i]) return false;
-    }
-    return true;
+    return this.#content.startsWith(content.bytes, content.from, versionLength);
   }
 
   /** Uses or replaces the kept copy. Returns false if the content remains a mere version. */
