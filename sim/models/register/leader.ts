@@ -82,7 +82,7 @@ export class ModelLeader {
     }
   }
 
-  /** Returns what the first follower adds to `own`. A check without the key only spreads the time. */
+  /** Returns what the first follower adds to `own`. Without it, the check only spreads the time. */
   *#check(own: StoredObject | undefined): Task<StoredObject> {
     const responses: StoredObject[] = [];
     for (const follower of this.#cluster.peersOf(this.#node)) {
