@@ -65,7 +65,7 @@ class History {
     const order = this.#pick([usual, usual, usual, 'derived', undefined] as const);
     const hasOrigin = known.siblings.some(({ origin }) => origin !== undefined);
     const options = { author, mayCount: true, purgedTime: 0, nowMs };
-    // Beside a later dead sibling, 0.1.0 chose a wrong origin (quorum/missed-writes.test.ts). Only
+    // Beside a later dead sibling, 0.1.0 chose a wrong origin (register/put-rules.test.ts). Only
     // the author of a write computes its origin, so the releases need not agree on that choice.
     const [live] = liveSiblings(known, nowMs);
     const isCorrected = live !== undefined && live !== latestOf(known);
