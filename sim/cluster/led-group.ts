@@ -76,7 +76,10 @@ export function requestsIn(frame: Buffer): Request[] {
 export function hideRollbacks({ network }: SimWorld): void {
   network.onFrame = (_from, _to, frame) => {
     const r = new ByteReader(frame);
-    if (readHeader(r).diskStates !== undefined) frame.fill(0, r.at - DISK_STATES_BYTES + 1, r.at);
+    const { clusterMs, diskStates } = readHeader(r);
+    // The cluster time follows the disk states, as a mark and six bytes.
+    const end = clusterMs === undefined ? r.at : r.at - 7;
+    if (diskStates !== undefined) frame.fill(0, end - DISK_STATES_BYTES + 1, end);
   };
 }
 
