@@ -247,7 +247,7 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'a redirect ends at the next pause of its connection',
     file: REDIRECTS,
-    text: 'if (this.#idleMs - openedMs < OPEN_MS) return;',
+    text: 'if (nowMs - openedMs < openMs) return;',
     becomes: '',
   },
   {

@@ -45,6 +45,16 @@ class Scenario {
     await this.world.runFor(5);
     return show(await this.world.settle(client.sendTogether(lines.map((line) => line.split(' ')))));
   }
+
+  /** Sends a command every 5 ms without awaiting its reply. */
+  async stream(client: RedisClient, line: string, count: number): Promise<string[]> {
+    const replies: Promise<Value>[] = [];
+    for (let i = 0; i < count; i++) {
+      await this.world.runFor(5);
+      replies.push(client.send(...line.split(' ')));
+    }
+    return show(await this.world.settle(Promise.all(replies))).split(' ');
+  }
 }
 
 function show(replies: readonly Value[]): string {
@@ -94,11 +104,25 @@ test('a client that does not follow a redirect is served', async (t) => {
 
   await t.test('after several delayed retries, but not in a stream of equal commands', async () => {
     const client = await s.connect('READONLY');
-    for (let i = 0; i < 10; i++) equal(await s.send(client, write), 'MOVED');
+    deepEqual(await s.stream(client, write, 11), new Array(11).fill('MOVED'));
     for (const expected of ['MOVED MOVED', 'MOVED MOVED', 'OK OK', 'OK OK']) {
       await s.world.runFor(100);
       equal(await s.send(client, write, write), expected);
     }
+  });
+
+  await t.test('after three immediate retries, as behind a load balancer', async () => {
+    const client = await s.connect('READONLY');
+    for (const expected of ['MOVED MOVED', 'MOVED MOVED', 'MOVED MOVED', 'OK OK']) {
+      equal(await s.send(client, write, write), expected);
+    }
+  });
+
+  await t.test('after a minute if its connection is never idle', async () => {
+    const client = await s.connect('READONLY', write);
+    void client.send('BLPOP', KEYS.find((each) => s.route(each).isLocal) as string, 61);
+    await s.world.runFor(60_000);
+    equal(await s.send(client, write), 'OK');
   });
 
   await t.test('after ten seconds, until the slot has another target', async () => {
@@ -134,6 +158,10 @@ test('a client that is recognized by its keys is redirected where it can follow'
   const ioredis = await s.connect('CLIENT SETINFO LIB-NAME ioredis', ...reads);
   const declared = await s.connect('CLUSTER SLOTS', ...reads);
   const python = await s.connect('COMMAND', ...reads);
+  const steady = await s.connect(...reads);
+  const large = await s.connect(...reads);
+  const greeting = ['CLIENT SETINFO LIB-NAME ioredis', 'CLUSTER INFO'];
+  const standalone = await s.connect(...greeting, ...reads.slice(0, 20));
   // n1 gives slots back but keeps their replicas, so its fast path could serve them.
   await s.world.settle(s.cluster.start('n2'));
   await s.world.runFor(15_000);
@@ -141,6 +169,14 @@ test('a client that is recognized by its keys is redirected where it can follow'
   ok(c !== undefined);
   equal(await s.send(unnamed, `SET ${a} 0`), 'OK', 'the owners may still change');
   await s.world.runFor(1_000);
+
+  equal(await s.send(standalone, `SET ${a} 0`), 'OK');
+  equal(await s.send(large, `SET ${a} ${'x'.repeat(20_000)}`), 'MOVED');
+  for (const expected of ['MOVED', 'OK']) {
+    await s.world.runFor(100);
+    equal(await s.send(large, `SET ${a} 0`), expected, 'the client cannot reach the target');
+  }
+  ok((await s.stream(steady, `GET ${a}`, 200)).slice(0, -1).includes('MOVED'));
 
   for (const client of [unnamed, glide]) {
     equal(await s.send(client, `SET ${a} 1`, `SET ${a} 2`), 'OK OK');

@@ -89,8 +89,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
     tips: NONDETERMINISTIC,
     summary: 'Returns whether every slot is served, and the epoch.',
     since: '3.0.0',
-    run({ session, store }) {
-      session.clientDetector.recordClusterInfo(session.libraryName);
+    run({ store }) {
       return { kind: 'verbatim', text: infoText(store.cluster.status()) };
     },
   }),

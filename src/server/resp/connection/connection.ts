@@ -397,8 +397,8 @@ export class Connection implements Waiter {
     const nowMs = this.#dependencies.clock.monotonicMs();
     this.session.lastActiveMs = nowMs;
     this.#redirectGate.release();
-    if (this.#redirects.isActive && this.#isIdle) {
-      this.#redirectGate.inspect(chunk, nowMs - this.#inbox.newestMs);
+    if (this.#redirects.isActive) {
+      this.#redirectGate.inspect(chunk, nowMs - this.#inbox.newestMs, this.#isIdle);
     }
     const readAhead = this.#readAhead;
     if (readAhead?.isActive || readAhead?.spool.isEmpty === false) readAhead.spool.push(chunk);

@@ -23,19 +23,22 @@ import { commonSlot, keyHash, keysOf } from '../../../commands/command-keys.ts';
 import { error, type Reply } from '../../../commands/replies/reply.ts';
 import { keyspaceAt, type MemberStatus, type Store } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
-import { isIoredis } from '../session/cluster-client-detection.ts';
 import type { Session } from '../session/session.ts';
 import type { ServerCommand } from '../state/client-call.ts';
 import type { RespServerInfo } from '../state/server-state.ts';
 
-/** A gap in the input of this length is a pause. The reads of a pipeline are closer together. */
-export const PAUSE_MS = 2;
 /** A redirect ends at the first pause after this time, which outlasts retransmissions of TCP. */
 const OPEN_MS = 10_000;
+/** A connection that never pauses keeps a redirect for this long. */
+const OPEN_MS_MAX = 60_000;
+/** A connection that is never idle keeps the target of a redirect for this long. */
+const TARGET_MS = 1_000;
 /** After they have failed to reach a node, ioredis waits for 100 ms and redis-py for 250 ms. */
 const RETRY_DELAY_MS_MIN = 80;
 /** A redirect ends when its first command has come back this often, each time after that delay. */
 const RETRIES_MAX = 3;
+/** The limit for a redirect that began at the end of the input. Any command counts as a retry. */
+const GATED_RETRIES_MAX = 2;
 /** Beyond this number the past redirects are forgotten, so a redirect may be repeated. */
 const REMEMBERED_MAX = 16_384;
 
@@ -55,6 +58,8 @@ interface OpenRedirect {
   /** The hash of the first redirected command, and how often the client has sent it again. */
   firstHash: number | undefined;
   retries: number;
+  /** When the redirect began, or when its latest retry was counted. */
+  retriedMs: number;
 }
 
 export class Redirects {
@@ -65,6 +70,8 @@ export class Redirects {
   readonly #past = new Set<string>();
   /** When input last arrived while all earlier commands were answered. */
   #idleMs = 0;
+  /** When the latest redirected command of any slot arrived. */
+  #usedMs = Number.NEGATIVE_INFINITY;
   /** Whether ASKING has requested that this node serves the slot of the next key. */
   #isAsking = false;
   #hasListedCommands = false;
@@ -87,7 +94,7 @@ export class Redirects {
     // Up to release 0.3.0, the TypeScript client does not end a redirect that it cannot follow.
     if (session.isKvorumClient && !session.acceptsRedirect) return 'nowhere';
     if (isIoredis(session.libraryName)) return 'whole-pipeline';
-    if (session.libraryName.startsWith('Glide')) return 'lone-command';
+    if (isGlide(session.libraryName)) return 'lone-command';
     return session.isClusterAware || this.#isRedisPy ? 'anywhere' : 'lone-command';
   }
 
@@ -97,12 +104,29 @@ export class Redirects {
     return libraryName === '' ? this.#hasListedCommands : libraryName.startsWith('redis-py');
   }
 
-  /** Notes input that arrives after a gap of `gapMs`, while all earlier commands are answered. */
-  noteIdle(gapMs: number): void {
-    this.#idleMs = this.#dependencies.session.lastActiveMs;
-    if (gapMs < PAUSE_MS) return;
+  /** Whether the latest input has followed a redirect without the delay of a retry. */
+  get hasJustRedirected(): boolean {
+    return this.#dependencies.session.lastActiveMs - this.#usedMs < RETRY_DELAY_MS_MIN;
+  }
+
+  /** Whether an open redirect began with this command. */
+  beganWith(command: ServerCommand, args: readonly Buffer[]): boolean {
+    const slot = commonSlot(keysOf(command, args));
+    const redirect = slot === undefined ? undefined : this.#open.get(slot);
+    return redirect !== undefined && redirect.firstHash === hashCommand(args);
+  }
+
+  /** Notes that all commands before the latest input are answered. */
+  noteIdle(nowMs: number): void {
+    this.#idleMs = nowMs;
+  }
+
+  /** Ends old redirects. Call it when input arrives. */
+  expire(isAfterPause: boolean): void {
+    const nowMs = this.#dependencies.session.lastActiveMs;
+    const openMs = isAfterPause ? OPEN_MS : OPEN_MS_MAX;
     for (const [slot, { openedMs }] of this.#open) {
-      if (this.#idleMs - openedMs < OPEN_MS) return;
+      if (nowMs - openedMs < openMs) return;
       this.#open.delete(slot);
     }
   }
@@ -144,15 +168,14 @@ export class Redirects {
 
   /** Returns the node of which the client should learn for this slot, if there is such a node. */
   findTarget(slot: Slot): MemberStatus | undefined {
-    const { server, session } = this.#dependencies;
+    const { isReady, server, session } = this.#dependencies;
     // A client that gets no replies would lose the command.
     if (session.replyMode !== 'on' || session.account.user === undefined) return undefined;
-    const route = this.#route(slot);
-    if (route === undefined) return undefined;
     const { clientDetector, lastActiveMs } = session;
-    const hasMoved = clientDetector.check(slot, server.ownSlots, lastActiveMs);
-    if (!hasMoved && (route.isLocal || !session.isClusterAware || this.start !== 'anywhere'))
-      return undefined;
+    const hasMoved = isReady() && clientDetector.check(slot, server.ownSlots, lastActiveMs);
+    if (!hasMoved && (!session.isClusterAware || this.start !== 'anywhere')) return undefined;
+    const route = this.#route(slot);
+    if (route === undefined || (route.isLocal && !hasMoved)) return undefined;
     const { target } = route;
     const isNew = target.id !== server.ownSlots.self && !this.#past.has(this.#idOf(slot, target));
     return isNew ? target : undefined;
@@ -172,6 +195,7 @@ export class Redirects {
       usedMs: nowMs,
       firstHash: undefined,
       retries: 0,
+      retriedMs: nowMs,
     };
     this.#open.set(slot, redirect);
   }
@@ -186,22 +210,30 @@ export class Redirects {
     return this.#reply(redirect);
   }
 
-  /** Updates or ends a redirect, unless its latest reply may not have been sent yet. */
+  /** Updates or ends a redirect, unless it is new and its reply may not have been sent yet. */
   #review(slot: Slot, redirect: OpenRedirect, args: readonly Buffer[]): void {
     const gapMs = this.#idleMs - redirect.usedMs;
-    if (gapMs <= 0) return;
-    if (gapMs >= RETRY_DELAY_MS_MIN && hashCommand(args) === redirect.firstHash) {
+    const ageMs = this.#dependencies.session.lastActiveMs - redirect.openedMs;
+    if (gapMs <= 0 && ageMs < TARGET_MS) return;
+    const isGated = this.start !== 'anywhere';
+    const isRetry = isGated
+      ? this.#idleMs - redirect.retriedMs >= RETRY_DELAY_MS_MIN
+      : gapMs >= RETRY_DELAY_MS_MIN && hashCommand(args) === redirect.firstHash;
+    if (isRetry) {
       redirect.retries += 1;
+      redirect.retriedMs = this.#idleMs;
     }
+    const retriesMax = isGated ? GATED_RETRIES_MAX : RETRIES_MAX;
     const target = this.#route(redirect.slot)?.target;
     const isServedHere =
       target === undefined || target.id === this.#dependencies.server.ownSlots.self;
-    if (isServedHere || redirect.retries >= RETRIES_MAX) this.#open.delete(slot);
+    if (isServedHere || redirect.retries >= retriesMax) this.#open.delete(slot);
     else redirect.target = target;
   }
 
   #reply(redirect: OpenRedirect): Reply {
-    redirect.usedMs = this.#dependencies.session.lastActiveMs;
+    this.#usedMs = Math.max(this.#dependencies.session.lastActiveMs, this.#idleMs);
+    redirect.usedMs = this.#usedMs;
     return replyMoved(this.#dependencies, redirect.slot, redirect.target);
   }
 
@@ -226,6 +258,15 @@ export function replyMoved(
   server.counters.moved++;
   const { host, port } = splitAddress(reachableAddress(target.clientAddress, session.localAddress));
   return error(`MOVED ${slot} ${host}:${port}`);
+}
+
+/** Whether a name from CLIENT SETINFO is that of ioredis, or of its fork. */
+function isIoredis(libraryName: string): boolean {
+  return libraryName.startsWith('ioredis') || libraryName.startsWith('iovalkey');
+}
+
+export function isGlide(libraryName: string): boolean {
+  return libraryName.startsWith('Glide');
 }
 
 function hashCommand(args: readonly Buffer[]): number {

@@ -5,14 +5,9 @@ import type { Slot } from '../../../base/ids.ts';
 import { ClusterClientDetector, OwnSlots } from './cluster-client-detection.ts';
 
 /** Whether a client that accessed these slots is treated as a cluster client after a migration. */
-function isTakenForClusterClient(
-  store: TestStore,
-  slots: readonly number[],
-  library = '',
-): boolean {
+function isTakenForClusterClient(store: TestStore, slots: readonly number[]): boolean {
   const clientDetector = new ClusterClientDetector();
   const own = new OwnSlots(store);
-  clientDetector.recordClusterInfo(library);
   for (const slot of slots) clientDetector.record(slot as Slot, own);
   clientDetector.afterMove();
   return clientDetector.mayBeOutdated;
@@ -20,7 +15,7 @@ function isTakenForClusterClient(
 
 test('a client that uses many slots, all on this node, is a cluster client', () => {
   const store = new TestStore();
-  const hundred = Array.from({ length: 100 }, (_, i) => i);
+  const hundred = Array.from({ length: 100 }, (_, i) => (i * 37) % 100);
   equal(isTakenForClusterClient(store, hundred), true);
   equal(isTakenForClusterClient(store, hundred.slice(0, 30)), false, 'too few');
   equal(isTakenForClusterClient(store, new Array(100).fill(7)), false, 'one key');
@@ -29,10 +24,10 @@ test('a client that uses many slots, all on this node, is a cluster client', () 
   equal(isTakenForClusterClient(store, hundred), false, 'there is one node');
 });
 
-test('the ready check of ioredis makes a few slots enough', () => {
+test('keys in the order of a listing do not make a cluster client', () => {
   const store = new TestStore();
-  equal(isTakenForClusterClient(store, [1, 2, 3], 'ioredis'), true);
-  equal(isTakenForClusterClient(store, [1], 'ioredis'), false, 'too few');
-  equal(isTakenForClusterClient(store, [1, 2, 3, 9_000], 'ioredis'), false, 'one is elsewhere');
-  equal(isTakenForClusterClient(store, [1, 2, 3], 'node-redis'), false, 'another client');
+  const listed = Array.from({ length: 1_000 }, (_, i) => Math.floor(i / 2));
+  equal(isTakenForClusterClient(store, listed), false);
+  const shuffled = listed.map((slot) => (slot * 137) % 500);
+  equal(isTakenForClusterClient(store, [...listed, ...shuffled]), true, 'other requests follow');
 });

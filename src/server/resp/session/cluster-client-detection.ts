@@ -13,19 +13,14 @@ import type { Store } from '../../../node/store.ts';
 /** Evidence threshold in nats. A non-cluster client reaches it once in 10^15 connections. */
 const THRESHOLD_NATS = 35;
 /**
- * The threshold for a connection of ioredis that sends CLUSTER INFO before its first key, as the
- * ready check of its cluster client does. On three nodes, three hash tags reach it.
+ * SCAN and KEYS list keys by slot, so any client that reads the listed keys stays on one node for
+ * long. A run of ascending slots is evidence only up to this length.
  */
-const READY_CHECK_THRESHOLD_NATS = 3;
+const ASCENDING_SLOTS_MAX = 7;
 /** After this many consecutive commands for this node's slots, the client's map is current. */
 const CHECKED_COMMANDS = 1_000;
 /** Nodes that do not agree on the owners yet would send a client back and forth. */
 const STABLE_MS_MIN = 1_000;
-
-/** Whether a name from CLIENT SETINFO is that of ioredis, or of its fork. */
-export function isIoredis(libraryName: string): boolean {
-  return libraryName.startsWith('ioredis') || libraryName.startsWith('iovalkey');
-}
 
 /** The slots for which clients should contact this node. */
 export class OwnSlots {
@@ -85,7 +80,8 @@ export class ClusterClientDetector {
   /** The slots that the client has accessed; undefined once the client has been classified. */
   #slots: Set<Slot> | undefined = new Set();
   #nats = 0;
-  #thresholdNats = THRESHOLD_NATS;
+  #previousSlot = 0;
+  #ascendingSlots = 0;
   #isClusterClient = false;
   #checksLeft = 0;
 
@@ -102,27 +98,22 @@ export class ClusterClientDetector {
     return this.#checksLeft > 0;
   }
 
-  /** Records that the client has sent CLUSTER INFO. */
-  recordClusterInfo(libraryName: string): void {
-    if (this.#slots?.size !== 0 || !isIoredis(libraryName)) return;
-    this.#thresholdNats = READY_CHECK_THRESHOLD_NATS;
-  }
-
   /** Records the slot of a key. Call it for each key until the client is classified. */
   record(slot: Slot, own: OwnSlots): void {
     if (this.#slots === undefined || this.#slots.has(slot)) return;
+    this.#ascendingSlots = slot >= this.#previousSlot ? this.#ascendingSlots + 1 : 1;
+    this.#previousSlot = slot;
+    if (this.#ascendingSlots > ASCENDING_SLOTS_MAX && own.has(slot)) return;
     this.#slots.add(slot);
     this.#nats += own.nats;
-    this.#isClusterClient = own.has(slot) && this.#nats >= this.#thresholdNats;
+    this.#isClusterClient = own.has(slot) && this.#nats >= THRESHOLD_NATS;
     // With a single node all slots are local, so nothing can be learned.
-    if (this.#nats >= THRESHOLD_NATS || !own.has(slot) || own.nats === 0) this.#slots = undefined;
+    if (this.#isClusterClient || !own.has(slot) || own.nats === 0) this.#slots = undefined;
   }
 
   /** Restarts the checks. Call it when this node has given up slots. */
   afterMove(): void {
-    if (!this.#isClusterClient) return;
-    this.#slots = undefined;
-    this.#checksLeft = CHECKED_COMMANDS;
+    if (this.#isClusterClient) this.#checksLeft = CHECKED_COMMANDS;
   }
 
   /**
