@@ -41,6 +41,7 @@ import type { Coordinator } from '../coordinator/coordinator.ts';
 import { transferMs } from '../load/admission.ts';
 import type { PendingWrite } from '../quorum/deadline-sweep.ts';
 import { GrowingReceipt } from '../quorum/growing-receipt.ts';
+import { takeFallback } from '../quorum/located-key.ts';
 import {
   awaitPrimaries,
   type ReplicatedWrite,
@@ -333,14 +334,12 @@ export class PutBatch implements RelayableCall, PendingWrite {
     const { keyspace, slot } = this.#options;
     const tried = (this.#triedFallbacks ??= []);
     const where = fallbackDataCenter(view, keyspace, holder);
-    const fallback = availableFallbacks(view, keyspace, slot, where).find((member) => {
-      return !tried.includes(member);
-    });
+    const fallback = takeFallback(availableFallbacks(view, keyspace, slot, where), tried);
     const target = view.nodeNumber(holder);
     // Once the outcome is known, no client is waiting, so the fallback gets a full timeout.
     const budgetMs = this.#isFinished ? requestMs : this.deadlineMs - clock.monotonicMs();
     if (fallback === undefined || budgetMs <= 0) {
-      replica.addHints(target, keysIn(keyspace, this.items));
+      replica.addHints(target, keysIn(this.#readItems()));
       this.#quorum.addFailure(holder);
       return;
     }
@@ -351,7 +350,6 @@ export class PutBatch implements RelayableCall, PendingWrite {
       } else this.#sendToFallback(holder);
       this.#conclude();
     };
-    tried.push(fallback);
     const request = { ...this.request, kind: 'store-hints', target } as const;
     peers.sendRequest([fallback], { request, budgetMs, onResponse });
   }
@@ -564,17 +562,11 @@ export class PutBatch implements RelayableCall, PendingWrite {
   }
 }
 
-/** Returns the keys of the items whose indexes `isWanted` selects. */
-export function keysIn(
-  { number: keyspace }: Keyspace,
-  items: BatchItems,
-  isWanted: (index: number) => boolean = () => true,
-): readonly KeyAt[] {
-  const reader = new ItemReader(keyspace, items.view());
+function keysIn(reader: ItemReader): readonly KeyAt[] {
   const keys: KeyAt[] = [];
   while (reader.next()) {
-    const { index, key } = reader;
-    if (isWanted(index)) keys.push({ keyspace, slot: key.slot, key: Buffer.from(key.view()) });
+    const { key } = reader;
+    keys.push({ keyspace: key.keyspace, slot: key.slot, key: Buffer.from(key.view()) });
   }
   return keys;
 }

@@ -34,6 +34,13 @@ export function availableFor(view: ClusterView, located: LocatedKey, share: Shar
   return { ...share, got: countAvailable(view, located, share) };
 }
 
+/** Returns the first of the fallbacks that is not among `tried`, and adds it there. */
+export function takeFallback(fallbacks: IteratorObject<MemberIndex>, tried: MemberIndex[]) {
+  const fallback = fallbacks.find((member) => !tried.includes(member));
+  if (fallback !== undefined) tried.push(fallback);
+  return fallback;
+}
+
 /** Number of primaries that the share counts and that seem alive. */
 export function countAlive(view: ClusterView, primaries: LocatedKey['primaries'], share: Share) {
   let alive = 0;

@@ -35,6 +35,7 @@ import { KeySpan } from '../../storage/engine.ts';
 import { isMajorityRead } from '../register/read-rules.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { DISK_SLOW_MS, type HedgeCounters, Hedger, type PendingRead } from './hedger.ts';
+import { takeFallback } from './located-key.ts';
 import { ReadQuorum } from './read-quorum.ts';
 
 /**
@@ -543,13 +544,8 @@ class ResponseCollector implements PeerCall, PendingRead {
   #nextFallback(dataCenter: string | undefined): MemberIndex | undefined {
     if (this.hasMetIntent) return undefined;
     const { keyspace, at } = this.task;
-    for (const member of availableFallbacks(this.#context.view, keyspace, at.slot, dataCenter)) {
-      if (this.#contactedFallbacks?.includes(member)) continue;
-      this.#contactedFallbacks ??= [];
-      this.#contactedFallbacks.push(member);
-      return member;
-    }
-    return undefined;
+    const fallbacks = availableFallbacks(this.#context.view, keyspace, at.slot, dataCenter);
+    return takeFallback(fallbacks, (this.#contactedFallbacks ??= []));
   }
 
   /** Returns an additional, uncontacted member that could fill an unmet quorum share. */

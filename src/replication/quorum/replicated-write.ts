@@ -39,6 +39,7 @@ import type { ReplicationContext } from '../replica/context.ts';
 import type { LocallyAppliedWrite } from '../replica/replica.ts';
 import type { DeadlineSweep, PendingWrite } from './deadline-sweep.ts';
 import { GrowingReceipt } from './growing-receipt.ts';
+import { takeFallback } from './located-key.ts';
 import type { PutVerdicts } from './put-verdicts.ts';
 import type { StoreBatches } from './store-batches.ts';
 import { WriteQuorum } from './write-quorum.ts';
@@ -203,13 +204,8 @@ export class ReplicatedWrite implements RelayableCall, PendingWrite {
     const { view } = this.#context;
     const { keyspace } = this.#options;
     const where = fallbackDataCenter(view, keyspace, primary);
-    for (const member of availableFallbacks(view, keyspace, this.request.slot, where)) {
-      if (this.#contactedFallbacks?.includes(member)) continue;
-      this.#contactedFallbacks ??= [];
-      this.#contactedFallbacks.push(member);
-      return member;
-    }
-    return undefined;
+    const fallbacks = availableFallbacks(view, keyspace, this.request.slot, where);
+    return takeFallback(fallbacks, (this.#contactedFallbacks ??= []));
   }
 
   #sendToOthers(call: RelayableCall): void {

@@ -4,11 +4,10 @@
 import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { PeerCall, PeerResponse, Peers } from '../../protocol/cluster-view.ts';
-import { BatchItems } from '../../protocol/messages/batch-items.ts';
+import { BATCH_BYTES_MAX, BatchItems } from '../../protocol/messages/batch-items.ts';
 import type { OtherCopy, Reply, Request, StoreRequest } from '../../protocol/messages/messages.ts';
 import { KeySpan } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { FillingBatches } from './filling-batches.ts';
 
 /** A store request whose object may be batched with other objects. */
 interface BatchableStore extends PeerCall {
@@ -24,17 +23,17 @@ const OBJECT_BYTES_MAX = 16 * 1024;
 export class StoreBatches {
   readonly #context: ReplicationContext;
   readonly #key = new KeySpan();
-  readonly #batches: FillingBatches<StoreBatch>;
+  /** The batches of this tick, by their keyspace and receivers. */
+  readonly #batches = new Map<string, StoreBatch>();
 
   constructor(context: ReplicationContext) {
     this.#context = context;
-    this.#batches = new FillingBatches(context.clock);
   }
 
   /** Like Peers.sendRequest(), but sends the request in a batch at the end of the tick. */
   sendRequest(members: readonly MemberIndex[], call: BatchableStore): void {
-    const { peers, requestMs } = this.#context;
-    const { keyspace, key, object, slot } = call.request;
+    const { clock, peers, requestMs } = this.#context;
+    const { keyspace, key, object } = call.request;
     const canBatch =
       Math.max(key.length, object.length) <= OBJECT_BYTES_MAX &&
       // A write that is close to its deadline must not shorten the timeout of the whole batch.
@@ -43,12 +42,15 @@ export class StoreBatches {
       peers.sendRequest(members, call);
       return;
     }
-    const span = this.#key;
-    span.keyspace = keyspace;
-    span.slot = slot;
-    span.pointAt(key);
-    const make = () => new StoreBatch(peers, members, keyspace);
-    this.#batches.next(`${keyspace}:${members}`, make).add(span, call);
+    const name = `${keyspace}:${members}`;
+    let batch = this.#batches.get(name);
+    if (batch === undefined || batch.items.length >= BATCH_BYTES_MAX) {
+      batch?.send();
+      if (this.#batches.size === 0) clock.atTickEnd(() => this.sendAll());
+      batch = new StoreBatch(peers, members, keyspace);
+      this.#batches.set(name, batch);
+    }
+    batch.add(this.#key.of(call.request), call);
   }
 
   /**
@@ -56,7 +58,9 @@ export class StoreBatches {
    * indexes refer to the current topology.
    */
   sendAll(): void {
-    this.#batches.sendAll();
+    const batches = [...this.#batches.values()];
+    this.#batches.clear();
+    for (const batch of batches) batch.send();
   }
 }
 
