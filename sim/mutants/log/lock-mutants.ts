@@ -30,7 +30,7 @@ export const LOCK_MUTANTS: readonly Mutant[] = [
   {
     name: 'a large transaction finds a key that expired before it was locked',
     file: 'src/leader/execution/batch.ts',
-    text: "reads.expiries.requires('run-again', run.writeSet.nowMs)",
+    text: "reads.expiries.requires('run-again', run)",
     becomes: 'false',
   },
   {

@@ -222,7 +222,7 @@ export const REGISTER_MUTANTS: readonly Mutant[] = [
   {
     name: 'a batch does not run again for a key that has expired',
     file: 'src/leader/execution/batch.ts',
-    text: "reads.expiries.requires('run-again', run.writeSet.nowMs)",
+    text: "reads.expiries.requires('run-again', run)",
     becomes: 'false',
   },
   {

@@ -279,7 +279,7 @@ test('a recovery reinstates the voters after most of them lost their disks', asy
   await assert.rejects(recover(), /enough voters are responding/);
   for (const name of ['n1', 'n2']) cluster.crash(name);
   await world.runFor(10_000);
-  await assert.rejects(recover(), /down but have not been declared lost: n[12],n[12]/);
+  await assert.rejects(recover(), /respond but have not been declared lost: n[12],n[12]/);
   for (const name of ['n1', 'n2']) await scenario.startEmpty(name);
   await world.runFor(10_000);
   assert.equal(await world.settle(cluster.join('n4'), 60_000), false);

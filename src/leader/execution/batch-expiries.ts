@@ -2,6 +2,8 @@
 // and other batches run beside a large transaction, so the time of a run must agree with what they
 // may have seen (replication/register/expiry-rules.ts).
 
+import { hasExpired } from '../../base/expiry.ts';
+import { newestLive } from '../../causality/siblings.ts';
 import { fieldExpiriesOf } from '../../datatypes/envelope.ts';
 import { judgeRun, needsExpiryMark } from '../../replication/register/expiry-rules.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
@@ -12,8 +14,18 @@ interface Expiry {
   /** Undefined for a field of a hash, which needs no mark: only the leader reports it expired. */
   readonly record: BatchRecord | undefined;
   readonly expiresAt: number;
-  /** See CheckedRun.markedMs. Until the check, it is the time at which the key was read. */
+  /** The time at which the batch has read the key, and so has locked it. */
+  readonly readMs: number;
+  /** See CheckedRun.markedMs. Until the check, it is `readMs`. */
   markedMs: number;
+  /** How far the time has advanced during that check, which bounds the lead of other clocks. */
+  checkMs: number;
+}
+
+interface ExaminedRun {
+  readonly writeSet: { readonly nowMs: number };
+  /** Defined if the run locks keys for another node, whose writes it cannot know. */
+  readonly commitRequests: unknown;
 }
 
 const span = new KeySpan();
@@ -33,10 +45,13 @@ export class BatchExpiries {
     for (const sibling of record.object?.siblings ?? []) {
       const { expiresAt } = sibling;
       const fields = fieldExpiriesOf(sibling);
-      if (fields) this.#expiries.push({ record: undefined, expiresAt: fields.nextMs, markedMs: 0 });
-      if (expiresAt === 0) continue;
-      this.#expiries.push({ record, expiresAt, markedMs: this.#context.view.wallMs() });
+      if (fields) this.#push(undefined, fields.nextMs, 0);
+      if (expiresAt !== 0) this.#push(record, expiresAt, this.#context.view.wallMs());
     }
+  }
+
+  #push(record: BatchRecord | undefined, expiresAt: number, readMs: number): void {
+    this.#expiries.push({ record, expiresAt, readMs, markedMs: readMs, checkMs: 0 });
   }
 
   beginCheck(): void {
@@ -52,20 +67,31 @@ export class BatchExpiries {
       const { expiresAt, record } = expiry;
       if (record === undefined) continue;
       expiry.markedMs = nowMs;
+      expiry.checkMs = nowMs - this.#announcedMs;
       if (needsExpiryMark(expiresAt, nowMs)) replica.expiryMarks.add(span.of(record.at));
     }
     this.#checkedCount = this.#expiries.length;
   }
 
-  /** Whether judgeRun() has this verdict for any key of a run at `runMs`. */
-  requires(verdict: 'run-again' | 'check-again', runMs: number): boolean {
+  /** Whether judgeRun() has this verdict for any key of the run. */
+  requires(verdict: 'run-again' | 'check-again', run: ExaminedRun): boolean {
     if (this.#expiries.length === 0) return false;
     const announcedMs = this.#announcedMs;
+    const runMs = run.writeSet.nowMs;
     // If the clocks were set back, no further run would reach the time of the marks.
     const nowMs = this.#context.view.wallMs();
-    return this.#expiries.some(({ expiresAt, markedMs }) => {
-      const run = { runMs, announcedMs, markedMs: Math.min(markedMs, nowMs) };
-      return judgeRun(expiresAt, run) === verdict;
+    return this.#expiries.some((expiry) => {
+      const { checkMs, expiresAt, readMs } = expiry;
+      const markedMs = Math.min(expiry.markedMs, nowMs);
+      if (judgeRun(expiresAt, { runMs, announcedMs, markedMs }) !== verdict) return false;
+      if (verdict === 'check-again' || mayExtendLife(expiry, run)) return true;
+      // As in Redis, a slow run keeps a key that was live when it began, if the key stays expired.
+      return hasExpired(expiresAt, Math.max(readMs, runMs + checkMs));
     });
   }
+}
+
+function mayExtendLife({ expiresAt, record }: Expiry, run: ExaminedRun): boolean {
+  if (run.commitRequests !== undefined) return true;
+  return record?.written !== undefined && newestLive(record.toObject(), expiresAt) !== undefined;
 }

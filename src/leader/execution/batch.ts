@@ -166,7 +166,7 @@ export class Batch implements RunningBatch {
         reruns.newer += Number(hasChanged);
         if (hasChanged) continue;
       }
-      if (reads.expiries.requires('run-again', run.writeSet.nowMs)) continue;
+      if (reads.expiries.requires('run-again', run)) continue;
       if (!reads.isDurable && !(await reads.whenDurable())) return this.#fail('unconfirmed');
       this.#enter('checked');
       return 'checked';
@@ -253,8 +253,8 @@ export class Batch implements RunningBatch {
   }
 
   /** A majority must know the time of a run that has found a key expired. An entry tells it too. */
-  #mustAnnounceTime({ writeSet }: BatchRun): boolean {
-    return writeSet.isEmpty && this.reads.expiries.requires('check-again', writeSet.nowMs);
+  #mustAnnounceTime(run: BatchRun): boolean {
+    return run.writeSet.isEmpty && this.reads.expiries.requires('check-again', run);
   }
 
   #fail(failure: BatchFailure): BatchFailure {

@@ -46,7 +46,10 @@ test('a cluster client is either notified or redirected', async () => {
   const clients = [await listener(store, ON), await listener(store, 'PING')];
   ok(notices.prepareDepartureNotice());
   const outcomes = clients.map(({ heard, session }) => {
-    for (let slot = 0; slot < 100; slot++) session.clientDetector.record(slot as Slot, own);
+    for (let index = 0; index < 100; index++) {
+      // Ascending slots would be those of a client that reads the keys of a SCAN.
+      session.clientDetector.record(((index * 37) % 100) as Slot, own);
+    }
     notices.notifyOrRedirect(session);
     return { isNotified: heard.length > 0, isRedirected: session.clientDetector.mayBeOutdated };
   });

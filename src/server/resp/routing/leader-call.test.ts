@@ -41,6 +41,19 @@ test('a key that was read does not expire within the transaction', async () => {
   equal(await run('EXISTS lock'), '0');
 });
 
+test('a slow transaction does not revive a key that has expired while it ran', async () => {
+  const store = new NodeStore();
+  const client = new TestConnection(store);
+  const run = async (line: string) => String(shown(await client.run(line)));
+  await run('SET lock held PX 1000');
+  Object.assign(client.server.scripts, { learn: async () => void (store.nowMs += 2_000) });
+  for (const line of ['MULTI', 'STRLEN lock', `EVALSHA ${'0'.repeat(40)} 0`, 'PERSIST lock']) {
+    await run(line);
+  }
+  match(await run('EXEC'), /^0,-NOSCRIPT [^,]*,0$/);
+  equal(await run('EXISTS lock'), '0');
+});
+
 test('a transaction whose writes are too large fails with an explanation', async () => {
   const client = new TestConnection(new NodeStore());
   const run = async (...words: readonly string[]) => {
