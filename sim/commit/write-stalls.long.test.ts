@@ -8,7 +8,8 @@ const TRANSFERS = 12;
 
 test('leaders keep their terms when commit records meet a write stall', async () => {
   const storage = { memtableBytesMax: 32_768, sealedMax: 2 };
-  const scenario = await CommitScenario.begin({ storage });
+  // The stall lasts about a second, and a disk counts as hung after one request timeout.
+  const scenario = await CommitScenario.begin({ storage, requestMs: 3_000 });
   const { a, b, cluster, coordinator, home, participant, world } = scenario;
   const leaders = [home.leader, participant.leader];
   const countElections = () => {
