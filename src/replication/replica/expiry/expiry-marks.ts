@@ -4,6 +4,7 @@
 
 import { ByteReader, type ByteSpan } from '../../../base/bytes.ts';
 import { readVersion } from '../../../causality/object-format.ts';
+import { PlainObject } from '../../../causality/plain-object.ts';
 import type { KeySpan } from '../../../storage/engine.ts';
 import { EXPIRY_MARK_MS, mayBeExtended } from '../../register/expiry-rules.ts';
 import type { BaseContext } from '../base-context.ts';
@@ -12,19 +13,23 @@ import { hashOf } from '../key-marks.ts';
 /** A power of two. The table takes 512 KiB. */
 const BUCKET_COUNT = 2 ** 17;
 
+/** A scratch object that is reused for each copy. */
+const plain = new PlainObject();
+
 export class ExpiryMarks {
   readonly #context: Pick<BaseContext, 'clock' | 'view'>;
   /** For each bucket, the monotonic time in seconds at which its mark ends, or 0. */
   #endsS: Uint32Array | undefined;
+  #lastEndMs = 0;
 
   constructor(context: Pick<BaseContext, 'clock' | 'view'>) {
     this.#context = context;
   }
 
   add(key: KeySpan): void {
-    const endMs = this.#context.clock.monotonicMs() + EXPIRY_MARK_MS;
+    this.#lastEndMs = this.#context.clock.monotonicMs() + EXPIRY_MARK_MS;
     this.#endsS ??= new Uint32Array(BUCKET_COUNT);
-    this.#endsS[bucketOf(key)] = Math.ceil(endMs / 1000);
+    this.#endsS[bucketOf(key)] = Math.ceil(this.#lastEndMs / 1000);
   }
 
   has(key: KeySpan): boolean {
@@ -32,14 +37,17 @@ export class ExpiryMarks {
     const bucket = bucketOf(key);
     const endS = this.#endsS[bucket] as number;
     if (endS === 0) return false;
-    if (this.#context.clock.monotonicMs() < endS * 1000) return true;
-    this.#endsS[bucket] = 0;
+    const nowMs = this.#context.clock.monotonicMs();
+    if (nowMs < endS * 1000) return true;
+    if (nowMs < this.#lastEndMs) this.#endsS[bucket] = 0;
+    else this.#endsS = undefined;
     return false;
   }
 
   /** Implements CopyState.isExpiryUndecided for the encoded copy of a key. Throws BAD_BYTES. */
-  isUndecided(key: KeySpan, { bytes, from }: ByteSpan): boolean {
+  isUndecided(key: KeySpan, { bytes, from, length }: ByteSpan): boolean {
     if (!this.has(key)) return false;
+    if (plain.readAnyType(bytes, from, length) && plain.expiresAt === 0) return false;
     const nowMs = this.#context.view.wallMs();
     const { siblings } = readVersion(new ByteReader(bytes, from));
     return siblings.some(({ expiresAt }) => mayBeExtended(expiresAt, nowMs));
