@@ -14,6 +14,7 @@ export async function findAnomaliesAt(
   ports: readonly number[],
   count: number,
   races = Object.entries(KEY_RACES),
+  laneCount = LANES,
 ): Promise<string[]> {
   const anomalies: string[] = [];
   let keyCount = 0;
@@ -39,6 +40,6 @@ export async function findAnomaliesAt(
     }
   }
 
-  await Promise.all(Array.from({ length: LANES }, runLane));
+  await Promise.all(Array.from({ length: laneCount }, runLane));
   return anomalies;
 }
