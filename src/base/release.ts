@@ -13,6 +13,9 @@ export const OLDEST_RELEASE = 3;
 /** The first release with the messages for the rules of replication/register/. */
 export const ATOMIC_KEYS_RELEASE = 4;
 
+/** The first release whose commit log has references (storage/log/log-format.ts). */
+export const LOG_REFERENCES_RELEASE = 4;
+
 /** Stands for all releases before OLDEST_RELEASE. */
 export const UNSUPPORTED_RELEASE = 0;
 

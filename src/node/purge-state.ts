@@ -43,7 +43,7 @@ export async function loadPurgeState(context: BaseContext): Promise<PurgeState> 
   const watermarks = new PurgeWatermarks(engine, bystandersOf(context), unreadable);
   const dead = new DeadSlots(context);
   const fieldExpirer = new FieldExpirer(context);
-  const logs = new LogStore(engine);
+  const logs = new LogStore(engine, context.view);
   const rollback = new RollbackDetector(context);
   for await (const entry of readableEntries(engine, PURGE_KEYSPACE, unreadable)) {
     const record = readPurgeRecord(entry);

@@ -3,7 +3,7 @@
 // value would take a sixth of the log replay time.
 
 import { ByteSpan } from '../base/bytes.ts';
-import type { Change, Growth } from './engine-key.ts';
+import type { Change, Excerpt, Growth, SharedValue } from './engine-key.ts';
 import { KeySpan } from './engine-key.ts';
 import { type EntryKind, REMOVAL, VALUE } from './table-entry.ts';
 
@@ -18,6 +18,8 @@ export class ChangeView {
   /** The two halves of the digest, as signed 32-bit numbers. */
   digestHigh = 0;
   digestLow = 0;
+  shared: SharedValue | undefined;
+  excerpt: Excerpt | undefined;
 
   /** Points this view at `change` and returns it. */
   of(change: Change): this {
@@ -27,6 +29,8 @@ export class ChangeView {
     this.digestLow = change.digest?.low ?? 0;
     this.kind = change.kind === 'put' ? VALUE : REMOVAL;
     this.value.pointAt(change.kind === 'put' ? change.value : NO_BYTES);
+    this.shared = change.kind === 'put' ? change.shared : undefined;
+    this.excerpt = change.kind === 'put' ? change.excerpt : undefined;
     return this;
   }
 }

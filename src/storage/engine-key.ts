@@ -17,6 +17,32 @@ export interface Put extends EngineKey {
   readonly value: Buffer;
   readonly growth: Growth;
   readonly digest?: Digest;
+  /** Lets later puts refer to parts of this value. Each put needs a new instance. */
+  readonly shared?: SharedValue | undefined;
+  readonly excerpt?: Excerpt | undefined;
+}
+
+/**
+ * Identifies a written value that contains the keys and values of later puts, as an entry of a
+ * replicated log does. The engine records here where it has stored the value.
+ */
+export class SharedValue {
+  /** The commit log numbers its shared values from 1. */
+  number = 0;
+  /** The sequence of the write; 0 if no memtable has received it. */
+  sequence = 0;
+  /** The address of the value in its memtable. */
+  address = 0;
+}
+
+/**
+ * Says that a shared value contains the key of a put at `offset`, directly followed by the value of
+ * that put. The log segment and the memtable that hold the shared value then store a reference, and
+ * all others store a copy. The put is not affected by later changes to the shared value's own key.
+ */
+export interface Excerpt {
+  readonly source: SharedValue;
+  readonly offset: number;
 }
 
 /**

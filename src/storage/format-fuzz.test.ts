@@ -21,6 +21,7 @@ import { SLOT_COUNT, uuidFromBytes } from '../base/ids.ts';
 import { compress, compressedBytesMax, decompress } from '../base/lz4.ts';
 import { ChangeView } from './change-view.ts';
 import type { SlotRange } from './engine.ts';
+import { SharedValue } from './engine-key.ts';
 import { decodeClusterRecord, encodeClusterRecord } from './files/cluster-file.ts';
 import { decodeIdentity, encodeIdentity } from './files/identity-file.ts';
 import { BATCH_HEADER_BYTES, LogBatch, replayBatch } from './log/log-format.ts';
@@ -80,6 +81,9 @@ function batchOf(writes: number): Buffer {
   const batch = new LogBatch(7, new ByteWriter(), false);
   for (let n = 0; n < writes; n++) {
     batch.add([put(`k${n}`, 'v'.repeat(n * 20)), removal(`gone ${n}`)], 2 ** 52);
+    const shared = new SharedValue();
+    batch.add([{ ...put('source', '<keyvalue>'), shared }], 0);
+    batch.add([{ ...put('key', 'value'), excerpt: { source: shared, offset: 1 } }], 0);
     if (n % 2 === 1) batch.addDrop(EVERYTHING);
   }
   return Buffer.from(batch.sealedFor(3, 16).subarray(BATCH_HEADER_BYTES));
@@ -166,9 +170,10 @@ const PARSERS: readonly Parser[] = [
     codes: ['BAD_BYTES'],
     read(bytes) {
       let changes = 0;
-      const apply = ({ key: { slot } }: ChangeView) => {
+      const apply = ({ key, value }: ChangeView) => {
         changes += 1;
-        ok(slot < SLOT_COUNT);
+        ok(key.slot < SLOT_COUNT);
+        for (const span of [key, value]) ok(span.from + span.length <= span.bytes.length);
       };
       const drop = ({ fromSlot, toSlot }: SlotRange) => {
         changes += 1;

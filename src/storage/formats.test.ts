@@ -11,6 +11,7 @@ import {
 import { TestValues } from '../../test/support/storage/test-values.ts';
 import { ByteWriter } from '../base/bytes.ts';
 import { ChangeView } from './change-view.ts';
+import { SharedValue } from './engine-key.ts';
 import { encodeIdentity } from './files/identity-file.ts';
 import { encodeSegmentHeader, LogBatch, SEGMENT_HEADER_BYTES } from './log/log-format.ts';
 import { encodeScrubProgress } from './scrub/scrub-job.ts';
@@ -46,6 +47,15 @@ test('the commit log matches docs/internals/disk-format.md', async () => {
   batch.addDrop(EVERYTHING);
   const written = [encodeSegmentHeader(3), batch.sealedFor(3, SEGMENT_HEADER_BYTES)];
   equal(Buffer.concat(written).toString('hex'), await exampleOf('Commit log'));
+});
+
+test('a reference matches docs/internals/disk-format.md', async () => {
+  const batch = new LogBatch(5, new ByteWriter(), false);
+  const start = batch.bytes.length;
+  const shared = new SharedValue();
+  batch.add([{ ...put('s', '<evalue>'), shared }], 0);
+  batch.add([{ ...put('e', 'value'), excerpt: { source: shared, offset: 1 } }], 0);
+  equal(batch.bytes.view(start).toString('hex'), await exampleOf('References'));
 });
 
 test('the manifest matches docs/internals/disk-format.md', async () => {

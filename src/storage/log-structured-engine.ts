@@ -248,7 +248,7 @@ export class LogStructuredEngine implements Engine {
   }
 
   put(change: ChangeView, time: number): number {
-    if (!this.#canAcceptImmediately(change.key.length + change.value.length)) return 0;
+    if (!this.#canAcceptImmediately(this.#memtables.active.bytesFor(change))) return 0;
     const sequence = this.#log.appendOne(change, time);
     this.#memtables.noteTime(time);
     this.#memtables.apply(change, sequence);

@@ -5,6 +5,48 @@ import type { Mutant } from '../mutant.ts';
 
 export const STORAGE_MUTANTS: readonly Mutant[] = [
   {
+    name: 'a rotation separates queued references from their sources',
+    file: 'src/storage/log/commit-log.ts',
+    text: 'this.#queue.some(({ hasReferences }) => hasReferences)',
+    becomes: 'false',
+  },
+  {
+    name: 'a reference names a source in an earlier segment',
+    file: 'src/storage/log/shared-window.ts',
+    text: 'number > this.#clearedNumber',
+    becomes: 'number > 0',
+  },
+  {
+    name: 'a reference names a source that has left the window',
+    file: 'src/storage/log/shared-window.ts',
+    text: 'distance < WINDOW_VALUES',
+    becomes: 'distance <= WINDOW_VALUES',
+  },
+  {
+    name: 'a reference names a source in an earlier memtable',
+    file: 'src/storage/memtable/memtable.ts',
+    text: 'excerpt.source.sequence >= this.#firstSequence',
+    becomes: 'excerpt.source.sequence > 0',
+  },
+  {
+    name: 'a shared value is overwritten in place',
+    file: 'src/storage/memtable/record-arena.ts',
+    text: 'form !== SHARED && ',
+    becomes: '',
+  },
+  {
+    name: 'a long reference reuses the record of a short value',
+    file: 'src/storage/memtable/record-arena.ts',
+    text: 'wasLong === isLong && ',
+    becomes: '',
+  },
+  {
+    name: 'references are logged before all members are upgraded',
+    file: 'src/leader/log/log-store.ts',
+    text: 'this.#view?.hasRelease(LOG_REFERENCES_RELEASE)',
+    becomes: 'true',
+  },
+  {
     name: 'compaction drops removals above the bottom',
     file: 'src/storage/compaction/output-tables.ts',
     text: 'const isDone = entry.kind === REMOVAL && this.#output.isBottom;',

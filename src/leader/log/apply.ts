@@ -1,5 +1,6 @@
 // Applies a committed entry to the local copies. That is an ordinary merge of complete objects, so
-// it may be repeated, interrupted, or overtaken by repair.
+// it may be repeated, interrupted, or overtaken by repair. An object that replaces its copy is stored
+// as a reference into the stored entry.
 //
 // Invariant: only committed entries become objects. Whatever repair spreads is therefore final.
 
@@ -8,9 +9,10 @@ import { sleep } from '../../host/host.ts';
 import { ItemReader } from '../../protocol/messages/batch-items.ts';
 import type { LogEntry } from '../../protocol/messages/log-messages.ts';
 import { DeferredItems } from '../../replication/fast-path/key-loads.ts';
-import type { ReplicationContext } from '../../replication/replica/context.ts';
 import { FastPathCopies, ON_DISK } from '../../replication/replica/fast-path-copies.ts';
 import { isCorruption } from '../../storage/engine.ts';
+import type { Excerpt } from '../../storage/engine-key.ts';
+import type { LogContext } from './log-context.ts';
 
 /**
  * Number of objects that are merged before other work gets an event-loop tick. A batch usually
@@ -26,13 +28,15 @@ interface Step {
   readonly epoch: number;
   readonly merges: Promise<unknown>[];
   deferred: DeferredItems | undefined;
+  /** The excerpts of the deferred objects, in their order. */
+  readonly excerpts: (Excerpt | undefined)[];
 }
 
 export class Applier {
-  readonly #context: ReplicationContext;
+  readonly #context: LogContext;
   readonly #copies: FastPathCopies;
 
-  constructor(context: ReplicationContext) {
+  constructor(context: LogContext) {
     this.#context = context;
     this.#copies = new FastPathCopies(context, context.replica);
   }
@@ -49,9 +53,11 @@ export class Applier {
   #applyRest(reader: ItemReader, entry: LogEntry, onPause: () => void): Promise<void> | undefined {
     const isLarge = entry.items.length > LARGE_ENTRY_BYTES;
     const countMax = isLarge ? STEP_OBJECTS.large : STEP_OBJECTS.batch;
-    const step: Step = { epoch: entry.epoch, merges: [], deferred: undefined };
+    const step: Step = { epoch: entry.epoch, merges: [], deferred: undefined, excerpts: [] };
+    const items = this.#context.logs.locateItems(entry);
     for (let count = 0; reader.next(); count++) {
-      this.#applyItem(step, reader, true);
+      const excerpt = items && { source: items.source, offset: items.offset + reader.key.from };
+      this.#applyItem(step, reader, excerpt, true);
       if (count < countMax) continue;
       const pause = sleep(this.#context.clock, 0);
       return Promise.all([pause, this.#finish(step)]).then(() => {
@@ -63,7 +69,12 @@ export class Applier {
   }
 
   /** With `mayDefer`, an object whose key is on disk is left for #finish(). */
-  #applyItem(step: Step, reader: ItemReader, mayDefer: boolean): void {
+  #applyItem(
+    step: Step,
+    reader: ItemReader,
+    excerpt: Excerpt | undefined,
+    mayDefer: boolean,
+  ): void {
     const { view } = this.#context;
     const { key, value } = reader;
     // If the slot has moved away since, its new replicas have received the object from the leader.
@@ -71,31 +82,37 @@ export class Applier {
       view.epoch > step.epoch &&
       !view.holders(view.keyspace(key.keyspace), key.slot).includes(view.self);
     if (isGone) return;
-    const sequence = this.#copies.merge(key, value);
+    const sequence = this.#copies.merge(key, value, excerpt);
     if (sequence > 0) return;
     if (sequence === ON_DISK && mayDefer) {
       step.deferred ??= new DeferredItems(this.#context, key.keyspace);
-      if (step.deferred.add(reader)) return;
+      if (step.deferred.add(reader)) {
+        step.excerpts.push(excerpt);
+        return;
+      }
     }
-    const merging = this.#merge(reader);
+    const merging = this.#merge(reader, excerpt);
     if (merging !== undefined) step.merges.push(merging);
   }
 
   /** Returns undefined if all objects of the step are merged already. */
   #finish(step: Step): Promise<void> | undefined {
     const { deferred, merges } = step;
-    const whenMerged = () => Promise.all(merges).then(() => undefined);
-    if (!deferred?.count) return merges.length === 0 ? undefined : whenMerged();
-    const loading = deferred.forEachLoaded((reader) => this.#applyItem(step, reader, false));
-    return loading.then(whenMerged);
+    if (!deferred?.count) return merges.length === 0 ? undefined : whenAll(merges);
+    const excerpts = step.excerpts.values();
+    const loading = deferred.forEachLoaded((reader) => {
+      this.#applyItem(step, reader, excerpts.next().value, false);
+    });
+    return loading.then(() => whenAll(merges));
   }
 
   /** A committed entry cannot be refused, so it may use the disk reserve. */
-  #merge({ key, value }: ItemReader): Promise<unknown> | undefined {
+  #merge({ key, value }: ItemReader, excerpt: Excerpt | undefined): Promise<unknown> | undefined {
     const { replica, view } = this.#context;
     const at = { keyspace: key.keyspace, slot: key.slot, key: key.view() };
     try {
-      const merged = replica.merge(view.keyspace(at.keyspace), at, value.view(), 'upkeep');
+      const options = { use: 'upkeep', excerpt } as const;
+      const merged = replica.merge(view.keyspace(at.keyspace), at, value.view(), options);
       if (!(merged instanceof Promise)) return undefined;
       const merging = merged.catch(ignoreCorruption);
       // Prevents an unhandled rejection: the promise is not awaited if a later object is rejected.
@@ -105,6 +122,10 @@ export class Applier {
       return ignoreCorruption(error);
     }
   }
+}
+
+async function whenAll(merges: readonly Promise<unknown>[]): Promise<void> {
+  await Promise.all(merges);
 }
 
 /** The slot of an unreadable copy is rebuilt from the other replicas (corruption-repair.ts). */

@@ -12,10 +12,14 @@
 //
 // An entry takes the lowest free cell of its group. A few keys are thus overwritten again and
 // again, and trimmed entries leave no trail of removals that a start would have to scan.
+//
+// An entry is a shared value of the engine, so its objects are not stored again when it is applied.
 
-import { ByteReader, ByteWriter } from '../../base/bytes.ts';
+import { ByteReader, ByteWriter, copyUnpooled } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
+import { LOG_REFERENCES_RELEASE } from '../../base/release.ts';
+import type { ClusterView } from '../../protocol/cluster-view.ts';
 import { readKeyspace, readMany } from '../../protocol/field-codec.ts';
 import { readGroupId, writeGroupId } from '../../protocol/group-id.ts';
 import { PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
@@ -27,7 +31,13 @@ import {
 } from '../../protocol/messages/log-messages.ts';
 import { bytesOfEntry, EMPTY_LOG, type LogState } from '../../raft/log-state.ts';
 import type { Engine, Entry } from '../../storage/engine.ts';
-import type { Change, Put, SpaceUse } from '../../storage/engine-key.ts';
+import {
+  type Change,
+  type Excerpt,
+  type Put,
+  SharedValue,
+  type SpaceUse,
+} from '../../storage/engine-key.ts';
 import { Retention } from './retention.ts';
 
 /** The term that build 967a4e78 promised for a slot of a linearizable keyspace. */
@@ -43,11 +53,17 @@ const IS_FREE_OF_INTENTS = 8;
 /** The slot of keyspace 255 that holds the records. */
 export const LOG_SLOT = 0 as Slot;
 
+/** Larger entries are encoded in memory of their own, which is not kept. */
+const SCRATCH_BYTES_MAX = 1024 * 1024;
+/** Holds the values of one call of save(), until the engine has copied them. */
+const scratch = new ByteWriter();
+
 export interface StoredLog {
   readonly id: GroupId;
   state: LogState;
   /** The entry in each cell. */
   cells: readonly (LogEntry | undefined)[];
+  readonly keys: RecordKeys;
   /** Sequence number of the last write; 0 if there was none since the start. */
   sequence: number;
 }
@@ -61,12 +77,16 @@ export class LogStore {
   isFreeOfIntents = false;
   readonly retention: Retention;
   readonly #engine: Engine;
+  readonly #view: Pick<ClusterView, 'hasRelease'> | undefined;
+  readonly #storedItems = new WeakMap<LogEntry, Excerpt>();
   readonly #logs = new Map<string, StoredLog>();
   /** Maps a keyspace to the term up to which this node elects no leader in it. */
   readonly #fences = new Map<KeyspaceNumber, number>();
   #hasNodeRecord = false;
 
-  constructor(engine: Engine) {
+  /** Without `view`, the store uses only the formats of the oldest release. */
+  constructor(engine: Engine, view?: Pick<ClusterView, 'hasRelease'>) {
+    this.#view = view;
     this.#engine = engine;
     this.retention = new Retention(engine.memory);
     // The first run of a new directory may have crashed before it stored this flag, or anything
@@ -83,8 +103,8 @@ export class LogStore {
     const name = nameOfGroup(id);
     let log = this.#logs.get(name);
     if (log === undefined) {
-      const { keyspace, members } = id;
-      log = { id: { keyspace, members }, state: EMPTY_LOG, cells: [], sequence: 0 };
+      const ownId = { keyspace: id.keyspace, members: id.members };
+      log = { id: ownId, state: EMPTY_LOG, cells: [], keys: new RecordKeys(ownId), sequence: 0 };
       this.#logs.set(name, log);
     }
     return log;
@@ -132,24 +152,35 @@ export class LogStore {
    */
   save(log: StoredLog, next: LogState, use: SpaceUse): void {
     if (next === log.state) return;
-    const { id } = log;
-    const kept = new Set(next.entries);
-    const cells = log.cells.map((entry) => (entry && kept.delete(entry) ? entry : undefined));
-    const changes: Change[] = [headerPut(id, next, log.state === EMPTY_LOG)];
-    for (const entry of kept) {
-      const free = cells.indexOf(undefined);
-      const cell = free < 0 ? cells.length : free;
-      cells[cell] = entry;
-      changes.push(entryPut(id, cell, entry, log.cells[cell] === undefined));
-    }
-    for (const [cell, entry] of log.cells.entries()) {
-      if (entry === undefined || cells[cell] !== undefined) continue;
-      const key = keyOf(ENTRY, id, cell);
-      changes.push({ kind: 'removal', keyspace: PURGE_KEYSPACE, slot: LOG_SLOT, key, growth: -1 });
+    const cells = assignCells(log.cells, next.entries);
+    scratch.clear();
+    const changes: Change[] = [
+      putOf(log.keys.header, encodeHeader(scratch, next), log.state === EMPTY_LOG),
+    ];
+    for (let cell = 0; cell < Math.max(cells.length, log.cells.length); cell++) {
+      if (cells[cell] !== log.cells[cell]) changes.push(this.#changeOf(log, cell, cells[cell]));
     }
     log.sequence = this.#engine.write(changes, 0, use).sequence;
     log.state = next;
-    log.cells = cells.slice(0, cells.findLastIndex((entry) => entry !== undefined) + 1);
+    log.cells = cells;
+  }
+
+  /** Returns where the engine has the items of an entry that was saved since the start. */
+  locateItems(entry: LogEntry): Excerpt | undefined {
+    return this.#storedItems.get(entry);
+  }
+
+  #changeOf(log: StoredLog, cell: number, entry: LogEntry | undefined): Change {
+    const key = log.keys.ofCell(cell);
+    if (entry === undefined) {
+      return { kind: 'removal', keyspace: PURGE_KEYSPACE, slot: LOG_SLOT, key, growth: -1 };
+    }
+    const w = scratch.length + bytesOfEntry(entry) > SCRATCH_BYTES_MAX ? writerFor(entry) : scratch;
+    const start = w.length;
+    const offset = writeEntry(w, entry) - start;
+    const source = this.#view?.hasRelease(LOG_REFERENCES_RELEASE) ? new SharedValue() : undefined;
+    if (source !== undefined) this.#storedItems.set(entry, { source, offset });
+    return putOf(key, w.view(start), log.cells[cell] === undefined, source);
   }
 
   /** Loads a record at startup. Other kinds of records in its keyspace are ignored. */
@@ -190,9 +221,11 @@ export class LogStore {
   /** Returns all records, so that they can be rewritten. */
   records(): Put[] {
     const logs = [...this.#logs.values()].filter(({ state }) => state !== EMPTY_LOG);
-    const puts = logs.flatMap(({ id, state, cells }) => [
-      headerPut(id, state, true),
-      ...cells.flatMap((entry, cell) => (entry ? [entryPut(id, cell, entry, true)] : [])),
+    const puts = logs.flatMap(({ keys, state, cells }) => [
+      putOf(keys.header, encodeHeader(new ByteWriter(40), state), true),
+      ...cells.flatMap((entry, cell) =>
+        entry ? [putOf(keys.ofCell(cell), encodeEntry(entry), true)] : [],
+      ),
     ]);
     this.#hasNodeRecord = true;
     return [this.#nodePut(true), ...puts];
@@ -219,7 +252,7 @@ export class LogStore {
       w.u8(keyspace);
       w.varint(term);
     }
-    return putOf(Buffer.from([NODE]), w, isFirst);
+    return putOf(Buffer.from([NODE]), w.view(), isFirst);
   }
 }
 
@@ -234,28 +267,79 @@ export function nameOfGroup({ keyspace, members }: GroupId): string {
   return `${keyspace}:${members.join()}`;
 }
 
-function headerPut(id: GroupId, { term, base, baseEpoch, lost }: LogState, isFirst: boolean): Put {
-  const w = new ByteWriter(40);
-  for (const number of [term, base, baseEpoch, lost]) w.varint(number);
-  return putOf(keyOf(HEADER, id), w, isFirst);
+/** Leaves the entries that have a cell in that cell, and gives the lowest free cells to the others. */
+function assignCells(before: StoredLog['cells'], entries: readonly LogEntry[]): StoredLog['cells'] {
+  const cells = before.slice();
+  const hasCell = new Array<boolean>(entries.length).fill(false);
+  for (let cell = 0; cell < cells.length; cell++) {
+    const entry = cells[cell];
+    const index = entry === undefined ? -1 : indexOfEntry(entries, entry);
+    if (index < 0) cells[cell] = undefined;
+    else hasCell[index] = true;
+  }
+  let free = 0;
+  for (let index = 0; index < entries.length; index++) {
+    if (hasCell[index]) continue;
+    while (cells[free] !== undefined) free += 1;
+    cells[free] = entries[index];
+  }
+  while (cells.length > 0 && cells.at(-1) === undefined) cells.pop();
+  return cells;
 }
 
-function entryPut(id: GroupId, cell: number, entry: LogEntry, isFirst: boolean): Put {
-  const w = new ByteWriter(bytesOfEntry(entry) + 32);
+/** Like indexOf(), by a binary search of the positions. */
+function indexOfEntry(entries: readonly LogEntry[], entry: LogEntry): number {
+  let low = 0;
+  for (let high = entries.length - 1; low < high; ) {
+    const middle = (low + high) >>> 1;
+    if ((entries[middle] as LogEntry).position < entry.position) low = middle + 1;
+    else high = middle;
+  }
+  return entries[low] === entry ? low : -1;
+}
+
+/** `w` must be empty. */
+function encodeHeader(w: ByteWriter, state: LogState): Buffer {
+  w.varint(state.term);
+  w.varint(state.base);
+  w.varint(state.baseEpoch);
+  w.varint(state.lost);
+  return w.view();
+}
+
+function encodeEntry(entry: LogEntry): Buffer {
+  const w = writerFor(entry);
   writeEntry(w, entry);
-  return putOf(keyOf(ENTRY, id, cell), w, isFirst);
+  return w.view();
 }
 
-function putOf(key: Buffer, value: ByteWriter, isFirst: boolean): Put {
+function writerFor(entry: LogEntry): ByteWriter {
+  return new ByteWriter(bytesOfEntry(entry) + 32);
+}
+
+function putOf(key: Buffer, value: Buffer, isFirst: boolean, shared?: SharedValue): Put {
   const growth = isFirst ? 1 : 0;
-  return {
-    kind: 'put',
-    keyspace: PURGE_KEYSPACE,
-    slot: LOG_SLOT,
-    key,
-    value: value.view(),
-    growth,
-  };
+  return { kind: 'put', keyspace: PURGE_KEYSPACE, slot: LOG_SLOT, key, value, growth, shared };
+}
+
+/** The log of a group whose members all keep up has fewer entries. */
+const CACHED_CELLS = 8;
+
+/** The keys of the records of one group. */
+class RecordKeys {
+  readonly header: Buffer;
+  readonly #id: GroupId;
+  readonly #cells: Buffer[] = [];
+
+  constructor(id: GroupId) {
+    this.header = copyUnpooled(keyOf(HEADER, id));
+    this.#id = id;
+  }
+
+  ofCell(cell: number): Buffer {
+    if (cell >= CACHED_CELLS) return keyOf(ENTRY, this.#id, cell);
+    return (this.#cells[cell] ??= copyUnpooled(keyOf(ENTRY, this.#id, cell)));
+  }
 }
 
 function keyOf(kind: number, id: GroupId, cell?: number): Buffer {

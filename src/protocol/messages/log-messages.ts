@@ -379,13 +379,16 @@ export function readLogReply(r: ByteReader, kind: LogReply['kind']): LogReply {
 const HAS_REPLIES = 2 ** 32;
 const HAS_RECORDS = 2 ** 33;
 
-export function writeEntry(w: ByteWriter, entry: LogEntry): void {
+/** Returns the offset of the items in the writer. */
+export function writeEntry(w: ByteWriter, entry: LogEntry): number {
   const { position, epoch, items, replies, records } = entry;
   w.varint(position);
   w.varint(epoch + (replies ? HAS_REPLIES : 0) + (records ? HAS_RECORDS : 0));
   w.bytes(items);
+  const itemsOffset = w.length - items.length;
   if (replies !== undefined) w.bytes(replies);
   if (records !== undefined) COMMIT_RECORDS.write(w, records);
+  return itemsOffset;
 }
 
 export function readEntry(r: ByteReader): LogEntry {

@@ -18,7 +18,7 @@ import { digestChange, digestOf } from '../../protocol/key-digest.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import { anchoredIdAt, isPage } from '../../protocol/page-keys.ts';
 import type { KeySpan, Written } from '../../storage/engine.ts';
-import type { Change, Growth, Put, Removal, SpaceUse } from '../../storage/engine-key.ts';
+import type { Change, Excerpt, Growth, Put, Removal, SpaceUse } from '../../storage/engine-key.ts';
 import { type Hint, hintPut, hintRemoval, type NeededHint } from './hint-store.ts';
 import { deadFrom, isCoveredByWatermark } from './purge-watermarks.ts';
 import type { ReplicaContext } from './replica-context.ts';
@@ -178,8 +178,15 @@ export function isUnwritten({ sequence }: NeededHint): boolean {
   return sequence === 0;
 }
 
+export interface StorageOptions {
+  /** Overrides which disk space the change may use. */
+  readonly use?: SpaceUse | undefined;
+  /** Where the engine has the key and the encoded object already. */
+  readonly excerpt?: Excerpt | undefined;
+}
+
 /** A change to one local copy: the object before and after. */
-export interface ObjectChange {
+export interface ObjectChange extends StorageOptions {
   /**
    * The stored object before the change. Empty if the key was absent, regardless of the purge
    * watermark.
@@ -188,8 +195,6 @@ export interface ObjectChange {
   readonly after: StoredObject;
   /** The object after the change, in encoded form. */
   readonly encoded: Buffer;
-  /** Overrides which disk space the change may use. */
-  readonly use?: SpaceUse | undefined;
 }
 
 /**
@@ -199,12 +204,12 @@ export interface ObjectChange {
 export function putOf(
   digestSeed: number,
   at: KeyAt,
-  { before, after, encoded }: ObjectChange,
+  { before, after, encoded, excerpt }: ObjectChange,
 ): Put {
   const { keyspace, slot, key } = at;
   const growth = isPage(at) ? 0 : ((liveCount(after) - liveCount(before)) as Growth);
   const digest = digestChange(digestSeed, at, before.context, after.context);
-  return { kind: 'put', keyspace, slot, key, value: encoded, growth, digest };
+  return { kind: 'put', keyspace, slot, key, value: encoded, growth, digest, excerpt };
 }
 
 export function removalOf(digestSeed: number, at: KeyAt, object: StoredObject): Removal {

@@ -25,7 +25,7 @@ import type { BatchItems } from '../../protocol/messages/batch-items.ts';
 import { isPageSpan } from '../../protocol/page-keys.ts';
 import type { Change, FastPathValue, FoundCopy } from '../../protocol/request.ts';
 import { ChangeView, type KeySpan, StoredSpan, VALUE } from '../../storage/engine.ts';
-import type { Growth, Stored } from '../../storage/engine-key.ts';
+import type { Excerpt, Growth, Stored } from '../../storage/engine-key.ts';
 import type { Replica } from './replica.ts';
 import type { ReplicaContext } from './replica-context.ts';
 
@@ -222,9 +222,10 @@ export class FastPathCopies implements FoundCopy {
   /**
    * Merges an object from another node into the local copy. Returns the sequence number of the
    * write if the object replaces the copy. With nothing changed, it returns ON_DISK if the key must
-   * be loaded first, or 0 if Replica.merge() must handle it.
+   * be loaded first, or 0 if Replica.merge() must handle it. `excerpt` says where the engine has the
+   * key and the object already.
    */
-  merge(key: KeySpan, object: ByteSpan): number {
+  merge(key: KeySpan, object: ByteSpan, excerpt?: Excerpt): number {
     const replica = this.#replica;
     const incoming = this.#incoming;
     this.durable = undefined;
@@ -238,7 +239,7 @@ export class FastPathCopies implements FoundCopy {
     if (before?.isCollection && this.isValueOmitted) return 0;
     if (replica.needsDecoded(before, incoming)) return 0;
     replica.observeCopy(this.#context.view.keyspace(key.keyspace), incoming.time);
-    return this.#store(key, before, incoming);
+    return this.#store(key, before, incoming, excerpt);
   }
 
   /**
@@ -258,7 +259,12 @@ export class FastPathCopies implements FoundCopy {
    * Writes `after` to the engine and returns its sequence number, or 0 if the fast path cannot
    * write it. `known` is the result of #plainCopyOf().
    */
-  #store(key: KeySpan, known: PlainObject | undefined, after: PlainObject): number {
+  #store(
+    key: KeySpan,
+    known: PlainObject | undefined,
+    after: PlainObject,
+    excerpt?: Excerpt,
+  ): number {
     const { dead } = this.#context;
     const before = known === this.#watermark ? undefined : known;
     const { expiresAt, isTombstone } = after;
@@ -268,6 +274,7 @@ export class FastPathCopies implements FoundCopy {
     if (dies && dead.missingFlag(key).length > 0) return 0;
     const change = this.#change;
     change.kind = VALUE;
+    change.excerpt = excerpt;
     const wasLive = before !== undefined && !before.isTombstone;
     change.growth = isPageSpan(key) ? 0 : ((Number(!isTombstone) - Number(wasLive)) as Growth);
     change.key.keyspace = key.keyspace;
@@ -294,12 +301,12 @@ export class FastPathCopies implements FoundCopy {
    * Writes a change for which the engine must seal a memtable or delay the acknowledgement, as it
    * must for many of the large values. Returns 0 if the engine rejects the change.
    */
-  #write({ digestHigh, digestLow, growth, key, value }: ChangeView): number {
+  #write({ digestHigh, digestLow, excerpt, growth, key, value }: ChangeView): number {
     const { engine, view } = this.#context;
     if (engine.isStalled) return 0;
     const at = { keyspace: key.keyspace, slot: key.slot, key: key.view() };
     const digest = { high: digestHigh, low: digestLow };
-    const put = { kind: 'put', ...at, value: value.view(), growth, digest } as const;
+    const put = { kind: 'put', ...at, value: value.view(), growth, digest, excerpt } as const;
     try {
       const { durable, sequence } = engine.write([put], this.#replica.time);
       if (view.keyspace(at.keyspace).durability !== 'interval') this.durable = durable;

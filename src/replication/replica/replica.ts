@@ -38,7 +38,7 @@ import type { StoreReport } from '../../protocol/messages/messages.ts';
 import { anchoredIdAt, isPage, isPageSpan } from '../../protocol/page-keys.ts';
 import type { LiveValue, WriteRequest } from '../../protocol/request.ts';
 import type { Engine, KeySpan, Written } from '../../storage/engine.ts';
-import type { SpaceUse, Stored } from '../../storage/engine-key.ts';
+import type { Stored } from '../../storage/engine-key.ts';
 import { judgePut } from '../register/put-rules.ts';
 import { readsMajority } from '../register/split-rules.ts';
 import {
@@ -58,6 +58,7 @@ import {
   ObjectSizeMonitor,
   type PageListener,
   type SizeListener,
+  type StorageOptions,
 } from './copy-writer.ts';
 import { withEndedHashExpired } from './expiry/expiring-head.ts';
 import { ExpiryMarks } from './expiry/expiry-marks.ts';
@@ -409,16 +410,16 @@ export class Replica {
 
   /**
    * Merges `incoming` into the local copy. The result is visible immediately; use whenKept() to
-   * wait for durability. `use` overrides which disk space the write may take.
+   * wait for durability.
    */
   merge(
     keyspace: Keyspace,
     at: KeyAt,
     incoming: Buffer,
-    use?: SpaceUse,
+    options?: StorageOptions,
   ): MaybePromise<MergeResult> {
     return this.#withKeyLock(at, (before) => {
-      return this.#mergeInto(keyspace, at, incoming, before, NO_HINTS, use);
+      return this.#mergeInto(keyspace, at, incoming, before, NO_HINTS, options);
     });
   }
 
@@ -722,7 +723,7 @@ export class Replica {
     incoming: Buffer,
     stored: Stored | undefined,
     neededHints: readonly NeededHint[],
-    use?: SpaceUse,
+    options?: StorageOptions,
   ): MergeResult {
     const theirs = decodeObject(incoming);
     for (const { time } of theirs.siblings) this.observeCopy(keyspace, time);
@@ -741,7 +742,8 @@ export class Replica {
     if (stored === undefined && merged !== theirs) this.onWidened?.(at);
     const encoded = merged === theirs ? incoming : encodeObject(merged);
     const before = stored === undefined ? EMPTY_OBJECT : ours;
-    const step = { before, after: merged, encoded, use };
+    const excerpt = encoded === incoming ? options?.excerpt : undefined;
+    const step = { before, after: merged, encoded, excerpt, use: options?.use };
     const { sequence, durable } = isNew
       ? this.#put(keyspace, at, step, neededHints)
       : this.#writer.putHints(this.#time, neededHints);

@@ -23,6 +23,7 @@ import { diskFull, engineClosed, logPoisoned } from '../storage-errors.ts';
 import { LogBatch, SEGMENT_HEADER_BYTES, segmentName } from './log-format.ts';
 import type { LogSegment } from './log-segment.ts';
 import { SegmentPreallocator } from './log-segment.ts';
+import { WriteWindow } from './shared-window.ts';
 
 export interface CommitLogOptions {
   /** The log begins a new segment when the current one has reached this size. */
@@ -96,6 +97,7 @@ export class CommitLog {
   /** The last batch in the queue, while it still accepts writes. */
   #filling: LogBatch | undefined;
   readonly #spareWriters: ByteWriter[] = [];
+  readonly #window = new WriteWindow();
   readonly #hasRoomFor: CommitLogDependencies['hasRoomFor'];
   readonly #preallocator: SegmentPreallocator;
   #segment: LogSegment;
@@ -173,6 +175,7 @@ export class CommitLog {
   startSegment(): void {
     this.#filling = undefined;
     this.#nextStartsSegment = true;
+    this.#window.clear();
   }
 
   /**
@@ -272,7 +275,12 @@ export class CommitLog {
 
   #startBatch(): LogBatch {
     const bytes = this.#spareWriters.pop() ?? new ByteWriter(BATCH_BYTES_INITIAL);
-    const batch = new LogBatch(this.#lastSequence + 1, bytes, this.#nextStartsSegment);
+    const batch = new LogBatch(
+      this.#lastSequence + 1,
+      bytes,
+      this.#nextStartsSegment,
+      this.#window,
+    );
     this.#nextStartsSegment = false;
     this.#queue.push(batch);
     this.#filling = batch;
@@ -311,7 +319,9 @@ export class CommitLog {
   async #writeBatch(batch: LogBatch): Promise<boolean> {
     if (batch === this.#filling) this.#filling = undefined;
     try {
-      if (this.#isRotationDue(batch)) await this.#rotate(batch.firstSequence - 1);
+      if (this.#isRotationDue(batch) && this.#prepareRotation(batch)) {
+        await this.#rotate(batch.firstSequence - 1);
+      }
       const bytes = batch.sealedFor(this.#segment.number, this.#segment.size);
       await this.#segment.write(bytes);
       this.#syncs += 1;
@@ -330,6 +340,20 @@ export class CommitLog {
     if (isTorn || size === SEGMENT_HEADER_BYTES) return false;
     if (startsSegment || size >= this.#options.segmentBytesMax) return true;
     return this.#preallocator.isReady && size + bytes.length > fileBytes;
+  }
+
+  /**
+   * Returns whether a new segment may begin with this batch. References must stay in the segment of
+   * their sources, so if the queue has any, the new segment begins after the queue.
+   */
+  #prepareRotation(batch: LogBatch): boolean {
+    if (batch.startsSegment) return true;
+    if (this.#queue.some(({ hasReferences }) => hasReferences)) {
+      if (!this.#queue.some(({ startsSegment }) => startsSegment)) this.startSegment();
+      return false;
+    }
+    this.#window.clear();
+    return true;
   }
 
   /** Starts the next segment. `lastSequence` is the last sequence number in the full segment. */

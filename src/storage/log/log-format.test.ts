@@ -5,7 +5,7 @@ import { EVERYTHING, put, removal } from '../../../test/support/storage/test-eng
 import { type ByteSpan, ByteWriter } from '../../base/bytes.ts';
 import { hasCode } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
-import type { Change } from '../engine-key.ts';
+import { type Change, SharedValue } from '../engine-key.ts';
 import { VALUE } from '../table-entry.ts';
 import { BATCH_HEADER_BYTES, LogBatch, replayBatch } from './log-format.ts';
 
@@ -71,6 +71,21 @@ test("replay accepts only the defined values of an entry's head byte", () => {
     const meaning = meanings[head];
     if (meaning === undefined) throws(() => replayed(payload, 0), bad, `head ${head}`);
     else deepEqual(replayed(payload, 0), ['time 0', meaning]);
+  }
+});
+
+test('replay rejects a reference that has no source, or exceeds it', () => {
+  const shared = new SharedValue();
+  const payload = payloadOf(1, [
+    [{ ...put('source', '<keyvalue'), shared }],
+    [{ ...put('key', 'value'), excerpt: { source: shared, offset: 1 } }],
+  ]);
+  deepEqual(replayed(payload, 1).slice(1), ['2: 7/key = value, 0']);
+  // The payload ends with the distance, the offset and both lengths.
+  for (let at = payload.length - 4; at < payload.length; at++) {
+    const damaged = Buffer.from(payload);
+    damaged[at] = payload.readUInt8(at) + 1;
+    throws(() => replayed(damaged, 0), bad);
   }
 });
 

@@ -10,12 +10,16 @@
 //     put       keyspace u8 · slot u16 · key length varint · key · value length varint · value
 //     removal   keyspace u8 · slot u16 · key length varint · key
 //     drop      keyspace u8 · first slot u16 · last slot u16       the only entry of its write
-//             A put or removal whose head says so has a digest u64 after the slot.
-//   head      bits 0-1: the kind; 0 put, 1 removal, 2 drop
+//     reference keyspace u8 · slot u16 · distance u8 · offset, key length, value length: varints
+//             An entry whose head says so has a digest u64 after the slot.
+//   head      bits 0-1: the kind; 0 put, 1 removal, 2 drop, 3 reference
 //             bits 2-3: change of the slot's number of live keys; 0 none, 1 plus one, 2 minus one
 //             (0 for a drop, which leaves no keys)
-//             bit 4: the entry has a digest; bits 5-7 are 0
+//             bit 4: the entry has a digest; bit 5: the value of a put is shared; bits 6-7 are 0
 //   time      the greatest hybrid time of the writes in the batch; 0 if none has one
+//
+// A reference is a put whose key and value lie at an offset in an earlier shared value of the segment
+// (shared-window.ts). Releases up to 0.3.0 know neither references nor shared values.
 //
 // The checksum of a batch covers its length and payload. It is seeded with the position of the
 // batch (crc32 of segment number u32 · offset u32), so that a batch in the wrong file or at the
@@ -29,6 +33,7 @@
 // durable. A crash can therefore tear only the last batch, and an invalid batch followed by a valid
 // one means that acknowledged data is corrupt.
 
+import { assert } from '../../base/assert.ts';
 import {
   ByteReader,
   type ByteWriter,
@@ -43,7 +48,8 @@ import { readSlotRange, writeSlotRange } from '../drop-map.ts';
 import type { SlotRange } from '../engine.ts';
 import type { Change, Growth } from '../engine-key.ts';
 import { checkFormat, corruption } from '../storage-errors.ts';
-import { type EntryKind, REMOVAL, VALUE } from '../table-entry.ts';
+import { REMOVAL, VALUE } from '../table-entry.ts';
+import { ReplayWindow, WriteWindow } from './shared-window.ts';
 
 export const LOG_FORMAT = 3;
 export const SEGMENT_HEADER_BYTES = 16;
@@ -59,18 +65,21 @@ export const BATCH_MAGIC = 0xf54b5642;
 
 /** Fields in the head of an entry. The kinds of a put and a removal are VALUE and REMOVAL. */
 const DROP = 2;
+const REFERENCE = 3;
 const KIND_MASK = 3;
 const GROWTH_SHIFT = 2;
 const GROWTH_MASK = 3;
 const SHRINKS = 2;
 const HAS_DIGEST = 16;
+const IS_SHARED = 32;
 /** Maps bits 2-3 of an entry's head to the change in the slot's key count. */
 const GROWTHS: readonly Growth[] = [0, 1, -1];
 
 /** Maximum size of an entry, excluding its key and value. */
-const ENTRY_BYTES_MAX = 12 + 2 * VARINT_BYTES_MAX;
+const ENTRY_BYTES_MAX = 13 + 3 * VARINT_BYTES_MAX;
 
 const seedBuffer = Buffer.alloc(8);
+const addedChange = new ChangeView();
 
 export function segmentName(number: number): string {
   return `log-${String(number).padStart(10, '0')}.kvlog`;
@@ -139,13 +148,19 @@ export class LogBatch {
   readonly bytes: ByteWriter;
   /** Whether this batch begins a new segment. */
   readonly startsSegment: boolean;
+  hasReferences = false;
+  readonly #window: WriteWindow;
   readonly #countOffset: number;
-  readonly #change = new ChangeView();
   #writes = 0;
   #newestTime = 0;
 
   /** The batch owns the buffer `bytes` until it is durable. */
-  constructor(firstSequence: number, bytes: ByteWriter, startsSegment: boolean) {
+  constructor(
+    firstSequence: number,
+    bytes: ByteWriter,
+    startsSegment: boolean,
+    window = new WriteWindow(),
+  ) {
     const { promise, resolve, reject } = Promise.withResolvers<void>();
     this.durable = promise;
     promise.catch((reason) => reason);
@@ -154,6 +169,7 @@ export class LogBatch {
     this.firstSequence = firstSequence;
     this.bytes = bytes;
     this.startsSegment = startsSegment;
+    this.#window = window;
     bytes.clear();
     bytes.u32(BATCH_MAGIC);
     bytes.u32(0);
@@ -171,7 +187,7 @@ export class LogBatch {
 
   add(changes: readonly Change[], time: number): void {
     this.bytes.varint(changes.length);
-    for (const change of changes) this.#addEntry(this.#change.of(change));
+    for (const change of changes) this.#addEntry(addedChange.of(change));
     this.#noteWrite(time);
   }
 
@@ -194,10 +210,12 @@ export class LogBatch {
    * method.
    */
   #addEntry(change: ChangeView): void {
-    const { key, value, kind, digestHigh, digestLow } = change;
+    const { key, value, kind, digestHigh, digestLow, excerpt, shared } = change;
     const { keyspace, slot } = key;
-    const out = this.bytes.reserve(ENTRY_BYTES_MAX + key.length + value.length);
-    const head = headOf(change);
+    const distance = excerpt && this.#window.distanceTo(excerpt.source);
+    const isReference = excerpt !== undefined && distance !== undefined;
+    const out = this.bytes.reserve(ENTRY_BYTES_MAX + (isReference ? 0 : key.length + value.length));
+    const head = (isReference ? REFERENCE : kind) | flagsOf(change);
     let at = this.bytes.length;
     out[at++] = head;
     out[at++] = keyspace;
@@ -207,8 +225,20 @@ export class LogBatch {
       at = storeU32(out, at, digestHigh);
       at = storeU32(out, at, digestLow);
     }
-    at = key.copyTo(out, storeVarint(out, at, key.length));
-    if (kind === VALUE) at = value.copyTo(out, storeVarint(out, at, value.length));
+    if (isReference) {
+      out[at++] = distance;
+      at = storeVarint(out, at, excerpt.offset);
+      at = storeVarint(out, at, key.length);
+      at = storeVarint(out, at, value.length);
+      this.hasReferences = true;
+    } else {
+      at = key.copyTo(out, storeVarint(out, at, key.length));
+      if (kind === VALUE) at = value.copyTo(out, storeVarint(out, at, value.length));
+    }
+    if (shared !== undefined) {
+      assert(excerpt === undefined, 'an excerpt is not shared');
+      this.#window.add(shared);
+    }
     this.bytes.advanceTo(at);
   }
 
@@ -236,9 +266,10 @@ function storeU32(bytes: Buffer, at: number, value: number): number {
   return at + 4;
 }
 
-function headOf({ kind, growth, digestHigh, digestLow }: ChangeView): number {
+function flagsOf({ growth, digestHigh, digestLow, shared }: ChangeView): number {
   const growing = (growth < 0 ? SHRINKS : growth) << GROWTH_SHIFT;
-  return kind | growing | (digestHigh === 0 && digestLow === 0 ? 0 : HAS_DIGEST);
+  const sharing = shared === undefined ? 0 : IS_SHARED;
+  return growing | sharing | (digestHigh === 0 && digestLow === 0 ? 0 : HAS_DIGEST);
 }
 
 /** Receives the changes of the log during a replay, in order. */
@@ -251,16 +282,16 @@ export interface ChangeTarget {
 
 /**
  * Replays the changes of one batch into `target`, except those with a sequence up to `after`.
- * Returns the first and last sequence of the whole batch. Throws BAD_BYTES.
+ * Returns the first and last sequence of the whole batch. All batches of a segment need the same
+ * `window`. Throws BAD_BYTES.
  */
 export function replayBatch(
   payload: Buffer,
   after: number,
   target: ChangeTarget,
+  window = new ReplayWindow(),
 ): { first: number; last: number } {
   const change = new ChangeView();
-  change.key.bytes = payload;
-  change.value.bytes = payload;
   const reader = new ByteReader(payload);
   const first = reader.varint();
   const writes = reader.u32();
@@ -272,7 +303,10 @@ export function replayBatch(
         const range = readSlotRange(reader);
         if (sequence > after) target.drop(range, sequence);
       } else {
-        readChange(reader, head, change);
+        readCommonFields(reader, head, change);
+        if ((head & KIND_MASK) === REFERENCE) readReference(reader, window, change);
+        else readKeyAndValue(reader, payload, change);
+        change.shared = (head & IS_SHARED) === 0 ? undefined : window.add(change.value.view());
         if (sequence > after) target.apply(change, sequence);
       }
     }
@@ -281,15 +315,16 @@ export function replayBatch(
   return { first, last: first + writes - 1 };
 }
 
-/** Reads the rest of an entry into `change`, whose spans refer to the same bytes as `reader`. */
-function readChange(reader: ByteReader, head: number, change: ChangeView): void {
-  const { key, value } = change;
+/** Reads the fields that puts, removals and references have in common. */
+function readCommonFields(reader: ByteReader, head: number, change: ChangeView): void {
+  const { key } = change;
   const kind = head & KIND_MASK;
   const growth = GROWTHS[(head >>> GROWTH_SHIFT) & GROWTH_MASK];
-  if (kind > REMOVAL || growth === undefined || head >= 2 * HAS_DIGEST) {
+  const highestFlag = kind === VALUE ? IS_SHARED : HAS_DIGEST;
+  if (kind === DROP || growth === undefined || head >= 2 * highestFlag) {
     throw badBytes(`invalid entry head byte ${head}`);
   }
-  change.kind = kind as EntryKind;
+  change.kind = kind === REMOVAL ? REMOVAL : VALUE;
   change.growth = growth;
   key.keyspace = reader.u8() as KeyspaceNumber;
   key.slot = reader.u16() as Slot;
@@ -297,8 +332,22 @@ function readChange(reader: ByteReader, head: number, change: ChangeView): void 
   const hasDigest = (head & HAS_DIGEST) !== 0;
   change.digestHigh = hasDigest ? reader.u32() | 0 : 0;
   change.digestLow = hasDigest ? reader.u32() | 0 : 0;
-  key.length = reader.varint();
-  key.from = reader.skip(key.length);
-  value.length = kind === REMOVAL ? 0 : reader.varint();
-  value.from = reader.skip(value.length);
+}
+
+function readKeyAndValue(reader: ByteReader, payload: Buffer, change: ChangeView): void {
+  const keyLength = reader.varint();
+  change.key.pointAt(payload, reader.skip(keyLength), keyLength);
+  const valueLength = change.kind === REMOVAL ? 0 : reader.varint();
+  change.value.pointAt(payload, reader.skip(valueLength), valueLength);
+  change.excerpt = undefined;
+}
+
+function readReference(reader: ByteReader, window: ReplayWindow, change: ChangeView): void {
+  const { key, value } = change;
+  const { bytes, shared } = window.valueAt(reader.u8());
+  const offset = reader.varint();
+  key.pointAt(bytes, offset, reader.varint());
+  value.pointAt(bytes, offset + key.length, reader.varint());
+  if (value.from + value.length > bytes.length) throw badBytes('a reference exceeds its source');
+  change.excerpt = { source: shared, offset };
 }

@@ -54,6 +54,7 @@ import {
 } from './log-format.ts';
 import { LogSegment, removeUnfinishedSegment } from './log-segment.ts';
 import { SegmentReader } from './segment-reader.ts';
+import { ReplayWindow } from './shared-window.ts';
 
 export interface RecoveredLog extends LogFindings {
   /** The last segment, open for appending. */
@@ -129,6 +130,7 @@ class LogRecovery {
   /** The last sequence replayed so far; undefined before the first batch. */
   #lastSequence: number | undefined;
   #batches = 0;
+  #window = new ReplayWindow();
   /** The torn tail, if one was found. */
   #torn: Tear | undefined;
 
@@ -233,6 +235,7 @@ class LogRecovery {
    * file size.
    */
   async #replayBatches(reader: SegmentReader): Promise<number> {
+    this.#window = new ReplayWindow();
     let offset = SEGMENT_HEADER_BYTES;
     for (;;) {
       const payload = reader.batchInMemory(offset) ?? (await reader.batchAt(offset));
@@ -249,7 +252,8 @@ class LogRecovery {
     const location = `the batch at offset ${offset}`;
     const { flushedSequence } = this.#expected;
     try {
-      const { first, last } = replayBatch(payload, flushedSequence, this.#into.target);
+      const { target } = this.#into;
+      const { first, last } = replayBatch(payload, flushedSequence, target, this.#window);
       this.#checkOrder(reader.name, location, first);
       this.#lastSequence = last;
       this.#batches += 1;

@@ -149,7 +149,8 @@ export class MemtableStack implements ChangeTarget {
   }
 
   apply(change: ChangeView, sequence: number): void {
-    this.#makeRoom(change.key.length + change.value.length + CHANGE_OVERHEAD_BYTES, sequence);
+    this.#makeRoom(this.#active.bytesFor(change) + CHANGE_OVERHEAD_BYTES, sequence);
+    this.#activeBytes += this.#active.bytesFor(change) + CHANGE_OVERHEAD_BYTES;
     this.#active.apply(change, sequence);
     this.summary.apply(change);
   }
@@ -198,7 +199,6 @@ export class MemtableStack implements ChangeTarget {
   #makeRoom(bytes: number, sequence: number): void {
     const isFull = this.fill >= 1 || bytes > this.#active.freeBytes;
     if (isFull && !this.#active.isEmpty && sequence > this.#active.lastSequence) this.seal();
-    this.#activeBytes += bytes;
   }
 }
 

@@ -9,7 +9,8 @@
 // A put of an existing key overwrites the value in place if the new value needs the same space, and
 // otherwise appends it. In both cases the value counts as used memory until the whole memtable is
 // released. A removal is stored as a special kind of value, because older tables may contain the
-// key. Keys are sorted per slot, and only when a scan needs them.
+// key. Keys are sorted per slot, and only when a scan needs them. A put whose value is part of an
+// earlier value of this memtable stores only a reference (Excerpt in engine-key.ts).
 //
 // Invariants: the index and the lists contain the same keys, and each key has a value. Returned
 // buffers are never views of the arena, because another memtable reuses that memory after the last
@@ -29,7 +30,7 @@ import {
   type TableEntry,
 } from '../table-entry.ts';
 import { hashOf, KeyIndex } from './key-index.ts';
-import { type ArenaImage, RecordArena } from './record-arena.ts';
+import { type ArenaImage, REFERENCE_BYTES, RecordArena, SHARED } from './record-arena.ts';
 import { SlotLists, SlotOrders } from './slot-orders.ts';
 
 const SHARED_COPY_BYTES_MIN = 256 * 1024;
@@ -126,12 +127,30 @@ export class Memtable {
    * Applies a change, copying its key and value. Sequence numbers must not decrease. Must not be
    * called after seal().
    */
-  apply({ key, kind, value }: ChangeView, sequence: number): void {
+  apply(change: ChangeView, sequence: number): void {
+    const { key, kind, shared, value } = change;
     assert(!this.#isSealed, 'a sealed memtable accepts no writes');
     assert(sequence >= this.#lastSequence, 'sequences never decrease');
-    this.#arena.setValue(this.#addressOf(key), kind, value, sequence);
+    const address = this.#addressOf(key);
+    if (this.#mayRefer(change)) this.#arena.setReference(address, change, sequence);
+    else this.#arena.setValue(address, shared === undefined ? kind : SHARED, value, sequence);
+    if (shared !== undefined) {
+      shared.sequence = sequence;
+      shared.address = this.#arena.valueOf(address);
+    }
     this.#firstSequence ||= sequence;
     this.#lastSequence = sequence;
+  }
+
+  /** Returns the number of bytes that apply() would store for the key and value of a change. */
+  bytesFor(change: ChangeView): number {
+    return change.key.length + (this.#mayRefer(change) ? REFERENCE_BYTES : change.value.length);
+  }
+
+  /** Whether this memtable holds the source of an excerpt, and a reference would save space. */
+  #mayRefer({ excerpt, value }: ChangeView): boolean {
+    if (excerpt === undefined || value.length <= REFERENCE_BYTES) return false;
+    return this.#firstSequence > 0 && excerpt.source.sequence >= this.#firstSequence;
   }
 
   /**

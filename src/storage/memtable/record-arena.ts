@@ -9,7 +9,7 @@
 //   key     ┌ length ┐  previous   value    length  keyspace  slot   key …   padded to
 //           └ u32  ? ┘  u32        u32      u8      u8        u16 BE         4 bytes
 //                                           ↑ address of the key: in words from the front
-//   value   ┌ length ┐  sequence   sequence >> 32, kind, length   value …    padded to
+//   value   ┌ length ┐  sequence   sequence >> 32, form, length   value …    padded to
 //           └ u32  ? ┘  u32, low   19, 2 and 11 bits                         4 bytes
 //                       ↑ address of the value: in words from the end of the memory
 //
@@ -18,17 +18,23 @@
 // distinguishes it from a `previous`. `value` is the address of the newest value; a removal is an
 // empty value of the removal kind. `previous` is the address of the key previously added to the
 // same slot (slot-orders.ts). Address 0 means none. The overhead per key is 20 bytes plus padding.
+//
+// The form of a value record is its kind, SHARED or REFERENCE. In place of its bytes, a reference has
+// the address of a shared value and an offset in that value, as two u32.
 
 import { assert } from '../../base/assert.ts';
 import { type ByteSpan, LOOP_BYTES_MAX } from '../../base/bytes.ts';
+import type { ChangeView } from '../change-view.ts';
 import type { StoredSpan } from '../engine.ts';
-import type { KeySpan } from '../engine-key.ts';
+import type { Excerpt, KeySpan } from '../engine-key.ts';
 import {
   type EntryKind,
   type KeyState,
+  REMOVAL,
   TABLE_KEY_PREFIX_BYTES,
   type TableEntry,
   type TableKey,
+  VALUE,
 } from '../table-entry.ts';
 
 /** Addresses stay below 2^31, so that JavaScript engines represent them as small integers. */
@@ -39,15 +45,17 @@ const LONG_KEY_MARK = 0x8000_0000;
 const VALUE_LENGTH_LONG = 0x7ff;
 const SEQUENCE_HIGH_BITS = 19;
 const SEQUENCE_HIGH_MASK = 2 ** SEQUENCE_HIGH_BITS - 1;
-const KIND_MASK = 3;
+const FORM_MASK = 3;
+/** A value that is never overwritten in place, because references may point into it. */
+export const SHARED = 2;
+const REFERENCE = 3;
+export const REFERENCE_BYTES = 8;
 const LENGTH_SHIFT = SEQUENCE_HIGH_BITS + 2;
 
-/**
- * Returns the size of a value record in words. A record with an extra length word is always larger
- * than a record without one.
- */
-function valueWordsOf(length: number): number {
-  return (length >= VALUE_LENGTH_LONG ? 3 : 2) + ((length + 3) >>> 2);
+/** Returns the size of a value record in words. */
+function valueWordsOf(form: number, length: number): number {
+  const bytes = form === REFERENCE ? REFERENCE_BYTES : length;
+  return (length >= VALUE_LENGTH_LONG ? 3 : 2) + ((bytes + 3) >>> 2);
 }
 
 /** The data that another thread needs to read the records. */
@@ -117,20 +125,36 @@ export class RecordArena {
     return address;
   }
 
+  /** Copies the value into the arena. `form` is VALUE, REMOVAL or SHARED. */
+  setValue(key: number, form: number, value: ByteSpan, sequence: number): void {
+    const word = this.#addRecord(key, form, value.length, sequence);
+    value.copyTo(this.#bytes, word * 4);
+  }
+
+  /** Stores a change whose excerpt has its source in this arena. */
+  setReference(key: number, change: ChangeView, sequence: number): void {
+    const { source, offset } = change.excerpt as Excerpt;
+    const from = offset + change.key.length;
+    const { length } = change.value;
+    assert(from + length <= this.valueLengthAt(source.address), 'an excerpt lies in its source');
+    const word = this.#addRecord(key, REFERENCE, length, sequence);
+    this.#words[word] = source.address;
+    this.#words[word + 1] = from;
+  }
+
   /**
-   * Copies the value into the arena. Overwrites the previous value in place if the new value needs
-   * the same space, so that the values of hot keys stay in the CPU caches.
+   * Writes the header of a key's newest value, and returns the index of the word after it. Reuses
+   * the previous record if it has the same layout, so that hot keys stay in the CPU caches.
    */
-  setValue(key: number, kind: EntryKind, value: ByteSpan, sequence: number): void {
-    const { length } = value;
+  #addRecord(key: number, form: number, length: number, sequence: number): number {
     const isLong = length >= VALUE_LENGTH_LONG;
-    const size = valueWordsOf(length);
+    const size = valueWordsOf(form, length);
     // Space is consumed even by an in-place overwrite, so that a memtable fills at the same rate as
     // its part of the log.
     this.#makeRoom(size);
     this.#valueWords += size;
     let address = this.valueOf(key);
-    if (address === 0 || valueWordsOf(this.valueLengthAt(address)) !== size) {
+    if (address === 0 || !this.#isReusable(address, size, isLong)) {
       address = this.#valueWords - (isLong ? 1 : 0);
       this.#words[key - 1] = address;
     }
@@ -140,8 +164,15 @@ export class RecordArena {
     words[word] = sequence;
     const high = Math.floor(sequence / 2 ** 32);
     const short = isLong ? VALUE_LENGTH_LONG : length;
-    words[word + 1] = high | (kind << SEQUENCE_HIGH_BITS) | (short << LENGTH_SHIFT);
-    value.copyTo(this.#bytes, (word + 2) * 4);
+    words[word + 1] = high | (form << SEQUENCE_HIGH_BITS) | (short << LENGTH_SHIFT);
+    return word + 2;
+  }
+
+  #isReusable(value: number, size: number, isLong: boolean): boolean {
+    const form = this.#formAt(value);
+    const length = this.valueLengthAt(value);
+    const wasLong = length >= VALUE_LENGTH_LONG;
+    return form !== SHARED && wasLong === isLong && valueWordsOf(form, length) === size;
   }
 
   /** Returns the address of the key's newest value. */
@@ -170,8 +201,20 @@ export class RecordArena {
   }
 
   kindAt(value: number): EntryKind {
+    return this.#formAt(value) === REMOVAL ? REMOVAL : VALUE;
+  }
+
+  #formAt(value: number): number {
     const packed = this.#words[this.#words.length - value + 1] as number;
-    return ((packed >>> SEQUENCE_HIGH_BITS) & KIND_MASK) as EntryKind;
+    return (packed >>> SEQUENCE_HIGH_BITS) & FORM_MASK;
+  }
+
+  /** Returns the offset of a value's first byte in the memory. */
+  #startOf(value: number): number {
+    const words = this.#words;
+    const word = words.length - value + 2;
+    if (this.#formAt(value) !== REFERENCE) return word * 4;
+    return (words.length - (words[word] as number) + 2) * 4 + (words[word + 1] as number);
   }
 
   valueLengthAt(value: number): number {
@@ -228,7 +271,7 @@ export class RecordArena {
   peekAt(key: number, found: StoredSpan): EntryKind {
     const value = this.valueOf(key);
     found.bytes = this.#bytes;
-    found.from = (this.#words.length - value + 2) * 4;
+    found.from = this.#startOf(value);
     found.length = this.valueLengthAt(value);
     found.sequence = this.sequenceAt(value);
     return this.kindAt(value);
@@ -236,12 +279,12 @@ export class RecordArena {
 
   /** Returns a view of the value that is valid until the next change. */
   valueAt(value: number): Buffer {
-    const at = (this.#words.length - value + 2) * 4;
+    const at = this.#startOf(value);
     return this.#bytes.subarray(at, at + this.valueLengthAt(value));
   }
 
   valueCopyAt(value: number): Buffer {
-    return this.#copyOf((this.#words.length - value + 2) * 4, this.valueLengthAt(value));
+    return this.#copyOf(this.#startOf(value), this.valueLengthAt(value));
   }
 
   /**

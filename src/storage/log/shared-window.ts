@@ -1,0 +1,56 @@
+// The latest shared values of a log segment, to which its puts may refer (log-format.ts). The writer
+// and the replay count these values alike, so a reference names its source by a distance: 0 for the
+// latest shared value, 1 for the value before it, and so on.
+//
+// Invariant: a reference and its source are in the same segment. A segment can therefore be replayed
+// without the tables, and after the segments before it have been removed.
+
+import { badBytes } from '../../base/bytes.ts';
+import { SharedValue } from '../engine-key.ts';
+
+/** A distance fits in a byte. An entry is applied long before this many other entries are logged. */
+export const WINDOW_VALUES = 256;
+
+export class WriteWindow {
+  #lastNumber = 0;
+  #clearedNumber = 0;
+
+  add(shared: SharedValue): void {
+    this.#lastNumber += 1;
+    shared.number = this.#lastNumber;
+  }
+
+  /** Returns undefined if the value is not in the window. */
+  distanceTo({ number }: SharedValue): number | undefined {
+    const distance = this.#lastNumber - number;
+    return number > this.#clearedNumber && distance < WINDOW_VALUES ? distance : undefined;
+  }
+
+  clear(): void {
+    this.#clearedNumber = this.#lastNumber;
+  }
+}
+
+interface ReplayedValue {
+  readonly shared: SharedValue;
+  readonly bytes: Buffer;
+}
+
+export class ReplayWindow {
+  readonly #values: ReplayedValue[] = [];
+  #count = 0;
+
+  /** Keeps `bytes` without copying them. */
+  add(bytes: Buffer): SharedValue {
+    const shared = new SharedValue();
+    this.#values[this.#count % WINDOW_VALUES] = { shared, bytes };
+    this.#count += 1;
+    return shared;
+  }
+
+  /** Throws BAD_BYTES. */
+  valueAt(distance: number): ReplayedValue {
+    if (distance >= this.#count) throw badBytes('a reference has no source in its segment');
+    return this.#values[(this.#count - 1 - distance) % WINDOW_VALUES] as ReplayedValue;
+  }
+}
