@@ -113,7 +113,7 @@ test('a script without keys lists the keys that earlier commands have created', 
   }
 });
 
-test('a plain write does not overtake a message, except with order = "key"', async () => {
+test('a write does not wait until a slow node has confirmed a message', async () => {
   const subscriber = await s.connect('n3', 'SUBSCRIBE news');
   const seen = [];
   for (const select of ['SELECT 0', `SELECT ${BY_KEY.number}`]) {
@@ -126,7 +126,7 @@ test('a plain write does not overtake a message, except with order = "key"', asy
   }
   subscriber.close();
   await s.world.runFor(500);
-  deepEqual(seen, [null, '1']);
+  deepEqual(seen, ['1', '1']);
 });
 
 test('MSET does not make a keyspace unpartitioned', async () => {

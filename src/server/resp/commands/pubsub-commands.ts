@@ -162,6 +162,7 @@ function publish(
 ): Reply | Promise<Reply> {
   const [, channel, message] = args as readonly [Buffer, Buffer, Buffer];
   checkChannelName(channel);
+  server.events.flush();
   const nodes = [...server.remoteSubscribers.route([toDestination(scope, channel)]).keys()];
   // Forward to the other nodes first, so that local delivery overlaps with the network round trip.
   const forwarded = store.servers.broadcast(

@@ -12,14 +12,16 @@ const CLAIMS: Record<string, Claim> = {
   b: 'barrier',
   p: 'transaction',
   f: 'free',
-  m: 'message',
+  m: 'observer',
+  d: 'deferred',
+  c: 'modifier',
   q: 'queued',
 };
 
 /** Parses the letter of a claim, and the keys after it: `r a` reads key a. */
 function commandOf(text: string, arrival: number): ClientCommand {
   const [letter = '', ...keys] = text.split(' ');
-  const command = new ClientCommand({ onReply: () => undefined }, undefined, []);
+  const command = new ClientCommand({ onReply() {}, onEffects() {} }, undefined, []);
   command.arrival = arrival;
   command.claim = CLAIMS[letter] as Claim;
   command.keys = keys.map((key) => Buffer.from(key));
@@ -71,6 +73,9 @@ const ROWS: readonly (readonly [string, string, ...string[]])[] = [
   ['p, r a, o b', '0', 'end 0: 1 2'],
   ['w a, s, s, p, r b', '0', 'end 0: 1 2 3', 'end 3:', 'end 1:', 'end 2: 4'],
   ['s, f, s, m', '0 1', 'end 1: 2', 'end 0:', 'end 2: 3'],
+  ['w a, w a, d, w b', '0 2 3', 'end 0: 1'],
+  ['s, d, p, d, b', '0 1 2 3'],
+  ['w a, c, w a, d, r b', '0 1', 'end 1:', 'end 0: 2 3 4'],
   ['p, q, p, f', '0 1', 'end 1: 2', 'end 0:', 'end 2: 3'],
 ];
 

@@ -17,11 +17,13 @@
 //   waits for all earlier commands that do not, and all later commands that do not wait for it.
 // - barrier (SCAN, SELECT, AUTH): waits until all earlier commands have finished; all later
 //   commands wait until it has finished.
-// - free (PING, CLIENT REPLY): starts after all earlier commands have started, and before any later
-//   command starts. Only a queued command (after MULTI, or rejected) may overtake a transaction.
-// - message (PUBLISH with `order = "key"`): free, but waits until the earlier keyed commands have
-//   finished, so that a subscriber finds their writes, and gets their events first.
-// - ordered-message (PUBLISH): a message for which the later keyed commands wait.
+// - free (INFO, QUIT): starts after all earlier commands have started, and before any later command
+//   starts. It also waits for transactions, and for the handlers of deferred commands.
+// - queued (after MULTI, or rejected): free, but without those two waits.
+// - modifier (CLIENT CACHING, CLIENT REPLY): like a queued command. It applies to the command that
+//   starts next, so the command behind it is never overtaken.
+// - observer (KV.SCAN): free, but waits until the earlier keyed commands have finished.
+// - deferred (PUBLISH, PING): starts at once, and only its handler waits (deferred-commands.ts).
 //
 // A command can also wait for earlier requests on the fast path. It keeps its position, and does
 // not start before noteFastPathEnd() is called.
@@ -49,7 +51,7 @@ export class CommandOrder {
   #held: ClientCommand[] = [];
   #unfinished = 0;
   #waiting = 0;
-  /** Number of admitted commands that are without a place in the client queue. */
+  /** Number of admitted commands that have no place in the client queue, and are not deferred. */
   #unordered = 0;
   /** Number of admitted keyed commands. */
   #keyed = 0;
@@ -62,8 +64,9 @@ export class CommandOrder {
   #plainSequenced = 0;
   /** Number of commands with a place in the client queue that are no instant reads. */
   #forLeader = 0;
-  /** Number of admitted ordered messages. */
-  #orderedMessages = 0;
+  #lastAdmittedClaim: Claim | undefined;
+  /** The command behind a modifier, while it waits for its keys. */
+  #modified: ClientCommand | undefined;
   #isBarrierRunning = false;
 
   /** `seed` seeds the hash table and must not be guessable by clients. */
@@ -81,9 +84,9 @@ export class CommandOrder {
     return this.#queue.isCoordinated && this.#unordered === 0;
   }
 
-  /** Whether commands wait behind a barrier or a free command. */
+  /** Whether a command that arrives must wait, whatever its claim. */
   get isHolding(): boolean {
-    return this.#held.length > 0;
+    return this.#held.length > 0 || this.#modified !== undefined;
   }
 
   /**
@@ -98,7 +101,6 @@ export class CommandOrder {
   isKeyFree(key: Buffer): boolean {
     if (this.#isBarrierRunning || this.#held.length > 0 || this.#transactions > 0) return false;
     if (this.#sequenced > 0) return false;
-    if (this.#orderedMessages > 0) return false;
     return this.#lastGroups.find(keyHash(key)) === undefined;
   }
 
@@ -139,7 +141,7 @@ export class CommandOrder {
     if (Array.isArray(groups)) {
       for (let at = 0; at < groups.length; at++) ready = this.#leave(groups[at]!, ready);
     } else if (groups !== undefined) ready = this.#leave(groups, ready);
-    return this.#held.length === 0 ? ready : [...ready, ...this.#admitHeld()];
+    return this.#held.length === 0 ? ready : [...ready, ...this.admitHeld()];
   }
 
   /** See ClientQueue.close(). Afterwards releasePlace() takes the place of finish(). */
@@ -155,13 +157,14 @@ export class CommandOrder {
   noteFastPathEnd(command: ClientCommand): readonly ClientCommand[] {
     command.isBehindFastPath = false;
     // A held command has not yet counted this wait in `waitsFor`.
-    if (command.waitsFor === 0) return this.#admitHeld();
+    if (command.waitsFor === 0) return this.admitHeld();
     if (--command.waitsFor > 0) return NOTHING;
-    this.#waiting--;
-    return [command, ...this.#admitHeld()];
+    this.#endWait(command);
+    return [command, ...this.admitHeld()];
   }
 
-  #admitHeld(): ClientCommand[] {
+  /** Returns the held commands that may start now, in order. */
+  admitHeld(): ClientCommand[] {
     const ready: ClientCommand[] = [];
     let admitted = 0;
     for (; admitted < this.#held.length; admitted++) {
@@ -173,24 +176,24 @@ export class CommandOrder {
     return ready;
   }
 
-  #isAdmissible({ claim, isBehindFastPath }: ClientCommand): boolean {
-    if (this.#isBarrierRunning || (this.#orderedMessages > 0 && isKeyed(claim))) return false;
+  #isAdmissible({ claim, isBehindFastPath, segment }: ClientCommand): boolean {
+    if (this.#isBarrierRunning || this.#modified !== undefined) return false;
+    if (claim === 'deferred') return true;
     const onAnyKey = this.#admittedTransactions + this.#admittedSequenced;
     if (isKeyed(claim)) return claim === 'ordered' || onAnyKey === 0;
     if (isBehindFastPath || this.#waiting > 0) return false;
     if (hasPlace(claim)) return this.#unordered === 0;
-    if (claim === 'free') return this.#admittedTransactions === 0;
-    if (claim === 'message' || claim === 'ordered-message') return onAnyKey + this.#keyed === 0;
-    return claim === 'queued' || this.#unfinished === 0;
+    if (claim === 'free') return this.#admittedTransactions === 0 && !segment?.isHeld;
+    if (claim === 'observer') return onAnyKey + this.#keyed === 0;
+    return claim === 'queued' || claim === 'modifier' || this.#unfinished === 0;
   }
 
   #count(claim: Claim, change: 1 | -1): void {
     this.#unfinished += change;
     if (isKeyed(claim)) this.#keyed += change;
-    if (claim === 'ordered-message') this.#orderedMessages += change;
     if (claim === 'transaction') this.#admittedTransactions += change;
     else if (claim === 'sequenced') this.#admittedSequenced += change;
-    else if (claim !== 'ordered') this.#unordered += change;
+    else if (claim !== 'ordered' && claim !== 'deferred') this.#unordered += change;
   }
 
   #countSequenced({ isPlain }: ClientCommand, change: 1 | -1): void {
@@ -200,6 +203,8 @@ export class CommandOrder {
 
   /** Adds the command to its groups and returns whether it may start now. */
   #admit(command: ClientCommand): boolean {
+    const isModified = this.#lastAdmittedClaim === 'modifier';
+    this.#lastAdmittedClaim = command.claim;
     this.#count(command.claim, 1);
     if (command.claim === 'barrier') this.#isBarrierRunning = true;
     if (!isKeyed(command.claim)) return true;
@@ -207,8 +212,15 @@ export class CommandOrder {
     command.groups =
       keys.length === 1 ? this.#join(command, keys[0] as Buffer) : this.#joinAll(command);
     if (command.isBehindFastPath) command.waitsFor++;
-    if (command.waitsFor > 0) this.#waiting++;
-    return command.waitsFor === 0;
+    if (command.waitsFor === 0) return true;
+    this.#waiting++;
+    if (isModified) this.#modified = command;
+    return false;
+  }
+
+  #endWait(command: ClientCommand): void {
+    this.#waiting--;
+    if (command === this.#modified) this.#modified = undefined;
   }
 
   #joinAll(command: ClientCommand): KeyGroup[] {
@@ -279,7 +291,7 @@ export class CommandOrder {
     const ready = [...before];
     for (const command of next.waiting ?? []) {
       if (--command.waitsFor > 0) continue;
-      this.#waiting--;
+      this.#endWait(command);
       ready.push(command);
     }
     next.waiting = undefined;

@@ -103,7 +103,22 @@ export class OrderedReplies {
     else this.append(command);
   }
 
+  /** A command counts as started only from the moment at which it can cause messages. */
   noteStarted(command: ClientCommand): void {
+    if (command.isDeferred) return;
+    if (this.#dependencies.session.listening === undefined) this.#setLastStarted(command);
+    else this.#noteStartedAfterRelease(command);
+  }
+
+  #noteStartedAfterRelease(command: ClientCommand): void {
+    command.segment?.afterRelease(() => {
+      // Behind a deferred command that has failed its checks, the reply may be written already.
+      const isListed = command.nextReply !== undefined || command === this.#last;
+      if (isListed) this.#setLastStarted(command);
+    });
+  }
+
+  #setLastStarted(command: ClientCommand): void {
     if (command.arrival > (this.#lastStarted?.arrival ?? 0)) this.#lastStarted = command;
   }
 

@@ -3,7 +3,7 @@
 //
 // Fast-path requests (plain-commands.ts) run concurrently with these commands. A keyed command
 // waits while an earlier fast-path request on one of its keys is in flight; any other command waits
-// until all earlier fast-path replies are written.
+// until all earlier fast-path replies are written, unless it is deferred (deferred-commands.ts).
 //
 // Large replies do not accumulate: the larger they are, the fewer commands run concurrently, and a
 // streamed array is produced as fast as the client reads it.
@@ -15,7 +15,7 @@ import type { ByteSpan } from '../../../base/bytes.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { SharedBudget } from '../../../base/shared-budget.ts';
 import type { Found } from '../../../commands/command-index.ts';
-import { isMessage, keysOf, usesKeys } from '../../../commands/command-keys.ts';
+import { keysOf, usesKeys } from '../../../commands/command-keys.ts';
 import {
   isUnserved,
   replyOf,
@@ -32,18 +32,21 @@ import type { ReceivedCommand } from '../routing/client-keys.ts';
 import { findReadId } from '../routing/collection-reads.ts';
 import {
   claimWithoutLeader,
+  findNonBlockingClaim,
   mustRunAlone,
   orderingOf,
   sequencingOf,
 } from '../routing/command-ordering.ts';
 import { isInstantRead } from '../routing/instant-reads.ts';
 import { recordReply } from '../routing/recorded-call.ts';
+import { routeCommand } from '../routing/route-command.ts';
 import { callsOf } from '../session/counters.ts';
 import { forgetTransaction, recordRejection } from '../session/open-transaction.ts';
 import { stopBlocking } from '../session/session.ts';
 import { type ClientCall, SENT, type ServerCommand } from '../state/client-call.ts';
 import { pauseOf } from '../state/paused-writes.ts';
 import { CommandOrder, isKeyed } from './command-order.ts';
+import { DeferredCommands } from './deferred-commands.ts';
 import { type FastPathReplies, NO_FAST_PATH } from './fast-path-replies.ts';
 import { OrderedReplies, type ReplyDependencies } from './ordered-replies.ts';
 import type { Redirects } from './redirects.ts';
@@ -117,6 +120,7 @@ export class Pipeline {
   readonly #order: CommandOrder;
   readonly #replies: OrderedReplies;
   readonly #fastPath: FastPathReplies;
+  readonly #deferred: DeferredCommands;
   /** The commands that wait for fast-path requests, in order of arrival. */
   #behindFastPath: ClientCommand[] = [];
   #unfinished = 0;
@@ -145,6 +149,12 @@ export class Pipeline {
     this.#order = new CommandOrder(dependencies.hashSeed);
     this.#fastPath = dependencies.fastPath ?? NO_FAST_PATH;
     this.#replies = new OrderedReplies(dependencies, this.#fastPath);
+    this.#deferred = new DeferredCommands({
+      clock: dependencies.clock,
+      fastPath: this.#fastPath,
+      run: (command) => this.#runDeferred(command),
+      onProgress: () => this.#startHeld(),
+    });
     dependencies.server.databases.add(dependencies.session, {
       isBusy: () => this.#usesClosedDatabase(),
       list: () => this.#abandoned ?? this.#replies.list(),
@@ -209,6 +219,7 @@ export class Pipeline {
 
   /** Writes the fast-path replies that are due, and starts the commands that waited for them. */
   advance(): void {
+    this.#deferred.runDue();
     this.#replies.writeFinished();
     while (this.#behindFastPath.length > 0) {
       const waiting = this.#behindFastPath;
@@ -221,6 +232,7 @@ export class Pipeline {
       const freed = waiting.splice(0, firstWaiting < 0 ? waiting.length : firstWaiting);
       const ready = freed.flatMap((command) => this.#order.noteFastPathEnd(command));
       this.#startAll(ready, null);
+      this.#deferred.runDue();
       this.#replies.writeFinished();
     }
   }
@@ -271,6 +283,13 @@ export class Pipeline {
     else this.#takeReply(command, reply);
   }
 
+  /** Lets the later commands publish their messages and events. */
+  onEffects(command: ClientCommand): void {
+    this.#order.releasePlace(command);
+    this.#deferred.noteEffects(command);
+    this.#deferred.runDue();
+  }
+
   /** See OrderedReplies.push(). */
   push(message: Reply): number {
     return this.#replies.push(message);
@@ -304,12 +323,17 @@ export class Pipeline {
     this.#order.close();
     this.#abandoned ??= new Set();
     for (const command of this.#replies.list()) {
+      if (command.stage === 'arrived' || (command.isReserved && command.isDropped)) {
+        this.#deferred.noteDropped(command);
+      }
       if (command.stage === 'running') this.#abandoned.add(command);
       else {
         this.#releaseMemory(command);
         this.#order.releasePlace(command);
+        this.#deferred.noteEffects(command);
       }
     }
+    this.#deferred.drain();
     this.#leaveGateIfIdle();
     forgetTransaction(session);
     stopBlocking(session, 'disconnect');
@@ -350,6 +374,7 @@ export class Pipeline {
   #enter(command: ClientCommand): void {
     const isNextReply = this.#replies.isAllWritten;
     this.#replies.append(command);
+    this.#deferred.add(command);
     this.#unfinished += 1;
     command.isBehindFastPath = this.#mustWaitForFastPath(command);
     if (command.isBehindFastPath) this.#behindFastPath.push(command);
@@ -378,6 +403,8 @@ export class Pipeline {
     // The commands behind a blocking command wait for as long as it blocks. A command that waits
     // for the node to be ready would not start in order.
     const mayFollow = !spec.run?.mayBlock?.(args) && this.#dependencies.isReady();
+    const claim = ordering === undefined && mayFollow ? findNonBlockingClaim(spec) : undefined;
+    if (claim !== undefined) return claim;
     if (ordering === 'transaction') {
       const changesSession = spec.name === 'exec' && this.#mayChangeSession;
       return mayFollow && !changesSession ? 'transaction' : 'barrier';
@@ -393,7 +420,7 @@ export class Pipeline {
       if (mustRunAlone(spec, args, keyspace.isLinearizable)) return 'barrier';
     }
     if (sequencing === 'unsequenced' || (isPlain && !this.#order.isSequencing)) {
-      return isMessage(spec) ? 'ordered-message' : claimWithoutLeader(spec, args);
+      return claimWithoutLeader(spec, args);
     }
     if (sequencing === 'barrier' || !mayFollow) return 'barrier';
     command.isPlain = isPlain;
@@ -407,15 +434,17 @@ export class Pipeline {
   }
 
   /**
-   * Returns a promise if a command must wait for SWAPDB, or goes to the leader and must wait for
+   * Returns a promise if a command must wait for SWAPDB, or must keep its position and wait for
    * the end of CLIENT PAUSE. It waits before its start, because a MULTI behind it would queue it.
    */
-  #pauseBefore({ args, isReserved, spec }: ClientCommand): Promise<void> | undefined {
+  #pauseBefore({ args, claim, isReserved, spec }: ClientCommand): Promise<void> | undefined {
     if (spec === undefined) return undefined;
     const { server, session, store } = this.#dependencies;
     const swapEnd = server.databases.pauseOf(spec, session);
-    if (swapEnd !== undefined || !isReserved || !server.diagnostics.hasPause) return swapEnd;
-    return pauseOf(spec, { args, server, session, store });
+    if (swapEnd !== undefined || !server.diagnostics.hasPause) return swapEnd;
+    // A command that resumed out of order could use up the CLIENT CACHING of another command.
+    const keepsPosition = isReserved || claim === 'deferred' || session.tracking !== undefined;
+    return keepsPosition ? pauseOf(spec, { args, server, session, store }) : undefined;
   }
 
   #usesClosedDatabase(): boolean {
@@ -434,8 +463,10 @@ export class Pipeline {
 
   #mustWaitForFastPath({ claim, keys }: ClientCommand): boolean {
     const fastPath = this.#fastPath;
-    // While commands are held, an earlier command already waits for all fast-path replies.
-    if (fastPath.count === 0 || this.#order.isHolding) return false;
+    if (fastPath.count === 0 || claim === 'deferred') return false;
+    // A command that waits for all fast-path replies holds the later commands.
+    const earlier = this.#behindFastPath.at(-1);
+    if (earlier !== undefined && !isKeyed(earlier.claim)) return false;
     if (!isKeyed(claim) || keys.length > COMPARED_KEYS_MAX) return true;
     for (const key of keys) if (fastPath.conflictsWith(key, claim)) return true;
     return false;
@@ -503,6 +534,25 @@ export class Pipeline {
     }
   }
 
+  #runDeferred(command: ClientCommand): MaybePromise<Reply> {
+    const call = command.call as ClientCall;
+    command.sinceMs = this.#dependencies.clock.monotonicMs();
+    this.#replies.noteStarted(command);
+    try {
+      return routeCommand(call);
+    } catch (thrown) {
+      return this.#replyOfThrown(thrown, command);
+    }
+  }
+
+  /** Starts the commands that have waited for the handlers of deferred commands. */
+  #startHeld(): void {
+    if (this.#isClosed || !this.#order.isHolding) return;
+    this.#startAll(this.#order.admitHeld(), null);
+    this.#replies.writeFinished();
+    this.#dependencies.onProgress();
+  }
+
   /**
    * Runs a command once the node is ready. Otherwise a client that connected before learning that
    * the node is starting would report an error, although the node needs only a moment.
@@ -540,7 +590,7 @@ export class Pipeline {
     command.markAnswered(reply);
     this.#releaseMemory(command);
     if (!this.#abandoned?.delete(command)) return;
-    this.#order.releasePlace(command);
+    this.onEffects(command);
     this.#leaveGateIfIdle();
   }
 
@@ -594,6 +644,7 @@ export class Pipeline {
   #proceed(command: ClientCommand): void {
     if (this.#isClosed) return;
     this.#startAll(this.#finish(command), command.reply);
+    this.#deferred.runDue();
     this.#replies.writeFinished();
     this.#dependencies.onProgress();
   }
@@ -601,6 +652,7 @@ export class Pipeline {
   /** Returns the commands that may start. */
   #finish(command: ClientCommand): readonly ClientCommand[] {
     command.markFinished();
+    this.#deferred.noteEffects(command);
     this.#unfinished -= 1;
     if (command === this.#selecting) this.#selecting = undefined;
     return this.#order.finish(command);
@@ -640,6 +692,7 @@ export class Pipeline {
       this.#paused = undefined;
       if (this.#isClosed) return;
       this.#startAll(commands, previousReply);
+      this.#deferred.runDue();
       this.#replies.writeFinished();
       this.#dependencies.onProgress();
     };

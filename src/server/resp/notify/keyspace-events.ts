@@ -49,7 +49,7 @@ export class KeyspaceEvents implements EventSink {
     this.#channels = channels;
     this.#remoteSubscribers = remoteSubscribers;
     this.#store = store;
-    this.#tickEnd = new TickEndQueue(clock, () => this.#send());
+    this.#tickEnd = new TickEndQueue(clock, () => this.flush());
     store.servers.onFieldExpiry = (at, expiry) => publishFieldExpiry(this, at, expiry);
   }
 
@@ -94,10 +94,11 @@ export class KeyspaceEvents implements EventSink {
     this.#channels.publish('channels', channel, message);
     this.#pending.push({ ...toDestination('channels', channel), message });
     this.#bytes += channel.length + message.length;
-    if (this.#bytes >= MESSAGE_BYTES) this.#send();
+    if (this.#bytes >= MESSAGE_BYTES) this.flush();
   }
 
-  #send(): void {
+  /** Sends the pending events to the other nodes, so that no later message overtakes them. */
+  flush(): void {
     if (this.#pending.length === 0) return;
     for (const [node, messages] of this.#remoteSubscribers.route(this.#pending)) {
       this.#store.servers.requestFromNode(node, encodeServerRequest({ kind: 'events', messages }));

@@ -9,6 +9,7 @@ import type { ReplyReceiver } from '../../../commands/command.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
 import { Proposal } from '../../../node/store.ts';
 import type { ClientCall, ServerCommand } from '../state/client-call.ts';
+import type { Segment } from './segment.ts';
 
 export const NO_WORDS: readonly Buffer[] = [];
 export const SILENCE: Reply = { kind: 'silence' };
@@ -29,8 +30,9 @@ export type Claim =
   | 'transaction'
   | 'barrier'
   | 'free'
-  | 'message'
-  | 'ordered-message'
+  | 'modifier'
+  | 'observer'
+  | 'deferred'
   | 'queued';
 export type Effect = 'read' | 'write' | 'ordered';
 
@@ -64,6 +66,8 @@ export type ReplyEntry = ClientCommand | Callback;
 interface CommandOwner {
   /** Takes the reply of a command whose start has returned SENT. */
   onReply(command: ClientCommand, reply: MaybePromise<Reply>): void;
+  /** See ClientCommand.noteEffects(). */
+  onEffects(command: ClientCommand): void;
 }
 
 export class ClientCommand extends Proposal implements ReplyReceiver {
@@ -94,6 +98,12 @@ export class ClientCommand extends Proposal implements ReplyReceiver {
   readId: number | undefined;
   /** The number of its keys on which another group runs first, plus 1 behind the fast path. */
   waitsFor = 0;
+
+  // These fields belong to deferred-commands.ts.
+  segment: Segment | undefined;
+  hasPendingEffects = false;
+  /** Whether the handler must still wait for earlier commands. */
+  isDeferred = false;
 
   // These fields belong to ordered-replies.ts.
   nextReply: ReplyEntry | undefined;
@@ -130,6 +140,21 @@ export class ClientCommand extends Proposal implements ReplyReceiver {
 
   onReply(reply: MaybePromise<Reply>): void {
     this.#owner.onReply(this, reply);
+  }
+
+  /** Reports that the command has had all its effects, although its reply is not complete yet. */
+  noteEffects(): void {
+    this.#owner.onEffects(this);
+  }
+
+  /** Also waits for the earlier deferred commands, which have no place in the client queue. */
+  override whenFirst(): Promise<void> | undefined {
+    return this.segment?.isHeld ? this.#whenReleasedAndFirst(this.segment) : super.whenFirst();
+  }
+
+  async #whenReleasedAndFirst(segment: Segment): Promise<void> {
+    await new Promise<void>((resolve) => segment.afterRelease(resolve));
+    await super.whenFirst();
   }
 
   markAnswered(reply: Reply): void {

@@ -76,7 +76,9 @@ class ClientKeys implements Keys, Effects {
   }
 
   get events(): EventSink {
-    return this.#received.server.events;
+    const { events } = this.#received.server;
+    const segment = this.#received.record?.segment;
+    return events.isOn && segment?.isHeld ? segment.holdEvents(events) : events;
   }
 
   get hits(): HitCounts {

@@ -42,6 +42,17 @@ const IMPLICIT_KEY_COMMANDS = new Set([
   'debug',
   'save',
 ]);
+/** These commands use no keys, and the commands behind them need not wait for earlier replies. */
+const NON_BLOCKING_CLAIMS = new Map<string, Claim>([
+  ['publish', 'deferred'],
+  ['spublish', 'deferred'],
+  ['ping', 'deferred'],
+  ['echo', 'deferred'],
+  ['client|caching', 'modifier'],
+  ['client|reply', 'modifier'],
+]);
+/** These plain reads have their key behind a subcommand. */
+const PLAIN_SUBCOMMANDS = new Set(['memory|usage', 'object|encoding', 'object|refcount']);
 /** COPY has more words only with the option DB. */
 const COPY_WORDS_MAX = 4;
 
@@ -94,6 +105,7 @@ export function sequencingOf(
   const { flags, name } = command;
   if (ordering !== undefined) return ordering === 'leader' ? 'sequenced' : 'plain';
   if (!usesKeys(command) || name.startsWith('kv.')) return 'unsequenced';
+  if (PLAIN_SUBCOMMANDS.has(name)) return 'plain';
   const isCopyInKeyspace = name === 'copy' && args.length <= COPY_WORDS_MAX;
   if (isSeparable(command) || SELF_ROUTING.has(name) || isCopyInKeyspace) {
     const isLarge = args.length > MANY_ARGUMENTS || bytesOf(args) > SEQUENCED_BYTES_MAX;
@@ -113,13 +125,18 @@ export function mustRunAlone(
   return name === 'kv.put' && optionsOf(args).includes('if');
 }
 
+/** Returns the claim of a command without keys that does not interrupt a pipeline. */
+export function findNonBlockingClaim({ name }: ServerCommand): Claim | undefined {
+  return NON_BLOCKING_CLAIMS.get(name);
+}
+
 /** Returns the claim of a command that does not keep its order by going to the leader. */
 export function claimWithoutLeader(command: ServerCommand, args: readonly Buffer[]): Claim {
   if (isBarrier(command) || IMPLICIT_KEY_COMMANDS.has(command.name)) return 'barrier';
   // A sharded channel is in the position of a key, but messages need not wait for each other.
-  if (isMessage(command)) return 'message';
+  if (isMessage(command)) return 'observer';
   // KV.SCAN must see the earlier writes too, but an export runs several scans side by side.
-  if (command.name === 'kv.scan') return 'message';
+  if (command.name === 'kv.scan') return 'observer';
   if (command.keys.first === 0 || command.docs.group === 'pubsub') return 'free';
   if (args.length > MANY_ARGUMENTS) return 'barrier';
   return command.flags.includes('readonly') ? 'read' : 'write';

@@ -6,12 +6,12 @@ import { KvorumError } from '../../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { NULL_ARRAY } from '../../../commands/access/blocking.ts';
 import type { ReplyReceiver } from '../../../commands/command.ts';
-import { addsData, isScript, mayWrite } from '../../../commands/command-keys.ts';
+import { addsData, isMessage, isScript, mayWrite } from '../../../commands/command-keys.ts';
 import { type CommandList, sizeOfCommands } from '../../../commands/command-list.ts';
 import type { CommandSpec } from '../../../commands/command-spec.ts';
 import { checkPermission } from '../../../commands/permissions.ts';
 import { abortedReply, replyOfRefusal } from '../../../commands/replies/error-replies.ts';
-import { error, type Reply } from '../../../commands/replies/reply.ts';
+import { bytesOf, error, type Reply } from '../../../commands/replies/reply.ts';
 import { ReplySize, ReplyTooLarge } from '../../../commands/replies/reply-size.ts';
 import { commandOf, runQueued } from '../../../commands/run-commands.ts';
 import { databaseAt, OUT_OF_MEMORY } from '../../../node/store.ts';
@@ -23,9 +23,10 @@ import {
   type WatchedKey,
 } from '../session/open-transaction.ts';
 import { type ClientCall, SENT, type ServerCommand } from '../state/client-call.ts';
+import { ClientCommand } from './client-command.ts';
 import { clientCall } from './client-keys.ts';
 import { runOnLeader } from './leader-call.ts';
-import type { LeaderWork, QueuedWork } from './leader-work.ts';
+import type { LeaderWork, LocalRunner, QueuedWork } from './leader-work.ts';
 import { findAtomicCommands } from './local-commands.ts';
 import { runRecorded } from './recorded-call.ts';
 import { routeCommand } from './route-command.ts';
@@ -35,6 +36,9 @@ const ABORTED_FOR_MEMORY = abortedReply(replyOfRefusal(OUT_OF_MEMORY));
 const WATCH = Buffer.from('watch');
 const OTHER_KEYSPACE = error('ERR a watched key is in another database; nothing was done');
 const NOT_WATCHING: readonly WatchedKey[] = [];
+/** A transaction waits for other nodes to confirm its messages when it has sent this much. */
+const UNCONFIRMED_MESSAGES_MAX = 128;
+const UNCONFIRMED_BYTES_MAX = 1024 * 1024;
 
 /** Runs EXEC; see runOnLeader(). */
 export function exec(call: ClientCall, receiver?: ReplyReceiver): MaybePromise<Reply> {
@@ -140,8 +144,8 @@ class ClosedTransaction implements QueuedWork, ReplyReceiver {
     return findLostPermission(this.#call, this.#transaction, this.watched);
   }
 
-  runLocal(): MaybePromise<Reply> {
-    return (this.#local as LocalCommands).runNext();
+  get localRunner(): LocalRunner | undefined {
+    return this.#local;
   }
 
   onReply(reply: MaybePromise<Reply>): void {
@@ -196,7 +200,7 @@ function findLostPermission(
 }
 
 /** The commands of a transaction that the client's node runs itself. */
-class LocalCommands {
+class LocalCommands implements LocalRunner {
   readonly #call: ClientCall;
   readonly #commands: readonly QueuedCommand[];
   /** The commands that the leader runs instead. */
@@ -204,6 +208,9 @@ class LocalCommands {
   readonly #replySize = new ReplySize();
   readonly #earlyReplies = new Map<QueuedCommand, Reply>();
   readonly #account: Account;
+  /** The messages that have been sent, and whose receivers are still being counted. */
+  readonly #unconfirmed: Promise<void>[] = [];
+  #unconfirmedBytes = 0;
   #next = 0;
 
   constructor(
@@ -226,11 +233,30 @@ class LocalCommands {
     }
   }
 
-  runNext(): MaybePromise<Reply> {
+  runNext(onReply: (reply: Reply) => void): MaybePromise<void> {
     while (this.#atomic.has(this.#commands[this.#next] as QueuedCommand)) this.#next++;
     const queued = this.#commands[this.#next++] as QueuedCommand;
     const early = this.#earlyReplies.get(queued);
-    return early !== undefined ? early : this.#run(queued);
+    const replying = thenOrNow(early !== undefined ? early : this.#run(queued), onReply);
+    if (!(replying instanceof Promise) || !isMessage(queued.command)) return replying;
+    this.#unconfirmed.push(replying);
+    this.#unconfirmedBytes += bytesOf(queued.args);
+    const isFull =
+      this.#unconfirmed.length >= UNCONFIRMED_MESSAGES_MAX ||
+      this.#unconfirmedBytes >= UNCONFIRMED_BYTES_MAX;
+    return isFull ? this.#awaitConfirmations() : undefined;
+  }
+
+  finish(): MaybePromise<void> {
+    if (this.#unconfirmed.length === 0) return undefined;
+    const { proposal } = this.#call;
+    if (proposal instanceof ClientCommand) proposal.noteEffects();
+    return this.#awaitConfirmations();
+  }
+
+  async #awaitConfirmations(): Promise<void> {
+    this.#unconfirmedBytes = 0;
+    await Promise.all(this.#unconfirmed.splice(0));
   }
 
   #callOf({ command, args }: QueuedCommand): ClientCall {

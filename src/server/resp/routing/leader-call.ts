@@ -452,8 +452,7 @@ class LeaderCall implements TransactionRequest, Replay {
     return this.#trackedKeys?.has(key.toString('latin1')) === true;
   }
 
-  runLocal(): MaybePromise<Reply> {
-    assert(this.#work.multi !== undefined, 'only an EXEC has local commands');
-    return this.#work.multi.runLocal();
+  get localRunner(): Replay['localRunner'] {
+    return this.#work.multi?.localRunner;
   }
 }

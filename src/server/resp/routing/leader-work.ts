@@ -39,8 +39,15 @@ export interface QueuedWork {
   readonly setsParameters: boolean;
   /** Returns the error if the user has lost a permission that the leader does not check. */
   recheck(): Reply | undefined;
-  /** Runs the next command that `commands` has only a placeholder for. */
-  runLocal(): MaybePromise<Reply>;
+  readonly localRunner: LocalRunner | undefined;
+}
+
+/** Runs the commands of a transaction for which the leader gets only placeholders. */
+export interface LocalRunner {
+  /** Resolves when the next command has had its effects. Its reply may follow later. */
+  runNext(onReply: (reply: Reply) => void): MaybePromise<void>;
+  /** Called after the last effect of the transaction. Resolves when all replies have arrived. */
+  finish(): MaybePromise<void>;
 }
 
 export type SubmitWaiter = (

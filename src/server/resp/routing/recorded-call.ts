@@ -37,7 +37,7 @@ export function runRecorded(
   }
   let reply: MaybePromise<Reply> | undefined;
   try {
-    reply = routeCommand(call, receiver);
+    reply = receiver?.isDeferred ? SENT : routeCommand(call, receiver);
   } finally {
     // As in Redis, INFO does not include itself, and CONFIG RESETSTAT is the first call.
     callsOf(server.counters, command).calls += 1;

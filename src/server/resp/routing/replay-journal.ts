@@ -4,7 +4,8 @@
 // If a transaction has a CONFIG SET, its journal records all events and times, and the replay keeps
 // those that the settings at each position ask for.
 
-import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
+import { assert } from '../../../base/assert.ts';
+import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { wordAt } from '../../../commands/logged-words.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
 import { commandOf } from '../../../commands/run-commands.ts';
@@ -14,13 +15,13 @@ import type { TransactionResult } from '../../../commands/transactions/transacti
 import { callsOf, countError, countTime } from '../session/counters.ts';
 import type { ClientCall, ServerCommand } from '../state/client-call.ts';
 import { logDenial } from '../state/client-rights.ts';
+import type { LocalRunner } from './leader-work.ts';
 
 export interface Replay {
   readonly call: ClientCall;
   /** Whether client tracking knew of the key before it was read. */
   wasTracked(key: Buffer): boolean;
-  /** Runs the next command of the transaction that did not go to the leader. */
-  runLocal(): MaybePromise<Reply>;
+  readonly localRunner: LocalRunner | undefined;
 }
 
 /** A longer journal is replayed in time slices. */
@@ -84,17 +85,20 @@ async function replayInSlices(
   { journal, reply }: TransactionResult,
   earlier: Promise<void> | undefined,
 ): Promise<Reply> {
+  const { localRunner } = replay;
   if (earlier !== undefined) await earlier;
   await new TimeSlices(replay.call.server.clock).forEach(journal.entries, (entry) => {
     if (entry[0] !== 'local') return perform(replay, entry);
-    return thenOrNow(replay.runLocal(), (local) => {
+    assert(localRunner !== undefined, 'only an EXEC has local commands');
+    return localRunner.runNext((local) => {
       (reply as Reply[])[entry[1]] = local;
     });
   });
+  if (localRunner !== undefined) await localRunner.finish();
   return reply;
 }
 
-function perform(replay: Omit<Replay, 'runLocal'>, entry: JournalEntry): undefined {
+function perform(replay: Omit<Replay, 'localRunner'>, entry: JournalEntry): undefined {
   const { call } = replay;
   const { keyspace, server, session } = call;
   const { counters, diagnostics, tracking } = server;
@@ -132,7 +136,7 @@ function perform(replay: Omit<Replay, 'runLocal'>, entry: JournalEntry): undefin
       diagnostics.show(entry[1]);
       break;
     case 'event':
-      server.events.publish(entry[1], keyspace, entry[2]);
+      call.effects.events.publish(entry[1], keyspace, entry[2]);
       break;
     case 'message': {
       const command = commandOf(server, entry[1]) as ServerCommand;
