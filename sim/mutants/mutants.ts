@@ -8,6 +8,7 @@ import { LEADER_TRANSFER_MUTANTS } from './log/leader-transfer-mutants.ts';
 import { LOCK_MUTANTS } from './log/lock-mutants.ts';
 import { LOG_MUTANTS } from './log/log-mutants.ts';
 import { MARK_MUTANTS } from './log/mark-mutants.ts';
+import { OFFER_MUTANTS } from './log/offer-mutants.ts';
 import { ORDER_MUTANTS } from './log/order-mutants.ts';
 import { PAGE_MUTANTS } from './log/page-mutants.ts';
 import { QUEUE_MUTANTS } from './log/queue-mutants.ts';
@@ -50,6 +51,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...COMMIT_MUTANTS,
   ...CONSUMER_MUTANTS,
   ...COORDINATION_MUTANTS,
+  ...OFFER_MUTANTS,
   ...ORDER_MUTANTS,
   ...REPLICA_READ_MUTANTS,
   ...EVICTION_MUTANTS,

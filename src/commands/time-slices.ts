@@ -107,11 +107,14 @@ type Work<Result> = (() => MaybePromise<Result>) | { run(): MaybePromise<Result>
 export class SharedWork {
   readonly #queues = new Map<string, Promise<unknown>>();
   #workedMs = 0;
-  #tickEnd: Promise<void> | undefined;
+  #awaitsTickEnd = false;
+  /** Defined while work waits for the next quota. */
+  #tickEnd: PromiseWithResolvers<void> | undefined;
 
   /** Runs `work` once quota is available. Only the synchronous part of `work` is charged. */
   run<Result>(clock: Clock, work: Work<Result>): MaybePromise<Result> {
-    this.#tickEnd ??= this.#awaitTickEnd(clock);
+    if (!this.#awaitsTickEnd) clock.atTickEnd(this.#renewQuota);
+    this.#awaitsTickEnd = true;
     if (this.#workedMs >= SLICE_MS) return this.#runLater(clock, work);
     const sinceMs = clock.monotonicMs();
     try {
@@ -122,19 +125,16 @@ export class SharedWork {
   }
 
   async #runLater<Result>(clock: Clock, work: Work<Result>): Promise<Result> {
-    await this.#tickEnd;
+    await (this.#tickEnd ??= Promise.withResolvers()).promise;
     return this.run(clock, work);
   }
 
-  #awaitTickEnd(clock: Clock): Promise<void> {
-    return new Promise((resolve) => {
-      clock.atTickEnd(() => {
-        this.#workedMs = 0;
-        this.#tickEnd = undefined;
-        resolve();
-      });
-    });
-  }
+  readonly #renewQuota = (): void => {
+    this.#awaitsTickEnd = false;
+    this.#workedMs = 0;
+    this.#tickEnd?.resolve();
+    this.#tickEnd = undefined;
+  };
 
   /** Runs `work` after all earlier work in the queue with this name has finished. */
   async enqueue<T>(name: string, work: () => Promise<T>): Promise<T> {

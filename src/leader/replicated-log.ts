@@ -48,9 +48,8 @@ import type { LeaderClocks } from '../replication/quorum/leader-clocks.ts';
 import { countAlive } from '../replication/quorum/located-key.ts';
 import { BlockedCommands } from './blocking/blocked-commands.ts';
 import type { StartedProposal } from './blocking/wait-across-groups.ts';
-import { respondToCheck } from './check/check-responder.ts';
+import { passesCheck, respondToCheck } from './check/check-responder.ts';
 import { Coordination } from './cross-group/coordination.ts';
-import { BatchRounds } from './log/batch-rounds.ts';
 import { Driver } from './log/driver.ts';
 import { Group } from './log/group.ts';
 import { Groups } from './log/groups.ts';
@@ -66,6 +65,7 @@ import {
 import { Recovery } from './log/recovery.ts';
 import { RememberedReplies } from './log/remembered-replies.ts';
 import type { SnapshotPause } from './log/snapshot-pause.ts';
+import { Pacer } from './pacing/pacer.ts';
 import { HotPages } from './pages/hot-pages.ts';
 import { CommitCalls } from './proposals/commit-calls.ts';
 import type { Proposal, ProposalResult, RoutedRequest, Submitter } from './proposals/proposal.ts';
@@ -130,6 +130,7 @@ export class ReplicatedLog implements LeaderPath {
     const { counters } = this;
     const settle = (group: Group) => pass(group, SETTLE);
     context.replica.marks.passBarrier = (id, above) => pass(groups.named(id), { ...SETTLE, above });
+    context.replica.marks.requestCommit = (group) => driver.requestCommit(group as Group);
     const allHotPages = new HotPages(context);
     const calls = new CommitCalls(context, groups, (command, request) =>
       this.#run(command, request),
@@ -147,7 +148,7 @@ export class ReplicatedLog implements LeaderPath {
       runner,
       replies,
       replyFinder,
-      rounds: new BatchRounds(context.clock),
+      pacer: new Pacer(context.clock),
       snapshotPause: this.#snapshotPause,
     };
     const leaders = new Leaders(shared, { recovery, requestLeader: settle }, options);
@@ -231,6 +232,7 @@ export class ReplicatedLog implements LeaderPath {
   /** Keeps the leaders on this node from executing commands, until resumeLeaders(). */
   pauseLeaders(): void {
     this.#snapshotPause.isActive = true;
+    for (const group of [...this.#groups.all]) group.leadership?.onCommitRequested();
   }
 
   resumeLeaders(): void {
@@ -322,7 +324,10 @@ export class ReplicatedLog implements LeaderPath {
 
   /** See Transactions.countCopies(). */
   countCopies(request: CopyCountRequest): Promise<number> {
-    return countCopies({ context: this.#context, groups: this.#groups }, request);
+    return countCopies(
+      { context: this.#context, driver: this.#driver, groups: this.#groups },
+      request,
+    );
   }
 
   #createBlockedCommands(
@@ -489,7 +494,7 @@ export class ReplicatedLog implements LeaderPath {
       case 'log-inspect':
         return { kind: 'log-inspected', intent: findIntentOfKey(group.log, request.key) };
       case 'log-progress':
-        return reportApplied(this.#context, group);
+        return reportApplied({ context: this.#context, driver }, group);
       case 'log-nominate':
         this.#leaders.acceptNomination(group, request.term, request.waiterCount);
         return { kind: 'log-nominated' };
@@ -499,7 +504,8 @@ export class ReplicatedLog implements LeaderPath {
       case 'log-append': {
         const bytes = bytesOf(request.entries);
         return this.#context.stalls.run(bytes, () => {
-          const reply = driver.respond(group, request, sender);
+          const isChecked = request.check && passesCheck(this.#context, group, request.check);
+          const reply = driver.respond(group, request, sender, isChecked);
           this.#leaders.watch(group);
           return reply;
         });

@@ -5,14 +5,12 @@ import type { MemberIndex } from '../protocol/addressing.ts';
 import type { AppendRequest } from '../protocol/messages/log-messages.ts';
 import { bytesOf, LOG_BYTES_MAX, withLeadersEntries, withTerm } from './log-state.ts';
 import { applyCommitted, changeLog, stepDown } from './member.ts';
-import type { Step, Ticket } from './state.ts';
+import { mayAccept } from './offer.ts';
+import type { Input, Step } from './state.ts';
 import { isTrusted } from './trust.ts';
 import { markedEntriesOf } from './visibility.ts';
 
-export interface Sender {
-  readonly from: MemberIndex;
-  readonly ticket: Ticket;
-}
+export type Sender = Omit<Extract<Input, { kind: 'request' }>, 'request'>;
 
 /** Returns whether a request of this term comes from the current leader, as far as is known. */
 export function acceptLeader(step: Step, term: number, leader: MemberIndex): boolean {
@@ -24,15 +22,23 @@ export function acceptLeader(step: Step, term: number, leader: MemberIndex): boo
   return true;
 }
 
-export function append(step: Step, request: AppendRequest, { from, ticket }: Sender): void {
+export function append(
+  step: Step,
+  request: AppendRequest,
+  { from, isChecked, ticket }: Sender,
+): void {
   const { actions, raft, view } = step;
-  const outcome = acceptLeader(step, request.term, from) ? store(step, request) : 'mismatched';
+  const isLeaders = acceptLeader(step, request.term, from);
+  const isWanted = request.check === undefined || (isChecked && mayAccept(raft, request, view));
+  const outcome = isLeaders && isWanted ? store(step, request) : 'mismatched';
   if (outcome === 'overloaded') {
     actions.push({ kind: 'reply', ticket, reply: undefined });
     return;
   }
   const isMatched = outcome === 'matched';
-  raft.unanswered = [...raft.unanswered, { ticket, isMatched, isTrusted: isTrusted(raft, view) }];
+  raft.unanswered = raft.unanswered.concat([
+    { ticket, isMatched, isTrusted: isTrusted(raft, view) },
+  ]);
   applyCommitted(step);
   // A reply that waits for the committed entries reports them as applied, which saves a request.
   if (!raft.isApplying) answerAppends(step);

@@ -8,20 +8,24 @@
 import { assert } from '../base/assert.ts';
 import { firstPositionOf, termOf } from '../causality/position.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
-import type { AppendReply, AppendRequest, LogEntry } from '../protocol/messages/log-messages.ts';
-import { entriesAfter, epochOf, lastOf, withEntry } from './log-state.ts';
-import { isMajority, majorityOf } from './majority.ts';
+import type {
+  AppendReply,
+  AppendRequest,
+  EntryCheck,
+  LogEntry,
+} from '../protocol/messages/log-messages.ts';
+import { countUpTo, entriesAfter, epochOf, lastOf, withEntry } from './log-state.ts';
+import { majorityOf, Tally } from './majority.ts';
 import { applyCommitted, changeLog, liveOthersOf, stepDown } from './member.ts';
 import type {
   Backlog,
   Follower,
   Leader,
+  OwnSynced,
   Pace,
-  Progress,
   Raft,
   Send,
   Step,
-  Synced,
   View,
 } from './state.ts';
 import { isTrusted } from './trust.ts';
@@ -29,7 +33,8 @@ import { shownBy } from './visibility.ts';
 
 /** Maximum number of unanswered requests to one follower. */
 const REQUESTS_MAX = 4;
-const NO_ITEMS = Buffer.alloc(0);
+const PROGRESS = { kind: 'progress' } as const;
+export const NO_ITEMS = Buffer.alloc(0);
 
 /** Begins the term with an empty entry, whose commit also commits those of earlier leaders. */
 export function becomeLeader(step: Step): void {
@@ -52,7 +57,14 @@ export function becomeLeader(step: Step): void {
   });
   const followers = id.members.filter((member) => member !== self).map(createFollower);
   const own = { member: self, matched: 0, applied: 0 };
-  raft.leader = { visible: settled, applied: settled, announced: raft.committed, own, followers };
+  raft.leader = {
+    visible: settled,
+    applied: settled,
+    announced: raft.committed,
+    offered: undefined,
+    own,
+    followers,
+  };
   actions.push({ kind: 'elected', term: log.term });
   const epoch = Math.max(view.epoch, epochOf(log));
   changeLog(step, withEntry(log, { position: firstPositionOf(log.term), epoch, items: NO_ITEMS }));
@@ -66,6 +78,7 @@ export function mayExecute({ applied, leader, log }: Raft): boolean {
 
 export function propose(step: Step, entry: LogEntry): void {
   assert(mayExecute(step.raft), 'a leader executes after it has applied an entry of its own term');
+  assert(step.raft.leader?.offered === undefined, 'no entry follows an undecided offer');
   changeLog(step, withEntry(step.raft.log, entry));
   syncOwn(step);
   announce(step);
@@ -85,7 +98,7 @@ export function syncOwn({ actions, raft: { applied, log } }: Step): void {
   actions.push({ kind: 'sync', input });
 }
 
-export function noteSynced(step: Step, synced: Extract<Synced, { kind: 'synced' }>): void {
+export function noteSynced(step: Step, synced: OwnSynced): void {
   const { leader, log } = step.raft;
   if (leader === undefined || synced.term !== log.term) return;
   leader.own.matched = Math.max(leader.own.matched, synced.last);
@@ -151,7 +164,8 @@ export function resync(step: Step, member: MemberIndex): void {
 }
 
 function followerOf({ leader }: Raft, member: MemberIndex): Follower | undefined {
-  return leader?.followers.find((follower) => follower.member === member);
+  for (const follower of leader?.followers ?? []) if (follower.member === member) return follower;
+  return undefined;
 }
 
 /** Moves the committed and visible positions as far as the members' progress allows. */
@@ -159,64 +173,54 @@ export function advance(step: Step): void {
   const { actions, raft, view } = step;
   const { leader, log } = raft;
   if (leader === undefined) return;
-  const last = log.entries.findLast(({ position }) => {
-    return position <= raft.committed || isCommittable(step, leader, position);
-  });
-  raft.committed = Math.max(raft.committed, last?.position ?? 0);
-  leader.visible = Math.max(leader.visible, reachedByMajority(step, leader, shownBy));
-  leader.applied = Math.max(leader.applied, reachedByMajority(step, leader, appliedBy));
+  for (let at = log.entries.length - 1; at >= 0; at--) {
+    const entry = log.entries[at] as LogEntry;
+    if (entry.position <= raft.committed) break;
+    if (isCommittable(step, leader, entry)) raft.committed = entry.position;
+  }
+  followMajority(step, leader);
   if (!view.expectsEntry || leader.visible < raft.committed) announce(step);
-  actions.push({ kind: 'progress' });
+  actions.push(PROGRESS);
 }
 
-/** Returns the highest committed position that a majority has reached. */
-function reachedByMajority(
-  { raft, view }: Step,
-  { followers, own }: Leader,
-  positionOf: (member: Progress) => number,
-): number {
+/** Finds the highest committed positions that a majority shows, and that it has applied. */
+function followMajority({ raft, view }: Step, leader: Leader): void {
+  const { followers, own } = leader;
   const majority = majorityOf(raft.id.members, view);
   // For a few members, counting is much cheaper than sorting.
-  let highest = 0;
   for (let at = 0; at <= followers.length; at++) {
-    const position = positionOf(followers[at] ?? own);
-    if (position <= highest) continue;
-    let count = Number(positionOf(own) >= position);
-    for (const other of followers) if (positionOf(other) >= position) count += 1;
-    if (count >= majority) highest = position;
+    const member = at < followers.length ? followers[at]! : own;
+    const shown = Math.min(shownBy(member), raft.committed);
+    const applied = Math.min(member.applied, raft.committed);
+    let showingCount = Number(shownBy(own) >= shown);
+    let appliedCount = Number(own.applied >= applied);
+    for (const other of followers) {
+      if (shownBy(other) >= shown) showingCount += 1;
+      if (other.applied >= applied) appliedCount += 1;
+    }
+    if (showingCount >= majority && shown > leader.visible) leader.visible = shown;
+    if (appliedCount >= majority && applied > leader.applied) leader.applied = applied;
   }
-  return Math.min(highest, raft.committed);
 }
 
-function appliedBy({ applied }: Progress): number {
-  return applied;
-}
-
-function isCommittable({ raft, view }: Step, leader: Leader, position: number): boolean {
+function isCommittable({ raft, view }: Step, leader: Leader, { position }: LogEntry): boolean {
   // An entry of an earlier term is committed only together with an entry of this term.
   if (termOf(position) !== raft.log.term) return false;
-  const holders = new Map<MemberIndex, boolean>();
-  if (leader.own.matched >= position) holders.set(raft.self, isTrusted(raft, view));
+  const holders = new Tally();
+  if (leader.own.matched >= position) holders.add(isTrusted(raft, view));
+  else holders.addMissing(raft.self, view);
   for (const { matched, member, trustedMatched } of leader.followers) {
-    if (matched >= position) holders.set(member, trustedMatched >= position);
+    if (matched >= position) holders.add(trustedMatched >= position);
+    else holders.addMissing(member, view);
   }
-  return isMajority(raft.id.members, holders, view);
+  return holders.isMajority(raft.id.members, view);
 }
 
 export function settle({ raft }: Step, released: number): void {
   if (raft.leader === undefined) return;
-  const until = Math.min(raft.leader.applied, released);
-  const last = raft.log.entries.findLast(({ position }) => position <= until);
-  raft.settled = Math.max(raft.settled, last?.position ?? 0);
-}
-
-/** Whether no further member is going to apply the entry at `position` soon. */
-export function isEverywhere(raft: Raft, position: number, view: View): boolean {
-  const { followers, own } = raft.leader as Leader;
-  if (own.applied < position) return false;
-  return followers.every(({ applied, isFailing, member }) => {
-    return applied >= position || isFailing || !isWorthSending(raft, member, view);
-  });
+  const { entries } = raft.log;
+  const count = countUpTo(entries, Math.min(raft.leader.applied, released));
+  if (count > 0) raft.settled = Math.max(raft.settled, entries[count - 1]!.position);
 }
 
 /** Whether the follower has yet to confirm that the whole log is settled. */
@@ -227,17 +231,22 @@ function isBehind({ log }: Raft, { member, settled }: Follower, view: View): boo
 /** Returns which ticks the leader needs. Slow ticks suffice for followers that are away. */
 export function paceOfLeader(raft: Raft, { followers }: Leader, view: View): Pace | undefined {
   if (raft.log.entries.length > 0) return 'fast';
-  const behind = followers.filter((follower) => isBehind(raft, follower, view));
-  const isDue = (each: Follower) =>
-    each.sentSettled < raft.settled && isReceptive(raft, each, view);
-  if (behind.some(isDue)) return 'fast';
-  return behind.length > 0 ? 'slow' : undefined;
+  let pace: Pace | undefined;
+  for (const follower of followers) {
+    if (!isBehind(raft, follower, view)) continue;
+    if (follower.sentSettled < raft.settled && isReceptive(raft, follower, view)) return 'fast';
+    pace = 'slow';
+  }
+  return pace;
 }
 
 /** Whether a `flush` would send anything. */
 export function hasNews(raft: Raft, view: View): boolean {
-  const followers = raft.leader?.followers ?? [];
-  return followers.some((each) => hasNewsFor(raft, each) && isReceptive(raft, each, view));
+  if (raft.leader === undefined) return false;
+  for (const each of raft.leader.followers) {
+    if (hasNewsFor(raft, each) && isReceptive(raft, each, view)) return true;
+  }
+  return false;
 }
 
 /** A new settled position alone waits for the next entry or tick. */
@@ -245,7 +254,11 @@ function hasNewsFor({ leader, log }: Raft, follower: Follower): boolean {
   return follower.sent < lastOf(log) || follower.sentCommitted < (leader as Leader).announced;
 }
 
-function isReceptive(raft: Raft, { member, pause, requests }: Follower, view: View): boolean {
+export function isReceptive(
+  raft: Raft,
+  { member, pause, requests }: Follower,
+  view: View,
+): boolean {
   return requests < REQUESTS_MAX && pause === undefined && isWorthSending(raft, member, view);
 }
 
@@ -253,8 +266,9 @@ function isReceptive(raft: Raft, { member, pause, requests }: Follower, view: Vi
 function isWorthSending(raft: Raft, member: MemberIndex, view: View): boolean {
   if (!view.isAlive(member)) return false;
   if (!view.isDiskFull(member)) return true;
-  const roomy = liveOthersOf(raft, view).filter((other) => !view.isDiskFull(other));
-  return 1 + roomy.length < majorityOf(raft.id.members, view);
+  let roomyCount = 1;
+  for (const other of liveOthersOf(raft, view)) if (!view.isDiskFull(other)) roomyCount += 1;
+  return roomyCount < majorityOf(raft.id.members, view);
 }
 
 export function flush(step: Step): void {
@@ -274,9 +288,19 @@ export function retry(step: Step, pace: Pace): void {
   }
 }
 
-function send({ actions, raft, view }: Step, follower: Follower): void {
+function send(step: Step, follower: Follower): void {
+  const backlog = backlogOf(step.raft, follower, step.view);
+  sendAppend(step, follower, backlog, undefined);
+  follower.sent = backlog.entries.at(-1)?.position ?? backlog.previous;
+}
+
+export function sendAppend(
+  { actions, raft }: Step,
+  follower: Follower,
+  { entries, previous }: Backlog,
+  check: EntryCheck | undefined,
+): void {
   const { committed, id, log, settled } = raft;
-  const { previous, entries } = backlogOf(raft, follower, view);
   const maySkip = previous > follower.sent;
   assert(!maySkip || previous <= settled, 'only settled entries are skipped');
   const request: AppendRequest = {
@@ -290,8 +314,8 @@ function send({ actions, raft, view }: Step, follower: Follower): void {
     committed,
     settled,
     entries,
+    check,
   };
-  follower.sent = entries.at(-1)?.position ?? previous;
   follower.sentCommitted = committed;
   follower.sentSettled = settled;
   follower.requests += 1;

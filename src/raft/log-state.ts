@@ -64,9 +64,16 @@ export function bytesOf(entries: readonly LogEntry[]): number {
   return entries.reduce((sum, entry) => sum + bytesOfEntry(entry), 0);
 }
 
+/** Returns the number of entries up to `position`. */
+export function countUpTo(entries: readonly LogEntry[], position: number): number {
+  let count = entries.length;
+  while (count > 0 && entries[count - 1]!.position > position) count -= 1;
+  return count;
+}
+
 /** Returns as many of the entries after `position` as one request takes. */
 export function entriesAfter(entries: readonly LogEntry[], position: number): LogEntry[] {
-  const from = entries.findLastIndex((entry) => entry.position <= position) + 1;
+  const from = countUpTo(entries, position);
   let to = from;
   let bytes = 0;
   while (to < entries.length && bytes < REQUEST_BYTES) bytes += bytesOfEntry(entries[to++]!);
@@ -87,12 +94,12 @@ export function withEntry(log: LogState, entry: LogEntry): LogState {
   assert(termOf(entry.position) === log.term, 'a leader appends only in its own term');
   assert(entry.position > lastOf(log), 'positions ascend');
   assert(entry.epoch >= epochOf(log), 'the epochs of a log never decrease');
-  return { ...log, entries: [...log.entries, entry] };
+  return { ...log, entries: log.entries.concat([entry]) };
 }
 
 /** Removes the entries up to `position`. */
 export function trimmedTo(log: LogState, position: number): LogState {
-  const count = log.entries.findLastIndex((entry) => entry.position <= position) + 1;
+  const count = countUpTo(log.entries, position);
   if (count === 0) return log;
   const { position: base, epoch } = log.entries[count - 1] as LogEntry;
   const baseEpoch = Math.max(log.baseEpoch, epoch);
@@ -108,18 +115,18 @@ export function withLeadersEntries(
   { previous, entries, maySkip, epoch, settled }: SentEntries,
   committed: number,
 ): LogState | undefined {
-  const start = log.entries.findIndex(({ position }) => position === previous) + 1;
+  const count = countUpTo(log.entries, previous);
+  const start = count > 0 && log.entries[count - 1]!.position === previous ? count : 0;
   if (start === 0 && previous > log.base) {
     if (!maySkip) return undefined;
     assert(previous <= settled, 'only settled entries are skipped');
     return { ...log, base: previous, baseEpoch: epoch, entries };
   }
-  const sent =
-    previous < log.base ? entries.filter(({ position }) => position > log.base) : entries;
+  const sent = previous < log.base ? entries.slice(countUpTo(entries, log.base)) : entries;
   const known = sent.findIndex(({ position }, i) => log.entries[start + i]?.position !== position);
   // A late or repeated message must not remove the entries that followed it.
   if (known < 0) return log;
   const replaced = log.entries[start + known];
   assert(replaced === undefined || replaced.position > committed, 'a committed entry is final');
-  return { ...log, entries: [...log.entries.slice(0, start + known), ...sent.slice(known)] };
+  return { ...log, entries: log.entries.slice(0, start + known).concat(sent.slice(known)) };
 }

@@ -31,12 +31,38 @@ export function isMajority(
   responses: Responses,
   view: Membership,
 ): boolean {
-  const needed = majorityOf(members, view);
-  if (responses.size < needed) return false;
-  let trusted = 0;
-  for (const isTrusted of responses.values()) if (isTrusted) trusted += 1;
-  if (trusted >= needed) return true;
-  const silent = members.filter((member) => view.isPresent(member) && !responses.has(member));
-  if (silent.length === 0) return true;
-  return responses.size - trusted >= needed && !silent.some((member) => view.isAlive(member));
+  const tally = new Tally();
+  for (const member of members) {
+    const isTrusted = responses.get(member);
+    if (isTrusted === undefined) tally.addMissing(member, view);
+    else tally.add(isTrusted);
+  }
+  return tally.isMajority(members, view);
+}
+
+/** Counts each member of a group once, as agreeing or as missing. */
+export class Tally {
+  #trustedCount = 0;
+  #untrustedCount = 0;
+  #isAnyMissing = false;
+  #isAnyLiveMissing = false;
+
+  add(isTrusted: boolean): void {
+    if (isTrusted) this.#trustedCount += 1;
+    else this.#untrustedCount += 1;
+  }
+
+  addMissing(member: MemberIndex, view: Membership): void {
+    if (!view.isPresent(member)) return;
+    this.#isAnyMissing = true;
+    this.#isAnyLiveMissing ||= view.isAlive(member);
+  }
+
+  isMajority(members: readonly MemberIndex[], view: Membership): boolean {
+    const needed = majorityOf(members, view);
+    const trusted = this.#trustedCount;
+    if (trusted + this.#untrustedCount < needed) return false;
+    if (trusted >= needed) return true;
+    return !this.#isAnyMissing || (this.#untrustedCount >= needed && !this.#isAnyLiveMissing);
+  }
 }

@@ -2,7 +2,7 @@
 
 import { findSettleLimit } from '../commit/open-records.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
-import { type LogState, trimmedTo } from './log-state.ts';
+import { countUpTo, type LogState, trimmedTo } from './log-state.ts';
 import type { Raft, Step, View } from './state.ts';
 
 /** Returns the highest term in which this member cannot help to elect a leader. */
@@ -36,7 +36,10 @@ export function stepDown({ actions, raft }: Step, why: string): void {
 export function applyCommitted({ actions, raft }: Step): void {
   const { applied, committed, isApplying, log } = raft;
   if (isApplying) return;
-  const entries = log.entries.filter(({ position }) => position > applied && position <= committed);
+  const entries = log.entries.slice(
+    countUpTo(log.entries, applied),
+    countUpTo(log.entries, committed),
+  );
   if (entries.length === 0) return;
   raft.isApplying = true;
   actions.push({ kind: 'apply', entries });

@@ -33,6 +33,7 @@ import {
 } from './leader.ts';
 import { type LogState, lastOf } from './log-state.ts';
 import { applyCommitted, changeLog, findTrimLimit, promisedBy, stepDown } from './member.ts';
+import { decideOffer, isOpenOffer, offer } from './offer.ts';
 import type { Input, Pace, Raft, Step, Synced, View } from './state.ts';
 import { transfer } from './transfer.ts';
 import { adoptReport, distrust, isTrusted } from './trust.ts';
@@ -67,12 +68,47 @@ export function createRaft({ id, self, log, unheard }: Start): Raft {
 
 /** Returns the state after the input, and what the driver must do. `before` is not changed. */
 export function step(before: Raft, input: Input, view: View): Step {
-  const next: Step = { raft: copyOf(before), view, actions: [] };
+  return stepInPlace(copyOf(before), input, view);
+}
+
+/** Like step(), but changes `raft`. Such a step cannot be discarded; see isTransient(). */
+export function stepInPlace(raft: Raft, input: Input, view: View): Step {
+  const { applied, committed, log } = raft;
+  const next: Step = { raft, view, actions: [] };
   handle(next, input);
-  const { log } = next.raft;
-  if (log !== before.log) next.actions.unshift({ kind: 'persist', log });
-  assertInvariants(before, next.raft);
+  if (raft.log !== log) next.actions.unshift({ kind: 'persist', log: raft.log });
+  assert(raft.log.term >= log.term, 'a promise is never taken back');
+  assert(raft.committed >= committed && raft.applied >= applied, 'a commit is final');
+  assertInvariants(raft);
   return next;
+}
+
+/**
+ * Whether the input certainly changes neither the log nor the member's role. No disk can refuse
+ * its step, which therefore needs no copy of the state. That holds for most inputs.
+ */
+export function isTransient(raft: Raft, input: Input): boolean {
+  switch (input.kind) {
+    case 'announce':
+    case 'applied':
+    case 'flush':
+    case 'offer':
+    case 'release':
+    case 'reply-synced':
+    case 'tick':
+      return true;
+    case 'leader-heard':
+      return raft.leader === undefined;
+    case 'synced':
+      return raft.ballot === undefined;
+    case 'response': {
+      const { reply, sent } = input;
+      const isOfOwnTerm = reply?.kind === 'log-appended' && reply.term === raft.log.term;
+      return isOfOwnTerm && raft.ballot === undefined && !isOpenOffer(raft, sent);
+    }
+    default:
+      return false;
+  }
 }
 
 /** Copies the parts that a step assigns to. Logs and lists are replaced instead of changed. */
@@ -91,17 +127,19 @@ function handle(step: Step, input: Input): unknown {
   const { raft } = step;
   switch (input.kind) {
     case 'request': {
-      const { from, request, ticket } = input;
-      if (request.kind === 'log-append') return append(step, request, { from, ticket });
+      const { from, request } = input;
+      if (request.kind === 'log-append') return append(step, request, input);
       resend(step, from);
-      return vote(step, request, { from, ticket });
+      return vote(step, request, input);
     }
     case 'response': {
       const { sent, reply } = input;
       if (sent.request.kind === 'log-vote') {
         return countVote(step, sent, reply?.kind === 'log-voted' ? reply : undefined);
       }
-      return noteAppended(step, sent, reply?.kind === 'log-appended' ? reply : undefined);
+      const appended = reply?.kind === 'log-appended' ? reply : undefined;
+      decideOffer(step, sent, appended);
+      return noteAppended(step, sent, appended);
     }
     case 'leader-heard':
       return acceptLeader(step, input.term, input.from);
@@ -116,6 +154,8 @@ function handle(step: Step, input: Input): unknown {
       return timeOutBallot(step);
     case 'propose':
       return propose(step, input.entry);
+    case 'offer':
+      return offer(step, input.entry, input.check);
     case 'resign':
       if (raft.ballot !== undefined) defeat(step, undefined);
       return stepDown(step, input.why);
@@ -180,10 +220,8 @@ export function paceOf(raft: Raft, view: View): Pace | undefined {
   return first && first.position <= findTrimLimit(raft, raft.log) ? 'fast' : undefined;
 }
 
-function assertInvariants(before: Raft, raft: Raft): void {
+function assertInvariants(raft: Raft): void {
   const { applied, committed, leader, log, settled } = raft;
-  assert(log.term >= before.log.term, 'a promise is never taken back');
-  assert(committed >= before.committed && applied >= before.applied, 'a commit is final');
   assert(applied <= committed, 'only committed entries become objects');
   assert(committed <= lastOf(log), 'a committed entry is in the log');
   assert(log.base <= Math.min(settled, applied), 'only settled and applied entries are trimmed');

@@ -1,5 +1,5 @@
 // What one member knows about one replica group, what it is told, and what it asks its driver to
-// do. The state is plain data, and a step never changes it in place (raft.ts).
+// do. The state is plain data.
 //
 //   base ≤ applied ≤ committed ≤ last          base ≤ settled ≤ visible ≤ committed
 //
@@ -12,6 +12,7 @@ import type { MemberIndex } from '../protocol/addressing.ts';
 import type {
   AppendReply,
   AppendRequest,
+  EntryCheck,
   GroupId,
   LogEntry,
   VoteReply,
@@ -81,6 +82,8 @@ export interface Leader {
   applied: number;
   /** A commit beyond this position waits for the next entry, to share its messages and syncs. */
   announced: number;
+  /** The entry that the followers are checking. It is not in this member's log (offer.ts). */
+  offered: LogEntry | undefined;
   readonly own: Progress;
   readonly followers: readonly Follower[];
 }
@@ -162,6 +165,8 @@ export type Input =
       readonly from: MemberIndex;
       readonly request: Request;
       readonly ticket: Ticket;
+      /** For an offer: whether this member's copies have passed its check. */
+      readonly isChecked?: boolean;
     }
   /** Ends a `send` action. The reply is undefined if the request has failed or timed out. */
   | { readonly kind: 'response'; readonly sent: Send; readonly reply: Reply | undefined }
@@ -182,8 +187,10 @@ export type Input =
   | { readonly kind: 'transfer'; readonly successor: MemberIndex; readonly why: string }
   /** The time for the current ballot is up. */
   | { readonly kind: 'timeout' }
-  /** Appends an entry. It requires mayExecute(). */
+  /** Appends an entry. It requires mayExecute(), and that no offer is open. */
   | { readonly kind: 'propose'; readonly entry: LogEntry }
+  /** Offers an entry. It requires mayOffer(), and ends with `offer-decided` or `stepped-down`. */
+  | { readonly kind: 'offer'; readonly entry: LogEntry; readonly check: EntryCheck }
   /** Ends a leadership or an election. That is always safe. */
   | { readonly kind: 'resign'; readonly why: string }
   /** Ends an `apply` action. The position is that of the last applied entry, or 0 for none. */
@@ -220,6 +227,8 @@ export type Synced =
   /** What the reply promises is durable. */
   | { readonly kind: 'reply-synced'; readonly ticket: Ticket; readonly reply: Reply };
 
+export type OwnSynced = Extract<Synced, { kind: 'synced' }>;
+
 export interface Send {
   readonly kind: 'send';
   readonly to: MemberIndex;
@@ -241,6 +250,12 @@ export type Action =
   | { readonly kind: 'reply'; readonly ticket: Ticket; readonly reply: Reply | undefined }
   /** Applies these committed entries in order, or the first few. The answer is `applied`. */
   | { readonly kind: 'apply'; readonly entries: readonly LogEntry[] }
+  /** The leader has logged the offered entry or, without an acceptor, its withdrawal. */
+  | {
+      readonly kind: 'offer-decided';
+      readonly entry: LogEntry;
+      readonly acceptor: MemberIndex | undefined;
+    }
   /** This member has skipped entries that it will never apply. */
   | { readonly kind: 'skipped' }
   /** Tells the successor of the leader of `term` to campaign. It needs no response. */
@@ -256,7 +271,7 @@ export type Action =
   | { readonly kind: 'progress' }
   | { readonly kind: 'stepped-down'; readonly why: string };
 
-/** A step while it runs: its own copy of the state, and the actions so far. */
+/** A step while it runs: the state that it changes, and the actions so far. */
 export interface Step {
   readonly raft: Raft;
   readonly view: View;

@@ -14,7 +14,8 @@ import { changeLog, stepDown } from './member.ts';
 import type { Raft, Report, Step, View } from './state.ts';
 
 export function isTrusted({ unheard }: Raft, view: View): boolean {
-  return unheard.length === 0 || !unheard.some((member) => view.isPresent(member));
+  for (const member of unheard) if (view.isPresent(member)) return false;
+  return true;
 }
 
 /**

@@ -16,12 +16,13 @@
 import type { MemberIndex } from '../protocol/addressing.ts';
 import type { Intent, TransactionId } from '../protocol/messages/commit-messages.ts';
 import type { LogEntry } from '../protocol/messages/log-messages.ts';
+import { countUpTo } from './log-state.ts';
 import { majorityOf } from './majority.ts';
 import type { Leader, Progress, Raft, View } from './state.ts';
 
 /** Returns the entries whose keys this member marks. After a start, that is its whole log. */
 export function markedEntriesOf({ applied, log }: Raft): LogEntry[] {
-  return log.entries.filter(({ position }) => position > applied);
+  return log.entries.slice(countUpTo(log.entries, applied));
 }
 
 export interface MarkedIntent {
@@ -69,7 +70,8 @@ export function copiesOf({ id, leader }: Raft, position: number, view: View): Me
   const members = membersWith(leader as Leader, position);
   const majority = majorityOf(id.members, view);
   if (members.length >= majority) return members;
-  for (const each of [own, ...followers]) {
+  for (let at = 0; at <= followers.length; at++) {
+    const each = at === 0 ? own : followers[at - 1]!;
     const isMarking = each.applied < position && shownBy(each) >= position;
     if (isMarking && members.length < majority) members.push(each.member);
   }

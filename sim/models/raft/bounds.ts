@@ -52,6 +52,18 @@ export const SMALL_BOUNDS: Readonly<Record<string, Bounds>> = {
     delays: 0,
     slowChores: ['apply'],
   },
+  'an offer is refused, late or repeated': {
+    start: 'led',
+    prelude: ['1 diverge', '0 offer'],
+    budget: { repeat: 1, lose: 1 },
+    delays: 0,
+  },
+  'a leader is replaced while one follower has its offer': {
+    start: 'led',
+    prelude: ['1 diverge', '0 offer', 'deliver 0→1', 'deliver 0→2'],
+    budget: { crash: 1, campaign: 1 },
+    delays: 0,
+  },
   // Figure 8 in Ongaro, Ousterhout: "In Search of an Understandable Consensus Algorithm".
   'a leader replicates an entry of an earlier term': {
     start: 'led',
@@ -76,6 +88,11 @@ export const LARGE_BOUNDS: Readonly<Record<string, Bounds>> = {
     start: 'empty',
     budget: { campaign: 2 },
     delays: 2,
+  },
+  'a disk is lost during an offer': {
+    start: 'led',
+    budget: { offer: 1, diverge: 1, 'lose-disk': 1 },
+    delays: 0,
   },
   'two entries overtake each other': { start: 'led', budget: { propose: 2 }, delays: 3 },
   'a leader is replaced while disks are slow': {

@@ -66,6 +66,9 @@ export const CANARIES: Readonly<Record<OracleName | LivenessName, Core>> = {
   'incomplete leader': votingForAnyLog,
   'commit changed': votingForAnyLog,
   'commit not durable': neverPersisting,
+  'logged unchecked': (raft, input, view) => {
+    return step(raft, input.kind === 'request' ? { ...input, isChecked: true } : input, view);
+  },
   'applied uncommitted': applyingAllEntries,
   'executed too early': withResults(({ actions, raft }) => {
     if (!actions.some(({ kind }) => kind === 'elected')) return;

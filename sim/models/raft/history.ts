@@ -1,7 +1,7 @@
 // What all leaders of a schedule have decided. No member can read it, and no fault erases it.
 //
-// Each entry records the entry after which its leader appended it. The entries thus form a tree,
-// and a correct log is a path in that tree.
+// Each entry records the entry after which its leader appended or offered it. The entries thus form
+// a tree, and a correct log is a path in that tree.
 
 import { firstPositionOf, termOf } from '../../../src/causality/position.ts';
 import type { Decision } from './member.ts';
@@ -9,6 +9,8 @@ import type { Decision } from './member.ts';
 export interface History {
   /** In ascending order of position. */
   readonly entries: readonly { readonly position: number; readonly previous: number }[];
+  /** For the position of each offered entry, the members that have checked it, in ascending order. */
+  readonly checks: Readonly<Record<number, readonly number[]>>;
   /** The last commit of each term, in ascending order of term. */
   readonly commits: readonly { readonly position: number; readonly term: number }[];
   /** The highest position whose client has been answered. */
@@ -17,13 +19,30 @@ export interface History {
   readonly settled: number;
 }
 
-export const EMPTY_HISTORY: History = { entries: [], commits: [], acknowledged: 0, settled: 0 };
+export const EMPTY_HISTORY: History = {
+  entries: [],
+  checks: {},
+  commits: [],
+  acknowledged: 0,
+  settled: 0,
+};
 
 export function withDecision(history: History, decision: Decision): History {
   switch (decision.kind) {
     case 'append': {
       const entries = [...history.entries, decision];
       return { ...history, entries: entries.sort((a, b) => a.position - b.position) };
+    }
+    case 'offer': {
+      const checks = { ...history.checks, [decision.position]: [] };
+      return withDecision({ ...history, checks }, { ...decision, kind: 'append' });
+    }
+    case 'check': {
+      const members = new Set(history.checks[decision.position]).add(decision.member);
+      return {
+        ...history,
+        checks: { ...history.checks, [decision.position]: [...members].sort() },
+      };
     }
     case 'commit': {
       const commits = [...history.commits.filter(({ term }) => term !== decision.term), decision];

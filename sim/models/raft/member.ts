@@ -8,7 +8,8 @@ import type { KeyspaceNumber } from '../../../src/base/ids.ts';
 import type { LogEntry } from '../../../src/protocol/messages/log-messages.ts';
 import { hasNews, mayExecute } from '../../../src/raft/leader.ts';
 import { EMPTY_LOG, entriesAfter, type LogState, lastOf } from '../../../src/raft/log-state.ts';
-import { createRaft, paceOf, type step } from '../../../src/raft/raft.ts';
+import { mayOffer } from '../../../src/raft/offer.ts';
+import { createRaft, isTransient, paceOf, type step } from '../../../src/raft/raft.ts';
 import type {
   Action,
   Backlog,
@@ -62,6 +63,8 @@ export interface Member extends Pick<Setup, 'expectsEntries'> {
   retained: Backlog | undefined;
   /** The members that the failure detector takes for down, rightly or not. */
   suspects: readonly number[];
+  /** Whether a plain write makes the copies fail the check of the next offer. */
+  hasDiverged: boolean;
   /** The state to which the disk is rolled back. */
   snapshot: Disk;
   /** The disks that were lost or rolled back. Only the oracles read them. */
@@ -92,6 +95,7 @@ export type Chore = (typeof CHORES)[number];
 export const PLAIN_KINDS = [
   ...CHORES,
   ...(['apply-one', 'fail-apply', 'sync-one', 'propose', 'tick', 'trim', 'timeout'] as const),
+  ...(['offer', 'diverge'] as const),
   ...(['announce', 'resign', 'crash', 'snapshot', 'lose-disk', 'roll-back'] as const),
 ] as const;
 export type PlainKind = (typeof PLAIN_KINDS)[number];
@@ -107,9 +111,12 @@ export type Stimulus =
   | { readonly kind: 'ask'; readonly from: number; readonly run: number }
   | { readonly kind: 'rebuild'; readonly objects: readonly number[] };
 
-/** What a leader has decided. The oracles judge it (history.ts). */
+/** What a member has decided. The oracles judge it (history.ts). */
 export type Decision =
   | { readonly kind: 'append'; readonly position: number; readonly previous: number }
+  | { readonly kind: 'offer'; readonly position: number; readonly previous: number }
+  /** The offered entry has passed the check of a trusted member. */
+  | { readonly kind: 'check'; readonly position: number; readonly member: number }
   | { readonly kind: 'commit'; readonly position: number; readonly term: number }
   | { readonly kind: 'acknowledge' | 'settle'; readonly position: number };
 
@@ -130,7 +137,14 @@ export function createMember(setup: Setup, self: number, isNewCluster: boolean):
   const disk = { ...EMPTY_DISK, isRecovering: isNewCluster };
   const { expectsEntries } = setup;
   const process = processOn(disk, setup, self);
-  return { ...process, expectsEntries, run: 0, snapshot: disk, formerDisks: [] };
+  return {
+    ...process,
+    expectsEntries,
+    hasDiverged: false,
+    run: 0,
+    snapshot: disk,
+    formerDisks: [],
+  };
 }
 
 function processOn(disk: Disk, { members }: Setup, self: number) {
@@ -189,7 +203,11 @@ export function isPossible(member: Member, kind: PlainKind): boolean {
     case 'announce':
       return raft.leader !== undefined && raft.leader.announced < raft.committed;
     case 'propose':
-      return mayExecute(raft);
+      return mayExecute(raft) && raft.leader?.offered === undefined;
+    case 'offer':
+      return mayOffer(raft, viewOf(member));
+    case 'diverge':
+      return raft.leader === undefined && !member.hasDiverged;
     case 'tick':
       return paceOf(raft, viewOf(member)) !== undefined;
     case 'trim':
@@ -242,7 +260,10 @@ class Driver {
     switch (stimulus.kind) {
       case 'request': {
         const { from, sent } = stimulus;
-        return this.#step({ kind: 'request', from, request: sent.request, ticket: stimulus });
+        const { request } = sent;
+        const offered = request.kind === 'log-append' && request.check && request.entries[0];
+        const isChecked = offered ? this.#check(offered) : false;
+        return this.#step({ kind: 'request', from, request, ticket: stimulus, isChecked });
       }
       case 'response':
       case 'report':
@@ -268,6 +289,17 @@ class Driver {
         const entry = { position: lastOf(member.raft.log) + 1, epoch: 0, items };
         return this.#step({ kind: 'propose', entry });
       }
+      case 'offer': {
+        const previous = lastOf(member.raft.log);
+        const entry = { position: previous + 1, epoch: 0, items: SMALL_ITEMS };
+        this.decisions.push({ kind: 'offer', position: entry.position, previous });
+        member.hasDiverged = false;
+        this.#check(entry);
+        return this.#step({ kind: 'offer', entry, check: { items: SMALL_ITEMS, expiresAt: 0 } });
+      }
+      case 'diverge':
+        member.hasDiverged = true;
+        return;
       case 'apply':
         return this.#apply(member.applying);
       case 'apply-one':
@@ -303,10 +335,26 @@ class Driver {
     }
   }
 
+  /** A repeated offer may pass a check that it has failed, as when a key has been loaded since. */
+  #check({ position }: LogEntry): boolean {
+    const { hasDiverged, raft } = this.member;
+    this.member.hasDiverged = false;
+    if (hasDiverged) return false;
+    if (raft.unheard.length === 0)
+      this.decisions.push({ kind: 'check', position, member: raft.self });
+    return true;
+  }
+
   #step(input: Input): void {
     const { member } = this;
     const before = member.raft;
     const { actions, raft } = this.#setup.step(before, input, viewOf(member));
+    if (
+      isTransient(before, input) &&
+      (raft.log !== before.log || !raft.leader !== !before.leader)
+    ) {
+      throw new Error(`not transient: the input "${input.kind}" has changed a log or a role`);
+    }
     member.raft = raft;
     for (const action of actions) this.#perform(action);
     const isRecovering = raft.unheard.length > 0;
@@ -336,7 +384,9 @@ class Driver {
     const { committed, log, settled } = member.raft;
     let previous = lastOf(before.log);
     for (const entry of log.entries.filter(({ position }) => position > previous)) {
-      decisions.push({ kind: 'append', position: entry.position, previous });
+      if (entry.position !== before.leader?.offered?.position) {
+        decisions.push({ kind: 'append', position: entry.position, previous });
+      }
       previous = entry.position;
       if (!this.#setup.retainsEntries) continue;
       const kept = member.retained ?? { previous: before.log.base, entries: before.log.entries };

@@ -47,6 +47,8 @@ const RATES: Record<Kind, readonly number[]> = {
   trim: [0, 30],
   tick: [2, 10],
   propose: [0, 5, 20],
+  offer: [0, 20, 60],
+  diverge: [0, 5, 20],
   campaign: [2, 10, 30],
   transfer: [0, 0, 10],
   timeout: [0, 3],

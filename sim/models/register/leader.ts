@@ -1,6 +1,8 @@
 // The leader in the model. It reads the key, checks it with a follower, and logs a derived write.
+// Or it offers the write at once (src/raft/offer.ts), and runs again if a follower refuses.
 // The next command may begin before that entry is committed. Elections are left to ../raft/.
 
+import { hasExpired } from '../../../src/base/expiry.ts';
 import { LOG } from '../../../src/causality/position.ts';
 import { EMPTY_OBJECT, newestLive, subsumes } from '../../../src/causality/siblings.ts';
 import type { StoredObject } from '../../../src/causality/stored-object.ts';
@@ -32,11 +34,14 @@ interface Outcome {
 export class ModelLeader {
   readonly #cluster: Cluster;
   readonly #node: ModelNode;
+  readonly #offersEntries: boolean;
+  /** An entry that withdraws an offer repeats the previous object. */
   readonly #entries: StoredObject[] = [];
   #committedCount = 0;
   #isBusy = false;
 
-  constructor(cluster: Cluster, node: ModelNode) {
+  constructor(cluster: Cluster, node: ModelNode, offersEntries: boolean) {
+    this.#offersEntries = offersEntries;
     this.#cluster = cluster;
     this.#node = node;
   }
@@ -46,15 +51,59 @@ export class ModelLeader {
     yield* send([sender, node], 'the command');
     yield* waitUntil(node, 'begins the batch', () => !this.#isBusy);
     this.#isBusy = true;
-    const run = yield* this.#readChecked();
-    yield { kind: 'local', text: `${node.name} ends the batch`, node };
-    const { order = 'derived', reply, write } = execute(command, run);
-    if (write !== undefined) this.#log(run, write, order);
+    const { reply } = (yield* this.#offer(command)) ?? (yield* this.#checkAndLog(command));
     this.#isBusy = false;
     const count = this.#entries.length;
     yield* waitUntil(node, 'replies', () => this.#committedCount >= count);
     yield* send([node, sender], 'the reply');
     return reply;
+  }
+
+  /** Returns undefined if the command needs a separate check. */
+  *#offer(command: KeyCommand): Task<Outcome | undefined> {
+    const node = this.#node;
+    if (!this.#offersEntries || node.lastPut?.state === 'tentative') return undefined;
+    const previous = this.#entries.at(-1) ?? EMPTY_OBJECT;
+    const run = { object: merge(previous, yield* this.#cluster.takeCopy(node)), runMs: node.nowMs };
+    const outcome = execute(command, run);
+    if (outcome.write === undefined) return undefined;
+    const entry = this.#createEntry(run, outcome.write, outcome.order);
+    node.markExpiry(expiryOf(run.object));
+    const responses: boolean[] = [];
+    for (const follower of this.#cluster.peersOf(node)) {
+      this.#cluster.run(this.#offerTo(follower, run, responses));
+    }
+    yield* waitUntil(node, 'decides the offer', () => responses.length > 0);
+    const [isAccepted] = responses;
+    const count = this.#log(isAccepted ? entry : previous);
+    if (isAccepted) {
+      this.#committedCount = count;
+      return outcome;
+    }
+    yield* waitUntil(node, 'has withdrawn the offer', () => this.#committedCount >= count);
+    return undefined;
+  }
+
+  *#offerTo(follower: ModelNode, { object, runMs }: Run, responses: boolean[]): Task {
+    const count = this.#entries.length + 1;
+    const expiresAt = hasExpired(expiryOf(object), runMs) ? 0 : expiryOf(object);
+    yield* send([this.#node, follower], 'the offer', 'write');
+    const isAccepted =
+      compareAndMark(follower, object) &&
+      this.#cluster.rules.mayConfirmRun(expiresAt, follower.nowMs);
+    if (isAccepted) follower.loggedCount = Math.max(follower.loggedCount, count);
+    yield* send([follower, this.#node], 'the response to the offer');
+    responses.push(isAccepted);
+  }
+
+  *#checkAndLog(command: KeyCommand): Task<Outcome> {
+    const node = this.#node;
+    const run = yield* this.#readChecked();
+    yield { kind: 'local', text: `${node.name} ends the batch`, node };
+    const outcome = execute(command, run);
+    if (outcome.write !== undefined)
+      this.#log(this.#createEntry(run, outcome.write, outcome.order));
+    return outcome;
   }
 
   *#readChecked(): Task<Run> {
@@ -96,27 +145,34 @@ export class ModelLeader {
     const name = own === undefined ? 'the empty check' : 'the check';
     yield* send([this.#node, follower], name);
     let newer = EMPTY_OBJECT;
-    if (own !== undefined) {
-      const { copy } = follower;
-      const isSeen = descends(own.context, copy.context);
-      const isSame = isSeen && descends(copy.context, own.context);
-      follower.markExpiry(isSame ? expiryOf(copy) : undefined);
-      if (!isSeen) newer = yield* this.#cluster.takeCopy(follower);
+    if (own !== undefined && !compareAndMark(follower, own)) {
+      newer = yield* this.#cluster.takeCopy(follower);
     }
     yield* send([follower, this.#node], `the response to ${name}`);
     responses.push(newer);
   }
 
-  #log({ object, runMs }: Run, write: DecidedWrite, order: WriteOrder): void {
+  #createEntry(
+    { object, runMs }: Run,
+    write: DecidedWrite,
+    order: WriteOrder = 'derived',
+  ): StoredObject {
     const node = this.#node;
-    const count = ++node.loggedCount;
+    const count = node.loggedCount + 1;
     const author = {
       nextDot: () => ({ actor: LOG, counter: count }),
       nextTime: () => node.nextTime(),
     };
     const options = { author, order, mayCount: true, purgedTime: 0, nowMs: runMs };
-    this.#entries.push(nextObject(DEFAULT_KEYSPACE, object, write, options).object);
+    return nextObject(DEFAULT_KEYSPACE, object, write, options).object;
+  }
+
+  /** Returns the number of entries. */
+  #log(entry: StoredObject): number {
+    const count = ++this.#node.loggedCount;
+    this.#entries.push(entry);
     for (const replica of this.#cluster.replicas) this.#cluster.run(this.#append(replica, count));
+    return count;
   }
 
   /** Has a replica log and apply the first `count` entries. */
@@ -132,6 +188,15 @@ export class ModelLeader {
     }
     while (replica.appliedCount < count) replica.store(this.#entries[replica.appliedCount++]!);
   }
+}
+
+/** A follower's part of a check. Returns whether the leader has seen its copy. */
+function compareAndMark(follower: ModelNode, own: StoredObject): boolean {
+  const { copy } = follower;
+  const isSeen = descends(own.context, copy.context);
+  const isSame = isSeen && descends(copy.context, own.context);
+  follower.markExpiry(isSame ? expiryOf(copy) : undefined);
+  return isSeen;
 }
 
 function execute({ name, ttlMs = 0, value }: KeyCommand, { object, runMs }: Run): Outcome {

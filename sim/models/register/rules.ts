@@ -1,10 +1,20 @@
-// The rules that the model's nodes follow. A canary replaces one of them with its counterpart in
-// release 0.3.0, whose anomaly the model must find.
+// The rules that the model's nodes follow. A canary replaces one of them with a weaker rule,
+// whose anomaly the model must find.
 
-import { followTime, needsExpiryMark } from '../../../src/replication/register/expiry-rules.ts';
+import {
+  followTime,
+  mayConfirmRun,
+  needsExpiryMark,
+} from '../../../src/replication/register/expiry-rules.ts';
 import { ACCEPTED, decidePut } from '../../../src/replication/register/put-rules.ts';
 
-export const PRODUCT_RULES = { decidePut, followTime, needsExpiryMark, awaitsTentativePuts: true };
+export const PRODUCT_RULES = {
+  decidePut,
+  followTime,
+  mayConfirmRun,
+  needsExpiryMark,
+  awaitsTentativePuts: true,
+};
 
 export type Rules = Readonly<typeof PRODUCT_RULES>;
 
@@ -14,5 +24,6 @@ export const CANARIES: Readonly<Record<string, Partial<Rules>>> = {
   },
   'a read goes back': { awaitsTentativePuts: false },
   'an expired key returns': { needsExpiryMark: () => false },
+  'a late offer revives a key': { mayConfirmRun: () => true },
   'a node with a slow clock reads an expired key': { followTime: (clockMs) => clockMs },
 };

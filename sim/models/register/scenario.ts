@@ -27,6 +27,8 @@ export interface Setup {
   /** The indexes of the leader, and of the replica that may crash. */
   readonly leader: number;
   readonly victim: number;
+  /** Whether the leader sends the check of a write together with its entry. */
+  readonly offersEntries: boolean;
   /** Commands that reach all replicas before the others begin, and the time until then. */
   readonly prelude: readonly Request[];
   readonly pauseMs: number;
@@ -57,10 +59,19 @@ export class Scenario {
   readonly #leader: ModelLeader;
   #order = 0;
 
-  constructor({ clocksMs, leader, pauseMs, prelude, requests, rules, victim }: Setup) {
+  constructor({
+    clocksMs,
+    leader,
+    offersEntries,
+    pauseMs,
+    prelude,
+    requests,
+    rules,
+    victim,
+  }: Setup) {
     const cluster = new Cluster(clocksMs, rules);
     this.cluster = cluster;
-    this.#leader = new ModelLeader(cluster, cluster.replicas[leader]!);
+    this.#leader = new ModelLeader(cluster, cluster.replicas[leader]!, offersEntries);
     for (const request of prelude) this.#runAlone(request);
     for (const node of cluster.nodes) node.clockMs += pauseMs;
     for (const [index, request] of requests.entries()) {

@@ -89,6 +89,7 @@ function drawSetup(random: SimRandom, rules: Rules): Setup {
     prelude: random.pick(preludes).map(drawRequest),
     pauseMs: expires ? 0 : random.pick([0, 20_000]),
     requests: Array.from({ length: 16 }, () => drawRequest(random.pick(mix))),
+    offersEntries: random.chance(0.5),
   };
 }
 

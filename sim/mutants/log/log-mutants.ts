@@ -178,9 +178,9 @@ const SURROUNDINGS: readonly Mutant[] = [
   },
   {
     name: 'a group stops while the other side of a migration is unreachable',
-    file: EXECUTOR,
-    text: 'this.leader.log.repeatFailedCopies();',
-    becomes: '',
+    file: 'src/leader/log/leader-log.ts',
+    text: 'this.#repeatFailedCopies();',
+    becomes: '{}',
   },
   {
     name: 'objects that the other side of a migration lacks are trimmed from the log',

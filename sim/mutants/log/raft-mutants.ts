@@ -113,7 +113,7 @@ const REPLICATION_MUTANTS: readonly Mutant[] = [
     name: 'a leader counts its own entry before that is durable',
     file: LEADER,
     text: 'if (leader.own.matched >= position) holders',
-    becomes: 'holders',
+    becomes: 'if (position > 0) holders',
   },
   {
     name: 'a leader counts a follower that has rejected its entries',
@@ -145,8 +145,8 @@ const APPLY_MUTANTS: readonly Mutant[] = [
   {
     name: 'an entry is applied before it is committed',
     file: MEMBER,
-    text: ' && position <= committed',
-    becomes: '',
+    text: 'countUpTo(log.entries, committed)',
+    becomes: 'log.entries.length',
   },
   {
     name: 'a new leader executes before it has applied an entry of its own term',
@@ -157,10 +157,10 @@ const APPLY_MUTANTS: readonly Mutant[] = [
   {
     name: 'a member marks only the entries that it knows to be committed',
     file: VISIBILITY,
-    text: 'markedEntriesOf({ applied, log }: Raft): LogEntry[] {\n  return log.entries.filter(',
+    text: 'markedEntriesOf({ applied, log }: Raft): LogEntry[] {\n  return log.entries.slice(',
     becomes:
       'markedEntriesOf({ applied, committed, log }: Raft): LogEntry[] {\n' +
-      '  return log.entries.filter(({ position }) => position <= committed).filter(',
+      '  return log.entries.filter(({ position }) => position <= committed).slice(',
   },
   {
     name: 'a leader counts its own objects before they are durable',
@@ -234,8 +234,8 @@ const LOST_DISK_MUTANTS: readonly Mutant[] = [
   {
     name: 'a late trusted reply vouches for the entries of an untrusted reply',
     file: LEADER,
-    text: 'holders.set(member, trustedMatched >= position);',
-    becomes: 'holders.set(member, trustedMatched > 0);',
+    text: 'holders.add(trustedMatched >= position);',
+    becomes: 'holders.add(trustedMatched > 0);',
   },
   {
     name: 'a leader counts what a member had applied before it lost its disk',

@@ -24,9 +24,9 @@ export const RECORD_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'an open record fills the log',
-    file: 'src/leader/leadership/executor.ts',
-    text: 'this.leader.log.repeatOpenRecords();',
-    becomes: '',
+    file: 'src/leader/log/leader-log.ts',
+    text: 'this.#repeatOpenRecords();',
+    becomes: '{}',
   },
   {
     name: 'each request that waits has an intent logged again',

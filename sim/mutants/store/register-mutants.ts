@@ -204,8 +204,8 @@ export const REGISTER_MUTANTS: readonly Mutant[] = [
   {
     name: 'a check leaves no expiry mark on a newer copy',
     file: 'src/leader/check/check-responder.ts',
-    text: '    markExpiry(key, undefined);\n',
-    becomes: '',
+    text: '    markExpiry(context, key, undefined, nowMs);\n  };',
+    becomes: '  };',
   },
   {
     name: 'a quorum read ignores the expiry marks of other replicas',

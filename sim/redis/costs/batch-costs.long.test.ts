@@ -17,7 +17,7 @@ const set = (key: string) => ['SET', key, 'value'];
 const get = (key: string) => ['GET', key];
 
 const CASES: readonly Case[] = [
-  { client: 'cluster', command: incr, depth: 1, rounds: 16, frames: 0.55, syncs: 0.3 },
+  { client: 'cluster', command: incr, depth: 1, rounds: 16, frames: 0.37, syncs: 0.3 },
   { client: 'plain', command: incr, depth: 1, rounds: 16, frames: 2.05, syncs: 0.38 },
   { client: 'plain', command: set, depth: 16, rounds: 3, frames: 0.13, syncs: 0.065 },
   { client: 'plain', command: get, depth: 16, rounds: 3, frames: 0.095, syncs: 0.005 },
@@ -39,6 +39,8 @@ await s.costOfRequest({
 test('requests on six nodes stay within their limits of frames and syncs', async (t) => {
   for (const { frames, syncs, ...load } of CASES) {
     await t.test(`${load.command('')[0]} of a ${load.client} client`, async (each) => {
+      // The last commits of the counters must not count toward the plain commands.
+      if (load.command === set) await s.world.runFor(200);
       const cost = await s.costOfRequest({ ...load, connections: 16 });
       const report = `${cost.frames.toFixed(3)} frames and ${cost.syncs.toFixed(3)} syncs`;
       each.diagnostic(report);

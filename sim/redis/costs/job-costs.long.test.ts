@@ -50,11 +50,11 @@ test('each script of a worker runs once, and most commits travel with an entry',
   for (let round = 0; round < ROUNDS; round++) await world.settle(worker.sendTogether(JOBS));
   t.diagnostic(JSON.stringify(counts));
   const { commits, ...others } = counts;
-  deepEqual(others, { runs: ROUNDS * CONCURRENCY, checks: ROUNDS, entries: ROUNDS });
+  deepEqual(others, { runs: ROUNDS * CONCURRENCY, checks: 0, entries: ROUNDS });
   ok(commits < ROUNDS / 2, `${commits} commits were sent alone`);
 });
 
-test('a client that reads after its scripts rarely waits for a held commit', async (t) => {
+test('a client that reads after its scripts never waits for a held commit', async (t) => {
   const { worker, world } = await start();
   let heldReads = 0;
   for (let round = 0; round < ROUNDS; round++) {
@@ -64,5 +64,5 @@ test('a client that reads after its scripts rarely waits for a held commit', asy
     heldReads += Number(world.nowMs - fromMs > 4);
   }
   t.diagnostic(`${heldReads} held reads`);
-  ok(heldReads <= ROUNDS / 10, `${heldReads} reads have waited for a held commit`);
+  ok(heldReads === 0, `${heldReads} reads have waited for a held commit`);
 });

@@ -217,7 +217,10 @@ async function readDuringSlowPersist(slowKind: Request['kind']) {
   const s = await ReplicaReadScenario.start(3, { requestMs: 10_000 });
   await s.writeAndRest(`PEXPIRE small ${QUIET_MS + 100}`);
   delayRequests(s.world, 1_500, ({ kind }) => kind === slowKind);
-  const writing = s.startPipeline('n1', 'PERSIST small');
+  // So many keys get a separate check. offers.long.test.ts has the same cases for an offer.
+  const script = "redis.call('EXISTS',unpack(ARGV));return(redis.call('PERSIST',KEYS[1]))";
+  const others = Array.from({ length: 200 }, (_, index) => `{small}${index}`).join(' ');
+  const writing = s.startPipeline('n1', `EVAL ${script} 1 small ${others}`);
   await s.world.runFor(1_300);
   loseRequests(s.world, ({ kind }, _, to) => kind === 'compare-many' && to === 'n1');
   const read = await s.run('n2', 'HGET small f');

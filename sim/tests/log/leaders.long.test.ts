@@ -45,13 +45,13 @@ test('a leader that is overloaded stays the leader', async () => {
   await world.settle(cluster.closeAll());
 });
 
-test('a leader cut off before it acquires a slot reports "not-applied"', async () => {
+test('a leader whose offer is lost reports "indeterminate", and the next read settles it', async () => {
   const setting = await started();
   const { cluster, node, world } = setting;
   const { leader, next } = await findRoles(setting);
   const key = Buffer.from('{another slot}');
   world.network.isolate(leader);
-  equal((await world.settle(node(leader).write(put(key, 'late')))).kind, 'not-applied');
+  equal((await world.settle(node(leader).write(put(key, 'late')))).kind, 'indeterminate');
   world.network.rejoin(leader);
   await world.runFor(3_000);
   equal((await world.settle(node(next).get({ keyspace: LINEAR.number, key }))).kind, 'missing');

@@ -111,7 +111,7 @@ test('a member with a new disk leads after the other members are declared lost',
   equal(await read('n3'), '01');
 });
 
-test('the leader keeps nothing for a follower whose disk is full', async () => {
+test('WAIT does not wait for a follower whose disk is full', async () => {
   const storage = { reserve: { kind: 'bytes', bytes: 100_000 } } as const;
   const { world, node, send, write } = await start(3, { storage });
   equal(await write('n1', appendOf('0')), 'ok');
@@ -121,7 +121,13 @@ test('the leader keeps nothing for a follower whose disk is full', async () => {
   await world.runFor(1_000);
   const outcome = await world.settle(send('n1', appendOf('1')));
   ok(outcome.kind === 'ok');
-  await world.settle(outcome.receipt.settled, 2_000);
+  const request = {
+    receipt: outcome.receipt,
+    needed: 3,
+    timeoutMs: 60_000,
+    isCancelled: () => false,
+  };
+  equal(await world.settle(node('n1').transactions.countCopies(request), 2_000), 2);
 });
 
 test('commands on many large keys do not load them again for each batch', async () => {

@@ -149,7 +149,9 @@ test('a purge watermark does not cover an entry that is only logged', async () =
   await world.settle(node('n1').write({ keyspace, key, change: { kind: 'delete' } }));
   await world.runFor(20);
   const heal = loseRequests(world, ({ kind }) => kind === 'log-append');
-  const writing = transact(node('n1'), keyspace, [[`${key}`, 'logged']]);
+  // The entry is too large for an offer, so the leader logs it alone.
+  const padding: Item = [`{${key}}padding`, 'x'.repeat(256 * 1024)];
+  const writing = transact(node('n1'), keyspace, [[`${key}`, 'logged'], padding]);
   const isPurged = (each: Node) => each.metrics().purging.erased === 1;
   await world.runUntil(() => cluster.running().every(isPurged), 20_000);
   heal();

@@ -65,10 +65,11 @@ test('a busy leader runs the same commands in fewer batches, also with a node do
     await world.settle(Promise.all(writing));
     return node('n1').metrics().log.batches - before;
   };
-  const [idle, busy] = [await countBatches(0.1), await countBatches(0.9)];
-  ok(busy < 0.75 * idle, `${busy} batches when busy, and ${idle} when idle`);
   void world.sleep(1_100).then(() => cluster.crash('n3'));
   await countBatches(0.9);
+  // Offered batches never overlap, so only separate checks show the difference.
+  const [idle, busy] = [await countBatches(0.1), await countBatches(0.9)];
+  ok(busy < 0.75 * idle, `${busy} batches when busy, and ${idle} when idle`);
   equal(await read('n2'), '0'.padEnd(1 + 3 * 300, '.'));
 });
 

@@ -5,6 +5,7 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { ReplyError } from '../../../src/client/reply-parser.ts';
+import { HELD_MS_MAX } from '../../../src/leader/leadership/held-commit.ts';
 import type { Node } from '../../../src/node/node.ts';
 import { DEFAULT_KEYSPACE, PRESETS } from '../../../src/protocol/keyspace.ts';
 import type { Reply, Request } from '../../../src/protocol/messages/messages.ts';
@@ -54,7 +55,7 @@ async function acknowledgeAndCrash(command: Words = ['INCR', 'k'], definition = 
   return fixture;
 }
 
-test('a lone command takes two round trips and one sync in sequence', async () => {
+test('a lone command takes one round trip and one sync in sequence', async () => {
   const { world, cluster, send, run } = await start();
   const script = "return redis.call('INCR', KEYS[1])";
   const commands: Record<string, readonly Words[]> = {
@@ -87,7 +88,7 @@ test('a lone command takes two round trips and one sync in sequence', async () =
     for (const name of ['n1', 'n2']) {
       counts.push(await count('round trips', name, words), await count('syncs', name, words));
     }
-    deepEqual(counts, [2, 1, 3, 1], `${command} on the leader, and through a follower`);
+    deepEqual(counts, [1, 1, 2, 1], `${command} on the leader, and through a follower`);
   }
 });
 
@@ -118,7 +119,7 @@ test('under load, a batch costs each member one sync and each follower one appen
   deepEqual(costs, [1, 1, 1, 1], `${batches} batches, ${appends} appends, syncs: ${syncs}`);
 });
 
-test('a series of commands shares its commits, unless its client reads in between', async () => {
+test('a series of commands shares its commits, but no request waits for their timer', async () => {
   const { world, send } = await start();
   world.network.setQuality({ delayMsMin: 0.1, delayMsMean: 0, tailChance: 0 });
   let announcements = 0;
@@ -135,17 +136,24 @@ test('a series of commands shares its commits, unless its client reads in betwee
   await world.settle(repeat(['INCR', 'k']));
   const inSeries = await world.settle(repeat(['INCR', 'k']));
   ok(inSeries < 30, `${inSeries} commits were sent alone`);
-  let heldReads = 0;
-  const incrementAndRead = async () => {
-    for (let count = 0; count < 300; count++) {
-      const value = await send('n1', ['INCR', 'k']);
-      const fromMs = world.nowMs;
-      equal(await send('n1', ['GET', 'k']), String(value));
-      heldReads += Number(world.nowMs - fromMs > 4);
-    }
+  const requests: (readonly Words[])[] = [
+    [['GET', 'k']],
+    [['SET', 'k', 1]],
+    [['KEYS', 'k']],
+    [
+      ['INCR', 'k'],
+      ['WAIT', 2, 0],
+    ],
+  ];
+  const requestAfterSeries = async (name: string, commands: readonly Words[]) => {
+    for (let count = 0; count < 40; count++) await send('n1', ['INCR', 'k']);
+    const fromMs = world.nowMs;
+    ok(!((await send(name, ...commands)) instanceof ReplyError));
+    ok(world.nowMs - fromMs < HELD_MS_MAX / 2, `${commands} through ${name} has waited`);
   };
-  await world.settle(incrementAndRead());
-  ok(heldReads > 0 && heldReads < 15, `${heldReads} reads have waited for a held commit`);
+  for (const name of ['n1', 'n2']) {
+    for (const commands of requests) await world.settle(requestAfterSeries(name, commands));
+  }
 });
 
 for (const name of ['n2', 'n3']) {
@@ -428,9 +436,9 @@ async function countRoundTrips({ edit, world }: Awaited<ReturnType<typeof startL
 }
 
 test('the reply leaves at the commit if W is a majority', async () => {
-  equal(await countRoundTrips(await startLedGroup()), 2);
+  equal(await countRoundTrips(await startLedGroup()), 1);
 });
 
 test('the reply waits for the apply if W is above a majority', async () => {
-  equal(await countRoundTrips(await startLedGroup(3, { ...DEFAULT_KEYSPACE, w: 3 })), 3);
+  equal(await countRoundTrips(await startLedGroup(3, { ...DEFAULT_KEYSPACE, w: 3 })), 2);
 });

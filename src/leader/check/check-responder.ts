@@ -9,11 +9,11 @@ import { PlainObject } from '../../causality/plain-object.ts';
 import { readVector } from '../../causality/vector-format.ts';
 import { descends, type VersionVector } from '../../causality/version-vector.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
-import type { ItemReader } from '../../protocol/messages/batch-items.ts';
-import type { CheckReply, CheckRequest } from '../../protocol/messages/log-messages.ts';
+import { ItemReader } from '../../protocol/messages/batch-items.ts';
+import type { CheckReply, CheckRequest, EntryCheck } from '../../protocol/messages/log-messages.ts';
 import { isPageSpan } from '../../protocol/page-keys.ts';
 import { serveItems } from '../../replication/fast-path/key-loads.ts';
-import { needsExpiryMark } from '../../replication/register/expiry-rules.ts';
+import { mayConfirmRun, needsExpiryMark } from '../../replication/register/expiry-rules.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
 import { type KeySpan, StoredSpan } from '../../storage/engine.ts';
 import type { Stored } from '../../storage/engine-key.ts';
@@ -46,7 +46,7 @@ export function respondToCheck(
   { keyspace, items, term }: CheckRequest,
   leader: MemberIndex,
 ): MaybePromise<CheckReply> {
-  const { engine, rebuild, replica, view, watermarks } = context;
+  const { rebuild, replica, view } = context;
   const nowMs = view.wallMs();
   let { isTrusted } = group;
   const differences: Difference[] = [];
@@ -56,25 +56,17 @@ export function respondToCheck(
     const at = { keyspace, slot: key.slot, key: key.view() };
     const settling = replica.tentative.whenSettled(at);
     differences.push({ index, at, context: value.view(), stored: readCopy(context, at), settling });
-    markExpiry(key, undefined);
-  };
-  const markExpiry = (key: KeySpan, expiresAt: number | undefined) => {
-    if (!isPageSpan(key) && needsExpiryMark(expiresAt, nowMs)) replica.expiryMarks.add(key);
+    markExpiry(context, key, undefined, nowMs);
   };
   const request = { keyspace, items: term >= group.log.term ? items : NOTHING };
   const loading = serveItems(context, request, {
     serve: (item) => {
-      const { index, key, value } = item;
+      const { index, key } = item;
       count = Math.max(count, index + 1);
       isTrusted &&= !rebuild.isRebuilding(key);
-      const peeked = engine.peekPrefix(key, found);
-      if (peeked === 'on-disk') return false;
-      const isSeen =
-        peeked === 'found' ? isSeenBy(value, found) : coversOwn(value, watermarks.watermarkOf(key));
-      if (!isSeen) addDifference(item);
-      else if (peeked === 'found') markExpiry(key, expiryOfSameVersion(value, found));
-      else if (!isAbsentToo(value, watermarks.watermarkOf(key))) markExpiry(key, undefined);
-      return true;
+      const state = checkItem(context, item, nowMs);
+      if (state === 'differs') addDifference(item);
+      return state !== 'on-disk';
     },
     giveUp: addDifference,
   });
@@ -94,6 +86,50 @@ export function respondToCheck(
       term: group.log.term,
     }));
   });
+}
+
+/**
+ * Returns whether this member may log an offered entry (raft/offer.ts). It waits neither for its
+ * disk nor for a put, because the next entry would then overtake the offer. Throws BAD_BYTES.
+ */
+export function passesCheck(
+  context: ReplicationContext,
+  { id }: Group,
+  check: EntryCheck,
+): boolean {
+  const nowMs = context.view.wallMs();
+  for (const item = new ItemReader(id.keyspace, check.items); item.next(); ) {
+    if (context.rebuild.isRebuilding(item.key)) return false;
+    if (checkItem(context, item, nowMs) !== 'seen') return false;
+  }
+  return mayConfirmRun(check.expiresAt, nowMs);
+}
+
+/** Compares the leader's context of a key with the local copy. A `seen` key has got its mark. */
+function checkItem(
+  context: ReplicationContext,
+  { key, value }: ItemReader,
+  nowMs: number,
+): 'seen' | 'differs' | 'on-disk' {
+  const { engine, watermarks } = context;
+  const peeked = engine.peekPrefix(key, found);
+  if (peeked === 'on-disk') return peeked;
+  const isSeen =
+    peeked === 'found' ? isSeenBy(value, found) : coversOwn(value, watermarks.watermarkOf(key));
+  if (!isSeen) return 'differs';
+  if (peeked === 'found') markExpiry(context, key, expiryOfSameVersion(value, found), nowMs);
+  else if (!isAbsentToo(value, watermarks.watermarkOf(key)))
+    markExpiry(context, key, undefined, nowMs);
+  return 'seen';
+}
+
+function markExpiry(
+  { replica }: ReplicationContext,
+  key: KeySpan,
+  expiresAt: number | undefined,
+  nowMs: number,
+): void {
+  if (!isPageSpan(key) && needsExpiryMark(expiresAt, nowMs)) replica.expiryMarks.add(key);
 }
 
 /** Returns the expiry time of a local copy, if the leader has the same version. */

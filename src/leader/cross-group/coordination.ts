@@ -12,7 +12,7 @@
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { SlotKey } from '../../protocol/messages/commit-messages.ts';
 import { RUNNING_MAX } from '../execution/large-transactions.ts';
-import { Linger } from '../log/linger.ts';
+import { Linger } from '../pacing/linger.ts';
 import type { Proposal } from '../proposals/proposal.ts';
 import { nameOfSlotKey } from '../write-set/batch-record.ts';
 import { describeWindow, mergeByGroups, splitByKeys, type Window } from './batch-plan.ts';

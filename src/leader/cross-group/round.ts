@@ -2,14 +2,14 @@
 // they would drift apart, until every frame, entry and sync served a single transaction. A round
 // only delays requests, so no guarantee depends on it.
 //
-// After its replies, a round of many clients lingers for their next commands (log/linger.ts). Its
+// After its replies, a round of many clients lingers for their next commands (pacing/linger.ts). Its
 // commits then leave with the locks of the next round, so a round takes two steps instead of three:
 //
 //   round 1   │ lock │ prepare │·│ commit │ forget  │
 //   round 2                      │ lock   │ prepare │·│ commit
 
 import type { Clock, Timer } from '../../host/host.ts';
-import type { Linger } from '../log/linger.ts';
+import type { Linger } from '../pacing/linger.ts';
 
 /** A node counts as busy above this utilization of its event loop during the round. */
 const BUSY_SHARE = 0.25;

@@ -5,7 +5,11 @@
 import { hasExpired } from '../../base/expiry.ts';
 import { newestLive } from '../../causality/siblings.ts';
 import { fieldExpiriesOf } from '../../datatypes/envelope.ts';
-import { judgeRun, needsExpiryMark } from '../../replication/register/expiry-rules.ts';
+import {
+  judgeRun,
+  mayConfirmRun,
+  needsExpiryMark,
+} from '../../replication/register/expiry-rules.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
 import { KeySpan } from '../../storage/engine.ts';
 import type { BatchRecord } from '../write-set/batch-record.ts';
@@ -71,6 +75,23 @@ export class BatchExpiries {
       if (needsExpiryMark(expiresAt, nowMs)) replica.expiryMarks.add(span.of(record.at));
     }
     this.#checkedCount = this.#expiries.length;
+  }
+
+  /**
+   * Sets this node's marks for an offer, and returns EntryCheck.expiresAt. Returns undefined if a
+   * value has expired during the run.
+   */
+  markForOffer({ writeSet }: ExaminedRun): number | undefined {
+    if (this.#expiries.length === 0) return 0;
+    const { replica, view } = this.#context;
+    const nowMs = view.wallMs();
+    let earliest = 0;
+    for (const { expiresAt, record } of this.#expiries) {
+      if (record === undefined || hasExpired(expiresAt, writeSet.nowMs)) continue;
+      if (needsExpiryMark(expiresAt, nowMs)) replica.expiryMarks.add(span.of(record.at));
+      earliest = Math.min(earliest || expiresAt, expiresAt);
+    }
+    return mayConfirmRun(earliest, nowMs) ? earliest : undefined;
   }
 
   /** Whether judgeRun() has this verdict for any key of the run. */

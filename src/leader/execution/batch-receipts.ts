@@ -1,5 +1,5 @@
 // The receipts that all commands of a batch share. The commands get them while they run, and they
-// are filled in as the batch is checked, logged and applied.
+// are filled in as the batch is checked and committed.
 
 import type { NodeId } from '../../base/ids.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
@@ -10,6 +10,8 @@ import type { Receipt, WriteReceipt } from '../../protocol/request.ts';
 import { lastOf } from '../../raft/log-state.ts';
 import type { Group } from '../log/group.ts';
 
+/** A receipt does not grow after its reply. WAIT asks for further copies (copy-count.ts). */
+const SETTLED = Promise.resolve();
 const NO_FALLBACKS: Receipt['fallbacks'] = [];
 
 export class BatchReceipts {
@@ -18,7 +20,6 @@ export class BatchReceipts {
   readonly #entries: { readonly group: GroupId; readonly previous: number; last: number };
   /** Undefined until a command writes. */
   #write: (WriteReceipt & { readonly nodes: NodeId[] }) | undefined;
-  #settle: (() => void) | undefined;
 
   constructor(view: ClusterView, group: Group, { durability }: Keyspace) {
     const nodes = [view.nodeId(view.self)];
@@ -30,9 +31,14 @@ export class BatchReceipts {
   get write(): WriteReceipt {
     if (this.#write !== undefined) return this.#write;
     const { durability, epoch, fallbacks } = this.read;
-    const { promise: settled, resolve } = Promise.withResolvers<void>();
-    this.#settle = resolve;
-    this.#write = { fallbacks, durability, epoch, nodes: [], settled, entries: this.#entries };
+    this.#write = {
+      fallbacks,
+      durability,
+      epoch,
+      nodes: [],
+      settled: SETTLED,
+      entries: this.#entries,
+    };
     return this.#write;
   }
 
@@ -48,11 +54,6 @@ export class BatchReceipts {
   noteCopies(members: readonly MemberIndex[]): void {
     const nodes = this.#write?.nodes;
     if (nodes !== undefined && members.length > nodes.length) this.#replace(nodes, members);
-  }
-
-  /** Records that no further copy will be reported. */
-  settle(): void {
-    this.#settle?.();
   }
 
   #replace(nodes: NodeId[], members: readonly MemberIndex[]): void {

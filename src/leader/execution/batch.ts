@@ -2,6 +2,7 @@
 // reads.
 //
 //   idle ──► running ──► loading    a key was on disk ──────────────► running
+//                    ├─► offered ──► logged
 //                    └─► checking   a value is newer or expired ────► running
 //                            └────► checked ──► logged
 //                                      └─ it is no longer valid ────► running
@@ -12,13 +13,16 @@
 import { assert } from '../../base/assert.ts';
 import type { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
+import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { commandLimits } from '../../datatypes/command-memory.ts';
 import { usesKeys } from '../../protocol/messages/log-commands.ts';
+import type { EntryCheck } from '../../protocol/messages/log-messages.ts';
 import type { QuorumRequirement } from '../../protocol/quorum-requirement.ts';
 import { lastOf } from '../../raft/log-state.ts';
 import type { ReadCoverage } from '../../replication/replica/change.ts';
 import type { CheckFailure } from '../check/check-quorum.ts';
 import type { Proposal } from '../proposals/proposal.ts';
+import { isMetByMajority } from '../proposals/required-copies.ts';
 import { BatchKeys } from '../write-set/batch-keys.ts';
 import { BatchPages } from '../write-set/batch-pages.ts';
 import { WriteSet } from '../write-set/write-set.ts';
@@ -36,16 +40,31 @@ import type { BatchGuard, RunningBatch } from './transaction-execution.ts';
  * further run leaves half of them to the next batch.
  */
 const RUNS_BEFORE_HALVING = 16;
+/**
+ * A larger batch gets a separate check. Only one follower then reads its keys, and the leader runs
+ * the next batch while the followers log this batch.
+ */
+const OFFERED_RECORDS_MAX = 128;
+const OFFERED_BYTES_MAX = 128 * 1024;
 const NONE: readonly Proposal[] = [];
 
-type BatchState = 'idle' | 'running' | 'loading' | 'checking' | 'checked' | 'logged' | 'failed';
+type BatchState =
+  | 'idle'
+  | 'running'
+  | 'loading'
+  | 'checking'
+  | 'checked'
+  | 'offered'
+  | 'logged'
+  | 'failed';
 
 const NEXT_STATES: Readonly<Record<BatchState, readonly BatchState[]>> = {
   idle: ['running'],
-  running: ['loading', 'checking', 'failed'],
+  running: ['loading', 'checking', 'offered', 'failed'],
   loading: ['running', 'checking'],
   checking: ['running', 'checked', 'failed'],
   checked: ['running', 'logged'],
+  offered: ['logged'],
   logged: [],
   failed: [],
 };
@@ -53,9 +72,10 @@ const NEXT_STATES: Readonly<Record<BatchState, readonly BatchState[]>> = {
 /**
  * `outranked`: the data or a barrier requires positions above `Batch.requiredPosition`.
  * `interrupted`: the proposals that remain in the batch must run in another batch.
+ * `withdrawn`: a follower has refused the offer, so they must too.
  * `unreadable`: a local copy could not be read, and no other member can stand in for it.
  */
-export type BatchFailure = 'outranked' | 'interrupted' | 'unreadable' | CheckFailure;
+export type BatchFailure = 'outranked' | 'interrupted' | 'withdrawn' | 'unreadable' | CheckFailure;
 
 export interface BatchOptions {
   readonly guard: BatchGuard;
@@ -100,7 +120,11 @@ export class Batch implements RunningBatch {
 
   /** The run whose results count. */
   get run(): BatchRun {
-    assert(this.#state === 'checked' || this.#state === 'logged', 'only a checked run counts');
+    const state = this.#state;
+    assert(
+      state === 'checked' || state === 'offered' || state === 'logged',
+      'only a checked run counts',
+    );
     return this.#run as BatchRun;
   }
 
@@ -127,13 +151,52 @@ export class Batch implements RunningBatch {
    * Runs the proposals until a run is checked. The caller may log that run in any tick in which
    * isValid() holds, or may prepare the batch again.
    */
-  async prepare(): Promise<'checked' | BatchFailure> {
+  prepare(): Promise<'checked' | BatchFailure> {
+    return this.check(this.execute());
+  }
+
+  /** After execute(), returns the check if it can travel with the entry, in this step. */
+  offer(): EntryCheck | undefined {
+    const run = this.#run as BatchRun;
+    const expiresAt = this.#mayOffer(run) ? this.reads.expiries.markForOffer(run) : undefined;
+    if (expiresAt === undefined) return undefined;
+    this.#endRun(run);
+    this.#enter('offered');
+    const parts = this.reads.takeUnchecked();
+    assert(parts.length === 1, 'the check of an offer fits into one request');
+    return { items: parts[0] as Buffer, expiresAt };
+  }
+
+  /** Whether the run may be committed as soon as either follower has found its keys current. */
+  #mayOffer(run: BatchRun): boolean {
+    const { reads } = this;
+    const { context, group, large } = this.leader;
+    const { writeSet } = run;
+    if (run.state !== 'open' || writeSet.isIncomplete || reads.isLoading) return false;
+    if (writeSet.isEmpty || !reads.hasUnchecked) return false;
+    if (reads.records.size > OFFERED_RECORDS_MAX) return false;
+    if (reads.bytes + writeSet.bytes > OFFERED_BYTES_MAX) return false;
+    if (!reads.isTrusted || reads.hasTentative || !reads.isDurable) return false;
+    // A lock, or a blocked command that ends, could invalidate the run while it is offered.
+    if (large.isAnyRunning || run.wakeups !== undefined) return false;
+    if (!run.executed.every(isOfClient)) return false;
+    return isMetByMajority(context.view, this.#need, group) && this.#isValid(run);
+  }
+
+  /** Begins a run. Returns a promise if a transaction pauses. */
+  execute(): MaybePromise<void> {
+    const run = this.#beginRun();
+    if (isLeading(this.leader)) return run.execute();
+    this.#fail('unconfirmed');
+  }
+
+  /** Does the rest of prepare() after execute(), whose result is `firstRun`. */
+  async check(firstRun: MaybePromise<void>): Promise<'checked' | BatchFailure> {
     const { leader, reads } = this;
     const { reruns } = leader.counters;
-    for (;;) {
-      const run = this.#beginRun();
-      if (!isLeading(leader)) return this.#fail('unconfirmed');
-      const paused = run.execute();
+    for (let paused = firstRun; ; paused = this.execute()) {
+      const run = this.#run as BatchRun;
+      if (this.#state === 'failed') return 'unconfirmed';
       if (paused !== undefined) await paused;
       if (run.state === 'abandoned') return this.#fail('interrupted');
       this.#endRun(run);
@@ -178,7 +241,10 @@ export class Batch implements RunningBatch {
    * has moved, and no other transaction has taken a key.
    */
   isValid(): boolean {
-    const { executed, slots, writeSet } = this.run;
+    return this.#isValid(this.run);
+  }
+
+  #isValid({ executed, slots, writeSet }: BatchRun): boolean {
     if (!isLeading(this.leader) || !this.guard.mayLog(writeSet)) return false;
     const nowMs = this.leader.context.clock.monotonicMs();
     for (const proposal of executed)
@@ -266,6 +332,11 @@ export class Batch implements RunningBatch {
     assert(NEXT_STATES[this.#state].includes(state), 'a batch passes its states in order');
     this.#state = state;
   }
+}
+
+/** The other kinds of command change the leader's memory when they are logged. */
+function isOfClient({ command: { kind } }: Proposal): boolean {
+  return kind === 'transaction' || kind === 'write' || kind === 'get';
 }
 
 function firstSlotOf(proposals: readonly Proposal[]): Slot | undefined {

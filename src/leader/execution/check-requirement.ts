@@ -19,23 +19,35 @@ import type { LeaderState } from './leader-state.ts';
  * with `local-quorum`, for example, a quorum near each client.
  */
 export function requirementOfCheck(
-  { context, group }: LeaderState,
+  leader: LeaderState,
   keyspace: Keyspace,
   proposals: readonly Proposal[],
 ): QuorumRequirement {
-  const homes: string[] = [];
-  const shares: QuorumRequirement[number][] = [];
+  if (proposals.length === 0) return [];
+  const homes = [proposals[0]!.home];
+  let need = requirementForHome(leader, keyspace, homes[0]!);
   for (const { home } of proposals) {
     if (homes.includes(home)) continue;
     homes.push(home);
-    const r = defaultRequirement(keyspace, 'R', home) ?? [];
-    const w = defaultRequirement(keyspace, 'W', home) ?? [];
-    for (const share of intersects(r, w, keyspace) ? r : w) {
-      const alive = countAlive(context.view, group.id.members, share);
-      shares.push(alive < share.needed ? { ...share, needed: alive } : share);
-    }
+    need = need.concat(requirementForHome(leader, keyspace, home));
   }
-  return shares;
+  return need;
+}
+
+function requirementForHome(
+  { context, group }: LeaderState,
+  keyspace: Keyspace,
+  home: string,
+): QuorumRequirement {
+  const r = defaultRequirement(keyspace, 'R', home) ?? [];
+  const w = defaultRequirement(keyspace, 'W', home) ?? [];
+  let need = intersects(r, w, keyspace) ? r : w;
+  for (let at = 0; at < need.length; at++) {
+    const share = need[at]!;
+    const alive = countAlive(context.view, group.id.members, share);
+    if (alive < share.needed) need = need.with(at, { ...share, needed: alive });
+  }
+  return need;
 }
 
 export function coverageOfCheck(

@@ -14,12 +14,16 @@ export const DISK_FULL = new KvorumError(
 
 /** Returns the error for writes that need space, or `only-here` if another leader would do. */
 export function diskFullErrorOf({ context, group }: LeaderState) {
-  const others = group.liveOthers();
   const isFull = context.engine.condition().state !== 'open';
+  let live = 0;
   let roomy = 0;
-  for (const member of others) if (!context.view.isDiskFull(member)) roomy += 1;
+  for (const member of group.id.members) {
+    if (member === context.view.self || !group.view.isAlive(member)) continue;
+    live += 1;
+    if (!context.view.isDiskFull(member)) roomy += 1;
+  }
   if (roomy >= group.majority) return isFull ? 'only-here' : undefined;
-  if (!isFull && (roomy + 1 >= group.majority || roomy === others.length)) return undefined;
+  if (!isFull && (roomy + 1 >= group.majority || roomy === live)) return undefined;
   return DISK_FULL;
 }
 

@@ -75,6 +75,10 @@ export class LargeTransactions {
     return sinceMs;
   }
 
+  get isAnyRunning(): boolean {
+    return this.#running.size > 0;
+  }
+
   listRunning(): RunningTransaction[] {
     const nowMs = this.#dependencies.context.clock.monotonicMs();
     const waiting = this.#waiting.filter(({ isDone }) => !isDone).length;

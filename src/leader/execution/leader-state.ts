@@ -8,7 +8,6 @@ import type { CommitRequest, LockRequest } from '../../protocol/messages/commit-
 import { lastOf } from '../../raft/log-state.ts';
 import type { Waiters } from '../blocking/waiters.ts';
 import type { Checker } from '../check/check.ts';
-import type { BatchRounds } from '../log/batch-rounds.ts';
 import type { Driver } from '../log/driver.ts';
 import type { Group } from '../log/group.ts';
 import type { Groups } from '../log/groups.ts';
@@ -18,6 +17,7 @@ import type { LogContext } from '../log/log-context.ts';
 import type { LogCounters } from '../log/log-counters.ts';
 import type { RememberedReplies } from '../log/remembered-replies.ts';
 import type { SnapshotPause } from '../log/snapshot-pause.ts';
+import type { Pacer } from '../pacing/pacer.ts';
 import type { Freezes } from '../pages/freezes.ts';
 import type { HotPages, LeaderPages } from '../pages/hot-pages.ts';
 import type { CommitCalls } from '../proposals/commit-calls.ts';
@@ -38,7 +38,7 @@ export interface BatchDependencies {
   readonly allHotPages: HotPages;
   readonly replies: RememberedReplies;
   readonly replyFinder: ReplyFinder;
-  readonly rounds: BatchRounds;
+  readonly pacer: Pacer;
   readonly snapshotPause: Readonly<SnapshotPause>;
   /** Undefined until a server has registered its runner. */
   readonly runner: () => TransactionRunner | undefined;

@@ -1,10 +1,10 @@
 // The leader of a group. It executes the queued proposals in batches (batch.ts) and logs one entry
-// for each batch. The next batch begins at once, on top of the entries that are not applied yet, so
-// while one batch is being checked, earlier batches are being committed and applied. A busy leader
-// waits instead (batch-pacer.ts), also for the other groups of its node (batch-rounds.ts). Large
-// transactions run beside the batches, and are logged between two of them (large-transactions.ts).
+// for each batch. A batch runs on top of the entries that are not applied yet, so earlier batches
+// may still be on their way to the commit. Large transactions run beside the batches, and are
+// logged between two of them (large-transactions.ts).
 //
-// This file decides when a batch runs and when the leadership ends. logged-batches.ts replies.
+// This file gives the batches their turns, at the times that pacer.ts chooses, and decides when the
+// leadership ends. logged-batches.ts replies.
 //
 // Invariant: nothing is executed before this node has applied an entry of its own term, and thereby
 // all entries of earlier leaders.
@@ -17,8 +17,9 @@ import { firstPositionOf, POSITIONS_PER_TERM, termOf } from '../../causality/pos
 import { type LockHolder, LockTable } from '../../commit/lock-table.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { CommitRecord } from '../../protocol/messages/commit-messages.ts';
+import type { LogEntry } from '../../protocol/messages/log-messages.ts';
 import { mayExecute } from '../../raft/leader.ts';
-import { lastOf } from '../../raft/log-state.ts';
+import { countUpTo, lastOf } from '../../raft/log-state.ts';
 import type { Backlog } from '../../raft/state.ts';
 import { maySucceed } from '../../raft/transfer.ts';
 import { type WaitQueue, Wakeup } from '../blocking/wait-queue.ts';
@@ -37,20 +38,19 @@ import { removeWithMessages } from '../locking/draining.ts';
 import { type BatchScheduler, LargeTransaction } from '../locking/large-transaction.ts';
 import { LockFreeGuard } from '../locking/lock-free-guard.ts';
 import { Participation } from '../locking/participation.ts';
-import type { RoundMember } from '../log/batch-rounds.ts';
 import type { Group, Leadership } from '../log/group.ts';
 import { LeaderLog } from '../log/leader-log.ts';
 import type { RunningTransaction } from '../log/log-counters.ts';
+import { Pace, type PacedLeader } from '../pacing/pacer.ts';
 import { Freezes } from '../pages/freezes.ts';
 import { type Proposal, waitOf } from '../proposals/proposal.ts';
 import { type EncodedWrites, Overlay } from '../write-set/overlay.ts';
-import { BatchPacer } from './batch-pacer.ts';
 import { BATCH_PROPOSALS_MAX, nextBatchSize } from './batch-size.ts';
+import { HeldCommit } from './held-commit.ts';
 import { LoggedBatches } from './logged-batches.ts';
+import { Offers } from './offers.ts';
 import { STALLED_LEADER, Watchdog, type WatchedExecutor } from './watchdog.ts';
 
-/** A batch begins only while fewer entries than this are uncommitted. Meanwhile the queue grows. */
-const UNCOMMITTED_MAX = 2;
 /** Fraction of the request timeout after which a transfer is given up, so that no command fails. */
 const TRANSFER_SHARE = 1 / 3;
 const UNTRUSTED = {
@@ -79,7 +79,7 @@ interface Retirement {
   readonly isOptional: boolean;
 }
 
-export class Executor implements Leadership, RoundMember, BatchScheduler, WatchedExecutor {
+export class Executor implements Leadership, PacedLeader, BatchScheduler, WatchedExecutor {
   readonly term: number;
   /** Resolves when the leadership has ended. */
   readonly ended: Promise<void>;
@@ -92,8 +92,10 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
   readonly #group: Group;
   readonly #guard: LockFreeGuard;
   readonly #participation: Participation;
-  readonly #pacer: BatchPacer;
+  readonly #pace = new Pace(this);
+  readonly #heldCommit: HeldCommit;
   readonly #logged: LoggedBatches;
+  readonly #offers: Offers;
   readonly #watchdog = new Watchdog(this);
   readonly #end = Promise.withResolvers<void>();
   /** The large transactions that wait for a turn. Each takes the place of a batch. */
@@ -102,9 +104,6 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
   /** The batch whose turn it is. No other batch appends an entry meanwhile. */
   #batch: Batch | undefined;
   #batchSize = BATCH_PROPOSALS_MAX;
-  #isScheduled = false;
-  /** Whether the last batch has ended without an entry. */
-  #wasReadOnly = false;
   #retirement: Retirement | undefined;
 
   /** Begins the leadership, in the step in which the core has won the election. */
@@ -150,8 +149,9 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
     this.#group = group;
     this.#guard = new LockFreeGuard(this.leader);
     this.#participation = new Participation(this.leader, (each) => this.#resume([each], []));
-    this.#pacer = new BatchPacer(context, group);
+    this.#heldCommit = new HeldCommit(this.leader);
     this.#logged = new LoggedBatches(this.leader);
+    this.#offers = new Offers(this.leader, this.#logged);
     this.leader.waiters.expect(group.expectedWaiterCount, () => this.#schedule());
     group.expectedWaiterCount = 0;
     dependencies.counters.electionsWon += 1;
@@ -203,22 +203,24 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
     return Math.floor(Math.min(batchMs, this.leader.locks.findOldestActiveMs()));
   }
 
+  get uncommittedCount(): number {
+    const { committed, log } = this.#group.raft;
+    return log.entries.length - countUpTo(log.entries, committed);
+  }
+
+  get hasMajorityNearby(): boolean {
+    return 1 + this.#group.countLiveOthersNearby() >= this.#group.majority;
+  }
+
   get expectsEntry(): boolean {
     if (this.leader.snapshotPause.isActive) return false;
-    const hasPaused = this.#isIdle && !this.#pacer.isInSeries && !this.#waitsForRound;
-    if (hasPaused && !this.#hasOnlyPrepared) return false;
+    if (this.#heldCommit.isRequested || this.leader.log.isFull) return false;
+    if (this.#isIdle && !this.#heldCommit.isInSeries && !this.#hasOnlyPrepared) return false;
     return this.#retirement === undefined && mayExecute(this.#group.raft);
   }
 
   get awaitsOnlyRecords(): boolean {
     return this.leader.log.awaitsOnlyRecords;
-  }
-
-  get isEntryDelayed(): boolean {
-    if (this.leader.snapshotPause.isActive) return false;
-    if (this.#hasOnlyPrepared) return true;
-    if (this.#pacer.mayOverlap || this.#wasReadOnly) return false;
-    return !this.#isIdle || this.leader.rounds.awaitsClientsOf(this);
   }
 
   /** Whether the unapplied entries have an intent and no writes. Its end can carry their commit. */
@@ -232,17 +234,9 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
     return this.#queue.length === 0 && this.#batch === undefined;
   }
 
-  /** Commands may arrive until the round ends. Otherwise its commits leave together then. */
-  get #waitsForRound(): boolean {
-    const { rounds } = this.leader;
-    return (
-      !this.#pacer.mayOverlap && (rounds.awaitsOtherThan(this) || rounds.awaitsClientsOf(this))
-    );
-  }
-
-  onRoundEnd(): void {
-    if (!this.isLeading || this.expectsEntry) return;
-    this.leader.driver.step(this.#group, { kind: 'announce' });
+  onCommitRequested(): void {
+    this.#heldCommit.noteRequest();
+    this.#heldCommit.review();
   }
 
   enqueue(proposals: readonly Proposal[]): void {
@@ -258,16 +252,16 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
         else this.leader.waiters.add(proposal, wait);
       }
       this.#schedule();
-      if (!this.#pacer.mayOverlap) this.#reportArrivals(proposals);
+      this.#reportArrivals(proposals);
     } else for (const proposal of proposals) proposal.refuse();
   }
 
   /** Other requests wait for a barrier, and for the locks of a transaction across groups. */
   #reportArrivals(proposals: readonly Proposal[]): void {
-    const { rounds } = this.leader;
+    const { pacer } = this.leader;
     for (const { command, queue } of proposals) {
-      if (command.kind === 'barrier' || command.kind === 'commit') rounds.hurry();
-      else rounds.noteCommand(queue);
+      if (command.kind === 'barrier' || command.kind === 'commit') pacer.hurry();
+      else pacer.noteCommand(this.#pace, queue);
     }
   }
 
@@ -316,6 +310,8 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
   onProgress(): void {
     if (!this.isLeading) return;
     this.leader.log.settle();
+    const withdrawn = this.#offers.takeWithdrawn();
+    if (withdrawn !== undefined) this.#endBatch(withdrawn, 'withdrawn');
     this.#proceed();
     this.#logged.releaseRetained();
   }
@@ -386,11 +382,17 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
     this.leader.log.retained.close();
     log.debug('leadership ended', { keyspace: group.id.keyspace, term: this.term, why });
     this.#watchdog.stop();
-    this.leader.rounds.finish(this);
+    this.#heldCommit.close();
+    this.leader.pacer.finish(this.#pace);
     this.leader.waiters.close();
     this.leader.large.close({ isOrderly: this.#retirement !== undefined });
     this.#participation.close();
     for (const beginTurn of this.#turns.splice(0)) beginTurn();
+    const offered = this.#offers.close();
+    if (offered !== undefined) {
+      this.#batch = undefined;
+      this.#queue = offered.left.concat(this.#queue);
+    }
     this.#logged.close();
     // The proposals of a running batch are refused when it returns, and the queue only after them.
     if (this.#batch === undefined) this.#refuseQueue();
@@ -403,17 +405,12 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
 
   #schedule(): void {
     this.#watchdog.start();
-    if (this.#isScheduled || !this.#mayBeginBatch()) return;
-    const { context, rounds } = this.leader;
-    this.#isScheduled = true;
-    if (this.#pacer.mayOverlap) context.clock.atTickEnd(() => this.beginBatch());
-    else rounds.join(this);
+    if (this.#mayBeginBatch()) this.leader.pacer.request(this.#pace);
   }
 
   beginBatch(): void {
-    this.#isScheduled = false;
     if (this.#mayBeginBatch()) this.#beginTurn();
-    if (this.#batch === undefined) this.leader.rounds.finish(this);
+    if (this.#batch === undefined) this.leader.pacer.finish(this.#pace);
   }
 
   #mayBeginBatch(): boolean {
@@ -424,11 +421,8 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
       return false;
     }
     const { raft } = this.#group;
-    const { committed, log } = raft;
     if (!this.isLeading || this.#retirement !== undefined) return false;
-    if (!mayExecute(raft) || this.leader.log.isFull) return false;
-    if (!this.#pacer.mayOverlap) return this.leader.log.visible >= lastOf(log);
-    return (log.entries.at(-UNCOMMITTED_MAX)?.position ?? 0) <= committed;
+    return mayExecute(raft) && !this.leader.log.isFull;
   }
 
   #beginTurn(): void {
@@ -439,7 +433,7 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
     else if (this.#turns.length > 0 && !this.leader.snapshotPause.isActive) this.#turns.shift()?.();
     else {
       const proposals = this.#takeProposals();
-      void this.#runBatch(new Batch(this.leader, proposals, { guard: this.#guard, diskFull }));
+      this.#runBatch(new Batch(this.leader, proposals, { guard: this.#guard, diskFull }));
     }
   }
 
@@ -450,19 +444,45 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
     return taken;
   }
 
-  async #runBatch(batch: Batch): Promise<void> {
+  #runBatch(batch: Batch): void {
     assert(this.#batch === undefined, 'batches take turns');
     this.#batch = batch;
-    this.#pacer.noteBatchStart();
     const taken = batch.proposals;
-    let end = await batch.prepare();
+    const paused = batch.execute();
+    if (paused === undefined) this.#offerOrCheck(batch, taken);
+    else void paused.then(() => this.#offerOrCheck(batch, taken));
+  }
+
+  #offerOrCheck(batch: Batch, taken: readonly Proposal[]): void {
+    const check = this.#offers.admitBatch() ? batch.offer() : undefined;
+    if (check === undefined) void this.#checkAndLog(batch, taken);
+    else this.#offers.send(batch, check);
+  }
+
+  async #checkAndLog(batch: Batch, taken: readonly Proposal[]): Promise<void> {
+    let end = await batch.check(undefined);
     while (end === 'checked' && !batch.isValid()) end = await batch.prepare();
     // The batch may have been abandoned.
     if (this.#batch !== batch) return;
     if (end === 'checked') this.#answerAndLog(batch);
+    this.#endBatch(batch, end, taken);
+    if (this.isLeading) this.#proceed();
+    else this.#refuseQueue();
+  }
+
+  onOfferDecided(entry: LogEntry, acceptor: MemberIndex | undefined): void {
+    this.#offers.noteDecided(entry, acceptor);
+    if (acceptor === undefined) return;
+    this.#noteAppended();
+    this.#endBatch(this.#batch as Batch, 'checked');
+  }
+
+  /** Ends the turn of a batch that has begun with the proposals `taken`. */
+  #endBatch(batch: Batch, end: 'checked' | BatchFailure, taken = batch.proposals): void {
     this.#batch = undefined;
-    this.#pacer.noteBatch(batch);
-    const { left, proposals, reads } = batch;
+    const { left, proposals, reads, runMs } = batch;
+    const isFull = reads.hasLoaded || left.length > 0;
+    this.leader.pacer.noteRun(this.#pace, { clientCount: countClients(proposals), isFull, runMs });
     this.#batchSize = nextBatchSize(this.#batchSize, {
       end,
       keptCount: proposals.length,
@@ -476,8 +496,6 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
     if (end === 'checked') this.#serveRemaining(batch);
     else this.noteFailure(batch, end);
     this.leader.waiters.wakeBacklog();
-    if (this.isLeading) this.#proceed();
-    else this.#refuseQueue();
   }
 
   /** Whether a batch has passed a command on, or has kept none waiting. */
@@ -511,13 +529,17 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
 
   logBatch(batch: Batch, writes: EncodedWrites, records?: readonly CommitRecord[]): void {
     assert(this.isLeading && this.#batch === batch, 'a batch is logged during its turn');
-    this.#wasReadOnly = false;
     const outcome = this.#logged.add(batch, writes, records);
-    if (outcome === 'read-only') this.#wasReadOnly = true;
-    else if (outcome === 'appended') this.isAppending = !this.#pacer.mayOverlap;
+    if (outcome === 'read-only') return;
+    if (outcome === 'appended') this.#noteAppended();
     // The participant has counted on the entry. The next term begins with what the log has.
     else if (records !== undefined) this.resign(outcome.message);
     else if (outcome.code !== 'OVERLOADED') void this.retire(outcome.message);
+  }
+
+  #noteAppended(): void {
+    this.#heldCommit.noteEntry();
+    this.isAppending = this.#heldCommit.isInSeries;
   }
 
   noteFailure({ proposals, requiredPosition }: Batch, end: BatchFailure): void {
@@ -566,26 +588,38 @@ export class Executor implements Leadership, RoundMember, BatchScheduler, Watche
     waiters.wakeAll(others);
     this.#queue = [...waiters.createWakeups(ready), ...proposals, ...this.#queue];
     this.#schedule();
-    if (proposals.length > 0) this.leader.rounds.hurry();
+    if (proposals.length > 0) this.leader.pacer.hurry();
   }
 
   /** Replies, begins the next batch, or completes the retirement, as far as the log allows. */
   #proceed(): void {
     if (!this.isLeading) return;
-    if (this.#logged.awaitedPosition <= this.leader.log.visible) this.#pacer.noteReply();
     this.#logged.deliver();
+    // A barrier waits until its entry is applied, and so does a write that needs all members.
+    if (this.#logged.awaitedPosition <= this.leader.log.visible) this.#heldCommit.noteRequest();
+    this.#heldCommit.review();
     if (this.#batch === undefined && this.#retirement === undefined) {
-      this.leader.log.repeatFailedCopies();
-      this.leader.log.repeatOpenRecords();
+      this.leader.log.repeatDue();
     }
     const isVisible = this.leader.log.visible >= lastOf(this.#group.log);
-    if (this.#batch === undefined && isVisible) this.leader.rounds.finish(this);
+    if (this.#batch === undefined && isVisible) this.leader.pacer.finish(this.#pace);
     this.#schedule();
     if (this.#retirement === undefined || this.#batch !== undefined) return;
     const isWaiting = Number.isFinite(this.#logged.awaitedPosition);
     if (!isWaiting && this.leader.log.finished === lastOf(this.#group.log))
       this.#completeRetirement(this.#retirement);
   }
+}
+
+/** The proposals that a client has sent together are adjacent. */
+function countClients(proposals: readonly Proposal[]): number {
+  let count = 0;
+  let previous: Proposal | undefined;
+  for (const proposal of proposals) {
+    if (proposal.queue !== previous?.queue) count += 1;
+    previous = proposal;
+  }
+  return count;
 }
 
 function isCommand(proposal: Proposal): boolean {

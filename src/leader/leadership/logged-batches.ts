@@ -9,7 +9,6 @@ import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { CommitRecord } from '../../protocol/messages/commit-messages.ts';
 import type { Barrier, Result } from '../../protocol/messages/log-commands.ts';
 import type { QuorumRequirement } from '../../protocol/quorum-requirement.ts';
-import { isEverywhere } from '../../raft/leader.ts';
 import { epochOf, lastOf } from '../../raft/log-state.ts';
 import type { Backlog, Leader } from '../../raft/state.ts';
 import { copiesOf, membersWith } from '../../raft/visibility.ts';
@@ -18,6 +17,7 @@ import type { BatchReceipts } from '../execution/batch-receipts.ts';
 import type { BatchRun } from '../execution/batch-run.ts';
 import { encodeReplies, highestOf, lookupOf } from '../execution/entry-replies.ts';
 import type { LeaderState } from '../execution/leader-state.ts';
+import type { Group } from '../log/group.ts';
 import type { Attempt } from '../log/remembered-replies.ts';
 import type { Proposal } from '../proposals/proposal.ts';
 import { awaitedCopiesOf, hasCopies, isMetByMajority } from '../proposals/required-copies.ts';
@@ -67,9 +67,9 @@ export class LoggedBatches {
     writes: EncodedWrites,
     records: readonly CommitRecord[] | undefined,
   ): 'appended' | 'read-only' | KvorumError {
-    const { counters, group, replies, waiters } = this.#leader;
-    const { receipts, run } = batch;
-    const { executed, writeSet, writtenSlots } = run;
+    const { group, replies, waiters } = this.#leader;
+    const { run } = batch;
+    const { executed, writeSet } = run;
     batch.markLogged();
     let hasEntry = !writeSet.isEmpty || records !== undefined;
     for (const proposal of executed) {
@@ -84,12 +84,31 @@ export class LoggedBatches {
     const error =
       marker && this.#append(run, writes, marker, records?.length ? records : undefined);
     if (error !== undefined) return error;
+    for (const proposal of executed) proposal.markLogged(proposal.hasWritten);
+    this.noteLogged(batch, writes, marker);
+    return hasEntry ? 'appended' : 'read-only';
+  }
+
+  /** Shows the batch to later batches. Its entry, if it has a marker, is the last of the log. */
+  noteLogged(batch: Batch, writes: EncodedWrites, marker: Attempt | undefined): void {
+    const { counters, group, overlay } = this.#leader;
+    const { receipts, run } = batch;
     const position = lastOf(group.log);
+    if (marker !== undefined) {
+      overlay.add(position, writes);
+      run.keys.pages.noteLogged(writes);
+    }
     run.wakeups?.noteLogged(writes.records);
     receipts.noteLogged(position);
     counters.batches += 1;
-    counters.commands += executed.length;
-    for (const proposal of executed) proposal.markLogged(proposal.hasWritten);
+    counters.commands += run.executed.length;
+    this.awaitResults(batch, marker);
+  }
+
+  /** Keeps the results of the batch for deliver() or close(). */
+  awaitResults({ receipts, run }: Batch, marker: Attempt | undefined): void {
+    const { executed, writeSet, writtenSlots } = run;
+    const position = lastOf(this.#leader.group.log);
     this.#batches.push({
       position,
       marker,
@@ -99,18 +118,17 @@ export class LoggedBatches {
       waiting: executed,
       metNeed: undefined,
     });
-    return hasEntry ? 'appended' : 'read-only';
   }
 
   #append(
-    { executed, keys }: BatchRun,
+    { executed }: BatchRun,
     writes: EncodedWrites,
     marker: Attempt,
     records: readonly CommitRecord[] | undefined,
   ) {
-    const { group, log, overlay } = this.#leader;
+    const { group, log } = this.#leader;
     const { items } = writes;
-    const position = Math.max(writes.position, lastOf(group.log) + 1);
+    const position = positionOfEntry(writes, group);
     const replies = encodeReplies(executed, { itemBytes: items.length, marker });
     try {
       // Whether there is room for the data was decided before the batch.
@@ -124,8 +142,6 @@ export class LoggedBatches {
       }
       return error;
     }
-    overlay.add(position, writes);
-    keys.pages.noteLogged(writes);
     return undefined;
   }
 
@@ -139,7 +155,7 @@ export class LoggedBatches {
   /** Returns whether anything is left to do for the batch. */
   readonly #advance = (batch: LoggedBatch): boolean => {
     const { context, group, log } = this.#leader;
-    const { raft, view } = group;
+    const { raft } = group;
     const { fieldExpiries, position, receipts } = batch;
     const hasEntry = batch.marker !== undefined;
     if (raft.leader === undefined || log.visible < position) return true;
@@ -154,9 +170,7 @@ export class LoggedBatches {
       else (waiting ??= []).push(proposal);
     }
     batch.waiting = waiting ?? NONE;
-    if (waiting !== undefined || (hasEntry && !isEverywhere(raft, position, view))) return true;
-    receipts.settle();
-    return false;
+    return waiting !== undefined;
   };
 
   #holdersOf(position: number): MemberIndex[] {
@@ -260,12 +274,16 @@ export class LoggedBatches {
     const isLookedUp = own.some(({ proposal }) => proposal.hasWritten);
     for (const { proposal } of open)
       if (!isLookedUp || !isOfOwnClient(proposal)) proposal.abandon();
-    for (const { receipts } of batches) receipts.settle();
     if (!isLookedUp) return;
     void replyFinder.lookUp(group, own).then((unknown) => {
       for (const proposal of unknown) proposal.abandon();
     });
   }
+}
+
+/** An entry has the position of its last write, or the next position if it has no write. */
+export function positionOfEntry(writes: EncodedWrites, group: Group): number {
+  return Math.max(writes.position, lastOf(group.log) + 1);
 }
 
 function isOfOwnClient({ attempt, command }: Proposal): boolean {

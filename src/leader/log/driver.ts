@@ -3,9 +3,10 @@
 //
 // The cost does not grow with the number of groups. Their writes of one event-loop tick share a
 // sync of the commit log, and their entries leave together at the end of that tick, in one frame
-// for each peer. One timer announces the commits that are held back, and two timers tick the groups
-// that have unfinished work, so an idle group costs nothing.
+// for each peer. Two timers tick the groups that have unfinished work, so an idle group costs
+// nothing.
 
+import { assert } from '../../base/assert.ts';
 import { KvorumError, messageOf } from '../../base/errors.ts';
 import { termAt } from '../../causality/position.ts';
 import type { Timer } from '../../host/host.ts';
@@ -13,14 +14,23 @@ import type { MemberIndex } from '../../protocol/addressing.ts';
 import { callPeer } from '../../protocol/cluster-view.ts';
 import type { LogEntry } from '../../protocol/messages/log-messages.ts';
 import { hasNews } from '../../raft/leader.ts';
-import { bytesOf } from '../../raft/log-state.ts';
-import { paceOf, step } from '../../raft/raft.ts';
-import type { Action, Input, Pace, Reply, Request, Send, Synced } from '../../raft/state.ts';
+import { bytesOf, lastOf } from '../../raft/log-state.ts';
+import { isOpenOffer } from '../../raft/offer.ts';
+import { isTransient, paceOf, step, stepInPlace } from '../../raft/raft.ts';
+import type {
+  Action,
+  Input,
+  OwnSynced,
+  Pace,
+  Reply,
+  Request,
+  Send,
+  Synced,
+} from '../../raft/state.ts';
 import { markedEntriesOf, markedIntentsOf } from '../../raft/visibility.ts';
 import { transferMs } from '../../replication/load/admission.ts';
 import type { SpaceUse } from '../../storage/engine-key.ts';
 import { Applier } from './apply.ts';
-import { LINGER_MS_MAX, ROUND_MS_MAX } from './batch-rounds.ts';
 import type { Candidacy, Group } from './group.ts';
 import type { LogContext } from './log-context.ts';
 import type { RememberedReplies } from './remembered-replies.ts';
@@ -30,13 +40,6 @@ import type { RememberedReplies } from './remembered-replies.ts';
  * while only a follower that is down or failing is behind.
  */
 const TICK_MS: Readonly<Record<Pace, number>> = { fast: 50, slow: 500 };
-/**
- * Maximum time for which a commit waits for the next entry. Plain requests for its keys wait as
- * long, and the check of the next batch usually takes less. If that batch is delayed on a busy
- * node, the commit waits as long as a round may take, because announcing it would add to the load.
- */
-const ANNOUNCE_MS = 5;
-const DELAYED_ANNOUNCE_MS = ROUND_MS_MAX + LINGER_MS_MAX;
 /**
  * Interval of the requests that show an idle leader to be alive while its log has open records.
  * Only a leader ends these records, so its followers must notice its absence (Leaders.watch).
@@ -57,9 +60,6 @@ export class Driver {
   readonly #ticking = { fast: new Set<Group>(), slow: new Set<Group>() };
   readonly #tickTimers = new Map<Pace, Timer>();
   readonly #ballotTimers = new Map<Group, Timer>();
-  /** The groups that hold a commit back, with the monotonic time since which they have done so. */
-  readonly #holding = new Map<Group, number>();
-  #announceTimer: Timer | undefined;
   #skipTimer: Timer | undefined;
   #isStopped = false;
 
@@ -80,12 +80,15 @@ export class Driver {
    * in which case nothing has changed.
    */
   step(group: Group, input: Input, use: SpaceUse = 'drop'): void {
-    const { actions, raft } = step(group.raft, input, group.view);
+    const { applied, log } = group.raft;
+    const takeStep = isTransient(group.raft, input) ? stepInPlace : step;
+    const { actions, raft } = takeStep(group.raft, input, group.view);
+    assert(group.log === log, 'the disk takes a change of the log before the group does');
     const first = actions[0];
-    const isSkipping = actions.some(({ kind }) => kind === 'skipped');
+    const isSkipping = actions.some(isSkip);
     if (isSkipping) this.#recordSkip(group);
     if (first?.kind === 'persist') this.#context.logs.save(group.stored, first.log, use);
-    const hasOtherMarks = raft.log !== group.log || raft.applied !== group.raft.applied;
+    const hasOtherMarks = raft.log !== log || raft.applied !== applied;
     group.raft = raft;
     if (isSkipping) group.skipped = raft.applied;
     if (hasOtherMarks) {
@@ -110,12 +113,12 @@ export class Driver {
   }
 
   /** Responds to a candidate or leader. Rejects with the errors of Engine.write. */
-  respond(group: Group, request: Request, from: MemberIndex): Promise<Reply> {
+  respond(group: Group, request: Request, from: MemberIndex, isChecked = false): Promise<Reply> {
     const ticket: Ticket = Promise.withResolvers();
     const isAppend = request.kind === 'log-append';
     const use = isAppend && request.entries.length > 0 ? 'upkeep' : 'drop';
     try {
-      this.step(group, { kind: 'request', from, request, ticket }, use);
+      this.step(group, { kind: 'request', from, request, ticket, isChecked }, use);
       if (isAppend && request.term === group.log.term) group.replicatedMs = group.heardMs;
     } catch (error) {
       if (isAppend) this.step(group, { kind: 'leader-heard', from, term: request.term });
@@ -129,6 +132,22 @@ export class Driver {
     group.candidacy = candidacy;
     const termMin = termAt(this.#context.clock.wallMs());
     this.#stepOrConcede(group, { kind: 'campaign', termMin, nominatedIn });
+  }
+
+  /** Tells the leader that a request waits for the entries which this member has not applied. */
+  requestCommit(group: Group): void {
+    const { applied, leader, log } = group.raft;
+    const last = leader?.offered?.position ?? lastOf(log);
+    if (last <= Math.max(group.requested, applied)) return;
+    group.requested = last;
+    // The caller may be in the middle of a step, and the commit may be among this tick's frames.
+    this.#context.clock.atTickEnd(() => {
+      const { peers, requestMs } = this.#context;
+      const to = group.liveLeader();
+      group.leadership?.onCommitRequested();
+      if (to === undefined || group.raft.committed >= last) return;
+      void callPeer(peers, to, { kind: 'log-progress', ...group.id }, requestMs);
+    });
   }
 
   /** Records that a term exists. */
@@ -172,19 +191,16 @@ export class Driver {
       }
       case 'apply':
         return this.#apply(group, action.entries);
+      case 'offer-decided':
+        return group.leadership?.onOfferDecided(action.entry, action.acceptor);
       case 'skipped':
         return this.#replies.noteMissed('now');
       case 'follow':
         group.leader = action.leader;
         group.heardMs = clock.monotonicMs();
         return;
-      case 'ballot': {
-        if (!action.isPreVote) group.leader = undefined;
-        const ms = action.isPreVote ? requestMs * PRE_VOTE_SHARE : requestMs;
-        this.#ballotTimers.get(group)?.cancel();
-        const timer = clock.after(ms, () => this.#stepOrConcede(group, { kind: 'timeout' }));
-        return this.#ballotTimers.set(group, timer);
-      }
+      case 'ballot':
+        return this.#beginBallot(group, action.isPreVote);
       case 'elected':
         group.applyingSinceMs = group.raft.isApplying ? clock.monotonicMs() : Infinity;
         return this.#endElection(group)?.onElected(action.term);
@@ -195,6 +211,15 @@ export class Driver {
       case 'stepped-down':
         return group.leadership?.onSteppedDown(action.why);
     }
+  }
+
+  #beginBallot(group: Group, isPreVote: boolean): void {
+    const { clock, requestMs } = this.#context;
+    if (!isPreVote) group.leader = undefined;
+    const ms = isPreVote ? requestMs * PRE_VOTE_SHARE : requestMs;
+    this.#ballotTimers.get(group)?.cancel();
+    const timer = clock.after(ms, () => this.#stepOrConcede(group, { kind: 'timeout' }));
+    this.#ballotTimers.set(group, timer);
   }
 
   #endElection(group: Group): Candidacy | undefined {
@@ -213,14 +238,24 @@ export class Driver {
       return;
     }
     group.syncingSinceMs = Math.min(group.syncingSinceMs, clock.monotonicMs());
-    const end = (next: Input) => {
-      group.syncingSinceMs = Number.POSITIVE_INFINITY;
-      this.#stepOrConcede(group, next);
-    };
+    // An entry and the objects of its predecessor usually share a sync, and then also its step.
+    const { ownSync } = group;
+    if (ownSync?.durable === durable && includes(input, ownSync.input)) {
+      ownSync.input = input;
+      return;
+    }
+    const sync = { durable, input };
+    group.ownSync = sync;
     durable.then(
-      () => end(input),
-      (error) => end({ kind: 'resign', why: messageOf(error) }),
+      () => this.#endSync(group, sync.input),
+      (error) => this.#endSync(group, { kind: 'resign', why: messageOf(error) }),
     );
+  }
+
+  #endSync(group: Group, input: Input): void {
+    group.ownSync = undefined;
+    group.syncingSinceMs = Number.POSITIVE_INFINITY;
+    this.#stepOrConcede(group, input);
   }
 
   #send(group: Group, sent: Send): void {
@@ -234,50 +269,82 @@ export class Driver {
       onResponse: (_, response) => {
         const isReply = response.kind === 'log-voted' || response.kind === 'log-appended';
         const reply = isReply ? response : undefined;
-        this.#stepOrConcede(group, { kind: 'response', sent, reply });
+        const input = { kind: 'response', sent, reply } as const;
+        if (isOpenOffer(group.raft, sent)) this.#decideOffer(group, input);
+        else this.#stepOrConcede(group, input);
       },
     });
   }
 
+  /** The leader must log the decision. It waits for a stalled disk, and resigns if that fails. */
+  #decideOffer(group: Group, response: Input): void {
+    const { leadership } = group;
+    const resign = (error: unknown) => {
+      if (!(error instanceof KvorumError)) throw error;
+      if (group.leadership === leadership) this.step(group, { kind: 'resign', why: error.message });
+    };
+    try {
+      this.#context.stalls.run(0, () => this.step(group, response, 'upkeep'))?.catch(resign);
+    } catch (error) {
+      resign(error);
+    }
+  }
+
   /** Applies the entries up to the first that has to wait for the disk, and then reports. */
   #apply(group: Group, entries: readonly LogEntry[]): void {
-    const { clock, log, rollback } = this.#context;
-    group.applyingSinceMs = Math.min(group.applyingSinceMs, clock.monotonicMs());
+    group.applyingSinceMs = Math.min(group.applyingSinceMs, this.#context.clock.monotonicMs());
     let position = 0;
-    const noteApplied = (entry: LogEntry) => {
-      if (entry.replies !== undefined) this.#replies.add(entry.replies);
-      // The entry was committed on the disks of other members. The evidence of that becomes durable
-      // together with the entry's objects, and thus before the entry is settled.
-      rollback.savePeers(group.id.members);
-      position = entry.position;
-    };
-    const noteFailure = (error: unknown) => {
-      if (!(error instanceof KvorumError)) throw error;
-      if (error.code === 'CLOSED' || error.code === 'OVERLOADED') return;
-      log.warn('log entry not applied', { why: messageOf(error) });
-    };
-    const report = () => {
-      if (position > 0) group.applyingSinceMs = Number.POSITIVE_INFINITY;
-      this.step(group, { kind: 'applied', position });
-      group.leadership?.onApplied();
-    };
     const onPause = () => this.step(group, { kind: 'apply-paused' });
     try {
       for (const entry of entries) {
         const applying = this.#applier.apply(group.id.keyspace, entry, onPause);
         if (applying !== undefined) {
-          void applying
-            .then(() => noteApplied(entry))
-            .catch(noteFailure)
-            .then(report);
+          void this.#awaitApply(group, applying, { entry, previous: position });
           return;
         }
-        noteApplied(entry);
+        this.#noteApplied(group, entry);
+        position = entry.position;
       }
     } catch (error) {
-      noteFailure(error);
+      this.#noteApplyFailure(error);
     }
-    report();
+    this.#endApply(group, position);
+  }
+
+  async #awaitApply(
+    group: Group,
+    applying: Promise<void>,
+    { entry, previous }: { readonly entry: LogEntry; readonly previous: number },
+  ): Promise<void> {
+    let position = previous;
+    try {
+      await applying;
+      this.#noteApplied(group, entry);
+      position = entry.position;
+    } catch (error) {
+      this.#noteApplyFailure(error);
+    }
+    this.#endApply(group, position);
+  }
+
+  #noteApplied(group: Group, { replies }: LogEntry): void {
+    const { rollback } = this.#context;
+    if (replies !== undefined) this.#replies.add(replies);
+    // The entry was committed on the disks of other members. The evidence of that becomes durable
+    // together with the entry's objects, and thus before the entry is settled.
+    rollback.savePeers(group.id.members);
+  }
+
+  #noteApplyFailure(error: unknown): void {
+    if (!(error instanceof KvorumError)) throw error;
+    if (error.code === 'CLOSED' || error.code === 'OVERLOADED') return;
+    this.#context.log.warn('log entry not applied', { why: messageOf(error) });
+  }
+
+  #endApply(group: Group, position: number): void {
+    if (position > 0) group.applyingSinceMs = Number.POSITIVE_INFINITY;
+    this.step(group, { kind: 'applied', position });
+    group.leadership?.onApplied();
   }
 
   #schedule(group: Group): void {
@@ -286,33 +353,10 @@ export class Driver {
       if (this.#sending.size === 0) this.#context.clock.atTickEnd(this.#flush);
       this.#sending.add(group);
     }
-    this.#scheduleAnnouncement(group);
     const pace = this.#isStopped ? undefined : paceOf(raft, view);
     if (pace === 'fast') this.#tickSoon(group, 'fast');
     if (pace !== undefined && raft.leader !== undefined) this.#tickSoon(group, 'slow');
   }
-
-  #scheduleAnnouncement(group: Group): void {
-    const { committed, leader } = group.raft;
-    const { clock } = this.#context;
-    if (leader !== undefined && leader.announced !== committed) {
-      if (!this.#holding.has(group)) this.#holding.set(group, clock.monotonicMs());
-      this.#announceTimer ??= clock.after(ANNOUNCE_MS, this.#announce);
-    } else if (this.#holding.delete(group) && this.#holding.size === 0) {
-      this.#announceTimer?.cancel();
-      this.#announceTimer = undefined;
-    }
-  }
-
-  readonly #announce = (): void => {
-    const nextMs = this.#context.clock.monotonicMs() + ANNOUNCE_MS;
-    this.#announceTimer = undefined;
-    for (const [group, sinceMs] of [...this.#holding]) {
-      const mayWait = group.leadership?.isEntryDelayed && nextMs - sinceMs <= DELAYED_ANNOUNCE_MS;
-      if (mayWait) this.#scheduleAnnouncement(group);
-      else this.step(group, { kind: 'announce' });
-    }
-  };
 
   readonly #flush = (): void => {
     const groups = this.#sending;
@@ -322,7 +366,10 @@ export class Driver {
 
   #tickSoon(group: Group, pace: Pace): void {
     this.#ticking[pace].add(group);
-    if (this.#tickTimers.has(pace)) return;
+    if (!this.#tickTimers.has(pace)) this.#startTimer(pace);
+  }
+
+  #startTimer(pace: Pace): void {
     const timer = this.#context.clock.after(TICK_MS[pace], () => {
       const groups = this.#ticking[pace];
       this.#ticking[pace] = new Set();
@@ -353,4 +400,12 @@ export class Driver {
     group.replicatedMs = nowMs;
     this.step(group, { kind: 'tick', pace });
   }
+}
+
+function isSkip({ kind }: Action): boolean {
+  return kind === 'skipped';
+}
+
+function includes(later: OwnSynced, { applied, last, term }: OwnSynced): boolean {
+  return later.term === term && later.last >= last && later.applied >= applied;
 }

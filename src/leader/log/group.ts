@@ -4,12 +4,12 @@
 // A group never changes its members. Slots move from one group to another instead (hand-over.ts).
 
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import type { GroupId } from '../../protocol/messages/log-messages.ts';
+import type { GroupId, LogEntry } from '../../protocol/messages/log-messages.ts';
 import { type LogState, lastOf } from '../../raft/log-state.ts';
-import { isMajority, type Membership, majorityOf, type Responses } from '../../raft/majority.ts';
+import { isMajority, majorityOf, type Responses } from '../../raft/majority.ts';
 import { liveOthersOf } from '../../raft/member.ts';
 import { createRaft } from '../../raft/raft.ts';
-import type { Raft, View } from '../../raft/state.ts';
+import type { OwnSynced, Raft, View } from '../../raft/state.ts';
 import { isElectable, isTrusted } from '../../raft/trust.ts';
 import { markedEntriesOf, markedIntentsOf } from '../../raft/visibility.ts';
 import type { LogContext } from './log-context.ts';
@@ -24,9 +24,7 @@ export const ORPHAN_MS = 2 * LOYALTY_MS;
 /** The role of this node while it leads the group. The driver calls it. */
 export interface Leadership extends Pick<View, 'retainedAfter' | 'expectsEntry'> {
   readonly term: number;
-  /** Whether the next entry is under way, and may be late because this node is busy. */
-  readonly isEntryDelayed: boolean;
-  /** Whether this node is busy, and has appended an entry since the last tick. */
+  /** Whether a series of entries has gone on since the last tick. */
   readonly isAppending: boolean;
   /** Whether nothing but open records keeps the whole log from being settled. */
   readonly awaitsOnlyRecords: boolean;
@@ -37,8 +35,12 @@ export interface Leadership extends Pick<View, 'retainedAfter' | 'expectsEntry'>
   listLargeTransactions(): RunningTransaction[];
   /** More entries are committed or visible, or a member has confirmed more entries. */
   onProgress(): void;
+  /** See the action `offer-decided`. */
+  onOfferDecided(entry: LogEntry, acceptor: MemberIndex | undefined): void;
   /** This node has applied more entries. */
   onApplied(): void;
+  /** Somebody waits until the entries that exist are applied. */
+  onCommitRequested(): void;
   onTick(): void;
   onSteppedDown(why: string): void;
 }
@@ -70,12 +72,16 @@ export class Group {
   replicatedMs = Number.NEGATIVE_INFINITY;
   /** The monotonic time since which this node has waited for a sync of its vote or its entries. */
   syncingSinceMs = Number.POSITIVE_INFINITY;
+  /** The latest such sync, and the input that its end gives to the core. */
+  ownSync: { readonly durable: Promise<void>; input: OwnSynced } | undefined;
   /** The monotonic time since which this node has had a committed entry to apply. */
   applyingSinceMs = Number.POSITIVE_INFINITY;
   /** This node has skipped no entry after this position. A restart forgets what it has skipped. */
   skipped: number;
+  /** The last position for whose commit this node has asked the leader. */
+  requested = 0;
   /** The members as gossip reports them. Unlike in `view`, a silent member is alive here. */
-  readonly #membership: Membership;
+  readonly #membership: LogContext['view'];
 
   /** See Raft.unheard for `unheard`. */
   constructor(context: LogContext, id: GroupId, unheard: readonly MemberIndex[]) {
@@ -129,6 +135,18 @@ export class Group {
 
   liveOthers(): MemberIndex[] {
     return liveOthersOf(this.raft, this.view);
+  }
+
+  /** Returns how many of liveOthers() are in this node's data center. */
+  countLiveOthersNearby(): number {
+    const cluster = this.#membership;
+    const home = cluster.dataCenterOf(cluster.self);
+    let count = 0;
+    for (const member of this.id.members) {
+      const isLiveOther = member !== cluster.self && this.view.isAlive(member);
+      if (isLiveOther && cluster.dataCenterOf(member) === home) count += 1;
+    }
+    return count;
   }
 
   /** Returns `leader` if it is another member that seems alive. */

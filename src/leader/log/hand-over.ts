@@ -117,6 +117,12 @@ export class HandOver {
     return found;
   }
 
+  /** Whether no slot has moved since the entry was logged, so that it needs no copy(). */
+  isAtRest({ epoch }: LogEntry): boolean {
+    const { view } = this.#context;
+    return view.epoch === epoch && !view.isMigrating;
+  }
+
   /**
    * Rule 1. Sends the objects of a committed entry to the other groups that hold their slots.
    * Returns true if there are none, and false if this node does not have the entry's topology yet.
@@ -125,7 +131,6 @@ export class HandOver {
   copy(group: Group, { epoch, items }: LogEntry): boolean | Promise<Group[]> {
     const { view } = this.#context;
     if (view.epoch < epoch) return false;
-    if (view.epoch === epoch && !view.isMigrating) return true;
     const { keyspace } = group.id;
     const parts = new Map<Group, { readonly slot: Slot; readonly items: ByteWriter }>();
     for (const reader = new ItemReader(keyspace, items); reader.next(); ) {

@@ -7,7 +7,7 @@ import { KvorumError } from '../../base/errors.ts';
 import { termOf } from '../../causality/position.ts';
 import { findOpenRecords, findSettleLimit } from '../../commit/open-records.ts';
 import { sizeOfCommitPart } from '../../protocol/messages/commit-messages.ts';
-import type { LogEntry } from '../../protocol/messages/log-messages.ts';
+import type { EntryCheck, LogEntry } from '../../protocol/messages/log-messages.ts';
 import type { LogPositions } from '../../protocol/messages/snapshot-messages.ts';
 import { mayExecute } from '../../raft/leader.ts';
 import { bytesOf, epochOf, LOG_BYTES_MAX, lastOf } from '../../raft/log-state.ts';
@@ -69,13 +69,22 @@ export class LeaderLog {
   }
 
   /** Appends an entry. Throws the errors of Engine.write, in which case nothing has changed. */
-  append({ position, items, replies, records }: Omit<LogEntry, 'epoch'>, use: SpaceUse): void {
+  append(content: Omit<LogEntry, 'epoch'>, use: SpaceUse): void {
+    const entry = this.#beginEntry(content);
+    this.#driver.step(this.#group, { kind: 'propose', entry }, use);
+    this.retained.add(entry);
+  }
+
+  /** Offers an entry (raft/offer.ts). */
+  offer(content: Omit<LogEntry, 'epoch'>, check: EntryCheck): void {
+    this.#driver.step(this.#group, { kind: 'offer', entry: this.#beginEntry(content), check });
+  }
+
+  #beginEntry({ position, items, replies, records }: Omit<LogEntry, 'epoch'>): LogEntry {
     const { clock, view } = this.#context;
     const { log } = this.#group;
-    const entry = { position, epoch: Math.max(view.epoch, epochOf(log)), items, replies, records };
-    this.#driver.step(this.#group, { kind: 'propose', entry }, use);
     if (this.#applied >= lastOf(log)) this.#progressMs = clock.monotonicMs();
-    this.retained.add(entry);
+    return { position, epoch: Math.max(view.epoch, epochOf(log)), items, replies, records };
   }
 
   /** Sends newly committed objects to the other side, and settles the entries that need no copy. */
@@ -140,12 +149,15 @@ export class LeaderLog {
     return count >= share * UNSETTLED_MAX || bytes >= share * LOG_BYTES_MAX;
   }
 
-  /**
-   * Logs the open records again that are due. This takes a position, so no batch may be running.
-   */
-  repeatOpenRecords(): void {
+  /** Logs again what keeps the log from being trimmed. No batch may be running. */
+  repeatDue(): void {
+    if (!mayExecute(this.#group.raft)) return;
+    if (!this.copies.isEmpty && this.#context.view.isMigrating) this.#repeatFailedCopies();
+    if (this.#settleLimit !== this.#applied) this.#repeatOpenRecords();
+  }
+
+  #repeatOpenRecords(): void {
     const { raft } = this.#group;
-    if (this.#settleLimit === this.#applied || !mayExecute(raft)) return;
     const nowMs = this.#context.clock.monotonicMs();
     const position = lastOf(raft.log) + 1;
     if (nowMs < this.#retryMs || termOf(position) !== raft.log.term) return;
@@ -161,13 +173,9 @@ export class LeaderLog {
     }
   }
 
-  /**
-   * Logs the objects of failed copies again if they keep a half-full log from being trimmed. This
-   * takes a position, so no commands may be executing.
-   */
-  repeatFailedCopies(): void {
+  /** The objects of failed copies are due if the log is half full. */
+  #repeatFailedCopies(): void {
     const { raft } = this.#group;
-    if (this.copies.isEmpty || !this.#context.view.isMigrating || !mayExecute(raft)) return;
     const unsettled = raft.log.entries.filter(({ position }) => position > raft.settled);
     const position = lastOf(raft.log) + 1;
     if (!this.#exceeds(unsettled, 1 / 2) || termOf(position) !== raft.log.term) return;

@@ -29,7 +29,7 @@ export interface LogCounters {
   /** Number of times that this node has begun a large transaction (locking/). */
   largeTransactions: number;
   /** Number of times that a batch ran again, by the reason. */
-  readonly reruns: { disk: number; newer: number };
+  readonly reruns: { disk: number; newer: number; refused: number };
   /** Number of commands that ran without the log, because it was not available. */
   direct: number;
   readonly acrossGroups: CoordinationCounters;
@@ -59,7 +59,7 @@ export function createLogCounters(): LogCounters {
     commands: 0,
     probes: 0,
     largeTransactions: 0,
-    reruns: { disk: 0, newer: 0 },
+    reruns: { disk: 0, newer: 0, refused: 0 },
     direct: 0,
     acrossGroups: { commits: 0, committed: 0, unknown: 0, conflict: 0, failure: 0, recovered: 0 },
   };

@@ -95,10 +95,11 @@ export class PendingCopies {
       if (position <= Math.max(this.#sent, settled)) continue;
       if (position > committed) break;
       this.#sent = position;
-      if (position === this.#repeated) continue;
+      if (position === this.#repeated || this.#handOver.isAtRest(entry)) continue;
       this.#send({ entry, positions: [position], unreached: [], isInFlight: false });
     }
     let first = Number.POSITIVE_INFINITY;
+    if (this.isEmpty) return first;
     for (const copy of this.#copies.values()) {
       if ((copy.positions[1] ?? Infinity) <= committed) copy.positions = copy.positions.slice(1);
       first = Math.min(first, copy.positions[0] as number);

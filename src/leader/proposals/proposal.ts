@@ -255,6 +255,14 @@ export class Proposal {
     this.hasWritten = hasWritten;
   }
 
+  /** Records that the proposal's entry will never be committed, so that it can run again. */
+  markWithdrawn(): void {
+    if (this.isDone) return;
+    assert(this.#state === 'logged', 'only an offered proposal is withdrawn');
+    this.#state = 'queued';
+    this.hasWritten = false;
+  }
+
   /** Delivers the result. A result after the first, such as after a timeout, is dropped. */
   finish(result: ProposalResult): void {
     assert(this.#state !== 'preparing', 'only a submitted proposal has a result');

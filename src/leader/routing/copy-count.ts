@@ -1,7 +1,7 @@
-// Counts the members that have an acknowledged write of the log, for WAIT. A receipt that has come
-// from another node lists only a majority, and never grows. But it tells the positions of the
-// write, so the client's node asks the remaining members how far they have applied the log. That
-// needs no leader, and costs nothing until a client asks.
+// Counts the members that have an acknowledged write of the log, for WAIT. A receipt lists only a
+// majority, and never grows. But it tells the positions of the write, so the client's node asks the
+// remaining members how far they have applied the log. That needs no leader, and
+// costs nothing until a client asks.
 //
 // A member has the write if it has durably applied its last entry, and has skipped none of them.
 
@@ -12,6 +12,7 @@ import { callPeer } from '../../protocol/cluster-view.ts';
 import type { CopyCountRequest } from '../../protocol/execution.ts';
 import type { AppliedReply, EntryRange } from '../../protocol/messages/log-messages.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
+import type { Driver } from '../log/driver.ts';
 import type { Group } from '../log/group.ts';
 import type { Groups } from '../log/groups.ts';
 
@@ -20,6 +21,7 @@ const PAUSE_MS = { first: 1, max: 64 };
 
 interface CopyCountDependencies {
   readonly context: ReplicationContext;
+  readonly driver: Driver;
   readonly groups: Groups;
 }
 
@@ -66,13 +68,13 @@ async function awaitCopy(
 }
 
 async function ask(
-  { context, groups }: CopyCountDependencies,
+  { context, driver, groups }: CopyCountDependencies,
   member: MemberIndex,
   { group }: EntryRange,
 ): Promise<AppliedReply | undefined> {
   const { peers, requestMs, view } = context;
   if (member === view.self) {
-    return await reportApplied(context, groups.named(group)).catch((error) => {
+    return await reportApplied({ context, driver }, groups.named(group)).catch((error) => {
       if (!(error instanceof KvorumError)) throw error;
       return undefined;
     });
@@ -85,9 +87,15 @@ async function ask(
 
 /** Responds to `log-progress`. Rejects with the errors of Engine.whenDurable. */
 export async function reportApplied(
-  { engine }: ReplicationContext,
-  { raft: { applied }, skipped }: Group,
+  { context: { engine, replica }, driver }: Omit<CopyCountDependencies, 'groups'>,
+  group: Group,
 ): Promise<AppliedReply> {
+  driver.requestCommit(group);
+  await replica.marks.whenGroupApplied(group);
+  const {
+    raft: { applied },
+    skipped,
+  } = group;
   await engine.whenDurable(engine.lastSequence());
   return { kind: 'log-applied', applied, skipped };
 }

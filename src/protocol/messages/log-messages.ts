@@ -5,8 +5,8 @@
 //   log-voted     term │ u8 trusted │ u8 granted │ leader
 //   log-nominate  group │ term │ blocked commands
 //   log-nominated nothing
-//   log-append    group │ term │ previous │ u8 may skip │ epoch │ committed │ settled
-//                 │ count │ entry*
+//   log-append    group │ term │ previous │ u8 flags │ epoch │ committed │ settled
+//                 │ count │ entry* │ check
 //   log-appended  term │ u8 trusted │ u8 matched │ applied
 //   log-check     group │ term │ bytes items, each with a vector
 //   log-checked   term │ u8 trusted │ items checked │ bytes items, each with a newer object
@@ -27,6 +27,8 @@
 //   group   see group-id.ts
 //   entry   position │ epoch, + 2^32 if replies follow, + 2^33 if records follow │ bytes items
 //           │ bytes replies │ records (commit-codec.ts)
+//   flags   1 if the follower may skip entries, 2 if a check follows
+//   check   bytes items, each with a vector │ expiry time
 //   leader  0 for none, or its member index + 1
 //
 // Numbers without a type are varints.
@@ -74,7 +76,10 @@ export type LogRequest =
       readonly term: number;
       readonly waiterCount: number;
     } & GroupId)
-  /** Asks how far the receiver has applied the group's log. Reply: `log-applied`. */
+  /**
+   * Asks how far the receiver has applied the group's log, and thereby for the commits that its
+   * leader holds back. Reply: `log-applied`.
+   */
   | ({ readonly kind: 'log-progress' } & GroupId)
   /** Asks for the open intent that has locked a key. Reply: `log-inspected`. */
   | ({ readonly kind: 'log-inspect'; readonly key: Buffer } & GroupId)
@@ -111,6 +116,16 @@ export interface AppendRequest extends GroupId {
   /** The position up to which a majority has durably applied the log. */
   readonly settled: number;
   readonly entries: readonly LogEntry[];
+  /** Makes the request an offer of its only entry (raft/offer.ts). */
+  readonly check?: EntryCheck | undefined;
+}
+
+/** What a follower must confirm before it logs an offered entry. */
+export interface EntryCheck {
+  /** As in a CheckRequest. */
+  readonly items: Buffer;
+  /** The earliest expiry time of a value that the commands have found live, or 0. */
+  readonly expiresAt: number;
 }
 
 /** Confirms the term, and asks for writes that the leader is missing. Reply: `log-checked`. */
@@ -219,6 +234,9 @@ export interface GroupState extends GroupId {
   readonly last: number;
 }
 
+const MAY_SKIP = 1;
+const HAS_CHECK = 2;
+
 export function writeLogRequest(w: ByteWriter, request: LogRequest): void {
   if (request.kind === 'log-state') return;
   if (request.kind === 'log-results') {
@@ -261,12 +279,15 @@ export function writeLogRequest(w: ByteWriter, request: LogRequest): void {
     return;
   }
   w.varint(request.previous);
-  w.u8(Number(request.maySkip));
+  w.u8((request.maySkip ? MAY_SKIP : 0) | (request.check ? HAS_CHECK : 0));
   w.varint(request.epoch);
   w.varint(request.committed);
   w.varint(request.settled);
   w.varint(request.entries.length);
   for (const entry of request.entries) writeEntry(w, entry);
+  if (request.check === undefined) return;
+  w.bytes(request.check.items);
+  w.varint(request.check.expiresAt);
 }
 
 export function readLogRequest(r: ByteReader, kind: LogRequest['kind']): LogRequest {
@@ -286,17 +307,20 @@ export function readLogRequest(r: ByteReader, kind: LogRequest['kind']): LogRequ
   if (kind === 'log-nominate') return { kind, keyspace, members, term, waiterCount: r.varint() };
   if (kind === 'log-vote') return { kind, keyspace, members, term, last: r.varint() };
   if (kind === 'log-check') return { kind, keyspace, members, term, items: r.bytes() };
+  const previous = r.varint();
+  const flags = r.u8();
   return {
     kind,
     keyspace,
     members,
     term,
-    previous: r.varint(),
-    maySkip: r.u8() === 1,
+    previous,
+    maySkip: (flags & MAY_SKIP) !== 0,
     epoch: r.varint(),
     committed: r.varint(),
     settled: r.varint(),
     entries: readMany(r, readEntry),
+    check: flags & HAS_CHECK ? { items: r.bytes(), expiresAt: r.varint() } : undefined,
   };
 }
 

@@ -108,6 +108,12 @@ const REQUESTS: Request[] = [
   {
     ...{ kind: 'log-append', ...group, term: 7, previous: 300, maySkip: true, epoch: 4 },
     ...{ committed: 301, settled: 300, entries: [{ position: 302, epoch: 4, items: key }] },
+    check: undefined,
+  },
+  {
+    ...{ kind: 'log-append', ...group, term: 7, previous: 301, maySkip: false, epoch: 4 },
+    ...{ committed: 301, settled: 300, entries: [{ position: 302, epoch: 4, items: key }] },
+    check: { items: Buffer.from('any items'), expiresAt: 2 ** 41 },
   },
   { kind: 'log-check', ...group, term: 7, items: Buffer.from('any items') },
   { kind: 'log-execute', ...group, sentMs: 2 ** 45, hops: 1, commands: Buffer.from('any') },

@@ -99,6 +99,14 @@ export function judgeRun(
 }
 
 /**
+ * A follower that accepts an offered entry cannot let the leader run again, so it applies the rule
+ * of judgeRun() itself. `expiresAt` is that of a value which the run has found live.
+ */
+export function mayConfirmRun(expiresAt: number, markedMs: number): boolean {
+  return !hasExpired(expiresAt, markedMs);
+}
+
+/**
  * Returns the cluster time of a node whose clock shows `clockMs`, after any node has reached
  * `reachedMs`. Two clocks that count differ by twice the tolerance, so a later time is a fault.
  */

@@ -3,7 +3,7 @@
 // key. It waits until the entries that marked the key on its arrival are applied or replaced. Later
 // entries are concurrent with the request, so a key that is written all the time starves nobody.
 //
-// The next message of the leader usually ends the wait. Otherwise this node asks the group to pass
+// This node asks the leader for the commit. If the wait goes on, it asks the group to pass
 // a barrier, which elects a leader if there is none, and reaches a leader through other members.
 // Each entry before the barrier is then applied by a majority or lost for good.
 //
@@ -119,6 +119,8 @@ export class KeyMarks {
   /** Resolves with the position at which the group has passed it, or undefined on failure. */
   passBarrier: (group: GroupId, above: number) => Promise<number | undefined> = async () =>
     undefined;
+  /** Asks the group's leader not to hold back the commits of the entries that this node has. */
+  requestCommit: (group: MarkingGroup) => void = () => undefined;
   readonly #context: BaseContext;
   /** The unapplied entries of each group that has any, including those behind a barrier. */
   readonly #byGroup = new Map<MarkingGroup, readonly Mark[]>();
@@ -174,10 +176,14 @@ export class KeyMarks {
     if (marks.size > 0) this.#intentsByGroup.set(group, marks);
     else this.#intentsByGroup.delete(group);
     this.#wake();
+    // The entry that ends an intent arrives after the requests that wait for it.
+    if (marks.size > 0 && this.#waiters.size > 0) this.requestCommit(group);
   }
 
   isMarked(key: KeySpan): boolean {
-    return this.#marks.size > 0 && this.#marksOf(key) !== undefined;
+    const mark = this.#marks.size === 0 ? undefined : this.#marksOf(key)?.[0];
+    if (mark?.kind === 'entry') this.requestCommit(mark.group);
+    return mark !== undefined;
   }
 
   hasIntent(at: KeyAt): boolean {
@@ -203,6 +209,11 @@ export class KeyMarks {
   /** Like whenApplied(), for a request that counts or compares the keys of a keyspace. */
   whenAllApplied(keyspace: KeyspaceNumber, options: WaitOptions = {}): Promise<void> | undefined {
     return this.#wait(this.#marksIn(keyspace), { mayMissIntents: true, ...options });
+  }
+
+  /** Waits briefly for the entries of one group. */
+  whenGroupApplied(group: MarkingGroup): Promise<void> | undefined {
+    return this.#wait([...(this.#byGroup.get(group) ?? [])], { isWeak: true });
   }
 
   /** Like whenApplied(), for a listing. */
@@ -331,6 +342,7 @@ export class KeyMarks {
     const waiter = { ...Promise.withResolvers<void>(), ...options, marks, minorities, sinceMs };
     if (this.#mayProceed(waiter)) return undefined;
     this.#waiters.add(waiter);
+    for (const group of groups) this.requestCommit(group);
     if (this.#waitsInVain(waiter, sinceMs)) this.#examine(waiter, sinceMs);
     this.#pollSoon();
     return waiter.promise;

@@ -67,7 +67,7 @@ const LOG_ROWS = defineMetrics((_, node) => node, {
     (node) => node.log.largeTransactions,
   ],
   'kvorum_leader_reruns_total{reason}': [
-    'Times that a batch ran again, because a key was on disk or a follower had a newer value.',
+    'Times that a batch ran again: a key was on disk, or a follower had a newer value or refused.',
     (node) => node.log.reruns,
   ],
   kvorum_cross_group_commits_total: [

@@ -1,4 +1,4 @@
-// Decides whether a busy node lingers after a round of batches (batch-rounds.ts). Most clients send
+// Decides whether a busy node lingers after a round of batches (pacer.ts). Most clients send
 // their next command as soon as they have a reply. If the next round began at once, they would just
 // miss it, and two halves of the clients would take turns:
 //

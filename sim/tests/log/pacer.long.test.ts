@@ -1,15 +1,9 @@
-// A busy node runs the batches of its groups in rounds
-// (src/leader/log/batch-rounds.ts).
+// A busy node runs the batches of its groups in rounds (src/leader/pacing/pacer.ts).
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyspaceNumber } from '../../../src/base/ids.ts';
-import {
-  BatchRounds,
-  LINGER_MS_MAX,
-  ROUND_MS_MAX,
-  type RoundMember,
-} from '../../../src/leader/log/batch-rounds.ts';
+import { LINGER_MS_MAX, Pace, Pacer, ROUND_MS_MAX } from '../../../src/leader/pacing/pacer.ts';
 import type { Node } from '../../../src/node/node.ts';
 import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
 import { SimCluster } from '../../cluster/cluster.ts';
@@ -64,27 +58,33 @@ test('the groups of a busy leader share their frames and syncs, and settle when 
   }
 });
 
+function createBusyPace(beginBatch: () => void): Pace {
+  const pace = new Pace({ uncommittedCount: 0, hasMajorityNearby: true, beginBatch });
+  pace.joinsRounds = true;
+  return pace;
+}
+
 test('a slow group delays one round, and none after that until it is fast again', async () => {
   const world = new SimWorld(1);
-  const rounds = new BatchRounds(world.node('n1').boot().clock);
+  const pacer = new Pacer(world.node('n1').boot().clock);
   let batches = 0;
-  const slow: RoundMember = { beginBatch() {}, onRoundEnd() {} };
-  const fast: RoundMember = { beginBatch: () => void batches++, onRoundEnd() {} };
+  const slow = createBusyPace(() => undefined);
+  const fast = createBusyPace(() => batches++);
   /** Returns whether the second of two batches of `fast` waits for a batch of `slow`. */
   const waitsFor = async (slowMs: number) => {
     batches = 0;
-    for (const member of [slow, fast]) rounds.join(member);
+    for (const member of [slow, fast]) pacer.request(member);
     await world.runFor(1);
-    rounds.finish(fast);
-    rounds.join(fast);
+    pacer.finish(fast);
+    pacer.request(fast);
     await world.runFor(1);
     const hasWaited = batches === 1;
     await world.runFor(slowMs);
     if (slowMs > ROUND_MS_MAX) equal(batches, 2, 'a round has a time limit');
-    rounds.finish(slow);
+    pacer.finish(slow);
     await world.runFor(1);
     equal(batches, 2);
-    rounds.finish(fast);
+    pacer.finish(fast);
     return hasWaited;
   };
   const waits = [];
@@ -95,33 +95,32 @@ test('a slow group delays one round, and none after that until it is fast again'
 /** Returns a node with one group, whose clients the test plays. */
 function startRounds() {
   const world = new SimWorld(1);
-  const rounds = new BatchRounds(world.node('n1').boot().clock);
+  const pacer = new Pacer(world.node('n1').boot().clock);
   let isRunning = false;
-  const member: RoundMember = {
-    beginBatch() {
-      isRunning = true;
-    },
-    onRoundEnd() {},
-  };
+  let hasQueued = false;
+  const member = createBusyPace(() => (isRunning = true));
   const isRunningAfter = (ms: number) => world.runFor(ms).then(() => isRunning);
   /** Queues `depth` commands of each client, and returns whether their batch begins at once. */
   const send = (clients: number, depth = 1) => {
-    rounds.join(member);
+    if (isRunning) hasQueued = true;
+    else pacer.request(member);
     for (const client of Array.from({ length: clients }, () => ({}))) {
-      for (let count = 0; count < depth; count++) rounds.noteCommand(client);
+      for (let count = 0; count < depth; count++) pacer.noteCommand(member, client);
     }
     return isRunningAfter(0.1);
   };
   const finishAfter = async (ms: number) => {
     await world.runFor(ms);
     isRunning = false;
-    rounds.finish(member);
+    pacer.finish(member);
+    if (hasQueued) pacer.request(member);
+    hasQueued = false;
   };
-  return { world, rounds, member, isRunningAfter, send, finishAfter };
+  return { world, pacer, isRunningAfter, send, finishAfter };
 }
 
 test('a round lingers until its clients are back, or work is plentiful or urgent', async () => {
-  const { rounds, isRunningAfter, send, finishAfter } = startRounds();
+  const { pacer, isRunningAfter, send, finishAfter } = startRounds();
   ok(await send(8));
   await finishAfter(5);
   deepEqual([await send(7), await send(1)], [false, true]);
@@ -131,19 +130,8 @@ test('a round lingers until its clients are back, or work is plentiful or urgent
   ok(await send(8));
   await finishAfter(5);
   ok(!(await send(1)));
-  rounds.hurry();
+  pacer.hurry();
   ok(await isRunningAfter(0.1));
-});
-
-test('a stuck group does not make another group hold its commit after the round', async () => {
-  const { world, rounds, member, send, finishAfter } = startRounds();
-  rounds.join({ beginBatch() {}, onRoundEnd() {} });
-  await world.runFor(1);
-  await send(8);
-  await world.runFor(ROUND_MS_MAX);
-  ok(rounds.awaitsClientsOf(member));
-  await finishAfter(1);
-  ok(!rounds.awaitsClientsOf(member));
 });
 
 test('a few clients never wait for each other, even with pipelines', async () => {
