@@ -1,7 +1,7 @@
 // The rules for a member whose disk is new, rolled back or damaged. It may have forgotten a promise
 // or an entry that others rely on, so it is untrusted (majority.ts) until every other member has
 // reported its term and the end of its log. A candidate that obtained a promise from this member
-// has promised that term itself, and a leader that sent it an entry has that entry or a later log.
+// has promised that term itself, and a leader that counted its entry has that entry or a later log.
 //
 // The member then votes for no log that is older than the reported logs, and has even an idle group
 // elect a leader, so that it catches up. A leader that reports forgets what the member had

@@ -75,6 +75,20 @@ test('a withdrawn offer that the next leader commits takes effect once', async (
   deepEqual([await world.settle(incrementing), await run('n3', 'GET k')], [2, '2']);
 });
 
+test('WAIT counts no member that lacks an offer which the next leader has committed', async () => {
+  const { world, cluster, network, countersOf } = await start();
+  const client = cluster.connect('n1');
+  world.node('n3').directory.setPace({ syncMs: 50 });
+  network.fateOf = ({ kind }, _, to) => kind === 'log-append' && to === 'n2' && 'lost';
+  const incrementing = client.send('INCR', 'k');
+  await world.runFor(5);
+  world.network.isolate('n1');
+  await world.runUntil(() => countersOf('n3').electionsWon > 0);
+  world.network.rejoin('n1');
+  equal(await world.settle(incrementing), 2);
+  equal(await world.settle(client.send('WAIT', 2, 200)), 1);
+});
+
 test('a follower refuses an offer that arrives after the expiry of its key', async () => {
   const { world, network, send, run } = await start();
   await run('n1', 'PEXPIRE k 300');

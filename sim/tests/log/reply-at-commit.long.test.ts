@@ -120,7 +120,9 @@ test('under load, a batch costs each member one sync and each follower one appen
 });
 
 test('a series of commands shares its commits, but no request waits for their timer', async () => {
-  const { world, send } = await start();
+  const { world, cluster, send } = await start();
+  for (const name of cluster.names)
+    world.node(name).directory.setPace({ appendMs: 0, syncMs: 0.05 });
   world.network.setQuality({ delayMsMin: 0.1, delayMsMean: 0, tailChance: 0 });
   let announcements = 0;
   world.network.onFrame = (_from, to, frame) => {
@@ -149,7 +151,7 @@ test('a series of commands shares its commits, but no request waits for their ti
     for (let count = 0; count < 40; count++) await send('n1', ['INCR', 'k']);
     const fromMs = world.nowMs;
     ok(!((await send(name, ...commands)) instanceof ReplyError));
-    ok(world.nowMs - fromMs < HELD_MS_MAX / 2, `${commands} through ${name} has waited`);
+    ok(world.nowMs - fromMs < HELD_MS_MAX.idle - 1, `${commands} through ${name} has waited`);
   };
   for (const name of ['n1', 'n2']) {
     for (const commands of requests) await world.settle(requestAfterSeries(name, commands));

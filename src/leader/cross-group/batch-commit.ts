@@ -23,12 +23,12 @@ import {
 import type { Receipt, WriteReceipt } from '../../protocol/request.ts';
 import { transferMs } from '../../replication/load/admission.ts';
 import { AHEAD_ENTRY_BYTES } from '../locking/large-entry.ts';
+import type { Round } from '../pacing/coordinated-round.ts';
 import { runProcedure } from '../proposals/commit-calls.ts';
 import type { WriteSet } from '../write-set/write-set.ts';
 import type { LockedGroup } from './locked-group.ts';
 import { logPagesAhead } from './pages-ahead.ts';
 import type { RemoteDependencies, RemoteReads, RetryCause } from './remote-reads.ts';
-import type { Round } from './round.ts';
 
 const RENEWAL_MS = LOCK_LEASE_MS / 4;
 /** A result waits this long for final positions. Without them, a client is notified in vain. */

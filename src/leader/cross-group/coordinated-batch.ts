@@ -24,6 +24,7 @@ import type { BatchDependencies } from '../execution/leader-state.ts';
 import { TransactionExecution } from '../execution/transaction-execution.ts';
 import { needsFinalPositions, renumberResult } from '../locking/result-positions.ts';
 import type { Group } from '../log/group.ts';
+import type { Round } from '../pacing/coordinated-round.ts';
 import { Freezes } from '../pages/freezes.ts';
 import type { LeaderPages } from '../pages/hot-pages.ts';
 import { LARGE_EXTRA_MS, type Proposal } from '../proposals/proposal.ts';
@@ -34,7 +35,6 @@ import { BatchCommit } from './batch-commit.ts';
 import { prefetchedKeysOf } from './batch-plan.ts';
 import { RemoteReads, type RetryCause } from './remote-reads.ts';
 import { ReservedKeys } from './reserved-keys.ts';
-import type { Round } from './round.ts';
 
 /** A batch takes no further proposal once it has written this much. */
 const BATCH_BYTES = 4 * 1024 * 1024;
@@ -49,7 +49,7 @@ type TransactionCommand = Extract<Command, { kind: 'transaction' }>;
 
 export type CoordinationDependencies = Pick<
   BatchDependencies,
-  'calls' | 'context' | 'counters' | 'groups' | 'merger' | 'runner'
+  'calls' | 'context' | 'counters' | 'groups' | 'merger' | 'pacer' | 'runner'
 >;
 
 export interface CoordinatedOptions {

@@ -12,6 +12,7 @@
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { SlotKey } from '../../protocol/messages/commit-messages.ts';
 import { RUNNING_MAX } from '../execution/large-transactions.ts';
+import { MANY_CLIENTS, type Round } from '../pacing/coordinated-round.ts';
 import { Linger } from '../pacing/linger.ts';
 import type { Proposal } from '../proposals/proposal.ts';
 import { nameOfSlotKey } from '../write-set/batch-record.ts';
@@ -21,7 +22,6 @@ import {
   type CoordinatedOptions,
   type CoordinationDependencies,
 } from './coordinated-batch.ts';
-import { MANY_CLIENTS, Round } from './round.ts';
 
 /** A round takes no further window once it has this many proposals. */
 const ROUND_PROPOSALS = 2_048;
@@ -153,7 +153,7 @@ export class Coordination {
     }
     const related = splitByKeys(byAwaitedKey.get(undefined) ?? []);
     const plans = lockWait === 'never' ? mergeByGroups(related) : related;
-    const round = new Round(this.#dependencies.context.clock, {
+    const round = this.#dependencies.pacer.beginCoordinatedRound({
       batchCount: plans.length,
       clientCount: windows.length,
       commandCount: windows.reduce((sum, { proposals }) => sum + proposals.length, 0),

@@ -149,7 +149,7 @@ export class Executor implements Leadership, PacedLeader, BatchScheduler, Watche
     this.#group = group;
     this.#guard = new LockFreeGuard(this.leader);
     this.#participation = new Participation(this.leader, (each) => this.#resume([each], []));
-    this.#heldCommit = new HeldCommit(this.leader);
+    this.#heldCommit = new HeldCommit(this.leader, () => this.#isEntryDue);
     this.#logged = new LoggedBatches(this.leader);
     this.#offers = new Offers(this.leader, this.#logged);
     this.leader.waiters.expect(group.expectedWaiterCount, () => this.#schedule());
@@ -215,12 +215,16 @@ export class Executor implements Leadership, PacedLeader, BatchScheduler, Watche
   get expectsEntry(): boolean {
     if (this.leader.snapshotPause.isActive) return false;
     if (this.#heldCommit.isRequested || this.leader.log.isFull) return false;
-    if (this.#isIdle && !this.#heldCommit.isInSeries && !this.#hasOnlyPrepared) return false;
+    if (!this.#heldCommit.isInSeries && !this.#isEntryDue) return false;
     return this.#retirement === undefined && mayExecute(this.#group.raft);
   }
 
   get awaitsOnlyRecords(): boolean {
     return this.leader.log.awaitsOnlyRecords;
+  }
+
+  get #isEntryDue(): boolean {
+    return !this.#isIdle || this.#hasOnlyPrepared;
   }
 
   /** Whether the unapplied entries have an intent and no writes. Its end can carry their commit. */
@@ -246,6 +250,7 @@ export class Executor implements Leadership, PacedLeader, BatchScheduler, Watche
       this.commandCounts.set(sender, (this.commandCounts.get(sender) ?? 0) + proposals.length);
       // While no batch can begin, the proposals whose time is up must not pile up.
       if (this.#queue[0]?.isDone) this.#queue = this.#queue.filter(({ isDone }) => !isDone);
+      if (this.#queue.length === 0) this.#heldCommit.noteArrival();
       for (const proposal of proposals) {
         const wait = waitOf(proposal);
         if (wait === undefined) this.#queue.push(proposal);
@@ -473,7 +478,7 @@ export class Executor implements Leadership, PacedLeader, BatchScheduler, Watche
   onOfferDecided(entry: LogEntry, acceptor: MemberIndex | undefined): void {
     this.#offers.noteDecided(entry, acceptor);
     if (acceptor === undefined) return;
-    this.#noteAppended();
+    this.isAppending = this.#heldCommit.isInSeries;
     this.#endBatch(this.#batch as Batch, 'checked');
   }
 
@@ -531,15 +536,10 @@ export class Executor implements Leadership, PacedLeader, BatchScheduler, Watche
     assert(this.isLeading && this.#batch === batch, 'a batch is logged during its turn');
     const outcome = this.#logged.add(batch, writes, records);
     if (outcome === 'read-only') return;
-    if (outcome === 'appended') this.#noteAppended();
+    if (outcome === 'appended') this.isAppending = this.#heldCommit.isInSeries;
     // The participant has counted on the entry. The next term begins with what the log has.
     else if (records !== undefined) this.resign(outcome.message);
     else if (outcome.code !== 'OVERLOADED') void this.retire(outcome.message);
-  }
-
-  #noteAppended(): void {
-    this.#heldCommit.noteEntry();
-    this.isAppending = this.#heldCommit.isInSeries;
   }
 
   noteFailure({ proposals, requiredPosition }: Batch, end: BatchFailure): void {

@@ -10,17 +10,21 @@ import { lastOf } from '../../raft/log-state.ts';
 import type { LeaderState } from '../execution/leader-state.ts';
 import { LINGER_MS_MAX, ROUND_MS_MAX } from '../pacing/pacer.ts';
 
-/** Even on a busy node, the next batch begins within this time. */
-export const HELD_MS_MAX = ROUND_MS_MAX + LINGER_MS_MAX;
 /**
- * Each entry that could have carried the previous commit scores a point, and any other entry loses
- * a point. From `series` on, the leader expects a further entry although its queue is empty. A
- * request for a commit has cost a client a round trip, and loses more.
+ * How long a commit waits for a further command, and for the batch of a command that has arrived.
+ * The change feed and the caches of clients learn of a write that much later.
+ */
+export const HELD_MS_MAX = { idle: 5, working: ROUND_MS_MAX + LINGER_MS_MAX };
+/**
+ * Each batch that comes in time to carry a commit scores a point, and any other batch loses one.
+ * From `series` on, the leader expects a further entry although its queue is empty. A request for a
+ * commit has cost a client a round trip, and loses more.
  */
 const SCORE = { series: 16, max: 32, request: -8 };
 
 export class HeldCommit {
   readonly #leader: LeaderState;
+  readonly #isEntryDue: () => boolean;
   #score = 0;
   /** Somebody waits until the entries up to here are applied. */
   #requested = 0;
@@ -29,7 +33,9 @@ export class HeldCommit {
   #committedMs = Number.NEGATIVE_INFINITY;
   #timer: Timer | undefined;
 
-  constructor(leader: LeaderState) {
+  /** `isEntryDue` returns whether the work for the next entry has begun. */
+  constructor(leader: LeaderState, isEntryDue: () => boolean) {
+    this.#isEntryDue = isEntryDue;
     this.#leader = leader;
   }
 
@@ -41,9 +47,13 @@ export class HeldCommit {
     return this.#requested > (this.#leader.group.raft.leader?.announced ?? 0);
   }
 
-  noteEntry(): void {
-    const gapMs = this.#leader.context.clock.monotonicMs() - this.#committedMs;
-    this.#addScore(gapMs <= HELD_MS_MAX ? 1 : -1);
+  /** Call this before the first command of a batch is queued. */
+  noteArrival(): void {
+    const { context, group } = this.#leader;
+    const isWorking = this.#isEntryDue() || group.raft.committed < lastOf(group.log);
+    const isInTime =
+      isWorking || context.clock.monotonicMs() - this.#committedMs <= HELD_MS_MAX.idle;
+    this.#addScore(isInTime ? 1 : -1);
   }
 
   /** Keeps the commits of the entries that exist from being held. */
@@ -61,7 +71,8 @@ export class HeldCommit {
     if (committed > this.#committed) this.#committedMs = context.clock.monotonicMs();
     this.#committed = committed;
     if (leader === undefined || leader.announced === committed) return;
-    if (group.view.expectsEntry) this.#timer ??= context.clock.after(HELD_MS_MAX, this.#onTimer);
+    if (group.view.expectsEntry)
+      this.#timer ??= context.clock.after(HELD_MS_MAX.idle, this.#onTimer);
     else driver.step(group, { kind: 'announce' });
   }
 
@@ -72,9 +83,11 @@ export class HeldCommit {
   /** One timer serves many commits, so it may be early. */
   readonly #onTimer = (): void => {
     const { context, driver, group } = this.#leader;
-    const leftMs = this.#committedMs + HELD_MS_MAX - context.clock.monotonicMs();
-    this.#timer = leftMs >= 1 ? context.clock.after(leftMs, this.#onTimer) : undefined;
-    if (this.#timer === undefined) driver.step(group, { kind: 'announce' });
+    const limitMs = this.#isEntryDue() ? HELD_MS_MAX.working : HELD_MS_MAX.idle;
+    const leftMs = this.#committedMs + limitMs - context.clock.monotonicMs();
+    this.#timer = undefined;
+    if (leftMs < 1) driver.step(group, { kind: 'announce' });
+    else this.#timer = context.clock.after(Math.min(leftMs, HELD_MS_MAX.idle), this.#onTimer);
   };
 
   #addScore(points: number): void {

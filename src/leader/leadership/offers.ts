@@ -66,7 +66,9 @@ export class Offers {
     const replies = encodeReplies(executed, { itemBytes: items.length, marker });
     this.#offer = { batch, writes, marker, withdrawal: undefined };
     for (const proposal of executed) proposal.markLogged(proposal.hasWritten);
-    log.offer({ position: positionOfEntry(writes, group), items, replies }, check);
+    const position = positionOfEntry(writes, group);
+    batch.receipts.noteLogged(position);
+    log.offer({ position, items, replies }, check);
   }
 
   /** `entry` is what the leader has logged. Without an acceptor, it withdraws the offer. */

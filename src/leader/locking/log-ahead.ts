@@ -20,7 +20,7 @@ export async function logAhead(
   batch: Batch,
   betweenBatches: (work: () => void) => Promise<void>,
 ): Promise<boolean> {
-  const { context, group, log } = batch.leader;
+  const { context, driver, group, log } = batch.leader;
   const { writeSet } = batch.run;
   for (const pages of newPagesOf(writeSet)) {
     let position = Number.POSITIVE_INFINITY;
@@ -31,6 +31,7 @@ export async function logAhead(
       try {
         log.append({ position: next, items: encodeAhead(writeSet, pages, next) }, 'data');
         position = next;
+        driver.requestCommit(group);
       } catch (error) {
         if (!(error instanceof KvorumError && hasCode(error, 'OVERLOADED'))) throw error;
       }

@@ -10,11 +10,13 @@
 //   group C     a command waits│ batch │
 //
 // Such a _round_ costs one frame for each peer and one sync, like the batch of a single group.
-// After a round of many clients, the node lingers for their next commands (linger.ts).
+// After a round of many clients, the node lingers for their next commands (linger.ts). Batches
+// across groups have several steps, which coordinated-round.ts keeps together in the same way.
 //
 // No guarantee depends on this file, and a lone client never waits for its timer.
 
 import type { Clock, Timer } from '../../host/host.ts';
+import { Round, type RoundOptions } from './coordinated-round.ts';
 import { Linger } from './linger.ts';
 
 /** The period over which the utilization of the event loop is measured. */
@@ -147,6 +149,12 @@ export class Pacer {
     this.#measureLoad(clientCount);
     const isLarge = isFull || runMs >= LARGE_BATCH_MS;
     pace.joinsRounds = this.#isBusy && !isLarge && pace.leader.hasMajorityNearby;
+  }
+
+  /** Begins a round of the batches that this node coordinates across groups. */
+  beginCoordinatedRound(options: RoundOptions): Round {
+    this.#measureLoad(options.clientCount);
+    return new Round(this.#clock, options, this.#isBusy);
   }
 
   #measureLoad(clientCount: number): void {

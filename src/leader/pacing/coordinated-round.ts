@@ -1,20 +1,17 @@
-// Keeps the batches that a busy node has begun together in step. Each batch has its own groups, so
+// Keeps the batches across groups that a busy node has begun together in step (pacer.ts). Otherwise
 // they would drift apart, until every frame, entry and sync served a single transaction. A round
 // only delays requests, so no guarantee depends on it.
 //
-// After its replies, a round of many clients lingers for their next commands (pacing/linger.ts). Its
+// After its replies, a round of many clients lingers for their next commands (linger.ts). Its
 // commits then leave with the locks of the next round, so a round takes two steps instead of three:
 //
 //   round 1   │ lock │ prepare │·│ commit │ forget  │
 //   round 2                      │ lock   │ prepare │·│ commit
 
 import type { Clock, Timer } from '../../host/host.ts';
-import type { Linger } from '../pacing/linger.ts';
+import type { Linger } from './linger.ts';
 
-/** A node counts as busy above this utilization of its event loop during the round. */
-const BUSY_SHARE = 0.25;
-/** Nodes that share their cores never reach a high utilization, however many clients they have. */
-const BUSY_SHARE_WITH_MANY_CLIENTS = 0.15;
+/** A round across groups costs so much that it lingers from this number of clients on. */
 export const MANY_CLIENTS = 4;
 /**
  * The batches wait for a further batch to finish the same step as long as the fastest batch has
@@ -38,7 +35,7 @@ interface Step extends PromiseWithResolvers<void> {
   timer?: Timer;
 }
 
-interface RoundOptions {
+export interface RoundOptions {
   readonly batchCount: number;
   readonly clientCount: number;
   readonly commandCount: number;
@@ -53,7 +50,7 @@ export class Round {
   readonly #options: RoundOptions;
   readonly #scale: number;
   readonly #startMs: number;
-  readonly #busyBeforeMs: number;
+  readonly #isBusy: boolean;
   readonly #steps: Partial<Record<StepName, Step>> = {};
   readonly #end = Promise.withResolvers<void>();
   #nextBegins: Promise<void> | undefined;
@@ -61,13 +58,13 @@ export class Round {
   #stepWaitMs: number | undefined;
   #state: 'running' | 'lingering' | 'ended' = 'running';
 
-  constructor(clock: Clock, options: RoundOptions) {
+  constructor(clock: Clock, options: RoundOptions, isBusy: boolean) {
     this.#clock = clock;
     this.#options = options;
     const size = Math.max(options.commandCount / UNSCALED_COMMANDS, 1);
     this.#scale = options.waitsForLocks ? 1 : Math.min(size, SCALE_MAX);
     this.#startMs = clock.monotonicMs();
-    this.#busyBeforeMs = clock.busyMs();
+    this.#isBusy = isBusy;
     this.#timer = clock.after(this.#scale * OVERLAP_AFTER_MS, () => this.#endNow());
   }
 
@@ -160,11 +157,5 @@ export class Round {
 
   get #passedMs(): number {
     return this.#clock.monotonicMs() - this.#startMs;
-  }
-
-  get #isBusy(): boolean {
-    const hasManyClients = this.#options.clientCount >= MANY_CLIENTS;
-    const share = hasManyClients ? BUSY_SHARE_WITH_MANY_CLIENTS : BUSY_SHARE;
-    return this.#clock.busyMs() - this.#busyBeforeMs > share * this.#passedMs;
   }
 }
