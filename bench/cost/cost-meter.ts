@@ -46,6 +46,8 @@ export interface MeterOptions {
 export interface Load {
   readonly kind: CommandKind | typeof JOBS;
   readonly pipeline: number;
+  /** The default is CONNECTIONS. Jobs ignore it. */
+  readonly connections?: number;
   /** The nodes to which the clients connect. They do not route by slot. */
   readonly connect: (typeof ENTRY_POINTS)[number];
   /** The factor by which the number of operations is multiplied. */
@@ -146,7 +148,7 @@ export class CostMeter {
     const choose = (choices: number) => uniform(choices, this.#random);
     const workload = take(count, () => kind.create(choose));
     const { figures } = await runClosedLoop(endpoint, workload, {
-      connections: CONNECTIONS,
+      connections: load.connections ?? CONNECTIONS,
       pipeline,
     });
     if (figures.wrong > 0) throw new Error(figures.lastWrongReply);

@@ -33,6 +33,7 @@ export const USAGE = `[KIND …] [options]
   --connect leader  the node to which the clients connect: leader, follower or all
   --nodes 3         with more nodes, each leads a group and forwards most commands
   --pipeline 16     the number of operations that a connection sends at once
+  --connections 50  the number of connections; 1 with --pipeline 1 is a lone client
   --scale 1         multiplies the number of operations; CPU times settle at about 5
   --memory 1gb      the memory of each node`;
 
@@ -43,6 +44,7 @@ const OPTIONS = {
   connect: { type: 'string', default: 'leader' },
   nodes: { type: 'string', default: '3' },
   pipeline: { type: 'string', default: '16' },
+  connections: { type: 'string', default: `${CONNECTIONS}` },
   scale: { type: 'string', default: '1' },
   memory: { type: 'string', default: '1gb' },
 } as const;
@@ -80,10 +82,10 @@ export async function run(print: (line: string) => void, args: readonly string[]
   } finally {
     await meter.stop();
   }
-  const { connect, nodes, pipeline } = options;
+  const { connect, connections, nodes, pipeline } = options;
   const target = connect === 'all' ? `all ${nodes} nodes` : `a ${connect} among ${nodes} nodes`;
   const jobs = options.names.includes('job') ? `; jobs have a concurrency of ${CONNECTIONS}` : '';
-  print(`Per operation; ${CONNECTIONS} connections to ${target}, P=${pipeline}${jobs}\n`);
+  print(`Per operation; ${connections} connections to ${target}, P=${pipeline}${jobs}\n`);
   for (const line of table(rows)) print(line);
 }
 
@@ -102,6 +104,7 @@ function parseOptions(args: readonly string[]) {
     connect: parseChoice('--connect', values.connect, ENTRY_POINTS),
     nodes: Math.floor(parseNumber('--nodes', values.nodes, REPLICAS)),
     pipeline: parseNumber('--pipeline', values.pipeline, 1),
+    connections: Math.floor(parseNumber('--connections', values.connections, 1)),
     scale: parseNumber('--scale', values.scale, 0.01),
     memory: values.memory,
   };

@@ -143,7 +143,8 @@ function expiryOfSameVersion(context: ByteSpan, copy: StoredSpan): number | unde
 function isSeenBy(context: ByteSpan, copy: StoredSpan): boolean {
   if (hasContext(copy, context)) return true;
   // A key that is written often is usually behind here, because the last entry is not applied yet.
-  if (copy.omittedBytes > 0) return false;
+  // The prefix of a large value is empty, or has its whole context.
+  if (copy.length === 0) return false;
   return coversOwn(context, readContext(new ByteReader(copy.bytes, copy.from)));
 }
 
