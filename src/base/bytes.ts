@@ -230,8 +230,9 @@ export class ByteSpan {
 
 /** Reads what ByteWriter wrote. Every method throws BAD_BYTES if the bytes end too early. */
 export class ByteReader {
-  readonly #bytes: Buffer;
+  #bytes: Buffer;
   #at: number;
+  #mustCopy = false;
 
   constructor(bytes: Buffer, at = 0) {
     this.#bytes = bytes;
@@ -244,6 +245,14 @@ export class ByteReader {
 
   get left(): number {
     return this.#bytes.length - this.#at;
+  }
+
+  /**
+   * Makes all later views outlive the input. The input is copied for the first view, so a record
+   * that has only numbers costs no copy.
+   */
+  detachViews(): void {
+    this.#mustCopy = true;
   }
 
   u8(): number {
@@ -259,6 +268,10 @@ export class ByteReader {
 
   u32(): number {
     return this.#bytes.readUInt32BE(this.#take(4));
+  }
+
+  u48(): number {
+    return this.#bytes.readUIntBE(this.#take(6), 6);
   }
 
   /** V8 inlines such a short method, and then need not allocate a large result on the heap. */
@@ -288,6 +301,10 @@ export class ByteReader {
   raw(length: number): Buffer {
     if (length === 0) return EMPTY;
     const start = this.#take(length);
+    if (this.#mustCopy) {
+      this.#bytes = Buffer.from(this.#bytes);
+      this.#mustCopy = false;
+    }
     return this.#bytes.subarray(start, start + length);
   }
 

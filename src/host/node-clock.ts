@@ -10,6 +10,7 @@
 
 // The global of this name is a getter, which would run for each reading of the clock.
 import { performance } from 'node:perf_hooks';
+import { WorkList } from '../base/tick-end-queue.ts';
 import { withDistinctTimes } from './distinct-times.ts';
 import type { Clock, Timer } from './host.ts';
 
@@ -59,14 +60,15 @@ function microsecondWallClock(): () => number {
 }
 
 /** The callbacks for the next end of a tick. */
-let tickEndCallbacks: (() => void)[] = [];
-/** The callbacks that the running tick-end callbacks have scheduled; undefined at other times. */
-let nestedCallbacks: (() => void)[] | undefined;
+const tickEndCallbacks = new WorkList<() => void>();
+/** The callbacks that the running tick-end callbacks have scheduled. */
+const nestedCallbacks = new WorkList<() => void>();
+let isEndingTick = false;
 
 function atTickEnd(run: () => void): void {
-  if (nestedCallbacks !== undefined) nestedCallbacks.push(run);
   // setImmediate runs right after the sockets have been read, so it adds no delay.
-  else if (tickEndCallbacks.push(run) === 1) setImmediate(endTick);
+  if (!isEndingTick && tickEndCallbacks.isEmpty) setImmediate(endTick);
+  (isEndingTick ? nestedCallbacks : tickEndCallbacks).add(run);
 }
 
 /**
@@ -78,16 +80,17 @@ function atTickEnd(run: () => void): void {
  * others, which is how the frames and the sync of a tick come to include all of its work.
  */
 function endTick(): void {
-  const due = tickEndCallbacks;
-  const nested: (() => void)[] = [];
-  tickEndCallbacks = [];
-  nestedCallbacks = nested;
+  isEndingTick = true;
   try {
-    for (const run of due) run();
+    tickEndCallbacks.drain(call);
   } finally {
-    nestedCallbacks = undefined;
+    isEndingTick = false;
   }
-  for (const run of nested) run();
+  nestedCallbacks.drain(call);
+}
+
+function call(run: () => void): void {
+  run();
 }
 
 /**

@@ -51,5 +51,5 @@ export function readDiskStates(r: ByteReader): DiskStates | undefined {
 }
 
 function readState(r: ByteReader): DiskState {
-  return { run: r.u16() * 2 ** 32 + r.u32(), sequence: r.u16() * 2 ** 32 + r.u32() };
+  return { run: r.u48(), sequence: r.u48() };
 }

@@ -116,8 +116,9 @@ export function readDot(r: ByteReader): Dot {
 export function readMany<T>(r: ByteReader, readOne: (r: ByteReader) => T): T[] {
   const count = r.varint();
   if (count > r.left) throw badBytes(`a list of ${count} elements cannot fit in ${r.left} bytes`);
-  const list: T[] = [];
-  for (let index = 0; index < count; index++) list.push(readOne(r));
+  // The first push() would allocate room for 17 elements.
+  const list = new Array<T>(count);
+  for (let index = 0; index < count; index++) list[index] = readOne(r);
   return list;
 }
 

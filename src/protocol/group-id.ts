@@ -5,7 +5,7 @@
 import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
 import type { KeyspaceNumber } from '../base/ids.ts';
 import type { MemberIndex } from './addressing.ts';
-import { readKeyspace, readMany } from './field-codec.ts';
+import { readKeyspace, readMany, VARINT } from './field-codec.ts';
 
 /** Names a replica group: the slots of a keyspace that have this set of primaries. */
 export interface GroupId {
@@ -23,9 +23,13 @@ export function writeGroupId(w: ByteWriter, { keyspace, members }: GroupId): voi
 /** Throws BAD_BYTES. */
 export function readGroupId(r: ByteReader): GroupId {
   const keyspace = readKeyspace(r);
-  const members = readMany(r, (each) => each.varint());
-  if (members.length === 0 || members.some((each, i) => i > 0 && each <= members[i - 1]!)) {
+  const members = readMany(r, VARINT.read);
+  if (members.length === 0 || members.some(isOutOfOrder)) {
     throw badBytes('the members of a replica group are missing or not in ascending order');
   }
   return { keyspace, members };
+}
+
+function isOutOfOrder(member: number, index: number, members: readonly number[]): boolean {
+  return index > 0 && member <= members[index - 1]!;
 }

@@ -462,8 +462,8 @@ export class LogStructuredEngine implements Engine {
   #canAcceptImmediately(bytes: number): boolean {
     if (this.#log.state !== 'open' || this.#diskFullErrorFor('data') !== undefined) return false;
     if (!this.#memtables.hasRoomFor(bytes, 1)) return false;
-    const { fill, sealedCount } = this.#memtables;
-    return sealedCount === 0 || this.#pressureAt(fill).kind === 'none';
+    if (this.#memtables.sealedCount === 0) return true;
+    return this.#pressureAt(this.#memtables.fill).kind === 'none';
   }
 
   #pressureAt(activeFill: number): Pressure {
@@ -499,6 +499,7 @@ export class LogStructuredEngine implements Engine {
     const refusal = this.#log.state === 'open' ? this.#diskFullErrorFor(use) : undefined;
     if (refusal !== undefined) throw refusal;
     const hasRoom = this.#memtables.hasRoomFor(bytesOfAll(changes), changes.length);
+    if (hasRoom && this.#memtables.sealedCount === 0) return 0;
     const pressure = this.#pressureAt(hasRoom ? this.#memtables.fill : 1);
     if (pressure.kind === 'refuse') {
       this.#counts.writesRefused += 1;

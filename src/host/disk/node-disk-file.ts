@@ -4,7 +4,7 @@
 // the offset of the next append. It includes an append when that has settled. If an append fails,
 // size() includes the bytes that were written; the caller cuts them off or abandons the file.
 
-import { constants, fdatasync, read, readSync, write } from 'node:fs';
+import { constants, read, readSync, write } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
 import { KvorumError, messageOf } from '../../base/errors.ts';
 import { SerialQueue } from '../../base/serial-queue.ts';
@@ -36,7 +36,8 @@ export class NodeDiskFile implements DiskFile, QueuedFile {
   readonly #path: string;
   #size: number;
   /** The handle for durable writes, opened by the first writeThrough(). */
-  #through: Promise<WriteThrough> | undefined;
+  #through: FileHandle | undefined;
+  #openingThrough: Promise<FileHandle> | undefined;
   /** Serializes appends and truncations. */
   readonly #changes = new SerialQueue();
 
@@ -125,23 +126,42 @@ export class NodeDiskFile implements DiskFile, QueuedFile {
     this.#reads.pageCache?.prefetch(this.#handle.fd, offset, length);
   }
 
-  async sync(): Promise<void> {
+  sync(): Promise<void> {
+    return this.#syncHandle(this.#handle);
+  }
+
+  async #syncHandle(handle: FileHandle): Promise<void> {
     try {
-      await this.#handle.datasync();
+      await handle.datasync();
     } catch (error) {
       throw diskError(this.name, error);
     }
   }
 
-  async writeThrough(bytes: Buffer, offset: number): Promise<void> {
+  writeThrough(bytes: Buffer, offset: number): Promise<void> {
+    if (this.#through === undefined) return this.#openAndWriteThrough(bytes, offset);
+    const { fd } = this.#through;
     noteTraffic(bytes.length);
+    return new Promise((resolve, reject) => {
+      write(fd, bytes, 0, bytes.length, offset, (error, written) => {
+        if (error !== null) return reject(diskError(this.name, error));
+        const end = offset + written;
+        this.#size = Math.max(this.#size, end);
+        if (written < bytes.length) resolve(this.writeThrough(bytes.subarray(written), end));
+        else resolve(HAS_DSYNC ? undefined : this.#syncHandle(this.#through as FileHandle));
+      });
+    });
+  }
+
+  async #openAndWriteThrough(bytes: Buffer, offset: number): Promise<void> {
     try {
-      this.#through ??= WriteThrough.open(this.#path);
-      await (await this.#through).write(bytes, offset);
-      this.#size = Math.max(this.#size, offset + bytes.length);
+      const flags = constants.O_RDWR | (HAS_DSYNC ? constants.O_DSYNC : 0);
+      this.#openingThrough ??= open(this.#path, flags);
+      this.#through = await this.#openingThrough;
     } catch (error) {
       throw diskError(this.name, error);
     }
+    await this.writeThrough(bytes, offset);
   }
 
   truncate(length: number): Promise<void> {
@@ -153,7 +173,7 @@ export class NodeDiskFile implements DiskFile, QueuedFile {
 
   async close(): Promise<void> {
     try {
-      await this.#through?.then((through) => through.close());
+      await this.#openingThrough?.then((through) => through.close());
       await this.#handle.close();
     } catch (error) {
       throw diskError(this.name, error);
@@ -222,49 +242,13 @@ function fixOf(errno: string): string {
   }
 }
 
-const HAS_DSYNC = process.platform === 'linux';
-
 /**
- * Writes that are durable when they complete. On Linux a file opened with O_DSYNC combines write
- * and fdatasync in one call, which saves a second trip through the thread pool: 30 of 180 µs. The
- * kernel does the same work for both, for the bytes of this write only. Other systems lack the flag
- * or promise less (macOS leaves the bytes in the cache of the drive), so fdatasync follows the
- * write there.
+ * On Linux a file opened with O_DSYNC combines write and fdatasync in one call, which saves a second
+ * trip through the thread pool: 30 of 180 µs. The kernel does the same work for both, for the bytes
+ * of this write only. Other systems lack the flag or promise less (macOS leaves the bytes in the
+ * cache of the drive), so fdatasync follows the write there.
  */
-class WriteThrough {
-  readonly #handle: FileHandle;
-
-  private constructor(handle: FileHandle) {
-    this.#handle = handle;
-  }
-
-  /** Opens an existing file. All methods reject with the error of the operating system. */
-  static async open(path: string): Promise<WriteThrough> {
-    const flags = constants.O_RDWR | (HAS_DSYNC ? constants.O_DSYNC : 0);
-    return new WriteThrough(await open(path, flags));
-  }
-
-  /** Writes bytes at `offset`. All of them are durable when the promise resolves. */
-  write(bytes: Buffer, offset: number): Promise<void> {
-    const { fd } = this.#handle;
-    return new Promise((resolve, reject) => {
-      const end = (error: Error | null) => (error === null ? resolve() : reject(error));
-      const writeFrom = (done: number) => {
-        write(fd, bytes, done, bytes.length - done, offset + done, (error, written) => {
-          if (error !== null) reject(error);
-          else if (done + written < bytes.length) writeFrom(done + written);
-          else if (HAS_DSYNC) resolve();
-          else fdatasync(fd, end);
-        });
-      };
-      writeFrom(0);
-    });
-  }
-
-  close(): Promise<void> {
-    return this.#handle.close();
-  }
-}
+const HAS_DSYNC = process.platform === 'linux';
 
 /**
  * Threshold for a slow read: longer than reading SYNC_READ_BYTES_MAX from memory, shorter than any

@@ -44,6 +44,11 @@ export class FrameWriter {
     return this.#length;
   }
 
+  /** The memory whose first `length` bytes view() returns. */
+  get buffer(): Buffer {
+    return this.#buffer;
+  }
+
   /** Appends a copy of `frame`. */
   write(frame: Uint8Array): void {
     assert(frame.length <= FRAME_BYTES_MAX, `a frame of ${frame.length} bytes is too long`);

@@ -156,9 +156,9 @@ export class OutgoingConnection {
     if (socket === undefined || this.#openedMs === undefined) return;
     if (writer === undefined || writer.length === 0) return;
     if (socket.writableLength > 0 && writer.length < FULL_BUFFER_BYTES) return;
-    const bytes = writer.view();
-    const sent = writeAtOnce(socket, bytes, bytes.length);
-    if (sent < bytes.length) socket.write(bytes.subarray(sent), this.#onWritten);
+    const { buffer, length } = writer;
+    const sent = writeAtOnce(socket, buffer, length);
+    if (sent < length) socket.write(buffer.subarray(sent, length), this.#onWritten);
     // Most writes fit into the kernel's buffer, so the writer's memory can be reused immediately.
     if (socket.writableLength === 0) writer.clear();
     else writer.switchBuffer();

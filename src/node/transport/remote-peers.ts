@@ -13,7 +13,7 @@ import { messageOf } from '../../base/errors.ts';
 import type { Address } from '../../base/ids.ts';
 import type { LinkFault } from '../../base/link-fault.ts';
 import { explainOldRelease } from '../../base/release.ts';
-import { TickEndQueue } from '../../base/tick-end-queue.ts';
+import { prepareLastInTick, WorkList } from '../../base/tick-end-queue.ts';
 import type { Clock, Endpoint, Log, Network, Random, Receiver, Sender } from '../../host/host.ts';
 import type { Outgoing } from '../../membership/gossip.ts';
 import type { GossipMessage } from '../../membership/gossip-message.ts';
@@ -141,7 +141,9 @@ export class RemotePeers implements Peers, Receiver {
   readonly #message = new ByteWriter(4096);
   /** The outbox of each member, created with the first message to it. */
   readonly #outboxes: Outbox[] = [];
-  readonly #tickEnd: TickEndQueue<MemberIndex>;
+  /** The members whose outboxes have received a message in this tick. */
+  readonly #addressed = new WorkList<MemberIndex>();
+  readonly #flushAtTickEnd: () => void;
   readonly #pendingRequests: PendingRequests;
   readonly #deduplicator = new RequestDeduplicator();
   readonly #lateWrites: LateWrites;
@@ -175,8 +177,10 @@ export class RemotePeers implements Peers, Receiver {
     this.#pendingRequests = new PendingRequests(start);
     this.#lateWrites = new LateWrites(dependencies, start);
     // The frames leave after all other work at the end of the tick, which adds messages to them.
-    const atTickEnd = (run: () => void) => dependencies.clock.atTickEnd(() => queueMicrotask(run));
-    this.#tickEnd = new TickEndQueue({ atTickEnd }, (member) => this.#flush(member));
+    const flush = (member: MemberIndex) => this.#flush(member);
+    this.#flushAtTickEnd = prepareLastInTick(dependencies.clock, () =>
+      this.#addressed.drain(flush),
+    );
     this.#unknownMembers = new UnknownMembers({
       ...dependencies,
       send: (to, message) => this.#endpoint?.send(to, this.#frameOf(message)),
@@ -224,12 +228,9 @@ export class RemotePeers implements Peers, Receiver {
         if (isBatch) this.counters.batchesSent += 1;
         this.#enqueue(member);
         if (call.leavesAtOnce) this.#flush(member);
-      } else {
-        const response = isReachable ? tooLarge(length) : LOST_UNSENT;
-        queueMicrotask(() => this.#settle(id, member, response));
-      }
+      } else this.#settleSoon(id, member, isReachable ? tooLarge(length) : LOST_UNSENT);
     }
-    call.onOpen?.(() => this.#reportAllLost(id, members));
+    call.onOpen?.(this.#reportAllLost.bind(this, id, members));
     this.#sweepSoon();
   }
 
@@ -277,9 +278,7 @@ export class RemotePeers implements Peers, Receiver {
     if (isSendable) this.#enqueue(delegate);
     if (isSendable && BATCHES.has(request.kind)) this.counters.batchesSent += 1;
     const unsent = isSendable ? members.filter((member) => !alive.includes(member)) : members;
-    for (const member of unsent) {
-      queueMicrotask(() => this.#settle(id, member, { kind: 'lost', wasSent: false }));
-    }
+    for (const member of unsent) this.#settleSoon(id, member, LOST_UNSENT);
     this.#sweepSoon();
   }
 
@@ -333,8 +332,8 @@ export class RemotePeers implements Peers, Receiver {
   onFrame(frame: Buffer, from: Sender): void {
     this.counters.framesReceived += 1;
     try {
-      let r = new ByteReader(frame);
-      let isCopied = false;
+      const r = new ByteReader(frame);
+      let isDetached = false;
       const header = readHeader(r);
       const member = this.#memberOf(header, from);
       if (member === 'unknown' && this.#unknownMembers.handleFrame(header, r, from)) return;
@@ -353,11 +352,10 @@ export class RemotePeers implements Peers, Receiver {
       this.#dependencies.map.time.observe(header.clusterMs ?? 0);
       let hasDirectReply = false;
       while (r.left > 0) {
-        if (!isCopied && !isBatchAt(frame, r.at)) {
-          // Copy the frame, because keys and values are views of it and may have to wait for the
-          // disk.
-          r = new ByteReader(Buffer.from(frame), r.at);
-          isCopied = true;
+        if (!isDetached && !isBatchAt(frame, r.at)) {
+          // Keys and values are views of the frame, and may have to wait for the disk.
+          r.detachViews();
+          isDetached = true;
         }
         const message = readMessage(r);
         if (!hasDirectReply && this.#isDirectReply(message, member)) {
@@ -433,18 +431,20 @@ export class RemotePeers implements Peers, Receiver {
     return { member, peer: address, machine };
   }
 
-  #handleMessage(member: MemberIndex, { sender, epoch }: FrameHeader, message: Message): void {
+  #handleMessage(member: MemberIndex, header: FrameHeader, message: Message): void {
     const { requestId } = message;
-    if (message.kind === 'reply') {
-      this.#settle(requestId, member, message.reply);
-      return;
-    }
-    if (message.kind === 'gossip') {
-      this.#handleGossip(member, requestId, message.gossip);
-      return;
-    }
+    if (message.kind === 'reply') this.#settle(requestId, member, message.reply);
+    else if (message.kind === 'gossip') this.#handleGossip(member, requestId, message.gossip);
+    else this.#handleRequest(member, header, message);
+  }
+
+  #handleRequest(
+    member: MemberIndex,
+    { sender, epoch }: FrameHeader,
+    message: Extract<Message, { request: unknown }>,
+  ): void {
     const { map } = this.#dependencies;
-    const { request } = message;
+    const { request, requestId } = message;
     if (message.kind === 'relay' && !map.isOutdated(member, epoch)) {
       if (!isForOtherKeyspace(map, request, epoch)) this.#relay(message, sender);
     }
@@ -494,7 +494,7 @@ export class RemotePeers implements Peers, Receiver {
       if (fits && this.#dependencies.map.isAlive(member)) this.#enqueue(member);
       // Settle later, because the callback may immediately send to a fallback and overwrite
       // `#message`.
-      else queueMicrotask(() => this.#settle(id, member, { kind: 'lost', wasSent: true }));
+      else this.#settleSoon(id, member, { kind: 'lost', wasSent: true });
     }
   }
 
@@ -535,7 +535,8 @@ export class RemotePeers implements Peers, Receiver {
   /** Adds `#message` to the frame for `member`. */
   #enqueue(member: MemberIndex): void {
     const outbox = this.#outboxes[member] ?? this.#outboxTo(member);
-    if (outbox.isEmpty) this.#tickEnd.add(member);
+    if (this.#addressed.isEmpty) this.#flushAtTickEnd();
+    if (outbox.isEmpty) this.#addressed.add(member);
     outbox.add(this.#message);
     if (outbox.isFull) this.#flush(member);
   }
@@ -563,12 +564,19 @@ export class RemotePeers implements Peers, Receiver {
     call.onResponse(member, response);
   }
 
+  #settleSoon(id: number, member: MemberIndex, response: PeerResponse): void {
+    queueMicrotask(() => this.#settle(id, member, response));
+  }
+
   #reportAllLost(id: number, members: readonly MemberIndex[]): void {
     for (const member of members) this.#settle(id, member, { kind: 'lost', wasSent: true });
   }
 
   #sweepSoon(): void {
-    if (this.#isSweeping) return;
+    if (!this.#isSweeping) this.#scheduleSweep();
+  }
+
+  #scheduleSweep(): void {
     this.#isSweeping = true;
     const { clock } = this.#dependencies;
     const fromMs = clock.monotonicMs();

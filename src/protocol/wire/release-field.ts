@@ -24,7 +24,14 @@ export function writeRelease(w: ByteWriter, release: number): void {
 
 /** Ignores any further bytes that a later release appends. Throws BAD_BYTES. */
 export function readRelease(r: ByteReader): number {
-  const last = r.bytes()[RELEASE_BYTES - 1] ?? 0;
+  const length = r.varint();
+  if (length < RELEASE_BYTES) {
+    r.skip(length);
+    return UNSUPPORTED_RELEASE;
+  }
+  r.skip(RELEASE_BYTES - 1);
+  const last = r.u8();
+  r.skip(length - RELEASE_BYTES);
   if ((last & LAST_CAPABILITIES) !== LAST_CAPABILITIES) return UNSUPPORTED_RELEASE;
   return BASE_RELEASE + (last >> RELEASE_SHIFT);
 }

@@ -17,7 +17,7 @@
 // the relay lists. Each of them replies to the requester directly. Only copies to be stored are
 // relayed.
 
-import { type ByteReader, type ByteWriter, badBytes } from '../../base/bytes.ts';
+import { type ByteReader, type ByteWriter, badBytes, copyUnpooled } from '../../base/bytes.ts';
 import { type ClusterId, UUID_BYTES } from '../../base/ids.ts';
 import { explainOldRelease, OLDEST_RELEASE, OWN_RELEASE } from '../../base/release.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
@@ -64,9 +64,7 @@ export interface SenderIdentity {
   readonly clusterTag: number;
   readonly sender: number;
   readonly epoch: number;
-  /**
-   * The cluster UUID (identity/cluster-identity.ts). In a parsed header it is a view of the frame.
-   */
+  /** The cluster UUID (identity/cluster-identity.ts). */
   readonly clusterUuid?: Buffer | undefined;
   /** The sender's release; defaults to this release. */
   readonly release?: number;
@@ -177,12 +175,22 @@ export function readHeader(r: ByteReader): FrameHeader {
   const sender = r.u32();
   const epoch = r.varint();
   const release = readRelease(r);
-  const clusterUuid = r.skipIfNext(UUID_MARK) ? r.raw(UUID_BYTES) : undefined;
+  const clusterUuid = r.skipIfNext(UUID_MARK) ? readUuid(r) : undefined;
   const diskStates = readDiskStates(r);
-  const header = { time, clusterTag, sender, epoch, release, clusterUuid };
-  if (diskStates === undefined) return header;
-  if (!r.skipIfNext(CLUSTER_TIME_MARK)) return Object.assign(header, { diskStates });
-  return Object.assign(header, { diskStates, clusterMs: r.u16() * 2 ** 32 + r.u32() });
+  if (diskStates === undefined) return { time, clusterTag, sender, epoch, release, clusterUuid };
+  if (!r.skipIfNext(CLUSTER_TIME_MARK)) {
+    return { time, clusterTag, sender, epoch, release, clusterUuid, diskStates };
+  }
+  const clusterMs = r.u48();
+  return { time, clusterTag, sender, epoch, release, clusterUuid, diskStates, clusterMs };
+}
+
+/** Nearly all frames have the same UUID, so their headers share one buffer. */
+let lastUuid: Buffer = Buffer.alloc(UUID_BYTES);
+
+function readUuid(r: ByteReader): Buffer {
+  if (!r.skipIfNext(lastUuid)) lastUuid = copyUnpooled(r.raw(UUID_BYTES));
+  return lastUuid;
 }
 
 /**

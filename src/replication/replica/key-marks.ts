@@ -76,7 +76,7 @@ interface Mark {
   position: number;
   readonly sinceMs: number;
   /** The hashes of its keys, once they are indexed. For an entry, a collision costs a wait. */
-  readonly hashes: Set<number>;
+  hashes: Set<number> | undefined;
   /** The slot of each indexed key. */
   readonly slots: Slot[];
   isDropped: boolean;
@@ -123,10 +123,10 @@ export class KeyMarks {
   requestCommit: (group: MarkingGroup) => void = () => undefined;
   readonly #context: BaseContext;
   /** The unapplied entries of each group that has any, including those behind a barrier. */
-  readonly #byGroup = new Map<MarkingGroup, readonly Mark[]>();
+  readonly #byGroup = new WeakMap<MarkingGroup, readonly Mark[]>();
   readonly #intentsByGroup = new Map<MarkingGroup, ReadonlyMap<TransactionId, Mark>>();
   readonly #marks = new Set<Mark>();
-  readonly #unindexed = new Set<Mark>();
+  #unindexedCount = 0;
   /** Number of indexed keys in each slot, over all keyspaces. Most look-ups end here. */
   readonly #countBySlot = new Uint32Array(SLOT_COUNT);
   /** In the order of their arrival. */
@@ -142,7 +142,8 @@ export class KeyMarks {
   /** Replaces the marks of a group with those of these entries, which are in ascending order. */
   follow(group: MarkingGroup, entries: readonly LogEntry[]): void {
     const before = this.#byGroup.get(group) ?? [];
-    const marks: Mark[] = [];
+    const marks = new Array<Mark>(entries.length);
+    let count = 0;
     let at = 0;
     for (const entry of entries) {
       if (entry.items.length === 0) continue;
@@ -150,11 +151,10 @@ export class KeyMarks {
         this.#remove(before[at++]!);
       }
       const isKnown = before[at]?.position === entry.position;
-      marks.push(isKnown ? before[at++]! : this.#add(group, 'entry', entry));
+      marks[count++] = isKnown ? before[at++]! : this.#add(group, 'entry', entry);
     }
     while (at < before.length) this.#remove(before[at++]!);
-    if (marks.length > 0) this.#byGroup.set(group, marks);
-    else this.#byGroup.delete(group);
+    this.#byGroup.set(group, count === marks.length ? marks : marks.slice(0, count));
     this.#wake();
   }
 
@@ -281,12 +281,12 @@ export class KeyMarks {
       items,
       position,
       sinceMs,
-      hashes: new Set(),
+      hashes: undefined,
       slots: [],
       isDropped: false,
     };
     this.#marks.add(mark);
-    this.#unindexed.add(mark);
+    this.#unindexedCount += 1;
     return mark;
   }
 
@@ -302,32 +302,35 @@ export class KeyMarks {
 
   #remove(mark: Mark): void {
     if (!this.#marks.delete(mark)) return;
-    this.#unindexed.delete(mark);
+    if (mark.hashes === undefined) this.#unindexedCount -= 1;
     for (const slot of mark.slots) this.#countBySlot[slot]! -= 1;
   }
 
   #marksOf(key: KeySpan): Mark[] | undefined {
-    if (this.#unindexed.size > 0) this.#index();
+    if (this.#unindexedCount > 0) this.#index();
     if (this.#countBySlot[key.slot] === 0) return undefined;
     const hash = hashOf(key);
     let found: Mark[] | undefined;
     for (const mark of this.#marks) {
-      const isSame = mark.group.id.keyspace === key.keyspace && mark.hashes.has(hash);
+      const isSame = mark.group.id.keyspace === key.keyspace && mark.hashes?.has(hash);
       if (isSame && (mark.kind === 'entry' || hasKey(mark, key))) (found ??= []).push(mark);
     }
     return found;
   }
 
   #index(): void {
-    for (const { group, hashes, items, slots } of this.#unindexed) {
+    for (const mark of this.#marks) {
+      if (mark.hashes !== undefined) continue;
+      const { group, items, slots } = mark;
+      mark.hashes = new Set();
       for (const reader = new ItemReader(group.id.keyspace, items); reader.next(); ) {
         const { key } = reader;
-        hashes.add(hashOf(key));
+        mark.hashes.add(hashOf(key));
         slots.push(key.slot);
         this.#countBySlot[key.slot]! += 1;
       }
     }
-    this.#unindexed.clear();
+    this.#unindexedCount = 0;
   }
 
   #wait(marks: readonly Mark[], options: WaitOptions): Promise<void> | undefined {
@@ -401,6 +404,7 @@ export class KeyMarks {
   }
 
   #wake(): void {
+    if (this.#waiters.size === 0) return;
     for (const waiter of this.#waiters) {
       if (!this.#mayProceed(waiter)) continue;
       this.#waiters.delete(waiter);

@@ -15,6 +15,7 @@
 import { assert } from '../../base/assert.ts';
 import { ByteWriter } from '../../base/bytes.ts';
 import { hasCode, type KvorumError, messageOf } from '../../base/errors.ts';
+import { prepareLastInTick } from '../../base/tick-end-queue.ts';
 import type { Host, Timer } from '../../host/host.ts';
 import type { ChangeView } from '../change-view.ts';
 import type { EngineStats, SlotRange, Written } from '../engine.ts';
@@ -119,13 +120,17 @@ export class CommitLog {
   #state: EngineStats['state'] = 'open';
   /** The error returned for every write while the log rejects writes. */
   #rejection: KvorumError | undefined;
-  #draining: Promise<void> | undefined;
+  /** Whether a batch is being written, or its write is scheduled. */
+  #isDraining = false;
+  #onDrained: (() => void) | undefined;
+  readonly #writeAtTickEnd: () => void;
   #retry: Timer | undefined;
 
   constructor({ host, options, tail, hasRoomFor }: CommitLogDependencies) {
     this.#host = host;
     this.#options = options;
     this.#hasRoomFor = hasRoomFor;
+    this.#writeAtTickEnd = prepareLastInTick(host.clock, () => this.#writeNext());
     this.#preallocator = new SegmentPreallocator(host, tail.segment.number + 1);
     this.#segment = tail.segment;
     this.#closed = [...tail.closed];
@@ -248,8 +253,7 @@ export class CommitLog {
   whenDurable(sequence: number): Promise<void> {
     assert(sequence <= this.#lastSequence, 'the sequence number has been assigned');
     if (sequence <= this.#durableSequence) return DONE;
-    const batch = this.#queue.find((batch) => sequence <= batch.lastSequence);
-    if (batch !== undefined) return batch.durable;
+    for (const batch of this.#queue) if (sequence <= batch.lastSequence) return batch.durable;
     const refused = Promise.reject(this.#rejectionError());
     // As with a batch's promise, this avoids an unhandled rejection if the caller fails before
     // awaiting it.
@@ -265,8 +269,11 @@ export class CommitLog {
     const before = this.#state;
     this.#state = 'closed';
     this.#retry?.cancel();
-    await this.#draining;
-    if (before === 'disk-full' && this.#queue.length > 0) await this.#drain();
+    await this.#whenDrained();
+    if (before === 'disk-full' && this.#queue.length > 0) {
+      this.#startDraining();
+      await this.#whenDrained();
+    }
     await Promise.all([this.#preallocator.close(), this.#finishing]);
     await this.#segment.close();
     const isLost = this.#queue.length > 0 || hasCode(this.#rejection, 'LOG_POISONED');
@@ -288,52 +295,68 @@ export class CommitLog {
   }
 
   #startDraining(): void {
-    this.#draining ??= this.#waitForTickEnd().then(() => this.#drain());
+    if (this.#isDraining) return;
+    this.#isDraining = true;
+    this.#writeAtTickEnd();
   }
 
-  #waitForTickEnd(): Promise<void> {
-    return new Promise((resolve) => this.#host.clock.atTickEnd(resolve));
+  #endDraining(): void {
+    this.#isDraining = false;
+    this.#onDrained?.();
   }
 
-  /** Writes all batches of the queue to the disk, one after the other; never rejects. */
-  async #drain(): Promise<void> {
-    let batch = this.#queue[0];
-    while (batch !== undefined && (await this.#writeBatch(batch))) {
-      this.#queue.shift();
-      this.#durableSequence = batch.lastSequence;
-      this.#recycleWriter(batch.bytes);
-      batch.resolve();
-      // Lets the callers that awaited this batch run first, so that their next writes join the next
-      // batch. The wait is skipped if the next batch accepts no more writes.
-      if (this.#queue[0] === this.#filling) await this.#waitForTickEnd();
-      batch = this.#queue[0];
-    }
-    if (batch === undefined && this.#state === 'disk-full') this.#resumeWrites();
-    this.#draining = undefined;
+  #whenDrained(): Promise<void> {
+    if (!this.#isDraining) return DONE;
+    return new Promise((resolve) => {
+      this.#onDrained = resolve;
+    });
   }
 
   /**
-   * Writes one batch and resolves to whether it is durable. On failure, the log's state records the
-   * reason.
+   * Writes the first batch of the queue. The steps are callbacks that exist once, because async
+   * functions would allocate more than the rest of a small write.
    */
-  async #writeBatch(batch: LogBatch): Promise<boolean> {
-    if (batch === this.#filling) this.#filling = undefined;
-    try {
-      if (this.#isRotationDue(batch) && this.#prepareRotation(batch)) {
-        await this.#rotate(batch.firstSequence - 1);
-      }
-      const bytes = batch.sealedFor(this.#segment.number, this.#segment.size);
-      await this.#segment.write(bytes);
-      this.#syncs += 1;
-      this.#bytesWritten += bytes.length;
-    } catch (error) {
-      if (hasCode(error, 'DISK_FULL')) this.#waitForSpace(error);
-      else this.#becomePoisoned(error);
-      return false;
+  #writeNext(): void {
+    const batch = this.#queue[0];
+    if (batch === undefined) {
+      if (this.#state === 'disk-full') this.#resumeWrites();
+      this.#endDraining();
+      return;
     }
-    this.#maybePreallocateNext();
-    return true;
+    if (batch === this.#filling) this.#filling = undefined;
+    const rotates = this.#isRotationDue(batch) && this.#prepareRotation(batch);
+    try {
+      const writing = rotates ? this.#rotateAndWrite(batch) : this.#write(batch);
+      writing.then(this.#onWritten, this.#onFailed);
+    } catch (error) {
+      this.#onFailed(error);
+    }
   }
+
+  #write(batch: LogBatch): Promise<void> {
+    return this.#segment.write(batch.sealedFor(this.#segment.number, this.#segment.size));
+  }
+
+  readonly #onWritten = (): void => {
+    const batch = this.#queue.shift() as LogBatch;
+    this.#segment.noteWritten();
+    this.#syncs += 1;
+    this.#bytesWritten += batch.bytes.length;
+    this.#maybePreallocateNext();
+    this.#durableSequence = batch.lastSequence;
+    this.#recycleWriter(batch.bytes);
+    batch.resolve();
+    // Lets the callers that awaited this batch run first, so that their next writes join the next
+    // batch. The wait is skipped if the next batch accepts no more writes.
+    if (this.#queue[0] === this.#filling) this.#writeAtTickEnd();
+    else this.#writeNext();
+  };
+
+  readonly #onFailed = (error: unknown): void => {
+    if (hasCode(error, 'DISK_FULL')) this.#waitForSpace(error);
+    else this.#becomePoisoned(error);
+    this.#endDraining();
+  };
 
   #isRotationDue({ bytes, startsSegment }: LogBatch): boolean {
     const { fileBytes, isTorn, size } = this.#segment;
@@ -356,14 +379,16 @@ export class CommitLog {
     return true;
   }
 
-  /** Starts the next segment. `lastSequence` is the last sequence number in the full segment. */
-  async #rotate(lastSequence: number): Promise<void> {
+  /** Starts the next segment with this batch. */
+  async #rotateAndWrite(batch: LogBatch): Promise<void> {
+    const lastSequence = batch.firstSequence - 1;
     const full = this.#segment;
     this.#segment = await this.#preallocator.take();
     this.#closed.push({ number: full.number, bytes: full.size, lastSequence });
     this.#finishing = this.#finishing
       .then(() => full.finish())
       .catch((error) => this.#host.log.warn('segment-not-cut', { why: messageOf(error) }));
+    await this.#write(batch);
   }
 
   /**
@@ -372,10 +397,10 @@ export class CommitLog {
    */
   #maybePreallocateNext(): void {
     const { segmentBytesMax } = this.#options;
-    const { batchBytesMean, fileBytes, number, size } = this.#segment;
+    const { fileBytes, number, size } = this.#segment;
     if (number === this.#preallocatedDuring || size < fileBytes / 2) return;
     if (size < Math.min(PREALLOCATE_AFTER_BYTES, segmentBytesMax / 4)) return;
-    if (batchBytesMean > SMALL_BATCH_BYTES) return;
+    if (this.#segment.batchBytesMean > SMALL_BATCH_BYTES) return;
     const bytes = Math.min(segmentBytesMax, PREALLOCATED_BYTES_MAX, GROWTH_FACTOR * fileBytes);
     if (!this.#hasRoomFor(bytes)) return;
     this.#preallocatedDuring = number;

@@ -144,11 +144,11 @@ export class LogBatch {
    */
   readonly durable: Promise<void>;
   readonly resolve: () => void;
-  readonly reject: (reason: Error) => void;
   readonly bytes: ByteWriter;
   /** Whether this batch begins a new segment. */
   readonly startsSegment: boolean;
   hasReferences = false;
+  readonly #reject: (reason: Error) => void;
   readonly #window: WriteWindow;
   readonly #countOffset: number;
   #writes = 0;
@@ -163,9 +163,8 @@ export class LogBatch {
   ) {
     const { promise, resolve, reject } = Promise.withResolvers<void>();
     this.durable = promise;
-    promise.catch((reason) => reason);
     this.resolve = resolve;
-    this.reject = reject;
+    this.#reject = reject;
     this.firstSequence = firstSequence;
     this.bytes = bytes;
     this.startsSegment = startsSegment;
@@ -183,6 +182,11 @@ export class LogBatch {
 
   get lastSequence(): number {
     return this.firstSequence + this.#writes - 1;
+  }
+
+  reject(reason: Error): void {
+    this.durable.catch(() => undefined);
+    this.#reject(reason);
   }
 
   add(changes: readonly Change[], time: number): void {
@@ -253,8 +257,9 @@ export class LogBatch {
     this.bytes.patchU32(this.#countOffset, this.#writes);
     this.bytes.patchU32(this.#countOffset + 4, Math.floor(this.#newestTime / 2 ** 32));
     this.bytes.patchU32(this.#countOffset + 8, this.#newestTime >>> 0);
-    this.bytes.patchU32(4, batchChecksum(this.bytes.view(), segmentNumber, offset));
-    return this.bytes.view();
+    const batch = this.bytes.view();
+    this.bytes.patchU32(4, batchChecksum(batch, segmentNumber, offset));
+    return batch;
   }
 }
 

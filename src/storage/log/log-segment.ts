@@ -29,7 +29,8 @@ export class LogSegment {
    * batch, or by zeros.
    */
   #size: number;
-  #isTorn = false;
+  /** Size of the batch whose write has begun, but has not succeeded. */
+  #pendingBytes = 0;
   /** Number and total size of the batches written since the segment was opened. */
   #batches = 0;
   #batchBytes = 0;
@@ -96,14 +97,20 @@ export class LogSegment {
     return this.#file.size();
   }
 
-  /** Resolves when the batch is durable. After DISK_FULL the same batch may be written again. */
-  async write(batch: Buffer): Promise<void> {
-    this.#isTorn = true;
-    await this.#file.writeThrough(batch, this.#size);
-    this.#isTorn = false;
-    this.#size += batch.length;
+  /**
+   * Resolves when the batch is durable, after which the caller must call noteWritten(). After
+   * DISK_FULL the same batch may be written again.
+   */
+  write(batch: Buffer): Promise<void> {
+    this.#pendingBytes = batch.length;
+    return this.#file.writeThrough(batch, this.#size);
+  }
+
+  noteWritten(): void {
+    this.#size += this.#pendingBytes;
     this.#batches += 1;
-    this.#batchBytes += batch.length;
+    this.#batchBytes += this.#pendingBytes;
+    this.#pendingBytes = 0;
   }
 
   /**
@@ -111,7 +118,7 @@ export class LogSegment {
    * batch.
    */
   get isTorn(): boolean {
-    return this.#isTorn;
+    return this.#pendingBytes > 0;
   }
 
   /** Mean size of the batches written since the segment was opened. */

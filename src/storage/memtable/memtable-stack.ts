@@ -137,7 +137,7 @@ export class MemtableStack implements ChangeTarget {
    * memtable.
    */
   hasRoomFor(bytes: number, changes: number): boolean {
-    if (this.fill >= 1) return false;
+    if (this.#activeBytes >= this.#bytesMax) return false;
     return (
       bytes + changes * CHANGE_OVERHEAD_BYTES <= this.#active.freeBytes || this.#active.isEmpty
     );
@@ -197,7 +197,7 @@ export class MemtableStack implements ChangeTarget {
    * this.
    */
   #makeRoom(bytes: number, sequence: number): void {
-    const isFull = this.fill >= 1 || bytes > this.#active.freeBytes;
+    const isFull = this.#activeBytes >= this.#bytesMax || bytes > this.#active.freeBytes;
     if (isFull && !this.#active.isEmpty && sequence > this.#active.lastSequence) this.seal();
   }
 }

@@ -87,7 +87,9 @@ test('a flipped bit in the durable part of a log segment is detected', async () 
   const append = (key: string, sequence: number) => {
     const batch = new LogBatch(sequence, new ByteWriter(), false);
     batch.add([put(key, `value of ${key}`)], 0);
-    return tests.run(() => segment.write(batch.sealedFor(4, segment.size)));
+    return tests.run(() =>
+      segment.write(batch.sealedFor(4, segment.size)).then(() => segment.noteWritten()),
+    );
   };
   await append('a', 1);
   await append('b', 2);

@@ -31,7 +31,7 @@
 // before a directory got its history is run 0.
 
 import { assert } from '../../../base/assert.ts';
-import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
+import { ByteReader, ByteWriter, copyUnpooled } from '../../../base/bytes.ts';
 import { KvorumError, messageOf } from '../../../base/errors.ts';
 import { INCARNATION_EPOCH_MS, type Slot } from '../../../base/ids.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
@@ -52,6 +52,7 @@ const RUN_SPREAD = 1024;
 
 /** What this node has seen of the disk of a peer. */
 interface PeerRecord {
+  readonly key: Buffer;
   state: DiskState;
   /** The state in the engine; undefined if there is no record. */
   stored: DiskState | undefined;
@@ -82,6 +83,8 @@ export class RollbackDetector {
   readonly #compared = new Set<MemberIndex>();
   /** The last write of peer records, and the last write of any other kind before it. */
   #peerWrite = { sequence: 0, precededBy: 0 };
+  /** Holds the values of one write of peer records. */
+  readonly #values = new ByteWriter();
 
   constructor(context: BaseContext) {
     this.#context = context;
@@ -99,7 +102,7 @@ export class RollbackDetector {
       this.#validFrom = v.left > 0 ? v.varint() : 0;
     } else if (kind === PEER) {
       const state = readState(v);
-      this.#peers.set(k.varint(), { state, stored: state });
+      this.#peers.set(k.varint(), { key: copyUnpooled(key), state, stored: state });
     }
   }
 
@@ -152,7 +155,7 @@ export class RollbackDetector {
 
   /** Returns the latest state of the member's disk that this node has seen. */
   stateOf(member: MemberIndex): DiskState {
-    return this.#peers.get(this.#context.view.nodeNumber(member))?.state ?? NO_DISK_STATE;
+    return this.#recordOf(member)?.state ?? NO_DISK_STATE;
   }
 
   /** Returns the disk states for a frame that leaves for the member now. */
@@ -174,8 +177,9 @@ export class RollbackDetector {
     if (sender.run === 0) return;
     const number = this.#context.view.nodeNumber(member);
     const peer = this.#peers.get(number);
-    if (peer === undefined) this.#peers.set(number, { state: sender, stored: undefined });
-    else if (sender.run !== peer.state.run || sender.sequence > peer.state.sequence) {
+    if (peer === undefined) {
+      this.#peers.set(number, { key: peerKey(number), state: sender, stored: undefined });
+    } else if (sender.run !== peer.state.run || sender.sequence > peer.state.sequence) {
       peer.state = sender;
     }
   }
@@ -185,19 +189,21 @@ export class RollbackDetector {
    * next write. A full disk keeps its reserve for deletes, and gets the records with a later call.
    */
   savePeers(members: readonly MemberIndex[]): void {
-    const { engine, view } = this.#context;
-    const changed: [number, PeerRecord][] = [];
+    const puts: Put[] = [];
+    this.#values.clear();
     for (const member of members) {
-      const number = view.nodeNumber(member);
-      const peer = this.#peers.get(number);
-      if (peer !== undefined && peer.state !== peer.stored) changed.push([number, peer]);
+      const peer = this.#recordOf(member);
+      if (peer === undefined || peer.state === peer.stored) continue;
+      puts.push(peerPut(this.#values, peer, peer.stored === undefined));
     }
-    if (changed.length === 0) return;
-    const last = engine.lastSequence();
-    const puts = changed.map(([number, peer]) => peerPut(number, peer.state, !peer.stored));
+    if (puts.length === 0) return;
+    const last = this.#context.engine.lastSequence();
     const sequence = this.#write(puts, 'data');
     if (sequence === undefined) return;
-    for (const [, peer] of changed) peer.stored = peer.state;
+    for (const member of members) {
+      const peer = this.#recordOf(member);
+      if (peer !== undefined) peer.stored = peer.state;
+    }
     const precededBy = last === this.#peerWrite.sequence ? this.#peerWrite.precededBy : last;
     this.#peerWrite = { sequence, precededBy };
   }
@@ -213,14 +219,21 @@ export class RollbackDetector {
   records(): Put[] {
     this.#hasHistoryRecord = true;
     for (const peer of this.#peers.values()) peer.stored = peer.state;
-    const peers = [...this.#peers].map(([number, { state }]) => peerPut(number, state, true));
+    const peers = [...this.#peers.values()].map((peer) => peerPut(new ByteWriter(16), peer, true));
     return [this.#historyPut(true), ...peers];
+  }
+
+  #recordOf(member: MemberIndex): PeerRecord | undefined {
+    return this.#peers.get(this.#context.view.nodeNumber(member));
   }
 
   #contains({ run, sequence }: DiskState): boolean {
     if (run === this.#run) return sequence <= this.#context.engine.durableSequence();
     if (run === 0 || run < (this.#history[0]?.run ?? this.#run)) return true;
-    return this.#history.some((ended) => ended.run === run && ended.sequence >= sequence);
+    for (const ended of this.#history) {
+      if (ended.run === run && ended.sequence >= sequence) return true;
+    }
+    return false;
   }
 
   #noteRollback(witness: MemberIndex, { run }: DiskState): void {
@@ -271,7 +284,7 @@ export class RollbackDetector {
     value.varint(this.#history.length);
     for (const state of this.#history) writeState(value, state);
     if (validFrom > 0) value.varint(validFrom);
-    return putOf(Buffer.of(HISTORY), value, isFirst);
+    return putOf(Buffer.of(HISTORY), value.view(), isFirst);
   }
 
   /** Returns the sequence of the write, or undefined if the engine rejects it. */
@@ -285,18 +298,23 @@ export class RollbackDetector {
   }
 }
 
-export function peerPut(nodeNumber: number, state: DiskState, isFirst: boolean): Put {
-  const key = new ByteWriter(8);
-  const value = new ByteWriter(16);
+function peerKey(nodeNumber: number): Buffer {
+  const key = new ByteWriter(16);
   key.u8(PEER);
   key.varint(nodeNumber);
-  writeState(value, state);
-  return putOf(key.view(), value, isFirst);
+  return copyUnpooled(key.view());
 }
 
-function putOf(key: Buffer, value: ByteWriter, isFirst: boolean): Put {
-  const at = { keyspace: PURGE_KEYSPACE, slot: 0 as Slot, key };
-  return { ...at, kind: 'put', value: value.view(), growth: isFirst ? 1 : 0 };
+/** Appends the value of the put to `w`. */
+function peerPut(w: ByteWriter, { key, state }: PeerRecord, isFirst: boolean): Put {
+  const start = w.length;
+  writeState(w, state);
+  return putOf(key, w.view(start), isFirst);
+}
+
+function putOf(key: Buffer, value: Buffer, isFirst: boolean): Put {
+  const growth = isFirst ? 1 : 0;
+  return { kind: 'put', keyspace: PURGE_KEYSPACE, slot: 0 as Slot, key, value, growth };
 }
 
 function writeState(w: ByteWriter, { run, sequence }: DiskState): void {
