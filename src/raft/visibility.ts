@@ -29,6 +29,8 @@ export interface MarkedIntent {
   readonly intent: Intent;
   /** The position of the last entry that has the intent. */
   readonly position: number;
+  /** Whether the log has its end, which is not applied yet. */
+  isEnding: boolean;
 }
 
 const NO_INTENTS: readonly MarkedIntent[] = [];
@@ -42,9 +44,11 @@ export function markedIntentsOf({ applied, log }: Raft): readonly MarkedIntent[]
     if (records === undefined) continue;
     for (const record of records) {
       if (record.kind === 'end' && position <= applied) marked?.delete(record.id);
+      const ending = record.kind === 'end' ? marked?.get(record.id) : undefined;
+      if (ending !== undefined) ending.isEnding = true;
       if (record.kind !== 'intent' || record.writes.length === 0) continue;
       marked ??= new Map();
-      marked.set(record.id, { intent: record, position });
+      marked.set(record.id, { intent: record, position, isEnding: false });
     }
   }
   return marked === undefined ? NO_INTENTS : [...marked.values()];

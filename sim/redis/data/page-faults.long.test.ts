@@ -14,6 +14,8 @@ test('on full disks a queue takes no jobs, but can be drained, which frees the s
   const { cluster, world } = scenario;
   const jobs = membersFrom(0, 400, 900);
   equal(await scenario.send('n1', 'RPUSH', 'q', ...jobs), jobs.length);
+  // Small writes make the log preallocate its next segment, which must precede the shrinking.
+  for (let count = 0; count < 20; count++) await scenario.send('n1', 'INCR', 'small');
   await world.runFor(100);
   for (const name of cluster.names) {
     const { directory } = world.node(name);

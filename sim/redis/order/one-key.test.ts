@@ -4,6 +4,7 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { QueueScenario } from '../scenarios/test-queue-scenario.ts';
+import { withSeparateCheck } from '../scenarios/test-separate-check.ts';
 
 const s = await QueueScenario.start(3);
 const { world } = s;
@@ -103,7 +104,10 @@ test('a key does not expire while the entry that extends its life is under way',
     await reset();
     await begin('n3', `SET ${key} old`, {});
     await begin('n3', `SET ${key} new PX 150`, delaysMs);
-    const extension = await begin('n1', `PEXPIRE ${key} 60000`, { 'n1>n3': 220, 'n2>n1': 40 });
+    const extension = await begin('n1', withSeparateCheck(`PEXPIRE ${key} 60000`), {
+      'n1>n3': 220,
+      'n2>n1': 40,
+    });
     setDelays({ 'n1>n2': 220, 'n1>n3': 220 });
     await world.runFor(110);
     const reads = ['n2', 'n3'].map((node) => s.startPipeline(node, `GET ${key}`));
@@ -115,7 +119,10 @@ test('a key does not expire while the entry that extends its life is under way',
 test('the leader does not extend the life of a key that has expired during its check', async () => {
   await reset();
   await s.run('n1', 'SET late new PX 50');
-  const extension = await begin('n1', 'PEXPIRE late 60000', { 'n1>n2': 200, 'n1>n3': 200 });
+  const extension = await begin('n1', withSeparateCheck('PEXPIRE late 60000'), {
+    'n1>n2': 200,
+    'n1>n3': 200,
+  });
   await world.runFor(STEP_MS);
   deepEqual([await s.run('n2', 'GET late'), await extension.finish()], [null, 0]);
 });
@@ -132,7 +139,10 @@ test('a key that has expired by a fast clock has expired for the other nodes', a
 test('the leader reports an expiry only after a follower knows its time', async () => {
   await reset();
   await begin('n1', 'SET announced new PX 900', {});
-  const extension = await begin('n1', 'PEXPIRE announced 60000', { 'n2>n1': 50, 'n3>n1': 50 });
+  const extension = await begin('n1', withSeparateCheck('PEXPIRE announced 60000'), {
+    'n2>n1': 50,
+    'n3>n1': 50,
+  });
   setDelays({ 'n1>n2': 200, 'n1>n3': 200 });
   world.node('n1').quartz.jump(2_900);
   deepEqual([await extension.finish(), await s.run('n2', 'GET announced')], [0, null]);

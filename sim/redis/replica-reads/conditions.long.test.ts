@@ -20,6 +20,7 @@ import {
   ReplicaReadScenario,
   writeLargeHash,
 } from '../scenarios/test-replica-read-scenario.ts';
+import { withSeparateCheck } from '../scenarios/test-separate-check.ts';
 
 /** The pause of a real node. By default, a simulated node purges an expired key almost at once. */
 const PURGE_PAUSE_MS = 5_000;
@@ -217,10 +218,7 @@ async function readDuringSlowPersist(slowKind: Request['kind']) {
   const s = await ReplicaReadScenario.start(3, { requestMs: 10_000 });
   await s.writeAndRest(`PEXPIRE small ${QUIET_MS + 100}`);
   delayRequests(s.world, 1_500, ({ kind }) => kind === slowKind);
-  // So many keys get a separate check. offers.long.test.ts has the same cases for an offer.
-  const script = "redis.call('EXISTS',unpack(ARGV));return(redis.call('PERSIST',KEYS[1]))";
-  const others = Array.from({ length: 200 }, (_, index) => `{small}${index}`).join(' ');
-  const writing = s.startPipeline('n1', `EVAL ${script} 1 small ${others}`);
+  const writing = s.startPipeline('n1', withSeparateCheck('PERSIST small'));
   await s.world.runFor(1_300);
   loseRequests(s.world, ({ kind }, _, to) => kind === 'compare-many' && to === 'n1');
   const read = await s.run('n2', 'HGET small f');

@@ -4,6 +4,7 @@ import { deepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
 import { requestsIn } from '../../cluster/led-group.ts';
 import { QueueScenario } from '../scenarios/test-queue-scenario.ts';
+import { withSeparateCheck } from '../scenarios/test-separate-check.ts';
 
 /** Of four nodes, three have a replica of the keys. */
 const start = () => QueueScenario.start(4, { purgePauseMs: 600_000, requestMs: 3_000 });
@@ -62,7 +63,11 @@ test('no read finds a key expired while the leader removes its expiry', async ()
     const isEntry = requestsIn(frame).some(({ kind }) => kind === 'log-append');
     network.setLink(from, to, isEntry ? { delayMsMin: 300, reorderChance: 1 } : {});
   };
-  const writing = s.startPipeline('n1', 'PERSIST {k}string', 'PERSIST {k}hash');
+  const writing = s.startPipeline(
+    'n1',
+    withSeparateCheck('PERSIST {k}string'),
+    withSeparateCheck('PERSIST {k}hash'),
+  );
   await s.world.runFor(150);
   await expectEverywhere(s, { 'GET {k}string': 'old', 'TYPE {k}hash': 'hash' });
   deepEqual(await s.world.settle(writing), [1, 1]);

@@ -44,7 +44,7 @@ const RUNS_BEFORE_HALVING = 16;
  * A larger batch gets a separate check. Only one follower then reads its keys, and the leader runs
  * the next batch while the followers log this batch.
  */
-const OFFERED_RECORDS_MAX = 128;
+export const OFFERED_RECORDS_MAX = 128;
 const OFFERED_BYTES_MAX = 128 * 1024;
 const NONE: readonly Proposal[] = [];
 

@@ -80,6 +80,8 @@ interface Mark {
   /** The slot of each indexed key. */
   readonly slots: Slot[];
   isDropped: boolean;
+  /** See MarkedIntent. */
+  isEnding?: boolean;
   /** The encoded object of each key, by its name. Only intents and dropped marks need them. */
   objects?: Map<string, Buffer>;
 }
@@ -163,21 +165,22 @@ export class KeyMarks {
     const before = this.#intentsByGroup.get(group);
     if (before === undefined && intents.length === 0) return;
     const marks = new Map<TransactionId, Mark>();
-    for (const { intent, position } of intents) {
+    for (const { intent, isEnding, position } of intents) {
       let mark = before?.get(intent.id);
       // With a repetition, this node may belong to the majority that marks the keys again.
       if (mark === undefined || (mark.isDropped && mark.position !== position)) {
         mark = this.#add(group, 'intent', { position, items: intent.writes });
       }
       mark.position = position;
+      mark.isEnding = isEnding;
+      // The end arrives after the requests that wait for it.
+      if (isEnding && this.#waiters.size > 0) this.requestCommit(group);
       marks.set(intent.id, mark);
     }
     for (const [id, mark] of before ?? []) if (!marks.has(id)) this.#remove(mark);
     if (marks.size > 0) this.#intentsByGroup.set(group, marks);
     else this.#intentsByGroup.delete(group);
     this.#wake();
-    // The entry that ends an intent arrives after the requests that wait for it.
-    if (marks.size > 0 && this.#waiters.size > 0) this.requestCommit(group);
   }
 
   isMarked(key: KeySpan): boolean {
@@ -396,6 +399,7 @@ export class KeyMarks {
     return waiter.marks.some((mark) => {
       if (mark.kind !== 'intent' || mark.isDropped || this.#mayPass(waiter, mark)) return false;
       if (nowMs - waiter.sinceMs >= INTENT_TIMEOUTS.wait * requestMs) return true;
+      if (mark.isEnding && mark.group.isKeepingUp(nowMs)) return false;
       // A barrier may show that the intent has ended without this node.
       if (!mark.group.isKeepingUp(nowMs) && this.#hasMajority(mark.group, undefined)) return false;
       const overdueMs = INTENT_TIMEOUTS.overdue * requestMs + transferMs(mark.items.length);
