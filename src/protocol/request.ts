@@ -302,6 +302,8 @@ export interface PreparedReplies {
    * The client then sends a GetRequest when it has room. Without this method, the store does.
    */
   takeBack?(response: number): void;
+  /** Offers to end a read without a result, because a replica differs from the local copy. */
+  tryDrop?(response: number): boolean;
   /** Returns the ranges with which the store runs a read that has left its batch. */
   rangesOf?(response: number): GetRequest['ranges'];
   /** Confirms that the speculative result is correct. Never called from within get() or put(). */
@@ -427,6 +429,12 @@ export interface KeyList {
   readonly ranges?: GetRequest['ranges'];
   /** Whether the keys have been admitted together, so that batches take them at any load. */
   readonly isAdmitted?: boolean;
+  /** Whether the values of all outcomes may be empty. */
+  readonly ignoresValues?: boolean;
+  /** Whether a found value may be empty, but needs its context. Constant during the read. */
+  needsOnlyVersion?(index: number): boolean;
+  /** Whether a read ends as not wanted if a replica differs from the local copy. */
+  dropsDiffering?(index: number): boolean;
   keyAt(index: number): Buffer;
   /** Whether the command still needs the outcome of a read that has had to wait. */
   isWanted(index: number): boolean;

@@ -60,8 +60,8 @@ export const ORDER_MUTANTS: readonly Mutant[] = [
   {
     name: 'MGET trusts reads of different instants',
     file: 'src/server/resp/routing/instant-reads.ts',
-    text: 'const needsProof = this.#keyCount > 1;',
-    becomes: 'const needsProof = false;',
+    text: 'return this.#keyCount > 1;',
+    becomes: 'return false;',
   },
   {
     name: 'the reads of a connection go to all leaders at once',

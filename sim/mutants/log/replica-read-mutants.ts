@@ -1,4 +1,4 @@
-// Mutants of the reads of collections without the leader.
+// Mutants of the reads without the leader, and of the reads that share their work.
 
 import type { Mutant } from '../mutant.ts';
 
@@ -223,5 +223,89 @@ export const REPLICA_READ_MUTANTS: readonly Mutant[] = [
     file: 'src/replication/fast-path/reads/vouching.ts',
     text: 'replica.expiryMarks.isUndecided(key, copy)',
     becomes: 'false',
+  },
+  {
+    name: 'MGET is tried before each read of busy keys',
+    file: 'src/server/resp/routing/instant-reads.ts',
+    text: ' || this.#hasBusyKey()',
+    becomes: '',
+  },
+  {
+    name: 'MGET leaves a stale replica to the leader',
+    file: 'src/server/resp/routing/string-read.ts',
+    text: 'if (differing.has(index)) return this.#isContended;',
+    becomes: '',
+  },
+  {
+    name: 'MGET overlooks a dropped key',
+    file: 'src/server/resp/routing/string-read.ts',
+    text: 'if (outcome === undefined) this.#noteUnproven(index);',
+    becomes: 'if (outcome === undefined);',
+  },
+  {
+    name: 'a large MGET keeps a value that has changed',
+    file: 'src/server/resp/routing/string-read.ts',
+    text: ' && areEqual(earlier, outcome)',
+    becomes: '',
+  },
+  {
+    name: 'a large MGET takes a version for a value',
+    file: 'src/server/resp/routing/string-read.ts',
+    text: 'hasValue ? outcome : undefined',
+    becomes: 'outcome',
+  },
+  {
+    name: 'a large MGET keeps its room',
+    file: 'src/server/resp/routing/instant-reads.ts',
+    text: 'this.#releaseRoom = await',
+    becomes: 'await',
+  },
+  {
+    name: 'a shared read joins a run that has been sent',
+    file: 'src/server/resp/routing/shared-reads.ts',
+    text: 'for (const { call, command } of reads)',
+    becomes: 'for (const { call, command } of reads.concat(this.#waiting.splice(0)))',
+  },
+  {
+    name: 'a shared read does not wait for its turn',
+    file: 'src/server/resp/routing/shared-reads.ts',
+    text: 'await command.whenFirst();',
+    becomes: 'await undefined;',
+  },
+  {
+    name: 'a shared read is not tracked',
+    file: 'src/server/resp/routing/shared-reads.ts',
+    text: 'if (call.isTracked) trackKeys(call);',
+    becomes: ';',
+  },
+  {
+    name: 'a shared read shares a random sample',
+    file: 'src/server/resp/routing/shared-reads.ts',
+    text: ' || RANDOM_READS.has(command.name)',
+    becomes: '',
+  },
+  {
+    name: 'proven pages outlive their head',
+    file: 'src/replication/hot-keys/hot-keys.ts',
+    text: 'hot.parts = undefined;',
+    becomes: '',
+  },
+  {
+    name: 'proven pages include those of a failed look',
+    file: 'src/leader/replica-reads/confirmed-view.ts',
+    text: 'this.confirmedCount === this.#readIds.length',
+    becomes: 'true',
+  },
+  {
+    name: 'proven pages serve the next key of a look',
+    file: 'src/leader/replica-reads/look-keys.ts',
+    text: 'this.#objects.provenParts.close();',
+    becomes: '',
+  },
+  {
+    name: 'proven pages are never confirmed again',
+    file: 'src/leader/replica-reads/proven-parts.ts',
+    text: '> PROOF_MS_MAX',
+    becomes: '> Infinity',
   },
 ];

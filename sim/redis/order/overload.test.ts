@@ -51,16 +51,20 @@ test('a burst of reads of many keys is served without the leader', async () => {
 });
 
 test('rejected reads of values that fit no batch are repeated without the leader', async (t) => {
-  await s.send('n1', 'SET', 'large', 'x'.repeat(70_000));
+  const value = 'x'.repeat(70_000);
+  await s.send('n1', 'SET', 'large', value);
   await s.world.runFor(100);
   const batches = countAllBatches();
-  const commands = Array(4).fill(['EXISTS', 'large', 'large', 'large', 'large']);
+  const commands = Array(4).fill(['MGET', 'large', 'large', 'large', 'large']);
   const client = s.cluster.connect('n1');
   const enter = t.mock.method(admission, 'enter');
   enter.mock.mockImplementationOnce(() => {
     throw new KvorumError('OVERLOADED', 'no permit is free', 'Retry the request.');
   });
-  deepEqual(await s.world.settle(client.sendTogether(commands)), [4, 4, 4, 4]);
+  deepEqual(
+    await s.world.settle(client.sendTogether(commands)),
+    Array(4).fill(Array(4).fill(value)),
+  );
   ok(enter.mock.calls[0]?.error, 'no read was rejected');
   enter.mock.restore();
   client.close();

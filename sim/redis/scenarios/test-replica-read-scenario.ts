@@ -1,7 +1,10 @@
 // Data and counts for the tests of reads without the leader.
 
 import { deepEqual } from 'node:assert/strict';
+import { ItemReader } from '../../../src/protocol/messages/batch-items.ts';
+import type { Request } from '../../../src/protocol/messages/messages.ts';
 import { READS_UNTIL_HOT } from '../../../src/replication/hot-keys/hot-keys.ts';
+import { requestsIn } from '../../cluster/led-group.ts';
 import type { Value } from '../redis-client.ts';
 import type { RedisCluster, RedisClusterOptions } from '../redis-cluster.ts';
 import { QueueScenario } from './test-queue-scenario.ts';
@@ -61,7 +64,7 @@ export class ReplicaReadScenario extends QueueScenario {
     await this.world.runFor(QUIET_MS);
   }
 
-  /** Makes a node without a replica keep the head of `large`, and the pages that lead to `f`. */
+  /** Makes a node keep the head of `large`, and the pages that lead to `f`. */
   async heatLargeHash(node: string): Promise<void> {
     for (let count = 0; count <= READS_UNTIL_HOT; count++)
       await this.expectWithoutLeader(node, 'HGET large f', 'old');
@@ -69,6 +72,23 @@ export class ReplicaReadScenario extends QueueScenario {
 
   measure(node: string, ...commands: readonly string[]) {
     return this.world.settle(measure(this.cluster, node, ...commands));
+  }
+
+  /** Returns the requests between the nodes during `work`, and the size of all frames. */
+  async recordTraffic(work: () => Promise<unknown>) {
+    const traffic = { requests: [] as Request[], comparedCount: 0, bytes: 0 };
+    this.world.network.onFrame = (_from, _to, frame) => {
+      traffic.bytes += frame.length;
+      for (const request of requestsIn(frame)) {
+        traffic.requests.push(request);
+        if (request.kind !== 'compare-many') continue;
+        const item = new ItemReader(request.keyspace, request.items);
+        while (item.next()) traffic.comparedCount += 1;
+      }
+    };
+    await work();
+    this.world.network.onFrame = undefined;
+    return traffic;
   }
 
   async expectWithoutLeader(node: string, command: string, reply: Value): Promise<void> {

@@ -1,5 +1,6 @@
 // Serves reads of collections without their leader. The reads of a look run at one instant on this
-// node's copies, and afterwards a majority confirms each head and page that they have used.
+// node's copies, and afterwards a majority confirms each head and page that they have used,
+// except for the pages that are known to belong to their head (proven-parts.ts).
 //
 //   look ──► all copies are there ──► confirm ──► replies
 //    ▲  └──► load from disk or fetch ─┐   ├─────► a fetched copy was old ─┐
@@ -30,6 +31,7 @@ import { FetchedCopies } from './fetched-copies.ts';
 import { allowsLooks, locateCopies } from './look-conditions.ts';
 import { LookKeys, NEEDS_LEADER, type ReadObjects } from './look-keys.ts';
 import { OwnCopies } from './own-copies.ts';
+import { ProvenParts } from './proven-parts.ts';
 
 /** Limits the memory of the copies and replies of a look. */
 const LOOK_BYTES_MAX = 512 * 1024;
@@ -60,6 +62,7 @@ export class ConfirmedView implements ReplicaView, ReadObjects, LookProgress {
 
   /** This and the following fields belong to the current look. */
   #keys!: LookKeys;
+  provenParts!: ProvenParts;
   #lookStartMs = 0;
   #readIds: number[] = [];
   #lookBytes = 0;
@@ -92,6 +95,7 @@ export class ConfirmedView implements ReplicaView, ReadObjects, LookProgress {
     const { context } = this.#dependencies;
     this.#keys = new LookKeys(context, this.#keyspace, this);
     this.#lookStartMs = context.clock.monotonicMs();
+    this.provenParts = new ProvenParts(this.#dependencies.plain.hotKeys, this.#lookStartMs);
     this.#readIds = [];
     this.#lookBytes = 0;
     this.#missingCount = 0;
@@ -139,11 +143,15 @@ export class ConfirmedView implements ReplicaView, ReadObjects, LookProgress {
   find(key: KeySpan, copy: PlainObject) {
     const lookup = this.#source.find(key, this.#index, copy);
     if (lookup === 'pending') this.#isIncomplete = true;
-    const bytes = lookup === 'found' ? copy.length : PAGE_SIZES.pageBytes;
+    this.countBytes(lookup === 'found' ? copy.length : PAGE_SIZES.pageBytes);
+    if (lookup === 'unusable') throw NEEDS_LEADER;
+    return lookup;
+  }
+
+  countBytes(bytes: number): void {
     this.#readBytes += bytes;
     this.#lookBytes += bytes;
-    if (lookup === 'unusable' || this.#readBytes > READ_BYTES_MAX) throw NEEDS_LEADER;
-    return lookup;
+    if (this.#readBytes > READ_BYTES_MAX) throw NEEDS_LEADER;
   }
 
   endRead(replyBytes: number | undefined): void {
@@ -222,6 +230,7 @@ export class ConfirmedView implements ReplicaView, ReadObjects, LookProgress {
       this.#hasConfirmed = true;
       this.#loadCount = 0;
     }
+    if (this.confirmedCount === this.#readIds.length) this.provenParts.keepOffered();
     this.#count();
     this.#onFinished?.();
   }

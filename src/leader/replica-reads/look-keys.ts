@@ -29,6 +29,7 @@ import type { ReplicationContext } from '../../replication/replica/context.ts';
 import { KeySpan } from '../../storage/engine.ts';
 import { isFlushedHead } from '../pages/flushed-heads.ts';
 import type { Lookup } from './copy-source.ts';
+import type { ProvenParts } from './proven-parts.ts';
 
 /** Ends a read that then goes to the leader, so no client sees this error. */
 export const NEEDS_LEADER = new KvorumError(
@@ -48,6 +49,9 @@ export interface ReadObjects {
   readonly isRemote: boolean;
   /** A fetched copy may have been current this long before the look, and not since. */
   readonly ageMsMax: number;
+  readonly provenParts: ProvenParts;
+  /** Counts bytes that the read uses. Throws NEEDS_LEADER if they are too many. */
+  countBytes(bytes: number): void;
   /** Like CopySource.find(), but throws NEEDS_LEADER for an unusable object. */
   find(key: KeySpan, copy: PlainObject): Exclude<Lookup, 'unusable'>;
 }
@@ -117,16 +121,17 @@ export class LookKeys implements KeyView, StoredPages {
     }
     this.#key = undefined;
     this.#pages = undefined;
+    this.#objects.provenParts.close();
     this.slot = key.slot;
     const lookup = this.#objects.find(key, copy);
     if (lookup === 'pending') return false;
     this.#isLive = lookup === 'found' && !copy.isTombstone;
-    if (this.#isLive) this.#openValue();
+    if (this.#isLive) this.#openValue(key);
     this.#key = key.bytes;
     return true;
   }
 
-  #openValue(): void {
+  #openValue(key: KeySpan): void {
     const current = this.heads;
     this.#requireLive(copy.expiresAt);
     current.value = copyValue();
@@ -142,6 +147,7 @@ export class LookKeys implements KeyView, StoredPages {
     this.id = id;
     this.#requireLive(head.expiries?.nextMs ?? 0);
     if (this.#mayBeReserved(head)) throw NEEDS_LEADER;
+    if (id !== NO_PAGES && !this.#objects.isRemote) this.#objects.provenParts.open(key, copy);
     if (this.position > 0 && isFlushedHead(current, this.slot, this)) throw NEEDS_LEADER;
     // A node that has never had a replica does not know of the flushes before it joined.
     if (this.position === 0 && id !== NO_PAGES && this.#objects.isRemote) this.prefetch(ANCHOR);
@@ -192,11 +198,24 @@ export class LookKeys implements KeyView, StoredPages {
     const pages = (this.#pages ??= new Map());
     const known = pages.get(page);
     if (known !== undefined) return known;
+    const bytes = this.#findProven(page) ?? this.#findStored(page);
+    pages.set(page, bytes);
+    return bytes;
+  }
+
+  #findProven(page: PageNumber): Buffer | undefined {
+    const bytes = this.#objects.provenParts.find(page);
+    if (bytes !== undefined) this.#objects.countBytes(bytes.length);
+    return bytes;
+  }
+
+  #findStored(page: PageNumber): Buffer | null {
     const lookup = this.#findPage(page);
     // The replica is stale or damaged.
     if (lookup === 'absent' || (lookup === 'found' && copy.isTombstone)) throw NEEDS_LEADER;
-    const bytes = lookup === 'found' ? copyValue() : null;
-    pages.set(page, bytes);
+    if (lookup === 'pending') return null;
+    const bytes = copyValue();
+    this.#objects.provenParts.offer(page, bytes);
     return bytes;
   }
 

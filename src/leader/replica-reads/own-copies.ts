@@ -1,5 +1,5 @@
 // The objects that a view reads from the local replica. A follower may have skipped entries, so a
-// current head does not prove that its pages are current: the version of every object is compared.
+// current head does not prove that its pages are current: each object from here is compared.
 
 import { KvorumError } from '../../base/errors.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';

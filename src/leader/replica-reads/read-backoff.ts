@@ -3,6 +3,7 @@
 // too large, does not pay for a failed attempt before each read.
 
 import type { Clock } from '../../host/host.ts';
+import type { Backoff } from '../../protocol/replica-reads.ts';
 
 /** About the time in which a busy group commits and applies an entry. */
 const PAUSE_MS_MIN = 10;
@@ -13,12 +14,21 @@ const PAUSE_PER_ATTEMPT = 20;
 /** A full table is cleared, which costs each of its reads one attempt. */
 const ENTRIES_MAX = 16_384;
 
-export class ReadBackoff {
+export class ReadBackoff implements Backoff {
   readonly #clock: Clock;
   readonly #pauses = new Map<number, { readonly endMs: number; readonly lengthMs: number }>();
+  #lastEndMs = 0;
 
   constructor(clock: Clock) {
     this.#clock = clock;
+  }
+
+  get isEmpty(): boolean {
+    return this.#pauses.size === 0;
+  }
+
+  get mayHavePause(): boolean {
+    return !this.isEmpty && this.#clock.monotonicMs() < this.#lastEndMs;
   }
 
   isPaused(readId: number): boolean {
@@ -26,7 +36,7 @@ export class ReadBackoff {
     return pause !== undefined && this.#clock.monotonicMs() < pause.endMs;
   }
 
-  /** Each consecutive failure doubles the pause. `sinceMs` is the start of the attempt. */
+  /** Each consecutive failure doubles the pause. */
   noteFailure(readId: number, sinceMs: number): void {
     if (this.isPaused(readId)) return;
     const nowMs = this.#clock.monotonicMs();
@@ -35,9 +45,10 @@ export class ReadBackoff {
     const lengthMs = Math.min(wantedMs, PAUSE_MS_MAX);
     if (this.#pauses.size >= ENTRIES_MAX) this.#pauses.clear();
     this.#pauses.set(readId, { endMs: nowMs + lengthMs, lengthMs });
+    this.#lastEndMs = Math.max(this.#lastEndMs, nowMs + lengthMs);
   }
 
   noteSuccess(readId: number): void {
-    if (this.#pauses.size > 0 && !this.isPaused(readId)) this.#pauses.delete(readId);
+    if (!this.isEmpty && !this.isPaused(readId)) this.#pauses.delete(readId);
   }
 }

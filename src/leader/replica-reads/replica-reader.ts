@@ -1,9 +1,10 @@
-// What the reads of collections without a leader share on one node (protocol/replica-reads.ts).
+// What the reads without a leader share on one node (protocol/replica-reads.ts).
 
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { ReplicaReads, ReplicaView } from '../../protocol/replica-reads.ts';
 import type { Meters } from '../../replication/fast-path/batch-dependencies.ts';
 import type { FastPath } from '../../replication/fast-path/fast-path.ts';
+import { GrowingEdits } from '../../replication/quorum/growing-edits.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
 import { ConfirmedView } from './confirmed-view.ts';
 import type { ViewDependencies } from './copy-source.ts';
@@ -11,9 +12,12 @@ import { allowsLooks } from './look-conditions.ts';
 import { ReadBackoff } from './read-backoff.ts';
 
 export class ReplicaReader implements ReplicaReads {
+  readonly busyKeys: ReadBackoff;
+  readonly #largeReads = new GrowingEdits();
   readonly #dependencies: ViewDependencies;
 
   constructor(context: ReplicationContext, plain: FastPath, meters: Meters) {
+    this.busyKeys = new ReadBackoff(context.clock);
     const backoff = new ReadBackoff(context.clock);
     this.#dependencies = { context, plain, meters, backoff };
   }
@@ -21,6 +25,12 @@ export class ReplicaReader implements ReplicaReads {
   mayTry(keyspace: KeyspaceNumber, readId: number): boolean {
     const { backoff } = this.#dependencies;
     return allowsLooks(this.#dependencies, keyspace) && !backoff.isPaused(readId);
+  }
+
+  reserveRoom(bytes: number): Promise<() => void> {
+    return new Promise((grant) => {
+      void this.#largeReads.run(bytes, () => new Promise<void>((release) => grant(release)));
+    });
   }
 
   openView(keyspace: KeyspaceNumber): ReplicaView {

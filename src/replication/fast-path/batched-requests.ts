@@ -10,6 +10,7 @@ import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { Dot } from '../../causality/dot.ts';
 import { readVector } from '../../causality/vector-format.ts';
 import type { VersionVector } from '../../causality/version-vector.ts';
+import { NO_RANGES } from '../../datatypes/strings/excerpt.ts';
 import type { KeyList, KeyOutcome, KeyRequests } from '../../protocol/request.ts';
 import {
   BATCHED_VALUE_BYTES_MAX,
@@ -26,7 +27,7 @@ import {
   type WriteReceipt,
   type WriteRequest,
 } from '../../protocol/request.ts';
-import { UnversionedOutcomes } from './unversioned-outcomes.ts';
+import { NO_VALUE, UnversionedOutcomes } from './unversioned-outcomes.ts';
 
 /** The part of Store that runs requests. */
 export interface RequestTarget {
@@ -81,6 +82,19 @@ export class BatchedRequests implements KeyRequests, PreparedReplies {
 
   get isFull(): boolean {
     return this.#copiedBytes >= COPIED_BYTES_MAX;
+  }
+
+  /** The size of the copies that wait for their confirmation. */
+  get copiedBytes(): number {
+    return this.#copiedBytes;
+  }
+
+  get ignoresValue(): boolean {
+    return this.#keys.ignoresValues === true || this.#needsOnlyVersion(this.#index);
+  }
+
+  #needsOnlyVersion(index: number): boolean {
+    return this.#keys.needsOnlyVersion?.(index) === true;
   }
 
   get isFurtherKey(): boolean {
@@ -156,8 +170,14 @@ export class BatchedRequests implements KeyRequests, PreparedReplies {
     this.#startWaitingReads();
   }
 
-  rangesOf(): KeyList['ranges'] {
-    return this.#keys.ranges;
+  tryDrop(index: number): boolean {
+    if (!this.#keys.dropsDiffering?.(index)) return false;
+    this.correct(index, undefined);
+    return true;
+  }
+
+  rangesOf(index: number): KeyList['ranges'] {
+    return this.#needsOnlyVersion(index) ? NO_RANGES : this.#keys.ranges;
   }
 
   #startWaitingReads(): void {
@@ -175,7 +195,7 @@ export class BatchedRequests implements KeyRequests, PreparedReplies {
     let outcome: MaybePromise<KeyOutcome>;
     try {
       if (change === undefined)
-        outcome = this.#target.get({ keyspace, key, ranges: this.rangesOf() });
+        outcome = this.#target.get({ keyspace, key, ranges: this.rangesOf(index) });
       else outcome = this.#target.write({ keyspace, key, change });
     } catch (error) {
       outcome = { kind: 'failed', error };
@@ -201,10 +221,13 @@ export class BatchedRequests implements KeyRequests, PreparedReplies {
   }
 
   expectValue(copy: FoundCopy, receipt: Receipt, isFinal: boolean): number {
-    this.#copiedBytes += copy.value.length;
-    if (this.#unversioned === undefined) return this.#expect(foundOutcome(copy, receipt), isFinal);
+    const value = this.ignoresValue ? NO_VALUE : stableValueOf(copy);
+    this.#copiedBytes += value.length;
+    if (this.#unversioned === undefined || this.#needsOnlyVersion(this.#index)) {
+      return this.#expect(foundOutcome(copy, receipt, value), isFinal);
+    }
     this.#unversioned.noteFound(receipt);
-    return this.#expect(stableValueOf(copy), isFinal);
+    return this.#expect(value, isFinal);
   }
 
   expectMissing(known: VersionVector | ByteSpan, receipt: Receipt, isFinal: boolean): number {
@@ -316,9 +339,13 @@ function valueBytesOf(outcome: KeyOutcome | Buffer | undefined): number {
 }
 
 /** Copies the result of a fast-path read that has found a value. */
-export function foundOutcome(copy: FoundCopy, receipt: Receipt): GetOutcome {
+export function foundOutcome(
+  copy: FoundCopy,
+  receipt: Receipt,
+  value = stableValueOf(copy),
+): GetOutcome {
   const { expiresAt, dot, time } = copy;
-  const found = { value: stableValueOf(copy), expiresAt, dot, time };
+  const found = { value, expiresAt, dot, time };
   return { kind: 'found', values: [found], context: vectorOf(copy.context), receipt };
 }
 

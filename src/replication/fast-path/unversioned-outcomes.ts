@@ -6,7 +6,7 @@ import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import type { GetOutcome, Receipt, WriteOk, WriteReceipt } from '../../protocol/request.ts';
 
 const NO_DOT = { actor: 0, counter: 0 } as Dot;
-const NO_VALUE: Buffer = Buffer.alloc(0);
+export const NO_VALUE: Buffer = Buffer.alloc(0);
 
 export class UnversionedOutcomes {
   readonly #live = { value: NO_VALUE, expiresAt: 0, dot: NO_DOT, time: 0 };

@@ -23,6 +23,8 @@ export const READS_UNTIL_HOT = 4;
 const AGING = { reads: 16 * BUCKET_COUNT, intervalMs: 5_000 };
 /** The heap memory of a hot key, beside the bytes of the key and the copy. */
 const KEY_OVERHEAD_BYTES = 900;
+/** The memory of a kept part, beside its bytes. */
+const PART_OVERHEAD_BYTES = 300;
 /** The share of the memory that copies leave free, so that a key can always become hot. */
 const KEYS_SHARE = 1 / 8;
 /** Number of copies that one attempt to make room examines without displacing them. */
@@ -35,11 +37,27 @@ export interface KeptCopy {
   readonly version: Buffer;
 }
 
+/** The pages and replies that belong to a kept head (leader/replica-reads/proven-parts.ts). */
+export class KeptParts {
+  /** A page is named by its number, and a reply by its command. */
+  readonly byName = new Map<number | string, Buffer>();
+  /** A monotonic time before the first part was confirmed. */
+  readonly sinceMs: number;
+  bytes = 0;
+  replyCount = 0;
+
+  constructor(sinceMs: number) {
+    this.sinceMs = sinceMs;
+  }
+}
+
 export class HotKey {
   readonly key = new KeySpan();
   /** The recent reads, or 0 once the key is forgotten. */
   readCount = 1;
   copy: KeptCopy | undefined;
+  /** They belong to the version of `copy`, and are dropped with it. */
+  parts: KeptParts | undefined;
 
   constructor(key: KeySpan) {
     this.key.of({ keyspace: key.keyspace, slot: key.slot, key: copyUnpooled(key) });
@@ -97,6 +115,23 @@ export class HotKeys {
     this.#reportUsage();
   }
 
+  /** Adds a part to `parts`, unless the key has lost them or there is no room. */
+  keepPart(
+    hot: HotKey,
+    parts: KeptParts,
+    part: { name: number | string; bytes: Uint8Array },
+  ): void {
+    const bytes = part.bytes.length + PART_OVERHEAD_BYTES;
+    if (hot.parts !== parts || parts.byName.has(part.name) || !this.makeRoom(hot, bytes)) return;
+    const copy = Buffer.allocUnsafeSlow(part.bytes.length);
+    copy.set(part.bytes);
+    parts.byName.set(part.name, copy);
+    parts.bytes += bytes;
+    if (typeof part.name === 'string') parts.replyCount += 1;
+    this.#copyBytes += bytes;
+    this.#reportUsage();
+  }
+
   /** Drops copies of less popular keys. Returns whether a further copy of this size fits. */
   makeRoom(hot: HotKey, bytes: number): boolean {
     const othersMax = (1 - KEYS_SHARE) * this.#context.engine.memory.indexBytesMax - bytes;
@@ -116,9 +151,10 @@ export class HotKeys {
 
   dropCopy(hot: HotKey): void {
     if (hot.copy === undefined) return;
-    this.#copyBytes -= hot.copy.object.length;
+    this.#copyBytes -= hot.copy.object.length + (hot.parts?.bytes ?? 0);
     this.#keysWithCopy.delete(hot);
     hot.copy = undefined;
+    hot.parts = undefined;
     this.#reportUsage();
   }
 

@@ -67,6 +67,8 @@ interface FallbackOptions {
   readonly sequence: number;
   /** Whether the clients that limit the memory of their reads should take them back. */
   readonly mayBeLarge: boolean;
+  /** Whether another primary has declined to confirm the local copy. */
+  readonly isDiffering?: boolean;
 }
 
 /** One read by the coordinator, for the reads of a key that are added without a pause. */
@@ -82,6 +84,10 @@ export class Fallback {
 
   add(read: ClientRead): void {
     const { counters, meters } = this.#dependencies;
+    if (this.#options.isDiffering && read.replies.tryDrop?.(read.number)) {
+      meters.gets.end('forwarded', 1, 0, read.startMs);
+      return;
+    }
     counters.unbatched[this.#options.reason] += 1;
     if (this.#options.mayBeLarge && read.replies.takeBack !== undefined) {
       meters.gets.end('forwarded', 1, 0, read.startMs);

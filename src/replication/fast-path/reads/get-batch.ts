@@ -131,7 +131,7 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
       hedger.times.recordResponse(member, tookMs, this.#hedge !== undefined);
     if (this.isFinished) return;
     this.receipt.members.push(member);
-    if (reply.differing.length > 0) this.#fallBack(reply.differing);
+    if (reply.differing.length > 0) this.#fallBack(reply.differing, { isDiffering: true });
     this.#conclude();
     if (this.isFinished && member === this.#hedge) hedger.counters.hedgeWins += 1;
   }
@@ -222,14 +222,20 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
   }
 
   /** Has the reads of these items fall back, unless they have done so. */
-  #fallBack(itemIndexes: Iterable<number>): void {
+  #fallBack(itemIndexes: Iterable<number>, { isDiffering = false } = {}): void {
     const unconfirmed = (this.#unconfirmed ??= new Set<number>());
     const leaving = new Set(itemIndexes).difference(unconfirmed);
     const reads = this.#numbers.keys().filter((read) => leaving.has(this.#itemOf(read)));
     const readsByItem = Map.groupBy(reads, (read) => this.#itemOf(read));
     const item = new ItemReader(this.#set.keyspace.number, this.items.view());
     const sequence = this.lastSequence;
-    const options = { key: item.key, reason: 'replies', sequence, mayBeLarge: false } as const;
+    const options = {
+      key: item.key,
+      reason: 'replies',
+      sequence,
+      mayBeLarge: false,
+      isDiffering,
+    } as const;
     while (item.next()) {
       if (!leaving.has(item.index)) continue;
       unconfirmed.add(item.index);

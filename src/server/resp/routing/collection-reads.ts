@@ -3,7 +3,8 @@
 // records its effects, which are performed once, together with the reply.
 
 import { keyHash, keysOf, onlyKeyOf } from '../../../commands/command-keys.ts';
-import { bytesOf, type Reply } from '../../../commands/replies/reply.ts';
+import { bytesOf, isError, type Reply } from '../../../commands/replies/reply.ts';
+import { RespWriter } from '../../../commands/replies/resp-writer.ts';
 import {
   Journal,
   type JournalOptions,
@@ -14,11 +15,19 @@ import { type ReplicaReads, type ReplicaView, SMALL_PART_BYTES_MAX } from '../..
 import type { ClientCall, ServerCommand } from '../state/client-call.ts';
 import type { ClientCommand } from './client-command.ts';
 import { replayRead } from './replay-journal.ts';
+import { isShareable, nameOfRead } from './shared-reads.ts';
 
 /** A command with more words is no short read. */
 const WORDS_MAX = 1_024;
 /** Keeps a seed among the small integers of the JavaScript engine, which need no allocation. */
 const SEED_SHIFT = 2;
+/** The replies of these commands can be long, and depend only on the version of the collection. */
+const LISTINGS = new Set(
+  `hgetall hkeys hvals smembers lrange xrange xrevrange zrange zrevrange zrangebyscore
+  zrevrangebyscore zrangebylex zrevrangebylex geosearch`.split(/\s+/),
+);
+/** A shorter reply is cheap to build again. */
+const KEPT_REPLY_BYTES_MIN = 1_024;
 
 /**
  * Returns a hash of the name and the key of a command that only reads one collection, and undefined
@@ -38,6 +47,11 @@ function findOnlyKey(command: ServerCommand, args: readonly Buffer[]): Buffer | 
   if (key !== undefined) return key;
   const keys = keysOf(command, args);
   return keys.length === 1 ? keys[0] : undefined;
+}
+
+/** HTTP needs the elements of a reply as values. */
+function mayKeepReply(call: ClientCall): boolean {
+  return LISTINGS.has(call.command.name) && !call.session.isHttp && isShareable(call);
 }
 
 /** What the reads of collections in one round share. */
@@ -61,6 +75,24 @@ export class CollectionReads {
   beginLook(): void {
     this.count = 0;
     this.view.beginLook();
+  }
+
+  /** Runs a listing of a hot collection, unless an equal listing has left its reply. */
+  list(call: ClientCall, key: Buffer): Reply | undefined {
+    const { keys, provenParts } = this.view;
+    const name = nameOfRead(call);
+    const kept = provenParts.find(name);
+    if (kept !== undefined) {
+      this.run.journal.afterRead(call, key, keys.peek(key));
+      this.run.journal.keyspaceHits += 1;
+      return { kind: 'encoded', resp2: [kept], resp3: [] };
+    }
+    const reply = this.run.run(call);
+    if (reply === undefined || isError(reply) || !provenParts.hasRoomForReply) return reply;
+    if (bytesOf(reply) < KEPT_REPLY_BYTES_MIN) return reply;
+    const encoded = RespWriter.encode(reply, call.session.protocol);
+    provenParts.offer(name, encoded);
+    return { kind: 'encoded', resp2: [encoded], resp3: [] };
   }
 
   /** Takes the effects of the last run. Returns undefined for a single hit, as most runs have. */
@@ -112,7 +144,8 @@ export class CollectionRead {
     if (call.isTracked) call.effects.beforeRead(call, key);
     if (!view.beginRead(key, this.command.readId as number)) return;
     run.seed = this.#seed;
-    this.#reply = run.run(call);
+    this.#reply =
+      view.provenParts.isHot && mayKeepReply(call) ? shared.list(call, key) : run.run(call);
     view.endRead(this.#reply === undefined ? undefined : bytesOf(this.#reply));
     this.#journal = shared.takeJournal();
   }

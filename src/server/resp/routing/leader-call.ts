@@ -373,7 +373,7 @@ class LeaderCall implements TransactionRequest, Replay {
   #replyOfResult(result: TransactionResult): MaybePromise<Reply> {
     switch (result.kind) {
       case 'done':
-        return replayJournal(this, result);
+        return this.#work.takeResult ? this.#work.takeResult(result) : replayJournal(this, result);
       case 'changed':
         return NULL_ARRAY;
       case 'declined':

@@ -8,6 +8,7 @@ import type { ScriptCall } from '../../../commands/scripts/script-cache.ts';
 import { type JournalOptions, NO_EFFECTS } from '../../../commands/transactions/journal.ts';
 import type { KeyVersion } from '../../../commands/transactions/key-version.ts';
 import { FLAG, TransactionMessage } from '../../../commands/transactions/transaction-message.ts';
+import type { TransactionResult } from '../../../commands/transactions/transaction-result.ts';
 import { databaseAt, type WaitOutcome, type WaitRequest } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import type { ClientCall } from '../state/client-call.ts';
@@ -27,6 +28,8 @@ export interface LeaderWork {
   readonly isLeaderOptional?: boolean;
   /** Whether the command may run beside the adjacent plain commands of other replica groups. */
   readonly isPlain?: boolean;
+  /** Replaces the replay of the journal, and returns the reply. */
+  readonly takeResult?: (result: TransactionResult) => Reply;
 }
 
 export interface QueuedWork {

@@ -22,6 +22,7 @@ import { orderingOf } from './command-ordering.ts';
 import { readAtOneInstant } from './instant-reads.ts';
 import { runInTurn, runOnLeader } from './leader-call.ts';
 import type { LeaderWork } from './leader-work.ts';
+import { isShareable, readOnLeader } from './shared-reads.ts';
 
 const ON_COLLECTIONS: LeaderWork = {};
 const ON_STRING: LeaderWork = { runDirectly };
@@ -41,7 +42,7 @@ export function routeCommand(call: ClientCall, receiver?: ReplyReceiver): MaybeP
     if (avoidsLeader) return readAtOneInstant(call, proposal, runSequenced);
   }
   if (run.isOnLeader) {
-    return run.mayBlock?.(args) ? runBlocking(call) : runOnLeader(call, ON_COLLECTIONS, receiver);
+    return run.mayBlock?.(args) ? runBlocking(call) : runOnCollections(call, receiver);
   }
   if (run.resolveScript !== undefined) {
     const found = run.resolveScript(call);
@@ -61,11 +62,17 @@ export function routeCommand(call: ClientCall, receiver?: ReplyReceiver): MaybeP
   return needsLeader ? runOnLeader(call, ON_STRING, receiver) : run(call, receiver);
 }
 
+function runOnCollections(call: ClientCall, receiver?: ReplyReceiver): MaybePromise<Reply> {
+  const { proposal } = call;
+  const mayShare = proposal instanceof ClientCommand && proposal === receiver && isShareable(call);
+  return mayShare ? readOnLeader(call, proposal) : runOnLeader(call, ON_COLLECTIONS, receiver);
+}
+
 /** Runs a command behind all earlier commands of its client queue. */
 function runSequenced(call: ClientCall, receiver?: ReplyReceiver): MaybePromise<Reply> {
   const { args, command } = call;
   const proposal = call.proposal as ClientCommand;
-  if (command.run?.isOnLeader) return runOnLeader(call, ON_COLLECTIONS, receiver);
+  if (command.run?.isOnLeader) return runOnCollections(call, receiver);
   if (proposal.isPlain) return runOnLeader(call, PLAIN, receiver);
   if (orderingOf(command, args) !== undefined) return runOnLeader(call, ON_STRING, receiver);
   // Any other command chooses its own path, unless it can share a commit with earlier commands.

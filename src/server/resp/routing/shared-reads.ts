@@ -1,0 +1,195 @@
+// Lets equal reads of collections that need the leader share one run, and one copy of its reply.
+//
+//   no equal read is open ──► it runs alone
+//   otherwise ──► it waits for its turn ──► joins the next run ──► reply
+//                                                      └─ failed ──► it runs alone
+//
+// A run is sent after all of its reads have arrived and have had their turn, so its instant is
+// right for each of them. It belongs to no client queue, so no client can hold up another.
+
+import type { MaybePromise } from '../../../base/maybe-promise.ts';
+import { keysOf } from '../../../commands/command-keys.ts';
+import { bytesOf, type Reply } from '../../../commands/replies/reply.ts';
+import type { TransactionResult } from '../../../commands/transactions/transaction-result.ts';
+import { type ClientCall, SENT } from '../state/client-call.ts';
+import type { ClientCommand } from './client-command.ts';
+import { runOnLeader } from './leader-call.ts';
+import type { LeaderWork } from './leader-work.ts';
+import { replayRead } from './replay-journal.ts';
+
+/** A reply of this size costs more than the round trips for which sharing may delay a read. */
+const LONG_REPLY_BYTES = 32 * 1024;
+/** Longer commands are rarely equal. */
+const COMMAND_MAX = { words: 64, bytes: 1_024 };
+/** A full table of the reads with long replies is cleared. */
+const LONG_NAMES_MAX = 1_024;
+/** Each client must get its own sample. */
+const RANDOM_READS = new Set(['hrandfield', 'srandmember', 'zrandmember']);
+const ALONE: LeaderWork = {};
+
+/** The reads of one node, by the names that nameOfRead() gives them. */
+interface ReadTable {
+  readonly open: Map<string, EqualReads>;
+  /** The reads whose last reply was long. */
+  readonly longNames: Set<string>;
+}
+
+const tablesByServer = new WeakMap<object, ReadTable>();
+
+/** Whether the reply of a command on collections depends only on its name in nameOfRead(). */
+export function isShareable({ args, command }: ClientCall): boolean {
+  if (!command.flags.includes('readonly') || RANDOM_READS.has(command.name)) return false;
+  // SORT_RO finds further keys while it runs, with the rights of its user.
+  if (command.name === 'sort_ro') return false;
+  return args.length <= COMMAND_MAX.words && bytesOf(args) <= COMMAND_MAX.bytes;
+}
+
+/** Passes the reply to `command` later. The command must have a place in its client queue. */
+export function readOnLeader(call: ClientCall, command: ClientCommand): Reply {
+  let table = tablesByServer.get(call.server);
+  if (table === undefined) {
+    table = { open: new Map(), longNames: new Set() };
+    tablesByServer.set(call.server, table);
+  }
+  const name = nameOfRead(call);
+  (table.open.get(name) ?? new EqualReads(table, name)).add({ call, command });
+  return SENT;
+}
+
+/** Returns a name that only reads with the same reply have. */
+export function nameOfRead({ args, command, isTracked, keyspace, session }: ClientCall): string {
+  const { isHttp, isNoTouch, protocol } = session;
+  let name = `${command.name} ${keyspace} ${protocol} ${isHttp} ${isNoTouch} ${isTracked}`;
+  for (let at = 1; at < args.length; at++) {
+    const word = args[at] as Buffer;
+    name += ` ${word.length}:${word.toString('latin1')}`;
+  }
+  return name;
+}
+
+interface Read {
+  readonly call: ClientCall;
+  readonly command: ClientCommand;
+}
+
+class EqualReads {
+  readonly #table: ReadTable;
+  readonly #name: string;
+  /** The number of reads without a reply. */
+  #openCount = 0;
+  #hasShortReply = false;
+  /** The last series of consecutive reads of one connection, while it waits for its turn. */
+  #series: Read[] | undefined;
+  /** The reads of the next run, and the number of shared runs that are under way. */
+  readonly #waiting: Read[] = [];
+  #runCount = 0;
+
+  constructor(table: ReadTable, name: string) {
+    this.#table = table;
+    this.#name = name;
+  }
+
+  add(read: Read): void {
+    const { command } = read;
+    if (++this.#openCount === 1) {
+      this.#table.open.set(this.#name, this);
+      this.#runAlone(read);
+    } else if (this.#series?.at(-1)?.command.next === command) this.#series.push(read);
+    else if (this.#isLong || command.countEarlier() === 0) void this.#awaitTurn([read]);
+    else this.#runAlone(read);
+  }
+
+  get #isLong(): boolean {
+    return this.#table.longNames.has(this.#name);
+  }
+
+  async #awaitTurn(series: Read[]): Promise<void> {
+    const { call, command } = series[0] as Read;
+    this.#series = series;
+    // Even without earlier commands, this lets the commands that have arrived together be seen.
+    await command.whenFirst();
+    if (this.#series === series) this.#series = undefined;
+    // A short read rather shares the round trips of the commands behind it.
+    const delaysOthers = !this.#isLong && series.at(-1)?.command.next !== undefined;
+    if (delaysOthers) {
+      for (const read of series) this.#runAlone(read);
+      return;
+    }
+    if (this.#waiting.length === 0) call.server.clock.atTickEnd(() => this.#startRun());
+    this.#waiting.push(...series);
+  }
+
+  /** Reads that may be long wait for the previous run, so that more of them share the next run. */
+  #startRun(): void {
+    if (this.#waiting.length === 0 || (this.#runCount > 0 && !this.#hasShortReply)) return;
+    void this.#runShared(this.#waiting.splice(0));
+  }
+
+  async #runShared(reads: Read[]): Promise<void> {
+    this.#runCount += 1;
+    for (const { call } of reads) if (call.isTracked) trackKeys(call);
+    const result = await fetchResult((reads[0] as Read).call);
+    this.#runCount -= 1;
+    if (result === undefined) {
+      // Each read gets its own retries and its own error, and does not wait for a second failure.
+      for (const read of reads.concat(this.#waiting.splice(0))) this.#runAlone(read);
+      return;
+    }
+    this.#noteSize(result.reply);
+    for (const { call, command } of reads) {
+      replayRead(call, result.journal);
+      this.#answer(command, result.reply);
+    }
+    this.#startRun();
+  }
+
+  #runAlone({ call, command }: Read): void {
+    const onReply = (reply: MaybePromise<Reply>) => {
+      if (reply instanceof Promise) reply.then(onReply, () => this.#answer(command, reply));
+      else {
+        this.#noteSize(reply);
+        this.#answer(command, reply);
+      }
+    };
+    let reply: MaybePromise<Reply>;
+    try {
+      reply = runOnLeader(call, ALONE, { onReply });
+    } catch (thrown) {
+      reply = Promise.reject(thrown);
+    }
+    if (reply !== SENT) onReply(Promise.resolve(reply));
+  }
+
+  #noteSize(reply: Reply): void {
+    const { longNames } = this.#table;
+    this.#hasShortReply = bytesOf(reply) < LONG_REPLY_BYTES;
+    if (longNames.size >= LONG_NAMES_MAX) longNames.clear();
+    if (this.#hasShortReply) longNames.delete(this.#name);
+    else longNames.add(this.#name);
+  }
+
+  #answer(command: ClientCommand, reply: MaybePromise<Reply>): void {
+    if (--this.#openCount === 0) this.#table.open.delete(this.#name);
+    command.onReply(reply);
+  }
+}
+
+function trackKeys(call: ClientCall): void {
+  for (const key of keysOf(call.command, call.args)) call.effects.beforeRead(call, key);
+}
+
+/** Runs a read outside its client queue, without its effects. Returns undefined if that fails. */
+async function fetchResult(call: ClientCall): Promise<TransactionResult | undefined> {
+  let result: TransactionResult | undefined;
+  const takeResult = (done: TransactionResult) => {
+    result = done;
+    return done.reply;
+  };
+  try {
+    await runOnLeader({ ...call, proposal: undefined }, { takeResult });
+    return result;
+  } catch {
+    // The reads meet the error again when they run alone.
+    return undefined;
+  }
+}
