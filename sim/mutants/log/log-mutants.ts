@@ -249,12 +249,6 @@ const SURROUNDINGS: readonly Mutant[] = [
     becomes: '',
   },
   {
-    name: 'a receipt lists a follower that has skipped the write',
-    file: 'src/leader/leadership/logged-batches.ts',
-    text: 'if (previous > position) this.#skipped[follower] = previous;',
-    becomes: '',
-  },
-  {
     name: 'WAIT counts a member that has skipped the write',
     file: 'src/leader/routing/copy-count.ts',
     text: ' || reply.skipped > entries.previous',

@@ -45,8 +45,6 @@ export class LoggedBatches {
   readonly #leader: LeaderState;
   /** In the order of their positions. */
   #batches: LoggedBatch[] = [];
-  /** By member, the position up to which it was last allowed to skip entries. */
-  readonly #skipped: number[] = [];
 
   constructor(leader: LeaderState) {
     this.#leader = leader;
@@ -160,7 +158,7 @@ export class LoggedBatches {
     const hasEntry = batch.marker !== undefined;
     if (raft.leader === undefined || log.visible < position) return true;
     while (fieldExpiries.length > 0) context.fieldExpirer.report(...fieldExpiries.shift()!);
-    if (hasEntry) receipts.noteCopies(this.#holdersOf(position));
+    if (hasEntry) receipts.noteCopies(copiesOf(raft, position, group.view));
     let waiting: Proposal[] | undefined;
     for (const proposal of batch.waiting) {
       // If a result has ended the leadership, close() has taken the remaining proposals.
@@ -172,13 +170,6 @@ export class LoggedBatches {
     batch.waiting = waiting ?? NONE;
     return waiting !== undefined;
   };
-
-  #holdersOf(position: number): MemberIndex[] {
-    const { raft, view } = this.#leader.group;
-    const members = copiesOf(raft, position, view);
-    if (this.#skipped.length === 0) return members;
-    return members.filter((member) => (this.#skipped[member] ?? 0) < position);
-  }
 
   /** Returns undefined if the result of a visible batch must wait for further copies. */
   #dueResultOf(proposal: Proposal, batch: LoggedBatch): Result | undefined {
@@ -249,15 +240,12 @@ export class LoggedBatches {
     this.#leader.log.retained.release({ matched, settled });
   }
 
-  /** Returns the retained entries for a follower, and records the entries that it skips. */
+  /** Returns the retained entries for a follower. */
   retainedAfter(position: number, follower: MemberIndex): Backlog | undefined {
     const { raft, view } = this.#leader.group;
     // A backlog could fill the reserve of a full disk, which then has no room to flush it.
     const skipsBacklog = view.isDiskFull(follower) && this.awaitedPosition > raft.settled;
-    const backlog = skipsBacklog ? undefined : this.#leader.log.retained.after(position);
-    const previous = backlog?.previous ?? raft.settled;
-    if (previous > position) this.#skipped[follower] = previous;
-    return backlog;
+    return skipsBacklog ? undefined : this.#leader.log.retained.after(position);
   }
 
   /**
