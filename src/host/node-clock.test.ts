@@ -60,18 +60,21 @@ test('a promise job of a tick-end callback follows all callbacks of that tick', 
   deepEqual(order, ['route a', 'route b', 'batch a', 'batch b', 'frame']);
 });
 
-test('a nested tick-end callback runs immediately, but only one level deep', async () => {
+test('a nested tick-end callback runs immediately, but only two levels deep', async () => {
   const clock = nodeClock();
   const order: string[] = [];
   await new Promise<void>((resolve) => {
     clock.atTickEnd(() => {
       setImmediate(() => order.push('next tick'));
       clock.atTickEnd(() => {
-        order.push('frame');
-        clock.atTickEnd(() => resolve(void order.push('again')));
+        order.push('batch');
+        clock.atTickEnd(() => {
+          order.push('frame');
+          clock.atTickEnd(() => resolve(void order.push('again')));
+        });
       });
-      order.push('batch');
+      order.push('route');
     });
   });
-  deepEqual(order, ['batch', 'frame', 'next tick', 'again']);
+  deepEqual(order, ['route', 'batch', 'frame', 'next tick', 'again']);
 });

@@ -72,9 +72,9 @@ function atTickEnd(run: () => void): void {
 }
 
 /**
- * Runs all tick-end callbacks, and then the callbacks that they have scheduled. So the batches that
- * close at the end of a tick have their frames sent immediately, not after the next socket poll.
- * Callbacks nested any deeper wait for the next tick, so that sockets are still read.
+ * Runs all tick-end callbacks, and two levels of the callbacks that they schedule. So a command is
+ * routed, run and sent to the replicas in one tick, without a socket poll in between. Callbacks
+ * nested any deeper wait for the next tick, so that sockets are still read.
  *
  * No promise job runs in between. A callback that continues in a promise job therefore follows all
  * others, which is how the frames and the sync of a tick come to include all of its work.
@@ -83,6 +83,7 @@ function endTick(): void {
   isEndingTick = true;
   try {
     tickEndCallbacks.drain(call);
+    nestedCallbacks.drain(call);
   } finally {
     isEndingTick = false;
   }

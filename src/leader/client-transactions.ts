@@ -2,6 +2,7 @@
 // and without a promise or a closure for each transaction.
 
 import { KvorumError } from '../base/errors.ts';
+import { appendTo } from '../base/short-lists.ts';
 import {
   type SubmittedOutcome,
   TRANSACTION_BYTES_MAX,
@@ -12,6 +13,8 @@ import type { Meters } from '../replication/fast-path/batch-dependencies.ts';
 import type { ReplicationContext } from '../replication/replica/context.ts';
 import type { Proposal, ProposalResult, Submitter } from './proposals/proposal.ts';
 import type { ReplicatedLog } from './replicated-log.ts';
+
+const RESOLVED = Promise.resolve();
 
 export class ClientTransactions implements Submitter {
   readonly #context: ReplicationContext;
@@ -63,7 +66,8 @@ export class ClientTransactions implements Submitter {
 
   /** Outcomes are delivered after the step, because a connection then starts its next commands. */
   onResult(_result: ProposalResult, proposal: Proposal): void {
-    if (this.#finished.push(proposal) === 1) void Promise.resolve().then(this.#deliver);
+    this.#finished = appendTo(this.#finished, proposal);
+    if (this.#finished.length === 1) void RESOLVED.then(this.#deliver);
   }
 
   readonly #deliver = (): void => {

@@ -38,7 +38,7 @@ const REQUEST_BYTES = 1024 * 1024;
 export const EMPTY_LOG: LogState = { term: 0, base: 0, baseEpoch: 0, entries: [], lost: 0 };
 
 export function lastOf({ base, entries }: LogState): number {
-  return entries.at(-1)?.position ?? base;
+  return entries.length > 0 ? entries[entries.length - 1]!.position : base;
 }
 
 export function epochOf({ baseEpoch, entries }: LogState): number {

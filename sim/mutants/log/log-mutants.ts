@@ -40,8 +40,8 @@ const EXECUTION: readonly Mutant[] = [
   {
     name: 'a leader does not have its reads checked',
     file: READS,
-    text: 'if (!isTrusted || !this.isOwnWrite(record)) this.#unchecked.push(record);',
-    becomes: '',
+    text: 'if (!isTrusted || !this.isOwnWrite(record))',
+    becomes: 'if (false)',
   },
   {
     name: 'a read does not ask whether its node still leads',
@@ -66,8 +66,8 @@ const EXECUTION: readonly Mutant[] = [
   {
     name: 'a read does not wait for the write that it shows',
     file: 'src/leader/leadership/logged-batches.ts',
-    text: 'this.#batches.push({\n      position,',
-    becomes: "this.#batches[hasEntry ? 'push' : 'unshift']({ position: hasEntry ? position : 0,",
+    text: 'this.#batches = appendTo(this.#batches, {\n      position,',
+    becomes: "this.#batches[marker ? 'push' : 'unshift']({ position: marker ? position : 0,",
   },
   {
     name: 'a logged write is ordered by the present time',

@@ -70,7 +70,12 @@ test('a single node recovers from such a command', (t) => stallWithCommand(t, 1,
 
 const STALLS: Readonly<Record<string, (t: TestContext) => void>> = {
   'a batch does not begin': ({ mock }) => {
-    mock.method(Executor.prototype, 'beginBatch', () => undefined, { times: 1 });
+    const { beginBatch } = Executor.prototype;
+    let stalledTerm: number | undefined;
+    mock.method(Executor.prototype, 'beginBatch', function (this: Executor) {
+      stalledTerm ??= this.term;
+      if (this.term !== stalledTerm) beginBatch.call(this);
+    });
   },
   'a batch does not end': ({ mock }) => {
     mock.method(Checker.prototype, 'run', () => new Promise(() => undefined), { times: 1 });

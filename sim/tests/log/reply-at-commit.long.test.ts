@@ -21,6 +21,13 @@ import { SimWorld } from '../../world/sim-host.ts';
 
 type Words = readonly (string | number)[];
 
+const WRITES = {
+  INCR: [['INCR', 'k']],
+  HSET: [['HSET', 'hash', 'field', 'value']],
+  EXEC: [['MULTI'], ['INCR', 'k'], ['INCR', 'k'], ['EXEC']],
+  EVAL: [['EVAL', "return redis.call('INCR', KEYS[1])", 1, 'k']],
+};
+
 /** Starts a cluster in which n1 leads. */
 async function start(definition = DEFAULT_KEYSPACE) {
   const world = new SimWorld(1);
@@ -57,15 +64,8 @@ async function acknowledgeAndCrash(command: Words = ['INCR', 'k'], definition = 
 
 test('a lone command takes one round trip and one sync in sequence', async () => {
   const { world, cluster, send, run } = await start();
-  const script = "return redis.call('INCR', KEYS[1])";
-  const commands: Record<string, readonly Words[]> = {
-    INCR: [['INCR', 'k']],
-    DEL: [['DEL', 'old']],
-    HSET: [['HSET', 'hash', 'field', 'value']],
-    EXEC: [['MULTI'], ['INCR', 'k'], ['INCR', 'k'], ['EXEC']],
-    EVAL: [['EVAL', script, 1, 'k']],
-  };
-  await run('n1', ...(commands.EVAL as readonly Words[]));
+  const commands = { ...WRITES, DEL: [['DEL', 'old']] };
+  await run('n1', ...WRITES.EVAL);
   const STEP_MS = 10;
   /** Only the counted step takes time, so the latency is a multiple of it. */
   const count = async (step: 'round trips' | 'syncs', name: string, words: readonly Words[]) => {
@@ -89,6 +89,28 @@ test('a lone command takes one round trip and one sync in sequence', async () =>
       counts.push(await count('round trips', name, words), await count('syncs', name, words));
     }
     deepEqual(counts, [1, 1, 2, 1], `${command} on the leader, and through a follower`);
+  }
+});
+
+test('a lone client pays four frames and three syncs, and two frames for a follower', async () => {
+  const { world, cluster, send } = await start();
+  const COUNT = 50;
+  let frames = 0;
+  world.network.setQuality({ delayMsMin: 0.1, delayMsMean: 0, tailChance: 0 });
+  world.network.onFrame = () => frames++;
+  for (const name of cluster.names) world.node(name).directory.randomLatencyMs = (meanMs) => meanMs;
+  const countSyncs = () =>
+    cluster.running().reduce((sum, node) => sum + node.metrics().engine.syncs, 0);
+  const repeat = async (name: string, words: readonly Words[]) => {
+    const syncsBefore = countSyncs();
+    frames = 0;
+    for (let count = 0; count < COUNT; count++) await send(name, ...words);
+    return [frames, countSyncs() - syncsBefore].map((total) => Math.round(total / COUNT));
+  };
+  await world.settle(repeat('n1', [['INCR', 'k']]));
+  for (const [command, words] of Object.entries(WRITES)) {
+    deepEqual(await world.settle(repeat('n1', words)), [4, 3], `${command} on the leader`);
+    deepEqual(await world.settle(repeat('n2', words)), [6, 3], `${command} through a follower`);
   }
 });
 

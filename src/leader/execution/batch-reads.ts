@@ -7,6 +7,7 @@ import { assert } from '../../base/assert.ts';
 import { ByteWriter } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
+import { appendTo } from '../../base/short-lists.ts';
 import { hasCounter } from '../../causality/counter.ts';
 import { isSameDot } from '../../causality/dot.ts';
 import { decodeObject, decodeObjectCopy } from '../../causality/object-format.ts';
@@ -151,7 +152,8 @@ export class BatchReads implements Reads {
         hasChanged = true;
         // The followers have judged by the expiry of the first attempt whether to mark the key.
         const expiresAt = record.object?.siblings[0]?.expiresAt ?? 0;
-        if (needsExpiryMark(expiresAt, this.nowMs())) this.#unchecked.push(record);
+        if (needsExpiryMark(expiresAt, this.nowMs()))
+          this.#unchecked = appendTo(this.#unchecked, record);
       }
     }
     return hasChanged;
@@ -221,7 +223,7 @@ export class BatchReads implements Reads {
       object = mergeCopies(this.keyspace, logged.object, object);
     }
     this.adopt(record, object, Math.max(bytes, logged?.bytes ?? 0));
-    if (!isTrusted || !this.isOwnWrite(record)) this.#unchecked.push(record);
+    if (!isTrusted || !this.isOwnWrite(record)) this.#unchecked = appendTo(this.#unchecked, record);
   }
 
   #set(record: BatchRecord, object: StoredObject): void {
@@ -256,8 +258,7 @@ export class BatchReads implements Reads {
       record.writeItem(w, (record.object as StoredObject).context, writeVector);
     }
     this.#unchecked = [];
-    parts.push(w.view());
-    return parts;
+    return appendTo(parts, w.view());
   }
 
   /** Merges the objects that followers have reported. Returns whether any value has changed. */

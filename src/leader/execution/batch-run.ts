@@ -10,6 +10,7 @@ import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
+import { appendTo } from '../../base/short-lists.ts';
 import {
   DEFAULT_WAITER_RULE,
   mustYield,
@@ -55,9 +56,9 @@ export class BatchRun implements Reservations {
   readonly keys: BatchKeys;
   readonly writeSet: WriteSet;
   /** The proposals and blocked commands that have a result, in their order. */
-  readonly executed: Proposal[] = [];
+  executed: Proposal[] = [];
   /** The proposals that stay in the batch. */
-  readonly taken: Proposal[] = [];
+  taken: Proposal[] = [];
   /** The number of the batch's proposals that the run has dealt with. The others are left. */
   visitedCount = 0;
   /** Undefined until the run meets a blocked command. */
@@ -176,7 +177,7 @@ export class BatchRun implements Reservations {
       if (!isWakeup && this.wakeups?.isAwaited) return undefined;
       this.visitedCount += 1;
       if (isWakeup ? proposal.isDone : !admission.admit(proposal, this.#nowMs)) continue;
-      this.taken.push(proposal);
+      this.taken = appendTo(this.taken, proposal);
       if (!isWakeup) return proposal;
       this.#openWakeups().request(proposal.waitQueue);
     }
@@ -249,7 +250,7 @@ export class BatchRun implements Reservations {
     if (isDeclined && !writeSet.isIncomplete) proposal.queue.refuseAfter(proposal);
     proposal.result = result;
     proposal.hasWritten = writeSet.hasWritten;
-    this.executed.push(proposal);
+    this.executed = appendTo(this.executed, proposal);
     // The blocked commands of a large transaction's keys are served when its locks are released.
     if (waiters.size === 0 || writeSet.isLarge) return;
     const { undo } = writeSet;

@@ -4,6 +4,7 @@
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
+import { appendTo } from '../../base/short-lists.ts';
 import { positionIn } from '../../causality/position.ts';
 import { liveSiblings } from '../../causality/siblings.ts';
 import { commandLimits } from '../../datatypes/command-memory.ts';
@@ -79,7 +80,7 @@ export class TransactionExecution implements Execution {
   readonly keyspace: Keyspace;
   readonly nowMs: number;
   /** The slots that the run has used. A slot may occur several times. */
-  readonly slots: Slot[] = [];
+  slots: Slot[] = [];
   readonly #batch: ExecutingBatch;
   readonly #keys: BatchKeys;
   readonly #reservations: Reservations;
@@ -115,7 +116,7 @@ export class TransactionExecution implements Execution {
 
   /** Begins a command whose slot is admitted. */
   begin(proposal: Proposal, home: Slot): void {
-    if (home !== this.#home) this.slots.push(home);
+    if (home !== this.#home) this.slots = appendTo(this.slots, home);
     this.laterCommandCount = proposal.queue.countOpenAfter(proposal);
     this.hasRefusedSlot = false;
     this.isAdmitted = false;
@@ -133,7 +134,7 @@ export class TransactionExecution implements Execution {
   /** Throws or rejects with the errors of the runner, and with the write set's failure. */
   run(runner: TransactionRunner, transaction: Payload): MaybePromise<Result> {
     const result = runner(transaction, this);
-    return result instanceof Promise ? result.then(this.#finish) : this.#finish(result);
+    return result instanceof Promise ? result.then(this.#finish.bind(this)) : this.#finish(result);
   }
 
   get isIncomplete(): boolean {
@@ -242,14 +243,14 @@ export class TransactionExecution implements Execution {
     this.#isDeclined = true;
   }
 
-  readonly #finish = (result: Payload): Result => {
+  #finish(result: Payload): Result {
     const writeSet = this.#writeSet;
     const isDeclined = this.#isDeclined;
     if (writeSet.failure !== undefined) throw writeSet.failure;
     if (isDeclined) writeSet.undoCommand();
     const receipt = writeSet.hasWritten ? this.#keys.writeReceipt : undefined;
     return { kind: 'executed', result, receipt, isDeclined };
-  };
+  }
 
   #enter(key: Buffer): Slot {
     if (key !== this.#lastKey) {
@@ -267,7 +268,7 @@ export class TransactionExecution implements Execution {
     const refusal = this.refusalOf(slot);
     if (refusal !== undefined) throw refusal;
     this.#otherSlots ??= new Set();
-    if (!this.#otherSlots.has(slot)) this.slots.push(slot);
+    if (!this.#otherSlots.has(slot)) this.slots = appendTo(this.slots, slot);
     this.#otherSlots.add(slot);
   }
 

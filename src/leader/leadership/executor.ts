@@ -13,6 +13,7 @@ import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { OUTAGE_FIX } from '../../base/link-fault.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
+import { appendTo } from '../../base/short-lists.ts';
 import { firstPositionOf, POSITIONS_PER_TERM, termOf } from '../../causality/position.ts';
 import { type LockHolder, LockTable } from '../../commit/lock-table.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
@@ -140,7 +141,7 @@ export class Executor implements Leadership, PacedLeader, BatchScheduler, Watche
         context,
         replies: dependencies.replies,
         enqueue: (wakeup) => {
-          this.#queue.push(wakeup);
+          this.#queue = appendTo(this.#queue, wakeup);
           this.#schedule();
         },
         onReview: () => this.#stepDownIfHung(),
@@ -253,7 +254,7 @@ export class Executor implements Leadership, PacedLeader, BatchScheduler, Watche
       if (this.#queue.length === 0) this.#heldCommit.noteArrival();
       for (const proposal of proposals) {
         const wait = waitOf(proposal);
-        if (wait === undefined) this.#queue.push(proposal);
+        if (wait === undefined) this.#queue = appendTo(this.#queue, proposal);
         else this.leader.waiters.add(proposal, wait);
       }
       this.#schedule();

@@ -44,7 +44,8 @@ export class HeldCommit {
   }
 
   get isRequested(): boolean {
-    return this.#requested > (this.#leader.group.raft.leader?.announced ?? 0);
+    const { leader } = this.#leader.group.raft;
+    return leader !== undefined && this.#requested > leader.announced;
   }
 
   /** Call this before the first command of a batch is queued. */

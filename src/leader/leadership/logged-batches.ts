@@ -5,6 +5,7 @@
 
 import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
+import { appendTo } from '../../base/short-lists.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { CommitRecord } from '../../protocol/messages/commit-messages.ts';
 import type { Barrier, Result } from '../../protocol/messages/log-commands.ts';
@@ -107,7 +108,7 @@ export class LoggedBatches {
   awaitResults({ receipts, run }: Batch, marker: Attempt | undefined): void {
     const { executed, writeSet, writtenSlots } = run;
     const position = lastOf(this.#leader.group.log);
-    this.#batches.push({
+    this.#batches = appendTo(this.#batches, {
       position,
       marker,
       receipts,

@@ -278,15 +278,21 @@ export class Driver {
 
   /** The leader must log the decision. It waits for a stalled disk, and resigns if that fails. */
   #decideOffer(group: Group, response: Input): void {
+    try {
+      this.step(group, response, 'upkeep');
+    } catch (error) {
+      if (!(error instanceof KvorumError)) throw error;
+      void this.#decideOfferLater(group, response);
+    }
+  }
+
+  async #decideOfferLater(group: Group, response: Input): Promise<void> {
     const { leadership } = group;
-    const resign = (error: unknown) => {
+    try {
+      await this.#context.stalls.run(0, () => this.step(group, response, 'upkeep'));
+    } catch (error) {
       if (!(error instanceof KvorumError)) throw error;
       if (group.leadership === leadership) this.step(group, { kind: 'resign', why: error.message });
-    };
-    try {
-      this.#context.stalls.run(0, () => this.step(group, response, 'upkeep'))?.catch(resign);
-    } catch (error) {
-      resign(error);
     }
   }
 

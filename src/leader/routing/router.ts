@@ -4,6 +4,7 @@
 import { assert } from '../../base/assert.ts';
 import type { Slot } from '../../base/ids.ts';
 import { LinkedList } from '../../base/linked-list.ts';
+import { appendTo } from '../../base/short-lists.ts';
 import type { Timer } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { sizeOfCommitPart } from '../../protocol/messages/commit-messages.ts';
@@ -172,7 +173,8 @@ export class Router implements QueueRouter {
       if (this.#pausing.push(queue) === 1) clock.after(RETRY_MS, this.#endPause);
     } else if (queue.scheduling === 'none') {
       queue.scheduling = 'ready';
-      if (this.#ready.push(queue) === 1) clock.atTickEnd(this.#dispatch);
+      this.#ready = appendTo(this.#ready, queue);
+      if (this.#ready.length === 1) clock.atTickEnd(this.#dispatch);
     }
   }
 

@@ -140,7 +140,8 @@ export class BatchPages {
     if (position === 0) return false;
     const newest = liveSiblings(object, this.writeSet.nowMs)[0];
     return (
-      newest !== undefined && isFlushedHead(newest, slot, { position, pageOf: this.#objectOf })
+      newest !== undefined &&
+      isFlushedHead(newest, slot, { position, pageOf: this.#objectOf.bind(this) })
     );
   }
 
@@ -155,10 +156,10 @@ export class BatchPages {
     }
   }
 
-  readonly #objectOf = (at: PageAt): StoredObject => {
+  #objectOf(at: PageAt): StoredObject {
     const record = this.#recordOf(at);
     return record.written === undefined ? this.#objectBefore(record) : record.toObject();
-  };
+  }
 
   #newStamp(): PageStamp {
     const dot = this.writeSet.nextDot();

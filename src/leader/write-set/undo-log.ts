@@ -2,6 +2,7 @@
 // for the next command, so a write allocates nothing here.
 
 import { assert } from '../../base/assert.ts';
+import { appendTo } from '../../base/short-lists.ts';
 import type { BatchRecord } from './batch-record.ts';
 
 export interface UndoStep {
@@ -11,7 +12,7 @@ export interface UndoStep {
 }
 
 export class UndoLog {
-  readonly #steps: UndoStep[] = [];
+  #steps: UndoStep[] = [];
   #length = 0;
 
   get length(): number {
@@ -25,7 +26,10 @@ export class UndoLog {
   /** Keeps the version that the record has before a write. */
   push(record: BatchRecord): void {
     const { written, writtenBytes } = record;
-    const step = (this.#steps[this.#length++] ??= { record, written, writtenBytes });
+    if (this.#length === this.#steps.length) {
+      this.#steps = appendTo(this.#steps, { record, written, writtenBytes });
+    }
+    const step = this.#steps[this.#length++] as UndoStep;
     step.record = record;
     step.written = written;
     step.writtenBytes = writtenBytes;

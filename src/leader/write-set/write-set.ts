@@ -8,6 +8,7 @@ import { assert } from '../../base/assert.ts';
 import { ByteWriter } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
+import { appendTo } from '../../base/short-lists.ts';
 import type { Dot } from '../../causality/dot.ts';
 import { writeObject } from '../../causality/object-format.ts';
 import { LOG, lastPositionOf, termOf } from '../../causality/position.ts';
@@ -95,7 +96,7 @@ export class WriteSet implements Author {
   /** The position of the last write. */
   position: number;
   /** The records in the order of their first writes. Those whose writes are undone remain. */
-  readonly records: BatchRecord[] = [];
+  records: BatchRecord[] = [];
   /** At least the size of the entry, and the part of it for the records that are new. */
   bytes = 0;
   newPageBytes = 0;
@@ -325,7 +326,7 @@ export class WriteSet implements Author {
       if (this.#hasCreatedCollection && !this.isLarge) this.obstacle ??= 'large';
       throw this.fail(`writes more than ${max} bytes`);
     }
-    if (record.checkpoint === 0) this.records.push(record);
+    if (record.checkpoint === 0) this.records = appendTo(this.records, record);
     if (record.checkpoint !== this.#checkpoint) this.undo.push(record);
     this.#savepoint?.undo.push(record);
     record.checkpoint = this.#checkpoint;
@@ -346,10 +347,10 @@ export class WriteSet implements Author {
     if (record.isNew) this.newPageBytes += growth;
   }
 
-  readonly undoCommand = (): void => {
+  undoCommand(): void {
     this.fieldExpiries.length = this.#expiriesBeforeCommand;
     this.#undoTo(this.undo, 0, 0);
-  };
+  }
 
   #undoTo(log: UndoLog, length: number, editCount: number): void {
     this.#checkpoint += 1;

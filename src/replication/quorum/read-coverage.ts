@@ -13,16 +13,18 @@ import {
 } from '../../protocol/quorum-requirement.ts';
 import type { ReadCoverage } from '../replica/change.ts';
 
+const ANYWHERE = ['anywhere'];
+
 /**
  * Whether every quorum that satisfies `read` intersects the write quorums of clients in every data
  * center.
  */
 function intersectsAllWrites(keyspace: Keyspace, read: QuorumRequirement): boolean {
-  const homes = Object.keys(keyspace.copies ?? { anywhere: keyspace.n });
-  return homes.every((home) => {
+  for (const home of keyspace.copies === undefined ? ANYWHERE : Object.keys(keyspace.copies)) {
     const write = requirementOf(keyspace, { letter: 'W', level: keyspace.w, home });
-    return intersects(read, write, keyspace);
-  });
+    if (!intersects(read, write, keyspace)) return false;
+  }
+  return true;
 }
 
 export function coverageOf(
