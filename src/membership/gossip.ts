@@ -123,7 +123,10 @@ export class Gossip {
     this.#expireExchanges(nowMs);
     this.detector.tick(nowMs);
     if (nowMs < this.#nextRoundMs && !this.#isEager(nowMs)) return [];
-    this.#nextRoundMs = Math.max(this.#nextRoundMs + this.#options.preset.intervalMs, nowMs);
+    const { intervalMs, pauseMs } = this.#options.preset;
+    // Eager rounds run ahead of the schedule. The pause after them must not look like a failure.
+    const dueMs = Math.min(this.#nextRoundMs + intervalMs, nowMs + pauseMs / 2);
+    this.#nextRoundMs = Math.max(dueMs, nowMs);
     this.#table.beat(load());
     const exchanges = this.#choosePartners(nowMs).map((to) =>
       this.#beginExchange(to, { nowMs, wallMs }),
