@@ -165,7 +165,11 @@ test('a few stalls of this node excuse the silence of a member, but not a series
   const verdicts = [1, 2, 3, 4].map((count) => {
     const nowMs = sentMs + count * PRESET.silenceMs;
     stalls.add(nowMs);
-    equal(detector.recordWait(1, sentMs, nowMs, stalls), nowMs - sentMs, 'the member is probed');
+    equal(
+      detector.recordWait(1, { sentMs, stalls, isPatient: false }, nowMs),
+      nowMs - sentMs,
+      'the member is probed',
+    );
     return detector.isSilent(1);
   });
   deepEqual(verdicts, [false, false, false, true]);

@@ -19,6 +19,7 @@
 
 import { type GossipPreset, reachesAll } from './gossip-preset.ts';
 import { OwnPauses } from './own-pauses.ts';
+import { RecentMaximum } from './recent-maximum.ts';
 
 /**
  * Requests are sent to members that are `alive` or `suspect`. A member is `unheard` until its first
@@ -53,6 +54,18 @@ const RESPONSE_WEIGHT = 1 / 8;
 /** Gossip spreads a heartbeat to all members within this time. */
 const SPREAD_MS = 4_000;
 
+/** A member that has responded late gets more time for at least this long. */
+const DELAYS_KEPT_MS = 30_000;
+
+/** A request that waits for a member. */
+export interface Wait {
+  readonly sentMs: number;
+  /** The pauses of this node that the caller has noticed. */
+  readonly stalls: OwnPauses;
+  /** Whether the member gets the longest time, however promptly it usually responds. */
+  readonly isPatient: boolean;
+}
+
 interface MemberRecord {
   state: MemberState;
   /** Monotonic time at which the member last went down. */
@@ -64,6 +77,10 @@ interface MemberRecord {
   receivedMs: number | undefined;
   /** Monotonic time of the last response. */
   respondedMs: number;
+  /** Monotonic time since which a request has waited for any response; undefined if none has. */
+  awaitedMs: number | undefined;
+  /** The waits for the member that have ended with a response. */
+  readonly delays: RecentMaximum;
   isSilent: boolean;
   hasLeft: boolean;
   isBroken: boolean;
@@ -110,6 +127,8 @@ export class FailureDetector {
         arrivedMs: undefined,
         receivedMs: undefined,
         respondedMs: Number.NEGATIVE_INFINITY,
+        awaitedMs: undefined,
+        delays: new RecentMaximum(DELAYS_KEPT_MS),
         isSilent: false,
         hasLeft: false,
         isBroken: false,
@@ -154,12 +173,15 @@ export class FailureDetector {
 
   /**
    * Records that a request has waited for the member since `sentMs`. Returns for how much of that
-   * time the member has responded to nothing. `stalls` has the pauses that the caller has noticed.
+   * time the member has responded to nothing.
    */
-  recordWait(member: number, sentMs: number, nowMs: number, stalls: OwnPauses): number {
+  recordWait(member: number, { sentMs, stalls, isPatient }: Wait, nowMs: number): number {
     const record = this.#recordOf(member);
     const fromMs = Math.max(sentMs, record.respondedMs);
-    record.isSilent ||= nowMs - stalls.countedFromMs(fromMs) >= this.#preset.silenceMs;
+    const { silenceMs, silenceMsMin } = this.#preset;
+    const usualMs = Math.min(silenceMs, silenceMsMin + record.delays.get(nowMs));
+    record.awaitedMs ??= fromMs;
+    record.isSilent ||= nowMs - stalls.countedFromMs(fromMs) >= (isPatient ? silenceMs : usualMs);
     return nowMs - fromMs;
   }
 
@@ -227,12 +249,23 @@ export class FailureDetector {
     this.#detectOwnPause(nowMs);
     const record = this.#recordOf(member);
     record.receivedMs = nowMs;
+    this.#recordDelay(record, nowMs, tookMs);
     record.respondedMs = nowMs;
     record.isSilent = false;
     record.failures = 0;
     record.isBroken = false;
     if (tookMs !== undefined) this.#measure(record, tookMs);
     if (record.state !== 'alive') this.#updateState(member, nowMs);
+  }
+
+  /** An outage says nothing about the delays of a working member, so it does not count. */
+  #recordDelay(record: MemberRecord, nowMs: number, tookMs = 0): void {
+    const waitedMs = Math.max(tookMs, nowMs - (record.awaitedMs ?? nowMs));
+    const delayMs = Math.min(waitedMs, nowMs - record.respondedMs);
+    record.awaitedMs = undefined;
+    if (record.state === 'alive' && delayMs < this.#preset.silenceMs) {
+      record.delays.add(delayMs, nowMs);
+    }
   }
 
   /** Records that a request sent at `sentMs` timed out. */

@@ -23,6 +23,8 @@ export interface GossipPreset {
    * for it, is `silent`. It outlasts the stalls of a busy event loop and two resent packets.
    */
   readonly silenceMs: number;
+  /** The limit for a member that has lately responded at once. It outlasts one resent packet. */
+  readonly silenceMsMin: number;
   /** Lower bound for the assumed standard deviation of the time between heartbeats. */
   readonly deviationMsMin: number;
   /**
@@ -42,6 +44,7 @@ export const GOSSIP_PRESETS = {
     answerMs: 400,
     pauseMs: 1_400,
     silenceMs: 1_100,
+    silenceMsMin: 400,
     deviationMsMin: 80,
     slowMs: 250,
     messageBytesMax: 8_192,
@@ -53,6 +56,7 @@ export const GOSSIP_PRESETS = {
     answerMs: 500,
     pauseMs: 1_400,
     silenceMs: 1_100,
+    silenceMsMin: 400,
     deviationMsMin: 80,
     slowMs: 250,
     messageBytesMax: 1_400,
@@ -64,6 +68,7 @@ export const GOSSIP_PRESETS = {
     answerMs: 2_000,
     pauseMs: 4_000,
     silenceMs: 4_000,
+    silenceMsMin: 4_000,
     deviationMsMin: 300,
     slowMs: 1_500,
     messageBytesMax: 1_400,

@@ -280,6 +280,8 @@ export interface PeerCall {
    * that is late is probed meanwhile, so it may take the whole budget if it responds to the probes.
    */
   readonly endsOnSilence?: boolean;
+  /** With `endsOnSilence`, called repeatedly while the member does not even answer a probe. */
+  readonly onUnanswered?: (() => void) | undefined;
   /**
    * Called once for each member that the request was sent to, and never synchronously within
    * sendRequest().
@@ -329,7 +331,7 @@ export interface Peers extends RequestSender {
 
 export type CallOptions = Pick<
   PeerCall,
-  'endsOnSilence' | 'onOpen' | 'onSlow' | 'waitsForDeadline'
+  'endsOnSilence' | 'onOpen' | 'onSlow' | 'onUnanswered' | 'waitsForDeadline'
 >;
 
 /** Sends a request to one member and resolves with its response. Never rejects. */

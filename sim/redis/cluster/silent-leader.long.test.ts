@@ -8,7 +8,7 @@ import { loseRequests } from '../../cluster/led-group.ts';
 import type { Value } from '../redis-client.ts';
 import { QueueScenario } from '../scenarios/test-queue-scenario.ts';
 
-const RESUMED_MS_MAX = 1_500;
+const RESUMED_MS_MAX = 650;
 const PAUSE_MS = 100;
 
 /** Starts three nodes with the request timeout of real nodes. */
@@ -62,7 +62,7 @@ test('writes resume soon after the leader is paused, and run once', async () => 
       s.world.node('n1').resume();
       await s.world.runFor(500);
     });
-    ok(longestMs > 1_000 && longestMs <= RESUMED_MS_MAX, `a command took ${longestMs} ms`);
+    ok(longestMs > 400 && longestMs <= RESUMED_MS_MAX, `a command took ${longestMs} ms`);
     equal(elections, 1);
   }
 });
@@ -89,6 +89,9 @@ test('a leader keeps its term through stalls of any node, and over slow links', 
   const lostBefore = countLost();
   const { elections } = await incrementDuring(s, ['n2'], async () => {
     for (const [name, ms] of [
+      // Each stall that the leader has survived gives it more time.
+      ['n1', 250],
+      ['n1', 550],
       ['n1', 800],
       ['n1', 800],
       ['n2', 1_300],
@@ -111,6 +114,55 @@ test('a leader keeps its term through stalls of any node, and over slow links', 
   });
   equal(elections, 0);
   equal(countLost(), lostBefore, 'n2 has given up a request to its leader');
+});
+
+test('MSET and DEL resume soon through any node, whichever node is frozen', async () => {
+  const s = await QueueScenario.start(5, { requestMs: 3_000 });
+  const { names } = s.cluster;
+  for (const node of names) {
+    for (const frozen of names.filter((name) => name !== node)) {
+      await s.run(node, 'MSET a 0 b 0');
+      await s.world.runFor(300);
+      s.world.node(frozen).pause();
+      const fromMs = s.world.nowMs;
+      deepEqual([await s.run(node, 'MSET a 1 b 2'), await s.run(node, 'DEL a b')], ['OK', 2]);
+      const tookMs = s.world.nowMs - fromMs;
+      ok(tookMs <= RESUMED_MS_MAX, `${node} has waited ${tookMs} ms for ${frozen}`);
+      await s.world.runFor(1_500);
+      s.world.node(frozen).resume();
+      await s.world.runFor(1_000);
+    }
+  }
+});
+
+test('stalls of all nodes fail no command, and soon cause no elections', async () => {
+  const s = await start();
+  const { names } = s.cluster;
+  const stallInTurn = async () => {
+    for (const name of [...names, ...names, ...names]) {
+      s.world.node(name).pause();
+      await s.world.runFor(700);
+      s.world.node(name).resume();
+      await s.world.runFor(300);
+    }
+  };
+  const { elections } = await incrementDuring(s, [...names], stallInTurn);
+  ok(elections <= names.length, `${elections} elections`);
+  equal((await incrementDuring(s, [...names], stallInTurn)).elections, 0);
+});
+
+test('a leader that cannot be replaced is not given up early', async () => {
+  const s = await start();
+  s.cluster.crash('n3');
+  await s.world.runFor(3_000);
+  const countLost = () => s.cluster.node('n2')?.metrics().peers.requestsLost;
+  const lostBefore = countLost();
+  await incrementDuring(s, ['n2'], async () => {
+    s.world.node('n1').pause();
+    await s.world.runFor(900);
+    s.world.node('n1').resume();
+  });
+  equal(countLost(), lostBefore);
 });
 
 test('the next leader pops nothing for a client that has left during the silence', async (t) => {

@@ -154,7 +154,7 @@ test('a command that blocks the event loop does not go from leader to leader', a
     const machine = world.node(view.nameOf(view.self));
     blockCount += 1;
     machine.pause();
-    world.after(2_500, 'the command ends', () => machine.resume());
+    world.after(3_200, 'the command ends', () => machine.resume());
     clock.after(0, () => enqueue.call(this, proposals));
   }
   const blocking = t.mock.method(Executor.prototype, 'enqueue', block);

@@ -5,7 +5,7 @@
 import { KvorumError } from '../../base/errors.ts';
 import { lastPositionOf } from '../../causality/position.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { type CallOptions, callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
+import { callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
 import {
   type Command,
   decodeResults,
@@ -30,7 +30,8 @@ import type { Leaders } from './leaders.ts';
 
 /** Results are sent in parts of this size. */
 const PART_BYTES = 8 * 1024 * 1024;
-const ENDS_ON_SILENCE: CallOptions = { endsOnSilence: true };
+/** Minimum time between two warnings to a group. */
+const WARNING_INTERVAL_MS = 500;
 
 interface ForwardingDependencies {
   readonly context: ReplicationContext;
@@ -54,6 +55,8 @@ export class Forwarding {
   readonly #renewers: LeaseRenewer[] = [];
   /** The parts of long results that their nodes have not fetched yet, by token. */
   readonly #unfetched = new Map<number, Buffer>();
+  /** The monotonic time of the last warning to each group. */
+  readonly #warnedMs = new WeakMap<Group, number>();
 
   constructor(dependencies: ForwardingDependencies) {
     this.#dependencies = dependencies;
@@ -143,9 +146,10 @@ export class Forwarding {
     };
     if (isHeld) return this.#hold(member, waiter, build);
     const budgetMs = longestMs + GRACE_MS;
+    const onUnanswered = () => this.#warnMembers(group, member);
     const { isLinearizable } = context.view.keyspace(keyspace);
     if (!isLinearizable || !sent.some(({ proposal }) => proposal.mayHaveWritten)) {
-      return clocks.forward(member, build, budgetMs, ENDS_ON_SILENCE);
+      return clocks.forward(member, build, budgetMs, { endsOnSilence: true, onUnanswered });
     }
     // If the connection breaks, these writes must wait for a later term anyway, and a live leader
     // replies before that.
@@ -153,10 +157,37 @@ export class Forwarding {
     let giveUp: (() => void) | undefined;
     return clocks.forward(member, build, budgetMs, {
       endsOnSilence: true,
+      onUnanswered,
       waitsForDeadline: true,
       onOpen: (end) => (giveUp = end),
       onSlow: () => void this.#outlast(group, termMax, proposals).then(giveUp),
     });
+  }
+
+  /**
+   * Sends the other members a request without commands, which makes them call probeMembers().
+   * Otherwise each node that gets the commands next would wait for the same silence in turn.
+   */
+  #warnMembers(group: Group, suspect: MemberIndex): void {
+    const { clocks, context } = this.#dependencies;
+    const nowMs = context.clock.monotonicMs();
+    if (nowMs - (this.#warnedMs.get(group) ?? -Infinity) < WARNING_INTERVAL_MS) return;
+    this.#warnedMs.set(group, nowMs);
+    const commands = encodeCommands([]);
+    const build = (sentMs: number) => {
+      return { kind: 'log-execute', ...group.id, sentMs, hops: 0, commands } as const;
+    };
+    for (const member of group.liveOthers()) {
+      if (member !== suspect) void clocks.forward(member, build, context.requestMs);
+    }
+  }
+
+  /** Lets the failure detector find out whether another member of the group is silent. */
+  probeMembers(group: Group): void {
+    const { peers, requestMs } = this.#dependencies.context;
+    for (const member of group.liveOthers()) {
+      void callPeer(peers, member, { kind: 'read-clock' }, requestMs, { endsOnSilence: true });
+    }
   }
 
   /** Sends a waiter, and awaits its result under this node's lease instead of a deadline. */

@@ -123,7 +123,10 @@ export class Router implements QueueRouter {
   ): Promise<Reply> {
     const { context, forwarding } = this.#dependencies;
     const commands = decodeCommands(request.commands);
-    if (commands.length === 0) return Promise.resolve(forwarding.reply(group, []));
+    if (commands.length === 0) {
+      forwarding.probeMembers(group);
+      return Promise.resolve(forwarding.reply(group, []));
+    }
     const sentMs = context.clock.monotonicMs() - lateMs;
     const { promise, resolve } = Promise.withResolvers<Reply>();
     let openCount = commands.length;

@@ -56,7 +56,14 @@ const SWEEP_INTERVAL_MS = 20;
 /** A longer gap between two sweeps is a stall of this process, which may have unread responses. */
 const OWN_STALL_MS = 200;
 /** A member for which a request with `endsOnSilence` waits is probed at this interval. */
-const PROBE_MS = 250;
+const PROBE_MS = 100;
+/** The response to the first probe is due after this time and a round trip. */
+const UNANSWERED_MS = PROBE_MS + 2 * SWEEP_INTERVAL_MS;
+/**
+ * Only a request with such a time limit gives its member up early. A shorter limit may end during
+ * the election, with an unknown outcome. A longer limit belongs to a large value or a slow command.
+ */
+const USUAL_BUDGET_MS = { min: 2_000, max: 4_000 };
 /** How long a node that gossip reports as down may still respond, because it may be stopping. */
 const FAREWELL_MS = 500;
 
@@ -604,10 +611,15 @@ export class RemotePeers implements Peers, Receiver {
   }
 
   /** Probes the member of a late request, and ends the request if the member is down or silent. */
-  #watch({ id, members, sentMs }: PendingRequest, nowMs: number): void {
+  #watch({ call, id, members, sentMs }: PendingRequest, nowMs: number): void {
     const { map } = this.#dependencies;
     const member = members[0] as MemberIndex;
-    const unansweredMs = map.gossip.detector.recordWait(member, sentMs, nowMs, this.#stalls);
+    const isUsual = call.budgetMs >= USUAL_BUDGET_MS.min && call.budgetMs <= USUAL_BUDGET_MS.max;
+    const isPatient = !isUsual || !this.#isEasilyReplaced(member);
+    const wait = { sentMs, stalls: this.#stalls, isPatient };
+    const unansweredMs = map.gossip.detector.recordWait(member, wait, nowMs);
+    const dueMs = UNANSWERED_MS + (map.gossip.detector.answerMs(member) ?? 0);
+    if (unansweredMs >= dueMs && isUsual) call.onUnanswered?.();
     const isDown = !map.isAlive(member) && nowMs - sentMs >= FAREWELL_MS;
     if (isDown || map.isSilent(member)) this.#reportAllLost(id, members);
     else if (unansweredMs >= PROBE_MS && nowMs - (this.#probedMs[member] ?? 0) >= PROBE_MS) {
@@ -618,6 +630,16 @@ export class RemotePeers implements Peers, Receiver {
       writeMessage(this.#message, { kind: 'request', requestId, request: { kind: 'read-clock' } });
       this.#enqueue(member);
     }
+  }
+
+  /** Whether the member is nearby, and the other members all respond and can elect a leader. */
+  #isEasilyReplaced(member: MemberIndex): boolean {
+    const { map } = this.#dependencies;
+    if (map.dataCenterOf(member) !== map.dataCenterOf(map.self)) return false;
+    const isAvailable = (each: MemberIndex) => map.isAlive(each) && !map.isSilent(each);
+    return (
+      map.present.length > 2 && map.present.every((each) => each === member || isAvailable(each))
+    );
   }
 
   /** Reports to the failure detector the members that let a request time out. */

@@ -71,7 +71,7 @@ export class LeaderClocks {
     const begunMs = clock.monotonicMs();
     // The first attempt may use a reading from before a restart of the member.
     for (let attempt = 0; attempt < 2; attempt++) {
-      if (!this.#readings.has(member)) await this.#read(member);
+      if (!this.#readings.has(member)) await this.#read(member, options?.onUnanswered);
       if (!this.#readings.has(member)) return { kind: 'lost', wasSent: false };
       const sentMs = this.at(member, begunMs) as number;
       const requestedMs = clock.monotonicMs();
@@ -93,19 +93,22 @@ export class LeaderClocks {
     this.#readings.delete(member);
   }
 
-  #read(member: MemberIndex): Promise<void> {
+  #read(member: MemberIndex, onUnanswered?: () => void): Promise<void> {
     const pending = this.#pendingReads.get(member);
     if (pending !== undefined) return pending;
-    const reading = this.#requestReading(member).finally(() => this.#pendingReads.delete(member));
+    const reading = this.#requestReading(member, onUnanswered).finally(() =>
+      this.#pendingReads.delete(member),
+    );
     this.#pendingReads.set(member, reading);
     return reading;
   }
 
-  async #requestReading(member: MemberIndex): Promise<void> {
+  async #requestReading(member: MemberIndex, onUnanswered?: () => void): Promise<void> {
     const { clock, peers, requestMs } = this.#context;
     const requestedMs = clock.monotonicMs();
     const request = { kind: 'read-clock' } as const;
-    const response = await callPeer(peers, member, request, requestMs, { endsOnSilence: true });
+    const options = { endsOnSilence: true, onUnanswered };
+    const response = await callPeer(peers, member, request, requestMs, options);
     if (response.kind !== 'clock') return;
     const ownMs = clock.monotonicMs();
     const known = this.#readings.get(member);
