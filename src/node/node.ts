@@ -756,8 +756,9 @@ export class Node implements Store {
   }
 
   /** Whether the key exists. Also true if that cannot be determined. */
-  async #keyExists(request: GetRequest): Promise<boolean> {
-    return (await this.#coordinator.get(request)).kind !== 'missing';
+  async #keyExists(request: GetRequest) {
+    const outcome = await this.#coordinator.get(request);
+    return outcome.kind === 'no-answer' ? outcome : outcome.kind === 'found';
   }
 
   #purgeWaits(): Map<string, number> {

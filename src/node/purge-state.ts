@@ -10,6 +10,7 @@ import type { BaseContext } from '../replication/replica/base-context.ts';
 import { DeadSlots } from '../replication/replica/expiry/dead-slots.ts';
 import { ExpiringKeys } from '../replication/replica/expiry/expiring-keys.ts';
 import { FieldExpirer } from '../replication/replica/expiry/field-expirer.ts';
+import { LiveIndex } from '../replication/replica/live-index/live-index.ts';
 import {
   type BystandersOf,
   PurgeWatermarks,
@@ -22,6 +23,7 @@ import { RollbackDetector } from '../replication/replica/recovery/rollback-detec
 export interface PurgeState {
   readonly watermarks: PurgeWatermarks;
   readonly dead: DeadSlots;
+  readonly liveIndex: LiveIndex;
   readonly expiring: ExpiringKeys;
   readonly fieldExpirer: FieldExpirer;
   /** The replicated logs and the disk states are stored in the keyspace of the purge records. */
@@ -53,7 +55,8 @@ export async function loadPurgeState(context: BaseContext): Promise<PurgeState> 
     else watermarks.loadKeyspace(record.keyspace, record.watermark);
   }
   const expiring = new ExpiringKeys(context, dead);
-  return { watermarks, dead, expiring, fieldExpirer, logs, rollback, unreadable };
+  const liveIndex = new LiveIndex(context);
+  return { watermarks, dead, liveIndex, expiring, fieldExpirer, logs, rollback, unreadable };
 }
 
 /**

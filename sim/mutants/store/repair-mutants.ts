@@ -182,8 +182,8 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
   {
     name: 'a restart forgets which slots have deleted keys',
     file: 'src/replication/replica/expiry/dead-slots.ts',
-    text: 'this.#add(at, sinceMs).index.unindexedFromMs = 0;',
-    becomes: 'this.#add(at, sinceMs);',
+    text: 'index.unindexedFromMs = 0;',
+    becomes: '',
   },
   {
     name: 'a flush raises no watermark',
@@ -198,5 +198,41 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
     becomes: '',
     faultProfile: [],
     load: { flushChance: 0.1 },
+  },
+  {
+    name: 'the live index misses a write of the general path',
+    file: 'src/replication/replica/copy-writer.ts',
+    text: 'this.#context.liveIndex.noteWrite(at, deadFrom(after));',
+    becomes: '',
+  },
+  {
+    name: 'the live index misses a write of the fast path',
+    file: 'src/replication/replica/fast-path-copies.ts',
+    text: 'this.#context.liveIndex.noteWrite(key, isTombstone ? 0 : expiresAt || Infinity);',
+    becomes: '',
+  },
+  {
+    name: 'the live index misses a write during the read of its range',
+    file: 'src/replication/replica/live-index/live-spans.ts',
+    text: 'this.#concurrent?.push(write);',
+    becomes: '',
+  },
+  {
+    name: 'a full live index leaves a new key out',
+    file: 'src/replication/replica/live-index/live-spans.ts',
+    text: 'if (isFull) this.#extend(span, key);',
+    becomes: 'if (isFull) return;',
+  },
+  {
+    name: 'a listing shows a disputed key whose read has failed',
+    file: 'src/keyspace/listing/key-listing.ts',
+    text: 'else if (exists !== true) failure = exists;',
+    becomes: '',
+  },
+  {
+    name: 'a listing leaves out a replica that its quorum needs',
+    file: 'src/keyspace/listing/key-listing.ts',
+    text: 'if (isQuorum) quorums.push',
+    becomes: 'quorums.push',
   },
 ];

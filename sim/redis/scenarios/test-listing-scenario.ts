@@ -1,5 +1,5 @@
 // A simulated cluster whose keys are mostly in tables, in which a test lists keys and counts what
-// that costs. Anti-entropy and purging are off.
+// that costs. Anti-entropy and purging are off by default.
 
 import { deepEqual, ok } from 'node:assert/strict';
 import { mock } from 'node:test';
@@ -9,7 +9,7 @@ import { Table } from '../../../src/storage/sstable/table-reader.ts';
 import { ValueFiles } from '../../../src/storage/values/value-files.ts';
 import { SimWorld } from '../../world/sim-host.ts';
 import { ReplyError, type Word } from '../redis-client.ts';
-import { RedisCluster } from '../redis-cluster.ts';
+import { RedisCluster, type RedisClusterOptions } from '../redis-cluster.ts';
 import { RedisScenario } from './test-scenario.ts';
 
 const PIPELINE = 500;
@@ -35,9 +35,9 @@ interface ScanPlan {
 }
 
 export class ListingScenario extends RedisScenario {
-  static async start(size: number): Promise<ListingScenario> {
+  static async start(size: number, changes: RedisClusterOptions = {}): Promise<ListingScenario> {
     const storage = { memtableBytesMax: 256 * 1024 };
-    const options = { storage, antiEntropyMs: HOUR_MS, purgePauseMs: HOUR_MS };
+    const options = { storage, antiEntropyMs: HOUR_MS, purgePauseMs: HOUR_MS, ...changes };
     return new ListingScenario(await RedisCluster.started(new SimWorld(1), size, options));
   }
 

@@ -5,8 +5,8 @@
 
 import { hasExpired } from '../../base/expiry.ts';
 import type { SlotAt } from '../../protocol/addressing.ts';
-import type { BaseContext } from '../../replication/replica/base-context.ts';
-import { scanClientKeys } from '../../replication/replica/client-keys.ts';
+import { scanLiveKeys } from '../../replication/replica/live-index/live-scan.ts';
+import type { ReplicaContext } from '../../replication/replica/replica-context.ts';
 import {
   replaceSegments,
   type Segment,
@@ -39,7 +39,7 @@ export class LargeSlot {
   volatileBytes: number;
   /** A lower bound for the `dueAt` of the segments. */
   dueAt = 0;
-  readonly #context: BaseContext;
+  readonly #context: ReplicaContext;
   readonly #at: SlotAt;
   readonly #segments: CountedSegment[];
   readonly #facts = new KeyMetadata();
@@ -52,7 +52,7 @@ export class LargeSlot {
   #concurrent: Map<string, KeySize> | undefined;
 
   /** Takes over the counts that the ledger has for the slot. */
-  constructor(context: BaseContext, at: SlotAt, { bytes, volatileBytes, measuredAt }: Counts) {
+  constructor(context: ReplicaContext, at: SlotAt, { bytes, volatileBytes, measuredAt }: Counts) {
     this.#context = context;
     this.#at = at;
     this.bytes = bytes;
@@ -113,7 +113,7 @@ export class LargeSlot {
     this.#keysMax = 2 * limits.entriesMax;
     const concurrent = (this.#concurrent = new Map<string, KeySize>());
     try {
-      const { entries, next } = await scanClientKeys(engine, range, limits);
+      const { entries, next } = await scanLiveKeys(this.#context, range, limits);
       const last = next?.after;
       const bytesBefore = this.bytes;
       const measuredAt = view.wallMs();

@@ -14,8 +14,8 @@ import { KvorumError } from '../../base/errors.ts';
 import { hasExpired } from '../../base/expiry.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { sleep } from '../../host/host.ts';
-import type { BaseContext } from '../../replication/replica/base-context.ts';
-import { scanClientKeys } from '../../replication/replica/client-keys.ts';
+import { scanLiveKeys } from '../../replication/replica/live-index/live-scan.ts';
+import type { ReplicaContext } from '../../replication/replica/replica-context.ts';
 import type { ScanRange } from '../../storage/engine.ts';
 import { hashKey } from './access-table.ts';
 import { KeyLists, KeyMetadata, type ListBudget } from './key-lists.ts';
@@ -61,7 +61,7 @@ export class SlotLedger {
   readonly led = { bytes: 0, volatileBytes: 0 };
   /** Total size of the counted keys that measurements have found expired. */
   expiredBytes = 0;
-  readonly #context: BaseContext;
+  readonly #context: ReplicaContext;
   readonly #lists: KeyLists;
   readonly #bytes = new Float64Array(SLOT_COUNT);
   readonly #volatileBytes = new Float64Array(SLOT_COUNT);
@@ -87,7 +87,7 @@ export class SlotLedger {
   /** The slot that is being scanned, and whether it has changed since the scan began. */
   readonly #scanning = { slot: -1, hasChanged: false };
 
-  constructor(context: BaseContext, keyspace: KeyspaceNumber, budget: ListBudget) {
+  constructor(context: ReplicaContext, keyspace: KeyspaceNumber, budget: ListBudget) {
     this.keyspace = keyspace;
     this.#context = context;
     this.#lists = new KeyLists(budget);
@@ -315,7 +315,7 @@ export class SlotLedger {
           this.#divide(slot);
           return work;
         }
-        const found = scanClientKeys(engine, range, SCAN_PAGE_OPTIONS);
+        const found = scanLiveKeys(this.#context, range, SCAN_PAGE_OPTIONS);
         const page = found instanceof Promise ? await found : found;
         for (const entry of page.entries) {
           work += workOf(entry);

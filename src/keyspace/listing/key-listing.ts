@@ -3,10 +3,12 @@
 // first page to the last is returned exactly once, whatever is written meanwhile.
 //
 // A page covers slots with the same primaries. It queries as many replicas as a read would and
-// merges their versions, so that it lists exactly the keys that a quorum read would find.
+// merges their versions, so that it lists exactly the keys that a quorum read would find. If they
+// differ in many keys, as after an outage, another replica takes the place of the stale replica.
 
 import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
+import { fanOut } from '../../base/fan-out.ts';
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { isLive, mergeObjects } from '../../causality/siblings.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
@@ -32,8 +34,12 @@ import { isBefore, startOfSlot } from './key-positions.ts';
 import { commonEnd, type KeyVersions, versionsByKey } from './listing-merge.ts';
 import { SKIPPED_ENTRIES_MAX, scanReplica } from './replica-scan.ts';
 
-/** Returns whether a read finds the key, or true if the read fails. */
-type KeyExistsCheck = (request: GetRequest) => Promise<boolean>;
+/** Returns whether a read finds the key, or the failure of that read. */
+type KeyExistsCheck = (request: GetRequest) => Promise<boolean | NoResponse>;
+
+/** Reading more keys than this costs more than the listing of another replica. */
+const DISPUTED_KEYS_MAX = 8;
+const CONCURRENT_READS_MAX = 256;
 
 /**
  * Lists one page of keys, range by range. A keyspace with few keys takes one page however it is
@@ -104,14 +110,21 @@ async function listRange(
   const toSlot = Math.min(lastSlot, rangeEnd(view, keyspace, from.slot)) as Slot;
   const range = { keyspace: number, from, toSlot, count };
   const request: ScanKeysRequest = { kind: 'scan-keys', ...range, pattern, type };
-  const listings = await collectListings(context, primaries, { need, request, deadlineMs });
-  if ('kind' in listings) return listings;
+  const options = { need, request, deadlineMs };
+  const held = await collectListings(context, primaries, options);
+  if ('kind' in held) return held;
+  let listings = [...held.values()];
+  let found = versionsByKey(listings, { from, next: commonEnd(listings) });
+  if (!page.includesStale && countDisputed(found, view.wallMs()) > DISPUTED_KEYS_MAX) {
+    listings = await replaceStaleListing(context, primaries, { ...options, held });
+    found = versionsByKey(listings, { from, next: commonEnd(listings) });
+  }
   const end = commonEnd(listings);
   const nowMs = view.wallMs();
-  const found = versionsByKey(listings, { from, next: end });
   const keys = page.includesStale
     ? keysLiveOnAnyReplica(found, nowMs)
     : await liveKeys(found, nowMs, (key) => page.keyExists({ keyspace: number, key }));
+  if ('kind' in keys) return keys;
   const typed = found.filter(({ typedCopies }) => typedCopies === listings.length);
   return {
     kind: 'range',
@@ -139,6 +152,8 @@ function areSame(some: readonly MemberIndex[], others: readonly MemberIndex[]): 
   return some.length === others.length && some.every((member) => others.includes(member));
 }
 
+type Listings = ReadonlyMap<MemberIndex, ScannedKeys>;
+
 interface ListingOptions {
   readonly need: QuorumRequirement;
   readonly request: ScanKeysRequest;
@@ -153,7 +168,7 @@ async function collectListings(
   context: ReplicationContext,
   primaries: readonly MemberIndex[],
   { need, request, deadlineMs }: ListingOptions,
-): Promise<ScannedKeys[] | NoResponse> {
+): Promise<Listings | NoResponse> {
   const { view } = context;
   const held = new Map<MemberIndex, ScannedKeys>();
   let isUndecided = false;
@@ -190,7 +205,41 @@ async function collectListings(
     if (isUndecided) return { ...noResponse, isUndecided };
     return rebuilding > 0 ? { ...noResponse, isRebuilding: true } : noResponse;
   }
-  return [...held.values()];
+  return held;
+}
+
+/**
+ * Asks one more primary if there is any, and returns the quorum of listings that differ in the
+ * fewest keys. Any quorum has all acknowledged writes.
+ */
+async function replaceStaleListing(
+  { clock, peers, view }: ReplicationContext,
+  primaries: readonly MemberIndex[],
+  { deadlineMs, held, need, request }: ListingOptions & { readonly held: Listings },
+): Promise<ScannedKeys[]> {
+  const original = [...held.values()];
+  const spare = localFirst(view, primaries).find((member) => {
+    if (member === view.self || held.has(member) || view.isSilent(member)) return false;
+    return view.isAlive(member) && need.some((share) => countsTowardShare(share, view, member));
+  });
+  const all = [...held];
+  if (spare !== undefined) {
+    const budgetMs = deadlineMs - clock.monotonicMs();
+    const reply = await callPeer(peers, spare, request, budgetMs, { endsOnSilence: true });
+    if (reply.kind === 'scanned-keys') all.push([spare, reply]);
+  }
+  const quorums = [original];
+  for (const omitted of held.keys()) {
+    const rest = all.filter(([member, { isRebuilding }]) => member !== omitted && !isRebuilding);
+    const isQuorum = need.every((share) => {
+      const counted = rest.filter(([member]) => countsTowardShare(share, view, member));
+      return counted.length >= share.needed;
+    });
+    if (isQuorum) quorums.push(rest.map(([, listing]) => listing));
+  }
+  const bounds = { from: request.from, next: commonEnd(all.map(([, listing]) => listing)) };
+  const counts = quorums.map((each) => countDisputed(versionsByKey(each, bounds), view.wallMs()));
+  return quorums[counts.indexOf(Math.min(...counts))] as ScannedKeys[];
 }
 
 /**
@@ -210,26 +259,39 @@ async function localListing(
   }
 }
 
-/**
- * Returns the keys that have a live value. If a key is missing on some replicas, it may have been
- * deleted and its tombstone purged there. Only a read can decide this, and the read also repairs
- * the stale replicas.
- */
+/** Returns the keys that have a live value. The reads of disputed keys also repair them. */
 async function liveKeys(
   found: readonly KeyVersions[],
   nowMs: number,
-  keyExists: (key: Buffer) => Promise<boolean>,
-): Promise<Buffer[]> {
-  const liveFlags = await Promise.all(
-    found.map(({ key, versions }) => {
-      const known = versions.filter((version) => version !== undefined);
-      const merged = known.reduce((one, other) => mergeObjects(one, other));
-      const isAlive = merged.siblings.some((sibling) => isLive(sibling, nowMs));
-      if (!isAlive || known.length === versions.length) return isAlive;
-      return keyExists(key);
-    }),
-  );
-  return found.filter((_, index) => liveFlags[index]).map(({ key }) => key);
+  keyExists: (key: Buffer) => Promise<boolean | NoResponse>,
+): Promise<Buffer[] | NoResponse> {
+  const live = found.filter((each) => seemsLive(each, nowMs));
+  const missing = new Set<Buffer>();
+  let failure: NoResponse | undefined;
+  await fanOut(live.filter(isMissingInAny), CONCURRENT_READS_MAX, async ({ key }) => {
+    const exists = failure ?? (await keyExists(key));
+    if (exists === false) missing.add(key);
+    else if (exists !== true) failure = exists;
+  });
+  return failure ?? live.map(({ key }) => key).filter((key) => !missing.has(key));
+}
+
+/**
+ * Counts the live keys that some listing lacks. That replica may have missed the write, or may have
+ * purged or skipped a tombstone. Only a read can decide this.
+ */
+function countDisputed(found: readonly KeyVersions[], nowMs: number): number {
+  return found.filter((each) => isMissingInAny(each) && seemsLive(each, nowMs)).length;
+}
+
+function isMissingInAny({ versions }: KeyVersions): boolean {
+  return versions.includes(undefined);
+}
+
+function seemsLive({ versions }: KeyVersions, nowMs: number): boolean {
+  const known = versions.filter((version) => version !== undefined);
+  const merged = known.reduce((one, other) => mergeObjects(one, other));
+  return merged.siblings.some((sibling) => isLive(sibling, nowMs));
 }
 
 function keysLiveOnAnyReplica(found: readonly KeyVersions[], nowMs: number): Buffer[] {

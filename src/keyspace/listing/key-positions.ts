@@ -3,10 +3,8 @@
 
 import type { Slot } from '../../base/ids.ts';
 import type { KeyPosition } from '../../protocol/request.ts';
+import { keyBefore } from '../../replication/replica/client-keys.ts';
 import { slotOf } from '../../ring/slot.ts';
-
-/** Keys rarely continue with this many bytes 0xff. */
-const HIGH_BYTES = Buffer.alloc(16, 0xff);
 
 export function startOfSlot(slot: number): KeyPosition {
   return { slot: slot as Slot };
@@ -15,14 +13,6 @@ export function startOfSlot(slot: number): KeyPosition {
 /** Returns a position shortly before the key. */
 export function positionBefore(key: Buffer): KeyPosition {
   return { slot: slotOf(key), after: keyBefore(key) };
-}
-
-/** Returns bytes that sort shortly before the key, or undefined if the key is empty. */
-export function keyBefore(key: Buffer): Buffer | undefined {
-  const last = key.at(-1);
-  if (last === undefined) return undefined;
-  const front = key.subarray(0, -1);
-  return last === 0 ? front : Buffer.concat([front, Buffer.of(last - 1), HIGH_BYTES]);
 }
 
 /** Compares two positions of the same listing. */

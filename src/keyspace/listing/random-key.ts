@@ -13,7 +13,10 @@ import type { KeyAt, MemberIndex, SlotAt } from '../../protocol/addressing.ts';
 import { callPeer } from '../../protocol/cluster-view.ts';
 import type { Request } from '../../protocol/messages/messages.ts';
 import { keyAfterPages, keyBeforePages } from '../../protocol/page-keys.ts';
+import { keyBefore } from '../../replication/replica/client-keys.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
+import { scanLiveKeys } from '../../replication/replica/live-index/live-scan.ts';
+import { estimateEntries } from '../../replication/replica/live-index/live-spans.ts';
 import { countLocalKeys } from '../../replication/replica/local-keys.ts';
 import { KeySpan, type SampledKey, StoredSpan } from '../../storage/engine.ts';
 
@@ -23,6 +26,7 @@ const RUNS_PER_SAMPLE = 16;
 const LOOKUPS_PER_SAMPLE = 64;
 const SAMPLES_PER_SLOT = 16;
 const SLOTS_MAX = 4;
+const SPAN_LIMITS = { bytesMax: 1024 * 1024, isPrefixEnough: true };
 
 /** Returns a random key of the slots, or undefined if sampling finds no live key. */
 export async function pickKey(
@@ -80,18 +84,19 @@ export async function pickLocalKey(
   keyspace: KeyspaceNumber,
   slots: SlotSet,
 ): Promise<Buffer | undefined> {
-  const { engine, random } = context;
+  const { random } = context;
   const counts = new Float64Array(SLOT_COUNT);
   for (const { fromSlot, toSlot } of slots.spans()) {
     for (let slot = fromSlot; slot <= toSlot; slot++) {
-      counts[slot] = Math.max(0, engine.countOf(keyspace, slot));
+      counts[slot] = estimateLiveKeys(context, keyspace, slot);
     }
   }
   try {
     for (let tries = 0; tries < SLOTS_MAX; tries++) {
       const slot = pickWeighted(random, counts) as Slot | undefined;
       if (slot === undefined) break;
-      const key = await pickInSlot(context, { keyspace, slot });
+      const at = { keyspace, slot };
+      const key = (await pickInSpans(context, at)) ?? (await pickInSlot(context, at));
       if (key !== undefined) return key;
       counts[slot] = 0;
     }
@@ -100,6 +105,38 @@ export async function pickLocalKey(
     if (error instanceof KvorumError) return undefined;
     throw error;
   }
+}
+
+/** The count of the engine includes expired keys until they are purged. */
+function estimateLiveKeys(
+  { engine, liveIndex }: ReplicationContext,
+  keyspace: KeyspaceNumber,
+  slot: Slot,
+): number {
+  const count = engine.countOf(keyspace, slot);
+  if (count <= 0) return 0;
+  return Math.min(count, liveIndex.spansOf(keyspace, slot)?.list.weight ?? count);
+}
+
+/** Picks a key with the live index, where a sample of the slot would consist of dead keys. */
+async function pickInSpans(
+  context: ReplicationContext,
+  { keyspace, slot }: SlotAt,
+): Promise<Buffer | undefined> {
+  const { liveIndex, random, view } = context;
+  for (let samples = 0; samples < SAMPLES_PER_SLOT; samples++) {
+    const span = liveIndex.spansOf(keyspace, slot)?.list.findAtShare(random.u32() / 2 ** 32);
+    if (span === undefined || span.entryCount === 0) break;
+    const after = keyBefore(Buffer.from(span.first, 'latin1'));
+    const { entries } = await scanLiveKeys(
+      context,
+      { keyspace, fromSlot: slot, toSlot: slot, after },
+      { ...SPAN_LIMITS, entriesMax: Math.min(estimateEntries(span), 2 * span.entryCount) },
+    );
+    const live = entries.filter(({ value }) => hasLiveValue(value, view.wallMs()));
+    if (live.length > 0) return live[random.u32() % live.length]?.key;
+  }
+  return undefined;
 }
 
 async function pickInSlot(context: ReplicationContext, at: SlotAt): Promise<Buffer | undefined> {
@@ -131,8 +168,11 @@ async function isLiveEntry(
     ? { value: span.view(), sequence: span.sequence }
     : await engine.get(at);
   if (stored?.sequence !== sequence) return false;
-  const { siblings } = readVersion(new ByteReader(stored.value));
-  return siblings.some((sibling) => isLive(sibling, view.wallMs()));
+  return hasLiveValue(stored.value, view.wallMs());
+}
+
+function hasLiveValue(object: Buffer, nowMs: number): boolean {
+  return readVersion(new ByteReader(object)).siblings.some((sibling) => isLive(sibling, nowMs));
 }
 
 /** Returns an index with a probability in proportion to its weight; undefined if all are zero. */

@@ -21,10 +21,11 @@ import type {
 } from '../../protocol/messages/listing-messages.ts';
 import { keyAfterPages } from '../../protocol/page-keys.ts';
 import type { KeyPosition } from '../../protocol/request.ts';
-import { scanClientKeys } from '../../replication/replica/client-keys.ts';
+import { keyBefore } from '../../replication/replica/client-keys.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
+import { scanLiveKeys } from '../../replication/replica/live-index/live-scan.ts';
 import type { Entry, ScanRange } from '../../storage/engine.ts';
-import { keyBefore, startOfSlot } from './key-positions.ts';
+import { startOfSlot } from './key-positions.ts';
 
 /** Limits of one reply, whatever the count, because it must fit into one inter-node frame. */
 const COUNT_MAX = 10_000;
@@ -102,7 +103,7 @@ class ReplicaScan {
     while (range !== undefined) {
       if (this.#isLastRead) return { slot: range.fromSlot, after: range.after };
       this.#isLastRead = work >= this.#count + SKIPPED_ENTRIES_MAX;
-      const { entries, next } = await scanClientKeys(engine, range, {
+      const { entries, next } = await scanLiveKeys(this.#context, range, {
         ...READ_OPTIONS,
         entriesMax,
       });

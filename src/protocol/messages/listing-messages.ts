@@ -20,7 +20,7 @@ export interface ScanKeysRequest extends KeyFilter {
 
 export interface ScannedKeys {
   readonly kind: 'scanned-keys';
-  /** The keys up to `next`, including deleted keys, unless the filter rules them out. */
+  /** The keys up to `next` that pass the filter. Dead keys may be included or omitted. */
   readonly entries: readonly ScannedKey[];
   /** Number of keys that the receiver has read, whether or not they match. */
   readonly examined: number;

@@ -4,6 +4,17 @@ import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { isPage, keyAfterPages } from '../../protocol/page-keys.ts';
 import type { Reader, ScanLimits, ScanPage, ScanRange } from '../../storage/engine.ts';
 
+/** Keys rarely continue with this many bytes 0xff. */
+const HIGH_BYTES = Buffer.alloc(16, 0xff);
+
+/** Returns bytes that sort shortly before the key, or undefined if the key is empty. */
+export function keyBefore(key: Buffer): Buffer | undefined {
+  const last = key.at(-1);
+  if (last === undefined) return undefined;
+  const front = key.subarray(0, -1);
+  return last === 0 ? front : Buffer.concat([front, Buffer.of(last - 1), HIGH_BYTES]);
+}
+
 /** Like Reader.scan(). It reads the pages of a slot only until it reaches one of the limits. */
 export function scanClientKeys(
   engine: Reader,

@@ -102,6 +102,7 @@ export class CopyWriter {
   }
 
   #notify(at: KeyAt, before: StoredObject, after: StoredObject): void {
+    this.#context.liveIndex.noteWrite(at, deadFrom(after));
     if (isPage(at)) {
       if (after.siblings.length > 0) this.pages?.notePage(at, anchoredIdAt(at.key, 0));
       return;

@@ -289,6 +289,7 @@ export class FastPathCopies implements FoundCopy {
     change.digestLow = digest.low;
     const sequence = this.#context.engine.put(change, this.#replica.time) || this.#write(change);
     if (sequence === 0) return 0;
+    this.#context.liveIndex.noteWrite(key, isTombstone ? 0 : expiresAt || Infinity);
     this.#replica.noteWritten(key, before, after);
     if (dies) dead.note(key, isTombstone ? 0 : expiresAt);
     if (dies || (before !== undefined && before.expiresAt !== 0)) {

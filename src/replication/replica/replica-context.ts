@@ -6,6 +6,7 @@ import type { DeadSlots } from './expiry/dead-slots.ts';
 import type { ExpiringKeys } from './expiry/expiring-keys.ts';
 import type { FieldExpirer } from './expiry/field-expirer.ts';
 import type { HintStore } from './hint-store.ts';
+import type { LiveIndex } from './live-index/live-index.ts';
 import type { OwnActor } from './own-actor.ts';
 import type { PurgeWatermarks } from './purge-watermarks.ts';
 import type { RebuildState } from './recovery/rebuild-state.ts';
@@ -16,6 +17,7 @@ export interface ReplicaContext extends BaseContext {
   readonly hints: HintStore;
   readonly watermarks: PurgeWatermarks;
   readonly dead: DeadSlots;
+  readonly liveIndex: LiveIndex;
   readonly expiring: ExpiringKeys;
   readonly fieldExpirer: FieldExpirer;
   readonly rebuild: RebuildState;

@@ -63,7 +63,7 @@ export class Eraser {
    * round. Never rejects.
    */
   async erase(slots: readonly SlotAt[], swept: ReadonlySet<Slot>, nowMs: number): Promise<void> {
-    const { dead, log } = this.#context;
+    const { clock, dead, log } = this.#context;
     const sets = { progressed: new Set<DeadSlot>(), blocked: new Set<DeadSlot>() };
     const pass: ErasePass = { nowMs, keys: 0, pending: [], ...sets, failure: undefined };
     const flagged = slots.flatMap((at) => dead.at(at) ?? []).sort((a, b) => a.slot - b.slot);
@@ -85,6 +85,7 @@ export class Eraser {
     await Promise.all(pass.pending);
     for (const slot of flagged) {
       slot.isErasing = false;
+      if (!pass.blocked.has(slot)) slot.purgedMs = clock.monotonicMs();
       dead.checkAt(slot, 0);
       slot.tries = pass.blocked.has(slot) && !pass.progressed.has(slot) ? slot.tries + 1 : 0;
     }

@@ -1,7 +1,8 @@
 // Leads purge rounds (purge-round.ts) for slots with deleted or expired keys. It collects the slots
 // that are due, and starts one round for each group with the same primaries. If a primary is down,
 // the slot waits for it indefinitely. The first primary of a slot leads the round; the other
-// primaries lead only if the first does not.
+// primaries lead only if the first does not. Slots that wait are passed to the live index, so that
+// scans skip their dead keys.
 
 import { messageOf } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
@@ -58,6 +59,12 @@ const FLAG_REMOVALS_MAX = 1_024;
  */
 const RETRY_INTERVALS = 1;
 const CHECK_INTERVALS_MAX = 4;
+/** A slot whose dead keys have waited for this many purge intervals gets a live index. */
+const OVERDUE_INTERVALS = 2;
+/** Such a slot needs this many dying keys for each live key, which pay for its scan. */
+const DYING_RATIO_MIN = { blocked: 1 / 2, waiting: 4 };
+/** Number of purge intervals between two updates of the live index. */
+const INDEXING_INTERVALS = 1 / 2;
 const LOG_INTERVAL_MS = 60_000;
 
 interface CollectorOptions {
@@ -99,6 +106,8 @@ export class TombstoneCollector {
   /** Whether some slots are due for a sweep that has not been scheduled yet. */
   #hasWaitingSweeps = false;
   #wasCrowded = false;
+  /** When the next update of the live index is due; Infinity during an update. */
+  #indexingDueMs = 0;
   #loggedAtMs = 0;
   #loggedErasedCount = 0;
   /** The members that have already been logged as blocking the purge. */
@@ -118,17 +127,14 @@ export class TombstoneCollector {
     this.#isClosed = true;
     this.#timer?.cancel();
     this.#window.close();
+    this.#context.liveIndex.close();
   }
 
   /** Returns the number of slots that are waiting for each member that is down. */
   waiting(): Map<MemberIndex, number> {
     const { dead, view } = this.#context;
     const waiting = new Map<MemberIndex, number>();
-    let isAnyMissing = false;
-    for (let member = 0; member < view.memberCount; member++) {
-      if (view.isPresent(member) && !this.#canParticipate(member)) isAnyMissing = true;
-    }
-    if (!isAnyMissing) return waiting;
+    if (!this.#isAnyMemberMissing()) return waiting;
     const erasableMs = view.erasableMs();
     for (const slot of dead.all()) {
       const keyspace = slot.deadFromMs <= erasableMs ? this.#keyspaceOf(slot) : undefined;
@@ -138,6 +144,14 @@ export class TombstoneCollector {
       }
     }
     return waiting;
+  }
+
+  #isAnyMemberMissing(): boolean {
+    const { view } = this.#context;
+    for (let member = 0; member < view.memberCount; member++) {
+      if (view.isPresent(member) && !this.#canParticipate(member)) return true;
+    }
+    return false;
   }
 
   #canParticipate(member: MemberIndex): boolean {
@@ -154,6 +168,7 @@ export class TombstoneCollector {
     const { clock, dead } = this.#context;
     this.#logProgress(clock.monotonicMs());
     dead.tick();
+    if (clock.monotonicMs() >= this.#indexingDueMs) void this.#updateLiveIndex();
     try {
       if (this.#queue.length === 0) this.#queue = this.#dueRounds();
     } catch (error) {
@@ -161,6 +176,38 @@ export class TombstoneCollector {
     }
     this.#startRounds();
     this.start();
+  }
+
+  async #updateLiveIndex(): Promise<void> {
+    const { clock, liveIndex } = this.#context;
+    this.#indexingDueMs = Number.POSITIVE_INFINITY;
+    try {
+      await liveIndex.update(this.#listUnpurgedSlots());
+    } catch (error) {
+      this.#warn(error);
+    }
+    this.#indexingDueMs = clock.monotonicMs() + INDEXING_INTERVALS * this.#options.restMs;
+  }
+
+  /**
+   * Returns the slots whose purge is overdue, if their dead keys may be worth a scan. A slot that
+   * only waits for its sweep, as in a large cache, needs far more dead keys than a blocked slot.
+   */
+  #listUnpurgedSlots(): DeadSlot[] {
+    const { clock, dead, engine, liveIndex, view } = this.#context;
+    const { restMs } = this.#options;
+    const isOutage = this.#isAnyMemberMissing();
+    const waitMs = restMs * (isOutage ? 1 : OVERDUE_INTERVALS);
+    const nowMs = clock.monotonicMs();
+    const wallMs = view.wallMs();
+    return dead.all().filter(({ deadFromMs, index, keyspace, purgedMs, slot, triedMs }) => {
+      if (Math.min(nowMs - purgedMs, wallMs - deadFromMs) < waitMs) return false;
+      const hasFailedRound = triedMs > purgedMs && nowMs - triedMs > restMs / 2;
+      const isBlocked =
+        isOutage || hasFailedRound || liveIndex.spansOf(keyspace, slot) !== undefined;
+      const ratio = isBlocked ? DYING_RATIO_MIN.blocked : DYING_RATIO_MIN.waiting;
+      return index.count >= ratio * engine.countOf(keyspace, slot);
+    });
   }
 
   #startRounds(): void {

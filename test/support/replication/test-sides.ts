@@ -24,6 +24,7 @@ import { DeadSlots } from '../../../src/replication/replica/expiry/dead-slots.ts
 import { ExpiringKeys } from '../../../src/replication/replica/expiry/expiring-keys.ts';
 import { FieldExpirer } from '../../../src/replication/replica/expiry/field-expirer.ts';
 import { HintStore } from '../../../src/replication/replica/hint-store.ts';
+import { LiveIndex } from '../../../src/replication/replica/live-index/live-index.ts';
 import { countLocalKeys } from '../../../src/replication/replica/local-keys.ts';
 import { OwnActor } from '../../../src/replication/replica/own-actor.ts';
 import { PurgeWatermarks } from '../../../src/replication/replica/purge-watermarks.ts';
@@ -79,6 +80,7 @@ export class Side {
       actor: new OwnActor(engine, self + 1, rebuild),
       hints: new HintStore(base),
       watermarks: new PurgeWatermarks(engine, () => undefined, new Set()),
+      liveIndex: new LiveIndex(base),
       expiring: new ExpiringKeys(base, dead),
       fieldExpirer: new FieldExpirer(base),
     };

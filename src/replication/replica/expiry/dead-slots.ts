@@ -24,15 +24,24 @@ import { DyingKeys, type IndexMemory } from './dying-keys.ts';
 
 const NEVER = Number.POSITIVE_INFINITY;
 const BLOCK_SLOTS = 128;
+/** After a start, all keys of a flagged slot count as dying, and this many tombstones too. */
+const ASSUMED_TOMBSTONES = 8;
 
 /** The keys of a slot that are dead or will die. All times are wall-clock times. */
 export class SlotIndex {
   readonly keys: DyingKeys;
   /** The earliest time at which a key that is missing from `keys` dies. */
   unindexedFromMs = NEVER;
+  /** The estimated number of such keys. */
+  unindexedCount = 0;
 
   constructor(memory: IndexMemory) {
     this.keys = new DyingKeys(memory);
+  }
+
+  /** The estimated number of keys that are dead or will die. */
+  get count(): number {
+    return this.keys.count + this.unindexedCount;
   }
 }
 
@@ -49,6 +58,8 @@ export class DeadSlot implements SlotAt {
    * first dying key.
    */
   triedMs = 0;
+  /** Like `triedMs`, but only a round that has got to erase the slot's keys counts. */
+  purgedMs = 0;
   /** Number of consecutive rounds that erased nothing and left dead keys behind. */
   tries = 0;
   /** Number of consecutive purge rounds on this node that found the slot's replicas out of sync. */
@@ -189,7 +200,9 @@ export class DeadSlots {
    * data.
    */
   load(at: SlotAt, sinceMs: number): void {
-    this.#add(at, sinceMs).index.unindexedFromMs = 0;
+    const { index } = this.#add(at, sinceMs);
+    index.unindexedFromMs = 0;
+    index.unindexedCount = this.#engine.countOf(at.keyspace, at.slot) + ASSUMED_TOMBSTONES;
   }
 
   /**
@@ -212,11 +225,14 @@ export class DeadSlots {
   note(at: KeyAt | KeySpan, fromMs: number): void {
     const slot = this.at(at) ?? this.#add(at, this.#clock.wallMs());
     const { deadFromMs, index } = slot;
-    if (deadFromMs === NEVER) slot.triedMs = this.#clock.monotonicMs();
+    if (deadFromMs === NEVER) {
+      slot.triedMs = this.#clock.monotonicMs();
+      slot.purgedMs = slot.triedMs;
+    }
     if (fromMs < deadFromMs) this.checkAt(slot, 0);
     // The key need not be indexed, because a sweep of the slot is due and will find it.
-    if (index.unindexedFromMs <= Math.min(fromMs, this.#nowMs)) return;
-    this.addTo(index, at instanceof KeySpan ? at : at.key, fromMs);
+    if (index.unindexedFromMs <= Math.min(fromMs, this.#nowMs)) index.unindexedCount += 1;
+    else this.addTo(index, at instanceof KeySpan ? at : at.key, fromMs);
   }
 
   /**
@@ -230,6 +246,7 @@ export class DeadSlots {
     const span = key instanceof ByteSpan ? key : this.#key;
     if (index.keys.add(span, fromMs, share * this.#bytesMax)) return;
     index.unindexedFromMs = Math.min(index.unindexedFromMs, fromMs);
+    index.unindexedCount += 1;
   }
 
   /**
@@ -239,6 +256,7 @@ export class DeadSlots {
   beginSweep(slot: DeadSlot): SlotIndex {
     slot.index.keys.clear();
     slot.index.unindexedFromMs = NEVER;
+    slot.index.unindexedCount = 0;
     return new SlotIndex(this.#memory);
   }
 
@@ -249,6 +267,7 @@ export class DeadSlots {
   endSweep(slot: DeadSlot, found: SlotIndex): void {
     found.keys.append(slot.index.keys);
     found.unindexedFromMs = Math.min(found.unindexedFromMs, slot.index.unindexedFromMs);
+    found.unindexedCount += slot.index.unindexedCount;
     slot.index = found;
     if (this.at(slot) !== slot) found.keys.clear();
   }
@@ -274,6 +293,7 @@ export class DeadSlots {
   #add(at: SlotAt, sinceMs: number): DeadSlot {
     const slot = new DeadSlot(at, sinceMs, new SlotIndex(this.#memory));
     slot.triedMs = this.#clock.monotonicMs();
+    slot.purgedMs = slot.triedMs;
     const table = (this.#tables[at.keyspace] ??= new SlotTable());
     table.slots[at.slot] = slot;
     table.count += 1;

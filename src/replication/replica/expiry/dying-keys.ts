@@ -40,6 +40,11 @@ export class DyingKeys {
     this.#memory = memory;
   }
 
+  /** Number of entries, including duplicates. */
+  get count(): number {
+    return this.#count;
+  }
+
   /**
    * Adds a key. Returns false and adds nothing if the total size of all lists would exceed
    * `bytesMax`.
