@@ -215,3 +215,24 @@ test('a string that was restored after a flush is read without a leader', async 
     ['<40000>x'],
   );
 });
+
+test('a string whose expiry is renewed is followed, exported and restored', async () => {
+  const s = await KeyspaceScenario.start(3);
+  const text = 'x'.repeat(20_000);
+  const consumer = new FeedConsumer(s.cluster);
+  await s.send('n1', 'SET', 'k', text);
+  for (const expiry of [4e9, 4e9 + 1, 4e9 + 2]) {
+    await s.send('n2', 'EXPIREAT', 'k', expiry);
+    await s.world.runFor(500);
+    consumer.copy.delete('k');
+    await s.world.settle(consumer.catchUp('n1'));
+    deepEqual(consumer.copy.get('k'), [text]);
+  }
+  const { objects } = await s.world.settle(s.cluster.durableContents('n1'));
+  ok(objects.get('0/k')?.siblings.some(isPagedString));
+  deepEqual(await exportSlot(s), [[`k ${text}`]]);
+  const restore = await backUpAndFlush(s);
+  await s.world.settle(restore());
+  equal(await s.send('n3', 'GET', 'k'), text);
+  equal(await s.send('n3', 'EXPIRETIME', 'k'), 4e9 + 2);
+});

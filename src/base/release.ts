@@ -19,6 +19,9 @@ export const LOG_REFERENCES_RELEASE = 4;
 /** The first release whose followers check the entries of raft/offer.ts. */
 export const OFFERS_RELEASE = 4;
 
+/** The first release whose direct reads serve paged strings (replication/strings/). */
+export const PAGED_COPIES_RELEASE = 4;
+
 /** Stands for all releases before OLDEST_RELEASE. */
 export const UNSUPPORTED_RELEASE = 0;
 

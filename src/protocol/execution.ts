@@ -12,6 +12,8 @@ import type { KeyspaceNumber, Slot } from '../base/ids.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
 import type { CollectionId } from '../datatypes/envelope.ts';
 import type { HeadCache } from '../datatypes/head-cache.ts';
+import type { ByteRange, StringValue } from '../datatypes/strings/excerpt.ts';
+import type { PagedString } from '../datatypes/strings/paged-string.ts';
 import type { Pages } from '../datatypes/tree/pages.ts';
 import type { KeyAt } from './addressing.ts';
 import type { Keyspace } from './keyspace.ts';
@@ -199,6 +201,8 @@ export interface StoredPages extends Pages {
   readonly id: CollectionId;
   /** Gives the pages to another key. Returns false if they must be copied instead. */
   moveTo(key: Buffer): boolean;
+  /** Like PagedString.read() on these pages, but faster. */
+  readString?(string: PagedString, ranges: readonly ByteRange[] | undefined): StringValue;
 }
 
 /**

@@ -269,6 +269,8 @@ export interface PreparedReplies {
   readonly valueBytesMax: number;
   /** Whether expectValue() uses only the length of the value, whose bytes may then be absent. */
   readonly ignoresValue?: boolean;
+  /** The ranges of the read that is being offered. */
+  readonly ranges?: GetRequest['ranges'];
   /** The batch that the request must join. It must have room. */
   readonly follows?: OrderedBatch | undefined;
   /** Whether the request belongs to a command that has requests for other keys in flight. */

@@ -4,11 +4,11 @@
 import { type CollectionId, decodeEnvelope, isPagedString } from '../datatypes/envelope.ts';
 import { type ByteRange, cutExcerpt } from '../datatypes/strings/excerpt.ts';
 import { LARGE_STRING_BYTES, PagedString } from '../datatypes/strings/paged-string.ts';
-import type { Pages } from '../datatypes/tree/pages.ts';
+import type { StoredPages } from './execution.ts';
 import type { GetOutcome, GetRequest, LiveValue } from './request.ts';
 
 export interface PageSource {
-  pagesOf(key: Buffer, id: CollectionId): Pages;
+  pagesOf(key: Buffer, id: CollectionId): StoredPages;
 }
 
 type Selection = Pick<GetRequest, 'key' | 'ranges'>;
@@ -33,7 +33,9 @@ export function readString<Value extends LiveValue>(
 ): Value {
   if (!isPagedString(live)) return narrowToRanges(live, ranges);
   const { head, id } = decodeEnvelope(live.value);
-  const bytes = new PagedString(head).read(ranges, source.pagesOf(key, id));
+  const string = new PagedString(head);
+  const pages = source.pagesOf(key, id);
+  const bytes = pages.readString?.(string, ranges) ?? string.read(ranges, pages);
   return { ...live, ...bytes, isCollection: undefined };
 }
 

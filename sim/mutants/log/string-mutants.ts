@@ -9,8 +9,8 @@ export const STRING_MUTANTS: readonly Mutant[] = [
   {
     name: 'a string is assembled from pages of any revision',
     file: ASSEMBLY,
-    text: 'found?.revision === revision ? found.node : undefined',
-    becomes: 'found?.node',
+    text: 'found?.revision === revision ? found.node : peek(page, revision)',
+    becomes: 'found?.node ?? peek(page, revision)',
   },
   {
     name: 'a replica does not send the pages of a string that have changed',
@@ -39,8 +39,8 @@ export const STRING_MUTANTS: readonly Mutant[] = [
   {
     name: 'a string gets pages where it could get siblings',
     file: BATCH,
-    text: "keyspace.conflictRule !== 'latest'",
-    becomes: 'false',
+    text: "keyspace.conflictRule === 'latest'",
+    becomes: 'true',
   },
   {
     name: 'a paged string grows beyond object-max',
@@ -59,5 +59,41 @@ export const STRING_MUTANTS: readonly Mutant[] = [
     file: 'src/datatypes/strings/paged-string.ts',
     text: 'for (const segment of segments) {',
     becomes: 'for (const segment of segments.slice(0, 1)) {',
+  },
+  {
+    name: 'a local page of any revision goes into a string',
+    file: 'src/replication/strings/local-pages.ts',
+    text: 'revisionOf(node) === revision ? node : undefined',
+    becomes: 'node',
+  },
+  {
+    name: 'a batch reads a string as it was before its own edit',
+    file: 'src/leader/write-set/committed-strings.ts',
+    text: ' && whole.root.equals(string.root)',
+    becomes: '',
+  },
+  {
+    name: 'the kept bytes of a hot string outlast an edit',
+    file: 'src/replication/hot-keys/large-copies.ts',
+    text: ' && kept.head.value.equals(paged.head.value)',
+    becomes: '',
+  },
+  {
+    name: 'a direct read returns an expired paged string',
+    file: 'src/replication/fast-path/reads/read-round.ts',
+    text: ' && isStillLive(paged.head.expiresAt, answeredMs)',
+    becomes: '',
+  },
+  {
+    name: 'the fast path reads a string that has outlived a flush',
+    file: 'src/replication/strings/paged-copy.ts',
+    text: 'position > 0 && ',
+    becomes: 'false && ',
+  },
+  {
+    name: 'a renewal makes pages that a replica which reads alone may miss',
+    file: 'src/leader/write-set/batch-strings.ts',
+    text: ' || !this.#willReadsFindPages(key)',
+    becomes: '',
   },
 ];

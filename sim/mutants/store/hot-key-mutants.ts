@@ -33,9 +33,9 @@ export const HOT_KEY_MUTANTS: readonly Mutant[] = [
   {
     name: 'one replica confirms a kept copy',
     file: 'src/replication/fast-path/reads/remote-reads.ts',
-    text: 'key, primaries, hot)',
+    text: 'key, primaries, wanted',
     becomes:
-      'key, hot ? { ...primaries, members: primaries.members.slice(0, 1) } : primaries, hot)',
+      'key, hot ? { ...primaries, members: primaries.members.slice(0, 1) } : primaries, wanted',
   },
   {
     name: 'a read joins a round instead of following its own write',

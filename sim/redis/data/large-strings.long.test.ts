@@ -4,6 +4,7 @@ import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyspaceNumber } from '../../../src/base/ids.ts';
 import { DEFAULT_KEYSPACE, SIBLINGS_KEYSPACE } from '../../../src/protocol/keyspace.ts';
+import { isPageSpan } from '../../../src/protocol/page-keys.ts';
 import { READS_UNTIL_HOT } from '../../../src/replication/hot-keys/hot-keys.ts';
 import { StringAssembly } from '../../../src/replication/strings/string-assembly.ts';
 import { LogStructuredEngine } from '../../../src/storage/log-structured-engine.ts';
@@ -69,7 +70,16 @@ test('no node reads, sends or logs a whole string for a few bytes', async (t) =>
   s.world.network.onFrame = (_from, _to, frame) => {
     bytes += frame.length;
   };
-  const { get } = LogStructuredEngine.prototype;
+  const { get, peek } = LogStructuredEngine.prototype;
+  t.mock.method(
+    LogStructuredEngine.prototype,
+    'peek',
+    function (this: LogStructuredEngine, ...[key, found]: Parameters<typeof peek>) {
+      const peeked = peek.call(this, key, found);
+      if (peeked === 'found' && isPageSpan(key)) bytes += found.length;
+      return peeked;
+    },
+  );
   t.mock.method(
     LogStructuredEngine.prototype,
     'get',

@@ -5,6 +5,8 @@ import { constant, linear, type SweepCase, upTo } from '../sweep-case.ts';
 const STRING = 'SET @k $bytes';
 /** The first edit moves a string into pages, which costs about as much as its SET. */
 const EDITED = `${STRING}; SETRANGE @k 0 x`;
+/** So does the second change of its expiry. */
+const RENEWED = `${STRING}; EXPIRE @k 7000; EXPIRE @k 8000`;
 const STRINGS = 'MSET {@k# %#}';
 
 export const STRING_CASES: readonly SweepCase[] = [
@@ -53,6 +55,8 @@ export const STRING_CASES: readonly SweepCase[] = [
     `${EDITED} | BITFIELD @k INCRBY u8 0 1 => 121`,
     `${EDITED} | BITCOUNT @k 0 1; BITPOS @k 1 0 1 => 8 1`,
     `${EDITED} | EXPIRE @k 9000 => 1`,
+    `${RENEWED} | EXPIRE @k 9000 => 1`,
+    `${RENEWED} | PERSIST @k => 1`,
     'SETRANGE $tag@k $n x | RENAME $tag@k $tag@to => OK',
     'SETRANGE @k $n x => …',
   ),

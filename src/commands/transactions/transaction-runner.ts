@@ -11,6 +11,7 @@ import { ByteReader } from '../../base/bytes.ts';
 import { hasCode, KvorumError } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
+import { PAGE_NOT_LOADED } from '../../datatypes/tree/pages.ts';
 import type { Execution } from '../../protocol/execution.ts';
 import { encodePayload, type Payload } from '../../protocol/payload.ts';
 import type { GetRequest, WriteRequest } from '../../protocol/request.ts';
@@ -388,7 +389,14 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
 
   #getLoaded(request: GetRequest) {
     const execution = this.onLeader();
-    return readStrings(execution.get(request.key), request, execution);
+    const outcome = execution.get(request.key);
+    try {
+      return readStrings(outcome, request, execution);
+    } catch (error) {
+      if (error !== PAGE_NOT_LOADED || !execution.isIncomplete) throw error;
+      // Like a key on disk, the string stands as missing, so that this run starts the other loads.
+      return { kind: 'missing', context: outcome.context, receipt: outcome.receipt } as const;
+    }
   }
 
   #loadAndWrite(request: WriteRequest) {

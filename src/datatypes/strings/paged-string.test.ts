@@ -6,7 +6,7 @@ import { mutants, readOrExpectedError } from '../../../test/support/inputs/test-
 import { type Edit, evaluateEdit, listReadRanges } from './edit.ts';
 import type { NextValue } from './edited.ts';
 import { cutExcerpt } from './excerpt.ts';
-import { PagedString, SEGMENT_BYTES } from './paged-string.ts';
+import { PagedString, SEGMENT_BYTES, StringBuilder } from './paged-string.ts';
 
 /** Offsets around the edges of segments and of index pages. */
 const offset = fc
@@ -58,6 +58,25 @@ test('a paged string answers and changes like a flat buffer', () => {
   fc.assert(property);
 });
 
+test('a builder that follows the edits of a string ends with the bytes of its last head', () => {
+  const steps = fc.array(fc.tuple(edit, fc.nat(4)), { maxLength: 8 });
+  const property = fc.property(steps, fc.option(ranges, { nil: undefined }), (edits, wanted) => {
+    const pages = new MemoryPages();
+    let paged = PagedString.EMPTY;
+    let flat: Buffer = Buffer.alloc(0);
+    const builder = new StringBuilder(paged, wanted);
+    for (const [change, absent] of edits) {
+      const next = evaluateEdit(change, { value: flat, expiresAt: 0 }).next as Required<NextValue>;
+      paged = new PagedString(paged.edit(next.length, next.patch, pages));
+      flat = next.make();
+      builder.follow(paged);
+      builder.fill((page) => (page === absent ? undefined : pages.read(page)));
+    }
+    ok(builder.finishFrom(pages).value.equals(wanted ? cutExcerpt(flat, wanted).value : flat));
+  });
+  fc.assert(property);
+});
+
 test('a head rejects the pages of a later edit', () => {
   const pages = new MemoryPages();
   const first = new PagedString(PagedString.EMPTY.edit(9, (value) => value.set([1], 0), pages));
@@ -79,7 +98,9 @@ test('a damaged head or page is read or rejected', () => {
   const property = fc.property(mutants(nodes), fc.nat(2), (damaged, at) => {
     const all = nodes.with(at, damaged);
     const read = () =>
-      new PagedString(all[0]!).assemble([{ start: 1, end: 5_000 }], (page) => all[page]);
+      new StringBuilder(new PagedString(all[0]!), [{ start: 1, end: 5_000 }]).fill(
+        (page) => all[page],
+      );
     readOrExpectedError(read, ['BAD_BYTES']);
   });
   fc.assert(property, { numRuns: 1_000 });

@@ -72,45 +72,7 @@ export class PagedString {
 
   /** Returns an excerpt, or without ranges the whole string. Throws like Pages.read(). */
   read(ranges: readonly ByteRange[] | undefined, pages: Pages): StringValue {
-    this.#prefetch(listSegments(resolveRanges(ranges, this.length)), pages);
-    return this.assemble(ranges, (page, revision) => readExactly(pages, page, revision));
-  }
-
-  /** Returns the first pages that assemble() lacks. An index page leads to further pages. */
-  listMissing(
-    ranges: readonly ByteRange[] | undefined,
-    lookUp: PageLookup,
-    countMax: number,
-  ): PageNumber[] {
-    const missing: PageNumber[] = [];
-    const finder = new SegmentFinder(this.root, (page, revision) => {
-      const node = lookUp(page, revision);
-      if (node === undefined) missing.push(page);
-      return node;
-    });
-    for (const segment of listSegments(resolveRanges(ranges, this.length))) {
-      if (missing.length === countMax) break;
-      finder.find(segment);
-    }
-    return missing;
-  }
-
-  /** Like read(). No page may be missing. */
-  assemble(ranges: readonly ByteRange[] | undefined, lookUp: PageLookup): StringValue {
-    const extents = resolveRanges(ranges, this.length);
-    const value = Buffer.alloc(countBytes(extents));
-    const finder = new SegmentFinder(this.root, lookUp);
-    let filled = 0;
-    for (const { from, to } of extents) {
-      for (let at = from; at < to; ) {
-        const offset = at % SEGMENT_BYTES;
-        const count = Math.min(SEGMENT_BYTES - offset, to - at);
-        value.set(bytesOfLeaf(finder.find(segmentAt(at))).subarray(offset, offset + count), filled);
-        filled += count;
-        at += count;
-      }
-    }
-    return { value: deduplicate(value), excerpt: ranges && { length: this.length, extents } };
+    return new StringBuilder(this, ranges).finishFrom(pages);
   }
 
   /**
@@ -146,14 +108,124 @@ export class PagedString {
   /** Starts to load all pages of a level, so that a command runs again only once for each level. */
   #prefetch(segments: readonly number[], pages: Pages): void {
     if (segments.length < 2) return;
-    const visit = (page: PageNumber, revision: number) => {
-      const isLoadedIndex = pages.prefetch(page) && isIndexPage(page);
-      return isLoadedIndex ? readExactly(pages, page, revision) : undefined;
-    };
     const indexes = new Set(segments.map(indexPageOf));
     for (const page of childrenOf(this.root).keys()) if (indexes.has(page)) pages.prefetch(page);
-    const finder = new SegmentFinder(this.root, visit);
+    const finder = new SegmentFinder(this.root, prefetchFrom(pages));
     for (const segment of segments) finder.find(segment);
+  }
+}
+
+/** Copies the segments of a string into the result of a read, as their pages become available. */
+export class StringBuilder {
+  copiedBytes = 0;
+  readonly #ranges: readonly ByteRange[] | undefined;
+  #string: PagedString;
+  #extents: readonly Extent[];
+  #value: Buffer;
+  /** The revision in which each segment has been copied, in the order of listSegments(). */
+  #copied: number[] = [];
+  readonly #indexes = new Map<PageNumber, { revision: number; leaves: Map<PageNumber, number> }>();
+
+  /** `target` receives the bytes. It must have their length, and hold zeros. */
+  constructor(string: PagedString, ranges: readonly ByteRange[] | undefined, target?: Buffer) {
+    this.#ranges = ranges;
+    this.#string = string;
+    this.#extents = resolveRanges(ranges, string.length);
+    this.#value = target ?? Buffer.alloc(countBytes(this.#extents));
+  }
+
+  /** Continues with another head of the same pages. Unchanged segments are not copied again. */
+  follow(string: PagedString): void {
+    const before = this.#string;
+    const isLater =
+      revisionOf(string.root) >= revisionOf(before.root) && string.length >= before.length;
+    this.#string = string;
+    if (isLater && string.length === before.length) return;
+    this.#extents = resolveRanges(this.#ranges, string.length);
+    // The bytes of an excerpt may move when the string grows.
+    const keepsBytes = isLater && this.#ranges === undefined;
+    const value = Buffer.alloc(countBytes(this.#extents));
+    if (keepsBytes) value.set(this.#value);
+    else this.#copied = [];
+    this.#value = value;
+  }
+
+  /**
+   * Copies the segments that `lookUp` finds, and returns the first pages that are still missing. An
+   * index page leads to further pages. A page need only stay valid until the next look-up.
+   */
+  fill(lookUp: PageLookup, countMax = Number.POSITIVE_INFINITY): PageNumber[] {
+    const missing: PageNumber[] = [];
+    const find: PageLookup = (page, revision) => {
+      const node = lookUp(page, revision);
+      if (node === undefined) missing.push(page);
+      return node;
+    };
+    const indexes = childrenOf(this.#string.root);
+    const segments = listSegments(this.#extents);
+    const cursor = { extent: 0, offset: 0 };
+    let indexPage: PageNumber | undefined;
+    let leaves: ReadonlyMap<PageNumber, number> | undefined;
+    for (let at = 0; at < segments.length && missing.length < countMax; at++) {
+      const segment = segments[at] as number;
+      if (indexPageOf(segment) !== indexPage) {
+        indexPage = indexPageOf(segment);
+        leaves = this.#findLeaves(indexPage, indexes.get(indexPage), find);
+      }
+      const revision = leaves?.get(pageOf(segment));
+      if (revision === undefined || revision === this.#copied[at]) continue;
+      const leaf = find(pageOf(segment), revision);
+      if (leaf === undefined) continue;
+      this.#copySegment(segment, leaf, cursor);
+      this.#copied[at] = revision;
+    }
+    return missing;
+  }
+
+  /** Returns an excerpt, or without ranges the whole string. No page may be missing. */
+  finish(): StringValue {
+    const excerpt = this.#ranges && { length: this.#string.length, extents: this.#extents };
+    return { value: deduplicate(this.#value), excerpt };
+  }
+
+  /** Like finish(), but first reads the missing pages. Throws like Pages.read(). */
+  finishFrom(pages: Pages): StringValue {
+    // All pages of a level begin to load, so that a command runs again only once for each level.
+    const indexes = new Set(listSegments(this.#extents).map(indexPageOf));
+    for (const [page, revision] of childrenOf(this.#string.root)) {
+      if (indexes.has(page) && this.#indexes.get(page)?.revision !== revision) pages.prefetch(page);
+    }
+    this.fill(prefetchFrom(pages));
+    this.fill((page, revision) => readExactly(pages, page, revision));
+    return this.finish();
+  }
+
+  #findLeaves(page: PageNumber, revision: number | undefined, find: PageLookup) {
+    if (revision === undefined) return undefined;
+    const known = this.#indexes.get(page);
+    if (known?.revision === revision) return known.leaves;
+    const node = find(page, revision);
+    if (node === undefined) return undefined;
+    const leaves = childrenOf(node);
+    this.#indexes.set(page, { revision, leaves });
+    return leaves;
+  }
+
+  /** `cursor` is an extent that does not follow the segment, and its offset in the result. */
+  #copySegment(segment: number, leaf: Buffer, cursor: { extent: number; offset: number }): void {
+    const cell = openLeaf(leaf);
+    const start = segment * SEGMENT_BYTES;
+    const end = start + Math.min(cell.to - cell.valueFrom, SEGMENT_BYTES);
+    const shift = cell.valueFrom - start;
+    for (; cursor.extent < this.#extents.length; cursor.extent++) {
+      const extent = this.#extents[cursor.extent] as Extent;
+      const from = Math.max(extent.from, start);
+      const to = Math.min(extent.to, end);
+      const offset = cursor.offset + from - extent.from;
+      if (from < to) this.copiedBytes += leaf.copy(this.#value, offset, from + shift, to + shift);
+      if (extent.to > end) return;
+      cursor.offset += extent.to - extent.from;
+    }
   }
 }
 
@@ -248,6 +320,14 @@ function revisionAt({ keyFrom, node, valueFrom }: Cell): number {
   return node.readUIntBE(keyFrom, REVISION_BYTES);
 }
 
+/** Returns a look-up that starts to load each page, and finds only the loaded index pages. */
+function prefetchFrom(pages: Pages): PageLookup {
+  return (page, revision) => {
+    const isLoadedIndex = pages.prefetch(page) && isIndexPage(page);
+    return isLoadedIndex ? readExactly(pages, page, revision) : undefined;
+  };
+}
+
 function readExactly(pages: Pages, page: PageNumber, revision: number): Buffer {
   const node = pages.read(page);
   if (revisionOf(node) !== revision) throw WRONG_REVISION;
@@ -274,10 +354,13 @@ function encodeLeaf(revision: Buffer, value: Buffer): Buffer {
 }
 
 function bytesOfLeaf(leaf: Buffer | undefined): Buffer {
-  if (leaf === undefined) return NO_BYTES;
+  return leaf === undefined ? NO_BYTES : openLeaf(leaf).value();
+}
+
+function openLeaf(leaf: Buffer): Cell {
   const cell = new Cell(leaf);
   if (leaf[0] !== LEAF || !cell.next()) throw badBytes('a segment of a string has no bytes');
-  return cell.value();
+  return cell;
 }
 
 /** Whether a segment has at most grown by zeros. */

@@ -11,6 +11,7 @@ import { EMPTY_OBJECT, newestLive } from '../../causality/siblings.ts';
 import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import { type CollectionId, decodeEnvelope, NO_PAGES } from '../../datatypes/envelope.ts';
 import { pagesOfHead } from '../../datatypes/head.ts';
+import { StringBuilder } from '../../datatypes/strings/paged-string.ts';
 import { pagesOfPage } from '../../datatypes/tree/node.ts';
 import type { PageNumber } from '../../datatypes/tree/pages.ts';
 import { bytesOfPage, idOf } from '../../leader/pages/anchor.ts';
@@ -119,8 +120,8 @@ async function assembleItem(saved: SavedSlot, item: SlotItem): Promise<SlotItem>
     const flush = { position: saved.flushed, pageOf: () => pages.get(ANCHOR) ?? EMPTY_OBJECT };
     if (saved.flushed > 0 && isFlushedHead(head, saved.slot, flush)) return undefined;
     const lookUp = (page: PageNumber) => bytesOfPage(pages.get(page) ?? EMPTY_OBJECT);
-    const isComplete = string.listMissing(undefined, lookUp, 1).length === 0;
-    if (isComplete) return string.assemble(undefined, lookUp).value;
+    const builder = new StringBuilder(string, undefined);
+    if (builder.fill(lookUp, 1).length === 0) return builder.finish().value;
     saved.onDamaged(item.key);
     return undefined;
   });

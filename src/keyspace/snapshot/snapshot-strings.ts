@@ -6,7 +6,7 @@ import type { KeyspaceNumber } from '../../base/ids.ts';
 import { decodeObject, encodeObject } from '../../causality/object-format.ts';
 import { PlainObject } from '../../causality/plain-object.ts';
 import type { Sibling } from '../../causality/stored-object.ts';
-import type { PagedString } from '../../datatypes/strings/paged-string.ts';
+import { type PagedString, StringBuilder } from '../../datatypes/strings/paged-string.ts';
 import type { PageNumber } from '../../datatypes/tree/pages.ts';
 import { bytesOfPage, idOf } from '../../leader/pages/anchor.ts';
 import { PAGE_MISSING } from '../../leader/write-set/write-set-pages.ts';
@@ -58,9 +58,10 @@ async function readString(source: SnapshotSource, at: SlotAt, head: Sibling, str
   if (await isFlushed(source, at, head)) return undefined;
   const pages = new Map<PageNumber, Buffer>();
   const lookUp = (page: PageNumber) => pages.get(page);
+  const builder = new StringBuilder(string, undefined);
   for (;;) {
-    const missing = string.listMissing(undefined, lookUp, PAGES_PER_REQUEST);
-    if (missing.length === 0) return string.assemble(undefined, lookUp).value;
+    const missing = builder.fill(lookUp, PAGES_PER_REQUEST);
+    if (missing.length === 0) return builder.finish().value;
     const keys = missing.map((page) => pageKey({ slot: at.slot, id: idOf(head), page }));
     for (const [index, object] of (await source.readMerged(at, keys)).entries()) {
       const bytes = bytesOfPage(object);

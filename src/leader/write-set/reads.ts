@@ -14,7 +14,7 @@ export interface Reads {
   readonly records: Map<string, BatchRecord>;
   readonly heads: HeadCache;
   /** The size of the keys and objects that have been read. */
-  readonly bytes: number;
+  bytes: number;
   /** The highest position that any object or watermark claims to have seen. */
   readonly highestPosition: number;
   /** Returns the cluster time for a new run. */

@@ -3,6 +3,8 @@
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import { type CollectionId, NO_PAGES } from '../../datatypes/envelope.ts';
+import type { ByteRange, StringValue } from '../../datatypes/strings/excerpt.ts';
+import type { PagedString } from '../../datatypes/strings/paged-string.ts';
 import type { DirtyNodes } from '../../datatypes/tree/dirty-nodes.ts';
 import { pagesOfPage } from '../../datatypes/tree/node.ts';
 import type { PageNumber } from '../../datatypes/tree/pages.ts';
@@ -11,6 +13,7 @@ import { ANCHOR, type PageAt } from '../../protocol/page-keys.ts';
 import { slotOf } from '../../ring/slot.ts';
 import { type Anchor, decodeAnchor, encodeAnchor } from '../pages/anchor.ts';
 import type { BatchPages } from './batch-pages.ts';
+import { readCommittedString } from './committed-strings.ts';
 
 /** A command frees this many detached pages itself, and leaves further pages to the sweeper. */
 const FREED_AT_ONCE_MAX = 64;
@@ -50,6 +53,10 @@ export class WriteSetPages implements StoredPages {
     const bytes = this.#pages.read(this.#at(page));
     if (bytes === undefined) throw (this.#pages.writeSet.failure ??= PAGE_MISSING);
     return bytes;
+  }
+
+  readString(string: PagedString, ranges: readonly ByteRange[] | undefined): StringValue {
+    return readCommittedString(string, { ranges, pages: this, writeSet: this.#pages.writeSet });
   }
 
   prefetch(page: PageNumber): boolean {

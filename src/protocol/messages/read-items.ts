@@ -5,6 +5,7 @@
 //             u8 0             only the version is wanted
 //             u8 1             the value is wanted
 //             u8 2 | version   the value is wanted unless it has this version, which may be empty
+//           4 is added to 1 or 2 if the bytes of a paged string should follow its object
 //   entry   varint index of the item | varint length of the version | bytes content
 //
 // The content is the object, or only its version if the value is not wanted. The third kind of
@@ -17,29 +18,46 @@ import type { KeySpan } from '../../storage/engine.ts';
 import type { BatchItems } from './batch-items.ts';
 
 const CONDITIONAL = 2;
+const WITH_STRING = 4;
 
-export function addReadItem(items: BatchItems, key: KeySpan, wantsValue: boolean): void {
+/** Whether a read asks for the stored object, or for the bytes of a paged string too. */
+export type ReadExtent = 'object' | 'string';
+
+export function addReadItem(items: BatchItems, key: KeySpan, wanted: ReadExtent | 'version'): void {
   const at = items.begin(key, 1);
-  items.buffer[at] = wantsValue ? 1 : 0;
+  items.buffer[at] = wanted === 'version' ? 0 : 1 + flagOf(wanted);
   items.end(at, at + 1);
 }
 
-export function addConditionalItem(items: BatchItems, key: KeySpan, known?: Buffer): void {
+export function addConditionalItem(
+  items: BatchItems,
+  key: KeySpan,
+  wanted: ReadExtent,
+  known?: Buffer,
+): void {
   const length = 1 + (known?.length ?? 0);
   const at = items.begin(key, length);
-  items.buffer[at] = CONDITIONAL;
+  items.buffer[at] = CONDITIONAL + flagOf(wanted);
   known?.copy(items.buffer, at + 1);
   items.end(at, at + length);
 }
 
+function flagOf(wanted: ReadExtent): number {
+  return wanted === 'string' ? WITH_STRING : 0;
+}
+
 /** Returns the version that a conditional read names, or undefined for any other item. */
 export function knownVersionOf({ bytes, from, length }: ByteSpan): Buffer | undefined {
-  if (length === 0 || bytes[from] !== CONDITIONAL) return undefined;
+  if (length === 0 || (bytes[from]! & ~WITH_STRING) !== CONDITIONAL) return undefined;
   return bytes.subarray(from + 1, from + length);
 }
 
 export function isValueWanted({ bytes, from, length }: ByteSpan): boolean {
-  return length === 1 && bytes[from] === 1;
+  return length === 1 && (bytes[from]! & ~WITH_STRING) === 1;
+}
+
+export function isStringWanted({ bytes, from, length }: ByteSpan): boolean {
+  return length > 0 && (bytes[from]! & WITH_STRING) !== 0;
 }
 
 export function writeEntry(

@@ -105,6 +105,10 @@ export class BatchedRequests implements KeyRequests, PreparedReplies {
     return this.#keys.isAdmitted === true;
   }
 
+  get ranges(): KeyList['ranges'] {
+    return this.#keys.ranges;
+  }
+
   read(index: number): void {
     this.#openCount += 1;
     if (!this.#offer(index, undefined)) this.takeBack(index);

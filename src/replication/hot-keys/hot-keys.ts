@@ -105,10 +105,16 @@ export class HotKeys {
 
   /** Replaces the copy of the key. The key has no copy afterwards if there is no room. */
   keep(hot: HotKey, object: ByteSpan, versionLength: number): void {
-    if (hot.copy !== undefined && hasVersion(object, hot.copy.version)) return;
+    const { copy } = hot;
+    // The complete copy of a paged string replaces its mere head (strings/paged-copy.ts).
+    if (copy && hasVersion(object, copy.version) && object.length <= copy.object.length) return;
     this.dropCopy(hot);
-    if (!this.makeRoom(hot, object.length)) return;
-    const bytes = copyUnpooled(object);
+    if (this.makeRoom(hot, object.length)) this.adopt(hot, copyUnpooled(object), versionLength);
+  }
+
+  /** Like keep(), after makeRoom(), for bytes that have their own memory and never change. */
+  adopt(hot: HotKey, bytes: Buffer, versionLength: number): void {
+    this.dropCopy(hot);
     hot.copy = { object: bytes, version: bytes.subarray(0, versionLength) };
     this.#keysWithCopy.add(hot);
     this.#copyBytes += bytes.length;

@@ -7,6 +7,7 @@ import { readVersion } from '../../causality/object-format.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { FastPathCopies } from '../replica/fast-path-copies.ts';
+import { PagedCopy } from '../strings/paged-copy.ts';
 import { type HotKey, type HotKeys, hasVersion } from './hot-keys.ts';
 
 /** A smaller value in memory is copied into each reply anyway. */
@@ -42,6 +43,23 @@ export class LargeCopies {
     if (!isValueOmitted) hotKeys.keep(hot, stored, copy.versionEnd - copy.from);
     else if (!this.#isLoading && hotKeys.makeRoom(hot, copy.length)) void this.#load(hot);
     return hot.copy?.object;
+  }
+
+  /**
+   * Counts a read of a whole paged string, and returns its bytes if they are kept. The head
+   * determines them, so they outlast a change of the expiry.
+   */
+  findString(key: KeySpan, paged: PagedCopy, versionLength: number): Buffer | undefined {
+    const { context, hotKeys } = this.#dependencies;
+    const hot = hotKeys.recordRead(key);
+    if (hot === undefined) return undefined;
+    const kept = hot.copy && PagedCopy.decode(hot.copy.object);
+    if (kept?.value !== undefined && kept.head.value.equals(paged.head.value)) return kept.value;
+    hotKeys.dropCopy(hot);
+    if (!hotKeys.makeRoom(hot, paged.completeLength)) return undefined;
+    const complete = paged.complete(context.engine, key);
+    if (complete !== undefined) hotKeys.adopt(hot, complete, versionLength);
+    return complete?.subarray(paged.stored.length);
   }
 
   async #load(hot: HotKey): Promise<void> {

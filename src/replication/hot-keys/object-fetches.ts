@@ -3,10 +3,13 @@
 // rounds that find the same version wait for one transfer, whenever it began.
 
 import { ByteSpan } from '../../base/bytes.ts';
+import { KvorumError } from '../../base/errors.ts';
+import { isSameDot } from '../../causality/dot.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { PeerResponse } from '../../protocol/cluster-view.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
 import type { ReplicationContext } from '../replica/context.ts';
+import type { PagedCopy } from '../strings/paged-copy.ts';
 import { type HotKey, type HotKeys, hasVersion } from './hot-keys.ts';
 
 /** Limits the memory of the objects in transit, whose sizes are unknown. */
@@ -19,6 +22,8 @@ export interface WantedObject {
   readonly version: Buffer;
   /** A member that has reported the version. */
   readonly member: MemberIndex;
+  /** Set if the object is known, and only the bytes of its paged string are wanted. */
+  readonly paged?: PagedCopy | undefined;
 }
 
 /** Receives an object of the wanted version, or undefined. */
@@ -59,6 +64,10 @@ export class ObjectFetches {
     const { keyspace, slot, bytes: key } = wanted.hot.key;
     const transfer: Transfer = { ...wanted, listeners: [], isSlow: false };
     this.#transfers.add(transfer);
+    if (wanted.paged !== undefined) {
+      void this.#fetchString(wanted, wanted.paged).then((object) => this.#end(transfer, object));
+      return transfer;
+    }
     context.peers.sendRequest([wanted.member], {
       request: { kind: 'read-object', keyspace, slot, key },
       budgetMs: context.requestMs,
@@ -67,13 +76,32 @@ export class ObjectFetches {
         transfer.isSlow = true;
         for (const listener of transfer.listeners.splice(0)) listener(undefined);
       },
-      onResponse: (_, response) => {
-        this.#transfers.delete(transfer);
-        const object = this.#accept(wanted, response);
-        for (const listener of transfer.listeners.splice(0)) listener(object);
-      },
+      onResponse: (_, response) => this.#end(transfer, this.#accept(wanted, response)),
     });
     return transfer;
+  }
+
+  #end(transfer: Transfer, object: Buffer | undefined): void {
+    this.#transfers.delete(transfer);
+    for (const listener of transfer.listeners.splice(0)) listener(object);
+  }
+
+  /** Has a replica assemble the string. Keeps and returns its complete copy, if it is unchanged. */
+  async #fetchString({ hot, version }: WantedObject, paged: PagedCopy) {
+    const { coordinator, hotKeys } = this.#dependencies;
+    try {
+      const outcome = await coordinator.get({ keyspace: hot.key.keyspace, key: hot.key.bytes });
+      const live = outcome.kind === 'found' ? outcome.values[0] : undefined;
+      if (live === undefined || !isSameDot(live.dot, paged.head.dot)) return undefined;
+      const complete = new ByteSpan();
+      complete.pointAt(Buffer.concat([paged.stored, live.value]));
+      hotKeys.keep(hot, complete, version.length);
+      return complete.bytes;
+    } catch (error) {
+      // The waiting reads fall back to the coordinator, and report the error.
+      if (error instanceof KvorumError) return undefined;
+      throw error;
+    }
   }
 
   /** Keeps and returns the object of the response, unless no quorum has confirmed its version. */

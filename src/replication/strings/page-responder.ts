@@ -7,15 +7,14 @@
 import { decodeObject } from '../../causality/object-format.ts';
 import { decodeEnvelope, isPagedString } from '../../datatypes/envelope.ts';
 import { childrenOf, PagedString } from '../../datatypes/strings/paged-string.ts';
-import type { PageNumber } from '../../datatypes/tree/pages.ts';
 import type {
   PageCopy,
   StringPagesReply,
   StringPagesRequest,
 } from '../../protocol/messages/string-messages.ts';
-import { pageKey } from '../../protocol/page-keys.ts';
 import type { Engine } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
+import { loadPages, readPage } from './local-pages.ts';
 
 /** Limits the changed pages of a reply to 4 MiB. The reader asks for the others. */
 const CHANGED_PAGES_MAX = 1024;
@@ -25,12 +24,7 @@ export async function readStringPages(
   { engine, replica, view }: ReplicationContext,
   request: StringPagesRequest,
 ): Promise<StringPagesReply> {
-  const copies: PageCopy[] = [];
-  const reads = request.pages.map(async (page) => {
-    const stored = await readPage(engine, request, page);
-    if (stored !== undefined) copies.push({ page, object: stored.value });
-  });
-  await Promise.all(reads);
+  const copies = await loadPages(engine, request, request.pages);
   const settling = replica.tentative.whenSettled(request);
   const reading = engine.get(request);
   const stored = reading instanceof Promise ? await reading : reading;
@@ -62,8 +56,4 @@ async function readChangedPages(engine: Engine, request: StringPagesRequest, obj
     }
   }
   return copies;
-}
-
-function readPage(engine: Engine, { id, keyspace, slot }: StringPagesRequest, page: PageNumber) {
-  return engine.get({ keyspace, slot, key: pageKey({ slot, id, page }) });
 }

@@ -22,7 +22,12 @@ import {
   isPagedString,
 } from '../../datatypes/envelope.ts';
 import type { ByteRange } from '../../datatypes/strings/excerpt.ts';
-import { PagedString, type PageLookup, revisionOf } from '../../datatypes/strings/paged-string.ts';
+import {
+  PagedString,
+  type PageLookup,
+  revisionOf,
+  StringBuilder,
+} from '../../datatypes/strings/paged-string.ts';
 import type { PageNumber } from '../../datatypes/tree/pages.ts';
 import { sleep } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
@@ -38,6 +43,7 @@ import {
 import { ANCHOR, pageKey } from '../../protocol/page-keys.ts';
 import type { LocatedKey } from '../quorum/located-key.ts';
 import type { ReplicationContext } from '../replica/context.ts';
+import { peekPages } from './local-pages.ts';
 import { readStringPages } from './page-responder.ts';
 
 /** After this time the next replica is asked too, so that no hung node or disk stops a read. */
@@ -70,6 +76,7 @@ export class StringAssembly {
   readonly #fetched = new Map<string, PageCopy & { readonly id: CollectionId }>();
   /** The newest version of each page that has arrived. */
   readonly #pages = new Map<CollectionId, Map<PageNumber, RevisedPage>>();
+  readonly #builders = new Map<CollectionId, StringBuilder>();
   /** The latest position in the log at which each anchor that has arrived was written. */
   readonly #anchorPositions = new Map<CollectionId, number>();
   /** Counts the newer pages and objects that have arrived. */
@@ -128,13 +135,14 @@ export class StringAssembly {
       .sort((a, b) => rankOf(a) - rankOf(b));
   }
 
+  /** Copies the pages that are at hand, and returns the request for the first of the others. */
   #nextRequest(nowMs: number): StringPagesRequest | undefined {
-    const { at, ranges } = this.#options;
+    const { at } = this.#options;
     for (const sibling of this.#object.siblings) {
       if (!isPagedString(sibling) || !isLive(sibling, nowMs)) continue;
       const { head, id } = decodeEnvelope(sibling.value);
       const string = new PagedString(head);
-      const pages = string.listMissing(ranges, this.#lookupOf(id), REQUESTED_PAGES_MAX);
+      const pages = this.#builderOf(id, string).fill(this.#lookupOf(id), REQUESTED_PAGES_MAX);
       if (pages.length < REQUESTED_PAGES_MAX && this.#lacksAnchor(id)) pages.push(ANCHOR);
       if (pages.length === 0) continue;
       return { ...at, kind: 'read-string-pages', id, revision: revisionOf(string.root), pages };
@@ -167,18 +175,26 @@ export class StringAssembly {
       if (!isPagedString(sibling)) return [sibling];
       if (!isLive(sibling, nowMs))
         return [{ ...sibling, value: Buffer.alloc(0), isCollection: undefined }];
-      const { head, id } = decodeEnvelope(sibling.value);
-      const bytes = new PagedString(head).assemble(this.#options.ranges, this.#lookupOf(id));
+      const bytes = (this.#builders.get(idOfValue(sibling.value)) as StringBuilder).finish();
       return [{ ...sibling, ...bytes, isCollection: undefined }];
     });
     return { context: this.#object.context, siblings };
   }
 
+  #builderOf(id: CollectionId, string: PagedString): StringBuilder {
+    const builder = this.#builders.get(id) ?? new StringBuilder(string, this.#options.ranges);
+    this.#builders.set(id, builder);
+    builder.follow(string);
+    return builder;
+  }
+
   #lookupOf(id: CollectionId): PageLookup {
+    const { keyspace, slot } = this.#options.at;
+    const peek = peekPages(this.#context.engine, { keyspace, slot, id });
     const pages = this.#pages.get(id);
     return (page, revision) => {
       const found = pages?.get(page);
-      return found?.revision === revision ? found.node : undefined;
+      return found?.revision === revision ? found.node : peek(page, revision);
     };
   }
 

@@ -5,11 +5,14 @@
 import { ByteSpan } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import { hasExpired } from '../../../base/expiry.ts';
+import { PlainObject } from '../../../causality/plain-object.ts';
+import { countBytes, resolveRanges, type StringValue } from '../../../datatypes/strings/excerpt.ts';
 import { BATCH_BYTES_MAX, type ItemReader } from '../../../protocol/messages/batch-items.ts';
 import type { PreparedReplies } from '../../../protocol/request.ts';
 import type { KeySpan } from '../../../storage/engine.ts';
 import { LargeCopies } from '../../hot-keys/large-copies.ts';
 import { RepeatedItems } from '../../hot-keys/repeated-items.ts';
+import { findWantedRanges, PagedCopy } from '../../strings/paged-copy.ts';
 import { foundOutcome, missingOutcome } from '../batched-requests.ts';
 import { NO_RECEIPT } from '../forwarded-requests.ts';
 import type { ReplicaSet } from '../replica-sets.ts';
@@ -28,9 +31,19 @@ const HEAD_BYTES_MAX = 16 * 1024;
  * which limits their memory and costs little beside their transfer.
  */
 const DISK_VALUE_BYTES_MAX = 64 * 1024;
+/** The general path limits the memory of longer paged strings, unless their keys are hot. */
+const PAGED_BYTES_MAX = 1024 * 1024;
 
-/** A scratch object for the copy of a head. */
+/** Scratch objects for the copy of a head. */
 const head = new ByteSpan();
+const headCopy = new PlainObject();
+
+interface OfferedRead {
+  readonly set: ReplicaSet;
+  readonly key: KeySpan;
+  readonly replies: PreparedReplies;
+  readonly askedMs: number;
+}
 
 export class LocalReads {
   /** The reads of this tick that have needed no other replica. */
@@ -62,6 +75,8 @@ export class LocalReads {
     const askedMs = mayExpire ? context.view.wallMs() : 0;
     if (!mayVouchFor(context, key, isKnown ? stored : undefined)) return false;
     if (peeked === 'other') {
+      const paged = deferred === undefined ? PagedCopy.decodeStored(stored) : undefined;
+      if (paged !== undefined) return this.#getPaged(paged, { set, key, replies, askedMs });
       const outcome = this.#decodeHead(key, askedMs);
       if (outcome === undefined) return false;
       const read = deferred?.endWait() ?? this.#createRead(replies).begin(false);
@@ -116,6 +131,44 @@ export class LocalReads {
     batch.addVersion(key, value, value.length, sequence);
     batch.addReader(reader, number);
     this.#makeRoom(set);
+  }
+
+  /** Reads a paged string from the local pages, and has the version of its head confirmed. */
+  #getPaged(paged: PagedCopy, { askedMs, key, replies, set }: OfferedRead): boolean {
+    const { context, copies, openPuts } = this.#dependencies;
+    const { dot, expiresAt, time } = paged.head;
+    if (hasExpired(expiresAt, askedMs) || openPuts.mayBeOpen(key)) return false;
+    if (paged.mayBeFlushed(context, key)) return false;
+    head.pointAt(paged.stored);
+    headCopy.readAnyType(paged.stored, 0, paged.stored.length);
+    const bytes = this.#readPaged(paged, key, replies);
+    if (bytes === undefined) return false;
+    const batch = this.#batchOf(set);
+    batch.addVersion(key, head, headCopy.versionEnd, copies.sequence);
+    batch.watchExpiry(expiresAt, askedMs);
+    if (bytes.excerpt !== undefined || bytes.value.length > replies.valueBytesMax) {
+      const read = this.#createRead(replies).begin(bytes.value.length > 0);
+      read.expected = paged.toOutcome(bytes, batch.receipt);
+      batch.addReader(read, 0);
+      return true;
+    }
+    const value = new ByteSpan();
+    const found = { isValueStable: true, value, expiresAt, dot, time, context: new ByteSpan() };
+    value.pointAt(bytes.value);
+    headCopy.pointAtContext(found.context);
+    this.#addPrepared(batch, replies, replies.expectValue(found, batch.receipt, false), true);
+    return true;
+  }
+
+  #readPaged(paged: PagedCopy, key: KeySpan, replies: PreparedReplies): StringValue | undefined {
+    const ranges = findWantedRanges(replies);
+    if (ranges === undefined) {
+      const value = this.#largeCopies.findString(key, paged, headCopy.versionEnd);
+      if (value !== undefined) return { value };
+    }
+    const length = countBytes(resolveRanges(ranges, paged.string.length));
+    if (length > Math.min(replies.valueBytesMax, PAGED_BYTES_MAX)) return undefined;
+    return paged.read(this.#dependencies.context.engine, key, ranges);
   }
 
   /** Reads the copy that was just found. Returns undefined if it has a value that is no head. */

@@ -5,7 +5,7 @@ import { ByteReader, ByteSpan } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import { hasExpired } from '../../../base/expiry.ts';
 import type { Actor } from '../../../causality/dot.ts';
-import { decodeObject } from '../../../causality/object-format.ts';
+import { readObject } from '../../../causality/object-format.ts';
 import { PlainObject } from '../../../causality/plain-object.ts';
 import { liveSiblings } from '../../../causality/siblings.ts';
 import { readVector } from '../../../causality/vector-format.ts';
@@ -21,8 +21,8 @@ const copy = new PlainObject();
 const encodedContext = new ByteSpan();
 
 /**
- * The outcome refers to the bytes of `object`. Returns undefined if the coordinator must read the
- * key: it assembles a paged string, and reports damage unless other replicas can serve the read.
+ * The outcome refers to the bytes of `object`. Returns undefined for a paged string, and if the
+ * coordinator must read the key. It reports damage unless other replicas can serve the read.
  */
 export function outcomeOf(
   object: ByteSpan,
@@ -43,8 +43,10 @@ export function outcomeOf(
 /** Like outcomeOf(), for a collection or several siblings. */
 function decodeOutcome(bytes: Buffer, receipt: Receipt, askedMs: number): CopyOutcome | undefined {
   try {
-    const object = decodeObject(bytes);
+    const reader = new ByteReader(bytes);
+    const object = readObject(reader);
     if (hasPagedString(object)) return undefined;
+    reader.end();
     const { context } = object;
     const values = liveSiblings(object, askedMs);
     if (values[0] === undefined) return { kind: 'missing', context, receipt };

@@ -28,7 +28,7 @@ test('only a primary with a complete slot reports that a key is absent', async (
   const [items, key] = [new BatchItems(), new KeySpan()];
   for (const slot of [REBUILDING, HELD, GIVEN_UP]) {
     key.slot = slot;
-    addReadItem(items, key, true);
+    addReadItem(items, key, 'object');
   }
   const reply = await handleDirectReads(context, {
     keyspace: DEFAULT_KEYSPACE.number,

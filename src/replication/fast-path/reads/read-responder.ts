@@ -11,6 +11,7 @@ import { writeVector } from '../../../causality/vector-format.ts';
 import type { KeyAt, SlotAt } from '../../../protocol/addressing.ts';
 import type { ItemsRequest, Reply } from '../../../protocol/messages/messages.ts';
 import {
+  isStringWanted,
   isValueWanted,
   knownVersionOf,
   writeEntry,
@@ -18,6 +19,7 @@ import {
 import { KeySpan, StoredSpan } from '../../../storage/engine.ts';
 import { hasVersion } from '../../hot-keys/hot-keys.ts';
 import type { ReplicationContext } from '../../replica/context.ts';
+import { PagedCopy } from '../../strings/paged-copy.ts';
 import { KeyLoads, serveItems } from '../key-loads.ts';
 import { mayVouchFor } from './vouching.ts';
 
@@ -85,9 +87,15 @@ export function handleDirectReads(
       if (!reply.mayServe(key, peeked === 'found' ? found : undefined)) return true;
       if (wantsValue) traffic.note(keyspace, key.slot);
       const length = found.length + found.omittedBytes;
+      const paged = peeked === 'found' ? PagedCopy.decodeStored(found) : undefined;
+      if (paged?.mayBeFlushed(context, key)) return true;
       if (peeked === 'absent') reply.addAbsent(index, key, wantsValue);
       else if (known !== undefined && (hasVersion(found, known) || !reply.hasRoomFor(length))) {
         reply.addCopy(index, found, length, false);
+      } else if (paged !== undefined && isStringWanted(value)) {
+        const fits = reply.hasRoomFor(paged.completeLength);
+        found.pointAt((fits ? paged.complete(engine, key) : undefined) ?? paged.stored);
+        reply.addCopy(index, found, found.length, true);
       } else if (!wantsValue || found.omittedBytes === 0) {
         reply.addCopy(index, found, length, wantsValue);
       } else if (reply.reserve(length)) {

@@ -8,6 +8,7 @@
 //   the kept copy of that version ──► the response ──► a request of its own (object-fetches.ts)
 
 import { ByteReader, ByteSpan } from '../../../base/bytes.ts';
+import { PAGED_COPIES_RELEASE } from '../../../base/release.ts';
 import { isCountedFormat, readVersion } from '../../../causality/object-format.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
 import type { BatchItems } from '../../../protocol/messages/batch-items.ts';
@@ -15,10 +16,13 @@ import {
   addConditionalItem,
   addReadItem,
   type EntryReader,
+  type ReadExtent,
 } from '../../../protocol/messages/read-items.ts';
+import type { Receipt } from '../../../protocol/request.ts';
 import type { KeySpan } from '../../../storage/engine.ts';
 import { type HotKey, hasVersion, type KeptCopy } from '../../hot-keys/hot-keys.ts';
 import type { ObjectFetches } from '../../hot-keys/object-fetches.ts';
+import { PagedCopy } from '../../strings/paged-copy.ts';
 import type { BatchDependencies } from '../batch-dependencies.ts';
 import { missingOutcome } from '../batched-requests.ts';
 import type { ChosenPrimaries, ForwardRoutes } from '../forward-routes.ts';
@@ -55,6 +59,7 @@ export class ReadRound {
   /** The readers that are still waiting. */
   readers: RoundReader[] = [];
   readonly #dependencies: RoundDependencies;
+  readonly #wanted: ReadExtent;
   readonly #hot: HotKey | undefined;
   /** The copy whose version the round names. The key may lose it before the responses arrive. */
   readonly #known: KeptCopy | undefined;
@@ -72,6 +77,7 @@ export class ReadRound {
     dependencies: RoundDependencies,
     key: KeySpan,
     primaries: ChosenPrimaries,
+    wanted: ReadExtent,
     hot?: HotKey,
   ) {
     const { members, rules } = primaries;
@@ -79,6 +85,7 @@ export class ReadRound {
     this.primaries = primaries;
     this.firstBatch = dependencies.batchFor(rules, members[0] as MemberIndex);
     this.#asked = members;
+    this.#wanted = wanted;
     this.#hot = hot;
     this.#known = hot?.copy;
     for (const member of members) this.#ask(member, key, member === members[0]);
@@ -120,7 +127,7 @@ export class ReadRound {
     this.#agreedCount += 1;
     if (this.isOpen) return true;
     if (this.#hot === undefined || this.#takeObject(this.#hot))
-      return this.#confirm(answeredMs, tally);
+      return this.#confirm(answeredMs, tally) || this.#fetchString(answeredMs);
     if (this.#versionLength === 0) return false;
     this.#fetchObject(this.#hot);
     return true;
@@ -136,8 +143,9 @@ export class ReadRound {
 
   #ask(member: MemberIndex, key: KeySpan, wantsValue: boolean): void {
     const { items, rounds } = this.#dependencies.batchFor(this.primaries.rules, member);
-    if (wantsValue && this.#hot !== undefined) addConditionalItem(items, key, this.#known?.version);
-    else addReadItem(items, key, wantsValue);
+    if (wantsValue && this.#hot !== undefined)
+      addConditionalItem(items, key, this.#wanted, this.#known?.version);
+    else addReadItem(items, key, wantsValue ? this.#wanted : 'version');
     rounds.push(this);
   }
 
@@ -170,10 +178,19 @@ export class ReadRound {
     return readVersion(new ByteReader(bytes, from)).siblings.every((each) => each.isTombstone);
   }
 
-  #fetchObject(hot: HotKey): void {
+  /** Fetches the bytes of a hot paged string whose head is agreed. Returns false for other keys. */
+  #fetchString(answeredMs: number): boolean {
+    if (this.#hot === undefined || this.#wanted !== 'string') return false;
+    const paged = this.#decodePaged(answeredMs);
+    if (paged !== undefined) this.#fetchObject(this.#hot, paged);
+    return paged !== undefined;
+  }
+
+  #fetchObject(hot: HotKey, paged?: PagedCopy): void {
     const { context, fetches, meters } = this.#dependencies;
     const member = this.#listAgreed()[0] as MemberIndex;
-    fetches.request({ hot, member, version: this.#content.view() }, (object) => {
+    const version = this.#content.view().subarray(0, this.#versionLength);
+    fetches.request({ hot, member, version, paged }, (object) => {
       if (object !== undefined) {
         const tally = new ReadTally(meters);
         this.#content.pointAt(object);
@@ -198,15 +215,41 @@ export class ReadRound {
         reader.replies.correct(reader.number, outcome);
       }
     }
+    if (this.readers.length > 0) this.#answerFromPagedCopy(answeredMs, tally);
     return this.readers.length === 0;
   }
 
-  #outcomeAt(answeredMs: number): CopyOutcome | undefined {
-    const { view } = this.#dependencies.context;
-    let { receipt } = this.primaries;
-    if (this.#asked !== this.primaries.members) {
-      receipt = { ...receipt, nodes: this.#listAgreed().map((member) => view.nodeId(member)) };
+  /** Answers the clients for which the agreed copy of a paged string has enough bytes. */
+  #answerFromPagedCopy(answeredMs: number, tally: ReadTally): void {
+    const paged = this.#decodePaged(answeredMs);
+    if (paged === undefined) return;
+    for (const reader of this.readers.splice(0) as ClientRead[]) {
+      const bytes = paged.select(reader.replies.rangesOf?.(reader.number));
+      if (bytes === undefined) this.readers.push(reader);
+      else {
+        tally.add('found', reader.startMs);
+        reader.replies.correct(reader.number, paged.toOutcome(bytes, this.#makeReceipt()));
+      }
     }
+  }
+
+  /** Returns the agreed copy if it is a live paged string. */
+  #decodePaged(answeredMs: number): PagedCopy | undefined {
+    // The replicas of earlier releases also confirm a head that has outlived a flush.
+    if (!this.#dependencies.context.view.hasRelease(PAGED_COPIES_RELEASE)) return undefined;
+    const paged = PagedCopy.decode(this.#content.view());
+    return paged && isStillLive(paged.head.expiresAt, answeredMs) ? paged : undefined;
+  }
+
+  #makeReceipt(): Receipt {
+    const { view } = this.#dependencies.context;
+    const { members, receipt } = this.primaries;
+    if (this.#asked === members) return receipt;
+    return { ...receipt, nodes: this.#listAgreed().map((member) => view.nodeId(member)) };
+  }
+
+  #outcomeAt(answeredMs: number): CopyOutcome | undefined {
+    const receipt = this.#makeReceipt();
     if (this.#versionLength === 0) return missingOutcome(this.#content, receipt);
     const outcome = outcomeOf(this.#content, receipt, this.firstBatch.askedMs);
     return outcome && isStillLive(expiryOf(outcome), answeredMs) ? outcome : undefined;
