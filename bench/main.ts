@@ -33,6 +33,7 @@ import { run as idle } from './idle.ts';
 import { describeMachine } from './machine.ts';
 import { args } from './measured-program.ts';
 import { run as overload } from './overload.ts';
+import { growth } from './parts/growth.ts';
 import { run as rebuild } from './rebuild.ts';
 import { run as restart } from './restart.ts';
 import { run as ring } from './ring.ts';
@@ -55,7 +56,7 @@ const STANDARD: Readonly<Record<string, Benchmark>> = Object.fromEntries(
   ]),
 );
 
-const ON_CLUSTER = [keyCount, applications, collections, aging, nodeDown, expiry, soak];
+const ON_CLUSTER = [keyCount, applications, collections, aging, nodeDown, expiry, growth, soak];
 
 const OTHERS: Readonly<Record<string, Benchmark>> = {
   ...Object.fromEntries(ON_CLUSTER.map((each) => [each.name, onCluster(each)])),

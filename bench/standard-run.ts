@@ -28,7 +28,7 @@ const SECONDS_MAX = new Map<ClusterBenchmark, number>([
   [jobs, 300],
   [blocking, 270],
   [linearizable, 360],
-  [scaling, 660],
+  [scaling, 780],
   [hotKey, 180],
   [acrossGroups, 420],
   [processes, 210],

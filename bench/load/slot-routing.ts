@@ -25,3 +25,15 @@ export async function fetchRoutes(port: number, tags: readonly string[]): Promis
   }
   return Map.groupBy(tags, (tag) => ports[slotOf(Buffer.from(tag))] as number);
 }
+
+/**
+ * Gives every node all tags. Each node starts at another tag, or else all nodes would use the same
+ * keys at the same time.
+ */
+export function createStandaloneRoutes(ports: readonly number[], tags: readonly string[]): Routes {
+  const routes = ports.map((port, index) => {
+    const start = Math.floor((index * tags.length) / ports.length);
+    return [port, [...tags.slice(start), ...tags.slice(0, start)]] as const;
+  });
+  return new Map(routes);
+}

@@ -1,5 +1,6 @@
 // Compares a cluster that has grown from three nodes to six with two separate clusters of three.
 // The two clusters scale perfectly and share the same cores, so a ratio of 1 is linear scaling.
+// The loads take turns faster than a cluster follows them, so the benchmark sets the mode.
 
 import {
   type RunningCluster,
@@ -13,11 +14,18 @@ import { formatRatio } from '../cluster/comparison-table.ts';
 import { fixed, table } from '../cluster/markdown.ts';
 import type { Trial } from '../cluster/measurement.ts';
 import { System } from '../cluster/systems.ts';
-import { createTags, fetchRoutes, type Routes } from '../load/slot-routing.ts';
+import {
+  createStandaloneRoutes,
+  createTags,
+  fetchRoutes,
+  type Routes,
+} from '../load/slot-routing.ts';
 import { SHORT_COMMANDS, writePlainKeys } from '../workloads/short-commands.ts';
 import { createRoutedTrial, PER_NODE_DEFAULTS, selectCommands } from './commands.ts';
 
 const CLIENTS = ['cluster', 'standalone'] as const;
+/** With standalone clients, a cluster gathers the keyspace for these commands (growth.ts). */
+const LEADER_COMMANDS = [SHORT_COMMANDS.incr16.label, SHORT_COMMANDS.incr.label];
 const FIRST_NODES = 3;
 const HEADER = ['client: work', 'grown', '2 × 3', '÷', 'range', 'µs', 'busiest µs'];
 
@@ -31,27 +39,36 @@ export const scaling: ClusterBenchmark = {
     const tags = createTags(run.options.integer('keys'));
     const grown = run.adopt(new Clusters('grown cluster'));
     await grown.add(tags, 2 * FIRST_NODES);
+    await grown.changeKeyspace('spread');
     // Each separate cluster gets half of the keys, so that all nodes hold equally many.
     const control = run.adopt(new Clusters('two clusters'));
     await control.add(tags.slice(0, tags.length / 2), FIRST_NODES);
     await control.add(tags.slice(tags.length / 2), FIRST_NODES);
 
     const workloads = new Map<string, Trial[]>();
+    const gathered = new Map<string, Trial[]>();
     for (const client of CLIENTS) {
       for (const command of commands) {
         const trials = [grown, control].map((system) => {
           return createRoutedTrial(system, { routes: system.routes[client], command, connections });
         });
-        workloads.set(`${client}: ${command.label}`, trials);
+        const isGathered = client === 'standalone' && LEADER_COMMANDS.includes(command.label);
+        if (isGathered) gathered.set(`${client}: ${command.label}`, trials);
+        workloads.set(`${client}${isGathered ? ', kept spread' : ''}: ${command.label}`, trials);
       }
     }
     const results = await run.compareAll(workloads);
+    await grown.changeKeyspace('gather', '--wait');
+    for (const [label, measurements] of await run.compareAll(gathered)) {
+      results.set(label, measurements);
+    }
     // Of these workloads, only this pipeline pays for order across groups.
     const pipeline = SHORT_COMMANDS.incr16.label;
-    const orderedTrials = workloads.get(`standalone: ${pipeline}`);
+    const orderedTrials = gathered.get(`standalone: ${pipeline}`);
     if (orderedTrials !== undefined) {
-      await Promise.all([grown.orderByKey(), control.orderByKey()]);
-      const label = `standalone, \`order = "key"\`: ${pipeline}`;
+      await grown.changeKeyspace('spread', '--wait');
+      for (const system of [grown, control]) await system.changeKeyspace('alter', '--order', 'key');
+      const label = `standalone, kept spread, \`order = "key"\`: ${pipeline}`;
       results.set(label, await run.compare(label, orderedTrials));
     }
     const rows = [...results].map(([label, measurements]) => [
@@ -90,10 +107,14 @@ export class Clusters extends System {
     return this.servers.map(({ port }) => port);
   }
 
+  adopt(cluster: RunningCluster): RunningCluster {
+    this.#clusters.push(cluster);
+    return cluster;
+  }
+
   /** Starts three nodes, writes the keys, and adds one node at a time up to `size`. */
   async add(tags: readonly string[], size: number): Promise<void> {
-    const cluster = await startCluster({ nodes: FIRST_NODES });
-    this.#clusters.push(cluster);
+    const cluster = this.adopt(await startCluster({ nodes: FIRST_NODES }));
     const { nodes } = cluster;
     const first = nodes[0] as RunningNode;
     await writePlainKeys({ ports: nodes.map(({ port }) => port) }, tags);
@@ -105,19 +126,16 @@ export class Clusters extends System {
     await Promise.all(nodes.map((node) => node.sees(size)));
     const owned = await fetchRoutes(first.port, tags);
     if (owned.size !== size) throw new Error(`only ${owned.size} of ${size} nodes own keys`);
-    // Each node starts at another key, or else all nodes would use the same keys at the same time.
-    const all = nodes.map(({ port }, index) => {
-      const start = Math.floor((index * tags.length) / size);
-      return [port, [...tags.slice(start), ...tags.slice(0, start)]] as const;
-    });
+    const ports = nodes.map(({ port }) => port);
+    const all = createStandaloneRoutes(ports, tags);
     this.routes.cluster = new Map([...this.routes.cluster, ...owned]);
     this.routes.standalone = new Map([...this.routes.standalone, ...all]);
   }
 
-  async orderByKey(): Promise<void> {
+  async changeKeyspace(verb: string, ...options: readonly string[]): Promise<void> {
     for (const { nodes } of this.#clusters) {
-      const flags = ['--order', 'key', '--url', (nodes[0] as RunningNode).url];
-      const { code, stderr } = await runKvorum(['keyspace', 'alter', 'default', ...flags]);
+      const flags = [...options, '--url', (nodes[0] as RunningNode).url];
+      const { code, stderr } = await runKvorum(['keyspace', verb, 'default', ...flags]);
       if (code !== 0) throw new Error(stderr);
     }
   }

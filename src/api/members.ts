@@ -110,6 +110,9 @@ export const PlanResponse = Type.Object({
     description: 'Replicas that would be discarded. If there are any, the change needs force=true.',
   }),
   partitions: PartitionsResponse,
+  keyspacesOnNewNode: optional(
+    Type.Array(text(), { description: 'The keyspaces of which an added node would hold keys.' }),
+  ),
 });
 
 export type JoinBody = Json<typeof JoinBody>;

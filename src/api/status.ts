@@ -103,7 +103,7 @@ export const PartitionsResponse = Type.Array(
     state: Type.Enum(['partitioned', 'gathering', 'unpartitioned', 'spreading']),
     by: Type.Enum(['request', 'operator', 'configuration'], { description: 'Who chose the mode.' }),
     reason: optional(
-      Type.Enum(['contention', 'size', 'load', 'disk'], {
+      Type.Enum(['contention', 'size', 'load', 'disk', 'standalone', 'scalable'], {
         description: 'Why the cluster has revised the mode.',
       }),
     ),

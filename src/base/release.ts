@@ -22,6 +22,9 @@ export const OFFERS_RELEASE = 4;
 /** The first release whose direct reads serve paged strings (replication/strings/). */
 export const PAGED_COPIES_RELEASE = 4;
 
+/** The first release that chooses the mode of a keyspace by the kind of its clients. */
+export const CLIENT_KINDS_RELEASE = 4;
+
 /** Stands for all releases before OLDEST_RELEASE. */
 export const UNSUPPORTED_RELEASE = 0;
 

@@ -44,6 +44,7 @@ export class ClientTransactions implements Submitter {
       return;
     }
     traffic.note(keyspace, slot);
+    traffic.keyspaces.noteLeaderCommand(keyspace, slot, request.isFromClusterClient === true);
     if (request.isLeaderOptional) traffic.keyspaces.noteOrdered(keyspace);
     this.#meterOf(request).begin(permitBytesOf(request));
     this.#log.submit({ kind: 'transaction', slot, transaction }, request, this);

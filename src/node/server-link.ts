@@ -74,6 +74,8 @@ export class ServerLink {
   onEvicted: ExpiryListener | undefined;
   /** Called for each hash whose fields this node has expired as the leader. */
   onFieldExpiry: FieldExpiryListener | undefined;
+  /** The cluster time at which a client last asked this node for the owners of the slots. */
+  slotMapSentAtMs = 0;
   #node: NodeDependencies | undefined;
   #onKeyExpired: ExpiryListener | undefined;
   #onCopyExpired: CopyExpiryListener | undefined;

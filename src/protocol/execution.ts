@@ -94,6 +94,8 @@ export interface TransactionRequest extends ProposalRequest {
   readonly transaction: Payload;
   /** Whether the transaction is one command that only reads. */
   readonly isSingleRead?: boolean | undefined;
+  /** Whether its connection is known to follow the slot map. */
+  readonly isFromClusterClient?: boolean | undefined;
   /** Called once, and never before submit() has returned. */
   onOutcome(outcome: SubmittedOutcome): void;
   /** Tells the metrics whether the read of a string has found no key. */

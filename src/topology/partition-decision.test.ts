@@ -2,6 +2,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import fc from 'fast-check';
 import type { KeyspaceNumber } from '../base/ids.ts';
 import {
   decidePartition,
@@ -10,11 +11,18 @@ import {
 } from './partition-decision.ts';
 import type { PartitionChoice } from './topology.ts';
 
-type Load = Partial<ObservedKeyspace>;
+type Load = Partial<ObservedKeyspace> & { readonly isNewController?: boolean };
 
+const GB = 1e9;
 const RULES = { bytesMax: 64, overloadMs: 60_000 };
 const IDLE = {
   requests: 0,
+  leaderCommands: 0,
+  hottestCommands: 0,
+  standaloneCommands: 0,
+  knowsClients: true,
+  bytesBound: Infinity,
+  disks: [{ dataBytes: 0, freeBytes: 1_000 * GB }],
   transactions: 0,
   hottestTransactions: 0,
   slotChanges: 0,
@@ -27,9 +35,14 @@ const IDLE = {
   bytes: 1,
   isOnAllNodes: false,
 };
-const QUEUE = { requests: 1_000, transactions: 500, hottestTransactions: 400 };
+/** The rate of this queue is so low that only its contention counts. */
+const QUEUE = { requests: 200, transactions: 100, hottestTransactions: 80 };
 const TRANSFERS = { requests: 20_000, transactions: 20_000, hottestTransactions: 100 };
-const CACHE = { requests: 20_000, transactions: 1_000, slotChanges: 1_000 };
+const CACHE = { requests: 20_000, transactions: 500, slotChanges: 500 };
+const PLAIN = { requests: 20_000 };
+const ROUTED = { requests: 4_000, leaderCommands: 4_000 };
+const STANDALONE = { ...ROUTED, standaloneCommands: 4_000 };
+const PIPELINED = { ...STANDALONE, slotChanges: 3_750 };
 const RARE = { requests: 2.5, transactions: 2.5, hottestTransactions: 2.5 };
 const INHERITED: PartitionChoice = {
   keyspace: 0 as KeyspaceNumber,
@@ -38,6 +51,7 @@ const INHERITED: PartitionChoice = {
   atMs: 0,
 };
 const TOGETHER: PartitionChoice = { ...INHERITED, reason: 'transactions' };
+const FOR_CLIENTS: PartitionChoice = { ...INHERITED, reason: 'standalone', changeCount: 1 };
 
 /** Returns the changes of two hours, each as its reason and its second. */
 function listChanges(first: PartitionChoice | undefined, loadAt: (second: number) => Load) {
@@ -47,6 +61,7 @@ function listChanges(first: PartitionChoice | undefined, loadAt: (second: number
   for (let second = 0; second < 7_200; second += 2) {
     const nowMs = 1_000 * second;
     const load = { ...IDLE, ...loadAt(second) };
+    if (load.isNewController) last = undefined;
     const bytes = last?.needsSize ? load.bytes : undefined;
     last = decidePartition(last?.memory, { ...load, bytes, choice, nowMs }, RULES);
     if (last.change === undefined) continue;
@@ -57,10 +72,15 @@ function listChanges(first: PartitionChoice | undefined, loadAt: (second: number
 }
 
 const STEADY_CASES: [name: string, PartitionChoice | undefined, Load, changes: string[]][] = [
-  ['a small keyspace stays together', TOGETHER, TRANSFERS, []],
-  ['a large keyspace spreads', TOGETHER, { ...TRANSFERS, bytes: 65 }, ['size 2']],
+  ['a small keyspace stays together', TOGETHER, CACHE, []],
+  ['a large keyspace spreads', TOGETHER, { ...CACHE, bytes: 65 }, ['size 2']],
   ['an overloaded keyspace spreads', TOGETHER, { ...CACHE, busy: 0.9 }, ['load 60']],
-  ['transfers do not spread to a few more nodes', TOGETHER, { ...TRANSFERS, busy: 0.9 }, []],
+  [
+    'transfers do not spread to a few more nodes',
+    TOGETHER,
+    { ...TRANSFERS, busy: 0.9, knowsClients: false },
+    [],
+  ],
   [
     'transfers spread to many more nodes',
     TOGETHER,
@@ -70,7 +90,7 @@ const STEADY_CASES: [name: string, PartitionChoice | undefined, Load, changes: s
   [
     'pipelines do not spread to a few more nodes',
     TOGETHER,
-    { ...CACHE, busy: 0.9, slotChanges: 15_000 },
+    { ...CACHE, busy: 0.9, transactions: 0, slotChanges: 15_000 },
     [],
   ],
   [
@@ -108,7 +128,105 @@ const STEADY_CASES: [name: string, PartitionChoice | undefined, Load, changes: s
     { ...QUEUE, bytes: 99, isOnAllNodes: true },
     ['contention 10'],
   ],
-  ['random transfers gather nothing', undefined, TRANSFERS, []],
+  ['random transfers are gathered', undefined, TRANSFERS, ['standalone 6']],
+  [
+    'a busy queue is gathered at any size',
+    undefined,
+    { ...TRANSFERS, hottestTransactions: 9_000, bytes: GB },
+    ['contention 4'],
+  ],
+  [
+    'busy transfers stay together at any size',
+    TOGETHER,
+    { ...TRANSFERS, busy: 1, bytes: GB },
+    ['transactions 4'],
+  ],
+  [
+    'standalone commands are gathered',
+    undefined,
+    { ...STANDALONE, bytesBound: 9 },
+    ['standalone 4'],
+  ],
+  [
+    'a larger move needs a longer load',
+    undefined,
+    { ...STANDALONE, bytes: 10 * GB },
+    ['standalone 58'],
+  ],
+  [
+    'pipelines pay for a move sooner',
+    undefined,
+    { ...PIPELINED, bytes: 10 * GB },
+    ['standalone 22'],
+  ],
+  ['a move that does not soon pay is not made', undefined, { ...STANDALONE, bytes: 99 * GB }, []],
+  [
+    'any size is gathered before a join',
+    undefined,
+    { ...STANDALONE, bytes: 500 * GB, full: 0.5, isOnAllNodes: true, capacityFactor: 4 / 3 },
+    ['standalone 4'],
+  ],
+  [
+    'one small disk prevents gathering',
+    undefined,
+    { ...PIPELINED, bytes: GB, disks: [...IDLE.disks, { dataBytes: GB / 2, freeBytes: 2 * GB }] },
+    [],
+  ],
+  [
+    'a full disk takes not even a small queue',
+    undefined,
+    { ...QUEUE, disks: [{ dataBytes: GB, freeBytes: 0 }] },
+    [],
+  ],
+  [
+    'a small keyspace is gathered beside much other data',
+    undefined,
+    { ...STANDALONE, bytesBound: 2 * GB, disks: [{ dataBytes: GB, freeBytes: GB }] },
+    ['standalone 6'],
+  ],
+  ['cluster clients gather nothing', undefined, ROUTED, []],
+  [
+    'a few counters beside a cache gather nothing',
+    undefined,
+    { ...STANDALONE, requests: 80_000 },
+    [],
+  ],
+  ['very many nodes outweigh forwarding', undefined, { ...STANDALONE, capacityFactor: 10 }, []],
+  [
+    'nothing is gathered for clients beside release 0.3.0',
+    undefined,
+    { ...PIPELINED, knowsClients: false },
+    [],
+  ],
+  [
+    'standalone clients keep a large, busy keyspace',
+    FOR_CLIENTS,
+    { ...STANDALONE, bytes: GB, busy: 1 },
+    [],
+  ],
+  [
+    'an idle keyspace keeps the mode of its last clients',
+    FOR_CLIENTS,
+    { requests: 5, bytes: GB },
+    [],
+  ],
+  ['one hot key spreads nothing', FOR_CLIENTS, { ...ROUTED, hottestCommands: 4_000, busy: 1 }, []],
+  [
+    'standalone clients cannot keep a keyspace that needs the disks',
+    FOR_CLIENTS,
+    { ...PIPELINED, bytes: GB, full: 0.61, isOnAllNodes: true },
+    ['disk 2'],
+  ],
+  ['later cluster clients spread it', FOR_CLIENTS, ROUTED, ['scalable 6']],
+  ['later plain commands spread it', FOR_CLIENTS, PLAIN, ['scalable 6']],
+  ['a large keyspace spreads later', FOR_CLIENTS, { ...ROUTED, bytes: 9 * GB }, ['scalable 450']],
+  [
+    'an overload shortens that wait',
+    FOR_CLIENTS,
+    { ...ROUTED, bytes: 9 * GB, busy: 1 },
+    ['scalable 60'],
+  ],
+  ['an old choice outlasts a burst', { ...FOR_CLIENTS, atMs: -600_000 }, PLAIN, ['scalable 60']],
   ['a bulk load gathers nothing', undefined, { requests: 50_000 }, []],
   [
     'a queue beside a much busier cache gathers nothing',
@@ -161,4 +279,59 @@ test('the autoscaler learns at once that an overloaded keyspace will spread', ()
   const overloaded = { ...IDLE, busy: 0.9, choice: TOGETHER, nowMs: 0 };
   equal(decidePartition(undefined, overloaded, RULES).isAboutToSpread, true);
   equal(decidePartition(undefined, { ...overloaded, ...QUEUE }, RULES).isAboutToSpread, false);
+});
+
+const secondOf = (change: string) => Number(change.split(' ')[1]);
+
+test('clients that take turns soon stop changing the mode', () => {
+  const changes = listChanges(undefined, (second) => (second % 60 < 30 ? PIPELINED : ROUTED));
+  deepEqual(changes, ['standalone 6', 'scalable 34']);
+});
+
+test('with any loads and controllers, changes after the third are ten minutes apart', () => {
+  const phase = fc.record({
+    load: fc.constantFrom<Load>({}, PLAIN, ROUTED, STANDALONE, PIPELINED, TRANSFERS),
+    busy: fc.constantFrom(0, 1),
+    samples: fc.integer({ min: 1, max: 400 }),
+    restarts: fc.boolean(),
+  });
+  let lateCount = 0;
+  const property = fc.property(fc.array(phase, { minLength: 2 }), (phases) => {
+    const loads = phases.flatMap(({ busy, load, restarts, samples }) => {
+      return Array.from({ length: samples }, (_, at) => ({
+        ...load,
+        busy,
+        isNewController: restarts && at === 0,
+      }));
+    });
+    const seconds = listChanges(undefined, (at) => loads[(at / 2) % loads.length]!).map(secondOf);
+    const gaps = seconds.slice(3).map((second, at) => second - seconds[at + 2]!);
+    lateCount += gaps.length;
+    ok(
+      gaps.every((gap) => gap >= 600),
+      `${seconds}`,
+    );
+  });
+  fc.assert(property, { numRuns: 30 });
+  ok(lateCount > 10);
+});
+
+test('a keyspace is gathered only if every disk stays below the usage at which it spreads', () => {
+  const size = fc.integer({ min: 1, max: 1_000 }).map((megabytes) => 1e6 * megabytes);
+  const disk = fc.record({ dataBytes: size, freeBytes: size.map((bytes) => 9 * bytes) });
+  const outcomes = new Set<number>();
+  const property = fc.property(
+    size,
+    fc.array(disk, { minLength: 1, maxLength: 3 }),
+    (bytes, disks) => {
+      const { length } = listChanges(undefined, () => ({ ...PIPELINED, bytes, disks }));
+      outcomes.add(length);
+      const usages = disks.map(
+        (each) => (each.dataBytes + bytes) / (each.dataBytes + each.freeBytes),
+      );
+      ok(length === 0 || Math.max(...usages) < 0.6);
+    },
+  );
+  fc.assert(property, { numRuns: 30 });
+  deepEqual([...outcomes].sort(), [0, 1]);
 });

@@ -1,20 +1,30 @@
 // Decides whether a keyspace with `partition = "auto"` should be spread over all nodes or gathered
 // in one replica group. Either way it keeps its transactions; only their cost differs.
 //
+//   gather   spreading costs its clients more than it brings (spreading-cost.ts), it fits on the
+//            disks, and the gain soon pays for the move
 //   gather   it is small, and for 10 s many transactions across slots have shared one slot
-//   spread   it is large, and it is not contended
-//   spread   for a minute it has overloaded its nodes, it is not contended, and the further nodes
-//            outweigh the cost of order across groups
 //   spread   it is large, and the disks of its nodes are filling up
+//   spread   it was gathered for its clients, and its present clients gain from further nodes
+//   spread   it was gathered only for transactions, and is large, or has overloaded its nodes for
+//            a minute with work that further nodes can share
 //
-// A commit across groups holds its locks for several round trips. That slows down the transactions
-// of a job queue, which all need the same keys, most of all over slow links. Transactions and
-// pipelines on random keys rarely wait, but take more processor time.
+// A contended keyspace spreads only for its disks. A commit across groups holds its locks for
+// several round trips, which slows down a job queue, whose transactions all need the same keys.
 //
-// The decision does not flap: each threshold for gathering is far from its counterpart, contention
-// is remembered for ten minutes, and a keyspace that has spread stays spread for as long.
+// The decision does not flap: each threshold for gathering is far from its counterpart, an idle
+// keyspace keeps the mode of its last clients, contention is remembered for ten minutes, and each
+// change needs longer evidence than the change before. The topology counts these changes, so a
+// new controller loses only the evidence that its predecessor has collected.
 
-import type { PartitionChoice, PartitionReason } from './topology.ts';
+import {
+  estimatePaybackMs,
+  findBetterMode,
+  gainsBySpreading,
+  type KeyspaceLoad,
+  type LoadOnCluster,
+} from './spreading-cost.ts';
+import type { PartitionChoice } from './topology.ts';
 
 export interface PartitionRules {
   /** A keyspace is large above this size, and small up to half of it. */
@@ -23,31 +33,26 @@ export interface PartitionRules {
   readonly overloadMs: number;
 }
 
-/** Rates are per second, and cover the whole cluster. */
-export interface KeyspaceLoad {
-  readonly requests: number;
-  /** The transactions that have used several slots. */
-  readonly transactions: number;
-  /** The part of these transactions that have used the most popular slot. */
-  readonly hottestTransactions: number;
-  /** The pipelined commands that must take effect after a command of another slot. */
-  readonly slotChanges: number;
-  /** The sum of the durations of the transactions that were committed across groups. */
-  readonly coordinatedMs: number;
+/** The disk of a machine. Other files and the reserve of the engine count as neither part. */
+export interface DiskUse {
+  readonly dataBytes: number;
+  readonly freeBytes: number;
 }
 
-export interface ObservedKeyspace extends KeyspaceLoad {
+export interface ObservedKeyspace extends LoadOnCluster {
   /** The cluster time, which is also that of `choice`. */
   readonly nowMs: number;
   readonly choice: PartitionChoice | undefined;
   /** Whether every node has all its keys in either mode, so that a change moves no data. */
   readonly isOnAllNodes: boolean;
-  /** How many times as many nodes serve the keyspace when it is spread. */
-  readonly capacityFactor: number;
-  /** Whether round trips, and not processors, limit the requests with order across groups. */
-  readonly hasSlowLinks: boolean;
+  /** Whether all members tell standalone clients from cluster clients. */
+  readonly knowsClients: boolean;
   /** The size of one copy; undefined if it has not been measured. */
   readonly bytes: number | undefined;
+  /** An upper bound for the size of one copy, which needs no measurement. */
+  readonly bytesBound: number;
+  /** The disks of all machines, because any of them may get the gathered keyspace. */
+  readonly disks: readonly DiskUse[];
   /** Its fraction of the requests of all keyspaces. */
   readonly requestShare: number;
   /** The highest utilization and disk usage among its nodes, as fractions. */
@@ -61,10 +66,20 @@ export interface PartitionMemory {
   readonly overloadedSinceMs?: number | undefined;
   /** Until this time the keyspace is kept together for its contention. */
   readonly keptUntilMs: number;
+  readonly evidence?: Evidence;
 }
 
+/** For how long the load has contradicted a choice. */
+interface Evidence {
+  readonly choiceAtMs: number | undefined;
+  readonly sampledAtMs: number;
+  readonly durationMs: number;
+}
+
+export type PartitionChange = Pick<PartitionChoice, 'partition' | 'reason' | 'changeCount'>;
+
 export interface PartitionDecision {
-  readonly change: Pick<PartitionChoice, 'partition' | 'reason'> | undefined;
+  readonly change: PartitionChange | undefined;
   /** Whether the keyspace will spread if its load lasts. */
   readonly isAboutToSpread: boolean;
   /** Whether the next decision depends on the size. */
@@ -79,10 +94,6 @@ export interface PartitionDecision {
 const CONTENTION = { rate: 20, shareOfTransactions: 0.1, shareOfRequests: 0.02 } as const;
 /** Slow commits reach no such rate. It suffices that they occupy the slot for half of the time. */
 const OCCUPIED_MS_PER_SECOND = 500;
-/** A request with order across groups costs about as much as this many in a gathered keyspace. */
-const ORDER_COST = 5;
-/** Further nodes shorten no round trip, so over slow links only this share may be ordered. */
-const SLOW_ORDERED_SHARE_MAX = 0.01;
 /** Contention ends only at this fraction of its thresholds. */
 const CONTENTION_END = 0.25;
 const CONTENDED_MS = 10_000;
@@ -91,8 +102,27 @@ const STAY_MS = 10 * 60_000;
 const BUSY = { begins: 0.7, ends: 0.55 } as const;
 /** With a smaller share of the requests, a keyspace is not what keeps its nodes busy. */
 const REQUEST_SHARE_MIN = 0.25;
-/** Both are below the disk usage at which the autoscaler grows. */
-const FULL = { spreads: 0.6, gathers: 0.4 } as const;
+/** All are below the disk usage at which the autoscaler grows. */
+const FULL = { spreads: 0.6, gathersInPlace: 0.55, gathers: 0.4 } as const;
+/** A small keyspace may go to a fuller disk, if it takes at most this share of the free space. */
+const SMALL_SHARE_MAX = 0.25;
+/** The evidence that a change needs, by the number of changes before it. */
+const EVIDENCE_MS = [3_000, 6_000, 60_000, STAY_MS] as const;
+const CHANGE_COUNT_MAX = EVIDENCE_MS.length - 1;
+/** A choice has at least this count after the first age, and exactly this count after the second. */
+const SETTLED = { changeCount: 2, afterMs: 5 * 60_000, forgetsAfterMs: 60 * 60_000 } as const;
+/** A sample counts for no more than this time, so that a single sample changes nothing. */
+const SAMPLE_MS_MAX = 2_500;
+/** Evidence fades this many times as fast as it grows, so a load must prevail to gain any. */
+const FADING_FACTOR = 2;
+const PAYBACK_MS_MAX = 30 * 60_000;
+/** A load is expected to last this many times as long as it has lasted. */
+const FORECAST_FACTOR = 10;
+
+/** Duration of a plan that moves almost no data, measured with `npm run bench -- rebuild`. */
+export const BASE_DURATION_MS = 6_000;
+/** The rate at which a node receives data if values have 100 bytes. Larger values are faster. */
+export const COPIED_BYTES_PER_SECOND = 10_000_000;
 
 /** `before` comes from this controller's previous decision for the keyspace. */
 export function decidePartition(
@@ -104,6 +134,22 @@ export function decidePartition(
   const decide = keyspace.choice?.partition === 'none' ? decideToSpread : decideToGather;
   return decide(memory, keyspace, rules);
 }
+
+/** Whether the keyspace stays gathered at any size, because spreading would slow its clients. */
+export function isGatheredForClients(choice: PartitionChoice | undefined): boolean {
+  return choice?.partition === 'none' && choice.changeCount !== undefined;
+}
+
+/** Whether a disk can take `bytes` of gathered keyspaces without making them spread. */
+export function canTakeOver(disk: DiskUse, bytes: number, rules: PartitionRules): boolean {
+  return hasRoom(disk, { bytes, fullMax: FULL.spreads }, rules);
+}
+
+export const SPREAD_FOR_DISK: PartitionChange = {
+  partition: 'slots',
+  reason: 'disk',
+  changeCount: CHANGE_COUNT_MAX,
+};
 
 /** A new controller cannot know when the contention has ended. */
 function firstMemoryOf({ choice, nowMs }: ObservedKeyspace): PartitionMemory {
@@ -123,14 +169,42 @@ function remember(before: PartitionMemory, keyspace: ObservedKeyspace): Partitio
     contendedSinceMs,
     overloadedSinceMs: isOverloaded ? (before.overloadedSinceMs ?? nowMs) : undefined,
     keptUntilMs: isLasting ? nowMs + STAY_MS : before.keptUntilMs,
+    evidence: collectEvidence(before.evidence, keyspace),
   };
 }
 
-function gainsBySpreading(keyspace: ObservedKeyspace): boolean {
-  const { capacityFactor, requests, slotChanges, transactions } = keyspace;
-  const orderedShare = Math.min(1, (transactions + slotChanges) / Math.max(1, requests));
-  if (keyspace.hasSlowLinks && orderedShare > SLOW_ORDERED_SHARE_MAX) return false;
-  return capacityFactor > 1 + (ORDER_COST - 1) * orderedShare;
+function collectEvidence(before: Evidence | undefined, keyspace: ObservedKeyspace): Evidence {
+  const { choice, nowMs } = keyspace;
+  const empty = { choiceAtMs: choice?.atMs, sampledAtMs: nowMs, durationMs: 0 };
+  if (before === undefined || before.choiceAtMs !== choice?.atMs) return empty;
+  const passedMs = Math.max(0, nowMs - before.sampledAtMs);
+  const supportedMs = contradictsChoice(keyspace) ? Math.min(passedMs, SAMPLE_MS_MAX) : 0;
+  const fadedMs = supportedMs > 0 ? 0 : FADING_FACTOR * passedMs;
+  return { ...empty, durationMs: Math.max(0, before.durationMs + supportedMs - fadedMs) };
+}
+
+function contradictsChoice(keyspace: ObservedKeyspace): boolean {
+  const otherMode = isGatheredForClients(keyspace.choice) ? 'slots' : 'none';
+  return keyspace.knowsClients && findBetterMode(keyspace) === otherMode;
+}
+
+function hasEvidence(memory: PartitionMemory, keyspace: ObservedKeyspace, ms: number): boolean {
+  return contradictsChoice(keyspace) && (memory.evidence?.durationMs ?? 0) >= ms;
+}
+
+function countRecentChanges({ choice, nowMs }: ObservedKeyspace): number {
+  if (choice?.changeCount === undefined) return 0;
+  if (hasLasted(choice.atMs, SETTLED.forgetsAfterMs, nowMs)) return SETTLED.changeCount;
+  const countMin = hasLasted(choice.atMs, SETTLED.afterMs, nowMs) ? SETTLED.changeCount : 0;
+  return Math.max(countMin, choice.changeCount);
+}
+
+function countNextChange(keyspace: ObservedKeyspace): number {
+  return Math.min(CHANGE_COUNT_MAX, countRecentChanges(keyspace) + 1);
+}
+
+function findBackoffMs(keyspace: ObservedKeyspace): number {
+  return EVIDENCE_MS[countRecentChanges(keyspace)] ?? STAY_MS;
 }
 
 /** Returns 1 or more if the load reaches all thresholds of contention. */
@@ -146,50 +220,111 @@ function contentionOf(load: KeyspaceLoad): number {
 
 function decideToSpread(
   memory: PartitionMemory,
-  { bytes, choice, full, isOnAllNodes, nowMs }: ObservedKeyspace,
-  { bytesMax, overloadMs }: PartitionRules,
+  keyspace: ObservedKeyspace,
+  rules: PartitionRules,
 ): PartitionDecision {
+  const { bytes, choice, full, isOnAllNodes, nowMs } = keyspace;
   const { contendedSinceMs, keptUntilMs, overloadedSinceMs } = memory;
   const isContended = contendedSinceMs !== undefined || nowMs < keptUntilMs;
-  const isLarge = bytes !== undefined && bytes > bytesMax;
+  const isLarge = bytes !== undefined && bytes > rules.bytesMax;
   // A keyspace that an earlier release has let grow must not move because of the upgrade alone.
   const isInherited = choice?.by === 'request' && choice.reason === undefined;
   const mayMove = !isInherited || isOnAllNodes;
   const isFilling = full > FULL.spreads;
-  let change: PartitionDecision['change'];
-  if (isLarge && mayMove && isFilling) change = spreadFor('disk');
-  else if (isContended) change = undefined;
-  else if (isLarge && mayMove) change = spreadFor('size');
-  else if (hasLasted(overloadedSinceMs, overloadMs, nowMs)) change = spreadFor('load');
-  else if (isInherited && bytes !== undefined && !isLarge) {
+  const isForClients = isGatheredForClients(choice);
+  const isContradicted = contradictsChoice(keyspace);
+  const maySpread = !isContended && (isForClients ? isContradicted : !isContradicted);
+  let change: PartitionChange | undefined;
+  if (isLarge && mayMove && isFilling) change = SPREAD_FOR_DISK;
+  else if (!isForClients && hasEvidence(memory, keyspace, EVIDENCE_MS[0])) {
+    change = { partition: 'none', reason: choice?.reason ?? 'standalone', changeCount: 1 };
+  } else if (!maySpread) change = undefined;
+  else if (isForClients) change = spreadForClients(memory, keyspace, rules);
+  else if (isLarge && mayMove) change = { partition: 'slots', reason: 'size' };
+  else if (hasLasted(overloadedSinceMs, rules.overloadMs, nowMs)) {
+    change = { partition: 'slots', reason: 'load', changeCount: CHANGE_COUNT_MAX };
+  } else if (isInherited && bytes !== undefined && !isLarge) {
     change = { partition: 'none', reason: 'transactions' };
   }
   // Growth ends the inheritance (partitions.ts), so the autoscaler may count on it for full disks.
-  const isAboutToSpread =
-    (isLarge && isFilling) || (!isContended && overloadedSinceMs !== undefined);
-  return { change, isAboutToSpread, needsSize: isFilling || !isContended, memory };
+  const isAboutToSpread = (isLarge && isFilling) || (maySpread && overloadedSinceMs !== undefined);
+  const needsSize = isFilling || (maySpread && !(isForClients && isOnAllNodes));
+  return { change, isAboutToSpread, needsSize, memory };
+}
+
+/** The load must last as long as the move would take, unless it overloads the nodes. */
+function spreadForClients(
+  memory: PartitionMemory,
+  keyspace: ObservedKeyspace,
+  { overloadMs }: PartitionRules,
+): PartitionChange | undefined {
+  // Without further nodes there is no hurry, and a short bulk load should not decide the next join.
+  const patienceMs = keyspace.isOnAllNodes ? overloadMs : estimateCopyMs(keyspace);
+  const isUrgent = hasLasted(memory.overloadedSinceMs, overloadMs, keyspace.nowMs);
+  const neededMs = Math.max(findBackoffMs(keyspace), isUrgent ? 0 : patienceMs);
+  if (!hasEvidence(memory, keyspace, neededMs)) return undefined;
+  return { partition: 'slots', reason: 'scalable', changeCount: countNextChange(keyspace) };
 }
 
 function decideToGather(
   memory: PartitionMemory,
-  { bytes, choice, full, isOnAllNodes, nowMs }: ObservedKeyspace,
-  { bytesMax }: PartitionRules,
+  keyspace: ObservedKeyspace,
+  rules: PartitionRules,
 ): PartitionDecision {
+  const { bytes, choice, isOnAllNodes, nowMs } = keyspace;
   const { contendedSinceMs } = memory;
   const mayReturn = choice === undefined || hasLasted(choice.atMs, STAY_MS, nowMs);
-  const isSmall = bytes !== undefined && bytes <= bytesMax / 2;
-  const fits = isSmall || (isOnAllNodes && full < FULL.gathers);
-  const gathers = mayReturn && fits && hasLasted(contendedSinceMs, CONTENDED_MS, nowMs);
-  return {
-    change: gathers ? { partition: 'none', reason: 'contention' } : undefined,
-    isAboutToSpread: false,
-    needsSize: mayReturn && contendedSinceMs !== undefined,
-    memory,
-  };
+  const isCheap = isOnAllNodes || (bytes !== undefined && bytes <= rules.bytesMax / 2);
+  let change: PartitionChange | undefined;
+  if (!fitsOnDisks(keyspace, rules)) change = undefined;
+  else if (hasEvidence(memory, keyspace, findGatheringDelayMs(keyspace))) {
+    const reason = contendedSinceMs === undefined ? 'standalone' : 'contention';
+    change = { partition: 'none', reason, changeCount: countNextChange(keyspace) };
+  } else if (mayReturn && isCheap && hasLasted(contendedSinceMs, CONTENDED_MS, nowMs)) {
+    change = { partition: 'none', reason: 'contention' };
+  }
+  // Most keyspaces are gathered by the bound of their size, before any scan.
+  const isHeldBack = change === undefined && hasEvidence(memory, keyspace, EVIDENCE_MS[0]);
+  const needsSize = isHeldBack || (mayReturn && contendedSinceMs !== undefined);
+  return { change, isAboutToSpread: false, needsSize, memory };
 }
 
-function spreadFor(reason: PartitionReason): PartitionDecision['change'] {
-  return { partition: 'slots', reason };
+/** Returns the evidence that gathering needs, which is infinite if the move does not soon pay. */
+function findGatheringDelayMs(keyspace: ObservedKeyspace): number {
+  // This change is free only until the next node joins.
+  if (keyspace.isOnAllNodes) return EVIDENCE_MS[0];
+  const paybackMs = estimatePaybackMs(keyspace, BASE_DURATION_MS + estimateCopyMs(keyspace));
+  if (paybackMs > PAYBACK_MS_MAX) return Infinity;
+  return Math.max(findBackoffMs(keyspace), paybackMs / FORECAST_FACTOR);
+}
+
+/** Each node of a gathered keyspace receives or hands over all but its own share. */
+function estimateCopyMs(keyspace: ObservedKeyspace): number {
+  const copiedBytes = estimateBytes(keyspace) * (1 - 1 / keyspace.capacityFactor);
+  return (1_000 * copiedBytes) / COPIED_BYTES_PER_SECOND;
+}
+
+function estimateBytes({ bytes = Infinity, bytesBound }: ObservedKeyspace): number {
+  return Math.min(bytes, bytesBound);
+}
+
+function fitsOnDisks(keyspace: ObservedKeyspace, rules: PartitionRules): boolean {
+  const { bytes = Infinity, choice, disks, full, isOnAllNodes } = keyspace;
+  if (isOnAllNodes) {
+    const fullMax = choice?.reason === 'disk' ? FULL.gathers : FULL.gathersInPlace;
+    return full < fullMax || bytes <= rules.bytesMax / 2;
+  }
+  const demand = { bytes: estimateBytes(keyspace), fullMax: FULL.gathers };
+  return disks.every((disk) => hasRoom(disk, demand, rules));
+}
+
+function hasRoom(
+  { dataBytes, freeBytes }: DiskUse,
+  { bytes, fullMax }: { readonly bytes: number; readonly fullMax: number },
+  { bytesMax }: PartitionRules,
+): boolean {
+  if (bytes <= Math.min(bytesMax / 2, SMALL_SHARE_MAX * freeBytes)) return true;
+  return dataBytes + bytes <= fullMax * (dataBytes + freeBytes);
 }
 
 function hasLasted(sinceMs: number | undefined, durationMs: number, nowMs: number): boolean {

@@ -15,7 +15,8 @@
 // - More nodes do not relieve an unpartitioned keyspace. So the two figures are those of the
 //   members that hold none. If every member holds one, the cluster grows by a single node. A
 //   keyspace that is about to spread (partition-decision.ts) counts as partitioned.
-// - Utilization adds no nodes while most requests go to one slot or one unpartitioned keyspace.
+// - Utilization adds no nodes while most requests go to one slot, one unpartitioned keyspace, or
+//   one keyspace whose clients lose by spreading (spreading-cost.ts).
 // - After a step, utilization adds no further nodes until it has fallen, relative to the requests
 //   that the cluster serves. So a rising load does not hide that a step has helped.
 //
@@ -57,11 +58,13 @@ export interface ScaledMember {
   readonly load: Load;
 }
 
-/** The slot or unpartitioned keyspace that gets the most requests. */
+/** The slot or keyspace that gets the most requests, and that more nodes do not relieve. */
 export interface Hotspot {
   readonly keyspace: string;
   /** Undefined for a whole keyspace. */
   readonly slot: number | undefined;
+  /** Whether it is a whole keyspace that is spread. */
+  readonly isSpread?: boolean;
   /** Its fraction of all requests. */
   readonly share: number;
   /** The names of its replicas. */
@@ -338,20 +341,35 @@ function findBottleneck(trend: Trend, { hotspot, members }: ScaledCluster): Hots
   return isOverloaded && share > othersOnReplicas ? hotspot : undefined;
 }
 
-function adviseOnHotspot({ keyspace, nodes, share, slot }: Hotspot): ScaleAdvice {
-  const target =
-    slot === undefined
-      ? `keyspace "${keyspace}", which is not partitioned`
-      : `one key or hash tag, in slot ${slot} of keyspace "${keyspace}"`;
+function adviseOnHotspot(hotspot: Hotspot): ScaleAdvice {
+  const { keyspace, nodes, share } = hotspot;
+  const { remedy, target } = describeHotspot(hotspot);
   const cause = `${percent(share)} of the requests go to ${target}`;
-  const remedy =
-    slot === undefined
-      ? 'give each application its own keyspace, or give the keys of each transaction a common ' +
-        `hash tag and run kvorum keyspace spread ${keyspace}`
-      : 'split it into keys of different slots, or cache it in the clients; the Ring page of the ' +
-        'console and GET /v1/load list the hot keys';
   const problem = `more nodes will not relieve ${nodes.join(', ')}, because ${cause}`;
   return { name: keyspace, problem, remedy };
+}
+
+function describeHotspot({ isSpread, keyspace, slot }: Hotspot) {
+  if (slot !== undefined) {
+    return {
+      target: `one key or hash tag, in slot ${slot} of keyspace "${keyspace}"`,
+      remedy:
+        'split it into keys of different slots, or cache it in the clients; the Ring page of the ' +
+        'console and GET /v1/load list the hot keys',
+    };
+  }
+  if (isSpread) {
+    return {
+      target: `keyspace "${keyspace}", whose standalone clients get slower with more leaders`,
+      remedy: 'use a cluster client, or move the busiest keys to a second keyspace',
+    };
+  }
+  return {
+    target: `keyspace "${keyspace}", which is not partitioned`,
+    remedy:
+      'move some keys to a second keyspace, or use a cluster client, with one hash tag for each ' +
+      `transaction; if it then stays gathered, run kvorum keyspace spread ${keyspace}`,
+  };
 }
 
 function adviseOnStep(step: GrowthStep, { busy }: Trend, count: number): ScaleAdvice {

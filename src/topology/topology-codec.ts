@@ -6,7 +6,7 @@
 //                              slots: [index in lists, slot count, …] }
 //   stages         [stage, slot count, stage, slot count, …]
 //   homes, nextHomes   { keyspace number: home slot, … }
-//   partitions     [{ keyspace, partition, by, reason, atMs }, …]
+//   partitions     [{ keyspace, partition, by, reason, changeCount, atMs }, …]
 //   definitions    [{ keyspace, since, erasing }, …]; see keyspace-codec.ts
 //   closing        { keyspaces, id, since }, during SWAPDB
 //   quorums, nextQuorums   { keyspace number: { n, copies, r, w }, … }
@@ -180,7 +180,7 @@ function parseHomes(value: unknown): { homes?: Homes } {
 
 function parseChoice(each: unknown): PartitionChoice {
   const json = requireObject(each, 'a partition choice');
-  const { partition } = json;
+  const { changeCount, partition } = json;
   const by = PARTITION_CHOOSERS.find((name) => name === json.by);
   const reason = PARTITION_REASONS.find((name) => name === json.reason);
   if (by === undefined || (partition !== 'slots' && partition !== 'none')) {
@@ -191,6 +191,7 @@ function parseChoice(each: unknown): PartitionChoice {
     partition,
     by,
     ...(reason && { reason }),
+    ...(changeCount !== undefined && { changeCount: requireInteger(changeCount, 'a count') }),
     atMs: requireInteger(json.atMs, 'a time'),
   };
 }

@@ -144,7 +144,15 @@ export type Homes = Readonly<Record<number, Slot>>;
 export const PARTITION_CHOOSERS = ['request', 'operator', 'configuration'] as const;
 
 /** `transactions`: a transaction has spanned slots. partition-decision.ts explains the others. */
-export const PARTITION_REASONS = ['transactions', 'contention', 'size', 'load', 'disk'] as const;
+export const PARTITION_REASONS = [
+  'transactions',
+  'contention',
+  'size',
+  'load',
+  'disk',
+  'standalone',
+  'scalable',
+] as const;
 
 export type PartitionReason = (typeof PARTITION_REASONS)[number];
 
@@ -155,6 +163,11 @@ export interface PartitionChoice {
   readonly by: (typeof PARTITION_CHOOSERS)[number];
   /** Why the cluster has chosen. A choice has no reason if it was made beside release 0.1.0. */
   readonly reason?: PartitionReason | undefined;
+  /**
+   * How often the cluster has changed the mode lately. A gathered keyspace has this count only if
+   * it stays gathered at any size. Release 0.3.0 ignores it.
+   */
+  readonly changeCount?: number | undefined;
   /** The time of the choice, in milliseconds since 1970. */
   readonly atMs: number;
 }

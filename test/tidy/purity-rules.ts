@@ -31,6 +31,8 @@ const PURE: readonly string[] = [
   'src/node/served-requests.ts',
   'src/topology/keyspace-copies.ts',
   'src/topology/keyspace-records.ts',
+  'src/topology/partition-decision.ts',
+  'src/topology/spreading-cost.ts',
   'src/topology/topology.ts',
   'src/datatypes/',
   'src/protocol/consistency-level.ts',

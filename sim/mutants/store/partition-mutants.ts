@@ -117,4 +117,28 @@ export const PARTITION_MUTANTS: readonly Mutant[] = [
     text: ' && gainsBySpreading(keyspace)',
     becomes: '',
   },
+  {
+    name: 'a keyspace is gathered on a disk without room',
+    file: 'src/topology/partition-decision.ts',
+    text: 'disks.every((disk)',
+    becomes: 'disks.some((disk)',
+  },
+  {
+    name: 'a keyspace is gathered for its clients beside release 0.3.0',
+    file: 'src/topology/partition-decision.ts',
+    text: 'keyspace.knowsClients && ',
+    becomes: '',
+  },
+  {
+    name: 'the mode of a keyspace follows every turn of its clients',
+    file: 'src/topology/partition-decision.ts',
+    text: 'countRecentChanges(keyspace) + 1',
+    becomes: '1',
+  },
+  {
+    name: 'a plan moves a gathered keyspace to a disk without room',
+    file: 'src/node/control/keyspaces/disk-guard.ts',
+    text: '!canTakeOver(disk, total, rules)',
+    becomes: 'false',
+  },
 ];

@@ -93,10 +93,15 @@ function startBusyCluster(max = QUICK_RULES.max): Promise<PartitionScenario> {
 }
 
 /** Sends 20 commands a second through n2, with the key that `keyOf` returns. */
-async function sendFor(scenario: PartitionScenario, seconds: number, keyOf: (n: number) => string) {
+async function sendFor(
+  scenario: PartitionScenario,
+  seconds: number,
+  keyOf: (n: number) => string,
+  commands = ['GET', 'INCR'],
+) {
   const client = await scenario.connect('n2');
   for (let n = 0; n < 20 * seconds; n++) {
-    void client.send(n % 2 === 0 ? 'GET' : 'INCR', keyOf(n));
+    void client.send(commands[n % commands.length]!, keyOf(n));
     await scenario.world.runFor(50);
   }
 }
@@ -133,7 +138,7 @@ test('a keyspace that overloads its nodes spreads, and the cluster then grows', 
   const scenario = await startBusyCluster();
   await scenario.transfer('n1');
   scenario.startPolicy();
-  await sendFor(scenario, 15, (n) => `key${n}`);
+  await sendFor(scenario, 15, (n) => `key${n}`, ['GET']);
   equal(scenario.reports('n1')[0]?.reason, 'load');
   ok(scenario.cluster.topology.wanted! > 4, 'an unpartitioned keyspace would add one node at most');
 });

@@ -1,12 +1,14 @@
 // Formats which keyspaces are unpartitioned and why, for `kvorum status`, `plan` and `keyspace`.
 
-import type { PartitionReport } from '../../node/store.ts';
+import type { MovePreview, PartitionReport } from '../../node/store.ts';
 
 const REASONS = {
   contention: 'many of its transactions shared a key',
   size: 'it had outgrown one replica group',
   load: 'it overloaded its nodes',
   disk: 'the disks of its nodes were filling up',
+  standalone: 'its standalone clients were faster with one leader',
+  scalable: 'its clients could use more nodes',
 } as const;
 
 /** Returns one line for each keyspace that is not partitioned, or that the cluster has spread. */
@@ -37,6 +39,20 @@ export function formatPlannedPartitions(reports: readonly PartitionReport[]): st
       const why = report.by === 'operator' ? '' : `, because ${formatReason(report)}`;
       return `afterwards keyspace ${where}${why}`;
     });
+}
+
+/** Says which keyspaces would use a new node. A node of release 0.3.0 does not report that. */
+export function formatUseOfNewNode(node: string, preview: MovePreview): string[] {
+  const { keyspacesOnNewNode: used, partitions } = preview;
+  if (used === undefined) return [];
+  const gathered = partitions.filter(({ nodes }) => nodes.length > 0);
+  const spread = used.filter((name) => !gathered.some(({ keyspace }) => keyspace === name));
+  const lines = gathered.map(({ keyspace }) => {
+    return used.includes(keyspace)
+      ? `Keyspace ${keyspace} would have a whole copy on ${node}, but still one leader`
+      : `Keyspace ${keyspace} would not use ${node}, because it is not partitioned`;
+  });
+  return [`Keyspaces that would spread to ${node}: ${spread.join(', ') || 'none'}`, ...lines];
 }
 
 function formatReason({ atMs, by, reason, state }: PartitionReport): string {

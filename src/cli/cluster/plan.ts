@@ -23,7 +23,7 @@ import { adaptCommands } from '../terminal/suggested-commands.ts';
 import { setPartition } from './keyspace-partition.ts';
 import { formatDurationMs } from './migration-format.ts';
 import { CHANGE_TIMEOUT } from './migration-wait.ts';
-import { formatPlannedPartitions } from './partition-format.ts';
+import { formatPlannedPartitions, formatUseOfNewNode } from './partition-format.ts';
 
 const HELP = `
 Examples:
@@ -35,6 +35,8 @@ Examples:
   $ kvorum plan --add n5
   9882 slots would move, about 25 MB in 9 s
   It joins with: kvorum start --node-id n5 --listen HOST:PORT --join 127.0.0.1:7001
+  Keyspaces that would spread to n5: default, …
+  Keyspace jobs would not use n5, because it is not partitioned
   $ kvorum plan --add n5 --replace n3        n5 gets the slots of n3, which is dead or leaves
   $ kvorum plan --gather jobs        what kvorum keyspace gather would move
   $ kvorum plan --copysets           few replica groups, for a cluster that grew under 0.2.0
@@ -94,6 +96,8 @@ export function definePlan(command: Command): void {
       if (change.copysets && preview.slots === 0) printData(`${NOTHING_TO_CONVERT}\n`);
       if (change.add === undefined) return;
       printData(`It joins with: ${adaptCommands(await buildStartCommand(flags, old))}\n`);
+      if (flags.replace !== undefined) return;
+      for (const line of formatUseOfNewNode(change.add.name, preview)) printData(`${line}\n`);
     });
 }
 

@@ -13,6 +13,8 @@ const REASONS = {
   size: 'It had outgrown one replica group.',
   load: 'It overloaded its nodes.',
   disk: 'The disks of its nodes were filling up.',
+  standalone: 'Its standalone clients are faster with one leader.',
+  scalable: 'Its clients could use more nodes.',
 } as const;
 
 /** `partition` is undefined for a keyspace whose mode was never chosen. */

@@ -16,7 +16,7 @@ import { ReleaseRecorder } from './decisions/release-recorder.ts';
 import type { TopologyFollower } from './decisions/topology-follower.ts';
 import type { KeyspaceSizes } from './keyspaces/keyspace-sizes.ts';
 import { KeyspaceSurvey } from './keyspaces/keyspace-survey.ts';
-import { OrderAdvice } from './keyspaces/order-advice.ts';
+import { LoadAdvice } from './keyspaces/load-advice.ts';
 import { PartitionPolicy } from './keyspaces/partition-policy.ts';
 import { AddressUpdater } from './members/address-updater.ts';
 import { MemberChanges } from './members/member-changes.ts';
@@ -53,7 +53,7 @@ export class ControlPlane {
   readonly partitionPolicy: PartitionPolicy;
   readonly #map: ClusterMap;
   readonly #releaseRecorder: ReleaseRecorder;
-  readonly #orderAdvice: OrderAdvice;
+  readonly #loadAdvice: LoadAdvice;
   readonly #moves: MoveProgress;
   /** The autoscaler; undefined without autoscaling. */
   readonly #scaler: Scaler | undefined;
@@ -80,6 +80,7 @@ export class ControlPlane {
       sendRequest: requestWithin(requestMs),
       vote: () => voter.vote(),
       slotBytes: () => this.#moves.slotBytes,
+      checkPlan: (current, plan) => this.partitionPolicy.checkPlan(current, plan),
       isEmpty: createEmptyClusterCheck({ map, engine, servers: dependencies.servers }),
     });
     this.controller = controller;
@@ -101,15 +102,14 @@ export class ControlPlane {
     this.#moves = new MoveProgress(map, clock, engine);
     const progress = this.#moves;
     this.members = new MemberChanges({ map, identity, reservations, controller, progress });
-    const orderAdvice = new OrderAdvice({ clock, map, servers: dependencies.servers });
-    this.#orderAdvice = orderAdvice;
+    const advice = new LoadAdvice({ clock, map, servers: dependencies.servers });
+    this.#loadAdvice = advice;
     this.partitionPolicy = createPartitionPolicy(options, dependencies, {
       controller,
-      orderAdvice,
+      advice,
     });
     if (scaling !== undefined) {
       const exchange = new ScaleExchange({ clock, servers: dependencies.servers, traffic });
-      const staysTogether = this.partitionPolicy.staysTogether.bind(this.partitionPolicy);
       this.#scaler = new Scaler({
         map,
         clock,
@@ -117,7 +117,7 @@ export class ControlPlane {
         controller,
         exchange,
         options: scaling,
-        staysTogether,
+        outlook: this.partitionPolicy,
       });
     }
   }
@@ -129,7 +129,7 @@ export class ControlPlane {
 
   warnings(): ClusterWarning[] {
     const advice = adviseConversion(this.#map.topology);
-    return [...advice, ...this.#orderAdvice.warnings(), ...(this.#scaler?.warnings() ?? [])];
+    return [...advice, ...this.#loadAdvice.warnings(), ...(this.#scaler?.warnings() ?? [])];
   }
 
   setScaleRange(range: NodeRange): void {
@@ -170,16 +170,16 @@ export class ControlPlane {
 function createPartitionPolicy(
   { scaling }: NodeOptions,
   { context, map, servers, sizes }: ControlPlaneDependencies,
-  { controller, orderAdvice }: { controller: Controller; orderAdvice: OrderAdvice },
+  { controller, advice }: { controller: Controller; advice: LoadAdvice },
 ): PartitionPolicy {
-  const { clock, log, traffic } = context;
+  const { clock, engine, log, traffic } = context;
   return new PartitionPolicy({
     map,
     clock,
     log,
     controller,
-    orderAdvice,
-    survey: new KeyspaceSurvey({ clock, servers, sizes, counts: traffic.keyspaces }),
+    advice,
+    survey: new KeyspaceSurvey({ map, clock, engine, servers, sizes, counts: traffic.keyspaces }),
     bytesMax: sizes.bytesMax,
     scaleRules: scaling?.rules,
   });

@@ -1,9 +1,16 @@
 // Counts the requests of each keyspace on this node, and finds the slot that most of its
 // transactions across slots share (topology/partition-decision.ts). The node that executes a
 // transaction counts its first two slots, whether or not they are in one replica group.
+//
+// Many cluster clients do not identify themselves. But they send only the keys of this node's own
+// slots, so the commands for other slots tell how many commands come from standalone clients.
 
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
+import type { SlotSet } from '../../base/slot-set.ts';
 import { KEYSPACE_NUMBER_MAX } from '../../protocol/keyspace.ts';
+
+/** Commands prove a cluster client if they would all be for own slots only with this chance. */
+const COINCIDENCE_MAX = 0.01;
 
 export interface KeyspaceCount {
   readonly keyspace: KeyspaceNumber;
@@ -15,6 +22,19 @@ export interface KeyspaceCount {
   readonly hottestTransactions: number;
   /** The requests that have paid for order across keys. */
   readonly ordered: number;
+  /** Absent without leader commands, and in the reports of release 0.3.0. */
+  readonly commands?: CommandCount | undefined;
+}
+
+/** The commands that the clients of this node have sent to leaders. */
+export interface CommandCount {
+  readonly total: number;
+  /** The commands whose connection is not known as that of a cluster client. */
+  readonly unidentified: number;
+  /** The unidentified commands for their most popular slot. */
+  readonly hottest: number;
+  /** The standalone share of the unidentified commands; unknown if their slots do not tell. */
+  readonly standaloneShare: number | undefined;
 }
 
 export class KeyspaceCounts {
@@ -25,6 +45,15 @@ export class KeyspaceCounts {
   readonly #ordered = new Float64Array(KEYSPACE_NUMBER_MAX + 1);
   /** The transactions by keyspace and slot. */
   readonly #bySlot: (Uint32Array | undefined)[] = [];
+  readonly #commands = new Float64Array(KEYSPACE_NUMBER_MAX + 1);
+  readonly #unidentifiedBySlot: (Uint32Array | undefined)[] = [];
+
+  noteLeaderCommand(keyspace: KeyspaceNumber, slot: Slot, isFromClusterClient: boolean): void {
+    this.#commands[keyspace]! += 1;
+    if (isFromClusterClient) return;
+    const bySlot = (this.#unidentifiedBySlot[keyspace] ??= new Uint32Array(SLOT_COUNT));
+    bySlot[slot]! += 1;
+  }
 
   noteRequest(keyspace: KeyspaceNumber): void {
     this.#requests[keyspace]! += 1;
@@ -50,7 +79,7 @@ export class KeyspaceCounts {
   }
 
   /** Returns the counts since the previous call, for the keyspaces that were used. */
-  take(): KeyspaceCount[] {
+  take(ownSlots: SlotSet): KeyspaceCount[] {
     const counts: KeyspaceCount[] = [];
     for (let keyspace = 0 as KeyspaceNumber; keyspace <= KEYSPACE_NUMBER_MAX; keyspace++) {
       const requests = this.#requests[keyspace]!;
@@ -70,6 +99,7 @@ export class KeyspaceCounts {
         requests,
         transactions,
         hottestTransactions,
+        commands: this.#takeCommands(keyspace, ownSlots),
       });
     }
     this.#requests.fill(0);
@@ -78,5 +108,30 @@ export class KeyspaceCounts {
     this.#slotChanges.fill(0);
     this.#coordinatedMs.fill(0);
     return counts;
+  }
+
+  #takeCommands(keyspace: KeyspaceNumber, ownSlots: SlotSet): CommandCount | undefined {
+    const total = this.#commands[keyspace]!;
+    if (total === 0) return undefined;
+    const bySlot = this.#unidentifiedBySlot[keyspace] ?? new Uint32Array(0);
+    let unidentified = 0;
+    let hottest = 0;
+    let foreign = 0;
+    let slotCount = 0;
+    for (let slot = 0 as Slot; slot < bySlot.length; slot++) {
+      const count = bySlot[slot]!;
+      if (count === 0) continue;
+      slotCount += 1;
+      unidentified += count;
+      hottest = Math.max(hottest, count);
+      if (!ownSlots.has(slot)) foreign += count;
+    }
+    bySlot.fill(0);
+    this.#commands[keyspace] = 0;
+    const ownShare = ownSlots.size / SLOT_COUNT;
+    const isKnown = foreign > 0 || ownShare ** slotCount <= COINCIDENCE_MAX;
+    const foreignByChance = unidentified * (1 - ownShare);
+    const standaloneShare = isKnown ? Math.min(1, foreign / foreignByChance) : undefined;
+    return { total, unidentified, hottest, standaloneShare };
   }
 }

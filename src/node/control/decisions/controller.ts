@@ -77,6 +77,11 @@ export interface ControllerDependencies {
   readonly slotBytes: () => number | undefined;
   /** Resolves with whether no member has any key. */
   readonly isEmpty: () => Promise<boolean>;
+  /** Resolves with the plan, with a change that must precede it, or with undefined to wait. */
+  readonly checkPlan: (
+    current: PlacedTopology,
+    plan: AgreedTopology,
+  ) => Promise<AgreedTopology | undefined>;
   /** Sends a request to any member, including this node. */
   readonly sendRequest: (
     member: MemberIndex,
@@ -322,9 +327,10 @@ export class Controller {
     return starts.size === requests.length ? withHistoryStarts(next, starts) : undefined;
   }
 
-  async #plan(topology: PlacedTopology): Promise<AgreedTopology> {
+  async #plan(topology: PlacedTopology): Promise<AgreedTopology | undefined> {
     const inCopysets = isBalanced(topology) ? undefined : await this.planIfEmpty(topology);
-    return inCopysets ?? withPlan(topology, topology.configured);
+    if (inCopysets !== undefined) return inCopysets;
+    return await this.#dependencies.checkPlan(topology, withPlan(topology, topology.configured));
   }
 
   /** Plans the copysets of a new cluster for an idle topology, if the cluster has no keys. */

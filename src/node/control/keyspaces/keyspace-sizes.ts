@@ -1,6 +1,6 @@
-// Finds out whether a keyspace is small enough to be gathered (partition-policy.ts). The
+// Measures a keyspace that may be gathered or spread (partition-policy.ts). The
 // storage engine knows no size by keyspace, and a count of keys says nothing about large values and
-// collections. So every live node scans its copies, and stops when they alone exceed the limit.
+// collections. So every live node scans its copies, and stops when they alone exceed a limit.
 
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { type Clock, sleep } from '../../../host/host.ts';
@@ -16,6 +16,11 @@ const REUSE_FACTOR = 30;
  * A size is measured again after this time if anything was written, which may have been deletes.
  */
 const SIZE_AGE_MS_MAX = 10 * 60_000;
+/**
+ * A scan goes on up to this multiple of a small size. Beyond that, the size of all data on the
+ * nodes serves as an upper bound.
+ */
+const SCAN_LIMIT_FACTOR = 8;
 
 interface KeyspaceSizesDependencies {
   readonly map: ClusterMap;
@@ -29,6 +34,8 @@ interface KeyspaceSizesDependencies {
 export interface LocalSize {
   readonly bytes: number;
   readonly slots: number;
+  /** Whether the scan has stopped at its limit. */
+  readonly isPartial?: boolean;
 }
 
 interface Scan {
@@ -39,8 +46,9 @@ interface Scan {
 
 interface KnownSize {
   readonly size: LocalSize;
-  /** The monotonic time, the epoch and the bytes written to the log, at the start of the scan. */
+  /** The monotonic time at the end of the scan. */
   readonly atMs: number;
+  /** The epoch and the bytes written to the log, at the start of the scan. */
   readonly epoch: number;
   readonly writtenBytes: number;
 }
@@ -75,8 +83,8 @@ export class KeyspaceSizes {
     const addedBytes = engine.stats().logBytesWritten - writtenBytes;
     const ageMs = clock.monotonicMs() - atMs;
     if (epoch !== map.epoch || (addedBytes > 0 && ageMs > SIZE_AGE_MS_MAX)) return false;
-    if (ageMs < SCAN_MS_MAX || size.slots === 0 || size.bytes > bytesMax) return true;
-    return addedBytes < Math.max(bytesMax - size.bytes, bytesMax / 4);
+    if (ageMs < SCAN_MS_MAX || size.slots === 0 || size.isPartial) return true;
+    return addedBytes < Math.max(bytesMax - size.bytes, bytesMax / 4, size.bytes / 4);
   }
 
   #measureLocally(keyspace: KeyspaceNumber): Promise<LocalSize> {
@@ -99,25 +107,29 @@ export class KeyspaceSizes {
     const toSlot = (SLOT_COUNT - 1) as Slot;
     let range: ScanRange | undefined = { keyspace, fromSlot: 0 as Slot, toSlot };
     const writtenBytes = engine.stats().logBytesWritten;
-    const start = { atMs: clock.monotonicMs(), epoch: map.epoch, writtenBytes };
+    const start = { epoch: map.epoch, writtenBytes };
     let bytes = 0;
-    while (range !== undefined && bytes <= bytesMax) {
+    while (range !== undefined && bytes <= SCAN_LIMIT_FACTOR * bytesMax) {
       const page: ScanPage = await engine.scan(range, SCAN_PAGE_LIMITS);
       for (const { key, value } of page.entries) bytes += key.length + value.length;
       range = page.next;
       // A page that is in memory needs no I/O, so the requests of clients would not get their turn.
       if (range !== undefined) await sleep(clock, 0);
     }
-    const size = { bytes, slots };
-    this.#known.set(keyspace, { ...start, size });
+    const size = { bytes, slots, isPartial: range !== undefined };
+    this.#known.set(keyspace, { ...start, atMs: clock.monotonicMs(), size });
     return size;
   }
 }
 
-/** Returns the size of one copy, or undefined if none of the nodes has slots of the keyspace. */
+/**
+ * Returns the size of one copy: Infinity if it is too large to be measured, and undefined if none
+ * of the nodes has slots of the keyspace.
+ */
 export function estimateSize(localSizes: readonly LocalSize[]): number | undefined {
   const sizes = localSizes.filter(({ slots }) => slots > 0);
   if (sizes.length === 0) return undefined;
+  if (sizes.some(({ isPartial }) => isPartial)) return Infinity;
   const bytes = sizes.map((size) => size.bytes);
   const copies = sizes.reduce((sum, { slots }) => sum + slots, 0) / SLOT_COUNT;
   return Math.max(...bytes, bytes.reduce((sum, each) => sum + each) / copies);

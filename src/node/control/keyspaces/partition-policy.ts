@@ -1,9 +1,10 @@
 // Spreads and gathers the keyspaces with `partition = "auto"`. The controller surveys the nodes,
 // decides for each keyspace (topology/partition-decision.ts), and records the choice in the
-// topology. It leaves the choice of an operator alone, and waits until all members are upgraded.
+// topology. It leaves the choice of an operator alone.
 
 import { messageOf } from '../../../base/errors.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
+import { CLIENT_KINDS_RELEASE } from '../../../base/release.ts';
 import type { Clock, Log, Timer } from '../../../host/host.ts';
 import type { Keyspace } from '../../../protocol/keyspace.ts';
 import {
@@ -19,19 +20,28 @@ import {
   withRevisedChoice,
 } from '../../../topology/partitions.ts';
 import { diskUsageFraction, type ScaleRules, utilizationOf } from '../../../topology/scaling.ts';
-import type { PartitionChoice, PlacedTopology } from '../../../topology/topology.ts';
+import { findBetterMode, isMostlyLeaderWork } from '../../../topology/spreading-cost.ts';
+import type {
+  AgreedTopology,
+  PartitionChoice,
+  PlacedTopology,
+} from '../../../topology/topology.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import type { Controller } from '../decisions/controller.ts';
 import { readLoad } from '../scaling/scaler.ts';
+import { withRoomOnDisks } from './disk-guard.ts';
 import type { KeyspaceSurvey, SurveyResult } from './keyspace-survey.ts';
-import type { OrderAdvice } from './order-advice.ts';
+import type { LoadAdvice } from './load-advice.ts';
 
 const TICK_MS = 2_000;
 /** The time between two surveys of an idle cluster. */
 const IDLE_MS = 20_000;
 const OVERLOAD_MS = 60_000;
+const PLAN_CHECK_MS_MAX = 30_000;
 /** From this round-trip time on, a link within a data center counts as slow. */
 const SLOW_LINK_MS = 10;
+/** From this utilization on, a leader limits its keyspace. The autoscaler aims at it. */
+const BUSY_LEADER = 0.55;
 
 interface PolicyDependencies {
   readonly map: ClusterMap;
@@ -40,7 +50,7 @@ interface PolicyDependencies {
   readonly controller: Controller;
   readonly survey: KeyspaceSurvey;
   /** Gets the result of each survey. */
-  readonly orderAdvice: OrderAdvice;
+  readonly advice: LoadAdvice;
   /** See PartitionRules. */
   readonly bytesMax: number;
   readonly scaleRules: ScaleRules | undefined;
@@ -50,8 +60,12 @@ export class PartitionPolicy {
   readonly #dependencies: PolicyDependencies;
   readonly #rules: PartitionRules;
   #decisions = new Map<KeyspaceNumber, PartitionDecision>();
+  /** The result of the last complete survey. */
+  #observed = new Map<KeyspaceNumber, ObservedKeyspace>();
   /** The monotonic time of the next survey, unless gossip reports requests before. */
   #idleUntilMs = 0;
+  /** Until when the plan of an epoch may wait for the sizes of keyspaces and disks. */
+  #planCheck: { readonly epoch: number; readonly endMs: number } | undefined;
   #timer: Timer | undefined;
   #isClosed = false;
 
@@ -78,6 +92,23 @@ export class PartitionPolicy {
     return topology.movesAsOne(keyspace) && !this.#decisions.get(keyspace)?.isAboutToSpread;
   }
 
+  /** Whether more nodes would cost the clients of the keyspace more than they bring. */
+  losesBySpreading(keyspace: KeyspaceNumber): boolean {
+    const observed = this.#observed.get(keyspace);
+    return observed !== undefined && findBetterMode(observed) === 'none';
+  }
+
+  /** See withRoomOnDisks(). */
+  checkPlan(current: PlacedTopology, plan: AgreedTopology): Promise<AgreedTopology | undefined> {
+    const { clock, map, survey } = this.#dependencies;
+    const nowMs = clock.monotonicMs();
+    if (this.#planCheck?.epoch !== current.epoch) {
+      this.#planCheck = { epoch: current.epoch, endMs: nowMs + PLAN_CHECK_MS_MAX };
+    }
+    const mayWait = nowMs < this.#planCheck.endMs;
+    return withRoomOnDisks(current, plan, { map, survey, mayWait, rules: this.#rules });
+  }
+
   async #run(): Promise<void> {
     const { controller, log } = this.#dependencies;
     try {
@@ -97,19 +128,22 @@ export class PartitionPolicy {
   }
 
   async #decide(): Promise<void> {
-    const { clock, map, orderAdvice, survey } = this.#dependencies;
+    const { advice, clock, map, survey } = this.#dependencies;
     const { topology } = map;
     const result = await survey.run(this.#listMeasured());
-    await orderAdvice.review(result);
+    await advice.reviewOrder(result);
     // A migration would wait for the missing node.
     if (this.#isClosed || map.topology !== topology || result.nodeCount < map.present.length)
       return;
     const previous = this.#decisions;
     this.#decisions = new Map();
+    this.#observed = new Map();
     let choice: PartitionChoice | undefined;
-    for (const keyspace of topology.served.filter((each) => isAutomatic(topology, each))) {
+    for (const keyspace of topology.served) {
       const { number } = keyspace;
       const observed = this.#observe(keyspace, result);
+      this.#observed.set(number, observed);
+      if (!isAutomatic(topology, keyspace)) continue;
       const decision = decidePartition(previous.get(number)?.memory, observed, this.#rules);
       this.#decisions.set(number, decision);
       if (decision.change === undefined) continue;
@@ -119,6 +153,14 @@ export class PartitionPolicy {
     const isIdle = hasSizes && result.requests === 0 && choice === undefined;
     this.#idleUntilMs = isIdle ? clock.monotonicMs() + IDLE_MS : 0;
     if (choice !== undefined) await this.#propose(topology, choice);
+    await advice.announce('leader', this.#listLimitedByLeader());
+  }
+
+  #listLimitedByLeader(): KeyspaceNumber[] {
+    return [...this.#observed].flatMap(([number, observed]) => {
+      const isLimited = observed.busy > BUSY_LEADER && isMostlyLeaderWork(observed);
+      return observed.knowsClients && isLimited && this.staysTogether(number) ? number : [];
+    });
   }
 
   #listMeasured(): KeyspaceNumber[] {
@@ -131,16 +173,21 @@ export class PartitionPolicy {
     const { number } = keyspace;
     const holders = map.present.filter((member) => topology.heldBy(keyspace, member).size > 0);
     const loads = holders.map((member) => readLoad(map, member));
-    const load = result.loadOf(number);
+    const names = holders.map((member) => map.nameOf(member));
+    const choice = findChoice(topology, number);
+    const load = result.loadOf(number, choice);
     return {
       ...load,
       nowMs: map.wallMs(),
-      choice: findChoice(topology, number),
+      choice,
+      knowsClients: map.hasRelease(CLIENT_KINDS_RELEASE),
       isOnAllNodes: isOnAllOwners(topology.layouts, keyspace),
       // A cluster of N nodes spreads a keyspace so that a further node can help.
       capacityFactor: Math.max(map.present.length, keyspace.n + 1) / keyspace.n,
       hasSlowLinks: this.#hasSlowLinks(keyspace),
       bytes: result.sizeOf(number),
+      bytesBound: result.boundSize(names, keyspace.n),
+      disks: [...result.disks.values()],
       requestShare: load.requests / Math.max(1, result.requests),
       busy: Math.max(...loads.map((each) => utilizationOf(each, scaleRules?.requestsMax))),
       full: Math.max(...loads.map((each) => diskUsageFraction([each]))),

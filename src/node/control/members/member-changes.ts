@@ -61,7 +61,7 @@ import {
 } from './change-preview.ts';
 import { describeCopyLoss, refuseCopyLoss } from './copy-guard.ts';
 import type { MigrationProgress, MovePreview, MoveProgress } from './move-progress.ts';
-import { type PartitionReport, reportPartitions } from './partition-report.ts';
+import { listKeyspacesOn, type PartitionReport, reportPartitions } from './partition-report.ts';
 import { type StopAdvice, type StopReports, stopAdvice } from './stop-advice.ts';
 import type { StopReservations } from './stop-reservations.ts';
 
@@ -447,11 +447,11 @@ export class MemberChanges {
     }
     const idle = { ...next, placement: finalPlacement(next) };
     const inCopysets = isBalanced(idle) ? undefined : await this.#controller.planIfEmpty(idle);
-    return this.previewTopology(next, inCopysets);
+    return this.previewTopology(next, inCopysets, proposal.add?.name);
   }
 
   /** Like preview(), for the topology that a change would produce, and its plan if it has any. */
-  previewTopology(next: AgreedTopology, plan?: AgreedTopology): MovePreview {
+  previewTopology(next: AgreedTopology, plan?: AgreedTopology, newNode?: string): MovePreview {
     const { present, topology } = this.#map;
     const down = new Set(present.filter((member) => !this.#map.isAlive(member)));
     const { configured } = topology;
@@ -467,7 +467,9 @@ export class MemberChanges {
       .filter((message) => !known.includes(message));
     const copyLoss = describeCopyLoss(topology, next);
     const partitions = reportPartitions(planned);
-    return { ...this.#progress.previewOf(planned), warnings, copyLoss, partitions };
+    const preview = { ...this.#progress.previewOf(planned), warnings, copyLoss, partitions };
+    if (newNode === undefined) return preview;
+    return { ...preview, keyspacesOnNewNode: listKeyspacesOn(planned, newNode) };
   }
 
   /** Returns whether a member may stop temporarily, given the reserved stops. Throws BAD_OPTION. */

@@ -11,6 +11,7 @@ import type { MemberIndex } from '../../../protocol/addressing.ts';
 import { type Keyspace, quorumsOf } from '../../../protocol/keyspace.ts';
 import { isSameAssignment, type SlotAssignment } from '../../../ring/ring.ts';
 import type { Engine, EngineStats } from '../../../storage/engine.ts';
+import { BASE_DURATION_MS, COPIED_BYTES_PER_SECOND } from '../../../topology/partition-decision.ts';
 import { ARRIVED, FILLING, type PlacedTopology } from '../../../topology/topology.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import type { PartitionReport } from './partition-report.ts';
@@ -48,12 +49,9 @@ export interface MovePreview {
   readonly copyLoss: readonly string[];
   /** The keyspaces with a chosen mode, and their nodes after the plan. */
   readonly partitions: readonly PartitionReport[];
+  /** The keyspaces of which an added node would hold keys. */
+  readonly keyspacesOnNewNode?: readonly string[];
 }
-
-/** Duration of a plan that moves almost no data, measured with `npm run bench -- rebuild`. */
-const BASE_DURATION_MS = 6_000;
-/** The rate at which a node receives data if values have 100 bytes. Larger values are faster. */
-const COPIED_BYTES_PER_SECOND = 10_000_000;
 
 interface Sized extends Pick<Engine, 'countOf' | 'digests'> {
   stats(): Pick<EngineStats, 'liveBytes' | 'memoryBytes' | 'valueLiveBytes'>;

@@ -38,3 +38,12 @@ export function reportPartitions(topology: PlacedTopology): PartitionReport[] {
     return reason === 'transactions' ? report : { ...report, reason };
   });
 }
+
+/** Returns the keyspaces of which a node holds keys once the current migration has finished. */
+export function listKeyspacesOn(topology: PlacedTopology, node: string): string[] {
+  const layout = topology.layouts.at(-1) as Layout;
+  const member = topology.members.findIndex(({ name }) => name === node);
+  return topology.served
+    .filter((each) => layout.listsOf(each).some(({ primaries }) => primaries.includes(member)))
+    .map(({ name }) => name);
+}

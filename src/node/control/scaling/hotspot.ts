@@ -1,6 +1,6 @@
 // Finds the hotspot of a cluster: the slot or unpartitioned keyspace that gets the most requests.
 // Either stays on N nodes however large the cluster is, so the autoscaler must not add nodes for it
-// (topology/scaling.ts).
+// (topology/scaling.ts). Neither do nodes help a spread keyspace whose clients lose by spreading.
 
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import type { KeyspaceTraffic } from '../../../replication/load/slot-traffic.ts';
@@ -15,6 +15,12 @@ const REQUESTS_MIN = 20;
  */
 const SLOT_SHARE_MIN = 0.9;
 
+/** What more nodes would do for a keyspace; see PartitionPolicy. */
+export interface KeyspaceOutlook {
+  staysTogether(keyspace: KeyspaceNumber): boolean;
+  losesBySpreading(keyspace: KeyspaceNumber): boolean;
+}
+
 interface Candidate {
   readonly keyspace: KeyspaceNumber;
   readonly slot: Slot | undefined;
@@ -25,7 +31,7 @@ interface Candidate {
 export function findHotspot(
   topology: PlacedTopology,
   traffic: readonly KeyspaceTraffic[],
-  staysTogether: (keyspace: KeyspaceNumber) => boolean,
+  outlook: KeyspaceOutlook,
 ): Hotspot | undefined {
   const known = traffic.filter(({ keyspace }) => topology.has(keyspace));
   const total = sumOf(known.map(({ requests }) => requests));
@@ -39,14 +45,18 @@ export function findHotspot(
       }),
     );
     const requests = sumOf(reports.map((report) => report.requests));
-    const isWhole = staysTogether(keyspace) && hottest.requests < SLOT_SHARE_MIN * requests;
+    const isLimited = outlook.staysTogether(keyspace) || outlook.losesBySpreading(keyspace);
+    const isWhole = isLimited && hottest.requests < SLOT_SHARE_MIN * requests;
     return isWhole ? { keyspace, slot: undefined, requests } : hottest;
   });
   const { keyspace: number, slot, requests } = busiestOf(candidates);
   const keyspace = topology.keyspace(number);
-  const primaries = topology.primaries(keyspace, slot ?? (0 as Slot));
+  const isSpread = slot === undefined && !topology.movesAsOne(number);
+  const primaries = isSpread
+    ? topology.slotHolders
+    : topology.primaries(keyspace, slot ?? (0 as Slot));
   const nodes = primaries.map((member) => topology.members[member]?.name ?? '').sort();
-  return { keyspace: keyspace.name, slot, share: requests / total, nodes };
+  return { keyspace: keyspace.name, slot, isSpread, share: requests / total, nodes };
 }
 
 function busiestOf(candidates: readonly Candidate[]): Candidate {

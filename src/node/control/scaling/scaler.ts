@@ -7,7 +7,6 @@
 // without being notified, such as `kvorum dev`, polls the target (GET /v1/scale).
 
 import { messageOf } from '../../../base/errors.ts';
-import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { isFirstProcess } from '../../../base/process-names.ts';
 import type { Clock, Log, Timer } from '../../../host/host.ts';
 import type { Load } from '../../../membership/gossip-message.ts';
@@ -24,7 +23,7 @@ import type { ClusterWarning } from '../../status.ts';
 import type { Controller } from '../decisions/controller.ts';
 import { withNextPlan } from '../members/change-preview.ts';
 import { refuseCopyLoss } from '../members/copy-guard.ts';
-import { findHotspot } from './hotspot.ts';
+import { findHotspot, type KeyspaceOutlook } from './hotspot.ts';
 import { machineTarget, type ScalingOptions } from './machines.ts';
 import type { ScaleExchange, ScaleSummary } from './scale-exchange.ts';
 
@@ -37,8 +36,7 @@ interface ScalerDependencies {
   readonly controller: Controller;
   readonly exchange: ScaleExchange;
   readonly options: ScalingOptions;
-  /** See PartitionPolicy. */
-  readonly staysTogether: (keyspace: KeyspaceNumber) => boolean;
+  readonly outlook: KeyspaceOutlook;
 }
 
 export interface NodeRange {
@@ -106,7 +104,7 @@ export class Scaler {
   }
 
   async #decide(): Promise<void> {
-    const { clock, exchange, log, map, options, controller, staysTogether } = this.#dependencies;
+    const { clock, exchange, log, map, options, controller, outlook } = this.#dependencies;
     const traffic = await exchange.run();
     if (this.#isClosed || !controller.isController) return;
     const nowMs = clock.monotonicMs();
@@ -118,12 +116,14 @@ export class Scaler {
       { changedMs: nowMs, ...this.#memory, step: exchange.step },
       {
         nowMs,
-        hotspot: findHotspot(topology, traffic, staysTogether),
+        hotspot: findHotspot(topology, traffic, outlook),
         members: processes.map((member) => ({
           name: members[member]?.name ?? '',
           isAlive: map.isAlive(member),
           holdsUnpartitioned: topology.keyspaces.some((keyspace) => {
-            return staysTogether(keyspace.number) && topology.heldBy(keyspace, member).size > 0;
+            return (
+              outlook.staysTogether(keyspace.number) && topology.heldBy(keyspace, member).size > 0
+            );
           }),
           load: readLoad(map, member),
         })),

@@ -53,6 +53,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
     complexity: 'O(N) for N ranges',
     run({ session, store }) {
       session.isClusterAware = true;
+      store.servers.slotMapSentAtMs = store.wallMs();
       return slotsReply(store.cluster.status(), session.localAddress);
     },
   }),
@@ -65,6 +66,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
     complexity: PER_NODE,
     run({ session, store }) {
       session.isClusterAware = true;
+      store.servers.slotMapSentAtMs = store.wallMs();
       return shardsReply(store.cluster.status(), session.localAddress);
     },
   }),
@@ -80,6 +82,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
      * client as cluster-aware.
      */
     run({ session, store }) {
+      store.servers.slotMapSentAtMs = store.wallMs();
       return { kind: 'verbatim', text: nodesText(store.cluster.status(), session.localAddress) };
     },
   }),

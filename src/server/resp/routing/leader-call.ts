@@ -155,6 +155,11 @@ class LeaderCall implements TransactionRequest, Replay {
     return this.#work.multi === undefined && this.#work.script === undefined && this.#isReadOnly;
   }
 
+  get isFromClusterClient(): boolean {
+    const { clientDetector, isClusterAware } = this.call.session;
+    return isClusterAware || clientDetector.isClusterClient;
+  }
+
   get isLeaderOptional(): boolean | undefined {
     return this.#work.isLeaderOptional;
   }
