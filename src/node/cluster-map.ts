@@ -1,6 +1,8 @@
 // The cluster as this node sees it: the topology, combined with what gossip knows of the members.
 // Everything that routes a request uses this class.
 
+import { isGatheredForClients } from '../topology/partition-decision.ts';
+import { findChoice } from '../topology/partitions.ts';
 import { KvorumError } from '../base/errors.ts';
 import {
   type Address,
@@ -286,6 +288,10 @@ export class ClusterMap implements ClusterView {
 
   isFilling(keyspace: Keyspace, slot: Slot): boolean {
     return this.topology.isFilling(keyspace, slot);
+  }
+
+  isGatheringForClients(number: KeyspaceNumber): boolean {
+    return isGatheredForClients(findChoice(this.topology, number)) && !this.movesAsOne(number);
   }
 
   movesAsOne(number: KeyspaceNumber): boolean {

@@ -80,6 +80,8 @@ export interface ClusterView {
    * different orders, and all have the migration stage of slot 0.
    */
   movesAsOne(number: KeyspaceNumber): boolean;
+  /** Whether the keyspace is being gathered for clients that are slow until that has finished. */
+  isGatheringForClients(number: KeyspaceNumber): boolean;
   /**
    * Returns the epoch since which a migrating slot has had its current set of primaries, or 0 if it
    * had them before the migration.

@@ -5,14 +5,15 @@
 //
 // While the cluster serves clients, the copier requests little data at a time and pauses most of
 // the time. It sends no requests while this node is rejecting client requests, and never exceeds
-// the bytes per second that the operator allows.
+// the bytes per second that the operator allows. A keyspace that is being gathered for its clients
+// is copied without the pauses, because these clients lose more by waiting.
 
 import { hasCode } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { SlotSet, type SlotSpan } from '../../base/slot-set.ts';
 import { sleep } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { callPeer } from '../../protocol/cluster-view.ts';
+import { type ClusterView, callPeer } from '../../protocol/cluster-view.ts';
 import { BatchItems, ItemReader } from '../../protocol/messages/batch-items.ts';
 import type { CopiesReply, CopyRequest } from '../../protocol/messages/messages.ts';
 import { KeySpan, type Reader, type ScanRange } from '../../storage/engine.ts';
@@ -32,7 +33,7 @@ const SCAN_ENTRIES = 64;
  */
 const SHORT_PAGES_MAX = 8;
 /** The copier yields to the event loop after this many milliseconds. */
-const STEP_MS = 0.5;
+const STEP_MS = { usual: 0.5, gathering: 10 };
 
 /**
  * Number of requests in flight. Each request keeps both the reading node and the writing node busy.
@@ -219,8 +220,9 @@ export class SlotCopier {
       const receivedMs = clock.monotonicMs();
       const isFast = receivedMs - sentMs < SLOW_MS;
       const kept = response.kind === 'copies' ? await this.#store(response, task) : 'not';
-      const hasClients = view.hasClients();
-      this.#window.adapt(kept === 'all' && isFast && !hasClients);
+      const isGathering = view.isGatheringForClients(keyspace);
+      const givesWay = view.hasClients() && !isGathering;
+      this.#window.adapt(kept === 'all' && (isFast || isGathering) && !givesWay);
       const isRefused = response.kind === 'refused' && response.code === 'OVERLOADED';
       // A new task would copy a large slot from its first key again.
       const isInterrupted: boolean = response.kind === 'lost' && from.after !== undefined;
@@ -230,7 +232,7 @@ export class SlotCopier {
         // The pause grows with the write time, and so with a slower disk. This node was idle while
         // the source was reading, and the source is idle until the next request.
         const writtenMs = clock.monotonicMs() - receivedMs;
-        const rest = hasClients ? PAUSE_FACTORS[this.#isUrgent(task) ? 'urgent' : 'usual'] : 0;
+        const rest = givesWay ? PAUSE_FACTORS[this.#isUrgent(task) ? 'urgent' : 'usual'] : 0;
         this.#delay(rest * writtenMs, response.items.length);
       } else if (isRefused || isInterrupted || kept === 'later') {
         rejections += 1;
@@ -267,7 +269,8 @@ export class SlotCopier {
    * overloaded.
    */
   async #store({ items }: CopiesReply, task: CopyTask): Promise<'all' | 'later' | 'not'> {
-    const { clock, engine } = this.#context;
+    const { clock, engine, view } = this.#context;
+    const stepMs = findStepMs(view, task.keyspace);
     const reader = new ItemReader(task.keyspace, items);
     const slowMerges: Promise<unknown>[] = [];
     let last = 0;
@@ -287,7 +290,7 @@ export class SlotCopier {
         }
         const isFull = slowMerges.length >= SCAN_ENTRIES;
         if (isFull) await Promise.all(slowMerges.splice(0));
-        if (!isFull && clock.monotonicMs() - steppedMs < STEP_MS) continue;
+        if (!isFull && clock.monotonicMs() - steppedMs < stepMs) continue;
         await new Promise<void>((resolve) => clock.atTickEnd(resolve));
         if (!this.#isWanted(task)) return 'not';
         steppedMs = clock.monotonicMs();
@@ -312,6 +315,10 @@ export class SlotCopier {
     const at = { keyspace, slot, key: Buffer.from(key.view()) };
     await replica.merge(view.keyspace(keyspace, slot), at, Buffer.from(value.view()));
   }
+}
+
+function findStepMs(view: ClusterView, keyspace: KeyspaceNumber): number {
+  return view.isGatheringForClients(keyspace) ? STEP_MS.gathering : STEP_MS.usual;
 }
 
 /** Splits slots into spans of at most `slotsMax`. */
@@ -351,7 +358,7 @@ export async function handleCopySlots(
     }
     if (page.entries.length < SCAN_ENTRIES) shortPages += 1;
     range = page.next;
-    if (clock.monotonicMs() - steppedMs < STEP_MS) continue;
+    if (clock.monotonicMs() - steppedMs < findStepMs(view, keyspace)) continue;
     await new Promise<void>((resolve) => clock.atTickEnd(resolve));
     steppedMs = clock.monotonicMs();
   }

@@ -166,6 +166,7 @@ function viewOf(self: MemberIndex, clock: Clock): ClusterView {
     ...{
       isFilling: () => false,
       movesAsOne: () => false,
+      isGatheringForClients: () => false,
       ledSince: () => 1,
       isPresent: () => true,
       isMigrating: false,
