@@ -1,8 +1,6 @@
 // The cluster as this node sees it: the topology, combined with what gossip knows of the members.
 // Everything that routes a request uses this class.
 
-import { isGatheredForClients } from '../topology/partition-decision.ts';
-import { findChoice } from '../topology/partitions.ts';
 import { KvorumError } from '../base/errors.ts';
 import {
   type Address,
@@ -25,6 +23,8 @@ import type { Keyspace } from '../protocol/keyspace.ts';
 import { clusterTagOf } from '../protocol/wire/wire.ts';
 import { findRecord } from '../topology/keyspace-records.ts';
 import { MemberReleases } from '../topology/member-releases.ts';
+import { isGatheredForClients } from '../topology/partition-decision.ts';
+import { findChoice } from '../topology/partitions.ts';
 import {
   type Addresses,
   type ClusterMember,

@@ -93,6 +93,17 @@ export function withRevisedChoice(
   return { ...next, placement: withFreeChanges(placed(topology, keyspaces), next) };
 }
 
+/** Like withRevisedChoice() for an idle topology, but also starts a necessary migration. */
+export function withPlannedChoice(
+  topology: PlacedTopology,
+  choice: PartitionChoice,
+): AgreedTopology {
+  const { configured } = topology;
+  const chosen = withRevisedChoice(topology, choice, configured);
+  if (!needsPlan(chosen, configured)) return chosen;
+  return { ...withPlan(chosen, configured), epoch: chosen.epoch };
+}
+
 /** Returns the choices that the `partition` settings call for and that the topology is missing. */
 export function findConfiguredChoices(topology: PlacedTopology, atMs: number): PartitionChoice[] {
   return topology.configured.flatMap(({ number: keyspace, partition = 'auto' }) => {

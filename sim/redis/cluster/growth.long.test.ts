@@ -99,8 +99,9 @@ test('only the leader commands of standalone clients gather a spread keyspace', 
   await sendFor(scenario, 'plain', 10);
   await sendFor(scenario, 'cluster', 10);
   equal(modeOf(scenario), 'unchosen');
-  await sendUntil(scenario, 'standalone', GATHERED);
+  const count = 10 + (await sendUntil(scenario, 'standalone', GATHERED));
   await sendUntil(scenario, 'plain', 'partitioned scalable');
+  deepEqual(await scenario.send('n4', 'MGET', ...KEYS), Array(KEYS.length).fill(`${count}`));
 });
 
 test('the processes of one machine follow their clients too', async () => {

@@ -40,6 +40,9 @@ const CHECK_INTERVAL_MS = 1_000;
  */
 const REBUILD_PAUSE_MS = 200;
 
+/** Under writes a comparison mostly waits between its two passes, so several can overlap. */
+const GATHERING_CONCURRENCY = 8;
+
 export class AntiEntropy {
   readonly copier: SlotCopier;
   readonly #context: ReplicationContext;
@@ -92,9 +95,16 @@ export class AntiEntropy {
     return true;
   }
 
+  /** Clients wait for such a migration, so its comparisons begin promptly and run concurrently. */
+  get #isGathering(): boolean {
+    const { view } = this.#context;
+    return view.keyspaces.some(({ number }) => view.isGatheringForClients(number));
+  }
+
   #scheduleNextRound(): void {
     const { clock, rebuild } = this.#context;
-    const isUrgent = rebuild.slotsWaiting > 0 || this.#comparison.handOver.isWaiting;
+    const isUrgent =
+      rebuild.slotsWaiting > 0 || this.#comparison.handOver.isWaiting || this.#isGathering;
     const pauseMs = isUrgent ? this.#rebuildPauseMs : CHECK_INTERVAL_MS;
     this.#timer = clock.about(Math.min(pauseMs, this.#periodMs), () => this.#run());
   }
@@ -113,23 +123,30 @@ export class AntiEntropy {
     let wasIdle = true;
     this.#copiedEpoch = -1;
     await this.#copyMissingSlots();
+    const running: Promise<void>[] = [];
     for (let member = 0; member < view.memberCount && !comparison.isClosed; member++) {
       if (member === view.self || !view.isAlive(member) || admission.isBusy) continue;
       const isNeeded = rebuild.needsMember(member) || comparison.handOver.needsMember(member);
       if (!isDue && !isNeeded) continue;
       wasIdle = false;
-      try {
-        await this.#copyMissingSlots();
-        await this.#compareWith(member);
-      } catch (error) {
-        // The local disk failed. Client requests report the failure too, and the next round
-        // retries.
-        this.#context.log.warn('not compared', { member, why: messageOf(error) });
-      }
+      await this.#copyMissingSlots();
+      running.push(this.#tryToCompareWith(member));
+      const limit = isNeeded && this.#isGathering ? GATHERING_CONCURRENCY : 1;
+      while (running.length >= limit) await running.shift();
     }
+    for (const comparing of running) await comparing;
     const isWorthwhile = wasIdle || this.#slotsRecovered > 0;
     this.#rebuildPauseMs = isWorthwhile ? REBUILD_PAUSE_MS : 2 * this.#rebuildPauseMs;
     if (!comparison.isClosed) this.#scheduleNextRound();
+  }
+
+  async #tryToCompareWith(member: MemberIndex): Promise<void> {
+    try {
+      await this.#compareWith(member);
+    } catch (error) {
+      // The local disk failed. Client requests report the failure too, and the next round retries.
+      this.#context.log.warn('not compared', { member, why: messageOf(error) });
+    }
   }
 
   /**

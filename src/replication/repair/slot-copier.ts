@@ -174,7 +174,7 @@ export class SlotCopier {
    * the log brings the head of a busy collection at once, but only the pages that change.
    */
   async #isFilled(task: CopyTask, keysEach: number, isBehind: boolean): Promise<boolean> {
-    const { clock, engine } = this.#context;
+    const { clock, engine, view } = this.#context;
     const { keyspace, member, fromSlot, toSlot } = task;
     let own = 0;
     for (let slot = fromSlot; slot <= toSlot; slot++) own += engine.countOf(keyspace, slot);
@@ -182,10 +182,13 @@ export class SlotCopier {
     // The keys that this node lacks may all have one hash tag, which the average does not show.
     const slots = SlotSet.ALL.within(task);
     if (isBehind && own < (await this.#countKeysOf(member, keyspace, slots)) / 2) return false;
+    let steppedMs = clock.monotonicMs();
     for (let slot = fromSlot; slot <= toSlot && !this.#isClosed; slot++) {
       if (engine.countOf(keyspace, slot) === 0) continue;
       if (await mayHavePages(engine, { keyspace, slot }).catch(() => true)) return false;
+      if (clock.monotonicMs() - steppedMs < findStepMs(view, keyspace)) continue;
       await new Promise<void>((resolve) => clock.atTickEnd(resolve));
+      steppedMs = clock.monotonicMs();
     }
     return true;
   }

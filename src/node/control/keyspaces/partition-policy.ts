@@ -17,7 +17,7 @@ import {
   findChoice,
   isAutomatic,
   isOnAllOwners,
-  withRevisedChoice,
+  withPlannedChoice,
 } from '../../../topology/partitions.ts';
 import { diskUsageFraction, type ScaleRules, utilizationOf } from '../../../topology/scaling.ts';
 import { findBetterMode, isMostlyLeaderWork } from '../../../topology/spreading-cost.ts';
@@ -208,7 +208,7 @@ export class PartitionPolicy {
     const { controller, log, map } = this.#dependencies;
     // After any other change, such as the choice of an operator, the next tick decides again.
     await controller.change((latest) => {
-      return latest === topology ? withRevisedChoice(latest, choice, topology.configured) : latest;
+      return latest === topology ? withPlannedChoice(topology, choice) : latest;
     });
     if (findChoice(map.topology, choice.keyspace)?.atMs !== choice.atMs) return;
     const event = choice.partition === 'none' ? 'keyspace unpartitioned' : 'keyspace partitioned';
