@@ -109,7 +109,7 @@ const SMALL_SHARE_MAX = 0.25;
 /** The evidence that a change needs, by the number of changes before it. */
 const EVIDENCE_MS = [3_000, 6_000, 60_000, STAY_MS] as const;
 const CHANGE_COUNT_MAX = EVIDENCE_MS.length - 1;
-/** A choice has at least this count after the first age, and exactly this count after the second. */
+/** An older choice has at least this count, and a much older choice has exactly this count. */
 const SETTLED = { changeCount: 2, afterMs: 5 * 60_000, forgetsAfterMs: 60 * 60_000 } as const;
 /** A sample counts for no more than this time, so that a single sample changes nothing. */
 const SAMPLE_MS_MAX = 2_500;

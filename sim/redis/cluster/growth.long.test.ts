@@ -77,7 +77,7 @@ async function planJoin({ cluster, world }: PartitionScenario): Promise<string> 
   return formatUseOfNewNode('n9', preview).join('\n');
 }
 
-test('a keyspace stays gathered through restarts and joins, until cluster clients come', async () => {
+test('restarts and joins keep a keyspace gathered, until cluster clients come', async () => {
   const scenario = await start(3);
   const { cluster, world } = scenario;
   match(await planJoin(scenario), /^Keyspaces that would spread to n9: default/);
