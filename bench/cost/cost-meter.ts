@@ -2,7 +2,11 @@
 // Unlike rates, heap bytes and bytes between nodes hardly depend on the load of the machine.
 // Frames and syncs do, because a slower node has larger batches.
 
-import { type RunningCluster, startCluster } from '../../test/support/cluster-fixture.ts';
+import {
+  type RunningCluster,
+  runKvorum,
+  startCluster,
+} from '../../test/support/cluster-fixture.ts';
 import { until } from '../../test/support/until.ts';
 import { runClosedLoop } from '../load/closed-loop.ts';
 import { LoadFigures } from '../load/load-figures.ts';
@@ -82,6 +86,10 @@ export class CostMeter {
     const cluster = await startCluster({ nodes, flags, runtimeFlags: [INSPECTOR_FLAG] });
     try {
       for (const node of cluster.nodes) await node.untilRebuilt();
+      // The cluster would otherwise gather the keyspace in the middle of a measurement.
+      const url = cluster.nodes[0]?.url as string;
+      const { code, stderr } = await runKvorum(['keyspace', 'spread', 'default', '--url', url]);
+      if (code !== 0) throw new Error(stderr);
       return new CostMeter(cluster, await Promise.all(cluster.nodes.map(NodeInspector.connect)));
     } catch (error) {
       await cluster.stop();

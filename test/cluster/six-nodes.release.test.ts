@@ -64,6 +64,7 @@ test('collections on six nodes', async (t) => {
 async function gatherKeyspace(t: TestContext): Promise<void> {
   const redis = await connect(t, GATHERED);
   equal(await call(redis, 'LMOVE', 'a', 'b', 'LEFT', 'LEFT'), null);
+  await kvorum('keyspace', 'spread', `${PARTITIONED}`);
   await kvorum('keyspace', 'gather', `${GATHERED}`, '--wait');
   match(await kvorum('status'), /is not partitioned and stays on .*an operator/);
 }
