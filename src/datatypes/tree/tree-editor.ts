@@ -196,18 +196,24 @@ export class TreeEditor implements Root {
     const count = cell.count + change.count;
     // The pages at both ends may be almost empty, because a queue is about to empty or fill them.
     const isSparse =
-      change.bytes < 0 && node.length < pageBytes / 4 && !isLeftmost(cell) && !isRightmost(cell);
+      change.bytes < 0 && node.length < pageBytes / 5 && !isLeftmost(cell) && !isRightmost(cell);
     let parent: Buffer | undefined;
-    if (node.length > pageBytes) parent = this.#split(edited, node, change.growth);
+    if (node.length > this.#bytesMaxAfter(change)) parent = this.#split(edited, node, change);
     else if (isSparse) parent = this.#mergeWithNeighbour(cell, node, count);
     return parent ?? (change.count === 0 ? undefined : this.#putCount(cell, count));
   }
 
+  /** A scattered write logs whole pages for one element, so it leaves smaller pages behind. */
+  #bytesMaxAfter({ count, growth }: Change): number {
+    const { pageBytes } = this.#pages.sizes;
+    return growth === 'middle' && count === 1 ? pageBytes / 2 : pageBytes;
+  }
+
   /** Returns the new parent, or undefined if the node cannot be divided. */
-  #split({ node: before, parent }: Cell, node: Buffer, growth: Growth): Buffer | undefined {
-    const { changes, sizes } = this.#pages;
+  #split({ node: before, parent }: Cell, node: Buffer, change: Change): Buffer | undefined {
+    const { changes } = this.#pages;
     const cell = parent as Cell;
-    const parts = splitNode(node, sizes.pageBytes, growth);
+    const parts = splitNode(node, this.#bytesMaxAfter(change), change.growth);
     if (parts.length === 1) return undefined;
     // A part that equals the old page keeps its number, so a large element is not written again.
     const kept = parts.find((part) => part.node.equals(before)) ?? parts[0]!;

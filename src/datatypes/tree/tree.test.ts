@@ -152,6 +152,26 @@ test('pages are merged when most elements are deleted', () => {
   assert.ok(stored.pages.stored.size <= (4 * pageBytesOfHead(stored.head)) / PAGE_SIZES.pageBytes);
 });
 
+test('scattered insertions divide full pages, so that later updates write less', () => {
+  const stored = new StoredTree(PAGE_SIZES);
+  let updates = 1;
+  const measureUpdates = () => {
+    stored.pages.writtenBytes = 0;
+    for (let i = 0; i < 100; i++)
+      stored.use((tree) => tree.set(keyOf(1_000 * i), keyOf(updates++)));
+    return stored.pages.writtenBytes / 100;
+  };
+  const entries = Array.from({ length: 2_000 }, (_, i) => ({
+    key: keyOf(50 * i),
+    value: keyOf(0),
+  }));
+  stored.use((tree) => tree.append(entries));
+  assert.ok(measureUpdates() > 0.9 * PAGE_SIZES.pageBytes);
+  for (let i = 0; i < 2_000; i++) stored.use((tree) => tree.set(scattered(i), keyOf(0)));
+  assert.ok(measureUpdates() < 0.5 * PAGE_SIZES.pageBytes);
+  stored.check();
+});
+
 test('an edit of a large tree touches one path, and a trim two', () => {
   const stored = new StoredTree(PAGE_SIZES);
   const { pages } = stored;
