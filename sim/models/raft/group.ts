@@ -224,7 +224,8 @@ function describeMessage(message: Message): string {
   if (request.kind === 'log-append') {
     const { committed, entries, maySkip, previous, settled, term } = request;
     const positions = entries.map(({ position }) => formatPosition(position));
-    asked = `${request.check ? 'offer' : 'append'} term ${term} [${positions}] ${maySkip ? 'skip to' : 'after'}`;
+    asked = request.check ? 'offer' : 'append';
+    asked += ` term ${term} [${positions}] ${maySkip ? 'skip to' : 'after'}`;
     asked += ` ${formatPosition(previous)} committed ${formatPosition(committed)}`;
     asked += ` settled ${formatPosition(settled)}`;
   }

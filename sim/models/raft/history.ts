@@ -9,7 +9,7 @@ import type { Decision } from './member.ts';
 export interface History {
   /** In ascending order of position. */
   readonly entries: readonly { readonly position: number; readonly previous: number }[];
-  /** For the position of each offered entry, the members that have checked it, in ascending order. */
+  /** By the position of each offered entry, the sorted members that have checked it. */
   readonly checks: Readonly<Record<number, readonly number[]>>;
   /** The last commit of each term, in ascending order of term. */
   readonly commits: readonly { readonly position: number; readonly term: number }[];

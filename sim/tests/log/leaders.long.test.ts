@@ -45,7 +45,7 @@ test('a leader that is overloaded stays the leader', async () => {
   await world.settle(cluster.closeAll());
 });
 
-test('a leader whose offer is lost reports "indeterminate", and the next read settles it', async () => {
+test('a lost offer is "indeterminate", and the next read settles it', async () => {
   const setting = await started();
   const { cluster, node, world } = setting;
   const { leader, next } = await findRoles(setting);

@@ -101,7 +101,7 @@ test('a follower refuses an offer that arrives after the expiry of its key', asy
   deepEqual([await run('n2', 'GET k'), await world.settle(persisting)], [null, 0]);
 });
 
-test('a key does not expire on a leader whose offered PERSIST a follower has accepted', async () => {
+test('a key does not expire on a leader whose PERSIST a follower has accepted', async () => {
   const { world, network, send, run } = await start();
   await run('n1', 'PEXPIRE k 300');
   await world.runFor(250);
