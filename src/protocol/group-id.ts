@@ -17,7 +17,7 @@ export interface GroupId {
 export function writeGroupId(w: ByteWriter, { keyspace, members }: GroupId): void {
   w.u8(keyspace);
   w.varint(members.length);
-  for (const member of members) w.varint(member);
+  for (let index = 0; index < members.length; index++) w.varint(members[index]!);
 }
 
 /** Throws BAD_BYTES. */

@@ -157,7 +157,9 @@ export function intersects(
 }
 
 export function totalOf(need: QuorumRequirement): number {
-  return need.reduce((sum, { needed }) => sum + needed, 0);
+  let total = 0;
+  for (let index = 0; index < need.length; index++) total += need[index]!.needed;
+  return total;
 }
 
 /** Returns the progress of a request to which no replica has responded. */

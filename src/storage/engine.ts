@@ -250,6 +250,8 @@ export interface Engine extends Reader {
    * free.
    */
   condition(): EngineCondition;
+  /** The state of condition(), which is cheap enough to ask for each batch. */
+  readonly state: EngineCondition['state'];
   stats(): EngineStats;
   /** Makes all writes durable and records a clean shutdown. */
   close(): Promise<void>;

@@ -106,8 +106,8 @@ export class LayeredView implements Reader {
   peek(key: KeySpan, found: StoredSpan, isPrefixEnough = false): PeekResult {
     const after = this.#drops.sequenceAt(key);
     const hash = this.#inMemory[0]?.hashOf(key);
-    for (const memtable of this.#inMemory) {
-      const kind = memtable.peek(key, found, hash);
+    for (let index = 0; index < this.#inMemory.length; index++) {
+      const kind = this.#inMemory[index]!.peek(key, found, hash);
       if (kind !== undefined) return isVisible(kind, found.sequence, after) ? 'found' : 'absent';
     }
     if (this.tables.all.length === 0) return 'absent';

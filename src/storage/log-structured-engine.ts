@@ -213,7 +213,9 @@ export class LogStructuredEngine implements Engine {
     const delayMs = this.#admit(changes, use);
     const written = this.#log.append(changes, time);
     this.#memtables.noteTime(time);
-    for (const change of changes) {
+    // An iterator would be allocated, because the callers pass several kinds of arrays.
+    for (let index = 0; index < changes.length; index++) {
+      const change = changes[index] as Change;
       this.#memtables.apply(this.#change.of(change), written.sequence);
       this.#tail.note(this.#change.key, written.sequence);
       this.onChange?.(this.#change);
@@ -380,13 +382,16 @@ export class LogStructuredEngine implements Engine {
     return this.#identity.renew(known);
   }
 
-  condition(): EngineCondition {
-    const { space } = this.#recovered;
-    const isFull = this.#isDiskFull || space.isLow;
+  get state(): EngineCondition['state'] {
     const { state } = this.#log;
+    const isFull = this.#isDiskFull || this.#recovered.space.isLow;
+    return state === 'open' && isFull ? 'disk-full' : state;
+  }
+
+  condition(): EngineCondition {
     return {
-      state: state === 'open' && isFull ? 'disk-full' : state,
-      disk: space.stats.disk,
+      state: this.state,
+      disk: this.#recovered.space.stats.disk,
       isDamaged: this.#tables.isDamaged,
       dataBytes: this.#tables.set.bytes + this.#tables.values.bytes,
     };
@@ -409,7 +414,7 @@ export class LogStructuredEngine implements Engine {
       memoryBudgetBytes: this.memory.totalBytes,
       sealedMemtables: memtables.sealedCount,
       ...this.#log.stats(),
-      state: this.condition().state,
+      state: this.state,
       disk: space.stats.disk,
       diskReservedBytes: space.stats.reservedBytes,
       batchesRecovered: recovered.batches,

@@ -14,7 +14,7 @@ export const DISK_FULL = new KvorumError(
 
 /** Returns the error for writes that need space, or `only-here` if another leader would do. */
 export function diskFullErrorOf({ context, group }: LeaderState) {
-  const isFull = context.engine.condition().state !== 'open';
+  const isFull = context.engine.state !== 'open';
   let live = 0;
   let roomy = 0;
   for (const member of group.id.members) {

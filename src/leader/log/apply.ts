@@ -55,8 +55,10 @@ export class Applier {
     const countMax = isLarge ? STEP_OBJECTS.large : STEP_OBJECTS.batch;
     const step: Step = { epoch: entry.epoch, merges: [], deferred: undefined, excerpts: [] };
     const items = this.#context.logs.locateItems(entry);
+    // The objects share one excerpt, which is copied for those that have to wait.
+    const excerpt = items && { source: items.source, offset: 0 };
     for (let count = 0; reader.next(); count++) {
-      const excerpt = items && { source: items.source, offset: items.offset + reader.key.from };
+      if (items && excerpt) excerpt.offset = items.offset + reader.key.from;
       this.#applyItem(step, reader, excerpt, true);
       if (count < countMax) continue;
       const pause = sleep(this.#context.clock, 0);
@@ -84,14 +86,15 @@ export class Applier {
     if (isGone) return;
     const sequence = this.#copies.merge(key, value, excerpt);
     if (sequence > 0) return;
+    const ownExcerpt = excerpt && { ...excerpt };
     if (sequence === ON_DISK && mayDefer) {
       step.deferred ??= new DeferredItems(this.#context, key.keyspace);
       if (step.deferred.add(reader)) {
-        step.excerpts.push(excerpt);
+        step.excerpts.push(ownExcerpt);
         return;
       }
     }
-    const merging = this.#merge(reader, excerpt);
+    const merging = this.#merge(reader, ownExcerpt);
     if (merging !== undefined) step.merges.push(merging);
   }
 

@@ -147,7 +147,8 @@ export class KeyMarks {
     const marks = new Array<Mark>(entries.length);
     let count = 0;
     let at = 0;
-    for (const entry of entries) {
+    for (let index = 0; index < entries.length; index++) {
+      const entry = entries[index]!;
       if (entry.items.length === 0) continue;
       while (at < before.length && before[at]!.position < entry.position) {
         this.#remove(before[at++]!);

@@ -253,7 +253,10 @@ export class CommitLog {
   whenDurable(sequence: number): Promise<void> {
     assert(sequence <= this.#lastSequence, 'the sequence number has been assigned');
     if (sequence <= this.#durableSequence) return DONE;
-    for (const batch of this.#queue) if (sequence <= batch.lastSequence) return batch.durable;
+    for (let index = 0; index < this.#queue.length; index++) {
+      const batch = this.#queue[index] as LogBatch;
+      if (sequence <= batch.lastSequence) return batch.durable;
+    }
     const refused = Promise.reject(this.#rejectionError());
     // As with a batch's promise, this avoids an unhandled rejection if the caller fails before
     // awaiting it.

@@ -191,7 +191,9 @@ export class LogBatch {
 
   add(changes: readonly Change[], time: number): void {
     this.bytes.varint(changes.length);
-    for (const change of changes) this.#addEntry(addedChange.of(change));
+    for (let index = 0; index < changes.length; index++) {
+      this.#addEntry(addedChange.of(changes[index] as Change));
+    }
     this.#noteWrite(time);
   }
 

@@ -205,7 +205,8 @@ export class MemtableStack implements ChangeTarget {
 /** Returns the total length of the keys and values in `changes`. */
 export function bytesOfAll(changes: readonly Change[]): number {
   let bytes = 0;
-  for (const change of changes) {
+  for (let index = 0; index < changes.length; index++) {
+    const change = changes[index] as Change;
     bytes += change.key.length + (change.kind === 'put' ? change.value.length : 0);
   }
   return bytes;

@@ -191,8 +191,8 @@ export class RollbackDetector {
   savePeers(members: readonly MemberIndex[]): void {
     const puts: Put[] = [];
     this.#values.clear();
-    for (const member of members) {
-      const peer = this.#recordOf(member);
+    for (let index = 0; index < members.length; index++) {
+      const peer = this.#recordOf(members[index]!);
       if (peer === undefined || peer.state === peer.stored) continue;
       puts.push(peerPut(this.#values, peer, peer.stored === undefined));
     }
@@ -200,8 +200,8 @@ export class RollbackDetector {
     const last = this.#context.engine.lastSequence();
     const sequence = this.#write(puts, 'data');
     if (sequence === undefined) return;
-    for (const member of members) {
-      const peer = this.#recordOf(member);
+    for (let index = 0; index < members.length; index++) {
+      const peer = this.#recordOf(members[index]!);
       if (peer !== undefined) peer.stored = peer.state;
     }
     const precededBy = last === this.#peerWrite.sequence ? this.#peerWrite.precededBy : last;
