@@ -35,7 +35,7 @@ export function prepareLastInTick(clock: TickClock, run: () => void): () => void
   return () => clock.atTickEnd(runAfterOthers);
 }
 
-/** A list that is filled and drained in every tick. Unlike an emptied array, it keeps its memory. */
+/** A list that is drained in every tick. Unlike an emptied array, it keeps its memory. */
 export class WorkList<Item> {
   #items: (Item | undefined)[] = [];
   #spare: (Item | undefined)[] | undefined;

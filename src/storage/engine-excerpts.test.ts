@@ -26,7 +26,7 @@ function sync(server: TestServer, engine: Engine): Promise<void> {
   return server.settle(engine.whenDurable(engine.lastSequence()));
 }
 
-test('an excerpt takes a few bytes in the log and the memtable, also after a power cut', async () => {
+test('an excerpt takes a few bytes of log and memtable, also after a power cut', async () => {
   const server = new TestServer();
   let engine = await server.restart();
   const excerpt = share(engine, 'a', LARGE);

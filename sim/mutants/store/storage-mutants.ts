@@ -5,6 +5,12 @@ import type { Mutant } from '../mutant.ts';
 
 export const STORAGE_MUTANTS: readonly Mutant[] = [
   {
+    name: 'a deferred object refers to the last object of its entry',
+    file: 'src/leader/log/apply.ts',
+    text: 'excerpt && { ...excerpt }',
+    becomes: 'excerpt',
+  },
+  {
     name: 'a rotation separates queued references from their sources',
     file: 'src/storage/log/commit-log.ts',
     text: 'this.#queue.some(({ hasReferences }) => hasReferences)',

@@ -80,6 +80,26 @@ test('an MSET stays in batches, and reads one block for each key and replica', a
   deepEqual(await scenario.send('n1', 'MGET', ...KEYS), KEYS);
 });
 
+test('the objects of an entry that wait for their keys refer to their own bytes', async () => {
+  const scenario = await beginColdKeys();
+  const { cluster, world } = scenario;
+  // A follower that catches up has not loaded the keys for a check.
+  await scenario.send('n1', 'INCR', 'elections');
+  await scenario.crash('n3');
+  const commands = [['MULTI'], ...KEYS.map((key) => ['GETSET', key, key]), ['EXEC']];
+  await world.settle(cluster.connect('n1').sendTogether(commands));
+  await world.settle(cluster.start('n3'));
+  await world.runFor(2_000);
+  for (const name of cluster.names) cluster.crash(name);
+  for (const name of cluster.names) {
+    const { objects } = await world.settle(cluster.durableContents(name));
+    deepEqual(
+      KEYS.map((key) => String(objects.get(`0/${key}`)?.siblings[0]?.value)),
+      KEYS,
+    );
+  }
+});
+
 test('a slow read delays only its own SET, which a replica confirms after storing it', async () => {
   const scenario = await beginColdKeys();
   const { cluster, world } = scenario;

@@ -243,7 +243,7 @@ function fixOf(errno: string): string {
 }
 
 /**
- * On Linux a file opened with O_DSYNC combines write and fdatasync in one call, which saves a second
+ * On Linux a file opened with O_DSYNC combines write and fdatasync in one call, which saves a
  * trip through the thread pool: 30 of 180 µs. The kernel does the same work for both, for the bytes
  * of this write only. Other systems lack the flag or promise less (macOS leaves the bytes in the
  * cache of the drive), so fdatasync follows the write there.

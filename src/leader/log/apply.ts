@@ -1,6 +1,6 @@
 // Applies a committed entry to the local copies. That is an ordinary merge of complete objects, so
-// it may be repeated, interrupted, or overtaken by repair. An object that replaces its copy is stored
-// as a reference into the stored entry.
+// it may be repeated, interrupted, or overtaken by repair. An object that replaces its copy is
+// stored as a reference into the stored entry.
 //
 // Invariant: only committed entries become objects. Whatever repair spreads is therefore final.
 

@@ -267,7 +267,7 @@ export function nameOfGroup({ keyspace, members }: GroupId): string {
   return `${keyspace}:${members.join()}`;
 }
 
-/** Leaves the entries that have a cell in that cell, and gives the lowest free cells to the others. */
+/** Leaves stored entries in their cells, and gives the lowest free cells to new entries. */
 function assignCells(before: StoredLog['cells'], entries: readonly LogEntry[]): StoredLog['cells'] {
   const cells = before.slice();
   const hasCell = new Array<boolean>(entries.length).fill(false);

@@ -222,8 +222,8 @@ export class FastPathCopies implements FoundCopy {
   /**
    * Merges an object from another node into the local copy. Returns the sequence number of the
    * write if the object replaces the copy. With nothing changed, it returns ON_DISK if the key must
-   * be loaded first, or 0 if Replica.merge() must handle it. `excerpt` says where the engine has the
-   * key and the object already.
+   * be loaded first, or 0 if Replica.merge() must handle it. `excerpt` says where the engine has
+   * the key and the object already.
    */
   merge(key: KeySpan, object: ByteSpan, excerpt?: Excerpt): number {
     const replica = this.#replica;

@@ -18,8 +18,8 @@
 //             bit 4: the entry has a digest; bit 5: the value of a put is shared; bits 6-7 are 0
 //   time      the greatest hybrid time of the writes in the batch; 0 if none has one
 //
-// A reference is a put whose key and value lie at an offset in an earlier shared value of the segment
-// (shared-window.ts). Releases up to 0.3.0 know neither references nor shared values.
+// A reference is a put whose key and value lie at an offset in an earlier shared value of the
+// segment (shared-window.ts). Releases up to 0.3.0 know neither references nor shared values.
 //
 // The checksum of a batch covers its length and payload. It is seeded with the position of the
 // batch (crc32 of segment number u32 · offset u32), so that a batch in the wrong file or at the

@@ -1,14 +1,14 @@
-// The latest shared values of a log segment, to which its puts may refer (log-format.ts). The writer
+// The latest shared values of a segment, to which its puts may refer (log-format.ts). The writer
 // and the replay count these values alike, so a reference names its source by a distance: 0 for the
 // latest shared value, 1 for the value before it, and so on.
 //
-// Invariant: a reference and its source are in the same segment. A segment can therefore be replayed
+// Invariant: a reference and its source are in the same segment. A segment can thus be replayed
 // without the tables, and after the segments before it have been removed.
 
 import { badBytes } from '../../base/bytes.ts';
 import { SharedValue } from '../engine-key.ts';
 
-/** A distance fits in a byte. An entry is applied long before this many other entries are logged. */
+/** A distance fits in a byte. An entry is applied long before so many later entries are logged. */
 export const WINDOW_VALUES = 256;
 
 export class WriteWindow {

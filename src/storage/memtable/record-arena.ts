@@ -19,8 +19,8 @@
 // empty value of the removal kind. `previous` is the address of the key previously added to the
 // same slot (slot-orders.ts). Address 0 means none. The overhead per key is 20 bytes plus padding.
 //
-// The form of a value record is its kind, SHARED or REFERENCE. In place of its bytes, a reference has
-// the address of a shared value and an offset in that value, as two u32.
+// The form of a value record is its kind, SHARED or REFERENCE. In place of its bytes, a reference
+// has the address of a shared value and an offset in that value, as two u32.
 
 import { assert } from '../../base/assert.ts';
 import { type ByteSpan, LOOP_BYTES_MAX } from '../../base/bytes.ts';
