@@ -8,6 +8,7 @@ import { error, OK, type Reply } from '../../../commands/replies/reply.ts';
 import { TimeSlices } from '../../../commands/time-slices.ts';
 import { watchedVersionOf } from '../../../commands/transactions/key-version.ts';
 import { NO_RANGES } from '../../../datatypes/strings/excerpt.ts';
+import type { GetOutcome } from '../../../node/store.ts';
 import { exec } from '../routing/exec.ts';
 import {
   forgetTransaction,
@@ -20,6 +21,8 @@ import { type ClientCall, serverCommands } from '../state/client-call.ts';
 const FLAGS = 'noscript loading stale fast allow_busy';
 const CATEGORIES = '@fast @transaction';
 const WATCHED_MAX = 100_000;
+/** The reads of this many watched keys share a round trip, unless the node is busy. */
+const CONCURRENT_READS_MAX = 32;
 const TOO_MANY_WATCHED = replyOf(
   'VALUE_TOO_LARGE',
   `a connection can watch at most ${WATCHED_MAX} keys (Send UNWATCH, and watch fewer keys.)`,
@@ -92,38 +95,48 @@ export const TRANSACTION_COMMANDS = serverCommands('transactions', [
   },
 ]);
 
-async function watch({ args, server, session, store }: ClientCall): Promise<Reply> {
+async function watch(call: ClientCall): Promise<Reply> {
+  const { args, server, session, store } = call;
   if (session.transaction !== undefined) return error('ERR WATCH inside MULTI is not allowed');
   const { keyspace } = session;
   // A stream sends the reads to the leader, which replies once every read quorum has the value.
   // Otherwise a later GET could return an older value than the version that EXEC compares.
   const stream = {};
-  const memory = server.transactionMemory;
+  const read = async (key: Buffer) => store.get({ keyspace, key, stream, ranges: NO_RANGES });
   const slices = new TimeSlices(server.clock);
-  for (const word of args.slice(1)) {
+  for (let from = 1; from < args.length; ) {
     // The first read must take its permit at once, because the command has just been admitted.
     const tick = slices.next();
     if (tick !== undefined) await tick;
-    const key = Buffer.from(word);
-    const name = nameOf(keyspace, key);
-    if (session.watched.has(name)) continue;
-    const read = await store.get({ keyspace, key, stream, ranges: NO_RANGES });
-    if (read.kind === 'no-answer') return readFailedReply(read);
-    // Check again after the read: the connection may have closed and released its keys, or a
-    // concurrent WATCH may have added this key.
+    const count = store.gate.hasSparePermits ? CONCURRENT_READS_MAX : 1;
+    const keys = args
+      .slice(from, from + count)
+      .filter((key) => !session.watched.has(nameOf(keyspace, key)))
+      .map((key) => Buffer.from(key));
+    from += count;
+    const outcomes = await Promise.all(keys.map(read));
+    // The connection may have closed and released its keys.
     if (session.isClosed) return null;
-    if (session.watched.has(name)) continue;
-    if (session.watched.size >= WATCHED_MAX) return TOO_MANY_WATCHED;
-    if (!memory.take(watchedBytes(key))) return NO_MEMORY;
-    session.watched.set(name, {
-      keyspace,
-      key,
-      version: watchedVersionOf(read),
-      context: read.context,
-      memory,
-    });
+    for (const [at, outcome] of outcomes.entries()) {
+      const failure = addWatched(call, keys[at] as Buffer, outcome);
+      if (failure !== undefined) return failure;
+    }
   }
   return OK;
+}
+
+/** Returns an error if the key cannot be watched. */
+function addWatched({ keyspace, server, session }: ClientCall, key: Buffer, read: GetOutcome): Reply | undefined {
+  if (read.kind === 'no-answer') return readFailedReply(read);
+  const name = nameOf(keyspace, key);
+  const memory = server.transactionMemory;
+  // The command may repeat the key, or a concurrent WATCH may have added it.
+  if (session.watched.has(name)) return undefined;
+  if (session.watched.size >= WATCHED_MAX) return TOO_MANY_WATCHED;
+  if (!memory.take(watchedBytes(key))) return NO_MEMORY;
+  const version = watchedVersionOf(read);
+  session.watched.set(name, { keyspace, key, version, context: read.context, memory });
+  return undefined;
 }
 
 function nameOf(keyspace: KeyspaceNumber, key: Buffer): string {
