@@ -33,6 +33,14 @@ export class CaseRun {
     }
   }
 
+  /** Sends the sequence of commands n times in one pipeline. */
+  async alternate(actions: readonly Action[]): Promise<void> {
+    const sequences = Array.from({ length: this.#bindings.size }, (_, at) => {
+      return actions.map(({ template }) => this.#expand(template, at));
+    });
+    for (const reply of await this.#client.sendTogether(sequences.flat())) this.#receive(reply);
+  }
+
   /** Returns the first of the expected words that no client has received. */
   findMissing(expected: readonly string[]): string | undefined {
     return expected.find((word) => {
@@ -60,22 +68,19 @@ export class CaseRun {
 
   async #perform({ sender, template }: Action): Promise<void> {
     if (sender === 'close') return this.#closeOthers();
-    const wordsAt = (at: number) => {
-      const words = expand(template, { ...this.#bindings, index: at + 1 });
-      return words.map((word) => (word === '$reply' ? String(this.#lastReply) : word));
-    };
-    if (sender === 'each') {
-      const commands = Array.from({ length: this.#bindings.size }, (_, at) => wordsAt(at));
-      for (const reply of await this.#client.sendTogether(commands)) this.#receive(reply);
-      return;
-    }
+    if (sender === 'each') return this.alternate([{ sender, template }]);
     const replies = this.#findClients(sender).map(async (client, at) => {
-      const reply = await client.send(...wordsAt(at));
+      const reply = await client.send(...this.#expand(template, at));
       const isAbandoned = client.isClosed && sender.startsWith('waiter');
       if (!isAbandoned) this.#receive(reply);
     });
     if (!sender.startsWith('waiter')) await Promise.all(replies);
     else await this.#awaitBlocking(replies);
+  }
+
+  #expand(template: string, at: number): string[] {
+    const words = expand(template, { ...this.#bindings, index: at + 1 });
+    return words.map((word) => (word === '$reply' ? String(this.#lastReply) : word));
   }
 
   async #awaitBlocking(replies: readonly Promise<void>[]): Promise<void> {

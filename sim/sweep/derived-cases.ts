@@ -28,8 +28,14 @@ export function listCases(form: Form): SweepCase[] {
   ];
 }
 
-function findCommandName({ measured }: SweepCase): string {
+export function findCommandName({ measured }: SweepCase): string {
   return findCommandOf(measured[0] as Action)?.name ?? '';
+}
+
+/** Returns a pipeline for each data command, in which every copy has its own small keys. */
+export function listPipelines(): SweepCase[] {
+  const byCommand = Map.groupBy(CASES.filter(isDataCase), findCommandName);
+  return [...byCommand.values()].map(([first]) => copyForEachKey(fixSize(first as SweepCase)));
 }
 
 /** Keeps the dimension, but changes where the keys are, or how the commands are sent. */

@@ -27,7 +27,7 @@ const PREPARATION_APPLY_MS: Readonly<Record<Form, number>> = { quick: APPLY_MS, 
 const BYSTANDER_PAUSE_MS = 50;
 const LATE_REPLY_MS_MAX = 5_000;
 const HOUR_MS = 3_600_000;
-const SECOND_DATABASE = { ...DEFAULT_KEYSPACE, name: 'second', number: 1 as KeyspaceNumber };
+export const SECOND_DATABASE = { ...DEFAULT_KEYSPACE, name: 'second', number: 1 as KeyspaceNumber };
 
 export class SweepCluster {
   readonly #cluster: RedisCluster;

@@ -126,7 +126,11 @@ async function watch(call: ClientCall): Promise<Reply> {
 }
 
 /** Returns an error if the key cannot be watched. */
-function addWatched({ keyspace, server, session }: ClientCall, key: Buffer, read: GetOutcome): Reply | undefined {
+function addWatched(
+  { keyspace, server, session }: ClientCall,
+  key: Buffer,
+  read: GetOutcome,
+): Reply | undefined {
   if (read.kind === 'no-answer') return readFailedReply(read);
   const name = nameOf(keyspace, key);
   const memory = server.transactionMemory;

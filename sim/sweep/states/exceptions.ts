@@ -1,0 +1,83 @@
+// The commands that cost more than three times as much in some state. Each exception is a row in
+// docs/reference/limits.md.
+
+import type { Comparison } from './comparisons.ts';
+
+interface Exception {
+  readonly commands: string;
+  /** Matches the state of a comparison, followed by its description. */
+  readonly state: RegExp;
+  readonly reason: string;
+  /** The error with which the command may give up. */
+  readonly error?: string;
+  /** Set if the measured cost depends on a race, so that some runs stay within the limit. */
+  readonly isOccasional?: boolean;
+}
+
+export const EXCEPTIONS: readonly Exception[] = [
+  {
+    commands: 'FLUSHDB, FLUSHALL',
+    state: /with a node down/,
+    reason: 'The keys are deleted one by one.',
+  },
+  {
+    commands: 'MGET, EXISTS, TOUCH',
+    state: /beside writers: keys/,
+    reason: 'The replicas disagree, so the leader reads again.',
+  },
+  {
+    commands: 'GET',
+    state: /beside writers: commands/,
+    reason: 'Each read settles the disagreement by itself.',
+    isOccasional: true,
+  },
+  {
+    commands: 'SETEX, PSETEX',
+    state: /on edited keys: bytes/,
+    reason: 'The pages are freed.',
+    isOccasional: true,
+  },
+  {
+    commands: 'MOVE',
+    state: /beside writers/,
+    reason: 'It copies the key again after each change.',
+    error: 'ERR the key changes too often',
+  },
+  {
+    commands: 'BLPOP, BRPOP, BLMPOP, BLMOVE, BRPOPLPUSH, BZPOPMIN, BZPOPMAX, BZMPOP',
+    state: /in a pipeline/,
+    reason: 'A command that may block runs alone.',
+  },
+  {
+    commands: 'LCS, MOVE',
+    state: /in a pipeline/,
+    reason: 'They take several steps, outside of the batches.',
+  },
+  {
+    commands: 'SELECT, WATCH, WAIT, DBSIZE',
+    state: /alternating|many keys: keys: each/,
+    reason: 'They run alone, after all earlier commands.',
+  },
+  {
+    commands: 'TIME',
+    state: /alternating with (MULTI|EVAL)/,
+    reason: 'It waits for their effects on the server.',
+  },
+  {
+    commands: 'KV.GET, KV.PUT, OBJECT FREQ, OBJECT IDLETIME',
+    state: /alternating with (?!GET|SET|PUBLISH|PING)/,
+    reason: 'They cannot join a batch of the leader.',
+  },
+  {
+    commands: 'SET',
+    state: /alternating with GET on one key/,
+    reason: 'Without a leader, each waits for the other.',
+  },
+];
+
+export function findException({ command, description, state }: Comparison): Exception | undefined {
+  const name = command.toUpperCase().replace('|', ' ');
+  return EXCEPTIONS.find((each) => {
+    return each.commands.split(', ').includes(name) && each.state.test(`${state}: ${description}`);
+  });
+}
