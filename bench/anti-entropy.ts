@@ -151,7 +151,7 @@ async function measureRepair(local: Side, remote: Side, listed: number): Promise
     traffic.bytes,
     traffic.bytesOf('compare-digests'),
     traffic.bytesOf('compare-range-buckets', 'compare-ranges'),
-    traffic.bytesOf('store-copy', 'read-object'),
+    traffic.bytesOf('store-copy', 'store-many', 'read-object'),
   ];
   return [
     ...bytes.map(count),

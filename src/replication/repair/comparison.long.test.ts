@@ -156,11 +156,12 @@ test('a large slot that is missing on one side is compared in several messages',
   deepEqual(await pair.contents(pair.one), await pair.contents(pair.two));
 });
 
-test('a slot that only this side has is sent completely', async () => {
+test('a slot that only this side has is sent completely, in batches', async () => {
   const pair = await Pair.open();
   for (let n = 0; n < 5_000; n++) await pair.put(pair.one, `{tag}-${n}`);
-  await pair.compare();
+  const { traffic } = await pair.compare();
   deepEqual(pair.moved, { sent: 5_000, fetched: 0 });
+  ok(traffic.messages < 300, `${traffic.messages} messages`);
   deepEqual(await pair.contents(pair.one), await pair.contents(pair.two));
 });
 
@@ -222,15 +223,47 @@ test('a slot whose keys the peer has rejected is repaired by the next comparison
   const pair = await Pair.open();
   await pair.put(pair.one, 'key');
   const { engine } = pair.two;
-  const { write } = engine;
+  const { put, write } = engine;
+  engine.put = () => 0;
   engine.write = () => {
     throw diskFull();
   };
   await pair.compare();
   deepEqual(await pair.contents(pair.two), []);
-  engine.write = write;
+  Object.assign(engine, { put, write });
   await pair.compare();
   deepEqual(await pair.contents(pair.two), await pair.contents(pair.one));
+});
+
+test('a rejected key does not hold back the other keys of its batch', async () => {
+  const pair = await Pair.open();
+  for (let n = 0; n < 40; n++) await pair.put(pair.one, `key-${n}`);
+  const { engine } = pair.two;
+  const write = engine.write.bind(engine);
+  engine.put = () => 0;
+  engine.write = (changes, ...rest) => {
+    if (changes.some(({ key }) => `${key}` === 'key-20')) throw diskFull();
+    return write(changes, ...rest);
+  };
+  const { result } = await pair.compare();
+  deepEqual([...result.outOfSync], [slotOf(Buffer.from('key-20'))]);
+});
+
+test('other work has its turn while many differing slots are examined', async () => {
+  const pair = await Pair.open();
+  for (let n = 0; n < 1_000; n++) await pair.put(pair.one, `key-${n}`);
+  const { clock, engine } = pair.one.context;
+  const scan = engine.scan.bind(engine);
+  let scansInTurn = 0;
+  let scansMax = 0;
+  engine.scan = (range, limits) => {
+    if (scansInTurn === 0) clock.after(0, () => (scansInTurn = 0));
+    scansInTurn += 1;
+    scansMax = Math.max(scansMax, scansInTurn);
+    return scan(range, limits);
+  };
+  await pair.compare();
+  ok(scansMax <= 128, `${scansMax} scans without a pause`);
 });
 
 /** Returns a pair whose slot has `count` keys, of which each side misses or outdates a few. */

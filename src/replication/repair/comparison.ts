@@ -33,7 +33,7 @@ import { isPlainDatabase } from '../../protocol/keyspace.ts';
 import type { CompareRequest, Reply } from '../../protocol/messages/messages.ts';
 import type { RangeBucketsRequest, RangesRequest } from '../../protocol/messages/range-messages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { isLargeSlot } from '../replica/local-pages.ts';
+import { findLargeSlots } from '../replica/local-pages.ts';
 import { DigestSnapshots } from './digest-snapshots.ts';
 import { Handover } from './handover.ts';
 import { respondToRangeBuckets, respondToRanges } from './key-ranges.ts';
@@ -261,11 +261,14 @@ export class Comparison {
     const context = this.#context;
     const agreed = new Set<Slot>();
     const slots: Slot[] = [];
+    const unwritten: Slot[] = [];
     for (const [slot, digests] of differing) {
-      const at = { keyspace: keyspace.number, slot };
-      const isWritten = first.get(slot) !== digests;
-      if (isWritten || (await isLargeSlot(context.engine, at, LARGE_SLOT_KEYS))) slots.push(slot);
+      if (first.get(slot) === digests) unwritten.push(slot);
+      else slots.push(slot);
     }
+    const search = { keyspace: keyspace.number, slots: unwritten, keysMax: LARGE_SLOT_KEYS };
+    for await (const slot of findLargeSlots(context, search)) slots.push(slot);
+    slots.sort((a, b) => a - b);
     const dependencies = { context, snapshots: this.snapshots, repair: this.#repair };
     for (const batch of groupsOf(slots, SLOTS_PER_REQUEST_MAX)) {
       if (this.#isClosed) break;

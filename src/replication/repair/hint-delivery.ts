@@ -14,25 +14,19 @@ import type { Timer } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { PeerResponse } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import { StoreBatches } from '../quorum/store-batches.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { Hint } from '../replica/hint-store.ts';
+import { CopySender } from './copy-sender.ts';
 import { PacedWindow } from './paced-window.ts';
 
 /** Interval between checks for targets that have come back. */
 const IDLE_INTERVAL_MS = 500;
 /** The check interval while a hinted copy is too large for a frame. */
 const TOO_LARGE_RETRY_MS = 10_000;
-/**
- * A slow response to a large copy slows the delivery down. Small copies share a message, so their
- * responses are slow because of distance or of the clients' load, and fewer would not be faster.
- */
-const SLOW_MS = 50;
-const LARGE_BYTES = 16 * 1024;
 
 export class HintDelivery {
   readonly #context: ReplicationContext;
-  readonly #batches: StoreBatches;
+  readonly #sender: CopySender;
   readonly #window = new PacedWindow();
   /** Targets that failed to respond in this pass. The next pass tries them again. */
   readonly #failedTargets = new Set<MemberIndex>();
@@ -44,7 +38,7 @@ export class HintDelivery {
 
   constructor(context: ReplicationContext) {
     this.#context = context;
-    this.#batches = new StoreBatches(context);
+    this.#sender = new CopySender(context, this.#window);
   }
 
   /** Number of remaining hints, excluding hints whose copies are too large to send. */
@@ -130,7 +124,7 @@ export class HintDelivery {
 
   /** Delivers one hinted copy. Never rejects. */
   async #deliver(hint: Hint, members: readonly MemberIndex[]): Promise<void> {
-    const { clock, hints, replica, view, log } = this.#context;
+    const { hints, replica, view, log } = this.#context;
     const { at } = hint;
     try {
       const keyspace = view.keyspace(at.keyspace, at.slot);
@@ -143,11 +137,8 @@ export class HintDelivery {
       const sent = readVersion(new ByteReader(object)).context;
       const contexts: VersionVector[] = [];
       for (const member of members) {
-        const fromMs = clock.monotonicMs();
-        const response = await this.#send(hint, member, object);
+        const response = await this.#sender.send(member, at, object);
         const isStored = response.kind === 'stored';
-        const isSlow = object.length >= LARGE_BYTES && clock.monotonicMs() - fromMs >= SLOW_MS;
-        this.#window.adapt(isStored && !isSlow);
         if (!isStored) {
           if (isTooLarge(response)) this.#tooLarge += 1;
           else this.#failedTargets.add(member);
@@ -165,19 +156,6 @@ export class HintDelivery {
     } finally {
       hints.endDelivery(hint);
     }
-  }
-
-  /** Sends a copy. All copies sent in one event-loop tick share one message. */
-  #send({ at }: Hint, member: MemberIndex, object: Buffer): Promise<PeerResponse> {
-    const request = { ...at, kind: 'store-copy', object } as const;
-    const budgetMs = this.#context.requestMs;
-    return new Promise((resolve) => {
-      this.#batches.sendRequest([member], {
-        request,
-        budgetMs,
-        onResponse: (_, response) => resolve(response),
-      });
-    });
   }
 
   /**

@@ -20,6 +20,7 @@ import type { SlotKey } from '../../protocol/messages/purge-messages.ts';
 import type { ComparedRange, KeyRange } from '../../protocol/messages/range-messages.ts';
 import { isCorruption } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
+import { CopySender } from './copy-sender.ts';
 import {
   ALL_BUCKETS,
   bucketDigestsOf,
@@ -287,9 +288,6 @@ export interface SlotRepairOutcome {
   isInSync: boolean;
 }
 
-/** A response slower than this threshold is treated as a sign of load and shrinks the window. */
-const SLOW_MS = 50;
-
 /**
  * Repairs one key between this node and another member: each side that is missing a write receives
  * the other side's object and merges it. A `PacedWindow` bounds the number of exchanges in flight.
@@ -298,10 +296,12 @@ class ObjectExchange {
   readonly counters: ExchangeCounters = { keysSent: 0, keysFetched: 0 };
   readonly #context: ReplicationContext;
   readonly #window: PacedWindow;
+  readonly #sender: CopySender;
 
   constructor(context: ReplicationContext, window: PacedWindow) {
     this.#context = context;
     this.#window = window;
+    this.#sender = new CopySender(context, window);
   }
 
   /**
@@ -367,18 +367,15 @@ class ObjectExchange {
     difference: KeyDifference & SlotAt,
     exchanged: SlotRepairOutcome,
   ): Promise<void> {
-    const { clock, peers, replica, requestMs } = this.#context;
+    const { replica } = this.#context;
     const { slot, key, missingLocally } = difference;
     const at = { keyspace: keyspace.number, slot, key };
     try {
       const copy = await replica.tentative.settle(at, replica.read(keyspace, at));
       const sent = replica.objectOf(at, copy);
       const object = encodeObject(sent);
-      const fromMs = clock.monotonicMs();
-      const request = { ...at, kind: 'store-copy', object } as const;
-      const response = await callPeer(peers, member, request, requestMs);
+      const response = await this.#sender.send(member, at, object);
       const isStored = response.kind === 'stored';
-      this.#window.adapt(isStored && clock.monotonicMs() - fromMs < SLOW_MS);
       if (!isStored) exchanged.isInSync = false;
       else this.counters.keysSent += 1;
       exchanged.bytes += object.length;

@@ -23,7 +23,7 @@ import { DIGEST_BYTES } from '../../protocol/hash-tree.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { SlotKey, SnapshotRequest } from '../../protocol/messages/purge-messages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { isLargeSlot } from '../replica/local-pages.ts';
+import { findLargeSlots } from '../replica/local-pages.ts';
 import type { DigestSnapshots } from './digest-snapshots.ts';
 import type { SlotRepair, SlotRepairOutcome } from './slot-repair.ts';
 
@@ -98,12 +98,9 @@ export class SnapshotComparison {
   }
 
   async #hasLargeSlot(slots: Iterable<Slot>): Promise<boolean> {
-    const { engine } = this.#dependencies.context;
-    const keyspace = this.#keyspace.number;
-    for (const slot of slots) {
-      if (await isLargeSlot(engine, { keyspace, slot }, LARGE_SLOT_KEYS)) return true;
-    }
-    return false;
+    const search = { keyspace: this.#keyspace.number, slots, keysMax: LARGE_SLOT_KEYS };
+    const { done } = await findLargeSlots(this.#dependencies.context, search).next();
+    return !done;
   }
 
   /**
@@ -179,7 +176,7 @@ const LOST: PeerResponse = { kind: 'lost', wasSent: true };
 /**
  * Syncs this node and all `others` through pairwise repairs between this node and each member.
  * Returns the slots for which this succeeded. The first pass collects all writes on this node. The
- * second pass gives each member the writes that came from the other members.
+ * second pass gives each member the writes of the members after it, so it omits the last member.
  */
 export async function syncAll(
   others: readonly MemberIndex[],
@@ -190,7 +187,7 @@ export async function syncAll(
   ) => Promise<ReadonlyMap<Slot, SlotRepairOutcome>>,
 ): Promise<Set<Slot>> {
   let synced = slots;
-  for (const member of others.length > 1 ? [...others, ...others] : others) {
+  for (const member of [...others, ...others.slice(0, -1)]) {
     if (synced.length === 0) break;
     const outcomes = await repair(member, synced);
     synced = synced.filter((slot) => outcomes.get(slot)?.isInSync === true);

@@ -1,14 +1,25 @@
 // Estimates how many pages of collections this node stores in a slot, for repair.
 
 import { KvorumError } from '../../base/errors.ts';
+import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
+import { sleep } from '../../host/host.ts';
 import type { SlotAt } from '../../protocol/addressing.ts';
 import { isPage, keyBeforePages } from '../../protocol/page-keys.ts';
 import type { Engine, ScanRange } from '../../storage/engine.ts';
+import type { BaseContext } from './base-context.ts';
 
 /** A slot with more bytes in its pages is large. */
 const BYTES_MAX = 8 * 1024 * 1024;
 /** Reading a page takes about as long as reading this many small keys. */
 const KEYS_PER_PAGE = 10;
+/** Examining this many slots takes a millisecond or two, after which other work has its turn. */
+const STEP_SLOTS = 32;
+
+interface LargeSlotSearch {
+  readonly keyspace: KeyspaceNumber;
+  readonly slots: Iterable<Slot>;
+  readonly keysMax: number;
+}
 
 /** Whether the slot has pages, or so many erased pages that this is not known at once. */
 export async function mayHavePages(engine: Engine, at: SlotAt): Promise<boolean> {
@@ -39,6 +50,19 @@ export async function isLargeSlot(engine: Engine, at: SlotAt, keysMax: number): 
   } catch (error) {
     if (!(error instanceof KvorumError)) throw error;
     return false;
+  }
+}
+
+/** Yields the slots for which isLargeSlot() holds. After an outage, all slots may be examined. */
+export async function* findLargeSlots(
+  { clock, engine }: BaseContext,
+  { keyspace, slots, keysMax }: LargeSlotSearch,
+): AsyncGenerator<Slot> {
+  let count = 0;
+  for (const slot of slots) {
+    if (await isLargeSlot(engine, { keyspace, slot }, keysMax)) yield slot;
+    count += 1;
+    if (count % STEP_SLOTS === 0) await sleep(clock, 0);
   }
 }
 

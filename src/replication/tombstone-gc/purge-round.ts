@@ -49,6 +49,7 @@ import {
   type SnapshotDependencies,
   syncAll,
 } from '../repair/snapshot-comparison.ts';
+import type { DeadSlot } from '../replica/expiry/dead-slots.ts';
 import { isLargeSlot } from '../replica/local-pages.ts';
 import { raisedWatermark } from '../replica/purge-watermarks.ts';
 import type { LocalRaiseRequest, RoundMember } from './round-member.ts';
@@ -187,34 +188,41 @@ export class PurgeRound {
   /** Compares the replicas, repairing some slots, and returns the slots that are in sync. */
   async #compare(slots: readonly Slot[]): Promise<Set<Slot>> {
     const { context, repair } = this.#dependencies;
-    const { clock, dead, engine, view } = context;
+    const { clock, dead, view } = context;
     const { keyspace, primaries } = this.#task;
     const others = primaries.filter((member) => member !== view.self);
     const agreed = await new SnapshotComparison(this.#dependencies, keyspace, others).run(slots);
     // A first mismatch is not repaired, because hints may still be in flight and deliver the
     // difference more cheaply.
-    const differing: Slot[] = [];
+    const differing: DeadSlot[] = [];
     for (const slot of slots) {
       const state = dead.at({ keyspace: keyspace.number, slot });
       if (state === undefined) continue;
       state.mismatches = agreed.has(slot) ? 0 : state.mismatches + 1;
-      if (state.mismatches <= 1) continue;
-      const isOverdue = state.mismatches > LARGE_SLOT_MISMATCHES;
-      if (isOverdue || !(await isLargeSlot(engine, state, SMALL_SLOT_KEYS_MAX)))
-        differing.push(slot);
+      if (state.mismatches > 1) differing.push(state);
     }
     const untilMs = clock.monotonicMs() + REPAIR_MS_MAX;
     while (differing.length > 0 && clock.monotonicMs() < untilMs) {
-      const synced = await syncAll(
-        others,
-        differing.splice(0, SLOTS_PER_MESSAGE),
-        (member, some) => {
-          return repair.run(member, keyspace, some);
-        },
-      );
+      const group = await this.#takeRepairable(differing);
+      const synced = await syncAll(others, group, (member, some) => {
+        return repair.run(member, keyspace, some);
+      });
       for (const slot of synced) agreed.add(slot);
     }
     return agreed;
+  }
+
+  /** Removes the slots for one message from the queue, and omits the slots that are too large. */
+  async #takeRepairable(queue: DeadSlot[]): Promise<Slot[]> {
+    const { engine } = this.#dependencies.context;
+    const slots: Slot[] = [];
+    for (const state of queue.splice(0, SLOTS_PER_MESSAGE)) {
+      const isOverdue = state.mismatches > LARGE_SLOT_MISMATCHES;
+      if (isOverdue || !(await isLargeSlot(engine, state, SMALL_SLOT_KEYS_MAX))) {
+        slots.push(state.slot);
+      }
+    }
+    return slots;
   }
 
   /**

@@ -16,7 +16,9 @@ import {
   writeReply,
   writeRequest,
 } from '../../../src/protocol/messages/message-codec.ts';
-import type { Reply, Request } from '../../../src/protocol/messages/messages.ts';
+import type { Reply, Request, StoreRequest } from '../../../src/protocol/messages/messages.ts';
+import { BatchResponder } from '../../../src/replication/fast-path/batch-responder.ts';
+import { compareVersions } from '../../../src/replication/fast-path/reads/read-responder.ts';
 import { Comparison } from '../../../src/replication/repair/comparison.ts';
 import { handleCopySlots } from '../../../src/replication/repair/slot-copier.ts';
 import type { ReplicationContext } from '../../../src/replication/replica/context.ts';
@@ -63,6 +65,7 @@ export class Side {
   readonly replica: Replica;
   /** Totals over all requests of this side. */
   traffic = new Traffic();
+  readonly #batches: BatchResponder;
   #other: Side | undefined;
   #comparison: Comparison | undefined;
 
@@ -71,7 +74,8 @@ export class Side {
     const sendRequest: RequestSender['sendRequest'] = (members, call) =>
       this.#sendRequest(members, call);
     const peers = { sendRequest, supports: () => true };
-    const base = testContext({ engine, clock, view, requestMs: REQUEST_MS, peers });
+    const contacts = { hasHeardPrimariesOf: () => true };
+    const base = testContext({ engine, clock, view, requestMs: REQUEST_MS, peers, contacts });
     const dead = new DeadSlots(base);
     const rebuild = new RebuildState(base);
     const loaded = {
@@ -87,6 +91,7 @@ export class Side {
     this.engine = engine;
     this.replica = new Replica(loaded);
     this.context = { ...loaded, replica: this.replica };
+    this.#batches = new BatchResponder(this.context, (request) => this.#store(request));
   }
 
   /** Begins a comparison with `other`, which must call meet() with this side as well. */
@@ -101,13 +106,14 @@ export class Side {
     return this.#comparison;
   }
 
-  async #sendRequest(members: readonly MemberIndex[], { request, onResponse }: PeerCall) {
+  async #sendRequest(members: readonly MemberIndex[], call: PeerCall) {
+    const { request } = call;
     const other = this.#other as Side;
     const { kind } = request;
     const received = this.#transmit(kind, request, writeRequest, readRequest);
     const reply = await other.#handleRequest(received).catch(refusal);
     for (const member of members) {
-      onResponse(member, this.#transmit(kind, reply, writeReply, readReply));
+      call.onResponse(member, this.#transmit(kind, reply, writeReply, readReply));
     }
   }
 
@@ -149,14 +155,21 @@ export class Side {
           await replica.read(KEYSPACE, request),
           replica.objectOf(request, undefined),
         );
-      case 'store-copy': {
-        const merged = await replica.merge(KEYSPACE, request, request.object);
-        await replica.whenKept(KEYSPACE, merged);
-        return { kind: 'stored', context: merged.context };
-      }
+      case 'store-copy':
+        return this.#store(request);
+      case 'store-many':
+        return this.#batches.storeMany(request, undefined);
+      case 'compare-many':
+        return compareVersions(this.context, request);
       default:
         throw new Error(`unexpected request kind: ${request.kind}`);
     }
+  }
+
+  async #store(request: StoreRequest): Promise<Reply> {
+    const merged = await this.replica.merge(KEYSPACE, request, request.object);
+    await this.replica.whenKept(KEYSPACE, merged);
+    return { kind: 'stored', context: merged.context };
   }
 }
 
