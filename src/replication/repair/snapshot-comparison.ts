@@ -41,6 +41,8 @@ const PAUSES_MS = [2, 20, 150];
  */
 export const LARGE_SLOT_KEYS = 1_000;
 const LARGE_SLOT_PAUSE_MS = 800;
+/** If more slots differ, as after an outage, that wait is cheaper than a look at each slot. */
+const EXAMINED_SLOTS_MAX = 256;
 
 /** The digest of a slot on each replica, in the order of the members. */
 type Digests = bigint[];
@@ -80,7 +82,7 @@ export class SnapshotComparison {
     const excluded = new Set<string>();
     for (const pauseMs of [...PAUSES_MS, LARGE_SLOT_PAUSE_MS]) {
       if (differing.size === 0) break;
-      if (pauseMs === LARGE_SLOT_PAUSE_MS && !(await this.#hasLargeSlot(differing.keys()))) break;
+      if (pauseMs === LARGE_SLOT_PAUSE_MS && !(await this.#mayHaveLargeSlot(differing))) break;
       await sleep(clock, pauseMs);
       const keys = await this.#excludeChanges(differing, excluded);
       if (keys === undefined) break;
@@ -97,7 +99,9 @@ export class SnapshotComparison {
     return equal;
   }
 
-  async #hasLargeSlot(slots: Iterable<Slot>): Promise<boolean> {
+  async #mayHaveLargeSlot(differing: ReadonlyMap<Slot, Digests>): Promise<boolean> {
+    if (differing.size > EXAMINED_SLOTS_MAX) return true;
+    const slots = differing.keys();
     const search = { keyspace: this.#keyspace.number, slots, keysMax: LARGE_SLOT_KEYS };
     const { done } = await findLargeSlots(this.#dependencies.context, search).next();
     return !done;
