@@ -52,7 +52,7 @@ export class Offers {
     }
     const { context, group } = this.#leader;
     // A leader that cannot log the decision must resign, and cannot tell its clients the outcome.
-    if (context.engine.isStalled || context.engine.condition().state !== 'open') return false;
+    if (context.engine.isStalled || context.engine.state !== 'open') return false;
     if (!context.view.hasRelease(OFFERS_RELEASE)) return false;
     // With one near follower, the commit would wait for its sync and then for the leader's.
     return mayOffer(group.raft, group.view) && group.countLiveOthersNearby() !== 1;

@@ -8,7 +8,6 @@ import { assert } from '../../base/assert.ts';
 import { ByteWriter } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
-import { appendTo } from '../../base/short-lists.ts';
 import type { Dot } from '../../causality/dot.ts';
 import { writeObject } from '../../causality/object-format.ts';
 import { LOG, lastPositionOf, termOf } from '../../causality/position.ts';
@@ -25,6 +24,7 @@ import {
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
 import type { Author } from '../../replication/replica/next-object.ts';
+import { appendTo } from '../log/short-lists.ts';
 import type { BatchRecord } from './batch-record.ts';
 import type { EncodedWrites } from './overlay.ts';
 import type { Reads } from './reads.ts';
