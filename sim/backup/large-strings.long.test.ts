@@ -218,7 +218,7 @@ test('a string that was restored after a flush is read without a leader', async 
 
 test('a string whose expiry is renewed is followed, exported and restored', async () => {
   const s = await KeyspaceScenario.start(3);
-  const text = 'x'.repeat(20_000);
+  const text = 'x'.repeat(40_000);
   const consumer = new FeedConsumer(s.cluster);
   await s.send('n1', 'SET', 'k', text);
   for (const expiry of [4e9, 4e9 + 1, 4e9 + 2]) {

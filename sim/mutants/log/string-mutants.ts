@@ -93,7 +93,7 @@ export const STRING_MUTANTS: readonly Mutant[] = [
   {
     name: 'a renewal makes pages that a replica which reads alone may miss',
     file: 'src/leader/write-set/batch-strings.ts',
-    text: ' || !this.#willReadsFindPages(key)',
+    text: ' || !this.#willReadsFindPages()',
     becomes: '',
   },
 ];

@@ -64,7 +64,7 @@ test('a renewal of the expiry neither logs nor sends the value', async () => {
     'MULTI; PEXPIRE k 7000000; EXEC',
   ];
   for (const [{ number }, length] of [
-    [DEFAULT_KEYSPACE, 20_000],
+    [DEFAULT_KEYSPACE, 40_000],
     [DEFAULT_KEYSPACE, 500_000],
     [LINEAR, 50_000],
   ] as const) {
@@ -92,7 +92,7 @@ test('a renewal of the expiry neither logs nor sends the value', async () => {
 
 test('a renewed string expires on all nodes, and leaves no pages', async () => {
   const s = await PageScenario.begin(4);
-  const text = textOf(20_000);
+  const text = textOf(40_000);
   await run(s, 'n1', `${renewed('k', `old${text}`)}; ${renewed('k', text)}; EXPIRE k 20`);
   for (const name of s.cluster.names)
     expectText(await run(s, name, 'GET k; GET k; GET k; GET k; GET k'), text);
@@ -105,16 +105,14 @@ test('a renewed string expires on all nodes, and leaves no pages', async () => {
 });
 
 test('a string stays whole after one EXPIRE, and where pages could harm its reads', async () => {
-  const weak = { ...DEFAULT_KEYSPACE, r: 1, w: 1 };
-  const s = await PageScenario.begin(3, { keyspaces: [weak, SIBLINGS_KEYSPACE] });
-  const text = textOf(20_000);
+  const weak = { ...DEFAULT_KEYSPACE, name: 'weak', number: LINEAR.number, r: 1, w: 1 };
+  const s = await PageScenario.begin(3, { keyspaces: [DEFAULT_KEYSPACE, SIBLINGS_KEYSPACE, weak] });
+  const text = textOf(40_000);
   await run(s, 'n1', `SET a ${text} EX 8000; EXPIRE a 9000; SETNX b ${text}; EXPIRE b 9000`);
   await run(s, 'n1', `SELECT ${SIBLINGS_KEYSPACE.number}; ${renewed('k', text)}`);
-  await s.crash('n3');
-  equal(await run(s, 'n1', renewed('k', text)), 1);
+  equal(await run(s, 'n1', `SELECT ${weak.number}; ${renewed('k', text)}`), 1);
   equal((await s.pagesOn('n1')).all, 0);
-  await s.start('n3');
-  await run(s, 'n1', 'EXPIRE k 9000');
+  await run(s, 'n1', 'SELECT 0; EXPIRE a 9500');
   ok((await s.pagesOn('n1')).all > 0);
 });
 

@@ -353,7 +353,9 @@ export class BatchKeys {
       this.writeSet.put(record, next.object, this.#measure(record, known, next.object));
     } catch (error) {
       // The pages are written already, and must not be logged without their head.
-      if (decision.isCollection && error instanceof KvorumError) this.writeSet.failure ??= error;
+      const { effect, isCollection, previous } = decision;
+      const isHead = isCollection || (effect === 'expire' && previous?.isCollection);
+      if (isHead && error instanceof KvorumError) this.writeSet.failure ??= error;
       throw error;
     }
     return next;

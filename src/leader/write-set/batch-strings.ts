@@ -29,8 +29,6 @@ import { WriteSetPages } from './write-set-pages.ts';
 
 /** A paged string stays this far below `object-max`, so that it fits into one object again. */
 const METADATA_BYTES_MAX = 1024;
-/** To log a shorter string again costs less than the rest of a command. */
-const RENEWED_BYTES_MIN = 16 * 1024;
 
 export class BatchStrings implements PageSource {
   readonly #pages: BatchPages;
@@ -86,19 +84,18 @@ export class BatchStrings implements PageSource {
     const stored = newestLive(known, nowMs) as LiveValue;
     if (stored.isCollection) return stored;
     const { length } = stored.value;
-    if (length < RENEWED_BYTES_MIN || !isRenewal(stored)) return undefined;
+    if (length < LARGE_STRING_BYTES || !isRenewal(stored)) return undefined;
     if (!allowsPages(keyspace) || !fitsIntoObject(keyspace, length)) return undefined;
-    if (known.siblings.length > 1 || !this.#willReadsFindPages(key)) return undefined;
+    if (known.siblings.length > 1 || !this.#willReadsFindPages()) return undefined;
     return { ...stored, value: this.#writePages(key, stored, { length }), isCollection: true };
   }
 
-  /** A replica that is down may skip the pages and then cannot serve a later head alone. */
-  #willReadsFindPages(key: Buffer): boolean {
+  /** A replica may skip the pages, and then cannot serve a later head alone. */
+  #willReadsFindPages(): boolean {
     const { context, keyspace } = this.#pages.writeSet;
     const { view } = context;
     const need = defaultRequirement(keyspace, 'R', view.dataCenterOf(view.self));
-    if (need !== undefined && isMajorityRead(keyspace, need)) return true;
-    return view.primaries(keyspace, slotOf(key)).every((member) => view.isAlive(member));
+    return need !== undefined && isMajorityRead(keyspace, need);
   }
 
   #writePages(

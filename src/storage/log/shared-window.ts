@@ -5,7 +5,7 @@
 // Invariant: a reference and its source are in the same segment. A segment can thus be replayed
 // without the tables, and after the segments before it have been removed.
 
-import { badBytes } from '../../base/bytes.ts';
+import { badBytes, copyUnpooled } from '../../base/bytes.ts';
 import { SharedValue } from '../engine-key.ts';
 
 /** A distance fits in a byte. An entry is applied long before so many later entries are logged. */
@@ -40,10 +40,10 @@ export class ReplayWindow {
   readonly #values: ReplayedValue[] = [];
   #count = 0;
 
-  /** Keeps `bytes` without copying them. */
+  /** Copies `bytes`, because a view would keep the reader's whole buffer in memory. */
   add(bytes: Buffer): SharedValue {
     const shared = new SharedValue();
-    this.#values[this.#count % WINDOW_VALUES] = { shared, bytes };
+    this.#values[this.#count % WINDOW_VALUES] = { shared, bytes: copyUnpooled(bytes) };
     this.#count += 1;
     return shared;
   }

@@ -77,6 +77,8 @@ export function handleDirectReads(
   const { engine, traffic } = context;
   const { keyspace } = request;
   const reply = new ReadReply(context, request);
+  // Each string whose pages are on disk would cost a buffer in vain.
+  let hasMissedPage = false;
   const largeReads: Promise<void>[] = [];
   const loading = serveItems(context, request, {
     serve: ({ index, key, value }) => {
@@ -93,8 +95,10 @@ export function handleDirectReads(
       else if (known !== undefined && (hasVersion(found, known) || !reply.hasRoomFor(length))) {
         reply.addCopy(index, found, length, false);
       } else if (paged !== undefined && isStringWanted(value)) {
-        const fits = reply.hasRoomFor(paged.completeLength);
-        found.pointAt((fits ? paged.complete(engine, key) : undefined) ?? paged.stored);
+        const fits = !hasMissedPage && reply.hasRoomFor(paged.completeLength);
+        const complete = fits ? paged.complete(engine, key) : undefined;
+        hasMissedPage ||= fits && complete === undefined;
+        found.pointAt(complete ?? paged.stored);
         reply.addCopy(index, found, found.length, true);
       } else if (!wantsValue || found.omittedBytes === 0) {
         reply.addCopy(index, found, length, wantsValue);
