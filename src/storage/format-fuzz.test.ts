@@ -136,7 +136,11 @@ const TEXT = Buffer.from('the same words, and the same words again '.repeat(20))
 const PARSERS: readonly Parser[] = [
   {
     name: 'identity',
-    samples: [encodeIdentity(IDENTITY), encodeIdentity({ ...IDENTITY, closedAt: undefined })],
+    samples: [
+      encodeIdentity(IDENTITY),
+      encodeIdentity({ ...IDENTITY, closedAt: undefined }),
+      encodeIdentity({ ...IDENTITY, topology: Buffer.from('{}'), mayHaveReferences: true }),
+    ],
     codes: FORMATS,
     read(bytes) {
       const identity = decodeIdentity(withFixedChecksum(bytes));

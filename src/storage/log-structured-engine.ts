@@ -374,8 +374,8 @@ export class LogStructuredEngine implements Engine {
     return this.#log.whenDurable(sequence);
   }
 
-  followTopology(topology: Buffer): Promise<void> {
-    return this.#identity.followTopology(topology);
+  followTopology(topology: Buffer, mayHaveReferences: boolean): Promise<void> {
+    return this.#identity.followTopology(topology, mayHaveReferences);
   }
 
   renewIncarnation(known: number): Promise<Identity> {

@@ -138,7 +138,7 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
     await cluster.kill(2, 'SIGTERM');
     downgraded.program = program;
     await rejects(cluster.restart(2));
-    match(downgraded.log, /start this node with release 0.4.0/);
+    match(downgraded.log, /NEWER_FORMAT: identity has format 5/);
   });
 });
 

@@ -2,11 +2,13 @@
 //
 //   magic "KVID" u32 · format u32 · cluster id 16 bytes · node id 20 bytes · incarnation u32 ·
 //   clean u8 (1: closed cleanly) · last write of the log varint, 0 unless clean ·
-//   topology, length-prefixed bytes, in format 4 only · crc32 u32 of everything before
+//   topology, length-prefixed bytes, from format 4 on · crc32 u32 of everything before
 //
 // The file includes the topology once the cluster's membership differs from the initial
 // configuration. From then on the directory, not the configuration, determines which cluster the
 // node belongs to. Until then the file has format 3, which the previous release can also read.
+// Format 5 has the fields of format 4. It stops the releases that would take the references in the
+// commit log (log/log-format.ts) for corruption.
 //
 // Why each start needs a new incarnation: a node sends a dot to its peers before its own disk has
 // synced the write, and a peer may acknowledge it although it never became durable here. If the
@@ -34,13 +36,18 @@ import { engineClosed, foreignDirectory } from '../storage-errors.ts';
 import { decodeFramed, encodeFramed, readWhole, replaceWhole } from './whole-file.ts';
 
 export const IDENTITY_NAME = 'identity';
-/** Format 3 has no topology. */
-const FRAME = { name: IDENTITY_NAME, magic: 'KVID', format: 4, earlierFormat: 3 };
+const FORMATS = { plain: 3, withTopology: 4, withReferences: 5 };
+const FRAME = {
+  name: IDENTITY_NAME,
+  magic: 'KVID',
+  format: FORMATS.withReferences,
+  earlierFormats: [FORMATS.plain, FORMATS.withTopology],
+};
 
 export type Owner = Pick<Identity, 'clusterId' | 'nodeId'>;
 
 /** A directory's owner, together with the topology that the directory follows, if any. */
-export type TopologyOwner = Owner & Pick<Identity, 'topology'>;
+export type TopologyOwner = Owner & Pick<StoredIdentity, 'mayHaveReferences' | 'topology'>;
 
 export interface StoredIdentity extends Omit<Identity, 'incarnationBefore'> {
   /**
@@ -48,6 +55,8 @@ export interface StoredIdentity extends Omit<Identity, 'incarnationBefore'> {
    * not closed cleanly.
    */
   readonly closedAt: number | undefined;
+  /** Whether the topology allows references in the commit log. */
+  readonly mayHaveReferences?: boolean;
 }
 
 /**
@@ -112,15 +121,23 @@ export async function maybeRenewIdentity(
 }
 
 function nextIdentity(clock: Clock, owner: TopologyOwner, previous: number): OpenIdentity {
-  const { clusterId, nodeId, topology } = owner;
+  const { clusterId, mayHaveReferences, nodeId, topology } = owner;
   const ageMs = clock.wallMs() - INCARNATION_EPOCH_MS;
   const incarnation = Math.max(previous + 1, Math.floor(ageMs / 1000));
   const count = { incarnation, incarnationBefore: previous };
-  return { clusterId, nodeId, topology, ...count, closedAt: undefined };
+  return {
+    clusterId,
+    nodeId,
+    topology,
+    ...count,
+    closedAt: undefined,
+    ...(mayHaveReferences && { mayHaveReferences }),
+  };
 }
 
 export function encodeIdentity(identity: StoredIdentity): Buffer {
-  const format = identity.topology === undefined ? FRAME.earlierFormat : FRAME.format;
+  const laterFormat = identity.mayHaveReferences ? FORMATS.withReferences : FORMATS.withTopology;
+  const format = identity.topology === undefined ? FORMATS.plain : laterFormat;
   return encodeFramed({ ...FRAME, format }, (writer) => {
     writer.raw(Buffer.from(identity.clusterId, 'hex'));
     writer.raw(Buffer.from(identity.nodeId, 'hex'));
@@ -139,13 +156,14 @@ export function decodeIdentity(bytes: Buffer): StoredIdentity {
     const incarnation = reader.u32();
     const isClean = reader.u8() === 1;
     const lastSequence = reader.varint();
-    const topology = format === FRAME.format ? Buffer.from(reader.bytes()) : undefined;
+    const topology = format > FORMATS.plain ? Buffer.from(reader.bytes()) : undefined;
     return {
       clusterId,
       nodeId,
       incarnation,
       topology,
       closedAt: isClean ? lastSequence : undefined,
+      ...(format === FORMATS.withReferences && { mayHaveReferences: true }),
     };
   });
 }
@@ -196,11 +214,11 @@ export class OwnIdentity {
   }
 
   /** Durably records the topology that the directory follows from now on. */
-  async followTopology(topology: Buffer): Promise<void> {
+  async followTopology(topology: Buffer, mayHaveReferences: boolean): Promise<void> {
     if (this.#isStopped) throw engineClosed();
     await this.#writes.run(async () => {
       if (this.isProvisional) await this.#renew(0);
-      const next = { ...this.#current, topology };
+      const next = { ...this.#current, topology, mayHaveReferences };
       await writeIdentity(this.#host.disk, next);
       this.#current = next;
     });

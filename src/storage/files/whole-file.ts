@@ -18,8 +18,8 @@ export interface Frame {
   /** Four ASCII characters. */
   readonly magic: string;
   readonly format: number;
-  /** An earlier format that is also read. */
-  readonly earlierFormat?: number;
+  /** The earlier formats that are also read. */
+  readonly earlierFormats?: readonly number[];
 }
 
 const FRAME_BYTES = 12;
@@ -38,7 +38,7 @@ export function encodeFramed(
 
 /** `readContent` must read all of the content. Throws CORRUPTION, NEWER_FORMAT or OLDER_FORMAT. */
 export function decodeFramed<Content>(
-  { name, magic, format, earlierFormat }: Frame,
+  { name, magic, format, earlierFormats }: Frame,
   bytes: Buffer,
   readContent: (reader: ByteReader, format: number) => Content,
 ): Content {
@@ -51,7 +51,7 @@ export function decodeFramed<Content>(
     throw corruption(name, 'it is another kind of file (offset 0)');
   }
   const found = reader.u32();
-  if (found !== earlierFormat) checkFormat(name, found, format);
+  if (!earlierFormats?.includes(found)) checkFormat(name, found, format);
   try {
     const content = readContent(reader, found);
     reader.end();
