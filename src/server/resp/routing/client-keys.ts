@@ -40,6 +40,8 @@ export interface ReceivedCommand
   extends Pick<ClientCall, 'command' | 'args' | 'session' | 'store' | 'server'> {
   /** Set if a pipeline runs the command. */
   readonly record?: ClientCommand | undefined;
+  /** Replaces the server's sink for a command that runs without its record. */
+  readonly events?: EventSink;
   /** Records the largest value that was read, so that the pipeline can limit its concurrency. */
   readonly usage?: { valueBytes: number } | undefined;
 }
@@ -76,7 +78,7 @@ class ClientKeys implements Keys, Effects {
   }
 
   get events(): EventSink {
-    const { events } = this.#received.server;
+    const events = this.#received.events ?? this.#received.server.events;
     const segment = this.#received.record?.segment;
     return events.isOn && segment?.isHeld ? segment.holdEvents(events) : events;
   }

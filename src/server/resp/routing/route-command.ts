@@ -90,7 +90,8 @@ function mayRunAtomically({ args, command, keyspace, store }: ClientCall): boole
 /** The log keeps the order of the connection meanwhile. */
 function runDirectly(call: ClientCall): MaybePromise<Reply> {
   const { args, command, server, session, store } = call;
-  const direct = clientCall({ args, command, server, session, store }, call.isTracked);
+  const { events } = call.effects;
+  const direct = clientCall({ args, command, events, server, session, store }, call.isTracked);
   return command.run?.({ ...direct, keyspace: call.keyspace }) ?? null;
 }
 
