@@ -5,7 +5,10 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import type { KeyspaceNumber } from '../base/ids.ts';
 import {
+  canTakeOver,
   decidePartition,
+  estimateShare,
+  hasBusyLeader,
   type ObservedKeyspace,
   type PartitionDecision,
 } from './partition-decision.ts';
@@ -43,6 +46,8 @@ const PLAIN = { requests: 20_000 };
 const ROUTED = { requests: 4_000, leaderCommands: 4_000 };
 const STANDALONE = { ...ROUTED, standaloneCommands: 4_000 };
 const PIPELINED = { ...STANDALONE, slotChanges: 3_750 };
+const MIXED = { requests: 40_000, leaderCommands: 4_000, standaloneCommands: 4_000 };
+const THREE_GROWING = { isOnAllNodes: true, capacityFactor: 4 / 3, grownCapacityFactor: 2 };
 const RARE = { requests: 2.5, transactions: 2.5, hottestTransactions: 2.5 };
 const INHERITED: PartitionChoice = {
   keyspace: 0 as KeyspaceNumber,
@@ -52,6 +57,10 @@ const INHERITED: PartitionChoice = {
 };
 const TOGETHER: PartitionChoice = { ...INHERITED, reason: 'transactions' };
 const FOR_CLIENTS: PartitionChoice = { ...INHERITED, reason: 'standalone', changeCount: 1 };
+
+function fillDisk(full: number, sizeBytes: number): Load {
+  return { full, disks: [{ dataBytes: full * sizeBytes, freeBytes: (1 - full) * sizeBytes }] };
+}
 
 /** Returns the changes of two hours, each as its reason and its second. */
 function listChanges(first: PartitionChoice | undefined, loadAt: (second: number) => Load) {
@@ -117,7 +126,7 @@ const STEADY_CASES: [name: string, PartitionChoice | undefined, Load, changes: s
   [
     'a queue that fills its disks spreads',
     TOGETHER,
-    { ...QUEUE, bytes: 99, full: 0.7 },
+    { ...QUEUE, bytes: 99, ...fillDisk(0.7, 200) },
     ['disk 2'],
   ],
   ['a small queue is gathered', undefined, QUEUE, ['contention 10']],
@@ -184,6 +193,37 @@ const STEADY_CASES: [name: string, PartitionChoice | undefined, Load, changes: s
     { ...STANDALONE, bytesBound: 2 * GB, disks: [{ dataBytes: GB, freeBytes: GB }] },
     ['standalone 6'],
   ],
+  [
+    'a keyspace that is tiny for its disks is gathered, and stays so',
+    undefined,
+    { ...STANDALONE, bytes: GB / 10, ...fillDisk(0.7, 1_000 * GB) },
+    ['standalone 6'],
+  ],
+  [
+    'such a keyspace is also gathered before a join',
+    undefined,
+    { ...STANDALONE, ...THREE_GROWING, bytes: GB / 10, ...fillDisk(0.7, 1_000 * GB) },
+    ['standalone 6'],
+  ],
+  [
+    'an overload spreads if twice the nodes would help',
+    FOR_CLIENTS,
+    { ...MIXED, ...THREE_GROWING, busy: 0.9 },
+    ['scalable 60'],
+  ],
+  ['only an overload counts on further nodes', FOR_CLIENTS, { ...MIXED, ...THREE_GROWING }, []],
+  [
+    'twice the nodes do not help standalone counters',
+    FOR_CLIENTS,
+    { ...STANDALONE, ...THREE_GROWING, busy: 0.9 },
+    [],
+  ],
+  [
+    'a hot key does not pay for the forwarding of other keys',
+    FOR_CLIENTS,
+    { ...ROUTED, hottestCommands: 3_200, standaloneCommands: 800, busy: 1 },
+    [],
+  ],
   ['cluster clients gather nothing', undefined, ROUTED, []],
   [
     'a few counters beside a cache gather nothing',
@@ -214,7 +254,7 @@ const STEADY_CASES: [name: string, PartitionChoice | undefined, Load, changes: s
   [
     'standalone clients cannot keep a keyspace that needs the disks',
     FOR_CLIENTS,
-    { ...PIPELINED, bytes: GB, full: 0.61, isOnAllNodes: true },
+    { ...PIPELINED, bytes: GB, ...fillDisk(0.61, 2 * GB), isOnAllNodes: true },
     ['disk 2'],
   ],
   ['later cluster clients spread it', FOR_CLIENTS, ROUTED, ['scalable 6']],
@@ -234,7 +274,12 @@ const STEADY_CASES: [name: string, PartitionChoice | undefined, Load, changes: s
     { ...QUEUE, requests: 90_000 },
     [],
   ],
-  ['an upgrade does not spread a large keyspace', INHERITED, { bytes: 99, full: 0.7 }, []],
+  [
+    'an upgrade does not spread a large keyspace',
+    INHERITED,
+    { bytes: 99, ...fillDisk(0.7, 200) },
+    [],
+  ],
   [
     'an upgrade spreads it if that moves nothing',
     INHERITED,
@@ -279,6 +324,39 @@ test('the autoscaler learns at once that an overloaded keyspace will spread', ()
   const overloaded = { ...IDLE, busy: 0.9, choice: TOGETHER, nowMs: 0 };
   equal(decidePartition(undefined, overloaded, RULES).isAboutToSpread, true);
   equal(decidePartition(undefined, { ...overloaded, ...QUEUE }, RULES).isAboutToSpread, false);
+});
+
+test('the autoscaler counts on spreading only in the last minute of a backoff', () => {
+  const overloaded = { ...IDLE, ...ROUTED, busy: 0.9, choice: { ...FOR_CLIENTS, changeCount: 3 } };
+  let last: PartitionDecision | undefined;
+  for (let nowMs = 0; nowMs <= 600_000; nowMs += 2_000) {
+    last = decidePartition(last?.memory, { ...overloaded, nowMs }, RULES);
+    equal(last.isAboutToSpread, nowMs >= 540_000);
+  }
+  equal(last?.change?.reason, 'scalable');
+});
+
+test('the share of a keyspace includes its bytes only on disks that are filling up', () => {
+  const keyspace = { ...IDLE, choice: TOGETHER, nowMs: 0, requestShare: 0.02, bytesBound: 100 };
+  const cases: [Load, share: number][] = [
+    [{ bytes: 50 }, 0.02],
+    [{ bytes: 1, full: 0.7 }, 0.02],
+    [{ bytes: 50, full: 0.7 }, 0.5],
+    [{ bytes: undefined, full: 0.7 }, 1],
+  ];
+  for (const [load, share] of cases) equal(estimateShare({ ...keyspace, ...load }), share);
+});
+
+test('a leader is not blamed for the load of other keyspaces', () => {
+  const keyspace = { ...IDLE, ...STANDALONE, busy: 0.9, choice: FOR_CLIENTS, nowMs: 0 };
+  equal(hasBusyLeader(keyspace), true);
+  equal(hasBusyLeader({ ...keyspace, requestShare: 0.02 }), false);
+});
+
+test('a disk needs room for the spread slots of a plan too', () => {
+  const disk = { dataBytes: 0, freeBytes: 10 * GB };
+  equal(canTakeOver(disk, { gatheredBytes: 4 * GB, spreadBytes: GB }, RULES), true);
+  equal(canTakeOver(disk, { gatheredBytes: 4 * GB, spreadBytes: 3 * GB }, RULES), false);
 });
 
 const secondOf = (change: string) => Number(change.split(' ')[1]);
@@ -326,7 +404,8 @@ test('a keyspace is gathered only if every disk stays below the usage at which i
     (bytes, disks) => {
       const { length } = listChanges(undefined, () => ({ ...PIPELINED, bytes, disks }));
       outcomes.add(length);
-      const usages = disks.map(
+      const affected = disks.filter(({ freeBytes }) => bytes > 0.01 * freeBytes);
+      const usages = affected.map(
         (each) => (each.dataBytes + bytes) / (each.dataBytes + each.freeBytes),
       );
       ok(length === 0 || Math.max(...usages) < 0.6);

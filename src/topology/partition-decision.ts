@@ -21,6 +21,7 @@ import {
   estimatePaybackMs,
   findBetterMode,
   gainsBySpreading,
+  isMostlyLeaderWork,
   type KeyspaceLoad,
   type LoadOnCluster,
 } from './spreading-cost.ts';
@@ -45,6 +46,8 @@ export interface ObservedKeyspace extends LoadOnCluster {
   readonly choice: PartitionChoice | undefined;
   /** Whether every node has all its keys in either mode, so that a change moves no data. */
   readonly isOnAllNodes: boolean;
+  /** The capacity factor after the autoscaler's largest step; undefined without autoscaling. */
+  readonly grownCapacityFactor?: number | undefined;
   /** Whether all members tell standalone clients from cluster clients. */
   readonly knowsClients: boolean;
   /** The size of one copy; undefined if it has not been measured. */
@@ -80,7 +83,7 @@ export type PartitionChange = Pick<PartitionChoice, 'partition' | 'reason' | 'ch
 
 export interface PartitionDecision {
   readonly change: PartitionChange | undefined;
-  /** Whether the keyspace will spread if its load lasts. */
+  /** Whether the keyspace will soon spread if its load lasts. */
   readonly isAboutToSpread: boolean;
   /** Whether the next decision depends on the size. */
   readonly needsSize: boolean;
@@ -106,6 +109,8 @@ const REQUEST_SHARE_MIN = 0.25;
 const FULL = { spreads: 0.6, gathersInPlace: 0.55, gathers: 0.4 } as const;
 /** A small keyspace may go to a fuller disk, if it takes at most this share of the free space. */
 const SMALL_SHARE_MAX = 0.25;
+/** Up to these shares of the free space, a keyspace is not what fills a disk. */
+const NEGLIGIBLE_SHARE = { gathers: 0.01, stays: 0.02 } as const;
 /** The evidence that a change needs, by the number of changes before it. */
 const EVIDENCE_MS = [3_000, 6_000, 60_000, STAY_MS] as const;
 const CHANGE_COUNT_MAX = EVIDENCE_MS.length - 1;
@@ -127,9 +132,10 @@ export const COPIED_BYTES_PER_SECOND = 10_000_000;
 /** `before` comes from this controller's previous decision for the keyspace. */
 export function decidePartition(
   before: PartitionMemory | undefined,
-  keyspace: ObservedKeyspace,
+  observed: ObservedKeyspace,
   rules: PartitionRules,
 ): PartitionDecision {
+  const keyspace = anticipateGrowth(before, observed);
   const memory = remember(before ?? firstMemoryOf(keyspace), keyspace);
   const decide = keyspace.choice?.partition === 'none' ? decideToSpread : decideToGather;
   return decide(memory, keyspace, rules);
@@ -140,9 +146,33 @@ export function isGatheredForClients(choice: PartitionChoice | undefined): boole
   return choice?.partition === 'none' && choice.changeCount !== undefined;
 }
 
-/** Whether a disk can take `bytes` of gathered keyspaces without making them spread. */
-export function canTakeOver(disk: DiskUse, bytes: number, rules: PartitionRules): boolean {
-  return hasRoom(disk, { bytes, fullMax: FULL.spreads }, rules);
+/** Whether a disk can take the data of a plan without making the gathered keyspaces spread. */
+export function canTakeOver(
+  disk: DiskUse,
+  { gatheredBytes, spreadBytes }: { readonly gatheredBytes: number; readonly spreadBytes: number },
+  rules: PartitionRules,
+): boolean {
+  const dataBytes = disk.dataBytes + spreadBytes;
+  const freeBytes = disk.freeBytes - spreadBytes;
+  return hasRoom({ dataBytes, freeBytes }, { bytes: gatheredBytes, fullMax: FULL.spreads }, rules);
+}
+
+/** Whether the disks of the keyspace are so full that estimateShare() depends on its size. */
+export function isSizeRelevant({ full }: ObservedKeyspace): boolean {
+  return full > FULL.gathers;
+}
+
+/** Returns the keyspace's share of all requests or of its nodes' data, whichever is larger. */
+export function estimateShare(keyspace: ObservedKeyspace): number {
+  const { bytes = Infinity, bytesBound, requestShare } = keyspace;
+  if (!isSizeRelevant(keyspace)) return requestShare;
+  const isKnown = bytes < bytesBound && Number.isFinite(bytesBound);
+  return isKnown ? Math.max(requestShare, bytes / bytesBound) : 1;
+}
+
+/** Whether the keyspace keeps its nodes busy with work for leaders. */
+export function hasBusyLeader(keyspace: ObservedKeyspace): boolean {
+  return keepsNodesBusy(keyspace, BUSY.ends) && isMostlyLeaderWork(keyspace);
 }
 
 export const SPREAD_FOR_DISK: PartitionChange = {
@@ -151,19 +181,41 @@ export const SPREAD_FOR_DISK: PartitionChange = {
   changeCount: CHANGE_COUNT_MAX,
 };
 
+/**
+ * The autoscaler adds no nodes for a gathered keyspace. So if neither mode is better for an
+ * overloaded keyspace, it is judged by the nodes that it would get after spreading.
+ */
+function anticipateGrowth(
+  before: PartitionMemory | undefined,
+  keyspace: ObservedKeyspace,
+): ObservedKeyspace {
+  const { choice, grownCapacityFactor } = keyspace;
+  if (grownCapacityFactor === undefined || choice?.partition !== 'none') return keyspace;
+  if (!overloadsNodes(before, keyspace) || findBetterMode(keyspace) !== undefined) return keyspace;
+  const grown = { ...keyspace, capacityFactor: grownCapacityFactor };
+  return findBetterMode(grown) === 'slots' ? grown : keyspace;
+}
+
+function overloadsNodes(before: PartitionMemory | undefined, keyspace: ObservedKeyspace): boolean {
+  const busyMin = before?.overloadedSinceMs === undefined ? BUSY.begins : BUSY.ends;
+  return keepsNodesBusy(keyspace, busyMin);
+}
+
+function keepsNodesBusy({ busy, requestShare }: ObservedKeyspace, busyMin: number): boolean {
+  return busy > busyMin && requestShare >= REQUEST_SHARE_MIN;
+}
+
 /** A new controller cannot know when the contention has ended. */
 function firstMemoryOf({ choice, nowMs }: ObservedKeyspace): PartitionMemory {
   return { keptUntilMs: choice?.reason === 'contention' ? nowMs + STAY_MS : 0 };
 }
 
 function remember(before: PartitionMemory, keyspace: ObservedKeyspace): PartitionMemory {
-  const { busy, choice, nowMs, requestShare } = keyspace;
+  const { choice, nowMs } = keyspace;
   const isKept = choice?.partition === 'none' && nowMs < before.keptUntilMs;
   const isContended = contentionOf(keyspace) >= (isKept ? CONTENTION_END : 1);
   const contendedSinceMs = isContended ? (before.contendedSinceMs ?? nowMs) : undefined;
-  const busyMin = before.overloadedSinceMs === undefined ? BUSY.begins : BUSY.ends;
-  const isOverloaded =
-    busy > busyMin && requestShare >= REQUEST_SHARE_MIN && gainsBySpreading(keyspace);
+  const isOverloaded = overloadsNodes(before, keyspace) && gainsBySpreading(keyspace);
   const isLasting = hasLasted(contendedSinceMs, CONTENDED_MS, nowMs);
   return {
     contendedSinceMs,
@@ -231,11 +283,12 @@ function decideToSpread(
   const isInherited = choice?.by === 'request' && choice.reason === undefined;
   const mayMove = !isInherited || isOnAllNodes;
   const isFilling = full > FULL.spreads;
+  const needsDisks = isLarge && isFilling && !isNegligible(keyspace, NEGLIGIBLE_SHARE.stays);
   const isForClients = isGatheredForClients(choice);
   const isContradicted = contradictsChoice(keyspace);
   const maySpread = !isContended && (isForClients ? isContradicted : !isContradicted);
   let change: PartitionChange | undefined;
-  if (isLarge && mayMove && isFilling) change = SPREAD_FOR_DISK;
+  if (needsDisks && mayMove) change = SPREAD_FOR_DISK;
   else if (!isForClients && hasEvidence(memory, keyspace, EVIDENCE_MS[0])) {
     change = { partition: 'none', reason: choice?.reason ?? 'standalone', changeCount: 1 };
   } else if (!maySpread) change = undefined;
@@ -246,8 +299,10 @@ function decideToSpread(
   } else if (isInherited && bytes !== undefined && !isLarge) {
     change = { partition: 'none', reason: 'transactions' };
   }
+  const isDueSoon =
+    !isForClients || hasEvidence(memory, keyspace, findBackoffMs(keyspace) - rules.overloadMs);
   // Growth ends the inheritance (partitions.ts), so the autoscaler may count on it for full disks.
-  const isAboutToSpread = (isLarge && isFilling) || (maySpread && overloadedSinceMs !== undefined);
+  const isAboutToSpread = needsDisks || (maySpread && isDueSoon && overloadedSinceMs !== undefined);
   const needsSize = isFilling || (maySpread && !(isForClients && isOnAllNodes));
   return { change, isAboutToSpread, needsSize, memory };
 }
@@ -308,9 +363,16 @@ function estimateBytes({ bytes = Infinity, bytesBound }: ObservedKeyspace): numb
   return Math.min(bytes, bytesBound);
 }
 
+/** The nodes of release 0.3.0 do not report their disks. */
+function isNegligible(keyspace: ObservedKeyspace, shareMax: number): boolean {
+  if (!keyspace.knowsClients) return false;
+  return keyspace.disks.every(({ freeBytes }) => estimateBytes(keyspace) <= shareMax * freeBytes);
+}
+
 function fitsOnDisks(keyspace: ObservedKeyspace, rules: PartitionRules): boolean {
   const { bytes = Infinity, choice, disks, full, isOnAllNodes } = keyspace;
   if (isOnAllNodes) {
+    if (isNegligible(keyspace, NEGLIGIBLE_SHARE.gathers)) return true;
     const fullMax = choice?.reason === 'disk' ? FULL.gathers : FULL.gathersInPlace;
     return full < fullMax || bytes <= rules.bytesMax / 2;
   }
@@ -323,6 +385,7 @@ function hasRoom(
   { bytes, fullMax }: { readonly bytes: number; readonly fullMax: number },
   { bytesMax }: PartitionRules,
 ): boolean {
+  if (bytes <= NEGLIGIBLE_SHARE.gathers * freeBytes) return true;
   if (bytes <= Math.min(bytesMax / 2, SMALL_SHARE_MAX * freeBytes)) return true;
   return dataBytes + bytes <= fullMax * (dataBytes + freeBytes);
 }

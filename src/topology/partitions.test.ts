@@ -13,6 +13,7 @@ import {
   refuseAgainstConfiguration,
   withChoice,
   withPlan,
+  withPlannedChoice,
 } from './partitions.ts';
 import {
   nextMigrationStep,
@@ -231,4 +232,15 @@ test('a topology without choices is encoded as earlier releases encode it', () =
 test('a refused spread advises a setting that keeps transactions across slots', () => {
   const gathered: Keyspace = { ...DEFAULT_KEYSPACE, partition: 'none' };
   throws(() => refuseAgainstConfiguration(gathered, 'slots'), { fix: /--partition auto$/ });
+});
+
+test('a choice leaves its migration to the controller if the change feed has consumers', () => {
+  const topology = cluster(4);
+  const choice = { keyspace: JOBS.number, partition: 'none', by: 'request', atMs: 1 } as const;
+  ok(withPlannedChoice(topology, choice).placement.moving);
+  const consumers = [{ id: 1, name: 'index', user: 'default', retentionMs: 1, registeredMs: 1 }];
+  const withFeed = new PlacedTopology({ ...topology, consumers, keyspaces: KEYSPACES });
+  const chosen = withPlannedChoice(withFeed, choice);
+  equal(chosen.placement.moving, undefined);
+  ok(needsPlan(chosen, KEYSPACES));
 });

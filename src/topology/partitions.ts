@@ -93,14 +93,15 @@ export function withRevisedChoice(
   return { ...next, placement: withFreeChanges(placed(topology, keyspaces), next) };
 }
 
-/** Like withRevisedChoice() for an idle topology, but also starts a necessary migration. */
+/** Like withRevisedChoice() for an idle topology, but may also start a necessary migration. */
 export function withPlannedChoice(
   topology: PlacedTopology,
   choice: PartitionChoice,
 ): AgreedTopology {
   const { configured } = topology;
   const chosen = withRevisedChoice(topology, choice, configured);
-  if (!needsPlan(chosen, configured)) return chosen;
+  // The change feed needs the disk histories, which the controller adds to its own plan.
+  if (chosen.consumers?.length || !needsPlan(chosen, configured)) return chosen;
   return { ...withPlan(chosen, configured), epoch: chosen.epoch };
 }
 

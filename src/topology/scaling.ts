@@ -53,7 +53,7 @@ export const DEFAULT_SCALE_DELAYS = { upAfterMs: 2 * 60_000, downAfterMs: 30 * 6
 export interface ScaledMember {
   readonly name: string;
   readonly isAlive: boolean;
-  /** Whether the member is a replica of an unpartitioned keyspace. */
+  /** Whether the member holds unpartitioned keyspaces with many of the requests or bytes. */
   readonly holdsUnpartitioned?: boolean;
   readonly load: Load;
 }
@@ -172,7 +172,7 @@ const REJECTION_THRESHOLD = 0.4;
  * Cooldown after a change, in units of `upAfterMs`. It lets the load spread over the new members.
  */
 const COOLDOWN_FACTOR = 2.5;
-const GROWTH_MAX = 2;
+export const GROWTH_MAX = 2;
 /**
  * The cluster does not grow for a hotspot with this fraction of the requests. Twice the nodes would
  * relieve its replicas of an eighth of their load at most.

@@ -76,10 +76,13 @@ export function estimatePaybackMs(load: LoadOnCluster, moveMs: number): number {
   return (1_000 * moveMs) / savedMsPerSecond;
 }
 
-/** Returns the work of each node of the spread keyspace, divided by that of a gathered keyspace. */
+/** Returns the work of the busiest node after spreading, divided by its work before. */
 function estimateSlowdown(load: LoadOnCluster): number {
-  const addedShare = estimateAddedCost(load) / Math.max(1, estimateGatheredCost(load));
-  return (1 + addedShare) / load.capacityFactor;
+  const gatheredCost = Math.max(1, estimateGatheredCost(load));
+  // Further nodes take over nothing of a hot slot.
+  const hotCost = load.hottestCommands >= RATE_MIN ? load.hottestCommands : 0;
+  const sharedCost = gatheredCost - hotCost + estimateAddedCost(load);
+  return (hotCost + sharedCost / load.capacityFactor) / gatheredCost;
 }
 
 function estimateGatheredCost(load: KeyspaceLoad): number {

@@ -47,10 +47,12 @@ export function formatUseOfNewNode(node: string, preview: MovePreview): string[]
   if (used === undefined) return [];
   const gathered = partitions.filter(({ nodes }) => nodes.length > 0);
   const spread = used.filter((name) => !gathered.some(({ keyspace }) => keyspace === name));
-  const lines = gathered.map(({ keyspace }) => {
+  const lines = gathered.map(({ by, keyspace, reason }) => {
+    const maySpread = by === 'request' && reason === undefined;
+    const caveat = maySpread ? '; if it is large, it may spread after the join' : '';
     return used.includes(keyspace)
-      ? `Keyspace ${keyspace} would have a whole copy on ${node}, but still one leader`
-      : `Keyspace ${keyspace} would not use ${node}, because it is not partitioned`;
+      ? `Keyspace ${keyspace} would have a whole copy on ${node}, but still one leader${caveat}`
+      : `Keyspace ${keyspace} would not use ${node}, because it is not partitioned${caveat}`;
   });
   return [`Keyspaces that would spread to ${node}: ${spread.join(', ') || 'none'}`, ...lines];
 }

@@ -100,8 +100,14 @@ export class ControlPlane {
     this.#addressUpdater =
       addresses && new AddressUpdater({ map, clock, log, controller, addresses, host });
     this.#moves = new MoveProgress(map, clock, engine);
-    const progress = this.#moves;
-    this.members = new MemberChanges({ map, identity, reservations, controller, progress });
+    this.members = new MemberChanges({
+      map,
+      identity,
+      reservations,
+      controller,
+      progress: this.#moves,
+      checkPlan: (current, plan) => this.partitionPolicy.checkPlan(current, plan),
+    });
     const advice = new LoadAdvice({ clock, map, servers: dependencies.servers });
     this.#loadAdvice = advice;
     this.partitionPolicy = createPartitionPolicy(options, dependencies, {

@@ -33,6 +33,9 @@ interface NewCopy {
   readonly keyspace: Keyspace;
   readonly sources: readonly MemberIndex[];
   readonly target: MemberIndex;
+  /** By member, the slots that it holds of a spread keyspace, before and after the plan. */
+  readonly slotsBefore: readonly number[];
+  readonly slotsAfter: readonly number[];
 }
 
 /**
@@ -76,10 +79,43 @@ function listNewCopies(current: PlacedTopology, plan: AgreedTopology): NewCopy[]
     if (isOnAllOwners([next], keyspace)) return [];
     const sources = now.tableOf(keyspace).commonPrimaries ?? [];
     const targets = next.tableOf(keyspace).commonPrimaries ?? [];
+    const slotsBefore = countSpreadSlots(planned, now, keyspace);
+    const slotsAfter = countSpreadSlots(planned, next, keyspace);
     return targets.flatMap((target) =>
-      sources.includes(target) ? [] : { keyspace, sources, target },
+      sources.includes(target) ? [] : { keyspace, sources, target, slotsBefore, slotsAfter },
     );
   });
+}
+
+function countSpreadSlots(planned: PlacedTopology, layout: Layout, keyspace: Keyspace): number[] {
+  const ring = layout.ringTableOf(keyspace);
+  const counts = planned.members.map(() => 0);
+  for (const { fromSlot, toSlot } of planned.spans) {
+    for (const member of ring.primaries(fromSlot)) counts[member]! += toSlot + 1 - fromSlot;
+  }
+  return counts;
+}
+
+/** Estimates the other data that the plan gives to the target's machine, as if all were spread. */
+function estimateSpreadBytes(
+  { bytes, slotsAfter, slotsBefore, sources, target }: NewCopy & { readonly bytes: number },
+  result: SurveyResult,
+  map: ClusterMap,
+): number {
+  let gainedSlots = 0;
+  let reportedSlots = 0;
+  let reportedBytes = 0;
+  for (const member of map.present) {
+    const name = map.nameOf(member);
+    const slots = slotsBefore[member] ?? 0;
+    const isOnTarget = machineOf(name) === machineOf(map.nameOf(target));
+    if (isOnTarget) gainedSlots += (slotsAfter[member] ?? 0) - slots;
+    const dataBytes = result.boundSize([name], 1);
+    if (!Number.isFinite(dataBytes)) continue;
+    reportedSlots += slots;
+    reportedBytes += Math.max(0, dataBytes - (sources.includes(member) ? bytes : 0));
+  }
+  return (Math.max(0, gainedSlots) * reportedBytes) / Math.max(1, reportedSlots);
 }
 
 function findExcessCopy(
@@ -95,8 +131,10 @@ function findExcessCopy(
     const bound = Math.max(0, ...bounds.filter(Number.isFinite));
     const machine = machineOf(map.nameOf(target));
     const bytes = Math.min(bound, result.sizeOf(keyspace.number) ?? Infinity);
-    const total = bytes + (addedBytes.get(machine) ?? 0);
-    addedBytes.set(machine, total);
+    const gatheredBytes = bytes + (addedBytes.get(machine) ?? 0);
+    addedBytes.set(machine, gatheredBytes);
+    const spreadBytes = estimateSpreadBytes({ ...copy, bytes }, result, map);
+    const total = { gatheredBytes, spreadBytes };
     const disk = result.disks.get(machine);
     if (disk !== undefined && !canTakeOver(disk, total, rules)) return copy;
   }

@@ -68,21 +68,23 @@ export class KeyspaceSizes {
 
   /**
    * Returns the last local size without waiting. If the keyspace may have crossed the limit since,
-   * this returns undefined and starts a scan. An idle node therefore scans nothing.
+   * this returns undefined and starts a scan. An idle node therefore scans nothing. A new epoch
+   * also starts a scan, but the last size serves meanwhile.
    */
   peek(keyspace: KeyspaceNumber): LocalSize | undefined {
     const known = this.#known.get(keyspace);
-    if (known !== undefined && this.#isCurrent(known)) return known.size;
+    const size = known !== undefined && this.#isCurrent(known) ? known.size : undefined;
+    if (size !== undefined && known?.epoch === this.#dependencies.map.epoch) return size;
     // A failed scan leaves the size unknown. The engine reports its own errors.
     this.#measureLocally(keyspace).catch(() => undefined);
-    return undefined;
+    return size;
   }
 
-  #isCurrent({ atMs, epoch, size, writtenBytes }: KnownSize): boolean {
-    const { bytesMax, clock, engine, map } = this.#dependencies;
+  #isCurrent({ atMs, size, writtenBytes }: KnownSize): boolean {
+    const { bytesMax, clock, engine } = this.#dependencies;
     const addedBytes = engine.stats().logBytesWritten - writtenBytes;
     const ageMs = clock.monotonicMs() - atMs;
-    if (epoch !== map.epoch || (addedBytes > 0 && ageMs > SIZE_AGE_MS_MAX)) return false;
+    if (addedBytes > 0 && ageMs > SIZE_AGE_MS_MAX) return false;
     if (ageMs < SCAN_MS_MAX || size.slots === 0 || size.isPartial) return true;
     return addedBytes < Math.max(bytesMax - size.bytes, bytesMax / 4, size.bytes / 4);
   }

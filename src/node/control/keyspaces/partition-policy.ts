@@ -9,6 +9,9 @@ import type { Clock, Log, Timer } from '../../../host/host.ts';
 import type { Keyspace } from '../../../protocol/keyspace.ts';
 import {
   decidePartition,
+  estimateShare,
+  hasBusyLeader,
+  isSizeRelevant,
   type ObservedKeyspace,
   type PartitionDecision,
   type PartitionRules,
@@ -19,8 +22,13 @@ import {
   isOnAllOwners,
   withPlannedChoice,
 } from '../../../topology/partitions.ts';
-import { diskUsageFraction, type ScaleRules, utilizationOf } from '../../../topology/scaling.ts';
-import { findBetterMode, isMostlyLeaderWork } from '../../../topology/spreading-cost.ts';
+import {
+  diskUsageFraction,
+  GROWTH_MAX,
+  type ScaleRules,
+  utilizationOf,
+} from '../../../topology/scaling.ts';
+import { findBetterMode } from '../../../topology/spreading-cost.ts';
 import type {
   AgreedTopology,
   PartitionChoice,
@@ -40,8 +48,6 @@ const OVERLOAD_MS = 60_000;
 const PLAN_CHECK_MS_MAX = 30_000;
 /** From this round-trip time on, a link within a data center counts as slow. */
 const SLOW_LINK_MS = 10;
-/** From this utilization on, a leader limits its keyspace. The autoscaler aims at it. */
-const BUSY_LEADER = 0.55;
 
 interface PolicyDependencies {
   readonly map: ClusterMap;
@@ -96,6 +102,12 @@ export class PartitionPolicy {
   losesBySpreading(keyspace: KeyspaceNumber): boolean {
     const observed = this.#observed.get(keyspace);
     return observed !== undefined && findBetterMode(observed) === 'none';
+  }
+
+  /** See estimateShare(). Before the first survey, any keyspace may have all the load. */
+  shareOf(keyspace: KeyspaceNumber): number {
+    const observed = this.#observed.get(keyspace);
+    return observed === undefined ? 1 : estimateShare(observed);
   }
 
   /** See withRoomOnDisks(). */
@@ -158,13 +170,18 @@ export class PartitionPolicy {
 
   #listLimitedByLeader(): KeyspaceNumber[] {
     return [...this.#observed].flatMap(([number, observed]) => {
-      const isLimited = observed.busy > BUSY_LEADER && isMostlyLeaderWork(observed);
+      const isLimited = hasBusyLeader(observed);
       return observed.knowsClients && isLimited && this.staysTogether(number) ? number : [];
     });
   }
 
   #listMeasured(): KeyspaceNumber[] {
-    return [...this.#decisions].flatMap(([number, { needsSize }]) => (needsSize ? number : []));
+    const { map, scaleRules } = this.#dependencies;
+    return [...this.#observed].flatMap(([number, observed]) => {
+      const isForScaler =
+        scaleRules !== undefined && map.topology.movesAsOne(number) && isSizeRelevant(observed);
+      return isForScaler || this.#decisions.get(number)?.needsSize ? number : [];
+    });
   }
 
   #observe(keyspace: Keyspace, result: SurveyResult): ObservedKeyspace {
@@ -184,6 +201,7 @@ export class PartitionPolicy {
       isOnAllNodes: isOnAllOwners(topology.layouts, keyspace),
       // A cluster of N nodes spreads a keyspace so that a further node can help.
       capacityFactor: Math.max(map.present.length, keyspace.n + 1) / keyspace.n,
+      grownCapacityFactor: scaleRules && (GROWTH_MAX * map.present.length) / keyspace.n,
       hasSlowLinks: this.#hasSlowLinks(keyspace),
       bytes: result.sizeOf(number),
       bytesBound: result.boundSize(names, keyspace.n),

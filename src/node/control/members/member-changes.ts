@@ -53,6 +53,7 @@ import type { ClusterIdentity } from '../../identity/cluster-identity.ts';
 import { isInMinority, reachabilityWarnings } from '../../reachability.ts';
 import type { ClusterWarning, Standing } from '../../status.ts';
 import { type Controller, decidersOf } from '../decisions/controller.ts';
+import type { PartitionPolicy } from '../keyspaces/partition-policy.ts';
 import {
   checkPlacementPossible,
   type ProposedChange,
@@ -134,6 +135,7 @@ interface MemberChangesDependencies {
   readonly reservations: StopReservations;
   readonly controller: Controller;
   readonly progress: MoveProgress;
+  readonly checkPlan: PartitionPolicy['checkPlan'];
 }
 
 export class MemberChanges {
@@ -142,6 +144,7 @@ export class MemberChanges {
   readonly #controller: Controller;
   readonly #progress: MoveProgress;
   readonly #reservations: StopReservations;
+  readonly #checkPlan: PartitionPolicy['checkPlan'];
 
   constructor(dependencies: MemberChangesDependencies) {
     const { map, identity, reservations, controller, progress } = dependencies;
@@ -150,6 +153,7 @@ export class MemberChanges {
     this.#controller = controller;
     this.#progress = progress;
     this.#reservations = reservations;
+    this.#checkPlan = dependencies.checkPlan;
   }
 
   report(): TopologyReport {
@@ -384,7 +388,18 @@ export class MemberChanges {
 
   /** Places the slots as in a new cluster. Rejects like join(). */
   async placeInCopysets(): Promise<ChangeOutcome> {
-    return await this.#change((latest) => this.#planCopysets(latest) ?? latest);
+    const { topology } = this.#map;
+    const plan = this.#planCopysets(topology);
+    if (plan !== undefined && (await this.#checkPlan(topology, plan)) !== plan) {
+      const why = 'the plan would move a gathered keyspace to a node that may have no room for it';
+      const fix =
+        'Try again in a minute, when the keyspace has been measured. If the error remains, ' +
+        'add disk space or run kvorum keyspace spread NAME.';
+      throw new KvorumError('BAD_OPTION', why, fix);
+    }
+    return await this.#change((latest) => {
+      return (latest === topology ? plan : this.#planCopysets(latest)) ?? latest;
+    });
   }
 
   #planCopysets(topology: AgreedTopology): AgreedTopology | undefined {

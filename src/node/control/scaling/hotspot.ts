@@ -3,6 +3,7 @@
 // (topology/scaling.ts). Neither do nodes help a spread keyspace whose clients lose by spreading.
 
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
+import type { MemberIndex } from '../../../protocol/addressing.ts';
 import type { KeyspaceTraffic } from '../../../replication/load/slot-traffic.ts';
 import type { Hotspot } from '../../../topology/scaling.ts';
 import type { PlacedTopology } from '../../../topology/topology.ts';
@@ -14,11 +15,14 @@ const REQUESTS_MIN = 20;
  * spreading it would not help.
  */
 const SLOT_SHARE_MIN = 0.9;
+/** Unpartitioned keyspaces with a smaller share of the requests and bytes do not limit growth. */
+const UNPARTITIONED_SHARE_MIN = 0.1;
 
 /** What more nodes would do for a keyspace; see PartitionPolicy. */
 export interface KeyspaceOutlook {
   staysTogether(keyspace: KeyspaceNumber): boolean;
   losesBySpreading(keyspace: KeyspaceNumber): boolean;
+  shareOf(keyspace: KeyspaceNumber): number;
 }
 
 interface Candidate {
@@ -57,6 +61,18 @@ export function findHotspot(
     : topology.primaries(keyspace, slot ?? (0 as Slot));
   const nodes = primaries.map((member) => topology.members[member]?.name ?? '').sort();
   return { keyspace: keyspace.name, slot, isSpread, share: requests / total, nodes };
+}
+
+/** See ScaledMember. */
+export function holdsUnpartitioned(
+  topology: PlacedTopology,
+  member: MemberIndex,
+  outlook: KeyspaceOutlook,
+): boolean {
+  const held = topology.served.filter((keyspace) => {
+    return outlook.staysTogether(keyspace.number) && topology.heldBy(keyspace, member).size > 0;
+  });
+  return sumOf(held.map(({ number }) => outlook.shareOf(number))) >= UNPARTITIONED_SHARE_MIN;
 }
 
 function busiestOf(candidates: readonly Candidate[]): Candidate {

@@ -23,7 +23,7 @@ import type { ClusterWarning } from '../../status.ts';
 import type { Controller } from '../decisions/controller.ts';
 import { withNextPlan } from '../members/change-preview.ts';
 import { refuseCopyLoss } from '../members/copy-guard.ts';
-import { findHotspot, type KeyspaceOutlook } from './hotspot.ts';
+import { findHotspot, holdsUnpartitioned, type KeyspaceOutlook } from './hotspot.ts';
 import { machineTarget, type ScalingOptions } from './machines.ts';
 import type { ScaleExchange, ScaleSummary } from './scale-exchange.ts';
 
@@ -120,11 +120,7 @@ export class Scaler {
         members: processes.map((member) => ({
           name: members[member]?.name ?? '',
           isAlive: map.isAlive(member),
-          holdsUnpartitioned: topology.keyspaces.some((keyspace) => {
-            return (
-              outlook.staysTogether(keyspace.number) && topology.heldBy(keyspace, member).size > 0
-            );
-          }),
+          holdsUnpartitioned: holdsUnpartitioned(topology, member, outlook),
           load: readLoad(map, member),
         })),
         wanted,
