@@ -19,6 +19,8 @@ export interface Backoff {
 export interface ReplicaReads {
   /** The strings that change too often to be read together with other keys without the leader. */
   readonly busyKeys: Backoff;
+  /** Whether reserveRoom() would have to wait. */
+  readonly isRoomFull: boolean;
   /** Waits for the memory of a large read. Resolves with the function that releases it. */
   reserveRoom(bytes: number): Promise<() => void>;
   /**

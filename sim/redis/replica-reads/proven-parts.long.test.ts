@@ -3,7 +3,7 @@
 import { deepEqual, equal, match } from 'node:assert/strict';
 import { test } from 'node:test';
 import { ReadOnlyRun } from '../../../src/commands/transactions/read-only-run.ts';
-import { PROOF_MS_MAX } from '../../../src/leader/replica-reads/proven-parts.ts';
+import { PROOF_MS_MAX, REPLIES_MAX } from '../../../src/leader/replica-reads/proven-parts.ts';
 import { READS_UNTIL_HOT } from '../../../src/replication/hot-keys/hot-keys.ts';
 import {
   QUIET_MS,
@@ -88,4 +88,15 @@ test('equal listings of a hot collection share their reply, and have their effec
   match(String(await s.run('n2', 'INFO stats')), new RegExp(`_hits:${READS_UNTIL_KEPT + 1}\\b`));
   await s.writeAndRest('HSET hash f new');
   deepEqual(pushes, ['invalidate,hash']);
+});
+
+test('one pipeline cannot exceed the limit of kept listings', async (t) => {
+  const s = await ReplicaReadScenario.start();
+  await s.writeAndRest(`RPUSH list ${Array(40).fill('v'.repeat(200)).join(' ')}`);
+  for (let at = 0; at < READS_UNTIL_KEPT; at++) await s.run('n2', 'LLEN list');
+  const reads = Array.from({ length: REPLIES_MAX + 4 }, (_, at) => `LRANGE list ${at} ${at + 9}`);
+  await s.measure('n2', ...reads);
+  const runs = t.mock.method(ReadOnlyRun.prototype, 'run');
+  await s.measure('n2', ...reads);
+  equal(runs.mock.callCount(), 4);
 });

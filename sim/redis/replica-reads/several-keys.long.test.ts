@@ -2,8 +2,12 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
 import type { Node } from '../../../src/node/node.ts';
 import { CREATED_BYTES_MAX } from '../../../src/replication/quorum/growing-edits.ts';
+import { StringRead } from '../../../src/server/resp/routing/string-read.ts';
 import type { Value } from '../redis-client.ts';
 import { repeat } from '../scenarios/test-order-scenario.ts';
 import { QUIET_MS, ReplicaReadScenario } from '../scenarios/test-replica-read-scenario.ts';
@@ -88,11 +92,12 @@ test('a node without a replica fetches each large value once', async () => {
   ok(bytes < 3_400_000, `${bytes} bytes between the nodes`);
 });
 
-test('a large MGET is atomic towards an MSET', async () => {
+test('a large MGET is atomic towards an MSET', async (t) => {
   const s = await ReplicaReadScenario.start();
   const keys = await fill(s, { count: 4, bytes: 300_000 });
-  // The MGET waits for room after its first look.
+  // The MGET pauses after its first look, and keeps its values because it expects no wait.
   const { replicaReads } = s.cluster.node('n2') as Node;
+  t.mock.getter(replicaReads, 'isRoomFull', () => false);
   const release = await replicaReads.reserveRoom(CREATED_BYTES_MAX);
   const reading = s.startPipeline('n2', `MGET {large}flag ${keys}`);
   await s.world.runFor(100);
@@ -112,4 +117,38 @@ test('large reads take turns, and keep their places in a pipeline', async () => 
   await s.world.runFor(1_000);
   const old = 'a300000';
   deepEqual(replies.toSpliced(5, 1).map(summarize), [old, old, old, 'o3', old, `b1,${old}`]);
+});
+
+test('a large MGET waits without its values, and ends if its client has gone', async (t) => {
+  const s = await ReplicaReadScenario.start();
+  const keys = await fill(s, { count: 4, bytes: 300_000 });
+  const { replicaReads } = s.cluster.node('n2') as Node;
+  const release = await replicaReads.reserveRoom(CREATED_BYTES_MAX);
+  const { mock } = t.mock.method(StringRead.prototype, 'onOutcome');
+  const gone = s.cluster.connect('n2');
+  const id = await s.send(gone, 'CLIENT', 'ID');
+  void gone.send('MGET', ...keys.split(' '));
+  const reading = s.startPipeline('n2', `MGET ${keys}`);
+  await s.world.runFor(100);
+  const outcomes = mock.calls.map((call) => new WeakRef(call.arguments[1] as object));
+  mock.resetCalls();
+  await setImmediate();
+  setFlagsFromString('--expose-gc');
+  runInNewContext('gc')();
+  deepEqual([outcomes.length, outcomes.filter((outcome) => outcome.deref()).length], [8, 0]);
+  await s.run('n2', `CLIENT KILL ID ${id}`);
+  await s.world.runFor(100);
+  release();
+  equal(summarize((await s.world.settle(reading))[0]), 'a300000');
+  equal(new Set(mock.calls.map((call) => call.this)).size, 1, 'only one read continues');
+  await replicaReads.reserveRoom(CREATED_BYTES_MAX - 1);
+  equal(replicaReads.isRoomFull, false, 'both reads have released their room');
+});
+
+test('a few large values at the front of an MGET take little room', async (t) => {
+  const s = await ReplicaReadScenario.start();
+  const front = await fill(s, { count: 18, bytes: 60_000 });
+  const { mock } = t.mock.method((s.cluster.node('n2') as Node).replicaReads, 'reserveRoom');
+  const { batches } = await s.measure('n2', `MGET ${front} ${listKeys('none', 982).join(' ')}`);
+  deepEqual([batches, mock.calls.map((call) => call.arguments[0] < 5_000_000)], [0, [true]]);
 });

@@ -107,3 +107,30 @@ test('shared reads outlive their leader, and all fail without a majority', async
     ok(reply instanceof ReplyError);
   }
 });
+
+/** Returns a pipeline that alternates between two reads, whose replies n2 knows to be long. */
+async function prepareLongReads(s: ReplicaReadScenario): Promise<string[]> {
+  const reads = ['HVALS large', 'HGETALL large'];
+  await s.pipeline('n2', ...reads);
+  return repeat(3, () => reads);
+}
+
+test('the reads of a lone pipeline leave together', async () => {
+  const s = await ReplicaReadScenario.start();
+  const { batches } = await s.measure('n2', ...(await prepareLongReads(s)));
+  ok(batches <= 2, `${batches} batches`);
+});
+
+test('the shared reads of a pipeline time out together', async (t) => {
+  const s = await ReplicaReadScenario.start(3, { requestMs: 500 });
+  const reads = await prepareLongReads(s);
+  s.world.network.setLink('n1', 'n2', { delayMsMin: 60_000 });
+  s.world.network.setLink('n3', 'n2', { delayMsMin: 60_000 });
+  const reading = startMany(s, 2, ...reads.slice(0, 4));
+  await s.world.runFor(200);
+  const { mock } = t.mock.method((s.cluster.node('n2') as Node).transactions, 'submit');
+  for (const reply of (await s.world.settle(reading)).flat()) {
+    match(JSON.stringify(reply), /NO_ANSWER/);
+  }
+  equal(mock.callCount(), 0, 'no read is sent after the first timeout');
+});

@@ -15,7 +15,7 @@ import type { KeySpan } from '../../storage/engine.ts';
 /** A restored disk can confirm old pages until it is noticed, so no proof is kept for long. */
 export const PROOF_MS_MAX = 10_000;
 /** Listings of ever new ranges must not take the room of the pages. */
-const REPLIES_MAX = 16;
+export const REPLIES_MAX = 16;
 
 interface Candidate {
   readonly hot: HotKey;
@@ -83,6 +83,10 @@ export class ProvenParts implements KeptReplies {
   /** Call this when the whole look is confirmed. */
   keepOffered(): void {
     if (this.#candidates === undefined) return;
-    for (const part of this.#candidates) this.#hotKeys.keepPart(part.hot, part.parts, part);
+    for (const part of this.#candidates) {
+      // Further replies may have been kept since the offer.
+      if (typeof part.name === 'string' && part.parts.replyCount >= REPLIES_MAX) continue;
+      this.#hotKeys.keepPart(part.hot, part.parts, part);
+    }
   }
 }

@@ -27,6 +27,10 @@ export class ReplicaReader implements ReplicaReads {
     return allowsLooks(this.#dependencies, keyspace) && !backoff.isPaused(readId);
   }
 
+  get isRoomFull(): boolean {
+    return this.#largeReads.isFull;
+  }
+
   reserveRoom(bytes: number): Promise<() => void> {
     return new Promise((grant) => {
       void this.#largeReads.run(bytes, () => new Promise<void>((release) => grant(release)));

@@ -18,6 +18,10 @@ export class GrowingEdits {
   readonly #waiting: { readonly bytes: number; readonly start: () => void }[] = [];
   #bytes = 0;
 
+  get isFull(): boolean {
+    return this.#bytes >= CREATED_BYTES_MAX;
+  }
+
   /** Runs `write`, which creates a value of at least `bytes`, as soon as there is room for it. */
   run<Result>(bytes: number, write: () => MaybePromise<Result>): MaybePromise<Result> {
     return bytes < LARGE_BYTES ? write() : this.#runLarge(bytes, write);

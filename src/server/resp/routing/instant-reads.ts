@@ -15,7 +15,7 @@ import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { replyOfRefusal } from '../../../commands/replies/error-replies.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
 import { type ClientCall, SENT } from '../state/client-call.ts';
-import type { ClientCommand } from './client-command.ts';
+import { type ClientCommand, SILENCE } from './client-command.ts';
 import { CollectionRead, CollectionReads } from './collection-reads.ts';
 import { isStringRead, StringRead } from './string-read.ts';
 
@@ -157,13 +157,18 @@ class Round {
   }
 
   async #continueAlone(read: StringRead): Promise<void> {
-    const { replicaReads } = read.call.store;
+    const { session, store } = read.call;
+    const { replicaReads } = store;
     this.#releaseRoom?.();
     this.#collections = undefined;
     this.#regroup(this.#reads.splice(1));
-    await read.command.whenFirst();
+    const turn = read.command.whenFirst();
+    if (turn !== undefined) read.dropValues();
+    await turn;
+    if (replicaReads?.isRoomFull) read.dropValues();
     this.#releaseRoom = await replicaReads?.reserveRoom(read.expectedBytes);
-    read.takeRoom();
+    if (session.isClosed) this.#reads.pop()?.command.onReply(SILENCE);
+    else read.takeRoom();
     this.#proceed();
   }
 

@@ -1,14 +1,15 @@
 // Lets equal reads of collections that need the leader share one run, and one copy of its reply.
 //
-//   no equal read is open ──► it runs alone
-//   otherwise ──► it waits for its turn ──► joins the next run ──► reply
-//                                                      └─ failed ──► it runs alone
+//   no other connection has an equal read open ──► it runs alone
+//   otherwise ──► it waits for its turn ──► joins the next run ──► reply or timeout
+//                                                      └─ other failure ──► it runs alone
 //
 // A run is sent after all of its reads have arrived and have had their turn, so its instant is
 // right for each of them. It belongs to no client queue, so no client can hold up another.
 
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { keysOf } from '../../../commands/command-keys.ts';
+import { isUnserved } from '../../../commands/replies/error-replies.ts';
 import { bytesOf, type Reply } from '../../../commands/replies/reply.ts';
 import type { TransactionResult } from '../../../commands/transactions/transaction-result.ts';
 import { type ClientCall, SENT } from '../state/client-call.ts';
@@ -34,7 +35,14 @@ interface ReadTable {
   readonly longNames: Set<string>;
 }
 
+interface Timeout {
+  readonly kind: 'timeout';
+  readonly reply: Reply;
+}
+
 const tablesByServer = new WeakMap<object, ReadTable>();
+/** By client queue, the last run that the cluster has not served. */
+const lastTimeouts = new WeakMap<object, Timeout>();
 
 /** Whether the reply of a command on collections depends only on its name in nameOfRead(). */
 export function isShareable({ args, command }: ClientCall): boolean {
@@ -75,8 +83,8 @@ interface Read {
 class EqualReads {
   readonly #table: ReadTable;
   readonly #name: string;
-  /** The number of reads without a reply. */
-  #openCount = 0;
+  /** The number of reads without a reply, by client queue. No count is 0. */
+  readonly #openCounts = new Map<object, number>();
   #hasShortReply = false;
   /** The last series of consecutive reads of one connection, while it waits for its turn. */
   #series: Read[] | undefined;
@@ -91,12 +99,19 @@ class EqualReads {
 
   add(read: Read): void {
     const { command } = read;
-    if (++this.#openCount === 1) {
+    this.#addToOpenCount(command, 1);
+    if (this.#openCounts.size === 1) {
       this.#table.open.set(this.#name, this);
       this.#runAlone(read);
     } else if (this.#series?.at(-1)?.command.next === command) this.#series.push(read);
     else if (this.#isLong || command.countEarlier() === 0) void this.#awaitTurn([read]);
     else this.#runAlone(read);
+  }
+
+  #addToOpenCount({ queue }: ClientCommand, change: number): void {
+    const count = (this.#openCounts.get(queue) ?? 0) + change;
+    if (count === 0) this.#openCounts.delete(queue);
+    else this.#openCounts.set(queue, count);
   }
 
   get #isLong(): boolean {
@@ -105,10 +120,17 @@ class EqualReads {
 
   async #awaitTurn(series: Read[]): Promise<void> {
     const { call, command } = series[0] as Read;
+    const earlierTimeout = lastTimeouts.get(command.queue);
     this.#series = series;
     // Even without earlier commands, this lets the commands that have arrived together be seen.
     await command.whenFirst();
     if (this.#series === series) this.#series = undefined;
+    // The reads of a pipeline must not time out one after the other.
+    const timeout = lastTimeouts.get(command.queue);
+    if (timeout !== undefined && timeout !== earlierTimeout) {
+      this.#passOnTimeout(series, timeout);
+      return;
+    }
     // A short read rather shares the round trips of the commands behind it.
     const delaysOthers = !this.#isLong && series.at(-1)?.command.next !== undefined;
     if (delaysOthers) {
@@ -135,17 +157,31 @@ class EqualReads {
       for (const read of reads.concat(this.#waiting.splice(0))) this.#runAlone(read);
       return;
     }
+    if (result.kind === 'timeout') this.#passOnTimeout(reads, result);
+    else this.#passOnResult(reads, result);
+    this.#startRun();
+  }
+
+  #passOnTimeout(reads: readonly Read[], timeout: Timeout): void {
+    for (const { command } of reads) {
+      lastTimeouts.set(command.queue, timeout);
+      this.#answer(command, timeout.reply);
+    }
+  }
+
+  #passOnResult(reads: readonly Read[], result: TransactionResult): void {
     this.#noteSize(result.reply);
     for (const { call, command } of reads) {
       replayRead(call, result.journal);
       this.#answer(command, result.reply);
     }
-    this.#startRun();
   }
 
-  #runAlone({ call, command }: Read): void {
+  #runAlone(read: Read): void {
+    const { call, command } = read;
     const onReply = (reply: MaybePromise<Reply>) => {
       if (reply instanceof Promise) reply.then(onReply, () => this.#answer(command, reply));
+      else if (isUnserved(reply)) this.#passOnTimeout([read], { kind: 'timeout', reply });
       else {
         this.#noteSize(reply);
         this.#answer(command, reply);
@@ -169,7 +205,8 @@ class EqualReads {
   }
 
   #answer(command: ClientCommand, reply: MaybePromise<Reply>): void {
-    if (--this.#openCount === 0) this.#table.open.delete(this.#name);
+    this.#addToOpenCount(command, -1);
+    if (this.#openCounts.size === 0) this.#table.open.delete(this.#name);
     command.onReply(reply);
   }
 }
@@ -178,16 +215,19 @@ function trackKeys(call: ClientCall): void {
   for (const key of keysOf(call.command, call.args)) call.effects.beforeRead(call, key);
 }
 
-/** Runs a read outside its client queue, without its effects. Returns undefined if that fails. */
-async function fetchResult(call: ClientCall): Promise<TransactionResult | undefined> {
+/**
+ * Runs a read outside its client queue, without its effects. Returns undefined after a failure
+ * other than a timeout.
+ */
+async function fetchResult(call: ClientCall): Promise<TransactionResult | Timeout | undefined> {
   let result: TransactionResult | undefined;
   const takeResult = (done: TransactionResult) => {
     result = done;
     return done.reply;
   };
   try {
-    await runOnLeader({ ...call, proposal: undefined }, { takeResult });
-    return result;
+    const reply = await runOnLeader({ ...call, proposal: undefined }, { takeResult });
+    return result ?? (isUnserved(reply) ? { kind: 'timeout', reply } : undefined);
   } catch {
     // The reads meet the error again when they run alone.
     return undefined;

@@ -29,6 +29,8 @@ import type { ClientCommand } from './client-command.ts';
 
 /** A read with more bytes of values is large, and must wait for room. */
 const SMALL_BYTES_MAX = 1024 * 1024;
+/** The first values may be the only large values, so an estimate is at most this multiple. */
+const ESTIMATE_FACTOR_MAX = 4;
 /** A smaller value costs hardly more than its version. */
 const KEPT_BYTES_MIN = 1024;
 /**
@@ -82,7 +84,7 @@ export class StringRead implements KeyList {
   readonly #round: ReadRound;
   readonly #rule: ReplyRule;
   readonly #items: Reply[];
-  readonly #outcomes: GetOutcome[];
+  readonly #outcomes: (GetOutcome | undefined)[];
   /** The latest outcomes that were not read at the instant of their look, by index. */
   #earlier: (Answer | undefined)[] | undefined;
   /** The indexes of the keys that the last look has not proven, if there are any. */
@@ -103,6 +105,8 @@ export class StringRead implements KeyList {
   #readCount = 0;
   #valueBytes = 0;
   #valueBytesMax = SMALL_BYTES_MAX;
+  /** The most bytes that any look has read, including its unconfirmed copies. */
+  #peakBytes = 0;
 
   constructor(call: ClientCall, command: ClientCommand, round: ReadRound) {
     this.call = call;
@@ -116,7 +120,7 @@ export class StringRead implements KeyList {
   }
 
   get mayLook(): boolean {
-    if (this.needsRoom && this.expectedBytes > commandLimits().replyBytesMax) return false;
+    if (this.needsRoom && this.#peakBytes > commandLimits().replyBytesMax) return false;
     return this.#hasLooksLeft && this.#mayAvoidLeader;
   }
 
@@ -132,7 +136,16 @@ export class StringRead implements KeyList {
   /** The size of all values, judging by the values of the last look. */
   get expectedBytes(): number {
     const averageBytes = Math.ceil(this.#valueBytes / Math.max(1, this.#readCount));
-    return Math.max(this.#valueBytesMax + 1, this.count * averageBytes);
+    const estimate = Math.min(this.count * averageBytes, ESTIMATE_FACTOR_MAX * this.#peakBytes);
+    return Math.max(this.#peakBytes, estimate);
+  }
+
+  /** Call this before a wait without room, during which no budget counts the values. */
+  dropValues(): void {
+    this.#earlier = undefined;
+    this.#requests = undefined;
+    this.#items.fill(null);
+    this.#outcomes.fill(undefined);
   }
 
   /** Lets the next looks read the expected bytes, with a margin for values of different sizes. */
@@ -229,6 +242,7 @@ export class StringRead implements KeyList {
   }
 
   #checkRoom(bytes: number): void {
+    this.#peakBytes = Math.max(this.#peakBytes, bytes);
     if (bytes > this.#valueBytesMax && this.count > 1) this.needsRoom = true;
   }
 
