@@ -144,6 +144,25 @@ test('an entry that only its leader has applied outlives that leader', async () 
   equal(await read('n3', {}), '01');
 });
 
+test('a member with an old, unsettled log gets a leader for an idle group', async () => {
+  const { world, cluster, append, restart } = await startLedGroup();
+  equal(await append('n1', '1'), 'ok');
+  const heal = loseRequests(world, ({ kind }, _, to) => kind === 'log-append' && to === 'n3');
+  equal(await append('n1', '2'), 'ok');
+  await world.runFor(2_000);
+  cluster.crash('n1');
+  await restart('n1');
+  heal();
+  await world.runFor(5_000);
+  let votes = 0;
+  loseRequests(world, ({ kind }) => {
+    votes += Number(kind === 'log-vote');
+    return false;
+  });
+  await world.runFor(2_000);
+  equal(votes, 0);
+});
+
 test('a purge watermark does not cover an entry that is only logged', async () => {
   const { world, cluster, node, read } = await startLedGroup();
   await world.settle(node('n1').write({ keyspace, key, change: { kind: 'delete' } }));

@@ -261,12 +261,16 @@ export class Leaders {
   }
 
   /** Gives a better member one period of watch() to take the lead, and campaigns after that. */
-  #electForOrphans(group: Group): Promise<unknown> {
+  async #electForOrphans(group: Group): Promise<void> {
     const search = this.#continueSearch(group);
-    const mayAsk = this.balancer.isEnabled && !search.hasAsked;
+    const isRepeated = search.hasAsked === true;
+    const mayAsk = this.balancer.isEnabled && !isRepeated;
     search.hasAsked = true;
     const better = mayAsk ? this.#findBetterCandidate(group, undefined, undefined) : undefined;
-    return better === undefined ? this.#elect(group) : this.#requestLeader(group);
+    const next = better ?? (await this.#elect(group));
+    // A member with a later log refuses its vote, but has no reason of its own to campaign.
+    const isRefused = isRepeated && typeof next === 'number' && group.heardMs <= search.firstMs;
+    if (better !== undefined || isRefused) await this.#requestLeader(group);
   }
 
   /** Ends all leaderships in order. */
