@@ -25,6 +25,11 @@ export const REPLICAS = 3;
 const ATTEMPTS_MAX = 4;
 /** The warm-up has this many times the number of measured operations. */
 const WARM_UP_FACTOR = 2;
+const EARLY_OPTIMIZATION_FLAGS = [
+  '--invocation-count-for-maglev=100',
+  '--invocation-count-for-turbofan=400',
+  '--minimum-invocations-after-ic-update=100',
+];
 
 /** Empty jobs of BullMQ, which are added and completed in passes, as in `npm run bench -- jobs`. */
 export const JOBS = { count: 3_000, countPerPass: 500 } as const;
@@ -45,6 +50,8 @@ const METRICS = {
 export interface MeterOptions {
   readonly nodes: number;
   readonly memory: string;
+  /** Whether V8 optimizes sooner. A lone client would need minutes to warm the nodes up. */
+  readonly optimizesEarly?: boolean;
 }
 
 export interface Load {
@@ -81,9 +88,10 @@ export class CostMeter {
   readonly #queues = new Map<number, JobQueue>();
   readonly #random = seededRandom('cost');
 
-  static async start({ memory, nodes }: MeterOptions): Promise<CostMeter> {
+  static async start({ memory, nodes, optimizesEarly }: MeterOptions): Promise<CostMeter> {
     const flags = ['--memory', memory];
-    const cluster = await startCluster({ nodes, flags, runtimeFlags: [INSPECTOR_FLAG] });
+    const runtimeFlags = [INSPECTOR_FLAG, ...(optimizesEarly ? EARLY_OPTIMIZATION_FLAGS : [])];
+    const cluster = await startCluster({ nodes, flags, runtimeFlags });
     try {
       for (const node of cluster.nodes) await node.untilRebuilt();
       // The cluster would otherwise gather the keyspace in the middle of a measurement.

@@ -1,11 +1,12 @@
 // Holds the heap bytes and the bytes between nodes that each kind of command costs on three real
 // nodes. `npm run bench -- cost KIND` shows where the bytes come from. Frames and syncs depend
-// on timing, so the simulator holds them (sim/redis/costs/batch-costs.long.test.ts).
+// on timing, so the simulator holds them (sim/redis/costs/batch-costs.long.test.ts, and
+// sim/tests/log/reply-at-commit.long.test.ts for a lone client).
 
 import { deepEqual } from 'node:assert/strict';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { COMMAND_KINDS, type KindName } from '../../bench/cost/command-kinds.ts';
-import { CostMeter, type Load } from '../../bench/cost/cost-meter.ts';
+import { CostMeter, type Load, ROLES, type Role } from '../../bench/cost/cost-meter.ts';
 
 const COUNTS = ['leaderHeap', 'followerHeap', 'betweenNodes'] as const;
 type Bytes = Record<(typeof COUNTS)[number], number>;
@@ -25,9 +26,9 @@ const LIMITS: Record<KindName, Bytes> = {
   exec: { leaderHeap: 17_500, followerHeap: 900, betweenNodes: 520 },
   script: { leaderHeap: 15_000, followerHeap: 2_700, betweenNodes: 260 },
   hgetall: { leaderHeap: 2_750, followerHeap: 100, betweenNodes: 60 },
-  zscore: { leaderHeap: 3_450, followerHeap: 100, betweenNodes: 70 },
-  hset: { leaderHeap: 12_700, followerHeap: 1_200, betweenNodes: 2_400 },
-  zadd: { leaderHeap: 12_500, followerHeap: 1_200, betweenNodes: 4_000 },
+  zscore: { leaderHeap: 3_450, followerHeap: 100, betweenNodes: 40 },
+  hset: { leaderHeap: 12_700, followerHeap: 1_200, betweenNodes: 1_800 },
+  zadd: { leaderHeap: 12_500, followerHeap: 1_200, betweenNodes: 2_700 },
   list: { leaderHeap: 17_000, followerHeap: 2_200, betweenNodes: 400 },
 };
 
@@ -45,7 +46,7 @@ const CASES: readonly Case[] = [
   {
     name: 'incr without a pipeline',
     load: { kind: COMMAND_KINDS.incr, pipeline: 1, connect: 'leader', scale: 0.15 },
-    limits: { leaderHeap: 16_500, followerHeap: 3_800, betweenNodes: 350 },
+    limits: { leaderHeap: 12_500, followerHeap: 2_000, betweenNodes: 350 },
   },
   {
     name: 'incr without a pipeline, through a follower',
@@ -53,6 +54,35 @@ const CASES: readonly Case[] = [
     limits: { leaderHeap: 15_000, followerHeap: 11_000, betweenNodes: 520 },
   },
 ];
+
+/** The limits for a lone client of the leader, and of a follower. */
+const LONE_LIMITS: Partial<Record<KindName, Record<Role, Bytes>>> = {
+  incr: {
+    leader: { leaderHeap: 35_000, followerHeap: 16_500, betweenNodes: 1_000 },
+    follower: { leaderHeap: 44_000, followerHeap: 34_000, betweenNodes: 1_500 },
+  },
+  hset: {
+    leader: { leaderHeap: 44_000, followerHeap: 16_500, betweenNodes: 2_900 },
+    follower: { leaderHeap: 50_000, followerHeap: 33_000, betweenNodes: 3_500 },
+  },
+  exec: {
+    leader: { leaderHeap: 46_000, followerHeap: 16_500, betweenNodes: 1_350 },
+    follower: { leaderHeap: 49_000, followerHeap: 39_000, betweenNodes: 2_050 },
+  },
+  script: {
+    leader: { leaderHeap: 53_000, followerHeap: 24_000, betweenNodes: 1_000 },
+    follower: { leaderHeap: 63_000, followerHeap: 48_000, betweenNodes: 1_850 },
+  },
+};
+const LONE_COUNT = 500;
+
+const LONE_CASES = Object.entries(LONE_LIMITS).flatMap(([name, limits]) => {
+  const kind = COMMAND_KINDS[name as KindName];
+  return ROLES.map((connect): Case => {
+    const load = { kind, connections: 1, pipeline: 1, connect, scale: LONE_COUNT / kind.count };
+    return { name: `${name} through the ${connect}`, load, limits: limits[connect] };
+  });
+});
 
 /**
  * A busy machine only adds bytes: V8 optimizes the code later, and more background work falls into
@@ -65,7 +95,22 @@ const WARM_UP_ROUNDS = 1;
 test('commands stay within their limits of heap bytes and network bytes', async (t) => {
   const meter = await CostMeter.start({ nodes: 3, memory: '1gb' });
   t.after(() => meter.stop());
-  for (const { name, load, limits } of CASES) {
+  await checkLimits(t, meter, CASES);
+});
+
+test('the commands of a lone client stay within their limits', async (t) => {
+  const meter = await CostMeter.start({ nodes: 3, memory: '1gb', optimizesEarly: true });
+  t.after(() => meter.stop());
+  for (const { load } of LONE_CASES) await meter.warmUp(load, WARM_UP_ROUNDS);
+  await checkLimits(t, meter, LONE_CASES);
+});
+
+async function checkLimits(
+  t: TestContext,
+  meter: CostMeter,
+  cases: readonly Case[],
+): Promise<void> {
+  for (const { name, load, limits } of cases) {
     await t.test(name, async (each) => {
       await meter.warmUp(load, WARM_UP_ROUNDS);
       let exceeded = [...COUNTS];
@@ -84,4 +129,4 @@ test('commands stay within their limits of heap bytes and network bytes', async 
       deepEqual(exceeded, []);
     });
   }
-});
+}

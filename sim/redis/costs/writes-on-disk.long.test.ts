@@ -149,9 +149,10 @@ test('a new score costs pages and runs in proportion to the depth of the trees',
     return { runs: runs.callCount(), checks: checks.callCount(), pages };
   };
   // The paths to the index leaf and to the old place are read in turn, and the third beside them.
-  // The new place is a full leaf, which is split.
-  deepEqual(await costOf(10, 450.5), { runs: 5, checks: 1, pages: 6 });
-  // The counts above the leaf stay the same.
+  // The new place is a full leaf, which is split into pages of half the size.
+  deepEqual(await costOf(10, 450.5), { runs: 5, checks: 1, pages: 8 });
+  // Once the leaf is split, the counts above it stay the same.
+  equal((await costOf(301, 301.2)).pages, 4);
   equal((await costOf(301, 301.5)).pages, 2);
   equal(merges.calls.filter(({ arguments: [, at] }) => isPage(at)).length, 0);
 });

@@ -84,11 +84,14 @@ export async function pickLocalKey(
   keyspace: KeyspaceNumber,
   slots: SlotSet,
 ): Promise<Buffer | undefined> {
-  const { random } = context;
+  const { engine, liveIndex, random } = context;
+  const hasIndex = liveIndex.isUsedFor(keyspace);
   const counts = new Float64Array(SLOT_COUNT);
   for (const { fromSlot, toSlot } of slots.spans()) {
     for (let slot = fromSlot; slot <= toSlot; slot++) {
-      counts[slot] = estimateLiveKeys(context, keyspace, slot);
+      counts[slot] = hasIndex
+        ? estimateLiveKeys(context, keyspace, slot)
+        : Math.max(0, engine.countOf(keyspace, slot));
     }
   }
   try {
