@@ -53,7 +53,6 @@ import type { ClusterIdentity } from '../../identity/cluster-identity.ts';
 import { isInMinority, reachabilityWarnings } from '../../reachability.ts';
 import type { ClusterWarning, Standing } from '../../status.ts';
 import { type Controller, decidersOf } from '../decisions/controller.ts';
-import type { PartitionPolicy } from '../keyspaces/partition-policy.ts';
 import {
   checkPlacementPossible,
   type ProposedChange,
@@ -135,7 +134,11 @@ interface MemberChangesDependencies {
   readonly reservations: StopReservations;
   readonly controller: Controller;
   readonly progress: MoveProgress;
-  readonly checkPlan: PartitionPolicy['checkPlan'];
+  /** Resolves with the plan if the disks have room for it. */
+  readonly checkPlan: (
+    current: PlacedTopology,
+    plan: AgreedTopology,
+  ) => Promise<AgreedTopology | undefined>;
 }
 
 export class MemberChanges {
@@ -144,7 +147,7 @@ export class MemberChanges {
   readonly #controller: Controller;
   readonly #progress: MoveProgress;
   readonly #reservations: StopReservations;
-  readonly #checkPlan: PartitionPolicy['checkPlan'];
+  readonly #checkPlan: MemberChangesDependencies['checkPlan'];
 
   constructor(dependencies: MemberChangesDependencies) {
     const { map, identity, reservations, controller, progress } = dependencies;
