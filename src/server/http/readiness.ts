@@ -2,7 +2,7 @@
 // kvorum_serving.
 
 import type { ReadinessResponse } from '../../api/status.ts';
-import type { NodeView } from './node-view.ts';
+import type { ProcessView } from './reports/process-view.ts';
 
 /** The values of `for` in /readyz?for=. If it is omitted, either kind is enough. */
 export const REQUEST_KINDS = ['reads', 'writes'] as const;
@@ -18,7 +18,7 @@ const NOTHING_SERVED = { reads: 'none', writes: 'none', hasQuorum: false } as co
  * to serve, so that a rolling restart waits for them.
  */
 export function readinessOf(
-  view: NodeView,
+  view: ProcessView,
   kinds: readonly RequestKind[] = REQUEST_KINDS,
 ): ReadinessResponse {
   const own = view.stage();
@@ -41,7 +41,7 @@ export function readinessOf(
   };
 }
 
-function explainMissingQuorum(view: NodeView): string {
+function explainMissingQuorum(view: ProcessView): string {
   const members = view.running()?.cluster.status().members ?? [];
   return members.some(({ outage }) => outage?.state === 'unreachable')
     ? 'this node reaches too few nodes, and may be cut off'

@@ -1,11 +1,11 @@
 // The metrics of the backups that `kvorum backup` has reported (reports/backup-history.ts).
 
 import type { BackupRecord } from '../../../api/reports.ts';
-import type { NodeView } from '../node-view.ts';
 import { findLatestByLocation, isPeriodic } from '../reports/backup-history.ts';
+import type { ProcessView } from '../reports/process-view.ts';
 import { defineMetrics, mapValues } from './metric-row.ts';
 
-function findPeriodic({ backups }: NodeView): BackupRecord | undefined {
+function findPeriodic({ backups }: ProcessView): BackupRecord | undefined {
   return backups.records.find(isPeriodic);
 }
 

@@ -8,7 +8,7 @@
 // any other name is a gauge.
 
 import type { NodeMetrics } from '../../../node/metrics.ts';
-import type { NodeView } from '../node-view.ts';
+import type { ProcessView } from '../reports/process-view.ts';
 
 /** A value, or an object with a value for each value of the label. Undefined values are omitted. */
 type Reading = number | object | undefined;
@@ -19,7 +19,7 @@ export interface MetricRow {
   readonly label: string | undefined;
   readonly help: string;
   /** `node` is undefined while the node starts; then only the servers have values. */
-  read(view: NodeView, node: NodeMetrics | undefined): Reading;
+  read(view: ProcessView, node: NodeMetrics | undefined): Reading;
 }
 
 /** A field of the source that holds the reading, or a function that computes it. */
@@ -28,7 +28,7 @@ type Reader<Source> =
   | ((source: Source) => Reading);
 
 export function defineMetrics<Source>(
-  findSource: (view: NodeView, node: NodeMetrics | undefined) => Source | undefined,
+  findSource: (view: ProcessView, node: NodeMetrics | undefined) => Source | undefined,
   table: Readonly<Record<string, readonly [help: string, read: Reader<NoInfer<Source>>]>>,
 ): MetricRow[] {
   return Object.entries(table).map(([key, [help, reader]]) => {

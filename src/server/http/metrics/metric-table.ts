@@ -7,14 +7,14 @@ import {
   type LimitStatus,
   MEMBER_STATES,
 } from '../../../node/store.ts';
-import type { NodeView } from '../node-view.ts';
 import { readinessOf } from '../readiness.ts';
+import type { ProcessView } from '../reports/process-view.ts';
 import { BACKUP_ROWS } from './backup-metrics.ts';
 import { ENGINE_ROWS } from './engine-metrics.ts';
 import { countsOf, defineMetrics, type MetricRow, mapValues } from './metric-row.ts';
 
 /** Names the size limits: `databases` for `maxmemory`, and otherwise by the limited keyspace. */
-function limitsByName({ store }: NodeView): Map<string, LimitStatus> {
+function limitsByName({ store }: ProcessView): Map<string, LimitStatus> {
   const nameOf = ({ keyspace }: LimitStatus) =>
     keyspace === undefined ? undefined : findKeyspaceByNumber(store.keyspaces, keyspace)?.name;
   return new Map(store.limits.statuses().map((status) => [nameOf(status) ?? 'databases', status]));

@@ -5,7 +5,7 @@
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { Counter, collectDefaultMetrics, Gauge, type Metric, Registry } from 'prom-client';
 import { type Histogram, LATENCY_BOUNDS_MS, type NodeMetrics } from '../../../node/metrics.ts';
-import type { NodeView } from '../node-view.ts';
+import type { ProcessView } from '../reports/process-view.ts';
 import { HISTOGRAM_ROWS, METRIC_ROWS } from './metric-table.ts';
 
 /** Interval for prom-client's timer, so long that the timer never fires. */
@@ -17,7 +17,7 @@ export interface MetricsPage {
   text(): Promise<string>;
 }
 
-export function metricsPage(view: NodeView): MetricsPage {
+export function metricsPage(view: ProcessView): MetricsPage {
   const registry = new Registry();
   // Node metrics are collected once per scrape, because collecting them can be expensive.
   let node: NodeMetrics | undefined;

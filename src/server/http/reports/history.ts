@@ -6,8 +6,8 @@ import type { CommandCalls, KeyLoad } from '../../../api/reports.ts';
 import type { NodeMetrics } from '../../../node/metrics.ts';
 import { CALLS_PER_TIMED, type CallCounts } from '../../resp/session/counters.ts';
 import { type HotKey, sumFrequentKeys } from '../../resp/session/hot-keys.ts';
-import type { NodeView } from '../node-view.ts';
 import { dataBytesOf, type KeyCounter } from './node-report.ts';
+import type { ProcessView } from './process-view.ts';
 import {
   addCounts,
   type CacheLookups,
@@ -86,13 +86,13 @@ interface LoadSample {
 
 export class History {
   readonly samples = new SampleStore();
-  readonly #view: NodeView;
+  readonly #view: ProcessView;
   readonly #keys: KeyCounter;
   #load: readonly LoadSample[] = [];
   #last: Totals;
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(view: NodeView, keys: KeyCounter) {
+  constructor(view: ProcessView, keys: KeyCounter) {
     this.#view = view;
     this.#keys = keys;
     const monotonicMs = performance.now();

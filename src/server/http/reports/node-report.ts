@@ -5,7 +5,7 @@ import type { LargeCommand, NodeReport } from '../../../api/reports.ts';
 import { KVORUM_VERSION } from '../../../base/versions.ts';
 import { nameTransaction } from '../../../commands/transactions/transaction-runner.ts';
 import type { NodeMetrics } from '../../../node/metrics.ts';
-import type { NodeView } from '../node-view.ts';
+import type { ProcessView } from './process-view.ts';
 import { sum, type summarizeLookups } from './samples.ts';
 
 /** The history may spend this share of the time on counting keys. */
@@ -16,13 +16,13 @@ const cpuUsage = process.threadCpuUsage ?? process.cpuUsage;
 
 /** Counts the keys of this node. A count visits every slot, so an idle node does not repeat it. */
 export class KeyCounter {
-  readonly #view: Pick<NodeView, 'store'>;
+  readonly #view: Pick<ProcessView, 'store'>;
   #counts: NodeReport['keyspaces'] = [];
   /** Describes everything on which the counts depend, as of the last count. */
   #state = '';
   #nextEstimateMs = 0;
 
-  constructor(view: Pick<NodeView, 'store'>) {
+  constructor(view: Pick<ProcessView, 'store'>) {
     this.#view = view;
   }
 
@@ -53,12 +53,12 @@ export function dataBytesOf({ engine }: NodeMetrics): number {
   return engine.tableBytes + engine.valueFileBytes + engine.logBytes;
 }
 
-function nameKeyspace({ store }: Pick<NodeView, 'store'>, number: number): string {
+function nameKeyspace({ store }: Pick<ProcessView, 'store'>, number: number): string {
   return store.keyspaces.find((each) => each.number === number)?.name ?? String(number);
 }
 
 /** Names no keys, because the report needs only the right to INFO. */
-function listLargeCommands(view: NodeView, { largeTransactions }: NodeMetrics): LargeCommand[] {
+function listLargeCommands(view: ProcessView, { largeTransactions }: NodeMetrics): LargeCommand[] {
   return largeTransactions.flatMap(({ command, keyspace, runningMs, waiting }) => {
     if (command.kind !== 'transaction') return [];
     const name = nameTransaction(command.transaction);
@@ -73,7 +73,7 @@ interface ReportSources {
 }
 
 export function reportNode(
-  view: NodeView,
+  view: ProcessView,
   metrics: NodeMetrics,
   { keys, lookups }: ReportSources,
 ): NodeReport {

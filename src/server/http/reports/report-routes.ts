@@ -16,7 +16,8 @@ import {
   TrafficResponse,
 } from '../../../api/reports.ts';
 import { exactObject, optional } from '../../../api/schema.ts';
-import { badRequest } from '../problem.ts';
+import type { NodeView } from '../node-view.ts';
+import { badRequest, notReady } from '../problem.ts';
 import { type Route, route } from '../route.ts';
 import { accountOf } from '../route-rights.ts';
 import { isPeriodic, mergeBackups, withoutCredentials, withoutSchedule } from './backup-history.ts';
@@ -34,6 +35,12 @@ const HistoryQuery = exactObject({
 
 function returnsReport<Schema extends Type.TSchema>(schema: Schema) {
   return { returns: ['The report.', schema] as const, isVerbatim: true };
+}
+
+/** Throws NOT_READY while the node is starting, because it does not know the members yet. */
+function requireReady(reporter: Reporter, view: NodeView): Reporter {
+  if (view.running() === undefined) throw notReady(view.stage());
+  return reporter;
 }
 
 export function ownTrafficRoutes({ history }: Reporter): Route[] {
@@ -76,8 +83,8 @@ export function stateRoutes(reporter: Reporter): Route[] {
       summary: 'Get the release, keys, data size and replication state of every node',
       right: 'info',
       ...returnsReport(NodesResponse),
-      async run() {
-        const { reports, missing } = await reporter.gather('node');
+      async run({ view }) {
+        const { reports, missing } = await requireReady(reporter, view).gather('node');
         const all = [...reports, ...missing.map(({ name, why }) => ({ name, missing: why }))];
         return { nodes: all.sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true })) };
       },
@@ -87,9 +94,9 @@ export function stateRoutes(reporter: Reporter): Route[] {
       summary: 'Get the recent events of all nodes, newest first',
       right: 'info',
       ...returnsReport(EventsResponse),
-      async run({ request }) {
+      async run({ view, request }) {
         const { isAdmin } = accountOf(request).rights;
-        const { reports, missing } = await reporter.gather('events', isAdmin);
+        const { reports, missing } = await requireReady(reporter, view).gather('events', isAdmin);
         return { events: mergeEvents(reports.flatMap(({ report }) => report)), missing };
       },
     }),
@@ -103,7 +110,10 @@ export function stateRoutes(reporter: Reporter): Route[] {
         const range = query.range as Range;
         const { ms, everyMs } = RANGES[range];
         const endMs = Math.floor((view.store.wallMs() - SAMPLING_DELAY_MS) / SAMPLE_MS) * SAMPLE_MS;
-        const { reports, missing } = await reporter.gather('history', { range, endMs });
+        const { reports, missing } = await requireReady(reporter, view).gather('history', {
+          range,
+          endMs,
+        });
         const toMs = Math.ceil(endMs / everyMs) * everyMs;
         return {
           fromMs: toMs - ms,
@@ -124,9 +134,9 @@ export function stateRoutes(reporter: Reporter): Route[] {
         'Get the Redis requests of the last minute by slot range, and for administrators by key',
       right: 'info',
       ...returnsReport(LoadResponse),
-      async run({ request }) {
+      async run({ view, request }) {
         const { isAdmin } = accountOf(request).rights;
-        const { reports, missing } = await reporter.gather('load', isAdmin);
+        const { reports, missing } = await requireReady(reporter, view).gather('load', isAdmin);
         const sectors = addCounts(reports.map(({ report }) => report.sectors));
         return { sectors, keys: hottestOf(reports.flatMap(({ report }) => report.keys)), missing };
       },
@@ -135,8 +145,8 @@ export function stateRoutes(reporter: Reporter): Route[] {
 }
 
 export function activityRoutes(reporter: Reporter): Route[] {
-  const exchangeBackups = async (added: BackupRecord | null) => {
-    const { reports, missing } = await reporter.gather('backups', added);
+  const exchangeBackups = async (view: NodeView, added: BackupRecord | null) => {
+    const { reports, missing } = await requireReady(reporter, view).gather('backups', added);
     return { backups: mergeBackups(reports.flatMap(({ report }) => report)), missing };
   };
   return [
@@ -146,7 +156,7 @@ export function activityRoutes(reporter: Reporter): Route[] {
       right: 'slowlog|get',
       ...returnsReport(SlowCommandsResponse),
       async run({ view }) {
-        const { reports, missing } = await reporter.gather('slowCommands');
+        const { reports, missing } = await requireReady(reporter, view).gather('slowCommands');
         const commands = reports.flatMap(({ name, report }) => {
           return report.map((command) => ({ node: name, ...command }));
         });
@@ -159,8 +169,8 @@ export function activityRoutes(reporter: Reporter): Route[] {
       summary: 'Get the Redis connections of all nodes',
       right: 'client|list',
       ...returnsReport(ClientsResponse),
-      async run() {
-        const { reports, missing } = await reporter.gather('clients');
+      async run({ view }) {
+        const { reports, missing } = await requireReady(reporter, view).gather('clients');
         const clients = reports.flatMap(({ name, report }) => {
           return report.clients.map((client) => ({ node: name, ...client }));
         });
@@ -171,7 +181,7 @@ export function activityRoutes(reporter: Reporter): Route[] {
       id: 'listBackups',
       summary: 'Get the latest backups that were reported, newest first',
       ...returnsReport(BackupsResponse),
-      run: () => exchangeBackups(null),
+      run: ({ view }) => exchangeBackups(view, null),
     }),
     route('POST /v1/backups', {
       id: 'recordBackup',
@@ -192,7 +202,7 @@ export function activityRoutes(reporter: Reporter): Route[] {
           keys: body.keys,
           isPeriodic: body.everyMs !== undefined,
         });
-        return exchangeBackups({
+        return exchangeBackups(view, {
           ...body,
           location: withoutCredentials(body.location),
           consumer: query.consumer,
@@ -205,15 +215,15 @@ export function activityRoutes(reporter: Reporter): Route[] {
       summary: 'Expect no further restore points in a location, which ends its alert',
       query: Type.Object({ location: BackupBody.properties.location }),
       ...returnsReport(BackupsResponse),
-      async run({ query }) {
-        const { backups } = await exchangeBackups(null);
+      async run({ view, query }) {
+        const { backups } = await exchangeBackups(view, null);
         const latest = backups.find(({ location }) => location === query.location);
         if (latest === undefined) {
           const fix = 'Give the location as the alert or GET /v1/backups shows it.';
           throw badRequest('no backup was reported for this location', fix);
         }
         // A repeated request reaches the nodes that were down.
-        return exchangeBackups(isPeriodic(latest) ? withoutSchedule(latest) : latest);
+        return exchangeBackups(view, isPeriodic(latest) ? withoutSchedule(latest) : latest);
       },
     }),
   ];

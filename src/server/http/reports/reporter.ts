@@ -5,10 +5,9 @@ import type { Absence, BackupRecord } from '../../../api/reports.ts';
 import { printable } from '../../../base/byte-text.ts';
 import { PeerCalls } from '../../peer-calls.ts';
 import type { Session } from '../../resp/session/session.ts';
-import type { NodeView } from '../node-view.ts';
-import { notReady } from '../problem.ts';
 import { History, type Range } from './history.ts';
 import { KeyCounter, reportNode } from './node-report.ts';
+import type { ProcessView } from './process-view.ts';
 import { addCalls } from './samples.ts';
 
 const REPORT_REQUEST = 30;
@@ -25,7 +24,7 @@ export interface Gathered<Report> {
 }
 
 /** Returns the function that produces the report of this node, for each topic. */
-function defineTopics(view: NodeView, history: History, keys: KeyCounter) {
+function defineTopics(view: ProcessView, history: History, keys: KeyCounter) {
   const { info } = view.resp;
   return {
     node() {
@@ -71,10 +70,10 @@ type ReportOf<Topic extends keyof Topics> = NonNullable<ReturnType<Topics[Topic]
 
 export class Reporter {
   readonly history: History;
-  readonly #view: NodeView;
+  readonly #view: ProcessView;
   readonly #calls: PeerCalls<Topics>;
 
-  constructor(view: NodeView) {
+  constructor(view: ProcessView) {
     const keys = new KeyCounter(view);
     this.history = new History(view, keys);
     this.#view = view;
@@ -82,15 +81,11 @@ export class Reporter {
     this.#calls = new PeerCalls(view.store.servers, REPORT_REQUEST, topics);
   }
 
-  /**
-   * Requests a report from every member. Resolves within the response timeout of the link. Rejects
-   * with NOT_READY while this node is starting.
-   */
+  /** Requests a report from every member. Resolves within the response timeout of the link. */
   async gather<Topic extends keyof Topics>(
     topic: Topic,
     ...argument: Parameters<Topics[Topic]>
   ): Promise<Gathered<ReportOf<Topic>>> {
-    if (this.#view.running() === undefined) throw notReady(this.#view.stage());
     const { name, store } = this.#view;
     const call = { topic, argument: argument[0] };
     const pending = this.#calls.callEach(store.servers.peers, call);

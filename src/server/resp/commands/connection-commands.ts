@@ -17,8 +17,8 @@ import {
 } from '../../../commands/replies/reply.ts';
 import { databaseOf, type Keyspace } from '../../../node/store.ts';
 import type { Account, Credentials } from '../../access/access-control.ts';
-import { isListening } from '../session/channels.ts';
 import { clientLine } from '../session/client-line.ts';
+import { isListening } from '../session/listener.ts';
 import { forgetTransaction } from '../session/open-transaction.ts';
 import { checkClientName, type Session } from '../session/session.ts';
 import { type ClientCall, serverCommands } from '../state/client-call.ts';

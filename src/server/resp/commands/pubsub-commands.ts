@@ -16,8 +16,9 @@ import {
   type ServerRequest,
   sumOf,
 } from '../notify/server-requests.ts';
-import { checkChannelName, countOf, DEFAULT_SUBSCRIPTION_LIMITS } from '../session/channels.ts';
-import { type Scope, toDestination } from '../session/subscription-summary.ts';
+import { checkChannelName, DEFAULT_SUBSCRIPTION_LIMITS } from '../session/channels.ts';
+import { countOf, type Scope } from '../session/listener.ts';
+import { toDestination } from '../session/subscription-summary.ts';
 import { type ClientCall, type ServerRow, serverCommands } from '../state/client-call.ts';
 import { findChannels } from '../state/server-state.ts';
 

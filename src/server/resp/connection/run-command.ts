@@ -24,8 +24,8 @@ import type { ClientCommand } from '../routing/client-command.ts';
 import { clientCall, type ReceivedCommand } from '../routing/client-keys.ts';
 import { placeLocalCommand, recordScriptUse } from '../routing/local-commands.ts';
 import { runRecorded } from '../routing/recorded-call.ts';
-import { isListening } from '../session/channels.ts';
 import { callsOf } from '../session/counters.ts';
+import { isListening } from '../session/listener.ts';
 import {
   forgetTransaction,
   keyspaceOf,

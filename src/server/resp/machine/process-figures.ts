@@ -7,12 +7,13 @@ import { databaseAt, type Store } from '../../../node/store.ts';
 import type { AccessControl } from '../../access/access-control.ts';
 import type { Tracking } from '../notify/tracking.ts';
 import type { BlockedClients } from '../session/blocked-clients.ts';
-import { type Channels, isListening } from '../session/channels.ts';
+import type { Channels } from '../session/channels.ts';
 import type { CallCounts, RespCounters } from '../session/counters.ts';
 import type { Diagnostics } from '../session/diagnostics.ts';
+import type { Scope } from '../session/listener.ts';
+import { isListening } from '../session/listener.ts';
 import { totalCalls } from '../session/rate-meter.ts';
 import type { Session } from '../session/session.ts';
-import type { Scope } from '../session/subscription-summary.ts';
 
 /** The parts of a Redis server that keep their state in one process. */
 export interface ProcessState {

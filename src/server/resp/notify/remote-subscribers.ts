@@ -8,7 +8,8 @@ import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { Clock, Host } from '../../../host/host.ts';
 import type { ServerLink } from '../../../node/store.ts';
-import { type Destination, SCOPES, SubscriptionSummary } from '../session/subscription-summary.ts';
+import { SCOPES } from '../session/listener.ts';
+import { type Destination, SubscriptionSummary } from '../session/subscription-summary.ts';
 import { ACQUIRE, COUNT, LEASE_MS, RELEASE, REVOKE } from './subscription-leases.ts';
 
 /** A lease is renewed early enough for a round trip between continents. */

@@ -4,8 +4,8 @@ import fc from 'fast-check';
 import { mutants, readOrExpectedError } from '../../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
-import { Channels, type Listener } from '../session/channels.ts';
-import type { Scope } from '../session/subscription-summary.ts';
+import { Channels } from '../session/channels.ts';
+import type { Listener, Scope } from '../session/listener.ts';
 import {
   allNames,
   encodeServerRequest,

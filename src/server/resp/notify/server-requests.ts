@@ -25,7 +25,7 @@ import {
   VARINT_BYTES_MAX,
 } from '../../../base/bytes.ts';
 import type { Channels } from '../session/channels.ts';
-import { SCOPES, type Scope } from '../session/subscription-summary.ts';
+import { SCOPES, type Scope } from '../session/listener.ts';
 import { WATCH, WRITTEN, type WriteNotifier } from './write-notifier.ts';
 
 export interface ChannelMessage {

@@ -14,7 +14,7 @@ import { ByteReader, ByteWriter, badBytes } from '../../../base/bytes.ts';
 import { type Clock, type Host, sleep } from '../../../host/host.ts';
 import type { ServerLink } from '../../../node/store.ts';
 import type { Channels } from '../session/channels.ts';
-import { SCOPES } from '../session/subscription-summary.ts';
+import { SCOPES } from '../session/listener.ts';
 
 export const ACQUIRE = 22;
 export const REVOKE = 23;

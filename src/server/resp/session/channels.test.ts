@@ -1,14 +1,9 @@
 import { deepEqual, equal, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import {
-  CHANNEL_BYTES_MAX,
-  Channels,
-  countOf,
-  type Listener,
-  type SubscriptionLimits,
-} from './channels.ts';
-import type { Scope } from './subscription-summary.ts';
+import { CHANNEL_BYTES_MAX, Channels, type SubscriptionLimits } from './channels.ts';
+import type { Scope } from './listener.ts';
+import { countOf, type Listener } from './listener.ts';
 
 const LIMITS: SubscriptionLimits = {
   connection: { count: 4, bytes: 80 },

@@ -4,36 +4,19 @@
 // A message is compared with every pattern, and neither a message from another node nor a keyspace
 // event can be rejected. So the work per message is bounded at the time a pattern is subscribed to.
 
-import type { Rights } from '../../../access/rights.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import { type Glob, parseClientGlob } from '../../../base/glob.ts';
 import { keyspaceOfEventChannel } from '../../../commands/keyspace-events.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
 import { fitToHeap } from '../protocol/limits.ts';
-import {
-  SCOPES,
-  type Scope,
-  type SubscriberChange,
-  SummaryBuilder,
-} from './subscription-summary.ts';
+import { countOf, type Listener, SCOPES, type Scope } from './listener.ts';
+import { type SubscriberChange, SummaryBuilder } from './subscription-summary.ts';
 
 export const LISTENING_COMMANDS: Readonly<Record<Scope, string>> = {
   channels: 'subscribe',
   patterns: 'psubscribe',
   shardChannels: 'ssubscribe',
 };
-
-/** The pub/sub view of a connection. */
-export interface Listener {
-  /** The connection's user, which receives the events only of the keyspaces that it may use. */
-  readonly account?: { readonly rights: Rights };
-  /** The connection's subscriptions; undefined until it subscribes for the first time. */
-  listening: Listening | undefined;
-  /** Sends a message between two replies. */
-  push(message: readonly Reply[]): void;
-}
-
-export type Listening = Readonly<Record<Scope, Set<string>>>;
 
 /** A number of subscriptions or patterns, and the bytes of their names. */
 interface Usage {
@@ -292,17 +275,4 @@ export function checkChannelName({ length }: Buffer): void {
   if (length <= CHANNEL_BYTES_MAX) return;
   const message = `the channel name has ${length} bytes; the maximum is ${CHANNEL_BYTES_MAX}`;
   throw new KvorumError('VALUE_TOO_LARGE', message, 'Use a shorter name.');
-}
-
-/**
- * Returns the subscription count that Redis reports in replies to SUBSCRIBE and related commands.
- */
-export function countOf({ listening }: Listener, scope: Scope): number {
-  if (listening === undefined) return 0;
-  const { channels, patterns, shardChannels } = listening;
-  return scope === 'shardChannels' ? shardChannels.size : channels.size + patterns.size;
-}
-
-export function isListening(listener: Listener): boolean {
-  return countOf(listener, 'channels') + countOf(listener, 'shardChannels') > 0;
 }

@@ -2,7 +2,7 @@
 
 import { DEFAULT_USER } from '../../../access/user.ts';
 import { printable } from '../../../base/byte-text.ts';
-import { isListening } from './channels.ts';
+import { isListening } from './listener.ts';
 import type { Session } from './session.ts';
 
 /**

@@ -4,8 +4,8 @@ import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { error, type Reply } from '../../../commands/replies/reply.ts';
 import type { WriteReceipt } from '../../../node/store.ts';
 import type { Account } from '../../access/access-control.ts';
-import type { Listener } from './channels.ts';
 import { ClusterClientDetector } from './cluster-client-detection.ts';
+import type { Listener } from './listener.ts';
 import type { TransactionState } from './open-transaction.ts';
 
 /** The role that a port reports to its clients, in the words of ROLE. */

@@ -3,8 +3,9 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { mutants, readOrExpectedError } from '../../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
-import { Channels, type Listener } from './channels.ts';
-import { SCOPES, SubscriptionSummary, toDestination } from './subscription-summary.ts';
+import { Channels } from './channels.ts';
+import { type Listener, SCOPES } from './listener.ts';
+import { SubscriptionSummary, toDestination } from './subscription-summary.ts';
 
 const newListener = (): Listener => ({ listening: undefined, push: () => undefined });
 /** With ten such names in a scope, some of them do not fit into the list. */

@@ -10,11 +10,7 @@
 import { ByteReader, ByteWriter, badBytes } from '../../../base/bytes.ts';
 import { type Glob, parseClientGlob } from '../../../base/glob.ts';
 import { keyspaceOfEventChannel } from '../../../commands/keyspace-events.ts';
-
-/** The index of a scope is its number in messages between nodes. */
-export const SCOPES = ['channels', 'patterns', 'shardChannels'] as const;
-export type Scope = (typeof SCOPES)[number];
-export type ChannelScope = Exclude<Scope, 'patterns'>;
+import { type ChannelScope, SCOPES, type Scope } from './listener.ts';
 
 const FILTER_TAG = SCOPES.length;
 const FILTER_BITS = 16_384;

@@ -4,11 +4,10 @@ import type { ByteSpan } from '../../../base/bytes.ts';
 import { KEY_PROPERTIES } from '../../../commands/keys/key-properties.ts';
 import { channelUses } from '../../../commands/permissions.ts';
 import type { Denied } from '../../access/access-log.ts';
-import type { PlainName } from '../protocol/resp-parser.ts';
 import { LISTENING_COMMANDS } from '../session/channels.ts';
 import { clientLine } from '../session/client-line.ts';
+import type { Scope } from '../session/listener.ts';
 import type { Session } from '../session/session.ts';
-import type { Scope } from '../session/subscription-summary.ts';
 import type { ClientCall } from './client-call.ts';
 
 /**
@@ -34,7 +33,7 @@ export function hasForbiddenSubscription(session: Session): boolean {
 }
 
 /** Whether the connection's user may run a fast-path read or write on the key in `span`. */
-export function mayRunOnFastPath(session: Session, command: PlainName, span: ByteSpan): boolean {
+export function mayRunOnFastPath(session: Session, command: string, span: ByteSpan): boolean {
   // A request that fails this test takes the regular path, which may ask for fewer rights.
   const writes = command !== 'get' && command !== 'kv.get' && !(command in KEY_PROPERTIES);
   const keys = [{ key: span.view(), reads: !writes, writes }];
