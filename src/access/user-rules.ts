@@ -53,7 +53,7 @@ export function noSuchPassword(word: string): RuleError {
 }
 
 /**
- * Matches a password hash: SHA-256 as Redis writes it, or scrypt as server/access/passwords.ts
+ * Matches a password hash: SHA-256 as Redis writes it, or scrypt as auth/passwords.ts
  * writes it, with parameters that bound the memory and time of a login.
  */
 const SECRET = /^([0-9a-f]{64}|scrypt:1[0-4]:8:[1-9]:[\w-]{22}:[\w-]{43})$/;

@@ -9,8 +9,8 @@ import { StagingArea } from '../admin/entries/staging-area.ts';
 import { parseChange } from '../client/change.ts';
 import { typeOfHead } from '../datatypes/head.ts';
 import { finish } from '../datatypes/steps.ts';
+import { formatEntryLine } from '../export-format/entry-lines.ts';
 import { dumpOfCollection } from '../rdb/dump.ts';
-import { formatEntryLine } from '../server/export-format/entry-lines.ts';
 import { COLLECTION_TYPES } from './data-types.ts';
 
 const HEAD_FORMAT = 2;

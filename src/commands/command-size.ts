@@ -1,5 +1,5 @@
 // The maximum size of each command. The parser accepts a million words and 64 MiB
-// (server/resp/protocol/limits.ts), but only the commands that process their keys in time slices
+// (sessions/limits.ts), but only the commands that process their keys in time slices
 // can be that large. All others do their work in one piece, so they are refused beyond a size that
 // takes about a tenth of a second.
 //

@@ -18,8 +18,8 @@ import { applyAclRules, parseUserRules } from '../access/user-rules.ts';
 import { toByteString } from '../base/byte-text.ts';
 import { KvorumError } from '../base/errors.ts';
 import { findDenial } from '../commands/permissions.ts';
+import { clientCall } from '../routing/client-keys.ts';
 import { CATALOG, findCommand } from '../server/resp/command-table.ts';
-import { clientCall } from '../server/resp/routing/client-keys.ts';
 import { parseAclFile } from './acl-file.ts';
 import { readPasswordFile } from './user-sources.ts';
 

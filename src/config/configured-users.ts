@@ -3,8 +3,8 @@
 
 import { DEFAULT_USER, OPEN_USER, type User, type UserRecord } from '../access/user.ts';
 import { applyAclRules, parseUserRules } from '../access/user-rules.ts';
+import { hashPasswordRules, type Passwords } from '../auth/passwords.ts';
 import { toByteString } from '../base/byte-text.ts';
-import { hashPasswordRules, type Passwords } from '../server/access/passwords.ts';
 import { CATALOG } from '../server/resp/command-table.ts';
 import { parseAclFile } from './acl-file.ts';
 import { readPassword, readUserFile, type UserSources } from './user-sources.ts';

@@ -17,7 +17,7 @@ import type { LogLevel } from '../host/node-log.ts';
 import type { MergeRule } from '../merge/merge-function.ts';
 import type { NodeOptions } from '../node/node-options.ts';
 import type { SizeLimit } from '../protocol/size-limit.ts';
-import type { Redirect } from '../server/resp/state/server-state.ts';
+import type { Redirect } from '../server-state/server-state.ts';
 import type { ClusterMember, Topology } from '../topology/topology.ts';
 import { bindAddress } from './bind-address.ts';
 import {

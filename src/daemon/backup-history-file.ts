@@ -4,7 +4,7 @@
 import type { BackupRecord } from '../api/reports.ts';
 import { messageOf } from '../base/errors.ts';
 import type { Disk, Log } from '../host/host.ts';
-import { type BackupHistory, mergeBackups } from '../server/http/reports/backup-history.ts';
+import { type BackupHistory, mergeBackups } from '../reports/backup-history.ts';
 import { readWhole, replaceWhole } from '../storage/files/whole-file.ts';
 
 export const BACKUP_HISTORY_NAME = 'backup-history';

@@ -1,4 +1,4 @@
-// Connects the settings that the cluster keeps (server/resp/state/shared-settings.ts) to this
+// Connects the settings that the cluster keeps (services/settings/shared-settings.ts) to this
 // process: their file, and Kvorum's own settings that must be equal on all nodes.
 
 import { formatErrorWithFix, KvorumError } from '../base/errors.ts';
@@ -7,7 +7,7 @@ import { SETTING_CHOICES } from '../config/node-setting.ts';
 import { parseRange } from '../config/scaling-config.ts';
 import type { Disk } from '../host/host.ts';
 import type { Node } from '../node/node.ts';
-import type { ProcessSetting, SharedSettings } from '../server/resp/state/shared-settings.ts';
+import type { ProcessSetting, SharedSettings } from '../services/settings/shared-settings.ts';
 import { readSettingsFile, SETTINGS_NAME, writeSettingsFile } from '../storage/open-engine.ts';
 
 /** Applies the saved settings to an open node, and saves later changes. Rejects with CORRUPTION. */

@@ -9,13 +9,13 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { until } from '../../test/support/until.ts';
 import type { UserRecord } from '../access/user.ts';
+import type { AccessControl } from '../auth/access-control.ts';
+import { tokenHash } from '../auth/passwords.ts';
 import type { NodeConfig } from '../config/node-config.ts';
 import { nodeClock } from '../host/node-clock.ts';
 import { silentLog } from '../host/node-log.ts';
 import type { Node } from '../node/node.ts';
 import type { ChangeOutcome } from '../node/store.ts';
-import type { AccessControl } from '../server/access/access-control.ts';
-import { tokenHash } from '../server/access/passwords.ts';
 import { openAccessControl } from './node-access.ts';
 
 const VISITOR = { host: '127.0.0.1', client: '127.0.0.1:1', way: 'AUTH', describe: () => '' };

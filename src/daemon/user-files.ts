@@ -12,6 +12,8 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { User, UserRecord } from '../access/user.ts';
 import { toRecord } from '../access/user-precedence.ts';
+import type { Passwords } from '../auth/passwords.ts';
+import type { LoadedUsers, UserSettingsSource } from '../auth/user-settings.ts';
 import { badOption, hasCode } from '../base/errors.ts';
 import { isSameMachine, machineOf } from '../base/process-names.ts';
 import { readConfiguredUsers } from '../config/configured-users.ts';
@@ -21,9 +23,7 @@ import { captureFile, listUserFiles } from '../config/user-sources.ts';
 import type { Log } from '../host/host.ts';
 import { type InputFile, isInputStream } from '../host/input-files.ts';
 import type { ServerLink } from '../node/store.ts';
-import type { Passwords } from '../server/access/passwords.ts';
-import type { LoadedUsers, UserSettingsSource } from '../server/access/user-settings.ts';
-import { type Peer, PeerCalls } from '../server/peer-calls.ts';
+import { type Peer, PeerCalls } from '../services/peer-calls.ts';
 import type { SupervisorLink } from './processes/supervisor-link.ts';
 
 const USER_CALLS = 72;

@@ -1,5 +1,5 @@
 // Carries requests between the Redis servers of the nodes, such as those for pub/sub. The requests
-// are opaque bytes here; server/resp/notify/server-requests.ts defines their format. The link also
+// are opaque bytes here; services/pubsub/server-requests.ts defines their format. The link also
 // notifies this node's server of expired and evicted keys, and carries the rare requests of the
 // control plane.
 //

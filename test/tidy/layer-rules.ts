@@ -63,6 +63,25 @@ const BELOW_NODE = [
   'src/consensus/',
   'src/topology/',
 ];
+/** The layers that serve clients access a node only through node/store.ts. */
+const BELOW_SERVING = [
+  'src/base/',
+  'src/access/',
+  'src/commands/',
+  'src/datatypes/',
+  'src/node/store.ts', // The narrow interface of a node, which names the types of lower layers.
+  ...HOST_SEAM, // The host interface provides `Clock` and `Log`.
+  'src/ring/slot.ts',
+];
+/** These folders serve the clients of any protocol. Each may import the folders before it. */
+const SERVING_FOLDERS = [
+  'src/auth/',
+  'src/sessions/',
+  'src/diagnostics/',
+  'src/services/',
+  'src/server-state/',
+  'src/routing/',
+];
 /** What the folders that run on the real machine may import from the layers below them. */
 const BELOW_PROCESS = [
   'src/base/',
@@ -73,6 +92,11 @@ const BELOW_PROCESS = [
   // Allowed because a joining node starts with an encoded topology.
   'src/topology/topology-codec.ts',
   'src/api/',
+  'src/auth/',
+  'src/services/',
+  'src/server-state/server-state.ts', // Allowed because a configuration names the redirect mode.
+  'src/reports/',
+  'src/export-format/',
   'src/server/',
   'src/commands/', // Allowed because an import replays commands.
   'src/client/',
@@ -185,21 +209,32 @@ export const LAYERS: readonly Layer[] = [
     why: 'the topology is a consensus register, and replication migrates the data',
   },
   { folder: 'src/node/', may: BELOW_NODE, why: 'it assembles a node independently of the host' },
+  ...SERVING_FOLDERS.map((folder, index) => ({
+    folder,
+    may: [...BELOW_SERVING, ...SERVING_FOLDERS.slice(0, index)],
+    why: `it knows no socket, and the order of these layers is ${SERVING_FOLDERS.join(', ')}`,
+  })),
+  {
+    folder: 'src/reports/',
+    may: [...BELOW_SERVING, ...SERVING_FOLDERS, 'src/api/', 'src/node/metrics.ts'],
+    why: 'it describes a node, and the servers present the result',
+  },
+  {
+    folder: 'src/export-format/',
+    may: ['src/base/', 'src/api/', 'src/datatypes/', 'src/rdb/'],
+    why: 'it is a format that the change feed shares with the tools',
+  },
   {
     folder: 'src/server/',
     may: [
-      'src/base/',
-      'src/access/',
+      ...BELOW_SERVING,
+      ...SERVING_FOLDERS,
+      'src/reports/',
+      'src/export-format/',
       'src/api/',
       'src/rdb/',
-      'src/commands/',
-      'src/datatypes/', // DEBUG and the listings describe values.
-      'src/node/store.ts', // The narrow interface of a node, which names the types of lower layers.
-      'src/node/metrics.ts',
-      ...HOST_SEAM, // The host interface provides `Clock` and `Log`.
       'src/host/network/cheap-sockets.ts', // The server uses it for the sockets that it accepts.
       'src/host/strip-types.ts', // A checkout serves the console from its sources.
-      'src/ring/slot.ts', // Allowed because Redis Cluster clients request the slot of a key.
       'src/console/console.ts', // The console's browser bundle, which the HTTP server serves.
     ],
     why: 'a server accesses a node only through node/store.ts',
@@ -234,6 +269,7 @@ const REAL_HOST_IMPORTERS = ['src/host/', ...PROCESS_FOLDERS];
 /** Folders that may import packages; `only` lists the allowed ones. */
 const PACKAGE_USERS: readonly { readonly folder: string; readonly only?: readonly string[] }[] = [
   { folder: 'src/server/' },
+  { folder: 'src/reports/metrics/', only: ['prom-client'] },
   ...PROCESS_FOLDERS.map((folder) => ({ folder })),
   { folder: 'src/console/', only: ['preact', 'preact/hooks', 'uplot/dist/uPlot.esm.js'] },
   { folder: 'src/api/', only: ['typebox'] },
@@ -247,7 +283,15 @@ const PACKAGE_USERS: readonly { readonly folder: string; readonly only?: readonl
 ];
 
 /** Folders that may import modules of Node.js; others use the host interface. */
-const NODE_USERS = ['src/host/', 'src/server/', 'src/client/', 'src/testing/', ...PROCESS_FOLDERS];
+const NODE_USERS = [
+  'src/host/',
+  'src/server/',
+  'src/reports/',
+  'src/export-format/',
+  'src/client/',
+  'src/testing/',
+  ...PROCESS_FOLDERS,
+];
 const NODE_IN_CORE: Readonly<Record<string, readonly string[]>> = {
   // The core may use the zlib checksum because it is a pure function of its arguments.
   'src/base/checksum.ts': ['node:zlib'],
@@ -255,6 +299,11 @@ const NODE_IN_CORE: Readonly<Record<string, readonly string[]>> = {
   'src/commands/scripts/script-cache.ts': ['node:crypto'],
   'src/commands/scripts/script-engine.ts': ['node:buffer'],
   'src/commands/scripts/script-values.ts': ['node:buffer'],
+  // Salts must be unpredictable, and scrypt runs in the thread pool.
+  'src/auth/passwords.ts': ['node:crypto'],
+  'src/auth/access-control.ts': ['node:util'],
+  // The memory budgets follow the size of the heap.
+  'src/sessions/limits.ts': ['node:v8'],
   // A slow script computes on a thread, which reaches keys only through the main thread.
   'src/commands/scripts/script-thread.ts': ['node:worker_threads'],
   'src/commands/scripts/slow-scripts.ts': ['node:worker_threads'],

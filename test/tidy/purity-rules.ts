@@ -69,7 +69,11 @@ const PURE: readonly string[] = [
   'src/storage/table-entry.ts',
   'src/storage/values/value-pointer.ts',
 ];
-const EDGES = /^src\/(client|testing|console|host|server|cli|daemon|admin|config|autoscale|rdb)\//;
+/** The folders that may read the real clock and the figures of the process. */
+const EDGES = new RegExp(
+  '^src/(client|testing|console|host|server|cli|daemon|admin|config|autoscale|rdb|' +
+    'reports|export-format|services/machine)/',
+);
 /** The entry of a worker thread has no host, and reads the real clock for `os.clock`. */
 const SCRIPT_THREAD = 'src/commands/scripts/script-thread.ts';
 const DETERMINISTIC = /^sim\/(?!main\.ts)/;
@@ -120,7 +124,7 @@ const BANS_IN_CODE: readonly Ban[] = [
   {
     pattern: word('Math\\.random'),
     rule: 'no Math.random: use the host RNG, or node:crypto outside the core',
-    where: /^src\/(server|cli|host)\//,
+    where: /^src\/(server|reports|export-format|services|cli|host)\//,
   },
 ];
 

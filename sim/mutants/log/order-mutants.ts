@@ -29,7 +29,7 @@ export const ORDER_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'an event overtakes a deferred message',
-    file: 'src/server/resp/routing/client-keys.ts',
+    file: 'src/routing/client-keys.ts',
     text: 'events.isOn && segment?.isHeld',
     becomes: 'false',
   },
@@ -59,13 +59,13 @@ export const ORDER_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'MGET trusts reads of different instants',
-    file: 'src/server/resp/routing/instant-reads.ts',
+    file: 'src/routing/instant-reads.ts',
     text: 'return this.#keyCount > 1;',
     becomes: 'return false;',
   },
   {
     name: 'the reads of a connection go to all leaders at once',
-    file: 'src/server/resp/routing/leader-call.ts',
+    file: 'src/routing/leader-call.ts',
     text: 'if (isPlain) return true;',
     becomes: 'if (isPlain || this.isSingleRead) return true;',
   },
@@ -83,13 +83,13 @@ export const ORDER_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a script without keys lists them before its turn',
-    file: 'src/server/resp/routing/leader-call.ts',
+    file: 'src/routing/leader-call.ts',
     text: 'isEarly && hasListedKeys(result)',
     becomes: 'false',
   },
   {
     name: 'a command runs on its node behind a dropped command',
-    file: 'src/server/resp/routing/leader-call.ts',
+    file: 'src/routing/leader-call.ts',
     text: 'call.proposal?.isDropped ? SILENCE : run(call)',
     becomes: 'run(call)',
   },

@@ -4,14 +4,14 @@
 import type { Mutant } from '../mutant.ts';
 
 const LEADER = 'src/commands/transactions/transaction-runner.ts';
-const ATOMIC = 'src/server/resp/routing/leader-call.ts';
+const ATOMIC = 'src/routing/leader-call.ts';
 const PUBSUB = 'src/server/resp/commands/pubsub-commands.ts';
-const LEASES = 'src/server/resp/notify/subscription-leases.ts';
-const REMOTE = 'src/server/resp/notify/remote-subscribers.ts';
-const NEWS = 'src/server/resp/notify/write-notifier.ts';
-const TRACKING = 'src/server/resp/notify/tracking.ts';
+const LEASES = 'src/services/pubsub/subscription-leases.ts';
+const REMOTE = 'src/services/pubsub/remote-subscribers.ts';
+const NEWS = 'src/services/tracking/write-notifier.ts';
+const TRACKING = 'src/services/tracking/tracking.ts';
 const REDIRECTS = 'src/server/resp/connection/redirects.ts';
-const SETTINGS = 'src/server/resp/state/shared-settings.ts';
+const SETTINGS = 'src/services/settings/shared-settings.ts';
 
 const MUTANTS: readonly Mutant[] = [
   {
@@ -41,7 +41,7 @@ const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a change of the users is acknowledged before the denied waiters are cancelled',
-    file: 'src/server/access/access-control.ts',
+    file: 'src/auth/access-control.ts',
     text: 'await this.awaitEnforcement();\n    return outcome;',
     becomes: 'return outcome;',
   },
@@ -59,25 +59,25 @@ const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a command with keys overtakes a local command that it depends on',
-    file: 'src/server/resp/session/open-transaction.ts',
+    file: 'src/sessions/open-transaction.ts',
     text: 'if (!affects(command, args)) continue;',
     becomes: 'continue;',
   },
   {
     name: 'two transactions flush an empty keyspace at the same time',
-    file: 'src/server/resp/routing/transaction-listings.ts',
+    file: 'src/routing/transaction-listings.ts',
     text: 'await execution.load([FLUSH_LOCK]);',
     becomes: '',
   },
   {
     name: 'a flush in a transaction lists the keys while an earlier command is being checked',
-    file: 'src/server/resp/routing/transaction-listings.ts',
+    file: 'src/routing/transaction-listings.ts',
     text: 'await execution.awaitRunningCommands();',
     becomes: '',
   },
   {
     name: 'a flush in a transaction lists the keys only once',
-    file: 'src/server/resp/routing/transaction-listings.ts',
+    file: 'src/routing/transaction-listings.ts',
     text: 'await deleteKeys(call, found, locked);',
     becomes: 'await deleteKeys(call, found, locked); return OK;',
   },
@@ -105,14 +105,14 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'a script publishes its messages at once and again after the commit',
     oracle: /^published too early:/,
-    file: 'src/server/resp/routing/script-server-commands.ts',
+    file: 'src/routing/script-server-commands.ts',
     text: "journal.add(['message', call.args]);",
     becomes: `command.run?.({ ...call, command, server, session, store }),
       journal.add(['message', call.args]);`,
   },
   {
     name: 'a script publishes its messages before its writes are committed',
-    file: 'src/server/resp/routing/script-server-commands.ts',
+    file: 'src/routing/script-server-commands.ts',
     text: "journal.add(['message', call.args]);",
     becomes: 'command.run?.({ ...call, command, server, session, store });',
   },
@@ -176,7 +176,7 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'keyspace events stay on the node of the writer',
     oracle: /^not delivered:/,
-    file: 'src/server/resp/notify/keyspace-events.ts',
+    file: 'src/services/pubsub/keyspace-events.ts',
     text: 'this.#remoteSubscribers.route(this.#pending)',
     becomes: '[]',
   },

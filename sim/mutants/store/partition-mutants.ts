@@ -29,13 +29,13 @@ export const PARTITION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a request runs after its client has given up waiting for the keyspace',
-    file: 'src/server/resp/routing/leader-call.ts',
+    file: 'src/routing/leader-call.ts',
     text: 'if (isAbandoned) throw STILL_MOVING;',
     becomes: '',
   },
   {
     name: 'a transaction that has waited for its keyspace runs commands that its user has lost',
-    file: 'src/server/resp/routing/leader-call.ts',
+    file: 'src/routing/leader-call.ts',
     text: ' ?? this.#work.multi?.recheck();',
     becomes: ';',
   },

@@ -1,4 +1,4 @@
-// Requests whose second slot the leader refuses: see server/resp/routing/leader-call.ts.
+// Requests whose second slot the leader refuses: see routing/leader-call.ts.
 
 import { deepEqual, equal, match } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';

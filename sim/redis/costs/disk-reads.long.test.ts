@@ -13,7 +13,7 @@ import { BatchKeys } from '../../../src/leader/write-set/batch-keys.ts';
 import { WriteSet } from '../../../src/leader/write-set/write-set.ts';
 import type { Node } from '../../../src/node/node.ts';
 import { Coordinator } from '../../../src/replication/coordinator/coordinator.ts';
-import { DEFAULT_RESP_LIMITS } from '../../../src/server/resp/protocol/limits.ts';
+import { DEFAULT_RESP_LIMITS } from '../../../src/sessions/limits.ts';
 import { SimWorld } from '../../world/sim-host.ts';
 import { ReplyError, type Word } from '../redis-client.ts';
 import { RedisCluster } from '../redis-cluster.ts';

@@ -7,7 +7,7 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import type { Node } from '../../../src/node/node.ts';
 import { CREATED_BYTES_MAX } from '../../../src/replication/quorum/growing-edits.ts';
-import { StringRead } from '../../../src/server/resp/routing/string-read.ts';
+import { StringRead } from '../../../src/routing/string-read.ts';
 import type { Value } from '../redis-client.ts';
 import { repeat } from '../scenarios/test-order-scenario.ts';
 import { QUIET_MS, ReplicaReadScenario } from '../scenarios/test-replica-read-scenario.ts';

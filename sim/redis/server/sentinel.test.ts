@@ -4,7 +4,7 @@
 import { deepEqual, doesNotMatch, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { COMMANDS } from '../../../src/server/resp/command-table.ts';
-import { LEARNED_NAMES_MAX } from '../../../src/server/resp/sentinel/sentinel.ts';
+import { LEARNED_NAMES_MAX } from '../../../src/services/sentinel/sentinel.ts';
 import {
   type Fields,
   SentinelScenario,

@@ -3,7 +3,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { LEASE_MS } from '../../../src/server/resp/notify/subscription-leases.ts';
+import { LEASE_MS } from '../../../src/services/pubsub/subscription-leases.ts';
 import { RedisScenario } from '../scenarios/test-scenario.ts';
 
 const SCRIPT = "redis.call('INCR', KEYS[1]) return redis.call('PUBLISH', ARGV[1], 'text')";

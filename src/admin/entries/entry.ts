@@ -2,8 +2,8 @@
 // yields entries, collections, and unsupported keys, which Kvorum cannot store.
 
 import type { CollectionType } from '../../base/data-types.ts';
+import type { CollectionPiece, Entry, MovedValue } from '../../export-format/entries.ts';
 import type { Obstacle } from '../../rdb/value-input.ts';
-import type { CollectionPiece, Entry, MovedValue } from '../../server/export-format/entries.ts';
 
 export type { CollectionPiece, Entry, MovedValue };
 

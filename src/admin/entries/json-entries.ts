@@ -11,8 +11,8 @@ import { isUtf8 } from 'node:buffer';
 import { escapeControls } from '../../base/byte-text.ts';
 import { COLLECTION_TYPES, isCollectionType } from '../../base/data-types.ts';
 import { badOption, messageOf } from '../../base/errors.ts';
-import { ITEM_FORMATS } from '../../server/export-format/json-items.ts';
-import { parseExpiry } from '../../server/export-format/json-times.ts';
+import { ITEM_FORMATS } from '../../export-format/json-items.ts';
+import { parseExpiry } from '../../export-format/json-times.ts';
 import {
   type CollectionPiece,
   type Entry,
@@ -24,7 +24,7 @@ import {
 import type { RawJsonObject } from './json-splitter.ts';
 import { excerpt } from './omissions.ts';
 
-export { formatEntryLine, toJsonBytes } from '../../server/export-format/entry-lines.ts';
+export { formatEntryLine, toJsonBytes } from '../../export-format/entry-lines.ts';
 
 /**
  * The last line of a failed export to a pipe, so that the reader does not mistake the export for

@@ -6,7 +6,7 @@ import { SLOT_COUNT } from '../../base/ids.ts';
 import { Cluster, type ClusterOptions } from '../../client/cluster.ts';
 import { isWrongType } from '../../client/failure.ts';
 import type { RespValue } from '../../client/reply-parser.ts';
-import { PieceSequence } from '../../server/export-format/entries.ts';
+import { PieceSequence } from '../../export-format/entries.ts';
 import {
   CollectionReader,
   DumpBudget,

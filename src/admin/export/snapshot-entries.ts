@@ -5,8 +5,8 @@
 import { assert } from '../../base/assert.ts';
 import { decodeEnvelope, NO_PAGES } from '../../datatypes/envelope.ts';
 import type { PageNumber, Pages } from '../../datatypes/tree/pages.ts';
+import { decodeCollection } from '../../export-format/entries.ts';
 import { type Chunk, readContents } from '../../node/store.ts';
-import { decodeCollection } from '../../server/export-format/entries.ts';
 import type { ClusterKeyspace } from '../backup/cluster-copies.ts';
 import type { ClusterSnapshot } from '../backup/cluster-snapshot.ts';
 import type { CollectionPiece, Entry } from '../entries/entry.ts';

@@ -1,7 +1,7 @@
 // What the commands of a transaction do besides changing keys: statistics, MONITOR lines, keyspace
 // events and messages. The commands may run several times, and on another node, so they only record
 // these effects. The client's node performs them once, after the commit
-// (server/resp/routing/replay-journal.ts).
+// (routing/replay-journal.ts).
 
 import type { Denial } from '../../access/rights.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';

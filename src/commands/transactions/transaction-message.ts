@@ -11,7 +11,7 @@
 //              │ u8 parts │ u8 database, with bit 1 of parts
 //              │ bytes recorded replies, with their flag │ commands (command-list.ts)
 //
-// Kind 3 is in server/resp/state/oversized-messages.ts, and kind 4 in probe.ts. The kinds 1 and 2
+// Kind 3 is in services/oversized-messages.ts, and kind 4 in probe.ts. The kinds 1 and 2
 // are reserved.
 
 import { ByteReader, ByteWriter, badBytes, VARINT_BYTES_MAX } from '../../base/bytes.ts';

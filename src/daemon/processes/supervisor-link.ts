@@ -17,8 +17,8 @@ import type { Log } from '../../host/host.ts';
 import { keepInputFiles } from '../../host/input-files.ts';
 import type { Node } from '../../node/node.ts';
 import type { JoiningNode } from '../../node/store.ts';
-import type { MachineView, Stage } from '../../server/http/reports/process-view.ts';
-import type { MachinePorts } from '../../server/resp/sentinel/sentinel-report.ts';
+import type { MachineView, Stage } from '../../reports/process-view.ts';
+import type { MachinePorts } from '../../services/sentinel/sentinel-report.ts';
 import { isPresent } from '../../topology/topology.ts';
 import type { DefaultPorts } from '../default-ports-file.ts';
 import {

@@ -1,5 +1,5 @@
 // A proposal is the record of one command on its way to the leader and back. The server extends it
-// (server/resp/routing/client-command.ts), so the connection, the router and a local executor
+// (routing/client-command.ts), so the connection, the router and a local executor
 // all use the same object. ARCHITECTURE.md draws its states under "The leader path".
 //
 // A leader has two ways to say "not now":

@@ -10,12 +10,15 @@ import fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest }
 import { assert } from '../../base/assert.ts';
 import { messageOf } from '../../base/errors.ts';
 import type { Log } from '../../host/host.ts';
+import type { MetricsPage } from '../../reports/metrics/metrics-page.ts';
+import { Reporter } from '../../reports/reporter.ts';
 import { SharedTimeSlice } from '../shared-time-slice.ts';
 import { BACKUP_ROUTES } from './admin/backup-routes.ts';
 import { DEFINITION_ROUTES } from './admin/definition-routes.ts';
 import { keyspaceRoutes } from './admin/keyspace-routes.ts';
 import { MEMBER_ROUTES } from './admin/member-routes.ts';
 import { REPAIR_ROUTES } from './admin/repair-routes.ts';
+import { activityRoutes, ownTrafficRoutes, stateRoutes } from './admin/report-routes.ts';
 import { COMMANDS_ROUTE, SESSION_ROUTE } from './admin/session-routes.ts';
 import { SETTING_ROUTES } from './admin/setting-routes.ts';
 import { BACKUP_CONSUMER_ROUTES, SNAPSHOT_ROUTES } from './admin/snapshot-routes.ts';
@@ -28,7 +31,6 @@ import { rejectUnsupportedHeaders } from './keys/key-request.ts';
 import { KEY_ROUTES } from './keys/key-routes.ts';
 import { LIST_ROUTES } from './keys/list-routes.ts';
 import { createLazyCompilers } from './lazy-schemas.ts';
-import type { MetricsPage } from './metrics/metrics-page.ts';
 import type { NodeView } from './node-view.ts';
 import { limitPipelining } from './pipelined-requests.ts';
 import {
@@ -44,8 +46,6 @@ import {
   validationProblem,
 } from './problem.ts';
 import { addRedisRoutes, isRedisUrl, redisProblemBody, routableUrl } from './redis/redis-routes.ts';
-import { activityRoutes, ownTrafficRoutes, stateRoutes } from './reports/report-routes.ts';
-import { Reporter } from './reports/reporter.ts';
 import { RequestMemory } from './request-memory.ts';
 import { HIDDEN_AND_OPEN, type Route, type RouteDependencies } from './route.ts';
 import { guardRoutes, READ_METHODS } from './route-rights.ts';

@@ -5,6 +5,7 @@ import type { Server, Socket } from 'node:net';
 import type { FastifyInstance } from 'fastify';
 import { type Address, joinAddress, splitAddress } from '../../base/ids.ts';
 import type { Log } from '../../host/host.ts';
+import type { MetricsPage } from '../../reports/metrics/metrics-page.ts';
 import { listenError } from '../listen-error.ts';
 import { newHttpApp } from './http-app.ts';
 import {
@@ -12,8 +13,7 @@ import {
   type HttpConnectionLimits,
   HttpConnections,
 } from './http-connections.ts';
-import type { MetricsPage } from './metrics/metrics-page.ts';
-import { startMetricsServer } from './metrics/metrics-server.ts';
+import { startMetricsServer } from './metrics-server.ts';
 import type { NodeView } from './node-view.ts';
 import { malformedRequest, Problem, problemBody } from './problem.ts';
 
@@ -58,7 +58,9 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
   // The metrics library is loaded when it is first needed, because it would delay the start.
   let page: Promise<MetricsPage> | undefined;
   const metricsPage = () => {
-    page ??= import('./metrics/metrics-page.ts').then((each) => each.metricsPage(options.view));
+    page ??= import('../../reports/metrics/metrics-page.ts').then((each) =>
+      each.metricsPage(options.view),
+    );
     return page;
   };
   const app = await newHttpApp({ ...options, metricsPage, onUnreadable: rejectMalformedRequest });

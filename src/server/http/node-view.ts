@@ -11,9 +11,9 @@ import type {
   ScaleReport,
   Snapshots,
 } from '../../node/store.ts';
+import type { ObservedNode, ProcessView } from '../../reports/process-view.ts';
 import type { RespServer } from '../resp/resp-server.ts';
 import type { KeyspaceFormat } from './keyspace-format.ts';
-import type { ObservedNode, ProcessView } from './reports/process-view.ts';
 
 export interface NodeView extends ProcessView {
   /** The secret URL at which `kvorum dev` injects faults; undefined for any other node. */

@@ -10,14 +10,14 @@
 import { isUtf8 } from 'node:buffer';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { DEFAULT_USER } from '../../access/user.ts';
+import type { AccessControl, Account, Credentials } from '../../auth/access-control.ts';
+import type { Denied } from '../../auth/access-log.ts';
 import { assert } from '../../base/assert.ts';
 import { printable, toByteString } from '../../base/byte-text.ts';
 import { joinAddress, splitAddress } from '../../base/ids.ts';
 import { databaseOf, findKeyspace, type Store } from '../../node/store.ts';
-import type { AccessControl, Account, Credentials } from '../access/access-control.ts';
-import type { Denied } from '../access/access-log.ts';
-import { clientLine } from '../resp/session/client-line.ts';
-import { newSession } from '../resp/session/session.ts';
+import { clientLine } from '../../sessions/client-line.ts';
+import { newSession } from '../../sessions/session.ts';
 import { parseKey } from './keys/key-request.ts';
 import { Problem } from './problem.ts';
 import { recordLogin } from './socket-logins.ts';

@@ -28,9 +28,9 @@ import type {
   StopAdvice,
   TopologyReport,
 } from '../../node/store.ts';
+import { metricsPage } from '../../reports/metrics/metrics-page.ts';
 import type { StatusPage } from './admin/status-routes.ts';
 import { newHttpApp } from './http-app.ts';
-import { metricsPage } from './metrics/metrics-page.ts';
 import type { NodeView, RunningNode } from './node-view.ts';
 import { ProblemResponse } from './route.ts';
 

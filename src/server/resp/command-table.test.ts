@@ -9,8 +9,8 @@ import { needsWholeStore, usesKeys } from '../../commands/command-keys.ts';
 import { DATA_COMMANDS } from '../../commands/data-commands.ts';
 import { missingHint } from '../../commands/missing-commands.ts';
 import { RespWriter } from '../../commands/replies/resp-writer.ts';
+import type { ServerCommand } from '../../server-state/client-call.ts';
 import { COMMANDS, findCommand } from './command-table.ts';
-import type { ServerCommand } from './state/client-call.ts';
 
 const NEEDS = requires('redis7');
 

@@ -5,6 +5,7 @@ import type { CommandCatalog } from '../../access/user-rules.ts';
 import { CommandIndex, type Found } from '../../commands/command-index.ts';
 import { DATA_COMMANDS } from '../../commands/data-commands.ts';
 import { MISSING_COMMANDS } from '../../commands/missing-commands.ts';
+import type { ServerCommand } from '../../server-state/client-call.ts';
 import { aclCommands } from './commands/acl-commands.ts';
 import { CLIENT_COMMANDS } from './commands/client-commands.ts';
 import { CLUSTER_COMMANDS } from './commands/cluster-commands.ts';
@@ -26,7 +27,6 @@ import { SCRIPT_COMMANDS } from './commands/script-commands.ts';
 import { SENTINEL_COMMANDS } from './commands/sentinel-commands.ts';
 import { SERVER_COMMANDS } from './commands/server-commands.ts';
 import { TRANSACTION_COMMANDS } from './commands/transaction-commands.ts';
-import type { ServerCommand } from './state/client-call.ts';
 
 /** Finds commands by name. */
 export const COMMAND_INDEX = new CommandIndex<ServerCommand>([

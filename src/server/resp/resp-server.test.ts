@@ -15,10 +15,10 @@ import { nodeClock } from '../../host/node-clock.ts';
 import { silentLog } from '../../host/node-log.ts';
 import { ServerLink } from '../../node/server-link.ts';
 import type { Store } from '../../node/store.ts';
+import { clientCall } from '../../routing/client-keys.ts';
+import { routeCommand } from '../../routing/route-command.ts';
+import type { ClientCall, ServerCommand } from '../../server-state/client-call.ts';
 import type { RespServer, RespServerOptions } from './resp-server.ts';
-import { clientCall } from './routing/client-keys.ts';
-import { routeCommand } from './routing/route-command.ts';
-import type { ClientCall, ServerCommand } from './state/client-call.ts';
 
 const NO_STORE = {
   cluster: {

@@ -6,6 +6,7 @@
 
 import type { Server, Socket } from 'node:net';
 import { getHeapStatistics } from 'node:v8';
+import type { AccessControl } from '../../auth/access-control.ts';
 import { type Address, splitAddress } from '../../base/ids.ts';
 import { SharedBudget } from '../../base/shared-budget.ts';
 import { TickEndQueue } from '../../base/tick-end-queue.ts';
@@ -13,9 +14,35 @@ import { PermissionCodec } from '../../commands/permissions.ts';
 import type { Reply } from '../../commands/replies/reply.ts';
 import { Scripts } from '../../commands/scripts/scripts.ts';
 import { SharedWork } from '../../commands/time-slices.ts';
+import { freshCounters, type RespCounters } from '../../diagnostics/counters.ts';
+import { Diagnostics } from '../../diagnostics/diagnostics.ts';
+import { SAMPLE_MS } from '../../diagnostics/rate-meter.ts';
 import { type Clock, type Log, type Random, sleep, type Timer } from '../../host/host.ts';
 import type { Store } from '../../node/store.ts';
-import type { AccessControl } from '../access/access-control.ts';
+import { runnerOf } from '../../routing/script-server-commands.ts';
+import { AdmissionQueue } from '../../server-state/admission-queue.ts';
+import { hasForbiddenSubscription } from '../../server-state/client-rights.ts';
+import { DatabaseGate } from '../../server-state/database-gate.ts';
+import {
+  findChannels,
+  type Redirect,
+  type RespServerInfo,
+} from '../../server-state/server-state.ts';
+import { Machine, type ServerIdentity } from '../../services/machine/machine.ts';
+import { MESSAGE_PART, OversizedMessages } from '../../services/oversized-messages.ts';
+import { Channels } from '../../services/pubsub/channels.ts';
+import { KeyspaceEvents } from '../../services/pubsub/keyspace-events.ts';
+import { RemoteSubscribers } from '../../services/pubsub/remote-subscribers.ts';
+import { handleServerRequest } from '../../services/pubsub/server-requests.ts';
+import { SubscriptionLeases } from '../../services/pubsub/subscription-leases.ts';
+import { handleScriptRequest, learnScripts } from '../../services/script-requests.ts';
+import { Sentinel, type SentinelOptions } from '../../services/sentinel/sentinel.ts';
+import { SharedSettings } from '../../services/settings/shared-settings.ts';
+import { Tracking } from '../../services/tracking/tracking.ts';
+import { BlockedClients } from '../../sessions/blocked-clients.ts';
+import { OwnSlots } from '../../sessions/cluster-client-detection.ts';
+import { DEFAULT_RESP_LIMITS, fitToHeap, type RespLimits } from '../../sessions/limits.ts';
+import type { Notices, Session } from '../../sessions/session.ts';
 import { SpoolSpace } from '../read-ahead/spool-space.ts';
 import { CATALOG, COMMAND_INDEX, findCommand } from './command-table.ts';
 import { handleClientRequest } from './commands/client-requests.ts';
@@ -28,30 +55,7 @@ import type { CommandSet } from './connection/pipeline.ts';
 import { runCommand } from './connection/run-command.ts';
 import { SlotNotices } from './connection/slot-notices.ts';
 import { type Listen, type Listening, tcpListener } from './connection/tcp-listener.ts';
-import { Machine, type ServerIdentity } from './machine/machine.ts';
-import { KeyspaceEvents } from './notify/keyspace-events.ts';
-import { RemoteSubscribers } from './notify/remote-subscribers.ts';
-import { handleScriptRequest, learnScripts } from './notify/script-requests.ts';
-import { handleServerRequest } from './notify/server-requests.ts';
-import { SubscriptionLeases } from './notify/subscription-leases.ts';
-import { Tracking } from './notify/tracking.ts';
-import { DEFAULT_RESP_LIMITS, fitToHeap, type RespLimits } from './protocol/limits.ts';
 import { CommandNameCache } from './protocol/resp-parser.ts';
-import { runnerOf } from './routing/script-server-commands.ts';
-import { Sentinel, type SentinelOptions } from './sentinel/sentinel.ts';
-import { BlockedClients } from './session/blocked-clients.ts';
-import { Channels } from './session/channels.ts';
-import { OwnSlots } from './session/cluster-client-detection.ts';
-import { freshCounters, type RespCounters } from './session/counters.ts';
-import { Diagnostics } from './session/diagnostics.ts';
-import { SAMPLE_MS } from './session/rate-meter.ts';
-import type { Notices, Session } from './session/session.ts';
-import { AdmissionQueue } from './state/admission-queue.ts';
-import { hasForbiddenSubscription } from './state/client-rights.ts';
-import { DatabaseGate } from './state/database-gate.ts';
-import { MESSAGE_PART, OversizedMessages } from './state/oversized-messages.ts';
-import { findChannels, type Redirect, type RespServerInfo } from './state/server-state.ts';
-import { SharedSettings } from './state/shared-settings.ts';
 
 export interface RespServerOptions {
   /** The listening address. Port 0 picks any free port, which RespServer.address reports. */

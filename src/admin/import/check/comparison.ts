@@ -4,7 +4,7 @@ import { COLLECTION_TRAITS, type CollectionType } from '../../../base/data-types
 import { hasExpired } from '../../../base/expiry.ts';
 import { isWrongType } from '../../../client/failure.ts';
 import type { CollectionPart } from '../../../datatypes/collection-part.ts';
-import { ContentDigest } from '../../../server/content-digest.ts';
+import { ContentDigest } from '../../../export-format/content-digest.ts';
 import {
   CollectionReader,
   DumpBudget,

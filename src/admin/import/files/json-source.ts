@@ -3,7 +3,7 @@
 
 import { TextDecoder } from 'node:util';
 import { badOption } from '../../../base/errors.ts';
-import { ContentDigest } from '../../../server/content-digest.ts';
+import { ContentDigest } from '../../../export-format/content-digest.ts';
 import { isEntry, isUnsupportedKey, type SourceItem } from '../../entries/entry.ts';
 import { isHeader } from '../../entries/feed-lines.ts';
 import { formatEntryLine, parseEntry } from '../../entries/json-entries.ts';

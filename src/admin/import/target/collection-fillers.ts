@@ -13,7 +13,7 @@ import {
 } from '../../../datatypes/collection-part.ts';
 import { formatId } from '../../../datatypes/streams/stream-id.ts';
 import { NAME_HASHES } from '../../../datatypes/tree/name-hash.ts';
-import { scoreWord } from '../../../server/export-format/json-items.ts';
+import { scoreWord } from '../../../export-format/json-items.ts';
 import type { Send } from '../../entries/collection-reader.ts';
 import { StreamPlaceholders, toStateCommand } from './stream-placeholders.ts';
 

@@ -11,9 +11,9 @@ import {
   partBytes,
 } from '../../../datatypes/collection-part.ts';
 import { finish } from '../../../datatypes/steps.ts';
+import { ContentDigest } from '../../../export-format/content-digest.ts';
 import { dumpOfCollection } from '../../../rdb/dump.ts';
 import { slotOf } from '../../../ring/slot.ts';
-import { ContentDigest } from '../../../server/content-digest.ts';
 import {
   CollectionReader,
   DumpBudget,

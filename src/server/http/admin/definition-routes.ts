@@ -11,11 +11,11 @@ import {
   ExistingPolicy,
 } from '../../../api/maintenance.ts';
 import { exactObject } from '../../../api/schema.ts';
+import type { AccessControl } from '../../../auth/access-control.ts';
 import { messageOf } from '../../../base/errors.ts';
 import { isError, type Reply } from '../../../commands/replies/reply.ts';
 import { libraryName } from '../../../commands/scripts/library-name.ts';
 import { dumpOfLibraries } from '../../../rdb/dump.ts';
-import type { AccessControl } from '../../access/access-control.ts';
 import { changeReply } from '../../change-reply.ts';
 import { badRequest } from '../problem.ts';
 import { type Call, route, unparsedJson } from '../route.ts';

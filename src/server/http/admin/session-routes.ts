@@ -4,9 +4,9 @@
 import type { Rights } from '../../../access/rights.ts';
 import { exactObject, optional, text } from '../../../api/schema.ts';
 import { CommandsResponse, SessionResponse } from '../../../api/session.ts';
+import type { Account } from '../../../auth/access-control.ts';
 import { printable } from '../../../base/byte-text.ts';
 import { asDatabase, findKeyspace, type Keyspace } from '../../../node/store.ts';
-import type { Account } from '../../access/access-control.ts';
 import { COMMANDS } from '../../resp/command-table.ts';
 import { parseKey } from '../keys/key-request.ts';
 import { NO_KEYSPACE, route } from '../route.ts';

@@ -1,5 +1,5 @@
 // Routes that show and change the settings of the cluster. They are the parameters of CONFIG SET
-// (resp/state/shared-settings.ts), so a change runs that command with the caller's rights.
+// (services/settings/shared-settings.ts), so a change runs that command with the caller's rights.
 
 import Type from 'typebox';
 import { SettingsResponse } from '../../../api/keyspaces.ts';
@@ -8,7 +8,7 @@ import { printable } from '../../../base/byte-text.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import { replyOf } from '../../../commands/replies/error-replies.ts';
 import { isError, type Reply } from '../../../commands/replies/reply.ts';
-import { listSettings } from '../../resp/state/config-parameters.ts';
+import { listSettings } from '../../../server-state/config-parameters.ts';
 import { type Call, route } from '../route.ts';
 import { accountOf, addressesOf } from '../route-rights.ts';
 

@@ -3,10 +3,10 @@
 import Type from 'typebox';
 import { exactObject, optional, text } from '../../../api/schema.ts';
 import { HealthResponse, ReadinessResponse, StatusResponse } from '../../../api/status.ts';
-import type { MetricsPage } from '../metrics/metrics-page.ts';
+import { withLocations } from '../../../reports/backup-history.ts';
+import type { MetricsPage } from '../../../reports/metrics/metrics-page.ts';
+import { REQUEST_KINDS, readinessOf } from '../../../reports/readiness.ts';
 import type { NodeView, RunningNode } from '../node-view.ts';
-import { REQUEST_KINDS, readinessOf } from '../readiness.ts';
-import { withLocations } from '../reports/backup-history.ts';
 import { type Route, route } from '../route.ts';
 
 export const PROBE_ROUTES = [

@@ -4,10 +4,10 @@
 import type { ChangeLine } from '../../../api/feed.ts';
 import { typeOfValue } from '../../../datatypes/envelope.ts';
 import type { Pages } from '../../../datatypes/tree/pages.ts';
+import { decodeCollection } from '../../../export-format/entries.ts';
+import { formatEntryLine, toJsonBytes } from '../../../export-format/entry-lines.ts';
+import { formatExpiry } from '../../../export-format/json-times.ts';
 import type { FeedEvent } from '../../../node/store.ts';
-import { decodeCollection } from '../../export-format/entries.ts';
-import { formatEntryLine, toJsonBytes } from '../../export-format/entry-lines.ts';
-import { formatExpiry } from '../../export-format/json-times.ts';
 import type { SpoolSpace } from '../../read-ahead/spool-space.ts';
 import { PageSpool } from './page-spool.ts';
 

@@ -28,8 +28,8 @@ import {
   type WriteOutcome,
   writeBatched,
 } from '../../../node/store.ts';
-import { dataCenterCounts } from '../../explanation-text.ts';
-import { DEFAULT_RESP_LIMITS } from '../../resp/protocol/limits.ts';
+import { dataCenterCounts } from '../../../reports/explanation-text.ts';
+import { DEFAULT_RESP_LIMITS } from '../../../sessions/limits.ts';
 import {
   conditionFailed,
   noSuchKey,

@@ -13,17 +13,17 @@
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import Type from 'typebox';
 import { boolean, number, optional, text } from '../../../api/schema.ts';
+import type { AccessControl, Account } from '../../../auth/access-control.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import { abortedReply } from '../../../commands/replies/error-replies.ts';
 import { isError, isPushes, type Reply } from '../../../commands/replies/reply.ts';
-import type { AccessControl, Account } from '../../access/access-control.ts';
+import { DEFAULT_RESP_LIMITS } from '../../../sessions/limits.ts';
 import { findCommand } from '../../resp/command-table.ts';
 import {
   type HttpSession,
   type ReplyPart,
   WORDS_IN_FLIGHT_MAX,
 } from '../../resp/connection/http-session.ts';
-import { DEFAULT_RESP_LIMITS } from '../../resp/protocol/limits.ts';
 import type { NodeView } from '../node-view.ts';
 import { badRequest, Problem, problemBody, STATUSES } from '../problem.ts';
 import { FREE_BYTES, memoryExhausted, onResponseFinished } from '../request-memory.ts';

@@ -13,6 +13,7 @@ import {
   type User,
 } from '../../../access/user.ts';
 import { CATEGORIES, hasSpace, RuleError } from '../../../access/user-rules.ts';
+import type { AccessLogEntry } from '../../../auth/access-log.ts';
 import { integer64 } from '../../../base/integer64.ts';
 import { thenOrNow } from '../../../base/maybe-promise.ts';
 import { withCommand } from '../../../commands/call.ts';
@@ -20,15 +21,14 @@ import type { CommandIndex } from '../../../commands/command-index.ts';
 import { findDenial } from '../../../commands/permissions.ts';
 import { NOT_AN_INTEGER } from '../../../commands/replies/error-replies.ts';
 import { error, errorWithBytes, map, OK, type Reply } from '../../../commands/replies/reply.ts';
-import type { AccessLogEntry } from '../../access/access-log.ts';
-import { changeReply } from '../../change-reply.ts';
-import { mergeAccessLogs } from '../machine/merged-logs.ts';
 import {
   type ClientCall,
   type ServerCommand,
   type ServerRow,
   serverCommands,
-} from '../state/client-call.ts';
+} from '../../../server-state/client-call.ts';
+import { mergeAccessLogs } from '../../../services/machine/merged-logs.ts';
+import { changeReply } from '../../change-reply.ts';
 
 const OPEN_FLAGS = 'noscript loading stale';
 const GENPASS_BITS = 256n;

@@ -2,9 +2,9 @@
 
 import { SYNTAX_ERROR } from '../../../commands/replies/error-replies.ts';
 import { error, errorWithBytes, OK, type Reply } from '../../../commands/replies/reply.ts';
-import { clientLine } from '../session/client-line.ts';
-import { checkClientName } from '../session/session.ts';
-import { type ServerRow, serverCommands } from '../state/client-call.ts';
+import { type ServerRow, serverCommands } from '../../../server-state/client-call.ts';
+import { clientLine } from '../../../sessions/client-line.ts';
+import { checkClientName } from '../../../sessions/session.ts';
 import { CLIENT_CONTROL } from './client-control-commands.ts';
 import { FILTER_SYNTAX } from './client-filter.ts';
 import { listClients } from './client-requests.ts';

@@ -4,7 +4,7 @@ import { integer64 } from '../../../base/integer64.ts';
 import { thenOrNow } from '../../../base/maybe-promise.ts';
 import { NOT_AN_INTEGER } from '../../../commands/replies/error-replies.ts';
 import { error, OK } from '../../../commands/replies/reply.ts';
-import type { ServerRow } from '../state/client-call.ts';
+import type { ServerRow } from '../../../server-state/client-call.ts';
 import { FILTER_SYNTAX } from './client-filter.ts';
 import { killClients, unblockClient } from './client-requests.ts';
 

@@ -6,9 +6,9 @@ import { integer64 } from '../../../base/integer64.ts';
 import { replyOf, SYNTAX_ERROR } from '../../../commands/replies/error-replies.ts';
 import { error, errorWithBytes, type Reply } from '../../../commands/replies/reply.ts';
 import { KEYSPACE_NUMBER_MAX } from '../../../node/store.ts';
-import { flagsOf, secondsSince, typeOf } from '../session/client-line.ts';
-import type { Session } from '../session/session.ts';
-import type { RespServerInfo } from '../state/server-state.ts';
+import type { RespServerInfo } from '../../../server-state/server-state.ts';
+import { flagsOf, secondsSince, typeOf } from '../../../sessions/client-line.ts';
+import type { Session } from '../../../sessions/session.ts';
 
 /** The filters that also have a form with `NOT-`. */
 const NEGATABLE_SYNTAX =

@@ -13,11 +13,11 @@ import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { replyOf } from '../../../commands/replies/error-replies.ts';
 import { bytesOf, type Reply } from '../../../commands/replies/reply.ts';
 import { databaseOf } from '../../../node/store.ts';
-import { sumOf } from '../notify/server-requests.ts';
-import { clientLine } from '../session/client-line.ts';
-import type { Session, Unblocking } from '../session/session.ts';
-import type { ClientCall } from '../state/client-call.ts';
-import type { RespServerInfo } from '../state/server-state.ts';
+import type { ClientCall } from '../../../server-state/client-call.ts';
+import type { RespServerInfo } from '../../../server-state/server-state.ts';
+import { sumOf } from '../../../services/pubsub/server-requests.ts';
+import { clientLine } from '../../../sessions/client-line.ts';
+import type { Session, Unblocking } from '../../../sessions/session.ts';
 import { type ClientAction, parseClientFilter } from './client-filter.ts';
 
 // Kind 8 is reserved.

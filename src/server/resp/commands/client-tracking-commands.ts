@@ -1,11 +1,11 @@
 // CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO: the commands for client-side caching
-// (notify/tracking.ts). The errors are those of Redis 7.0.
+// (services/tracking/tracking.ts). The errors are those of Redis 7.0.
 
 import { integer64 } from '../../../base/integer64.ts';
 import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../../../commands/replies/error-replies.ts';
 import { error, errorWithBytes, map, OK, type Reply } from '../../../commands/replies/reply.ts';
-import type { Tracker } from '../session/session.ts';
-import type { ClientCall, ServerRow } from '../state/client-call.ts';
+import type { ClientCall, ServerRow } from '../../../server-state/client-call.ts';
+import type { Tracker } from '../../../sessions/session.ts';
 
 const row = (part: Omit<ServerRow, 'flags' | 'categories'>): ServerRow => ({
   ...part,

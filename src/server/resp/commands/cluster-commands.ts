@@ -14,7 +14,11 @@ import { NOT_AN_INTEGER, readFailedReply } from '../../../commands/replies/error
 import { error, errorWithBytes, map, type Reply } from '../../../commands/replies/reply.ts';
 import type { ClusterStatus, MemberStatus } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
-import { type ClientCall, type ServerRow, serverCommands } from '../state/client-call.ts';
+import {
+  type ClientCall,
+  type ServerRow,
+  serverCommands,
+} from '../../../server-state/client-call.ts';
 
 const NONDETERMINISTIC = 'nondeterministic_output';
 const PER_NODE = 'O(N) for N nodes';

@@ -3,8 +3,8 @@
 import { parseClientGlob } from '../../../base/glob.ts';
 import { thenOrNow } from '../../../base/maybe-promise.ts';
 import { error, map, OK } from '../../../commands/replies/reply.ts';
-import type { ServerRow } from '../state/client-call.ts';
-import { configParameters, setParameters } from '../state/config-parameters.ts';
+import type { ServerRow } from '../../../server-state/client-call.ts';
+import { configParameters, setParameters } from '../../../server-state/config-parameters.ts';
 
 const admin = (row: Omit<ServerRow, 'flags' | 'categories'>): ServerRow => ({
   ...row,

@@ -2,6 +2,7 @@
 // KV.HTTP: commands that set up and check a connection.
 
 import { DEFAULT_USER } from '../../../access/user.ts';
+import type { Account, Credentials } from '../../../auth/access-control.ts';
 import { printable } from '../../../base/byte-text.ts';
 import { type Address, splitAddress } from '../../../base/ids.ts';
 import { integer64 } from '../../../base/integer64.ts';
@@ -16,13 +17,12 @@ import {
   simple,
 } from '../../../commands/replies/reply.ts';
 import { databaseOf, type Keyspace } from '../../../node/store.ts';
-import type { Account, Credentials } from '../../access/access-control.ts';
-import { clientLine } from '../session/client-line.ts';
-import { isListening } from '../session/listener.ts';
-import { forgetTransaction } from '../session/open-transaction.ts';
-import { checkClientName, type Session } from '../session/session.ts';
-import { type ClientCall, serverCommands } from '../state/client-call.ts';
-import { findSelected } from '../state/selected-keyspace.ts';
+import { findSelected } from '../../../routing/selected-keyspace.ts';
+import { type ClientCall, serverCommands } from '../../../server-state/client-call.ts';
+import { clientLine } from '../../../sessions/client-line.ts';
+import { isListening } from '../../../sessions/listener.ts';
+import { forgetTransaction } from '../../../sessions/open-transaction.ts';
+import { checkClientName, type Session } from '../../../sessions/session.ts';
 
 /** The keyspace of a new connection. */
 const PONG = simple('PONG');

@@ -16,6 +16,7 @@ import {
 } from '../../../commands/replies/reply.ts';
 import { sizeOfValue } from '../../../datatypes/envelope.ts';
 import { finish } from '../../../datatypes/steps.ts';
+import { ContentDigest } from '../../../export-format/content-digest.ts';
 import { sleep } from '../../../host/host.ts';
 import type { KeyPosition, LiveValue } from '../../../node/store.ts';
 import {
@@ -23,8 +24,7 @@ import {
   parseDumpedCollection,
   parseDumpedValue,
 } from '../../../rdb/dump.ts';
-import { ContentDigest } from '../../content-digest.ts';
-import { type ClientCall, serverCommands } from '../state/client-call.ts';
+import { type ClientCall, serverCommands } from '../../../server-state/client-call.ts';
 
 interface Subcommand {
   readonly syntax: string;

@@ -5,9 +5,13 @@ import { integer64 } from '../../../base/integer64.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { MEMORY_USAGE } from '../../../commands/keys/object.ts';
 import { error, map, OK, type Reply, simple } from '../../../commands/replies/reply.ts';
-import { mergeSlowLogs } from '../machine/merged-logs.ts';
-import { addFields, type Figures, sumOf } from '../machine/process-figures.ts';
-import { type ClientCall, type ServerRow, serverCommands } from '../state/client-call.ts';
+import {
+  type ClientCall,
+  type ServerRow,
+  serverCommands,
+} from '../../../server-state/client-call.ts';
+import { mergeSlowLogs } from '../../../services/machine/merged-logs.ts';
+import { addFields, type Figures, sumOf } from '../../../services/machine/process-figures.ts';
 import { LATENCY_SUBCOMMANDS } from './latency-commands.ts';
 
 const ALL_NODES = 'request_policy:all_nodes';

@@ -6,7 +6,11 @@ import { integer64 } from '../../../base/integer64.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { NOT_AN_INTEGER } from '../../../commands/replies/error-replies.ts';
 import { error, type Reply } from '../../../commands/replies/reply.ts';
-import { type ClientCall, type ServerRow, serverCommands } from '../state/client-call.ts';
+import {
+  type ClientCall,
+  type ServerRow,
+  serverCommands,
+} from '../../../server-state/client-call.ts';
 
 const BACKUP = 'for a copy of the data, run `kvorum backup`';
 const NOT_SYNCED = 'a keyspace with durability = "interval" acknowledges writes before it syncs';

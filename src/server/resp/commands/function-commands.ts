@@ -20,10 +20,14 @@ import {
 import { TimeSlices } from '../../../commands/time-slices.ts';
 import type { ChangeLibraries } from '../../../node/store.ts';
 import { dumpOfLibraries, parseDumpedLibraries } from '../../../rdb/dump.ts';
+import {
+  type ClientCall,
+  type ServerRow,
+  serverCommands,
+} from '../../../server-state/client-call.ts';
+import type { RunningFunction } from '../../../services/machine/machine.ts';
+import { killEverywhere } from '../../../services/script-requests.ts';
 import { changeReply } from '../../change-reply.ts';
-import type { RunningFunction } from '../machine/machine.ts';
-import { killEverywhere } from '../notify/script-requests.ts';
-import { type ClientCall, type ServerRow, serverCommands } from '../state/client-call.ts';
 import { NOT_BUSY } from './script-commands.ts';
 
 const NO_LIBRARY = error('ERR Library not found');

@@ -8,8 +8,12 @@ import type { KeySpec } from '../../../commands/command-spec.ts';
 import { useOf } from '../../../commands/permissions.ts';
 import { SYNTAX_ERROR } from '../../../commands/replies/error-replies.ts';
 import { error, map, type Reply, simple } from '../../../commands/replies/reply.ts';
-import { type ServerCommand, type ServerRow, serverCommands } from '../state/client-call.ts';
-import type { Redirect } from '../state/server-state.ts';
+import {
+  type ServerCommand,
+  type ServerRow,
+  serverCommands,
+} from '../../../server-state/client-call.ts';
+import type { Redirect } from '../../../server-state/server-state.ts';
 
 const NO_POSITIONS = { first: 0, last: 0, step: 0 };
 const UNORDERED = 'nondeterministic_output_order';

@@ -42,8 +42,8 @@ import {
   type Store,
   type WriteOutcome,
 } from '../../../node/store.ts';
-import { dataCenterCounts, formatExplanation } from '../../explanation-text.ts';
-import { type ClientCall, serverCommands } from '../state/client-call.ts';
+import { dataCenterCounts, formatExplanation } from '../../../reports/explanation-text.ts';
+import { type ClientCall, serverCommands } from '../../../server-state/client-call.ts';
 
 const CONDITIONS: readonly Condition[] = ['absent', 'present', 'unchanged'];
 const NO_CONDITION = error('ERR IF must be absent, present or unchanged [BAD_OPTION]');

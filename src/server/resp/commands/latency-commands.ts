@@ -3,10 +3,10 @@
 
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { errorWithBytes, map, type Reply } from '../../../commands/replies/reply.ts';
-import { mergeLatencyEvents } from '../machine/merged-logs.ts';
-import type { Figures } from '../machine/process-figures.ts';
-import type { LatencyEvent, LatencySample } from '../session/latency-monitor.ts';
-import type { ClientCall, ServerRow } from '../state/client-call.ts';
+import type { LatencyEvent, LatencySample } from '../../../diagnostics/latency-monitor.ts';
+import type { ClientCall, ServerRow } from '../../../server-state/client-call.ts';
+import { mergeLatencyEvents } from '../../../services/machine/merged-logs.ts';
+import type { Figures } from '../../../services/machine/process-figures.ts';
 
 const ALL_NODES = 'request_policy:all_nodes';
 const BAR_WIDTH = 60;

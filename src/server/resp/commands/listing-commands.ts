@@ -14,7 +14,7 @@ import { onlySlotOf } from '../../../commands/keys/pattern-slot.ts';
 import { readFailedReply, SYNTAX_ERROR } from '../../../commands/replies/error-replies.ts';
 import { error, type Reply } from '../../../commands/replies/reply.ts';
 import { databaseOf, startOfSlot } from '../../../node/store.ts';
-import { serverCommands } from '../state/client-call.ts';
+import { serverCommands } from '../../../server-state/client-call.ts';
 import { COUNT_MAX, keySelector } from './scan-commands.ts';
 import { issueCursor, resolveCursor } from './scan-cursor.ts';
 

@@ -1,6 +1,6 @@
 // SUBSCRIBE, PUBLISH and related commands. A message reaches the subscribers on all nodes: this
 // node delivers it to its own clients at once, and sends it to the other nodes that may have
-// subscribers for it (notify/remote-subscribers.ts).
+// subscribers for it (services/pubsub/remote-subscribers.ts).
 //
 // Messages are not stored. As with Redis, a subscriber that is briefly disconnected misses them.
 
@@ -11,16 +11,23 @@ import { allKeys, oneKey } from '../../../commands/key-specs.ts';
 import { errorWithBytes, type Reply, streamedArray } from '../../../commands/replies/reply.ts';
 import { TimeSlices } from '../../../commands/time-slices.ts';
 import {
+  type ClientCall,
+  type ServerRow,
+  serverCommands,
+} from '../../../server-state/client-call.ts';
+import { findChannels } from '../../../server-state/server-state.ts';
+import {
+  checkChannelName,
+  DEFAULT_SUBSCRIPTION_LIMITS,
+} from '../../../services/pubsub/channels.ts';
+import {
   allNames,
   encodeServerRequest,
   type ServerRequest,
   sumOf,
-} from '../notify/server-requests.ts';
-import { checkChannelName, DEFAULT_SUBSCRIPTION_LIMITS } from '../session/channels.ts';
-import { countOf, type Scope } from '../session/listener.ts';
-import { toDestination } from '../session/subscription-summary.ts';
-import { type ClientCall, type ServerRow, serverCommands } from '../state/client-call.ts';
-import { findChannels } from '../state/server-state.ts';
+} from '../../../services/pubsub/server-requests.ts';
+import { toDestination } from '../../../services/pubsub/subscription-summary.ts';
+import { countOf, type Scope } from '../../../sessions/listener.ts';
 
 const LISTENING_FLAGS = 'pubsub noscript loading stale';
 /** Number of names per part of a long reply. */

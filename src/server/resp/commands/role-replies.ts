@@ -4,7 +4,7 @@
 import { type Address, reachableAddress, splitAddress } from '../../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
-import type { ClientCall } from '../state/client-call.ts';
+import type { ClientCall } from '../../../server-state/client-call.ts';
 
 type Fields = (readonly [name: string, value: string | number])[];
 

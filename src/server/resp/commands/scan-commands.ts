@@ -45,8 +45,8 @@ import {
   flushInTransaction,
   isInTransaction,
   listInTransaction,
-} from '../routing/transaction-listings.ts';
-import { type ClientCall, serverCommands } from '../state/client-call.ts';
+} from '../../../routing/transaction-listings.ts';
+import { type ClientCall, serverCommands } from '../../../server-state/client-call.ts';
 import { issueCursor, resolveCursor } from './scan-cursor.ts';
 
 const PER_KEY = 'O(N) for N keys in the keyspace';

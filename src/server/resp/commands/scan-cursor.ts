@@ -7,7 +7,7 @@
 
 import { SLOT_COUNT } from '../../../base/ids.ts';
 import { isSavedCursor, type KeyPosition, startOfSlot } from '../../../node/store.ts';
-import type { ClientCall } from '../state/client-call.ts';
+import type { ClientCall } from '../../../server-state/client-call.ts';
 
 const SLOT_STEP = 2 ** 32;
 

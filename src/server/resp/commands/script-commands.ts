@@ -3,13 +3,13 @@
 import { error, OK } from '../../../commands/replies/reply.ts';
 import { addScript, SCRIPT_CATEGORIES } from '../../../commands/scripts/eval.ts';
 import { isSha, scriptOf } from '../../../commands/scripts/script-cache.ts';
+import { type ServerRow, serverCommands } from '../../../server-state/client-call.ts';
 import {
   forgetEverywhere,
   killEverywhere,
   learnScripts,
   loadEverywhere,
-} from '../notify/script-requests.ts';
-import { type ServerRow, serverCommands } from '../state/client-call.ts';
+} from '../../../services/script-requests.ts';
 
 export const NOT_BUSY = error('NOTBUSY No scripts in execution right now.');
 

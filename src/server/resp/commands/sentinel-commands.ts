@@ -4,9 +4,13 @@
 import { joinAddress } from '../../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { error, map, type Reply, simple } from '../../../commands/replies/reply.ts';
-import { LEARNED_NAMES_MAX } from '../sentinel/sentinel.ts';
-import type { Instance, SentinelView } from '../sentinel/sentinel-view.ts';
-import { type ClientCall, type ServerRow, serverCommands } from '../state/client-call.ts';
+import {
+  type ClientCall,
+  type ServerRow,
+  serverCommands,
+} from '../../../server-state/client-call.ts';
+import { LEARNED_NAMES_MAX } from '../../../services/sentinel/sentinel.ts';
+import type { Instance, SentinelView } from '../../../services/sentinel/sentinel-view.ts';
 import { describeRole, findEndpoint, findMasterEndpoint } from './role-replies.ts';
 
 type Fields = readonly (readonly [name: string, value: string | number | Buffer])[];

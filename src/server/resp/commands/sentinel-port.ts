@@ -2,7 +2,7 @@
 // applications, so the operator may open the port to clients without a login.
 
 import { CommandIndex } from '../../../commands/command-index.ts';
-import type { ServerCommand } from '../state/client-call.ts';
+import type { ServerCommand } from '../../../server-state/client-call.ts';
 
 const NAMES = new Set([
   'auth',

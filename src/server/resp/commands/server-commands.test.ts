@@ -6,7 +6,7 @@ import { TEST_MEMBERS, TestStore } from '../../../../test/support/server/test-st
 import type { NodeId } from '../../../base/ids.ts';
 import { KVORUM_VERSION } from '../../../base/versions.ts';
 import type { WriteReceipt } from '../../../node/store.ts';
-import { recordWrite } from '../session/session.ts';
+import { recordWrite } from '../../../sessions/session.ts';
 
 const newClient = () => new TestConnection(new TestStore());
 const textOf = (reply: unknown) => (reply as { text: string }).text;

@@ -5,10 +5,10 @@ import { splitAddress } from '../../../base/ids.ts';
 import { thenOrNow } from '../../../base/maybe-promise.ts';
 import { machineOf } from '../../../base/process-names.ts';
 import { KVORUM_VERSION, REDIS_VERSION } from '../../../base/versions.ts';
+import type { CallCounts } from '../../../diagnostics/counters.ts';
 import type { ClusterStatus } from '../../../node/store.ts';
-import { type Figures, sumOf } from '../machine/process-figures.ts';
-import type { CallCounts } from '../session/counters.ts';
-import { type ClientCall, serverCommands } from '../state/client-call.ts';
+import { type ClientCall, serverCommands } from '../../../server-state/client-call.ts';
+import { type Figures, sumOf } from '../../../services/machine/process-figures.ts';
 import { CONFIG_SUBCOMMANDS } from './config-commands.ts';
 import { listRoleFields, listSentinelFields } from './role-replies.ts';
 

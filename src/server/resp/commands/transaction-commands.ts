@@ -9,14 +9,14 @@ import { TimeSlices } from '../../../commands/time-slices.ts';
 import { watchedVersionOf } from '../../../commands/transactions/key-version.ts';
 import { NO_RANGES } from '../../../datatypes/strings/excerpt.ts';
 import type { GetOutcome } from '../../../node/store.ts';
-import { exec } from '../routing/exec.ts';
+import { exec } from '../../../routing/exec.ts';
+import { type ClientCall, serverCommands } from '../../../server-state/client-call.ts';
 import {
   forgetTransaction,
   OpenTransaction,
   unwatchAll,
   watchedBytes,
-} from '../session/open-transaction.ts';
-import { type ClientCall, serverCommands } from '../state/client-call.ts';
+} from '../../../sessions/open-transaction.ts';
 
 const FLAGS = 'noscript loading stale fast allow_busy';
 const CATEGORIES = '@fast @transaction';

@@ -30,7 +30,7 @@
 
 import { keyHash } from '../../../commands/command-keys.ts';
 import { ClientQueue } from '../../../node/store.ts';
-import type { Claim, ClientCommand, Effect, KeyGroup } from '../routing/client-command.ts';
+import type { Claim, ClientCommand, Effect, KeyGroup } from '../../../routing/client-command.ts';
 import { KeyGroups } from './key-groups.ts';
 
 export function isKeyed(claim: Claim): claim is Effect {

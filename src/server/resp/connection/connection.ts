@@ -40,11 +40,11 @@ import { type Output, RespWriter } from '../../../commands/replies/resp-writer.t
 import { SLICE_MS } from '../../../commands/time-slices.ts';
 import type { Clock } from '../../../host/host.ts';
 import { writeAtOnce, writeTogether } from '../../../host/network/cheap-sockets.ts';
+import type { AdmissionQueue, Waiter } from '../../../server-state/admission-queue.ts';
+import { newSession, type Session, stopBlocking } from '../../../sessions/session.ts';
 import { ReadAhead } from '../../read-ahead/read-ahead.ts';
 import type { SpoolSpace } from '../../read-ahead/spool-space.ts';
 import { type CommandNameCache, RespParser } from '../protocol/resp-parser.ts';
-import { newSession, type Session, stopBlocking } from '../session/session.ts';
-import type { AdmissionQueue, Waiter } from '../state/admission-queue.ts';
 import { closeGracefully } from './close-gracefully.ts';
 import { type Chunk, Inbox } from './inbox.ts';
 import type { ReceiptEncoder } from './kv-replies.ts';

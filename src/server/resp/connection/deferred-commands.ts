@@ -13,8 +13,8 @@ import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
 import { SLICE_MS } from '../../../commands/time-slices.ts';
 import type { Clock } from '../../../host/host.ts';
-import { type ClientCommand, SILENCE } from '../routing/client-command.ts';
-import { Segment } from '../routing/segment.ts';
+import { type ClientCommand, SILENCE } from '../../../routing/client-command.ts';
+import { Segment } from '../../../routing/segment.ts';
 import type { FastPathReplies } from './fast-path-replies.ts';
 
 interface DeferredDependencies {

@@ -5,12 +5,12 @@
 // As on a connection, the next command starts only while there is room, and replies are produced
 // only as fast as the caller consumes them. So a request of any length uses little memory.
 
+import type { Account } from '../../../auth/access-control.ts';
 import type { SharedBudget } from '../../../base/shared-budget.ts';
 import { replyOf } from '../../../commands/replies/error-replies.ts';
 import { bytesOf, type Reply } from '../../../commands/replies/reply.ts';
 import type { Clock } from '../../../host/host.ts';
-import type { Account } from '../../access/access-control.ts';
-import { newSession, type Session } from '../session/session.ts';
+import { newSession, type Session } from '../../../sessions/session.ts';
 import type { ReplySink } from './ordered-replies.ts';
 import { Pipeline, type PipelineDependencies } from './pipeline.ts';
 

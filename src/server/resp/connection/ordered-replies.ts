@@ -15,15 +15,15 @@ import {
   type StreamedArray,
 } from '../../../commands/replies/reply.ts';
 import type { RespWriter } from '../../../commands/replies/resp-writer.ts';
+import { countError } from '../../../diagnostics/counters.ts';
 import {
   type Callback,
   type ClientCommand,
   type ReplyEntry,
   SILENCE,
-} from '../routing/client-command.ts';
-import { countError } from '../session/counters.ts';
-import type { Session } from '../session/session.ts';
-import type { RespServerInfo } from '../state/server-state.ts';
+} from '../../../routing/client-command.ts';
+import type { RespServerInfo } from '../../../server-state/server-state.ts';
+import type { Session } from '../../../sessions/session.ts';
 import type { FastPathReplies } from './fast-path-replies.ts';
 
 /** The destination of replies, which are written in command order. */

@@ -24,27 +24,27 @@ import {
 } from '../../../commands/replies/error-replies.ts';
 import { bytesOf, error, isStreamed, type Reply } from '../../../commands/replies/reply.ts';
 import { SLICE_MS } from '../../../commands/time-slices.ts';
+import { callsOf } from '../../../diagnostics/counters.ts';
 import { type Clock, type Log, sleep } from '../../../host/host.ts';
 import { type Keyspace, keyspaceAt, type Store } from '../../../node/store.ts';
-import type { PlainName } from '../protocol/resp-parser.ts';
-import { type Claim, ClientCommand, NO_WORDS, SILENCE } from '../routing/client-command.ts';
-import type { ReceivedCommand } from '../routing/client-keys.ts';
-import { findReadId } from '../routing/collection-reads.ts';
+import { type Claim, ClientCommand, NO_WORDS, SILENCE } from '../../../routing/client-command.ts';
+import type { ReceivedCommand } from '../../../routing/client-keys.ts';
+import { findReadId } from '../../../routing/collection-reads.ts';
 import {
   claimWithoutLeader,
   findNonBlockingClaim,
   mustRunAlone,
   orderingOf,
   sequencingOf,
-} from '../routing/command-ordering.ts';
-import { isInstantRead } from '../routing/instant-reads.ts';
-import { recordReply } from '../routing/recorded-call.ts';
-import { routeCommand } from '../routing/route-command.ts';
-import { callsOf } from '../session/counters.ts';
-import { forgetTransaction, recordRejection } from '../session/open-transaction.ts';
-import { stopBlocking } from '../session/session.ts';
-import { type ClientCall, SENT, type ServerCommand } from '../state/client-call.ts';
-import { pauseOf } from '../state/paused-writes.ts';
+} from '../../../routing/command-ordering.ts';
+import { isInstantRead } from '../../../routing/instant-reads.ts';
+import { pauseOf } from '../../../routing/paused-writes.ts';
+import { recordReply } from '../../../routing/recorded-call.ts';
+import { routeCommand } from '../../../routing/route-command.ts';
+import { type ClientCall, SENT, type ServerCommand } from '../../../server-state/client-call.ts';
+import { forgetTransaction, recordRejection } from '../../../sessions/open-transaction.ts';
+import { stopBlocking } from '../../../sessions/session.ts';
+import type { PlainName } from '../protocol/resp-parser.ts';
 import { CommandOrder, isKeyed } from './command-order.ts';
 import { DeferredCommands } from './deferred-commands.ts';
 import { type FastPathReplies, NO_FAST_PATH } from './fast-path-replies.ts';

@@ -36,6 +36,13 @@ import { bytesOf, isError, OK, type Reply } from '../../../commands/replies/repl
 import { COPIED_BYTES_MAX, RespWriter } from '../../../commands/replies/resp-writer.ts';
 import { valueReply, writtenReply } from '../../../commands/strings/strings.ts';
 import { NO_RANGES } from '../../../datatypes/strings/excerpt.ts';
+import {
+  type CallCounts,
+  callsOf,
+  countError,
+  countTime,
+  isNextTimed,
+} from '../../../diagnostics/counters.ts';
 import type { Clock, Log } from '../../../host/host.ts';
 import {
   BATCHED_VALUE_BYTES_MAX,
@@ -54,20 +61,13 @@ import {
   type WriteReceipt,
 } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
+import type { Effect } from '../../../routing/client-command.ts';
+import { mayRunOnFastPath } from '../../../server-state/client-rights.ts';
+import type { RespServerInfo } from '../../../server-state/server-state.ts';
+import type { RespLimits } from '../../../sessions/limits.ts';
+import { recordWrite, type Session } from '../../../sessions/session.ts';
 import { readReply, writeReply } from '../commands/kv-commands.ts';
-import type { RespLimits } from '../protocol/limits.ts';
 import { type PlainLimits, type PlainName, RespParser } from '../protocol/resp-parser.ts';
-import type { Effect } from '../routing/client-command.ts';
-import {
-  type CallCounts,
-  callsOf,
-  countError,
-  countTime,
-  isNextTimed,
-} from '../session/counters.ts';
-import { recordWrite, type Session } from '../session/session.ts';
-import { mayRunOnFastPath } from '../state/client-rights.ts';
-import type { RespServerInfo } from '../state/server-state.ts';
 import type { FastPathReplies } from './fast-path-replies.ts';
 import { beginFound, beginMissing, beginWritten, type ReceiptEncoder } from './kv-replies.ts';
 import type { Redirects } from './redirects.ts';

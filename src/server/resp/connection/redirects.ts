@@ -23,9 +23,9 @@ import { commonSlot, keyHash, keysOf } from '../../../commands/command-keys.ts';
 import { error, type Reply } from '../../../commands/replies/reply.ts';
 import { keyspaceAt, type MemberStatus, type Store } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
-import type { Session } from '../session/session.ts';
-import type { ServerCommand } from '../state/client-call.ts';
-import type { RespServerInfo } from '../state/server-state.ts';
+import type { ServerCommand } from '../../../server-state/client-call.ts';
+import type { RespServerInfo } from '../../../server-state/server-state.ts';
+import type { Session } from '../../../sessions/session.ts';
 
 /** A redirect ends at the first pause after this time, which outlasts retransmissions of TCP. */
 const OPEN_MS = 10_000;

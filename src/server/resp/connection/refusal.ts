@@ -5,7 +5,7 @@ import type { Found } from '../../../commands/command-index.ts';
 import { checkCommandSize } from '../../../commands/command-size.ts';
 import { missingHint } from '../../../commands/missing-commands.ts';
 import { error, errorWithBytes, type Reply } from '../../../commands/replies/reply.ts';
-import type { ServerCommand } from '../state/client-call.ts';
+import type { ServerCommand } from '../../../server-state/client-call.ts';
 
 export const LOADING = error('LOADING Kvorum is starting');
 /** Redis echoes at most this many bytes of an unknown name, and of all arguments together. */

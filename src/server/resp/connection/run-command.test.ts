@@ -3,8 +3,8 @@ import { describe, it } from 'node:test';
 import { shown, TestConnection } from '../../../../test/support/server/test-connection.ts';
 import { TestStore } from '../../../../test/support/server/test-store.ts';
 import { isBarrier, keysOf } from '../../../commands/command-keys.ts';
+import type { Redirect } from '../../../server-state/server-state.ts';
 import { findCommand } from '../command-table.ts';
-import type { Redirect } from '../state/server-state.ts';
 
 // foo is in slot 12182 on the third node; bar is in slot 5061 on the first, which is this node.
 const MOVED = '-MOVED 12182 127.0.0.1:7003';

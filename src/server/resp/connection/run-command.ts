@@ -17,26 +17,26 @@ import { checkKeyAndValueSizes } from '../../../commands/command-size.ts';
 import { checkPermission, recheckPermission } from '../../../commands/permissions.ts';
 import { replyOfRefusal } from '../../../commands/replies/error-replies.ts';
 import { bytesOf, error, isError, type Reply } from '../../../commands/replies/reply.ts';
+import { callsOf } from '../../../diagnostics/counters.ts';
 import { OUT_OF_MEMORY } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
-import { isNextTracked } from '../notify/tracking.ts';
-import type { ClientCommand } from '../routing/client-command.ts';
-import { clientCall, type ReceivedCommand } from '../routing/client-keys.ts';
-import { placeLocalCommand, recordScriptUse } from '../routing/local-commands.ts';
-import { runRecorded } from '../routing/recorded-call.ts';
-import { callsOf } from '../session/counters.ts';
-import { isListening } from '../session/listener.ts';
+import type { ClientCommand } from '../../../routing/client-command.ts';
+import { clientCall, type ReceivedCommand } from '../../../routing/client-keys.ts';
+import { placeLocalCommand, recordScriptUse } from '../../../routing/local-commands.ts';
+import { pauseOf } from '../../../routing/paused-writes.ts';
+import { runRecorded } from '../../../routing/recorded-call.ts';
+import { findSelected } from '../../../routing/selected-keyspace.ts';
+import type { ClientCall, ServerCommand } from '../../../server-state/client-call.ts';
+import { DATABASE_CLOSED } from '../../../server-state/database-gate.ts';
+import { isNextTracked } from '../../../services/tracking/tracking.ts';
+import { isListening } from '../../../sessions/listener.ts';
 import {
   forgetTransaction,
   keyspaceOf,
   type OpenTransaction,
   recordRejection,
-} from '../session/open-transaction.ts';
-import type { Session } from '../session/session.ts';
-import type { ClientCall, ServerCommand } from '../state/client-call.ts';
-import { DATABASE_CLOSED } from '../state/database-gate.ts';
-import { pauseOf } from '../state/paused-writes.ts';
-import { findSelected } from '../state/selected-keyspace.ts';
+} from '../../../sessions/open-transaction.ts';
+import type { Session } from '../../../sessions/session.ts';
 import { replyMoved } from './redirects.ts';
 
 /** Commands that run immediately even after MULTI. MULTI and WATCH then return their own errors. */

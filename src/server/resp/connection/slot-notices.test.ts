@@ -5,7 +5,7 @@ import { TEST_MEMBERS, TestStore } from '../../../../test/support/server/test-st
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
 import type { MemberStatus, OwnedRange } from '../../../node/store.ts';
-import { OwnSlots } from '../session/cluster-client-detection.ts';
+import { OwnSlots } from '../../../sessions/cluster-client-detection.ts';
 import { SlotNotices } from './slot-notices.ts';
 
 /** Opens a connection, sends `line`, and collects the notices that the connection receives. */

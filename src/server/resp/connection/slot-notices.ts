@@ -12,8 +12,8 @@
 import { joinAddress, type NodeId, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
 import type { ClusterStatus, MemberStatus, OwnedRange, Store } from '../../../node/store.ts';
+import type { Session } from '../../../sessions/session.ts';
 import { clientEndpoint } from '../commands/cluster-commands.ts';
-import type { Session } from '../session/session.ts';
 
 /** An upper bound on the number of nodes in a cluster. */
 const NODES_MAX = 1_024;

@@ -22,7 +22,7 @@
 import { ByteSpan } from '../../../base/bytes.ts';
 import { isBlank, splitInlineWords } from '../../../base/inline-words.ts';
 import { PROPERTY_NAMES, type PropertyName } from '../../../commands/keys/key-properties.ts';
-import type { RespLimits } from './limits.ts';
+import type { RespLimits } from '../../../sessions/limits.ts';
 
 const LF = 0x0a;
 const CR = 0x0d;

@@ -1,0 +1,162 @@
+// Performs the effects of a committed transaction (commands/transactions/journal.ts) on the
+// client's own node.
+//
+// If a transaction has a CONFIG SET, its journal records all events and times, and the replay keeps
+// those that the settings at each position ask for.
+
+import { assert } from '../base/assert.ts';
+import type { MaybePromise } from '../base/maybe-promise.ts';
+import { wordAt } from '../commands/logged-words.ts';
+import type { Reply } from '../commands/replies/reply.ts';
+import { commandOf } from '../commands/run-commands.ts';
+import { TimeSlices } from '../commands/time-slices.ts';
+import type { JournalContent, JournalEntry } from '../commands/transactions/journal.ts';
+import type { TransactionResult } from '../commands/transactions/transaction-result.ts';
+import { callsOf, countError, countTime } from '../diagnostics/counters.ts';
+import type { ClientCall, ServerCommand } from '../server-state/client-call.ts';
+import { logDenial } from '../server-state/client-rights.ts';
+import type { LocalRunner } from './leader-work.ts';
+
+export interface Replay {
+  readonly call: ClientCall;
+  /** Whether client tracking knew of the key before it was read. */
+  wasTracked(key: Buffer): boolean;
+  readonly localRunner: LocalRunner | undefined;
+}
+
+/** A longer journal is replayed in time slices. */
+const UNSLICED_ENTRIES_MAX = 64;
+const LISTINGS = new Set([
+  'cluster|countkeysinslot',
+  'cluster|getkeysinslot',
+  'dbsize',
+  'info',
+  'keys',
+  'kv.scan',
+  'randomkey',
+  'scan',
+]);
+
+/** Returns the reply of the transaction, with the replies of its local commands. */
+export function replayJournal(replay: Replay, result: TransactionResult): MaybePromise<Reply> {
+  const { entries } = result.journal;
+  const { proposal } = replay.call;
+  countReads(replay.call, result.journal);
+  // The messages of a connection are published in the order of its commands.
+  const earlier = hasOrderedEffects(result) ? proposal?.whenFirst() : undefined;
+  if (earlier !== undefined || entries.length > UNSLICED_ENTRIES_MAX || entries.some(maySlowDown)) {
+    return replayInSlices(replay, result, earlier);
+  }
+  for (const entry of entries) perform(replay, entry);
+  return result.reply;
+}
+
+/** Performs the effects of a read without the leader, after those of the earlier commands. */
+export function replayRead(call: ClientCall, journal: JournalContent): void {
+  countReads(call, journal);
+  for (const entry of journal.entries) perform({ call, wasTracked: () => true }, entry);
+}
+
+/** Whether the transaction has inspected keys without naming them. */
+export function hasListedKeys({ journal }: TransactionResult): boolean {
+  return journal.entries.some((entry) => entry[0] === 'call' && LISTINGS.has(entry[1]));
+}
+
+/** Whether the replay must wait for the earlier commands of the connection. */
+export function hasOrderedEffects({ journal }: TransactionResult): boolean {
+  return journal.entries.some(isOrdered);
+}
+
+function countReads({ server: { counters } }: ClientCall, journal: JournalContent): void {
+  counters.keyspaceHits += journal.keyspaceHits;
+  counters.keyspaceMisses += journal.keyspaceMisses;
+}
+
+function isOrdered(entry: JournalEntry): boolean {
+  return entry[0] !== 'call' && entry[0] !== 'hot' && entry[0] !== 'slow';
+}
+
+function maySlowDown(entry: JournalEntry): boolean {
+  return entry[0] === 'local' || entry[0] === 'message';
+}
+
+async function replayInSlices(
+  replay: Replay,
+  { journal, reply }: TransactionResult,
+  earlier: Promise<void> | undefined,
+): Promise<Reply> {
+  const { localRunner } = replay;
+  if (earlier !== undefined) await earlier;
+  await new TimeSlices(replay.call.server.clock).forEach(journal.entries, (entry) => {
+    if (entry[0] !== 'local') return perform(replay, entry);
+    assert(localRunner !== undefined, 'only an EXEC has local commands');
+    return localRunner.runNext((local) => {
+      (reply as Reply[])[entry[1]] = local;
+    });
+  });
+  if (localRunner !== undefined) await localRunner.finish();
+  return reply;
+}
+
+function perform(replay: Omit<Replay, 'localRunner'>, entry: JournalEntry): undefined {
+  const { call } = replay;
+  const { keyspace, server, session } = call;
+  const { counters, diagnostics, tracking } = server;
+  switch (entry[0]) {
+    case 'call': {
+      const { 1: name, 2: tookUs, 3: failures } = entry;
+      const counts = callsOf(counters, { name });
+      counts.calls += 1;
+      counts.failed += failures;
+      countTime(counts, tookUs / 1_000);
+      break;
+    }
+    case 'rejected':
+      callsOf(counters, { name: entry[1] }).rejected += 1;
+      break;
+    case 'error':
+      countError(counters, entry[1], 1);
+      break;
+    case 'slow': {
+      const [, args, tookUs] = entry;
+      const isWholeRun = wordAt(args, 0) === wordAt(call.args, 0);
+      if (isWholeRun) diagnostics.slowLog.noteRun(call.args, tookUs / 1_000);
+      else diagnostics.slowLog.offer(args, tookUs / 1_000, session);
+      break;
+    }
+    case 'hot':
+      diagnostics.hotKeys.record(keyspace, entry[1]);
+      break;
+    case 'denied': {
+      const [, reason, context, object] = entry;
+      logDenial(call, { reason, context, object });
+      break;
+    }
+    case 'monitor':
+      diagnostics.show(entry[1]);
+      break;
+    case 'event':
+      call.effects.events.publish(entry[1], keyspace, entry[2]);
+      break;
+    case 'message': {
+      const command = commandOf(server, entry[1]) as ServerCommand;
+      command.run?.({ ...call, command, args: entry[1] });
+      break;
+    }
+    case 'read': {
+      const [, key, actor, counter, leftMs] = entry;
+      // A script has read a key that it did not declare, so a change may have gone unnoticed.
+      if (!replay.wasTracked(key)) tracking.invalidateKey(session, keyspace, key);
+      else tracking.afterRead(session, { keyspace, key, actor, counter }, leftMs);
+      break;
+    }
+    case 'overwritten':
+      tracking.invalidateIfTracked(session, keyspace, entry[1]);
+      break;
+    case 'written': {
+      const [, key, actor, counter] = entry;
+      tracking.afterWrite(session, { keyspace, key, actor, counter });
+      break;
+    }
+  }
+}

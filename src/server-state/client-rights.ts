@@ -1,0 +1,51 @@
+// The permission checks that concern a connection: its subscriptions, and its fast-path requests.
+
+import type { Denied } from '../auth/access-log.ts';
+import type { ByteSpan } from '../base/bytes.ts';
+import { KEY_PROPERTIES } from '../commands/keys/key-properties.ts';
+import { channelUses } from '../commands/permissions.ts';
+import { LISTENING_COMMANDS } from '../services/pubsub/channels.ts';
+import { clientLine } from '../sessions/client-line.ts';
+import type { Scope } from '../sessions/listener.ts';
+import type { Session } from '../sessions/session.ts';
+import type { ClientCall } from './client-call.ts';
+
+/**
+ * Whether the connection's user has lost the permission for something that it still receives:
+ * channel messages, key invalidations, or the MONITOR stream.
+ */
+export function hasForbiddenSubscription(session: Session): boolean {
+  const { account, isMonitor, listening, tracking } = session;
+  if (account.mayAll) return false;
+  const commands = [
+    ...Object.entries(listening ?? {}).flatMap(([scope, names]) => {
+      return names.size === 0 ? [] : [[LISTENING_COMMANDS[scope as Scope], [...names]] as const];
+    }),
+    ...(tracking === undefined ? [] : [['client|tracking', []] as const]),
+    ...(isMonitor ? [['monitor', []] as const] : []),
+  ];
+  return commands.some(([name, names]) => {
+    const args = [name, ...names].map((word) => Buffer.from(word, 'latin1'));
+    return (
+      account.rights.denial({ command: name, channels: channelUses(name, args) }) !== undefined
+    );
+  });
+}
+
+/** Whether the connection's user may run a fast-path read or write on the key in `span`. */
+export function mayRunOnFastPath(session: Session, command: string, span: ByteSpan): boolean {
+  // A request that fails this test takes the regular path, which may ask for fewer rights.
+  const writes = command !== 'get' && command !== 'kv.get' && !(command in KEY_PROPERTIES);
+  const keys = [{ key: span.view(), reads: !writes, writes }];
+  const use = { command, keys, keyspaces: [session.database] };
+  return session.account.rights.denial(use) === undefined;
+}
+
+/** Records for ACL LOG that the connection's user was denied something. */
+export function logDenial(
+  { server, session }: Pick<ClientCall, 'server' | 'session'>,
+  denied: Omit<Denied, 'name' | 'client'>,
+): void {
+  const client = clientLine(session, server.clock.monotonicMs()).trimEnd();
+  server.access.denials.add({ ...denied, name: session.account.name, client });
+}

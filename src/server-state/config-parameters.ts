@@ -1,0 +1,203 @@
+// Lists, validates and changes the parameters of CONFIG.
+//
+// Only a few parameters can be changed, and a change applies to all nodes
+// (services/settings/shared-settings.ts, and for `maxmemory` Store.limits). Any parameter may be
+// "set" to the value that it has, because many transactions state what they rely on: `CONFIG SET
+// appendonly yes`.
+
+import { INT64_MAX, integer64 } from '../base/integer64.ts';
+import { parseEventClasses } from '../commands/keyspace-events.ts';
+import { SYNTAX_ERROR } from '../commands/replies/error-replies.ts';
+import { error, errorWithBytes, OK, type Reply } from '../commands/replies/reply.ts';
+import {
+  databaseOf,
+  EVICTION_POLICIES,
+  parseRedisSize,
+  SAMPLES_MAX,
+  type SizeLimit,
+} from '../node/store.ts';
+import { NOTIFY } from '../services/settings/shared-settings.ts';
+import {
+  LATENCY_THRESHOLD,
+  SCRIPT_LIMIT,
+  TUNING_PARAMETERS,
+} from '../services/settings/tuning-parameters.ts';
+import type { ClientCall } from './client-call.ts';
+
+/**
+ * Returns all parameters. redis-benchmark reads save and appendonly; redis_exporter maxmemory,
+ * maxclients and databases; session stores notify-keyspace-events; BullMQ maxmemory-policy.
+ */
+export function configParameters(
+  call: ClientCall | Pick<ClientCall, 'server' | 'store'>,
+): readonly (readonly [string, string])[] {
+  const { server, store } = call;
+  const { port } = 'session' in call ? server.machine.identityFor(call) : server;
+  const processes = 'session' in call ? server.machine.countProcesses(call) : 1;
+  const { limits, diagnostics, events, settings, tracking } = server;
+  const { slowLog } = diagnostics;
+  const [sizeLimit] = store.limits.statuses();
+  return [
+    ['appendfsync', 'always'],
+    ['appendonly', 'yes'],
+    ['cluster-enabled', 'yes'],
+    ['cluster-require-full-coverage', 'no'],
+    ['databases', String(Math.max(...store.keyspaces.map(databaseOf)) + 1)],
+    ['io-threads', '1'],
+    ['maxclients', String(processes * limits.connectionsMax)],
+    ['maxmemory', String(sizeLimit.bytes)],
+    ['maxmemory-policy', sizeLimit.policy],
+    ['maxmemory-samples', String(sizeLimit.samples)],
+    ['notify-keyspace-events', events.classes],
+    ['port', String(port)],
+    ['proto-max-bulk-len', String(limits.bulkBytesMax)],
+    ['requirepass', ''],
+    ['save', ''],
+    ['slowlog-log-slower-than', String(slowLog.slowerThanUs)],
+    ['slowlog-max-len', String(slowLog.lengthMax)],
+    ['timeout', '0'],
+    ['tracking-table-max-keys', String(tracking.keysMax)],
+    ...[...TUNING_PARAMETERS].map(([name, each]) => [name, settings.valueOf(each)] as const),
+    ...settings.processSettings.map((each) => [each.name, settings.valueOf(each)] as const),
+  ];
+}
+
+const DESCRIPTIONS: Readonly<Record<string, string>> = {
+  [SCRIPT_LIMIT]: 'milliseconds after which a script is stopped, from 5000 to 60000',
+  [LATENCY_THRESHOLD]: 'milliseconds after which LATENCY records a command; 0: never',
+  maxmemory: 'size limit of the databases in bytes, in the whole cluster; 0: none',
+  'maxmemory-policy': 'which keys are evicted at that limit',
+  'maxmemory-samples': 'keys examined for each evicted key',
+  [NOTIFY]: 'keyspace events to publish, such as KEA',
+  'slowlog-log-slower-than': 'microseconds after which a command enters the slow log',
+  'slowlog-max-len': 'entries in the slow log of each node',
+  'tracking-table-max-keys': 'keys that each node tracks for client-side caching',
+};
+
+/**
+ * Lists the parameters that CONFIG SET can change; tuning parameters only if it has changed them.
+ */
+export function listSettings(call: Pick<ClientCall, 'server' | 'store'>) {
+  const { settings } = call.server;
+  const limits = call.store.limits.changedFields().map(limitParameterOf);
+  return configParameters(call).flatMap(([name, value]) => {
+    const isChanged = settings.isChanged(name) || limits.includes(name);
+    const own = settings.processSettings.find((each) => each.name === name);
+    const tuning = isChanged ? 'a tuning parameter of Redis' : undefined;
+    const description = DESCRIPTIONS[name] ?? own?.description ?? tuning;
+    if (description === undefined) return [];
+    return { name, value, source: isChanged ? 'cluster' : 'node', description } as const;
+  });
+}
+
+/** Returns the size limit field that a parameter sets, or the reason why its value is invalid. */
+function parseLimitParameter(name: string, value: string): Partial<SizeLimit> | string {
+  if (name === 'maxmemory') {
+    const bytes = parseRedisSize(value);
+    return bytes === undefined ? 'argument must be a memory value' : { bytes };
+  }
+  if (name === 'maxmemory-policy') {
+    const policy = EVICTION_POLICIES.find((each) => each === value.toLowerCase());
+    if (policy !== undefined) return { policy };
+    return `argument(s) must be one of the following: ${EVICTION_POLICIES.join(', ')}`;
+  }
+  const samples = integer64(Buffer.from(value));
+  if (samples === undefined) return "argument couldn't be parsed into an integer";
+  if (samples >= 1 && samples <= SAMPLES_MAX) return { samples: Number(samples) };
+  return `argument must be between 1 and ${SAMPLES_MAX} inclusive`;
+}
+
+interface Changes {
+  readonly changes: ReadonlyMap<string, string>;
+  readonly sizeLimit: Partial<SizeLimit> | undefined;
+}
+
+/** `isUnsupported`: the parameter is unknown or fixed here, although Redis may accept it. */
+type Refused = { readonly refused: Reply; readonly isUnsupported?: boolean };
+
+/** Runs CONFIG SET. As in Redis, all pairs are validated before anything changes. */
+export async function setParameters(call: ClientCall): Promise<Reply> {
+  const parsed = parseChanges(call);
+  if ('refused' in parsed) return parsed.refused;
+  const { changes, sizeLimit } = parsed;
+  const { settings } = call.server;
+  if (sizeLimit !== undefined) await call.store.limits.change(sizeLimit);
+  for (const [name, value] of changes) settings.set(name, value);
+  if (changes.size > 0) await Promise.all([settings.save(), settings.sync()]);
+  return OK;
+}
+
+/** Returns the error of a CONFIG SET that names an unknown parameter or changes a fixed one. */
+export function findUnsupportedParameter(call: ClientCall): Reply | undefined {
+  const parsed = parseChanges(call);
+  return 'refused' in parsed && parsed.isUnsupported ? parsed.refused : undefined;
+}
+
+/** Returns the names of the parameters to which a CONFIG SET would give other values. */
+export function changedParameters(call: ClientCall): string[] {
+  const parsed = parseChanges(call);
+  if ('refused' in parsed) return [];
+  const current = new Map(configParameters(call));
+  const limits = Object.entries(parsed.sizeLimit ?? {}).map(([field, value]) => {
+    return [limitParameterOf(field), String(value)] as const;
+  });
+  return [...parsed.changes, ...limits].flatMap(([name, value]) => {
+    return current.get(name) === value ? [] : name;
+  });
+}
+
+function limitParameterOf(field: string): string {
+  return field === 'bytes' ? 'maxmemory' : `maxmemory-${field}`;
+}
+
+function parseChanges(call: ClientCall): Changes | Refused {
+  const words = call.args.slice(2).map((word) => word.toString('latin1'));
+  if (words.length % 2 === 1) return { refused: SYNTAX_ERROR };
+  const { settings } = call.server;
+  const current = new Map(configParameters(call));
+  const changes = new Map<string, string>();
+  const seen = new Set<string>();
+  let sizeLimit: Partial<SizeLimit> | undefined;
+  for (let at = 0; at < words.length; at += 2) {
+    const [typed, value] = words.slice(at, at + 2) as [string, string];
+    const name = typed.toLowerCase();
+    const failed = (why: string) => {
+      const text = `ERR CONFIG SET failed (possibly related to argument '${typed}') - ${why}`;
+      return { refused: error(text) };
+    };
+    if (!current.has(name)) {
+      const text = `ERR Unknown option or number of arguments for CONFIG SET - '${typed}'`;
+      return { refused: errorWithBytes(text), isUnsupported: true };
+    }
+    if (seen.has(name)) return failed('duplicate parameter');
+    seen.add(name);
+    const tuning =
+      TUNING_PARAMETERS.get(name) ?? settings.processSettings.find((each) => each.name === name);
+    if (tuning !== undefined) {
+      const parsed = tuning.parse(value);
+      if (typeof parsed !== 'string') return failed(parsed.fault);
+      changes.set(tuning.name, parsed);
+    } else if (name === NOTIFY) {
+      const classes = parseEventClasses(value);
+      if (classes === undefined) {
+        return failed("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.");
+      }
+      changes.set(name, classes);
+    } else if (name.startsWith('slowlog-') || name === 'tracking-table-max-keys') {
+      const number = integer64(Buffer.from(value));
+      if (number === undefined) return failed("argument couldn't be parsed into an integer");
+      const minimum = name === 'slowlog-log-slower-than' ? -1n : 0n;
+      if (number < minimum) {
+        return failed(`argument must be between ${minimum} and ${INT64_MAX} inclusive`);
+      }
+      changes.set(name, String(number));
+    } else if (name.startsWith('maxmemory')) {
+      const parsed = parseLimitParameter(name, value);
+      if (typeof parsed === 'string') return failed(parsed);
+      sizeLimit = { ...sizeLimit, ...parsed };
+    } else if (current.get(name) !== value.toLowerCase()) {
+      return { ...failed("can't set immutable config"), isUnsupported: true };
+    }
+  }
+  return { changes, sizeLimit };
+}
