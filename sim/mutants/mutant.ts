@@ -30,7 +30,7 @@ export interface Mutant {
   readonly isRedis?: boolean;
   /** Whether the mutant is tested with runs/serial-run.ts, which ignores `load`. */
   readonly isSerial?: boolean;
-  /** With `isSerial`: whether the clients are those of runs/replica-read-workload.ts. */
+  /** With `isSerial`: whether the clients are those of workloads/replica-read-workload.ts. */
   readonly isReadingReplicas?: boolean;
   /** Whether the mutant is tested with runs/tree-run.ts, which ignores `load`. */
   readonly isTrees?: boolean;

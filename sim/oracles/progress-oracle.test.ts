@@ -5,8 +5,8 @@ import { deepEqual, match } from 'node:assert/strict';
 import { test } from 'node:test';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import type { ClusterOptions } from '../cluster/cluster.ts';
-import { RedisCluster } from '../redis/redis-cluster.ts';
-import { watchProgress } from '../redis/runs/workload.ts';
+import { RedisCluster } from '../cluster/redis-cluster.ts';
+import { watchProgress } from '../workloads/workload.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import { withoutAppends } from './canaries.ts';
 

@@ -17,7 +17,7 @@ export interface WorkerRequest {
   readonly isRedis?: boolean | undefined;
   /** Whether to use the runs of runs/serial-run.ts. */
   readonly isSerial?: boolean | undefined;
-  /** Whether to use the runs of feed/feed-run.ts. */
+  /** Whether to use the runs of runs/feed-run.ts. */
   readonly isFeed?: boolean | undefined;
   /** Whether to use the runs of backup/backup-run.ts. */
   readonly isBackups?: boolean | undefined;
@@ -38,23 +38,23 @@ const run = await loadRun();
 async function loadRun(): Promise<(seed: number) => Promise<Report>> {
   const { faultsMs, isReadingReplicas, isSpread } = workerRequest;
   if (workerRequest.isRedis) {
-    const { runRedis } = await import('../redis/runs/redis-run.ts');
+    const { runRedis } = await import('./redis-run.ts');
     return (seed) => runRedis(seed, { ...workerRequest.scenario, faultsMs });
   }
   if (workerRequest.isSerial) {
-    const { runSerial } = await import('../redis/runs/serial-run.ts');
+    const { runSerial } = await import('./serial-run.ts');
     return (seed) => runSerial(seed, { ...workerRequest.scenario, isReadingReplicas, isSpread });
   }
   if (workerRequest.isFeed) {
-    const { runFeed } = await import('../feed/feed-run.ts');
+    const { runFeed } = await import('./feed-run.ts');
     return (seed) => runFeed(seed, workerRequest.scenario);
   }
   if (workerRequest.isBackups) {
-    const { runBackups } = await import('../backup/backup-run.ts');
+    const { runBackups } = await import('./backup-run.ts');
     return (seed) => runBackups(seed, workerRequest.scenario);
   }
   if (workerRequest.isTrees) {
-    const { runTrees } = await import('../redis/runs/tree-run.ts');
+    const { runTrees } = await import('./tree-run.ts');
     return (seed) => runTrees(seed, { ...workerRequest.scenario, faultsMs, isSpread });
   }
   if (workerRequest.isShort) {

@@ -1,7 +1,7 @@
 // The clients of one run of a case, at one size. They send its commands and check the replies.
 
-import { type RedisClient, ReplyError, type Value } from '../redis/redis-client.ts';
-import type { RedisCluster } from '../redis/redis-cluster.ts';
+import { type RedisClient, ReplyError, type Value } from '../cluster/redis-client.ts';
+import type { RedisCluster } from '../cluster/redis-cluster.ts';
 import { readHandlerRuns } from './cost-meter.ts';
 import { type Action, type Bindings, expand } from './sweep-case.ts';
 

@@ -3,9 +3,9 @@
 import { type KeyspaceNumber, SLOT_COUNT } from '../../src/base/ids.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { slotOf } from '../../src/ring/slot.ts';
-import { decideFirstTopology } from '../redis/cluster/spread-keyspaces.ts';
-import { ReplyError } from '../redis/redis-client.ts';
-import { RedisCluster } from '../redis/redis-cluster.ts';
+import { ReplyError } from '../cluster/redis-client.ts';
+import { RedisCluster } from '../cluster/redis-cluster.ts';
+import { decideFirstTopology } from '../runs/spread-keyspaces.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import { CaseRun } from './case-run.ts';
 import { type Cost, measureCost } from './cost-meter.ts';

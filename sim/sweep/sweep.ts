@@ -1,7 +1,7 @@
 // Runs cases at n and at 10 n, and reports the counts that grow faster than Redis documents.
 
 import { messageOf } from '../../src/base/errors.ts';
-import { SPREAD_NODES } from '../redis/cluster/spread-keyspaces.ts';
+import { SPREAD_NODES } from '../runs/spread-keyspaces.ts';
 import { findExcess } from './growth-oracle.ts';
 import { readTotalSteps } from './step-counter.ts';
 import type { Dimension, Form, SweepCase } from './sweep-case.ts';

@@ -1,5 +1,6 @@
 // Tests `kvorum backup` of a cluster that loses a node, and `kvorum restore` into a larger cluster,
-// with real processes. sim/tests/backup.long.test.ts tests how a restore treats existing data.
+// with real processes. sim/tests/admin/backup/backup.long.test.ts tests how a restore treats
+// existing data.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';

@@ -1,5 +1,5 @@
 // Races SET against commands that depend on the old value on three real nodes, through the same
-// node and through two different nodes. sim/redis/runs/races.ts checks all pairs of commands, but
+// node and through two different nodes. sim/runs/races.ts checks all pairs of commands, but
 // without real clocks and sockets.
 
 import { deepEqual } from 'node:assert/strict';

@@ -1,6 +1,6 @@
 // Runs real Sentinel clients in PHP, Ruby, Python and Node.js side by side, while the master is
-// killed, restarts, is frozen and resumes. sim/redis/server/sentinel-clients.test.ts sends the
-// commands of the clients for .NET and Java.
+// killed, restarts, is frozen and resumes. sim/tests/services/sentinel/sentinel-clients.test.ts
+// sends the commands of the clients for .NET and Java.
 
 import { deepEqual, equal, match, rejects } from 'node:assert/strict';
 import { once } from 'node:events';

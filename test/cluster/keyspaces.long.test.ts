@@ -1,5 +1,6 @@
 // Tests keyspace and setting commands on real nodes: their output, their rights, files that
-// disagree, and a restore. sim/redis/data/keyspaces.long.test.ts has the faults during a change.
+// disagree, and a restore. sim/tests/node/control/keyspaces/keyspaces.long.test.ts has the faults
+// during a change.
 
 import { deepEqual, equal, match } from 'node:assert/strict';
 import { appendFile, mkdtemp, rm } from 'node:fs/promises';

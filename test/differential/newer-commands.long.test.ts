@@ -1,5 +1,5 @@
 // Compares the commands and options that Redis 8 and Valkey 9 have added with these servers.
-// sim/redis/server/newer-commands.long.test.ts tests what depends on time or on other nodes.
+// sim/tests/commands/newer-commands.long.test.ts tests what depends on time or on other nodes.
 
 import { xxh3 } from '../../src/datatypes/strings/xxh3.ts';
 import type { Choices, Phrase } from './test-choices.ts';

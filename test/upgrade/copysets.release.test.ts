@@ -1,5 +1,5 @@
 // A cluster that has grown under release 0.2.0 is stopped and upgraded, and then converted to
-// copysets under load. sim/redis/cluster/copysets.long.test.ts simulates the conversion.
+// copysets under load. sim/tests/topology/copysets.long.test.ts simulates the conversion.
 
 import { deepEqual, doesNotMatch, equal, match, rejects } from 'node:assert/strict';
 import { test } from 'node:test';

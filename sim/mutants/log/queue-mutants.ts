@@ -1,5 +1,5 @@
 // Mutants of waiters and remembered replies. Mutants with an `oracle` are the canaries of
-// runs/queue-workload.ts.
+// workloads/queue-workload.ts.
 
 import type { Mutant } from '../mutant.ts';
 

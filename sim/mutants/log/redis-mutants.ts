@@ -1,5 +1,5 @@
 // Mutants of the Redis server. Mutants with an `oracle` are the canaries of the workloads in
-// redis/.
+// sim/runs/redis-run.ts.
 
 import type { Mutant } from '../mutant.ts';
 

@@ -1,4 +1,4 @@
-// Mutants of the change feed (src/node/feed/). The last is the canary of sim/feed/feed-run.ts.
+// Mutants of the change feed (src/node/feed/). The last is the canary of sim/runs/feed-run.ts.
 
 import type { Mutant } from '../mutant.ts';
 

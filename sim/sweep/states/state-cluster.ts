@@ -3,9 +3,9 @@
 // n2 is the leader.
 
 import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
-import { decideFirstTopology } from '../../redis/cluster/spread-keyspaces.ts';
-import type { RedisClient } from '../../redis/redis-client.ts';
-import { RedisCluster } from '../../redis/redis-cluster.ts';
+import type { RedisClient } from '../../cluster/redis-client.ts';
+import { RedisCluster } from '../../cluster/redis-cluster.ts';
+import { decideFirstTopology } from '../../runs/spread-keyspaces.ts';
 import { SimWorld } from '../../world/sim-host.ts';
 import { CaseRun } from '../case-run.ts';
 import { measureCost, type Totals } from '../cost-meter.ts';

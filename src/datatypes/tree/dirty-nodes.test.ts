@@ -1,6 +1,6 @@
 // Batches that edit nodes in place, against a map that is copied for each command.
-// sim/redis/data/edits-in-place.long.test.ts does the same with the commands and the leader of a
-// cluster.
+// sim/tests/leader/pages/edits-in-place.long.test.ts does the same with the commands and the leader
+// of a cluster.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';

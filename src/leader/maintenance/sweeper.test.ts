@@ -1,6 +1,6 @@
 // Tests that a long walk delays no other work of the sweeper. A cluster would need millions of
 // members for such a walk, so the sweeper runs on an engine alone, with a leader that frees
-// whatever it is asked to. sim/redis/data/pages.test.ts covers the real leader.
+// whatever it is asked to. sim/tests/leader/pages/pages.test.ts covers the real leader.
 
 import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,5 +1,5 @@
 // Tests which pages the cache keeps.
-// sim/redis/data/hot-collections.long.test.ts covers its use by a leader.
+// sim/tests/leader/pages/hot-collections.long.test.ts covers its use by a leader.
 
 import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';

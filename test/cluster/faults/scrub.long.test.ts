@@ -83,7 +83,8 @@ test('corruption is detected without a read', async (t) => {
   await later.close();
 });
 
-// sim/tests/repair/corruption.long.test.ts also covers the repair of corrupt tables.
+// sim/tests/replication/replica/recovery/corruption.long.test.ts also covers the repair of corrupt
+// tables.
 longTest('corruption on one of three nodes is repaired while its keys stay readable', async (t) => {
   const flags = ['--memory', '6mb', '--scrub-period', '2s'];
   const cluster = await startCluster({ nodes: 3, owner: t, flags });

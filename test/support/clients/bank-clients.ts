@@ -10,8 +10,8 @@ import {
   generateSteps,
   scriptCallOf,
   withReply,
-} from '../../../sim/redis/runs/serial-commands.ts';
-import { outcomeOf } from '../../../sim/redis/runs/workload.ts';
+} from '../../../sim/workloads/serial-commands.ts';
+import { outcomeOf } from '../../../sim/workloads/workload.ts';
 import { SimRandom } from '../../../sim/world/sim-random.ts';
 import { KvorumError } from '../../../src/base/errors.ts';
 import { ReplyError, type RespValue } from '../../../src/client/reply-parser.ts';

@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { inspect } from 'node:util';
-import { RedisScenario } from '../../../sim/redis/scenarios/test-scenario.ts';
+import { RedisScenario } from '../../../sim/scenarios/test-scenario.ts';
 import { SimWorld } from '../../../sim/world/sim-host.ts';
 import { RespConnection } from '../../../src/client/resp-connection.ts';
 import { addressOf, PROGRAM, startCluster } from '../cluster-fixture.ts';

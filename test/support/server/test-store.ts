@@ -151,7 +151,7 @@ export class TestStore implements Store, ClusterInfo {
       this.#runner = runner;
     },
     countCopies: async ({ receipt }) => receipt.nodes.length,
-    // Waiters are a part of the log, so sim/redis/ tests them.
+    // Waiters are a part of the log, so sim/ tests them.
     wait: () => ({ outcome: Promise.resolve({ kind: 'waited' }), cancel: () => undefined }),
     submit: (request) => {
       const turn = (request.proposal as Proposal | undefined)?.whenFirst();
@@ -301,7 +301,7 @@ export class TestStore implements Store, ClusterInfo {
   }
 
   async swapDatabases(): Promise<void> {
-    throw new Error('SWAPDB needs a topology, so sim/redis/ tests it');
+    throw new Error('SWAPDB needs a topology, so sim/ tests it');
   }
 
   async changeLibraries(change: ChangeLibraries): Promise<ChangeOutcome> {
