@@ -5,20 +5,17 @@
 //   The conditions and the tables
 //   <!-- end -->
 //
-// The page is the only record of the figures. The two tables of README.md, its chart and the
-// manual's table of sizes are derived from the page after each change, so that they agree with it
-// after a repeated part too.
+// The page is the only record of the figures. The two tables of README.md and its chart are derived
+// from the page after each change, so that they agree with it after a repeated part too.
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import { formatGrowthTable, formatHeadlines, readHeadlines } from './headlines.ts';
 import { describeMachine } from './machine.ts';
 import { findSection, withSection } from './page-section.ts';
 import { drawRatioChart } from './ratio-chart.ts';
-import { formatSizingTable } from './sizing-table.ts';
 
 const PAGE = new URL('../docs/reference/benchmarks.md', import.meta.url);
 const README = new URL('../README.md', import.meta.url);
-const SCALE_GUIDE = new URL('../docs/operating/scale.md', import.meta.url);
 const CHART = new URL('../docs/benchmarks.svg', import.meta.url);
 const CHART_IMAGE = '![The ratios of the table below, as bars](docs/benchmarks.svg)';
 
@@ -42,8 +39,6 @@ function describeRun(): string {
 function save(page: string): void {
   writeFileSync(PAGE, page);
   const scaling = findSection(page, 'scaling');
-  const sizes = formatSizingTable(scaling);
-  writeFileSync(SCALE_GUIDE, withSection(readFileSync(SCALE_GUIDE, 'utf8'), 'sizes', sizes));
   const headlines = readHeadlines(page);
   writeFileSync(CHART, drawRatioChart(headlines));
   const readme = withSection(readFileSync(README, 'utf8'), 'growth', formatGrowthTable(scaling));
