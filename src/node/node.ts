@@ -38,6 +38,7 @@ import type { RunOnPages } from '../protocol/messages/page-commands.ts';
 import { Coordinator } from '../replication/coordinator/coordinator.ts';
 import { FastPath } from '../replication/fast-path/fast-path.ts';
 import { Admission, carriedBytesOf, valueBytesOf } from '../replication/load/admission.ts';
+import { ScanBudget } from '../replication/load/scan-budget.ts';
 import { SlotTraffic } from '../replication/load/slot-traffic.ts';
 import { WriteStalls } from '../replication/load/write-stalls.ts';
 import { GrowingEdits } from '../replication/quorum/growing-edits.ts';
@@ -197,7 +198,8 @@ export class Node implements Store {
     const runOnPages: RunOnPages = (keyspace, task) => this.#log.runOnPages(keyspace, task);
     const intents = new IntentMigration(loaded, this.servers, runOnPages);
     this.#intents = intents;
-    const services = { replica, peers, contacts, intents, admission, stalls, traffic };
+    const scans = new ScanBudget(loaded);
+    const services = { replica, peers, contacts, intents, admission, stalls, scans, traffic };
     const context: LogContext = { ...loaded, ...services, partitioning: this.partitioning };
     this.#context = context;
     this.#peers = peers;

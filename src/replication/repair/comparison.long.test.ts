@@ -269,6 +269,25 @@ test('other work has its turn while many differing slots are examined', async ()
   ok(scansMax <= 128, `${scansMax} scans without a pause`);
 });
 
+test('a repair leaves most of the time to clients, unless it gathers their keyspace', async () => {
+  const measureMs = async (hasClients: boolean, isGathering: boolean) => {
+    const pair = await Pair.open();
+    for (let n = 0; n < 500; n++) await pair.put(pair.one, `key-${n}`);
+    Object.assign(pair.one.context.view, {
+      hasClients: () => hasClients,
+      isGatheringForClients: () => isGathering,
+    });
+    pair.world.node('n0').processor.stepMs = 0.5;
+    const fromMs = pair.world.nowMs;
+    equal((await pair.compare()).result.outOfSync.size, 0);
+    return pair.world.nowMs - fromMs;
+  };
+  const aloneMs = await measureMs(false, false);
+  const withClientsMs = await measureMs(true, false);
+  ok(withClientsMs > 2 * aloneMs, `${withClientsMs} and ${aloneMs} ms of virtual time`);
+  equal(await measureMs(true, true), aloneMs);
+});
+
 test('a comparison of snapshots reads no slot if hundreds of slots differ', async (t) => {
   const pair = await Pair.open();
   const keys = Array.from({ length: 400 }, (_, n) => `key-${n}`);

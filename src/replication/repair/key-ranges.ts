@@ -58,7 +58,7 @@ export function isUpTo(key: Buffer, last: Buffer | undefined): boolean {
 
 /** Reads the first local keys of a range, and pages of collections. Rejects if Engine.scan does. */
 export async function readRange(
-  { clock, digestSeed, engine }: ReplicationContext,
+  { clock, digestSeed, engine, scans }: ReplicationContext,
   range: RangeAt,
   pagesMax = RESPONDER_PAGES,
 ): Promise<RangeKeys> {
@@ -67,7 +67,7 @@ export async function readRange(
   let { after } = range;
   for (let pages = 1; ; pages++) {
     const rest = { keyspace, fromSlot: slot, toSlot: slot, after };
-    const { entries, next } = await engine.scan(rest, SCAN_PAGE_OPTIONS);
+    const { entries, next } = await scans.run(() => engine.scan(rest, SCAN_PAGE_OPTIONS));
     for (const entry of entries) {
       if (isUpTo(entry.key, last)) keys.push(digestKey(digestSeed, range, entry));
     }

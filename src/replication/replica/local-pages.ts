@@ -2,18 +2,15 @@
 
 import { KvorumError } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
-import { sleep } from '../../host/host.ts';
 import type { SlotAt } from '../../protocol/addressing.ts';
 import { isPage, keyBeforePages } from '../../protocol/page-keys.ts';
 import type { Engine, ScanRange } from '../../storage/engine.ts';
-import type { BaseContext } from './base-context.ts';
+import type { ReplicationContext } from './context.ts';
 
 /** A slot with more bytes in its pages is large. */
 const BYTES_MAX = 8 * 1024 * 1024;
 /** Reading a page takes about as long as reading this many small keys. */
 const KEYS_PER_PAGE = 10;
-/** Examining this many slots takes a millisecond or two, after which other work has its turn. */
-const STEP_SLOTS = 32;
 
 interface LargeSlotSearch {
   readonly keyspace: KeyspaceNumber;
@@ -55,14 +52,11 @@ export async function isLargeSlot(engine: Engine, at: SlotAt, keysMax: number): 
 
 /** Yields the slots for which isLargeSlot() holds. After an outage, all slots may be examined. */
 export async function* findLargeSlots(
-  { clock, engine }: BaseContext,
+  { engine, scans }: ReplicationContext,
   { keyspace, slots, keysMax }: LargeSlotSearch,
 ): AsyncGenerator<Slot> {
-  let count = 0;
   for (const slot of slots) {
-    if (await isLargeSlot(engine, { keyspace, slot }, keysMax)) yield slot;
-    count += 1;
-    if (count % STEP_SLOTS === 0) await sleep(clock, 0);
+    if (await scans.run(() => isLargeSlot(engine, { keyspace, slot }, keysMax))) yield slot;
   }
 }
 

@@ -214,11 +214,11 @@ export class PurgeRound {
 
   /** Removes the slots for one message from the queue, and omits the slots that are too large. */
   async #takeRepairable(queue: DeadSlot[]): Promise<Slot[]> {
-    const { engine } = this.#dependencies.context;
+    const { engine, scans } = this.#dependencies.context;
     const slots: Slot[] = [];
     for (const state of queue.splice(0, SLOTS_PER_MESSAGE)) {
       const isOverdue = state.mismatches > LARGE_SLOT_MISMATCHES;
-      if (isOverdue || !(await isLargeSlot(engine, state, SMALL_SLOT_KEYS_MAX))) {
+      if (isOverdue || !(await scans.run(() => isLargeSlot(engine, state, SMALL_SLOT_KEYS_MAX)))) {
         slots.push(state.slot);
       }
     }

@@ -75,8 +75,17 @@ export function peekInBlock(
   return undefined;
 }
 
-/** Returns all entries. The keys are views of one new buffer, the values are views of the block. */
-export function entriesOf(block: Buffer): TableEntry[] {
+/** Both bounds are inclusive. */
+export interface KeyBounds {
+  readonly lowest?: TableKey | undefined;
+  readonly highest?: TableKey | undefined;
+}
+
+/**
+ * Returns the entries within the bounds. The keys are views of one new buffer, and the values are
+ * views of the block. The views are the main cost, so the other entries get none.
+ */
+export function entriesOf(block: Buffer, { lowest, highest }: KeyBounds = {}): TableEntry[] {
   const { keysAt, keysEnd } = headOf(block);
   const keys = Buffer.allocUnsafe(keyBytesOf(block, keysAt, keysEnd));
   const entries: TableEntry[] = [];
@@ -94,9 +103,13 @@ export function entriesOf(block: Buffer): TableEntry[] {
     end = start + shared;
     for (let to = start, from = last; to < end; ) keys[to++] = keys[from++] as number;
     for (const suffixEnd = at + suffix; at < suffixEnd; ) keys[end++] = block[at++] as number;
-    const kind = peekRecord(block, record, recordBytes, found);
-    const { sequence } = found;
-    entries.push({ key: keys.subarray(start, end), kind, sequence, value: found.view() });
+    if (highest !== undefined && compareKeyAt(keys, start, end - start, highest) > 0)
+      return entries;
+    if (lowest === undefined || compareKeyAt(keys, start, end - start, lowest) >= 0) {
+      const kind = peekRecord(block, record, recordBytes, found);
+      const { sequence } = found;
+      entries.push({ key: keys.subarray(start, end), kind, sequence, value: found.view() });
+    }
     record += recordBytes;
   }
   if (at !== keysEnd || record !== block.length) throw badBytes('a block has trailing bytes');
@@ -139,20 +152,20 @@ function lastRestartNotAbove(block: Buffer, restarts: number, key: TableKey): nu
     const length = varintAt(block, at);
     at += varintLengthOf(length);
     at += varintLengthOf(varintAt(block, at));
-    if (isAbove(block, at, length, key)) high = middle - 1;
+    if (compareKeyAt(block, at, length, key) > 0) high = middle - 1;
     else low = middle;
   }
   return low;
 }
 
-/** Whether the key of `length` bytes at `at` sorts after `key`. */
-function isAbove(block: Buffer, at: number, length: number, key: TableKey): boolean {
+/** Compares the key of `length` bytes at `at` with `key`. A positive result means a later key. */
+function compareKeyAt(block: Buffer, at: number, length: number, key: TableKey): number {
   const common = Math.min(length, key.length);
   for (let index = 0; index < common; index++) {
     const byte = block[at + index] as number;
-    if (byte !== key[index]) return byte > (key[index] as number);
+    if (byte !== key[index]) return byte - (key[index] as number);
   }
-  return length > key.length;
+  return length - key.length;
 }
 
 /** Reads the record of `bytes` bytes at `at`: points `found` at the value, and returns the kind. */

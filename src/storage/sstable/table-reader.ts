@@ -361,10 +361,13 @@ export class TableCursor {
         continue;
       }
       const offset = this.#file.index.offset(this.#block);
-      const entries = decodingAt(this.#file.name, offset, () => entriesOf(payload));
-      const selected = this.#inRange(entries);
+      const bounds = {
+        lowest: this.#block === this.#firstBlock ? this.#from : undefined,
+        highest: this.#block === this.#lastBlock ? this.#to : undefined,
+      };
+      const entries = decodingAt(this.#file.name, offset, () => entriesOf(payload, bounds));
       this.#block += 1;
-      if (selected.length > 0) return selected;
+      if (entries.length > 0) return entries;
     }
     return undefined;
   }
@@ -396,16 +399,6 @@ export class TableCursor {
     this.#run = run;
     this.#readBytes = Math.min(READ_BYTES_MAX, 2 * this.#readBytes);
     return this;
-  }
-
-  #inRange(entries: TableEntry[]): TableEntry[] {
-    const from = this.#from;
-    const to = this.#to;
-    let selected = entries;
-    if (this.#block === this.#firstBlock)
-      selected = selected.filter(({ key }) => key.compare(from) >= 0);
-    if (to === undefined || this.#block < this.#lastBlock) return selected;
-    return selected.filter(({ key }) => key.compare(to) <= 0);
   }
 }
 

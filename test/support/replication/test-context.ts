@@ -8,6 +8,7 @@ import { nodeRandom } from '../../../src/host/node-random.ts';
 import type { ClusterView } from '../../../src/protocol/cluster-view.ts';
 import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
 import { Admission } from '../../../src/replication/load/admission.ts';
+import { ScanBudget } from '../../../src/replication/load/scan-budget.ts';
 import { SlotTraffic } from '../../../src/replication/load/slot-traffic.ts';
 import { WriteStalls } from '../../../src/replication/load/write-stalls.ts';
 import type { ReplicationContext } from '../../../src/replication/replica/context.ts';
@@ -29,7 +30,7 @@ export function testContext(
   const view = overrides.view ?? {};
   if (view.keyspaces === undefined) Object.assign(view, { keyspaces: [DEFAULT_KEYSPACE] });
   const context = { ...machine, ...settings, ...overrides, view } as ReplicationContext;
-  return { ...context, stalls: new WriteStalls(context) };
+  return { ...context, stalls: new WriteStalls(context), scans: new ScanBudget(context) };
 }
 
 /** Builds the slot queries of a ClusterView from a function that returns the replicas of a slot. */
