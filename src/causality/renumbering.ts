@@ -1,5 +1,7 @@
 // A large transaction writes under provisional positions (position.ts), because other entries are
 // logged while it runs. Its objects get their final positions just before they are logged.
+//
+// The positions in the log must ascend, because a purge watermark covers all earlier positions.
 
 import type { Dot } from './dot.ts';
 import { LOG } from './position.ts';

@@ -1,5 +1,10 @@
 // Orders a new write after the versions that its coordinator has: assigns the write's origin
 // (origin.ts) and carries over the counter table (counter.ts).
+//
+// If all siblings are dead, a derived write follows the latest of them, because a lower origin
+// could leave the key empty. Suppose that SET a and a later SET b miss each other, and that DEL and
+// SET c NX follow b. The coordinator of b discards a as older. If c were ordered before a, the
+// coordinator of a would discard c at the same time.
 
 import { hasExpired } from '../base/expiry.ts';
 import {

@@ -10,6 +10,8 @@
 //
 // Invariants: the expired fields are the first `expiredCount` of the tree by time, and exactly
 // these have a time before `nextMs`. If no other field is left, both trees are empty.
+//
+// A single tree would be cheaper to write, but HLEN would have to visit every due field.
 
 import { assert } from '../base/assert.ts';
 import type { Collection } from './collection.ts';

@@ -101,7 +101,8 @@ export interface EngineOptions {
   /** Approximate size of the tables that compaction writes. Defaults to 64 MiB. */
   readonly tableBytesTarget?: number;
   /**
-   * Values of this length or more are stored in value files instead of tables. Defaults to 16 KiB.
+   * Values of this length or more are stored in value files instead of tables. Defaults to 16 KiB,
+   * from which size an SSD reads randomly as fast as sequentially.
    */
   readonly largeValueBytes?: number;
   /**
@@ -119,7 +120,8 @@ export interface EngineOptions {
   readonly scrubPeriodMs?: number;
   /**
    * Minimum time for which the flush that frees released slots waits for further slots to be
-   * released. The actual wait is up to twice as long. Defaults to 30 s.
+   * released. The actual wait is up to twice as long, so that the replicas are not all busy at
+   * once. Defaults to 30 s.
    */
   readonly releasedWaitMs?: number;
   /** Returns the removals that are retained until Engine.retainRemovals(); none by default. */

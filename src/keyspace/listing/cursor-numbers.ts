@@ -2,6 +2,10 @@
 // member that has issued it:
 //
 //   first + (slot × issuers + member mod issuers) × serials + serial mod serials
+//
+// A serial number repeats after 14 million cursors, or by chance after a restart. A node that
+// learns two positions for one cursor begins the slot again. But if the earlier position is
+// forgotten by then, a client that still has its cursor continues at the new position.
 
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';

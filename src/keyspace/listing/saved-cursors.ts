@@ -4,6 +4,9 @@
 //
 // If no node has the position, the scan begins the slot again: it repeats keys, as SCAN may, but
 // misses none. So the number contains the slot (cursor-numbers.ts).
+//
+// Ordering a slot by a hash of the key would need no state, but each reply would read the whole
+// slot.
 
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';

@@ -12,6 +12,9 @@
 //
 // No member reports a position at or beyond an open intent. So the snapshots have all writes of a
 // transaction across groups, or none.
+//
+// The snapshots of the leaders alone would not do, because a leader may have skipped entries and
+// may miss plain writes.
 
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { GroupId } from '../../protocol/messages/log-messages.ts';

@@ -8,6 +8,9 @@
 //    tries once more in the first queue.
 //
 // If the key stays locked, the window gets a batch for which no round waits.
+//
+// A leader does not wait for all coordinators, although their steps would then share more batches.
+// Where round trips limit the rate, that wait costs more than it saves.
 
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { SlotKey } from '../../protocol/messages/commit-messages.ts';

@@ -1,6 +1,9 @@
 // Sends proposals to the leader of their group, and returns the results of the proposals that other
 // nodes send. A write that may have arrived is sent again only if a reply look-up (reply-lookup.ts)
 // shows that it was not executed, so no command is executed twice.
+//
+// Unlike the requests of replication/quorum/forwarder.ts, proposals are never hedged, because only
+// the leader can run them. They also keep their order across messages.
 
 import { KvorumError } from '../../base/errors.ts';
 import { lastPositionOf } from '../../causality/position.ts';

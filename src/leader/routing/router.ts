@@ -37,7 +37,10 @@ const MESSAGE_BYTES = 512 * 1024;
  * A proposal passes at most two nodes: one that cannot lead or reach the leader, and the leader.
  */
 const HOPS_MAX = 2;
-/** Any command may lose one leader by chance. */
+/**
+ * Any command may lose one leader by chance. A command that loses more may be blocking their event
+ * loops, which no watchdog can notice.
+ */
 const LOST_LEADERS_MAX = 1;
 
 export interface RouterDependencies {

@@ -4,6 +4,8 @@
 //
 // Many cluster clients do not identify themselves. But they send only the keys of this node's own
 // slots, so the commands for other slots tell how many commands come from standalone clients.
+//
+// Lock conflicts are not counted, because a gathered keyspace has none however contended it is.
 
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import type { SlotSet } from '../../base/slot-set.ts';

@@ -24,6 +24,10 @@
 //
 // Anti-entropy then fetches the data. The node's metadata records (hints, watermarks) need no
 // replica, because they are rewritten from memory.
+//
+// Intact entries are fetched again too: the whole keyspace for a newly flushed table. If a second
+// replica loses its disk while the corrupt copy differs from the third, neither condition holds,
+// the two repairs block each other, and both nodes keep reporting the fault.
 
 import { KvorumError, messageOf } from '../../base/errors.ts';
 import { fanOut } from '../../base/fan-out.ts';

@@ -6,6 +6,9 @@
 // The slots wait in a queue, each with the key up to which it has been compared. One message
 // carries the next range (key-ranges.ts) of as many slots as fit, and a slot with further keys
 // returns to the queue.
+//
+// Each missing copy is fetched with its own request, because a batch of reads does not wait for
+// tentative puts.
 
 import { fanOut } from '../../base/fan-out.ts';
 import type { Slot } from '../../base/ids.ts';

@@ -11,6 +11,10 @@
 //
 // All corruption is logged and counted. A background job verifies one file at a time, at a rate
 // that protects request latency. nextStep() determines when each file is due.
+//
+// New data is checked within two periods. After a restart, a corrupt value file counts as intact
+// until the corruption is found again. A corrupt log segment is removed only by the flush after the
+// next write, so a node that is killed before that write refuses to start.
 
 import { messageOf } from '../../base/errors.ts';
 import type { Host } from '../../host/host.ts';
