@@ -11,6 +11,7 @@ import { KvorumError } from '../../base/errors.ts';
 import { fanOut } from '../../base/fan-out.ts';
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { isLive, mergeObjects } from '../../causality/siblings.ts';
+import type { Clock } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { type ClusterView, callPeer, localFirst } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
@@ -40,6 +41,11 @@ type KeyExistsCheck = (request: GetRequest) => Promise<boolean | NoResponse>;
 /** Reading more keys than this costs more than the listing of another replica. */
 const DISPUTED_KEYS_MAX = 8;
 const CONCURRENT_READS_MAX = 256;
+/**
+ * After this time another replica is asked as well. A replica that catches up with the log makes a
+ * listing wait until it has applied its entries, which can take seconds.
+ */
+const HEDGE_MS = 100;
 
 /**
  * Lists one page of keys, range by range. A keyspace with few keys takes one page however it is
@@ -161,38 +167,50 @@ interface ListingOptions {
 }
 
 /**
- * Collects the local listing and then the listings of other members, same data center first, until
- * every part of the quorum requirement is met.
+ * Collects the listings of this node and of other members, same data center first, until every
+ * part of the quorum requirement is met.
  */
 async function collectListings(
   context: ReplicationContext,
   primaries: readonly MemberIndex[],
   { need, request, deadlineMs }: ListingOptions,
 ): Promise<Listings | NoResponse> {
-  const { view } = context;
+  const { clock, view } = context;
   const held = new Map<MemberIndex, ScannedKeys>();
   let isUndecided = false;
-  if (primaries.includes(view.self)) {
+  const askSelf = async () => {
     const own = await localListing(context, request);
-    if (own instanceof KvorumError) isUndecided = own === UNDECIDED_TRANSACTION;
+    if (own instanceof KvorumError) isUndecided ||= own === UNDECIDED_TRANSACTION;
     else held.set(view.self, own);
-  }
+  };
+  const askPeer = async (member: MemberIndex, endsOnSilence: boolean) => {
+    const budgetMs = deadlineMs - clock.monotonicMs();
+    const reply = await callPeer(context.peers, member, request, budgetMs, { endsOnSilence });
+    if (reply.kind === 'scanned-keys') held.set(member, reply);
+    else isUndecided ||= reportsUndecided(reply);
+  };
   const inOrder = localFirst(view, primaries);
   const isCounted = (member: MemberIndex) => held.get(member)?.isRebuilding === undefined;
   for (const share of need) {
     const eligible = inOrder.filter((member) => countsTowardShare(share, view, member));
     const waiting = eligible.filter((member) => member !== view.self && view.isAlive(member));
     const got = () => eligible.filter((member) => held.has(member) && isCounted(member)).length;
-    while (got() < share.needed && waiting.length > 0) {
-      const members = waiting.splice(0, share.needed - got());
-      const budgetMs = deadlineMs - context.clock.monotonicMs();
-      const options = { endsOnSilence: waiting.length > 0 };
-      const calls = members.map(async (member) => {
-        const reply = await callPeer(context.peers, member, request, budgetMs, options);
-        if (reply.kind === 'scanned-keys') held.set(member, reply);
-        else isUndecided ||= reportsUndecided(reply);
-      });
-      await Promise.all(calls);
+    const calls = new Set<Promise<void>>();
+    const track = (call: Promise<void>) => {
+      const tracked = call.finally(() => calls.delete(tracked));
+      calls.add(tracked);
+    };
+    if (eligible.includes(view.self)) track(askSelf());
+    let hedgeCount = 0;
+    while (got() < share.needed) {
+      for (const member of waiting.splice(0, share.needed + hedgeCount - got() - calls.size)) {
+        track(askPeer(member, waiting.length > 0));
+      }
+      if (calls.size === 0) break;
+      // With R = 1, another replica might lack the writes of this node's clients.
+      const mayHedge = waiting.length > 0 && share.needed > 1;
+      if (mayHedge) hedgeCount += Number(await isLate(clock, Promise.race(calls)));
+      else await Promise.race(calls);
     }
     if (got() >= share.needed) continue;
     const rebuilding = [...held.keys()].filter((member) => !isCounted(member)).length;
@@ -205,7 +223,14 @@ async function collectListings(
     if (isUndecided) return { ...noResponse, isUndecided };
     return rebuilding > 0 ? { ...noResponse, isRebuilding: true } : noResponse;
   }
-  return held;
+  // A late response must not change the result.
+  return new Map(held);
+}
+
+function isLate(clock: Clock, call: Promise<void>): Promise<boolean> {
+  const { promise, resolve } = Promise.withResolvers<boolean>();
+  const timer = clock.after(HEDGE_MS, () => resolve(true));
+  return Promise.race([promise, call.then(() => false)]).finally(() => timer.cancel());
 }
 
 /**

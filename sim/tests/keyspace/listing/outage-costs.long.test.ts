@@ -2,6 +2,7 @@
 
 import { equal, ok } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
+import { KeyMarks } from '../../../../src/replication/replica/key-marks.ts';
 import { PurgeRound } from '../../../../src/replication/tombstone-gc/purge-round.ts';
 import { loseRequests } from '../../../cluster/led-group.ts';
 import { ReplyError } from '../../../cluster/redis-client.ts';
@@ -104,6 +105,18 @@ test('listings read no single keys beside a stale node, and no deleted key retur
   const isPurged = () => s.cluster.running().every((node) => node.metrics().purging.slots === 0);
   await s.world.pollUntil(isPurged, 60_000);
   for (const node of s.cluster.names) await measureListings(s, node, created);
+});
+
+test('a listing does not wait for a replica that has entries to apply', async (t) => {
+  const s = await start();
+  const kept = keysOf('kept:', 20);
+  await s.sendForEach(kept, 'SET', 'value');
+  const waits = t.mock.method(KeyMarks.prototype, 'whenListable').mock;
+  // The first call is that of the client's node, and the second call that of its peer.
+  for (const delayed of [0, 1]) {
+    waits.mockImplementationOnce(() => s.world.sleep(60_000), waits.callCount() + delayed);
+    assertSameKeys(await s.send('n1', 'KEYS', '*'), kept);
+  }
 });
 
 test('a listing fails rather than show a deleted key that it cannot read', async (t) => {
