@@ -5,13 +5,13 @@
 //   The conditions and the tables
 //   <!-- end -->
 //
-// The page is the only record of the figures. The two tables of README.md and its chart are derived
+// The page is the only record of the figures. The table of README.md and its chart are derived
 // from the page after each change, so that they agree with it after a repeated part too.
 
 import { readFileSync, writeFileSync } from 'node:fs';
-import { formatGrowthTable, formatHeadlines, readHeadlines } from './headlines.ts';
+import { formatHeadlines, readHeadlines } from './headlines.ts';
 import { describeMachine } from './machine.ts';
-import { findSection, withSection } from './page-section.ts';
+import { withSection } from './page-section.ts';
 import { drawRatioChart } from './ratio-chart.ts';
 
 const PAGE = new URL('../docs/reference/benchmarks.md', import.meta.url);
@@ -38,10 +38,9 @@ function describeRun(): string {
 
 function save(page: string): void {
   writeFileSync(PAGE, page);
-  const scaling = findSection(page, 'scaling');
   const headlines = readHeadlines(page);
   writeFileSync(CHART, drawRatioChart(headlines));
-  const readme = withSection(readFileSync(README, 'utf8'), 'growth', formatGrowthTable(scaling));
+  const readme = readFileSync(README, 'utf8');
   const section = `${CHART_IMAGE}\n\n${formatHeadlines(headlines)}`;
   writeFileSync(README, withSection(readme, 'headline', section));
 }

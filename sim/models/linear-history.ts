@@ -2,7 +2,7 @@
 // effect one at a time, each between its invocation and its response, with the results that they
 // returned. An operation with an unknown outcome may take effect at any later time, or never. If
 // the client received an "outcome unknown" error, the next read decides
-// (docs/concepts/linearizable.md): an operation that this read does not reflect never takes effect.
+// (docs/concepts/guarantees.md): an operation that this read does not reflect never takes effect.
 //
 // The algorithm follows Wing, Gong: "Testing and Verifying Concurrent Objects" (1993), with the
 // memoization of Lowe: "Testing for Linearizability" (2017). The search takes exponential time in

@@ -73,7 +73,7 @@ export function isAfter(write: WriteRecord, other: WriteRecord): boolean {
 /**
  * Whether `write` may have missed `other`, which was acknowledged earlier. This can happen if every
  * node in both quorums lost its data in between and was still being rebuilt. Then only nodes
- * outside the quorum of `write` could have reported `other` (docs/concepts/guarantees.md).
+ * outside the quorum of `write` could have reported `other` (docs/reference/edge-cases.md).
  */
 export function mayHaveMissed(write: WriteRecord, other: WriteRecord): boolean {
   const shared = write.nodes.filter((node) => other.nodes.includes(node));
@@ -185,7 +185,7 @@ export class History {
   /**
    * Whether the node has used this incarnation twice, which happens if it lost its disk while its
    * clock was behind its incarnations. No guarantees apply in that case
-   * (docs/concepts/guarantees.md).
+   * (docs/reference/edge-cases.md).
    */
   isRepeated(node: string, incarnation: number): boolean {
     return (this.#incarnations.get(`${node} ${incarnation}`) ?? 0) > 1;

@@ -9,7 +9,7 @@ test('a page is found by a reference as messages cite it, or by its ending', () 
   for (const reference of ['docs/operating/tls.md', '(docs/operating/tls.md).', 'TLS', 'tls.md']) {
     equal(manual.find(reference).name, 'docs/operating/tls.md');
   }
-  equal(manual.find('collections').name, 'docs/guides/collections.md');
+  equal(manual.find('change-feed').name, 'docs/guides/change-feed.md');
   equal(manual.find('internals/collections').name, 'docs/internals/collections.md');
   match(manual.find('examples/').text, /^examples\/two-places\.toml$/m);
   ok(manual.listPages().every(({ name, title }) => manual.find(name).text.includes(`# ${title}`)));

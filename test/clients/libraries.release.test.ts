@@ -1,5 +1,5 @@
 // Runs the main use case of popular Redis libraries against a cluster. The programs are in
-// test/libraries/ and use the versions in its lock file. docs/guides/libraries.md lists the
+// test/libraries/ and use the versions in its lock file. docs/guides/clients.md lists the
 // results, and the test fails if that page differs from them.
 //
 //   KVORUM_WRITE_DOCS=yes npm test -- test/libraries     writes the table of that page
@@ -17,7 +17,7 @@ import { installLibraries, PROGRAMS } from '../support/install-libraries.ts';
 import { ShapedCluster } from '../support/shapes/shaped-cluster.ts';
 import { requires } from '../support/tools.ts';
 
-const PAGE = fileURLToPath(new URL('../../docs/guides/libraries.md', import.meta.url));
+const PAGE = fileURLToPath(new URL('../../docs/guides/clients.md', import.meta.url));
 const EXPORTER = 'prometheus-redis-exporter';
 const PROGRAM_MS_MAX = 2 * 60_000;
 /** Matches a program's header comment, which gives the name of its library and its purpose. */

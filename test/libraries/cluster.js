@@ -23,7 +23,7 @@ export async function withoutLastNode(work) {
 
 /**
  * Checks that a documented use of the library fails with an error that matches `pattern`, and adds
- * `what` to the library's row in docs/guides/libraries.md. The test fails if that use starts to
+ * `what` to the library's row in docs/guides/clients.md. The test fails if that use starts to
  * work.
  */
 export async function unsupported(what, pattern, use) {

@@ -87,20 +87,24 @@ test('cycles of folders', () => {
 test('guarantees', () => {
   const tests = `test('it holds', f);\n  test(\`it holds, seed \${seed}\`, f);\n// test('gone')`;
   const files = ['sim/a.test.ts', 'sim/a.release.test.ts'].map((path) => sourceFile(path, tests));
+  const holds = ['sim/a.test.ts', 'it holds'] as const;
   const cases = [
-    ['**A.** Test: `sim/a.test.ts`, "it holds".\n\n- An exception.', 0],
-    ['**A.**\nTest: `sim/a.test.ts`, "it holds,\nseed …".', 0],
-    ['**A.** Test: `sim/a.test.ts`, "it".', 1],
-    ['**A.** Test: `sim/a.test.ts`, "gone".', 1],
-    ['**A.** Test: `sim/b.test.ts`, "it holds".', 1],
-    ['**A.** Test: `sim/a.release.test.ts`, "it holds".', 1],
-    ['**A.**\n\n**B.** Test: `sim/a.test.ts`, "it holds".', 1],
-    ['Nothing is lost.', 1],
-    ['An example.\n\n## The exact list\n\nText.\n\n### C\n\nNo guarantee.', 1],
+    ['**A.**\n\n- An exception.', { A: [holds] }, 0],
+    ['**A\nB.**', { 'A B': [['sim/a.test.ts', 'it holds, seed …']] }, 0],
+    ['**A.**', { A: [holds, ['sim/a.test.ts', 'it']] }, 1],
+    ['**A.**', { A: [['sim/a.test.ts', 'gone']] }, 1],
+    ['**A.**', { A: [['sim/b.test.ts', 'it holds']] }, 1],
+    ['**A.**', { A: [['sim/a.release.test.ts', 'it holds']] }, 1],
+    ['**A.**', { A: [] }, 1],
+    ['**A.**', { A: [holds], B: [holds] }, 1],
+    ['**A.**\n\n**B.**', { B: [holds] }, 1],
+    ['**A.**\n\n**A too.**', { A: [holds] }, 1],
+    ['Nothing is lost.', {}, 1],
+    ['An example.\n\n## What holds\n\nText.\n\n### C\n\nNo guarantee.', {}, 1],
   ] as const;
-  for (const [section, count] of cases) {
+  for (const [section, namedTests, count] of cases) {
     const page = { path: 'docs/a.md', text: `# A\n\n## B\n\n${section}\n` };
-    equal(guaranteeFindings(page, files).length, count, section);
+    equal(guaranteeFindings(page, namedTests, files).length, count, section);
   }
 });
 

@@ -13,6 +13,7 @@ import { errorPageFindings, unusedCodeFindings } from './error-codes.ts';
 import { fileCycleFindings } from './file-cycles.ts';
 import { folderCycleFindings } from './folder-cycles.ts';
 import { guaranteeFindings } from './guarantee-rules.ts';
+import { GUARANTEE_TESTS } from './guarantee-tests.ts';
 import { layerFindings, undeclaredPackages } from './layer-rules.ts';
 import { isPacked, referenceFindings } from './package-rules.ts';
 import { stalePathFindings } from './path-rules.ts';
@@ -116,9 +117,9 @@ test('docs/reference/metrics.md lists exactly the existing metrics', () => {
   deepEqual({ missing, unknown }, { missing: [], unknown: [] });
 });
 
-test('every guarantee names a test that CI runs', () => {
+test('every guarantee has a test that CI runs', () => {
   const path = 'docs/concepts/guarantees.md';
-  expectNone(guaranteeFindings({ path, text: read(path) }, files));
+  expectNone(guaranteeFindings({ path, text: read(path) }, GUARANTEE_TESTS, files));
 });
 
 test('every error code is used', () => {

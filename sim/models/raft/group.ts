@@ -4,7 +4,7 @@
 //
 // A disk is lost or rolled back only if the members that have not recovered and rebuilt stay a
 // minority. A rollback is revealed before the member handles a message; an unrevealed rollback is
-// outside the guarantees (docs/concepts/guarantees.md).
+// outside the guarantees (docs/reference/edge-cases.md).
 
 import { lastOf } from '../../../src/raft/log-state.ts';
 import { maySucceed } from '../../../src/raft/transfer.ts';

@@ -60,7 +60,7 @@ export function definePut(command: Command): void {
 interface Receipt {
   readonly nodes?: readonly string[];
   readonly dataCenters?: Readonly<Record<string, number>>;
-  /** The token of a linearizable write; see docs/concepts/linearizable.md. */
+  /** The token of a linearizable write; see docs/concepts/guarantees.md. */
   readonly token?: number | undefined;
 }
 

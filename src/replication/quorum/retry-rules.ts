@@ -5,7 +5,7 @@
 //   a write              is retried only if it certainly did not run, because a second coordinator
 //                        would give it a second dot; otherwise its outcome is indeterminate
 //   a delete or expiry   is also retried if it may have run, on the condition that nothing has
-//                        been written since (docs/concepts/guarantees.md)
+//                        been written since (docs/reference/edge-cases.md)
 //   a derived write      leaves the first live primary only if that node cannot write at all, never
 //                        because it is busy or late: two nodes could then grant one lock
 

@@ -16,7 +16,7 @@ export interface ClientSetup {
   readonly name: string;
   readonly password: string | null;
   readonly ports: readonly number[];
-  /** Whether the client sets the options that docs/guides/sentinel.md gives for a hanging node. */
+  /** Whether the client sets the options that docs/guides/clients.md gives for a hanging node. */
   readonly hasTimeouts: boolean;
 }
 

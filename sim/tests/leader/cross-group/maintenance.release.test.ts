@@ -49,7 +49,7 @@ test('only plain reads see half of an unacknowledged transfer while its slot mov
     await world.settle(scenario.node(participant.third).members.leave(name, { isLost: false }));
   }
   // An open intent lets the migration advance by one stage. In the last of these stages, reads go
-  // to the new group, which has no mark. guarantees.md lists this exception.
+  // to the new group, which has no mark. edge-cases.md lists this exception.
   for (let count = 1; count <= 6; count++) {
     const reply = scenario.transfer();
     await scenario.hold('commit', 'inquire');

@@ -19,6 +19,7 @@ import { StreamPlaceholders, toStateCommand } from './stream-placeholders.ts';
 
 const SORTED_WINDOW = { count: 50_000, bytes: 4 * 1024 * 1024 } as const;
 const SORTED_BATCH = { ...BATCH_LIMITS, count: 4_000 } as const;
+/** A temporary key expires, so that a failed import leaves nothing behind. */
 const TEMPORARY_TTL_MS = 3_600_000;
 const ELEMENT_KINDS: readonly CollectionPart['kind'][] = ['element', 'field', 'member', 'entry'];
 
