@@ -19,6 +19,7 @@ import { startNode } from '../../src/node/start-node.ts';
 import { DEFAULT_KEYSPACE, type Keyspace, SIBLINGS_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import type { HintLimits } from '../../src/replication/replica/hint-store.ts';
 import type { EngineOptions } from '../../src/storage/open-engine.ts';
+import { PlacedTopology } from '../../src/topology/placed-topology.ts';
 import { withJoinedMember, withReplacedMember } from '../../src/topology/steps.ts';
 import {
   type Addresses,
@@ -26,7 +27,6 @@ import {
   type ClusterMember,
   isPresent,
   nodeNumberOf as numberOf,
-  PlacedTopology,
 } from '../../src/topology/topology.ts';
 import { readSetsOf, replicasOf, TopologyHistory } from '../oracles/topology-history.ts';
 import type { SimWorld } from '../world/sim-host.ts';

@@ -22,7 +22,8 @@ import { HintStore } from '../../src/replication/replica/hint-store.ts';
 import { slotOf } from '../../src/ring/slot.ts';
 import type { Engine, ScanPage, ScanRange } from '../../src/storage/engine.ts';
 import { type EngineOptions, openEngine } from '../../src/storage/open-engine.ts';
-import type { AgreedTopology, PlacedTopology } from '../../src/topology/topology.ts';
+import type { PlacedTopology } from '../../src/topology/placed-topology.ts';
+import type { AgreedTopology } from '../../src/topology/topology.ts';
 import { decodeTopology } from '../../src/topology/topology-codec.ts';
 
 /** The contents of a disk. Keys are named `keyspace/key`. */

@@ -13,7 +13,7 @@
 import { LOG } from '../../src/causality/position.ts';
 import { majority } from '../../src/protocol/consistency-level.ts';
 import type { WriteReceipt } from '../../src/protocol/request.ts';
-import type { PlacedTopology } from '../../src/topology/topology.ts';
+import type { PlacedTopology } from '../../src/topology/placed-topology.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
 import { type DiskImage, knowsOrMarks } from '../cluster/disk-image.ts';
 import type { SimWorld } from '../world/sim-host.ts';

@@ -10,7 +10,8 @@
 // adopts a topology.
 
 import { majority } from '../../src/protocol/consistency-level.ts';
-import { FILLING, type PlacedTopology } from '../../src/topology/topology.ts';
+import type { PlacedTopology } from '../../src/topology/placed-topology.ts';
+import { FILLING } from '../../src/topology/topology.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
 import { type DiskImage, knowsOrMarks, slotAtOf } from '../cluster/disk-image.ts';
 import type { DiskInspector } from './disk-inspector.ts';

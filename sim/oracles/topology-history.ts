@@ -6,7 +6,8 @@
 
 import type { Slot } from '../../src/base/ids.ts';
 import type { Keyspace } from '../../src/protocol/keyspace.ts';
-import { FILLING, PlacedTopology } from '../../src/topology/topology.ts';
+import { PlacedTopology } from '../../src/topology/placed-topology.ts';
+import { FILLING } from '../../src/topology/topology.ts';
 import { decodeTopology, encodeTopology } from '../../src/topology/topology-codec.ts';
 import { slotAtOf } from '../cluster/disk-image.ts';
 

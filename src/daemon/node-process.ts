@@ -39,7 +39,8 @@ import { type HttpServer, startHttpServer } from '../server/http/http-server.ts'
 import { SOCKET_OPTIONS } from '../server/resp/connection/tcp-listener.ts';
 import { type RespServer, startRespServer } from '../server/resp/resp-server.ts';
 import { readIdentity } from '../storage/open-engine.ts';
-import { type ClusterMember, isPresent, PlacedTopology } from '../topology/topology.ts';
+import { PlacedTopology } from '../topology/placed-topology.ts';
+import { type ClusterMember, isPresent } from '../topology/topology.ts';
 import { BackupHistoryFile } from './backup-history-file.ts';
 import { keepSettings } from './cluster-settings.ts';
 import { type DefaultPorts, decideDefaultPorts } from './default-ports-file.ts';

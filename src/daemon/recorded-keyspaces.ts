@@ -8,7 +8,8 @@ import type { NodeConfig } from '../config/node-config.ts';
 import type { Disk, Log } from '../host/host.ts';
 import { databaseOf, isPlainDatabase, type Keyspace } from '../protocol/keyspace.ts';
 import { readIdentity } from '../storage/open-engine.ts';
-import type { PlacedTopology, Topology } from '../topology/topology.ts';
+import type { PlacedTopology } from '../topology/placed-topology.ts';
+import type { Topology } from '../topology/topology.ts';
 import { decodeTopology } from '../topology/topology-codec.ts';
 
 /**

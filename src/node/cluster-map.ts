@@ -25,13 +25,8 @@ import { findRecord } from '../topology/keyspace-records.ts';
 import { MemberReleases } from '../topology/member-releases.ts';
 import { isGatheredForClients } from '../topology/partition-decision.ts';
 import { findChoice } from '../topology/partitions.ts';
-import {
-  type Addresses,
-  type ClusterMember,
-  isPresent,
-  numberOf,
-  type PlacedTopology,
-} from '../topology/topology.ts';
+import type { PlacedTopology } from '../topology/placed-topology.ts';
+import { type Addresses, type ClusterMember, isPresent, numberOf } from '../topology/topology.ts';
 import { ClusterTime } from './cluster-time.ts';
 import { KeyspaceFingerprints } from './keyspace-fingerprints.ts';
 

@@ -4,7 +4,8 @@
 import { isFirstProcess, machineOf, processNumberOf } from '../base/process-names.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
 import { findKeyspaceByNumber, isPlainDatabase, type Keyspace } from '../protocol/keyspace.ts';
-import { isPresent, type PlacedTopology } from '../topology/topology.ts';
+import type { PlacedTopology } from '../topology/placed-topology.ts';
+import { isPresent } from '../topology/topology.ts';
 import { memberStatus } from './cluster-info.ts';
 import type { ClusterMap } from './cluster-map.ts';
 import { isClockOff } from './cluster-time.ts';

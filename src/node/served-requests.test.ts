@@ -2,7 +2,7 @@ import { deepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Address, ClusterId, NodeId } from '../base/ids.ts';
 import { DEFAULT_KEYSPACE, type Keyspace, PRESETS } from '../protocol/keyspace.ts';
-import { PlacedTopology } from '../topology/topology.ts';
+import { PlacedTopology } from '../topology/placed-topology.ts';
 import { servedRequests } from './served-requests.ts';
 
 /** Builds a topology. `dataCenters` has one letter for each node, which names its data center. */

@@ -11,7 +11,7 @@ import {
   type Share,
 } from '../protocol/quorum-requirement.ts';
 import type { PreferenceList } from '../ring/preference-list.ts';
-import type { PlacedTopology } from '../topology/topology.ts';
+import type { PlacedTopology } from '../topology/placed-topology.ts';
 
 /**
  * Whether requests with the default R and W succeed for all, some or no keys, over all keyspaces.

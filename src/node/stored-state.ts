@@ -17,7 +17,7 @@ import { RebuildState } from '../replication/replica/recovery/rebuild-state.ts';
 import type { Engine } from '../storage/engine.ts';
 import { LIMIT_NAME, readSettingsFile, writeSettingsFile } from '../storage/open-engine.ts';
 import { checkReplicationFactors, copiesOf } from '../topology/keyspace-copies.ts';
-import { PlacedTopology } from '../topology/topology.ts';
+import { PlacedTopology } from '../topology/placed-topology.ts';
 import { decodeTopology, encodeTopology } from '../topology/topology-codec.ts';
 import type { ClusterMap } from './cluster-map.ts';
 import { loadPurgeState } from './purge-state.ts';

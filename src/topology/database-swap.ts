@@ -19,8 +19,9 @@ import {
 } from '../protocol/keyspace.ts';
 import { listDatabases } from './keyspace-records.ts';
 import { withRecord } from './keyspace-steps.ts';
+import type { PlacedTopology } from './placed-topology.ts';
 import { withNextEpoch } from './steps.ts';
-import type { AgreedTopology, Closing, PlacedTopology } from './topology.ts';
+import type { AgreedTopology, Closing } from './topology.ts';
 
 /** Returns the keyspaces of two databases. Throws NO_SUCH_KEYSPACE or BAD_OPTION. */
 export function findSwappable(

@@ -31,8 +31,9 @@ import {
   type KeyspaceRecord,
   withPin,
 } from './keyspace-records.ts';
+import type { PlacedTopology } from './placed-topology.ts';
 import { withNextEpoch } from './steps.ts';
-import type { AgreedTopology, PlacedTopology, Placement } from './topology.ts';
+import type { AgreedTopology, Placement } from './topology.ts';
 
 /**
  * Returns the stored number for a new keyspace: that of the database `wanted`, or else the first

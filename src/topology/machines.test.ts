@@ -5,13 +5,10 @@ import { createHash } from 'node:crypto';
 import { test } from 'node:test';
 import type { Address, ClusterId, NodeId } from '../base/ids.ts';
 import { DEFAULT_KEYSPACE } from '../protocol/keyspace.ts';
+import { PlacedTopology } from './placed-topology.ts';
 import { findHostSharers, withCapacity, withChangedMember, withJoinedMember } from './steps.ts';
-import {
-  type AgreedTopology,
-  type ClusterMember,
-  chooseVoters,
-  PlacedTopology,
-} from './topology.ts';
+import type { AgreedTopology, ClusterMember } from './topology.ts';
+import { chooseVoters } from './voters.ts';
 
 /** Describes a node that claims to be alone on its host. */
 function member(name: string, rack = 'r1'): ClusterMember {

@@ -15,18 +15,14 @@ import {
   withPlan,
   withPlannedChoice,
 } from './partitions.ts';
+import { PlacedTopology } from './placed-topology.ts';
 import {
   nextMigrationStep,
   withCancelledMigration,
   withChangedMember,
   withJoinedMember,
 } from './steps.ts';
-import {
-  type AgreedTopology,
-  type ClusterMember,
-  type PartitionChoice,
-  PlacedTopology,
-} from './topology.ts';
+import type { AgreedTopology, ClusterMember, PartitionChoice } from './topology.ts';
 import { decodeTopology, encodeTopology } from './topology-codec.ts';
 
 const [JOBS, OTHER] = [DEFAULT_KEYSPACE, SIBLINGS_KEYSPACE];

@@ -10,17 +10,11 @@ import { KvorumError } from '../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
 import { haveSameSlots, ownersIn } from '../ring/ring.ts';
+import type { Layout } from './layout.ts';
+import { PlacedTopology } from './placed-topology.ts';
 import { planNewCopysets, planSlots } from './slot-plans.ts';
 import { isBalanced, withMigrationTo, withNextEpoch } from './steps.ts';
-import {
-  type AgreedTopology,
-  type Homes,
-  type Layout,
-  type Migration,
-  type PartitionChoice,
-  PlacedTopology,
-  type Placement,
-} from './topology.ts';
+import type { AgreedTopology, Homes, Migration, PartitionChoice, Placement } from './topology.ts';
 
 /** `gathering` and `spreading` last from a choice until the end of the migration that it causes. */
 export const PARTITION_STATES = ['partitioned', 'gathering', 'unpartitioned', 'spreading'] as const;

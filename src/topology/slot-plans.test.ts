@@ -6,13 +6,14 @@ import type { Address, ClusterId, KeyspaceNumber } from '../base/ids.ts';
 import { SlotSet } from '../base/slot-set.ts';
 import { DEFAULT_KEYSPACE } from '../protocol/keyspace.ts';
 import { needsPlan, withCopysets, withPlan } from './partitions.ts';
+import { PlacedTopology } from './placed-topology.ts';
 import {
   finalPlacement,
   withCancelledMigration,
   withChangedMember,
   withJoinedMember,
 } from './steps.ts';
-import { type AgreedTopology, type ClusterMember, PlacedTopology } from './topology.ts';
+import type { AgreedTopology, ClusterMember } from './topology.ts';
 import { decodeTopology, encodeTopology } from './topology-codec.ts';
 
 const keyspaces = [DEFAULT_KEYSPACE];

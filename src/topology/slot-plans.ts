@@ -5,9 +5,10 @@
 import { CopysetPlanner, type Plan, type ReplicationFactor } from '../ring/copysets/plan.ts';
 import { computePreferenceLists } from '../ring/preference-list.ts';
 import type { SlotAssignment } from '../ring/ring.ts';
+import { balancedCopies, type Layout } from './layout.ts';
+import type { PlacedTopology } from './placed-topology.ts';
 import { planReplacement, planScatteredOwners } from './scattered-plans.ts';
 import { findHotSlots, isBalanced, isStaying, withEffectiveCapacity } from './steps.ts';
-import { balancedCopies, type Layout, type PlacedTopology } from './topology.ts';
 
 /** Returns an assignment that gives each member its share. Throws PLACEMENT_IMPOSSIBLE. */
 export function planSlots(topology: PlacedTopology): SlotAssignment {

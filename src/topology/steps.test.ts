@@ -11,6 +11,7 @@ import {
 import { SlotSet } from '../base/slot-set.ts';
 import { DEFAULT_KEYSPACE } from '../protocol/keyspace.ts';
 import { withPlan } from './partitions.ts';
+import { PlacedTopology } from './placed-topology.ts';
 import {
   computeWaveSize,
   findHostSharers,
@@ -30,7 +31,6 @@ import {
   ARRIVED,
   type ClusterMember,
   FILLING,
-  PlacedTopology,
   SWITCHING,
 } from './topology.ts';
 import { decodeTopology, encodeTopology } from './topology-codec.ts';

@@ -26,7 +26,6 @@ import {
   ARRIVED,
   type CapacityReduction,
   type ClusterMember,
-  chooseVoters,
   FILLING,
   isPresent,
   type Membership,
@@ -37,6 +36,7 @@ import {
   RESTING,
   SWITCHING,
 } from './topology.ts';
+import { chooseVoters } from './voters.ts';
 
 /** The progress of a slot migration, as reported by the nodes. */
 export interface Progress {

@@ -89,6 +89,7 @@ const BELOW_PROCESS = [
   'src/host/',
   'src/node/',
   'src/topology/topology.ts', // Allowed because a configuration names the cluster members.
+  'src/topology/placed-topology.ts', // Allowed because a configuration is checked by placing it.
   // Allowed because a joining node starts with an encoded topology.
   'src/topology/topology-codec.ts',
   'src/api/',

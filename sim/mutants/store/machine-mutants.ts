@@ -17,7 +17,7 @@ export const MACHINE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'each process of a machine may be a voter',
-    file: 'src/topology/topology.ts',
+    file: 'src/topology/voters.ts',
     text: '(processes) => processes.slice(0, 1)',
     becomes: '(processes) => processes',
   },

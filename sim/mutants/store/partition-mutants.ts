@@ -5,7 +5,7 @@ import type { Mutant } from '../mutant.ts';
 export const PARTITION_MUTANTS: readonly Mutant[] = [
   {
     name: 'the slots of an unpartitioned keyspace migrate one by one',
-    file: 'src/topology/topology.ts',
+    file: 'src/topology/placed-topology.ts',
     text: 'this.#stages[this.movesAsOne(number) ? 0 : slot]',
     becomes: 'this.#stages[slot]',
   },

@@ -17,7 +17,7 @@ import { type NodeSecurity, openSecurity } from '../../host/network/security.ts'
 import { tlsFileError } from '../../host/network/tls-files.ts';
 import { nodeClock } from '../../host/node-clock.ts';
 import { silentLog } from '../../host/node-log.ts';
-import { PlacedTopology } from '../../topology/topology.ts';
+import { PlacedTopology } from '../../topology/placed-topology.ts';
 import { keyspaceTable } from '../cluster/keyspace.ts';
 import { type Column, printData, printJson, printNote, textTable } from '../terminal/output.ts';
 

@@ -3,7 +3,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import type { PlacedTopology } from '../../../../src/topology/topology.ts';
+import type { PlacedTopology } from '../../../../src/topology/placed-topology.ts';
 import { RedisScenario } from '../../../scenarios/test-scenario.ts';
 import { CachingClient } from '../../../workloads/caching-client.ts';
 

@@ -31,6 +31,7 @@ import {
   withCopysets,
   withPlan,
 } from '../../../topology/partitions.ts';
+import type { PlacedTopology } from '../../../topology/placed-topology.ts';
 import {
   computeWaveSize,
   isBalanced,
@@ -45,7 +46,6 @@ import {
   type AgreedTopology,
   isAwaited,
   isPresent,
-  type PlacedTopology,
   type Voter,
 } from '../../../topology/topology.ts';
 import { decodeTopology, encodeTopology } from '../../../topology/topology-codec.ts';

@@ -21,12 +21,8 @@ import type { Reply, TopologyReply, TopologyRequest } from '../../../protocol/me
 import { dropReleased } from '../../../replication/repair/released-slots.ts';
 import type { ReplicationContext } from '../../../replication/replica/context.ts';
 import type { RoundMember } from '../../../replication/tombstone-gc/round-member.ts';
-import {
-  type AgreedTopology,
-  type ClusterMember,
-  isAwaited,
-  PlacedTopology,
-} from '../../../topology/topology.ts';
+import { PlacedTopology } from '../../../topology/placed-topology.ts';
+import { type AgreedTopology, type ClusterMember, isAwaited } from '../../../topology/topology.ts';
 import { decodeTopology, encodeTopology } from '../../../topology/topology-codec.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 

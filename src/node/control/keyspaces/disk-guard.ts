@@ -4,6 +4,7 @@
 import { machineOf } from '../../../base/process-names.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
 import type { Keyspace } from '../../../protocol/keyspace.ts';
+import type { Layout } from '../../../topology/layout.ts';
 import {
   canTakeOver,
   isGatheredForClients,
@@ -16,7 +17,8 @@ import {
   isOnAllOwners,
   withRevisedChoice,
 } from '../../../topology/partitions.ts';
-import { type AgreedTopology, type Layout, PlacedTopology } from '../../../topology/topology.ts';
+import { PlacedTopology } from '../../../topology/placed-topology.ts';
+import type { AgreedTopology } from '../../../topology/topology.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import type { KeyspaceSurvey, SurveyResult } from './keyspace-survey.ts';
 

@@ -23,7 +23,8 @@ import {
   withKeyspace,
   withoutKeyspace,
 } from '../../../topology/keyspace-steps.ts';
-import { type AgreedTopology, ARRIVED, PlacedTopology } from '../../../topology/topology.ts';
+import { PlacedTopology } from '../../../topology/placed-topology.ts';
+import { type AgreedTopology, ARRIVED } from '../../../topology/topology.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import type { ChangeOutcome, Confirmation, MemberChanges } from '../members/member-changes.ts';
 import { findErasing } from './keyspace-eraser.ts';

@@ -6,7 +6,7 @@
 
 import { KvorumError } from '../../../base/errors.ts';
 import { databaseOf, isPlainDatabase, type Keyspace } from '../../../protocol/keyspace.ts';
-import type { PlacedTopology } from '../../../topology/topology.ts';
+import type { PlacedTopology } from '../../../topology/placed-topology.ts';
 
 /** Returns why a change is unsafe if the keyspace has keys, and what to do instead. */
 export function describeUnsafeChange(

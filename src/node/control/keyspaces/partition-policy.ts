@@ -22,6 +22,7 @@ import {
   isOnAllOwners,
   withPlannedChoice,
 } from '../../../topology/partitions.ts';
+import type { PlacedTopology } from '../../../topology/placed-topology.ts';
 import {
   diskUsageFraction,
   GROWTH_MAX,
@@ -29,11 +30,7 @@ import {
   utilizationOf,
 } from '../../../topology/scaling.ts';
 import { findBetterMode } from '../../../topology/spreading-cost.ts';
-import type {
-  AgreedTopology,
-  PartitionChoice,
-  PlacedTopology,
-} from '../../../topology/topology.ts';
+import type { AgreedTopology, PartitionChoice } from '../../../topology/topology.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import type { Controller } from '../decisions/controller.ts';
 import { readLoad } from '../scaling/scaler.ts';

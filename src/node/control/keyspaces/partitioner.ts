@@ -10,11 +10,8 @@ import type { Clock, Log } from '../../../host/host.ts';
 import type { Keyspace } from '../../../protocol/keyspace.ts';
 import type { Partitioning } from '../../../protocol/partitioning.ts';
 import { findChoice, isOnAllOwners, isOneGroup, withChoice } from '../../../topology/partitions.ts';
-import type {
-  AgreedTopology,
-  PartitionChoice,
-  PlacedTopology,
-} from '../../../topology/topology.ts';
+import type { PlacedTopology } from '../../../topology/placed-topology.ts';
+import type { AgreedTopology, PartitionChoice } from '../../../topology/topology.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import type { Outcome } from '../decisions/controller.ts';
 

@@ -3,8 +3,9 @@ import { test } from 'node:test';
 import { KvorumError } from '../../../base/errors.ts';
 import { type Address, asNodeId, type ClusterId } from '../../../base/ids.ts';
 import { DEFAULT_KEYSPACE, type Keyspace } from '../../../protocol/keyspace.ts';
+import { PlacedTopology } from '../../../topology/placed-topology.ts';
 import { withChangedMember, withJoinedMember } from '../../../topology/steps.ts';
-import { type ClusterMember, PlacedTopology } from '../../../topology/topology.ts';
+import type { ClusterMember } from '../../../topology/topology.ts';
 import { checkPlacementPossible, withNextPlan } from './change-preview.ts';
 
 const CLUSTER = 'c0ffee'.padEnd(32, '0') as ClusterId;

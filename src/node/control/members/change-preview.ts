@@ -3,6 +3,7 @@
 import { type Address, asNodeId } from '../../../base/ids.ts';
 import type { Keyspace } from '../../../protocol/keyspace.ts';
 import { needsPlan, withPlan } from '../../../topology/partitions.ts';
+import { PlacedTopology } from '../../../topology/placed-topology.ts';
 import {
   assignContiguousOwners,
   finalPlacement,
@@ -10,12 +11,7 @@ import {
   withChangedMember,
   withJoinedMember,
 } from '../../../topology/steps.ts';
-import {
-  type AgreedTopology,
-  type ClusterMember,
-  isPresent,
-  PlacedTopology,
-} from '../../../topology/topology.ts';
+import { type AgreedTopology, type ClusterMember, isPresent } from '../../../topology/topology.ts';
 
 /**
  * A change that an operator is considering: adding a node, removing one, new capacities by name,

@@ -5,7 +5,8 @@
 import { KvorumError } from '../../../base/errors.ts';
 import { ASK_OTHER_NODES } from '../../../base/link-fault.ts';
 import { isPlainDatabase, type Keyspace } from '../../../protocol/keyspace.ts';
-import type { AgreedTopology, ClusterMember, PlacedTopology } from '../../../topology/topology.ts';
+import type { PlacedTopology } from '../../../topology/placed-topology.ts';
+import type { AgreedTopology, ClusterMember } from '../../../topology/topology.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import { isInMinority } from '../../reachability.ts';
 

@@ -17,11 +17,13 @@ import { quorumOf } from '../../../consensus/proposer.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
 import { findKeyspace } from '../../../protocol/keyspace.ts';
 import { checkReplicationFactors, type KeyspaceCopies } from '../../../topology/keyspace-copies.ts';
+import type { Layout } from '../../../topology/layout.ts';
 import {
   refuseAgainstConfiguration,
   withChoice,
   withCopysets,
 } from '../../../topology/partitions.ts';
+import { PlacedTopology } from '../../../topology/placed-topology.ts';
 import {
   finalPlacement,
   isBalanced,
@@ -41,9 +43,7 @@ import {
   type AgreedTopology,
   type ClusterMember,
   isPresent,
-  type Layout,
   type PartitionChoice,
-  PlacedTopology,
 } from '../../../topology/topology.ts';
 import { encodeTopology } from '../../../topology/topology-codec.ts';
 import { standingOf } from '../../cluster-info.ts';

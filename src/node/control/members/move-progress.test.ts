@@ -10,12 +10,9 @@ import {
 import { SlotSet } from '../../../base/slot-set.ts';
 import { DEFAULT_KEYSPACE } from '../../../protocol/keyspace.ts';
 import { withChoice, withPlan } from '../../../topology/partitions.ts';
+import { PlacedTopology } from '../../../topology/placed-topology.ts';
 import { computeWaveSize, nextMigrationStep, withJoinedMember } from '../../../topology/steps.ts';
-import {
-  type AgreedTopology,
-  type ClusterMember,
-  PlacedTopology,
-} from '../../../topology/topology.ts';
+import type { AgreedTopology, ClusterMember } from '../../../topology/topology.ts';
 import { MoveProgress } from './move-progress.ts';
 
 const MIB = 1024 * 1024;

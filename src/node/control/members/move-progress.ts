@@ -12,7 +12,8 @@ import { type Keyspace, quorumsOf } from '../../../protocol/keyspace.ts';
 import { isSameAssignment, type SlotAssignment } from '../../../ring/ring.ts';
 import type { Engine, EngineStats } from '../../../storage/engine.ts';
 import { BASE_DURATION_MS, COPIED_BYTES_PER_SECOND } from '../../../topology/partition-decision.ts';
-import { ARRIVED, FILLING, type PlacedTopology } from '../../../topology/topology.ts';
+import type { PlacedTopology } from '../../../topology/placed-topology.ts';
+import { ARRIVED, FILLING } from '../../../topology/topology.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import type { PartitionReport } from './partition-report.ts';
 

@@ -1,12 +1,9 @@
 // Describes for operators which keyspaces are unpartitioned, where they are, and why.
 
+import type { Layout } from '../../../topology/layout.ts';
 import { findChoice, type PartitionState, partitionStateOf } from '../../../topology/partitions.ts';
-import type {
-  Layout,
-  PartitionChoice,
-  PartitionReason,
-  PlacedTopology,
-} from '../../../topology/topology.ts';
+import type { PlacedTopology } from '../../../topology/placed-topology.ts';
+import type { PartitionChoice, PartitionReason } from '../../../topology/topology.ts';
 
 export interface PartitionReport {
   readonly keyspace: string;

@@ -2,7 +2,8 @@
 // needs the operator's decision.
 
 import { nameGroup, type PreferenceTable } from '../../../ring/preference-list.ts';
-import type { Layout, PlacedTopology } from '../../../topology/topology.ts';
+import type { Layout } from '../../../topology/layout.ts';
+import type { PlacedTopology } from '../../../topology/placed-topology.ts';
 import type { ClusterWarning } from '../../status.ts';
 
 /** Returns no advice during a migration, or before the first decision of a new cluster. */

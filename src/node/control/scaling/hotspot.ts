@@ -5,8 +5,8 @@
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
 import type { KeyspaceTraffic } from '../../../replication/load/slot-traffic.ts';
+import type { PlacedTopology } from '../../../topology/placed-topology.ts';
 import type { Hotspot } from '../../../topology/scaling.ts';
-import type { PlacedTopology } from '../../../topology/topology.ts';
 
 /** With fewer requests, any slot may seem hot by chance. */
 const REQUESTS_MIN = 20;
