@@ -62,7 +62,7 @@ export class Backup {
    * to all nodes, so anything written after the response has a later timestamp.
    */
   async survey(keyspace: KeyspaceNumber): Promise<BackupSurvey> {
-    const time = this.#context.replica.nextTime();
+    const time = this.#context.replica.hybridClock.next();
     return { time, digests: await this.#copies.digests(keyspace) };
   }
 

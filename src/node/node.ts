@@ -223,7 +223,7 @@ export class Node implements Store {
     this.#rounds = new RoundMember(context, this.#log);
     this.#corruptionRepairer = new CorruptionRepairer(context, this.#rounds);
     this.#follower = this.#createFollower();
-    this.servers.open({ map, peers, replica, ended: loaded.expiring.ended });
+    this.servers.open({ map, peers, observers: replica.observers, ended: loaded.expiring.ended });
     this.limits = new SizeLimits(context, {
       coordinator: this.#coordinator,
       settings,
@@ -715,7 +715,7 @@ export class Node implements Store {
       largeTransactions: this.#log.listLargeTransactions(),
       slotsHeld: topology.heldBy(topology.keyspaces[0] as Keyspace, self).size,
       admission,
-      objects: replica.counters,
+      objects: replica.observers.counters,
       merges: this.#merger.counters,
       antiEntropy: this.repairScheduler.counters,
       sync: this.repairScheduler.states,

@@ -16,12 +16,12 @@ import type { ClientCommands } from '../keyspace/snapshot/snapshot-member.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
 import type { Peers } from '../protocol/cluster-view.ts';
 import type { FieldExpiryListener } from '../protocol/execution.ts';
+import type { CopyObservers } from '../replication/replica/copy-observers.ts';
 import type {
   CopyExpiryListener,
   ExpiryListener,
   ExpiryNotifier,
 } from '../replication/replica/expiry/expiry-notifier.ts';
-import type { Replica } from '../replication/replica/replica.ts';
 import type { Closing } from '../topology/topology.ts';
 import type { ClusterMap } from './cluster-map.ts';
 
@@ -37,7 +37,7 @@ interface NodeDependencies {
   readonly map: ClusterMap;
   readonly peers: Peers;
   readonly ended: Pick<ExpiryNotifier, 'setListener' | 'setCopyListener'>;
-  readonly replica: Pick<Replica, 'onChange'>;
+  readonly observers: Pick<CopyObservers, 'onChange'>;
 }
 
 export interface MemberResponse {
@@ -79,7 +79,7 @@ export class ServerLink {
   #node: NodeDependencies | undefined;
   #onKeyExpired: ExpiryListener | undefined;
   #onCopyExpired: CopyExpiryListener | undefined;
-  #onChange: Replica['onChange'];
+  #onChange: CopyObservers['onChange'];
   #handler: (call: Buffer) => Buffer = () => NOTHING;
   readonly #kindHandlers = new Map<number | undefined, KindHandler>();
 
@@ -88,7 +88,7 @@ export class ServerLink {
     this.#node = dependencies;
     dependencies.ended.setListener(this.#onKeyExpired);
     dependencies.ended.setCopyListener(this.#onCopyExpired);
-    dependencies.replica.onChange = this.#onChange;
+    dependencies.observers.onChange = this.#onChange;
     this.setKindHandler(LIVENESS, (call) => {
       return Buffer.of(Number(this.reachable.includes(new ByteReader(call, 1).varint())));
     });
@@ -124,10 +124,10 @@ export class ServerLink {
     this.#node?.ended.setCopyListener(listener);
   }
 
-  /** Sets the listener for every change of a local replica; see Replica.onChange. */
-  watchChanges(onChange: Replica['onChange']): void {
+  /** Sets the listener for every change of a local replica; see CopyObservers.onChange. */
+  watchChanges(onChange: CopyObservers['onChange']): void {
     this.#onChange = onChange;
-    if (this.#node !== undefined) this.#node.replica.onChange = onChange;
+    if (this.#node !== undefined) this.#node.observers.onChange = onChange;
   }
 
   get closing(): Closing | undefined {

@@ -152,7 +152,7 @@ export {
 export type { Gate } from '../replication/load/admission.ts';
 export { mayMissWrites } from '../replication/quorum/read-coverage.ts';
 export type { SyncState } from '../replication/repair/anti-entropy.ts';
-export type { CopyChange } from '../replication/replica/replica.ts';
+export type { CopyChange } from '../replication/replica/copy-observers.ts';
 export { copiesOf, type KeyspaceCopies } from '../topology/keyspace-copies.ts';
 export type { Backup } from './backup.ts';
 export type {

@@ -59,7 +59,7 @@ export const FIELD_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a write without a majority finds a hash whose last field has expired',
-    file: 'src/replication/replica/replica.ts',
+    file: 'src/replication/replica/write-builder.ts',
     text: 'withEndedHashExpired(whole, this.#view.wallMs())',
     becomes: 'whole',
   },

@@ -113,7 +113,7 @@ export const PAGE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a direct write copies the head of a collection',
-    file: 'src/replication/replica/replica.ts',
+    file: 'src/replication/replica/write-builder.ts',
     text: "if (isHeadUsed && request.change.kind !== 'put') throw NEEDS_MAJORITY;",
     becomes: '',
   },

@@ -46,7 +46,7 @@ export const RACE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a delete that finds no value never writes a tombstone',
-    file: 'src/replication/replica/replica.ts',
+    file: 'src/replication/replica/write-builder.ts',
     text: "const decideOn = coverage === 'all' ? decide : decideOnStaleCopy;",
     becomes: 'const decideOn = decide;',
   },

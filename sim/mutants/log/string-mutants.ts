@@ -50,7 +50,7 @@ export const STRING_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a direct write copies the head of a string',
-    file: 'src/replication/replica/replica.ts',
+    file: 'src/replication/replica/write-builder.ts',
     text: 'value: whole.value, isCollection: undefined',
     becomes: 'isCollection: undefined',
   },

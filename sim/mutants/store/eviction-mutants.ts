@@ -5,9 +5,9 @@ import type { Mutant } from '../mutant.ts';
 export const EVICTION_MUTANTS: readonly Mutant[] = [
   {
     name: 'an eviction is ordered by the present time',
-    file: 'src/replication/replica/replica.ts',
-    text: "#successorAuthor,\n        order: mayOrder(keyspace, before, true) ? 'derived' :",
-    becomes: '#author,\n        order:',
+    file: 'src/replication/replica/write-builder.ts',
+    text: "#successorAuthor,\n      order: mayOrder(keyspace, before, true) ? 'derived' :",
+    becomes: '#author,\n      order:',
   },
   {
     name: 'eviction ignores reads through other nodes',

@@ -87,7 +87,7 @@ export const REGRESSION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a hint stays for ever if its recipients have concurrent contexts',
-    file: 'src/replication/replica/replica.ts',
+    file: 'src/replication/replica/hinted-copies.ts',
     text: 'contexts.every((context) => descends(context, own))',
     becomes: `contexts.every((a) => descends(a, own) &&
       contexts.every((b) => descends(a, b) || descends(b, a)))`,

@@ -46,7 +46,7 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a copy with two hints is removed after the first delivery',
-    file: 'src/replication/replica/replica.ts',
+    file: 'src/replication/replica/hinted-copies.ts',
     text: 'const isKept = others === undefined || (await this.#hasHints(others, at));',
     becomes: 'const isKept = others === undefined;',
     faultProfile: ['hasPowerCuts', 'hasCrashes'],
@@ -54,7 +54,7 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a fallback never removes its copies',
-    file: 'src/replication/replica/replica.ts',
+    file: 'src/replication/replica/hinted-copies.ts',
     text: 'const isKept = others === undefined || (await this.#hasHints(others, at));',
     becomes: 'const isKept = true;',
   },

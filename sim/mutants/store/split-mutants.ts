@@ -29,7 +29,7 @@ export const SPLIT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a direct expiry change is ordered by the present time',
-    file: 'src/replication/replica/replica.ts',
+    file: 'src/replication/replica/write-builder.ts',
     text: 'yieldsToLeader ? this.#successorAuthor : this.#author',
     becomes: 'this.#author',
   },

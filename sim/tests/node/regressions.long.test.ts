@@ -50,7 +50,9 @@ test('a hint is delivered although its recipients have concurrent contexts', asy
   const hint = { target: 7, at: { keyspace: LATEST, slot: slotOf(KEY), key: KEY }, sinceMs: 1 };
   const contexts = [2, 3].map((node) => [{ actor: actorOf(node, 1), counter: 1 }]);
   equal(
-    await server.settle(Promise.resolve(replica.removeDeliveredHint(hint, contexts, undefined))),
+    await server.settle(
+      Promise.resolve(replica.hinted.removeDeliveredHint(hint, contexts, undefined)),
+    ),
     true,
   );
 });

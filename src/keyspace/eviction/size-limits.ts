@@ -381,7 +381,7 @@ export class SizeLimits implements Limits, SizeListener {
       this.#table.countsFrequency = policies.some((policy) => policy.endsWith('lfu'));
     } else this.#table = undefined;
     this.isOn = isLimited || this.#table !== undefined;
-    replica.reportSizesTo(isLimited ? this : undefined);
+    replica.observers.reportSizesTo(isLimited ? this : undefined);
     if (!this.isOn && registers.length === 0) return;
     const from = registers.length > 0 ? 'CONFIG SET' : 'the configuration';
     log.info('size limit', { maxmemory: limit.bytes, policy: limit.policy, from });

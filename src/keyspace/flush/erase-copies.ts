@@ -19,5 +19,5 @@ export function eraseCopies(
   engine.drop({ keyspace, ...ALL_SLOTS });
   for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) dead.clear({ keyspace, slot });
   expiring.recount(keyspace);
-  replica.onChange?.(undefined);
+  replica.observers.onChange?.(undefined);
 }

@@ -104,10 +104,10 @@ export class FlushMember {
     if (actor.isStale) await actor.renewed();
     let begun = this.#startedFlushes.get(keyspace);
     if (token === 0) {
-      if (begun !== undefined) replica.endRecord(begun.record);
+      if (begun !== undefined) replica.writtenSlots.end(begun.record);
       begun = {
         token: 1 + (random.u32() % TOKEN_COUNT),
-        record: replica.beginRecord(keyspace),
+        record: replica.writtenSlots.begin(keyspace),
         overdueMs: clock.monotonicMs() + OVERDUE_FACTOR * requestMs,
       };
       this.#startedFlushes.set(keyspace, begun);
@@ -130,7 +130,7 @@ export class FlushMember {
     this.#runningFlushes.add(begun);
     try {
       await watermarks.raiseKeyspace(keyspace, watermark, replica.time);
-      const touched = replica.slotsWritten(begun.record);
+      const touched = replica.writtenSlots.slotsOf(begun.record);
       const sequence = this.#dropAllBut(touched, keyspace);
       for (const slot of touched) await this.#flushSlot(begun.record, slot);
       await engine.whenDurable(sequence);
@@ -140,7 +140,7 @@ export class FlushMember {
     } finally {
       this.#runningFlushes.delete(begun);
       this.#endedMs.set(keyspace, this.#context.clock.monotonicMs());
-      replica.endRecord(begun.record);
+      replica.writtenSlots.end(begun.record);
     }
   }
 
@@ -160,7 +160,7 @@ export class FlushMember {
       if (!touched.has(slot)) dead.clear({ keyspace, slot });
     }
     expiring.recount(keyspace);
-    replica.onChange?.(undefined);
+    replica.observers.onChange?.(undefined);
     return sequence;
   }
 
@@ -190,7 +190,7 @@ export class FlushMember {
     const { keyspace } = record;
     for (let attempt = 0; attempt < LOADS_MAX; attempt++) {
       // No write may happen between this line and the replacement, so nothing there is awaited.
-      const keys = replica.keysWritten(record, slot);
+      const keys = replica.writtenSlots.keysOf(record, slot);
       if (keys === undefined) return undefined;
       const loads: Promise<unknown>[] = [];
       const puts: Put[] = [];
@@ -214,7 +214,7 @@ export class FlushMember {
       }
       const { durable } = engine.replace({ keyspace, fromSlot: slot, toSlot: slot }, puts);
       expiring.recount(keyspace);
-      replica.onChange?.(undefined);
+      replica.observers.onChange?.(undefined);
       await durable;
       return keys;
     }

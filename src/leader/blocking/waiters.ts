@@ -399,7 +399,7 @@ export class Waiters {
   #openKey(name: string, { keyspace }: Proposal): BlockingKey {
     const bytes = Buffer.from(name, 'latin1');
     const at = { keyspace, slot: slotOf(bytes), key: bytes };
-    const { listeners } = this.#dependencies.context.replica;
+    const { listeners } = this.#dependencies.context.replica.observers;
     const key: BlockingKey = {
       name,
       at,

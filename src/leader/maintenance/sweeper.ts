@@ -89,7 +89,7 @@ export class Sweeper implements PageListener {
 
   start(): void {
     const { engine, replica, view } = this.#context;
-    replica.reportPagesTo(this);
+    replica.observers.reportPagesTo(this);
     for (const { number: keyspace } of view.keyspaces) {
       const words = engine.digests(keyspace)?.words;
       for (let slot = 0 as Slot; words !== undefined && slot < SLOT_COUNT; slot++) {

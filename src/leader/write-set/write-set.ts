@@ -283,7 +283,7 @@ export class WriteSet implements Author {
   }
 
   nextTime(): number {
-    return this.keyspace.isLinearizable ? this.position : this.context.replica.nextTime();
+    return this.keyspace.isLinearizable ? this.position : this.context.replica.hybridClock.next();
   }
 
   /** An id is a position of the term. It is stored in values, and thus never provisional. */

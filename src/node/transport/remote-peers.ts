@@ -108,7 +108,7 @@ export interface RemotePeersDependencies {
   readonly random: Random;
   readonly log: Log;
   /** The replica's hybrid time is sent with every frame, and advanced by the frames that arrive. */
-  readonly replica: Pick<Replica, 'time' | 'observeTime'>;
+  readonly replica: Pick<Replica, 'time' | 'hybridClock'>;
   readonly rollback: Pick<RollbackDetector, 'observe' | 'stateOf' | 'statesFor'>;
 }
 
@@ -355,7 +355,7 @@ export class RemotePeers implements Peers, Receiver {
       }
       if (header.epoch > this.#dependencies.map.epoch)
         this.#handlers?.topology.observeEpoch(member, header.epoch);
-      this.#dependencies.replica.observeTime(header.time);
+      this.#dependencies.replica.hybridClock.observe(header.time);
       this.#dependencies.map.time.observe(header.clusterMs ?? 0);
       let hasDirectReply = false;
       while (r.left > 0) {

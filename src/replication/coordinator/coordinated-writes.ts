@@ -47,7 +47,8 @@ import {
 } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { KeyLocks } from '../replica/key-locks.ts';
-import type { LocallyAppliedWrite, Refusal, TooLate, VersionOptions } from '../replica/replica.ts';
+import type { LocallyAppliedWrite, TooLate } from '../replica/replica.ts';
+import type { Refusal, VersionOptions } from '../replica/write-builder.ts';
 import { hasPagedString, StringAssembly } from '../strings/string-assembly.ts';
 
 export interface CoordinatedWriteDependencies {

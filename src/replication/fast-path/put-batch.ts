@@ -339,7 +339,7 @@ export class PutBatch implements RelayableCall, PendingWrite {
     // Once the outcome is known, no client is waiting, so the fallback gets a full timeout.
     const budgetMs = this.#isFinished ? requestMs : this.deadlineMs - clock.monotonicMs();
     if (fallback === undefined || budgetMs <= 0) {
-      replica.addHints(target, keysIn(this.#readItems()));
+      replica.hinted.addHints(target, keysIn(this.#readItems()));
       this.#quorum.addFailure(holder);
       return;
     }

@@ -186,7 +186,8 @@ export class ReplicatedWrite implements RelayableCall, PendingWrite {
     const budgetMs = this.#resolve === undefined ? requestMs : leftMs;
     if (fallback === undefined || budgetMs <= 0) {
       // A fallback coordinator has stored hints for all primaries together with the object.
-      if (!this.#isFallbackCoordinator) replica.addHints(view.nodeNumber(primary), [this.request]);
+      if (!this.#isFallbackCoordinator)
+        replica.hinted.addHints(view.nodeNumber(primary), [this.request]);
       this.#count(primary, false);
       return;
     }

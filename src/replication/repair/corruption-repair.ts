@@ -174,7 +174,7 @@ export class CorruptionRepairer {
    */
   #unneededSlots(keyspace: Keyspace, files: ReadonlySet<string>): Slot[] {
     const { hints, replica, view } = this.#context;
-    const lockedSlots = replica.lockedSlots(keyspace.number);
+    const lockedSlots = replica.writtenSlots.lockedSlots(keyspace.number);
     return this.#corruptSlots(keyspace, files).filter((slot) => {
       if (lockedSlots.has(slot)) return false;
       if (isSame(this.#digestOf({ keyspace: keyspace.number, slot }), EMPTY_DIGEST)) return true;
@@ -187,7 +187,7 @@ export class CorruptionRepairer {
    */
   #isUnchanged({ number: keyspace }: Keyspace, slot: Slot, copy: Digest | undefined): boolean {
     if (copy === undefined || !isSame(copy, this.#digestOf({ keyspace, slot }))) return false;
-    return !this.#context.replica.lockedSlots(keyspace).has(slot);
+    return !this.#context.replica.writtenSlots.lockedSlots(keyspace).has(slot);
   }
 
   #dropToRebuild(keyspace: Keyspace, slots: readonly Slot[]): void {
@@ -238,7 +238,7 @@ export class CorruptionRepairer {
    */
   #slotsHeldForOtherNodes(keyspace: Keyspace): Slot[] {
     const { replica, view } = this.#context;
-    const lockedSlots = replica.lockedSlots(keyspace.number);
+    const lockedSlots = replica.writtenSlots.lockedSlots(keyspace.number);
     const slots: Slot[] = [];
     for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
       if (view.holders(keyspace, slot).includes(view.self)) continue;

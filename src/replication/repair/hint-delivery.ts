@@ -128,10 +128,10 @@ export class HintDelivery {
     const { at } = hint;
     try {
       const keyspace = view.keyspace(at.keyspace, at.slot);
-      await replica.beginHintDelivery(hint);
+      await replica.hinted.beginHintDelivery(hint);
       const object = await replica.tentative.settle(at, replica.read(keyspace, at));
       if (object === undefined) {
-        await replica.removeDeliveredHint(hint, [EMPTY_VECTOR], undefined);
+        await replica.hinted.removeDeliveredHint(hint, [EMPTY_VECTOR], undefined);
         return;
       }
       const sent = readVersion(new ByteReader(object)).context;
@@ -149,7 +149,7 @@ export class HintDelivery {
       }
       // This node is the only replica of the slot.
       if (members.length === 0) contexts.push(sent);
-      await replica.removeDeliveredHint(hint, contexts, this.#otherReplicas(keyspace, hint));
+      await replica.hinted.removeDeliveredHint(hint, contexts, this.#otherReplicas(keyspace, hint));
     } catch (error) {
       for (const member of members) this.#failedTargets.add(member);
       log.warn('hint not delivered', { slot: at.slot, why: messageOf(error) });

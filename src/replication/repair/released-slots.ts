@@ -44,7 +44,7 @@ async function dropInKeyspace(
   givenUp: readonly Slot[],
 ): Promise<number> {
   const { actor, clock, hints, replica, view } = context;
-  const record = replica.beginRecord(keyspace.number);
+  const record = replica.writtenSlots.begin(keyspace.number);
   try {
     await actor.renewed();
     const free: Slot[] = [];
@@ -52,7 +52,7 @@ async function dropInKeyspace(
     let dropped = 0;
     for (let from = 0; from < free.length; from += SLOTS_PER_TICK) {
       // In the meantime, hinted copies may have arrived, and the node may have regained slots.
-      const written = replica.slotsWritten(record);
+      const written = replica.writtenSlots.slotsOf(record);
       const slots = free.slice(from, from + SLOTS_PER_TICK).filter((slot) => {
         return !written.has(slot) && !view.holders(keyspace, slot).includes(view.self);
       });
@@ -62,7 +62,7 @@ async function dropInKeyspace(
     }
     return dropped;
   } finally {
-    replica.endRecord(record);
+    replica.writtenSlots.end(record);
   }
 }
 

@@ -65,7 +65,7 @@ async function pushSlot(
   members: readonly MemberIndex[],
 ): Promise<Digest | undefined> {
   const { engine, replica } = context;
-  const record = replica.beginRecord(at.keyspace, at.slot);
+  const record = replica.writtenSlots.begin(at.keyspace, at.slot);
   try {
     if (!(await pushReadableEntries(context, at, members))) return undefined;
     for (let round = 0; round < CATCH_UP_ROUNDS_MAX; round++) {
@@ -83,7 +83,7 @@ async function pushSlot(
     }
     return undefined;
   } finally {
-    replica.endRecord(record);
+    replica.writtenSlots.end(record);
   }
 }
 

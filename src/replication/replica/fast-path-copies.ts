@@ -173,7 +173,7 @@ export class FastPathCopies implements FoundCopy {
     const put = this.written;
     put.actor = actor.current;
     put.counter = actor.last.counter + 1;
-    put.time = this.#replica.nextTime();
+    put.time = this.#replica.hybridClock.next();
     const at = items.begin(key, successorBytesMax(before, put));
     const end = writeSuccessor(items.buffer, at, before, put);
     if (end === 0 || end - at > keyspace.limits.objectBytesMax) return 0;
@@ -237,8 +237,8 @@ export class FastPathCopies implements FoundCopy {
     // A repeated merge must need no room, or an entry larger than the memtables would never apply.
     if (before === this.copy && haveSameVersion(before, incoming)) return 0;
     if (before?.isCollection && this.isValueOmitted) return 0;
-    if (replica.needsDecoded(before, incoming)) return 0;
-    replica.observeCopy(this.#context.view.keyspace(key.keyspace), incoming.time);
+    if (replica.observers.needsDecoded(before, incoming)) return 0;
+    replica.hybridClock.observeCopy(this.#context.view.keyspace(key.keyspace), incoming.time);
     return this.#store(key, before, incoming, excerpt);
   }
 
@@ -290,7 +290,7 @@ export class FastPathCopies implements FoundCopy {
     const sequence = this.#context.engine.put(change, this.#replica.time) || this.#write(change);
     if (sequence === 0) return 0;
     this.#context.liveIndex.noteWrite(key, isTombstone ? 0 : expiresAt || Infinity);
-    this.#replica.noteWritten(key, before, after);
+    this.#replica.observers.noteWritten(key, before, after);
     if (dies) dead.note(key, isTombstone ? 0 : expiresAt);
     if (dies || (before !== undefined && before.expiresAt !== 0)) {
       this.#context.expiring.note(key, versionBefore.read(before), versionAfter.read(after));

@@ -26,6 +26,7 @@ import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { SlotSet } from '../../base/slot-set.ts';
 import { compareDots, type Dot, nodeNumberOf } from '../../causality/dot.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
+import { decodeObject } from '../../causality/object-format.ts';
 import { EMPTY_OBJECT, isLive, type ObjectVersion } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import { readVector, writeVector } from '../../causality/vector-format.ts';
@@ -80,6 +81,11 @@ export class PurgeWatermarks {
   /** Returns the object that an absent key of the slot represents. */
   objectAt({ keyspace, slot }: SlotAt): StoredObject {
     return this.#objects[keyspace]?.[slot] ?? EMPTY_OBJECT;
+  }
+
+  /** Decodes a stored copy. For an absent key, returns the object that the watermark implies. */
+  objectOf(at: SlotAt, stored: Buffer | undefined): StoredObject {
+    return stored === undefined ? this.objectAt(at) : decodeObject(stored);
   }
 
   /** Returns objectAt() of each slot that has a watermark, unaffected by later changes. */

@@ -3,6 +3,8 @@
 // decides and writes. The lock is released as soon as the engine has accepted the bytes, before
 // they are durable, so that a frequently written key does not cost one fdatasync per write.
 //
+//   key-locks.ts ──► read ──► write-builder.ts, or merge ──► copy-observers.ts ──► copy-writer.ts
+//
 // Invariants:
 //
 // - A dot is created under the key lock, from a counter that this incarnation never reuses. Within
@@ -12,66 +14,49 @@
 // - A copy never loses causal history: a new object covers everything that the old object covered.
 
 import { KvorumError } from '../../base/errors.ts';
-import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { ATOMIC_KEYS_RELEASE } from '../../base/release.ts';
-import { hasCounter, withClosedContext } from '../../causality/counter.ts';
-import { type Dot, isSameDot } from '../../causality/dot.ts';
-import { type HybridTime, observe, tick } from '../../causality/hybrid-clock.ts';
+import { withClosedContext } from '../../causality/counter.ts';
+import type { Dot } from '../../causality/dot.ts';
+import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { decodeObject, encodeObject } from '../../causality/object-format.ts';
-import type { PlainObject } from '../../causality/plain-object.ts';
-import { trimmed } from '../../causality/pruning.ts';
-import { EMPTY_OBJECT, liveSiblings } from '../../causality/siblings.ts';
+import { EMPTY_OBJECT } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
-import {
-  descends,
-  EMPTY_VECTOR,
-  type VersionVector,
-  withDot,
-} from '../../causality/version-vector.ts';
-import { isPagedString } from '../../datatypes/envelope.ts';
+import { descends, type VersionVector } from '../../causality/version-vector.ts';
 import type { Clock } from '../../host/host.ts';
 import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
 import { type Keyspace, mergeCopies } from '../../protocol/keyspace.ts';
 import type { StoreReport } from '../../protocol/messages/messages.ts';
-import { anchoredIdAt, isPage, isPageSpan } from '../../protocol/page-keys.ts';
 import type { LiveValue, WriteRequest } from '../../protocol/request.ts';
 import type { Engine, KeySpan, Written } from '../../storage/engine.ts';
 import type { Stored } from '../../storage/engine-key.ts';
 import { judgePut } from '../register/put-rules.ts';
-import { readsMajority } from '../register/split-rules.ts';
-import {
-  type Decision,
-  decide,
-  decideOnStaleCopy,
-  orderOf,
-  type ReadCoverage,
-  usesPreviousValue,
-} from './change.ts';
+import { CopyObservers } from './copy-observers.ts';
 import {
   CopyWriter,
   isUnwritten,
   NO_HINTS,
   type ObjectChange,
-  type ObjectCounters,
-  ObjectSizeMonitor,
-  type PageListener,
-  type SizeListener,
   type StorageOptions,
 } from './copy-writer.ts';
-import { withEndedHashExpired } from './expiry/expiring-head.ts';
 import { ExpiryMarks } from './expiry/expiry-marks.ts';
-import type { Hint, HintStore, NeededHint } from './hint-store.ts';
-import { KeyListeners } from './key-listeners.ts';
+import type { HintStore, NeededHint } from './hint-store.ts';
+import { HintedCopies } from './hinted-copies.ts';
 import { KeyLocks } from './key-locks.ts';
 import { KeyMarks } from './key-marks.ts';
-import { type Author, encodeChecked, mayOrder, nextObject, replacement } from './next-object.ts';
 import type { OwnActor } from './own-actor.ts';
 import { isErasable, type PurgeWatermarks } from './purge-watermarks.ts';
+import { ReplicaClock } from './replica-clock.ts';
 import type { ReplicaContext } from './replica-context.ts';
-import { type PendingPut, TentativePuts } from './tentative-puts.ts';
-import { type SlotRecord, WrittenSlots } from './written-slots.ts';
+import { TentativePuts } from './tentative-puts.ts';
+import {
+  type PreparedWrite,
+  type Refusal,
+  type VersionOptions,
+  WriteBuilder,
+} from './write-builder.ts';
+import { WrittenSlots } from './written-slots.ts';
 
 /** A write that this node coordinated and applied to its local copy. */
 export interface LocallyAppliedWrite {
@@ -85,16 +70,6 @@ export interface LocallyAppliedWrite {
   readonly durable: Promise<void>;
 }
 
-/** A write that has been decided but not stored yet, with its resulting object. */
-interface PreparedWrite {
-  readonly kind: 'ready';
-  readonly dot: Dot;
-  readonly previous: LiveValue | undefined;
-  readonly step: ObjectChange;
-}
-
-export type Refusal = Extract<Decision, { kind: 'condition-failed' }>;
-
 /** The write reached the head of the queue for its key after the deadline. Nothing was written. */
 export interface TooLate {
   readonly kind: 'too-late';
@@ -105,22 +80,6 @@ export interface Confirmation {
   readonly confirmed: VersionVector;
   /** The node numbers of the primaries. */
   readonly primaries: readonly number[];
-}
-
-/** The features that a write may use, and the read guarantees that it may rely on. */
-export interface VersionOptions {
-  /** Whether the write may make the value a counter. */
-  readonly mayCount?: boolean;
-  /** Whether the write may get an origin (causality/origin.ts). Otherwise it is ordered by time. */
-  readonly mayDerive?: boolean;
-  /** The coverage of the read that preceded the write. Defaults to `all`. */
-  readonly coverage?: ReadCoverage;
-  /** The result of that read with the bytes of its paged strings (strings/string-assembly.ts). */
-  readonly assembled?: StoredObject;
-  /** The verdict that a repeated put must exceed, however far ahead of this node's clock. */
-  readonly afterTime?: HybridTime | undefined;
-  /** The local copy is tentative until this outcome is known. */
-  readonly tentativeUntil?: PendingPut;
 }
 
 interface ImmediateWrite extends Pick<WriteRequest, 'change'> {
@@ -145,39 +104,10 @@ export interface WriteDurability {
 /** The state of this copy after a merge. */
 export type MergeResult = WriteDurability & StoreReport;
 
-/** Describes a change to a local copy. */
-export interface CopyChange {
-  readonly keyspace: KeyspaceNumber;
-  /** The changed key. Valid only during the callback. */
-  readonly key: Buffer;
-  /**
-   * `actor` and `counter` are the dot of the write that produced the copy. Both are 0 if no single
-   * write produced it.
-   */
-  readonly actor: number;
-  readonly counter: number;
-}
-
-const NEEDS_MAJORITY = new KvorumError(
-  'NOT_ENOUGH_REPLICAS',
-  'a collection can be changed only while a majority of its replicas is reachable',
-  'Nothing was written. It is safe to retry.',
-);
-
-const STRING_CHANGED = new KvorumError(
-  'NOT_ENOUGH_REPLICAS',
-  'a leader that this node cannot reach is editing the string',
-  'Nothing was written. It is safe to retry.',
-);
-
 const TOO_LATE: TooLate = { kind: 'too-late' };
+const IN_MEMORY: Promise<void> = Promise.resolve();
 
 export class Replica {
-  /**
-   * Called synchronously for every change to a local copy, whatever its cause. An `undefined`
-   * argument means all keys (a flush). Unset while there are no listeners.
-   */
-  onChange: ((change: CopyChange | undefined) => void) | undefined;
   /**
    * Called for each incoming copy of an absent key whose context does not include the purge
    * watermark.
@@ -186,7 +116,10 @@ export class Replica {
   readonly marks: KeyMarks;
   readonly expiryMarks: ExpiryMarks;
   readonly tentative: TentativePuts;
-  readonly listeners = new KeyListeners();
+  readonly hybridClock: ReplicaClock;
+  readonly hinted: HintedCopies;
+  readonly writtenSlots: WrittenSlots;
+  readonly observers: CopyObservers;
   readonly #engine: Engine;
   readonly #clock: Clock;
   readonly #view: ClusterView;
@@ -194,18 +127,10 @@ export class Replica {
   readonly #hints: HintStore;
   readonly #watermarks: PurgeWatermarks;
   readonly #writer: CopyWriter;
+  readonly #builder: WriteBuilder;
   readonly #keyLocks = new KeyLocks();
   /** Keeps the order of the writes that wait for a mark. The applying needs the key lock itself. */
   readonly #waitingWrites = new KeyLocks();
-  readonly #watch: ObjectSizeMonitor;
-  readonly #writtenSlots = new WrittenSlots();
-  readonly #author: Author = {
-    nextDot: () => this.#actor.nextDot(),
-    nextTime: () => this.nextTime(),
-  };
-  /** Gives the successor of a version the smallest time that follows that version. */
-  readonly #successorAuthor: Author = { nextDot: this.#author.nextDot, nextTime: () => 0 };
-  #time: HybridTime = 0;
 
   constructor(context: ReplicaContext) {
     this.marks = new KeyMarks(context);
@@ -218,36 +143,20 @@ export class Replica {
     this.#hints = context.hints;
     this.#watermarks = context.watermarks;
     this.#writer = new CopyWriter(context);
-    this.#watch = new ObjectSizeMonitor(context.log);
-    this.observeTime(context.engine.newestTime());
+    this.hybridClock = new ReplicaClock(context);
+    this.writtenSlots = new WrittenSlots(this.#keyLocks);
+    this.observers = new CopyObservers(context.log, this.#writer, this.writtenSlots);
+    this.#builder = new WriteBuilder(context, this.hybridClock, this.writtenSlots);
+    this.hinted = new HintedCopies(context, {
+      keyLocks: this.#keyLocks,
+      writer: this.#writer,
+      clock: this.hybridClock,
+    });
   }
 
   /** The latest hybrid time that this node knows. It is sent with every message. */
   get time(): HybridTime {
-    return this.#time;
-  }
-
-  get counters(): ObjectCounters {
-    return this.#watch.counters;
-  }
-
-  observeTime(remote: HybridTime): void {
-    if (remote > this.#time) this.#time = observe(this.#time, remote, this.#clock.wallMs());
-  }
-
-  /**
-   * Like observeTime(), for a copy written at `time`. Ignores linearizable keyspaces, whose
-   * timestamps encode a term: after rapid leader changes, terms run far ahead of all clocks
-   * (causality/position.ts).
-   */
-  observeCopy({ isLinearizable }: Keyspace, time: HybridTime): void {
-    if (!isLinearizable) this.observeTime(time);
-  }
-
-  /** Returns the timestamp for a new write by this node. */
-  nextTime(): HybridTime {
-    this.#time = tick(this.#time, this.#clock.wallMs());
-    return this.#time;
+    return this.hybridClock.time;
   }
 
   /** Whether no writer holds the key's lock. */
@@ -258,32 +167,6 @@ export class Replica {
   /** Whether a plain write of the key would have to wait for the log, or behind such a write. */
   isAwaitingLog(key: KeySpan): boolean {
     return this.marks.isMarked(key) || !this.#waitingWrites.isFree(key);
-  }
-
-  reportSizesTo(listener: SizeListener | undefined): void {
-    this.#writer.sizes = listener;
-  }
-
-  reportPagesTo(listener: PageListener): void {
-    this.#writer.pages = listener;
-  }
-
-  /** Whether a change must go through this class, because noteWritten() would not suffice. */
-  needsDecoded(before: PlainObject | undefined, after: PlainObject): boolean {
-    return this.#writer.needsDecoded(before, after);
-  }
-
-  /** Records a write that did not go through this class. */
-  noteWritten(at: KeySpan, before: PlainObject | undefined, written: PlainObject): void {
-    this.#writtenSlots.note(at);
-    if (isPageSpan(at)) {
-      this.#writer.pages?.notePage(at, anchoredIdAt(at.bytes, at.from));
-      return;
-    }
-    if (this.listeners.hasSlot(at)) this.listeners.notify(at, at.view());
-    this.#writer.sizes?.recordFastPathWrite(at, before, written);
-    const { dotActor: actor, dotCounter: counter } = written;
-    this.onChange?.({ keyspace: at.keyspace, key: at.view(), actor, counter });
   }
 
   /**
@@ -368,21 +251,8 @@ export class Replica {
     mayEvict: (object: StoredObject) => boolean,
   ): MaybePromise<LocallyAppliedWrite | undefined> {
     return this.#withKeyLock(at, (stored) => {
-      if (stored === undefined) return undefined;
-      const before = decodeObject(stored.value);
-      if (this.learnContext(before.context) || this.#actor.isStale) return undefined;
-      if (!mayEvict(before)) return undefined;
-      const { dot, object } = nextObject(keyspace, before, replacement(before, undefined), {
-        author: this.#successorAuthor,
-        order: mayOrder(keyspace, before, true) ? 'derived' : undefined,
-        mayCount: false,
-        purgedTime: this.#watermarks.coveredTime(at),
-        nowMs: this.#view.wallMs(),
-      });
-      for (const { time } of object.siblings) this.observeTime(time);
-      const step = { before, after: object, encoded: encodeObject(object) };
-      const ready = { kind: 'ready', dot, previous: undefined, step } as const;
-      return this.#toAppliedWrite(keyspace, ready, this.#put(keyspace, at, step));
+      const ready = stored && this.#builder.prepareEviction(keyspace, at, stored, mayEvict);
+      return ready && toAppliedWrite(keyspace, ready, this.#put(keyspace, at, ready.step));
     });
   }
 
@@ -397,14 +267,8 @@ export class Replica {
     dots: readonly Dot[],
   ): MaybePromise<LocallyAppliedWrite | undefined> {
     return this.#withKeyLock(at, (stored) => {
-      const before = this.objectOf(at, stored?.value);
-      const siblings = before.siblings.filter(({ dot }) => !dots.some((d) => isSameDot(d, dot)));
-      if (siblings.length === 0 || this.#actor.isStale) return undefined;
-      const dot = this.#actor.nextDot();
-      const after = { context: trimmed(withDot(before.context, dot), siblings), siblings };
-      const step = { before, after, encoded: encodeObject(after) };
-      const ready = { kind: 'ready', dot, previous: undefined, step } as const;
-      return this.#toAppliedWrite(keyspace, ready, this.#put(keyspace, at, step));
+      const ready = this.#builder.prepareDiscard(at, stored, dots);
+      return ready && toAppliedWrite(keyspace, ready, this.#put(keyspace, at, ready.step));
     });
   }
 
@@ -439,66 +303,9 @@ export class Replica {
     });
   }
 
-  /**
-   * Stores hints that node number `target` is missing these copies. The hints do not count toward
-   * W, so any hint that the engine rejects is left to anti-entropy.
-   */
-  async addHints(target: number, copies: Iterable<KeyAt>): Promise<void> {
-    try {
-      for (const at of copies) await this.#addHint(target, at);
-    } catch (error) {
-      if (!(error instanceof KvorumError)) throw error;
-    }
-  }
-
-  #addHint(target: number, at: KeyAt): MaybePromise<void> {
-    return this.#keyLocks.take(at, () => {
-      return thenOrNow(this.#hints.hintFor(target, at), (needed) => {
-        if (isUnwritten(needed)) this.#writer.putHints(this.#time, [needed]);
-      });
-    });
-  }
-
-  /** Must precede the read of the copy that is delivered. See HintStore.beginDelivery(). */
-  beginHintDelivery(hint: Hint): MaybePromise<void> {
-    return this.#keyLocks.take(hint.at, () => this.#hints.beginDelivery(hint));
-  }
-
-  /**
-   * Removes `hint` after its recipients have acknowledged copies with `contexts`, unless the local
-   * copy has writes that a recipient is missing. Returns whether the hint was removed. `others`
-   * lists the other nodes for which this node may have hints for the key; if it has no such hints,
-   * the local copy is removed too. If `others` is undefined, this node is a primary of the key and
-   * keeps its copy. Then later writes count only if they have relied on the hint: the others reach
-   * the recipients in the usual way, and a key that is written all the time always has some.
-   */
-  removeDeliveredHint(
-    hint: Hint,
-    contexts: readonly VersionVector[],
-    others: readonly number[] | undefined,
-  ): MaybePromise<boolean> {
-    const { at } = hint;
-    return this.#keyLocks.take(at, async () => {
-      const stored = await this.#engine.get(at);
-      const object = stored && decodeObject(stored.value);
-      const own = object?.context ?? EMPTY_VECTOR;
-      const isComplete = contexts.every((context) => descends(context, own));
-      if (!isComplete && (others !== undefined || this.#hints.isRenewed(hint))) return false;
-      const isKept = others === undefined || (await this.#hasHints(others, at));
-      if (!isKept && object !== undefined) await this.#actor.renewIfInContext(object.context);
-      this.#writer.removeHint(hint, isKept ? undefined : object, this.#time);
-      return true;
-    });
-  }
-
-  async #hasHints(targets: readonly number[], at: KeyAt): Promise<boolean> {
-    for (const target of targets) if ((await this.#hints.sequenceOf(target, at)) > 0) return true;
-    return false;
-  }
-
-  /** Decodes a stored copy. For an absent key, returns the object that the watermark implies. */
+  /** See PurgeWatermarks.objectOf(). */
   objectOf(at: SlotAt, stored: Buffer | undefined): StoredObject {
-    return stored === undefined ? this.#watermarks.objectAt(at) : decodeObject(stored);
+    return this.#watermarks.objectOf(at, stored);
   }
 
   /**
@@ -511,7 +318,7 @@ export class Replica {
       if (stored === undefined) return false;
       const object = decodeObject(stored.value);
       const mayErase = isErasable(object, this.#watermarks.watermarkOf(at), nowMs);
-      if (mayErase) this.#writer.remove(at, object, this.#time);
+      if (mayErase) this.#writer.remove(at, object, this.time);
       else onKept(object);
       return mayErase;
     });
@@ -525,34 +332,6 @@ export class Replica {
     return this.#withKeyLock(at, (stored) => {
       if (stored === undefined) this.#engine.write([{ ...at, kind: 'removal', growth: 0 }]);
     });
-  }
-
-  /** Starts to record the writes to the keyspace, or to one of its slots, until endRecord(). */
-  beginRecord(keyspace: KeyspaceNumber, onlySlot?: Slot): SlotRecord {
-    return this.#writtenSlots.begin(keyspace, onlySlot);
-  }
-
-  /** Returns the recorded slots plus the slots with a write in progress. */
-  slotsWritten({ keyspace, slots }: SlotRecord): ReadonlySet<Slot> {
-    return slots.union(this.lockedSlots(keyspace));
-  }
-
-  /** Like SlotRecord.keysIn(), after adding the keys with a write in progress to the record. */
-  keysWritten(record: SlotRecord, slot: Slot): Buffer[] | undefined {
-    const at = { keyspace: record.keyspace, slot };
-    for (const key of this.#keyLocks.lockedKeys(at)) record.note({ ...at, key });
-    return record.keysIn(slot);
-  }
-
-  endRecord(record: SlotRecord): void {
-    this.#writtenSlots.end(record);
-  }
-
-  /**
-   * Returns the slots with a write in progress. Such a write relies on the state that it has read.
-   */
-  lockedSlots(keyspace: KeyspaceNumber): ReadonlySet<Slot> {
-    return this.#keyLocks.lockedSlots(keyspace);
   }
 
   /**
@@ -597,7 +376,7 @@ export class Replica {
       if (after === before) return undefined;
       const encoded = encodeObject(after);
       this.#put(keyspace, at, { before, after, encoded });
-      this.counters.contextsClosed += 1;
+      this.observers.counters.contextsClosed += 1;
       return encoded;
     });
   }
@@ -623,7 +402,7 @@ export class Replica {
     act: (before: Stored | undefined, neededHints: readonly NeededHint[]) => T,
   ): MaybePromise<T> {
     if (targets.length === 0) return this.#withKeyLock(at, (before) => act(before, NO_HINTS));
-    this.#writtenSlots.note(at);
+    this.writtenSlots.note(at);
     return this.#keyLocks.take(at, async () => {
       const neededHints: NeededHint[] = [];
       for (const target of targets) neededHints.push(await this.#hints.hintFor(target, at));
@@ -642,79 +421,11 @@ export class Replica {
     neededHints: readonly NeededHint[],
     options: VersionOptions,
   ): LocallyAppliedWrite | Refusal | undefined {
-    const ready = this.#prepare(keyspace, at, request, stored, options);
+    const ready = this.#builder.prepare(keyspace, at, request, stored, options);
     if (ready === undefined || ready.kind === 'condition-failed') return ready;
     const written = this.#put(keyspace, at, ready.step, neededHints);
     if (options.tentativeUntil !== undefined) this.tentative.add(at, options.tentativeUntil);
-    return this.#toAppliedWrite(keyspace, ready, written);
-  }
-
-  #toAppliedWrite(
-    { durability }: Keyspace,
-    { dot, step, previous }: PreparedWrite,
-    written: Written,
-  ): LocallyAppliedWrite {
-    const durable = durability === 'interval' ? IN_MEMORY : written.durable;
-    const { context } = step.after;
-    return { kind: 'minted', dot, context, object: step.encoded, previous, durable };
-  }
-
-  /** Decides a write and builds the resulting object without storing it. */
-  #prepare(
-    keyspace: Keyspace,
-    at: KeyAt,
-    request: WriteRequest,
-    stored: Stored | undefined,
-    { mayCount = false, mayDerive = false, coverage = 'all', assembled, afterTime }: VersionOptions,
-  ): PreparedWrite | Refusal | undefined {
-    const known = this.objectOf(at, stored?.value);
-    if (this.learnContext(known.context)) return undefined;
-    const decideOn = coverage === 'all' ? decide : decideOnStaleCopy;
-    const whole = assembled === undefined ? known : withAssembledStrings(known, assembled);
-    const shown = withEndedHashExpired(whole, this.#view.wallMs());
-    const decision = decideOn(keyspace, shown, request, this.#view.wallMs());
-    const { previous } = decision;
-    const isPaged = previous !== undefined && isPagedString(previous);
-    // The log has written the string after the read.
-    if (isPaged && usesPreviousValue(request)) throw STRING_CHANGED;
-    if (decision.kind === 'condition-failed') return decision;
-
-    // The merge of counters keeps either text of one base, so the bytes of a head need a new base.
-    const effect = whole !== known && hasCounter(known) ? undefined : decision.effect;
-    // Only a write with a context may leave siblings in place.
-    const replaced = request.context === undefined ? shown : known;
-    // This copy may be stale, and an old head must never be written again.
-    const rewritten = request.context === undefined || known.siblings.length === 1 ? whole : known;
-    const isHeadUsed =
-      effect === 'expire'
-        ? liveSiblings(rewritten, this.#view.wallMs()).some((each) => each.isCollection)
-        : previous?.isCollection && !isPaged;
-    if (isHeadUsed && request.change.kind !== 'put') throw NEEDS_MAJORITY;
-    // The client has read a version that this copy is missing, and a derived write would lose to
-    // that version.
-    const isInputMissing = effect === undefined && isVersionMissing(known, request.context);
-    const wanted = orderOf(request, previous, coverage);
-    const order = isInputMissing ? 'blind' : wanted;
-    if (wanted === 'derived' && previous !== undefined && !decision.isTombstone) {
-      this.#writtenSlots.noteDerivedWrite(at.keyspace);
-    }
-    const write = effect === decision.effect ? decision : { ...decision, effect };
-    // An expiry change carries the old value, so it must lose to whatever a leader has written.
-    const yieldsToLeader = decision.effect === 'expire' && readsMajority(keyspace);
-    const { dot, object } = nextObject(keyspace, replaced, write, {
-      afterTime,
-      author: yieldsToLeader ? this.#successorAuthor : this.#author,
-      order: mayOrder(keyspace, known, mayDerive) ? order : undefined,
-      mayCount,
-      purgedTime: this.#watermarks.coveredTime(at),
-      nowMs: this.#view.wallMs(),
-    });
-    if (yieldsToLeader) for (const { time } of object.siblings) this.observeTime(time);
-    const bytes = whole === known ? (stored?.value.length ?? 0) : encodeObject(whole).length;
-    const sizeBefore = { siblings: known.siblings.length, bytes };
-    const encoded = encodeChecked(keyspace, object, sizeBefore);
-    const before = stored === undefined ? EMPTY_OBJECT : known;
-    return { kind: 'ready', dot, previous, step: { before, after: object, encoded } };
+    return toAppliedWrite(keyspace, ready, written);
   }
 
   #mergeInto(
@@ -726,7 +437,7 @@ export class Replica {
     options?: StorageOptions,
   ): MergeResult {
     const theirs = decodeObject(incoming);
-    for (const { time } of theirs.siblings) this.observeCopy(keyspace, time);
+    for (const { time } of theirs.siblings) this.hybridClock.observeCopy(keyspace, time);
     this.learnContext(theirs.context);
     const ours = this.objectOf(at, stored?.value);
     const merged = mergeCopies(keyspace, ours, theirs);
@@ -746,23 +457,13 @@ export class Replica {
     const step = { before, after: merged, encoded, excerpt, use: options?.use };
     const { sequence, durable } = isNew
       ? this.#put(keyspace, at, step, neededHints)
-      : this.#writer.putHints(this.#time, neededHints);
+      : this.#writer.putHints(this.time, neededHints);
     return { context, verdict, sequence, durable };
   }
 
   #put(keyspace: Keyspace, at: KeyAt, step: ObjectChange, neededHints = NO_HINTS): Written {
-    this.#noteStep(keyspace, at, step);
-    return this.#writer.put(at, step, this.#time, neededHints);
-  }
-
-  #noteStep(keyspace: Keyspace, at: KeyAt, { before, after }: ObjectChange): void {
-    this.#writtenSlots.note(at);
-    this.#watch.note(keyspace, at, before, after);
-    if (this.listeners.hasSlot(at)) this.listeners.notify(at, at.key);
-    if (this.onChange === undefined || isPage(at)) return;
-    const [last, ...others] = after.siblings;
-    const { actor = 0, counter = 0 } = others.length > 0 ? {} : (last?.dot ?? {});
-    this.onChange({ keyspace: at.keyspace, key: at.key, actor, counter });
+    this.observers.noteDecoded(keyspace, at, step);
+    return this.#writer.put(at, step, this.time, neededHints);
   }
 
   #writeRenewed(
@@ -775,19 +476,14 @@ export class Replica {
   }
 }
 
-const IN_MEMORY: Promise<void> = Promise.resolve();
-
-function withAssembledStrings(known: StoredObject, assembled: StoredObject): StoredObject {
-  const siblings = known.siblings.map((sibling) => {
-    const whole = assembled.siblings.find(({ dot }) => isSameDot(dot, sibling.dot));
-    if (whole === undefined || !isPagedString(sibling)) return sibling;
-    return { ...sibling, value: whole.value, isCollection: undefined };
-  });
-  return { context: known.context, siblings };
-}
-
-function isVersionMissing(known: StoredObject, read: VersionVector = EMPTY_VECTOR): boolean {
-  return known.siblings.length > 0 && !descends(known.context, read);
+function toAppliedWrite(
+  { durability }: Keyspace,
+  { dot, step, previous }: PreparedWrite,
+  written: Written,
+): LocallyAppliedWrite {
+  const durable = durability === 'interval' ? IN_MEMORY : written.durable;
+  const { context } = step.after;
+  return { kind: 'minted', dot, context, object: step.encoded, previous, durable };
 }
 
 function bytesOf(stored: Stored | undefined): Buffer | undefined {

@@ -5,6 +5,7 @@
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import { KeySpan } from '../../storage/engine.ts';
+import type { KeyLocks } from './key-locks.ts';
 
 /** Limits a record to about 50,000 short keys. Beyond that, it knows only the slots. */
 const RECORD_BYTES_MAX = 4 * 1024 * 1024;
@@ -53,7 +54,13 @@ export class SlotRecord {
 
 export class WrittenSlots {
   readonly #records = new Set<SlotRecord>();
+  readonly #keyLocks: KeyLocks;
 
+  constructor(keyLocks: KeyLocks) {
+    this.#keyLocks = keyLocks;
+  }
+
+  /** Starts to record the writes to the keyspace, or to one of its slots, until end(). */
   begin(keyspace: KeyspaceNumber, onlySlot?: Slot): SlotRecord {
     const record = new SlotRecord(keyspace, onlySlot);
     this.#records.add(record);
@@ -67,6 +74,25 @@ export class WrittenSlots {
 
   noteDerivedWrite(keyspace: KeyspaceNumber): void {
     for (const record of this.#records) record.hasDerivedWrite ||= record.keyspace === keyspace;
+  }
+
+  /** Returns the recorded slots plus the slots with a write in progress. */
+  slotsOf({ keyspace, slots }: SlotRecord): ReadonlySet<Slot> {
+    return slots.union(this.lockedSlots(keyspace));
+  }
+
+  /** Like SlotRecord.keysIn(), after adding the keys with a write in progress to the record. */
+  keysOf(record: SlotRecord, slot: Slot): Buffer[] | undefined {
+    const at = { keyspace: record.keyspace, slot };
+    for (const key of this.#keyLocks.lockedKeys(at)) record.note({ ...at, key });
+    return record.keysIn(slot);
+  }
+
+  /**
+   * Returns the slots with a write in progress. Such a write relies on the state that it has read.
+   */
+  lockedSlots(keyspace: KeyspaceNumber): ReadonlySet<Slot> {
+    return this.#keyLocks.lockedSlots(keyspace);
   }
 
   end(record: SlotRecord): void {

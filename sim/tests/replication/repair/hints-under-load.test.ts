@@ -72,9 +72,9 @@ test('a hint stays if a further write relies on it during its delivery', async (
   const object = encodeObject({ context, siblings: [sibling] } as StoredObject);
   /** The target confirms an earlier copy. Returns whether that removes the hint. */
   const deliver = async (isReliedOn: boolean) => {
-    await replica.beginHintDelivery(hint);
-    if (isReliedOn) await replica.addHints(hint.target, [at]);
-    return await replica.removeDeliveredHint(hint, [EMPTY_VECTOR], undefined);
+    await replica.hinted.beginHintDelivery(hint);
+    if (isReliedOn) await replica.hinted.addHints(hint.target, [at]);
+    return await replica.hinted.removeDeliveredHint(hint, [EMPTY_VECTOR], undefined);
   };
   await server.settle(Promise.resolve(replica.mergeFor(hint.target, DEFAULT_KEYSPACE, at, object)));
   equal(await server.settle(deliver(true)), false);
