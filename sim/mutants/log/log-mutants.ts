@@ -244,8 +244,8 @@ const SURROUNDINGS: readonly Mutant[] = [
   },
   {
     name: 'a slot migrates with an unfinished intent',
-    file: 'src/node/node.ts',
-    text: 'this.#intents.isFinished && ',
+    file: 'src/node/assembly/components.ts',
+    text: 'this.intents.isFinished && ',
     becomes: '',
   },
   {

@@ -52,7 +52,7 @@ export const ROLLBACK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a rolled-back node keeps its vote on topologies',
-    file: 'src/node/node.ts',
+    file: 'src/node/assembly/components.ts',
     text: 'voter.replaceDiskId(), ',
     becomes: '',
   },

@@ -1,0 +1,420 @@
+// Constructs the components of a node, and connects their events. No other file knows how they
+// depend on each other:
+//
+//   servers → store (node.ts) → coordinator → replica → engine
+//                                    └→ remote peers → network → responder there → replica
+
+import { Acceptor } from '../../consensus/acceptor.ts';
+import type { Host } from '../../host/host.ts';
+import type { LimitSettings } from '../../keyspace/eviction/limit-settings.ts';
+import { SizeLimits } from '../../keyspace/eviction/size-limits.ts';
+import { hasCopies } from '../../keyspace/flush/erase-copies.ts';
+import { FlushMember } from '../../keyspace/flush/flush-round.ts';
+import { SavedCursors } from '../../keyspace/listing/saved-cursors.ts';
+import { SnapshotMember } from '../../keyspace/snapshot/snapshot-member.ts';
+import { Snapshots } from '../../keyspace/snapshot/snapshots.ts';
+import { ClientTransactions } from '../../leader/client-transactions.ts';
+import type { LoadedContext, LogContext } from '../../leader/log/log-context.ts';
+import { Sweeper } from '../../leader/maintenance/sweeper.ts';
+import { ReplicaReader } from '../../leader/replica-reads/replica-reader.ts';
+import { ReplicatedLog } from '../../leader/replicated-log.ts';
+import { Merger } from '../../merge/merger.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import { callPeer, type Peers } from '../../protocol/cluster-view.ts';
+import type { Transactions } from '../../protocol/execution.ts';
+import type { RunOnPages } from '../../protocol/messages/page-commands.ts';
+import { Coordinator } from '../../replication/coordinator/coordinator.ts';
+import { FastPath } from '../../replication/fast-path/fast-path.ts';
+import { Admission } from '../../replication/load/admission.ts';
+import { ScanBudget } from '../../replication/load/scan-budget.ts';
+import { SlotTraffic } from '../../replication/load/slot-traffic.ts';
+import { WriteStalls } from '../../replication/load/write-stalls.ts';
+import { LeaderClocks } from '../../replication/quorum/leader-clocks.ts';
+import { CorruptionRepairer } from '../../replication/repair/corruption-repair.ts';
+import { HintDelivery } from '../../replication/repair/hint-delivery.ts';
+import { FirstContacts } from '../../replication/replica/recovery/first-contacts.ts';
+import { Replica } from '../../replication/replica/replica.ts';
+import type { SendRequest } from '../../replication/tombstone-gc/purge-round.ts';
+import { RoundMember } from '../../replication/tombstone-gc/round-member.ts';
+import { TombstoneCollector } from '../../replication/tombstone-gc/tombstone-collector.ts';
+import type { AgreedTopology } from '../../topology/topology.ts';
+import { Backup } from '../backup.ts';
+import { LiveClusterInfo } from '../cluster-info.ts';
+import type { ClusterMap } from '../cluster-map.ts';
+import { ControlPlane } from '../control/control-plane.ts';
+import type { Outcome } from '../control/decisions/controller.ts';
+import { FirstDecision } from '../control/decisions/first-decision.ts';
+import { TopologyFollower } from '../control/decisions/topology-follower.ts';
+import { DatabaseSwapper } from '../control/keyspaces/database-swapper.ts';
+import { KeyspaceChanges } from '../control/keyspaces/keyspace-changes.ts';
+import { KeyspaceEraser } from '../control/keyspaces/keyspace-eraser.ts';
+import { KeyspaceSizes } from '../control/keyspaces/keyspace-sizes.ts';
+import { GATHER_BYTES_MAX, Partitioner } from '../control/keyspaces/partitioner.ts';
+import { StopReservations } from '../control/members/stop-reservations.ts';
+import { startExpiryHorizon } from '../expiry/expiry-horizon.ts';
+import { ChangeFeed } from '../feed/change-feed.ts';
+import { GossipAgent, type LoadSnapshot } from '../gossip-agent.ts';
+import type { ClusterIdentity } from '../identity/cluster-identity.ts';
+import { ForeignClusters } from '../identity/foreign-clusters.ts';
+import { IntentMigration } from '../intent-migration.ts';
+import { KeyRequests } from '../key-requests.ts';
+import { KeyspaceRequests } from '../keyspace-requests.ts';
+import { takeLoadSnapshot } from '../load-snapshot.ts';
+import type { NodeOptions } from '../node-options.ts';
+import { RepairScheduler } from '../repair-scheduler.ts';
+import type { ServedRequests } from '../served-requests.ts';
+import { ServerLink } from '../server-link.ts';
+import { StartProgress } from '../start-progress.ts';
+import type { ClusterInfo } from '../status.ts';
+import type { Store } from '../store.ts';
+import { RemotePeers } from '../transport/remote-peers.ts';
+import { Responder } from '../transport/responder.ts';
+
+const PURGE_PAUSE_MS = 5_000;
+/**
+ * Purge rounds get this multiple of the request timeout, because a slot may hold very many keys.
+ */
+const PURGE_TIMEOUT_FACTOR = 3;
+const ANTI_ENTROPY_INTERVAL_MS = 10_000;
+
+export interface LoadedState {
+  readonly map: ClusterMap;
+  readonly identity: ClusterIdentity;
+  readonly loaded: LoadedContext;
+  readonly settings: LimitSettings;
+}
+
+/** The requests that components make like a client. They make none before they are started. */
+interface OwnStore extends Pick<Store, 'write' | 'countKeys'> {
+  served(): ServedRequests;
+}
+
+export class Components {
+  readonly foreignClusters: ForeignClusters;
+  readonly cluster: ClusterInfo;
+  readonly repairScheduler: RepairScheduler;
+  readonly keyspaceChanges: KeyspaceChanges;
+  readonly firstDecision: FirstDecision;
+  readonly startProgress: StartProgress;
+  readonly partitioning: Partitioner;
+  readonly plain: FastPath;
+  readonly replicaReads: ReplicaReader;
+  readonly transactions: Transactions;
+  readonly backup: Backup;
+  readonly snapshots: Snapshots;
+  readonly feed: ChangeFeed;
+  readonly limits: SizeLimits;
+  readonly servers: ServerLink;
+  readonly host: Host;
+  readonly map: ClusterMap;
+  readonly identity: ClusterIdentity;
+  readonly context: LogContext;
+  readonly peers: RemotePeers;
+  readonly merger: Merger;
+  readonly coordinator: Coordinator;
+  readonly log: ReplicatedLog;
+  readonly cursors: SavedCursors;
+  readonly responder: Responder;
+  readonly delivery: HintDelivery;
+  readonly rounds: RoundMember;
+  readonly corruptionRepairer: CorruptionRepairer;
+  readonly tombstoneCollector: TombstoneCollector;
+  readonly intents: IntentMigration;
+  readonly sweeper: Sweeper;
+  readonly snapshotMember: SnapshotMember;
+  readonly keyRequests: KeyRequests;
+  readonly keyspaceRequests: KeyspaceRequests;
+  readonly gossip: GossipAgent;
+  readonly follower: TopologyFollower;
+  readonly control: ControlPlane;
+  readonly keyspaceEraser: KeyspaceEraser;
+  readonly swapper: DatabaseSwapper;
+  readonly onUsers: NodeOptions['onUsers'];
+
+  /** Each component receives only fully constructed components. lifecycle.ts starts them. */
+  constructor(host: Host, options: NodeOptions, state: LoadedState, store: OwnStore) {
+    const { map, identity, loaded, settings } = state;
+    const { clock, engine, random, rollback } = loaded;
+    this.host = host;
+    this.map = map;
+    this.identity = identity;
+    this.onUsers = options.onUsers;
+    const admission = new Admission(clock, engine);
+    const stalls = new WriteStalls(loaded);
+    const replica = new Replica(loaded);
+    const peers = new RemotePeers({ ...loaded, map, identity, replica });
+    this.servers = options.servers ?? new ServerLink();
+    const bytesMax = options.gatherBytesMax ?? GATHER_BYTES_MAX;
+    const sizes = new KeyspaceSizes({ map, clock, engine, bytesMax });
+    const change = this.changeTopology.bind(this);
+    this.partitioning = new Partitioner({ ...loaded, map, change });
+    const traffic = new SlotTraffic();
+    const contacts = new FirstContacts(loaded, peers);
+    const runOnPages: RunOnPages = (keyspace, task) => this.log.runOnPages(keyspace, task);
+    const intents = new IntentMigration(loaded, this.servers, runOnPages);
+    this.intents = intents;
+    const scans = new ScanBudget(loaded);
+    const services = { replica, peers, contacts, intents, admission, stalls, scans, traffic };
+    const context: LogContext = { ...loaded, ...services, partitioning: this.partitioning };
+    this.context = context;
+    this.peers = peers;
+    this.foreignClusters = this.#createForeignClusters(options);
+    this.merger = new Merger(host);
+    const clocks = new LeaderClocks(context);
+    this.log = new ReplicatedLog(context, { clocks, merger: this.merger }, options);
+    const coordinator = new Coordinator(context, { clocks, log: this.log, merger: this.merger });
+    this.coordinator = coordinator;
+    this.keyRequests = new KeyRequests(context, map, coordinator);
+    this.transactions = this.#createTransactions();
+    const { meters } = this.keyRequests;
+    this.plain = new FastPath(context, coordinator, meters);
+    this.replicaReads = new ReplicaReader(context, this.plain, meters);
+    this.delivery = new HintDelivery(context);
+    this.repairScheduler = new RepairScheduler(context, map, {
+      periodMs: options.antiEntropyMs ?? ANTI_ENTROPY_INTERVAL_MS,
+      moveBytesPerSecond: options.moveBytesPerSecond,
+    });
+    this.rounds = new RoundMember(context, this.log);
+    this.corruptionRepairer = new CorruptionRepairer(context, this.rounds);
+    this.follower = this.#createFollower();
+    this.servers.open({ map, peers, observers: replica.observers, ended: loaded.expiring.ended });
+    this.limits = new SizeLimits(context, {
+      coordinator,
+      settings,
+      onEvicted: (keyspace, key) => this.servers.onEvicted?.(keyspace, key),
+    });
+    const voter = new Acceptor(engine, random, this.follower);
+    const ownBacklog = () => this.#loadSnapshot();
+    const reservations = new StopReservations({ map, clock, random, peers, ownBacklog });
+    const flushes = new FlushMember(context);
+    this.feed = new ChangeFeed(context, { map, merger: this.merger, flushes, node: this });
+    this.corruptionRepairer.retainsRemovals = ({ number }) =>
+      this.feed.retention.retainedSince(number) !== undefined;
+    this.repairScheduler.comparison.beforeRebuilt = (rebuilt) => this.feed.copyRemovals(rebuilt);
+    this.snapshotMember = this.#createSnapshotMember(flushes);
+    this.cursors = new SavedCursors(context);
+    this.responder = this.#createResponder(voter, reservations, flushes);
+    const requestWithin = (budgetMs: number) => {
+      return requestSender(map.self, this.responder, peers, budgetMs);
+    };
+    this.control = new ControlPlane(options, {
+      context,
+      map,
+      identity,
+      voter,
+      sizes,
+      reservations,
+      requestWithin,
+      follower: this.follower,
+      servers: this.servers,
+    });
+    this.keyspaceChanges = this.#createKeyspaceChanges(store);
+    this.firstDecision = new FirstDecision(context, map, this.control.controller);
+    this.keyspaceEraser = this.#createKeyspaceEraser();
+    this.swapper = this.#createSwapper();
+    const servesReads = () => store.served().reads !== 'none';
+    this.cluster = new LiveClusterInfo({ map, identity, servesReads });
+    const sendRequest = requestWithin(PURGE_TIMEOUT_FACTOR * loaded.requestMs);
+    this.keyspaceRequests = new KeyspaceRequests(context, { map, coordinator, sendRequest });
+    this.backup = new Backup(context, sendRequest, {
+      write: (request) => store.write(request),
+      runOnPages,
+    });
+    this.snapshots = this.#createSnapshots(requestWithin);
+    this.tombstoneCollector = new TombstoneCollector(context, {
+      sendRequest,
+      member: this.rounds,
+      snapshots: this.repairScheduler.comparison.snapshots,
+      restMs: options.purgePauseMs ?? PURGE_PAUSE_MS,
+    });
+    this.sweeper = new Sweeper(context, runOnPages);
+    startExpiryHorizon(context, map.time, options.expiryGraceMs);
+    rollback.onRollback = () => this.#distrustDirectory(voter);
+    this.gossip = this.#createGossipAgent();
+    this.startProgress = new StartProgress({ map, context, gossip: this.gossip, node: this });
+  }
+
+  #createForeignClusters({ onRejoin }: NodeOptions): ForeignClusters {
+    const { clock, engine, log } = this.context;
+    return new ForeignClusters({
+      map: this.map,
+      identity: this.identity,
+      clock,
+      log,
+      engine,
+      onRejoin,
+      requestTopology: (address) => this.peers.requestForeignTopology(address),
+    });
+  }
+
+  #createFollower(): TopologyFollower {
+    const { comparison } = this.repairScheduler;
+    return new TopologyFollower({
+      map: this.map,
+      host: this.host,
+      context: this.context,
+      rounds: this.rounds,
+      onSwap: { before: () => this.plain.renew(), after: () => this.#followTopology() },
+      handedOver: () => comparison.handOver.handedOver(),
+      onSettled: () => comparison.handOver.settle(),
+      passBarriers: async () => this.intents.isFinished && this.log.passBarriers(),
+    });
+  }
+
+  #createResponder(
+    voter: Acceptor,
+    reservations: StopReservations,
+    flushes: FlushMember,
+  ): Responder {
+    return new Responder(this.context, {
+      cursors: this.cursors,
+      feed: this.feed.member,
+      reservations,
+      servers: this.servers,
+      limits: this.limits,
+      coordinator: this.coordinator,
+      log: this.log,
+      forwarded: this.plain.forwarded,
+      comparison: this.repairScheduler.comparison,
+      rounds: this.rounds,
+      flushes,
+      snapshots: this.snapshotMember,
+      topologies: this.follower,
+      voter,
+    });
+  }
+
+  #createGossipAgent(): GossipAgent {
+    return new GossipAgent({
+      map: this.map,
+      clock: this.context.clock,
+      log: this.context.log,
+      send: (outgoing) => this.peers.gossip(outgoing),
+      loadSnapshot: () => this.#loadSnapshot(),
+      onTick: (nowMs) => this.#tick(nowMs),
+    });
+  }
+
+  #tick(nowMs: number): void {
+    this.context.admission.recordTick(nowMs);
+    this.control.tick(nowMs);
+    this.identity.tick(nowMs);
+    this.feed.consumers.tick(nowMs);
+    this.context.rollback.save();
+  }
+
+  /**
+   * Treats the data directory like a new one, because it was rolled back: the node gives up its
+   * vote on topologies, and counts in no read quorum and no replica group until it has caught up.
+   */
+  async #distrustDirectory(voter: Acceptor): Promise<void> {
+    const { actor, rebuild } = this.context;
+    actor.retire();
+    const distrustCopies = async () => rebuild.distrust();
+    await Promise.all([voter.replaceDiskId(), distrustCopies()]);
+    this.control.controller.reclaimVote();
+  }
+
+  #createTransactions(): Transactions {
+    const log = this.log;
+    const { meters } = this.keyRequests;
+    const transactions = new ClientTransactions(this.context, log, meters);
+    return {
+      setRunner: (runner) => log.setRunner(runner),
+      submit: (request) => transactions.submit(request),
+      wait: (request) => log.wait(request),
+      countCopies: (request) => log.countCopies(request),
+    };
+  }
+
+  #createSnapshotMember(flushes: FlushMember): SnapshotMember {
+    return new SnapshotMember(this.context, {
+      replicatedLog: this.log,
+      servers: this.servers,
+      flushes,
+      isOtherKeyspace: (keyspace, epoch) => this.map.isOtherKeyspace(keyspace, epoch),
+      retainedSince: (keyspace) => this.feed.retention.retainedSince(keyspace),
+      getPlacement: () => this.map.topology,
+    });
+  }
+
+  #createSnapshots(requestWithin: (budgetMs: number) => SendRequest): Snapshots {
+    return new Snapshots({
+      context: this.context,
+      member: this.snapshotMember,
+      merger: this.merger,
+      requestWithin,
+      settleLog: (group) => this.log.settle(group),
+      listKeyspaces: () => this.map.topology.served,
+    });
+  }
+
+  #createKeyspaceChanges(store: OwnStore): KeyspaceChanges {
+    return new KeyspaceChanges({
+      map: this.map,
+      members: this.control.members,
+      countKeys: (keyspace) => store.countKeys(keyspace),
+      hasCopies: (keyspace) => hasCopies(this.context.engine, keyspace),
+    });
+  }
+
+  #createSwapper(): DatabaseSwapper {
+    return new DatabaseSwapper({
+      host: this.host,
+      map: this.map,
+      controller: this.control.controller,
+      follower: this.follower,
+      servers: this.servers,
+    });
+  }
+
+  #createKeyspaceEraser(): KeyspaceEraser {
+    return new KeyspaceEraser({
+      context: this.context,
+      map: this.map,
+      controller: this.control.controller,
+      flush: (keyspace, isWanted) => this.keyspaceRequests.flushDropped(keyspace, isWanted),
+    });
+  }
+
+  /** Updates the components after routing has switched to a new topology. */
+  #followTopology(): void {
+    const { expiring, view } = this.context;
+    this.feed.retention.follow();
+    this.repairScheduler.comparison.follow();
+    this.coordinator.extend();
+    this.log.followTopology();
+    for (const { number } of view.keyspaces) expiring.recount(number);
+    this.limits.followTopology();
+    this.keyspaceEraser.follow();
+    this.swapper.follow();
+    this.servers.databaseUsers?.follow();
+    this.control.followTopology();
+    this.onUsers?.(this.map.topology.users);
+  }
+
+  #loadSnapshot(): LoadSnapshot {
+    const { gets, puts } = this.keyRequests.meters;
+    const outcomes = [gets.counts, puts.counts];
+    const hints = this.delivery.deliverable;
+    const { stalledGroups } = this.log.counters;
+    return takeLoadSnapshot(this.context, outcomes, { hints, stalledGroups });
+  }
+
+  changeTopology(change: (topology: AgreedTopology) => AgreedTopology): Promise<Outcome> {
+    return this.control.controller.change(change);
+  }
+}
+
+/** Returns a function that sends a request to any member, including this node. */
+function requestSender(
+  self: MemberIndex,
+  responder: Responder,
+  peers: Peers,
+  budgetMs: number,
+): SendRequest {
+  return (member, request) => {
+    if (member !== self) return callPeer(peers, member, request, budgetMs);
+    return new Promise((resolve) => responder.respond(request, resolve));
+  };
+}
