@@ -10,7 +10,7 @@ test('a page is found by a reference as messages cite it, or by its ending', () 
     equal(manual.find(reference).name, 'docs/operating/tls.md');
   }
   equal(manual.find('change-feed').name, 'docs/guides/change-feed.md');
-  equal(manual.find('internals/collections').name, 'docs/internals/collections.md');
+  equal(manual.find('internals/data-types').name, 'docs/internals/data-types.md');
   match(manual.find('examples/').text, /^examples\/two-places\.toml$/m);
   ok(manual.listPages().every(({ name, title }) => manual.find(name).text.includes(`# ${title}`)));
 });

@@ -1,4 +1,4 @@
-// Writes and reads binary records. All formats in docs/internals/disk-format.md are composed of
+// Writes and reads binary records. All formats in docs/internals/formats.md are composed of
 // these elements: u8, u16 and u32 in big-endian order, varints, and length-prefixed bytes.
 //
 // A varint is LEB128: seven bits in each byte, least significant first, up to 2^53 - 1 (8 bytes).

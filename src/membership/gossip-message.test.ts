@@ -116,7 +116,7 @@ test('messages are equal after decoding, and no longer than computed', () => {
   fc.assert(property, casesOf(300));
 });
 
-test('gossip encodes as in docs/internals/wire-protocol.md', () => {
+test('gossip has the bytes of its examples', () => {
   const { member, generation, version, hasLeft } = N7;
   const stamps = [{ member, generation, version, hasLeft }];
   const hex = (each: GossipMessage) => encode(each).toString('hex');

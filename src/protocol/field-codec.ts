@@ -1,5 +1,5 @@
 // The building blocks of message formats. A codec describes a format once, for writing and for
-// reading, and larger codecs are composed of smaller ones. docs/internals/disk-format.md defines
+// reading, and larger codecs are composed of smaller ones. docs/internals/formats.md defines
 // the primitive types.
 
 import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';

@@ -1,5 +1,4 @@
-import { deepEqual, equal, ok } from 'node:assert/strict';
-import { readFile } from 'node:fs/promises';
+import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import { at, EVERYTHING, OWNER, put, removal } from '../../test/support/storage/test-engine.ts';
 import {
@@ -19,46 +18,55 @@ import { Summary } from './slot-summary.ts';
 import { tableKeyOf } from './table-entry.ts';
 import { encodeManifest } from './tables/manifest.ts';
 
-/**
- * Returns, as hex, the example at the end of the given section of docs/internals/disk-format.md.
- */
-async function exampleOf(section: string): Promise<string> {
-  const page = await readFile(
-    new URL('../../docs/internals/disk-format.md', import.meta.url),
-    'utf8',
-  );
-  const [, text = ''] = page.split(`\n## ${section}\n`);
-  const blocks = [...(text.split(/\n## /)[0] as string).matchAll(/```\n([^`]*)```/g)];
-  ok(blocks.length > 0, `${section} has an example`);
-  const [, example = ''] = blocks.at(-1) as RegExpExecArray;
-  return example.replaceAll(/^[a-z]+ /gm, '').replaceAll(/\s/g, '');
+/** Removes the labels and the white space of an example. */
+function toHex(example: string): string {
+  return example.replaceAll(/^ +[a-z]{5,} /gm, '').replaceAll(/\s/g, '');
 }
 
-test('the identity file matches docs/internals/disk-format.md', async () => {
+test('the identity file has the bytes of its example', () => {
   const counters = { incarnation: 28_000_000, closedAt: 902 };
   const identity = encodeIdentity({ ...OWNER, ...counters });
-  equal(identity.toString('hex'), await exampleOf('identity'));
+  // The directory of node a0a0… in cluster c1c1… was closed cleanly after write 902.
+  const expected = `
+    4b564944 00000003 c1c1c1c1c1c1c1c1c1c1c1c1c1c1c1c1 a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0
+    01ab3f00 01 8607 ae54e58b`;
+  equal(identity.toString('hex'), toHex(expected));
 });
 
-test('the commit log matches docs/internals/disk-format.md', async () => {
+test('the commit log has the bytes of its example', () => {
   const batch = new LogBatch(5, new ByteWriter(), false);
   batch.add([{ ...put('e', 'value of e', 7, 1), digest: { high: 0x0102, low: -1 } }], 2 ** 40);
   batch.add([removal('e', 7, -1)], 0);
   batch.addDrop(EVERYTHING);
   const written = [encodeSegmentHeader(3), batch.sealedFor(3, SEGMENT_HEADER_BYTES)];
-  equal(Buffer.concat(written).toString('hex'), await exampleOf('Commit log'));
+  // Segment 3 has a batch with sequence 5, time 2^40 and three writes. The first puts the new key
+  // `e` = `value of e` in slot 7 of keyspace 0, with the digest 00000102ffffffff. The second
+  // removes the key, and the third drops all slots of the keyspace.
+  const expected = `
+    header  4b564c47 00000003 00000003 4af3607c
+    batch   f54b5642 2551e54b 00000035
+            05  00000003  0000010000000000  01  14 00 0007 00000102ffffffff 01 65 0a
+            76616c7565206f662065
+            01  09 00 0007 01 65
+            01  02 00 0000 3fff`;
+  equal(Buffer.concat(written).toString('hex'), toHex(expected));
 });
 
-test('a reference matches docs/internals/disk-format.md', async () => {
+test('a reference has the bytes of its example', () => {
   const batch = new LogBatch(5, new ByteWriter(), false);
   const start = batch.bytes.length;
   const shared = new SharedValue();
   batch.add([{ ...put('s', '<evalue>'), shared }], 0);
   batch.add([{ ...put('e', 'value'), excerpt: { source: shared, offset: 1 } }], 0);
-  equal(batch.bytes.view(start).toString('hex'), await exampleOf('References'));
+  // The first write puts the shared value `s` = `<evalue>`. The second puts `e` = `value`, by the
+  // distance 0, the offset 1 and the lengths 1 and 5.
+  const expected = `
+    01  20 00 0007 01 73 08 3c6576616c75653e
+    01  03 00 0007 00 01 01 05`;
+  equal(batch.bytes.view(start).toString('hex'), toHex(expected));
 });
 
-test('the manifest matches docs/internals/disk-format.md', async () => {
+test('the manifest has the bytes of its example', () => {
   const info = {
     ...{ number: 1, level: 0, bytes: 195, entries: 3, removals: 1 },
     ...{ firstKey: tableKeyOf(at('a')), lastKey: tableKeyOf(at('c')) },
@@ -74,16 +82,30 @@ test('the manifest matches docs/internals/disk-format.md', async () => {
   const drops = [{ ...EVERYTHING, sequence: 4 }];
   const reach = { flushedSequence: 5, firstSegment: 2, summary: summary.sealed() };
   const manifest = encodeManifest({ ...reach, nextTable: 2, tables, drops });
-  equal(manifest.toString('hex'), await exampleOf('Manifest'));
+  // One table at level 0 has 195 bytes and 3 entries, `a` to `c` of slot 7, from writes 1 to 3. One
+  // entry is a removal, and one points into value file 2. Sequence 4 dropped all slots of keyspace
+  // 0. Since then, slot 7 has two live keys, and slot 9 has one key and a digest. The newest time
+  // is 2^40, and the log continues in segment 2 with write 6.
+  const expected = `
+    4b564d46 00000004  05 02 02 01
+                       01 00 00 c301 03 01  04 00000761  04 00000763  01 03  01 02 01 898001  00
+                       01  00 0000 3fff 04
+                       808080808020  01  00 02  07 02  01 01  01  00 01  09 00000102ffffffff
+                       a54ea08d`;
+  equal(manifest.toString('hex'), toHex(expected));
 });
 
-test('the scrub progress file matches docs/internals/disk-format.md', async () => {
+test('the scrub progress file has the bytes of its example', () => {
   const pass = { beganMs: 2 ** 40 + 5, next: 41, end: 300 };
   const progress = encodeScrubProgress({ pass, checkedAsOfMs: 2 ** 40 });
-  equal(progress.toString('hex'), await exampleOf('scrub'));
+  // The last complete pass started at 2^40. The current pass started 5 ms later, has reached file
+  // 41, and stops before file 300.
+  const expected = `
+    4b565343 00000001 858080808020 29 ac02 808080808020 01c66ed0`;
+  equal(progress.toString('hex'), toHex(expected));
 });
 
-test('a table matches docs/internals/disk-format.md', async () => {
+test('a table has the bytes of its example', async () => {
   const tests = new TestTables();
   const entries = [
     entry('\0*\x07user:1', 'ada', 9),
@@ -92,13 +114,29 @@ test('a table matches docs/internals/disk-format.md', async () => {
     examplePointerEntry(),
   ];
   await tests.run(() => tests.write(1, entries));
-  equal(tests.bytesOf(1).toString('hex'), await exampleOf('Tables'));
+  // Table 1 has `user:1` = `ada` (sequence 9), `user:17` = `alan` (300), a removal of `user:2` (8)
+  // and `user:3` = the first value of value file 2 (7), all in slot 0x2a07.
+  const expected = `
+    block       00 0001 00000018 0000 0000  00 09 04 002a07757365723a31  09 01 06 37  08 01 01 32
+                08 01 06 33
+                24 616461  b009 616c616e  21  1e 02 04 12 0d 00  0bd1b5f9
+    filter      00 0001 514e28b7 01 0000000a 000000f100008600002b000000d40000 bd77ddb9
+    index       00 00000001 00 01 00 38 10354ecf
+    properties  00 04 01 07 ac02 09 002a07757365723a31 09 002a07757365723a33 31  01 02 01 16  01
+                00  9cd15af8
+    footer      0000000000000038 00000020 0000000d 00000025 00000001 00000005 954d01fc 4b565442`;
+  equal(tests.bytesOf(1).toString('hex'), toHex(expected));
 });
 
-test('a value file matches docs/internals/disk-format.md', async () => {
+test('a value file has the bytes of its example', async () => {
   const tests = new TestValues();
   const values = ['a large value', 'another'].map((text) => Buffer.from(text));
   const [pointer] = await tests.run(() => tests.writeValues(2, values));
   deepEqual(pointer, { file: 2, offset: 4, pieceBytes: 18, valueBytes: 13 });
-  equal(tests.valueBytesOf(2).toString('hex'), await exampleOf('Value files'));
+  // Value file 2 has two records.
+  const expected = `
+    record    00000012  00 61206c617267652076616c7565 66b53086
+    record    0000000c  00 616e6f74686572 e24228e3
+    footer    0000000000000026 00000002 00000002 00000001 3f7f44d5 4b565646`;
+  equal(tests.valueBytesOf(2).toString('hex'), toHex(expected));
 });

@@ -17,7 +17,6 @@ export const EXPECTED_DOCUMENTS = [
   'ARCHITECTURE.md',
   'CONTRIBUTING.md',
   'CHANGELOG.md',
-  'docs/internals/disk-format.md',
   'docs/reference/errors.md',
   'docs/internals/formats.md',
 ] as const;

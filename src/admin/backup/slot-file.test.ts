@@ -21,10 +21,7 @@ async function temporary(t: TestContext): Promise<string> {
   return directory;
 }
 
-/**
- * Builds a page with the only key of slot 7629: "k" with the value "hi", as in
- * docs/internals/disk-format.md.
- */
+/** Builds a page with the only key of slot 7629: "k" with the value "hi". */
 function page(): Buffer {
   const object = Buffer.from('01010501ac02010000000d18c2e2800000026869', 'hex');
   const items = Buffer.concat([
@@ -46,22 +43,20 @@ async function writeExampleFile(directory: string) {
   return await writer.finish().finally(() => lock.release());
 }
 
-async function exampleInDocs(): Promise<string> {
-  const text = await readFile(
-    new URL('../../../docs/internals/disk-format.md', import.meta.url),
-    'utf8',
-  );
-  const [, section = ''] = text.split('\n## Backups\n');
-  const [example = ''] = section.split('```\n').slice(-2);
-  return example.replaceAll(/\s/g, '');
-}
-
-test('a data file matches docs/internals/disk-format.md and reads back unchanged', async (t) => {
+test('a data file has the bytes of its example, and reads back unchanged', async (t) => {
   const directory = await temporary(t);
   const store = new DirectoryStore(directory);
   const file = await writeExampleFile(directory);
   const bytes = await readFile(join(directory, NAME));
-  equal(bytes.toString('hex'), await exampleInDocs());
+  // In keyspace 1, the key `k` has the value `hi`.
+  const expected = `
+    4b56424b 00000002
+    1dcd 02 01 0102030405060708 0000001d
+    1dcd 0001 00000014 6b 01010501ac02010000000d18c2e2800000026869
+    3f0e44f302fe5139135025b963ddf60bb520fd90c56e32f6f3dfe48e9cce1d6e
+    01 1dcd 0102030405060708 01 08 2d 01
+    00000001 0000000f 777e43d8`;
+  equal(bytes.toString('hex'), expected.replaceAll(/\s/g, ''));
   const parts = await readIndex(store, NAME);
   deepEqual({ ...(await checkUnlistedFile(store, NAME, parts)), etag: file.etag }, file);
   equal(parts.length, 1);

@@ -1,6 +1,6 @@
 // Snapshots of the whole cluster, which backups and exports read. A snapshot consists of a local
 // snapshot on each live member, and any of these members can serve its next page.
-// docs/internals/snapshots.md explains the design.
+// docs/internals/data-transfer.md#snapshots explains the design.
 //
 //   taking    take-snapshot.ts ──► snapshot-member.ts on each member ──► local-snapshot.ts
 //   backups   backup-pages.ts ──► snapshot-source.ts ──► local-snapshot.ts

@@ -1,4 +1,4 @@
-// The change feed of a node. docs/internals/change-feed.md explains the design.
+// The change feed of a node. docs/internals/data-transfer.md#the-change-feed explains the design.
 //
 //   read()  ──► feed-step.ts ──► change-listing.ts ──► feed-member.ts on each member
 //                            └─► monotonic-read.ts ──► feed-member.ts, then key-events.ts

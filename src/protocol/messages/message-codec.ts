@@ -1,6 +1,6 @@
 // The encoding of requests and responses: one byte for the kind, then the fields in the order in
 // which the tables here list them. messages.ts says what the fields mean, and
-// docs/internals/wire-protocol.md has examples. Decoded buffers are views of the input.
+// wire.test.ts has examples. Decoded buffers are views of the input.
 
 import { type ByteReader, type ByteWriter, badBytes } from '../../base/bytes.ts';
 import { ERROR_CODES } from '../../base/errors.ts';

@@ -121,18 +121,17 @@ test('the disk states of a frame are optional', () => {
   deepEqual(read(written(MESSAGES, false)), { header: HEADER, messages: MESSAGES });
 });
 
-test('the example frame matches docs/internals/wire-protocol.md', () => {
+test('a frame has the bytes of its example', () => {
   const counted: Message = { kind: 'reply', requestId: 258, reply: { kind: 'count', count: 5 } };
   const w = new ByteWriter();
   writeHeader(w, { ...HEADER, clusterUuid: undefined });
   setTime(w, HEADER.time);
   writeMessage(w, counted);
-  const documented =
-    '0e 000d18c2e2800005 fedcba98 00000007 03 08 ffdfa9d7ffefb70f 02 00000102 06 05';
-  deepEqual(read(Buffer.from(documented.replaceAll(' ', ''), 'hex')), read(w.copy()));
+  const example = '0e 000d18c2e2800005 fedcba98 00000007 03 08 ffdfa9d7ffefb70f 02 00000102 06 05';
+  deepEqual(read(Buffer.from(example.replaceAll(' ', ''), 'hex')), read(w.copy()));
 });
 
-test('the relay and the relayed request match docs/internals/wire-protocol.md', () => {
+test('the relay and the relayed request have the bytes of their examples', () => {
   const request = { ...COPY, object: Buffer.from('any') };
   const relay: Message = { kind: 'relay', requestId: 258, targets: [9], request };
   const relayed: Message = { kind: 'relayed', requestId: 258, requester: 7, request };
@@ -143,7 +142,7 @@ test('the relay and the relayed request match docs/internals/wire-protocol.md', 
   }
 });
 
-test('the digest comparison matches docs/internals/wire-protocol.md', () => {
+test('the digest comparison has the bytes of its example', () => {
   const nodes = (digest: string) => [{ node: 2_344, digests: Buffer.from(digest, 'hex') }];
   const compareRequest = { kind: 'compare-digests', keyspace: AT.keyspace, from: 7 } as const;
   const digestsReply = { kind: 'digests', nodes: nodes('00000102fffffffe') } as const;
@@ -158,7 +157,7 @@ test('the digest comparison matches docs/internals/wire-protocol.md', () => {
   );
 });
 
-test('the fingerprint request and reply match docs/internals/wire-protocol.md', () => {
+test('the fingerprint request and reply have the bytes of their examples', () => {
   const fingerprints = Buffer.from('a1b2c3', 'hex');
   const requestPart = {
     slot: 7 as Slot,
@@ -184,7 +183,7 @@ test('the fingerprint request and reply match docs/internals/wire-protocol.md', 
   );
 });
 
-test('the vote matches docs/internals/wire-protocol.md', () => {
+test('the vote has the bytes of its example', () => {
   const ballot = { round: 1, node: 7 };
   const request = { kind: 'prepare', epoch: 4, ballot, birth: 4_660 } as const;
   const accepted = { ballot: { round: 1, node: 5 }, value: Buffer.from('any') };

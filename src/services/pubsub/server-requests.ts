@@ -1,5 +1,5 @@
 // The pub/sub requests that the Redis servers of the nodes send each other. They travel in
-// `ask-server` and `server-says` messages (docs/internals/wire-protocol.md).
+// `ask-server` and `server-says` messages (docs/internals/formats.md#between-nodes).
 //
 //   u8 kind │ u8 scope: 0 channels, 1 patterns, 2 sharded channels
 //   0 publish  bytes channel │ bytes message     → varint: how often it was delivered

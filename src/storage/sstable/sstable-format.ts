@@ -26,7 +26,7 @@
 // that a damaged format number is not mistaken for a newer format. The checksum of the footer
 // covers the 28 bytes before it.
 //
-// docs/internals/disk-format.md has an example.
+// storage/formats.test.ts has an example.
 
 import { ByteReader, ByteWriter, badBytes, copyUnpooled } from '../../base/bytes.ts';
 import { crc32 } from '../../base/checksum.ts';

@@ -82,7 +82,7 @@ export function pointerEntry(key: string, pointer: ValuePointer, sequence = 1): 
   return toPointerEntry(entry(key, '', sequence), pointer);
 }
 
-/** Returns the pointer of the example in docs/internals/disk-format.md, which lacks a prefix. */
+/** Returns the pointer of the example in storage/formats.test.ts, which lacks a prefix. */
 export function examplePointerEntry(): TableEntry {
   const pointer = { file: 2, offset: 4, pieceBytes: 18, valueBytes: 13 };
   const metadata = { expiresAt: NEVER, prefix: undefined };

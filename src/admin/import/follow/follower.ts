@@ -5,7 +5,7 @@
 //                                                        expiry-schedule
 //
 // The position in the stream lives only in this process. Whatever breaks the chain, such as a
-// restart, is repaired in one way: by a new snapshot. docs/internals/following.md has the reasons.
+// restart, is repaired in one way: by a new snapshot. docs/internals/data-transfer.md says why.
 
 import type { ListResponse } from '../../../api/keyspaces.ts';
 import { badOption, messageOf } from '../../../base/errors.ts';
