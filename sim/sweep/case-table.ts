@@ -57,7 +57,7 @@ export function findMissingCases(cases: readonly SweepCase[]): string[] {
 }
 
 /** A command needs a case for one dimension of each returned list. */
-function listRequiredDimensions({ categories, keys, run, syntax }: CommandSpec): Dimension[][] {
+function listRequiredDimensions({ categories, keys, syntax, traits }: CommandSpec): Dimension[][] {
   const required: Dimension[][] = [];
   if (/key \.\.\.|key value \.\.\./.test(syntax) || keys.countAt !== undefined) {
     required.push(['keys']);
@@ -65,6 +65,6 @@ function listRequiredDimensions({ categories, keys, run, syntax }: CommandSpec):
     required.push(['arguments', 'patterns']);
   }
   if (categories.some((each) => COLLECTION_CATEGORY.test(each))) required.push(['elements']);
-  if (run?.mayBlock !== undefined) required.push(['waiting clients']);
+  if (traits.mayBlock !== undefined) required.push(['waiting clients']);
   return required;
 }

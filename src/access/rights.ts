@@ -73,24 +73,6 @@ interface KeyTest {
 
 const NO_COMMAND: Denial = { kind: 'command' };
 
-/**
- * Maps each Kvorum command to the Redis command that gives the same access. Rules written for Redis
- * do not name the Kvorum command, which must not bypass them.
- */
-const REDIS_EQUIVALENTS: ReadonlyMap<string, string> = new Map([
-  ['kv.get', 'get'],
-  ['kv.explain', 'get'],
-  ['kv.put', 'set'],
-  ['kv.del', 'del'],
-  ['kv.scan', 'scan'],
-  ['kv.keyspaces', 'dbsize'],
-  ['kv.cluster', 'hello'],
-  ['kv.http', 'info'],
-]);
-
-/** Commands that show keys or values of every keyspace, so that a rule `db=` denies them. */
-const OBSERVE_ALL_KEYSPACES = ['monitor', 'slowlog|get', 'debug'];
-
 export class Rights {
   /** Whether the user may do everything, so that no further check is needed. */
   readonly mayAll: boolean;
@@ -247,16 +229,16 @@ function commandRightsOf(selector: Selector, catalog: CommandCatalog): CommandRi
       if (isAllowed) commands.add(name);
       else commands.delete(name);
       restrictsSelect ||= !isAllowed && name === 'select';
-      for (const [kvorumCommand, equivalent] of REDIS_EQUIVALENTS) {
+      for (const [kvorumCommand, equivalent] of catalog.redisEquivalents) {
         if (isAllowed && kvorumCommand === command) named.add(kvorumCommand);
         if (!isAllowed && equivalent === name) named.delete(kvorumCommand);
       }
     }
   }
-  for (const [kvorumCommand, equivalent] of REDIS_EQUIVALENTS) {
+  for (const [kvorumCommand, equivalent] of catalog.redisEquivalents) {
     if (!commands.has(equivalent) && !named.has(kvorumCommand)) commands.delete(kvorumCommand);
   }
-  for (const name of keyspaces === 'all' ? [] : OBSERVE_ALL_KEYSPACES) {
+  for (const name of keyspaces === 'all' ? [] : catalog.showingAllKeyspaces) {
     commands.delete(name);
     firstArguments.delete(name);
   }

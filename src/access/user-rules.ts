@@ -16,6 +16,13 @@ export interface CommandCatalog {
    * has no effect, whereas a name that no server knows is reported as a typo.
    */
   readonly missing: ReadonlySet<string>;
+  /**
+   * Maps each Kvorum command to the Redis command that gives the same access. Rules written for
+   * Redis do not name the Kvorum command, which must not bypass them.
+   */
+  readonly redisEquivalents: ReadonlyMap<string, string>;
+  /** Commands that show keys or values of every keyspace, so that a rule `db=` denies them. */
+  readonly showingAllKeyspaces: readonly string[];
 }
 
 /** The Redis error texts that follow `Error in ACL SETUSER modifier '…': `. */

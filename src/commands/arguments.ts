@@ -5,6 +5,7 @@ import { toByteString } from '../base/byte-strings.ts';
 import { INT64_MAX, integer64, parseShortInteger } from '../base/integer64.ts';
 import { parseLongDouble } from '../datatypes/strings/long-double.ts';
 import { throwReply } from './access/collection-keys.ts';
+import { isSpellingOf } from './command-index.ts';
 import { SYNTAX_ERROR } from './replies/error-replies.ts';
 import { error } from './replies/reply.ts';
 
@@ -72,4 +73,11 @@ function parseSeconds(word: Buffer): number {
 export function parseTimeoutMs(word: Buffer | undefined): number {
   const ms = parseInteger(word, 'timeout is not an integer or out of range');
   return ms < 0 ? fail('timeout is negative') : ms;
+}
+
+/** Whether an argument at the index `from` or later is this lower-case word, ignoring case. */
+export function hasWord(args: readonly Buffer[], word: string, from: number): boolean {
+  for (let at = from; at < args.length; at++)
+    if (isSpellingOf(args[at] as Buffer, word)) return true;
+  return false;
 }

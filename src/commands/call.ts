@@ -27,7 +27,7 @@ import type {
   WriteRequest,
 } from '../protocol/request.ts';
 import type { SizeLimit } from '../protocol/size-limit.ts';
-import type { Found } from './command-index.ts';
+import type { CommandLookup } from './command-index.ts';
 import type { CommandSpec } from './command-spec.ts';
 import type { Effects } from './effects.ts';
 import type { Reply } from './replies/reply.ts';
@@ -99,7 +99,7 @@ export interface Permissions {
 export interface Environment {
   readonly clock: Clock;
   readonly random: Random;
-  readonly commands: { find(args: readonly Buffer[]): Found<CommandSpec> };
+  readonly commands: CommandLookup<CommandSpec>;
   readonly scripts: Scripts;
   readonly work: SharedWork;
   readonly settings: { readonly encodingLimits: EncodingLimits };

@@ -6,6 +6,12 @@ export type Found<Entry> =
   /** `parent` is a command such as CLIENT that has no subcommand of this name. */
   | { readonly kind: 'unknown-subcommand'; readonly parent: Entry };
 
+/** The read-only part of a CommandIndex. */
+export interface CommandLookup<Entry> {
+  find(args: readonly Buffer[]): Found<Entry>;
+  named(name: string): Entry | undefined;
+}
+
 interface IndexedCommand<Self> {
   readonly name: string;
   readonly subcommands?: readonly Self[] | undefined;
@@ -35,6 +41,7 @@ const UNKNOWN: Found<never> = { kind: 'unknown-command' };
  */
 export class CommandIndex<Entry extends IndexedCommand<Entry>> {
   readonly #known = new Map<number, IndexEntry<Entry>>();
+  readonly #byFullName = new Map<string, Entry>();
   readonly #commands: Entry[] = [];
 
   constructor(commands: readonly Entry[]) {
@@ -61,6 +68,8 @@ export class CommandIndex<Entry extends IndexedCommand<Entry>> {
       };
       this.#commands.push(command);
       this.#known.set(hash, known);
+      this.#byFullName.set(command.name, command);
+      for (const sub of command.subcommands ?? []) this.#byFullName.set(sub.name, sub);
     }
   }
 
@@ -82,9 +91,7 @@ export class CommandIndex<Entry extends IndexedCommand<Entry>> {
 
   /** Finds a command by its full name, `client|id` for a subcommand. */
   named(name: string): Entry | undefined {
-    const found = this.find(name.split('|', 2).map((word) => Buffer.from(word)));
-    if (found.kind !== 'command' || found.command.name !== name.toLowerCase()) return undefined;
-    return found.command;
+    return this.#byFullName.get(name) ?? this.#byFullName.get(name.toLowerCase());
   }
 }
 
@@ -96,7 +103,8 @@ function hashName(name: Buffer): number {
   return hash;
 }
 
-function isSpellingOf(typed: Buffer, name: string): boolean {
+/** Compares bytes with a lower-case name, ignoring case. */
+export function isSpellingOf(typed: Buffer, name: string): boolean {
   if (typed.length !== name.length) return false;
   for (let at = 0; at < name.length; at++) {
     if (toLowerCase(typed[at] as number) !== name.charCodeAt(at)) return false;

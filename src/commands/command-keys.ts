@@ -12,81 +12,6 @@ const STREAM_OPTION_WORDS = new Map(
   Object.entries({ noack: 1, block: 2, claim: 2, count: 2, group: 3 }),
 );
 
-/**
- * Commands that must run alone: they access data without naming keys, subscribe, log in, or change
- * the meaning of the commands around them.
- */
-const BARRIERS = new Set([
-  'scan',
-  'keys',
-  'dbsize',
-  'randomkey',
-  'flushdb',
-  'flushall',
-  'wait',
-  'waitaof',
-  'exec',
-  'function|load',
-  'function|delete',
-  'function|flush',
-  'function|restore',
-  'auth',
-  'hello',
-  'acl|setuser',
-  'acl|deluser',
-  'acl|load',
-  'client|tracking',
-  'client|caching',
-  'select',
-  'swapdb',
-  'reset',
-  'multi',
-  'unwatch',
-  // A channel's messages must not overtake the reply that confirms the subscription.
-  'subscribe',
-  'psubscribe',
-  'ssubscribe',
-  'unsubscribe',
-  'punsubscribe',
-  'sunsubscribe',
-]);
-const SEPARABLE = new Set(['mget', 'mset', 'del', 'unlink', 'exists', 'touch', 'bitop', 'lcs']);
-/** Barrier commands that nevertheless need no store. */
-const NEEDS_NO_STORE = ['hello', 'select', 'unwatch'];
-/**
- * Commands that do not update a key's access time. As in Redis, inspecting a key does not count as
- * using it. A new value has its own timestamp, and a script's commands touch their own keys.
- */
-export const NOT_TOUCHING: ReadonlySet<string> = new Set([
-  'set',
-  'setex',
-  'psetex',
-  'mset',
-  'msetex',
-  'kv.put',
-  'exists',
-  'type',
-  'ttl',
-  'pttl',
-  'expiretime',
-  'pexpiretime',
-  'watch',
-  'del',
-  'unlink',
-  'object|encoding',
-  'object|freq',
-  'object|idletime',
-  'object|refcount',
-  'memory|usage',
-  'eval',
-  'evalsha',
-  'eval_ro',
-  'evalsha_ro',
-  'fcall',
-  'fcall_ro',
-  'spublish',
-  'ssubscribe',
-]);
 /** Maximum number of keys of one command that statistics sample. */
 const SAMPLED_KEYS_MAX = 1_024;
 /** Maximum number of hashed bytes. For a longer key, only both ends and the length are hashed. */
@@ -161,32 +86,27 @@ export function commonSlot(keys: readonly Buffer[]): Slot | undefined {
   return slot;
 }
 
-/** Whether the command must run alone. */
-export function isBarrier(command: CommandSpec): boolean {
-  return BARRIERS.has(command.name);
-}
-
 /** Whether the command runs a script or a function. */
-export function isScript({ docs, keys }: CommandSpec): boolean {
-  return keys.first !== 0 && docs.group === 'scripting';
+export function isScript({ traits }: CommandSpec): boolean {
+  return traits.path === 'script';
 }
 
 /** Whether the call names one key, and can run without a leader, as INCR or DEL can. */
 export function isOnOneString(command: CommandSpec, args: readonly Buffer[]): boolean {
-  const { keys, run } = command;
-  if (run?.isOnLeader || keys.first !== 1 || keys.countAt !== undefined) return false;
+  const { keys, traits } = command;
+  if (traits.path === 'leader' || keys.first !== 1 || keys.countAt !== undefined) return false;
   return (keys.last === 1 || args.length === 2) && usesKeys(command);
 }
 
 /** Whether the command can use its keys one by one where it cannot run as a transaction. */
-export function isSeparable({ name }: CommandSpec): boolean {
-  return SEPARABLE.has(name);
+export function isSeparable({ traits }: CommandSpec): boolean {
+  return traits.path === 'separable';
 }
 
 /** Whether no write of the call depends on an earlier, separate read of its key. */
 export function hasIndependentWrites(command: CommandSpec, args: readonly Buffer[]): boolean {
-  if (command.name !== 'bitop') return isOnOneString(command, args) || isSeparable(command);
-  return !args.some((word, at) => at > 2 && word.equals(args[2] as Buffer));
+  if (command.traits.readsDestination?.(args)) return false;
+  return isOnOneString(command, args) || isSeparable(command);
 }
 
 /** Whether the command may change keys. Scripts do not have the flag `write`. */
@@ -216,12 +136,6 @@ export function keyHash(key: Buffer): number {
   return (hash ^ (hash >>> 15)) & 0x3fffffff;
 }
 
-/** Whether a command cannot run in a transaction, as it needs all keys or the dots of writes. */
-export function needsWholeStore(command: CommandSpec): boolean {
-  const { name } = command;
-  return (isBarrier(command) && !NEEDS_NO_STORE.includes(name)) || name.startsWith('kv.');
-}
-
 /** As in Redis, a client does not track the keys that a write command reads. */
 export function tracksReads({ flags }: CommandSpec): boolean {
   return !flags.includes('write');
@@ -230,8 +144,9 @@ export function tracksReads({ flags }: CommandSpec): boolean {
 /** Records the use of the keys of a command, for eviction. */
 export function touchKeys({ args, caller, command, environment, keyspace }: Call): void {
   const { limits } = environment.node;
-  if (!limits.isOn || NOT_TOUCHING.has(command.name)) return;
-  if (caller.isNoTouch && command.name !== 'touch') return;
+  const { touchesKeys } = command.traits;
+  if (!limits.isOn || !touchesKeys) return;
+  if (caller.isNoTouch && touchesKeys !== 'always') return;
   for (const key of keysOf(command, args)) {
     limits.touch(keyspace, { bytes: key, from: 0, length: key.length });
   }
@@ -244,6 +159,6 @@ export function sampleKeys({ args, command }: Call): readonly Buffer[] {
 }
 
 /** Whether the command publishes a message. */
-export function isMessage({ name }: CommandSpec): boolean {
-  return name === 'publish' || name === 'spublish';
+export function isMessage({ traits }: CommandSpec): boolean {
+  return traits.publishesTo !== undefined;
 }

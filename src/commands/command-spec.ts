@@ -1,4 +1,6 @@
-// What COMMAND reports about a Redis command, and how the command is routed.
+// What COMMAND reports about a Redis command, and its traits.
+
+import type { Traits } from './traits.ts';
 
 export interface CommandSpec {
   /** The lower-case name; a subcommand is named like `client|id`. */
@@ -7,6 +9,7 @@ export interface CommandSpec {
   readonly arity: number;
   readonly flags: readonly string[];
   readonly keys: KeySpec;
+  readonly traits: Traits;
   /** ACL categories, with the leading `@`. */
   readonly categories: readonly string[];
   readonly tips: readonly string[];
@@ -15,14 +18,7 @@ export interface CommandSpec {
   readonly docs: CommandDocs;
   readonly subcommands?: readonly CommandSpec[] | undefined;
   /** Absent if only the subcommands can be called. */
-  readonly run?: Routing | undefined;
-}
-
-export interface Routing {
-  /** Set if the command runs only in a transaction (access/collection-keys.ts). */
-  readonly isOnLeader?: boolean;
-  /** Whether a call may wait for a key (access/blocking.ts). */
-  readonly mayBlock?: (args: readonly Buffer[]) => boolean;
+  readonly run?: unknown;
 }
 
 /** Positions of the keys as in Redis: all zero without keys; `last` -1 is the last argument. */
@@ -41,6 +37,8 @@ export interface KeySpec {
   readonly notes?: string;
   /** How the command accesses its keys: the flags of Redis' key specification. */
   readonly access: readonly string[];
+  /** Returns the flags for one call, if `access` has `variable_flags`. */
+  readonly accessOf?: (args: readonly Buffer[]) => readonly string[];
   /**
    * If the keys are accessed in different ways, the groups of keys with the same kind of access.
    */

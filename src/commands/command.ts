@@ -1,11 +1,14 @@
-// The description of a Redis command: what COMMAND prints about it, and the function that executes
-// it. Each group of commands has a table; data-commands.ts combines those of this folder.
+// The description of a Redis command: what COMMAND prints about it, its traits, and the function
+// that executes it. Each group of commands has a table; data-commands.ts combines the tables of
+// this folder.
 
 import type { MaybePromise } from '../base/maybe-promise.ts';
 import type { Call } from './call.ts';
-import type { CommandDocs, CommandSpec, KeySpec, Routing } from './command-spec.ts';
+import type { CommandDocs, CommandSpec, KeySpec } from './command-spec.ts';
 import { type Refused, type Reply, simple } from './replies/reply.ts';
 import type { ScriptCall } from './scripts/script-cache.ts';
+import { KEYLESS } from './trait-families.ts';
+import { completeTraits, type RowTraits } from './traits.ts';
 
 /** A command whose handler takes a `Context`. The commands of the server need more than a Call. */
 export interface Command<Context = Call> extends CommandSpec {
@@ -17,7 +20,7 @@ export interface Command<Context = Call> extends CommandSpec {
  * Executes a command whose arity has been checked. `args[0]` is the name as the client typed it;
  * for a subcommand, `args[1]` is the subcommand's name. Only EXEC uses `receiver`.
  */
-export interface Handler<Context = Call> extends Routing {
+export interface Handler<Context = Call> {
   (call: Context, receiver?: ReplyReceiver): MaybePromise<Reply>;
   /** Set if the command runs a script on the leader. Finds that script, without running it. */
   readonly resolveScript?: (call: Context) => MaybePromise<ScriptCall | Refused>;
@@ -38,7 +41,8 @@ export interface Row<Context = Call> {
   readonly name: string;
   readonly arity: number;
   readonly flags: string;
-  readonly keys?: KeySpec;
+  readonly keys: KeySpec;
+  readonly traits: RowTraits;
   readonly categories: string;
   readonly tips?: string;
   readonly syntax?: string;
@@ -46,10 +50,12 @@ export interface Row<Context = Call> {
   readonly since: string;
   readonly complexity?: string;
   readonly run?: Handler<Context>;
+  /** The ACL category that the subcommand HELP has besides @slow. */
+  readonly helpCategory?: string;
   readonly subcommands?: readonly Row<Context>[];
 }
 
-const NO_KEYS: KeySpec = { first: 0, last: 0, step: 0, access: [] };
+export const NO_KEYS: KeySpec = { first: 0, last: 0, step: 0, access: [] };
 
 /** Converts the rows of a command group. A command with subcommands also gets HELP. */
 export function commandGroup<Context = Call>(
@@ -60,7 +66,7 @@ export function commandGroup<Context = Call>(
 }
 
 function entryOf<Context>(row: Row<Context>, group: string, name: string): Command<Context> {
-  const rows = row.subcommands && [...row.subcommands, helpRow(row.name, row.subcommands)];
+  const rows = row.subcommands && [...row.subcommands, helpRow(row, row.subcommands)];
   const docs: CommandDocs = {
     summary: row.summary,
     since: row.since,
@@ -71,7 +77,8 @@ function entryOf<Context>(row: Row<Context>, group: string, name: string): Comma
     name,
     arity: row.arity,
     flags: splitWords(row.flags),
-    keys: row.keys ?? NO_KEYS,
+    keys: row.keys,
+    traits: completeTraits(row.traits),
     categories: splitWords(row.categories),
     tips: splitWords(row.tips ?? ''),
     syntax: row.syntax ?? '',
@@ -81,28 +88,22 @@ function entryOf<Context>(row: Row<Context>, group: string, name: string): Comma
   };
 }
 
-function helpRow<Context>(container: string, rows: readonly Row<Context>[]): Row<Context> {
-  const lines = [`${container.toUpperCase()} <subcommand> [<arg> ...]. Subcommands are:`];
+function helpRow<Context>(container: Row<Context>, rows: readonly Row<Context>[]): Row<Context> {
+  const lines = [`${container.name.toUpperCase()} <subcommand> [<arg> ...]. Subcommands are:`];
   for (const row of rows) {
     lines.push(`${row.name.toUpperCase()} ${row.syntax ?? ''}`.trimEnd(), `    ${row.summary}`);
   }
   lines.push('HELP', '    Prints this help.');
   const help: Reply = lines.map(simple);
-  const groups = {
-    client: '@connection',
-    command: '@connection',
-    function: '@scripting',
-    object: '@keyspace',
-    script: '@scripting',
-    xgroup: '@stream',
-    xinfo: '@stream',
-  };
-  const group = groups[container as keyof typeof groups];
+  const { helpCategory } = container;
+  const { isOnSentinelPort, managesClients } = container.traits;
   return {
     name: 'help',
     arity: 2,
     flags: 'loading stale',
-    categories: group === undefined ? '@slow' : `@slow ${group}`,
+    keys: NO_KEYS,
+    traits: { ...KEYLESS, isOnSentinelPort, managesClients },
+    categories: helpCategory === undefined ? '@slow' : `@slow ${helpCategory}`,
     summary: 'Lists the subcommands.',
     since: '5.0.0',
     run: () => help,

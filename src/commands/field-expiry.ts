@@ -16,6 +16,7 @@ import { oneKey } from './key-specs.ts';
 import type { EventName } from './keyspace-events.ts';
 import { elementsOf, elementsReply } from './replies/elements-reply.ts';
 import { errorWithBytes, type Reply } from './replies/reply.ts';
+import { ONE_KEY_ON_LEADER } from './trait-families.ts';
 
 /** The replies for a single field. */
 const NO_FIELD = -2;
@@ -298,6 +299,7 @@ function expireRow(name: string, time: string, unit: ExpiryUnit): Row {
     ...WRITE,
     name,
     arity: -6,
+    traits: ONE_KEY_ON_LEADER,
     syntax: `key ${time} [NX | XX | GT | LT] ${FIELDS}`,
     summary: `Sets the expiry of fields in ${time}; a time in the past deletes them.`,
     run: onLeader((call, keys) => setExpiries(call, keys, unit)),
@@ -310,6 +312,7 @@ function timeToLiveRow(name: string, resultText: string, unit: ExpiryUnit): Row 
     name,
     flags: 'readonly fast',
     keys: oneKey('RO access'),
+    traits: ONE_KEY_ON_LEADER,
     categories: '@read @hash @fast',
     tips: unit.isAbsolute ? '' : 'nondeterministic_output',
     summary: `Returns ${resultText}; -1 for a field without one, -2 for a missing field.`,
@@ -329,6 +332,7 @@ export const FIELD_EXPIRY_COMMANDS = commandGroup('hash', [
   {
     ...WRITE,
     name: 'hpersist',
+    traits: ONE_KEY_ON_LEADER,
     summary: 'Removes the expiry of fields.',
     run: onLeader(persist),
   },
@@ -336,6 +340,7 @@ export const FIELD_EXPIRY_COMMANDS = commandGroup('hash', [
     ...WRITE,
     name: 'hgetdel',
     keys: oneKey('RW access delete'),
+    traits: ONE_KEY_ON_LEADER,
     summary: 'Returns the values of fields, and deletes the fields.',
     since: '8.0.0',
     run: onLeader(getAndDelete),
@@ -344,6 +349,7 @@ export const FIELD_EXPIRY_COMMANDS = commandGroup('hash', [
     ...WRITE,
     name: 'hgetex',
     keys: oneKey('RW access update'),
+    traits: ONE_KEY_ON_LEADER,
     syntax: `key [${TIMES} | PERSIST] ${FIELDS}`,
     summary: 'Returns the values of fields, and may set or remove their expiry.',
     since: '8.0.0',
@@ -354,6 +360,7 @@ export const FIELD_EXPIRY_COMMANDS = commandGroup('hash', [
     name: 'hsetex',
     arity: -6,
     flags: 'write denyoom fast',
+    traits: ONE_KEY_ON_LEADER,
     syntax:
       `key [NX | XX] [FNX | FXX] [${TIMES} | KEEPTTL] ` +
       'FIELDS numfields field value [field value ...]',

@@ -16,6 +16,7 @@ import { sampleElements } from './random-elements.ts';
 import { type Elements, elementsReply } from './replies/elements-reply.ts';
 import { encodeEntries, type ListedPart } from './replies/encoded-entries.ts';
 import { map, OK, type Reply } from './replies/reply.ts';
+import { ELEMENT_LISTING, ONE_KEY_ON_LEADER, RANDOM_READ } from './trait-families.ts';
 
 type Args = readonly [name: Buffer, key: Buffer, field: Buffer, value: Buffer];
 
@@ -170,12 +171,14 @@ export const HASH_COMMANDS = commandGroup('hash', [
   {
     ...SET_FIELDS,
     name: 'hset',
+    traits: ONE_KEY_ON_LEADER,
     summary: 'Sets fields of a hash, and returns how many are new.',
     run: onLeader(setFields),
   },
   {
     ...SET_FIELDS,
     name: 'hmset',
+    traits: ONE_KEY_ON_LEADER,
     summary: 'Sets fields of a hash.',
     run: onLeader((call, keys) => afterSteps(setFields(call, keys), replyOk)),
   },
@@ -184,6 +187,7 @@ export const HASH_COMMANDS = commandGroup('hash', [
     name: 'hsetnx',
     arity: 4,
     keys: oneKey('RW insert'),
+    traits: ONE_KEY_ON_LEADER,
     syntax: 'key field value',
     summary: 'Sets a field unless it exists.',
     run: onLeader(setIfAbsent),
@@ -194,6 +198,7 @@ export const HASH_COMMANDS = commandGroup('hash', [
     arity: -3,
     flags: 'write fast',
     keys: oneKey('RW delete'),
+    traits: ONE_KEY_ON_LEADER,
     syntax: 'key field [field ...]',
     summary: 'Deletes fields, and the key with its last field.',
     run: onLeader(deleteFields),
@@ -201,12 +206,14 @@ export const HASH_COMMANDS = commandGroup('hash', [
   {
     ...INCREMENT,
     name: 'hincrby',
+    traits: ONE_KEY_ON_LEADER,
     summary: 'Adds to the integer in a field, and returns the sum.',
     run: onLeader(addInteger),
   },
   {
     ...INCREMENT,
     name: 'hincrbyfloat',
+    traits: ONE_KEY_ON_LEADER,
     summary: 'Adds to the float in a field, and returns the sum.',
     since: '2.6.0',
     run: onLeader(addFloat),
@@ -215,6 +222,7 @@ export const HASH_COMMANDS = commandGroup('hash', [
     ...READ,
     name: 'hget',
     arity: 3,
+    traits: ONE_KEY_ON_LEADER,
     syntax: 'key field',
     summary: 'Returns the value of a field.',
     complexity: PER_FIELD,
@@ -224,6 +232,7 @@ export const HASH_COMMANDS = commandGroup('hash', [
     ...READ,
     name: 'hmget',
     arity: -3,
+    traits: ONE_KEY_ON_LEADER,
     syntax: 'key field [field ...]',
     summary: 'Returns the values of several fields.',
     complexity: PER_FIELD,
@@ -243,6 +252,7 @@ export const HASH_COMMANDS = commandGroup('hash', [
     name: 'hexists',
     arity: 3,
     keys: oneKey('RO'),
+    traits: ONE_KEY_ON_LEADER,
     syntax: 'key field',
     summary: 'Returns whether a field exists.',
     complexity: PER_FIELD,
@@ -253,6 +263,7 @@ export const HASH_COMMANDS = commandGroup('hash', [
     name: 'hstrlen',
     arity: 3,
     keys: oneKey('RO'),
+    traits: ONE_KEY_ON_LEADER,
     syntax: 'key field',
     summary: 'Returns the length of the value of a field.',
     since: '3.2.0',
@@ -264,6 +275,7 @@ export const HASH_COMMANDS = commandGroup('hash', [
     name: 'hlen',
     arity: 2,
     keys: oneKey('RO'),
+    traits: ONE_KEY_ON_LEADER,
     syntax: 'key',
     summary: 'Returns the number of fields.',
     run: onLeader((call, keys) => readHash(call, keys)?.size ?? 0),
@@ -271,18 +283,21 @@ export const HASH_COMMANDS = commandGroup('hash', [
   {
     ...READ_ALL,
     name: 'hgetall',
+    traits: ELEMENT_LISTING,
     summary: 'Returns all fields with their values.',
     run: listing('entries', (entry, skipped) => [entry.key(skipped), entry.value()]),
   },
   {
     ...READ_ALL,
     name: 'hkeys',
+    traits: ELEMENT_LISTING,
     summary: 'Returns all fields.',
     run: listing('names', keyAt),
   },
   {
     ...READ_ALL,
     name: 'hvals',
+    traits: ELEMENT_LISTING,
     summary: 'Returns the values of all fields.',
     run: listing('values', valueAt),
   },
@@ -290,6 +305,7 @@ export const HASH_COMMANDS = commandGroup('hash', [
     ...READ_MANY,
     name: 'hrandfield',
     arity: -2,
+    traits: RANDOM_READ,
     tips: 'nondeterministic_output',
     syntax: 'key [count [WITHVALUES]]',
     summary: 'Returns random fields, which may repeat if the count is negative.',
@@ -305,6 +321,7 @@ export const HASH_COMMANDS = commandGroup('hash', [
     ...READ_MANY,
     name: 'hscan',
     arity: -3,
+    traits: ONE_KEY_ON_LEADER,
     tips: 'nondeterministic_output',
     syntax: 'key cursor [MATCH pattern] [COUNT count] [NOVALUES]',
     summary: 'Returns the next fields and values of an iteration.',

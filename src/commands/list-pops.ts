@@ -3,7 +3,7 @@
 import type { Collection } from '../datatypes/collection.ts';
 import type { ListEnd } from '../datatypes/lists.ts';
 import { type Steps, stepsOf } from '../datatypes/steps.ts';
-import { block, blocking, NULL_ARRAY, updateOrWait } from './access/blocking.ts';
+import { block, NULL_ARRAY, updateOrWait } from './access/blocking.ts';
 import { type CollectionKeys, onLeader } from './access/collection-keys.ts';
 import {
   fail,
@@ -19,6 +19,7 @@ import { oneKey, twoKeys } from './key-specs.ts';
 import { listOf } from './lists.ts';
 import { elementsReply } from './replies/elements-reply.ts';
 import type { Reply } from './replies/reply.ts';
+import { BLOCKING, KEYS_ON_LEADER, ONE_KEY_ON_LEADER } from './trait-families.ts';
 
 const POPS = 'RW access delete';
 const PER_ELEMENT = 'O(log N + M) for M returned elements';
@@ -83,6 +84,7 @@ function popRow(name: string, end: ListEnd): Row {
     arity: -2,
     flags: 'write fast',
     keys: oneKey(POPS),
+    traits: ONE_KEY_ON_LEADER,
     categories: '@write @list @fast',
     syntax: 'key [count]',
     summary: `Removes and returns the ${end === 'left' ? 'first' : 'last'} elements of a list.`,
@@ -104,12 +106,13 @@ function blockingPopRow(name: string, end: ListEnd): Row {
     arity: -3,
     flags: 'write noscript blocking',
     keys: { ...oneKey(POPS), last: -2 },
+    traits: BLOCKING,
     categories: '@write @list @slow @blocking',
     syntax: 'key [key ...] timeout',
     summary: `Pops the ${end === 'left' ? 'first' : 'last'} element of a list, or waits for it.`,
     since: '2.0.0',
     complexity: 'O(K + log N) for K keys',
-    run: blocking((call, keys) => {
+    run: onLeader((call, keys) => {
       const timeoutMs = parseTimeoutSeconds(call.args.at(-1) as Buffer);
       const sources = call.args.slice(1, -1);
       const popped = popOne(call, keys, { sources, end });
@@ -163,6 +166,7 @@ function moveRows(name: string, { hasEnds, since }: { hasEnds: boolean; since: s
       arity,
       syntax,
       flags: 'write denyoom',
+      traits: KEYS_ON_LEADER,
       categories: '@write @list @slow',
       summary: 'Pops an element from a list and pushes it to another.',
       since: since[0] as string,
@@ -174,10 +178,11 @@ function moveRows(name: string, { hasEnds, since }: { hasEnds: boolean; since: s
       arity: arity + 1,
       syntax: `${syntax} timeout`,
       flags: 'write denyoom noscript blocking',
+      traits: BLOCKING,
       categories: '@write @list @slow @blocking',
       summary: 'Pops an element from a list and pushes it to another, or waits for it.',
       since: since[1] as string,
-      run: blocking(moveOrWait),
+      run: onLeader(moveOrWait),
     },
   ];
 }
@@ -194,6 +199,7 @@ export const LIST_POPS = commandGroup('list', [
     arity: -4,
     flags: 'write movablekeys',
     keys: { ...oneKey(POPS), first: 2, last: -1, countAt: 1 },
+    traits: KEYS_ON_LEADER,
     categories: '@write @list @slow',
     syntax: 'numkeys key [key ...] <LEFT | RIGHT> [COUNT count]',
     summary: 'Pops elements from the first of several lists that exists.',
@@ -208,12 +214,13 @@ export const LIST_POPS = commandGroup('list', [
     arity: -5,
     flags: 'write blocking movablekeys',
     keys: { ...oneKey(POPS), first: 3, last: -1, countAt: 2 },
+    traits: BLOCKING,
     categories: '@write @list @slow @blocking',
     syntax: 'timeout numkeys key [key ...] <LEFT | RIGHT> [COUNT count]',
     summary: 'Pops elements from the first of several lists that exists, or waits for them.',
     since: '7.0.0',
     complexity: PER_ELEMENT,
-    run: blocking(function* (call, keys) {
+    run: onLeader(function* (call, keys) {
       const pop = parseMultiPop(call.args, 2);
       const timeoutMs = parseTimeoutSeconds(call.args[1] as Buffer);
       const popped = yield* popMany(call, keys, pop);

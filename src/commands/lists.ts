@@ -19,6 +19,7 @@ import { commandGroup, type Row } from './command.ts';
 import { oneKey } from './key-specs.ts';
 import { elementsReply } from './replies/elements-reply.ts';
 import { OK, type Reply } from './replies/reply.ts';
+import { ELEMENT_LISTING, ONE_KEY_ON_LEADER } from './trait-families.ts';
 
 type Words = readonly [name: Buffer, key: Buffer, Buffer, Buffer, Buffer];
 
@@ -55,6 +56,7 @@ function pushRow(name: string, end: ListEnd): Row {
     arity: -3,
     flags: 'write denyoom fast',
     keys: oneKey('RW insert'),
+    traits: { ...ONE_KEY_ON_LEADER, waiterEffect: creates ? 'adds' : 'any' },
     categories: '@write @list @fast',
     syntax: 'key element [element ...]',
     summary: `${where} a list${creates ? '' : ' that exists'}.`,
@@ -82,6 +84,7 @@ export const LIST_COMMANDS = commandGroup('list', [
     arity: 2,
     flags: 'readonly fast',
     keys: oneKey('RO'),
+    traits: ONE_KEY_ON_LEADER,
     categories: '@read @list @fast',
     syntax: 'key',
     summary: 'Returns the length of a list.',
@@ -92,6 +95,7 @@ export const LIST_COMMANDS = commandGroup('list', [
     ...READS,
     name: 'lindex',
     arity: 3,
+    traits: ONE_KEY_ON_LEADER,
     syntax: 'key index',
     summary: 'Returns the element of a list at an index.',
     since: '1.0.0',
@@ -102,6 +106,7 @@ export const LIST_COMMANDS = commandGroup('list', [
     ...READS,
     name: 'lrange',
     arity: 4,
+    traits: ELEMENT_LISTING,
     syntax: 'key start stop',
     summary: 'Returns a range of the elements of a list.',
     since: '1.0.0',
@@ -121,6 +126,7 @@ export const LIST_COMMANDS = commandGroup('list', [
     ...READS,
     name: 'lpos',
     arity: -3,
+    traits: ONE_KEY_ON_LEADER,
     syntax: 'key element [RANK rank] [COUNT num-matches] [MAXLEN len]',
     summary: 'Returns the indexes of matching elements in a list.',
     since: '6.0.6',
@@ -132,6 +138,7 @@ export const LIST_COMMANDS = commandGroup('list', [
     arity: 4,
     flags: 'write denyoom',
     keys: oneKey('RW update'),
+    traits: ONE_KEY_ON_LEADER,
     categories: '@write @list @slow',
     syntax: 'key index element',
     summary: 'Replaces the element of a list at an index.',
@@ -149,6 +156,7 @@ export const LIST_COMMANDS = commandGroup('list', [
     arity: 5,
     flags: 'write denyoom',
     keys: oneKey('RW insert'),
+    traits: ONE_KEY_ON_LEADER,
     categories: '@write @list @slow',
     syntax: 'key <BEFORE | AFTER> pivot element',
     summary: 'Inserts an element before or after another element of a list.',
@@ -169,6 +177,7 @@ export const LIST_COMMANDS = commandGroup('list', [
     arity: 4,
     flags: 'write',
     keys: oneKey('RW delete'),
+    traits: ONE_KEY_ON_LEADER,
     categories: '@write @list @slow',
     syntax: 'key count element',
     summary: 'Removes matching elements from a list.',
@@ -188,6 +197,7 @@ export const LIST_COMMANDS = commandGroup('list', [
     arity: 4,
     flags: 'write',
     keys: oneKey('RW delete'),
+    traits: ONE_KEY_ON_LEADER,
     categories: '@write @list @slow',
     syntax: 'key start stop',
     summary: 'Keeps only a range of the elements of a list.',

@@ -1,6 +1,8 @@
 // Formats the words of a command for MONITOR and the slow log: shortened, and without secrets.
 
 import type { Slabs } from '../base/slabs.ts';
+import type { Call } from './call.ts';
+import type { CommandSpec } from './command-spec.ts';
 
 /** Maximum number of words, and bytes per word, stored for a slow command, as in Redis. */
 const WORDS_MAX = 32;
@@ -10,15 +12,18 @@ const WORD_BYTES_MAX = 128;
  */
 const MONITORED_BYTES_MAX = 256 * 1024;
 const REDACTED = Buffer.from('(redacted)');
-const SECRET_PARAMETERS = /^(requirepass|(master|primary)(auth|user)|tls-.*-pass)$/i;
 
 /**
  * Formats `1700000000.123456 [0 127.0.0.1:50001] "set" "a" "1"`; `from` is the text in brackets.
  */
-export function monitorLine(args: readonly Buffer[], from: string, nowUs: number): string {
+export function monitorLine(
+  { args, command }: Pick<Call, 'args' | 'command'>,
+  from: string,
+  nowUs: number,
+): string {
   const words: string[] = [];
   let leftBytes = MONITORED_BYTES_MAX;
-  for (const word of redacted(args)) {
+  for (const word of redacted(command, args)) {
     if (leftBytes <= 0) break;
     words.push(quoted(word.length > leftBytes ? truncate(word, leftBytes) : word));
     leftBytes -= word.length + '"" '.length;
@@ -30,22 +35,9 @@ export function monitorLine(args: readonly Buffer[], from: string, nowUs: number
 /**
  * Returns the arguments with user names and passwords hidden, at the same positions as in Redis.
  */
-export function redacted(args: readonly Buffer[]): readonly Buffer[] {
-  const hide = (isSecret: (at: number) => boolean) => {
-    return args.map((word, at) => (isSecret(at) ? REDACTED : word));
-  };
-  switch (wordAt(args, 0)) {
-    case 'auth':
-      return hide((at) => at > 0);
-    case 'hello':
-      return hide((at) => wordAt(args, at - 1) === 'auth' || wordAt(args, at - 2) === 'auth');
-    case 'acl':
-      return /^(set|get|del)user$/.test(wordAt(args, 1)) ? hide((at) => at > 1) : args;
-    case 'config':
-      return hide((at) => at > 2 && at % 2 === 1 && SECRET_PARAMETERS.test(wordAt(args, at - 1)));
-    default:
-      return args;
-  }
+export function redacted({ traits }: CommandSpec, args: readonly Buffer[]): readonly Buffer[] {
+  const { isSecret } = traits;
+  return isSecret ? args.map((word, at) => (isSecret(args, at) ? REDACTED : word)) : args;
 }
 
 /** Returns the start of an argument in lower case, for comparison with a name. */

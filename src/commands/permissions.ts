@@ -13,9 +13,10 @@ import { type CommandCatalog, parseUserRules } from '../access/user-rules.ts';
 import { databaseAt, databaseOf } from '../protocol/keyspace.ts';
 import type { Call, Permissions } from './call.ts';
 import { keysOf, usesKeys } from './command-keys.ts';
-import type { CommandSpec, KeySpec } from './command-spec.ts';
+import type { CommandSpec } from './command-spec.ts';
 import type { DeniedIn } from './effects.ts';
 import { keyspaceOfEventChannel } from './keyspace-events.ts';
+import { MISSING_COMMANDS } from './missing-commands.ts';
 import { error, type Reply } from './replies/reply.ts';
 
 const NO_LOGIN = error('NOAUTH Authentication required.');
@@ -26,22 +27,6 @@ const ACCESS_ERRORS = {
     'NOPERM this user has no permissions to access one of the channels used as arguments',
   ),
 };
-/**
- * Commands whose channels are checked. The unsubscribe commands only end existing subscriptions.
- */
-const CHANNEL_COMMANDS = ['publish', 'spublish', 'subscribe', 'psubscribe', 'ssubscribe'];
-
-/** Commands that use the selected keyspace although they name no key. */
-const KEYSPACE_COMMANDS = new Set([
-  'scan',
-  'keys',
-  'randomkey',
-  'dbsize',
-  'flushdb',
-  'kv.scan',
-  'cluster|countkeysinslot',
-  'cluster|getkeysinslot',
-]);
 
 /** Returns the error for a command that its caller may not run, or undefined if it is allowed. */
 export function checkPermission(call: Call, context?: DeniedIn): Reply | undefined {
@@ -63,8 +48,7 @@ export function recheckPermission(call: Call): Reply | undefined {
 export function findAndLogDenial(call: Call, context?: DeniedIn): Denial | undefined {
   const denial = findDenial(call.caller.account.rights, call);
   if (denial === undefined) return undefined;
-  // Client libraries send this command on their own. Redis lacks it, and so logs no denial.
-  if (call.command.name === 'client|maint_notifications') return denial;
+  if (call.command.traits.hidesDenial) return denial;
   const object = denial.kind === 'command' ? call.command.name : denial.name.toString('latin1');
   call.effects.recordDenial(denial.kind, context, object);
   return denial;
@@ -76,7 +60,7 @@ export function findAndLogDenial(call: Call, context?: DeniedIn): Denial | undef
 export function findDenial(rights: Rights, call: Call): Denial | undefined {
   const { args, command } = call;
   const keys = keyUses(command, args);
-  const channels = channelUses(command.name, args);
+  const channels = channelUses(command, args);
   return rights.denial({
     command: command.name,
     firstArgument: args[1],
@@ -94,7 +78,7 @@ function eventKeyspaces(channels: readonly ChannelUse[]): number[] {
 }
 
 export function usesSelectedKeyspace(command: CommandSpec): boolean {
-  return usesKeys(command) || KEYSPACE_COMMANDS.has(command.name);
+  return usesKeys(command) || command.traits.wholeKeyspaces === 'selected';
 }
 
 /** Returns the database numbers that a command uses. */
@@ -116,29 +100,18 @@ function keyspaceUses({
       return found === undefined ? [] : databaseOf(found);
     });
   };
-  switch (command.name) {
-    case 'flushall':
-      return 'all';
-    case 'select':
-    case 'swapdb':
-      return named(args.slice(1));
-    case 'move':
-      return [selected, ...named(args.slice(2))];
-    case 'copy':
-      return [selected, ...named(args.slice(3).filter((_, at) => isDb(args[at + 2])))];
-    default:
-      return usesSelectedKeyspace(command) ? [selected] : [];
-  }
+  const { namedDatabases, wholeKeyspaces } = command.traits;
+  if (wholeKeyspaces === 'all') return 'all';
+  const own = usesSelectedKeyspace(command) ? [selected] : [];
+  return namedDatabases === undefined ? own : [...own, ...named(namedDatabases(args))];
 }
 
-function isDb(word: Buffer | undefined): boolean {
-  return word?.length === 2 && /^db$/i.test(word.toString('latin1'));
-}
-
-export function channelUses(name: string, args: readonly Buffer[]): ChannelUse[] {
-  if (!CHANNEL_COMMANDS.includes(name)) return [];
-  const channels = name.endsWith('publish') ? args.slice(1, 2) : args.slice(1);
-  return channels.map((channel) => ({ channel, isPattern: name === 'psubscribe' }));
+/** Returns the channels to check. The unsubscribe commands only end existing subscriptions. */
+function channelUses({ traits }: CommandSpec, args: readonly Buffer[]): ChannelUse[] {
+  if (traits.publishesTo !== undefined) return [{ channel: args[1] as Buffer, isPattern: false }];
+  if (traits.subscribesTo === undefined) return [];
+  const isPattern = traits.subscribesTo === 'patterns';
+  return args.slice(1).map((channel) => ({ channel, isPattern }));
 }
 
 /** Returns the keys of a command and how it uses each key. The arity must have been checked. */
@@ -147,20 +120,26 @@ export function keyUses(command: CommandSpec, args: readonly Buffer[]): KeyUse[]
   return parts.flatMap((keys) => {
     // Shard channels are assigned to slots like keys, but are not keys.
     if (keys.access.includes('not_key')) return [];
-    const use = useOf(command.name, keys, args);
-    return keysOf({ ...command, keys }, args).map((key) => ({ key, ...use }));
+    const access = keys.accessOf?.(args) ?? keys.access;
+    const reads = access.includes('access');
+    const writes = ['update', 'insert', 'delete'].some((use) => access.includes(use));
+    return keysOf({ ...command, keys }, args).map((key) => ({ key, reads, writes }));
   });
 }
 
-/** Returns whether a command reads and writes its keys. For SET and BITFIELD the options decide. */
-export function useOf(name: string, { access }: KeySpec, args: readonly Buffer[]) {
-  const reads = access.includes('access');
-  const writes = ['update', 'insert', 'delete'].some((use) => access.includes(use));
-  const hasOption = (option: RegExp, from: number) => {
-    return args.slice(from).some((word) => option.test(word.toString('latin1')));
+/** Describes commands and their subcommands for the evaluation of ACL rules. */
+export function catalogOf(commands: readonly CommandSpec[]): CommandCatalog {
+  const all = commands.flatMap((command) => [command, ...(command.subcommands ?? [])]);
+  const redisEquivalents = new Map<string, string>();
+  for (const { name, traits } of all) {
+    if (traits.redisEquivalent !== undefined) redisEquivalents.set(name, traits.redisEquivalent);
+  }
+  return {
+    categories: new Map(all.map(({ name, categories }) => [name, categories])),
+    missing: MISSING_COMMANDS,
+    redisEquivalents,
+    showingAllKeyspaces: all.flatMap(({ name, traits }) => (traits.showsAllKeyspaces ? name : [])),
   };
-  if (name === 'bitfield') return { reads, writes: hasOption(/^(set|incrby)$/i, 2) };
-  return { reads: name === 'set' ? hasOption(/^get$/i, 3) : reads, writes };
 }
 
 /** Maximum number of decoded permissions that are cached. */

@@ -31,7 +31,6 @@ interface TransactionScope extends Transaction {
 
 /** One call in this many is sampled for the statistics of hot keys. */
 const CALLS_PER_SAMPLE = 16;
-const NAMING_DATABASES = new Set(['copy', 'move', 'select']);
 
 /** Undoes all writes and messages of a transaction. */
 export class TransactionAborted extends Error {
@@ -49,12 +48,12 @@ export function runHandler(call: Call): MaybePromise<Reply> {
   const transaction = call.transaction as Transaction;
   // One of the two nodes has not yet learned of a SWAPDB.
   const isOutdated =
-    NAMING_DATABASES.has(command.name) &&
+    command.traits.namedDatabases !== undefined &&
     databaseAt(environment.node.keyspaces, keyspace) !== transaction.database;
   if (isOutdated) throw DECLINED;
   if (!usesKeys(command)) return transaction.runServerCommand(call);
   transaction.beginCommand(call);
-  // A transaction admits no command with keys that needs more than a Call (needsWholeStore).
+  // A transaction admits no command with keys that needs more than a Call (`inTransaction`).
   return (command as Command).run?.(call) ?? null;
 }
 
@@ -103,13 +102,13 @@ function rethrow(thrown: unknown): never {
  * slow log and MONITOR. Errors of the handler propagate unchanged.
  */
 function runJournaled(call: Call): MaybePromise<Reply> {
-  const { args, command, environment } = call;
+  const { command, environment } = call;
   const { clock, random } = environment;
   const { database, journal } = call.transaction as Transaction;
   const { monitoredAddress } = journal.options;
   if (journal.wantsMonitorLines && !command.flags.includes('admin')) {
     const from = `${database} ${call.script === undefined ? monitoredAddress : 'lua'}`;
-    journal.addMonitorLine(monitorLine(args, from, clock.wallUs()));
+    journal.addMonitorLine(monitorLine(call, from, clock.wallUs()));
   }
   if (command.keys.first !== 0 && random.u32() % CALLS_PER_SAMPLE === 0) {
     for (const key of sampleKeys(call)) journal.add(['hot', key]);
@@ -259,7 +258,8 @@ export function* declaredKeys(
 
 export function callsFunction(environment: Environment, commands: Commands): boolean {
   for (const args of readCommands(commands)) {
-    if (args.length > 0 && commandOf(environment, args).name.startsWith('fcall')) return true;
+    if (args.length === 0) continue;
+    if (commandOf(environment, args).traits.scriptSource === 'function') return true;
   }
   return false;
 }

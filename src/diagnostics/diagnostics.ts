@@ -122,8 +122,7 @@ export class Diagnostics {
 }
 
 function mayBePaused(command: CommandSpec, { transaction }: Session): boolean {
-  // CLIENT commands are never paused, so that CLIENT UNPAUSE gets through.
-  if (command.name.startsWith('client')) return false;
+  if (command.traits.managesClients) return false;
   // Commands between MULTI and EXEC are only queued, and must keep their order.
-  return transaction === undefined || command.name === 'exec';
+  return transaction === undefined || command.traits.transactionStep === 'commit';
 }

@@ -7,7 +7,8 @@
 // - Its run on the leader was slow.
 
 import { Slabs } from '../base/slabs.ts';
-import { redacted, shortened, wordAt } from '../commands/logged-words.ts';
+import type { Call } from '../commands/call.ts';
+import { redacted, shortened } from '../commands/logged-words.ts';
 import type { Clock } from '../host/host.ts';
 import type { Session } from '../sessions/session.ts';
 
@@ -97,18 +98,18 @@ export class SlowLog {
   }
 
   /** Logs a command if it was slow. The arguments are copied, so they may change afterwards. */
-  offer(args: readonly Buffer[], tookMs: number, session: Session): void {
+  offer({ args, command }: Pick<Call, 'args' | 'command'>, tookMs: number, session: Session): void {
     if (!this.isSlow(tookMs)) return;
-    const name = wordAt(args, 0);
-    // WAIT is slow by request. Redis logs the commands of a transaction instead of EXEC; here the
-    // commit belongs to none of those commands, so EXEC is logged too if it is really slow.
-    if (name.startsWith('wait') || (name === 'exec' && this.slowerThanUs === 0)) return;
+    if (command.traits.isSlowByRequest) return;
+    // Redis logs the commands of a transaction instead of EXEC. Here the commit belongs to none of
+    // those commands, so EXEC is logged too if it is really slow.
+    if (command.traits.transactionStep === 'commit' && this.slowerThanUs === 0) return;
     const id = this.#nextId++;
     this.#commands.set(id, {
       id,
       atUs: this.#clock.wallUs(),
       tookUs: Math.round(tookMs * 1_000),
-      words: shortened(redacted(args), this.#slabs),
+      words: shortened(redacted(command, args), this.#slabs),
       client: session.remoteAddress,
       clientName: session.name,
     });

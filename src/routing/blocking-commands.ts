@@ -81,7 +81,7 @@ async function awaitKeys(
     blocked.describeWait = () => ({
       keys: keys.map(({ key }) => `${session.database}:${key.toString('latin1')}`),
       hasTimeout: timeoutMs !== 0,
-      endsOnDelete: call.command.name === 'xreadgroup',
+      endsOnDelete: call.command.traits.unblocksOnDelete,
     });
     let isInterrupted = false;
     blocked.interruptIfClosed = () => {

@@ -17,11 +17,6 @@ import { isShareable, nameOfRead } from './shared-reads.ts';
 const WORDS_MAX = 1_024;
 /** Keeps a seed among the small integers of the JavaScript engine, which need no allocation. */
 const SEED_SHIFT = 2;
-/** The replies of these commands can be long, and depend only on the version of the collection. */
-const LISTINGS = new Set(
-  `hgetall hkeys hvals smembers lrange xrange xrevrange zrange zrevrange zrangebyscore
-  zrevrangebyscore zrangebylex zrevrangebylex geosearch`.split(/\s+/),
-);
 /** A shorter reply is cheap to build again. */
 const KEPT_REPLY_BYTES_MIN = 1_024;
 
@@ -30,9 +25,10 @@ const KEPT_REPLY_BYTES_MIN = 1_024;
  * for any other command.
  */
 export function findReadId(command: ServerCommand, args: readonly Buffer[]): number | undefined {
-  const { flags, keys, run } = command;
-  if (!run?.isOnLeader || !flags.includes('readonly') || args.length > WORDS_MAX) return undefined;
-  if (keys.find !== undefined || run.mayBlock?.(args)) return undefined;
+  const { flags, keys, traits } = command;
+  if (traits.path !== 'leader' || !flags.includes('readonly')) return undefined;
+  if (args.length > WORDS_MAX) return undefined;
+  if (keys.find !== undefined || traits.mayBlock?.(args)) return undefined;
   const key = findOnlyKey(command, args);
   if (key === undefined || key.length > SMALL_PART_BYTES_MAX) return undefined;
   return keyHash(key) ^ keyHash(args[0] as Buffer);
@@ -47,7 +43,7 @@ function findOnlyKey(command: ServerCommand, args: readonly Buffer[]): Buffer | 
 
 /** HTTP needs the elements of a reply as values. */
 function mayKeepReply(call: ClientCall): boolean {
-  return LISTINGS.has(call.command.name) && !call.session.isHttp && isShareable(call);
+  return call.command.traits.hasCacheableReply && !call.session.isHttp && isShareable(call);
 }
 
 /** What the reads of collections in one round share. */

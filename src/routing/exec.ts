@@ -173,8 +173,8 @@ function moveIntoAtomicPart(
   }
 }
 
-function isConfigSet({ name }: Pick<ServerCommand, 'name'>): boolean {
-  return name === 'config|set';
+function isConfigSet({ traits }: CommandSpec): boolean {
+  return traits.inTransaction === 'settings';
 }
 
 /**

@@ -12,12 +12,13 @@
 // again, as a whole. Overload never sends a command to the leader, where it would cost more.
 
 import type { MaybePromise } from '../base/maybe-promise.ts';
+import type { CommandSpec } from '../commands/command-spec.ts';
 import { replyOfRefusal } from '../commands/replies/error-replies.ts';
 import type { Reply } from '../commands/replies/reply.ts';
 import { type ClientCall, SENT } from '../server-state/client-call.ts';
 import { type ClientCommand, SILENCE } from './client-command.ts';
 import { CollectionRead, CollectionReads } from './collection-reads.ts';
-import { isStringRead, StringRead } from './string-read.ts';
+import { StringRead } from './string-read.ts';
 
 /** The reads of a round start at once, so their number must be small for admission control. */
 const ROUND_KEYS_MAX = 1_024;
@@ -29,8 +30,8 @@ type RunOnLeader = (call: ClientCall, command: ClientCommand) => MaybePromise<Re
 const openRounds = new WeakMap<object, Round | undefined>();
 const RESOLVED = Promise.resolve();
 
-export function isInstantRead(name: string, args: readonly Buffer[]): boolean {
-  return isStringRead(name) && args.length - 1 <= ROUND_KEYS_MAX;
+export function isInstantRead({ traits }: CommandSpec, args: readonly Buffer[]): boolean {
+  return traits.instantRead !== undefined && args.length - 1 <= ROUND_KEYS_MAX;
 }
 
 /** Passes the reply to `command` later. The command must have a place in its client queue. */

@@ -235,7 +235,7 @@ class LeaderCall implements TransactionRequest, Replay {
     });
     if (result === undefined) return this.#submit();
     // The run may have missed the writes of earlier commands. It has had no effect.
-    if (isEarly && hasListedKeys(result)) return runInTurn(call, () => this.#sendAgain());
+    if (isEarly && hasListedKeys(call, result)) return runInTurn(call, () => this.#sendAgain());
     const replay = () => replayJournal(this, result);
     return hasOrderedEffects(result) ? runInTurn(call, replay) : replay();
   }

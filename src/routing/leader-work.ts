@@ -66,8 +66,7 @@ const MS_PER_WORD = 0.2;
 const MS_PER_EARLIER_COMMAND = 30;
 /** The additional time for a listing, or for a @slow command, which may use whole collections. */
 const SLOW_COMMAND_MS = 30_000;
-/** These commands can write the largest value with a few bytes, and get the time to copy it. */
-const GROWING = new Set(['append', 'setrange', 'setbit', 'bitfield']);
+/** The time to copy the largest value, for a command that can write it with a few bytes. */
 const GROWING_MS = 8_000;
 const ALL_EVENTS = 'AnKEm';
 
@@ -161,7 +160,7 @@ export function extraMsOf(call: ClientCall, work: LeaderWork, message: Transacti
   const waitingMs = message.has(FLAG.mayWait) ? 2 * server.scripts.slow.limitMs : 0;
   const ownMs = Math.floor(message.wordCount * MS_PER_WORD) + waitingMs;
   if (isOnOneString(command, args) && work.runDirectly !== undefined) {
-    return ownMs + (GROWING.has(command.name) ? GROWING_MS : 0);
+    return ownMs + (command.traits.growsValue ? GROWING_MS : 0);
   }
   const earlierCount = Math.min(call.proposal?.countEarlier() ?? 0, server.limits.inFlightMax);
   return ownMs + earlierCount * MS_PER_EARLIER_COMMAND + (isSlow(call, work) ? SLOW_COMMAND_MS : 0);

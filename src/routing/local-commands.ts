@@ -3,8 +3,6 @@
 // command with keys can tell the difference. Otherwise a listing or a flush moves into the atomic
 // part (transaction-listings.ts), and after any other command the later command is rejected when it
 // is queued.
-//
-// A command that is not listed here is rejected, so a new command is safe by default.
 
 import { asciiLowerCase } from '../base/byte-text.ts';
 import type { CollectionType } from '../base/data-types.ts';
@@ -13,6 +11,7 @@ import type { CommandSpec } from '../commands/command-spec.ts';
 import { replyOfThrown } from '../commands/replies/error-replies.ts';
 import type { Reply } from '../commands/replies/reply.ts';
 import { sha1Of } from '../commands/scripts/script-cache.ts';
+import { type InTransaction, resolveTrait } from '../commands/traits.ts';
 import type { ClientCall } from '../server-state/client-call.ts';
 import { changedParameters, findUnsupportedParameter } from '../server-state/config-parameters.ts';
 import { checkChannelName } from '../services/pubsub/channels.ts';
@@ -31,43 +30,6 @@ interface Placement {
 
 type Place = (call: ClientCall, transaction: OpenTransaction) => Placement;
 
-/** These commands neither depend on later commands with keys nor affect them. */
-const INDEPENDENT = new Set([
-  'ping',
-  'echo',
-  'time',
-  'select',
-  'unwatch',
-  'readonly',
-  'readwrite',
-  'asking',
-  'wait',
-  'waitaof',
-  'lastsave',
-  'lolwut',
-  'info',
-  'role',
-  'monitor',
-  'pfselftest',
-  'module|list',
-  ...subcommands('command', 'count info docs list getkeys getkeysandflags'),
-  'command',
-  ...subcommands('client', 'id info list setname getname setinfo no-evict maint_notifications'),
-  ...subcommands('client', 'capa reply getredir trackinginfo kill pause unpause unblock'),
-  ...subcommands('pubsub', 'channels numsub numpat shardchannels shardnumsub'),
-  ...subcommands('config', 'get resetstat rewrite'),
-  ...subcommands('cluster', 'slots shards nodes info myid myshardid replicas slaves keyslot links'),
-  ...subcommands('slowlog', 'get len reset'),
-  ...subcommands('latency', 'latest history reset graph doctor histogram'),
-  ...subcommands('memory', 'stats doctor malloc-stats purge'),
-  ...subcommands('acl', 'getuser list users whoami cat genpass dryrun log save'),
-  ...subcommands('script', 'debug kill load'),
-  ...subcommands('function', 'list dump kill stats'),
-]);
-/** These commands can run in the atomic part of a transaction. */
-const LISTINGS = ['keys', 'scan', 'dbsize', 'randomkey'];
-const FLUSHES = ['flushdb', 'flushall'];
-const DEBUG_LISTINGS = ['digest', 'digest-value', 'object'];
 /** Maps the first word of an encoding limit to the categories of the commands that apply it. */
 const ENCODED_CATEGORIES: Readonly<Record<string, readonly string[]>> = {
   hash: ['@hash'],
@@ -78,37 +40,32 @@ const ENCODED_CATEGORIES: Readonly<Record<string, readonly string[]>> = {
   hll: ['@hyperloglog'],
 } satisfies Record<CollectionType | 'hll', unknown>;
 
-const RULES: ReadonlyMap<string, Place> = new Map<string, Place>([
-  ...LISTINGS.map((name): [string, Place] => [name, placeListing]),
-  ...FLUSHES.map((name): [string, Place] => [name, placeFlush]),
-  ['cluster|countkeysinslot', placeListing],
-  ['cluster|getkeysinslot', placeListing],
-  [
-    'debug',
-    (call, transaction) =>
-      DEBUG_LISTINGS.includes(wordOf(call.args[1])) ? placeListing(call, transaction) : {},
-  ],
-  ['hello', ({ args }) => (isLogin(args) ? precedingNothing('HELLO with AUTH') : {})],
-  [
-    'client|no-touch',
-    ({ store }) => (store.limits.isOn ? precedingNothing('CLIENT NO-TOUCH') : {}),
-  ],
-  ['publish', placeMessage],
-  ['spublish', placeMessage],
-  ['config|set', placeSettings],
-  ['script|exists', placeScriptLookUp],
-  ['script|show', placeScriptLookUp],
-  ['script|flush', placeScriptFlush],
-]);
+/** The rule for each value of the trait `inTransaction`; undefined if it has no local place. */
+const RULES: Readonly<Record<InTransaction, Place | undefined>> = {
+  atomic: undefined,
+  immediate: undefined,
+  refused: undefined,
+  independent: placeAfterCommit,
+  listing: placeListing,
+  flush: placeFlush,
+  inspection: placeListing,
+  message: placeMessage,
+  selection: placeAfterCommit,
+  login: ({ args }) => (isLogin(args) ? precedingNothing('HELLO with AUTH') : {}),
+  'touch-mode': ({ store }) => (store.limits.isOn ? precedingNothing('CLIENT NO-TOUCH') : {}),
+  settings: placeSettings,
+  'script-load': placeAfterCommit,
+  'script-look-up': placeScriptLookUp,
+  'script-flush': placeScriptFlush,
+};
 
 /** Returns the place of a command without keys, or undefined if a transaction cannot run it. */
 export function placeLocalCommand(
-  { name }: CommandSpec,
+  { traits }: CommandSpec,
   call: ClientCall,
   transaction: OpenTransaction,
 ): Placement | undefined {
-  if (INDEPENDENT.has(name) || name.endsWith('|help') || name.startsWith('sentinel|')) return {};
-  return RULES.get(name)?.(call, transaction);
+  return RULES[resolveTrait(traits.inTransaction, call.args)]?.(call, transaction);
 }
 
 /**
@@ -116,26 +73,26 @@ export function placeLocalCommand(
  * EVALSHA names their scripts. Call it after the command is queued.
  */
 export function recordScriptUse(
-  { name }: CommandSpec,
+  { traits }: CommandSpec,
   { args }: ClientCall,
   { loadedScripts, neededLoads, localCommands }: OpenTransaction,
 ): void {
-  if (name === 'script|flush') loadedScripts.clear();
-  else if (name === 'script|load') {
+  if (traits.inTransaction === 'script-flush') loadedScripts.clear();
+  else if (traits.inTransaction === 'script-load') {
     loadedScripts.set(sha1Of(args[2] as Buffer), localCommands.length - 1);
-  } else if (name.startsWith('evalsha')) {
+  } else if (traits.scriptSource === 'sha') {
     const index = loadedScripts.get(wordOf(args[1]));
     if (index !== undefined) neededLoads.add(index);
   }
 }
 
-function subcommands(parent: string, names: string): string[] {
-  return names.split(' ').map((name) => `${parent}|${name}`);
-}
-
 /** Returns an option or a SHA-1 in lower case. Longer words are cut, and so match neither. */
 function wordOf(word: Buffer | undefined): string {
   return asciiLowerCase(word?.toString('latin1', 0, 41) ?? '');
+}
+
+function placeAfterCommit(): Placement {
+  return {};
 }
 
 function precedingNothing(cause: string): Placement {
@@ -150,8 +107,9 @@ function placeScriptLookUp(_: ClientCall, { usedCommands }: OpenTransaction): Pl
   return { isEarly: !usedCommands.some(addsScript) };
 }
 
-function addsScript(command: CommandSpec): boolean {
-  return /^(eval|eval_ro|script\|load|script\|flush)$/.test(command.name);
+function addsScript({ traits }: CommandSpec): boolean {
+  if (traits.scriptSource === 'text') return true;
+  return traits.inTransaction === 'script-load' || traits.inTransaction === 'script-flush';
 }
 
 /** A listing sees the writes before it only after the commit, or inside the atomic part. */
@@ -162,7 +120,7 @@ function placeListing(
   if (selectedKeyspace === undefined && !usedCommands.some(mayWrite)) {
     return { isEarly: true };
   }
-  if (LISTINGS.includes(command.name)) return {};
+  if (command.traits.inTransaction === 'listing') return {};
   const cause = 'a listing of keys that follows a write or SELECT';
   return { dependencies: [{ cause, affects: mayWrite }] };
 }
@@ -182,11 +140,11 @@ export function findAtomicCommands(transaction: OpenTransaction): Set<QueuedComm
   let isFlushedLater = false;
   for (let index = localsBeforeKeys - 1; index >= 0; index--) {
     const queued = localCommands[index] as QueuedCommand;
-    const { name } = queued.command;
-    if (queued.isEarly || (queued.keyspace !== keyspace && name !== 'flushall')) continue;
-    const isFlush = FLUSHES.includes(name);
+    const { inTransaction, wholeKeyspaces } = queued.command.traits;
+    if (queued.isEarly || (queued.keyspace !== keyspace && wholeKeyspaces !== 'all')) continue;
+    const isFlush = inTransaction === 'flush';
     const precedesWrite = isFlushedLater || index < localsBeforeWrite;
-    if (isFlush || (precedesWrite && LISTINGS.includes(name))) atomic.add(queued);
+    if (isFlush || (precedesWrite && inTransaction === 'listing')) atomic.add(queued);
     isFlushedLater ||= isFlush;
   }
   return atomic;
@@ -202,8 +160,8 @@ function placeMessage({ args }: ClientCall): Placement {
 }
 
 function placeScriptFlush(_: ClientCall, { loadedScripts }: OpenTransaction): Placement {
-  const affects: Dependency['affects'] = ({ name }, args) => {
-    return name.startsWith('evalsha') && !loadedScripts.has(wordOf(args[1]));
+  const affects: Dependency['affects'] = ({ traits }, args) => {
+    return traits.scriptSource === 'sha' && !loadedScripts.has(wordOf(args[1]));
   };
   return { dependencies: [{ cause: 'SCRIPT FLUSH', affects }] };
 }
@@ -223,12 +181,14 @@ function placeSettings(call: ClientCall): Placement {
 /** Returns the test for the commands with keys whose results depend on a parameter, if any do. */
 function findAffected(parameter: string): Dependency['affects'] | undefined {
   if (parameter === SCRIPT_LIMIT) return isScript;
-  if (parameter === 'maxmemory-policy') return ({ name }) => /^object\|(freq|idletime)$/.test(name);
+  if (parameter === 'maxmemory-policy') {
+    return ({ traits }) => traits.dependsOn === 'eviction-policy';
+  }
   if (TUNING_PARAMETERS.get(parameter)?.limit === undefined) return undefined;
   const categories = ENCODED_CATEGORIES[parameter.split('-', 1)[0] as string];
   return (command) => {
     if (!mayWrite(command)) return false;
-    if (isScript(command) || command.name.startsWith('restore')) return true;
+    if (isScript(command) || command.traits.dependsOn === 'all-encodings') return true;
     return categories?.some((each) => command.categories.includes(each)) ?? true;
   };
 }

@@ -9,8 +9,6 @@ import type { ClientCall } from '../server-state/client-call.ts';
 
 type PausedCall = Pick<ClientCall, 'args' | 'server' | 'session' | 'store'>;
 
-const REPLICATED = ['publish', 'spublish', 'pfcount'];
-
 /** Returns a promise if the command must wait for the end of CLIENT PAUSE. */
 export function pauseOf(command: CommandSpec, call: PausedCall): Promise<void> | undefined {
   return call.server.diagnostics.pauseOf(command, call.session, () => countsAsWrite(command, call));
@@ -20,7 +18,7 @@ export function pauseOf(command: CommandSpec, call: PausedCall): Promise<void> |
 export function countsAsWrite(command: CommandSpec, call: PausedCall): boolean {
   const { transaction } = call.session;
   const commands = transaction === undefined ? [command] : transaction.usedCommands;
-  const isWrite = (each: CommandSpec) => mayWrite(each) || REPLICATED.includes(each.name);
+  const isWrite = (each: CommandSpec) => mayWrite(each) || each.traits.pausesAsWrite;
   if (commands.some((each) => isWrite(each) && !isScript(each))) return true;
   if (!commands.some(isWrite)) return false;
   const calls =
@@ -29,19 +27,21 @@ export function countsAsWrite(command: CommandSpec, call: PausedCall): boolean {
 }
 
 /** A script or function may write unless it has the flag `no-writes`. */
-function callsWritingScript({ args, server: { scripts }, store }: PausedCall): boolean {
-  const [name, subject] = args;
-  if (name === undefined || subject === undefined) return false;
-  switch (name.toString('latin1').toLowerCase()) {
-    case 'eval': {
+function callsWritingScript({ args, server: { commands, scripts }, store }: PausedCall): boolean {
+  const subject = args[1];
+  if (subject === undefined) return false;
+  const called = commands.find(args);
+  if (called.kind !== 'command' || !mayWrite(called.command)) return false;
+  switch (called.command.traits.scriptSource) {
+    case 'text': {
       const script = scriptOf(subject, false);
       return typeof script === 'string' || !script.flags.includes('no-writes');
     }
-    case 'evalsha': {
+    case 'sha': {
       const script = scripts.known.find(subject.toString('latin1').toLowerCase());
       return !script?.flags.includes('no-writes');
     }
-    case 'fcall': {
+    case 'function': {
       const found = scripts.libraries.findKnown(store.libraries, subject.toString('latin1'));
       return !found?.flags.includes('no-writes');
     }

@@ -12,12 +12,6 @@ import type { ClientCommand } from './client-command.ts';
 import { routeCommand } from './route-command.ts';
 
 /**
- * MONITOR shows these commands after they have run, as in Redis: SELECT in its new database, EXEC
- * after its commands.
- */
-const SHOWN_AFTERWARDS = new Set(['select', 'exec', 'reset']);
-
-/**
  * Runs and records a command. Errors of the handler propagate unchanged. `isQueued` is set if the
  * reply is a part of the reply to EXEC. With a `receiver` the result may be SENT, and recordReply()
  * must then follow.
@@ -28,7 +22,8 @@ export function runRecorded(
   receiver?: ClientCommand,
 ): MaybePromise<Reply> {
   const { command, server } = call;
-  if (server.diagnostics.hasMonitors && !SHOWN_AFTERWARDS.has(command.name)) showToMonitors(call);
+  // As in Redis, MONITOR shows SELECT in its new database, and EXEC after its commands.
+  if (server.diagnostics.hasMonitors && !command.traits.maySelect) showToMonitors(call);
   recordKeys(call);
   const fromMs = server.clock.monotonicMs();
   if (receiver !== undefined) {
@@ -99,16 +94,15 @@ function recordEnd(
     isOwnTime =
       slowLog.endWait(session, { tookMs, nowMs, waitingCount }) || slowLog.hasSlowRun(args);
   }
-  if (isOwnTime) slowLog.offer(args, tookMs, session);
-  // WAIT is slow by request.
-  if (!command.name.startsWith('wait')) diagnostics.latency.offer(command.flags, tookMs);
-  if (diagnostics.hasMonitors && SHOWN_AFTERWARDS.has(command.name)) showToMonitors(call);
+  if (isOwnTime) slowLog.offer(call, tookMs, session);
+  if (!command.traits.isSlowByRequest) diagnostics.latency.offer(command.flags, tookMs);
+  if (diagnostics.hasMonitors && command.traits.maySelect) showToMonitors(call);
 }
 
 function showToMonitors({ args, command, server, session }: ClientCall): void {
   const { diagnostics, clock } = server;
   if (command.flags.includes('admin')) return;
   diagnostics.show(
-    monitorLine(args, `${session.database} ${session.remoteAddress}`, clock.wallUs()),
+    monitorLine({ args, command }, `${session.database} ${session.remoteAddress}`, clock.wallUs()),
   );
 }

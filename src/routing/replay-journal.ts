@@ -26,16 +26,6 @@ export interface Replay {
 
 /** A longer journal is replayed in time slices. */
 const UNSLICED_ENTRIES_MAX = 64;
-const LISTINGS = new Set([
-  'cluster|countkeysinslot',
-  'cluster|getkeysinslot',
-  'dbsize',
-  'info',
-  'keys',
-  'kv.scan',
-  'randomkey',
-  'scan',
-]);
 
 /** Returns the reply of the transaction, with the replies of its local commands. */
 export function replayJournal(replay: Replay, result: TransactionResult): MaybePromise<Reply> {
@@ -58,8 +48,10 @@ export function replayRead(call: ClientCall, journal: JournalContent): void {
 }
 
 /** Whether the transaction has inspected keys without naming them. */
-export function hasListedKeys({ journal }: TransactionResult): boolean {
-  return journal.entries.some((entry) => entry[0] === 'call' && LISTINGS.has(entry[1]));
+export function hasListedKeys({ server }: ClientCall, { journal }: TransactionResult): boolean {
+  return journal.entries.some((entry) => {
+    return entry[0] === 'call' && server.commands.named(entry[1])?.traits.listsKeys;
+  });
 }
 
 /** Whether the replay must wait for the earlier commands of the connection. */
@@ -120,8 +112,12 @@ function perform(replay: Omit<Replay, 'localRunner'>, entry: JournalEntry): unde
     case 'slow': {
       const [, args, tookUs] = entry;
       const isWholeRun = wordAt(args, 0) === wordAt(call.args, 0);
+      // A leader with a later release may have commands that this node lacks.
+      const found = server.commands.find(args);
       if (isWholeRun) diagnostics.slowLog.noteRun(call.args, tookUs / 1_000);
-      else diagnostics.slowLog.offer(args, tookUs / 1_000, session);
+      else if (found.kind === 'command') {
+        diagnostics.slowLog.offer({ args, command: found.command }, tookUs / 1_000, session);
+      }
       break;
     }
     case 'hot':

@@ -1,4 +1,4 @@
-// Decides where the command of a client runs:
+// Runs the command of a client on the path that command-path.ts chooses:
 //
 //   on the leader   writes of collections, blocking commands, scripts, commands that modify a
 //                   string or write several keys, and the commands behind them (leader-call.ts)
@@ -6,19 +6,19 @@
 //                   reads of a collection or of several keys prove that they are atomic
 //                   (instant-reads.ts)
 
+import { assert } from '../base/assert.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
 import type { ReplyReceiver } from '../commands/command.ts';
-import { isOnOneString, isSeparable } from '../commands/command-keys.ts';
 import { replyOfRefusal } from '../commands/replies/error-replies.ts';
 import { bytesOf, type Refused, type Reply } from '../commands/replies/reply.ts';
 import { needsRoom, startsWithoutRoom } from '../commands/scripts/eval.ts';
 import { FIRST_KEY_AT, type ScriptCall } from '../commands/scripts/script-cache.ts';
-import { keyspaceAt, OUT_OF_MEMORY, TRANSACTION_BYTES_MAX } from '../node/store.ts';
+import { OUT_OF_MEMORY } from '../node/store.ts';
 import type { ClientCall } from '../server-state/client-call.ts';
 import { runBlocking } from './blocking-commands.ts';
 import { ClientCommand } from './client-command.ts';
 import { clientCall } from './client-keys.ts';
-import { orderingOf } from './command-ordering.ts';
+import { choosePath } from './command-path.ts';
 import { readAtOneInstant } from './instant-reads.ts';
 import { runInTurn, runOnLeader } from './leader-call.ts';
 import type { LeaderWork } from './leader-work.ts';
@@ -28,63 +28,56 @@ const ON_COLLECTIONS: LeaderWork = {};
 const ON_STRING: LeaderWork = { runDirectly };
 const OPTIONAL: LeaderWork = { runDirectly, isLeaderOptional: true };
 const PLAIN: LeaderWork = { runDirectly, isLeaderOptional: true, isPlain: true };
-/** A command such as MSET is atomic up to as many keys as a transaction can have commands. */
-const ATOMIC_KEYS_MAX = 100_000;
 
 /** Runs a command that has passed all checks. For `receiver`, see runOnLeader(). */
 export function routeCommand(call: ClientCall, receiver?: ReplyReceiver): MaybePromise<Reply> {
-  const { args, command } = call;
-  const { run } = command;
+  return takePath(call, receiver, receiver !== undefined);
+}
+
+/** Runs a read that could not be proven atomic without the leader. */
+function routeAgain(call: ClientCall, receiver?: ReplyReceiver): MaybePromise<Reply> {
+  return takePath(call, receiver, false);
+}
+
+function takePath(
+  call: ClientCall,
+  receiver: ReplyReceiver | undefined,
+  mayReadInstantly: boolean,
+): MaybePromise<Reply> {
+  const { run } = call.command;
   if (run === undefined) return null;
-  const { proposal } = call;
-  if (proposal instanceof ClientCommand && receiver !== undefined) {
-    const avoidsLeader = proposal.isInstantRead && !proposal.isBehindLeader;
-    if (avoidsLeader) return readAtOneInstant(call, proposal, runSequenced);
+  const place = call.proposal instanceof ClientCommand ? call.proposal : undefined;
+  switch (choosePath(call, place, mayReadInstantly)) {
+    case 'node':
+      return run(call, receiver);
+    case 'node-in-turn':
+      return runInTurn(call, runDirectly);
+    case 'instant-read':
+      return readAtOneInstant(call, place as ClientCommand, routeAgain);
+    case 'leader':
+      return runOnCollections(call, receiver);
+    case 'leader-preferred':
+      return runOnLeader(call, ON_STRING, receiver);
+    case 'leader-optional':
+      return runOnLeader(call, OPTIONAL, receiver);
+    case 'leader-plain':
+      return runOnLeader(call, PLAIN, receiver);
+    case 'blocking':
+      return runBlocking(call);
+    case 'script': {
+      assert(run.resolveScript !== undefined, 'the handler of a script command finds its script');
+      const found = run.resolveScript(call);
+      return found instanceof Promise
+        ? routeScriptLater(call, found)
+        : routeScript(call, found, receiver);
+    }
   }
-  if (run.isOnLeader) {
-    return run.mayBlock?.(args) ? runBlocking(call) : runOnCollections(call, receiver);
-  }
-  if (run.resolveScript !== undefined) {
-    const found = run.resolveScript(call);
-    return found instanceof Promise
-      ? routeScriptLater(call, found)
-      : routeScript(call, found, receiver);
-  }
-  if (proposal instanceof ClientCommand && proposal.claim === 'sequenced') {
-    return runSequenced(call, receiver);
-  }
-  if (isSeparable(command) && !isOnOneString(command, args) && mayRunAtomically(call)) {
-    return runOnLeader(call, OPTIONAL, receiver);
-  }
-  const needsLeader =
-    isOnOneString(command, args) &&
-    (call.proposal !== undefined || orderingOf(command, args) === 'leader');
-  return needsLeader ? runOnLeader(call, ON_STRING, receiver) : run(call, receiver);
 }
 
 function runOnCollections(call: ClientCall, receiver?: ReplyReceiver): MaybePromise<Reply> {
   const { proposal } = call;
   const mayShare = proposal instanceof ClientCommand && proposal === receiver && isShareable(call);
   return mayShare ? readOnLeader(call, proposal) : runOnLeader(call, ON_COLLECTIONS, receiver);
-}
-
-/** Runs a command behind all earlier commands of its client queue. */
-function runSequenced(call: ClientCall, receiver?: ReplyReceiver): MaybePromise<Reply> {
-  const { args, command } = call;
-  const proposal = call.proposal as ClientCommand;
-  if (command.run?.isOnLeader) return runOnCollections(call, receiver);
-  if (proposal.isPlain) return runOnLeader(call, PLAIN, receiver);
-  if (orderingOf(command, args) !== undefined) return runOnLeader(call, ON_STRING, receiver);
-  // Any other command chooses its own path, unless it can share a commit with earlier commands.
-  const usesLeader = isSeparable(command) ? mayRunAtomically(call) : proposal.countEarlier() > 0;
-  return usesLeader ? runOnLeader(call, OPTIONAL, receiver) : runInTurn(call, runDirectly);
-}
-
-/** Whether a separable command should run as a transaction, instead of key by key. */
-function mayRunAtomically({ args, command, keyspace, store }: ClientCall): boolean {
-  if (keyspaceAt(store.keyspaces, keyspace)?.order === 'key') return false;
-  if (args.length - 1 > ATOMIC_KEYS_MAX * command.keys.step) return false;
-  return bytesOf(args) <= TRANSACTION_BYTES_MAX;
 }
 
 /** The log keeps the order of the connection meanwhile. */

@@ -4,7 +4,6 @@
 
 import { type MaybePromise, thenOrNow } from '../base/maybe-promise.ts';
 import type { Call, Transaction } from '../commands/call.ts';
-import { isMessage } from '../commands/command-keys.ts';
 import type { Reply } from '../commands/replies/reply.ts';
 import {
   type RunnerDependencies,
@@ -63,7 +62,8 @@ function runForScript(
   { server, session, store }: Pick<ClientCall, 'server' | 'session' | 'store'>,
 ): MaybePromise<Reply> {
   const command = call.command as ServerCommand;
-  if (!isMessage(command)) {
+  const scope = command.traits.publishesTo;
+  if (scope === undefined) {
     return command.run?.({ ...call, command, server, session, store, proposal: undefined }) ?? null;
   }
   // The message is sent when the script commits. The reply is the number of subscribers.
@@ -72,7 +72,6 @@ function runForScript(
   const channel = call.args[1] as Buffer;
   checkChannelName(channel);
   journal.add(['message', call.args]);
-  const scope = command.name === 'publish' ? 'channels' : 'shardChannels';
   const destination = toDestination(scope, channel);
   const deadlineMs = countDeadlines.get(transaction) ?? server.clock.monotonicMs() + COUNT_WAIT_MS;
   const local = server.channels.reach(scope, channel);

@@ -24,8 +24,6 @@ const LONG_REPLY_BYTES = 32 * 1024;
 const COMMAND_MAX = { words: 64, bytes: 1_024 };
 /** A full table of the reads with long replies is cleared. */
 const LONG_NAMES_MAX = 1_024;
-/** Each client must get its own sample. */
-const RANDOM_READS = new Set(['hrandfield', 'srandmember', 'zrandmember']);
 const ALONE: LeaderWork = {};
 
 /** The reads of one node, by the names that nameOfRead() gives them. */
@@ -46,9 +44,7 @@ const lastTimeouts = new WeakMap<object, Timeout>();
 
 /** Whether the reply of a command on collections depends only on its name in nameOfRead(). */
 export function isShareable({ args, command }: ClientCall): boolean {
-  if (!command.flags.includes('readonly') || RANDOM_READS.has(command.name)) return false;
-  // SORT_RO finds further keys while it runs, with the rights of its user.
-  if (command.name === 'sort_ro') return false;
+  if (!command.flags.includes('readonly') || command.traits.hasPrivateReply) return false;
   return args.length <= COMMAND_MAX.words && bytesOf(args) <= COMMAND_MAX.bytes;
 }
 

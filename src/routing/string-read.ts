@@ -15,6 +15,7 @@ import { keyHash } from '../commands/command-keys.ts';
 import { readFailedReply, replyOfRefusal } from '../commands/replies/error-replies.ts';
 import { isError, type Reply } from '../commands/replies/reply.ts';
 import { listedValueReply, valueReply } from '../commands/strings/strings.ts';
+import type { InstantReply } from '../commands/traits.ts';
 import { commandLimits } from '../datatypes/command-memory.ts';
 import { NO_RANGES } from '../datatypes/strings/excerpt.ts';
 import {
@@ -62,16 +63,11 @@ const COUNT: ReplyRule = {
     outcome.kind === 'no-answer' ? readFailedReply(outcome) : Number(outcome.kind === 'found'),
   combine: (items) => items.filter((item) => item === 1).length,
 };
-const RULES = new Map<string, ReplyRule>([
-  ['get', { itemOf: valueReply, combine: (items) => items[0] as Reply }],
-  ['mget', { itemOf: listedValueReply, combine: (items) => items }],
-  ['exists', COUNT],
-  ['touch', COUNT],
-]);
-
-export function isStringRead(name: string): boolean {
-  return RULES.has(name);
-}
+const RULES: Readonly<Record<InstantReply, ReplyRule>> = {
+  value: { itemOf: valueReply, combine: (items) => items[0] as Reply },
+  values: { itemOf: listedValueReply, combine: (items) => items },
+  count: COUNT,
+};
 
 export class StringRead implements KeyList {
   readonly call: ClientCall;
@@ -114,7 +110,7 @@ export class StringRead implements KeyList {
     this.count = call.args.length - 1;
     this.needsVersions = call.isTracked;
     this.#round = round;
-    this.#rule = RULES.get(call.command.name) as ReplyRule;
+    this.#rule = RULES[call.command.traits.instantRead as InstantReply];
     this.#items = new Array(this.count);
     this.#outcomes = new Array(this.count);
   }

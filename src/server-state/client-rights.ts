@@ -3,7 +3,6 @@
 import type { Denied } from '../auth/access-log.ts';
 import type { ByteSpan } from '../base/bytes.ts';
 import { KEY_PROPERTIES } from '../commands/keys/key-properties.ts';
-import { channelUses } from '../commands/permissions.ts';
 import { LISTENING_COMMANDS } from '../services/pubsub/channels.ts';
 import { clientLine } from '../sessions/client-line.ts';
 import type { Scope } from '../sessions/listener.ts';
@@ -17,18 +16,17 @@ import type { ClientCall } from './client-call.ts';
 export function hasForbiddenSubscription(session: Session): boolean {
   const { account, isMonitor, listening, tracking } = session;
   if (account.mayAll) return false;
-  const commands = [
-    ...Object.entries(listening ?? {}).flatMap(([scope, names]) => {
-      return names.size === 0 ? [] : [[LISTENING_COMMANDS[scope as Scope], [...names]] as const];
-    }),
-    ...(tracking === undefined ? [] : [['client|tracking', []] as const]),
-    ...(isMonitor ? [['monitor', []] as const] : []),
-  ];
-  return commands.some(([name, names]) => {
-    const args = [name, ...names].map((word) => Buffer.from(word, 'latin1'));
-    return (
-      account.rights.denial({ command: name, channels: channelUses(name, args) }) !== undefined
-    );
+  const { rights } = account;
+  if (isMonitor && rights.denial({ command: 'monitor' }) !== undefined) return true;
+  if (tracking && rights.denial({ command: 'client|tracking' }) !== undefined) return true;
+  return Object.entries(listening ?? {}).some(([scope, names]) => {
+    const command = LISTENING_COMMANDS[scope as Scope];
+    const isPattern = scope === 'patterns';
+    const channels = [...names].map((name) => ({
+      channel: Buffer.from(name, 'latin1'),
+      isPattern,
+    }));
+    return names.size > 0 && rights.denial({ command, channels }) !== undefined;
   });
 }
 

@@ -18,11 +18,6 @@ import type { Session } from '../sessions/session.ts';
 /** Commands fail after this time. The controller ends an abandoned swap sooner, if it can. */
 const HOLD_MS_MAX = 10_000;
 const POLL_MS = 10;
-/** These commands may use other databases than the selected database. */
-const ACROSS_DATABASES = new Set(['exec', 'move', 'copy', 'flushall', 'kv.keyspaces', 'debug']);
-
-/** These commands may write in several steps, which a snapshot must not separate. */
-const COMPOUND_WRITES = new Set(['rename', 'renamenx', 'move', 'flushdb', 'flushall']);
 
 export const DATABASE_CLOSED = new KvorumError(
   'NO_ANSWER',
@@ -93,14 +88,14 @@ export class DatabaseGate {
   /** Whether a command of the session may use a closed database when it runs. */
   affects(command: CommandSpec, { keyspace }: Session): boolean {
     if (!this.isClosing) return false;
-    if (ACROSS_DATABASES.has(command.name)) return true;
+    if (command.traits.crossesKeyspaces) return true;
     return this.isClosed(keyspace) && usesSelectedKeyspace(command);
   }
 
   /** Whether a command must not start. Between MULTI and EXEC it is only queued, so it may. */
   stops(command: CommandSpec, session: Session): boolean {
     if (!this.affects(command, session)) return false;
-    return session.transaction === undefined || command.name === 'exec';
+    return session.transaction === undefined || command.traits.transactionStep === 'commit';
   }
 
   /** Returns a promise if the command must wait, and must then be checked again. */
@@ -154,7 +149,7 @@ export class DatabaseGate {
     for (const { list } of this.#sessions.values()) {
       for (const { spec, stage } of list()) {
         const isRunning = spec !== undefined && stage === 'running';
-        if (isRunning && COMPOUND_WRITES.has(spec.name)) return spec.name;
+        if (isRunning && spec.traits.writesInSteps) return spec.name;
       }
     }
     return undefined;

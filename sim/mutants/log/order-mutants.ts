@@ -84,7 +84,7 @@ export const ORDER_MUTANTS: readonly Mutant[] = [
   {
     name: 'a script without keys lists them before its turn',
     file: 'src/routing/leader-call.ts',
-    text: 'isEarly && hasListedKeys(result)',
+    text: 'isEarly && hasListedKeys(call, result)',
     becomes: 'false',
   },
   {

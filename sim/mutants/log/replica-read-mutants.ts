@@ -281,7 +281,7 @@ export const REPLICA_READ_MUTANTS: readonly Mutant[] = [
   {
     name: 'a shared read shares a random sample',
     file: 'src/routing/shared-reads.ts',
-    text: ' || RANDOM_READS.has(command.name)',
+    text: ' || command.traits.hasPrivateReply',
     becomes: '',
   },
   {

@@ -46,7 +46,7 @@ const WAITS = [
 test('every blocking command ends when its user loses the key, and consumes nothing', async () => {
   deepEqual(
     WAITS.map(([command]) => command.split(' ')[0]?.toLowerCase()).sort(),
-    COMMANDS.flatMap(({ name, run }) => (run?.mayBlock ? name : [])).sort(),
+    COMMANDS.flatMap(({ name, traits }) => (traits.mayBlock ? name : [])).sort(),
   );
   for (const [command, type] of WAITS) {
     if (type === STREAM) await s.run('n1', 'XGROUP CREATE k g $ MKSTREAM');

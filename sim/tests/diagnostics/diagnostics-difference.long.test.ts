@@ -10,6 +10,7 @@ import type { KeyspaceNumber } from '../../../src/base/ids.ts';
 import { splitInlineWords } from '../../../src/base/inline-words.ts';
 import { monitorLine } from '../../../src/commands/logged-words.ts';
 import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
+import { COMMAND_INDEX } from '../../../src/server/resp/command-table.ts';
 import { TestRedisServer } from '../../../test/differential/test-redis-server.ts';
 import { requires } from '../../../test/support/tools.ts';
 import { RedisClient, ReplyError, type Value } from '../../cluster/redis-client.ts';
@@ -227,7 +228,8 @@ describe('diagnostics compared with redis-server', requires('redis7'), () => {
     );
     await kvorum.pass(10);
     equal(monitor.pushes.filter(([line]) => String(line).includes('lua] "incr"')).length, 20);
-    const large = monitorLine([Buffer.alloc(257 * 1024, 'x'), Buffer.from('y')], '0 lua', 0);
+    const args = [Buffer.alloc(257 * 1024, 'x'), Buffer.from('y')];
+    const large = monitorLine({ args, command: COMMAND_INDEX.named('echo')! }, '0 lua', 0);
     match(large, /xx\.\.\. \(1024 more bytes\)" "\.\.\. \(1 more arguments\)"$/);
     equal(
       await kvorum.sendLine(monitor, 'GET n'),

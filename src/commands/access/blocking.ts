@@ -12,9 +12,8 @@ import type { CollectionType } from '../../base/data-types.ts';
 import { Collection } from '../../datatypes/collection.ts';
 import type { WaitedKey } from '../../protocol/execution.ts';
 import { type Call, DECLINED } from '../call.ts';
-import type { Handler } from '../command.ts';
 import { error, type Reply, simple } from '../replies/reply.ts';
-import { type CollectionKeys, onLeader } from './collection-keys.ts';
+import type { CollectionKeys } from './collection-keys.ts';
 
 export const NULL_ARRAY: Reply = { kind: 'null-array' };
 /** Begins the reply of step 1. No real reply of a blocking command begins with a status. */
@@ -46,14 +45,6 @@ export type BlockedReply = readonly [
   args: readonly Buffer[],
   intervalMs?: number,
 ];
-
-/** Like onLeader(), for a handler that may return block(). */
-export function blocking(
-  handler: Parameters<typeof onLeader>[0],
-  mayBlock: (args: readonly Buffer[]) => boolean = () => true,
-): Handler {
-  return Object.assign(onLeader(handler), { mayBlock });
-}
 
 /** Returns the reply of a command that has found nothing. */
 export function block({ transaction }: Call, keys: CollectionKeys, wanted: Blocking): Reply {

@@ -56,13 +56,12 @@ class Refusal {
  * reply, the collections that it has changed are saved, unless the reply is too large.
  */
 export function onLeader(handler: SteppedHandler): Handler {
-  const run = (call: Call): MaybePromise<Reply> => {
+  return (call) => {
     if (call.transaction === undefined) return runAtomically(call);
     const loading = call.transaction.keys.prepare(call);
     if (loading === undefined) return runHandler(handler, call);
     return loading.then(runHandler.bind(undefined, handler, call));
   };
-  return Object.assign(run, { isOnLeader: true });
 }
 
 function runHandler(handler: SteppedHandler, call: Call): MaybePromise<Reply> {

@@ -8,7 +8,15 @@ import { commandGroup } from '../command.ts';
 import { allKeys, oneKey } from '../key-specs.ts';
 import { readFailedReply } from '../replies/error-replies.ts';
 import type { Reply } from '../replies/reply.ts';
+import { KEY_INSPECTION, TIME_SLICED } from '../trait-families.ts';
+import type { RowTraits } from '../traits.ts';
 import { readProperty } from './key-properties.ts';
+
+const DELETION: RowTraits = {
+  ...TIME_SLICED,
+  order: (args) => (args.length === 2 ? 'leader' : 'sequenced'),
+  touchesKeys: false,
+};
 
 const PER_KEY = 'O(N) for N keys';
 const SUM_ACROSS_SHARDS_TIPS = 'request_policy:multi_shard response_policy:agg_sum';
@@ -19,6 +27,7 @@ export const KEY_COMMANDS = commandGroup('generic', [
     arity: -2,
     flags: 'write',
     keys: allKeys('RM delete'),
+    traits: DELETION,
     categories: '@keyspace @write @slow',
     tips: SUM_ACROSS_SHARDS_TIPS,
     syntax: 'key [key ...]',
@@ -32,6 +41,7 @@ export const KEY_COMMANDS = commandGroup('generic', [
     arity: -2,
     flags: 'write fast',
     keys: allKeys('RM delete'),
+    traits: DELETION,
     categories: '@keyspace @write @fast',
     tips: SUM_ACROSS_SHARDS_TIPS,
     syntax: 'key [key ...]',
@@ -45,6 +55,12 @@ export const KEY_COMMANDS = commandGroup('generic', [
     arity: -2,
     flags: 'readonly fast',
     keys: allKeys('RO'),
+    traits: {
+      ...TIME_SLICED,
+      order: (args) => (args.length === 2 ? 'plain' : 'sequenced'),
+      touchesKeys: false,
+      instantRead: 'count',
+    },
     categories: '@keyspace @read @fast',
     tips: SUM_ACROSS_SHARDS_TIPS,
     syntax: 'key [key ...]',
@@ -58,6 +74,7 @@ export const KEY_COMMANDS = commandGroup('generic', [
     arity: -2,
     flags: 'readonly fast',
     keys: allKeys('RO'),
+    traits: { ...TIME_SLICED, touchesKeys: 'always', instantRead: 'count' },
     categories: '@keyspace @read @fast',
     tips: SUM_ACROSS_SHARDS_TIPS,
     syntax: 'key [key ...]',
@@ -71,6 +88,7 @@ export const KEY_COMMANDS = commandGroup('generic', [
     arity: 2,
     flags: 'readonly fast',
     keys: oneKey('RO'),
+    traits: KEY_INSPECTION,
     categories: '@keyspace @read @fast',
     syntax: 'key',
     summary: 'Returns the type of a key, or "none" if it does not exist.',

@@ -9,10 +9,11 @@ import type { LiveValue } from '../../protocol/request.ts';
 import type { EvictionPolicy } from '../../protocol/size-limit.ts';
 import { KeyAccess, WITHOUT_BYTES } from '../access/key-access.ts';
 import { type Call, declineUnlessMayWait } from '../call.ts';
-import { commandGroup, type Row } from '../command.ts';
+import { commandGroup, NO_KEYS, type Row } from '../command.ts';
 import { oneKey } from '../key-specs.ts';
 import { readFailedReply, SYNTAX_ERROR } from '../replies/error-replies.ts';
 import { error, type Reply } from '../replies/reply.ts';
+import { CONTAINER, KEY_INSPECTION } from '../trait-families.ts';
 
 /** Redis embeds strings up to this size in their object. */
 const EMBEDDED_BYTES_MAX = 44;
@@ -34,7 +35,7 @@ interface Found {
 }
 
 const objectRow = (
-  row: Pick<Row, 'name' | 'summary' | 'since'>,
+  row: Pick<Row, 'name' | 'traits' | 'summary' | 'since'>,
   toReply: (found: Found) => Reply | Promise<Reply>,
 ): Row => ({
   ...row,
@@ -83,14 +84,18 @@ export const OBJECT_COMMANDS = commandGroup('generic', [
     name: 'object',
     arity: -2,
     flags: '',
+    keys: NO_KEYS,
+    traits: CONTAINER,
     categories: '@slow',
     summary: 'Inspects how a value is stored.',
     since: '2.2.3',
     complexity: 'See each subcommand',
+    helpCategory: '@keyspace',
     subcommands: [
       objectRow(
         {
           name: 'encoding',
+          traits: { ...KEY_INSPECTION, order: 'plain-subcommand' },
           summary: 'Returns the encoding that Redis would use for the value.',
           since: '2.2.3',
         },
@@ -99,6 +104,7 @@ export const OBJECT_COMMANDS = commandGroup('generic', [
       objectRow(
         {
           name: 'freq',
+          traits: { ...KEY_INSPECTION, order: 'unsequenced', dependsOn: 'eviction-policy' },
           summary: 'Returns the logarithmic access counter under an LFU policy.',
           since: '4.0.0',
         },
@@ -108,6 +114,7 @@ export const OBJECT_COMMANDS = commandGroup('generic', [
       objectRow(
         {
           name: 'idletime',
+          traits: { ...KEY_INSPECTION, order: 'unsequenced', dependsOn: 'eviction-policy' },
           summary: 'Returns the seconds since the last access under an LRU policy, otherwise 0.',
           since: '2.2.3',
         },
@@ -116,7 +123,15 @@ export const OBJECT_COMMANDS = commandGroup('generic', [
           return policy.endsWith('lru') ? Math.floor((await accesses()).idleMs / 1000) : 0;
         },
       ),
-      objectRow({ name: 'refcount', summary: 'Returns 1.', since: '2.2.3' }, () => 1),
+      objectRow(
+        {
+          name: 'refcount',
+          traits: { ...KEY_INSPECTION, order: 'plain-subcommand' },
+          summary: 'Returns 1.',
+          since: '2.2.3',
+        },
+        () => 1,
+      ),
     ],
   },
 ]);
@@ -130,6 +145,7 @@ export const MEMORY_USAGE: Row = {
   arity: -3,
   flags: 'readonly',
   keys: { ...oneKey('RO'), first: 2, last: 2 },
+  traits: { ...KEY_INSPECTION, order: 'plain-subcommand' },
   categories: '@read @slow',
   since: '4.0.0',
   syntax: 'key [SAMPLES count]',

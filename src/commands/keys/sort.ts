@@ -34,6 +34,7 @@ import { firstKeyAnd, oneKey } from '../key-specs.ts';
 import { elementsReply } from '../replies/elements-reply.ts';
 import { SYNTAX_ERROR } from '../replies/error-replies.ts';
 import { error, type Reply } from '../replies/reply.ts';
+import { KEYS_ON_LEADER } from '../trait-families.ts';
 import { onlySlotOf } from './pattern-slot.ts';
 
 interface SortOptions {
@@ -85,6 +86,7 @@ export const SORT_COMMANDS = commandGroup('generic', [
     name: 'sort',
     flags: 'write denyoom movablekeys',
     keys: firstKeyAnd([PATTERN_KEYS, TARGET_KEY]),
+    traits: KEYS_ON_LEADER,
     categories: `@write ${CATEGORIES}`,
     syntax: `${SYNTAX} [STORE destination]`,
     summary: 'Sorts the elements of a list, set or sorted set, and returns or stores them.',
@@ -96,6 +98,8 @@ export const SORT_COMMANDS = commandGroup('generic', [
     name: 'sort_ro',
     flags: 'readonly movablekeys',
     keys: firstKeyAnd([PATTERN_KEYS]),
+    // It finds further keys while it runs, with the rights of its user.
+    traits: { ...KEYS_ON_LEADER, hasPrivateReply: true },
     categories: `@read ${CATEGORIES}`,
     syntax: SYNTAX,
     summary: 'Returns the sorted elements of a list, set or sorted set.',

@@ -12,8 +12,10 @@ import { recordHitOrMiss } from '../access/key-access.ts';
 import type { Call } from '../call.ts';
 import { type Command, commandGroup, type Handler } from '../command.ts';
 import { oneKey, twoKeys } from '../key-specs.ts';
+import { wordAt } from '../logged-words.ts';
 import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../replies/error-replies.ts';
 import { error, OK, type Reply } from '../replies/reply.ts';
+import { SELF_ROUTING } from '../trait-families.ts';
 import { dump, restore } from './dump.ts';
 import {
   copyInSteps,
@@ -23,6 +25,9 @@ import {
   renameInSteps,
   runAtomicallyOr,
 } from './separate-steps.ts';
+
+/** COPY has more words only with the option DB. */
+const COPY_WORDS_MAX = 4;
 
 const SAME_KEY_ERROR = error('ERR source and destination objects are the same');
 const MOVE_REFUSED = error('ERR MOVE is not allowed in cluster mode');
@@ -35,6 +40,7 @@ export const TRANSFER_COMMANDS: readonly Command[] = commandGroup('generic', [
     arity: 3,
     flags: 'write',
     keys: twoKeys('RW access delete', 'OW update'),
+    traits: { ...SELF_ROUTING, writesInSteps: true },
     categories: '@keyspace @write @slow',
     syntax: 'key newkey',
     summary: 'Moves a value to another key.',
@@ -46,6 +52,7 @@ export const TRANSFER_COMMANDS: readonly Command[] = commandGroup('generic', [
     arity: 3,
     flags: 'write fast',
     keys: twoKeys('RW access delete', 'OW insert'),
+    traits: { ...SELF_ROUTING, writesInSteps: true },
     categories: '@keyspace @write @fast',
     syntax: 'key newkey',
     summary: 'Moves a value to another key unless that key exists; returns 1 if moved.',
@@ -57,6 +64,12 @@ export const TRANSFER_COMMANDS: readonly Command[] = commandGroup('generic', [
     arity: -3,
     flags: 'write denyoom',
     keys: twoKeys('RO access', 'OW update'),
+    traits: {
+      ...SELF_ROUTING,
+      order: (args) => (args.length <= COPY_WORDS_MAX ? 'sequenced' : 'exclusive'),
+      namedDatabases: (args) => args.filter((_, at) => at > 2 && wordAt(args, at - 1) === 'db'),
+      crossesKeyspaces: true,
+    },
     categories: '@keyspace @write @slow',
     syntax: 'source destination [DB destination-db] [REPLACE]',
     summary: 'Copies a value to another key; returns 1 if copied.',
@@ -69,6 +82,13 @@ export const TRANSFER_COMMANDS: readonly Command[] = commandGroup('generic', [
     arity: 3,
     flags: 'write fast',
     keys: oneKey('RW access update'),
+    traits: {
+      ...SELF_ROUTING,
+      order: 'exclusive',
+      namedDatabases: (args) => args.slice(2),
+      writesInSteps: true,
+      crossesKeyspaces: true,
+    },
     categories: '@keyspace @write @fast',
     syntax: 'key db',
     summary: 'Moves a key to another keyspace unless it exists there; returns 1 if moved.',
@@ -81,6 +101,7 @@ export const TRANSFER_COMMANDS: readonly Command[] = commandGroup('generic', [
     arity: 2,
     flags: 'readonly',
     keys: oneKey('RO access'),
+    traits: SELF_ROUTING,
     categories: '@keyspace @read @slow',
     tips: 'nondeterministic_output',
     syntax: 'key',
@@ -94,6 +115,7 @@ export const TRANSFER_COMMANDS: readonly Command[] = commandGroup('generic', [
     arity: -4,
     flags: 'write denyoom',
     keys: oneKey('OW update'),
+    traits: { ...SELF_ROUTING, dependsOn: 'all-encodings' },
     categories: '@keyspace @write @slow @dangerous',
     syntax: RESTORE_SYNTAX,
     summary: 'Sets a key from the output of DUMP, produced by Kvorum or Redis.',
@@ -106,6 +128,7 @@ export const TRANSFER_COMMANDS: readonly Command[] = commandGroup('generic', [
     arity: -4,
     flags: 'write denyoom asking',
     keys: oneKey('OW update'),
+    traits: { ...SELF_ROUTING, dependsOn: 'all-encodings' },
     categories: '@keyspace @write @slow @dangerous',
     syntax: RESTORE_SYNTAX,
     summary: 'The variant of RESTORE that a Redis Cluster node sends for MIGRATE.',

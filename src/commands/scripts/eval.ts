@@ -14,6 +14,7 @@ import { findUnsupportedCommand } from '../missing-commands.ts';
 import { NOT_AN_INTEGER, replyOfRefusal } from '../replies/error-replies.ts';
 import { error, isError, type Refused, type Reply } from '../replies/reply.ts';
 import { TimeSlices } from '../time-slices.ts';
+import { SCRIPT_CALL } from '../trait-families.ts';
 import { type LibraryFunction, libraryErrorReply } from './libraries.ts';
 import { runScript } from './run-script.ts';
 import {
@@ -62,6 +63,7 @@ export const EVAL_COMMANDS = commandGroup('scripting', [
     name: 'eval',
     arity: -3,
     keys: scriptKeys('RW access update', MAY_WRITE),
+    traits: { ...SCRIPT_CALL, scriptSource: 'text' },
     syntax: 'script numkeys [key [key ...]] [arg [arg ...]]',
     summary: 'Runs a Lua script atomically.',
     since: '2.6.0',
@@ -72,6 +74,7 @@ export const EVAL_COMMANDS = commandGroup('scripting', [
     name: 'evalsha',
     arity: -3,
     keys: scriptKeys('RW access update'),
+    traits: { ...SCRIPT_CALL, scriptSource: 'sha' },
     syntax: 'sha1 numkeys [key [key ...]] [arg [arg ...]]',
     summary: 'Runs a script that is cached on any node, by its SHA-1.',
     since: '2.6.0',
@@ -83,6 +86,7 @@ export const EVAL_COMMANDS = commandGroup('scripting', [
     arity: -3,
     flags: `readonly ${FLAGS}`,
     keys: scriptKeys('RO access', MAY_READ),
+    traits: { ...SCRIPT_CALL, scriptSource: 'text' },
     syntax: 'script numkeys [key [key ...]] [arg [arg ...]]',
     summary: 'Runs a read-only script.',
     since: '7.0.0',
@@ -94,6 +98,7 @@ export const EVAL_COMMANDS = commandGroup('scripting', [
     arity: -3,
     flags: `readonly ${FLAGS}`,
     keys: scriptKeys('RO access'),
+    traits: { ...SCRIPT_CALL, scriptSource: 'sha' },
     syntax: 'sha1 numkeys [key [key ...]] [arg [arg ...]]',
     summary: 'Runs a read-only script by its SHA-1.',
     since: '7.0.0',
@@ -103,6 +108,7 @@ export const EVAL_COMMANDS = commandGroup('scripting', [
     ...FUNCTION,
     name: 'fcall',
     keys: scriptKeys('RW access update', MAY_WRITE),
+    traits: { ...SCRIPT_CALL, scriptSource: 'function' },
     summary: 'Runs a function of a library, as EVAL runs a script.',
     run: scriptHandler((call) => resolveFunction(call, false)),
   },
@@ -111,6 +117,7 @@ export const EVAL_COMMANDS = commandGroup('scripting', [
     name: 'fcall_ro',
     flags: `readonly ${FLAGS}`,
     keys: scriptKeys('RO access', MAY_READ),
+    traits: { ...SCRIPT_CALL, scriptSource: 'function' },
     summary: 'Runs a read-only function.',
     run: scriptHandler((call) => resolveFunction(call, true)),
   },

@@ -13,7 +13,7 @@ import {
   type Transaction,
   withCommand,
 } from '../call.ts';
-import { isMessage, keysOf, needsWholeStore } from '../command-keys.ts';
+import { isMessage, keysOf } from '../command-keys.ts';
 import { checkCommandSize, checkKeyAndValueSizes } from '../command-size.ts';
 import type { CommandSpec } from '../command-spec.ts';
 import { missingHint } from '../missing-commands.ts';
@@ -27,32 +27,9 @@ import {
 } from '../replies/error-replies.ts';
 import { error, isError, type Reply } from '../replies/reply.ts';
 import { runLoaded } from '../run-commands.ts';
+import { resolveTrait } from '../traits.ts';
 import { ScriptAborted } from './script-host.ts';
 
-/**
- * The commands without keys that reply at once. Any other, such as INFO, may ask other nodes.
- */
-const NEVER_WAITING = new Set([
-  'ping',
-  'echo',
-  'select',
-  'time',
-  'cluster|keyslot',
-  'publish',
-  'wait',
-  'waitaof',
-]);
-/** These commands usually need the whole store, but their handlers also work inside a script. */
-const ADAPTED_TO_SCRIPTS = new Set([
-  'keys',
-  'scan',
-  'randomkey',
-  'dbsize',
-  'flushdb',
-  'flushall',
-  'wait',
-  'waitaof',
-]);
 const WRONG_COUNT = error('ERR Wrong number of args calling Redis command from script');
 const NOT_ALLOWED = error('ERR This Redis command is not allowed from script');
 const READ_ONLY = error('ERR Write commands are not allowed from read-only scripts.');
@@ -75,17 +52,11 @@ interface ScriptMode {
   readonly isOutOfMemory: boolean;
 }
 
-/** What the flags and the name of a command mean for a script. */
+/** What the flags and the traits of a command mean for a script. */
 interface Rules {
   readonly isWrite: boolean;
   readonly isMessage: boolean;
   readonly addsData: boolean;
-  /** Whether Redis forbids the command in a script. */
-  readonly isForbidden: boolean;
-  /** Whether Redis allows the command in a script, and Kvorum does not. */
-  readonly isUnsupported: boolean;
-  /** Whether the command may ask other nodes. */
-  readonly mayWait: boolean;
   /** Whether a failure that Redis does not have aborts the script. */
   readonly isChange: boolean;
   /**
@@ -101,17 +72,13 @@ const RULES = new WeakMap<CommandSpec, Rules>();
 function rulesOf(command: CommandSpec): Rules {
   const known = RULES.get(command);
   if (known !== undefined) return known;
-  const { flags, keys, name } = command;
+  const { flags, traits } = command;
   const rules: Rules = {
     isWrite: flags.includes('write'),
     isMessage: isMessage(command),
     addsData: flags.includes('denyoom'),
-    // As in Redis 7.2, a blocking command is allowed, and does not wait.
-    isForbidden: flags.includes('noscript') && !flags.includes('blocking'),
-    isUnsupported: needsWholeStore(command) && !ADAPTED_TO_SCRIPTS.has(name),
-    mayWait: keys.first === 0 && !NEVER_WAITING.has(name),
-    isChange: flags.includes('write') || name === 'select',
-    isReplyBounded: flags.includes('write') || command.run?.isOnLeader === true,
+    isChange: flags.includes('write') || traits.maySelect,
+    isReplyBounded: flags.includes('write') || traits.path === 'leader',
   };
   RULES.set(command, rules);
   return rules;
@@ -163,7 +130,8 @@ export class ScriptCommands {
   #runCommand(call: Call, rules: Rules): Reply | Promise<Reply> {
     const refused = this.#findRejection(call, rules);
     if (refused !== undefined) return this.#reject(refused, call.command);
-    if (rules.mayWait) declineUnlessMayWait(call);
+    if (resolveTrait(call.command.traits.inScript, call.args) === 'waiting')
+      declineUnlessMayWait(call);
     try {
       if (rules.isMessage) this.#countMessage(call.args);
       const reply = runLoaded(call);
@@ -199,10 +167,11 @@ export class ScriptCommands {
     const { arity, run } = command;
     const isWrongCount = arity < 0 ? words.length < -arity : words.length !== arity;
     if (isWrongCount || run === undefined) return WRONG_COUNT;
-    if (rules.isForbidden && !isProtocolSample(command, words)) return NOT_ALLOWED;
+    const inScript = resolveTrait(command.traits.inScript, words);
+    if (inScript === 'forbidden') return NOT_ALLOWED;
     const tooLarge = checkCommandSize(command, words);
     if (tooLarge !== undefined) return tooLarge;
-    if (rules.isUnsupported) {
+    if (inScript === 'unsupported') {
       const name = command.name.replace('|', ' ').toUpperCase();
       const why = `${name} is not supported in a script: send it as a separate command`;
       return replyOf('BAD_OPTION', why);
@@ -243,11 +212,6 @@ export function unknownCommand(name: string): Reply {
   const hint = missingHint(name);
   const which = hint === '' ? '' : ` '${name}' ${hint}`;
   return error(`ERR Unknown Redis command called from script${which}`);
-}
-
-/** DEBUG PROTOCOL returns constants, with which test suites check how scripts convert replies. */
-function isProtocolSample({ name }: CommandSpec, words: readonly Buffer[]): boolean {
-  return name === 'debug' && /^protocol$/i.test(String(words[1]));
 }
 
 /**

@@ -18,6 +18,7 @@ import { type CollectionKeys, onLeader, throwWrongType } from '../access/collect
 import { fail, failSyntax, optionOf, parseInteger, parseLimit } from '../arguments.ts';
 import type { Row } from '../command.ts';
 import { countedKeys, destinationAndCountedKeys } from '../key-specs.ts';
+import { KEYS_ON_LEADER } from '../trait-families.ts';
 import { PER_MEMBER, SLOW_READ, SLOW_WRITE, scoredReply, storeScored } from './sorted-set-keys.ts';
 
 type Option = 'weights' | 'aggregate' | 'withscores' | 'limit';
@@ -106,6 +107,7 @@ function operationRows(
     {
       ...READ,
       name,
+      traits: KEYS_ON_LEADER,
       syntax: `${syntax} [WITHSCORES]`,
       summary: `Returns ${result}.`,
       since: '6.2.0',
@@ -121,6 +123,7 @@ function operationRows(
       arity: -4,
       flags: 'write denyoom movablekeys',
       keys: destinationAndCountedKeys(),
+      traits: KEYS_ON_LEADER,
       syntax: `destination ${syntax}`,
       summary: `Stores ${result}.`,
       since: isWeighted ? '2.0.0' : '6.2.0',
@@ -144,6 +147,7 @@ export const OPERATION_ROWS: readonly Row[] = [
   {
     ...READ,
     name: 'zintercard',
+    traits: KEYS_ON_LEADER,
     syntax: 'numkeys key [key ...] [LIMIT limit]',
     summary: 'Counts the members that are in all sorted sets.',
     since: '7.0.0',

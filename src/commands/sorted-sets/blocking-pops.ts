@@ -1,12 +1,14 @@
 // BZPOPMIN, BZPOPMAX and BZMPOP: the blocking forms of the commands in pops.ts.
 
 import { stepsOf } from '../../datatypes/steps.ts';
-import { block, blocking, updateOrWait } from '../access/blocking.ts';
+import { block, updateOrWait } from '../access/blocking.ts';
 import type { CollectionKeys } from '../access/collection-keys.ts';
+import { onLeader } from '../access/collection-keys.ts';
 import { parseTimeoutSeconds } from '../arguments.ts';
 import type { Call } from '../call.ts';
 import { commandGroup, type Row } from '../command.ts';
 import { oneKey } from '../key-specs.ts';
+import { BLOCKING } from '../trait-families.ts';
 import { parseZmpop, popScored, popWithKey, type ScoreEnd } from './pops.ts';
 import { pairOf } from './sorted-set-keys.ts';
 
@@ -26,12 +28,13 @@ function popRow(end: ScoreEnd): Row {
     arity: -3,
     flags: 'write noscript blocking fast',
     keys: { ...POPS, last: -2 },
+    traits: BLOCKING,
     categories: '@write @sortedset @fast @blocking',
     syntax: 'key [key ...] timeout',
     summary: `Pops the member with the ${end === 'min' ? 'low' : 'high'}est score, or waits.`,
     since: '5.0.0',
     complexity: 'O(K + log N) for K keys',
-    run: blocking(function* (call, keys) {
+    run: onLeader(function* (call, keys) {
       const timeoutMs = parseTimeoutSeconds(call.args.at(-1) as Buffer);
       const sources = call.args.slice(1, -1);
       const key = firstExisting(call, keys, sources);
@@ -49,12 +52,13 @@ export const SORTED_SET_WAITS = commandGroup('sorted-set', [
     arity: -5,
     flags: 'write blocking movablekeys',
     keys: { ...POPS, first: 3, last: 3, countAt: 2 },
+    traits: BLOCKING,
     categories: '@write @sortedset @slow @blocking',
     syntax: 'timeout numkeys key [key ...] <MIN | MAX> [COUNT count]',
     summary: 'Pops members from the first of several sorted sets that exists, or waits for them.',
     since: '7.0.0',
     complexity: 'O(log N) for each returned member',
-    run: blocking((call, keys) => {
+    run: onLeader((call, keys) => {
       const pop = parseZmpop(call.args, 2);
       const timeoutMs = parseTimeoutSeconds(call.args[1] as Buffer);
       const key = firstExisting(call, keys, pop.keys);

@@ -32,6 +32,7 @@ import { firstKeyAnd, oneKey, twoKeys } from '../key-specs.ts';
 import { elementsReply } from '../replies/elements-reply.ts';
 import { SYNTAX_ERROR } from '../replies/error-replies.ts';
 import type { Reply } from '../replies/reply.ts';
+import { ELEMENT_LISTING, KEYS_ON_LEADER, ONE_KEY_ON_LEADER } from '../trait-families.ts';
 import {
   type Area,
   FIRST_OPTION,
@@ -81,6 +82,7 @@ function radiusRows(name: string, form: 'position' | 'member'): Row[] {
       flags: 'write denyoom movablekeys',
       since: '3.2.0',
       keys: firstKeyAnd(targets),
+      traits: KEYS_ON_LEADER,
       syntax: `${syntax} [STORE key] [STOREDIST key]`,
       summary: `Returns or stores the members within a distance of a ${form}.`,
       run: searchHandler(form, true),
@@ -89,6 +91,7 @@ function radiusRows(name: string, form: 'position' | 'member'): Row[] {
       ...shared,
       ...READING,
       name: `${name}_ro`,
+      traits: ONE_KEY_ON_LEADER,
       syntax,
       since: '3.2.10',
       summary: `Returns the members within a distance of a ${form}.`,
@@ -103,6 +106,7 @@ export const GEO_COMMANDS = commandGroup('geo', [
     name: 'geoadd',
     arity: -5,
     keys: oneKey('RW update'),
+    traits: ONE_KEY_ON_LEADER,
     syntax: 'key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]',
     summary: 'Adds members with their positions to a sorted set.',
     since: '3.2.0',
@@ -113,6 +117,7 @@ export const GEO_COMMANDS = commandGroup('geo', [
     ...READING,
     name: 'geodist',
     arity: -4,
+    traits: ONE_KEY_ON_LEADER,
     syntax: 'key member1 member2 [M | KM | FT | MI]',
     summary: 'Returns the distance between two members.',
     since: '3.2.0',
@@ -128,6 +133,7 @@ export const GEO_COMMANDS = commandGroup('geo', [
     ...READING,
     name: 'geohash',
     arity: -2,
+    traits: ONE_KEY_ON_LEADER,
     syntax: 'key [member [member ...]]',
     summary: 'Returns the positions of members as geohash strings.',
     since: '3.2.0',
@@ -138,6 +144,7 @@ export const GEO_COMMANDS = commandGroup('geo', [
     ...READING,
     name: 'geopos',
     arity: -2,
+    traits: ONE_KEY_ON_LEADER,
     syntax: 'key [member [member ...]]',
     summary: 'Returns the longitudes and latitudes of members.',
     since: '3.2.0',
@@ -150,6 +157,7 @@ export const GEO_COMMANDS = commandGroup('geo', [
     ...READING,
     name: 'geosearch',
     arity: -7,
+    traits: ELEMENT_LISTING,
     syntax: `key ${AREA} ${ORDER} ${EXTRAS}`,
     summary: 'Returns the members within a circle, a box or a polygon.',
     since: '6.2.0',
@@ -161,6 +169,7 @@ export const GEO_COMMANDS = commandGroup('geo', [
     name: 'geosearchstore',
     arity: -8,
     keys: twoKeys('OW update', 'RO access'),
+    traits: KEYS_ON_LEADER,
     syntax: `destination source ${AREA} ${ORDER} [STOREDIST]`,
     summary: 'Stores the members within a circle, a box or a polygon in a sorted set.',
     since: '6.2.0',

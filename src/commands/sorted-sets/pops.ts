@@ -15,6 +15,7 @@ import type { Row } from '../command.ts';
 import { countedKeys, oneKey } from '../key-specs.ts';
 import { elementsReply } from '../replies/elements-reply.ts';
 import type { Reply } from '../replies/reply.ts';
+import { KEYS_ON_LEADER, ONE_KEY_ON_LEADER } from '../trait-families.ts';
 import { FAST_WRITE, pairOf, SLOW_WRITE, scoredReply, updateSortedSet } from './sorted-set-keys.ts';
 
 export type ScoreEnd = 'min' | 'max';
@@ -80,6 +81,7 @@ function popRow(end: ScoreEnd): Row {
     name: `zpop${end}`,
     arity: -2,
     keys: oneKey('RW access delete'),
+    traits: ONE_KEY_ON_LEADER,
     syntax: 'key [count]',
     summary: `Pops the members with the ${end === 'min' ? 'low' : 'high'}est scores.`,
     since: '5.0.0',
@@ -103,6 +105,7 @@ export const POP_ROWS: readonly Row[] = [
     arity: -4,
     flags: 'write movablekeys',
     keys: countedKeys(1, 'RW access delete'),
+    traits: KEYS_ON_LEADER,
     syntax: 'numkeys key [key ...] <MIN | MAX> [COUNT count]',
     summary: 'Removes and returns members at one end of the first sorted set that exists.',
     since: '7.0.0',

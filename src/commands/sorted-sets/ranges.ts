@@ -13,6 +13,7 @@ import { onLeader } from '../access/collection-keys.ts';
 import { fail, failSyntax, optionOf, parseInteger } from '../arguments.ts';
 import type { Row } from '../command.ts';
 import { oneKey, twoKeys } from '../key-specs.ts';
+import { ELEMENT_LISTING, KEYS_ON_LEADER, ONE_KEY_ON_LEADER } from '../trait-families.ts';
 import {
   FAST_READ,
   PER_RANGE,
@@ -150,6 +151,7 @@ function queryRow(name: string, form: Form, docs: Pick<Row, 'syntax' | 'since'>)
     ...docs,
     name,
     arity: -4,
+    traits: ELEMENT_LISTING,
     summary: `Returns the members in a range of ${noun}${form.isReversed ? ', descending' : ''}.`,
     run: onLeader((call, keys) => {
       const query = parseQuery(call.args, 2, form);
@@ -165,6 +167,7 @@ function countRow(name: string, kind: RangeKind, since: string): Row {
     ...FAST_READ,
     name,
     arity: 4,
+    traits: ONE_KEY_ON_LEADER,
     syntax: 'key min max',
     summary: `Counts the members in a range of ${NOUNS[kind]}.`,
     since,
@@ -184,6 +187,7 @@ function removalRow(kind: RangeKind, since: string): Row {
     name,
     arity: 4,
     keys: oneKey('RW delete'),
+    traits: ONE_KEY_ON_LEADER,
     syntax: kind === 'rank' ? 'key start stop' : 'key min max',
     summary: `Removes the members in a range of ${NOUNS[kind]}.`,
     since,
@@ -239,6 +243,7 @@ export const RANGE_ROWS: readonly Row[] = [
     arity: -5,
     flags: 'write denyoom',
     keys: twoKeys('OW update', 'RO access'),
+    traits: KEYS_ON_LEADER,
     syntax: `destination source min max [BYSCORE | BYLEX] [REV] ${LIMIT}`,
     summary: 'Stores the members in a range of ranks, scores or names.',
     since: '6.2.0',

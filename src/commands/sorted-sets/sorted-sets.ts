@@ -26,6 +26,7 @@ import { scanElements } from '../element-scan.ts';
 import { oneKey } from '../key-specs.ts';
 import { sampleElements } from '../random-elements.ts';
 import type { Reply } from '../replies/reply.ts';
+import { ONE_KEY_ON_LEADER, RANDOM_READ } from '../trait-families.ts';
 import { OPERATION_ROWS } from './algebra.ts';
 import { POP_ROWS } from './pops.ts';
 import { RANGE_ROWS } from './ranges.ts';
@@ -138,6 +139,7 @@ function rankRow(name: string, from: 'lowest' | 'highest'): Row {
     ...FAST_READ,
     name,
     arity: -3,
+    traits: ONE_KEY_ON_LEADER,
     syntax: 'key member [WITHSCORE]',
     summary: `Returns the position of a member, counted from the ${from} score.`,
     since: '2.0.0',
@@ -161,6 +163,7 @@ export const SORTED_SET_COMMANDS = commandGroup('sorted-set', [
     arity: -4,
     flags: 'write denyoom fast',
     keys: oneKey('RW update'),
+    traits: { ...ONE_KEY_ON_LEADER, waiterEffect: 'adds' },
     syntax: 'key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]',
     summary: 'Adds members to a sorted set, or changes their scores.',
     since: '1.2.0',
@@ -172,6 +175,7 @@ export const SORTED_SET_COMMANDS = commandGroup('sorted-set', [
     arity: 4,
     flags: 'write denyoom fast',
     keys: oneKey('RW access update'),
+    traits: ONE_KEY_ON_LEADER,
     syntax: 'key increment member',
     summary: 'Adds to the score of a member, and returns the sum.',
     since: '1.2.0',
@@ -182,6 +186,7 @@ export const SORTED_SET_COMMANDS = commandGroup('sorted-set', [
     name: 'zrem',
     arity: -3,
     keys: oneKey('RW delete'),
+    traits: ONE_KEY_ON_LEADER,
     syntax: 'key member [member ...]',
     summary: 'Removes members, and the key with its last member.',
     since: '1.2.0',
@@ -192,6 +197,7 @@ export const SORTED_SET_COMMANDS = commandGroup('sorted-set', [
     name: 'zcard',
     arity: 2,
     keys: oneKey('RO'),
+    traits: ONE_KEY_ON_LEADER,
     syntax: 'key',
     summary: 'Returns the number of members.',
     since: '1.2.0',
@@ -202,6 +208,7 @@ export const SORTED_SET_COMMANDS = commandGroup('sorted-set', [
     ...FAST_READ,
     name: 'zscore',
     arity: 3,
+    traits: ONE_KEY_ON_LEADER,
     syntax: 'key member',
     summary: 'Returns the score of a member.',
     since: '1.2.0',
@@ -211,6 +218,7 @@ export const SORTED_SET_COMMANDS = commandGroup('sorted-set', [
     ...FAST_READ,
     name: 'zmscore',
     arity: -3,
+    traits: ONE_KEY_ON_LEADER,
     syntax: 'key member [member ...]',
     summary: 'Returns the scores of several members.',
     since: '6.2.0',
@@ -229,6 +237,7 @@ export const SORTED_SET_COMMANDS = commandGroup('sorted-set', [
     ...SLOW_READ,
     name: 'zrandmember',
     arity: -2,
+    traits: RANDOM_READ,
     tips: 'nondeterministic_output',
     syntax: 'key [count [WITHSCORES]]',
     summary: 'Returns random members, which may repeat if the count is negative.',
@@ -244,6 +253,7 @@ export const SORTED_SET_COMMANDS = commandGroup('sorted-set', [
     ...SLOW_READ,
     name: 'zscan',
     arity: -3,
+    traits: ONE_KEY_ON_LEADER,
     tips: 'nondeterministic_output',
     syntax: 'key cursor [MATCH pattern] [COUNT count] [NOSCORES]',
     summary: 'Returns the next members and scores of an iteration.',

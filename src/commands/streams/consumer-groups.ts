@@ -12,9 +12,10 @@ import type { Stream } from '../../datatypes/streams/streams.ts';
 import { type CollectionKeys, onLeader, type SteppedHandler } from '../access/collection-keys.ts';
 import { fail, optionOf, parseBigInteger } from '../arguments.ts';
 import type { Call } from '../call.ts';
-import { commandGroup, type Row } from '../command.ts';
+import { commandGroup, NO_KEYS, type Row } from '../command.ts';
 import { oneKey } from '../key-specs.ts';
 import { error, OK, type Reply } from '../replies/reply.ts';
+import { CONTAINER, ONE_KEY_ON_LEADER } from '../trait-families.ts';
 import {
   failNoGroup,
   failSubcommand,
@@ -122,6 +123,7 @@ function subcommand(
     ...row,
     flags: use === 'insert' ? 'write denyoom' : 'write',
     keys: { ...oneKey(`RW ${use}`), first: 2, last: 2 },
+    traits: ONE_KEY_ON_LEADER,
     categories: '@write @stream @slow',
     since: row.name === 'createconsumer' ? '6.2.0' : '5.0.0',
     run: onLeader(handler),
@@ -208,9 +210,12 @@ export const GROUP_COMMANDS = commandGroup('stream', [
     name: 'xgroup',
     arity: -2,
     flags: '',
+    keys: NO_KEYS,
+    traits: CONTAINER,
     categories: '@slow',
     summary: 'Manages the consumer groups of a stream.',
     since: '5.0.0',
+    helpCategory: '@stream',
     subcommands: SUBCOMMANDS,
   },
 ]);

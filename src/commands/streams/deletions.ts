@@ -15,6 +15,7 @@ import type { Call } from '../call.ts';
 import { commandGroup } from '../command.ts';
 import { oneKey } from '../key-specs.ts';
 import type { Reply } from '../replies/reply.ts';
+import { ONE_KEY_ON_LEADER } from '../trait-families.ts';
 import { parseStrictId, updateStream } from './stream-arguments.ts';
 
 export const POLICY_SYNTAX = '[KEEPREF | DELREF | ACKED]';
@@ -78,6 +79,7 @@ export const STREAM_DELETIONS = commandGroup('stream', [
     name: 'xdelex',
     arity: -5,
     keys: oneKey('RW delete'),
+    traits: { ...ONE_KEY_ON_LEADER, waiterEffect: 'takes' },
     syntax: `key ${POLICY_SYNTAX} IDS numids id [id ...]`,
     summary: 'Removes entries from a stream, with a choice of what happens to pending entries.',
     run: onLeader((call, keys) => deleteEntries(call, keys)),
@@ -87,6 +89,7 @@ export const STREAM_DELETIONS = commandGroup('stream', [
     name: 'xackdel',
     arity: -6,
     keys: oneKey('RW update delete'),
+    traits: { ...ONE_KEY_ON_LEADER, waiterEffect: 'takes' },
     syntax: `key group ${POLICY_SYNTAX} IDS numids id [id ...]`,
     summary: 'Acknowledges pending entries of a consumer group, and removes them from the stream.',
     run: onLeader((call, keys) => deleteEntries(call, keys, call.args[2])),

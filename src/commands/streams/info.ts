@@ -16,10 +16,11 @@ import type { IdRange, Stream } from '../../datatypes/streams/streams.ts';
 import { type CollectionKeys, onLeader } from '../access/collection-keys.ts';
 import { fail, optionOf, parseInteger } from '../arguments.ts';
 import type { Call } from '../call.ts';
-import { commandGroup, type Row } from '../command.ts';
+import { commandGroup, NO_KEYS, type Row } from '../command.ts';
 import { oneKey } from '../key-specs.ts';
 import { elementsReply } from '../replies/elements-reply.ts';
 import { map, type Reply } from '../replies/reply.ts';
+import { CONTAINER, ONE_KEY_ON_LEADER } from '../trait-families.ts';
 import { collectPending } from './pending-entries.ts';
 import {
   entriesOf,
@@ -149,6 +150,7 @@ function subcommand(
     ...row,
     flags: 'readonly',
     keys: { ...oneKey('RO access'), first: 2, last: 2 },
+    traits: ONE_KEY_ON_LEADER,
     categories: '@read @stream @slow',
     since: '5.0.0',
     complexity: 'O(log N) for each described item',
@@ -164,9 +166,12 @@ export const STREAM_INFO = commandGroup('stream', [
     name: 'xinfo',
     arity: -2,
     flags: '',
+    keys: NO_KEYS,
+    traits: CONTAINER,
     categories: '@slow',
     summary: 'Describes a stream, its groups or their consumers.',
     since: '5.0.0',
+    helpCategory: '@stream',
     subcommands: [
       subcommand(
         {

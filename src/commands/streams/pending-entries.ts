@@ -43,6 +43,7 @@ import { commandGroup } from '../command.ts';
 import { oneKey } from '../key-specs.ts';
 import { errorWithBytes, type Reply } from '../replies/reply.ts';
 import type { ReplySize } from '../replies/reply-size.ts';
+import { ONE_KEY_ON_LEADER } from '../trait-families.ts';
 import { openConsumer, recordAttempt } from './consumer-groups.ts';
 import {
   echo,
@@ -366,6 +367,7 @@ export const PENDING_COMMANDS = commandGroup('stream', [
     name: 'xack',
     arity: -4,
     keys: oneKey('RW update'),
+    traits: { ...ONE_KEY_ON_LEADER, waiterEffect: 'none' },
     syntax: 'key group id [id ...]',
     summary: 'Acknowledges pending entries of a consumer group.',
     since: '5.0.0',
@@ -377,6 +379,7 @@ export const PENDING_COMMANDS = commandGroup('stream', [
     name: 'xnack',
     arity: -7,
     keys: oneKey('RW update'),
+    traits: ONE_KEY_ON_LEADER,
     syntax: 'key group <SILENT | FAIL | FATAL> IDS numids id [id ...] [RETRYCOUNT count] [FORCE]',
     summary: 'Takes pending entries from their consumers, so that they can be claimed at once.',
     since: '8.8.0',
@@ -388,6 +391,7 @@ export const PENDING_COMMANDS = commandGroup('stream', [
     arity: -3,
     flags: 'readonly',
     keys: oneKey('RO access'),
+    traits: ONE_KEY_ON_LEADER,
     categories: '@read @stream @slow',
     tips: 'nondeterministic_output',
     syntax: 'key group [[IDLE min-idle-time] start end count [consumer]]',
@@ -401,6 +405,7 @@ export const PENDING_COMMANDS = commandGroup('stream', [
     name: 'xclaim',
     arity: -6,
     keys: oneKey('RW update'),
+    traits: ONE_KEY_ON_LEADER,
     tips: 'nondeterministic_output',
     syntax:
       'key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-milliseconds] ' +
@@ -415,6 +420,7 @@ export const PENDING_COMMANDS = commandGroup('stream', [
     name: 'xautoclaim',
     arity: -6,
     keys: oneKey('RW delete'),
+    traits: ONE_KEY_ON_LEADER,
     tips: 'nondeterministic_output',
     syntax: 'key group consumer min-idle-time start [COUNT count] [JUSTID]',
     summary: 'Finds idle pending entries and gives them to a consumer.',

@@ -11,6 +11,7 @@ import { commandGroup } from '../command.ts';
 import { oneKey } from '../key-specs.ts';
 import { OK, type Reply } from '../replies/reply.ts';
 import { sha1Of } from '../scripts/script-cache.ts';
+import { ONE_KEY_ON_LEADER } from '../trait-families.ts';
 import { parseStrictId, updateStream } from './stream-arguments.ts';
 
 /** A producer, and the name of its message unless the content identifies the message. */
@@ -88,6 +89,7 @@ export const PRODUCER_COMMANDS = commandGroup('stream', [
     arity: -2,
     flags: 'write fast',
     keys: oneKey('RW update'),
+    traits: ONE_KEY_ON_LEADER,
     categories: '@write @stream @fast',
     syntax: 'key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]',
     summary: 'Sets how long, and how many, messages of each producer a stream remembers.',
@@ -99,6 +101,7 @@ export const PRODUCER_COMMANDS = commandGroup('stream', [
     arity: 5,
     flags: 'write denyoom fast',
     keys: oneKey('RW update'),
+    traits: ONE_KEY_ON_LEADER,
     categories: '@write @stream @fast',
     syntax: 'key producer message id',
     summary: 'Makes a stream remember an entry as the message of an idempotent producer.',

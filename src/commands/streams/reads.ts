@@ -10,14 +10,16 @@ import {
 } from '../../datatypes/streams/consumer-groups.ts';
 import { formatId, MAX_ID, MIN_ID, type StreamId } from '../../datatypes/streams/stream-id.ts';
 import type { Stream, StreamEntry } from '../../datatypes/streams/streams.ts';
-import { block, blocking, NULL_ARRAY, updateOrWait } from '../access/blocking.ts';
+import { block, NULL_ARRAY, updateOrWait } from '../access/blocking.ts';
 import type { CollectionKeys } from '../access/collection-keys.ts';
+import { onLeader } from '../access/collection-keys.ts';
 import { fail, failSyntax, optionOf, parseInteger, parseTimeoutMs } from '../arguments.ts';
 import type { Call } from '../call.ts';
 import { commandGroup } from '../command.ts';
 import type { KeySpec } from '../command-spec.ts';
 import { elementsOf, elementsReply } from '../replies/elements-reply.ts';
 import { map, type Reply } from '../replies/reply.ts';
+import { BLOCKING } from '../trait-families.ts';
 import { openConsumer, recordAttempt } from './consumer-groups.ts';
 import { findClaimable, idleMsOf } from './pending-entries.ts';
 import {
@@ -294,18 +296,25 @@ export const STREAM_READS = commandGroup('stream', [
     arity: -4,
     flags: 'readonly blocking movablekeys',
     keys: streamKeys(1),
+    traits: { ...BLOCKING, mayBlock: hasBlockOption },
     categories: '@read @stream @slow @blocking',
     syntax: `[COUNT count] [BLOCK milliseconds] ${STREAMS_SYNTAX}`,
     summary: 'Returns the entries of streams that follow given ids, or waits for them.',
     since: '5.0.0',
     complexity: 'O(log N + M) for M returned entries of each stream',
-    run: blocking(read, hasBlockOption),
+    run: onLeader(read),
   },
   {
     name: 'xreadgroup',
     arity: -7,
     flags: 'write blocking movablekeys',
     keys: streamKeys(4),
+    traits: {
+      ...BLOCKING,
+      mayBlock: hasBlockOption,
+      unblocksOnDelete: true,
+      waiterEffect: 'takes',
+    },
     categories: '@write @stream @slow @blocking',
     syntax:
       'GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] ' +
@@ -313,6 +322,6 @@ export const STREAM_READS = commandGroup('stream', [
     summary: 'Delivers new or pending entries to a consumer of a group, or waits for them.',
     since: '5.0.0',
     complexity: 'O(log N) for each returned entry',
-    run: blocking(readGroup, hasBlockOption),
+    run: onLeader(readGroup),
   },
 ]);

@@ -25,6 +25,8 @@ import { commandGroup, type Row } from '../command.ts';
 import { oneKey } from '../key-specs.ts';
 import { elementsReply } from '../replies/elements-reply.ts';
 import { OK, type Reply } from '../replies/reply.ts';
+import { ELEMENT_LISTING, ONE_KEY_ON_LEADER } from '../trait-families.ts';
+import { mayTrimNewEntries } from '../transactions/waiter-rules.ts';
 import { POLICY_SYNTAX } from './deletions.ts';
 import { messageOf, type Producer, parseProducer } from './producers.ts';
 import {
@@ -220,6 +222,7 @@ function rangeRow(name: string, isReversed: boolean): Row {
     arity: -4,
     flags: 'readonly',
     keys: oneKey('RO access'),
+    traits: ELEMENT_LISTING,
     categories: '@read @stream @slow',
     syntax: `key ${isReversed ? 'end start' : 'start end'} [COUNT count]`,
     summary: `Returns a range of the entries of a stream${isReversed ? ', newest first' : ''}.`,
@@ -248,6 +251,10 @@ export const STREAM_COMMANDS = commandGroup('stream', [
     arity: -5,
     flags: 'write denyoom fast',
     keys: oneKey('RW update', 'The command may also remove entries.'),
+    traits: {
+      ...ONE_KEY_ON_LEADER,
+      waiterEffect: (args) => (mayTrimNewEntries(args) ? 'any' : 'adds'),
+    },
     categories: '@write @stream @fast',
     tips: 'nondeterministic_output',
     syntax:
@@ -263,6 +270,7 @@ export const STREAM_COMMANDS = commandGroup('stream', [
     arity: -4,
     flags: 'write',
     keys: oneKey('RW delete'),
+    traits: { ...ONE_KEY_ON_LEADER, waiterEffect: 'takes' },
     categories: '@write @stream @slow',
     tips: 'nondeterministic_output',
     syntax: `key ${TRIM_SYNTAX} ${POLICY_SYNTAX}`,
@@ -285,6 +293,7 @@ export const STREAM_COMMANDS = commandGroup('stream', [
     arity: -3,
     flags: 'write fast',
     keys: oneKey('RW delete'),
+    traits: { ...ONE_KEY_ON_LEADER, waiterEffect: 'takes' },
     categories: '@write @stream @fast',
     syntax: 'key id [id ...]',
     summary: 'Removes entries from a stream.',
@@ -308,6 +317,7 @@ export const STREAM_COMMANDS = commandGroup('stream', [
     arity: 2,
     flags: 'readonly fast',
     keys: oneKey('RO'),
+    traits: ONE_KEY_ON_LEADER,
     categories: '@read @stream @fast',
     syntax: 'key',
     summary: 'Returns the number of entries in a stream.',
@@ -321,6 +331,7 @@ export const STREAM_COMMANDS = commandGroup('stream', [
     arity: -3,
     flags: 'write denyoom fast',
     keys: oneKey('RW update'),
+    traits: ONE_KEY_ON_LEADER,
     categories: '@write @stream @fast',
     syntax: 'key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]',
     summary: 'Sets the last id and the counters of a stream.',

@@ -17,9 +17,10 @@ import type { Change } from '../../protocol/request.ts';
 import { KeyAccess } from '../access/key-access.ts';
 import { ManyKeys } from '../access/many-keys.ts';
 import { stringOf } from '../access/outcome-replies.ts';
-import { optionOf } from '../arguments.ts';
+import { hasWord, optionOf } from '../arguments.ts';
 import type { Call } from '../call.ts';
 import { commandGroup } from '../command.ts';
+import { MANY_ARGUMENTS_MAX } from '../command-size.ts';
 import { oneKey } from '../key-specs.ts';
 import { combineInSteps, runAtomicallyOr } from '../keys/separate-steps.ts';
 import {
@@ -29,7 +30,11 @@ import {
   writeFailedReply,
 } from '../replies/error-replies.ts';
 import { error, type Reply } from '../replies/reply.ts';
+import { KEY_EDIT, SEPARABLE, STRING_READ } from '../trait-families.ts';
 import { isReversed, rangeOf, toByteRange } from './ranges.ts';
+
+/** Allows 10,000 reads of a field, which have three words each. */
+const FIELD_ARGUMENTS_MAX = 30_000;
 
 const FIELD_NOTES = 'The operations decide whether the key is read, written or both';
 const RANGE = '[start [end [BYTE | BIT]]]';
@@ -44,6 +49,7 @@ export const BIT_COMMANDS = commandGroup('bitmap', [
     arity: 4,
     flags: 'write denyoom',
     keys: oneKey('RW access update'),
+    traits: { ...KEY_EDIT, growsValue: true },
     categories: '@write @bitmap @slow',
     syntax: 'key offset value',
     summary: 'Sets one bit of a value, extending it if needed; returns the previous bit.',
@@ -57,6 +63,7 @@ export const BIT_COMMANDS = commandGroup('bitmap', [
     arity: 3,
     flags: 'readonly fast',
     keys: oneKey('RO access'),
+    traits: STRING_READ,
     categories: '@read @bitmap @fast',
     syntax: 'key offset',
     summary: 'Returns one bit of a value; 0 beyond its end.',
@@ -79,6 +86,7 @@ export const BIT_COMMANDS = commandGroup('bitmap', [
     arity: -2,
     flags: 'readonly',
     keys: oneKey('RO access'),
+    traits: STRING_READ,
     categories: '@read @bitmap @slow',
     syntax: `key ${RANGE}`,
     summary: 'Counts the bits that are 1.',
@@ -91,6 +99,7 @@ export const BIT_COMMANDS = commandGroup('bitmap', [
     arity: -3,
     flags: 'readonly',
     keys: oneKey('RO access'),
+    traits: STRING_READ,
     categories: '@read @bitmap @slow',
     syntax: `key bit ${RANGE}`,
     summary: 'Finds the first bit that is 0 or 1.',
@@ -112,6 +121,11 @@ export const BIT_COMMANDS = commandGroup('bitmap', [
         { ...oneKey('RO access'), first: 3, last: -1 },
       ],
     },
+    traits: {
+      ...SEPARABLE,
+      argumentsMax: MANY_ARGUMENTS_MAX,
+      readsDestination: (args) => args.some((word, at) => at > 2 && word.equals(args[2] as Buffer)),
+    },
     categories: '@write @bitmap @slow',
     syntax: '<AND | OR | XOR | NOT | DIFF | DIFF1 | ANDOR | ONE> destkey key [key ...]',
     summary: 'Combines the bits of values and stores the result in another key.',
@@ -123,7 +137,8 @@ export const BIT_COMMANDS = commandGroup('bitmap', [
     name: 'bitfield',
     arity: -2,
     flags: 'write denyoom',
-    keys: oneKey('RW access update variable_flags', FIELD_NOTES),
+    keys: { ...oneKey('RW access update variable_flags', FIELD_NOTES), accessOf: accessOfFields },
+    traits: { ...KEY_EDIT, growsValue: true, argumentsMax: FIELD_ARGUMENTS_MAX },
     categories: '@write @bitmap @slow',
     syntax: `key [${GET} | OVERFLOW <WRAP | SAT | FAIL> | ${WRITES} ...]`,
     summary: 'Reads and writes integers of any width inside a value.',
@@ -140,6 +155,7 @@ export const BIT_COMMANDS = commandGroup('bitmap', [
     arity: -2,
     flags: 'readonly fast',
     keys: oneKey('RO access'),
+    traits: { ...STRING_READ, argumentsMax: FIELD_ARGUMENTS_MAX },
     categories: '@read @bitmap @fast',
     syntax: `key [${GET} ...]`,
     summary: 'Reads integers of any width inside a value.',
@@ -327,4 +343,9 @@ async function combineIntoSource(call: Call, others: BitOperation): Promise<Repl
 
 function changeTo(value: Buffer): Change {
   return value.length === 0 ? { kind: 'delete' } : { kind: 'put', value, expiresAt: 'default' };
+}
+
+function accessOfFields(args: readonly Buffer[]): readonly string[] {
+  const writes = hasWord(args, 'set', 2) || hasWord(args, 'incrby', 2);
+  return writes ? ['RW', 'access', 'update'] : ['RO', 'access'];
 }

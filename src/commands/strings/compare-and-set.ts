@@ -21,6 +21,7 @@ import type { Call } from '../call.ts';
 import { commandGroup } from '../command.ts';
 import { oneKey } from '../key-specs.ts';
 import { bytesOf, error, isError, OK, type Reply } from '../replies/reply.ts';
+import { ONE_KEY_ON_LEADER, STRING_READ } from '../trait-families.ts';
 
 export const COMPARISONS_SYNTAX = 'IFEQ value | IFNE value | IFDEQ digest | IFDNE digest';
 
@@ -92,7 +93,11 @@ export const COMPARISON_COMMANDS = commandGroup('string', [
     ...DELETES,
     name: 'delex',
     arity: -2,
-    keys: oneKey('RW delete variable_flags'),
+    keys: {
+      ...oneKey('RW delete variable_flags'),
+      accessOf: (args) => [args.length > 2 ? 'RW' : 'RM', 'delete'],
+    },
+    traits: ONE_KEY_ON_LEADER,
     syntax: `key [${COMPARISONS_SYNTAX}]`,
     summary: 'Deletes a key, or only a string that meets a condition.',
     since: '8.4.0',
@@ -103,6 +108,7 @@ export const COMPARISON_COMMANDS = commandGroup('string', [
     name: 'delifeq',
     arity: 3,
     keys: oneKey('RM delete'),
+    traits: ONE_KEY_ON_LEADER,
     syntax: 'key value',
     summary: 'Deletes a key if it has the given value.',
     since: '9.0.0',
@@ -116,6 +122,7 @@ export const COMPARISON_COMMANDS = commandGroup('string', [
     arity: 2,
     flags: 'readonly fast',
     keys: oneKey('RO access'),
+    traits: STRING_READ,
     categories: '@read @string @fast',
     syntax: 'key',
     summary: 'Returns the XXH3 hash of a value, for the conditions IFDEQ and IFDNE.',

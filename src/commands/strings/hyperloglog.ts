@@ -15,9 +15,10 @@ import {
 } from '../../datatypes/strings/hyperloglog.ts';
 import { type CollectionKeys, onLeader } from '../access/collection-keys.ts';
 import type { Call } from '../call.ts';
-import { commandGroup } from '../command.ts';
+import { commandGroup, NO_KEYS } from '../command.ts';
 import { allKeys, oneKey } from '../key-specs.ts';
 import { error, errorWithBytes, OK, type Reply, simple } from '../replies/reply.ts';
+import { KEYLESS, KEYS_ON_LEADER, ONE_KEY_ON_LEADER } from '../trait-families.ts';
 
 const NOT_A_HYPERLOGLOG = error('WRONGTYPE Key is not a valid HyperLogLog string value.');
 const CORRUPT = error('INVALIDOBJ Corrupted HLL object detected');
@@ -34,6 +35,7 @@ export const HYPERLOGLOG_COMMANDS = commandGroup('hyperloglog', [
     arity: -2,
     flags: 'write denyoom fast',
     keys: oneKey('RW insert'),
+    traits: ONE_KEY_ON_LEADER,
     categories: '@write @hyperloglog @fast',
     syntax: 'key [element [element ...]]',
     summary: 'Adds elements to a HyperLogLog; returns 1 if its estimate may have changed.',
@@ -46,6 +48,7 @@ export const HYPERLOGLOG_COMMANDS = commandGroup('hyperloglog', [
     arity: -2,
     flags: 'readonly',
     keys: { ...allKeys('RW access'), notes: 'The key is written too, since it caches the count' },
+    traits: { ...KEYS_ON_LEADER, pausesAsWrite: true },
     categories: '@read @hyperloglog @slow',
     syntax: 'key [key ...]',
     summary: 'Estimates the number of distinct elements in the union of HyperLogLogs.',
@@ -61,6 +64,7 @@ export const HYPERLOGLOG_COMMANDS = commandGroup('hyperloglog', [
       ...allKeys(''),
       parts: [oneKey('RW access insert'), { ...allKeys('RO access'), first: 2 }],
     },
+    traits: KEYS_ON_LEADER,
     categories: '@write @hyperloglog @slow',
     syntax: 'destkey [sourcekey [sourcekey ...]]',
     summary: 'Adds the elements of other HyperLogLogs to a HyperLogLog.',
@@ -73,6 +77,7 @@ export const HYPERLOGLOG_COMMANDS = commandGroup('hyperloglog', [
     arity: 3,
     flags: 'write denyoom admin',
     keys: { ...oneKey('RW access'), first: 2, last: 2 },
+    traits: ONE_KEY_ON_LEADER,
     categories: '@write @hyperloglog @admin @slow @dangerous',
     syntax: '<GETREG | DECODE | ENCODING | TODENSE> key',
     summary: 'Shows or changes the encoding of a HyperLogLog.',
@@ -83,6 +88,8 @@ export const HYPERLOGLOG_COMMANDS = commandGroup('hyperloglog', [
     name: 'pfselftest',
     arity: 1,
     flags: 'admin',
+    keys: NO_KEYS,
+    traits: KEYLESS,
     categories: '@hyperloglog @admin @slow @dangerous',
     summary: 'Checks the encodings and the accuracy of HyperLogLogs.',
     since: '2.8.9',

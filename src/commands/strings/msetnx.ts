@@ -12,6 +12,7 @@ import { commandGroup } from '../command.ts';
 import { allKeys, countedKeys } from '../key-specs.ts';
 import { readFailedReply } from '../replies/error-replies.ts';
 import { error, type Reply } from '../replies/reply.ts';
+import { KEYS_ON_LEADER, SELF_ROUTING } from '../trait-families.ts';
 import { EXPIRIES, parseSetOptions, setAll } from './strings.ts';
 
 const WRONG_COUNT = error("ERR wrong number of arguments for 'msetnx' command");
@@ -23,6 +24,8 @@ export const MSETNX_COMMANDS = commandGroup('string', [
     arity: -3,
     flags: 'write denyoom',
     keys: allKeys('OW insert', 2),
+    // With one key it makes a request of its own, which bypasses the client queue.
+    traits: { ...SELF_ROUTING, order: (args) => (args.length === 3 ? 'sequenced' : 'transaction') },
     categories: '@write @string @slow',
     tips: 'request_policy:multi_shard response_policy:agg_min',
     syntax: 'key value [key value ...]',
@@ -36,6 +39,7 @@ export const MSETNX_COMMANDS = commandGroup('string', [
     arity: -4,
     flags: 'write denyoom movablekeys',
     keys: { ...countedKeys(1, 'OW update'), step: 2 },
+    traits: { ...KEYS_ON_LEADER, touchesKeys: false },
     categories: '@write @string @slow',
     tips: 'request_policy:multi_shard response_policy:all_succeeded',
     syntax: `numkeys key value [key value ...] [NX | XX] [${EXPIRIES} | KEEPTTL]`,

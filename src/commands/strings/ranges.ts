@@ -10,6 +10,7 @@ import { commandGroup, type Row } from '../command.ts';
 import { oneKey } from '../key-specs.ts';
 import { NOT_AN_INTEGER } from '../replies/error-replies.ts';
 import { error, type Reply } from '../replies/reply.ts';
+import { KEY_EDIT, SEPARABLE, STRING_READ } from '../trait-families.ts';
 import { longestCommonSubsequence } from './lcs.ts';
 
 const EMPTY = Buffer.alloc(0);
@@ -21,6 +22,7 @@ function rangeRow(name: string, summary: string, since: string): Row {
     arity: 4,
     flags: 'readonly',
     keys: oneKey('RO access'),
+    traits: STRING_READ,
     categories: '@read @string @slow',
     syntax: 'key start end',
     summary,
@@ -50,6 +52,7 @@ export const RANGE_COMMANDS = commandGroup('string', [
     arity: 3,
     flags: 'write denyoom fast',
     keys: oneKey('RW insert'),
+    traits: { ...KEY_EDIT, growsValue: true },
     categories: '@write @string @fast',
     syntax: 'key value',
     summary: 'Appends to the value of a key and returns the new length.',
@@ -66,6 +69,7 @@ export const RANGE_COMMANDS = commandGroup('string', [
     arity: 4,
     flags: 'write denyoom',
     keys: oneKey('RW update'),
+    traits: { ...KEY_EDIT, growsValue: true },
     categories: '@write @string @slow',
     syntax: 'key offset value',
     summary: 'Overwrites a range of the value, extending it if needed.',
@@ -80,6 +84,7 @@ export const RANGE_COMMANDS = commandGroup('string', [
     arity: -3,
     flags: 'readonly',
     keys: { ...oneKey('RO access'), last: 2 },
+    traits: SEPARABLE,
     categories: '@read @string @slow',
     syntax: 'key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]',
     summary: 'Returns the longest common subsequence of two values.',

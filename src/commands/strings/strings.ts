@@ -10,12 +10,13 @@ import { type Comparison, isComparison } from '../../datatypes/strings/compariso
 import type { Change, GetOutcome, PutExpiry, WriteOutcome } from '../../protocol/request.ts';
 import { holdsCollection, KeyAccess, readErrorReply } from '../access/key-access.ts';
 import { ManyKeys } from '../access/many-keys.ts';
-import { optionOf } from '../arguments.ts';
+import { hasWord, optionOf } from '../arguments.ts';
 import type { Call } from '../call.ts';
 import { commandGroup } from '../command.ts';
 import { type ExpiryTime, type ExpiryUnit, expiryTime, invalidExpireTime } from '../expiry.ts';
 import { allKeys, oneKey } from '../key-specs.ts';
 import { readProperty } from '../keys/key-properties.ts';
+import { wordAt } from '../logged-words.ts';
 import {
   isFailedWrite,
   SYNTAX_ERROR,
@@ -23,7 +24,12 @@ import {
   writeFailedReply,
 } from '../replies/error-replies.ts';
 import { error, OK, type Reply } from '../replies/reply.ts';
-import { COMPARISONS_SYNTAX, compareAndSet } from './compare-and-set.ts';
+import { STRING_OVERWRITE, STRING_READ, TIME_SLICED } from '../trait-families.ts';
+import type { Order } from '../traits.ts';
+import { COMPARISONS_SYNTAX, compareAndSet, routesItself } from './compare-and-set.ts';
+
+/** With these options, SET depends on the previous value. */
+const DEPENDENT_OPTIONS = ['nx', 'xx', 'get', 'keepttl', 'ifeq'];
 
 const SET_NOTES = 'With GET, the previous value is returned, so the key is also read';
 export const EXPIRIES = 'EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds';
@@ -34,6 +40,7 @@ export const STRING_COMMANDS = commandGroup('string', [
     arity: 2,
     flags: 'readonly fast',
     keys: oneKey('RO access'),
+    traits: { ...STRING_READ, instantRead: 'value' },
     categories: '@read @string @fast',
     syntax: 'key',
     summary: 'Returns the value of a key, or the newest of several siblings.',
@@ -46,7 +53,8 @@ export const STRING_COMMANDS = commandGroup('string', [
     name: 'set',
     arity: -3,
     flags: 'write denyoom',
-    keys: oneKey('RW access update variable_flags', SET_NOTES),
+    keys: { ...oneKey('RW access update variable_flags', SET_NOTES), accessOf: accessOfSet },
+    traits: { ...STRING_OVERWRITE, order: orderOfSet },
     categories: '@write @string @slow',
     syntax: `key value [NX | XX | ${COMPARISONS_SYNTAX}] [GET] [${EXPIRIES} | KEEPTTL]`,
     summary: 'Sets the value of a key; acknowledged once W replicas have it on disk.',
@@ -74,6 +82,7 @@ export const STRING_COMMANDS = commandGroup('string', [
     arity: -2,
     flags: 'readonly fast',
     keys: allKeys('RO access'),
+    traits: { ...TIME_SLICED, instantRead: 'values' },
     categories: '@read @string @fast',
     tips: 'request_policy:multi_shard',
     syntax: 'key [key ...]',
@@ -93,6 +102,7 @@ export const STRING_COMMANDS = commandGroup('string', [
     arity: -3,
     flags: 'write denyoom',
     keys: allKeys('OW update', 2),
+    traits: { ...TIME_SLICED, touchesKeys: false },
     categories: '@write @string @slow',
     tips: 'request_policy:multi_shard response_policy:all_succeeded',
     syntax: 'key value [key value ...]',
@@ -110,6 +120,7 @@ export const STRING_COMMANDS = commandGroup('string', [
     arity: 2,
     flags: 'readonly fast',
     keys: oneKey('RO'),
+    traits: STRING_READ,
     categories: '@read @string @fast',
     syntax: 'key',
     summary: 'Returns the length of a value in bytes, or 0 if the key does not exist.',
@@ -228,4 +239,18 @@ export function parseSetExpiry(
     return { kind: 'refused', reply: invalidExpireTime(command) };
   }
   return expiryTime(time, unit, nowMs, command);
+}
+
+function orderOfSet(args: readonly Buffer[]): Order {
+  let order: Order = 'plain';
+  for (let at = 3; at < args.length; at++) {
+    const option = wordAt(args, at);
+    if (routesItself(option, args)) return 'sequenced';
+    if (DEPENDENT_OPTIONS.includes(option)) order = 'leader';
+  }
+  return order;
+}
+
+function accessOfSet(args: readonly Buffer[]): readonly string[] {
+  return hasWord(args, 'get', 3) ? ['RW', 'access', 'update'] : ['OW', 'update'];
 }

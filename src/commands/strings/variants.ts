@@ -10,6 +10,7 @@ import type { ExpiryUnit } from '../expiry.ts';
 import { oneKey } from '../key-specs.ts';
 import { SYNTAX_ERROR } from '../replies/error-replies.ts';
 import type { Reply } from '../replies/reply.ts';
+import { KEY_EDIT, STRING_OVERWRITE } from '../trait-families.ts';
 import { parseSetExpiry, previousReply, UNITS, valueReply, writtenReply } from './strings.ts';
 
 const UPDATE_KEY_FLAGS = 'RW access update';
@@ -21,6 +22,7 @@ function setExpiringRow(name: string, time: string, unit: ExpiryUnit, since: str
     arity: 4,
     flags: 'write denyoom',
     keys: oneKey('OW update'),
+    traits: STRING_OVERWRITE,
     categories: '@write @string @slow',
     syntax: `key ${time} value`,
     summary: `Sets a key with a time to live in ${time}.`,
@@ -43,6 +45,7 @@ export const VALUE_COMMANDS = commandGroup('string', [
     arity: 3,
     flags: 'write denyoom fast',
     keys: oneKey('OW insert'),
+    traits: KEY_EDIT,
     categories: '@write @string @fast',
     syntax: 'key value',
     summary: 'Sets a key unless it exists; returns 1 if it was set.',
@@ -59,6 +62,7 @@ export const VALUE_COMMANDS = commandGroup('string', [
     arity: 3,
     flags: 'write denyoom fast',
     keys: oneKey(UPDATE_KEY_FLAGS),
+    traits: KEY_EDIT,
     categories: '@write @string @fast',
     syntax: 'key value',
     summary: 'Sets a key and returns its previous value.',
@@ -75,6 +79,7 @@ export const VALUE_COMMANDS = commandGroup('string', [
     arity: 2,
     flags: 'write fast',
     keys: oneKey('RW access delete'),
+    traits: KEY_EDIT,
     categories: '@write @string @fast',
     syntax: 'key',
     summary: 'Deletes a key and returns its previous value.',
@@ -90,6 +95,7 @@ export const VALUE_COMMANDS = commandGroup('string', [
     arity: -2,
     flags: 'write fast',
     keys: oneKey(UPDATE_KEY_FLAGS, GETEX_NOTES),
+    traits: { ...KEY_EDIT, order: (args) => (args.length === 2 ? 'plain' : 'leader') },
     categories: '@write @string @fast',
     syntax:
       'key [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | PERSIST]',

@@ -17,6 +17,7 @@ import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import type { LiveValue, WriteOk, WriteRequest } from '../../protocol/request.ts';
 import type { Caller, Environment, Transaction, TransactionKeys } from '../call.ts';
 import type { Command } from '../command.ts';
+import { catalogOf } from '../permissions.ts';
 import type { Reply } from '../replies/reply.ts';
 import { ReplySize } from '../replies/reply-size.ts';
 import { Journal, NO_EFFECTS } from './journal.ts';
@@ -42,7 +43,7 @@ const ENVIRONMENT: Environment = {
     atTickEnd: needsNode,
   },
   random: { u32: needsNode, bytes: needsNode },
-  commands: { find: needsNode },
+  commands: { find: needsNode, named: needsNode },
   settings: { encodingLimits: DEFAULT_ENCODING_LIMITS },
   isSingleSlot: false,
   limits: {
@@ -66,7 +67,7 @@ const CALLER: Caller = {
   protocol: 2,
   account: {
     user: OPEN_USER,
-    rights: new Rights(OPEN_USER, { categories: new Map(), missing: new Set() }),
+    rights: new Rights(OPEN_USER, catalogOf([])),
     mayAll: true,
   },
   isHttp: false,

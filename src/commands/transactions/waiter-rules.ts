@@ -8,23 +8,16 @@ import { parseShortInteger } from '../../base/integer64.ts';
 import { DEFAULT_WAITER_RULE, type WaiterRule } from '../../protocol/execution.ts';
 import { optionOf } from '../arguments.ts';
 import type { Call } from '../call.ts';
+import { resolveTrait, type WaiterEffect } from '../traits.ts';
 
-const ADDS: WaiterRule = { yields: 'if-congested', wakes: true };
 const BLOCKED: WaiterRule = { yields: 'never', wakes: true };
-const TAKES: WaiterRule = { yields: 'always', wakes: false };
-const UNRELATED: WaiterRule = { yields: 'never', wakes: false };
 
-const RULES: ReadonlyMap<string, WaiterRule> = new Map([
-  ['lpush', ADDS],
-  ['rpush', ADDS],
-  ['zadd', ADDS],
-  ['xack', UNRELATED],
-  ['xackdel', TAKES],
-  ['xdel', TAKES],
-  ['xdelex', TAKES],
-  ['xreadgroup', TAKES],
-  ['xtrim', TAKES],
-]);
+const RULES: Readonly<Record<WaiterEffect, WaiterRule>> = {
+  any: DEFAULT_WAITER_RULE,
+  adds: { yields: 'if-congested', wakes: true },
+  takes: { yields: 'always', wakes: false },
+  none: { yields: 'never', wakes: false },
+};
 
 /** An XADD counts as a push if it keeps at least this many entries. */
 const KEPT_ENTRIES_MIN = 1_000;
@@ -34,11 +27,11 @@ const ENTRY_ID = /^[*\d]/;
 export function waiterRuleOf({ args, command, transaction }: Call): WaiterRule {
   // Two blocked commands could wait for each other's keys. BLMOVE also adds an element.
   if (transaction?.blocking === 'waiting') return BLOCKED;
-  if (command.name === 'xadd') return mayTrimNewEntries(args) ? DEFAULT_WAITER_RULE : ADDS;
-  return RULES.get(command.name) ?? DEFAULT_WAITER_RULE;
+  return RULES[resolveTrait(command.traits.waiterEffect, args)];
 }
 
-function mayTrimNewEntries(args: readonly Buffer[]): boolean {
+/** Whether an XADD may remove entries that blocked clients have not read. */
+export function mayTrimNewEntries(args: readonly Buffer[]): boolean {
   for (let at = 2; at < args.length; at++) {
     const word = toByteString(args[at]!).toLowerCase();
     if (word === '*' || ENTRY_ID.test(word)) break;

@@ -5,7 +5,7 @@ import { TestRedisServer } from '../../../test/differential/test-redis-server.ts
 import { TestConnection } from '../../../test/support/server/test-connection.ts';
 import { NodeStore } from '../../../test/support/server/test-node-store.ts';
 import { requires } from '../../../test/support/tools.ts';
-import { needsWholeStore, usesKeys } from '../../commands/command-keys.ts';
+import { usesKeys } from '../../commands/command-keys.ts';
 import { DATA_COMMANDS } from '../../commands/data-commands.ts';
 import { missingHint } from '../../commands/missing-commands.ts';
 import { RespWriter } from '../../commands/replies/resp-writer.ts';
@@ -184,7 +184,6 @@ it('every command that clients know exists, or its error names the missing featu
 it('a transaction admits no command with keys whose handler needs a session', () => {
   const dataNames = new Set([...every(DATA_COMMANDS).map(({ name }) => name), 'memory|usage']);
   const others = every(COMMANDS).filter((each) => usesKeys(each) && !dataNames.has(each.name));
-  const admitted = others.filter((each) => !needsWholeStore(each)).map(({ name }) => name);
-  // MULTI rejects WATCH itself, and a script may not call it.
-  assert.deepEqual(admitted, ['watch']);
+  const admitted = others.filter(({ traits }) => traits.inTransaction === 'atomic');
+  assert.deepEqual(admitted, []);
 });

@@ -1,10 +1,9 @@
 // All Redis commands: the data commands, and the server's own commands from the tables in
 // commands/.
 
-import type { CommandCatalog } from '../../access/user-rules.ts';
 import { CommandIndex, type Found } from '../../commands/command-index.ts';
 import { DATA_COMMANDS } from '../../commands/data-commands.ts';
-import { MISSING_COMMANDS } from '../../commands/missing-commands.ts';
+import { catalogOf } from '../../commands/permissions.ts';
 import type { ServerCommand } from '../../server-state/client-call.ts';
 import { aclCommands } from './commands/acl-commands.ts';
 import { CLIENT_COMMANDS } from './commands/client-commands.ts';
@@ -55,14 +54,7 @@ COMMAND_INDEX.add(aclCommands(COMMAND_INDEX));
 export const COMMANDS: readonly ServerCommand[] = COMMAND_INDEX.commands;
 
 /** The commands and their ACL categories, for evaluating user permissions. */
-export const CATALOG: CommandCatalog = {
-  categories: new Map(
-    COMMANDS.flatMap((command) => [command, ...(command.subcommands ?? [])]).map((each) => {
-      return [each.name, each.categories];
-    }),
-  ),
-  missing: MISSING_COMMANDS,
-};
+export const CATALOG = catalogOf(COMMANDS);
 
 /** Finds the command or subcommand that the first arguments name, ignoring case. */
 export function findCommand(args: readonly Buffer[]): Found<ServerCommand> {

@@ -11,6 +11,8 @@ import type { Address } from '../../base/ids.ts';
 import type { Handler } from '../../commands/command.ts';
 import type { Found } from '../../commands/command-index.ts';
 import { OK, type Reply, simple } from '../../commands/replies/reply.ts';
+import { KEYLESS } from '../../commands/trait-families.ts';
+import { completeTraits, type RowTraits } from '../../commands/traits.ts';
 import { nodeClock } from '../../host/node-clock.ts';
 import { silentLog } from '../../host/node-log.ts';
 import { ServerLink } from '../../node/server-link.ts';
@@ -18,6 +20,7 @@ import type { Store } from '../../node/store.ts';
 import { clientCall } from '../../routing/client-keys.ts';
 import { routeCommand } from '../../routing/route-command.ts';
 import type { ClientCall, ServerCommand } from '../../server-state/client-call.ts';
+import { COMMAND_INDEX } from './command-table.ts';
 import type { RespServer, RespServerOptions } from './resp-server.ts';
 
 const NO_STORE = {
@@ -95,13 +98,16 @@ function replyMode(call: ClientCall): Reply {
   return mode === 'on' ? OK : { kind: 'silence' };
 }
 
+const ON_KEY: RowTraits = { ...KEYLESS, order: 'unsequenced' };
 const COMMANDS = new Map(
   ROWS.map(([name, arity, flags, run]): [string, ServerCommand] => {
     const first = flags === 'write' || flags === 'readonly' ? 1 : 0;
     const docs = { summary: '', since: '', group: '', complexity: '' };
     const keys = { first, last: first, step: first, access: [] };
-    const traits = { flags: [flags], categories: [], tips: [], syntax: '' };
-    return [name, { name, arity, ...traits, keys, docs, run }];
+    const family = first === 0 ? KEYLESS : ON_KEY;
+    const traits = COMMAND_INDEX.named(name)?.traits ?? completeTraits(family);
+    const info = { flags: [flags], categories: [], tips: [], syntax: '' };
+    return [name, { name, arity, ...info, keys, traits, docs, run }];
   }),
 );
 

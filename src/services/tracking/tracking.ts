@@ -16,6 +16,7 @@
 
 import { KvorumError } from '../../base/errors.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
+import type { CommandSpec } from '../../commands/command-spec.ts';
 import type { Clock, Host, Timer } from '../../host/host.ts';
 import { type CopyChange, databaseAt, type Store } from '../../node/store.ts';
 import { fitToHeap } from '../../sessions/limits.ts';
@@ -509,8 +510,8 @@ function keyOf(name: string): string {
 /**
  * Whether the reads of the next command are tracked. CLIENT CACHING applies to one command only.
  */
-export function isNextTracked(tracker: Tracker, command: string): boolean {
-  if (command === 'multi' || command.startsWith('client|')) return false;
+export function isNextTracked(tracker: Tracker, { traits }: CommandSpec): boolean {
+  if (traits.transactionStep === 'begin' || traits.managesClients) return false;
   const { caching, choice } = tracker;
   tracker.caching = undefined;
   return choice === undefined || (caching ?? choice === 'out');

@@ -62,8 +62,8 @@ export function findDataHandler({ name, words }: LoggedCommand): Handler | undef
 }
 
 /** PFCOUNT is flagged as read-only, but stores its result. */
-function mayWrite({ flags, run }: Command): boolean {
-  return run?.isOnLeader === true || flags.includes('write');
+function mayWrite({ flags, traits }: Command): boolean {
+  return traits.path === 'leader' || flags.includes('write');
 }
 
 function addEntry(command: LoggedCommand, keys: ReplayedKeys): void {
@@ -110,7 +110,7 @@ function replay(command: Command, words: readonly Buffer[], keys: ReplayedKeys):
   try {
     // The command has succeeded on the server, so an error here comes from an unknown option.
     if (!isError(runDetached(command, words, detachedKeys(keys, command, words)))) return;
-    if (command.run?.isOnLeader !== true) throw new LoggedCommand(words).malformed();
+    if (command.traits.path !== 'leader') throw new LoggedCommand(words).malformed();
   } catch (error) {
     if (error instanceof UnknownContent) misfit = error.message;
     else if (error instanceof KvorumError && error.code === 'VALUE_TOO_LARGE')

@@ -370,8 +370,8 @@ function* decodeWords(steps: Steps): Steps {
 function* withoutTransactionControl(steps: Steps): Steps {
   for (const args of steps) {
     const found = args && findCommand(args);
-    const { name = '', docs } = found?.kind === 'command' ? found.command : {};
-    if (docs?.group === 'transactions' || name === 'reset' || name === 'quit') {
+    const { name = '', docs, traits } = found?.kind === 'command' ? found.command : {};
+    if (docs?.group === 'transactions' || traits?.inTransaction === 'immediate') {
       const fix = 'Send only the commands between MULTI and EXEC; nothing was executed.';
       throw badRequest(`${name.toUpperCase()} does not belong in a transaction`, fix);
     }

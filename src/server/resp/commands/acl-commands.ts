@@ -17,10 +17,12 @@ import type { AccessLogEntry } from '../../../auth/access-log.ts';
 import { integer64 } from '../../../base/integer64.ts';
 import { thenOrNow } from '../../../base/maybe-promise.ts';
 import { withCommand } from '../../../commands/call.ts';
+import { NO_KEYS } from '../../../commands/command.ts';
 import type { CommandIndex } from '../../../commands/command-index.ts';
 import { findDenial } from '../../../commands/permissions.ts';
 import { NOT_AN_INTEGER } from '../../../commands/replies/error-replies.ts';
 import { error, errorWithBytes, map, OK, type Reply } from '../../../commands/replies/reply.ts';
+import { CONTAINER, KEYLESS_NO_SCRIPT, STANDALONE } from '../../../commands/trait-families.ts';
 import {
   type ClientCall,
   type ServerCommand,
@@ -40,11 +42,16 @@ const NOTHING_TO_SAVE = error(
     'persists the change',
 );
 
-const open = (part: Omit<ServerRow, 'flags' | 'categories'>): ServerRow => {
-  return { ...part, flags: OPEN_FLAGS, categories: '@slow' };
+const open = (part: Omit<ServerRow, 'flags' | 'keys' | 'categories'>): ServerRow => {
+  return { ...part, flags: OPEN_FLAGS, keys: NO_KEYS, categories: '@slow' };
 };
-const admin = (part: Omit<ServerRow, 'flags' | 'categories'>): ServerRow => {
-  return { ...part, flags: `admin ${OPEN_FLAGS}`, categories: '@admin @slow @dangerous' };
+const admin = (part: Omit<ServerRow, 'flags' | 'keys' | 'categories'>): ServerRow => {
+  return {
+    ...part,
+    flags: `admin ${OPEN_FLAGS}`,
+    keys: NO_KEYS,
+    categories: '@admin @slow @dangerous',
+  };
 };
 
 /** Returns the ACL commands. `index` must contain all commands by the time these run. */
@@ -54,6 +61,8 @@ export function aclCommands(index: CommandIndex<ServerCommand>): ServerCommand[]
       name: 'acl',
       arity: -2,
       flags: '',
+      keys: NO_KEYS,
+      traits: CONTAINER,
       categories: '@slow',
       summary: 'Manages users and their permissions.',
       since: '6.0.0',
@@ -68,6 +77,7 @@ function userRows(): ServerRow[] {
     admin({
       name: 'setuser',
       arity: -3,
+      traits: { ...STANDALONE, isSecret: (_, at) => at > 1 },
       syntax: 'username [rule [rule ...]]',
       summary: 'Creates or modifies a user on all nodes.',
       since: '6.0.0',
@@ -88,6 +98,7 @@ function userRows(): ServerRow[] {
     admin({
       name: 'deluser',
       arity: -3,
+      traits: { ...STANDALONE, isSecret: (_, at) => at > 1 },
       syntax: 'username [username ...]',
       summary: 'Deletes users on all nodes and returns their number.',
       since: '6.0.0',
@@ -105,6 +116,7 @@ function userRows(): ServerRow[] {
     admin({
       name: 'getuser',
       arity: 3,
+      traits: { ...KEYLESS_NO_SCRIPT, isSecret: (_, at) => at > 1 },
       syntax: 'username',
       summary: 'Describes a user.',
       since: '6.0.0',
@@ -116,6 +128,7 @@ function userRows(): ServerRow[] {
     admin({
       name: 'list',
       arity: 2,
+      traits: KEYLESS_NO_SCRIPT,
       summary: 'Describes all users, one per line, as in an ACL file.',
       since: '6.0.0',
       run({ server }) {
@@ -125,6 +138,7 @@ function userRows(): ServerRow[] {
     admin({
       name: 'users',
       arity: 2,
+      traits: KEYLESS_NO_SCRIPT,
       summary: 'Lists the names of all users.',
       since: '6.0.0',
       run({ server }) {
@@ -134,6 +148,7 @@ function userRows(): ServerRow[] {
     open({
       name: 'whoami',
       arity: 2,
+      traits: KEYLESS_NO_SCRIPT,
       summary: 'Returns the user name of this connection.',
       since: '6.0.0',
       run({ session }) {
@@ -148,6 +163,7 @@ function rightsRows(index: CommandIndex<ServerCommand>): ServerRow[] {
     open({
       name: 'cat',
       arity: -2,
+      traits: KEYLESS_NO_SCRIPT,
       syntax: '[category]',
       summary: 'Lists the command categories, or the commands in a category.',
       since: '6.0.0',
@@ -166,6 +182,7 @@ function rightsRows(index: CommandIndex<ServerCommand>): ServerRow[] {
     open({
       name: 'genpass',
       arity: -2,
+      traits: KEYLESS_NO_SCRIPT,
       syntax: '[bits]',
       summary: 'Returns a random password, which is not stored.',
       since: '6.0.0',
@@ -188,6 +205,7 @@ function rightsRows(index: CommandIndex<ServerCommand>): ServerRow[] {
     admin({
       name: 'dryrun',
       arity: -4,
+      traits: KEYLESS_NO_SCRIPT,
       syntax: 'username command [arg [arg ...]]',
       summary: 'Checks whether a user may run a command, without running it.',
       since: '7.0.0',
@@ -225,6 +243,7 @@ function logRow(): ServerRow {
   return admin({
     name: 'log',
     arity: -2,
+    traits: KEYLESS_NO_SCRIPT,
     syntax: '[count | RESET]',
     summary: 'Lists failed logins and denied commands on this machine, newest first.',
     since: '6.0.0',
@@ -265,6 +284,7 @@ function fileRows(): ServerRow[] {
     admin({
       name: 'load',
       arity: 2,
+      traits: STANDALONE,
       summary: 'Reloads the ACL file and the password file on the nodes that have the same users.',
       since: '6.0.0',
       async run({ server: { access }, session }) {
@@ -277,6 +297,7 @@ function fileRows(): ServerRow[] {
     admin({
       name: 'save',
       arity: 2,
+      traits: KEYLESS_NO_SCRIPT,
       summary: 'Always fails, because the cluster persists its users automatically.',
       since: '6.0.0',
       run: () => NOTHING_TO_SAVE,

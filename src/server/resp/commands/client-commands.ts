@@ -1,7 +1,9 @@
 // CLIENT: reads and changes the state of the caller's connection, and lists all connections.
 
+import { NO_KEYS } from '../../../commands/command.ts';
 import { SYNTAX_ERROR } from '../../../commands/replies/error-replies.ts';
 import { error, errorWithBytes, OK, type Reply } from '../../../commands/replies/reply.ts';
+import { CLIENT_STATE, CONTAINER } from '../../../commands/trait-families.ts';
 import { type ServerRow, serverCommands } from '../../../server-state/client-call.ts';
 import { clientLine } from '../../../sessions/client-line.ts';
 import { checkClientName } from '../../../sessions/session.ts';
@@ -18,12 +20,18 @@ const ADMIN_FLAGS = `admin ${FLAGS}`;
 const ADMIN_CATEGORIES = '@admin @slow @dangerous @connection';
 const NONDETERMINISTIC = 'nondeterministic_output';
 
-type Part = Omit<ServerRow, 'flags' | 'categories'>;
+type Part = Omit<ServerRow, 'flags' | 'keys' | 'categories'>;
 
-const open = (part: Part): ServerRow => ({ ...part, flags: FLAGS, categories: CATEGORIES });
+const open = (part: Part): ServerRow => ({
+  ...part,
+  flags: FLAGS,
+  keys: NO_KEYS,
+  categories: CATEGORIES,
+});
 const admin = (part: Part): ServerRow => ({
   ...part,
   flags: ADMIN_FLAGS,
+  keys: NO_KEYS,
   categories: ADMIN_CATEGORIES,
 });
 
@@ -31,6 +39,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   open({
     name: 'id',
     arity: 2,
+    traits: { ...CLIENT_STATE, isOnSentinelPort: true },
     summary: 'Returns the id of this connection.',
     since: '5.0.0',
     run({ session }) {
@@ -40,6 +49,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   open({
     name: 'info',
     arity: 2,
+    traits: CLIENT_STATE,
     tips: NONDETERMINISTIC,
     summary: 'Describes this connection, in the format of LIST.',
     since: '6.2.0',
@@ -50,6 +60,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   admin({
     name: 'list',
     arity: -2,
+    traits: CLIENT_STATE,
     tips: NONDETERMINISTIC,
     syntax: FILTER_SYNTAX,
     summary:
@@ -61,6 +72,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   open({
     name: 'setname',
     arity: 3,
+    traits: { ...CLIENT_STATE, isOnSentinelPort: true },
     syntax: 'connection-name',
     summary: 'Names this connection; shown by LIST.',
     since: '2.6.9',
@@ -75,6 +87,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   open({
     name: 'getname',
     arity: 2,
+    traits: { ...CLIENT_STATE, isOnSentinelPort: true },
     summary: 'Returns the name of this connection.',
     since: '2.6.9',
     run({ session }) {
@@ -84,6 +97,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   open({
     name: 'setinfo',
     arity: 4,
+    traits: { ...CLIENT_STATE, isOnSentinelPort: true },
     syntax: '<LIB-NAME libname | LIB-VER libver>',
     summary: 'Sets the client library name or version; shown by LIST.',
     since: '7.2.0',
@@ -107,6 +121,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   open({
     name: 'capa',
     arity: -3,
+    traits: CLIENT_STATE,
     syntax: 'capability [capability ...]',
     summary: 'Declares capabilities of the client, by which LIST and KILL can filter.',
     since: '8.0.0',
@@ -119,6 +134,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   admin({
     name: 'no-evict',
     arity: 3,
+    traits: CLIENT_STATE,
     syntax: '<ON | OFF>',
     summary: 'Sets the no-evict flag; Kvorum never evicts connections anyway.',
     since: '7.0.0',
@@ -133,6 +149,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   open({
     name: 'no-touch',
     arity: 3,
+    traits: { ...CLIENT_STATE, inTransaction: 'touch-mode' },
     syntax: '<ON | OFF>',
     summary: 'Controls whether this connection updates the access time of keys.',
     since: '7.2.0',
@@ -150,6 +167,8 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   open({
     name: 'maint_notifications',
     arity: -3,
+    // Client libraries send this command on their own. Redis lacks it, and so logs no denial.
+    traits: { ...CLIENT_STATE, hidesDenial: true },
     syntax: '<ON [moving-endpoint-type type] | OFF>',
     summary: 'Subscribes this RESP3 connection to notifications about slots that move.',
     since: '8.0.0',
@@ -169,6 +188,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   open({
     name: 'reply',
     arity: 3,
+    traits: { ...CLIENT_STATE, order: 'reply-modifier', needsConnection: true },
     syntax: '<ON | OFF | SKIP>',
     summary: 'Suppresses all following replies, or only the next one.',
     since: '3.2.0',
@@ -194,10 +214,13 @@ export const CLIENT_COMMANDS = serverCommands('connection', [
     name: 'client',
     arity: -2,
     flags: '',
+    keys: NO_KEYS,
+    traits: { ...CONTAINER, managesClients: true, isOnSentinelPort: true },
     categories: '@slow',
     summary: 'Manages client connections.',
     since: '2.4.0',
     complexity: 'See each subcommand',
+    helpCategory: '@connection',
     subcommands: SUBCOMMANDS,
   },
 ]);

@@ -2,17 +2,20 @@
 
 import { integer64 } from '../../../base/integer64.ts';
 import { thenOrNow } from '../../../base/maybe-promise.ts';
+import { NO_KEYS } from '../../../commands/command.ts';
 import { NOT_AN_INTEGER } from '../../../commands/replies/error-replies.ts';
 import { error, OK } from '../../../commands/replies/reply.ts';
+import { CLIENT_STATE } from '../../../commands/trait-families.ts';
 import type { ServerRow } from '../../../server-state/client-call.ts';
 import { FILTER_SYNTAX } from './client-filter.ts';
 import { killClients, unblockClient } from './client-requests.ts';
 
 const NO_SUCH_CLIENT = error('ERR No such client');
 
-const control = (row: Omit<ServerRow, 'flags' | 'categories'>): ServerRow => ({
+const control = (row: Omit<ServerRow, 'flags' | 'keys' | 'categories'>): ServerRow => ({
   ...row,
   flags: 'admin noscript loading stale',
+  keys: NO_KEYS,
   categories: '@admin @slow @dangerous @connection',
 });
 
@@ -20,6 +23,7 @@ export const CLIENT_CONTROL: readonly ServerRow[] = [
   control({
     name: 'kill',
     arity: -3,
+    traits: CLIENT_STATE,
     syntax: `ip:port | ${FILTER_SYNTAX}`,
     summary: 'Closes connections on all nodes. NOT- before a filter inverts it.',
     since: '2.4.0',
@@ -37,6 +41,7 @@ export const CLIENT_CONTROL: readonly ServerRow[] = [
   control({
     name: 'pause',
     arity: -3,
+    traits: CLIENT_STATE,
     syntax: 'timeout [WRITE | ALL]',
     summary: 'Pauses all commands, or only writes, from the clients of this machine.',
     since: '3.0.0',
@@ -55,6 +60,7 @@ export const CLIENT_CONTROL: readonly ServerRow[] = [
   control({
     name: 'unpause',
     arity: 2,
+    traits: CLIENT_STATE,
     summary: 'Resumes paused clients.',
     since: '6.2.0',
     complexity: 'O(N) for N paused clients',
@@ -65,6 +71,7 @@ export const CLIENT_CONTROL: readonly ServerRow[] = [
   control({
     name: 'unblock',
     arity: -3,
+    traits: CLIENT_STATE,
     syntax: 'client-id [TIMEOUT | ERROR]',
     summary: 'Ends the wait of a client that is blocked, on any node.',
     since: '5.0.0',

@@ -2,14 +2,17 @@
 // (services/tracking/tracking.ts). The errors are those of Redis 7.0.
 
 import { integer64 } from '../../../base/integer64.ts';
+import { NO_KEYS } from '../../../commands/command.ts';
 import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../../../commands/replies/error-replies.ts';
 import { error, errorWithBytes, map, OK, type Reply } from '../../../commands/replies/reply.ts';
+import { CLIENT_STATE } from '../../../commands/trait-families.ts';
 import type { ClientCall, ServerRow } from '../../../server-state/client-call.ts';
 import type { Tracker } from '../../../sessions/session.ts';
 
-const row = (part: Omit<ServerRow, 'flags' | 'categories'>): ServerRow => ({
+const row = (part: Omit<ServerRow, 'flags' | 'keys' | 'categories'>): ServerRow => ({
   ...part,
   flags: 'noscript loading stale',
+  keys: NO_KEYS,
   categories: '@slow @connection',
 });
 
@@ -29,6 +32,7 @@ export const CLIENT_TRACKING: readonly ServerRow[] = [
   row({
     name: 'tracking',
     arity: -3,
+    traits: { ...CLIENT_STATE, order: 'barrier', inTransaction: 'refused', needsConnection: true },
     syntax:
       '<ON | OFF> [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] ' +
       '[BCAST] [OPTIN] [OPTOUT] [NOLOOP]',
@@ -73,6 +77,7 @@ export const CLIENT_TRACKING: readonly ServerRow[] = [
   row({
     name: 'caching',
     arity: 3,
+    traits: { ...CLIENT_STATE, order: 'tracking-modifier', inTransaction: 'refused' },
     syntax: '<YES | NO>',
     summary: 'Controls whether the keys that the next command reads are tracked.',
     since: '6.0.0',
@@ -96,6 +101,7 @@ export const CLIENT_TRACKING: readonly ServerRow[] = [
   row({
     name: 'getredir',
     arity: 2,
+    traits: CLIENT_STATE,
     summary: 'Returns the id of the redirect target: 0 for none, -1 without tracking.',
     since: '6.0.0',
     run: ({ session }) => session.tracking?.redirect ?? -1,
@@ -103,6 +109,7 @@ export const CLIENT_TRACKING: readonly ServerRow[] = [
   row({
     name: 'trackinginfo',
     arity: 2,
+    traits: CLIENT_STATE,
     summary: 'Returns the tracking settings of this connection.',
     since: '6.2.0',
     run: ({ session: { tracking } }) => {

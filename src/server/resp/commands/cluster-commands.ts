@@ -10,8 +10,11 @@ import {
 } from '../../../base/ids.ts';
 import { integer64 } from '../../../base/integer64.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
+import { NO_KEYS } from '../../../commands/command.ts';
 import { NOT_AN_INTEGER, readFailedReply } from '../../../commands/replies/error-replies.ts';
 import { error, errorWithBytes, map, type Reply } from '../../../commands/replies/reply.ts';
+import { CONTAINER, KEYLESS } from '../../../commands/trait-families.ts';
+import type { RowTraits } from '../../../commands/traits.ts';
 import type { ClusterStatus, MemberStatus } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import {
@@ -20,12 +23,21 @@ import {
   serverCommands,
 } from '../../../server-state/client-call.ts';
 
+const SLOT_LISTING: RowTraits = {
+  ...KEYLESS,
+  order: 'barrier',
+  inTransaction: 'inspection',
+  wholeKeyspaces: 'selected',
+  listsKeys: true,
+};
+
 const NONDETERMINISTIC = 'nondeterministic_output';
 const PER_NODE = 'O(N) for N nodes';
 
-const subcommandRow = (row: Omit<ServerRow, 'flags' | 'categories'>): ServerRow => ({
+const subcommandRow = (row: Omit<ServerRow, 'flags' | 'keys' | 'categories'>): ServerRow => ({
   ...row,
   flags: 'stale',
+  keys: NO_KEYS,
   categories: '@slow',
 });
 
@@ -34,6 +46,8 @@ function replicasRow(name: string, since: string): ServerRow {
     name,
     arity: 3,
     flags: 'admin stale',
+    keys: NO_KEYS,
+    traits: KEYLESS,
     categories: '@admin @slow @dangerous',
     tips: NONDETERMINISTIC,
     syntax: 'node-id',
@@ -51,6 +65,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   subcommandRow({
     name: 'slots',
     arity: 2,
+    traits: KEYLESS,
     tips: NONDETERMINISTIC,
     summary: 'Returns the node to contact for each slot range.',
     since: '3.0.0',
@@ -64,6 +79,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   subcommandRow({
     name: 'shards',
     arity: 2,
+    traits: KEYLESS,
     tips: NONDETERMINISTIC,
     summary: 'Returns the nodes, each with all of its slot ranges.',
     since: '7.0.0',
@@ -77,6 +93,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   subcommandRow({
     name: 'nodes',
     arity: 2,
+    traits: KEYLESS,
     tips: NONDETERMINISTIC,
     summary: 'Returns the nodes with their state and slots, one per line.',
     since: '3.0.0',
@@ -93,6 +110,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   subcommandRow({
     name: 'info',
     arity: 2,
+    traits: KEYLESS,
     tips: NONDETERMINISTIC,
     summary: 'Returns whether every slot is served, and the epoch.',
     since: '3.0.0',
@@ -103,6 +121,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   subcommandRow({
     name: 'myid',
     arity: 2,
+    traits: KEYLESS,
     summary: 'Returns the id of this node.',
     since: '3.0.0',
     run({ store }) {
@@ -112,6 +131,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   subcommandRow({
     name: 'myshardid',
     arity: 2,
+    traits: KEYLESS,
     tips: NONDETERMINISTIC,
     summary: 'Returns the id of this node, because each node appears as a shard of its own.',
     since: '7.2.0',
@@ -122,6 +142,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   subcommandRow({
     name: 'keyslot',
     arity: 3,
+    traits: { ...KEYLESS, inScript: 'allowed' },
     syntax: 'key',
     summary: 'Returns the slot of a key.',
     since: '3.0.0',
@@ -133,6 +154,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   subcommandRow({
     name: 'countkeysinslot',
     arity: 3,
+    traits: SLOT_LISTING,
     syntax: 'slot',
     summary: 'Counts the keys that this node stores for a slot.',
     since: '3.0.0',
@@ -150,6 +172,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   subcommandRow({
     name: 'getkeysinslot',
     arity: 4,
+    traits: SLOT_LISTING,
     tips: NONDETERMINISTIC,
     syntax: 'slot count',
     summary: 'Lists keys of a slot.',
@@ -182,6 +205,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   subcommandRow({
     name: 'links',
     arity: 2,
+    traits: KEYLESS,
     tips: NONDETERMINISTIC,
     summary: 'Returns an empty list, because the links between nodes are internal.',
     since: '7.0.0',
@@ -200,6 +224,8 @@ export const CLUSTER_COMMANDS = serverCommands('cluster', [
     name: 'cluster',
     arity: -2,
     flags: '',
+    keys: NO_KEYS,
+    traits: CONTAINER,
     categories: '@slow',
     summary: 'Describes the cluster and its slots.',
     since: '3.0.0',

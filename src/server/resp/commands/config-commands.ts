@@ -2,13 +2,20 @@
 
 import { parseClientGlob } from '../../../base/glob.ts';
 import { thenOrNow } from '../../../base/maybe-promise.ts';
+import { NO_KEYS } from '../../../commands/command.ts';
+import { LOWEST_ARGUMENTS_MAX } from '../../../commands/command-size.ts';
+import { wordAt } from '../../../commands/logged-words.ts';
 import { error, map, OK } from '../../../commands/replies/reply.ts';
+import { KEYLESS_NO_SCRIPT } from '../../../commands/trait-families.ts';
 import type { ServerRow } from '../../../server-state/client-call.ts';
 import { configParameters, setParameters } from '../../../server-state/config-parameters.ts';
 
-const admin = (row: Omit<ServerRow, 'flags' | 'categories'>): ServerRow => ({
+const SECRET_PARAMETERS = /^(requirepass|(master|primary)(auth|user)|tls-.*-pass)$/i;
+
+const admin = (row: Omit<ServerRow, 'flags' | 'keys' | 'categories'>): ServerRow => ({
   ...row,
   flags: 'admin noscript loading stale',
+  keys: NO_KEYS,
   categories: '@admin @slow @dangerous',
 });
 
@@ -16,6 +23,11 @@ export const CONFIG_SUBCOMMANDS: readonly ServerRow[] = [
   admin({
     name: 'get',
     arity: -3,
+    traits: {
+      ...KEYLESS_NO_SCRIPT,
+      isSecret: followsSecretParameter,
+      argumentsMax: LOWEST_ARGUMENTS_MAX,
+    },
     syntax: 'parameter [parameter ...]',
     summary: 'Returns the parameters whose names match a glob.',
     since: '2.0.0',
@@ -33,6 +45,12 @@ export const CONFIG_SUBCOMMANDS: readonly ServerRow[] = [
   admin({
     name: 'set',
     arity: -4,
+    traits: {
+      ...KEYLESS_NO_SCRIPT,
+      order: 'barrier',
+      inTransaction: 'settings',
+      isSecret: followsSecretParameter,
+    },
     tips: 'request_policy:all_nodes response_policy:all_succeeded',
     syntax: 'parameter value [parameter value ...]',
     summary: 'Changes a parameter on all nodes, or confirms the value of a fixed parameter.',
@@ -43,6 +61,7 @@ export const CONFIG_SUBCOMMANDS: readonly ServerRow[] = [
   admin({
     name: 'resetstat',
     arity: 2,
+    traits: KEYLESS_NO_SCRIPT,
     summary: 'Resets the INFO counters to zero.',
     since: '2.0.0',
     run(call) {
@@ -52,6 +71,7 @@ export const CONFIG_SUBCOMMANDS: readonly ServerRow[] = [
   admin({
     name: 'rewrite',
     arity: 2,
+    traits: KEYLESS_NO_SCRIPT,
     summary: 'Always fails, because no command writes the configuration file.',
     since: '2.8.0',
     run() {
@@ -62,4 +82,8 @@ export const CONFIG_SUBCOMMANDS: readonly ServerRow[] = [
 
 function lowerCase(bytes: Buffer): Buffer {
   return Buffer.from(bytes.toString('latin1').toLowerCase(), 'latin1');
+}
+
+function followsSecretParameter(args: readonly Buffer[], at: number): boolean {
+  return at > 2 && at % 2 === 1 && SECRET_PARAMETERS.test(wordAt(args, at - 1));
 }

@@ -7,6 +7,8 @@ import { printable } from '../../../base/byte-text.ts';
 import { type Address, splitAddress } from '../../../base/ids.ts';
 import { integer64 } from '../../../base/integer64.ts';
 import { REDIS_VERSION } from '../../../base/versions.ts';
+import { NO_KEYS } from '../../../commands/command.ts';
+import { wordAt } from '../../../commands/logged-words.ts';
 import { SYNTAX_ERROR } from '../../../commands/replies/error-replies.ts';
 import {
   error,
@@ -16,6 +18,12 @@ import {
   type Reply,
   simple,
 } from '../../../commands/replies/reply.ts';
+import {
+  KEYLESS,
+  KEYLESS_NO_SCRIPT,
+  NEVER_QUEUED,
+  STANDALONE,
+} from '../../../commands/trait-families.ts';
 import { databaseOf, type Keyspace } from '../../../node/store.ts';
 import { findSelected } from '../../../routing/selected-keyspace.ts';
 import { type ClientCall, serverCommands } from '../../../server-state/client-call.ts';
@@ -49,6 +57,15 @@ export const CONNECTION_COMMANDS = serverCommands('connection', [
     name: 'hello',
     arity: -1,
     flags: HANDSHAKE,
+    keys: NO_KEYS,
+    traits: {
+      ...KEYLESS_NO_SCRIPT,
+      order: 'barrier',
+      inTransaction: 'login',
+      setsProtocol: true,
+      isSecret: followsAuthOption,
+      isOnSentinelPort: true,
+    },
     categories: FAST,
     syntax: '[protover [AUTH username password] [SETNAME clientname]]',
     summary: 'Negotiates the protocol version and identifies the server.',
@@ -94,6 +111,8 @@ export const CONNECTION_COMMANDS = serverCommands('connection', [
     name: 'auth',
     arity: -2,
     flags: HANDSHAKE,
+    keys: NO_KEYS,
+    traits: { ...STANDALONE, isSecret: (_, at) => at > 0, isOnSentinelPort: true },
     categories: FAST,
     syntax: '[username] password',
     summary: 'Logs in as the given user, or as the user default.',
@@ -110,6 +129,15 @@ export const CONNECTION_COMMANDS = serverCommands('connection', [
     name: 'ping',
     arity: -1,
     flags: 'fast',
+    keys: NO_KEYS,
+    traits: {
+      ...KEYLESS,
+      order: 'deferred',
+      inScript: 'allowed',
+      isForSubscribers: true,
+      carriesData: true,
+      isOnSentinelPort: true,
+    },
     categories: FAST,
     tips: 'request_policy:all_shards response_policy:all_succeeded',
     syntax: '[message]',
@@ -126,6 +154,8 @@ export const CONNECTION_COMMANDS = serverCommands('connection', [
     name: 'echo',
     arity: 2,
     flags: 'loading stale fast',
+    keys: NO_KEYS,
+    traits: { ...KEYLESS, order: 'deferred', inScript: 'allowed', carriesData: true },
     categories: FAST,
     syntax: 'message',
     summary: 'Returns the message.',
@@ -138,6 +168,8 @@ export const CONNECTION_COMMANDS = serverCommands('connection', [
     name: 'quit',
     arity: -1,
     flags: HANDSHAKE,
+    keys: NO_KEYS,
+    traits: { ...NEVER_QUEUED, isForSubscribers: true, isOnSentinelPort: true },
     categories: FAST,
     summary: 'Closes the connection after sending the pending replies.',
     since: '1.0.0',
@@ -150,6 +182,14 @@ export const CONNECTION_COMMANDS = serverCommands('connection', [
     name: 'reset',
     arity: 1,
     flags: HANDSHAKE,
+    keys: NO_KEYS,
+    traits: {
+      ...NEVER_QUEUED,
+      order: 'barrier',
+      transactionStep: 'abort',
+      maySelect: true,
+      isForSubscribers: true,
+    },
     categories: FAST,
     summary: 'Resets the connection to its initial state.',
     since: '6.2.0',
@@ -175,6 +215,15 @@ export const CONNECTION_COMMANDS = serverCommands('connection', [
     name: 'select',
     arity: 2,
     flags: 'loading stale fast',
+    keys: NO_KEYS,
+    traits: {
+      ...KEYLESS,
+      order: 'barrier',
+      inTransaction: 'selection',
+      inScript: 'allowed',
+      namedDatabases: (args) => args.slice(1),
+      maySelect: true,
+    },
     categories: FAST,
     syntax: 'index',
     summary: 'Selects the keyspace of this connection by its number.',
@@ -201,6 +250,8 @@ export const CLIENT_SETUP_COMMANDS = serverCommands('kvorum', [
     name: 'kv.cluster',
     arity: 1,
     flags: 'noscript stale fast no_auth loading',
+    keys: NO_KEYS,
+    traits: { ...KEYLESS_NO_SCRIPT, inTransaction: 'refused', redisEquivalent: 'hello' },
     categories: FAST,
     summary: 'Returns the UUID of the cluster, or null if this node does not know it yet.',
     since: '0.1.0',
@@ -214,6 +265,8 @@ export const CLIENT_SETUP_COMMANDS = serverCommands('kvorum', [
     name: 'kv.http',
     arity: 1,
     flags: 'noscript loading stale fast',
+    keys: NO_KEYS,
+    traits: { ...KEYLESS_NO_SCRIPT, inTransaction: 'refused', redisEquivalent: 'info' },
     categories: FAST,
     summary: 'Turns this connection into a connection to the HTTP API of the node.',
     since: '0.1.0',
@@ -231,6 +284,8 @@ export const ROUTING_COMMANDS = serverCommands('cluster', [
     name: 'readonly',
     arity: 1,
     flags: 'loading stale fast',
+    keys: NO_KEYS,
+    traits: KEYLESS,
     categories: FAST,
     summary: 'Accepted for compatibility; every replica serves reads anyway.',
     since: '3.0.0',
@@ -240,6 +295,8 @@ export const ROUTING_COMMANDS = serverCommands('cluster', [
     name: 'readwrite',
     arity: 1,
     flags: 'loading stale fast',
+    keys: NO_KEYS,
+    traits: KEYLESS,
     categories: FAST,
     summary: 'Accepted for compatibility; every replica accepts writes anyway.',
     since: '3.0.0',
@@ -251,6 +308,8 @@ export const ROUTING_COMMANDS = serverCommands('cluster', [
     name: 'asking',
     arity: 1,
     flags: 'fast',
+    keys: NO_KEYS,
+    traits: { ...KEYLESS, redirectHint: 'follows-ask' },
     categories: FAST,
     summary: 'Accepted for compatibility; clients never see a partly migrated slot.',
     since: '3.0.0',
@@ -311,4 +370,8 @@ function selectKeyspace({ server, session }: ClientCall, keyspace: Keyspace): Re
 export function markClusterAware({ session }: ClientCall): Reply {
   session.isClusterAware = true;
   return OK;
+}
+
+function followsAuthOption(args: readonly Buffer[], at: number): boolean {
+  return wordAt(args, at - 1) === 'auth' || wordAt(args, at - 2) === 'auth';
 }

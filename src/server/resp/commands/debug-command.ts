@@ -2,8 +2,10 @@
 
 import type { Slot } from '../../../base/ids.ts';
 import { KeyAccess } from '../../../commands/access/key-access.ts';
+import { NO_KEYS } from '../../../commands/command.ts';
 import { dumpKey } from '../../../commands/keys/dump.ts';
 import { encodingOf } from '../../../commands/keys/object.ts';
+import { wordAt } from '../../../commands/logged-words.ts';
 import { readFailedReply } from '../../../commands/replies/error-replies.ts';
 import {
   error,
@@ -14,6 +16,7 @@ import {
   type Reply,
   simple,
 } from '../../../commands/replies/reply.ts';
+import { KEYLESS_NO_SCRIPT } from '../../../commands/trait-families.ts';
 import { sizeOfValue } from '../../../datatypes/envelope.ts';
 import { finish } from '../../../datatypes/steps.ts';
 import { ContentDigest } from '../../../export-format/content-digest.ts';
@@ -25,6 +28,9 @@ import {
   parseDumpedValue,
 } from '../../../rdb/dump.ts';
 import { type ClientCall, serverCommands } from '../../../server-state/client-call.ts';
+
+/** These subcommands read keys. */
+const INSPECTIONS = ['digest', 'digest-value', 'object'];
 
 interface Subcommand {
   readonly syntax: string;
@@ -128,6 +134,17 @@ export const DEBUG_COMMANDS = serverCommands('server', [
     name: 'debug',
     arity: -2,
     flags: 'admin noscript loading stale',
+    keys: NO_KEYS,
+    traits: {
+      ...KEYLESS_NO_SCRIPT,
+      order: 'barrier',
+      inTransaction: (args) =>
+        INSPECTIONS.includes(wordAt(args, 1)) ? 'inspection' : 'independent',
+      // DEBUG PROTOCOL returns constants, with which test suites check how scripts convert replies.
+      inScript: (args) => (wordAt(args, 1) === 'protocol' ? 'waiting' : 'forbidden'),
+      crossesKeyspaces: true,
+      showsAllKeyspaces: true,
+    },
     categories: '@admin @slow @dangerous',
     syntax: 'subcommand [argument ...]',
     summary: 'Supports tests; DEBUG HELP lists the subcommands.',

@@ -3,8 +3,10 @@
 
 import { integer64 } from '../../../base/integer64.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
+import { NO_KEYS } from '../../../commands/command.ts';
 import { MEMORY_USAGE } from '../../../commands/keys/object.ts';
 import { error, map, OK, type Reply, simple } from '../../../commands/replies/reply.ts';
+import { CONTAINER, KEYLESS, KEYLESS_NO_SCRIPT } from '../../../commands/trait-families.ts';
 import {
   type ClientCall,
   type ServerRow,
@@ -19,14 +21,14 @@ const ALL_SHARDS = 'request_policy:all_shards';
 const SPECIAL_RESPONSE = 'response_policy:special';
 const ADMIN = { categories: '@admin @slow @dangerous' };
 
-const slowLog = (row: Omit<ServerRow, 'flags' | 'categories' | 'since'>): ServerRow => {
-  return { ...row, ...ADMIN, flags: 'admin loading stale', since: '2.2.12' };
+const slowLog = (row: Omit<ServerRow, 'flags' | 'keys' | 'categories' | 'since'>): ServerRow => {
+  return { ...row, ...ADMIN, flags: 'admin loading stale', keys: NO_KEYS, since: '2.2.12' };
 };
 const memory = (
-  row: Omit<ServerRow, 'flags' | 'categories' | 'since'> & Partial<ServerRow>,
+  row: Omit<ServerRow, 'flags' | 'keys' | 'categories' | 'since'> & Partial<ServerRow>,
 ): ServerRow => {
   const tips = `nondeterministic_output ${ALL_SHARDS} ${SPECIAL_RESPONSE}`;
-  return { tips, flags: '', categories: '@slow', since: '4.0.0', ...row };
+  return { tips, flags: '', keys: NO_KEYS, categories: '@slow', since: '4.0.0', ...row };
 };
 
 const BAD_COUNT = error('ERR count should be greater than or equal to -1');
@@ -36,6 +38,7 @@ const SLOWLOG: readonly ServerRow[] = [
   slowLog({
     name: 'get',
     arity: -2,
+    traits: { ...KEYLESS, showsAllKeyspaces: true },
     tips: `${ALL_NODES} nondeterministic_output`,
     syntax: '[count]',
     summary: 'Returns the latest slow commands.',
@@ -64,6 +67,7 @@ const SLOWLOG: readonly ServerRow[] = [
   slowLog({
     name: 'len',
     arity: 2,
+    traits: KEYLESS,
     tips: `${ALL_NODES} response_policy:agg_sum nondeterministic_output`,
     summary: 'Returns the number of entries in the slow log.',
     run(call) {
@@ -76,6 +80,7 @@ const SLOWLOG: readonly ServerRow[] = [
   slowLog({
     name: 'reset',
     arity: 2,
+    traits: KEYLESS,
     tips: `${ALL_NODES} response_policy:all_succeeded`,
     summary: 'Clears the slow log.',
     run(call) {
@@ -89,12 +94,14 @@ const MEMORY: readonly ServerRow[] = [
   memory({
     name: 'stats',
     arity: 2,
+    traits: KEYLESS,
     summary: 'Describes the memory of the processes of this machine.',
     run: memoryStats,
   }),
   memory({
     name: 'doctor',
     arity: 2,
+    traits: KEYLESS,
     summary: 'Points to the documentation on memory use.',
     run: () => ({
       kind: 'verbatim',
@@ -106,12 +113,14 @@ const MEMORY: readonly ServerRow[] = [
   memory({
     name: 'malloc-stats',
     arity: 2,
+    traits: KEYLESS,
     summary: 'Reports that allocator statistics are not supported.',
     run: () => ({ kind: 'verbatim', text: 'Stats not supported for the current allocator' }),
   }),
   memory({
     name: 'purge',
     arity: 2,
+    traits: KEYLESS,
     tips: `${ALL_SHARDS} response_policy:all_succeeded`,
     summary: 'Accepted for compatibility; memory is released automatically.',
     run: () => OK,
@@ -161,6 +170,8 @@ export const DIAGNOSTIC_COMMANDS = serverCommands('server', [
     name: 'slowlog',
     arity: -2,
     flags: '',
+    keys: NO_KEYS,
+    traits: CONTAINER,
     categories: '@slow',
     summary: 'Reads and resets the slow log.',
     since: '2.2.12',
@@ -171,6 +182,8 @@ export const DIAGNOSTIC_COMMANDS = serverCommands('server', [
     name: 'latency',
     arity: -2,
     flags: '',
+    keys: NO_KEYS,
+    traits: CONTAINER,
     categories: '@slow',
     summary: 'Reports command latencies.',
     since: '2.8.13',
@@ -181,6 +194,8 @@ export const DIAGNOSTIC_COMMANDS = serverCommands('server', [
     name: 'memory',
     arity: -2,
     flags: '',
+    keys: NO_KEYS,
+    traits: CONTAINER,
     categories: '@slow',
     summary: 'Reports memory usage.',
     since: '4.0.0',
@@ -191,6 +206,8 @@ export const DIAGNOSTIC_COMMANDS = serverCommands('server', [
     name: 'module',
     arity: -2,
     flags: '',
+    keys: NO_KEYS,
+    traits: CONTAINER,
     categories: '@slow',
     summary: 'Lists modules; Kvorum has none.',
     since: '4.0.0',
@@ -200,6 +217,8 @@ export const DIAGNOSTIC_COMMANDS = serverCommands('server', [
         name: 'list',
         arity: 2,
         flags: 'admin noscript',
+        keys: NO_KEYS,
+        traits: KEYLESS_NO_SCRIPT,
         ...ADMIN,
         tips: 'nondeterministic_output_order',
         summary: 'Always returns an empty list.',
@@ -212,6 +231,8 @@ export const DIAGNOSTIC_COMMANDS = serverCommands('server', [
     name: 'monitor',
     arity: 1,
     flags: 'admin noscript loading stale',
+    keys: NO_KEYS,
+    traits: { ...KEYLESS_NO_SCRIPT, showsAllKeyspaces: true, needsConnection: true },
     ...ADMIN,
     summary: 'Streams every client command that this machine receives, until the connection ends.',
     since: '1.0.0',

@@ -4,25 +4,39 @@
 
 import { integer64 } from '../../../base/integer64.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
+import { NO_KEYS } from '../../../commands/command.ts';
 import { NOT_AN_INTEGER } from '../../../commands/replies/error-replies.ts';
 import { error, type Reply } from '../../../commands/replies/reply.ts';
+import { KEYLESS, KEYLESS_NO_SCRIPT, STANDALONE } from '../../../commands/trait-families.ts';
+import type { RowTraits } from '../../../commands/traits.ts';
 import {
   type ClientCall,
   type ServerRow,
   serverCommands,
 } from '../../../server-state/client-call.ts';
 
+const REPLICA_WAIT: RowTraits = {
+  ...KEYLESS,
+  order: 'barrier',
+  inScript: 'allowed',
+  isSlowByRequest: true,
+};
+
 const BACKUP = 'for a copy of the data, run `kvorum backup`';
 const NOT_SYNCED = 'a keyspace with durability = "interval" acknowledges writes before it syncs';
 const WAITS = { flags: 'blocking', tips: 'request_policy:all_shards response_policy:agg_min' };
 
-function fileRow(row: Pick<ServerRow, 'name' | 'arity' | 'syntax'>, file: string): ServerRow {
+function fileRow(
+  row: Pick<ServerRow, 'name' | 'arity' | 'traits' | 'syntax'>,
+  file: string,
+): ServerRow {
   const refusal = error(
     `ERR Kvorum makes no ${file}, because it stores each write on disk as it happens: ${BACKUP}`,
   );
   return {
     ...row,
     flags: `admin noscript no_async_loading${row.name === 'save' ? ' no_multi' : ''}`,
+    keys: NO_KEYS,
     categories: '@admin @slow @dangerous',
     summary: `Always fails, because Kvorum makes no ${file}.`,
     since: '1.0.0',
@@ -32,13 +46,25 @@ function fileRow(row: Pick<ServerRow, 'name' | 'arity' | 'syntax'>, file: string
 
 export const DURABILITY_COMMANDS = [
   ...serverCommands('server', [
-    fileRow({ name: 'save', arity: 1 }, 'RDB file'),
-    fileRow({ name: 'bgsave', arity: -1, syntax: '[SCHEDULE | CANCEL]' }, 'RDB file'),
-    fileRow({ name: 'bgrewriteaof', arity: 1 }, 'append-only file'),
+    fileRow({ name: 'save', arity: 1, traits: STANDALONE }, 'RDB file'),
+    fileRow(
+      { name: 'bgsave', arity: -1, traits: STANDALONE, syntax: '[SCHEDULE | CANCEL]' },
+      'RDB file',
+    ),
+    fileRow(
+      {
+        name: 'bgrewriteaof',
+        arity: 1,
+        traits: { ...KEYLESS_NO_SCRIPT, inTransaction: 'refused' },
+      },
+      'append-only file',
+    ),
     {
       name: 'lastsave',
       arity: 1,
       flags: 'loading stale fast',
+      keys: NO_KEYS,
+      traits: KEYLESS,
       categories: '@admin @fast @dangerous',
       tips: 'nondeterministic_output',
       summary: 'Returns the current Unix time, because every acknowledged write is on disk.',
@@ -55,6 +81,8 @@ export const DURABILITY_COMMANDS = [
       ...WAITS,
       name: 'wait',
       arity: 3,
+      keys: NO_KEYS,
+      traits: REPLICA_WAIT,
       categories: '@slow @connection',
       syntax: 'numreplicas timeout',
       summary: 'Waits until this many additional nodes have the last write of this connection.',
@@ -68,6 +96,8 @@ export const DURABILITY_COMMANDS = [
       ...WAITS,
       name: 'waitaof',
       arity: 4,
+      keys: NO_KEYS,
+      traits: REPLICA_WAIT,
       categories: '@slow @blocking @connection',
       syntax: 'numlocal numreplicas timeout',
       summary: 'Waits until one node and this many additional nodes have synced the last write.',

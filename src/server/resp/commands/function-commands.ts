@@ -2,6 +2,7 @@
 
 import { type Glob, parseClientGlob } from '../../../base/glob.ts';
 import type { Handler } from '../../../commands/command.ts';
+import { NO_KEYS } from '../../../commands/command.ts';
 import {
   error,
   errorWithBytes,
@@ -18,6 +19,7 @@ import {
   withLibraries,
 } from '../../../commands/scripts/libraries.ts';
 import { TimeSlices } from '../../../commands/time-slices.ts';
+import { CONTAINER, KEYLESS_NO_SCRIPT, STANDALONE } from '../../../commands/trait-families.ts';
 import type { ChangeLibraries } from '../../../node/store.ts';
 import { dumpOfLibraries, parseDumpedLibraries } from '../../../rdb/dump.ts';
 import {
@@ -40,12 +42,15 @@ const BAD_POLICY = error(
 
 const ALL_SHARDS_TIPS = 'request_policy:all_shards response_policy:all_succeeded';
 
-type Part = Omit<ServerRow, 'flags' | 'categories' | 'since'> & { readonly flags?: string };
+type Part = Omit<ServerRow, 'flags' | 'keys' | 'categories' | 'since'> & {
+  readonly flags?: string;
+};
 
 const subcommandRow = ({ flags = '', ...row }: Part): ServerRow => {
   return {
     ...row,
     flags: `noscript ${flags}`.trim(),
+    keys: NO_KEYS,
     categories: SCRIPT_CATEGORIES,
     since: '7.0.0',
   };
@@ -53,6 +58,7 @@ const subcommandRow = ({ flags = '', ...row }: Part): ServerRow => {
 const writeSubcommandRow = ({ flags = '', ...row }: Part): ServerRow => ({
   ...row,
   flags: `write ${flags} noscript`.replace('  ', ' '),
+  keys: NO_KEYS,
   categories: `@write ${SCRIPT_CATEGORIES}`,
   tips: ALL_SHARDS_TIPS,
   since: '7.0.0',
@@ -63,6 +69,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
     name: 'load',
     arity: -3,
     flags: 'denyoom',
+    traits: STANDALONE,
     syntax: '[REPLACE] function-code',
     summary: 'Stores a library on all nodes and returns its name.',
     async run(call) {
@@ -79,6 +86,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   writeSubcommandRow({
     name: 'delete',
     arity: 3,
+    traits: STANDALONE,
     syntax: 'library-name',
     summary: 'Deletes a library on all nodes.',
     async run(call) {
@@ -92,6 +100,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   writeSubcommandRow({
     name: 'flush',
     arity: -2,
+    traits: STANDALONE,
     syntax: '[ASYNC | SYNC]',
     summary: 'Deletes all libraries.',
     async run(call) {
@@ -105,6 +114,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   subcommandRow({
     name: 'list',
     arity: -2,
+    traits: KEYLESS_NO_SCRIPT,
     tips: 'nondeterministic_output_order',
     syntax: '[LIBRARYNAME library-name-pattern] [WITHCODE]',
     summary: 'Describes the libraries and their functions.',
@@ -113,6 +123,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   subcommandRow({
     name: 'dump',
     arity: 2,
+    traits: KEYLESS_NO_SCRIPT,
     summary: 'Serializes all libraries for FUNCTION RESTORE, in the format of Redis.',
     run: ({ store }) => dumpOfLibraries(store.libraries.map((text) => Buffer.from(text, 'latin1'))),
   }),
@@ -120,6 +131,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
     name: 'restore',
     arity: -3,
     flags: 'denyoom',
+    traits: STANDALONE,
     syntax: 'serialized-value [FLUSH | APPEND | REPLACE]',
     summary: 'Restores libraries from the output of FUNCTION DUMP.',
     run: restore,
@@ -128,6 +140,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
     name: 'kill',
     arity: 2,
     flags: 'allow_busy',
+    traits: KEYLESS_NO_SCRIPT,
     tips: 'request_policy:all_shards response_policy:one_succeeded',
     summary: 'Kills slow scripts and functions on all nodes, like SCRIPT KILL.',
     run: async ({ server, store }) =>
@@ -137,6 +150,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
     name: 'stats',
     arity: 2,
     flags: 'allow_busy',
+    traits: KEYLESS_NO_SCRIPT,
     tips: 'nondeterministic_output request_policy:all_shards response_policy:special',
     summary: 'Shows the slow function running on this machine, and the number of functions.',
     run: stats,
@@ -279,9 +293,12 @@ export const FUNCTION_COMMANDS = serverCommands('scripting', [
     name: 'function',
     arity: -2,
     flags: '',
+    keys: NO_KEYS,
+    traits: CONTAINER,
     categories: '@slow',
     summary: 'Manages the function libraries that the cluster stores.',
     since: '7.0.0',
+    helpCategory: '@scripting',
     subcommands: SUBCOMMANDS.map((row) => ({
       ...row,
       run: withErrorReplies(row.run as Handler<ClientCall>),

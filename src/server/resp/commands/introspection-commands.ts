@@ -2,12 +2,14 @@
 // routing from it.
 
 import { parseClientGlob } from '../../../base/glob.ts';
+import { NO_KEYS } from '../../../commands/command.ts';
 import type { CommandIndex } from '../../../commands/command-index.ts';
 import { keysOf } from '../../../commands/command-keys.ts';
+import { LOWEST_ARGUMENTS_MAX, MANY_ARGUMENTS_MAX } from '../../../commands/command-size.ts';
 import type { KeySpec } from '../../../commands/command-spec.ts';
-import { useOf } from '../../../commands/permissions.ts';
 import { SYNTAX_ERROR } from '../../../commands/replies/error-replies.ts';
 import { error, map, type Reply, simple } from '../../../commands/replies/reply.ts';
+import { KEYLESS } from '../../../commands/trait-families.ts';
 import {
   type ServerCommand,
   type ServerRow,
@@ -19,9 +21,10 @@ const NO_POSITIONS = { first: 0, last: 0, step: 0 };
 const UNORDERED = 'nondeterministic_output_order';
 const PER_COMMAND = 'O(N) for N requested commands';
 
-const subcommandRow = (row: Omit<ServerRow, 'flags' | 'categories'>): ServerRow => ({
+const subcommandRow = (row: Omit<ServerRow, 'flags' | 'keys' | 'categories'>): ServerRow => ({
   ...row,
   flags: 'loading stale',
+  keys: NO_KEYS,
   categories: '@slow @connection',
 });
 
@@ -33,6 +36,7 @@ export function introspectionCommands(index: CommandIndex<ServerCommand>): Serve
     subcommandRow({
       name: 'command',
       arity: -1,
+      traits: { ...KEYLESS, redirectHint: 'lists-commands' },
       tips: UNORDERED,
       summary: 'Describes all commands.',
       since: '2.8.13',
@@ -40,6 +44,7 @@ export function introspectionCommands(index: CommandIndex<ServerCommand>): Serve
       run({ server }) {
         return index.commands.map((each) => commandInfo(each, server.redirect));
       },
+      helpCategory: '@connection',
       subcommands: subcommandRows(index),
     }),
   ]);
@@ -50,6 +55,7 @@ function subcommandRows(index: CommandIndex<ServerCommand>): ServerRow[] {
     subcommandRow({
       name: 'count',
       arity: 2,
+      traits: KEYLESS,
       summary: 'Counts the commands.',
       since: '2.8.13',
       run: () => index.commands.length,
@@ -57,6 +63,7 @@ function subcommandRows(index: CommandIndex<ServerCommand>): ServerRow[] {
     subcommandRow({
       name: 'info',
       arity: -2,
+      traits: { ...KEYLESS, argumentsMax: LOWEST_ARGUMENTS_MAX },
       tips: UNORDERED,
       syntax: '[command-name [command-name ...]]',
       summary: 'Describes the named commands.',
@@ -70,6 +77,7 @@ function subcommandRows(index: CommandIndex<ServerCommand>): ServerRow[] {
     subcommandRow({
       name: 'docs',
       arity: -2,
+      traits: { ...KEYLESS, argumentsMax: LOWEST_ARGUMENTS_MAX },
       tips: UNORDERED,
       syntax: '[command-name [command-name ...]]',
       summary: 'Returns the documentation of commands.',
@@ -106,6 +114,7 @@ function keysRow(
   return subcommandRow({
     ...row,
     arity: -4,
+    traits: { ...KEYLESS, argumentsMax: MANY_ARGUMENTS_MAX, carriesData: true },
     syntax: 'command [arg [arg ...]]',
     complexity: 'O(N) for N arguments',
     run({ args }) {
@@ -125,14 +134,7 @@ function keysRow(
 
 function keysWithFlags(command: ServerCommand, words: readonly Buffer[]): Reply {
   return (command.keys.parts ?? [command.keys]).flatMap((keys) => {
-    const { reads, writes } = useOf(command.name, keys, words);
-    const actual = !writes
-      ? ['RO', 'access']
-      : reads
-        ? ['RW', 'access', 'update']
-        : ['OW', 'update'];
-    const varying = command.name === 'delex' ? [words.length > 2 ? 'RW' : 'RM', 'delete'] : actual;
-    const flags = statuses(keys.access.includes('variable_flags') ? varying : keys.access);
+    const flags = statuses(keys.accessOf?.(words) ?? keys.access);
     return keysOf({ ...command, keys }, words).map((key) => [key, flags]);
   });
 }
@@ -141,6 +143,7 @@ function listRow(index: CommandIndex<ServerCommand>): ServerRow {
   return subcommandRow({
     name: 'list',
     arity: -2,
+    traits: KEYLESS,
     tips: UNORDERED,
     syntax: '[FILTERBY <MODULE name | ACLCAT category | PATTERN pattern>]',
     summary: 'Lists the names of commands.',
@@ -174,12 +177,6 @@ function findNamedCommands(
 }
 
 /**
- * Commands that one node serves for the whole cluster, unless nodes behave as in Redis Cluster: see
- * scan-commands.ts.
- */
-const CLUSTER_WIDE = ['scan', 'keys', 'dbsize', 'randomkey'];
-
-/**
  * Describes a command for COMMAND and COMMAND INFO. Drivers read the reply by position and are
  * strict about its shape: ten elements, with flags and categories as sets of simple strings and
  * tips as a set of bulk strings.
@@ -189,7 +186,7 @@ function commandInfo(command: ServerCommand, redirect: Redirect): Reply {
   // Redis reports no key positions if an argument determines them.
   const isMovable = keys.streamsFrom !== undefined || keys.first > (keys.countAt ?? Infinity);
   const positions = isMovable ? NO_POSITIONS : keys;
-  const isClusterWide = redirect !== 'moved' && CLUSTER_WIDE.includes(name);
+  const isClusterWide = redirect !== 'moved' && command.traits.isClusterWide;
   return [
     name,
     arity,

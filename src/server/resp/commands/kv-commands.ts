@@ -19,6 +19,7 @@ import { printable } from '../../../base/byte-text.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { integer64 } from '../../../base/integer64.ts';
 import { holdsCollection, KeyAccess } from '../../../commands/access/key-access.ts';
+import { hasWord } from '../../../commands/arguments.ts';
 import { oneKey } from '../../../commands/key-specs.ts';
 import {
   isFailedWrite,
@@ -28,6 +29,7 @@ import {
   writeFailedReply,
 } from '../../../commands/replies/error-replies.ts';
 import { error, map, type Reply, type ReplyNode } from '../../../commands/replies/reply.ts';
+import type { Order, RowTraits } from '../../../commands/traits.ts';
 import {
   type Change,
   type Condition,
@@ -45,6 +47,15 @@ import {
 import { dataCenterCounts, formatExplanation } from '../../../reports/explanation-text.ts';
 import { type ClientCall, serverCommands } from '../../../server-state/client-call.ts';
 
+/** These commands need the dots of writes, which a transaction does not have before its commit. */
+const VERSIONED: RowTraits = {
+  path: 'node',
+  order: 'unsequenced',
+  touchesKeys: true,
+  inTransaction: 'refused',
+  inScript: 'unsupported',
+};
+
 const CONDITIONS: readonly Condition[] = ['absent', 'present', 'unchanged'];
 const NO_CONDITION = error('ERR IF must be absent, present or unchanged [BAD_OPTION]');
 /** Maximum TTL: 100 years. A larger number is a mistake, such as a Unix time. */
@@ -56,6 +67,7 @@ export const KV_COMMANDS = serverCommands('kvorum', [
     arity: -2,
     flags: 'readonly fast',
     keys: oneKey('RO access'),
+    traits: { ...VERSIONED, redisEquivalent: 'get' },
     categories: '@read @fast',
     syntax: 'key [R answers | level] [AFTER context]',
     summary: 'Returns all values of a key, and the context with which to replace them.',
@@ -78,6 +90,7 @@ export const KV_COMMANDS = serverCommands('kvorum', [
     arity: -3,
     flags: 'write denyoom',
     keys: oneKey('RW update'),
+    traits: { ...VERSIONED, order: orderOfPut, touchesKeys: false, redisEquivalent: 'set' },
     categories: '@write @slow',
     syntax:
       'key value [CONTEXT context] [IF absent | present | unchanged] [W copies | level] ' +
@@ -102,6 +115,7 @@ export const KV_COMMANDS = serverCommands('kvorum', [
     arity: -2,
     flags: 'write',
     keys: oneKey('RW delete'),
+    traits: { ...VERSIONED, order: 'conditional', redisEquivalent: 'del' },
     categories: '@write @slow',
     syntax: 'key [CONTEXT context] [IF present | unchanged] [W copies | level]',
     summary: 'Deletes the versions of a key that the writer has seen.',
@@ -117,6 +131,7 @@ export const KV_COMMANDS = serverCommands('kvorum', [
     arity: 2,
     flags: 'readonly',
     keys: oneKey('RO access'),
+    traits: { ...VERSIONED, redisEquivalent: 'get' },
     categories: '@read @slow',
     syntax: 'key',
     summary: 'Shows the state of a key on each replica and explains the result of a read.',
@@ -254,4 +269,8 @@ function badOption(rule: string): ReplyNode {
 
 function refused(reply: Reply): KvOptions {
   return { kind: 'refused', reply };
+}
+
+function orderOfPut(args: readonly Buffer[]): Order {
+  return hasWord(args, 'if', 3) ? 'conditional' : 'unsequenced';
 }

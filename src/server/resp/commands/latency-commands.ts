@@ -2,7 +2,9 @@
 // them.
 
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
+import { NO_KEYS } from '../../../commands/command.ts';
 import { errorWithBytes, map, type Reply } from '../../../commands/replies/reply.ts';
+import { KEYLESS_NO_SCRIPT } from '../../../commands/trait-families.ts';
 import type { LatencyEvent, LatencySample } from '../../../diagnostics/latency-monitor.ts';
 import type { ClientCall, ServerRow } from '../../../server-state/client-call.ts';
 import { mergeLatencyEvents } from '../../../services/machine/merged-logs.ts';
@@ -14,11 +16,12 @@ const MORE_DETAIL =
   'LATENCY HISTOGRAM shows how long commands take, SLOWLOG GET lists the slow commands, and ' +
   '/metrics has more detail.';
 
-const latency = (row: Omit<ServerRow, 'flags' | 'categories' | 'since'>): ServerRow => ({
+const latency = (row: Omit<ServerRow, 'flags' | 'keys' | 'categories' | 'since'>): ServerRow => ({
   tips: `nondeterministic_output ${ALL_NODES} response_policy:special`,
   ...row,
   categories: '@admin @slow @dangerous',
   flags: 'admin noscript loading stale',
+  keys: NO_KEYS,
   since: '2.8.13',
 });
 
@@ -26,6 +29,7 @@ export const LATENCY_SUBCOMMANDS: readonly ServerRow[] = [
   latency({
     name: 'latest',
     arity: 2,
+    traits: KEYLESS_NO_SCRIPT,
     summary: 'Returns the latest and the highest latency of each event.',
     run: withEvents((events) =>
       Array.from(events, ([name, { samples, maximumMs }]) => {
@@ -37,6 +41,7 @@ export const LATENCY_SUBCOMMANDS: readonly ServerRow[] = [
   latency({
     name: 'history',
     arity: 3,
+    traits: KEYLESS_NO_SCRIPT,
     syntax: 'event',
     summary: 'Returns the recent samples of an event.',
     run: withEvents((events, call) => {
@@ -47,6 +52,7 @@ export const LATENCY_SUBCOMMANDS: readonly ServerRow[] = [
   latency({
     name: 'reset',
     arity: -2,
+    traits: KEYLESS_NO_SCRIPT,
     tips: `${ALL_NODES} response_policy:all_succeeded`,
     syntax: '[event [event ...]]',
     summary: 'Deletes the samples of some or all events, and returns the number of these events.',
@@ -62,6 +68,7 @@ export const LATENCY_SUBCOMMANDS: readonly ServerRow[] = [
   latency({
     name: 'graph',
     arity: 3,
+    traits: KEYLESS_NO_SCRIPT,
     syntax: 'event',
     summary: 'Draws the recent samples of an event as text.',
     run: withEvents(graph),
@@ -69,12 +76,14 @@ export const LATENCY_SUBCOMMANDS: readonly ServerRow[] = [
   latency({
     name: 'doctor',
     arity: 2,
+    traits: KEYLESS_NO_SCRIPT,
     summary: 'Summarizes the events, and points to further sources of latency data.',
     run: withEvents(report),
   }),
   latency({
     name: 'histogram',
     arity: -2,
+    traits: KEYLESS_NO_SCRIPT,
     syntax: '[command [command ...]]',
     summary: 'Returns command latency histograms; plain GET and SET are sampled one in sixteen.',
     complexity: 'O(N) for N commands',

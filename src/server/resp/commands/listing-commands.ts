@@ -9,10 +9,12 @@
 
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { integer64 } from '../../../base/integer64.ts';
+import { NO_KEYS } from '../../../commands/command.ts';
 import { parseCursor } from '../../../commands/element-scan.ts';
 import { onlySlotOf } from '../../../commands/keys/pattern-slot.ts';
 import { readFailedReply, SYNTAX_ERROR } from '../../../commands/replies/error-replies.ts';
 import { error, type Reply } from '../../../commands/replies/reply.ts';
+import { KEYLESS } from '../../../commands/trait-families.ts';
 import { databaseOf, startOfSlot } from '../../../node/store.ts';
 import { serverCommands } from '../../../server-state/client-call.ts';
 import { COUNT_MAX, keySelector } from './scan-commands.ts';
@@ -26,6 +28,14 @@ export const LISTING_COMMANDS = serverCommands('kvorum', [
     name: 'kv.keyspaces',
     arity: 1,
     flags: 'readonly',
+    keys: NO_KEYS,
+    traits: {
+      ...KEYLESS,
+      inTransaction: 'refused',
+      inScript: 'unsupported',
+      redisEquivalent: 'dbsize',
+      crossesKeyspaces: true,
+    },
     categories: CATEGORIES,
     summary: 'Lists the keyspaces with their number, name and cluster-wide key count.',
     since: '0.2.0',
@@ -44,6 +54,17 @@ export const LISTING_COMMANDS = serverCommands('kvorum', [
     name: 'kv.scan',
     arity: -2,
     flags: 'readonly',
+    keys: NO_KEYS,
+    traits: {
+      ...KEYLESS,
+      // It must see the earlier writes, but an export runs several scans side by side.
+      order: 'observer',
+      inTransaction: 'refused',
+      inScript: 'unsupported',
+      wholeKeyspaces: 'selected',
+      listsKeys: true,
+      redisEquivalent: 'scan',
+    },
     categories: CATEGORIES,
     syntax: 'cursor [COUNT count] [MATCH pattern] [SLOTS first last]',
     summary: 'Lists the keys of the whole cluster, or of a slot range, page by page.',

@@ -7,9 +7,13 @@
 import { KvorumError } from '../../../base/errors.ts';
 import { type Glob, parseClientGlob } from '../../../base/glob.ts';
 import { SeenKeys } from '../../../commands/access/many-keys.ts';
+import { NO_KEYS } from '../../../commands/command.ts';
+import { MANY_ARGUMENTS_MAX } from '../../../commands/command-size.ts';
 import { allKeys, oneKey } from '../../../commands/key-specs.ts';
 import { errorWithBytes, type Reply, streamedArray } from '../../../commands/replies/reply.ts';
 import { TimeSlices } from '../../../commands/time-slices.ts';
+import { CONTAINER, KEYLESS, STANDALONE } from '../../../commands/trait-families.ts';
+import type { RowTraits } from '../../../commands/traits.ts';
 import {
   type ClientCall,
   type ServerRow,
@@ -28,6 +32,24 @@ import {
 } from '../../../services/pubsub/server-requests.ts';
 import { toDestination } from '../../../services/pubsub/subscription-summary.ts';
 import { countOf, type Scope } from '../../../sessions/listener.ts';
+
+const MESSAGE: RowTraits = {
+  ...KEYLESS,
+  order: 'message',
+  inTransaction: 'message',
+  inScript: 'allowed',
+  carriesData: true,
+  pausesAsWrite: true,
+};
+/** It runs alone, because messages must not overtake the reply that confirms the subscription. */
+const SUBSCRIPTION: RowTraits = {
+  ...STANDALONE,
+  // After a reconnect, client libraries renew all their subscriptions in one command.
+  argumentsMax: MANY_ARGUMENTS_MAX,
+  carriesData: true,
+  needsConnection: true,
+  isForSubscribers: true,
+};
 
 const LISTENING_FLAGS = 'pubsub noscript loading stale';
 /** Number of names per part of a long reply. */
@@ -63,6 +85,8 @@ export const PUBSUB_COMMANDS = serverCommands('pubsub', [
     name: 'publish',
     arity: 3,
     flags: 'pubsub loading stale fast',
+    keys: NO_KEYS,
+    traits: { ...MESSAGE, publishesTo: 'channels' },
     categories: '@pubsub @fast',
     syntax: 'channel message',
     summary: 'Sends a message to all subscribers of a channel, on every node.',
@@ -75,6 +99,7 @@ export const PUBSUB_COMMANDS = serverCommands('pubsub', [
     arity: 3,
     flags: 'pubsub loading stale fast',
     keys: oneKey('not_key'),
+    traits: { ...MESSAGE, publishesTo: 'shardChannels' },
     categories: '@pubsub @fast',
     syntax: 'shardchannel message',
     summary: 'Sends a message to all subscribers of a sharded channel.',
@@ -86,6 +111,8 @@ export const PUBSUB_COMMANDS = serverCommands('pubsub', [
     name: 'pubsub',
     arity: -2,
     flags: '',
+    keys: NO_KEYS,
+    traits: CONTAINER,
     categories: '@slow',
     summary: 'Inspects channels and subscriptions.',
     since: '2.8.0',
@@ -97,6 +124,8 @@ export const PUBSUB_COMMANDS = serverCommands('pubsub', [
         name: 'numpat',
         arity: 2,
         flags: 'pubsub loading stale',
+        keys: NO_KEYS,
+        traits: KEYLESS,
         categories: CATEGORIES,
         summary: 'Counts the patterns that have a subscriber.',
         since: '2.8.0',
@@ -110,7 +139,8 @@ export const PUBSUB_COMMANDS = serverCommands('pubsub', [
 
 /** Returns the subscribe and unsubscribe commands for one kind of subscription. */
 function subscriptionRows({ name, scope, since, what, syntax }: SubscriptionKind): ServerRow[] {
-  const keys = scope === 'shardChannels' ? allKeys('not_key') : undefined;
+  const keys = scope === 'shardChannels' ? allKeys('not_key') : NO_KEYS;
+  const isOnSentinelPort = scope !== 'shardChannels';
   const common = { flags: LISTENING_FLAGS, keys, categories: CATEGORIES, since };
   const subscribeName = `${name}subscribe`;
   const unsubscribeName = `${name}unsubscribe`;
@@ -119,6 +149,7 @@ function subscriptionRows({ name, scope, since, what, syntax }: SubscriptionKind
       ...common,
       name: subscribeName,
       arity: -2,
+      traits: { ...SUBSCRIPTION, isOnSentinelPort, subscribesTo: scope },
       complexity: PER_NAME,
       syntax: `${syntax} [${syntax} ...]`,
       summary: `Subscribes to ${what}.`,
@@ -134,6 +165,7 @@ function subscriptionRows({ name, scope, since, what, syntax }: SubscriptionKind
       ...common,
       name: unsubscribeName,
       arity: -1,
+      traits: { ...SUBSCRIPTION, isOnSentinelPort, touchesKeys: keys !== NO_KEYS },
       complexity: PER_NAME,
       syntax: `[${syntax} [${syntax} ...]]`,
       summary: `Unsubscribes from the given ${what}, or from all of them.`,
@@ -188,6 +220,8 @@ function namesRow(name: string, scope: Scope, since: string): ServerRow {
     name,
     arity: -2,
     flags: 'pubsub loading stale',
+    keys: NO_KEYS,
+    traits: KEYLESS,
     categories: CATEGORIES,
     syntax: '[pattern]',
     summary: 'Lists the channels that have a subscriber.',
@@ -215,6 +249,8 @@ function countsRow(name: string, scope: Scope, since: string): ServerRow {
     name,
     arity: -2,
     flags: 'pubsub loading stale',
+    keys: NO_KEYS,
+    traits: { ...KEYLESS, argumentsMax: MANY_ARGUMENTS_MAX, carriesData: true },
     categories: CATEGORIES,
     syntax: '[channel [channel ...]]',
     summary: 'Counts the subscribers of each channel.',

@@ -15,6 +15,7 @@ import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts
 import { integer64 } from '../../../base/integer64.ts';
 import { SlotSet } from '../../../base/slot-set.ts';
 import { ManyKeys } from '../../../commands/access/many-keys.ts';
+import { NO_KEYS } from '../../../commands/command.ts';
 import { parseCursor } from '../../../commands/element-scan.ts';
 import { onlySlotOf } from '../../../commands/keys/pattern-slot.ts';
 import {
@@ -30,6 +31,8 @@ import { error, isError, OK, type Reply, streamedArray } from '../../../commands
 import { checkReplySize } from '../../../commands/replies/reply-size.ts';
 import type { FailureCause } from '../../../commands/replies/write-failure.ts';
 import { TimeSlices } from '../../../commands/time-slices.ts';
+import { KEYLESS, STANDALONE } from '../../../commands/trait-families.ts';
+import type { RowTraits } from '../../../commands/traits.ts';
 import { typeOfValue } from '../../../datatypes/envelope.ts';
 import {
   DATABASES,
@@ -48,6 +51,21 @@ import {
 } from '../../../routing/transaction-listings.ts';
 import { type ClientCall, serverCommands } from '../../../server-state/client-call.ts';
 import { issueCursor, resolveCursor } from './scan-cursor.ts';
+
+const KEY_LISTING: RowTraits = {
+  ...KEYLESS,
+  order: 'barrier',
+  inTransaction: 'listing',
+  wholeKeyspaces: 'selected',
+  listsKeys: true,
+  isClusterWide: true,
+};
+const FLUSH: RowTraits = {
+  ...KEYLESS,
+  order: 'barrier',
+  inTransaction: 'flush',
+  writesInSteps: true,
+};
 
 const PER_KEY = 'O(N) for N keys in the keyspace';
 const NO_VALUES_REFUSED = error('ERR NOVALUES option can only be used in HSCAN');
@@ -71,6 +89,8 @@ export const SCAN_COMMANDS = [
       name: 'scan',
       arity: -2,
       flags: 'readonly',
+      keys: NO_KEYS,
+      traits: KEY_LISTING,
       categories: '@keyspace @read @slow',
       tips: 'nondeterministic_output request_policy:special',
       syntax: 'cursor [MATCH pattern] [COUNT count] [TYPE type]',
@@ -100,6 +120,8 @@ export const SCAN_COMMANDS = [
       name: 'keys',
       arity: 2,
       flags: 'readonly',
+      keys: NO_KEYS,
+      traits: KEY_LISTING,
       categories: '@keyspace @read @slow @dangerous',
       tips: 'request_policy:all_shards nondeterministic_output_order',
       syntax: 'pattern',
@@ -143,6 +165,8 @@ export const SCAN_COMMANDS = [
       name: 'randomkey',
       arity: 1,
       flags: 'readonly',
+      keys: NO_KEYS,
+      traits: KEY_LISTING,
       categories: '@keyspace @read @slow',
       tips: 'request_policy:all_shards nondeterministic_output',
       summary: 'Returns a random key.',
@@ -155,6 +179,8 @@ export const SCAN_COMMANDS = [
       name: 'dbsize',
       arity: 1,
       flags: 'readonly fast',
+      keys: NO_KEYS,
+      traits: KEY_LISTING,
       categories: '@keyspace @read @fast',
       tips: 'request_policy:all_shards response_policy:agg_sum',
       summary: 'Counts the keys of the keyspace in the whole cluster.',
@@ -168,6 +194,8 @@ export const SCAN_COMMANDS = [
       name: 'flushdb',
       arity: -1,
       flags: 'write',
+      keys: NO_KEYS,
+      traits: { ...FLUSH, wholeKeyspaces: 'selected' },
       categories: FLUSH_CATEGORIES,
       tips: FLUSH_TIPS,
       syntax: '[ASYNC | SYNC]',
@@ -182,6 +210,8 @@ export const SCAN_COMMANDS = [
       name: 'flushall',
       arity: -1,
       flags: 'write',
+      keys: NO_KEYS,
+      traits: { ...FLUSH, wholeKeyspaces: 'all', crossesKeyspaces: true },
       categories: FLUSH_CATEGORIES,
       tips: FLUSH_TIPS,
       syntax: '[ASYNC | SYNC]',
@@ -197,6 +227,8 @@ export const SCAN_COMMANDS = [
       name: 'swapdb',
       arity: 3,
       flags: 'write fast',
+      keys: NO_KEYS,
+      traits: { ...STANDALONE, inScript: 'unsupported', namedDatabases: (args) => args.slice(1) },
       categories: '@keyspace @write @fast @dangerous',
       syntax: 'index1 index2',
       summary: 'Swaps the keys of two databases on all nodes.',

@@ -1,8 +1,10 @@
 // SCRIPT, which manages the script caches of all nodes. commands/scripts/eval.ts runs the scripts.
 
+import { NO_KEYS } from '../../../commands/command.ts';
 import { error, OK } from '../../../commands/replies/reply.ts';
 import { addScript, SCRIPT_CATEGORIES } from '../../../commands/scripts/eval.ts';
 import { isSha, scriptOf } from '../../../commands/scripts/script-cache.ts';
+import { CONTAINER, KEYLESS_NO_SCRIPT } from '../../../commands/trait-families.ts';
 import { type ServerRow, serverCommands } from '../../../server-state/client-call.ts';
 import {
   forgetEverywhere,
@@ -14,10 +16,11 @@ import {
 export const NOT_BUSY = error('NOTBUSY No scripts in execution right now.');
 
 const subcommandRow = (
-  row: Omit<ServerRow, 'flags' | 'categories'> & { readonly flags?: string },
+  row: Omit<ServerRow, 'flags' | 'keys' | 'categories'> & { readonly flags?: string },
 ): ServerRow => ({
   ...row,
   flags: `noscript ${row.flags ?? ''}`.trim(),
+  keys: NO_KEYS,
   categories: SCRIPT_CATEGORIES,
 });
 
@@ -25,6 +28,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   subcommandRow({
     name: 'debug',
     arity: 3,
+    traits: KEYLESS_NO_SCRIPT,
     syntax: '<YES | SYNC | NO>',
     summary: 'Accepts only NO, because Kvorum has no script debugger.',
     since: '3.2.0',
@@ -39,6 +43,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   subcommandRow({
     name: 'exists',
     arity: -3,
+    traits: { ...KEYLESS_NO_SCRIPT, inTransaction: 'script-look-up' },
     tips: 'request_policy:all_shards response_policy:agg_logical_and',
     syntax: 'sha1 [sha1 ...]',
     summary: 'Returns which of the scripts are cached on any node.',
@@ -53,6 +58,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
   subcommandRow({
     name: 'flush',
     arity: -2,
+    traits: { ...KEYLESS_NO_SCRIPT, inTransaction: 'script-flush' },
     tips: 'request_policy:all_nodes response_policy:all_succeeded',
     syntax: '[ASYNC | SYNC]',
     summary: 'Clears the script cache on all nodes.',
@@ -70,6 +76,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
     name: 'kill',
     arity: 2,
     flags: 'allow_busy',
+    traits: KEYLESS_NO_SCRIPT,
     tips: 'request_policy:all_shards response_policy:one_succeeded',
     summary: 'Kills slow scripts on all nodes and discards their writes.',
     since: '2.6.0',
@@ -80,6 +87,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
     name: 'load',
     arity: 3,
     flags: 'stale',
+    traits: { ...KEYLESS_NO_SCRIPT, inTransaction: 'script-load', carriesData: true },
     tips: 'request_policy:all_nodes response_policy:all_succeeded',
     syntax: 'script',
     summary: 'Caches a script for EVALSHA on any node and returns its SHA-1.',
@@ -95,6 +103,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
     name: 'show',
     arity: 3,
     flags: 'stale',
+    traits: { ...KEYLESS_NO_SCRIPT, inTransaction: 'script-look-up' },
     syntax: 'sha1',
     summary: 'Returns the text of a script that is cached on any node.',
     since: '8.0.0',
@@ -111,9 +120,12 @@ export const SCRIPT_COMMANDS = serverCommands('scripting', [
     name: 'script',
     arity: -2,
     flags: '',
+    keys: NO_KEYS,
+    traits: CONTAINER,
     categories: '@slow',
     summary: 'Manages the script cache.',
     since: '2.6.0',
+    helpCategory: '@scripting',
     subcommands: SUBCOMMANDS,
   },
 ]);

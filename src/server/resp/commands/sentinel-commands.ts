@@ -3,7 +3,9 @@
 
 import { joinAddress } from '../../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
+import { NO_KEYS } from '../../../commands/command.ts';
 import { error, map, type Reply, simple } from '../../../commands/replies/reply.ts';
+import { CONTAINER, KEYLESS_NO_SCRIPT } from '../../../commands/trait-families.ts';
 import {
   type ClientCall,
   type ServerRow,
@@ -177,6 +179,8 @@ function rowsOf({ names, reply, summary, syntax }: Subcommand): ServerRow[] {
     name,
     arity: syntax === undefined ? 2 : 3,
     flags: 'noscript loading stale',
+    keys: NO_KEYS,
+    traits: { ...KEYLESS_NO_SCRIPT, isOnSentinelPort: true },
     categories: '@slow @connection',
     syntax,
     summary,
@@ -192,6 +196,8 @@ export const SENTINEL_COMMANDS = [
       name: 'sentinel',
       arity: -2,
       flags: '',
+      keys: NO_KEYS,
+      traits: { ...CONTAINER, isOnSentinelPort: true },
       categories: '@slow',
       summary: 'Describes the cluster to clients that are configured for Redis Sentinel.',
       since: '2.8.4',
@@ -204,6 +210,8 @@ export const SENTINEL_COMMANDS = [
       name: 'role',
       arity: 1,
       flags: 'noscript loading stale fast',
+      keys: NO_KEYS,
+      traits: { ...KEYLESS_NO_SCRIPT, isOnSentinelPort: true },
       categories: '@admin @fast @dangerous',
       summary: 'Returns the role of the port: master, slave or sentinel.',
       since: '2.8.12',

@@ -4,33 +4,13 @@
 import { CommandIndex } from '../../../commands/command-index.ts';
 import type { ServerCommand } from '../../../server-state/client-call.ts';
 
-const NAMES = new Set([
-  'auth',
-  'client',
-  'client|getname',
-  'client|help',
-  'client|id',
-  'client|setinfo',
-  'client|setname',
-  'hello',
-  'info',
-  'ping',
-  'psubscribe',
-  'punsubscribe',
-  'quit',
-  'role',
-  'sentinel',
-  'subscribe',
-  'unsubscribe',
-]);
-
 /** Selects the commands of the Sentinel port from all commands. */
 export function indexSentinelCommands(
   all: readonly ServerCommand[],
   isLoginOptional: boolean,
 ): CommandIndex<ServerCommand> {
   const select = (commands: readonly ServerCommand[]): ServerCommand[] => {
-    const served = commands.filter(({ name }) => NAMES.has(name) || name.startsWith('sentinel|'));
+    const served = commands.filter(({ traits }) => traits.isOnSentinelPort);
     return served.map((command) => ({
       ...command,
       flags: isLoginOptional ? [...command.flags, 'no_auth'] : command.flags,

@@ -5,6 +5,9 @@ import { splitAddress } from '../../../base/ids.ts';
 import { thenOrNow } from '../../../base/maybe-promise.ts';
 import { machineOf } from '../../../base/process-names.ts';
 import { KVORUM_VERSION, REDIS_VERSION } from '../../../base/versions.ts';
+import { NO_KEYS } from '../../../commands/command.ts';
+import { LOWEST_ARGUMENTS_MAX } from '../../../commands/command-size.ts';
+import { CONTAINER, KEYLESS } from '../../../commands/trait-families.ts';
 import type { CallCounts } from '../../../diagnostics/counters.ts';
 import type { ClusterStatus } from '../../../node/store.ts';
 import { type ClientCall, serverCommands } from '../../../server-state/client-call.ts';
@@ -17,6 +20,8 @@ export const SERVER_COMMANDS = serverCommands('server', [
     name: 'config',
     arity: -2,
     flags: '',
+    keys: NO_KEYS,
+    traits: CONTAINER,
     categories: '@slow',
     summary: 'Reads and changes the configuration.',
     since: '2.0.0',
@@ -27,6 +32,13 @@ export const SERVER_COMMANDS = serverCommands('server', [
     name: 'info',
     arity: -1,
     flags: 'loading stale',
+    keys: NO_KEYS,
+    traits: {
+      ...KEYLESS,
+      listsKeys: true,
+      argumentsMax: LOWEST_ARGUMENTS_MAX,
+      isOnSentinelPort: true,
+    },
     categories: '@slow @dangerous',
     tips: 'nondeterministic_output request_policy:all_shards response_policy:special',
     syntax: '[section [section ...]]',
@@ -50,6 +62,8 @@ export const SERVER_COMMANDS = serverCommands('server', [
     name: 'time',
     arity: 1,
     flags: 'loading stale fast',
+    keys: NO_KEYS,
+    traits: { ...KEYLESS, inScript: 'allowed' },
     categories: '@fast',
     tips: 'nondeterministic_output',
     summary: 'Returns the time of this node: Unix seconds and microseconds.',
@@ -63,6 +77,8 @@ export const SERVER_COMMANDS = serverCommands('server', [
     name: 'lolwut',
     arity: -1,
     flags: 'readonly fast',
+    keys: NO_KEYS,
+    traits: KEYLESS,
     categories: '@read @fast',
     syntax: '[VERSION version]',
     summary: 'Returns the version of Kvorum, and the version of Redis that it implements.',

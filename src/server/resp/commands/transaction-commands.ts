@@ -2,10 +2,13 @@
 // other command. routing/exec.ts executes them.
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
+import { NO_KEYS } from '../../../commands/command.ts';
+import { MANY_ARGUMENTS_MAX } from '../../../commands/command-size.ts';
 import { allKeys } from '../../../commands/key-specs.ts';
 import { readFailedReply, replyOf } from '../../../commands/replies/error-replies.ts';
 import { error, OK, type Reply } from '../../../commands/replies/reply.ts';
 import { TimeSlices } from '../../../commands/time-slices.ts';
+import { KEYLESS_NO_SCRIPT, NEVER_QUEUED } from '../../../commands/trait-families.ts';
 import { watchedVersionOf } from '../../../commands/transactions/key-version.ts';
 import { NO_RANGES } from '../../../datatypes/strings/excerpt.ts';
 import type { GetOutcome } from '../../../node/store.ts';
@@ -38,6 +41,14 @@ export const TRANSACTION_COMMANDS = serverCommands('transactions', [
     name: 'exec',
     arity: 1,
     flags: 'noscript loading stale skip_slowlog',
+    keys: NO_KEYS,
+    traits: {
+      ...NEVER_QUEUED,
+      order: 'transaction',
+      transactionStep: 'commit',
+      maySelect: true,
+      crossesKeyspaces: true,
+    },
     categories: '@slow @transaction',
     summary: 'Executes the queued commands atomically.',
     since: '1.2.0',
@@ -47,6 +58,8 @@ export const TRANSACTION_COMMANDS = serverCommands('transactions', [
     name: 'multi',
     arity: 1,
     flags: FLAGS,
+    keys: NO_KEYS,
+    traits: { ...NEVER_QUEUED, order: 'transaction', transactionStep: 'begin' },
     categories: CATEGORIES,
     summary: 'Starts a transaction: later commands are queued until EXEC.',
     since: '1.2.0',
@@ -60,6 +73,8 @@ export const TRANSACTION_COMMANDS = serverCommands('transactions', [
     name: 'discard',
     arity: 1,
     flags: FLAGS,
+    keys: NO_KEYS,
+    traits: { ...NEVER_QUEUED, transactionStep: 'abort' },
     categories: CATEGORIES,
     summary: 'Discards the queued commands and ends the transaction.',
     since: '2.0.0',
@@ -74,6 +89,7 @@ export const TRANSACTION_COMMANDS = serverCommands('transactions', [
     arity: -2,
     flags: FLAGS,
     keys: allKeys('RO'),
+    traits: { ...NEVER_QUEUED, order: 'exclusive', argumentsMax: MANY_ARGUMENTS_MAX },
     categories: CATEGORIES,
     syntax: 'key [key ...]',
     summary: 'Makes the next EXEC abort if one of these keys has changed by then.',
@@ -85,6 +101,8 @@ export const TRANSACTION_COMMANDS = serverCommands('transactions', [
     name: 'unwatch',
     arity: 1,
     flags: FLAGS,
+    keys: NO_KEYS,
+    traits: { ...KEYLESS_NO_SCRIPT, order: 'barrier' },
     categories: CATEGORIES,
     summary: 'Stops watching all keys.',
     since: '2.2.0',

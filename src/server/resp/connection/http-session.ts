@@ -7,6 +7,7 @@
 
 import type { Account } from '../../../auth/access-control.ts';
 import type { SharedBudget } from '../../../base/shared-budget.ts';
+import type { CommandSpec } from '../../../commands/command-spec.ts';
 import { replyOf } from '../../../commands/replies/error-replies.ts';
 import { bytesOf, type Reply } from '../../../commands/replies/reply.ts';
 import type { Clock } from '../../../host/host.ts';
@@ -43,12 +44,6 @@ const NO_REPLY_MEMORY = replyOf(
   'OVERLOADED',
   "this node's memory budget for unsent replies is exhausted; nothing was changed",
 );
-
-/**
- * Commands that change what a connection receives besides replies, so an HTTP request cannot use
- * them.
- */
-const NEEDS_CONNECTION = /^([ps]?(un)?subscribe|monitor|client\|(reply|tracking))$/;
 
 export class HttpSession {
   readonly session: Session;
@@ -139,7 +134,7 @@ export class HttpSession {
     if (this.#pipeline.inFlight === 0) this.#wordsInFlight = 0;
     this.#wordsInFlight += args.length;
     this.#replies.expect(command?.flags.includes('readonly') ?? false);
-    const refusal = this.#refusalOf(command?.name ?? '', args);
+    const refusal = this.#refusalOf(command, args);
     if (refusal === undefined) this.#pipeline.execute(args, false, 0);
     else this.#pipeline.refuse(refusal);
   }
@@ -164,8 +159,9 @@ export class HttpSession {
     this.#onProgress = Promise.withResolvers<void>();
   }
 
-  #refusalOf(name: string, args: readonly Buffer[]): string | undefined {
-    if (!this.#maySubscribe && NEEDS_CONNECTION.test(name)) {
+  #refusalOf(command: CommandSpec | undefined, args: readonly Buffer[]): string | undefined {
+    if (!this.#maySubscribe && command?.traits.needsConnection) {
+      const { name } = command;
       return `ERR ${name.replace('|', ' ').toUpperCase()} requires a Redis protocol connection`;
     }
     const { bulkBytesMax } = this.#parts.server.limits;

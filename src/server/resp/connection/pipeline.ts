@@ -15,7 +15,7 @@ import type { ByteSpan } from '../../../base/bytes.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { SharedBudget } from '../../../base/shared-budget.ts';
 import type { Found } from '../../../commands/command-index.ts';
-import { keysOf, usesKeys } from '../../../commands/command-keys.ts';
+import { isMessage, keysOf, usesKeys } from '../../../commands/command-keys.ts';
 import {
   isUnserved,
   replyOf,
@@ -24,6 +24,7 @@ import {
 } from '../../../commands/replies/error-replies.ts';
 import { bytesOf, error, isStreamed, type Reply } from '../../../commands/replies/reply.ts';
 import { SLICE_MS } from '../../../commands/time-slices.ts';
+import { resolveTrait } from '../../../commands/traits.ts';
 import { callsOf } from '../../../diagnostics/counters.ts';
 import { type Clock, type Log, sleep } from '../../../host/host.ts';
 import { type Keyspace, keyspaceAt, type Store } from '../../../node/store.ts';
@@ -31,11 +32,9 @@ import { type Claim, ClientCommand, NO_WORDS, SILENCE } from '../../../routing/c
 import type { ReceivedCommand } from '../../../routing/client-keys.ts';
 import { findReadId } from '../../../routing/collection-reads.ts';
 import {
-  claimWithoutLeader,
-  findNonBlockingClaim,
-  mustRunAlone,
-  orderingOf,
-  sequencingOf,
+  claimOnKeys,
+  findKeylessClaim,
+  isTooLargeToSequence,
 } from '../../../routing/command-ordering.ts';
 import { isInstantRead } from '../../../routing/instant-reads.ts';
 import { pauseOf } from '../../../routing/paused-writes.ts';
@@ -98,8 +97,6 @@ export interface PipelineDependencies extends ReplyDependencies {
  * keys.
  */
 const COMPARED_KEYS_MAX = 8;
-const MAY_SELECT = ['select', 'reset', 'exec'];
-const ENDS_TRANSACTION = ['exec', 'discard', 'reset'];
 /**
  * A client is disconnected when this many invalidations wait behind a command that does not finish.
  * The largest possible DEL causes fewer.
@@ -176,7 +173,7 @@ export class Pipeline {
 
   /** Whether the next reply to be written is that of EXEC. */
   get isAwaitingExec(): boolean {
-    return this.#replies.first?.spec?.name === 'exec';
+    return this.#replies.first?.spec?.traits.transactionStep === 'commit';
   }
 
   /** Estimated memory of the in-flight commands, if they resemble the latest command and reply. */
@@ -271,7 +268,7 @@ export class Pipeline {
     command.arrival = session.commandCount;
     command.reservedBytes = reservedBytes;
     command.claim = this.#classify(command, spec);
-    if (command.claim === 'barrier' && MAY_SELECT.includes(spec.name)) this.#selecting = command;
+    if (command.claim === 'barrier' && spec.traits.maySelect) this.#selecting = command;
     if (isKeyed(command.claim)) command.keys = keysOf(spec, args);
     this.#enter(command);
   }
@@ -349,7 +346,7 @@ export class Pipeline {
   #overloadReply(command: ServerCommand | undefined, args: readonly Buffer[]): Reply | undefined {
     const { gate } = this.#dependencies.store;
     // After a pause of the process, a blocking command waits instead (blocking-commands.ts).
-    if (!this.#isQueueing && command?.run?.mayBlock?.(args) && gate.afterStop) return undefined;
+    if (!this.#isQueueing && command?.traits.mayBlock?.(args) && gate.afterStop) return undefined;
     const kind = command && admissionClassOf(command);
     const why = kind && gate.refusal(kind);
     return why && replyOfRefusal(why);
@@ -391,7 +388,8 @@ export class Pipeline {
   /** Returns the claim of a command, and sets the properties of a sequenced command. */
   #classify(command: ClientCommand, spec: ServerCommand): Claim {
     const { args } = command;
-    if (this.#isQueueing && spec.name !== 'multi') return 'queued';
+    const { traits } = spec;
+    if (this.#isQueueing && traits.transactionStep !== 'begin') return 'queued';
     const keyspace = this.#keyspace;
     const readId = findReadId(spec, args);
     if (keyspace !== undefined && readId !== undefined && this.#mayReadReplica(keyspace, readId)) {
@@ -399,32 +397,32 @@ export class Pipeline {
       command.readId = readId;
       return keyspace.order === 'key' ? 'ordered' : 'sequenced';
     }
-    const ordering = orderingOf(spec, args);
+    const order = resolveTrait(traits.order, args);
     // The commands behind a blocking command wait for as long as it blocks. A command that waits
     // for the node to be ready would not start in order.
-    const mayFollow = !spec.run?.mayBlock?.(args) && this.#dependencies.isReady();
-    const claim = ordering === undefined && mayFollow ? findNonBlockingClaim(spec) : undefined;
-    if (claim !== undefined) return claim;
-    if (ordering === 'transaction') {
-      const changesSession = spec.name === 'exec' && this.#mayChangeSession;
+    const mayFollow = !traits.mayBlock?.(args) && this.#dependencies.isReady();
+    if (order === 'transaction') {
+      const changesSession = traits.transactionStep === 'commit' && this.#mayChangeSession;
       return mayFollow && !changesSession ? 'transaction' : 'barrier';
     }
+    const claim = findKeylessClaim(order, mayFollow);
+    if (claim !== undefined) return claim;
     if (keyspace === undefined || keyspace.order === 'key') {
-      if (ordering === undefined) return claimWithoutLeader(spec, args);
-      const usesLeader = ordering === 'leader' || this.#order.isBehindLeader(args[1] as Buffer);
-      return mayFollow && usesLeader ? 'ordered' : claimWithoutLeader(spec, args);
+      const usesLeader =
+        order === 'leader' || (order === 'plain' && this.#order.isBehindLeader(args[1] as Buffer));
+      return mayFollow && usesLeader ? 'ordered' : claimOnKeys(spec, args);
     }
-    const sequencing = sequencingOf(spec, args, ordering);
-    const isPlain = sequencing === 'plain' && !keyspace.isLinearizable;
-    if (sequencing === 'unsequenced' && !this.#dependencies.session.isKvorumClient) {
-      if (mustRunAlone(spec, args, keyspace.isLinearizable)) return 'barrier';
+    if (order === 'unsequenced' || order === 'conditional') {
+      const mayOverlap = order === 'unsequenced' && !keyspace.isLinearizable;
+      const { isKvorumClient } = this.#dependencies.session;
+      return mayOverlap || isKvorumClient ? claimOnKeys(spec, args) : 'barrier';
     }
-    if (sequencing === 'unsequenced' || (isPlain && !this.#order.isSequencing)) {
-      return claimWithoutLeader(spec, args);
-    }
-    if (sequencing === 'barrier' || !mayFollow) return 'barrier';
+    const isPlain = (order === 'plain' || order === 'plain-subcommand') && !keyspace.isLinearizable;
+    if (isPlain && !this.#order.isSequencing) return claimOnKeys(spec, args);
+    if (order === 'exclusive' || !mayFollow) return 'barrier';
+    if (order === 'sequenced' && isTooLargeToSequence(args)) return 'barrier';
     command.isPlain = isPlain;
-    command.isInstantRead = !keyspace.isLinearizable && isInstantRead(spec.name, args);
+    command.isInstantRead = !keyspace.isLinearizable && isInstantRead(spec, args);
     return 'sequenced';
   }
 
@@ -474,13 +472,14 @@ export class Pipeline {
 
   #trackTransaction(command: ServerCommand): void {
     const { account } = this.#dependencies.session;
-    if (ENDS_TRANSACTION.includes(command.name)) this.#isQueueing = false;
+    const step = command.traits.transactionStep;
+    if (step === 'commit' || step === 'abort') this.#isQueueing = false;
     else if (this.#isQueueing) {
-      this.#mayChangeSession ||= !usesKeys(command) && !command.name.endsWith('publish');
-    } else if (command.name === 'multi') {
+      this.#mayChangeSession ||= !usesKeys(command) && !isMessage(command);
+    } else if (step === 'begin') {
       this.#mayChangeSession = false;
       // If the user may not run MULTI, the following commands execute immediately.
-      this.#isQueueing = account.rights.allows('multi');
+      this.#isQueueing = account.rights.allows(command.name);
     }
   }
 
@@ -609,7 +608,7 @@ export class Pipeline {
     if (this.#isClosed) return;
     const { server, session } = this.#dependencies;
     // HELLO replies in the protocol that it requests, which takes effect only after its login.
-    if (command.spec?.name === 'hello') command.protocol = session.protocol;
+    if (command.spec?.traits.setsProtocol) command.protocol = session.protocol;
     if (isStreamed(reply)) {
       this.#proceedWhenRead(command);
       return;

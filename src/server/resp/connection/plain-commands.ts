@@ -24,7 +24,6 @@
 import { ByteSpan } from '../../../base/bytes.ts';
 import { countRead, newestOf } from '../../../commands/access/key-access.ts';
 import { writtenCount } from '../../../commands/access/outcome-replies.ts';
-import { NOT_TOUCHING } from '../../../commands/command-keys.ts';
 import {
   KEY_PROPERTIES,
   type KeyProperty,
@@ -34,6 +33,7 @@ import {
 import { replyOfFailure } from '../../../commands/replies/error-replies.ts';
 import { bytesOf, isError, OK, type Reply } from '../../../commands/replies/reply.ts';
 import { COPIED_BYTES_MAX, RespWriter } from '../../../commands/replies/resp-writer.ts';
+import { commandOf } from '../../../commands/run-commands.ts';
 import { valueReply, writtenReply } from '../../../commands/strings/strings.ts';
 import { NO_RANGES } from '../../../datatypes/strings/excerpt.ts';
 import {
@@ -513,7 +513,7 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
         this.#largeValueBytes += value.length;
       }
     }
-    if (limits.isOn && !session.isNoTouch && !NOT_TOUCHING.has(name))
+    if (limits.isOn && !session.isNoTouch && server.commands.named(name)?.traits.touchesKeys)
       limits.touch(session.keyspace, key);
     this.#chunks[at] = key.bytes;
     this.#keyStarts[at] = key.from;
@@ -666,7 +666,9 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     const { slowLog } = server.diagnostics;
     const wait = { tookMs, nowMs: fromMs + tookMs, waitingCount: this.#count };
     if (!slowLog.endWait(session, wait)) return;
-    slowLog.offer(argumentsAround(chunk, keyStart, server.limits), tookMs, session);
+    const args = argumentsAround(chunk, keyStart, server.limits);
+    if (args.length === 0) return;
+    slowLog.offer({ args, command: commandOf(server, args) }, tookMs, session);
   }
 
   /** Stores the receipt of the last write among the first `done` commands, for WAIT. */

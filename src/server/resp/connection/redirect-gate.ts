@@ -120,7 +120,7 @@ export class RedirectGate {
       if (!args?.length || (parser.hasMore && !mayBePipeline)) return undefined;
       const found = commands.find(args);
       if (found.kind !== 'command' || findRejection(found, args, true)) return undefined;
-      if (found.command.name === (isInTransaction ? 'exec' : 'multi')) {
+      if (found.command.traits.transactionStep === (isInTransaction ? 'commit' : 'begin')) {
         isInTransaction = !isInTransaction;
         continue;
       }

@@ -145,8 +145,8 @@ export class Redirects {
   /** Returns MOVED, or undefined if this node serves the command. Call it in order of arrival. */
   check(command: ServerCommand, args: readonly Buffer[]): Reply | undefined {
     if (command.keys.first === 0) {
-      this.#isAsking ||= command.name === 'asking';
-      this.#hasListedCommands ||= command.name === 'command';
+      this.#isAsking ||= command.traits.redirectHint === 'follows-ask';
+      this.#hasListedCommands ||= command.traits.redirectHint === 'lists-commands';
       return undefined;
     }
     const isAsking = this.#isAsking;

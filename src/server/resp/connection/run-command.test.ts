@@ -2,7 +2,8 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { shown, TestConnection } from '../../../../test/support/server/test-connection.ts';
 import { TestStore } from '../../../../test/support/server/test-store.ts';
-import { isBarrier, keysOf } from '../../../commands/command-keys.ts';
+import { keysOf } from '../../../commands/command-keys.ts';
+import { resolveTrait } from '../../../commands/traits.ts';
 import type { Redirect } from '../../../server-state/server-state.ts';
 import { findCommand } from '../command-table.ts';
 
@@ -68,14 +69,14 @@ describe('the keys and barriers that order commands', () => {
       const found = findCommand(args);
       assert.ok(found.kind === 'command');
       assert.equal(keysOf(found.command, args).join(' '), keys);
-      assert.equal(isBarrier(found.command), false);
+      assert.notEqual(resolveTrait(found.command.traits.order, args), 'barrier');
     });
   }
 
   it('SCAN, KEYS, DBSIZE, FLUSHDB, FLUSHALL, WAIT are barriers', () => {
     for (const name of ['SCAN', 'keys', 'DBSIZE', 'FLUSHDB', 'FLUSHALL', 'WAIT']) {
       const found = findCommand([Buffer.from(name)]);
-      assert.ok(found.kind === 'command' && isBarrier(found.command), name);
+      assert.ok(found.kind === 'command' && found.command.traits.order === 'barrier', name);
     }
   });
 });

@@ -8,7 +8,6 @@ import {
   addsData,
   commonSlot,
   keysOf,
-  needsWholeStore,
   sampleKeys,
   tracksReads,
   usesKeys,
@@ -39,8 +38,6 @@ import {
 import type { Session } from '../../../sessions/session.ts';
 import { replyMoved } from './redirects.ts';
 
-/** Commands that run immediately even after MULTI. MULTI and WATCH then return their own errors. */
-const RUNS_IN_TRANSACTION = new Set(['exec', 'discard', 'multi', 'watch', 'reset', 'quit']);
 /** Maximum number of characters of a keyspace name that an error echoes. */
 const SHOWN_CHARACTERS_MAX = 64;
 const SECOND_KEYSPACE = error(
@@ -83,7 +80,7 @@ function checkAndRun(
     if (isError(earlyReply)) callsOf(server.counters, command).rejected += 1;
     return earlyReply;
   }
-  const isTracked = session.tracking && isNextTracked(session.tracking, command.name);
+  const isTracked = session.tracking && isNextTracked(session.tracking, command);
   if (!store.limits.isOn || !addsData(command)) {
     const isTrackedRead = isTracked && tracksReads(command);
     return runRecorded(isTrackedRead ? clientCall(received, true) : call, false, receiver);
@@ -120,11 +117,11 @@ function replyWithoutRunning(
     return denied;
   }
   if (call.server.databases.stops(command, session)) {
-    if (command.name === 'exec') forgetTransaction(session);
+    if (command.traits.transactionStep === 'commit') forgetTransaction(session);
     return replyOfRefusal(DATABASE_CLOSED);
   }
   const { transaction } = session;
-  if (transaction !== undefined && !RUNS_IN_TRANSACTION.has(command.name)) {
+  if (transaction !== undefined && command.traits.inTransaction !== 'immediate') {
     return queue(command, call, transaction);
   }
   if (session.listening !== undefined && session.protocol === 2) {
@@ -149,9 +146,9 @@ function hasOnlyShortWords({ args, environment: { limits } }: ClientCall): boole
 /** Queues a command for EXEC, or rejects it, in which case EXEC executes nothing. */
 function queue(command: ServerCommand, call: ClientCall, transaction: OpenTransaction): Reply {
   const keys = keysOf(command, call.args);
-  const isLocal = !usesKeys(command);
+  const isLocal = command.traits.inTransaction !== 'atomic';
   const place = isLocal ? placeLocalCommand(command, call, transaction) : undefined;
-  const isAllowed = isLocal ? place !== undefined : !needsWholeStore(command);
+  const isAllowed = !isLocal || place !== undefined;
   const unsupported = isAllowed ? place?.refused : notAllowedInTransaction(command);
   const local = place && { ...place, keyspace: keyspaceOf(call.session) };
   const refused =
@@ -163,7 +160,7 @@ function queue(command: ServerCommand, call: ClientCall, transaction: OpenTransa
     checkMemoryLimit(command, call);
   const reply = refused ?? transaction.queue(command, call.args, local);
   if (isError(reply)) transaction.isBroken = true;
-  else if (command.docs.group === 'scripting') recordScriptUse(command, call, transaction);
+  else recordScriptUse(command, call, transaction);
   return reply;
 }
 
@@ -172,7 +169,7 @@ function queue(command: ServerCommand, call: ClientCall, transaction: OpenTransa
  * has its own leaders, so the keys of a transaction must be in one keyspace.
  */
 function chooseKeyspace(command: ServerCommand, call: ClientCall, transaction: OpenTransaction) {
-  if (command.name === 'select') {
+  if (command.traits.inTransaction === 'selection') {
     const found = findSelected(call);
     if ('refused' in found) return found.refused;
     transaction.selectedKeyspace = found.number;
@@ -221,10 +218,11 @@ function checkFailedSelect(
 /**
  * Rejects most commands of a RESP2 subscriber, which could not tell their replies from messages.
  */
-function checkAllowedForSubscriber({ name }: ServerCommand, session: Session): Reply | undefined {
-  if (!isListening(session) || /^([ps]?(un)?subscribe|ping|quit|reset)$/.test(name)) {
-    return undefined;
-  }
+function checkAllowedForSubscriber(
+  { name, traits }: ServerCommand,
+  session: Session,
+): Reply | undefined {
+  if (!isListening(session) || traits.isForSubscribers) return undefined;
   const allowed = '(P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET';
   return error(`ERR Can't execute '${name}': only ${allowed} are allowed in this context`);
 }
