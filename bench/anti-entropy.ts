@@ -110,10 +110,10 @@ async function measure(local: Side, remote: Side, keys: number): Promise<string[
     '',
     row('differ', [...titles, 'messages', 'CPU, s', 'time, s']),
   ];
-  for (const [round, differing] of DIFFERING.entries()) {
+  for (const [pass, differing] of DIFFERING.entries()) {
     if (differing > keys) continue;
     for (let i = 0; i < differing; i++)
-      await write(local, Math.floor((i * keys) / differing), round + 2);
+      await write(local, Math.floor((i * keys) / differing), pass + 2);
     lines.push(row(count(differing), await measureRepair(local, remote, listed)));
   }
   return [

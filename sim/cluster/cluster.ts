@@ -77,7 +77,7 @@ export interface ClusterOptions {
   readonly storage?: EngineOptions;
   /** The request timeout in milliseconds; 1,000 by default. */
   readonly requestMs?: number;
-  /** Interval between anti-entropy rounds in milliseconds; 700 by default. */
+  /** Interval between anti-entropy passes in milliseconds; 700 by default. */
   readonly antiEntropyMs?: number;
   /** Idle time in milliseconds before a slot is purged; 200 by default. */
   readonly purgePauseMs?: number;

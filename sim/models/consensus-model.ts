@@ -308,7 +308,7 @@ class ModelNode {
 
   async #catchUp(): Promise<void> {
     // An acceptor answers a request for an already decided epoch with its latest decision.
-    const past = { epoch: 0, ballot: { round: 0, node: 0 }, birth: 0 };
+    const past = { epoch: 0, ballot: { counter: 0, node: 0 }, birth: 0 };
     const request = { kind: 'prepare', ...past } as const;
     const response = await this.#sendRequest(this.#world.random.pick(MEMBERS), request, 100);
     if (response.kind === 'decided') this.#adopt(response);

@@ -21,7 +21,7 @@ import {
   ModelNode,
   merged,
   NEXT_STEP,
-  type PurgeRound,
+  type Purge,
   type Request,
   sizeOf,
   WRITES_MAX,
@@ -84,7 +84,7 @@ export class SlotMoves {
   #replaced: WriteSet = 0;
   /** The writes that any read has returned. */
   #returnedByReads: WriteSet = 0;
-  #round: PurgeRound | undefined;
+  #purge: Purge | undefined;
   readonly #quorums: Quorums;
   readonly #disabledRule: Rule | undefined;
 
@@ -112,7 +112,7 @@ export class SlotMoves {
     const before = node.topology;
     node.topology = topology;
     if (!isResting(node, topology.readers) && this.#isRuleEnabled('purge at rest'))
-      node.round = undefined;
+      node.purge = undefined;
     if (topology.since === before.since) return;
     node.handedOverBy = 0;
     node.handOvers.length = 0;
@@ -232,7 +232,7 @@ export class SlotMoves {
       this.#node(successor).store(node.copy);
     node.copy = undefined;
     node.watermark = 0;
-    node.round = undefined;
+    node.purge = undefined;
     if (this.#isRuleEnabled('another actor')) node.namedAsActor = 0;
   }
 
@@ -257,7 +257,7 @@ export class SlotMoves {
 
   /**
    * A fallback node coordinates a write because it cannot reach any primary. The copies are sent as
-   * hints, and the model does not wait for them. Purge rounds do not cover this write's dot.
+   * hints, and the model does not wait for them. Purges do not cover this write's dot.
    */
   writeAsFallback(index: number): void {
     const node = this.#node(index);
@@ -359,7 +359,7 @@ export class SlotMoves {
     node.heard.fill(EMPTY_HEARTBEAT);
     node.handedOverBy = 0;
     node.handOvers.length = 0;
-    node.round = undefined;
+    node.purge = undefined;
   }
 
   /** Times out all pending requests of a node. */
@@ -382,51 +382,51 @@ export class SlotMoves {
   }
 
   get isPurging(): boolean {
-    return this.#round !== undefined;
+    return this.#purge !== undefined;
   }
 
   beginPurge(leader: number): void {
     const node = this.#node(leader);
     const primaries = node.topology.readers;
     if (!isResting(node, primaries) || (primaries & node.topology.lost) !== 0) return;
-    this.#round = { primaries, covered: 0, found: EMPTY_COPY, step: 'open', done: 0 };
+    this.#purge = { primaries, covered: 0, found: EMPTY_COPY, step: 'open', done: 0 };
   }
 
-  /** A primary performs its part of the current step of the purge round. */
+  /** A primary performs its part of the current step of the purge. */
   continuePurge(index: number): void {
-    const round = this.#round;
+    const purge = this.#purge;
     const node = this.#node(index);
-    if (round === undefined || (round.primaries & ~round.done & node.bit) === 0) return;
-    if (round.step === 'open') {
-      if (!isResting(node, round.primaries)) return;
-      node.round = round;
-      round.covered |= node.named | node.watermark;
+    if (purge === undefined || (purge.primaries & ~purge.done & node.bit) === 0) return;
+    if (purge.step === 'open') {
+      if (!isResting(node, purge.primaries)) return;
+      node.purge = purge;
+      purge.covered |= node.named | node.watermark;
     } else if (
-      node.round !== round &&
-      (round.step === 'raise' || this.#isRuleEnabled('purge at rest'))
+      node.purge !== purge &&
+      (purge.step === 'raise' || this.#isRuleEnabled('purge at rest'))
     ) {
-      this.#round = undefined;
+      this.#purge = undefined;
       return;
-    } else if (round.step === 'list') round.found = merged(round.found, node.content);
-    else if (round.step === 'sync') node.store(round.found);
-    else this.#raise(node, round);
-    round.done |= node.bit;
-    if (round.done !== round.primaries) return;
-    if (round.step === 'sync') this.#coverFormerReplicas(round);
-    if (round.step === 'raise') this.#round = undefined;
-    round.step = NEXT_STEP[round.step];
-    round.done = 0;
+    } else if (purge.step === 'list') purge.found = merged(purge.found, node.content);
+    else if (purge.step === 'sync') node.store(purge.found);
+    else this.#raise(node, purge);
+    purge.done |= node.bit;
+    if (purge.done !== purge.primaries) return;
+    if (purge.step === 'sync') this.#coverFormerReplicas(purge);
+    if (purge.step === 'raise') this.#purge = undefined;
+    purge.step = NEXT_STEP[purge.step];
+    purge.done = 0;
   }
 
-  /** Extends the round's watermark to the writes of former replicas of the slot. */
-  #coverFormerReplicas(round: PurgeRound): void {
+  /** Extends the purge's watermark to the writes of former replicas of the slot. */
+  #coverFormerReplicas(purge: Purge): void {
     for (const { bit, named } of this.nodes) {
-      if ((round.primaries & bit) === 0) round.covered |= named;
+      if ((purge.primaries & bit) === 0) purge.covered |= named;
     }
   }
 
-  #raise(node: ModelNode, { covered }: PurgeRound): void {
-    node.round = undefined;
+  #raise(node: ModelNode, { covered }: Purge): void {
+    node.purge = undefined;
     node.watermark |= covered;
     const { copy } = node;
     if (copy === undefined || (copy.alive & ~this.#deletes) !== 0) return;

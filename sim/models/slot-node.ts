@@ -80,7 +80,7 @@ export class ModelNode {
   readonly heard: Heartbeat[];
   readonly handOvers: (Handover | undefined)[] = [];
   handedOverBy: NodeSet = 0;
-  round: PurgeRound | undefined;
+  purge: Purge | undefined;
 
   constructor(index: number, topology: SlotTopology, nodes: number) {
     this.index = index;
@@ -107,13 +107,13 @@ export class ModelNode {
   }
 }
 
-/** See src/replication/tombstone-gc/purge-round.ts. */
-export interface PurgeRound {
+/** See src/replication/tombstone-gc/purge.ts. */
+export interface Purge {
   readonly primaries: NodeSet;
   covered: WriteSet;
   found: Copy;
   /**
-   * The current step of the purge round. `done` contains the nodes that have completed the step.
+   * The current step of the purge. `done` contains the nodes that have completed the step.
    */
   step: 'open' | 'list' | 'sync' | 'raise';
   done: NodeSet;

@@ -21,7 +21,7 @@ export const RULES = {
   'copies refused': 'a non-replica rejects copies, unless they come from a newer epoch',
   'level drop': 'before dropping a slot, a node sends its unreplicated writes to a new replica',
   'another actor': 'a node that drops a slot continues as a new actor',
-  'purge at rest': 'a purge round is aborted when the slot migrates',
+  'purge at rest': 'a purge is aborted when the slot migrates',
 } as const;
 
 export type Rule = keyof typeof RULES;

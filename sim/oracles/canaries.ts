@@ -102,9 +102,9 @@ export const CANARIES: readonly Canary[] = [
     options: { saboteur: onlyOn('n1', (host) => tampering(host, { hear: turnStoresIntoReads })) },
   },
   {
-    name: 'a cluster that never completes a purge round',
+    name: 'a cluster that never completes a purge',
     caughtAs: /^not forgotten:/,
-    options: { saboteur: (host) => tampering(host, { hear: withoutRound }) },
+    options: { saboteur: (host) => tampering(host, { hear: withoutPurge }) },
   },
   {
     name: 'a client that records contexts but sends none: false siblings',
@@ -315,7 +315,7 @@ function withoutHint(message: Message): Message {
   return { ...message, request: { ...message.request, kind: 'store-copy' } };
 }
 
-function withoutRound(message: Message): Message {
+function withoutPurge(message: Message): Message {
   if (message.kind !== 'request' || message.request.kind !== 'open-purge') return message;
   const { keyspace } = message.request;
   const slots = Buffer.alloc(SLOT_COUNT / 8);

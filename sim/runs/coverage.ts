@@ -31,7 +31,7 @@ const SITUATION_BY_LOG_EVENT: Readonly<Record<string, string>> = {
   'leftover-removed': 'a start finds what a crash has left',
   'hint not delivered': 'a hint cannot be delivered',
   'not compared': 'a comparison fails',
-  'deleted keys not forgotten': 'a round of purging fails on the disk',
+  'deleted keys not forgotten': 'a purge fails on the disk',
   dropped: 'whole tables are dropped',
   'watermarks written anew': 'damaged watermarks are written anew',
   'damaged hints dropped': 'damaged hints are dropped',

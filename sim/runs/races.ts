@@ -40,7 +40,7 @@ const CLOCK_OFFSET_MS_MAX = 2_000;
 /** The mean time between the starts of two commands: about one round trip with a sync. */
 const STAGGER_MS = 1.5;
 /**
- * Wait before the final reads. It is long enough for late replicas, comparisons and purge rounds to
+ * Wait before the final reads. It is long enough for late replicas, comparisons and purges to
  * change an outcome.
  */
 const SETTLE_MS = 1_000;

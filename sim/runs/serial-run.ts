@@ -83,7 +83,7 @@ export async function runSerial(seed: number, options: SerialRunOptions = {}): P
       if (node.metrics().slotsRebuilding > 0) lossGuard?.noteRebuilding(name);
     },
   });
-  // Busy leaders run their batches in rounds, and hold their commits longer.
+  // Busy leaders run their batches in waves, and hold their commits longer.
   if (seed % BUSY_EVERY === 0) for (const machine of world.nodes()) machine.quartz.setBusy(0.5);
   const progress = watchProgress(cluster, isSpread);
   const listSpreadFindings = isSpread ? watchSpread(cluster, coverage) : () => [];

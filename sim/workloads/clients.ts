@@ -51,7 +51,7 @@ export interface ClientOptions {
 const FLUSH_CHANCE = 0.01;
 const WRITES_DURING_FLUSH = 3;
 const CLIENT_TIMEOUT_MS = 1_500;
-/** Maximum duration of a flush, which takes three rounds of messages. */
+/** Maximum duration of a flush, which takes three round trips. */
 const FLUSH_MS_MAX = 10_000;
 
 export class SimClient {

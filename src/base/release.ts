@@ -19,7 +19,7 @@ export const LOG_REFERENCES_RELEASE = 4;
 /** The first release whose followers check the entries of raft/offer.ts. */
 export const OFFERS_RELEASE = 4;
 
-/** The first release whose direct reads serve paged strings (replication/strings/). */
+/** The first release whose remote reads serve paged strings (replication/strings/). */
 export const PAGED_COPIES_RELEASE = 4;
 
 /** The first release that chooses the mode of a keyspace by the kind of its clients. */

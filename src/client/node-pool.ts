@@ -309,8 +309,8 @@ export class NodePool {
     // A cluster has no UUID until all its members have run a release with UUIDs. Its addresses are
     // trusted unless the ports of the seeds show that they are forwarded.
     const ports = this.members.map((address) => splitAddress(address).port);
-    const isDirect = this.#options.nodes.some((seed) => ports.includes(splitAddress(seed).port));
-    if (!isDirect) throw otherCluster(connection.address);
+    const isOwnPort = this.#options.nodes.some((seed) => ports.includes(splitAddress(seed).port));
+    if (!isOwnPort) throw otherCluster(connection.address);
   }
 }
 

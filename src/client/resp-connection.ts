@@ -78,11 +78,11 @@ export class RespConnection {
    */
   static async open(address: Address, options: ConnectionOptions = {}): Promise<RespConnection> {
     const socketOptions = { ...options, timeoutMs: options.timeoutMs ?? TIMEOUT_MS };
-    const direct = new RespConnection(address, await openSocket(address, socketOptions), options);
+    const overTcp = new RespConnection(address, await openSocket(address, socketOptions), options);
     try {
-      return await direct.greet(options);
+      return await overTcp.greet(options);
     } catch (error) {
-      if (!options.mayBeHttp || !direct.#isHttp) throw error;
+      if (!options.mayBeHttp || !overTcp.#isHttp) throw error;
     }
     const tunnel = await openRedisTunnel(address, socketOptions);
     return new RespConnection(address, tunnel, options).greet(options);

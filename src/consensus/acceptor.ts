@@ -52,7 +52,7 @@ export interface Vote {
 const NO_VOTE: Vote = {
   birth: UNKNOWN_DISK_ID,
   epoch: 0,
-  promised: { round: 0, node: 0 },
+  promised: { counter: 0, node: 0 },
   accepted: undefined,
 };
 
@@ -188,7 +188,7 @@ export async function loadVote(engine: Pick<Engine, 'get'>): Promise<Vote | unde
 
 /** Returns a positive number if `a` is the higher ballot, and 0 if both are equal. */
 export function compareBallots(a: Ballot, b: Ballot): number {
-  return a.round - b.round || a.node - b.node;
+  return a.counter - b.counter || a.node - b.node;
 }
 
 /**
@@ -197,7 +197,7 @@ export function compareBallots(a: Ballot, b: Ballot): number {
  *
  *   keyspace 255, slot 0;  key: 05   value: varint birth | varint epoch | ballot promised |
  *                                           u8 has accepted | ballot | bytes value
- *   ballot                           varint round | varint node number
+ *   ballot                           varint counter | varint node number
  */
 const VOTE_KEY: EngineKey = { keyspace: PURGE_KEYSPACE, slot: 0 as Slot, key: Buffer.from([5]) };
 

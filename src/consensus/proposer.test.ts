@@ -23,9 +23,9 @@ function proposerAmong(
 
 test('the accepted value of the highest ballot is adopted', async () => {
   const before = [
-    { ballot: { round: 1, node: 9 }, value: Buffer.from('older') },
-    { ballot: { round: 2, node: 3 }, value: Buffer.from('latest') },
-    { ballot: { round: 2, node: 1 }, value: Buffer.from('older') },
+    { ballot: { counter: 1, node: 9 }, value: Buffer.from('older') },
+    { ballot: { counter: 2, node: 3 }, value: Buffer.from('latest') },
+    { ballot: { counter: 2, node: 1 }, value: Buffer.from('older') },
   ];
   for (const shift of [0, 1, 2]) {
     const proposer = proposerAmong((member, request) => {
@@ -38,15 +38,15 @@ test('the accepted value of the highest ballot is adopted', async () => {
   }
 });
 
-test('an outvoted proposer tries a higher round, and adopts an existing decision', async () => {
-  const rounds: number[] = [];
+test('an outvoted proposer tries a higher ballot, and adopts an existing decision', async () => {
+  const counters: number[] = [];
   const decided = { kind: 'decided', epoch: 5, value: Buffer.from('newer') } as const;
   const proposer = proposerAmong((_, request) => {
     if (request.kind !== 'prepare') return { kind: 'accepted' };
-    rounds.push(request.ballot.round);
-    if (request.ballot.round > 9) return decided;
-    return { kind: 'outvoted', ballot: { round: 9, node: 1 } };
+    counters.push(request.ballot.counter);
+    if (request.ballot.counter > 9) return decided;
+    return { kind: 'outvoted', ballot: { counter: 9, node: 1 } };
   });
   deepEqual(await proposer.decide(PROPOSAL, 5_000), decided);
-  deepEqual([...new Set(rounds)], [1, 10]);
+  deepEqual([...new Set(counters)], [1, 10]);
 });

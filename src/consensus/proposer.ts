@@ -65,8 +65,8 @@ const BACKOFF_MS_MAX = 1_000;
 
 export class Proposer {
   readonly #dependencies: ProposerDependencies;
-  /** The highest round that this node has seen. */
-  #round = 0;
+  /** The highest ballot counter that this node has seen. */
+  #counter = 0;
 
   constructor(dependencies: ProposerDependencies) {
     this.#dependencies = dependencies;
@@ -113,8 +113,8 @@ export class Proposer {
 
   async #attempt(proposal: Proposal, endMs: number): Promise<ProposalOutcome | undefined> {
     const { epoch, voters } = proposal;
-    this.#round += 1;
-    const ballot: Ballot = { round: this.#round, node: this.#dependencies.number };
+    this.#counter += 1;
+    const ballot: Ballot = { counter: this.#counter, node: this.#dependencies.number };
     const promises = await this.#poll(voters, endMs, 'promised', ({ birth }) => {
       return { kind: 'prepare', epoch, ballot, birth };
     });
@@ -148,7 +148,7 @@ export class Proposer {
         if (response.kind === 'decided') resolve(response);
         else if (response.kind === kind) granted.push(response as (typeof granted)[number]);
         else if (response.kind === 'outvoted') {
-          this.#round = Math.max(this.#round, response.ballot.round);
+          this.#counter = Math.max(this.#counter, response.ballot.counter);
         }
         if (granted.length >= needed) resolve({ kind: 'granted', granted });
         else if (granted.length + left < needed) resolve(undefined);

@@ -23,7 +23,7 @@ const LONG_TIMER_MS = 100;
 const ROUNDING_STEP_MS = 250;
 
 export function nodeClock(): Clock {
-  const rounds = new Map<number, Set<() => void>>();
+  const timers = new Map<number, Set<() => void>>();
   return {
     monotonicMs: () => performance.now(),
     wallMs: () => Date.now(),
@@ -36,7 +36,7 @@ export function nodeClock(): Clock {
     },
     after: (ms, run) => new NodeTimer(ms, run),
     about: (ms, run) =>
-      ms < ROUNDING_STEP_MS ? new NodeTimer(ms, run) : joinRound(rounds, ms, run),
+      ms < ROUNDING_STEP_MS ? new NodeTimer(ms, run) : joinTimer(timers, ms, run),
     atTickEnd,
   };
 }
@@ -95,17 +95,17 @@ function call(run: () => void): void {
 }
 
 /**
- * Schedules `run` on a shared timer. `rounds` maps each due time to the functions that wait for it.
+ * Schedules `run` on a shared timer. `timers` maps each due time to the functions that wait for it.
  */
-function joinRound(rounds: Map<number, Set<() => void>>, ms: number, run: () => void): Timer {
+function joinTimer(timers: Map<number, Set<() => void>>, ms: number, run: () => void): Timer {
   const nowMs = performance.timeOrigin + performance.now();
   const stepMs = ROUNDING_STEP_MS * 2 ** Math.floor(Math.log2(ms / ROUNDING_STEP_MS));
   const dueMs = Math.round((nowMs + ms) / stepMs) * stepMs;
-  const waiting = rounds.get(dueMs) ?? new Set();
-  if (!rounds.has(dueMs)) {
-    rounds.set(dueMs, waiting);
+  const waiting = timers.get(dueMs) ?? new Set();
+  if (!timers.has(dueMs)) {
+    timers.set(dueMs, waiting);
     new NodeTimer(dueMs - nowMs, () => {
-      rounds.delete(dueMs);
+      timers.delete(dueMs);
       for (const each of waiting) each();
     });
   }

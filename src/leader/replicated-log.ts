@@ -513,7 +513,9 @@ export class ReplicatedLog implements LeaderPath {
     }
   }
 
-  /** Prepares a flush (flush-round.ts). The keyspace then has no leader here until endFlush(). */
+  /**
+   * Prepares a flush (flush-keyspace.ts). The keyspace then has no leader here until endFlush().
+   */
   async #fence(keyspace: KeyspaceNumber, term: number): Promise<Reply> {
     const { logs } = this.#context;
     logs.raiseFence(keyspace, term);

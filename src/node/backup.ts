@@ -26,7 +26,7 @@ import {
 } from '../keyspace/slot-reads/quorum-copies.ts';
 import { decodeCursor } from '../protocol/messages/collection-chunks.ts';
 import type { ReplicationContext } from '../replication/replica/context.ts';
-import type { SendRequest } from '../replication/tombstone-gc/purge-round.ts';
+import type { SendRequest } from '../replication/tombstone-gc/purge.ts';
 import { slotOf } from '../ring/slot.ts';
 
 export interface BackupSurvey {

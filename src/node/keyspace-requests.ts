@@ -3,7 +3,7 @@
 
 import type { KeyspaceNumber } from '../base/ids.ts';
 import type { SlotSet } from '../base/slot-set.ts';
-import { flushKeyspace } from '../keyspace/flush/flush-round.ts';
+import { flushKeyspace } from '../keyspace/flush/flush-keyspace.ts';
 import { countKeys } from '../keyspace/listing/key-counts.ts';
 import { listKeys } from '../keyspace/listing/key-listing.ts';
 import { pickKey } from '../keyspace/listing/random-key.ts';
@@ -11,7 +11,7 @@ import type { LogContext } from '../leader/log/log-context.ts';
 import { refuseDropped } from '../protocol/keyspace.ts';
 import type { KeyPage } from '../protocol/request.ts';
 import type { Coordinator } from '../replication/coordinator/coordinator.ts';
-import type { SendRequest } from '../replication/tombstone-gc/purge-round.ts';
+import type { SendRequest } from '../replication/tombstone-gc/purge.ts';
 import type { ClusterMap } from './cluster-map.ts';
 import type { GetRequest, ListRequest } from './store.ts';
 

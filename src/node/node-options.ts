@@ -30,7 +30,7 @@ export interface NodeOptions {
   /** Milliseconds after which the outcome of a request is decided without the missing replicas. */
   readonly requestMs?: number;
   readonly storage?: EngineOptions;
-  /** Milliseconds between the latest delete in a slot and the purge round that erases it. */
+  /** Milliseconds between the latest delete in a slot and the purge that erases it. */
   readonly purgePauseMs?: number;
   /**
    * Grace period in milliseconds before an expired value's bytes are removed

@@ -46,9 +46,9 @@ export class RepairScheduler {
     this.#antiEntropy.start();
   }
 
-  /** See AntiEntropy.runRoundEarly(). */
-  runRoundEarly(): boolean {
-    return this.#antiEntropy.runRoundEarly();
+  /** See AntiEntropy.runPassEarly(). */
+  runPassEarly(): boolean {
+    return this.#antiEntropy.runPassEarly();
   }
 
   close(): void {

@@ -1,5 +1,5 @@
 // Takes the steps for which a starting node waits as soon as they are possible. Otherwise each step
-// of a new cluster would wait for the next round of anti-entropy or gossip.
+// of a new cluster would wait for the next pass of anti-entropy or round of gossip.
 
 import type { ReplicationContext } from '../replication/replica/context.ts';
 import type { ClusterMap } from './cluster-map.ts';
@@ -41,6 +41,6 @@ export class StartProgress {
     const areAllReady = map.present.every((member) => {
       return map.isAlive(member) && map.gossip.heartbeat(member).epoch === map.epoch;
     });
-    if (areAllReady && repairScheduler.runRoundEarly()) this.#comparedEpoch = map.epoch;
+    if (areAllReady && repairScheduler.runPassEarly()) this.#comparedEpoch = map.epoch;
   }
 }

@@ -61,10 +61,10 @@ export interface Grant {
   readonly isTrusted: boolean;
 }
 
-/** One round of pre-votes or votes. */
+/** One attempt to collect pre-votes or votes. */
 export interface Ballot {
   readonly isPreVote: boolean;
-  /** The term of the candidate's log when the round began. */
+  /** The term of the candidate's log when the attempt began. */
   readonly term: number;
   /** The lowest term in which the candidate wants to lead. */
   readonly termMin: number;

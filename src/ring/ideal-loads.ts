@@ -1,7 +1,7 @@
 // The number of slots of which each member should hold a replica.
 
 import { SLOT_COUNT } from '../base/ids.ts';
-import { type Replication, roundsOf } from './replica-rule.ts';
+import { type Replication, tiersOf } from './replica-rule.ts';
 import type { Member } from './ring.ts';
 
 /**
@@ -9,7 +9,7 @@ import type { Member } from './ring.ts';
  * in proportion to capacity as far as the placement rules permit. The loads sum to the number of
  * copies · 16,384.
  *
- * A host holds a slot at most once, and each round of ReplicaRule takes a rack once. So a large
+ * A host holds a slot at most once, and each tier of ReplicaRule takes a rack once. So a large
  * host among small ones cannot have its full share, and a rack of two hosts beside racks of ten
  * gets more than its share. The difference is distributed over the others by water-filling, first
  * over the racks and then over the hosts of each rack.
@@ -32,15 +32,15 @@ function idealsWithin(members: readonly Member[], n: number): Float64Array {
   const all = members.map((_, index) => index);
   const racks = grouped(all, (i) => `${members[i]?.rack}\n${members[i]?.dataCenter}`);
   const hosts = racks.map((rack) => grouped(rack, (i) => members[i]?.host ?? ''));
-  const { fullRounds } = roundsOf(members, n);
+  const { fullTiers } = tiersOf(members, n);
   const weigh = (group: readonly number[]) =>
     group.reduce((sum, i) => sum + (members[i]?.capacity ?? 0), 0);
   const rackLoads = waterFill(
     n * SLOT_COUNT,
     racks.map((rack, r) => {
       const size = hosts[r]?.length ?? 0;
-      const minimum = Math.min(size, fullRounds) * SLOT_COUNT;
-      const maximum = Math.min(size, fullRounds + 1) * SLOT_COUNT;
+      const minimum = Math.min(size, fullTiers) * SLOT_COUNT;
+      const maximum = Math.min(size, fullTiers + 1) * SLOT_COUNT;
       return { weight: weigh(rack), minimum, maximum };
     }),
   );

@@ -2,14 +2,14 @@
 // balances replica loads, use this rule:
 //
 //   1. Two replicas never share a host: only the first node of each host counts.
-//   2. Hosts are taken from the racks in rounds: no rack gets its second replica before every rack
+//   2. Hosts are taken from the racks in tiers: no rack gets its second replica before every rack
 //      has its first. If there are as many racks as replicas, all replicas are in distinct racks.
 //   3. With counts for each data center, rules 1 and 2 apply to each data center separately. Data
 //      centers without a count hold neither replicas nor fallbacks.
 //
-// One pass is enough for all rounds. The sizes of the racks determine in how many rounds every rack
-// takes part (`fullRounds`). Hosts of these rounds are always accepted; those of the following,
-// incomplete round only until its `extras` are used up.
+// One pass is enough for all tiers. The sizes of the racks determine in how many tiers every rack
+// takes part (`fullTiers`). Hosts of these tiers are always accepted; those of the following,
+// incomplete tier only until its `extras` are used up.
 
 import type { Member } from './ring.ts';
 import { impossible } from './ring-checks.ts';
@@ -25,7 +25,7 @@ export function totalOf(replication: Replication): number {
 
 /** How the replicas of a slot are distributed within one data center, or within the whole ring. */
 export interface Zone {
-  readonly fullRounds: number;
+  readonly fullTiers: number;
   readonly extras: number;
 }
 
@@ -63,7 +63,7 @@ export class ReplicaRule {
     );
     this.#seenHost = new Uint32Array(members.length);
     this.#metInRack = new Uint32Array(members.length);
-    this.#zones = zones.map((zone) => roundsOf(zone.members, zone.count));
+    this.#zones = zones.map((zone) => tiersOf(zone.members, zone.count));
     this.#extrasLeft = new Int32Array(zones.length);
     this.n = zones.reduce((sum, zone) => sum + zone.count, 0);
     this.hostCount = zones.reduce((sum, zone) => sum + countHosts(zone.members), 0);
@@ -95,19 +95,19 @@ export class ReplicaRule {
     if (zone < 0 || this.#seenHost[host] === this.#walk) return 'skipped';
     this.#seenHost[host] = this.#walk;
     const rack = this.#rackOf[member] as number;
-    const round = this.#metInRack[rack] as number;
-    if (round === 0) this.#racksMet.push(rack);
-    this.#metInRack[rack] = round + 1;
-    if (!this.#mayTake(zone, round)) return 'fallback';
+    const tier = this.#metInRack[rack] as number;
+    if (tier === 0) this.#racksMet.push(rack);
+    this.#metInRack[rack] = tier + 1;
+    if (!this.#mayTake(zone, tier)) return 'fallback';
     this.#accepted++;
     return 'primary';
   }
 
-  #mayTake(zone: number, round: number): boolean {
-    const { fullRounds } = this.#zones[zone] as Zone;
-    if (round < fullRounds) return true;
+  #mayTake(zone: number, tier: number): boolean {
+    const { fullTiers } = this.#zones[zone] as Zone;
+    if (tier < fullTiers) return true;
     const left = this.#extrasLeft[zone] as number;
-    if (round > fullRounds || left === 0) return false;
+    if (tier > fullTiers || left === 0) return false;
     this.#extrasLeft[zone] = left - 1;
     return true;
   }
@@ -149,21 +149,21 @@ function checkCount(count: number, where: string): void {
   );
 }
 
-/** Computes how `count` replicas are distributed if each round takes one host from each rack. */
-export function roundsOf(members: readonly Member[], count: number): Zone {
+/** Computes how `count` replicas are distributed if each tier takes one host from each rack. */
+export function tiersOf(members: readonly Member[], count: number): Zone {
   const hostsByRack = new Map<string, Set<string>>();
   for (const { dataCenter, rack, host } of members) {
     const name = `${rack}\n${dataCenter}`;
     hostsByRack.set(name, (hostsByRack.get(name) ?? new Set()).add(host));
   }
   const sizes = [...hostsByRack.values()].map((hosts) => hosts.size);
-  let fullRounds = 0;
+  let fullTiers = 0;
   let taken = 0;
   for (;;) {
-    const more = sizes.filter((size) => size > fullRounds).length;
-    if (more === 0 || taken + more > count) return { fullRounds, extras: count - taken };
+    const more = sizes.filter((size) => size > fullTiers).length;
+    if (more === 0 || taken + more > count) return { fullTiers, extras: count - taken };
     taken += more;
-    fullRounds++;
+    fullTiers++;
   }
 }
 

@@ -1,6 +1,6 @@
-// The reads of collections in a round (instant-reads.ts). Each look runs their ordinary handlers on
-// a view of unconfirmed copies (protocol/replica-reads.ts). As on the leader, a handler only
-// records its effects, which are performed once, together with the reply.
+// The reads of collections in a read sequence (instant-reads.ts). Each look runs their ordinary
+// handlers on a view of unconfirmed copies (protocol/replica-reads.ts). As on the leader, a handler
+// only records its effects, which are performed once, together with the reply.
 
 import { keyHash, keysOf, onlyKeyOf } from '../commands/command-keys.ts';
 import { bytesOf, isError, type Reply } from '../commands/replies/reply.ts';
@@ -46,7 +46,7 @@ function mayKeepReply(call: ClientCall): boolean {
   return call.command.traits.hasCacheableReply && !call.session.isHttp && isShareable(call);
 }
 
-/** What the reads of collections in one round share. */
+/** What the reads of collections in one sequence share. */
 export class CollectionReads {
   readonly view: ReplicaView;
   readonly run: ReadOnlyRun;

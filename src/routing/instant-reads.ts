@@ -3,13 +3,14 @@
 // collection-reads.ts). A command without a proof after a few looks goes to the leader, and for a
 // while so do the later reads of the keys that were at fault.
 //
-// Consecutive reads of a connection form a round, whose looks share an instant, so they keep their
-// order without waiting for each other. Each keeps its place in the client queue meanwhile, which
-// holds back later commands. A read of large values continues alone, when its client has taken the
-// earlier replies and the node has room.
+// Consecutive reads of a connection form a _read sequence_, whose looks share an instant, so they
+// keep their order without waiting for each other. Each keeps its place in the client queue
+// meanwhile, which holds back later commands. A read of large values continues alone, when its
+// client has taken the earlier replies and the node has room.
 //
-// A round takes its permits later than its commands were admitted, so it passes admission control
-// again, as a whole. Overload never sends a command to the leader, where it would cost more.
+// A sequence takes its permits later than its commands were admitted, so it passes admission
+// control again, as a whole. Overload never sends a command to the leader, where it would cost
+// more.
 
 import type { MaybePromise } from '../base/maybe-promise.ts';
 import type { CommandSpec } from '../commands/command-spec.ts';
@@ -20,18 +21,18 @@ import { type ClientCommand, SILENCE } from './client-command.ts';
 import { CollectionRead, CollectionReads } from './collection-reads.ts';
 import { StringRead } from './string-read.ts';
 
-/** The reads of a round start at once, so their number must be small for admission control. */
-const ROUND_KEYS_MAX = 1_024;
+/** The reads of a sequence start at once, so their number must be small for admission control. */
+const SEQUENCE_KEYS_MAX = 1_024;
 
 type Read = StringRead | CollectionRead;
 type RunOnLeader = (call: ClientCall, command: ClientCommand) => MaybePromise<Reply>;
 
-/** By client queue, the last round, while it has not begun. */
-const openRounds = new WeakMap<object, Round | undefined>();
+/** By client queue, the last sequence, while it has not begun. */
+const openSequences = new WeakMap<object, ReadSequence | undefined>();
 const RESOLVED = Promise.resolve();
 
 export function isInstantRead({ traits }: CommandSpec, args: readonly Buffer[]): boolean {
-  return traits.instantRead !== undefined && args.length - 1 <= ROUND_KEYS_MAX;
+  return traits.instantRead !== undefined && args.length - 1 <= SEQUENCE_KEYS_MAX;
 }
 
 /** Passes the reply to `command` later. The command must have a place in its client queue. */
@@ -40,22 +41,22 @@ export function readAtOneInstant(
   command: ClientCommand,
   runOnLeader: RunOnLeader,
 ): Reply {
-  let round = openRounds.get(command.queue);
-  if (round === undefined || !round.hasRoomFor(command)) {
-    round = new Round(command, runOnLeader);
-    openRounds.set(command.queue, round);
+  let sequence = openSequences.get(command.queue);
+  if (sequence === undefined || !sequence.hasRoomFor(command)) {
+    sequence = new ReadSequence(command, runOnLeader);
+    openSequences.set(command.queue, sequence);
   }
-  round.add(call, command);
+  sequence.add(call, command);
   return SENT;
 }
 
-class Round {
+class ReadSequence {
   readonly #runOnLeader: RunOnLeader;
   readonly #reads: Read[] = [];
   #keyCount = 0;
   #hasStrings = false;
   #hasCollections = false;
-  /** Set when a round with collections begins. */
+  /** Set when a sequence with collections begins. */
   #collections: CollectionReads | undefined;
   /** The number of open parts of the current look. */
   #lookingCount = 0;
@@ -75,7 +76,7 @@ class Round {
 
   hasRoomFor(command: ClientCommand): boolean {
     const isNext = this.#reads.at(-1)?.command.number === command.number - 1;
-    return isNext && this.#keyCount + countKeys(command) <= ROUND_KEYS_MAX;
+    return isNext && this.#keyCount + countKeys(command) <= SEQUENCE_KEYS_MAX;
   }
 
   add(call: ClientCall, command: ClientCommand): void {
@@ -96,8 +97,8 @@ class Round {
 
   #takeTurn(): void {
     const { call, command } = this.#reads[0] as Read;
-    // Deleting the entry would make the map shrink and grow again for each round.
-    if (openRounds.get(command.queue) === this) openRounds.set(command.queue, undefined);
+    // Deleting the entry would make the map shrink and grow again for each sequence.
+    if (openSequences.get(command.queue) === this) openSequences.set(command.queue, undefined);
     const needsLeader =
       this.#delaysLeader() || this.#followsUndecidedWrite(call) || this.#hasBusyKey();
     if (needsLeader) for (const read of this.#reads) this.#sendToLeader(read);
@@ -111,7 +112,7 @@ class Round {
     return this.#hasCollections && next !== undefined && !next.isInstantRead;
   }
 
-  /** The outcomes of the earlier writes are known only when the round has its turn. */
+  /** The outcomes of the earlier writes are known only when the sequence has its turn. */
   #followsUndecidedWrite({ session }: ClientCall): boolean {
     return this.#hasCollections && session.hasUndecidedWrite;
   }
@@ -173,13 +174,13 @@ class Round {
     this.#proceed();
   }
 
-  /** Has reads begin again in new rounds, each of which ends with a large read. */
+  /** Has reads begin again in new sequences, each of which ends with a large read. */
   #regroup(reads: readonly Read[]): void {
-    let round: Round | undefined;
+    let sequence: ReadSequence | undefined;
     for (const read of reads) {
-      round ??= new Round(read.command, this.#runOnLeader);
-      round.add(read.call, read.command);
-      if (read instanceof StringRead && read.needsRoom) round = undefined;
+      sequence ??= new ReadSequence(read.command, this.#runOnLeader);
+      sequence.add(read.call, read.command);
+      if (read instanceof StringRead && read.needsRoom) sequence = undefined;
     }
   }
 

@@ -1,5 +1,5 @@
-// One MGET, EXISTS or GET in a round (instant-reads.ts). A key is proven to have had its value at
-// the instant of a look in one of two ways:
+// One MGET, EXISTS or GET in a read sequence (instant-reads.ts). A key is proven to have had its
+// value at the instant of a look in one of two ways:
 //
 // - Its local copy was read at that instant, and the other replicas have confirmed the version. No
 //   committed transaction is missing from such a copy, because its keys are marked on a majority
@@ -44,8 +44,8 @@ const RETRY_MS = 10;
 
 type Answer = Exclude<GetOutcome, { kind: 'no-answer' }>;
 
-interface ReadRound {
-  /** Whether the round has several keys. A single quorum read is atomic by itself. */
+interface EnclosingSequence {
+  /** Whether the sequence has several keys. A single quorum read is atomic by itself. */
   readonly needsProof: boolean;
   noteLooked(): void;
 }
@@ -77,7 +77,7 @@ export class StringRead implements KeyList {
   readonly isAdmitted = true;
   /** Whether the last look has stopped at its limit of memory. */
   needsRoom = false;
-  readonly #round: ReadRound;
+  readonly #sequence: EnclosingSequence;
   readonly #rule: ReplyRule;
   readonly #items: Reply[];
   readonly #outcomes: (GetOutcome | undefined)[];
@@ -104,12 +104,12 @@ export class StringRead implements KeyList {
   /** The most bytes that any look has read, including its unconfirmed copies. */
   #peakBytes = 0;
 
-  constructor(call: ClientCall, command: ClientCommand, round: ReadRound) {
+  constructor(call: ClientCall, command: ClientCommand, sequence: EnclosingSequence) {
     this.call = call;
     this.command = command;
     this.count = call.args.length - 1;
     this.needsVersions = call.isTracked;
-    this.#round = round;
+    this.#sequence = sequence;
     this.#rule = RULES[call.command.traits.instantRead as InstantReply];
     this.#items = new Array(this.count);
     this.#outcomes = new Array(this.count);
@@ -184,7 +184,7 @@ export class StringRead implements KeyList {
 
   mayAnswer(): boolean {
     if (!this.#mayAvoidLeader) return false;
-    if (this.#isUnanswered || !this.#round.needsProof) return true;
+    if (this.#isUnanswered || !this.#sequence.needsProof) return true;
     return this.#unproven === undefined && !this.needsRoom;
   }
 
@@ -210,7 +210,7 @@ export class StringRead implements KeyList {
    * again may be stale, so a quorum read repairs it. If other keys differ then, the writes go on.
    */
   dropsDiffering(index: number): boolean {
-    if (!this.#round.needsProof) return false;
+    if (!this.#sequence.needsProof) return false;
     const differing = (this.#differing ??= new Set());
     if (differing.has(index)) return this.#isContended;
     differing.add(index);
@@ -303,7 +303,7 @@ export class StringRead implements KeyList {
   }
 
   #endRequest(): void {
-    if (--this.#openCount === 0) this.#round.noteLooked();
+    if (--this.#openCount === 0) this.#sequence.noteLooked();
   }
 
   /** Reports the effects of the last look, and passes on its reply. */

@@ -1,5 +1,5 @@
-// The connections and the rounds of reads (instant-reads.ts) that wait for admission, in order of
-// arrival. They resume as soon as the node admits requests again, or when they have waited too
+// The connections and the sequences of reads (instant-reads.ts) that wait for admission, in order
+// of arrival. They resume as soon as the node admits requests again, or when they have waited too
 // long, in which case their commands are rejected.
 
 import type { Clock } from '../host/host.ts';

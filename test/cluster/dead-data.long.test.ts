@@ -1,5 +1,5 @@
 // Tests that a real node's background thread frees expired values while another node is down, which
-// blocks purge rounds. dead-data.release.test.ts runs the same test at full size.
+// blocks purges. dead-data.release.test.ts runs the same test at full size.
 
 import { equal } from 'node:assert/strict';
 import { test } from 'node:test';

@@ -8,7 +8,7 @@ import { type RunningCluster, type RunningNode, startCluster } from '../support/
 import { metricsOf } from '../support/node-metrics.ts';
 import { until } from '../support/until.ts';
 
-/** Hash tags that put the keys into few slots, so that a few purge rounds are enough. */
+/** Hash tags that put the keys into few slots, so that a few purges are enough. */
 const TAGS = ['a', 'b', 'c', 'd'];
 const KEYS_PER_TAG = 30;
 const DOWN_NODE = 2;

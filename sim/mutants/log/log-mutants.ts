@@ -166,7 +166,7 @@ const SURROUNDINGS: readonly Mutant[] = [
   },
   {
     name: 'a flush does not cover logged writes',
-    file: 'src/keyspace/flush/flush-round.ts',
+    file: 'src/keyspace/flush/flush-keyspace.ts',
     text: 'if (term === 0) return EMPTY_VECTOR;',
     becomes: 'if (term !== undefined) return EMPTY_VECTOR;',
   },

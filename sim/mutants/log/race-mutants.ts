@@ -4,7 +4,7 @@
 import type { Mutant } from '../mutant.ts';
 
 const SUCCESSOR = 'src/causality/successor.ts';
-const FLUSH = 'src/keyspace/flush/flush-round.ts';
+const FLUSH = 'src/keyspace/flush/flush-keyspace.ts';
 const CHANGE = 'src/replication/replica/change.ts';
 
 export const RACE_MUTANTS: readonly Mutant[] = [
@@ -88,7 +88,7 @@ export const RACE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a purge watermark covers an entry that only some members have applied',
-    file: 'src/replication/tombstone-gc/purge-round.ts',
+    file: 'src/replication/tombstone-gc/purge.ts',
     text: 'const outsiders = await this.#confirmOutsiders(',
     becomes:
       'if (opened.some(({ position }) => position > 0)) for (const at of open) agreed.add(at);\n' +

@@ -60,7 +60,7 @@ export const RECORD_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a slot is purged under an open intent',
-    file: 'src/replication/tombstone-gc/round-member.ts',
+    file: 'src/replication/tombstone-gc/purge-member.ts',
     text: 'if (undecided.has(at.slot)) return false;',
     becomes: '',
   },

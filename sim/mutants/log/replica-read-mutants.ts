@@ -196,7 +196,7 @@ export const REPLICA_READ_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a purge ignores the entries that are not applied',
-    file: 'src/replication/tombstone-gc/round-member.ts',
+    file: 'src/replication/tombstone-gc/purge-member.ts',
     text: 'applying === undefined',
     becomes: 'true',
   },
@@ -213,8 +213,8 @@ export const REPLICA_READ_MUTANTS: readonly Mutant[] = [
     becomes: 'false',
   },
   {
-    name: 'a round confirms a value that has expired meanwhile',
-    file: 'src/replication/fast-path/reads/read-round.ts',
+    name: 'a remote read confirms a value that has expired meanwhile',
+    file: 'src/replication/fast-path/reads/remote-read.ts',
     text: ' && isStillLive(expiryOf(outcome), answeredMs)',
     becomes: '',
   },

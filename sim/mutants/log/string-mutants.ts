@@ -79,8 +79,8 @@ export const STRING_MUTANTS: readonly Mutant[] = [
     becomes: '',
   },
   {
-    name: 'a direct read returns an expired paged string',
-    file: 'src/replication/fast-path/reads/read-round.ts',
+    name: 'a remote read returns an expired paged string',
+    file: 'src/replication/fast-path/reads/remote-read.ts',
     text: ' && isStillLive(paged.head.expiresAt, answeredMs)',
     becomes: '',
   },

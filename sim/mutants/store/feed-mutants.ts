@@ -125,7 +125,7 @@ export const FEED_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a member runs the overdue last step of a flush',
-    file: 'src/keyspace/flush/flush-round.ts',
+    file: 'src/keyspace/flush/flush-keyspace.ts',
     text: 'this.#context.clock.monotonicMs() > begun.overdueMs',
     becomes: 'false',
   },

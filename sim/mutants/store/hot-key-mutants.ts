@@ -4,28 +4,28 @@ import type { Mutant } from '../mutant.ts';
 
 export const HOT_KEY_MUTANTS: readonly Mutant[] = [
   {
-    name: 'a read joins a round that has been sent',
+    name: 'a GET joins a remote read that has been sent',
     file: 'src/replication/fast-path/reads/remote-reads.ts',
-    text: 'hot && openRounds.get(hot)',
+    text: 'hot && openReads.get(hot)',
     becomes:
       'hot && (hot.last?.isOpen ? hot.last : ' +
-      '(hot.last = new ReadRound(this.#dependencies, key, primaries, hot)))',
+      '(hot.last = new RemoteRead(this.#dependencies, key, primaries, hot)))',
   },
   {
     name: 'a kept copy stands for any version',
-    file: 'src/replication/fast-path/reads/read-round.ts',
+    file: 'src/replication/fast-path/reads/remote-read.ts',
     text: ' && hasVersion(this.#content, copy.version)',
     becomes: '',
   },
   {
     name: 'a kept copy stands for an absent key',
-    file: 'src/replication/fast-path/reads/read-round.ts',
+    file: 'src/replication/fast-path/reads/remote-read.ts',
     text: 'return copy && ',
     becomes:
       'if (copy && this.#versionLength === 0) return ++this.#versionLength;\nreturn copy && ',
   },
   {
-    name: 'a direct read returns an expired value',
+    name: 'a remote read returns an expired value',
     file: 'src/replication/fast-path/reads/outcomes.ts',
     text: '{ expiresAt, isTombstone, time, valueFrom, valueLength } = copy;',
     becomes: '{ isTombstone, time, valueFrom, valueLength } = copy, expiresAt = 0;',
@@ -38,7 +38,7 @@ export const HOT_KEY_MUTANTS: readonly Mutant[] = [
       'key, hot ? { ...primaries, members: primaries.members.slice(0, 1) } : primaries, wanted',
   },
   {
-    name: 'a read joins a round instead of following its own write',
+    name: 'a GET joins a remote read instead of following its own write',
     file: 'src/replication/fast-path/fast-path.ts',
     text: 'this.remoteReads : this.#forwarding',
     becomes: 'this.remoteReads : this.remoteReads',
@@ -74,7 +74,7 @@ export const HOT_KEY_MUTANTS: readonly Mutant[] = [
     becomes: '',
   },
   {
-    name: 'a round waits for the transfer of another version',
+    name: 'a remote read waits for the transfer of another version',
     file: 'src/replication/hot-keys/object-fetches.ts',
     text: ' && version.equals(wanted.version)',
     becomes: '',

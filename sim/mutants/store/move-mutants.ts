@@ -66,13 +66,13 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
   {
     name: 'slots that have moved away are kept',
     file: 'src/replication/repair/released-slots.ts',
-    text: "dropSlots(context, rounds, keyspace, slots, 'giveUp');",
+    text: "dropSlots(context, purges, keyspace, slots, 'giveUp');",
     becomes: '',
     faultProfile: ['hasMoves'],
   },
   {
     name: 'a flush forgets what former members wrote',
-    file: 'src/keyspace/flush/flush-round.ts',
+    file: 'src/keyspace/flush/flush-keyspace.ts',
     text: 'mergeVectors(raisedWatermark(positioned), former)',
     becomes: 'mergeVectors(raisedWatermark(positioned), former.slice(former.length))',
     faultProfile: ['hasMoves'],

@@ -1,4 +1,4 @@
-// Tests on virtual time that a new cluster does not wait for the rounds of its background work.
+// Tests on virtual time that a new cluster does not wait for the timers of its background work.
 
 import { ok } from 'node:assert/strict';
 import { test } from 'node:test';

@@ -121,8 +121,8 @@ export class ClusterCopies {
     const ports = status.members.flatMap(({ clientAddress, httpAddress }) => {
       return [clientAddress, httpAddress].map((address) => splitAddress(address).port);
     });
-    const isDirect = ports.includes(splitAddress(addressOf(own)).port);
-    const isUsable = status.clusterUuid !== undefined || isDirect;
+    const isOwnPort = ports.includes(splitAddress(addressOf(own)).port);
+    const isUsable = status.clusterUuid !== undefined || isOwnPort;
     const urls = [own, ...others.filter(({ host }) => isUsable && host !== own.host)];
     return new ClusterCopies(status, urls, timeoutMs);
   }

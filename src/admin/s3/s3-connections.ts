@@ -29,7 +29,7 @@ export class S3Connections extends NodeHttpHandler {
   constructor(timeoutMs: number, ca: Buffer | undefined) {
     const proxies = { http_proxy: readProxy('HTTP_PROXY'), https_proxy: readProxy('HTTPS_PROXY') };
     const exempt = readExemptHosts();
-    const isLoopbackDirect = !exempt.includes(PROXY_LOOPBACK);
+    const isLoopbackExempt = !exempt.includes(PROXY_LOOPBACK);
     const createOptions = (noProxy: string) => {
       const proxyEnv = { ...proxies, no_proxy: noProxy };
       const options = { keepAlive: true, timeout: timeoutMs, proxyEnv };
@@ -40,9 +40,9 @@ export class S3Connections extends NodeHttpHandler {
         socketTimeout: timeoutMs,
       };
     };
-    super(createOptions(isLoopbackDirect ? `${exempt},${LOOPBACK_HOSTS}` : exempt));
+    super(createOptions(isLoopbackExempt ? `${exempt},${LOOPBACK_HOSTS}` : exempt));
     const hasProxy = proxies.http_proxy !== undefined || proxies.https_proxy !== undefined;
-    if (hasProxy && isLoopbackDirect)
+    if (hasProxy && isLoopbackExempt)
       this.#throughProxy = new NodeHttpHandler(createOptions(exempt));
   }
 

@@ -25,7 +25,7 @@ export function useLoaded<T>(
     error: undefined,
     isLoading: true,
   });
-  const [round, setRound] = useState(0);
+  const [reloadCount, setReloadCount] = useState(0);
   useEffect(() => {
     const controller = new AbortController();
     const { signal } = controller;
@@ -50,8 +50,8 @@ export function useLoaded<T>(
       controller.abort();
       clearTimeout(timer);
     };
-  }, [round, everyMs, ...inputs]);
-  return { ...state, reload: () => setRound((before) => before + 1) };
+  }, [reloadCount, everyMs, ...inputs]);
+  return { ...state, reload: () => setReloadCount((before) => before + 1) };
 }
 
 /** Polls a route of the HTTP API. Nothing is requested while `path` is undefined. */

@@ -25,7 +25,7 @@ export interface OpenedFile {
 export interface DiskReads {
   /** Undefined if the system or the file system cannot read without waiting. */
   readonly pageCache: PageCache | undefined;
-  readonly direct: DirectReads;
+  readonly inline: InlineReads;
   readonly queue: ReadQueue;
 }
 
@@ -79,7 +79,7 @@ export class NodeDiskFile implements DiskFile, QueuedFile {
 
   readNow(into: Buffer, offset: number): number | undefined {
     noteTraffic(into.length);
-    const { direct, pageCache, queue } = this.#reads;
+    const { inline, pageCache, queue } = this.#reads;
     if (pageCache !== undefined) {
       if (into.length > SYNC_READ_BYTES_MAX) return undefined;
       const length = Math.max(0, Math.min(into.length, this.#size - offset));
@@ -89,9 +89,9 @@ export class NodeDiskFile implements DiskFile, QueuedFile {
       return this.readCached(target, offset) ? length : undefined;
     }
     const fromMs = performance.now();
-    if (!direct.allows(fromMs, into.length)) return undefined;
+    if (!inline.allows(fromMs, into.length)) return undefined;
     const length = this.readBlocking(into, offset);
-    direct.recordRead(fromMs, performance.now());
+    inline.recordRead(fromMs, performance.now());
     return length;
   }
 
@@ -272,7 +272,7 @@ const SYNC_READ_BYTES_MAX = 64 * 1024;
  * So waiting for the device takes at most 1/50 of the time of the event loop, one read at a time.
  * If the data of a node does not fit into the page cache, nearly all reads use the thread pool.
  */
-export class DirectReads {
+export class InlineReads {
   readonly #deviceReads: () => number;
   #deviceReadsSeen: number;
   #backoffUntilMs = Number.NEGATIVE_INFINITY;

@@ -24,7 +24,7 @@ import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { Disk, DiskFile, DiskLock, DiskSpace } from '../host.ts';
 import { type FileLock, isDamagedLockError, tryLockFile } from './file-lock.ts';
-import { DirectReads, type DiskReads, diskError, errnoOf, NodeDiskFile } from './node-disk-file.ts';
+import { type DiskReads, diskError, errnoOf, InlineReads, NodeDiskFile } from './node-disk-file.ts';
 import { openPageCache } from './page-cache.ts';
 import { ReadQueue } from './read-queue.ts';
 
@@ -92,7 +92,7 @@ function deviceReads(): number {
 class NodeDisk implements Disk {
   readonly #directory: string;
   readonly #fileMode: number;
-  readonly #directReads = new DirectReads(deviceReads);
+  readonly #inlineReads = new InlineReads(deviceReads);
   /** Set by the first open file, which shows what the file system supports. */
   #reads: DiskReads | undefined;
 
@@ -152,7 +152,7 @@ class NodeDisk implements Disk {
   #createReads(fd: number): DiskReads {
     const opened = openPageCache();
     const pageCache = opened?.supports(fd) ? opened : undefined;
-    return { pageCache, direct: this.#directReads, queue: new ReadQueue(pageCache !== undefined) };
+    return { pageCache, inline: this.#inlineReads, queue: new ReadQueue(pageCache !== undefined) };
   }
 
   #path(name: string): string {

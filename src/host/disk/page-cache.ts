@@ -1,7 +1,7 @@
 // Reads from the operating system's page cache without waiting for the device. Node.js has no such
 // call, so functions of Linux are called through node:ffi: preadv2() with RWF_NOWAIT,
 // posix_fadvise() and cachestat(). Where the first two are unavailable, the disk has to guess
-// whether a read will wait (DirectReads in node-disk-file.ts).
+// whether a read will wait (InlineReads in node-disk-file.ts).
 
 import { readFileSync } from 'node:fs';
 import { isMainThread } from 'node:worker_threads';

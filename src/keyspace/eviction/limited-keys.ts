@@ -25,7 +25,7 @@ export interface LimitedKeysDependencies {
   mayEvict(): boolean;
   /** Resolves when the other nodes have reported their usage and accesses, or have timed out. */
   refresh(): Promise<void>;
-  /** Like refresh(), but waits as long as a round of the exchange takes. */
+  /** Like refresh(), but waits as long as a poll of the other nodes takes. */
   exchange(): Promise<void>;
   onEvicted(keyspace: KeyspaceNumber, key: Buffer): void;
 }

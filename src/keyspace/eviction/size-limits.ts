@@ -140,7 +140,7 @@ export class SizeLimits implements Limits, SizeListener {
     this.#budget = { usedBytes: 0, bytesMax: context.engine.memory.indexBytesMax / 2 };
     this.#exchange = new UsageExchange(context, {
       registers: () => settings.registers,
-      beginRound: () => this.#beginRound(),
+      beginPoll: () => this.#beginPoll(),
       onReply: (reply) => this.#merge(reply),
     });
     this.#dependencies = {
@@ -404,7 +404,7 @@ export class SizeLimits implements Limits, SizeListener {
     this.#reconciledSequence = sequence;
   }
 
-  #beginRound(): (usages: readonly Usage[]) => void {
+  #beginPoll(): (usages: readonly Usage[]) => void {
     this.#update();
     this.#save();
     const ledgers = this.#all.reduce((sum, keys) => sum + keys.ledgerCount, 0);

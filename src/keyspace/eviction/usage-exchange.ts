@@ -1,6 +1,6 @@
 // Exchanges the state that size limits need with the other live nodes: the settings, the usage of
 // the slots that each node leads, and the accesses that each node has seen to the other node's
-// keys. A node polls all other nodes in rounds: frequently while clients are active, and on demand
+// keys. A node polls all other nodes: frequently while clients are active, and on demand
 // before it rejects a write or evicts. A cluster that never had a limit sends nothing.
 
 import { ByteWriter } from '../../base/bytes.ts';
@@ -12,24 +12,24 @@ import type { ReplicationContext } from '../../replication/replica/context.ts';
 export interface ExchangeListener {
   registers(): readonly LimitRegister[];
   /**
-   * Called when a round begins. The returned callback receives the usage of the other nodes when
-   * the round ends.
+   * Called when a poll begins. The returned callback receives the usage of the other nodes when
+   * the poll ends.
    */
-  beginRound(): (usages: readonly Usage[]) => void;
+  beginPoll(): (usages: readonly Usage[]) => void;
   /** Merges the settings and the accesses of a response. */
   onReply(reply: UsageReply): void;
 }
 
 const IDLE_INTERVAL_MS = 1_000;
 /**
- * Interval between rounds while clients are active. It grows in large clusters, because every node
+ * Interval between polls while clients are active. It grows in large clusters, because every node
  * polls every other node.
  */
 const ACTIVE_INTERVAL_MS = 50;
 const ACTIVE_MS_PER_MEMBER = 8;
-/** Rounds stay frequent for this long after the last activity, until evictions have settled. */
+/** Polls stay frequent for this long after the last activity, until evictions have settled. */
 const ACTIVE_FOR_MS = 500;
-/** If a member takes longer than this to respond, the round continues with its previous report. */
+/** If a member takes longer than this to respond, the poll continues with its previous report. */
 const RESPONSE_TIMEOUT_MS = 500;
 /**
  * Size limit of the accesses queued for one member (65,536 accesses). Further accesses are dropped.
@@ -48,7 +48,7 @@ export class UsageExchange {
   readonly #outboxes: (ByteWriter | undefined)[] = [];
   readonly #reports = new Map<MemberIndex, readonly Usage[]>();
   #isRunning = false;
-  /** Resolves when the next exchange round that has not yet begun has ended. */
+  /** Resolves when the next poll that has not yet begun has ended. */
   #next: PromiseWithResolvers<void> | undefined;
   #timer: Timer | undefined;
   #wasActive = false;
@@ -66,7 +66,7 @@ export class UsageExchange {
     this.#next?.resolve();
   }
 
-  /** Starts the rounds if they are not running, and makes them frequent. */
+  /** Starts the polls if they are not running, and makes them frequent. */
   recordActivity(): void {
     if (this.#wasActive) return;
     this.#wasActive = true;
@@ -74,7 +74,7 @@ export class UsageExchange {
     if (isIdle && !this.#isRunning && this.#next === undefined) this.#schedule(0);
   }
 
-  /** Resolves when a round that begins after this call has ended. Never rejects. */
+  /** Resolves when a poll that begins after this call has ended. Never rejects. */
   refresh(): Promise<void> {
     if (this.#isClosed) return Promise.resolve();
     if (this.#next === undefined) {
@@ -124,15 +124,15 @@ export class UsageExchange {
 
   #schedule(ms: number): void {
     this.#timer?.cancel();
-    if (!this.#isClosed) this.#timer = this.#context.clock.after(ms, () => this.#runRound());
+    if (!this.#isClosed) this.#timer = this.#context.clock.after(ms, () => this.#runPoll());
   }
 
-  async #runRound(): Promise<void> {
+  async #runPoll(): Promise<void> {
     const { clock, view } = this.#context;
     const waiting = this.#next;
     this.#next = undefined;
     this.#isRunning = true;
-    const endRound = this.#listener.beginRound();
+    const endPoll = this.#listener.beginPoll();
     const members = Array.from({ length: view.memberCount }, (_, member) => member);
     const present = members.filter((member) => member !== view.self && view.isPresent(member));
     const alive = present.filter((member) => view.isAlive(member));
@@ -143,7 +143,7 @@ export class UsageExchange {
     }
     if (present.length === 0) this.isInformed = true;
     await Promise.all(alive.map((member) => this.exchangeWith(member)));
-    if (!this.#isClosed) endRound([...this.#reports.values()].flat());
+    if (!this.#isClosed) endPoll([...this.#reports.values()].flat());
     this.#isRunning = false;
     waiting?.resolve();
     const nowMs = clock.monotonicMs();

@@ -14,7 +14,7 @@ const EVICTION_IS_BEHIND = new KvorumError(
 
 /** Waiting writes are rejected when no write was admitted for this long. */
 const EVICTION_WAIT_MS = 2_000;
-/** Pause between exchange rounds while writes are waiting. */
+/** Pause between polls while writes are waiting. */
 const EVICTION_POLL_MS = 2;
 /**
  * After this time without progress, one write passes the writes in flight. They may be waiting for

@@ -22,7 +22,7 @@ import {
 import type { LocalRequests } from '../../replication/fast-path/forward-responder.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
 import { FastPathCopies } from '../../replication/replica/fast-path-copies.ts';
-import type { SendRequest } from '../../replication/tombstone-gc/purge-round.ts';
+import type { SendRequest } from '../../replication/tombstone-gc/purge.ts';
 import { KeySpan } from '../../storage/engine.ts';
 import { expectReply } from '../slot-reads/copy-source.ts';
 

@@ -8,7 +8,7 @@ import type { StoredObject } from '../../causality/stored-object.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import type { ClusterView, PeerResponse } from '../../protocol/cluster-view.ts';
 import type { CopiesReply, CopyRequest, Reply } from '../../protocol/messages/messages.ts';
-import type { SendRequest } from '../../replication/tombstone-gc/purge-round.ts';
+import type { SendRequest } from '../../replication/tombstone-gc/purge.ts';
 import { type Placement, SlotSurvey, type SurveyedSlots } from './slot-survey.ts';
 
 export type CopyRange = Omit<CopyRequest, 'kind'>;

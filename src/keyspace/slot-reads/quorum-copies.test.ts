@@ -9,7 +9,7 @@ import { encodeObject } from '../../causality/object-format.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import { ItemReader } from '../../protocol/messages/batch-items.ts';
 import type { CopyPosition } from '../../protocol/messages/messages.ts';
-import type { SendRequest } from '../../replication/tombstone-gc/purge-round.ts';
+import type { SendRequest } from '../../replication/tombstone-gc/purge.ts';
 import { slotOf } from '../../ring/slot.ts';
 import { openEngine } from '../../storage/open-engine.ts';
 import { createLiveSource } from './copy-source.ts';

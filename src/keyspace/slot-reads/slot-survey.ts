@@ -24,7 +24,7 @@ import {
   type QuorumRequirement,
   requirementOf,
 } from '../../protocol/quorum-requirement.ts';
-import type { SendRequest } from '../../replication/tombstone-gc/purge-round.ts';
+import type { SendRequest } from '../../replication/tombstone-gc/purge.ts';
 
 /** Where the slots are, in the current topology or in the topology of a snapshot. */
 export type Placement = Pick<ClusterView, 'epoch' | 'keyspace' | 'primaries'>;

@@ -17,7 +17,7 @@ import type {
   TakeRequest,
 } from '../../protocol/messages/snapshot-messages.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
-import type { FlushMember } from '../flush/flush-round.ts';
+import type { FlushMember } from '../flush/flush-keyspace.ts';
 import type { Placement } from '../slot-reads/slot-survey.ts';
 import { LocalSnapshot, lostSnapshotError } from './local-snapshot.ts';
 

@@ -18,7 +18,7 @@ import type {
   ChangesRequest,
   SnapshotRequest,
 } from '../../protocol/messages/snapshot-messages.ts';
-import type { SendRequest } from '../../replication/tombstone-gc/purge-round.ts';
+import type { SendRequest } from '../../replication/tombstone-gc/purge.ts';
 import { type CopyRange, type CopySource, expectReply } from '../slot-reads/copy-source.ts';
 import { type MemberReport, type Placement, SlotSurvey } from '../slot-reads/slot-survey.ts';
 import type { MemberPosition } from './backup-messages.ts';

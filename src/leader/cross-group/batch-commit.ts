@@ -23,7 +23,7 @@ import {
 import type { Receipt, WriteReceipt } from '../../protocol/request.ts';
 import { transferMs } from '../../replication/load/admission.ts';
 import { AHEAD_ENTRY_BYTES } from '../locking/large-entry.ts';
-import type { Round } from '../pacing/coordinated-round.ts';
+import type { Wave } from '../pacing/coordinated-wave.ts';
 import { runProcedure } from '../proposals/commit-calls.ts';
 import type { WriteSet } from '../write-set/write-set.ts';
 import type { LockedGroup } from './locked-group.ts';
@@ -44,7 +44,7 @@ export class BatchCommit {
   readonly receipts: { readonly read: Receipt; readonly write: WriteReceipt };
   readonly #dependencies: RemoteDependencies;
   readonly #id: TransactionId;
-  readonly #round: Round | undefined;
+  readonly #wave: Wave | undefined;
   readonly #reads: RemoteReads;
   readonly #nodes: NodeId[] = [];
   readonly #groupReceipts: WriteReceipt[] = [];
@@ -64,7 +64,7 @@ export class BatchCommit {
 
   constructor(
     dependencies: RemoteDependencies,
-    { id, round }: { readonly id: TransactionId; readonly round?: Round },
+    { id, wave }: { readonly id: TransactionId; readonly wave?: Wave },
     reads: RemoteReads,
   ) {
     const { clock, view } = dependencies.context;
@@ -74,7 +74,7 @@ export class BatchCommit {
     this.receipts = { read, write };
     this.#dependencies = dependencies;
     this.#id = id;
-    this.#round = round;
+    this.#wave = wave;
     this.#reads = reads;
     this.#renewal = clock.after(RENEWAL_MS, this.#renew);
   }
@@ -102,13 +102,13 @@ export class BatchCommit {
     const transaction = { id: this.#id, parts, isParallel: this.#isParallel };
     const outcome = await runProcedure(decide(transaction), this.#perform);
     this.#renewal.cancel();
-    await this.#round?.finishStep('decision');
+    await this.#wave?.finishStep('decision');
     const sendOutcome = () => {
       void runProcedure(finish(transaction, outcome), this.#perform);
       void this.whenResolved().then(() => this.#finished.resolve());
     };
     const isUrgent = wantsPositions || this.#unresolved.size > 0 || this.#reads.waiters.size > 0;
-    if (this.#round?.isLingering && !isUrgent) void this.#round.whenNextBegins().then(sendOutcome);
+    if (this.#wave?.isLingering && !isUrgent) void this.#wave.whenNextBegins().then(sendOutcome);
     else sendOutcome();
     if (outcome === 'aborted') return this.#hasFailure ? 'failure' : 'conflict';
     if (outcome === 'unknown') return outcome;
@@ -131,7 +131,7 @@ export class BatchCommit {
 
   /** Releases the locks instead of committing. */
   abort(): void {
-    this.#round?.skipDecision();
+    this.#wave?.skipDecision();
     this.#renewal.cancel();
     const groups = this.#listLockedGroups().map(({ group }) => group.id);
     void runProcedure(abort(this.#id, groups), this.#perform);

@@ -1,4 +1,4 @@
-// Divides the windows of one round into batches. A batch is one transaction, so its windows wait,
+// Divides the windows of one wave into batches. A batch is one transaction, so its windows wait,
 // abort and stay undecided together. Two windows share a batch only if that harms neither:
 //
 // - They have a key in common, so one would otherwise wait for the other.

@@ -24,7 +24,7 @@ import type { BatchDependencies } from '../execution/leader-state.ts';
 import { TransactionExecution } from '../execution/transaction-execution.ts';
 import { needsFinalPositions, renumberResult } from '../locking/result-positions.ts';
 import type { Group } from '../log/group.ts';
-import type { Round } from '../pacing/coordinated-round.ts';
+import type { Wave } from '../pacing/coordinated-wave.ts';
 import { Freezes } from '../pages/freezes.ts';
 import type { LeaderPages } from '../pages/hot-pages.ts';
 import { LARGE_EXTRA_MS, type Proposal } from '../proposals/proposal.ts';
@@ -54,7 +54,7 @@ export type CoordinationDependencies = Pick<
 
 export interface CoordinatedOptions {
   readonly id: TransactionId;
-  readonly round?: Round;
+  readonly wave?: Wave;
   /** How long the batch waits for a locked key, before it goes on without the key's proposals. */
   readonly lockWait: 'never' | 'briefly' | 'until-free';
   /** If set, the batch goes on without the proposals that compute a key of another group. */
@@ -152,7 +152,7 @@ export class CoordinatedBatch implements KeyGuard {
     const startMs = context.clock.monotonicMs();
     const writeSet = await this.#runUntilComplete();
     if (writeSet === undefined) this.#commit.abort();
-    await this.#options.round?.finishStep('run');
+    await this.#options.wave?.finishStep('run');
     const wantsPositions = this.#proposals.some(needsFinalPositions);
     const outcome = writeSet
       ? await this.#commit.commit(writeSet, wantsPositions)
@@ -173,8 +173,8 @@ export class CoordinatedBatch implements KeyGuard {
         context.traffic.keyspaces.noteCoordinated(proposal.keyspace, durationMs);
       }
       if (wantsPositions) renumberResult(proposal, this.#commit.finalOf);
-      // The rest of a partly committed window would miss the next round.
-      if (this.#options.round?.isLingering) proposal.queue.skipPause();
+      // The rest of a partly committed window would miss the next wave.
+      if (this.#options.wave?.isLingering) proposal.queue.skipPause();
       proposal.markLogged(proposal.hasWritten);
       if (outcome === 'committed') proposal.finish(proposal.result as Result);
       else proposal.abandon();

@@ -1,5 +1,5 @@
 // Decides when this node begins its coordinated batches (coordinated-batch.ts). Windows collect in
-// a queue while a round runs. The batches of the next round (batch-plan.ts) then begin together, so
+// a queue while a wave runs. The batches of the next wave (batch-plan.ts) then begin together, so
 // they share frames and syncs. Each keyspace has two such queues:
 //
 // 1. The batches of the first queue never wait for a lock, and leave out the commands that would.
@@ -7,7 +7,7 @@
 //    the same key. These batches wait briefly. On a busy node with many clients, the window first
 //    tries once more in the first queue.
 //
-// If the key stays locked, the window gets a batch for which no round waits.
+// If the key stays locked, the window gets a batch for which no wave waits.
 //
 // A leader does not wait for all coordinators, although their steps would then share more batches.
 // Where round trips limit the rate, that wait costs more than it saves.
@@ -15,7 +15,7 @@
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { SlotKey } from '../../protocol/messages/commit-messages.ts';
 import { RUNNING_MAX } from '../execution/large-transactions.ts';
-import { MANY_CLIENTS, type Round } from '../pacing/coordinated-round.ts';
+import { MANY_CLIENTS, type Wave } from '../pacing/coordinated-wave.ts';
 import { Linger } from '../pacing/linger.ts';
 import type { Proposal } from '../proposals/proposal.ts';
 import { nameOfSlotKey } from '../write-set/batch-record.ts';
@@ -26,25 +26,25 @@ import {
   type CoordinationDependencies,
 } from './coordinated-batch.ts';
 
-/** A round takes no further window once it has this many proposals. */
-const ROUND_PROPOSALS = 2_048;
+/** A wave takes no further window once it has this many proposals. */
+const WAVE_PROPOSALS = 2_048;
 /** A window with more keys waits for its locks, because each attempt would lock many in vain. */
 const NON_WAITING_KEYS_MAX = 32;
-/** With more contended keys for each of its windows, a round frees its locks without lingering. */
+/** With more contended keys for each of its windows, a wave frees its locks without lingering. */
 const CONTENDED_SHARE = 0.2;
 
-interface RoundQueue {
+interface WaveQueue {
   readonly lockWait: 'never' | 'briefly';
   readonly windows: Window[];
   /** Only the first queue lingers, because other transactions wait for the keys of the second. */
   readonly linger?: Linger;
-  latestRound?: Round;
+  latestWave?: Wave;
   isRunning: boolean;
 }
 
 interface KeyspaceQueues {
-  readonly nonWaiting: RoundQueue;
-  readonly waiting: RoundQueue;
+  readonly nonWaiting: WaveQueue;
+  readonly waiting: WaveQueue;
   /** By the name of a locked key, the last window that is in `waiting` or runs because of it. */
   readonly contended: Map<string, Window>;
 }
@@ -93,13 +93,13 @@ export class Coordination {
     const queue = name !== undefined || this.#mustWait(window) ? waiting : nonWaiting;
     queue.windows.push(window);
     queue.linger?.noteCommand(first.queue);
-    queue.latestRound?.noteArrival();
+    queue.latestWave?.noteArrival();
     if (!queue.isRunning) void this.#serve(queue, contended);
   }
 
   /** Records that a window within one group has followed a coordinated window of its client. */
   noteDeparture(keyspace: KeyspaceNumber): void {
-    this.#queues[keyspace]?.nonWaiting.latestRound?.noteDeparture();
+    this.#queues[keyspace]?.nonWaiting.latestWave?.noteDeparture();
   }
 
   #queuesOf(keyspace: KeyspaceNumber): KeyspaceQueues {
@@ -121,15 +121,15 @@ export class Coordination {
     return names.length > NON_WAITING_KEYS_MAX;
   }
 
-  async #serve(queue: RoundQueue, contended: KeyspaceQueues['contended']): Promise<void> {
+  async #serve(queue: WaveQueue, contended: KeyspaceQueues['contended']): Promise<void> {
     const { clock } = this.#dependencies.context;
     queue.isRunning = true;
     while (queue.windows.length > 0) {
       await new Promise<void>((resolve) => clock.atTickEnd(resolve));
-      const windows = takeRound(queue.windows);
+      const windows = takeWave(queue.windows);
       const isContended = contended.size > CONTENDED_SHARE * windows.length;
-      queue.linger?.noteRoundStart();
-      await this.#runRound(queue, windows, isContended ? undefined : queue.linger);
+      queue.linger?.noteWaveStart();
+      await this.#runWave(queue, windows, isContended ? undefined : queue.linger);
       for (const window of windows) {
         const name = window.names.at(-1) ?? '';
         if (contended.get(name) === window) contended.delete(name);
@@ -138,9 +138,9 @@ export class Coordination {
     queue.isRunning = false;
   }
 
-  /** Resolves when the next round may begin. */
-  #runRound(
-    queue: RoundQueue,
+  /** Resolves when the next wave may begin. */
+  #runWave(
+    queue: WaveQueue,
     windows: readonly Window[],
     linger: Linger | undefined,
   ): Promise<void> {
@@ -156,23 +156,23 @@ export class Coordination {
     }
     const related = splitByKeys(byAwaitedKey.get(undefined) ?? []);
     const plans = lockWait === 'never' ? mergeByGroups(related) : related;
-    const round = this.#dependencies.pacer.beginCoordinatedRound({
+    const wave = this.#dependencies.pacer.beginCoordinatedWave({
       batchCount: plans.length,
       clientCount: windows.length,
       commandCount: windows.reduce((sum, { proposals }) => sum + proposals.length, 0),
       waitsForLocks: lockWait !== 'never',
       linger,
     });
-    queue.latestRound = round;
+    queue.latestWave = wave;
     const executions = plans.map(async (plan) => {
       const allowedGroups = plan.isMerged ? plan.groups : undefined;
-      const batch = await this.#execute(plan.windows, { lockWait, allowedGroups, round });
+      const batch = await this.#execute(plan.windows, { lockWait, allowedGroups, wave });
       // Meanwhile the next commands of its clients join the queue. Otherwise two halves of the
-      // clients would take turns, at twice the number of rounds.
+      // clients would take turns, at twice the number of waves.
       if (queue.windows.length + windows.length > 1) await batch.whenResolved();
     });
-    void Promise.all(executions).then(() => round.noteFinished());
-    return round.ended;
+    void Promise.all(executions).then(() => wave.noteFinished());
+    return wave.ended;
   }
 
   #awaitedKeyOf({ proposals }: Window): SlotKey | undefined {
@@ -193,7 +193,7 @@ export class Coordination {
 
   async #execute(
     windows: readonly Pick<Window, 'proposals'>[],
-    options: Pick<CoordinatedOptions, 'allowedGroups' | 'awaitedKey' | 'lockWait' | 'round'>,
+    options: Pick<CoordinatedOptions, 'allowedGroups' | 'awaitedKey' | 'lockWait' | 'wave'>,
   ): Promise<CoordinatedBatch> {
     const hasWaited = options.lockWait !== 'never';
     const proposals = windows.flatMap((window) => window.proposals);
@@ -206,7 +206,7 @@ export class Coordination {
         // A window that has made progress tries again without waiting.
         if (!hasWaited && !firsts.has(proposal)) return;
         const mayRetry = !hasWaited && !this.#retriedWithoutWaiting.has(proposal);
-        if (mayRetry && options.round?.isBusyWithManyClients)
+        if (mayRetry && options.wave?.isBusyWithManyClients)
           this.#retriedWithoutWaiting.add(proposal);
         else this.#setbacks.set(proposal, { key, hasWaited });
       },
@@ -217,9 +217,9 @@ export class Coordination {
   }
 }
 
-function takeRound(windows: Window[]): Window[] {
+function takeWave(windows: Window[]): Window[] {
   let count = 0;
-  for (let proposalCount = 0; count < windows.length && proposalCount < ROUND_PROPOSALS; count++) {
+  for (let proposalCount = 0; count < windows.length && proposalCount < WAVE_PROPOSALS; count++) {
     proposalCount += windows[count]!.proposals.length;
   }
   return windows.splice(0, count);

@@ -8,13 +8,13 @@
 import type { Timer } from '../../host/host.ts';
 import { lastOf } from '../../raft/log-state.ts';
 import type { LeaderState } from '../execution/leader-state.ts';
-import { LINGER_MS_MAX, ROUND_MS_MAX } from '../pacing/pacer.ts';
+import { LINGER_MS_MAX, WAVE_MS_MAX } from '../pacing/pacer.ts';
 
 /**
  * How long a commit waits for a further command, and for the batch of a command that has arrived.
  * The change feed and the caches of clients learn of a write that much later.
  */
-export const HELD_MS_MAX = { idle: 5, working: ROUND_MS_MAX + LINGER_MS_MAX };
+export const HELD_MS_MAX = { idle: 5, working: WAVE_MS_MAX + LINGER_MS_MAX };
 /**
  * Each batch that comes in time to carry a commit scores a point, and any other batch loses one.
  * From `series` on, the leader expects a further entry although its queue is empty. A request for a

@@ -9,14 +9,14 @@
 //   group B   │ batch      │·│ batch     │
 //   group C     a command waits│ batch │
 //
-// Such a _round_ costs one frame for each peer and one sync, like the batch of a single group.
-// After a round of many clients, the node lingers for their next commands (linger.ts). Batches
-// across groups have several steps, which coordinated-round.ts keeps together in the same way.
+// Such a _wave_ costs one frame for each peer and one sync, like the batch of a single group.
+// After a wave of many clients, the node lingers for their next commands (linger.ts). Batches
+// across groups have several steps, which coordinated-wave.ts keeps together in the same way.
 //
 // No guarantee depends on this file, and a lone client never waits for its timer.
 
 import type { Clock, Timer } from '../../host/host.ts';
-import { Round, type RoundOptions } from './coordinated-round.ts';
+import { Wave, type WaveOptions } from './coordinated-wave.ts';
 import { Linger } from './linger.ts';
 
 /** The period over which the utilization of the event loop is measured. */
@@ -30,12 +30,12 @@ const BUSY_SHARE = 0.35;
 const MANY_CLIENTS = 3;
 const BUSY_SHARE_WITH_MANY_CLIENTS = 0.15;
 /**
- * A round waits at most this long for its batches, and the next round does not wait for the groups
+ * A wave waits at most this long for its batches, and the next wave does not wait for the groups
  * that took longer. A saturated node needs about half of it.
  */
-export const ROUND_MS_MAX = 20;
-/** A round lingers at most as long as its batches have taken, and at most for this time. */
-export const LINGER_MS_MAX = ROUND_MS_MAX / 2;
+export const WAVE_MS_MAX = 20;
+/** A wave lingers at most as long as its batches have taken, and at most for this time. */
+export const LINGER_MS_MAX = WAVE_MS_MAX / 2;
 /** The fixed cost matters little for a batch whose commands take this long. */
 const LARGE_BATCH_MS = 8;
 /** A batch begins only while fewer entries than this are uncommitted. Meanwhile the queue grows. */
@@ -60,11 +60,11 @@ export interface EndedRun {
 /** What the pacer knows about one leader. */
 export class Pace {
   readonly leader: PacedLeader;
-  /** `awaited`: the current round waits for its batch. `late`: no round waits for it. */
+  /** `awaited`: the current wave waits for its batch. `late`: no wave waits for it. */
   state: 'resting' | 'scheduled' | 'awaited' | 'late' = 'resting';
-  /** Whether its next batch belongs to a round. */
-  joinsRounds = false;
-  /** Whether its last batch took longer than a round may. */
+  /** Whether its next batch belongs to a wave. */
+  joinsWaves = false;
+  /** Whether its last batch took longer than a wave may. */
   isSlow = false;
   startMs = 0;
 
@@ -104,18 +104,18 @@ export class Pacer {
 
   /** Schedules a batch of a leader that is ready. The leader asks again after each commit. */
   request(pace: Pace): void {
-    const { joinsRounds, leader, state } = pace;
+    const { joinsWaves, leader, state } = pace;
     if (state === 'scheduled') return;
-    if (leader.uncommittedCount >= (joinsRounds ? 1 : UNCOMMITTED_MAX)) return;
+    if (leader.uncommittedCount >= (joinsWaves ? 1 : UNCOMMITTED_MAX)) return;
     this.finish(pace);
     pace.state = 'scheduled';
-    if (!joinsRounds) {
+    if (!joinsWaves) {
       this.#clock.atTickEnd(pace.beginAlone);
       return;
     }
     if (this.#next === undefined) this.#next = [pace];
     else this.#next.push(pace);
-    this.#scheduleRound();
+    this.#scheduleWave();
   }
 
   /** Records that the leader's batch is committed or has failed. It may have had none. */
@@ -124,37 +124,37 @@ export class Pacer {
     if (state !== 'awaited' && state !== 'late') return;
     const tookMs = this.#clock.monotonicMs() - startMs;
     pace.state = 'resting';
-    pace.isSlow = tookMs >= ROUND_MS_MAX;
+    pace.isSlow = tookMs >= WAVE_MS_MAX;
     if (state === 'awaited') this.#awaitedCount -= 1;
     if (this.#awaitedCount > 0 || this.#state !== 'running') return;
     if (this.#linger.isWorthwhile) this.#beginLingering(tookMs);
-    else this.#endRound();
+    else this.#endWave();
   }
 
   /** Records that a leader has queued a command of the client. */
-  noteCommand({ joinsRounds }: Pace, client: object): void {
-    if (!joinsRounds) return;
+  noteCommand({ joinsWaves }: Pace, client: object): void {
+    if (!joinsWaves) return;
     this.#linger.noteCommand(client);
-    if (this.#state === 'lingering' && this.#linger.isComplete) this.#endRound();
+    if (this.#state === 'lingering' && this.#linger.isComplete) this.#endWave();
   }
 
-  /** Lets the next round begin without lingering. */
+  /** Lets the next wave begin without lingering. */
   hurry(): void {
     this.#linger.noteUrgentWork();
-    if (this.#state === 'lingering') this.#endRound();
+    if (this.#state === 'lingering') this.#endWave();
   }
 
   /** Overlapping batches hide round trips, which matters more if they are large or go far. */
   noteRun(pace: Pace, { clientCount, isFull, runMs }: EndedRun): void {
     this.#measureLoad(clientCount);
     const isLarge = isFull || runMs >= LARGE_BATCH_MS;
-    pace.joinsRounds = this.#isBusy && !isLarge && pace.leader.hasMajorityNearby;
+    pace.joinsWaves = this.#isBusy && !isLarge && pace.leader.hasMajorityNearby;
   }
 
-  /** Begins a round of the batches that this node coordinates across groups. */
-  beginCoordinatedRound(options: RoundOptions): Round {
+  /** Begins a wave of the batches that this node coordinates across groups. */
+  beginCoordinatedWave(options: WaveOptions): Wave {
     this.#measureLoad(options.clientCount);
-    return new Round(this.#clock, options, this.#isBusy);
+    return new Wave(this.#clock, options, this.#isBusy);
   }
 
   #measureLoad(clientCount: number): void {
@@ -173,25 +173,25 @@ export class Pacer {
     period.clients = 0;
   }
 
-  #scheduleRound(): void {
+  #scheduleWave(): void {
     if (this.#next === undefined || this.#state === 'scheduled' || this.#state === 'lingering')
       return;
     if (this.#awaitedCount === 0) {
       this.#state = 'scheduled';
-      this.#clock.atTickEnd(this.#beginRound);
+      this.#clock.atTickEnd(this.#beginWave);
     } else {
-      const leftMs = this.#startMs + ROUND_MS_MAX - this.#clock.monotonicMs();
-      this.#timer ??= this.#clock.after(leftMs, this.#endRound);
+      const leftMs = this.#startMs + WAVE_MS_MAX - this.#clock.monotonicMs();
+      this.#timer ??= this.#clock.after(leftMs, this.#endWave);
     }
   }
 
-  readonly #beginRound = (): void => {
+  readonly #beginWave = (): void => {
     const paces = this.#next as Pace[];
     this.#state = 'running';
     this.#current = paces;
     this.#next = undefined;
     this.#startMs = this.#clock.monotonicMs();
-    this.#linger.noteRoundStart();
+    this.#linger.noteWaveStart();
     for (const pace of paces) {
       pace.state = pace.isSlow ? 'late' : 'awaited';
       pace.startMs = this.#startMs;
@@ -200,20 +200,20 @@ export class Pacer {
     for (const { leader } of paces) leader.beginBatch();
   };
 
-  #beginLingering(roundMs: number): void {
+  #beginLingering(waveMs: number): void {
     this.#state = 'lingering';
     this.#linger.begin();
     this.#timer?.cancel();
-    this.#timer = this.#clock.after(Math.min(roundMs, LINGER_MS_MAX), this.#endRound);
+    this.#timer = this.#clock.after(Math.min(waveMs, LINGER_MS_MAX), this.#endWave);
   }
 
-  readonly #endRound = (): void => {
+  readonly #endWave = (): void => {
     if (this.#state === 'lingering') this.#linger.end();
     for (const pace of this.#current) if (pace.state === 'awaited') pace.state = 'late';
     this.#state = 'resting';
     this.#awaitedCount = 0;
     this.#timer?.cancel();
     this.#timer = undefined;
-    this.#scheduleRound();
+    this.#scheduleWave();
   };
 }

@@ -35,7 +35,7 @@ export function collectMetrics(node: Components): NodeMetrics {
     rollbacks: node.context.rollback.detected,
     hints: hints.counters,
     hintsPending: listPendingHints(node),
-    purging: { ...node.rounds.counters, slots: dead.size },
+    purging: { ...node.purges.counters, slots: dead.size },
     purgeWaits: listPurgeWaits(node),
     consumers: node.feed.consumers.list(),
     peers: node.peers.counters,

@@ -9,7 +9,7 @@ import type { Host } from '../../host/host.ts';
 import type { LimitSettings } from '../../keyspace/eviction/limit-settings.ts';
 import { SizeLimits } from '../../keyspace/eviction/size-limits.ts';
 import { hasCopies } from '../../keyspace/flush/erase-copies.ts';
-import { FlushMember } from '../../keyspace/flush/flush-round.ts';
+import { FlushMember } from '../../keyspace/flush/flush-keyspace.ts';
 import { SavedCursors } from '../../keyspace/listing/saved-cursors.ts';
 import { SnapshotMember } from '../../keyspace/snapshot/snapshot-member.ts';
 import { Snapshots } from '../../keyspace/snapshot/snapshots.ts';
@@ -34,8 +34,8 @@ import { CorruptionRepairer } from '../../replication/repair/corruption-repair.t
 import { HintDelivery } from '../../replication/repair/hint-delivery.ts';
 import { FirstContacts } from '../../replication/replica/recovery/first-contacts.ts';
 import { Replica } from '../../replication/replica/replica.ts';
-import type { SendRequest } from '../../replication/tombstone-gc/purge-round.ts';
-import { RoundMember } from '../../replication/tombstone-gc/round-member.ts';
+import type { SendRequest } from '../../replication/tombstone-gc/purge.ts';
+import { PurgeMember } from '../../replication/tombstone-gc/purge-member.ts';
 import { TombstoneCollector } from '../../replication/tombstone-gc/tombstone-collector.ts';
 import type { AgreedTopology } from '../../topology/topology.ts';
 import { Backup } from '../backup.ts';
@@ -72,7 +72,7 @@ import { Responder } from '../transport/responder.ts';
 
 const PURGE_PAUSE_MS = 5_000;
 /**
- * Purge rounds get this multiple of the request timeout, because a slot may hold very many keys.
+ * Purges get this multiple of the request timeout, because a slot may hold very many keys.
  */
 const PURGE_TIMEOUT_FACTOR = 3;
 const ANTI_ENTROPY_INTERVAL_MS = 10_000;
@@ -116,7 +116,7 @@ export class Components {
   readonly cursors: SavedCursors;
   readonly responder: Responder;
   readonly delivery: HintDelivery;
-  readonly rounds: RoundMember;
+  readonly purges: PurgeMember;
   readonly corruptionRepairer: CorruptionRepairer;
   readonly tombstoneCollector: TombstoneCollector;
   readonly intents: IntentMigration;
@@ -174,8 +174,8 @@ export class Components {
       periodMs: options.antiEntropyMs ?? ANTI_ENTROPY_INTERVAL_MS,
       moveBytesPerSecond: options.moveBytesPerSecond,
     });
-    this.rounds = new RoundMember(context, this.log);
-    this.corruptionRepairer = new CorruptionRepairer(context, this.rounds);
+    this.purges = new PurgeMember(context, this.log);
+    this.corruptionRepairer = new CorruptionRepairer(context, this.purges);
     this.follower = this.#createFollower();
     this.servers.open({ map, peers, observers: replica.observers, ended: loaded.expiring.ended });
     this.limits = new SizeLimits(context, {
@@ -223,7 +223,7 @@ export class Components {
     this.snapshots = this.#createSnapshots(requestWithin);
     this.tombstoneCollector = new TombstoneCollector(context, {
       sendRequest,
-      member: this.rounds,
+      member: this.purges,
       snapshots: this.repairScheduler.comparison.snapshots,
       restMs: options.purgePauseMs ?? PURGE_PAUSE_MS,
     });
@@ -253,7 +253,7 @@ export class Components {
       map: this.map,
       host: this.host,
       context: this.context,
-      rounds: this.rounds,
+      purges: this.purges,
       onSwap: { before: () => this.plain.renew(), after: () => this.#followTopology() },
       handedOver: () => comparison.handOver.handedOver(),
       onSettled: () => comparison.handOver.settle(),
@@ -276,7 +276,7 @@ export class Components {
       log: this.log,
       forwarded: this.plain.forwarded,
       comparison: this.repairScheduler.comparison,
-      rounds: this.rounds,
+      purges: this.purges,
       flushes,
       snapshots: this.snapshotMember,
       topologies: this.follower,

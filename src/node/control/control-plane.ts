@@ -4,7 +4,7 @@
 import type { Acceptor } from '../../consensus/acceptor.ts';
 import { Proposer } from '../../consensus/proposer.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
-import type { SendRequest } from '../../replication/tombstone-gc/purge-round.ts';
+import type { SendRequest } from '../../replication/tombstone-gc/purge.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import type { ClusterIdentity } from '../identity/cluster-identity.ts';
 import type { NodeOptions } from '../node-options.ts';

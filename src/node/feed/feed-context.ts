@@ -1,7 +1,7 @@
 // What the parts of the change feed share, and how they reach the members.
 
 import type { KeyspaceNumber } from '../../base/ids.ts';
-import type { FlushMember } from '../../keyspace/flush/flush-round.ts';
+import type { FlushMember } from '../../keyspace/flush/flush-keyspace.ts';
 import type { ChunkPage } from '../../keyspace/slot-reads/collection-parts.ts';
 import type { Merger } from '../../merge/merger.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';

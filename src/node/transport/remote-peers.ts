@@ -357,7 +357,7 @@ export class RemotePeers implements Peers, Receiver {
         this.#handlers?.topology.observeEpoch(member, header.epoch);
       this.#dependencies.replica.hybridClock.observe(header.time);
       this.#dependencies.map.time.observe(header.clusterMs ?? 0);
-      let hasDirectReply = false;
+      let hasUnrelayedReply = false;
       while (r.left > 0) {
         if (!isDetached && !isBatchAt(frame, r.at)) {
           // Keys and values are views of the frame, and may have to wait for the disk.
@@ -365,9 +365,9 @@ export class RemotePeers implements Peers, Receiver {
           isDetached = true;
         }
         const message = readMessage(r);
-        if (!hasDirectReply && this.#isDirectReply(message, member)) {
+        if (!hasUnrelayedReply && this.#isUnrelayedReply(message, member)) {
           this.#recordReply(member);
-          hasDirectReply = true;
+          hasUnrelayedReply = true;
         }
         this.#handleMessage(member, header, message);
         if (message.kind === 'gossip') this.counters.gossipBytesReceived += frame.length;
@@ -388,7 +388,7 @@ export class RemotePeers implements Peers, Receiver {
     if (fault !== undefined) map.recordLinkFault(peer, fault);
     map.gossip.detector.recordDisconnect(member, clock.monotonicMs());
     for (const open of this.#pendingRequests.list()) {
-      if (open.relay?.delegate === member) this.#resendDirectly(open);
+      if (open.relay?.delegate === member) this.#resendWithoutRelay(open);
       if (!open.call.waitsForDeadline)
         this.#settle(open.id, member, { kind: 'lost', wasSent: true });
       else if (isWaitingFor(open, member)) open.slowMs = 0;
@@ -487,7 +487,7 @@ export class RemotePeers implements Peers, Receiver {
    * Resends a relayed request directly to the members that have not replied and may not have
    * received it.
    */
-  #resendDirectly(open: PendingRequest): void {
+  #resendWithoutRelay(open: PendingRequest): void {
     const { id, relay, members } = open;
     if (relay === undefined) return;
     open.relay = undefined;
@@ -509,7 +509,7 @@ export class RemotePeers implements Peers, Receiver {
    * Whether the message proves that this node's own messages reach the member. The reply to a
    * relayed request does not, because the request went through the delegate.
    */
-  #isDirectReply({ kind, requestId }: Message, member: MemberIndex): boolean {
+  #isUnrelayedReply({ kind, requestId }: Message, member: MemberIndex): boolean {
     return kind === 'reply' && !this.#pendingRequests.isRelayed(requestId, member);
   }
 
@@ -603,7 +603,7 @@ export class RemotePeers implements Peers, Receiver {
         open.slowMs = Number.POSITIVE_INFINITY;
         open.call.onSlow?.();
       }
-      if (open.relay !== undefined && open.relay.untilMs <= nowMs) this.#resendDirectly(open);
+      if (open.relay !== undefined && open.relay.untilMs <= nowMs) this.#resendWithoutRelay(open);
       if (open.deadlineMs > nowMs) continue;
       this.#reportTimeouts(open, nowMs);
       this.#reportAllLost(open.id, open.members);

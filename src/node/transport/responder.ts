@@ -9,7 +9,7 @@ import { decodeObject, encodeObject, readVersion } from '../../causality/object-
 import { EMPTY_OBJECT, type ObjectVersion } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import type { Log } from '../../host/host.ts';
-import type { FlushMember } from '../../keyspace/flush/flush-round.ts';
+import type { FlushMember } from '../../keyspace/flush/flush-keyspace.ts';
 import { pickLocalKey } from '../../keyspace/listing/random-key.ts';
 import { scanReplica } from '../../keyspace/listing/replica-scan.ts';
 import type { SavedCursors } from '../../keyspace/listing/saved-cursors.ts';
@@ -49,7 +49,7 @@ import {
 } from '../../replication/fast-path/forward-responder.ts';
 import {
   compareVersions,
-  handleDirectReads,
+  handleRemoteReads,
   readVersionBytes,
 } from '../../replication/fast-path/reads/read-responder.ts';
 import { storeHints } from '../../replication/fast-path/store-hints.ts';
@@ -62,7 +62,7 @@ import type { ReplicationContext } from '../../replication/replica/context.ts';
 import { countLocalKeys } from '../../replication/replica/local-keys.ts';
 import type { MergeResult } from '../../replication/replica/replica.ts';
 import { readStringPages } from '../../replication/strings/page-responder.ts';
-import type { RoundMember } from '../../replication/tombstone-gc/round-member.ts';
+import type { PurgeMember } from '../../replication/tombstone-gc/purge-member.ts';
 import { KeySpan } from '../../storage/engine.ts';
 
 const TOPOLOGY_CHANGED = new KvorumError(
@@ -78,7 +78,7 @@ export interface Services {
   readonly forwarded: LocalRequests;
   readonly log: ReplicatedLog;
   readonly comparison: Comparison;
-  readonly rounds: RoundMember;
+  readonly purges: PurgeMember;
   readonly flushes: FlushMember;
   readonly snapshots: SnapshotMember;
   readonly cursors: SavedCursors;
@@ -171,7 +171,7 @@ export class Responder {
 
   #respond(request: Request, lateMs: number, senderNode: number): MaybePromise<Reply> {
     const { admission, stalls, view } = this.#context;
-    const { comparison, coordinator, flushes, log, rounds, topologies, voter } = this.#services;
+    const { comparison, coordinator, flushes, log, purges, topologies, voter } = this.#services;
     switch (request.kind) {
       case 'store-copy':
         return this.#store(request, view.memberNumbered(senderNode));
@@ -182,7 +182,7 @@ export class Responder {
       case 'store-hint':
         return this.#storeHint(request);
       case 'read-many':
-        return handleDirectReads(this.#context, request);
+        return handleRemoteReads(this.#context, request);
       case 'store-hints':
         return stalls.run(request.items.length, () => storeHints(this.#context, request));
       case 'coordinate-many':
@@ -220,9 +220,9 @@ export class Responder {
       case 'read-cursor':
         return this.#services.cursors.respond(request);
       case 'open-purge':
-        return rounds.open(request);
+        return purges.open(request);
       case 'raise-watermarks':
-        return rounds.raise(request);
+        return purges.raise(request);
       case 'snapshot-digests':
       case 'list-changes':
       case 'digest-keys':

@@ -11,7 +11,7 @@ export interface Decision {
 
 /** Identifies an attempt to decide an epoch. No two attempts have the same ballot. */
 export interface Ballot {
-  readonly round: number;
+  readonly counter: number;
   /** Number of the node that makes the attempt. */
   readonly node: number;
 }
@@ -59,5 +59,5 @@ export type ConsensusReply =
    */
   | { readonly kind: 'birth'; readonly birth: number };
 
-export const BALLOT = record<Ballot>({ round: VARINT, node: VARINT });
+export const BALLOT = record<Ballot>({ counter: VARINT, node: VARINT });
 export const ACCEPTED = optional(record<Accepted>({ ballot: BALLOT, value: BYTES }));

@@ -77,7 +77,7 @@ test('results decode to outcomes unless corrected, and malformed bytes are rejec
   fc.assert(fc.property(mutants([RESULTS]), read), FUZZ);
 });
 
-test('direct-read entries round-trip, and malformed bytes are rejected', () => {
+test('remote-read entries round-trip, and malformed bytes are rejected', () => {
   const [w, content] = [new ByteWriter(), new ByteSpan()];
   writeEntry(w, 300, 0, content);
   content.pointAt(Buffer.from('object'));

@@ -132,7 +132,7 @@ const ATTEMPT = { epoch: VARINT, ballot: BALLOT, birth: VARINT };
 const ITEMS = record({ keyspace: KEYSPACE, items: BYTES });
 const NOTHING = record<object>({});
 
-/** The slots of a purge round share few vectors, so each is written once, and slots refer to it. */
+/** The slots of a purge share few vectors, so each is written once, and slots refer to it. */
 const SLOT_WATERMARKS = converted(
   record({ vectors: list(VECTOR), slots: list(record({ slot: SLOT, index: VARINT })) }),
   {

@@ -1,4 +1,4 @@
-// The messages of purge rounds (tombstone-gc/purge-round.ts) and of digest snapshots
+// The messages of purges (tombstone-gc/purge.ts) and of digest snapshots
 // (repair/digest-snapshots.ts). message-codec.ts defines their encoding.
 
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
@@ -9,7 +9,7 @@ export type PurgeRequest = OpenPurgeRequest | RaiseWatermarksRequest | SnapshotR
 export type SnapshotRequest = SnapshotSlotsRequest | SnapshotKeysRequest;
 export type PurgeReply = PurgeOpened | SnapshotDigests | ChangedKeys;
 
-/** Begins a purge round of these slots. Reply: `purge-opened`. */
+/** Begins a purge of these slots. Reply: `purge-opened`. */
 export interface OpenPurgeRequest {
   readonly kind: 'open-purge';
   readonly keyspace: KeyspaceNumber;
@@ -30,7 +30,7 @@ export interface PurgeOpened {
   readonly position: number;
   /** Values that expired before this time may be erased, in milliseconds since 1970. */
   readonly erasableMs: number;
-  /** The slots for which the node participates in the round, each with its watermark. */
+  /** The slots for which the node participates in the purge, each with its watermark. */
   readonly slots: readonly SlotWatermark[];
   /** The slots that the node must scan to find all dead keys. */
   readonly unindexed: readonly Slot[];
@@ -39,7 +39,7 @@ export interface PurgeOpened {
 }
 
 /**
- * Ends the round. All primaries have the writes that these watermarks cover. Reply: `raised`, when
+ * Ends the purge. All primaries have the writes that these watermarks cover. Reply: `raised`, when
  * the watermarks are durable.
  */
 export interface RaiseWatermarksRequest {

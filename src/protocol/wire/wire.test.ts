@@ -184,9 +184,9 @@ test('the fingerprint request and reply have the bytes of their examples', () =>
 });
 
 test('the vote has the bytes of its example', () => {
-  const ballot = { round: 1, node: 7 };
+  const ballot = { counter: 1, node: 7 };
   const request = { kind: 'prepare', epoch: 4, ballot, birth: 4_660 } as const;
-  const accepted = { ballot: { round: 1, node: 5 }, value: Buffer.from('any') };
+  const accepted = { ballot: { counter: 1, node: 5 }, value: Buffer.from('any') };
   equal(
     bytesOf({ kind: 'request', requestId: 258, request }),
     '01 00000102 11 04 01 07 b424'.replaceAll(' ', ''),

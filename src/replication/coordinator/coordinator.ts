@@ -237,7 +237,7 @@ export class Coordinator {
       const isTooLarge = carriedBytesOf(request) > COMPARED_BYTES_MAX;
       if (isTooLarge) return this.#editOptimistically(request, change, located);
     }
-    if (!isLogged(request, located.keyspace)) return this.#writeDirectly(request, located, endMs);
+    if (!isLogged(request, located.keyspace)) return this.#writeUnlogged(request, located, endMs);
     const direct = () => this.#writeWithoutMajority(request);
     return this.#writeLogged(request, located, { direct });
   }
@@ -279,12 +279,12 @@ export class Coordinator {
     const short = need.find((share) => countAlive(view, primaries, share) < share.needed);
     const [fallback] = short ? availableFallbacks(view, keyspace, at.slot, short.dataCenter) : [];
     const mayOffer = needsRead(request) && this.#placement.isPrimary(located);
-    if (fallback === undefined || !mayOffer) return await this.#writeDirectly(request, located);
+    if (fallback === undefined || !mayOffer) return await this.#writeUnlogged(request, located);
     const offer = this.#placement.withHome(request);
     const outcome = await this.forwarder.write({ keyspace, need }, offer, [fallback]);
     const isDeclined = outcome.kind === 'not-applied' && outcome.why === undefined;
     if (!isDeclined || !view.isAlive(fallback)) return outcome;
-    return await this.#writeDirectly(request, this.#placement.locate(request, true));
+    return await this.#writeUnlogged(request, this.#placement.locate(request, true));
   }
 
   /**
@@ -292,7 +292,7 @@ export class Coordinator {
    * primary, so that such writes take turns among the nodes that agree on the topology and on
    * which of them are alive.
    */
-  #writeDirectly(
+  #writeUnlogged(
     request: WriteRequest,
     located: LocatedKey,
     endMs?: number,
@@ -304,7 +304,7 @@ export class Coordinator {
     ) {
       const forwarded = this.#forward(request, located, need);
       const again = (deadlineMs: number) => {
-        return this.#writeDirectly(request, this.#placement.locate(request), deadlineMs);
+        return this.#writeUnlogged(request, this.#placement.locate(request), deadlineMs);
       };
       const untilMs = endMs ?? this.#placement.deadline() + extraMs(request);
       return this.#retryIfMoved(forwarded, again, untilMs);

@@ -1,5 +1,5 @@
 // Chooses the primary that coordinates a forwarded fast-path request, and the primaries that serve
-// a direct read. All slots share one ranking of the members, so the requests of a tick go to as few
+// a remote read. All slots share one ranking of the members, so the requests of a tick go to as few
 // nodes as possible. The ranking starts at the member after this node, which spreads the load from
 // different nodes.
 
@@ -25,7 +25,7 @@ interface MemberStatus {
   isRemote: boolean;
 }
 
-/** The R primaries that a direct read asks first, and the receipt if these agree. */
+/** The R primaries that a remote read asks first, and the receipt if these agree. */
 export interface ChosenPrimaries {
   readonly rules: Rules;
   readonly members: readonly MemberIndex[];

@@ -5,7 +5,8 @@
 // repeated with a new dot, which would replace the later puts of its key. So only the last pending
 // put of the key continues as an individual write, and the earlier puts share its outcome. Until
 // that is known, batches accept no request for the key. A put also shares the outcome of a later
-// put that has overtaken it. Without these rules, each put of a hot key would need its own round.
+// put that has overtaken it. Without these rules, each put of a hot key would need its own round
+// trip.
 
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { compareDots, type Dot } from '../../causality/dot.ts';

@@ -92,7 +92,7 @@ function encodeWrite(counter: number) {
   return { object: encodeObject(stored), version: version.copy() };
 }
 
-test('a transfer serves only the rounds that have found its version, while it is quick', (t) => {
+test('a transfer serves only the reads that have found its version, while it is quick', (t) => {
   const { calls, context, heat, hotKeys } = setUp(t);
   const coordinator = { forwarder: { hedger: { slowAfterMs: (_) => 30 } } } as Coordinator;
   const fetches = new ObjectFetches({ context, coordinator, hotKeys });

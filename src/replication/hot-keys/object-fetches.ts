@@ -1,6 +1,6 @@
 // Fetches the object of a hot key when a quorum has agreed on its version, but no response had the
 // value. Usually the value is too large for a batch, whose other reads should not wait for it. All
-// rounds that find the same version wait for one transfer, whenever it began.
+// remote reads that find the same version wait for one transfer, whenever it began.
 
 import { ByteSpan } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';

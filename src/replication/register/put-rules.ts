@@ -8,7 +8,7 @@
 //   a replica accepts the put    With the coordinator, that is two of three, and one of them had
 //                                each earlier write. The guess was right, and the put is settled.
 //   both replicas outrank it     The put is repeated with a later time. The reports were the first
-//                                round of the classic protocol, so there is never a third attempt.
+//                                phase of the classic protocol, so there is never a third attempt.
 //
 // A repetition is harmless only if nobody has seen the first attempt. The other replicas never show
 // an attempt that they outrank, so only the coordinator's copy is _tentative_. Its readers wait for

@@ -55,9 +55,9 @@ export class AntiEntropy {
   #rebuildPauseMs = REBUILD_PAUSE_MS;
   /** The latest epoch for which this node's missing slots have been copied. */
   #copiedEpoch = -1;
-  /** Number of slots rebuilt during this round. */
+  /** Number of slots rebuilt during this pass. */
   #slotsRecovered = 0;
-  /** Undefined during a round. */
+  /** Undefined during a pass. */
   #timer: Timer | undefined;
 
   constructor(context: ReplicationContext, comparison: Comparison, pace: AntiEntropyOptions) {
@@ -77,7 +77,7 @@ export class AntiEntropy {
 
   start(): void {
     this.#dueMs = this.#context.clock.monotonicMs() + this.#periodMs;
-    this.#scheduleNextRound();
+    this.#scheduleNextPass();
   }
 
   close(): void {
@@ -86,8 +86,8 @@ export class AntiEntropy {
     this.#comparison.close();
   }
 
-  /** Ends the pause before the next round. Returns false if a round is in progress. */
-  runRoundEarly(): boolean {
+  /** Ends the pause before the next pass. Returns false if a pass is in progress. */
+  runPassEarly(): boolean {
     if (this.#timer === undefined || this.#comparison.isClosed) return false;
     this.#timer.cancel();
     this.#rebuildPauseMs = REBUILD_PAUSE_MS;
@@ -101,7 +101,7 @@ export class AntiEntropy {
     return view.keyspaces.some(({ number }) => view.isGatheringForClients(number));
   }
 
-  #scheduleNextRound(): void {
+  #scheduleNextPass(): void {
     const { clock, rebuild } = this.#context;
     const isUrgent =
       rebuild.slotsWaiting > 0 || this.#comparison.handOver.isWaiting || this.#isGathering;
@@ -110,7 +110,7 @@ export class AntiEntropy {
   }
 
   /**
-   * Runs one round: compares with all members if the period has elapsed, otherwise only with the
+   * Runs one pass: compares with all members if the period has elapsed, otherwise only with the
    * members needed for a rebuild.
    */
   async #run(): Promise<void> {
@@ -137,20 +137,20 @@ export class AntiEntropy {
     for (const comparing of running) await comparing;
     const isWorthwhile = wasIdle || this.#slotsRecovered > 0;
     this.#rebuildPauseMs = isWorthwhile ? REBUILD_PAUSE_MS : 2 * this.#rebuildPauseMs;
-    if (!comparison.isClosed) this.#scheduleNextRound();
+    if (!comparison.isClosed) this.#scheduleNextPass();
   }
 
   async #tryToCompareWith(member: MemberIndex): Promise<void> {
     try {
       await this.#compareWith(member);
     } catch (error) {
-      // The local disk failed. Client requests report the failure too, and the next round retries.
+      // The local disk failed. Client requests report the failure too, and the next pass retries.
       this.#context.log.warn('not compared', { member, why: messageOf(error) });
     }
   }
 
   /**
-   * Bulk-copies the slots that are missing entirely, once per round and whenever this node is
+   * Bulk-copies the slots that are missing entirely, once per pass and whenever this node is
    * assigned more slots. Otherwise the next comparison would fetch their keys one by one.
    */
   async #copyMissingSlots(): Promise<void> {

@@ -10,7 +10,7 @@ import { DEFAULT_KEYSPACE, PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
 import { EMPTY_LOG } from '../../raft/log-state.ts';
 import type { Engine, Entry } from '../../storage/engine.ts';
 import { openEngine } from '../../storage/open-engine.ts';
-import type { RoundMember } from '../tombstone-gc/round-member.ts';
+import type { PurgeMember } from '../tombstone-gc/purge-member.ts';
 import { CorruptionRepairer, dropSlots } from './corruption-repair.ts';
 
 const AT = { keyspace: 0 as KeyspaceNumber, slot: 5 as Slot };
@@ -61,7 +61,7 @@ test('a node with a nearly full disk keeps its term promises during a repair', a
     ...{ watermarks: none, dead: none, fieldExpirer: none, rebuild: none, rollback: none },
     hints: { pending: new Map(), forget: () => undefined },
   });
-  const healer = new CorruptionRepairer(context, {} as RoundMember);
+  const healer = new CorruptionRepairer(context, {} as PurgeMember);
   healer.start();
   await server.world.runUntil(() => engine.damagedSlots(PURGE_KEYSPACE).size === 0);
   await server.world.runFor(5_000);
@@ -132,8 +132,8 @@ for (const [hasKey, how, isKept] of [
     await server.settle(watermarks.raise(AT.keyspace, [{ ...AT, watermark }], 0));
     if (hasKey) engine.write([{ ...put('k', 'v'), ...AT, digest: { high: 1, low: 2 } }]);
     const context = testContext({ dead, engine, watermarks, expiring: { recount: () => {} } });
-    const rounds = { leave: () => {} } as unknown as RoundMember;
-    dropSlots(context, rounds, DEFAULT_KEYSPACE, [AT.slot], how);
+    const purges = { leave: () => {} } as unknown as PurgeMember;
+    dropSlots(context, purges, DEFAULT_KEYSPACE, [AT.slot], how);
     deepEqual(watermarks.watermarkOf(AT), isKept ? watermark : []);
   });
 }

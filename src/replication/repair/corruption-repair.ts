@@ -17,7 +17,7 @@
 // contains writes of the current actor (own-actor.ts). Then, in one event-loop tick:
 //
 //   - the purge watermark of the slot is withdrawn, since it covers data that is about to go, and
-//     purge rounds on the slot fail
+//     purges on the slot fail
 //   - the slot is durably marked as rebuilding, so this copy has no vote until it has been in sync
 //     with all other replicas (rebuild-state.ts)
 //   - the slot is dropped; the damaged file is deleted with the last slot that it contains
@@ -42,9 +42,9 @@ import type { ReplicationContext } from '../replica/context.ts';
 import { HINTS_KEYSPACE } from '../replica/hint-store.ts';
 import { digestOfCopy, EMPTY_DIGEST, isSame, restorableDigest } from './restorable-slot.ts';
 
-/** This node's part in the purge rounds (tombstone-gc/round-member.ts). */
-export interface PurgeRounds {
-  /** Leaves the round of a slot whose data has been dropped. */
+/** This node's part in the purges (tombstone-gc/purge-member.ts). */
+export interface OpenPurges {
+  /** Leaves the purge of a slot whose data has been dropped. */
   leave(at: SlotAt): void;
 }
 
@@ -64,7 +64,7 @@ export class CorruptionRepairer {
   /** Number of slots dropped in order to be rebuilt. */
   readonly counters = { slotsDropped: 0 };
   readonly #context: ReplicationContext;
-  readonly #rounds: PurgeRounds;
+  readonly #purges: OpenPurges;
   /**
    * Maps each dropped slot to the files that were corrupt when it was dropped. New data of the slot
    * is never written to these files, but a table with new data may still refer to them because of
@@ -74,9 +74,9 @@ export class CorruptionRepairer {
   #timer: Timer | undefined;
   #isClosed = false;
 
-  constructor(context: ReplicationContext, rounds: PurgeRounds) {
+  constructor(context: ReplicationContext, purges: OpenPurges) {
     this.#context = context;
-    this.#rounds = rounds;
+    this.#purges = purges;
   }
 
   start(): void {
@@ -117,7 +117,7 @@ export class CorruptionRepairer {
       await actor.renewed();
       const unneeded = this.#unneededSlots(keyspace, files);
       this.#recordLostRemovals(keyspace, unneeded);
-      dropSlots(this.#context, this.#rounds, keyspace, unneeded);
+      dropSlots(this.#context, this.#purges, keyspace, unneeded);
       this.#recordDropped(keyspace, unneeded, files);
     }
     const damaged = this.#corruptSlots(keyspace, files);
@@ -193,7 +193,7 @@ export class CorruptionRepairer {
   #dropToRebuild(keyspace: Keyspace, slots: readonly Slot[]): void {
     if (slots.length === 0 || this.#isClosed) return;
     this.#context.rebuild.begin(keyspace, slots);
-    dropSlots(this.#context, this.#rounds, keyspace, slots);
+    dropSlots(this.#context, this.#purges, keyspace, slots);
     this.counters.slotsDropped += slots.length;
   }
 
@@ -255,13 +255,13 @@ export class CorruptionRepairer {
  */
 export function dropSlots(
   { dead, engine, expiring, watermarks }: ReplicationContext,
-  rounds: PurgeRounds,
+  purges: OpenPurges,
   { number: keyspace }: Keyspace,
   slots: readonly Slot[],
   how: 'drop' | 'giveUp' = 'drop',
 ): void {
   for (const slot of slots) {
-    rounds.leave({ keyspace, slot });
+    purges.leave({ keyspace, slot });
     // Dropping an empty copy loses nothing, and the copy is not rebuilt. Keep its watermark, which
     // may be the only trace of a delete that this node acknowledged.
     const isEmpty = isSame(digestOfCopy(engine, { keyspace, slot }), EMPTY_DIGEST);

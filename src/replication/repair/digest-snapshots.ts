@@ -73,7 +73,7 @@ export class DigestSnapshots {
   /**
    * Records a copy that arrived while its key was absent, so that the purge watermark gave it a
    * larger context than it has on the sender. This happens to writes that are in flight when a
-   * purge round ends. Such keys are listed as changed, so that their slots need not be scanned to
+   * purge ends. Such keys are listed as changed, so that their slots need not be scanned to
    * find them.
    */
   noteWidened({ keyspace, slot, key }: KeyAt): void {

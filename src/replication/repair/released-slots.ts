@@ -11,7 +11,7 @@ import { SlotSet } from '../../base/slot-set.ts';
 import { sleep } from '../../host/host.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { dropSlots, type PurgeRounds } from './corruption-repair.ts';
+import { dropSlots, type OpenPurges } from './corruption-repair.ts';
 
 /**
  * Call this function once all nodes that hold slots have adopted the topology. Returns whether
@@ -19,14 +19,14 @@ import { dropSlots, type PurgeRounds } from './corruption-repair.ts';
  */
 export async function dropReleased(
   context: ReplicationContext,
-  rounds: PurgeRounds,
+  purges: OpenPurges,
 ): Promise<boolean> {
   const { log } = context;
   let isDone = true;
   for (const keyspace of context.view.keyspaces) {
     const givenUp = findReleasedSlots(context, keyspace);
     if (givenUp.length === 0) continue;
-    const dropped = await dropInKeyspace(context, rounds, keyspace, givenUp);
+    const dropped = await dropInKeyspace(context, purges, keyspace, givenUp);
     if (dropped < givenUp.length) isDone = false;
     if (dropped > 0) log.info('given-up slots dropped', { keyspace: keyspace.name, dropped });
   }
@@ -39,7 +39,7 @@ const SLOTS_PER_TICK = 128;
 /** Drops the released slots of one keyspace, and returns the number of dropped slots. */
 async function dropInKeyspace(
   context: ReplicationContext,
-  rounds: PurgeRounds,
+  purges: OpenPurges,
   keyspace: Keyspace,
   givenUp: readonly Slot[],
 ): Promise<number> {
@@ -56,7 +56,7 @@ async function dropInKeyspace(
       const slots = free.slice(from, from + SLOTS_PER_TICK).filter((slot) => {
         return !written.has(slot) && !view.holders(keyspace, slot).includes(view.self);
       });
-      dropSlots(context, rounds, keyspace, slots, 'giveUp');
+      dropSlots(context, purges, keyspace, slots, 'giveUp');
       dropped += slots.length;
       await sleep(clock, 0);
     }

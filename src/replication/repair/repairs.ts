@@ -4,7 +4,7 @@
 //
 // A comparison ends without a result when the topology changes or a response is lost. Both are
 // likely just after a restart, which is when operators run a repair, so failed comparisons are
-// repeated in further rounds.
+// repeated in further passes.
 
 import { KvorumError, messageOf } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
@@ -70,10 +70,10 @@ interface Progress {
 const RUNNING_MAX = 4;
 /** Maximum number of repairs remembered. The oldest finished repairs are discarded first. */
 const REMEMBERED_REPAIRS_MAX = 32;
-/** Maximum number of rounds. A round makes one attempt at each unfinished comparison. */
-const ROUNDS_MAX = 5;
-/** Pause between two rounds, in which a new topology reaches all nodes. */
-const ROUND_PAUSE_MS = 1_000;
+/** Maximum number of passes. A pass makes one attempt at each unfinished comparison. */
+const PASSES_MAX = 5;
+/** Pause between two passes, in which a new topology reaches all nodes. */
+const PASS_PAUSE_MS = 1_000;
 
 export class Repairs {
   readonly #context: ReplicationContext;
@@ -140,12 +140,12 @@ export class Repairs {
   /** Runs all comparisons of a repair. Never rejects. */
   async #run(progress: Progress): Promise<void> {
     const { clock, log } = this.#context;
-    for (let round = 1; round <= ROUNDS_MAX && !this.#comparison.isClosed; round++) {
+    for (let pass = 1; pass <= PASSES_MAX && !this.#comparison.isClosed; pass++) {
       const unfinished = progress.tasks.filter(({ isDone }) => !isDone);
       if (unfinished.length === 0) break;
-      if (round > 1) await sleep(clock, ROUND_PAUSE_MS);
+      if (pass > 1) await sleep(clock, PASS_PAUSE_MS);
       for (const task of unfinished) task.isDone = await this.#compare(task, progress);
-      // Slots may have moved to further members during this round.
+      // Slots may have moved to further members during this pass.
       this.#addMissingTasks(progress);
     }
     progress.endedMs = clock.monotonicMs();

@@ -17,8 +17,8 @@ import { compareRanges, isUpTo } from './key-ranges.ts';
 /** Digest of a slot without data. */
 export const EMPTY_DIGEST: Digest = { high: 0, low: 0 };
 const NO_FINGERPRINTS = Buffer.alloc(0);
-/** Each round sends the keys that were written during the previous round, and so is shorter. */
-const CATCH_UP_ROUNDS_MAX = 16;
+/** Each pass sends the keys that were written during the previous pass, and so is shorter. */
+const CATCH_UP_PASSES_MAX = 16;
 const PUSH_CONCURRENCY = 64;
 
 /** The digest of everything written to this copy, whether it is still readable or not. */
@@ -68,7 +68,7 @@ async function pushSlot(
   const record = replica.writtenSlots.begin(at.keyspace, at.slot);
   try {
     if (!(await pushReadableEntries(context, at, members))) return undefined;
-    for (let round = 0; round < CATCH_UP_ROUNDS_MAX; round++) {
+    for (let pass = 0; pass < CATCH_UP_PASSES_MAX; pass++) {
       const keys = record.keysIn(at.slot);
       if (keys === undefined) return undefined;
       if (keys.length === 0) return digestOfCopy(engine, at);

@@ -102,12 +102,12 @@ export class SlotCopier {
       });
     });
     const tasks = await Promise.all(sources);
-    // Go round-robin, so that all source nodes are used and no node gets all of its requests at
+    // Go turn-robin, so that all source nodes are used and no node gets all of its requests at
     // once.
-    const rounds = Math.max(0, ...tasks.map((each) => each.length));
-    for (let round = 0; round < rounds; round++) {
+    const turnCount = Math.max(0, ...tasks.map((each) => each.length));
+    for (let turn = 0; turn < turnCount; turn++) {
       for (const each of tasks) {
-        const task = each[round];
+        const task = each[turn];
         if (task === undefined || !this.#isWanted(task)) continue;
         await this.#window.begin(() => this.#copy(task));
       }

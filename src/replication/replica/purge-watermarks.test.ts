@@ -1,5 +1,5 @@
 // Random histories of one slot on three primaries: writes, deletes, late and lost copies, nodes
-// that restart as new actors, and purge rounds that only some nodes complete. Replicas that erase
+// that restart as new actors, and purges that only some nodes complete. Replicas that erase
 // dead data must return the same values as replicas with the same history that erase nothing.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
@@ -27,10 +27,10 @@ type Step =
   | { readonly kind: 'crash'; readonly at: number }
   | { readonly kind: 'erase'; readonly at: number }
   /**
-   * A purge round. The primary `missing` does not receive its result; if `missing` is PRIMARIES,
+   * A purge. The primary `missing` does not receive its result; if `missing` is PRIMARIES,
    * all primaries do.
    */
-  | { readonly kind: 'round'; readonly missing: number };
+  | { readonly kind: 'purge'; readonly missing: number };
 
 const at = fc.nat(PRIMARIES - 1);
 const key = fc.nat(KEYS - 1);
@@ -49,7 +49,7 @@ const anySteps: fc.Arbitrary<Step[]> = fc.array(
     { weight: 1, arbitrary: fc.record({ kind: fc.constant('erase' as const), at }) },
     {
       weight: 2,
-      arbitrary: fc.record({ kind: fc.constant('round' as const), missing: fc.nat(PRIMARIES) }),
+      arbitrary: fc.record({ kind: fc.constant('purge' as const), missing: fc.nat(PRIMARIES) }),
     },
   ),
   { maxLength: 60 },
@@ -120,7 +120,7 @@ class Slot {
   }
 
   take(step: Step): void {
-    if (step.kind === 'round') this.#round(step.missing);
+    if (step.kind === 'purge') this.#purge(step.missing);
     else {
       const primary = this.primaries[step.at] as Primary;
       if (step.kind === 'write') primary.write(step.key, step.dies);
@@ -164,7 +164,7 @@ class Slot {
     if (frame !== undefined) to.merge(...frame);
   }
 
-  #round(missing: number): void {
+  #purge(missing: number): void {
     const reached = this.primaries.map(({ last, watermark }) => ({ last, watermark }));
     this.syncAll();
     const watermark = raisedWatermark(reached);
@@ -190,12 +190,12 @@ test('replicas that purge return the same values as replicas that never purge', 
   );
 });
 
-test('a completed round erases all data that was dead when it began', () => {
+test('a completed purge erases all data that was dead when it began', () => {
   fc.assert(
     fc.property(anySteps, (steps) => {
       const slot = new Slot(true);
       for (const step of steps) slot.take(step);
-      slot.take({ kind: 'round', missing: PRIMARIES });
+      slot.take({ kind: 'purge', missing: PRIMARIES });
       for (const { objects } of slot.primaries) {
         for (const object of objects.values()) equal(deadFrom(object), Number.POSITIVE_INFINITY);
       }

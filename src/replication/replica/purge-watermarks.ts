@@ -9,7 +9,7 @@
 // tombstone covered by the watermark carries no more information than an absent key, so it may be
 // erased. The same applies to expired values.
 //
-// A purge round (purge-round.ts) raises the watermark: each primary of the slot reports its last
+// A purge (purge.ts) raises the watermark: each primary of the slot reports its last
 // dot, and then the primaries' copies are compared and, if necessary, synchronized. After that, all
 // primaries have every write up to the reported dots. Earlier incarnations of a primary cannot
 // write again, and at least one primary has each of their acknowledged writes, so the watermark
@@ -49,7 +49,7 @@ import type { EngineKey, Put, Removal } from '../../storage/engine-key.ts';
  * watermark takes effect only once it is durable, because data that it hides must stay hidden after
  * a crash.
  *
- * Purge rounds raise the watermarks of single slots. A flush raises the watermark of a whole
+ * Purges raise the watermarks of single slots. A flush raises the watermark of a whole
  * keyspace, which covers all members. When that watermark is applied to a slot, the entries of the
  * slot's bystanders (see BystandersOf) are omitted.
  */
@@ -108,7 +108,7 @@ export class PurgeWatermarks {
   }
 
   /**
-   * Returns the watermark that purge rounds have set for the slot, durable or not, or undefined if
+   * Returns the watermark that purges have set for the slot, durable or not, or undefined if
    * there is none.
    */
   slotWatermarkOf({ keyspace, slot }: SlotAt): VersionVector | undefined {
@@ -116,7 +116,7 @@ export class PurgeWatermarks {
   }
 
   /**
-   * Returns the watermarks that purge rounds have set for the given slots, in ascending slot order.
+   * Returns the watermarks that purges have set for the given slots, in ascending slot order.
    */
   slotWatermarksIn(keyspace: KeyspaceNumber, slots: SlotSet): SlotWatermark[] {
     const known = this.#slotsOf(keyspace);
@@ -267,7 +267,7 @@ export class PurgeWatermarks {
     const before = this.watermarkOf(at);
     const context = mergeVectors(before, watermark);
     if (context === before) return;
-    // The slots of a purge round share one watermark object.
+    // The slots of a purge share one watermark object.
     if (this.#lastCover.context !== context) this.#lastCover = { context, siblings: [] };
     put(this.#objects, at, this.#lastCover);
   }
@@ -290,7 +290,7 @@ function put<T>(table: (T | undefined)[][], { keyspace, slot }: SlotAt, value: T
   slots[slot] = value;
 }
 
-/** The state of a primary at the beginning of a round. */
+/** The state of a primary at the beginning of a purge. */
 export interface PrimaryPosition {
   /** A dot that is not older than the last write of this primary in any slot. */
   readonly last: Dot;

@@ -3,7 +3,7 @@
 //
 //   │ version │ head │ bytes of the string │
 //
-// It begins with its version like any object, so direct reads send it, and hot keys keep it, as
+// It begins with its version like any object, so remote reads send it, and hot keys keep it, as
 // they do a whole string. It is never stored.
 
 import { ByteReader, type ByteSpan, badBytes } from '../../base/bytes.ts';

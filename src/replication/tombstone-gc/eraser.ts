@@ -19,7 +19,7 @@ import { deadFrom } from '../replica/purge-watermarks.ts';
 import type { SweepPace } from './sweep-pace.ts';
 
 export interface PurgeCounters {
-  /** Number of watermarks raised, counted once per slot and round. */
+  /** Number of watermarks raised, counted once per slot and purge. */
   watermarksRaised: number;
   /** Number of tombstones and expired values erased. */
   erased: number;
@@ -33,7 +33,7 @@ const SCAN_PAGE_OPTIONS = { entriesMax: 500, bytesMax: 1024 * 1024 };
 const STEP_KEYS = 500;
 const DISK_READ_CONCURRENCY = 32;
 
-/** The state of erasing dead keys for one purge round. */
+/** The state of erasing dead keys for one purge. */
 interface ErasePass {
   /** Values that expire by this wall-clock time count as dead. */
   readonly nowMs: number;
@@ -59,8 +59,8 @@ export class Eraser {
   }
 
   /**
-   * Erases the dead keys of the slots. Dead data written since the round began is left to the next
-   * round. Never rejects.
+   * Erases the dead keys of the slots. Dead data written since the purge began is left to the next
+   * purge. Never rejects.
    */
   async erase(slots: readonly SlotAt[], swept: ReadonlySet<Slot>, nowMs: number): Promise<void> {
     const { clock, dead, log } = this.#context;
@@ -185,7 +185,7 @@ export class Eraser {
         return false;
       return !primaries.some((member) => view.nodeNumber(member) === nodeNumberOf(entry.actor));
     });
-    // The next round can cover dots of primaries, so only outsiders are a reason to back off.
+    // The next purge can cover dots of primaries, so only outsiders are a reason to back off.
     if (outsiders.length === 0) return;
     slot.outsiders = mergeVectors(slot.outsiders, outsiders);
     pass.blocked.add(slot);

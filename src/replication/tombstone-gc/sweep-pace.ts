@@ -14,7 +14,7 @@ const KEYS_PER_DEAD_KEY = 4;
 const PAUSE_FACTOR = 20;
 const IDLE_PAUSE_FACTOR = 1;
 const PAUSE_MS_MAX = 60_000;
-/** A round adds no more slots to its sweep once the sweep has this many keys. */
+/** A purge adds no more slots to its sweep once the sweep has this many keys. */
 export const SWEEP_KEYS_MAX = 20_000;
 
 export interface SweepCost {
@@ -41,7 +41,7 @@ export class SweepPace {
     return clock.monotonicMs() < this.#pausedUntilMs && engine.condition().state !== 'disk-full';
   }
 
-  /** Returns the longest prefix of `slots` that one purge round may currently sweep. */
+  /** Returns the longest prefix of `slots` that one purge may currently sweep. */
   choose(keyspace: KeyspaceNumber, slots: Iterable<Slot>): Set<Slot> {
     const chosen = new Set<Slot>();
     let keys = this.isPaused ? SWEEP_KEYS_MAX : 0;
@@ -53,7 +53,7 @@ export class SweepPace {
     return chosen;
   }
 
-  /** Records a sweep on this node, whichever node led its round. */
+  /** Records a sweep on this node, whichever node led its purge. */
   record({ ms, keys, deadKeys }: SweepCost): void {
     const { clock, view } = this.#context;
     const wasted = Math.max(0, 1 - (KEYS_PER_DEAD_KEY * deadKeys) / Math.max(1, keys));

@@ -1,6 +1,6 @@
-// Leads purge rounds (purge-round.ts) for slots with deleted or expired keys. It collects the slots
-// that are due, and starts one round for each group with the same primaries. If a primary is down,
-// the slot waits for it indefinitely. The first primary of a slot leads the round; the other
+// Leads purges (purge.ts) for slots with deleted or expired keys. It collects the slots
+// that are due, and starts one purge for each group with the same primaries. If a primary is down,
+// the slot waits for it indefinitely. The first primary of a slot leads the purge; the other
 // primaries lead only if the first does not. Slots that wait are passed to the live index, so that
 // scans skip their dead keys.
 
@@ -14,35 +14,30 @@ import { PacedWindow } from '../repair/paced-window.ts';
 import { SlotRepair } from '../repair/slot-repair.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { DeadSlot } from '../replica/expiry/dead-slots.ts';
-import {
-  PurgeRound,
-  type RoundDependencies,
-  type RoundTask,
-  type SendRequest,
-} from './purge-round.ts';
-import type { RoundMember } from './round-member.ts';
+import { Purge, type PurgeDependencies, type PurgeTask, type SendRequest } from './purge.ts';
+import type { PurgeMember } from './purge-member.ts';
 import { SWEEP_KEYS_MAX } from './sweep-pace.ts';
 
 /** Number of checks for due slots per purge interval (`restMs`). */
 const CHECKS_PER_INTERVAL = 10;
 /**
- * Maximum number of concurrent rounds. A round mostly waits, and a slow round must not delay the
+ * Maximum number of concurrent purges. A purge mostly waits, and a slow purge must not delay the
  * others.
  */
-const CONCURRENT_ROUNDS_MAX = 4;
+const CONCURRENT_PURGES_MAX = 4;
 /**
- * Maximum number of slots in a round. At this size, each step keeps a node busy for one or two
+ * Maximum number of slots in a purge. At this size, each step keeps a node busy for one or two
  * milliseconds.
  */
-const ROUND_SLOTS_MAX = 1_024;
-/** Maximum number of slots in a round while the disk is full and has little room for watermarks. */
-const FULL_ROUND_SLOTS_MAX = 64;
+const PURGE_SLOTS_MAX = 1_024;
+/** Maximum number of slots in a purge while the disk is full and has little room for watermarks. */
+const FULL_PURGE_SLOTS_MAX = 64;
 /**
  * While the index of dead keys is nearly full, the purge interval is shortened to this fraction.
  */
 const CROWDED_INTERVAL_SHARE = 1 / 5;
 /**
- * Each round that leaves only blocked keys behind doubles the slot's purge interval, up to a factor
+ * Each purge that leaves only blocked keys behind doubles the slot's purge interval, up to a factor
  * of 16.
  */
 const DOUBLINGS_MAX = 4;
@@ -69,17 +64,17 @@ const LOG_INTERVAL_MS = 60_000;
 
 interface CollectorOptions {
   readonly sendRequest: SendRequest;
-  readonly member: RoundMember;
+  readonly member: PurgeMember;
   readonly snapshots: DigestSnapshots;
   /**
-   * The purge interval: milliseconds between the rounds of a slot, so that one round covers many
+   * The purge interval: milliseconds between the purges of a slot, so that one purge covers many
    * deletes.
    */
   readonly restMs: number;
 }
 
 /** The due slots that have the same primaries. */
-interface DueSlotGroup extends RoundTask {
+interface DueSlotGroup extends PurgeTask {
   readonly slots: Slot[];
   readonly isSweep: boolean;
 }
@@ -97,8 +92,8 @@ export class TombstoneCollector {
   readonly #context: ReplicationContext;
   readonly #options: CollectorOptions;
   readonly #window = new PacedWindow();
-  readonly #dependencies: RoundDependencies;
-  /** The rounds that are waiting to start. */
+  readonly #dependencies: PurgeDependencies;
+  /** The purges that are waiting to start. */
   #queue: DueSlotGroup[] = [];
   readonly #running = new Set<DueSlotGroup>();
   #timer: Timer | undefined;
@@ -170,11 +165,11 @@ export class TombstoneCollector {
     dead.tick();
     if (clock.monotonicMs() >= this.#indexingDueMs) void this.#updateLiveIndex();
     try {
-      if (this.#queue.length === 0) this.#queue = this.#dueRounds();
+      if (this.#queue.length === 0) this.#queue = this.#duePurges();
     } catch (error) {
       this.#warn(error);
     }
-    this.#startRounds();
+    this.#startPurges();
     this.start();
   }
 
@@ -202,16 +197,16 @@ export class TombstoneCollector {
     const wallMs = view.wallMs();
     return dead.all().filter(({ deadFromMs, index, keyspace, purgedMs, slot, triedMs }) => {
       if (Math.min(nowMs - purgedMs, wallMs - deadFromMs) < waitMs) return false;
-      const hasFailedRound = triedMs > purgedMs && nowMs - triedMs > restMs / 2;
+      const hasFailedPurge = triedMs > purgedMs && nowMs - triedMs > restMs / 2;
       const isBlocked =
-        isOutage || hasFailedRound || liveIndex.spansOf(keyspace, slot) !== undefined;
+        isOutage || hasFailedPurge || liveIndex.spansOf(keyspace, slot) !== undefined;
       const ratio = isBlocked ? DYING_RATIO_MIN.blocked : DYING_RATIO_MIN.waiting;
       return index.count >= ratio * engine.countOf(keyspace, slot);
     });
   }
 
-  #startRounds(): void {
-    while (this.#running.size < CONCURRENT_ROUNDS_MAX && !this.#isClosed) {
+  #startPurges(): void {
+    while (this.#running.size < CONCURRENT_PURGES_MAX && !this.#isClosed) {
       const group = this.#queue.shift();
       if (group === undefined) return;
       void this.#lead(group);
@@ -221,12 +216,12 @@ export class TombstoneCollector {
   async #lead(group: DueSlotGroup): Promise<void> {
     this.#running.add(group);
     try {
-      await new PurgeRound(this.#dependencies, group).run();
+      await new Purge(this.#dependencies, group).run();
     } catch (error) {
       this.#warn(error);
     }
     this.#running.delete(group);
-    this.#startRounds();
+    this.#startPurges();
     if (group.isSweep && this.#hasWaitingSweeps && this.#maySweep) this.#checkLater(0);
   }
 
@@ -245,9 +240,9 @@ export class TombstoneCollector {
   }
 
   /**
-   * Groups the due slots into rounds and records them as tried. Throws the errors of Engine.write.
+   * Groups the due slots into purges and records them as tried. Throws the errors of Engine.write.
    */
-  #dueRounds(): DueSlotGroup[] {
+  #duePurges(): DueSlotGroup[] {
     const { clock, engine, view } = this.#context;
     const isFull = engine.condition().state === 'disk-full';
     const nowMs = clock.monotonicMs();
@@ -259,7 +254,7 @@ export class TombstoneCollector {
     const swept = this.#maySweep ? this.#nextToSweep(unindexed) : [];
     if (this.#maySweep) this.#hasWaitingSweeps = false;
     if (swept.length < unindexed.length) this.#hasWaitingSweeps = true;
-    const rounds: DueSlotGroup[] = [];
+    const purges: DueSlotGroup[] = [];
     const filling = new Map<string, DueSlotGroup>();
     for (const slot of [...due.filter((each) => !needsSweep(each)), ...swept]) {
       const keyspace = view.keyspace(slot.keyspace, slot.slot);
@@ -269,16 +264,16 @@ export class TombstoneCollector {
       let group = filling.get(name);
       if (
         group === undefined ||
-        group.slots.length >= (isFull ? FULL_ROUND_SLOTS_MAX : ROUND_SLOTS_MAX)
+        group.slots.length >= (isFull ? FULL_PURGE_SLOTS_MAX : PURGE_SLOTS_MAX)
       ) {
         group = { keyspace, primaries, epoch: view.epoch, isSweep, slots: [] };
         filling.set(name, group);
-        rounds.push(group);
+        purges.push(group);
       }
       group.slots.push(slot.slot);
       slot.triedMs = nowMs;
     }
-    return rounds;
+    return purges;
   }
 
   /** Returns the slots that have waited longest, as many as fit into one sweep. */
@@ -327,7 +322,7 @@ export class TombstoneCollector {
   }
 
   /**
-   * Returns the number of purge intervals before this node may lead a round for the slot. Throws
+   * Returns the number of purge intervals before this node may lead a purge for the slot. Throws
    * the errors of Engine.write.
    */
   #intervalsLeft(
@@ -338,12 +333,12 @@ export class TombstoneCollector {
     const { dead, view } = this.#context;
     const { deadFromMs } = slot;
     // Expired keys may have been written long ago, so their interval starts when they expire.
-    // Otherwise all primaries would lead a round at the same time.
+    // Otherwise all primaries would lead a purge at the same time.
     const intervals = Math.min(nowMs - slot.triedMs, wallMs - deadFromMs) / restMs;
     if (intervals < 1) return 1 - intervals;
     const keyspace = deadFromMs <= erasableMs ? this.#keyspaceOf(slot) : undefined;
     if (keyspace === undefined || this.#options.member.isBusy(slot)) return RETRY_INTERVALS;
-    if (this.#options.member.isInRound(slot, nowMs)) return RETRY_INTERVALS;
+    if (this.#options.member.isInPurge(slot, nowMs)) return RETRY_INTERVALS;
     // A fallback removes its copies when their owners have them, so it purges nothing.
     if (!view.holders(keyspace, slot.slot).includes(view.self)) dead.clear(slot);
     const primaries = view.primaries(keyspace, slot.slot);

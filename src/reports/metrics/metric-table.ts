@@ -246,7 +246,7 @@ const NODE_ROWS = defineMetrics((_, node) => node, {
     (node) => node.purging.keysRead,
   ],
   kvorum_floors_raised_total: [
-    'Slot watermarks that purge rounds have raised on this node.',
+    'Slot watermarks that purges have raised on this node.',
     (node) => node.purging.watermarksRaised,
   ],
   kvorum_reaping_slots: [

@@ -20,7 +20,7 @@ const STALLED_ATTEMPTS_MAX = 1_000;
 /** Smallest significant gain, relative to the cost. */
 const GAIN_MIN = 0.0005;
 /** Number of attempts between two checks for the member with the worst load. */
-const ATTEMPTS_PER_ROUND = 64;
+const ATTEMPTS_PER_PASS = 64;
 
 export interface PolishOptions {
   readonly rng: SeededRng;
@@ -45,7 +45,7 @@ export function polish(candidate: CandidateRing, { rng, attempts, existing }: Po
   let worstRuns: number[] = [];
   let lastGain = 0;
   for (let attempt = 0; attempt < attempts; attempt++) {
-    if (attempt % ATTEMPTS_PER_ROUND === 0) {
+    if (attempt % ATTEMPTS_PER_PASS === 0) {
       const { member, error } = candidate.worst;
       if (error <= ERROR_GOOD_ENOUGH && !(existing && candidate.hasManyRows)) return;
       if (error <= ERROR_ACCEPTABLE && attempt >= attempts / 4) return;

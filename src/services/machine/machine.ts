@@ -176,7 +176,7 @@ export class Machine {
   }
 
   /**
-   * Returns figures that are measured after this call. Concurrent calls share a round of requests,
+   * Returns figures that are measured after this call. Concurrent calls share their requests,
    * because thousands of clients may connect at once, each with an INFO.
    */
   measure(caller: Caller): MaybePromise<Figures> {

@@ -164,7 +164,7 @@ export class BlockCache {
 
   #segmentWithRoom(recordBytes: number): Segment {
     let newest = this.#queue.at(-1);
-    // This loop ends within two rounds, because the first round clears all hit flags.
+    // This loop ends within two passes, because the first pass clears all hit flags.
     while (newest === undefined || newest.end + recordBytes > this.#segmentBytes) {
       if (this.#queue.length < this.#segmentsMax) newest = this.#allocateSegment();
       else {

@@ -65,7 +65,7 @@ export async function resetSharedCluster(): Promise<ShapedCluster> {
     if (parameters.get(name) !== value) await send('CONFIG', 'SET', name, value);
   }
   await send('CLIENT', 'KILL', 'SKIPME', 'yes');
-  // FLUSHALL takes a round through all nodes for each of the 16 databases.
+  // FLUSHALL takes a round trip to all nodes for each of the 16 databases.
   for (const database of new Set([0, 1, LINEARIZABLE_DATABASE, GATHERED_DATABASE])) {
     await send('SELECT', `${database}`);
     if ((await connection.send('DBSIZE')) !== 0) await send('FLUSHDB');

@@ -167,7 +167,7 @@ for (const [members, isLost] of Object.entries(LOST_APPENDS)) {
   test(`a purge does not tear a transaction that ${members} has applied`, async () => {
     const { world, cluster, heal, readWhole, restart } = await startPartlyApplied(isLost);
     if (members === 'only the leader') {
-      // The followers compare no digests while they mark the keys, so no purge round ends.
+      // The followers compare no digests while they mark the keys, so no purge ends.
       await world.runFor(12_000);
       for (const node of cluster.running()) equal(node.metrics().purging.watermarksRaised, 0);
       for (const name of cluster.names) cluster.crash(name);

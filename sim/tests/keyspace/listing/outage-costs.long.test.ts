@@ -3,7 +3,7 @@
 import { equal, ok } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { KeyMarks } from '../../../../src/replication/replica/key-marks.ts';
-import { PurgeRound } from '../../../../src/replication/tombstone-gc/purge-round.ts';
+import { Purge } from '../../../../src/replication/tombstone-gc/purge.ts';
 import { loseRequests } from '../../../cluster/led-group.ts';
 import { ReplyError } from '../../../cluster/redis-client.ts';
 import {
@@ -91,8 +91,8 @@ async function returnStaleNode(t: TestContext, count: number) {
   await s.world.runFor(1_000);
   // The leader forgets the entries that it has kept for n3.
   for (const name of ['n1', 'n2']) await s.restart(name);
-  // The purge rounds are held back, because they would repair so few keys at once.
-  const rounds = t.mock.method(PurgeRound.prototype, 'run', async () => undefined);
+  // The purges are held back, because they would repair so few keys at once.
+  const rounds = t.mock.method(Purge.prototype, 'run', async () => undefined);
   await s.world.settle(s.cluster.start('n3'));
   await waitForIndex(s);
   return { s, created, resumeRepair: () => rounds.mock.restore() };

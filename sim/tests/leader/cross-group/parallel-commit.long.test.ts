@@ -1,4 +1,4 @@
-// Small transactions, which all their groups decide in one step, and the clients of one round.
+// Small transactions, which all their groups decide in one step, and the clients of one wave.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test as nodeTest, type TestContext } from 'node:test';
@@ -38,8 +38,8 @@ function readBoth(name: string): Promise<Value> {
   return s.run(home.leader, 'MGET', a + name, b + name);
 }
 
-/** Sends commands to the coordinator so that they join one round. Returns each last reply. */
-function sendInOneRound(pipelines: readonly Commands[]): Promise<Value>[] {
+/** Sends commands to the coordinator so that they join one wave. Returns each last reply. */
+function sendInOneWave(pipelines: readonly Commands[]): Promise<Value>[] {
   void s.request(coordinator, multi('INCR', `${a}opener`, `${c}opener`));
   return pipelines.map(async (commands) => {
     await world.sleep(0.5);
@@ -58,11 +58,11 @@ function loseAtParticipant(...steps: readonly string[]): void {
   };
 }
 
-test('a client that meets a lock does not delay the other clients of its round', async () => {
+test('a client that meets a lock does not delay the other clients of its wave', async () => {
   const holding = s.request(home.follower, multi('INCR', `${a}holder`, `${b}held`));
   s.isLost = (request, from) => from === home.follower && stepsIn(request).includes('commit');
   await world.settle(holding);
-  const [waiting, free] = sendInOneRound([
+  const [waiting, free] = sendInOneWave([
     multi('INCR', `${a}waiter`, `${b}held`),
     multi('INCR', `${a}free`, `${b}free`),
   ]);
@@ -73,7 +73,7 @@ test('a client that meets a lock does not delay the other clients of its round',
 test('a group that does not vote holds up no client that has not used it', async () => {
   loseAtParticipant('prepare', 'inquire');
   const script = "redis.call('INCR', KEYS[1]) return redis.call('INCR', ARGV[1])";
-  const [stranger, computing, ...bystanders] = sendInOneRound([
+  const [stranger, computing, ...bystanders] = sendInOneWave([
     multi('INCR', `${a}stranger`, `${b}stranger`),
     [['EVAL', script, 2, `${a}script`, `${c}script`, `${b}computed`]],
     multi('INCR', `${a}multi`, `${c}multi`),
@@ -87,13 +87,13 @@ test('a group that does not vote holds up no client that has not used it', async
   await world.settle(Promise.all([stranger, computing]));
 });
 
-test('a busy node commits although a group is stuck and no round follows', async (t) => {
+test('a busy node commits although a group is stuck and no wave follows', async (t) => {
   const { quartz } = world.node(coordinator);
   quartz.setBusy(0.9);
   t.after(() => quartz.setBusy(0));
   loseAtParticipant('prepare');
   const pairs = Array.from({ length: 12 }, (_, index) => [`${a}busy${index}`, `${c}busy${index}`]);
-  const [stranger, ...bystanders] = sendInOneRound([
+  const [stranger, ...bystanders] = sendInOneWave([
     multi('INCR', `${a}stuck`, `${b}stuck`),
     ...pairs.map((keys) => multi('INCR', ...keys)),
   ]);
@@ -104,7 +104,7 @@ test('a busy node commits although a group is stuck and no round follows', async
   await world.settle(stranger!);
 });
 
-test('one request commits the transactions of a round in their common group', async (t) => {
+test('one request commits the transactions of a wave in their common group', async (t) => {
   const { quartz } = world.node(coordinator);
   quartz.setBusy(0.9);
   t.after(() => quartz.setBusy(0));
@@ -117,7 +117,7 @@ test('one request commits the transactions of a round in their common group', as
     [`${a}first`, `${b}first`],
     [`${c}second`, `${b}second`],
   ];
-  await world.settle(Promise.all(sendInOneRound(pairs.map((keys) => multi('INCR', ...keys)))));
+  await world.settle(Promise.all(sendInOneWave(pairs.map((keys) => multi('INCR', ...keys)))));
   // The leaders would end the records by themselves only after a second.
   await world.runFor(400);
   deepEqual(steps, ['lock', 'lock', 'prepare', 'prepare', 'commit', 'forget']);

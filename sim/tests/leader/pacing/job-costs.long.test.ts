@@ -1,5 +1,6 @@
-// Holds the rounds of a job queue. As in BullMQ, a worker has one connection, on which it runs a
-// script for each of its concurrent jobs. `npm run bench -- cost job` measures the library itself.
+// Holds the round trips of a job queue. As in BullMQ, a worker has one connection, on which it runs
+// a script for each of its concurrent jobs. `npm run bench -- cost job` measures the library
+// itself.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';

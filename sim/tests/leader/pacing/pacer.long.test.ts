@@ -1,9 +1,9 @@
-// A busy node runs the batches of its groups in rounds (src/leader/pacing/pacer.ts).
+// A busy node runs the batches of its groups in waves (src/leader/pacing/pacer.ts).
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyspaceNumber } from '../../../../src/base/ids.ts';
-import { LINGER_MS_MAX, Pace, Pacer, ROUND_MS_MAX } from '../../../../src/leader/pacing/pacer.ts';
+import { LINGER_MS_MAX, Pace, Pacer, WAVE_MS_MAX } from '../../../../src/leader/pacing/pacer.ts';
 import type { Node } from '../../../../src/node/node.ts';
 import { DEFAULT_KEYSPACE } from '../../../../src/protocol/keyspace.ts';
 import { SimCluster } from '../../../cluster/cluster.ts';
@@ -60,11 +60,11 @@ test('the groups of a busy leader share their frames and syncs, and settle when 
 
 function createBusyPace(beginBatch: () => void): Pace {
   const pace = new Pace({ uncommittedCount: 0, hasMajorityNearby: true, beginBatch });
-  pace.joinsRounds = true;
+  pace.joinsWaves = true;
   return pace;
 }
 
-test('a slow group delays one round, and none after that until it is fast again', async () => {
+test('a slow group delays one wave, and none after that until it is fast again', async () => {
   const world = new SimWorld(1);
   const pacer = new Pacer(world.node('n1').boot().clock);
   let batches = 0;
@@ -80,7 +80,7 @@ test('a slow group delays one round, and none after that until it is fast again'
     await world.runFor(1);
     const hasWaited = batches === 1;
     await world.runFor(slowMs);
-    if (slowMs > ROUND_MS_MAX) equal(batches, 2, 'a round has a time limit');
+    if (slowMs > WAVE_MS_MAX) equal(batches, 2, 'a wave has a time limit');
     pacer.finish(slow);
     await world.runFor(1);
     equal(batches, 2);
@@ -93,7 +93,7 @@ test('a slow group delays one round, and none after that until it is fast again'
 });
 
 /** Returns a node with one group, whose clients the test plays. */
-function startRounds() {
+function startWaves() {
   const world = new SimWorld(1);
   const pacer = new Pacer(world.node('n1').boot().clock);
   let isRunning = false;
@@ -119,8 +119,8 @@ function startRounds() {
   return { world, pacer, isRunningAfter, send, finishAfter };
 }
 
-test('a round lingers until its clients are back, or work is plentiful or urgent', async () => {
-  const { pacer, isRunningAfter, send, finishAfter } = startRounds();
+test('a wave lingers until its clients are back, or work is plentiful or urgent', async () => {
+  const { pacer, isRunningAfter, send, finishAfter } = startWaves();
   ok(await send(8));
   await finishAfter(5);
   deepEqual([await send(7), await send(1)], [false, true]);
@@ -135,25 +135,25 @@ test('a round lingers until its clients are back, or work is plentiful or urgent
 });
 
 test('a few clients never wait for each other, even with pipelines', async () => {
-  const { send, finishAfter } = startRounds();
+  const { send, finishAfter } = startWaves();
   await send(7, 3);
   await finishAfter(5);
   ok(await send(1));
 });
 
 test('lingering has a time limit, and backs off while the clients stay away', async () => {
-  for (const roundMs of [3, 15]) {
-    const { world, isRunningAfter, send, finishAfter } = startRounds();
-    const lingeringRounds: number[] = [];
+  for (const waveMs of [3, 15]) {
+    const { world, isRunningAfter, send, finishAfter } = startWaves();
+    const lingeringWaves: number[] = [];
     await send(8);
-    for (let round = 1; round <= 100; round++) {
+    for (let wave = 1; wave <= 100; wave++) {
       await send(8);
-      await finishAfter(roundMs);
+      await finishAfter(waveMs);
       if (await isRunningAfter(0.1)) continue;
-      lingeringRounds.push(round);
-      const limitMs = world.nowMs + Math.min(roundMs, LINGER_MS_MAX) + 0.5;
+      lingeringWaves.push(wave);
+      const limitMs = world.nowMs + Math.min(waveMs, LINGER_MS_MAX) + 0.5;
       while (!(await isRunningAfter(0.1))) ok(world.nowMs < limitMs);
     }
-    deepEqual(lingeringRounds, [1, 2, 4, 8, 16, 32, 64, 96]);
+    deepEqual(lingeringWaves, [1, 2, 4, 8, 16, 32, 64, 96]);
   }
 });

@@ -1,6 +1,6 @@
 // Counts the messages of commands that need no leader: each key costs what it costs in a pipeline
-// of GETs or SETs, and a pipeline on one key takes no more rounds than its order requires. With the
-// default order, MSET needs a leader, and MGET may read twice.
+// of GETs or SETs, and a pipeline on one key takes no more round trips than its order requires.
+// With the default order, MSET needs a leader, and MGET may read twice.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -53,7 +53,7 @@ for (const size of [3, 6]) {
       }
     });
 
-    await t.test('a pipeline on one key shares its rounds', async () => {
+    await t.test('a pipeline on one key shares its round trips', async () => {
       const key = s.keysWhere((primaries) => size === 3 || !primaries.includes('n1'))[0] as string;
       const sets = (length: number) => Array.from({ length }, (_, i) => ['SET', key, i]);
       const ofRound = await countMessages(sets(1), ['OK']);

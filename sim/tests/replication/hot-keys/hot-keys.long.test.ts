@@ -204,7 +204,7 @@ test('every node reads a hot small hash without the leader, and without moving i
   }
 });
 
-test('a changed value travels once, in the round that finds it', async () => {
+test('a changed value travels once, in the remote read that finds it', async () => {
   const s = await sixNodes();
   const { outsider, third } = await s.createHot('changed');
   await s.write(third, 'SET', 'changed', NEW);
@@ -212,11 +212,12 @@ test('a changed value travels once, in the round that finds it', async () => {
   assertTraffic(await s.expectReads(outsider, 'changed', NEW), ROUND);
 });
 
-test('a read does not join a round that was sent before it arrived', async () => {
+test('a GET does not join a remote read that was sent before it arrived', async () => {
   const s = await sixNodes();
   const { outsider, source, third } = await s.createHot('late');
   const early = s.startReads(outsider, 'late');
-  // The replicas answer the round, and the node sees their responses only after the next read.
+  // The replicas answer the remote read, and the node sees their responses only after the next
+  // read.
   const { framesSent } = s.node(outsider).metrics().peers;
   await s.world.runUntil(() => s.node(outsider).metrics().peers.framesSent >= framesSent + 2);
   s.world.node(outsider).pause();
@@ -233,7 +234,7 @@ test('a read does not join a round that was sent before it arrived', async () =>
 test('a pipeline reads its own writes of a hot key', async (t) => {
   const s = await sixNodes();
   const { outsider, source } = await s.createHot('own');
-  // A put that the primary declines is retried later than a round would read the key.
+  // A put that the primary declines is retried later than a remote read would read the key.
   for (const { plain } of s.cluster.running()) t.mock.method(plain.forwarded, 'put', () => false);
   for (const name of [outsider, source]) {
     const values = [`${name}a`, `${name}b`];

@@ -1,4 +1,4 @@
-// Tests on-demand repairs. They find differences without waiting for the next anti-entropy round,
+// Tests on-demand repairs. They find differences without waiting for the next anti-entropy pass,
 // repeat interrupted comparisons, and report their progress and the nodes that they could not
 // reach.
 

@@ -184,12 +184,12 @@ test('copies that arrive after the purge are covered by the watermark', async ()
   assert.deepEqual(await scenario.disks(), [[], [], []]);
 });
 
-test('a node with a new disk ignores watermarks of an earlier purge round', async () => {
+test('a node with a new disk ignores watermarks of an earlier purge', async () => {
   const echo = new FrameReplay();
   const scenario = await new Scenario((host, name) => {
     return name === 'n3' ? echo.saboteur(host) : host;
   }).begin();
-  // n2 leads the purge round, as the first primary of the key.
+  // n2 leads the purge, as the first primary of the key.
   await scenario.put('n1', 'v');
   await scenario.delete('n1');
   await scenario.waitForPurge();
@@ -199,7 +199,7 @@ test('a node with a new disk ignores watermarks of an earlier purge round', asyn
   scenario.world.node('n3').wipeDisk();
   await scenario.start('n3');
   echo.replay();
-  // Wait less than the pause before a purge round, because n3 receives the tombstone again and
+  // Wait less than the pause before a purge, because n3 receives the tombstone again and
   // would purge it again.
   await scenario.world.runFor(100);
   assert.equal(raised(), 0);
@@ -219,12 +219,12 @@ test('expired values are purged; a clock that is ahead purges none early', async
   assert.deepEqual(await scenario.disks(), Array(3).fill([`${SIBLINGS}/k`]));
 });
 
-test('no value comes back if the leader of a purge round crashes at any moment', async () => {
+test('no value comes back if the leader of a purge crashes at any moment', async () => {
   for (let diesAfterMs = 0; diesAfterMs < 12; diesAfterMs += isThorough ? 1 : 5) {
     const scenario = await new Scenario().begin();
     await scenario.put('n1', 'v');
     await scenario.delete('n1');
-    // The first purge round begins about 200 ms after the delete.
+    // The first purge begins about 200 ms after the delete.
     await scenario.world.runFor(195 + diesAfterMs);
     const victim = scenario.cluster.names[diesAfterMs % 3] as string;
     scenario.cluster.crash(victim);

@@ -2,7 +2,7 @@
 // alive. Two nodes that both consider themselves the controller are slow but never wrong, because
 // the voters decide each epoch only once.
 //
-// In every round the controller polls the progress of all nodes. When all nodes with slots have
+// The controller regularly polls the progress of all nodes. When all nodes with slots have
 // adopted the current topology, it proposes the next step of the slot migration. When no slot is
 // migrating and a member has too many or too few slots, or a keyspace is to be gathered or spread
 // or to get other quorums, it makes a plan.
@@ -52,8 +52,8 @@ import { decodeTopology, encodeTopology } from '../../../topology/topology-codec
 import type { ClusterMap } from '../../cluster-map.ts';
 import type { TopologyFollower } from './topology-follower.ts';
 
-/** Interval between two controller rounds. */
-const ROUND_INTERVAL_MS = 500;
+/** Interval between two polls. */
+const POLL_INTERVAL_MS = 500;
 /** A migration proceeds without a member that has been down this long. Most restarts take less. */
 const UNREACHABLE_MS = 10_000;
 /** A member counts as silent after this long. No heartbeat takes as long, however it is relayed. */
@@ -137,13 +137,13 @@ export class Controller {
   }
 
   /**
-   * Schedules a round if there is work. Call it at startup and whenever the topology has changed.
+   * Schedules a poll if there is work. Call it at startup and whenever the topology has changed.
    */
   follow(): void {
     this.#timer?.cancel();
     const { topology } = this.#dependencies.map;
     const hasChoices = findConfiguredChoices(topology, 0).length > 0;
-    if (hasWork(topology) || hasChoices || this.#isVoteMissing()) this.#scheduleRound();
+    if (hasWork(topology) || hasChoices || this.#isVoteMissing()) this.#schedulePoll();
   }
 
   /** Requests that the cluster restores the vote of this node, whose acceptor has a new disk id. */
@@ -152,9 +152,9 @@ export class Controller {
     this.follow();
   }
 
-  #scheduleRound(): void {
+  #schedulePoll(): void {
     if (!this.#isClosed)
-      this.#timer = this.#dependencies.clock.about(ROUND_INTERVAL_MS, () => this.#run());
+      this.#timer = this.#dependencies.clock.about(POLL_INTERVAL_MS, () => this.#run());
   }
 
   close(): void {
@@ -225,7 +225,7 @@ export class Controller {
       const silentMs = map.gossip.detector.silentMs(member, nowMs) ?? nowMs - fromMs;
       if (silentMs >= SILENT_MS) return true;
       if (nowMs - fromMs >= SILENCE_CHECK_MS_MAX) return false;
-      await sleep(clock, ROUND_INTERVAL_MS);
+      await sleep(clock, POLL_INTERVAL_MS);
     }
     return false;
   }
@@ -488,8 +488,8 @@ export class Controller {
       if (voters.every(({ member, birth }) => birth !== UNKNOWN_DISK_ID || diskIds.has(member))) {
         return diskIds;
       }
-      if (clock.monotonicMs() + ROUND_INTERVAL_MS >= endMs) return undefined;
-      await sleep(clock, ROUND_INTERVAL_MS);
+      if (clock.monotonicMs() + POLL_INTERVAL_MS >= endMs) return undefined;
+      await sleep(clock, POLL_INTERVAL_MS);
     }
   }
 }

@@ -20,7 +20,7 @@ import type { Decision } from '../../../protocol/messages/consensus-messages.ts'
 import type { Reply, TopologyReply, TopologyRequest } from '../../../protocol/messages/messages.ts';
 import { dropReleased } from '../../../replication/repair/released-slots.ts';
 import type { ReplicationContext } from '../../../replication/replica/context.ts';
-import type { RoundMember } from '../../../replication/tombstone-gc/round-member.ts';
+import type { PurgeMember } from '../../../replication/tombstone-gc/purge-member.ts';
 import { PlacedTopology } from '../../../topology/placed-topology.ts';
 import { type AgreedTopology, type ClusterMember, isAwaited } from '../../../topology/topology.ts';
 import { decodeTopology, encodeTopology } from '../../../topology/topology-codec.ts';
@@ -48,7 +48,7 @@ export interface FollowerDependencies {
   readonly map: ClusterMap;
   readonly host: Pick<Host, 'clock' | 'log'>;
   readonly context: ReplicationContext;
-  readonly rounds: RoundMember;
+  readonly purges: PurgeMember;
   /** Called right before and right after routing switches to another topology. */
   readonly onSwap: { before(): void; after(before: PlacedTopology): void };
   /** Returns the slots that were handed over to this node, as in TopologyReply. */
@@ -178,7 +178,7 @@ export class TopologyFollower {
    * Adopts a topology if it is newer. Throws like decodeTopology, PlacedTopology and Engine.write.
    */
   adopt(encoded: Buffer): void {
-    const { context, host, map, onSwap, rounds } = this.#dependencies;
+    const { context, host, map, onSwap, purges } = this.#dependencies;
     const agreed = decodeTopology(encoded);
     if (agreed.epoch <= map.epoch || this.#isClosed) return;
     const keyspaces = map.topology.local;
@@ -186,7 +186,7 @@ export class TopologyFollower {
     const placed = new PlacedTopology({ ...agreed, keyspaces }, before);
     onSwap.before();
     map.setTopology(placed);
-    rounds.leaveAll();
+    purges.leaveAll();
     context.rebuild.follow(before);
     this.#coverGained(before, placed);
     onSwap.after(before);
@@ -276,10 +276,10 @@ export class TopologyFollower {
   }
 
   async #drop(): Promise<void> {
-    const { context, host, rounds } = this.#dependencies;
+    const { context, host, purges } = this.#dependencies;
     const { epoch } = this.#dependencies.map;
     try {
-      const isDone = await dropReleased(context, rounds);
+      const isDone = await dropReleased(context, purges);
       if (epoch === this.#dependencies.map.epoch) this.#mayHaveReleasedSlots = !isDone;
     } catch (error) {
       // A disk that fails here also fails writes, which report the problem.

@@ -17,7 +17,7 @@ import { withNextEpoch } from '../../../topology/steps.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import type { Controller } from '../decisions/controller.ts';
 
-const ROUND_INTERVAL_MS = 250;
+const PASS_INTERVAL_MS = 250;
 
 interface EraserDependencies {
   readonly context: ReplicationContext;
@@ -30,7 +30,7 @@ interface EraserDependencies {
 export class KeyspaceEraser {
   readonly #dependencies: EraserDependencies;
   readonly #startEpoch: number;
-  /** Set from when a round is scheduled until it has ended. */
+  /** Set from when a pass is scheduled until it has ended. */
   #timer: Timer | undefined;
   #isClosed = false;
 
@@ -40,12 +40,12 @@ export class KeyspaceEraser {
   }
 
   /**
-   * Schedules a round if there is work. Call it at startup and whenever the topology has changed.
+   * Schedules a pass if there is work. Call it at startup and whenever the topology has changed.
    */
   follow(): void {
     const { context, map } = this.#dependencies;
     if (this.#timer !== undefined || this.#isClosed || findErasing(map).length === 0) return;
-    this.#timer = context.clock.about(ROUND_INTERVAL_MS, () => this.#run());
+    this.#timer = context.clock.about(PASS_INTERVAL_MS, () => this.#run());
   }
 
   close(): void {

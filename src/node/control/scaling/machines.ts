@@ -1,6 +1,6 @@
 // The interface to the provider that starts and stops the machines of nodes: a command, a webhook
 // or Kubernetes (src/autoscale/). The cluster decides how many nodes it wants
-// (topology/scaling.ts), and the controller passes that number to the provider in every round.
+// (topology/scaling.ts), and the controller passes that number to the provider at every poll.
 //
 //   more nodes   machines start, and their nodes join
 //   fewer        a member leaves gracefully, and only then may its machine stop

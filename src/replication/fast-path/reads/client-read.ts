@@ -1,7 +1,7 @@
 // Every batched read takes a copy, has R primaries confirm its version, and otherwise falls back.
 //
 //   a replica (local-reads.ts)     its own copy          get-batch.ts  ─┬─► confirm()
-//   other nodes (remote-reads.ts)  a kept or sent copy   read-round.ts ─┴─► onUnconfirmed()
+//   other nodes (remote-reads.ts)  a kept or sent copy   remote-read.ts ┴─► onUnconfirmed()
 //
 // The read of a client falls back to the coordinator. A look at the head and the pages of a
 // collection falls back to the leader (leader/replica-reads/).

@@ -8,7 +8,7 @@ import { BatchItems } from '../../../protocol/messages/batch-items.ts';
 import { addReadItem, EntryReader } from '../../../protocol/messages/read-items.ts';
 import { KeySpan } from '../../../storage/engine.ts';
 import type { KeyMarks } from '../../replica/key-marks.ts';
-import { handleDirectReads } from './read-responder.ts';
+import { handleRemoteReads } from './read-responder.ts';
 
 const [HELD, REBUILDING, GIVEN_UP] = [1, 2, 3] as [Slot, Slot, Slot];
 
@@ -30,7 +30,7 @@ test('only a primary with a complete slot reports that a key is absent', async (
     key.slot = slot;
     addReadItem(items, key, 'object');
   }
-  const reply = await handleDirectReads(context, {
+  const reply = await handleRemoteReads(context, {
     keyspace: DEFAULT_KEYSPACE.number,
     items: items.view(),
   });

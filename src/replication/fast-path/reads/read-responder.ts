@@ -1,5 +1,5 @@
 // Responds to the reads of other nodes from the local copies: it compares a batch of versions,
-// serves a batch of direct reads, or returns a single version. Like every read, these expose only
+// serves a batch of remote reads, or returns a single version. Like every read, these expose only
 // durable data. A version is read without its value.
 
 import { ByteReader, ByteSpan, ByteWriter } from '../../../base/bytes.ts';
@@ -69,8 +69,8 @@ function isVersionOf(object: ByteSpan | undefined, { bytes, from, length }: Byte
   return length > 0 && object.startsWith(bytes, from, length);
 }
 
-/** Handles a batch of direct reads. Throws BAD_BYTES. */
-export function handleDirectReads(
+/** Handles a batch of remote reads. Throws BAD_BYTES. */
+export function handleRemoteReads(
   context: ReplicationContext,
   request: ItemsRequest,
 ): MaybePromise<Reply> {

@@ -1,5 +1,5 @@
-// Reads keys of which this node has no usable copy, without a second coordinator. Each read joins a
-// round (read-round.ts), and each primary receives one request for all rounds of a tick.
+// Reads keys of which this node has no usable copy, without a second coordinator. Each GET joins a
+// remote read (remote-read.ts), and each primary receives one request for all reads of a tick.
 
 import { PAGED_COPIES_RELEASE } from '../../../base/release.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
@@ -12,18 +12,18 @@ import type { BatchDependencies } from '../batch-dependencies.ts';
 import type { ForwardRoutes } from '../forward-routes.ts';
 import type { Rules } from '../replica-sets.ts';
 import { ClientRead, type Reader } from './client-read.ts';
-import { DirectBatch } from './direct-batch.ts';
-import { ReadRound, type RoundDependencies } from './read-round.ts';
+import { RemoteBatch } from './remote-batch.ts';
+import { RemoteRead, type RemoteReadDependencies } from './remote-read.ts';
 
 export class RemoteReads {
-  readonly #dependencies: RoundDependencies;
+  readonly #dependencies: RemoteReadDependencies;
   /** The latest batch for each keyspace and member. */
-  readonly #batches: (DirectBatch | undefined)[][] = [];
+  readonly #batches: (RemoteBatch | undefined)[][] = [];
 
   constructor(dependencies: BatchDependencies, routes: ForwardRoutes) {
     const fetches = new ObjectFetches(dependencies);
     const batchFor = this.#batchFor.bind(this);
-    this.#dependencies = { ...dependencies, batchFor, fetches, routes, openRounds: new Map() };
+    this.#dependencies = { ...dependencies, batchFor, fetches, routes, openReads: new Map() };
   }
 
   /** Implements FastPathRequests.get(). */
@@ -33,36 +33,36 @@ export class RemoteReads {
     const wanted =
       needsAllBytes && context.view.hasRelease(PAGED_COPIES_RELEASE) ? 'string' : 'object';
     // This node may have coordinated a put of the key before the slot moved.
-    const round = openPuts.mayBeOpen(key) ? undefined : this.#roundOf(key, wanted);
-    round?.addReader(new ClientRead(meters, replies, round.firstBatch.startMs).begin());
-    return round !== undefined;
+    const read = openPuts.mayBeOpen(key) ? undefined : this.#findOrBeginRead(key, wanted);
+    read?.addReader(new ClientRead(meters, replies, read.firstBatch.startMs).begin());
+    return read !== undefined;
   }
 
   /** Reads an encoded object, whose bytes never change. Returns false without R live primaries. */
   readObject(key: KeySpan, reader: Reader<Buffer | undefined>): boolean {
-    const round = this.#roundOf(key, 'object');
-    round?.addReader(reader);
-    return round !== undefined;
+    const read = this.#findOrBeginRead(key, 'object');
+    read?.addReader(reader);
+    return read !== undefined;
   }
 
-  /** No round spans two topologies, because all batches are sent before a change. */
-  #roundOf(key: KeySpan, wanted: ReadExtent): ReadRound | undefined {
-    const { hotKeys, openRounds, routes, sets } = this.#dependencies;
+  /** No remote read spans two topologies, because all batches are sent before a change. */
+  #findOrBeginRead(key: KeySpan, wanted: ReadExtent): RemoteRead | undefined {
+    const { hotKeys, openReads, routes, sets } = this.#dependencies;
     const hot = hotKeys.recordRead(key);
     const primaries = routes.choosePrimaries(sets.rulesOf(key.keyspace), key.slot);
     if (primaries === undefined) return undefined;
-    const open = hot && openRounds.get(hot);
+    const open = hot && openReads.get(hot);
     if (open?.primaries === primaries) return open;
-    const round = new ReadRound(this.#dependencies, key, primaries, wanted, hot);
-    if (hot !== undefined) openRounds.set(hot, round);
-    return round;
+    const read = new RemoteRead(this.#dependencies, key, primaries, wanted, hot);
+    if (hot !== undefined) openReads.set(hot, read);
+    return read;
   }
 
-  #batchFor(rules: Rules, member: MemberIndex): DirectBatch {
+  #batchFor(rules: Rules, member: MemberIndex): RemoteBatch {
     const batches = (this.#batches[rules.keyspace.number] ??= []);
     const latest = batches[member];
     if (latest?.hasRoom) return latest;
-    const batch = new DirectBatch(this.#dependencies, rules, member);
+    const batch = new RemoteBatch(this.#dependencies, rules, member);
     batches[member] = batch;
     this.#dependencies.scheduler.forwardLater(rules.window, batch, true);
     return batch;

@@ -54,15 +54,15 @@ export class DeadSlot implements SlotAt {
   /** Whether dead keys are being erased. Those keys are missing from the index meanwhile. */
   isErasing = false;
   /**
-   * Monotonic time of the last purge round, or the time at which a slot without dying keys got its
+   * Monotonic time of the last purge, or the time at which a slot without dying keys got its
    * first dying key.
    */
   triedMs = 0;
-  /** Like `triedMs`, but only a round that has got to erase the slot's keys counts. */
+  /** Like `triedMs`, but only a purge that has got to erase the slot's keys counts. */
   purgedMs = 0;
-  /** Number of consecutive rounds that erased nothing and left dead keys behind. */
+  /** Number of consecutive purges that erased nothing and left dead keys behind. */
   tries = 0;
-  /** Number of consecutive purge rounds on this node that found the slot's replicas out of sync. */
+  /** Number of consecutive purges on this node that found the slot's replicas out of sync. */
   mismatches = 0;
   /** The dots of non-primary nodes that prevented dead keys from being erased. */
   outsiders: VersionVector = EMPTY_VECTOR;

@@ -1,6 +1,6 @@
 // Knows where the live keys are in slots whose dead keys cannot be purged, as while a primary is
 // down. Scans for live keys skip the rest (live-scan.ts), so their cost does not grow with the
-// outage. The index is only in memory, and has no slots while the purge rounds keep up.
+// outage. The index is only in memory, and has no slots while the purges keep up.
 
 import { ByteReader } from '../../../base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';

@@ -58,9 +58,9 @@ export class SlotNotices {
    * up.
    */
   untilTurnMs(): number {
-    const roundMs = TURNS * TURN_MS;
+    const periodMs = TURNS * TURN_MS;
     const ownMs = (this.#memberIndex % TURNS) * TURN_MS;
-    return roundMs - ((this.#store.wallMs() - ownMs) % roundMs);
+    return periodMs - ((this.#store.wallMs() - ownMs) % periodMs);
   }
 
   /**

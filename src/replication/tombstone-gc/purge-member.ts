@@ -1,7 +1,7 @@
-// The participant side of purge rounds (purge-round.ts), regardless of which node leads them.
+// The participant side of purges (purge.ts), regardless of which node leads them.
 //
 //   open-purge        The node reports its last dot. Until the watermarks are raised, this process
-//                     must go on running and the slots must be in no other round. A token proves
+//                     must go on running and the slots must be in no other purge. A token proves
 //                     that.
 //   raise-watermarks  All primaries are in sync up to the watermarks. They are made durable, and
 //                     then deleted and expired keys under them are erased. No other node has to
@@ -28,11 +28,11 @@ import type { ReplicationContext } from '../replica/context.ts';
 import { Eraser, type PurgeCounters } from './eraser.ts';
 import { SweepPace } from './sweep-pace.ts';
 
-/** The fraction of the request timeout for which a round waits until logged entries are applied. */
+/** The fraction of the request timeout for which a purge waits until logged entries are applied. */
 const APPLY_WAIT_SHARE = 1 / 4;
 
 /**
- * The raise request that the leader of a round passes to itself. Its extra field is not sent over
+ * The raise request that the leader of a purge passes to itself. Its extra field is not sent over
  * the network.
  */
 export interface LocalRaiseRequest extends RaiseWatermarksRequest {
@@ -43,37 +43,37 @@ export interface LocalRaiseRequest extends RaiseWatermarksRequest {
   readonly coveredTime?: HybridTime | undefined;
 }
 
-/** What a round needs from ReplicatedLog. */
+/** What a purge needs from ReplicatedLog. */
 export interface LogProgress {
   appliedIn(at: SlotAt): number;
   findOldestRunMs(keyspace: KeyspaceNumber): number;
 }
 
-interface OpenRound {
+interface OpenPurge {
   readonly token: number;
-  /** The node number of the purge round's leader. */
+  /** The node number of the purge's leader. */
   readonly leader: number;
   readonly slots: readonly SlotAt[];
   readonly last: Dot;
-  /** From this monotonic time on, the rounds of other leaders may take the slots over. */
+  /** From this monotonic time on, the purges of other leaders may take the slots over. */
   readonly untilMs: number;
 }
 
 /**
- * Time for which a round locks its slots against the rounds of other leaders, as a multiple of the
+ * Time for which a purge locks its slots against the purges of other leaders, as a multiple of the
  * request timeout.
  */
-const ROUND_TIMEOUT_FACTOR = 5;
+const PURGE_TIMEOUT_FACTOR = 5;
 
-export class RoundMember {
+export class PurgeMember {
   readonly counters: PurgeCounters = { watermarksRaised: 0, erased: 0, keysRead: 0 };
   readonly sweeps: SweepPace;
   readonly #context: ReplicationContext;
   readonly #eraser: Eraser;
   readonly #log: LogProgress;
-  /** Maps keyspace × SLOT_COUNT + slot to the round that the slot is in. */
-  readonly #rounds = new Map<number, OpenRound>();
-  readonly #byToken = new Map<number, OpenRound>();
+  /** Maps keyspace × SLOT_COUNT + slot to the purge that the slot is in. */
+  readonly #purges = new Map<number, OpenPurge>();
+  readonly #byToken = new Map<number, OpenPurge>();
   /** The slots whose watermarks are being raised or whose keys are being erased. */
   readonly #busy = new Map<number, Promise<void>>();
 
@@ -108,14 +108,14 @@ export class RoundMember {
     if (view.epoch !== request.epoch) return refused('the node uses a different topology');
     const nowMs = clock.monotonicMs();
     const slots = this.#available(request, own, nowMs);
-    const round = {
+    const purge = {
       token: random.u32(),
       leader,
       slots,
       last,
-      untilMs: nowMs + ROUND_TIMEOUT_FACTOR * requestMs,
+      untilMs: nowMs + PURGE_TIMEOUT_FACTOR * requestMs,
     };
-    this.#enter(round);
+    this.#enter(purge);
     const unindexed: Slot[] = [];
     const outsiders: SlotWatermark[] = [];
     for (const at of slots) {
@@ -128,14 +128,14 @@ export class RoundMember {
     const reported = [...slots, ...confirmed].map((at) => {
       return { slot: at.slot, watermark: watermarks.watermarkOf(at) };
     });
-    const opened = { kind: 'purge-opened', token: round.token, last, erasableMs } as const;
-    // All slots of a round have the same primaries, and therefore the same log.
+    const opened = { kind: 'purge-opened', token: purge.token, last, erasableMs } as const;
+    // All slots of a purge have the same primaries, and therefore the same log.
     const position = slots[0] === undefined ? 0 : this.#log.appliedIn(slots[0]);
     return { ...opened, position, slots: reported, unindexed, outsiders };
   }
 
   /**
-   * Returns the slots that may join a round. Corrupt slots are excluded because their digests do
+   * Returns the slots that may join a purge. Corrupt slots are excluded because their digests do
    * not reflect what is readable, and slots that are being rebuilt must finish first. An open
    * intent would bring a key back if the dead value that ranks after its write were erased.
    */
@@ -146,8 +146,8 @@ export class RoundMember {
     return slots.filter((at) => {
       if (damaged?.has(at.slot) || rebuild.isRebuilding(at) || this.isBusy(at)) return false;
       if (undecided.has(at.slot)) return false;
-      const round = this.#rounds.get(numberOf(at));
-      return round === undefined || round.leader === leader || round.untilMs <= nowMs;
+      const purge = this.#purges.get(numberOf(at));
+      return purge === undefined || purge.leader === leader || purge.untilMs <= nowMs;
     });
   }
 
@@ -170,53 +170,53 @@ export class RoundMember {
     return await promise.finally(() => timer.cancel());
   }
 
-  #enter(round: OpenRound): void {
-    const replaced = new Set<OpenRound>();
-    for (const at of round.slots) {
-      const before = this.#rounds.get(numberOf(at));
+  #enter(purge: OpenPurge): void {
+    const replaced = new Set<OpenPurge>();
+    for (const at of purge.slots) {
+      const before = this.#purges.get(numberOf(at));
       if (before !== undefined) replaced.add(before);
-      this.#rounds.set(numberOf(at), round);
+      this.#purges.set(numberOf(at), purge);
     }
     for (const before of replaced) this.#end(before);
-    if (round.slots.length > 0) this.#byToken.set(round.token, round);
+    if (purge.slots.length > 0) this.#byToken.set(purge.token, purge);
   }
 
-  /** Ends a round, and returns the slots that were still in it. */
-  #end(round: OpenRound): Set<Slot> {
-    this.#byToken.delete(round.token);
-    const held = round.slots.filter((at) => this.#rounds.get(numberOf(at)) === round);
-    for (const at of held) this.#rounds.delete(numberOf(at));
+  /** Ends a purge, and returns the slots that were still in it. */
+  #end(purge: OpenPurge): Set<Slot> {
+    this.#byToken.delete(purge.token);
+    const held = purge.slots.filter((at) => this.#purges.get(numberOf(at)) === purge);
+    for (const at of held) this.#purges.delete(numberOf(at));
     return new Set(held.map(({ slot }) => slot));
   }
 
-  /** Whether this node is still raising the watermark or erasing keys for the slot's last round. */
+  /** Whether this node is still raising the watermark or erasing keys for the slot's last purge. */
   isBusy(at: SlotAt): boolean {
     return this.#busy.has(numberOf(at));
   }
 
   /**
-   * Whether the slot is in a round that has not stalled. Starting a new round would only abort that
-   * round.
+   * Whether the slot is in a purge that has not stalled. Starting a new purge would only abort that
+   * purge.
    */
-  isInRound(at: SlotAt, nowMs: number): boolean {
-    return (this.#rounds.get(numberOf(at))?.untilMs ?? 0) > nowMs;
+  isInPurge(at: SlotAt, nowMs: number): boolean {
+    return (this.#purges.get(numberOf(at))?.untilMs ?? 0) > nowMs;
   }
 
-  /** Resolves when this node has finished erasing keys for the last rounds of these slots. */
+  /** Resolves when this node has finished erasing keys for the last purges of these slots. */
   whenErased(keyspace: KeyspaceNumber, slots: readonly SlotWatermark[]): Promise<unknown> {
     const work = slots.map(({ slot }) => this.#busy.get(numberOf({ keyspace, slot })));
     return Promise.all(new Set(work));
   }
 
-  /** Ends all rounds, because the slots may have different primaries after a topology change. */
+  /** Ends all purges, because the slots may have different primaries after a topology change. */
   leaveAll(): void {
-    this.#rounds.clear();
+    this.#purges.clear();
     this.#byToken.clear();
   }
 
-  /** Ends this node's part in a round of the slot, because its data has been dropped. */
+  /** Ends this node's part in a purge of the slot, because its data has been dropped. */
   leave(at: SlotAt): void {
-    this.#rounds.delete(numberOf(at));
+    this.#purges.delete(numberOf(at));
   }
 
   /**
@@ -226,16 +226,16 @@ export class RoundMember {
   async raise(request: LocalRaiseRequest): Promise<Reply> {
     const { replica, watermarks } = this.#context;
     const { keyspace, nowMs } = request;
-    const round = this.#byToken.get(request.token);
-    if (round === undefined) return refused('the node is not part of this purge round');
-    const held = this.#end(round);
+    const purge = this.#byToken.get(request.token);
+    if (purge === undefined) return refused('the node is not part of this purge');
+    const held = this.#end(purge);
     const slots = request.slots.filter(({ slot }) => held.has(slot));
     for (const watermark of new Set(slots.map((each) => each.watermark))) {
       if (replica.learnContext(watermark))
         return refused("the node's data directory was rolled back");
       assert(
-        covers(watermark, round.last),
-        'a watermark must cover the dot that its round opened with',
+        covers(watermark, purge.last),
+        'a watermark must cover the dot that its purge opened with',
       );
     }
     const raising = watermarks.raise(keyspace, slots, request.coveredTime ?? replica.time);
@@ -256,7 +256,7 @@ export class RoundMember {
 }
 
 function refused(why: string): Reply {
-  const fix = 'No action is needed: another purge round will follow.';
+  const fix = 'No action is needed: another purge will follow.';
   return { kind: 'refused', code: 'NOT_ENOUGH_REPLICAS', why, fix };
 }
 

@@ -39,7 +39,7 @@ import type { ReplicationContext } from '../../replication/replica/context.ts';
 import { putOf } from '../../replication/replica/copy-writer.ts';
 import { raisedWatermark } from '../../replication/replica/purge-watermarks.ts';
 import type { SlotRecord } from '../../replication/replica/written-slots.ts';
-import type { SendRequest } from '../../replication/tombstone-gc/purge-round.ts';
+import type { SendRequest } from '../../replication/tombstone-gc/purge.ts';
 import type { Put } from '../../storage/engine-key.ts';
 
 const SCAN_PAGE_OPTIONS = { entriesMax: 500, bytesMax: 1024 * 1024 };
@@ -49,8 +49,8 @@ const KEPT_BYTES_MAX = 8 * 1024 * 1024;
 const LOADS_MAX = 16;
 /** Number of possible tokens: 32 bits without 0, which begins a flush. */
 const TOKEN_COUNT = 2 ** 32 - 1;
-/** Two rounds are enough unless an election was in progress. */
-const FENCE_ROUNDS_MAX = 4;
+/** Two passes are enough unless an election was in progress. */
+const FENCE_PASSES_MAX = 4;
 /** A repeated flush has little left to remove, so it is rarely late again. */
 const ATTEMPTS_MAX = 3;
 /** A flush has failed if its third step has not arrived after this many request timeouts. */
@@ -307,7 +307,7 @@ async function fenceLog(
     return terms.length < answers.length ? undefined : Math.max(...terms);
   };
   // A leader of a later term could carry an old value over, so the fence must reach the last term.
-  for (let round = 0, fenced = 0; round < FENCE_ROUNDS_MAX; round++) {
+  for (let pass = 0, fenced = 0; pass < FENCE_PASSES_MAX; pass++) {
     const term = await fence(fenced);
     if (term === undefined) return undefined;
     if (term === 0) return EMPTY_VECTOR;

@@ -8,7 +8,7 @@ import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import type { OpenPurgeRequest, PurgeOpened } from '../../protocol/messages/purge-messages.ts';
 import { openEngine } from '../../storage/open-engine.ts';
-import { RoundMember } from './round-member.ts';
+import { PurgeMember } from './purge-member.ts';
 
 const keyspace = DEFAULT_KEYSPACE.number;
 const SLOTS = [7, 8] as Slot[];
@@ -19,7 +19,7 @@ async function startMember() {
   const { context } = new Side(0, await world.settle(openEngine(host, OWNER)), host.clock);
   const rebuilding = new Set<Slot>();
   context.rebuild.isRebuilding = ({ slot }) => rebuilding.has(slot);
-  const member = new RoundMember(context, { appliedIn: () => 0, findOldestRunMs: () => Infinity });
+  const member = new PurgeMember(context, { appliedIn: () => 0, findOldestRunMs: () => Infinity });
   const request = { keyspace, slots: SLOTS, leader: 1, epoch: 1, watermark: EMPTY_VECTOR };
   const tryOpen = (options: Partial<OpenPurgeRequest> = {}) => {
     return world.settle(member.open({ ...request, kind: 'open-purge', ...options }));
@@ -42,14 +42,14 @@ async function startMember() {
   return { world, context, member, rebuilding, tryOpen, open, raise };
 }
 
-test('a slot that was dropped during a round gets no watermark', async () => {
+test('a slot that was dropped during a purge gets no watermark', async () => {
   const { member, open, raise } = await startMember();
   const opened = await open();
   member.leave({ keyspace, slot: 7 as Slot });
   deepEqual(await raise(opened), [8]);
 });
 
-test('a round does not survive a topology change', async () => {
+test('a purge does not survive a topology change', async () => {
   const { member, open, raise, tryOpen } = await startMember();
   equal((await tryOpen({ epoch: 2 })).kind, 'refused');
   const opened = await open();
@@ -57,13 +57,13 @@ test('a round does not survive a topology change', async () => {
   deepEqual(await raise(opened), []);
 });
 
-test('a slot that is being rebuilt takes no part in a round', async () => {
+test('a slot that is being rebuilt takes no part in a purge', async () => {
   const { open, raise, rebuilding } = await startMember();
   rebuilding.add(8 as Slot);
   deepEqual(await raise(await open()), [7]);
 });
 
-test('a slot is in one round at a time, and a stalled round loses the slot', async () => {
+test('a slot is in one purge at a time, and a stalled purge loses the slot', async () => {
   const { context, open, raise, world } = await startMember();
   const stalled = await open();
   deepEqual((await open({ leader: 2 })).slots, []);

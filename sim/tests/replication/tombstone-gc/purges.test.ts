@@ -1,4 +1,4 @@
-// Tests the cost of purge rounds, and that they draw no unsafe conclusions from digests
+// Tests the cost of purges, and that they draw no unsafe conclusions from digests
 // (replication/tombstone-gc).
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
@@ -113,7 +113,7 @@ function dropCopy(request: Request, key: string): Request | undefined {
   return { ...(request as StoreRequest), object: encodeObject(EMPTY_OBJECT) };
 }
 
-test('dead keys of many slots are purged in a few rounds, then purging is idle', async () => {
+test('dead keys of many slots need only a few purges, then purging is idle', async () => {
   const scenario = await Scenario.begin(NO_ANTI_ENTROPY);
   const keys = keysOf('key', 150);
   await scenario.write('n1', keys, put('v'));
@@ -166,13 +166,13 @@ test('a watermark does not cover a write that a primary is missing', async () =>
   scenario.intercept = () => undefined;
   await scenario.untilPurged();
   deepEqual(await scenario.values('{k}kept'), ['v']);
-  ok(scenario.count('compare-ranges') > 0, 'the round has repaired the slot');
+  ok(scenario.count('compare-ranges') > 0, 'the purge has repaired the slot');
 });
 
-test('a key that changes during a round is exchanged before the watermark covers it', async () => {
+test('a key that changes during a purge is exchanged before the watermark covers it', async () => {
   const scenario = await Scenario.begin(NO_ANTI_ENTROPY);
   let isDropping = true;
-  // n2 leads the slot's purge rounds and has already taken its snapshot when its request reaches
+  // n2 leads the slot's purges and has already taken its snapshot when its request reaches
   // n3.
   scenario.intercept = (request, name) => {
     if (name !== 'n3' || !isDropping) return undefined;
@@ -189,7 +189,7 @@ test('a key that changes during a round is exchanged before the watermark covers
   deepEqual(await scenario.values('{k}kept'), ['first', 'second']);
 });
 
-test('a write in flight at the end of a round does not make the next round scan', async () => {
+test('a write in flight at the end of a purge does not make the next purge scan', async () => {
   const scenario = await Scenario.begin(NO_ANTI_ENTROPY);
   await scenario.write('n1', ['{k}first', '{k}second'], put('v'));
   let late: Request | undefined;

@@ -1,8 +1,8 @@
 // The read of one key from R primaries, by a node without a replica. The first primary is asked for
 // its copy and the others for their versions. A further primary stands in for a late primary.
 //
-// The reads of a hot key that arrive before its batches are sent share a round. Each of them began
-// before any replica was asked, so the round is a quorum read for each. Such a round names the
+// The requests for a hot key that arrive before its batches are sent share a read. Each of them
+// began before any replica was asked, so it is a quorum read for each. Such a read names the
 // version that this node has kept, and takes the agreed object from the first of these sources:
 //
 //   the kept copy of that version ──► the response ──► a request of its own (object-fetches.ts)
@@ -31,37 +31,39 @@ import { ClientRead, Fallback, type Reader } from './client-read.ts';
 import { type CopyOutcome, expiryOf, isStillLive, outcomeOf } from './outcomes.ts';
 import { ReadTally } from './read-tally.ts';
 
-export interface RoundBatch {
+export interface RequestBatch {
   readonly items: BatchItems;
-  /** The round of each item. */
-  readonly rounds: ReadRound[];
+  /** The remote read of each item. */
+  readonly reads: RemoteRead[];
   /** The monotonic time and the cluster time at which the batch was created. */
   readonly startMs: number;
   readonly askedMs: number;
 }
 
-export interface RoundDependencies extends BatchDependencies {
+export interface RemoteReadDependencies extends BatchDependencies {
   readonly fetches: ObjectFetches;
   readonly routes: ForwardRoutes;
-  /** The round of each hot key that has not been sent. */
-  readonly openRounds: Map<HotKey, ReadRound>;
+  /** The remote read of each hot key that has not been sent. */
+  readonly openReads: Map<HotKey, RemoteRead>;
   /** Returns the batch that is being filled for a member. */
-  batchFor(rules: Rules, member: MemberIndex): RoundBatch;
+  batchFor(rules: Rules, member: MemberIndex): RequestBatch;
 }
 
 /** A client, or a reader of the encoded object, which is undefined for an absent key. */
-type RoundReader = ClientRead | Reader<Buffer | undefined>;
+type WaitingReader = ClientRead | Reader<Buffer | undefined>;
 
-export class ReadRound {
+export class RemoteRead {
   readonly primaries: ChosenPrimaries;
   /** The batch for the first primary. It was created before any primary was asked. */
-  readonly firstBatch: RoundBatch;
+  readonly firstBatch: RequestBatch;
   /** The readers that are still waiting. */
-  readers: RoundReader[] = [];
-  readonly #dependencies: RoundDependencies;
+  readers: WaitingReader[] = [];
+  readonly #dependencies: RemoteReadDependencies;
   readonly #wanted: ReadExtent;
   readonly #hot: HotKey | undefined;
-  /** The copy whose version the round names. The key may lose it before the responses arrive. */
+  /**
+   * The copy whose version the remote read names. The key may lose it before the responses arrive.
+   */
   readonly #known: KeptCopy | undefined;
   #asked: readonly MemberIndex[];
   /** A bit for each of `#asked` that has reported the version of `#content`, and their number. */
@@ -74,7 +76,7 @@ export class ReadRound {
 
   /** Adds the key to the batches for the primaries. */
   constructor(
-    dependencies: RoundDependencies,
+    dependencies: RemoteReadDependencies,
     key: KeySpan,
     primaries: ChosenPrimaries,
     wanted: ReadExtent,
@@ -91,18 +93,18 @@ export class ReadRound {
     for (const member of members) this.#ask(member, key, member === members[0]);
   }
 
-  addReader(reader: RoundReader): void {
-    // Most rounds have one reader, and push() would reserve room for many.
+  addReader(reader: WaitingReader): void {
+    // Most remote reads have one reader, and push() would reserve room for many.
     if (this.readers.length === 0) this.readers = [reader];
     else this.readers.push(reader);
   }
 
   /** Called when a batch with the key is sent. A later read must see later writes. */
   close(): void {
-    if (this.#hot !== undefined) this.#dependencies.openRounds.delete(this.#hot);
+    if (this.#hot !== undefined) this.#dependencies.openReads.delete(this.#hot);
   }
 
-  /** Whether the round needs further responses. */
+  /** Whether the remote read needs further responses. */
   get isOpen(): boolean {
     return this.readers.length > 0 && this.#agreedCount < this.primaries.members.length;
   }
@@ -116,7 +118,9 @@ export class ReadRound {
     return true;
   }
 
-  /** Adds a response to an open round. Returns false if it must fall back. Throws BAD_BYTES. */
+  /**
+   * Adds a response to an open remote read. Returns false if it must fall back. Throws BAD_BYTES.
+   */
   addEntry(member: MemberIndex, entry: EntryReader, answeredMs: number, tally: ReadTally): boolean {
     const { bytes, from, length } = entry.content;
     this.#hasDiffered = this.#agreedCount > 0 && !this.#hasVersionOf(entry);
@@ -142,11 +146,11 @@ export class ReadRound {
   }
 
   #ask(member: MemberIndex, key: KeySpan, wantsValue: boolean): void {
-    const { items, rounds } = this.#dependencies.batchFor(this.primaries.rules, member);
+    const { items, reads } = this.#dependencies.batchFor(this.primaries.rules, member);
     if (wantsValue && this.#hot !== undefined)
       addConditionalItem(items, key, this.#wanted, this.#known?.version);
     else addReadItem(items, key, wantsValue ? this.#wanted : 'version');
-    rounds.push(this);
+    reads.push(this);
   }
 
   #hasVersionOf({ content, versionLength }: EntryReader): boolean {
@@ -260,6 +264,6 @@ export class ReadRound {
   }
 }
 
-function isClient(reader: RoundReader): reader is ClientRead {
+function isClient(reader: WaitingReader): reader is ClientRead {
   return reader instanceof ClientRead;
 }

@@ -1,17 +1,17 @@
 // Keeps the batches across groups that a busy node has begun together in step (pacer.ts). Otherwise
-// they would drift apart, until every frame, entry and sync served a single transaction. A round
+// they would drift apart, until every frame, entry and sync served a single transaction. A wave
 // only delays requests, so no guarantee depends on it.
 //
-// After its replies, a round of many clients lingers for their next commands (linger.ts). Its
-// commits then leave with the locks of the next round, so a round takes two steps instead of three:
+// After its replies, a wave of many clients lingers for their next commands (linger.ts). Its
+// commits then leave with the locks of the next wave, so a wave takes two steps instead of three:
 //
-//   round 1   │ lock │ prepare │·│ commit │ forget  │
-//   round 2                      │ lock   │ prepare │·│ commit
+//   wave 1   │ lock │ prepare │·│ commit │ forget  │
+//   wave 2                      │ lock   │ prepare │·│ commit
 
 import type { Clock, Timer } from '../../host/host.ts';
 import type { Linger } from './linger.ts';
 
-/** A round across groups costs so much that it lingers from this number of clients on. */
+/** A wave across groups costs so much that it lingers from this number of clients on. */
 export const MANY_CLIENTS = 4;
 /**
  * The batches wait for a further batch to finish the same step as long as the fastest batch has
@@ -19,12 +19,12 @@ export const MANY_CLIENTS = 4;
  */
 const STEP_WAIT_MS_MIN = 20;
 const STEP_WAIT_MS_MAX = 50;
-/** A round lingers at most for this share of the time that it has taken. */
+/** A wave lingers at most for this share of the time that it has taken. */
 const LINGER_SHARE = 0.25;
 const LINGER_MS_MAX = 20;
-/** The next round waits at most this long for a batch, which a lock or a far leader delays. */
+/** The next wave waits at most this long for a batch, which a lock or a far leader delays. */
 const OVERLAP_AFTER_MS = 100;
-/** A round with more commands takes longer, so its upper limits grow in proportion. */
+/** A wave with more commands takes longer, so its upper limits grow in proportion. */
 const UNSCALED_COMMANDS = 64;
 const SCALE_MAX = 3;
 
@@ -35,19 +35,19 @@ interface Step extends PromiseWithResolvers<void> {
   timer?: Timer;
 }
 
-export interface RoundOptions {
+export interface WaveOptions {
   readonly batchCount: number;
   readonly clientCount: number;
   readonly commandCount: number;
-  /** Whether the round may be slow because of a lock. Its limits then do not grow. */
+  /** Whether the wave may be slow because of a lock. Its limits then do not grow. */
   readonly waitsForLocks: boolean;
-  /** Counts the clients of the next round. Without it, the round does not linger. */
+  /** Counts the clients of the next wave. Without it, the wave does not linger. */
   readonly linger: Linger | undefined;
 }
 
-export class Round {
+export class Wave {
   readonly #clock: Clock;
-  readonly #options: RoundOptions;
+  readonly #options: WaveOptions;
   readonly #scale: number;
   readonly #startMs: number;
   readonly #isBusy: boolean;
@@ -58,7 +58,7 @@ export class Round {
   #stepWaitMs: number | undefined;
   #state: 'running' | 'lingering' | 'ended' = 'running';
 
-  constructor(clock: Clock, options: RoundOptions, isBusy: boolean) {
+  constructor(clock: Clock, options: WaveOptions, isBusy: boolean) {
     this.#clock = clock;
     this.#options = options;
     const size = Math.max(options.commandCount / UNSCALED_COMMANDS, 1);
@@ -68,7 +68,7 @@ export class Round {
     this.#timer = clock.after(this.#scale * OVERLAP_AFTER_MS, () => this.#endNow());
   }
 
-  /** Resolves when the next round may begin. */
+  /** Resolves when the next wave may begin. */
   get ended(): Promise<void> {
     return this.#end.promise;
   }
@@ -77,7 +77,7 @@ export class Round {
     return this.#state === 'lingering';
   }
 
-  /** Whether a command is much cheaper in the next round than in a round of its own. */
+  /** Whether a command is much cheaper in the next wave than in a wave of its own. */
   get isBusyWithManyClients(): boolean {
     const { clientCount, linger } = this.#options;
     return linger !== undefined && clientCount >= MANY_CLIENTS && this.#isBusy;
@@ -88,7 +88,7 @@ export class Round {
     if (!this.isLingering) this.#endNow();
   }
 
-  /** Records that a client has joined the next round. */
+  /** Records that a client has joined the next wave. */
   noteArrival(): void {
     if (this.isLingering && this.#options.linger?.isComplete) this.#endNow();
   }
@@ -100,7 +100,7 @@ export class Round {
     this.noteArrival();
   }
 
-  /** Resolves in the tick in which the next round asks for its locks, if there is such a round. */
+  /** Resolves in the tick in which the next wave asks for its locks, if there is such a wave. */
   whenNextBegins(): Promise<void> {
     return (this.#nextBegins ??= this.ended.then(() => {
       return new Promise<void>((resolve) => this.#clock.atTickEnd(resolve));
@@ -115,7 +115,7 @@ export class Round {
       if (name === 'decision' && isBusy) this.#lingerIfWorthwhile();
       step.resolve();
     };
-    // If the round is slow for lack of CPU time, a further round would only add to the work.
+    // If the wave is slow for lack of CPU time, a further wave would only add to the work.
     if (isBusy && this.#state === 'running') this.#endAfter(this.#scale * OVERLAP_AFTER_MS);
     this.#stepWaitMs ??= Math.min(
       Math.max(this.#passedMs, STEP_WAIT_MS_MIN),

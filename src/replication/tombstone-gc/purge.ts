@@ -1,15 +1,15 @@
-// A purge round raises the purge watermarks (purge-watermarks.ts) of many slots that have the same
-// primaries, with a constant number of messages and one sync. Any primary may lead the round, and
-// all primaries must be alive. An unfinished round is harmless, because a watermark only describes
+// A purge raises the purge watermarks (purge-watermarks.ts) of many slots that have the same
+// primaries, with a constant number of messages and one sync. Any primary may lead the purge, and
+// all primaries must be alive. An unfinished purge is harmless, because a watermark only describes
 // the data of its own node, whether or not the other nodes have raised theirs.
 //
 //   1. open     every primary reports its last dot, its clock and its watermarks
 //   2. compare  equal digests show that the copies of a slot agree (snapshot-comparison.ts); a slot
-//               that differs in two rounds in a row is repaired as in anti-entropy
+//               that differs in two purges in a row is repaired as in anti-entropy
 //   3. raise    in the slots that agree, every primary gets a watermark that covers the dots of 1,
-//               and erases the dead keys under it (round-member.ts)
+//               and erases the dead keys under it (purge-member.ts)
 //
-// If dead keys have dots of outsiders (fallback coordinators or former primaries), the round also
+// If dead keys have dots of outsiders (fallback coordinators or former primaries), the purge also
 // opens on those nodes and on all fallbacks after step 2. The watermark also covers their dots if
 // none of them holds hinted copies of the slot, because all primaries have then confirmed every
 // write up to those dots.
@@ -20,7 +20,7 @@
 // This is sufficient because a write with a dot from before step 1 was in its coordinator's copy
 // when step 2 began, and an acknowledged write of an earlier incarnation was in some primary's
 // copy. So all primaries have the write after step 2. If a copy no longer had the key, the
-// watermark that its primary reported covers the write, because a slot is in only one round at a
+// watermark that its primary reported covers the write, because a slot is in only one purge at a
 // time.
 //
 // The watermark also covers the log up to the highest position that a primary has applied or
@@ -52,9 +52,9 @@ import {
 import type { DeadSlot } from '../replica/expiry/dead-slots.ts';
 import { isLargeSlot } from '../replica/local-pages.ts';
 import { raisedWatermark } from '../replica/purge-watermarks.ts';
-import type { LocalRaiseRequest, RoundMember } from './round-member.ts';
+import type { LocalRaiseRequest, PurgeMember } from './purge-member.ts';
 
-export interface RoundTask {
+export interface PurgeTask {
   readonly keyspace: Keyspace;
   readonly slots: readonly Slot[];
   /** The primaries of all these slots in the topology of `epoch`. This node is among them. */
@@ -65,33 +65,33 @@ export interface RoundTask {
 /** Sends a request to any member, including this node. */
 export type SendRequest = (member: MemberIndex, request: Request) => Promise<PeerResponse>;
 
-export interface RoundDependencies extends SnapshotDependencies {
+export interface PurgeDependencies extends SnapshotDependencies {
   readonly sendRequest: SendRequest;
-  readonly member: RoundMember;
+  readonly member: PurgeMember;
 }
 
-/** Slots with more keys than this are left to anti-entropy for LARGE_SLOT_MISMATCHES rounds. */
+/** Slots with more keys than this are left to anti-entropy for LARGE_SLOT_MISMATCHES purges. */
 const SMALL_SLOT_KEYS_MAX = 10_000;
 const LARGE_SLOT_MISMATCHES = 12;
 /**
- * Time limit for repairs within a round, because the slots that are already in sync wait for the
+ * Time limit for repairs within a purge, because the slots that are already in sync wait for the
  * repairs.
  */
 const REPAIR_MS_MAX = 1_000;
 
-export class PurgeRound {
-  readonly #dependencies: RoundDependencies;
-  readonly #task: RoundTask;
+export class Purge {
+  readonly #dependencies: PurgeDependencies;
+  readonly #task: PurgeTask;
   /** The responses to the latest open-purge request, in the order of the primaries. */
   #opened: readonly (PurgeOpened | undefined)[] = [];
 
-  constructor(dependencies: RoundDependencies, task: RoundTask) {
+  constructor(dependencies: PurgeDependencies, task: PurgeTask) {
     this.#dependencies = dependencies;
     this.#task = task;
   }
 
   /**
-   * Runs the purge round. Resolves when this node has erased its dead keys. Rejects if the local
+   * Runs the purge. Resolves when this node has erased its dead keys. Rejects if the local
    * disk fails.
    */
   async run(): Promise<void> {
@@ -153,7 +153,7 @@ export class PurgeRound {
   }
 
   /**
-   * Opens the round on all primaries. A primary whose data directory was rolled back may be behind
+   * Opens the purge on all primaries. A primary whose data directory was rolled back may be behind
    * a watermark that only another primary has. A second open-purge request shows it that watermark,
    * so that it continues as a new actor that is later than all watermarks.
    */
@@ -179,8 +179,8 @@ export class PurgeRound {
     const { sendRequest, context } = this.#dependencies;
     const { epoch, keyspace } = this.#task;
     const leader = context.view.nodeNumber(context.view.self);
-    const round = { keyspace: keyspace.number, leader, epoch };
-    const request = { ...round, kind: 'open-purge', slots, watermark } as const;
+    const common = { keyspace: keyspace.number, leader, epoch };
+    const request = { ...common, kind: 'open-purge', slots, watermark } as const;
     const responses = await Promise.all(members.map((member) => sendRequest(member, request)));
     return responses.map((response) => (response.kind === 'purge-opened' ? response : undefined));
   }
@@ -273,7 +273,7 @@ export class PurgeRound {
   }
 }
 
-/** The result of a round, which is sent to the primaries. */
+/** The result of a purge, which is sent to the primaries. */
 type Decision = Pick<LocalRaiseRequest, 'slots' | 'swept' | 'nowMs' | 'coveredTime'>;
 
 const EMPTY_DECISION: Decision = { slots: [], swept: [], nowMs: 0 };

@@ -1,4 +1,4 @@
-// The items that the rounds of one tick (read-round.ts) send to one primary, in one request.
+// The items that the remote reads of one tick (remote-read.ts) send to one primary, in one request.
 
 import { KvorumError } from '../../../base/errors.ts';
 import type { Timer } from '../../../host/host.ts';
@@ -10,15 +10,15 @@ import { EntryReader } from '../../../protocol/messages/read-items.ts';
 import type { ForwardedReads } from '../../quorum/forwarder.ts';
 import type { BatchDependencies } from '../batch-dependencies.ts';
 import type { Rules } from '../replica-sets.ts';
-import type { ReadRound, RoundBatch } from './read-round.ts';
 import { ReadTally } from './read-tally.ts';
+import type { RemoteRead, RequestBatch } from './remote-read.ts';
 
-/** How long rounds wait for a slow primary if no other primary answers in its place. */
+/** How long remote reads wait for a slow primary if no other primary answers in its place. */
 const SLOW_MS_MAX = 500;
 
-export class DirectBatch implements ForwardedReads, RoundBatch {
+export class RemoteBatch implements ForwardedReads, RequestBatch {
   readonly items = BatchItems.take();
-  readonly rounds: ReadRound[] = [];
+  readonly reads: RemoteRead[] = [];
   readonly startMs: number;
   readonly askedMs: number;
   readonly budgetMs: number;
@@ -53,9 +53,9 @@ export class DirectBatch implements ForwardedReads, RoundBatch {
   /** Sends the batch. Must be called only once. */
   send(): void {
     this.#isSent = true;
-    for (const round of this.rounds) {
-      round.close();
-      this.#readCount += round.readers.length;
+    for (const read of this.reads) {
+      read.close();
+      this.#readCount += read.readers.length;
     }
     this.#rules.window.getsInFlight += this.#readCount;
     this.#dependencies.coordinator.forwarder.sendReads(this.#member, this);
@@ -67,8 +67,8 @@ export class DirectBatch implements ForwardedReads, RoundBatch {
     if (!this.wasHedged) this.#dependencies.scheduler.endGets(this.#rules, this.#readCount);
     if (reply.kind === 'read-copies') this.#addEntries(reply.entries);
     else {
-      this.#forEachRound((round, { key }) => {
-        if (round.isOpen && !round.askAnother(key)) round.fallBack(key, false);
+      this.#forEachRead((read, { key }) => {
+        if (read.isOpen && !read.askAnother(key)) read.fallBack(key, false);
       });
     }
     this.items.release();
@@ -77,7 +77,7 @@ export class DirectBatch implements ForwardedReads, RoundBatch {
   onSlow(): void {
     this.hedge();
     this.#timer ??= this.#dependencies.context.clock.after(SLOW_MS_MAX, () => {
-      this.#forEachRound((round, { key }) => round.isOpen && round.fallBack(key, false));
+      this.#forEachRead((read, { key }) => read.isOpen && read.fallBack(key, false));
     });
   }
 
@@ -86,32 +86,34 @@ export class DirectBatch implements ForwardedReads, RoundBatch {
     this.wasHedged = true;
     // A member that hangs must not hold back the next batches.
     this.#dependencies.scheduler.endGets(this.#rules, this.#readCount);
-    this.#forEachRound((round, { key }) => round.isOpen && round.askAnother(key));
+    this.#forEachRead((read, { key }) => read.isOpen && read.askAnother(key));
     return true;
   }
 
-  /** Passes each entry to its round. An open round without a usable entry falls back. */
+  /**
+   * Passes each entry to its remote read. An open remote read without a usable entry falls back.
+   */
   #addEntries(entries: Buffer): void {
     const { context, meters } = this.#dependencies;
     const answeredMs = context.view.wallMs();
     const tally = new ReadTally(meters);
-    const needsEntry = this.rounds.map((round) => round.isOpen);
+    const needsEntry = this.reads.map((read) => read.isOpen);
     try {
       for (const entry = new EntryReader(entries); entry.next(); ) {
         const { index } = entry;
         if (!needsEntry[index]) continue;
-        needsEntry[index] = !this.rounds[index]!.addEntry(this.#member, entry, answeredMs, tally);
+        needsEntry[index] = !this.reads[index]!.addEntry(this.#member, entry, answeredMs, tally);
       }
     } catch (error) {
       if (!(error instanceof KvorumError)) throw error;
     }
     tally.flush();
     if (!needsEntry.includes(true)) return;
-    this.#forEachRound((round, { index, key }) => needsEntry[index] && round.fallBack(key, true));
+    this.#forEachRead((read, { index, key }) => needsEntry[index] && read.fallBack(key, true));
   }
 
-  #forEachRound(visit: (round: ReadRound, item: ItemReader) => void): void {
+  #forEachRead(visit: (read: RemoteRead, item: ItemReader) => void): void {
     const item = new ItemReader(this.#rules.keyspace.number, this.items.view());
-    while (item.next()) visit(this.rounds[item.index] as ReadRound, item);
+    while (item.next()) visit(this.reads[item.index] as RemoteRead, item);
   }
 }
