@@ -1,7 +1,7 @@
 // Encoding of the counter state (counter.ts) that accompanies a value, at the end of an object:
 //
-//   varint  0: the sibling has no counter; otherwise 2 × the number of shares, + 2 if there is a
-//           base, + 1 if not
+//   varint  0: the sibling has no counter; otherwise 2 × the number of contributions, + 2 if
+//           there is a base, + 1 if not
 //   varint  0: there never was a base; otherwise 1 + time of the sibling − time of the base
 //   varint  the same for the time of the expiry
 //           If the sibling has an origin, either may be later than the sibling. Each is then a
@@ -10,7 +10,7 @@
 //     varint  node number of the writer of the base, + 2^21 if the base is an overwrite
 //     origin  of the expiry
 //     varint  node number of the writer of the expiry
-//   for each share, ascending by actor:
+//   for each contribution, ascending by actor:
 //     varint  node number of the actor
 //     varint  its incarnation
 //     varint  counter of its first dot here
@@ -18,11 +18,11 @@
 //     number  the sum
 //     varint  0: all of it counts; otherwise 1 + last dot that does not − first dot
 //     number  the sum up to there, only if that is not 0
-//     u8      only if the sibling has an origin: 1 if the origin of the share follows, else 0
+//     u8      only if the sibling has an origin: 1 if the contribution's origin follows, else 0
 //     origin
 //
-// A `number` is a varint of any length, of 2n for n ≥ 0 and of −2n − 1 for n < 0. A share takes
-// about 15 bytes, 6 of which are the actor.
+// A `number` is a varint of any length, of 2n for n ≥ 0 and of −2n − 1 for n < 0. A contribution
+// takes about 15 bytes, 6 of which are the actor.
 
 import { assert } from '../base/assert.ts';
 import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
@@ -31,9 +31,9 @@ import { NO_ORDER } from './counter.ts';
 import { actorOf, INCARNATION_MAX, incarnationOf, NODE_NUMBER_MAX, nodeNumberOf } from './dot.ts';
 import { NO_NODE, NO_ORIGIN } from './origin.ts';
 import { readOrigin, writeOrigin } from './origin-format.ts';
-import type { Counter, CounterOrder, Share, Sibling } from './stored-object.ts';
+import type { Contribution, Counter, CounterOrder, Sibling } from './stored-object.ts';
 
-const SHARE_BYTES_MIN = 6;
+const CONTRIBUTION_BYTES_MIN = 6;
 const OVERWRITE_OFFSET = NODE_NUMBER_MAX + 1;
 /** Maximum weight of a byte of a `number`. A sum of 64-bit integers never gets this large. */
 const NUMBER_SCALE_MAX = 2 ** 125;
@@ -44,9 +44,9 @@ export function writeCounter(w: ByteWriter, sibling: Sibling): void {
     w.varint(0);
     return;
   }
-  const { baseTime, hasBase, expiryTime, order, shares } = counter;
+  const { baseTime, hasBase, expiryTime, order, contributions } = counter;
   assert(!origin === !order, 'a counter has origins if and only if its sibling has an origin');
-  w.varint(2 * shares.length + (hasBase ? 2 : 1));
+  w.varint(2 * contributions.length + (hasBase ? 2 : 1));
   writeTime(w, baseTime, sibling);
   writeTime(w, expiryTime, sibling);
   if (order !== undefined) {
@@ -54,8 +54,8 @@ export function writeCounter(w: ByteWriter, sibling: Sibling): void {
     writeOrigin(w, order.expiryOrigin, time);
     w.varint(order.expiryNode);
   }
-  for (const share of shares) {
-    const { actor, from, last, sum, seen, seenSum } = share;
+  for (const contribution of contributions) {
+    const { actor, from, last, sum, seen, seenSum } = contribution;
     w.varint(nodeNumberOf(actor));
     w.varint(incarnationOf(actor));
     w.varint(from);
@@ -64,9 +64,9 @@ export function writeCounter(w: ByteWriter, sibling: Sibling): void {
     w.varint(seen === 0 ? 0 : seen - from + 1);
     if (seen !== 0) writeNumber(w, seenSum);
     if (origin === undefined)
-      assert(!share.origin, 'a share has an origin only if its sibling does');
-    else w.u8(share.origin === undefined ? 0 : 1);
-    if (share.origin !== undefined) writeOrigin(w, share.origin, time);
+      assert(!contribution.origin, 'a contribution has an origin only if its sibling does');
+    else w.u8(contribution.origin === undefined ? 0 : 1);
+    if (contribution.origin !== undefined) writeOrigin(w, contribution.origin, time);
   }
 }
 
@@ -81,18 +81,19 @@ export function readCounter(r: ByteReader, sibling: Sibling): Counter | undefine
   if (head === 0) return undefined;
   const hasBase = head % 2 === 0;
   const count = (head - (hasBase ? 2 : 1)) / 2;
-  if (count * SHARE_BYTES_MIN > r.left)
-    throw badBytes(`${count} shares do not fit in ${r.left} bytes`);
+  if (count * CONTRIBUTION_BYTES_MIN > r.left)
+    throw badBytes(`${count} contributions do not fit in ${r.left} bytes`);
   const baseTime = readTime(r, sibling);
   const expiryTime = readTime(r, sibling);
   const order = sibling.origin && readOrder(r, sibling.time);
-  const shares = new Array<Share>(count);
+  const contributions = new Array<Contribution>(count);
   for (let i = 0; i < count; i++) {
-    const share = readShare(r, sibling);
-    if (i > 0 && shares[i - 1]!.actor >= share.actor) throw badBytes('shares are not ascending');
-    shares[i] = share;
+    const contribution = readContribution(r, sibling);
+    if (i > 0 && contributions[i - 1]!.actor >= contribution.actor)
+      throw badBytes('contributions are not ascending');
+    contributions[i] = contribution;
   }
-  return { baseTime, hasBase, expiryTime, order, shares };
+  return { baseTime, hasBase, expiryTime, order, contributions };
 }
 
 function readOrder(r: ByteReader, siblingTime: number): CounterOrder {
@@ -120,22 +121,22 @@ function readTime(r: ByteReader, { time: siblingTime, origin }: Sibling): number
   return distance < 0 ? 0 : siblingTime - distance;
 }
 
-function readShare(r: ByteReader, sibling: Sibling): Share {
+function readContribution(r: ByteReader, sibling: Sibling): Contribution {
   const node = r.varint();
   const incarnation = r.varint();
   if (node > NODE_NUMBER_MAX || incarnation > INCARNATION_MAX)
-    throw badBytes('a share has an invalid actor');
+    throw badBytes('a contribution has an invalid actor');
   const from = r.varint();
   const last = from + r.varint();
   const sum = readNumber(r);
   const unseen = r.varint();
   const seen = unseen === 0 ? 0 : from + unseen - 1;
   if (from === 0 || last > Number.MAX_SAFE_INTEGER || seen > last) {
-    throw badBytes('a share has an invalid dot range');
+    throw badBytes('a contribution has an invalid dot range');
   }
   const seenSum = unseen === 0 ? 0 : readNumber(r);
   const hasOrigin = sibling.origin === undefined ? 0 : r.u8();
-  if (hasOrigin > 1) throw badBytes(`a share has the unknown flag ${hasOrigin}`);
+  if (hasOrigin > 1) throw badBytes(`a contribution has the unknown flag ${hasOrigin}`);
   const origin = hasOrigin === 0 ? undefined : readOrigin(r, sibling.time);
   return { actor: actorOf(node, incarnation), from, last, sum, seen, seenSum, origin };
 }

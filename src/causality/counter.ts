@@ -1,11 +1,11 @@
 // Counters whose increments on different nodes add up. During a network partition, both sides may
 // keep incrementing the same key. With ordinary values the newer value would win, and the other
 // side's increments would be lost. A counter therefore stores a small table with its value: the
-// total that each actor has added (the actor's share).
+// total that each actor has added (the actor's contribution).
 //
 // The value that clients read is always: base + all increments − the increments that a later SET
 // had seen. Merging two tables neither loses nor double-counts an increment. For each actor the
-// later share wins, because it includes the earlier share:
+// later contribution wins, because it includes the earlier increments:
 //
 //   one side     base 10   n1 added 3   n2 added 1   14
 //   the other    base 10   n1 added 2   n2 added 5   17
@@ -13,9 +13,9 @@
 //
 // - SET and DEL write a new base. The increments that their writer had seen are marked as `seen`
 //   and stop counting. The later of two bases wins.
-// - The base, the expiry and each share have an origin (origin.ts). A share that is ordered before
-//   a blind base does not count, as in the serial order "INCR, then SET". A share that grew long
-//   after the SET, on the other side of a partition, counts on top of the new base.
+// - The base, the expiry and each contribution have an origin (origin.ts). A contribution that is
+//   ordered before a blind base does not count, as in the serial order "INCR, then SET". If it grew
+//   long after the SET, on the other side of a partition, it counts on top of the new base.
 // - Changing only the expiry leaves the base unchanged. The later of two expiry changes wins.
 // - A text (a value that is not an integer) that was written without a table never takes over the
 //   expiry of a concurrent counter. If that expiry is the later one, the text counts as deleted and
@@ -47,13 +47,19 @@ import {
   originOf,
 } from './origin.ts';
 import { closed, trimmed } from './pruning.ts';
-import type { Counter, CounterOrder, Share, Sibling, StoredObject } from './stored-object.ts';
+import type {
+  Contribution,
+  Counter,
+  CounterOrder,
+  Sibling,
+  StoredObject,
+} from './stored-object.ts';
 import { isStub } from './stub.ts';
 import { covers, descends, mergeVectors, type VersionVector } from './version-vector.ts';
 
 /** Maximum length of a value that is parsed as an integer. No counter sum is longer. */
 export const INTEGER_BYTES_MAX = 40;
-const NO_SHARES: readonly Share[] = [];
+const NO_CONTRIBUTIONS: readonly Contribution[] = [];
 const NO_VALUE = Buffer.alloc(0);
 /** The order of a counter that has only been incremented. */
 export const NO_ORDER: CounterOrder = {
@@ -96,7 +102,7 @@ export function counterAfter(
     hasBase: isReplaced || known.hasBase,
     expiryTime: time,
     order: orderAfter(before, write, isReplaced ? 'value' : isNewBase ? 'base' : 'expiry'),
-    shares: isReplaced ? known.shares.map(asSeen) : known.shares,
+    contributions: isReplaced ? known.contributions.map(asSeen) : known.contributions,
   };
 }
 
@@ -110,14 +116,14 @@ function counterAfterIncrement(
   const known = before?.counter;
   let baseTime = known?.baseTime ?? before?.time ?? 0;
   let expiryTime = known?.expiryTime ?? before?.time ?? 0;
-  let shares = known?.shares ?? NO_SHARES;
+  let contributions = known?.contributions ?? NO_CONTRIBUTIONS;
   const hadValue = before !== undefined && !before.isTombstone && expired === undefined;
   if (expired !== undefined) {
     // No write records the expiry of a value when it happens, so the next write records it. A stub
     // has lost the time of its expiry, and its end must still be ordered after its base.
     baseTime = Math.max(baseTime + 1, Math.min(expired, time));
     expiryTime = time;
-    shares = shares.map(asSeen);
+    contributions = contributions.map(asSeen);
   } else if (!hadValue && write.expiresAt !== 0) {
     // Without an expiry the time stays, because another node that concurrently starts the counter
     // may have set an expiry.
@@ -127,8 +133,13 @@ function counterAfterIncrement(
     baseTime,
     hasBase: hadValue && (known?.hasBase ?? true),
     expiryTime,
-    order: orderAfter(before, write, expiryTime === time ? 'expiry' : 'shares'),
-    shares: withAdded(shares, write, increment, before ? baseOriginOf(before) : NO_ORIGIN),
+    order: orderAfter(before, write, expiryTime === time ? 'expiry' : 'contributions'),
+    contributions: withAdded(
+      contributions,
+      write,
+      increment,
+      before ? baseOriginOf(before) : NO_ORIGIN,
+    ),
   };
 }
 
@@ -139,12 +150,12 @@ function counterAfterIncrement(
 function orderAfter(
   before: Sibling | undefined,
   write: Sibling,
-  changed: 'shares' | 'expiry' | 'base' | 'value',
+  changed: 'contributions' | 'expiry' | 'base' | 'value',
 ): CounterOrder | undefined {
   const { dot, isTombstone, origin } = write;
   if (origin === undefined) return undefined;
   const old = before === undefined ? NO_ORDER : counterOrderOf(before);
-  if (changed === 'shares') return old;
+  if (changed === 'contributions') return old;
   const node = nodeNumberOf(dot.actor);
   return {
     baseNode: changed === 'expiry' ? old.baseNode : node,
@@ -161,29 +172,29 @@ function hasText({ isTombstone, value }: Sibling): boolean {
 /** Whether any increment adds to the value of the sibling. */
 function isCounting(sibling: Sibling): boolean {
   const base = baseOriginOf(sibling);
-  for (const share of sibling.counter?.shares ?? NO_SHARES) {
-    if (shareCounts(share, base)) return true;
+  for (const contribution of sibling.counter?.contributions ?? NO_CONTRIBUTIONS) {
+    if (isContributionCounted(contribution, base)) return true;
   }
   return false;
 }
 
-function asSeen({ actor, from, last, sum }: Share): Share {
+function asSeen({ actor, from, last, sum }: Contribution): Contribution {
   return { actor, from, last, sum, seen: last, seenSum: sum, origin: undefined };
 }
 
 /**
- * Returns the shares with the increment added. `base` is the origin of the base; increments that
- * the base has overwritten must not count again.
+ * Returns the contributions with the increment added. `base` is the origin of the base; increments
+ * that the base has overwritten must not count again.
  */
 function withAdded(
-  shares: readonly Share[],
+  contributions: readonly Contribution[],
   { dot: { actor, counter }, origin }: Sibling,
   increment: ExactInteger,
   base: Origin,
-): Share[] {
+): Contribution[] {
   let index = 0;
-  while (index < shares.length && shares[index]!.actor < actor) index++;
-  const own = shares[index];
+  while (index < contributions.length && contributions[index]!.actor < actor) index++;
+  const own = contributions[index];
   if (own === undefined || own.actor !== actor) {
     const first = {
       actor,
@@ -194,11 +205,11 @@ function withAdded(
       seenSum: 0,
       origin,
     };
-    return shares.toSpliced(index, 0, first);
+    return contributions.toSpliced(index, 0, first);
   }
-  const { from, seen, seenSum } = shareCounts(own, base) ? own : asSeen(own);
+  const { from, seen, seenSum } = isContributionCounted(own, base) ? own : asSeen(own);
   const sum = addIntegers(own.sum, increment);
-  const next = shares.slice();
+  const next = contributions.slice();
   next[index] = { actor, from, last: counter, sum, seen, seenSum, origin };
   return next;
 }
@@ -245,13 +256,13 @@ export function newestOriginIn(sibling: Sibling): Origin {
   if (sibling.origin === undefined) return originOf(sibling);
   if (sibling.counter === undefined) return sibling.origin;
   let newest = laterOrigin(sibling.origin, counterOrderOf(sibling).expiryOrigin);
-  for (const { origin } of sibling.counter.shares) {
+  for (const { origin } of sibling.counter.contributions) {
     if (origin !== undefined) newest = laterOrigin(newest, origin);
   }
   return newest;
 }
 
-function byActor(a: Share, b: Share): number {
+function byActor(a: Contribution, b: Contribution): number {
   return a.actor - b.actor;
 }
 
@@ -280,27 +291,30 @@ export function withClosedContext(
 function lastIncrementIn(sibling: Sibling): { readonly dot: Dot }[] {
   const { counter } = sibling;
   if (counter?.order === undefined || isOneWrite({ ...counter, ...counter.order })) return [];
-  const counting = counter.shares.filter((share) => shareCounts(share, baseOriginOf(sibling)));
-  const share = counting
+  const counting = counter.contributions.filter((contribution) =>
+    isContributionCounted(contribution, baseOriginOf(sibling)),
+  );
+  const latest = counting
     .sort((a, b) => compareOrigins(a.origin ?? NO_ORIGIN, b.origin ?? NO_ORIGIN))
     .at(-1);
-  return share === undefined ? [] : [{ dot: { actor: share.actor, counter: share.last } }];
+  return latest === undefined ? [] : [{ dot: { actor: latest.actor, counter: latest.last } }];
 }
 
 /**
- * Drops the shares of actors whose entries were removed when the context was closed (see
+ * Drops the contributions of actors whose entries were removed when the context was closed (see
  * pruning.ts). Their sums become part of the base.
  */
 function withoutOldActors(sibling: Sibling, context: VersionVector): Sibling {
   const { counter } = sibling;
   if (counter === undefined) return sibling;
-  const isOld = ({ actor }: Share) => !context.some((each) => each.actor === actor);
-  const old = counter.shares.filter(isOld);
+  const isOld = ({ actor }: Contribution) => !context.some((each) => each.actor === actor);
+  const old = counter.contributions.filter(isOld);
   if (old.length === 0) return sibling;
-  const shares = counter.shares.filter((share) => !isOld(share));
+  const contributions = counter.contributions.filter((contribution) => !isOld(contribution));
   const base = baseOriginOf(sibling);
-  const hasBase = counter.hasBase || old.some((share) => shareCounts(share, base));
-  return { ...sibling, counter: { ...counter, hasBase, shares } };
+  const hasBase =
+    counter.hasBase || old.some((contribution) => isContributionCounted(contribution, base));
+  return { ...sibling, counter: { ...counter, hasBase, contributions } };
 }
 
 export function hasCounter(object: { readonly siblings: readonly object[] }): boolean {
@@ -342,27 +356,33 @@ interface Components extends CounterOrder {
   readonly deleted: Origin | undefined;
   readonly expiryTime: HybridTime;
   readonly expiresAt: number;
-  readonly shares: readonly Share[];
+  readonly contributions: readonly Contribution[];
 }
 
 /** Returns the components that the siblings of `own` contribute to a merge with `other`. */
 function componentsOf(own: StoredObject, other: StoredObject): Components[] {
   return own.siblings.flatMap((sibling) => {
     const { dot, time, expiresAt, counter } = sibling;
-    const all = counter?.shares ?? [];
-    const shares = all.filter(({ actor, from, last }) => {
+    const all = counter?.contributions ?? [];
+    const contributions = all.filter(({ actor, from, last }) => {
       if (!covers(other.context, { actor, counter: last })) return true;
       return other.siblings.some(({ counter: known }) => {
-        return known?.shares.some((share) => share.actor === actor && share.from === from);
+        return known?.contributions.some(
+          (contribution) => contribution.actor === actor && contribution.from === from,
+        );
       });
     });
     // If the other copy has no siblings, it has purged every write that its context covers.
     const isErased = other.siblings.length === 0 && covers(other.context, dot);
     const origin = baseOriginOf(sibling);
-    if (isErased && !shares.some((share) => shareCounts(share, origin))) return [];
-    // If the other copy's context is closed, the shares missing from it were folded into its base,
-    // so they are folded into this base too.
-    const base = isErased ? undefined : baseOf(sibling, shares);
+    if (
+      isErased &&
+      !contributions.some((contribution) => isContributionCounted(contribution, origin))
+    )
+      return [];
+    // If the other copy's context is closed, the contributions missing from it were folded into its
+    // base, so they are folded into this base too.
+    const base = isErased ? undefined : baseOf(sibling, contributions);
     const { baseTime = time, expiryTime = time } = counter ?? {};
     const order = counterOrderOf(sibling);
     const isText = Buffer.isBuffer(base);
@@ -383,7 +403,7 @@ function componentsOf(own: StoredObject, other: StoredObject): Components[] {
       ...(isErased && { baseNode: NO_NODE, isOverwrite: false }),
       expiryTime,
       expiresAt,
-      shares,
+      contributions,
     };
     return [parts];
   });
@@ -404,25 +424,29 @@ function withoutOutdatedText(parts: Components): Components {
   return isOutdated ? { ...parts, base: undefined } : parts;
 }
 
-function baseOf(sibling: Sibling, shares: readonly Share[]) {
+function baseOf(sibling: Sibling, contributions: readonly Contribution[]) {
   const { isTombstone, value, counter } = sibling;
   if (isTombstone || counter?.hasBase === false) return undefined;
   const number = parseIntegerValue(value);
-  return number === undefined ? value : BigInt(number) - sumOf(shares, baseOriginOf(sibling));
+  return number === undefined
+    ? value
+    : BigInt(number) - sumOf(contributions, baseOriginOf(sibling));
 }
 
 export function parseIntegerValue(value: Buffer): ExactInteger | undefined {
   return parseExactInteger(value, INTEGER_BYTES_MAX);
 }
 
-function sumOf(shares: readonly Share[], base: Origin): bigint {
-  return shares.reduce((sum, share) => {
-    return shareCounts(share, base) ? sum + BigInt(share.sum) - BigInt(share.seenSum) : sum;
+function sumOf(contributions: readonly Contribution[], base: Origin): bigint {
+  return contributions.reduce((sum, contribution) => {
+    return isContributionCounted(contribution, base)
+      ? sum + BigInt(contribution.sum) - BigInt(contribution.seenSum)
+      : sum;
   }, 0n);
 }
 
-/** Whether the share adds to the value on top of a base with the origin `base`. */
-export function shareCounts({ last, seen, origin }: Share, base: Origin): boolean {
+/** Whether the contribution adds to the value on top of a base with the origin `base`. */
+export function isContributionCounted({ last, seen, origin }: Contribution, base: Origin): boolean {
   if (last <= seen) return false;
   return origin === undefined || base.node === NO_NODE || compareOrigins(origin, base) >= 0;
 }
@@ -433,7 +457,10 @@ export function shareCounts({ last, seen, origin }: Share, base: Origin): boolea
  */
 export function isSeen(sibling: Sibling, context: VersionVector): boolean {
   const base = baseOriginOf(sibling);
-  const added = sibling.counter?.shares.filter((share) => shareCounts(share, base)) ?? [];
+  const added =
+    sibling.counter?.contributions.filter((contribution) =>
+      isContributionCounted(contribution, base),
+    ) ?? [];
   const dots = [sibling.dot, ...added.map(({ actor, last }) => ({ actor, counter: last }))];
   return dots.every((each) => covers(context, each));
 }
@@ -475,7 +502,7 @@ function mergeComponents(a: Components, b: Components): Components {
     expiresAt,
     isCollection: (isBase >= 0 ? a : b).isCollection,
     isOverwrite: (isBase >= 0 ? a : b).isOverwrite,
-    shares: mergeShareLists(a.shares, b.shares),
+    contributions: mergeContributionLists(a.contributions, b.contributions),
   };
 }
 
@@ -493,20 +520,26 @@ function compareBases(a: Components['base'], b: Components['base']): number {
   return rank(a) - rank(b);
 }
 
-function mergeShareLists(a: readonly Share[], b: readonly Share[]): readonly Share[] {
-  const all = new Map(a.map((share) => [share.actor, share]));
-  for (const share of b) {
-    const other = all.get(share.actor);
-    all.set(share.actor, other === undefined ? share : mergeShares(other, share));
+function mergeContributionLists(
+  a: readonly Contribution[],
+  b: readonly Contribution[],
+): readonly Contribution[] {
+  const all = new Map(a.map((contribution) => [contribution.actor, contribution]));
+  for (const contribution of b) {
+    const other = all.get(contribution.actor);
+    all.set(
+      contribution.actor,
+      other === undefined ? contribution : mergeContributions(other, contribution),
+    );
   }
   return [...all.values()].sort(byActor);
 }
 
 /**
- * Merges two shares of the same actor. If one share starts later, the other share was purged before
- * it started.
+ * Merges two contributions of the same actor. If one contribution starts later, the other
+ * contribution was purged before it started.
  */
-function mergeShares(a: Share, b: Share): Share {
+function mergeContributions(a: Contribution, b: Contribution): Contribution {
   if (a.from !== b.from) return a.from > b.from ? a : b;
   const { last, sum, origin } = a.last >= b.last ? a : b;
   const { seen, seenSum } = a.seen >= b.seen ? a : b;
@@ -515,7 +548,7 @@ function mergeShares(a: Share, b: Share): Share {
 }
 
 function buildSibling(parts: Components): Sibling {
-  const { dot, time, base, baseOrigin, baseTime, deleted, expiryTime, shares } = parts;
+  const { dot, time, base, baseOrigin, baseTime, deleted, expiryTime, contributions } = parts;
   const { baseNode, isOverwrite, expiryOrigin, expiryNode, ownsExpiry } = parts;
   const hadTable = Buffer.isBuffer(base) && !ownsExpiry && isOneWrite(parts);
   const order = {
@@ -526,9 +559,13 @@ function buildSibling(parts: Components): Sibling {
   };
   const origin = needsOrigins(parts) ? baseOrigin : undefined;
   const hasBase = base !== undefined;
-  const isTombstone = !hasBase && !shares.some((share) => shareCounts(share, baseOrigin));
+  const isTombstone =
+    !hasBase &&
+    !contributions.some((contribution) => isContributionCounted(contribution, baseOrigin));
   const isText = Buffer.isBuffer(base);
-  const value = isText ? base : Buffer.from(String((base ?? 0n) + sumOf(shares, baseOrigin)));
+  const value = isText
+    ? base
+    : Buffer.from(String((base ?? 0n) + sumOf(contributions, baseOrigin)));
   return {
     dot,
     time,
@@ -538,7 +575,7 @@ function buildSibling(parts: Components): Sibling {
     origin,
     deleted,
     isCollection: isText && parts.isCollection ? true : undefined,
-    counter: { baseTime, hasBase, expiryTime, order: origin && order, shares },
+    counter: { baseTime, hasBase, expiryTime, order: origin && order, contributions },
   };
 }
 
@@ -547,10 +584,11 @@ function buildSibling(parts: Components): Sibling {
  * origin, and needs none.
  */
 function needsOrigins(parts: Components): boolean {
-  const { dot, time, hasOrigins, baseOrigin, expiryOrigin, shares } = parts;
+  const { dot, time, hasOrigins, baseOrigin, expiryOrigin, contributions } = parts;
   const own = originOf({ dot, time });
   const isOwn = compareOrigins(baseOrigin, own) === 0 && compareOrigins(expiryOrigin, own) === 0;
   return (
-    hasOrigins && (!isOwn || parts.isOverwrite || shares.some(({ origin }) => origin !== undefined))
+    hasOrigins &&
+    (!isOwn || parts.isOverwrite || contributions.some(({ origin }) => origin !== undefined))
   );
 }

@@ -173,7 +173,7 @@ export class PlainObject {
 
   /**
    * Whether the counter table is in the state that a blind put leaves (counter-format.ts): the put
-   * is the base and has seen every share. Another blind put then leaves the table's bytes
+   * is the base and has seen every contribution. Another blind put then leaves the table's bytes
    * unchanged.
    */
   hasSettledCounter(): boolean {
@@ -183,8 +183,8 @@ export class PlainObject {
     const head = this.#varint(end);
     if (head < 2 || head % 2 !== 0) return false;
     if (this.#varint(end) !== 1 || this.#varint(end) !== 1) return false;
-    for (let shares = head / 2 - 1; shares > 0; shares--) {
-      // Skip the share's node number, incarnation and first dot.
+    for (let contributions = head / 2 - 1; contributions > 0; contributions--) {
+      // Skip the contribution's node number, incarnation and first dot.
       for (let i = 0; i < 3; i++) if (this.#varint(end) < 0) return false;
       const span = this.#varint(end);
       const sum = this.#varint(end);

@@ -22,10 +22,10 @@ export function renumbered(object: StoredObject, { finalOf, hasTimes }: Renumber
     ...counter,
     baseTime: timeOf(counter.baseTime),
     expiryTime: timeOf(counter.expiryTime),
-    shares: counter.shares.map((share) => {
-      if (share.actor !== LOG) return share;
-      const { from, last, seen } = share;
-      return { ...share, from: finalOf(from), last: finalOf(last), seen: finalOf(seen) };
+    contributions: counter.contributions.map((contribution) => {
+      if (contribution.actor !== LOG) return contribution;
+      const { from, last, seen } = contribution;
+      return { ...contribution, from: finalOf(from), last: finalOf(last), seen: finalOf(seen) };
     }),
   });
   const siblingOf = (sibling: Sibling): Sibling => {

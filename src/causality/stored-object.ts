@@ -45,8 +45,8 @@ export interface Counter {
   readonly expiryTime: HybridTime;
   /** Defined if and only if the sibling has an origin, which is the origin of the base. */
   readonly order?: CounterOrder | undefined;
-  /** The per-actor shares, in ascending order of actor. */
-  readonly shares: readonly Share[];
+  /** The per-actor contributions, in ascending order of actor. */
+  readonly contributions: readonly Contribution[];
 }
 
 /**
@@ -70,11 +70,12 @@ export interface CounterOrder {
   readonly expiryNode: number;
 }
 
-/** One actor's contribution to a counter. */
-export interface Share {
+/** What one actor has added to a counter. */
+export interface Contribution {
   readonly actor: Actor;
   /**
-   * `from` and `last` are the counters of the actor's first and last dot that added to this share.
+   * `from` and `last` are the counters of the actor's first and last dot that added to this
+   * contribution.
    */
   readonly from: number;
   readonly last: number;
@@ -87,6 +88,6 @@ export interface Share {
   readonly seen: number;
   /** The sum of the increments up to and including dot `seen`. */
   readonly seenSum: ExactInteger;
-  /** The origin of the last increment. Undefined once a base has seen the whole share. */
+  /** The origin of the last increment. Undefined once a base has seen the whole contribution. */
   readonly origin?: Origin | undefined;
 }

@@ -12,9 +12,9 @@ import {
   counterAfter,
   type Effect,
   hasCounter,
+  isContributionCounted,
   isIncrement,
   newestOriginIn,
-  shareCounts,
 } from './counter.ts';
 import { NODE_NUMBER_MAX } from './dot.ts';
 import { fromMillis, type HybridTime } from './hybrid-clock.ts';
@@ -104,8 +104,15 @@ export function outlasts(sibling: Sibling, missed: VersionVector, put: Origin): 
   // wins by its inherited origin. An origin has no dot, so any later origin may be a missed write.
   if (sibling.origin !== undefined && compareOrigins(sibling.origin, put) > 0) return true;
   // Increments from other nodes remain in the counter's value if the put had not seen them.
-  return (sibling.counter?.shares ?? []).some((share) => {
-    const first = { actor: share.actor, counter: Math.max(share.from, share.seen + 1) };
-    return shareCounts(share, base) && !isPut(share.origin) && covers(missed, first);
+  return (sibling.counter?.contributions ?? []).some((contribution) => {
+    const first = {
+      actor: contribution.actor,
+      counter: Math.max(contribution.from, contribution.seen + 1),
+    };
+    return (
+      isContributionCounted(contribution, base) &&
+      !isPut(contribution.origin) &&
+      covers(missed, first)
+    );
   });
 }

@@ -455,9 +455,9 @@ export class ReplicatedLog implements LeaderPath {
       w === undefined
         ? defaultRequirement(keyspace, 'W', home)
         : requirementOf(keyspace, { letter: 'W', level: w, home });
-    for (const share of need ?? []) {
-      const got = countAlive(view, members, share);
-      if (got < share.needed && !members.some(view.isUnknown, view)) return { ...share, got };
+    for (const clause of need ?? []) {
+      const got = countAlive(view, members, clause);
+      if (got < clause.needed && !members.some(view.isUnknown, view)) return { ...clause, got };
     }
     const other = this.#groups.otherSideOf(number, command.slot);
     const isGone = other === undefined || !other.id.members.some(view.isPresent, view);

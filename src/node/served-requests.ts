@@ -5,10 +5,10 @@
 import type { MemberIndex } from '../protocol/addressing.ts';
 import { isPlainDatabase, type Keyspace } from '../protocol/keyspace.ts';
 import {
-  countsTowardShare,
+  type Clause,
+  countsTowardClause,
   defaultRequirement,
   type QuorumRequirement,
-  type Share,
 } from '../protocol/quorum-requirement.ts';
 import type { PreferenceList } from '../ring/preference-list.ts';
 import type { PlacedTopology } from '../topology/placed-topology.ts';
@@ -78,7 +78,7 @@ function areAlive(
   view: MemberView,
 ): boolean {
   const alive = primaries.filter((member) => view.isAlive(member));
-  return need.every((share) => countOf(alive, share, view) >= share.needed);
+  return need.every((clause) => countOf(alive, clause, view) >= clause.needed);
 }
 
 /**
@@ -98,20 +98,20 @@ function isWritable(
   const isOrphaned = !primaries.some((member) => view.isAlive(member));
   if (owners.length === 0 && !(isOrphaned && keyspace.isSloppy)) return false;
   const candidates = keyspace.isSloppy ? [...owners, ...writableAmong(fallbacks)] : owners;
-  const availableFor = (share: Share) =>
-    Math.min(countOf(primaries, share, view), countOf(candidates, share, view));
-  return need.every((share) => {
-    if (share.dataCenter !== undefined || keyspace.copies === undefined) {
-      return availableFor(share) >= share.needed;
+  const availableFor = (clause: Clause) =>
+    Math.min(countOf(primaries, clause, view), countOf(candidates, clause, view));
+  return need.every((clause) => {
+    if (clause.dataCenter !== undefined || keyspace.copies === undefined) {
+      return availableFor(clause) >= clause.needed;
     }
     // A fallback substitutes only for primaries of its own data center.
     const each = Object.keys(keyspace.copies).map((dataCenter) =>
-      availableFor({ ...share, dataCenter }),
+      availableFor({ ...clause, dataCenter }),
     );
-    return each.reduce((sum, count) => sum + count, 0) >= share.needed;
+    return each.reduce((sum, count) => sum + count, 0) >= clause.needed;
   });
 }
 
-function countOf(members: readonly MemberIndex[], share: Share, view: MemberView): number {
-  return members.filter((member) => countsTowardShare(share, view, member)).length;
+function countOf(members: readonly MemberIndex[], clause: Clause, view: MemberView): number {
+  return members.filter((member) => countsTowardClause(clause, view, member)).length;
 }

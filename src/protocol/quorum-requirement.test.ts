@@ -6,7 +6,7 @@ import { ReadQuorum } from '../replication/quorum/read-quorum.ts';
 import { WriteQuorum } from '../replication/quorum/write-quorum.ts';
 import { type ConsistencyLevel, LEVEL_NAMES } from './consistency-level.ts';
 import {
-  countsTowardShare,
+  countsTowardClause,
   intersects,
   limitedTo,
   type MemberLocations,
@@ -95,7 +95,7 @@ test('levels are parsed from numbers and from names in any case, and from nothin
   for (const text of wrong) deepEqual(parseConsistencyLevel(text), undefined, text);
 });
 
-test('a limited requirement has smaller shares, and needs at least one response', () => {
+test('a limited requirement has smaller clauses, and needs at least one response', () => {
   const each = requirementOf(EAST_3_WEST_2, { letter: 'R', level: 'each-quorum', home: 'east' });
   const alive = (counts: Record<string, number>) =>
     drawn(limitedTo(each, ({ dataCenter = '' }) => counts[dataCenter] ?? 0));
@@ -130,7 +130,7 @@ for (const [level, drawing, replies, state] of WRITES) {
   });
 }
 
-test('the progress of an unmet quorum is that of its first unmet share', () => {
+test('the progress of an unmet quorum is that of its first unmet clause', () => {
   const write = writeAfter('each-quorum', 'eewew', '++.+.');
   deepEqual(write.progress(), { dataCenter: 'west', needed: 2, got: 0 });
   deepEqual(writeAfter('quorum', 'eewew', '+....').progress(), { needed: 3, got: 1 });
@@ -185,7 +185,7 @@ function firstQuorum(need: QuorumRequirement, { drawing, order }: Case): readonl
   throw new Error('the requirement is not met even by all replicas');
 }
 
-test('reads and writes are decided as soon as every share is met, and never before', () => {
+test('reads and writes are decided as soon as every clause is met, and never before', () => {
   fc.assert(
     fc.property(CASES, LEVELS, fc.nat(), (drawn, level, seed) => {
       const names = Object.keys(drawn.copies);
@@ -254,11 +254,11 @@ function satisfyingSets(
   const { members } = places;
   const sets = Array.from({ length: 1 << members.length }, (_, set) => set);
   return sets.filter((set) => {
-    return need.every((share) => {
+    return need.every((clause) => {
       const held = members.filter(
-        (member) => set & (1 << member) && countsTowardShare(share, places, member),
+        (member) => set & (1 << member) && countsTowardClause(clause, places, member),
       );
-      return held.length >= share.needed;
+      return held.length >= clause.needed;
     });
   });
 }

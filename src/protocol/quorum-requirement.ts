@@ -1,9 +1,9 @@
 // Turns a consistency level into a quorum requirement, which defines the responses that a request
-// waits for. A requirement consists of shares. Each share is a number of responses, either from all
-// replicas of the key or from the replicas in one data center. The requirement is met when every
-// share is met.
+// waits for. A requirement consists of clauses. Each clause is a number of responses, either from
+// all replicas of the key or from the replicas in one data center. The requirement is met when
+// every clause is met.
 //
-//   copies: east 3, west 2    R or W          shares
+//   copies: east 3, west 2    R or W          clauses
 //                             2               2 of all
 //                             quorum          3 of all
 //                             local-quorum    2 of east, if the client asked a node in east
@@ -18,7 +18,7 @@ import type { MemberIndex } from './addressing.ts';
 import { type ConsistencyLevel, LEVEL_NAMES, majority } from './consistency-level.ts';
 import type { Keyspace } from './keyspace.ts';
 
-export interface Share {
+export interface Clause {
   /** The data center whose responses count. If absent, responses from any data center count. */
   readonly dataCenter?: string;
   /** The members whose responses count. If absent, responses from any replica of the key count. */
@@ -28,11 +28,11 @@ export interface Share {
 }
 
 /**
- * A requirement has at least one share, and at most one per data center. A write to a migrating
- * slot needs the shares of both the old and the new replica set, each limited to the primaries of
+ * A requirement has at least one clause, and at most one per data center. A write to a migrating
+ * slot needs the clauses of both the old and the new replica set, each limited to the primaries of
  * that set.
  */
-export type QuorumRequirement = readonly Share[];
+export type QuorumRequirement = readonly Clause[];
 
 /** Looks up the data center of a member. */
 export interface MemberLocations {
@@ -40,7 +40,8 @@ export interface MemberLocations {
 }
 
 /**
- * Progress of a request: the counts of its first unmet share, or of the first share if all are met.
+ * Progress of a request: the counts of its first unmet clause, or of the first clause if all are
+ * met.
  */
 export interface Progress {
   readonly needed: number;
@@ -79,10 +80,10 @@ export function requirementOf(
     case 'all':
       return fromAny(n);
     case 'local-quorum':
-      return [shareOf(home, localCopies(keyspace, home))];
+      return [clauseOf(home, localCopies(keyspace, home))];
     case 'each-quorum': {
       const copies = countedCopies(keyspace, level);
-      return Object.entries(copies).map(([name, count]) => shareOf(name, count));
+      return Object.entries(copies).map(([name, count]) => clauseOf(name, count));
     }
   }
   if (level >= 1 && level <= n) return fromAny(level);
@@ -109,9 +110,9 @@ export function defaultRequirement(
   return requirementOf(keyspace, { letter, level, home });
 }
 
-/** Whether a response from `member` counts toward the share. */
-export function countsTowardShare(
-  { dataCenter, among }: Share,
+/** Whether a response from `member` counts toward the clause. */
+export function countsTowardClause(
+  { dataCenter, among }: Clause,
   locations: MemberLocations,
   member: MemberIndex,
 ): boolean {
@@ -124,19 +125,19 @@ export function restrictToMembers(
   need: QuorumRequirement,
   among: readonly MemberIndex[],
 ): QuorumRequirement {
-  return need.map((share) => ({ ...share, among }));
+  return need.map((clause) => ({ ...clause, among }));
 }
 
 /**
- * Returns `need` with each share capped at the number that `count` returns for it. Shares of 0 are
- * dropped; if no share remains, one response from any replica is required.
+ * Returns `need` with each clause capped at the number that `count` returns for it. Clauses of 0
+ * are dropped; if no clause remains, one response from any replica is required.
  */
 export function limitedTo(
   need: QuorumRequirement,
-  count: (share: Share) => number,
+  count: (clause: Clause) => number,
 ): QuorumRequirement {
   const within = need
-    .map((share) => ({ ...share, needed: Math.min(share.needed, count(share)) }))
+    .map((clause) => ({ ...clause, needed: Math.min(clause.needed, count(clause)) }))
     .filter(({ needed }) => needed > 0);
   return within.length > 0 ? within : fromAny(1);
 }
@@ -150,7 +151,7 @@ export function intersects(
   const isLimited = a.some(({ among }) => among !== undefined);
   if (!isLimited && totalOf(a) + totalOf(b) > n) return true;
   return a.some(({ dataCenter, among, needed }) => {
-    const there = b.find((share) => share.dataCenter === dataCenter && share.among === among);
+    const there = b.find((clause) => clause.dataCenter === dataCenter && clause.among === among);
     const all = dataCenter === undefined ? (among?.length ?? n) : (copies?.[dataCenter] ?? n);
     return there !== undefined && needed + there.needed > all;
   });
@@ -164,7 +165,7 @@ export function totalOf(need: QuorumRequirement): number {
 
 /** Returns the progress of a request to which no replica has responded. */
 export function noProgress(need: QuorumRequirement): Progress {
-  return { ...(need[0] as Share), got: 0 };
+  return { ...(need[0] as Clause), got: 0 };
 }
 
 /**
@@ -191,7 +192,7 @@ export function fromAny(needed: number): QuorumRequirement {
   return FROM_ANY[needed];
 }
 
-function shareOf(dataCenter: string, copies: number): Share {
+function clauseOf(dataCenter: string, copies: number): Clause {
   return { dataCenter, needed: majority(copies) };
 }
 

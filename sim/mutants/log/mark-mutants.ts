@@ -91,7 +91,7 @@ export const MARK_MUTANTS: readonly Mutant[] = [
   {
     name: 'marks count towards a W above a majority',
     file: 'src/leader/proposals/required-copies.ts',
-    text: 'group.majority - otherCount < share.needed',
+    text: 'group.majority - otherCount < clause.needed',
     becomes: 'false',
   },
   {

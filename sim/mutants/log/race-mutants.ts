@@ -59,8 +59,8 @@ export const RACE_MUTANTS: readonly Mutant[] = [
   {
     name: 'closing a context folds the last increment into the base',
     file: 'src/causality/counter.ts',
-    text: 'return share === undefined ? [] :',
-    becomes: 'return share !== null ? [] :',
+    text: 'return latest === undefined ? [] :',
+    becomes: 'return latest !== null ? [] :',
   },
   {
     name: 'a write from before a keyspace became linearizable can replace a linearizable write',

@@ -6,8 +6,8 @@ export const QUORUM_MUTANTS: readonly Mutant[] = [
   {
     name: 'one copy less than W is enough',
     file: 'src/replication/quorum/write-quorum.ts',
-    text: 'isReached &&= this.#count(share, isDurable) >= share.needed;',
-    becomes: 'isReached &&= this.#count(share, isDurable) >= share.needed - 1;',
+    text: 'isReached &&= this.#count(clause, isDurable) >= clause.needed;',
+    becomes: 'isReached &&= this.#count(clause, isDurable) >= clause.needed - 1;',
   },
   {
     name: 'W copies on fallbacks alone are enough',
@@ -62,8 +62,8 @@ export const QUORUM_MUTANTS: readonly Mutant[] = [
   {
     name: 'one answer less than R is enough',
     file: 'src/replication/quorum/read-quorum.ts',
-    text: 'return Math.max(0, share.needed - this.#responseCountOf(share));',
-    becomes: 'return Math.max(0, share.needed - 1 - this.#responseCountOf(share));',
+    text: 'return Math.max(0, clause.needed - this.#responseCountOf(clause));',
+    becomes: 'return Math.max(0, clause.needed - 1 - this.#responseCountOf(clause));',
   },
   {
     name: 'a read returns the copy of the coordinator, even if it is behind',

@@ -48,7 +48,7 @@ export const REGISTER_MUTANTS: readonly Mutant[] = [
   {
     name: 'a verdict ignores increments without an origin',
     file: 'src/replication/register/put-rules.ts',
-    text: 'share.origin === undefined &&',
+    text: 'contribution.origin === undefined &&',
     becomes: 'false &&',
   },
   {

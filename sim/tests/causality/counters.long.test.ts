@@ -134,9 +134,9 @@ test('increments add up on a node that knows a member only through gossip', asyn
     const read = { keyspace: 0 as KeyspaceNumber, key, r: 3 };
     const outcome = await world.settle(cluster.node('n2')!.get(read));
     ok(outcome.kind === 'found');
-    // The result must be a counter: a plain value has no shares and would overwrite the increments
-    // from the other side of the partition.
+    // The result must be a counter: a plain value has no contributions and would overwrite the
+    // increments from the other side of the partition.
     const [{ counter }] = outcome.values as [Sibling];
-    equal(counter?.shares.length, 1, `${key}`);
+    equal(counter?.contributions.length, 1, `${key}`);
   }
 });

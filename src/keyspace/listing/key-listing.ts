@@ -17,7 +17,7 @@ import { type ClusterView, callPeer, localFirst } from '../../protocol/cluster-v
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { ScanKeysRequest, ScannedKeys } from '../../protocol/messages/listing-messages.ts';
 import {
-  countsTowardShare,
+  countsTowardClause,
   mayCountRebuilding,
   type QuorumRequirement,
   requirementOf,
@@ -191,8 +191,8 @@ async function collectListings(
   };
   const inOrder = localFirst(view, primaries);
   const isCounted = (member: MemberIndex) => held.get(member)?.isRebuilding === undefined;
-  for (const share of need) {
-    const eligible = inOrder.filter((member) => countsTowardShare(share, view, member));
+  for (const clause of need) {
+    const eligible = inOrder.filter((member) => countsTowardClause(clause, view, member));
     const waiting = eligible.filter((member) => member !== view.self && view.isAlive(member));
     const got = () => eligible.filter((member) => held.has(member) && isCounted(member)).length;
     const calls = new Set<Promise<void>>();
@@ -202,24 +202,24 @@ async function collectListings(
     };
     if (eligible.includes(view.self)) track(askSelf());
     let hedgeCount = 0;
-    while (got() < share.needed) {
-      for (const member of waiting.splice(0, share.needed + hedgeCount - got() - calls.size)) {
+    while (got() < clause.needed) {
+      for (const member of waiting.splice(0, clause.needed + hedgeCount - got() - calls.size)) {
         track(askPeer(member, waiting.length > 0));
       }
       if (calls.size === 0) break;
       // With R = 1, another replica might lack the writes of this node's clients.
-      const mayHedge = waiting.length > 0 && share.needed > 1;
+      const mayHedge = waiting.length > 0 && clause.needed > 1;
       if (mayHedge) hedgeCount += Number(await isLate(clock, Promise.race(calls)));
       else await Promise.race(calls);
     }
-    if (got() >= share.needed) continue;
+    if (got() >= clause.needed) continue;
     const rebuilding = [...held.keys()].filter((member) => !isCounted(member)).length;
     const keyspace = view.keyspace(request.keyspace, request.from.slot);
     // Replicas that are being rebuilt count under the same conditions as in
     // quorum/quorum-reader.ts.
     const haveAllResponded = eligible.every((member) => held.has(member));
     if (haveAllResponded || mayCountRebuilding(rebuilding, keyspace)) continue;
-    const noResponse = { kind: 'no-answer', ...share, got: got() } as const;
+    const noResponse = { kind: 'no-answer', ...clause, got: got() } as const;
     if (isUndecided) return { ...noResponse, isUndecided };
     return rebuilding > 0 ? { ...noResponse, isRebuilding: true } : noResponse;
   }
@@ -245,7 +245,7 @@ async function replaceStaleListing(
   const original = [...held.values()];
   const spare = localFirst(view, primaries).find((member) => {
     if (member === view.self || held.has(member) || view.isSilent(member)) return false;
-    return view.isAlive(member) && need.some((share) => countsTowardShare(share, view, member));
+    return view.isAlive(member) && need.some((clause) => countsTowardClause(clause, view, member));
   });
   const all = [...held];
   if (spare !== undefined) {
@@ -256,9 +256,9 @@ async function replaceStaleListing(
   const quorums = [original];
   for (const omitted of held.keys()) {
     const rest = all.filter(([member, { isRebuilding }]) => member !== omitted && !isRebuilding);
-    const isQuorum = need.every((share) => {
-      const counted = rest.filter(([member]) => countsTowardShare(share, view, member));
-      return counted.length >= share.needed;
+    const isQuorum = need.every((clause) => {
+      const counted = rest.filter(([member]) => countsTowardClause(clause, view, member));
+      return counted.length >= clause.needed;
     });
     if (isQuorum) quorums.push(rest.map(([, listing]) => listing));
   }

@@ -18,7 +18,7 @@ import {
 } from '../../protocol/hash-tree.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import {
-  countsTowardShare,
+  countsTowardClause,
   intersects,
   mayCountRebuilding,
   type QuorumRequirement,
@@ -198,8 +198,8 @@ export function hasRequiredQuorum(
   keyspace: Keyspace,
   members: readonly MemberIndex[],
 ): boolean {
-  return requiredQuorum(view, keyspace).every((share) => {
-    return members.filter((each) => countsTowardShare(share, view, each)).length >= share.needed;
+  return requiredQuorum(view, keyspace).every((clause) => {
+    return members.filter((each) => countsTowardClause(clause, view, each)).length >= clause.needed;
   });
 }
 

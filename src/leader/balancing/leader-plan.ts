@@ -8,7 +8,7 @@ import { majority } from '../../protocol/consistency-level.ts';
 import { isInCentralDataCenter } from './leader-policy.ts';
 
 /** Slots that have the same primaries in the same order. */
-export interface SlotShare {
+export interface SlotBundle {
   readonly primaries: readonly MemberIndex[];
   readonly slotCount: number;
 }
@@ -29,13 +29,13 @@ type Members = Pick<ClusterView, 'isAlive' | 'dataCenterOf'>;
 
 /** Keyspaces with the same groups get different leaders if they differ in `rotation`. */
 export function planLeaders(
-  shares: readonly SlotShare[],
+  bundles: readonly SlotBundle[],
   view: Members,
   rotation: number,
 ): LeaderPlan {
   const groups = new Map<string, GroupPlan>();
   const ownedSlots = new Map<MemberIndex, number>();
-  for (const { primaries, slotCount } of shares) {
+  for (const { primaries, slotCount } of bundles) {
     const name = primaries.toSorted((a, b) => a - b).join();
     let group = groups.get(name);
     if (group === undefined) {

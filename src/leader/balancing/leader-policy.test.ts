@@ -3,7 +3,7 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { SimRandom } from '../../../sim/world/sim-random.ts';
-import { planLeaders, type SlotShare } from './leader-plan.ts';
+import { planLeaders, type SlotBundle } from './leader-plan.ts';
 import { type Candidate, chooseLeader, type Situation } from './leader-policy.ts';
 import { TransferDamper } from './transfer-damper.ts';
 
@@ -79,7 +79,7 @@ test('scattered groups are spread evenly over their owners, also with a node dow
   const random = new SimRandom(1);
   for (const size of [6, 12, 24]) {
     const members = Array.from({ length: size }, (_, member) => member);
-    const shares = Array.from({ length: 16 * size }, (_, at): SlotShare => {
+    const shares = Array.from({ length: 16 * size }, (_, at): SlotBundle => {
       const others = random.shuffle(members.filter((member) => member !== at % size));
       return { primaries: [at % size, ...others.slice(0, 2)], slotCount: 1 };
     });

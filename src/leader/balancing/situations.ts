@@ -85,13 +85,13 @@ export class Situations {
     let plan = this.#plans.get(id.keyspace);
     if (plan === undefined) {
       const members = { isAlive, dataCenterOf: (member: MemberIndex) => view.dataCenterOf(member) };
-      plan = planLeaders(this.#listShares(id.keyspace), members, id.keyspace);
+      plan = planLeaders(this.#listBundles(id.keyspace), members, id.keyspace);
       this.#plans.set(id.keyspace, plan);
     }
     return plan.get(id.members.join());
   }
 
-  #listShares(number: KeyspaceNumber) {
+  #listBundles(number: KeyspaceNumber) {
     const { view } = this.#context;
     const keyspace = view.keyspace(number);
     // Many spans share one array of primaries.

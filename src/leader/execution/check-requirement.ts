@@ -43,9 +43,9 @@ function requirementForHome(
   const w = defaultRequirement(keyspace, 'W', home) ?? [];
   let need = intersects(r, w, keyspace) ? r : w;
   for (let at = 0; at < need.length; at++) {
-    const share = need[at]!;
-    const alive = countAlive(context.view, group.id.members, share);
-    if (alive < share.needed) need = need.with(at, { ...share, needed: alive });
+    const clause = need[at]!;
+    const alive = countAlive(context.view, group.id.members, clause);
+    if (alive < clause.needed) need = need.with(at, { ...clause, needed: alive });
   }
   return need;
 }

@@ -18,7 +18,7 @@ import type { MemberIndex } from '../../protocol/addressing.ts';
 import { ItemReader } from '../../protocol/messages/batch-items.ts';
 import type { Barrier } from '../../protocol/messages/log-commands.ts';
 import type { LogEntry } from '../../protocol/messages/log-messages.ts';
-import { countsTowardShare, defaultRequirement } from '../../protocol/quorum-requirement.ts';
+import { countsTowardClause, defaultRequirement } from '../../protocol/quorum-requirement.ts';
 import { EMPTY_LOG } from '../../raft/log-state.ts';
 import { transferMs } from '../../replication/load/admission.ts';
 import { countAlive } from '../../replication/quorum/located-key.ts';
@@ -174,9 +174,9 @@ export class HandOver {
         onResponse: (member, response) => {
           if (response.kind === 'stored-many') stored.push(member);
           pending -= 1;
-          const hasW = need.every((share) => {
-            const count = stored.filter((each) => countsTowardShare(share, view, each)).length;
-            return count >= Math.min(share.needed, countAlive(view, members, share));
+          const hasW = need.every((clause) => {
+            const count = stored.filter((each) => countsTowardClause(clause, view, each)).length;
+            return count >= Math.min(clause.needed, countAlive(view, members, clause));
           });
           const hasMajority = stored.length >= side.majority;
           if (pending === 0 || (hasMajority && hasW)) resolve(hasMajority);

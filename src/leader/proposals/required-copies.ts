@@ -4,7 +4,7 @@ import { KvorumError } from '../../base/errors.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
 import {
-  countsTowardShare,
+  countsTowardClause,
   defaultRequirement,
   type QuorumRequirement,
   requirementOf,
@@ -58,9 +58,9 @@ export function requiredCopiesOf(
 /** Whether every majority of the group meets the requirement, as it does with the default W. */
 export function isMetByMajority(view: ClusterView, need: QuorumRequirement, group: Group): boolean {
   const { members } = group.id;
-  for (const share of need) {
-    const otherCount = members.length - countInShare(view, share, members);
-    if (group.majority - otherCount < share.needed) return false;
+  for (const clause of need) {
+    const otherCount = members.length - countInClause(view, clause, members);
+    if (group.majority - otherCount < clause.needed) return false;
   }
   return true;
 }
@@ -70,16 +70,16 @@ export function hasCopies(
   need: QuorumRequirement,
   members: readonly MemberIndex[],
 ): boolean {
-  for (const share of need) if (countInShare(view, share, members) < share.needed) return false;
+  for (const clause of need) if (countInClause(view, clause, members) < clause.needed) return false;
   return true;
 }
 
-function countInShare(
+function countInClause(
   view: ClusterView,
-  share: QuorumRequirement[number],
+  clause: QuorumRequirement[number],
   members: readonly MemberIndex[],
 ): number {
   let count = 0;
-  for (const member of members) if (countsTowardShare(share, view, member)) count += 1;
+  for (const member of members) if (countsTowardClause(clause, view, member)) count += 1;
   return count;
 }

@@ -16,14 +16,14 @@ function actorsOf(count: number) {
   });
 }
 
-function counterOf(shareCount: number): Counter {
+function counterOf(contributionCount: number): Counter {
   const { node } = origin;
   const sum = 2n ** 125n;
-  const shares = actorsOf(shareCount).map((actor) => {
+  const contributions = actorsOf(contributionCount).map((actor) => {
     return { actor, from: 2 ** 52, last: LARGE, sum, seen: LARGE, seenSum: sum, origin };
   });
   const order = { baseNode: node, isOverwrite: true, expiryOrigin: origin, expiryNode: node };
-  return { baseTime: 1, hasBase: true, expiryTime: 1, order, shares };
+  return { baseTime: 1, hasBase: true, expiryTime: 1, order, contributions };
 }
 
 function objectOf(siblingCount: number, counter: Counter | undefined): StoredObject {

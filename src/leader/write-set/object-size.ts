@@ -8,13 +8,14 @@ const HEAD_BYTES_MAX = 8;
 const CONTEXT_ENTRY_BYTES_MAX = 17;
 const SIBLING_BYTES_MAX = 56;
 const COUNTER_BYTES_MAX = 41;
-const SHARE_BYTES_MAX = 84;
+const CONTRIBUTION_BYTES_MAX = 84;
 
 export function encodedBytesMax({ context, siblings }: StoredObject): number {
   let bytes = HEAD_BYTES_MAX + CONTEXT_ENTRY_BYTES_MAX * context.length;
   for (const { counter, value } of siblings) {
     bytes += SIBLING_BYTES_MAX + value.length;
-    if (counter !== undefined) bytes += COUNTER_BYTES_MAX + SHARE_BYTES_MAX * counter.shares.length;
+    if (counter !== undefined)
+      bytes += COUNTER_BYTES_MAX + CONTRIBUTION_BYTES_MAX * counter.contributions.length;
   }
   return bytes;
 }

@@ -14,11 +14,11 @@ import type { Merger } from '../../merge/merger.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import {
+  type Clause,
   fromAny,
   intersects,
   noProgress,
   type QuorumRequirement,
-  type Share,
 } from '../../protocol/quorum-requirement.ts';
 import type {
   LiveValue,
@@ -111,8 +111,8 @@ export class CoordinatedWrites {
     need: QuorumRequirement,
   ): MaybePromise<WriteOutcome> {
     const deadlineMs = this.#placement.deadline() + extraMs(request);
-    for (const share of need) {
-      const available = availableFor(this.#context.view, located, share);
+    for (const clause of need) {
+      const available = availableFor(this.#context.view, located, clause);
       if (available.got < available.needed) return { kind: 'not-applied', ...available };
     }
     if (!this.#placement.isPrimary(located)) {
@@ -454,7 +454,7 @@ export class CoordinatedWrites {
     if (applied === undefined || applied.kind === 'too-late') {
       return {
         kind: 'not-applied',
-        ...availableFor(this.#context.view, located, options.need[0] as Share),
+        ...availableFor(this.#context.view, located, options.need[0] as Clause),
         ...(this.#context.replica.marks.hasIntent(located.at) && { why: UNDECIDED_WRITE }),
       };
     }

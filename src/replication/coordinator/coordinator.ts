@@ -177,8 +177,8 @@ export class Coordinator {
 
   /** Whether a read follows the rules of register/. Without a majority it stays available. */
   #isAtomic({ keyspace, primaries }: LocatedKey, need: QuorumRequirement): boolean {
-    const share = { needed: majority(keyspace.n) };
-    const hasMajority = countAlive(this.#context.view, primaries, share) >= share.needed;
+    const clause = { needed: majority(keyspace.n) };
+    const hasMajority = countAlive(this.#context.view, primaries, clause) >= clause.needed;
     return hasMajority && isMajorityRead(keyspace, need);
   }
 
@@ -276,7 +276,7 @@ export class Coordinator {
     const located = this.#placement.locate(request, true);
     const { at, keyspace, primaries } = located;
     const need = this.#placement.needOfSide(request, keyspace);
-    const short = need.find((share) => countAlive(view, primaries, share) < share.needed);
+    const short = need.find((clause) => countAlive(view, primaries, clause) < clause.needed);
     const [fallback] = short ? availableFallbacks(view, keyspace, at.slot, short.dataCenter) : [];
     const mayOffer = needsRead(request) && this.#placement.isPrimary(located);
     if (fallback === undefined || !mayOffer) return await this.#writeUnlogged(request, located);

@@ -17,7 +17,7 @@ import {
 } from '../../protocol/cluster-view.ts';
 import { type Durability, haveSameLevels, type Keyspace } from '../../protocol/keyspace.ts';
 import {
-  countsTowardShare,
+  countsTowardClause,
   defaultRequirement,
   type QuorumRequirement,
   restrictToMembers,
@@ -217,10 +217,10 @@ export class ReplicaSets {
     const keyspace = view.keyspace(rules.keyspace.number, slot);
     const primaries = view.primaries(keyspace, slot);
     const holders = view.holders(keyspace, slot);
-    const [share = { needed: Number.POSITIVE_INFINITY }] =
+    const [clause = { needed: Number.POSITIVE_INFINITY }] =
       defaultRequirement(keyspace, 'R', home) ?? [];
     const others = primaries
-      .filter((member) => member !== view.self && countsTowardShare(share, view, member))
+      .filter((member) => member !== view.self && countsTowardClause(clause, view, member))
       .sort((one, other) => rankOf(view, one) - rankOf(view, other));
     const orders = others.map((_, first) => {
       return localFirst(view, [...others.slice(first), ...others.slice(0, first)]);
@@ -242,7 +242,7 @@ export class ReplicaSets {
       holders,
       absent,
       need,
-      r: share.needed,
+      r: clause.needed,
       orders,
       tick: -1,
       readable: undefined,
@@ -270,7 +270,7 @@ export class ReplicaSets {
     const { view } = this.#context;
     const at = { keyspace: keyspace.number, slot, key: NO_BYTES };
     const located = { keyspace, at, primaries, holders };
-    return need.every((share) => availableFor(view, located, share).got >= share.needed);
+    return need.every((clause) => availableFor(view, located, clause).got >= clause.needed);
   }
 
   /**

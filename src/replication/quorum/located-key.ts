@@ -5,10 +5,10 @@ import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import { availableFallbacks, type ClusterView } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import {
-  countsTowardShare,
+  type Clause,
+  countsTowardClause,
   defaultRequirement,
   type Progress,
-  type Share,
 } from '../../protocol/quorum-requirement.ts';
 import { readsMajority } from '../register/split-rules.ts';
 
@@ -26,12 +26,12 @@ export interface LocatedKey {
 }
 
 /**
- * Returns how many of the nodes that `share` counts could currently accept a write of the key: the
+ * Returns how many of the nodes that `clause` counts could currently accept a write of the key: the
  * primaries that seem alive, plus one fallback for each other primary. If the keyspace places its
  * copies by data center, a fallback replaces only primaries of its own data center.
  */
-export function availableFor(view: ClusterView, located: LocatedKey, share: Share): Progress {
-  return { ...share, got: countAvailable(view, located, share) };
+export function availableFor(view: ClusterView, located: LocatedKey, clause: Clause): Progress {
+  return { ...clause, got: countAvailable(view, located, clause) };
 }
 
 /** Returns the first of the fallbacks that is not among `tried`, and adds it there. */
@@ -41,11 +41,11 @@ export function takeFallback(fallbacks: IteratorObject<MemberIndex>, tried: Memb
   return fallback;
 }
 
-/** Number of primaries that the share counts and that seem alive. */
-export function countAlive(view: ClusterView, primaries: LocatedKey['primaries'], share: Share) {
+/** Number of primaries that the clause counts and that seem alive. */
+export function countAlive(view: ClusterView, primaries: LocatedKey['primaries'], clause: Clause) {
   let alive = 0;
   for (const member of primaries) {
-    if (countsTowardShare(share, view, member) && view.isAlive(member)) alive += 1;
+    if (countsTowardClause(clause, view, member) && view.isAlive(member)) alive += 1;
   }
   return alive;
 }
@@ -56,29 +56,29 @@ export function isFallbackWithPrimaries(view: ClusterView, at: KeyAt): boolean {
   if (view.holders(keyspace, at.slot).includes(view.self) || !readsMajority(keyspace)) return false;
   const primaries = view.primaries(keyspace, at.slot);
   const need = defaultRequirement(keyspace, 'R', view.dataCenterOf(view.self)) ?? [];
-  return need.every((share) => countAlive(view, primaries, share) >= share.needed);
+  return need.every((clause) => countAlive(view, primaries, clause) >= clause.needed);
 }
 
-function countAvailable(view: ClusterView, located: LocatedKey, share: Share): number {
+function countAvailable(view: ClusterView, located: LocatedKey, clause: Clause): number {
   const { keyspace, at, holders } = located;
-  const { dataCenter } = share;
+  const { dataCenter } = clause;
   const { copies } = keyspace;
-  const alive = countAlive(view, holders, share);
-  const maximum = holders.filter((member) => countsTowardShare(share, view, member)).length;
+  const alive = countAlive(view, holders, clause);
+  const maximum = holders.filter((member) => countsTowardClause(clause, view, member)).length;
   if (alive === maximum) return alive;
   if (dataCenter === undefined && copies !== undefined) {
-    const each = Object.keys(copies).map((name) => ({ ...share, dataCenter: name }));
+    const each = Object.keys(copies).map((name) => ({ ...clause, dataCenter: name }));
     return each.reduce((sum, there) => sum + countAvailable(view, located, there), 0);
   }
-  const own = !holders.includes(view.self) && isInDataCenter(share, view) ? 1 : 0;
+  const own = !holders.includes(view.self) && isInDataCenter(clause, view) ? 1 : 0;
   const others = [...availableFallbacks(view, keyspace, at.slot, dataCenter)];
   return Math.min(maximum, alive + own + others.length);
 }
 
 /**
- * Whether this node is in the data center that the share counts, so that it could act as a fallback
- * there.
+ * Whether this node is in the data center that the clause counts, so that it could act as a
+ * fallback there.
  */
-function isInDataCenter({ dataCenter }: Share, view: ClusterView): boolean {
+function isInDataCenter({ dataCenter }: Clause, view: ClusterView): boolean {
   return dataCenter === undefined || view.dataCenterOf(view.self) === dataCenter;
 }

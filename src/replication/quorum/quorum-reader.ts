@@ -24,10 +24,10 @@ import {
 import { applyConflictRule, type Keyspace } from '../../protocol/keyspace.ts';
 import type { Request } from '../../protocol/messages/messages.ts';
 import {
-  countsTowardShare,
+  type Clause,
+  countsTowardClause,
   mayCountRebuilding,
   type QuorumRequirement,
-  type Share,
 } from '../../protocol/quorum-requirement.ts';
 import type { NoResponse } from '../../protocol/request.ts';
 import { reportsUndecided, UNDECIDED_TRANSACTION } from '../../protocol/undecided.ts';
@@ -428,7 +428,7 @@ class ResponseCollector implements PeerCall, PendingRead {
     const { quorum, keyspace } = this.task;
     if (quorum.rebuilding > 0 && !quorum.isFull()) {
       const others = this.#primaries.filter((member) => !quorum.answered.includes(member));
-      const areAllHere = !others.some((member) => this.#isInShare(member));
+      const areAllHere = !others.some((member) => this.#isInClause(member));
       if (areAllHere || mayCountRebuilding(quorum.rebuilding, keyspace)) quorum.countRebuilding();
     }
     this.#resolve?.();
@@ -472,9 +472,9 @@ class ResponseCollector implements PeerCall, PendingRead {
     }
   }
 
-  #isInShare(member: MemberIndex): boolean {
-    return this.task.quorum.need.some((share) =>
-      countsTowardShare(share, this.#context.view, member),
+  #isInClause(member: MemberIndex): boolean {
+    return this.task.quorum.need.some((clause) =>
+      countsTowardClause(clause, this.#context.view, member),
     );
   }
 
@@ -496,15 +496,15 @@ class ResponseCollector implements PeerCall, PendingRead {
   }
 
   /**
-   * Contacts as many members as each quorum share still needs. Returns whether the quorum is
+   * Contacts as many members as each quorum clause still needs. Returns whether the quorum is
    * decided.
    */
   #contactMissing(): boolean {
     const { quorum } = this.task;
-    for (const share of quorum.need) {
-      const missingCount = quorum.missingResponses(share);
+    for (const clause of quorum.need) {
+      const missingCount = quorum.missingResponses(clause);
       if (missingCount > 0)
-        this.#contact(missingCount - this.#outstandingIn(share), share.dataCenter);
+        this.#contact(missingCount - this.#outstandingIn(clause), clause.dataCenter);
     }
     if (!quorum.isFull()) return false;
     // If the responses do not cover what the client has seen, another replica may have the missing
@@ -514,10 +514,10 @@ class ResponseCollector implements PeerCall, PendingRead {
     return !isBehind;
   }
 
-  #outstandingIn(share: Share): number {
+  #outstandingIn(clause: Clause): number {
     let count = 0;
     for (const member of this.#outstanding)
-      if (countsTowardShare(share, this.#context.view, member)) count += 1;
+      if (countsTowardClause(clause, this.#context.view, member)) count += 1;
     return count;
   }
 
@@ -548,12 +548,12 @@ class ResponseCollector implements PeerCall, PendingRead {
     return takeFallback(fallbacks, (this.#contactedFallbacks ??= []));
   }
 
-  /** Returns an additional, uncontacted member that could fill an unmet quorum share. */
+  /** Returns an additional, uncontacted member that could fill an unmet quorum clause. */
   #nextExtraMember(fitness: readonly MemberFilter[]): MemberIndex | undefined {
     const { quorum } = this.task;
-    for (const share of quorum.need) {
-      if (quorum.missingResponses(share) === 0) continue;
-      const member = this.#nextPrimary(share.dataCenter, fitness);
+    for (const clause of quorum.need) {
+      if (quorum.missingResponses(clause) === 0) continue;
+      const member = this.#nextPrimary(clause.dataCenter, fitness);
       if (member !== undefined) return member;
     }
     return quorum.isFull() ? this.#nextPrimary(undefined, fitness) : undefined;

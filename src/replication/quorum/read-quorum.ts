@@ -9,11 +9,11 @@ import type { StoredObject } from '../../causality/stored-object.ts';
 import { descends, EMPTY_VECTOR, type VersionVector } from '../../causality/version-vector.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import {
-  countsTowardShare,
+  type Clause,
+  countsTowardClause,
   type MemberLocations,
   type Progress,
   type QuorumRequirement,
-  type Share,
   totalOf,
 } from '../../protocol/quorum-requirement.ts';
 import type { NoResponse } from '../../protocol/request.ts';
@@ -41,7 +41,7 @@ export class ReadQuorum {
    * `after` is a context that the merged responses must cover, however many responses that takes.
    */
   constructor(need: QuorumRequirement, locations: MemberLocations, after = EMPTY_VECTOR) {
-    const [{ needed }] = need as [Share];
+    const [{ needed }] = need as [Clause];
     this.need = need;
     this.#locations = locations;
     this.#after = after;
@@ -101,20 +101,20 @@ export class ReadQuorum {
   }
 
   /**
-   * Whether every share of the quorum requirement is met and the merged responses cover the context
-   * `after`.
+   * Whether every clause of the quorum requirement is met and the merged responses cover the
+   * context `after`.
    */
   isDecided(): boolean {
     return this.isFull() && !this.isBehind();
   }
 
-  /** Returns the number of responses that one share of the quorum requirement still needs. */
-  missingResponses(share: Share): number {
-    return Math.max(0, share.needed - this.#responseCountOf(share));
+  /** Returns the number of responses that one clause of the quorum requirement still needs. */
+  missingResponses(clause: Clause): number {
+    return Math.max(0, clause.needed - this.#responseCountOf(clause));
   }
 
   isFull(): boolean {
-    for (const share of this.need) if (this.missingResponses(share) > 0) return false;
+    for (const clause of this.need) if (this.missingResponses(clause) > 0) return false;
     return true;
   }
 
@@ -193,18 +193,18 @@ export class ReadQuorum {
   }
 
   #progress(): Progress {
-    const missingResponses = this.need.find((share) => this.missingResponses(share) > 0);
-    const share = missingResponses ?? (this.need[0] as Share);
-    return { ...share, got: this.#responseCountOf(share) };
+    const missingResponses = this.need.find((clause) => this.missingResponses(clause) > 0);
+    const clause = missingResponses ?? (this.need[0] as Clause);
+    return { ...clause, got: this.#responseCountOf(clause) };
   }
 
-  #responseCountOf(share: Share): number {
-    const areAllAlike = share.dataCenter === undefined && this.#fallbacks === undefined;
+  #responseCountOf(clause: Clause): number {
+    const areAllAlike = clause.dataCenter === undefined && this.#fallbacks === undefined;
     if (areAllAlike) return this.#responseCount - this.#rebuilding.length;
     let got = 0;
     for (let i = 0; i < this.#responseCount; i++) {
       const member = this.#members[i] as MemberIndex;
-      if (countsTowardShare(share, this.#locations, member) && this.#counts(member)) got += 1;
+      if (countsTowardClause(clause, this.#locations, member) && this.#counts(member)) got += 1;
     }
     return got;
   }

@@ -6,11 +6,11 @@ import { coordinators, fallbackDataCenter } from '../../protocol/cluster-view.ts
 import { majority } from '../../protocol/consistency-level.ts';
 import { type Keyspace, refuseDropped } from '../../protocol/keyspace.ts';
 import {
+  type Clause,
   limitedTo,
   type QuorumRequirement,
   requirementOf,
   restrictToMembers,
-  type Share,
 } from '../../protocol/quorum-requirement.ts';
 import type { GetRequest, NotApplied, WriteRequest } from '../../protocol/request.ts';
 import { slotOf } from '../../ring/slot.ts';
@@ -145,16 +145,16 @@ export class RequestPlacement {
     { keyspace, primaries }: LocatedKey,
     need: QuorumRequirement,
   ): NotApplied | undefined {
-    const count = (share: Share) => countAlive(this.#context.view, primaries, share);
+    const count = (clause: Clause) => countAlive(this.#context.view, primaries, clause);
     const required = requiredPrimaries(keyspace, request, count({ needed: keyspace.n }));
     const needed = required === 'log' ? majority(keyspace.n) : required;
     if (required !== 'log' && count({ needed }) >= needed) return undefined;
-    const short = need.find((share) => count(share) < share.needed) ?? { needed };
+    const short = need.find((clause) => count(clause) < clause.needed) ?? { needed };
     return { kind: 'not-applied', ...short, got: count(short), why: NEEDS_PRIMARIES };
   }
 
   limitedToAlive(need: QuorumRequirement, { primaries }: LocatedKey): QuorumRequirement {
-    return limitedTo(need, (share) => countAlive(this.#context.view, primaries, share));
+    return limitedTo(need, (clause) => countAlive(this.#context.view, primaries, clause));
   }
 
   deadline(): number {

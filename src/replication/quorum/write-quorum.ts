@@ -7,9 +7,9 @@
 //   stored   failed   stored by a fallback   reached: a sloppy quorum
 //   stored   failed   failed                 impossible
 //
-// What a write needs is a list of shares (quorum-requirement.ts). A share is a number of copies
-// among certain replicas. Usually there is one share, "W of all primaries". A write may instead
-// need a share in each data center, or among both the old and the new primaries of a migrating
+// What a write needs is a list of clauses (quorum-requirement.ts). A clause is a number of copies
+// among certain replicas. Usually there is one clause, "W of all primaries". A write may instead
+// need a clause in each data center, or among both the old and the new primaries of a migrating
 // slot. The members of a preference list are on distinct hosts, so counting members counts hosts.
 //
 // Source: DeCandia et al.: "Dynamo" (SOSP 2007), sections 4.5 and 4.6.
@@ -21,11 +21,11 @@
 
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import {
-  countsTowardShare,
+  type Clause,
+  countsTowardClause,
   type MemberLocations,
   type Progress,
   type QuorumRequirement,
-  type Share,
 } from '../../protocol/quorum-requirement.ts';
 
 const NO_MEMBERS: readonly MemberIndex[] = [];
@@ -70,20 +70,20 @@ export class WriteQuorum {
   }
 
   /**
-   * `reached`: every share is met, and a primary has a copy if one must. `impossible`: a share can
-   * no longer be met.
+   * `reached`: every clause is met, and a primary has a copy if one must. `impossible`: a clause
+   * can no longer be met.
    */
   state(): 'waiting' | 'reached' | 'impossible' {
     let isReached = this.#copies.some(isStored) || !this.#needsPrimary;
     let isImpossible = this.isComplete();
-    for (const share of this.#need) {
+    for (const clause of this.#need) {
       // During a slot migration, both the old and the new primaries must include a node with a
       // copy.
-      if (share.among !== undefined && this.#needsPrimary) {
-        isReached &&= this.#count(share, isStored) > 0;
+      if (clause.among !== undefined && this.#needsPrimary) {
+        isReached &&= this.#count(clause, isStored) > 0;
       }
-      isReached &&= this.#count(share, isDurable) >= share.needed;
-      isImpossible ||= this.#count(share, mayBeDurable) < share.needed;
+      isReached &&= this.#count(clause, isDurable) >= clause.needed;
+      isImpossible ||= this.#count(clause, mayBeDurable) < clause.needed;
     }
     return isReached ? 'reached' : isImpossible ? 'impossible' : 'waiting';
   }
@@ -114,14 +114,14 @@ export class WriteQuorum {
   }
 
   /**
-   * Whether some share of the quorum has too few copies on primaries, but could get enough from the
-   * outstanding responses.
+   * Whether some clause of the quorum has too few copies on primaries, but could get enough from
+   * the outstanding responses.
    */
   canSucceedWithoutFallbacks(): boolean {
     if (this.#fallbacks === undefined) return false;
-    return this.#need.some((share) => {
-      const { needed } = share;
-      return this.#count(share, isStored) < needed && this.#count(share, mayBeStored) >= needed;
+    return this.#need.some((clause) => {
+      const { needed } = clause;
+      return this.#count(clause, isStored) < needed && this.#count(clause, mayBeStored) >= needed;
     });
   }
 
@@ -140,10 +140,10 @@ export class WriteQuorum {
     return this.#copies.every(isStored);
   }
 
-  /** Returns the received and required acknowledgement counts of the first unmet quorum share. */
+  /** Returns the received and required acknowledgement counts of the first unmet quorum clause. */
   progress(): Progress {
-    const counts = this.#need.map((share) => {
-      return { ...share, got: this.#count(share, isDurable) };
+    const counts = this.#need.map((clause) => {
+      return { ...clause, got: this.#count(clause, isDurable) };
     });
     return counts.find(({ needed, got }) => got < needed) ?? (counts[0] as Progress);
   }
@@ -164,13 +164,13 @@ export class WriteQuorum {
     this.#copies[this.#primaries.indexOf(primary)] = copy;
   }
 
-  /** Counts the primaries of the share whose copies pass the test. */
-  #count(share: Share, test: (copy: CopyState) => boolean): number {
+  /** Counts the primaries of the clause whose copies pass the test. */
+  #count(clause: Clause, test: (copy: CopyState) => boolean): number {
     let count = 0;
     for (let index = 0; index < this.#primaries.length; index++) {
       const primary = this.#primaries[index] as MemberIndex;
       const copy = this.#copies[index] as CopyState;
-      if (test(copy) && countsTowardShare(share, this.#locations, primary)) count += 1;
+      if (test(copy) && countsTowardClause(clause, this.#locations, primary)) count += 1;
     }
     return count;
   }

@@ -18,7 +18,7 @@
 // Source: Attiya, Bar-Noy, Dolev: "Sharing Memory Robustly in Message-Passing Systems" (JACM 1995).
 
 import { assert } from '../../base/assert.ts';
-import { baseOriginOf, newestOriginIn, shareCounts } from '../../causality/counter.ts';
+import { baseOriginOf, isContributionCounted, newestOriginIn } from '../../causality/counter.ts';
 import { type Dot, isSameDot } from '../../causality/dot.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { compareOrigins, originOf } from '../../causality/origin.ts';
@@ -68,8 +68,12 @@ export function judgePut(put: ObjectVersion, copy: StoredObject): Verdict {
   const [latest] = copy.siblings;
   if (written === undefined || latest === undefined) return ACCEPTED;
   // Increments of early releases have no origin, and count until a write has seen them.
-  for (const share of latest.counter?.shares ?? []) {
-    if (share.origin === undefined && shareCounts(share, baseOriginOf(latest))) return undefined;
+  for (const contribution of latest.counter?.contributions ?? []) {
+    if (
+      contribution.origin === undefined &&
+      isContributionCounted(contribution, baseOriginOf(latest))
+    )
+      return undefined;
   }
   return compareOrigins(newestOriginIn(latest), originOf(written)) > 0 ? latest.time : ACCEPTED;
 }
