@@ -1,6 +1,6 @@
 // Measures `kvorum import --follow` with Valkey as the source.
 //
-// The rate is that at which the follower works off a burst of commands, which is the highest rate
+// The rate is that at which the importer works off a burst of commands, which is the highest rate
 // without a growing lag. For comparison, pipelining clients send the same commands to another
 // keyspace. All keys of the snapshot expire, and so do a third of the mixed writes.
 
@@ -13,7 +13,7 @@ import { ReplyError } from '../src/client/reply-parser.ts';
 import type { RespConnection } from '../src/client/resp-connection.ts';
 import { type RunningNode, startCluster } from '../test/support/cluster-fixture.ts';
 import { processMemory } from '../test/support/process-memory.ts';
-import { FollowerProcess, PROMPT_SOURCE } from '../test/support/transfer/test-follower.ts';
+import { ImporterProcess, PROMPT_SOURCE } from '../test/support/transfer/test-importer.ts';
 import { TestSource } from '../test/support/transfer/test-source-server.ts';
 import { untilApplied } from '../test/support/transfer/test-writes.ts';
 import { describeMachine } from './machine.ts';
@@ -26,7 +26,7 @@ const CLIENTS = 12;
 const PIPELINE = 16;
 const CLIENT_KEYSPACE = 2;
 const STEADY = { writesPerSecond: 2_000, seconds: 5, tickMs: 10 } as const;
-/** The cutover must restore every expiry within the follower's default margin of 30 s. */
+/** The cutover must restore every expiry within the importer's default margin of 30 s. */
 const SHORT_TTL_SECONDS = 29;
 const LOAD_MS_MAX = 3_600_000;
 
@@ -58,7 +58,7 @@ export async function run(print: (line: string) => void, args: readonly string[]
   const cluster = await startCluster({ nodes: Number(values.nodes) });
   const source = await TestSource.start('valkey9', ...PROMPT_SOURCE);
   const writers = Array.from({ length: CLIENTS }, () => source.connection);
-  let follower: FollowerProcess | undefined;
+  let importer: ImporterProcess | undefined;
   try {
     const node = cluster.nodes[0] as RunningNode;
     const copy = await node.connect();
@@ -68,8 +68,8 @@ export async function run(print: (line: string) => void, args: readonly string[]
     for (const client of clients) await client.send('SELECT', CLIENT_KEYSPACE);
     const stored: Workload = (index) => ['SET', `key:${index}`, SNAPSHOT_VALUE, 'EX', 86_400];
     await send(writers, stored, Number(values.keys));
-    follower = new FollowerProcess([source.url, '--url', node.url]);
-    const loadSeconds = await measureSeconds(follower.untilPhase('following', LOAD_MS_MAX));
+    importer = new ImporterProcess([source.url, '--url', node.url]);
+    const loadSeconds = await measureSeconds(importer.untilPhase('following', LOAD_MS_MAX));
     printRow(`snapshot of ${values.keys} keys of 400 bytes`, `${loadSeconds.toFixed(1)} s`);
     const count = Number(values.commands);
     for (const [name, workload] of Object.entries({ SET: plain, 'mixed writes': mixed })) {
@@ -85,12 +85,12 @@ export async function run(print: (line: string) => void, args: readonly string[]
     if (values['short-expiries']) {
       await writeSteadily(source.connection, shortLived, SHORT_TTL_SECONDS + STEADY.seconds);
     } else await writeSteadily(source.connection, mixed, STEADY.seconds);
-    const peakBytes = processMemory(follower.child.pid)?.peakBytes ?? Number.NaN;
-    const cutoverSeconds = await measureSeconds(follower.cutOver());
+    const peakBytes = processMemory(importer.child.pid)?.peakBytes ?? Number.NaN;
+    const cutoverSeconds = await measureSeconds(importer.cutOver());
     printRow('from the last write to the end of the cutover', `${cutoverSeconds.toFixed(2)} s`);
-    printRow('peak memory of the follower', `${Math.round(peakBytes / 1e6)} MB`);
+    printRow('peak memory of the importer', `${Math.round(peakBytes / 1e6)} MB`);
   } finally {
-    await follower?.kill();
+    await importer?.kill();
     await Promise.all([source.stop(), cluster.stop()]);
   }
 }

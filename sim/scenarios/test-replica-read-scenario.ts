@@ -3,7 +3,7 @@
 import { deepEqual } from 'node:assert/strict';
 import { ItemReader } from '../../src/protocol/messages/batch-items.ts';
 import type { Request } from '../../src/protocol/messages/messages.ts';
-import { READS_UNTIL_HOT } from '../../src/replication/hot-keys/hot-keys.ts';
+import { READS_UNTIL_HOT } from '../../src/replication/hot-keys/hot-key-cache.ts';
 import { requestsIn } from '../cluster/led-group.ts';
 import type { Value } from '../cluster/redis-client.ts';
 import type { RedisCluster, RedisClusterOptions } from '../cluster/redis-cluster.ts';

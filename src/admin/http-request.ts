@@ -114,13 +114,13 @@ async function findHttpUrl(flags: HttpFlags): Promise<URL> {
     (await sendRequest(call)).resume();
     return url;
   } catch (error) {
-    if (!isOtherProtocol(error)) throw toRequestError(call, error);
+    if (!isNonHttpResponse(error)) throw toRequestError(call, error);
     return findHttpFromRedis(withProtocol(url, 'redis'), timeoutMs);
   }
 }
 
 /** Whether the HTTP parser of Node.js rejected the response. */
-export function isOtherProtocol(error: unknown): boolean {
+export function isNonHttpResponse(error: unknown): boolean {
   return errnoOf(error)?.startsWith('HPE_') === true;
 }
 

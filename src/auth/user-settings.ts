@@ -24,11 +24,11 @@ export interface UserSettingsSource {
   save(users: readonly UserRecord[]): Promise<void>;
 }
 
-/** A snapshot of the user settings. */
+/** One version of the user settings. */
 export interface UserSettings {
   readonly users: readonly User[];
   /**
-   * The users of the last snapshot that was published to the cluster; undefined if there was none.
+   * The users of the last version that was published to the cluster; undefined if there was none.
    */
   readonly saved: readonly UserRecord[] | undefined;
   /** Records that must overwrite the cluster's records. They apply on this node immediately. */

@@ -336,8 +336,8 @@ export class KvorumClient extends Commands {
   }
 
   /**
-   * Starts a session, whose reads are never older than what it has read or written before. `token`
-   * continues an earlier session.
+   * Starts a causal session, whose reads are never older than what it has read or written before.
+   * `token` continues an earlier session.
    */
   session(token?: SessionToken): KvorumSession {
     return new KvorumSession(this, token);

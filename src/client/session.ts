@@ -1,7 +1,7 @@
-// A session always sees its own writes, and never reads anything older than it has read before,
-// whichever node responds and whatever fails. These are the guarantees "read your writes" and
-// "monotonic reads" of Terry et al., "Session Guarantees for Weakly Consistent Replicated Data",
-// PDIS 1994.
+// A causal session always sees its own writes, and never reads anything older than it has read
+// before, whichever node responds and whatever fails. These are the guarantees "read your writes"
+// and "monotonic reads" of Terry et al., "Session Guarantees for Weakly Consistent Replicated
+// Data", PDIS 1994.
 //
 // The session remembers the context of each key that it used and sends it with the next read. A
 // node with an older version queries other replicas, or replies that it cannot serve the read.

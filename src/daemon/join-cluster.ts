@@ -9,7 +9,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DEFAULT_USER } from '../access/user.ts';
 import { readClusterUuid, requireCluster } from '../admin/cluster-check.ts';
-import { isOtherProtocol, queryOf, requestJson } from '../admin/http-request.ts';
+import { isNonHttpResponse, queryOf, requestJson } from '../admin/http-request.ts';
 import { NodeError } from '../admin/node-refusal.ts';
 import { badOption, type ErrorCode, hasCode, KvorumError, messageOf } from '../base/errors.ts';
 import { type Address, asAddress, asClusterUuid, type ClusterUuid } from '../base/ids.ts';
@@ -305,7 +305,7 @@ async function resolveHttpAddress(target: TimedEndpoint): Promise<Address> {
     await requestJson({ ...buildRequest(address, '/healthz', target), method: 'GET' });
     return address;
   } catch (error) {
-    if (!(error instanceof Error && isOtherProtocol(error.cause))) throw error;
+    if (!(error instanceof Error && isNonHttpResponse(error.cause))) throw error;
   }
   const connection = await RespConnection.open(address, { timeoutMs, tls, login: target.login });
   const info = String(await connection.send('INFO', 'kvorum'));

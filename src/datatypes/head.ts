@@ -15,7 +15,14 @@
 
 import { ByteReader, badBytes, storeVarint } from '../base/bytes.ts';
 import { COLLECTION_TYPES, type CollectionType } from '../base/data-types.ts';
-import { isLeaf, loadVarint, NO_BYTES, pagesOfPage, storeBytes, varintBytes } from './tree/node.ts';
+import {
+  childPagesOf,
+  isLeaf,
+  loadVarint,
+  NO_BYTES,
+  storeBytes,
+  varintBytes,
+} from './tree/node.ts';
 import type { PageNumber } from './tree/pages.ts';
 import type { Root } from './tree/tree-editor.ts';
 
@@ -188,8 +195,8 @@ export function decodeStringHead(head: Buffer): StringHead {
 
 /** Returns the pages that a head refers to directly. */
 export function pagesOfHead(head: Buffer): PageNumber[] {
-  if (isStringHead(head)) return pagesOfPage(decodeStringHead(head).root);
-  return decodeHead(head).roots.flatMap(({ node }) => pagesOfPage(node));
+  if (isStringHead(head)) return childPagesOf(decodeStringHead(head).root);
+  return decodeHead(head).roots.flatMap(({ node }) => childPagesOf(node));
 }
 
 /** Estimates the size of a collection's pages from its head. It is 0 if there are no pages. */

@@ -4,7 +4,7 @@
 import type { CommandSpec } from '../commands/command-spec.ts';
 import type { Clock } from '../host/host.ts';
 import type { Session } from '../sessions/session.ts';
-import { HotKeys } from './hot-keys.ts';
+import { HotKeySampler } from './hot-key-sampler.ts';
 import { LatencyMonitor } from './latency-monitor.ts';
 import { RateMeter } from './rate-meter.ts';
 import { SlowLog } from './slow-log.ts';
@@ -25,7 +25,7 @@ interface Pause {
 export class Diagnostics {
   readonly slowLog: SlowLog;
   readonly latency: LatencyMonitor;
-  readonly hotKeys = new HotKeys();
+  readonly hotKeys = new HotKeySampler();
   readonly rates = new RateMeter();
   /** Set while another process of the machine has a connection that runs MONITOR. */
   relayLine: ((line: string) => void) | undefined;

@@ -44,12 +44,12 @@ export interface GossipAgentDependencies {
   /**
    * Returns the load of this node, except for the rates and times that the agent measures itself.
    */
-  readonly loadSnapshot: () => LoadSnapshot;
+  readonly loadFigures: () => LoadFigures;
   /** Called at least every second, with the monotonic time. */
   readonly onTick: (nowMs: number) => void;
 }
 
-export interface LoadSnapshot
+export interface LoadFigures
   extends Pick<
     Load,
     'isDiskFull' | 'freePercent' | 'dataPercent' | 'isRebuilding' | 'hints' | 'stalledGroups'
@@ -127,7 +127,7 @@ export class GossipAgent {
   }
 
   #load(nowMs: number): Load {
-    const { requests, refused, ...copies } = this.#dependencies.loadSnapshot();
+    const { requests, refused, ...copies } = this.#dependencies.loadFigures();
     const previous = this.#measured;
     const now = { atMs: nowMs, busyMs: this.#dependencies.clock.busyMs(), requests, refused };
     const passedMs = now.atMs - previous.atMs;

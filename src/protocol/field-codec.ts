@@ -78,7 +78,7 @@ export function emptyIfAbsent<T extends Buffer | string>(
 }
 
 /** One byte with the index of the value in `values`. `what` names the value in errors. */
-export function indexIn<const T>(values: readonly T[], what: string): Codec<T> {
+export function enumCodec<const T>(values: readonly T[], what: string): Codec<T> {
   return {
     write: (w, value) => w.u8(values.indexOf(value)),
     read: (r) => oneOf(values, r.u8(), what),

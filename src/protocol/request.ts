@@ -34,8 +34,8 @@ export interface GetRequest {
    */
   readonly home?: string;
   /**
-   * The context of this key in the client's session. The result must cover this context, which
-   * gives read-your-writes and monotonic reads.
+   * The context of this key in the client's causal session. The result must cover this context,
+   * which gives read-your-writes and monotonic reads.
    */
   readonly after?: VersionVector;
   /** The bytes that the reader needs, by default all. A large string may come as an excerpt. */

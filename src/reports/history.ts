@@ -4,7 +4,7 @@
 import { isUtf8 } from 'node:buffer';
 import type { CommandCalls, KeyLoad } from '../api/reports.ts';
 import { CALLS_PER_TIMED, type CallCounts } from '../diagnostics/counters.ts';
-import { type HotKey, sumFrequentKeys } from '../diagnostics/hot-keys.ts';
+import { type SampledKey, sumFrequentKeys } from '../diagnostics/hot-key-sampler.ts';
 import type { NodeMetrics } from '../node/metrics.ts';
 import { dataBytesOf, type KeyCounter } from './node-report.ts';
 import type { ProcessView } from './process-view.ts';
@@ -72,7 +72,7 @@ export class SampleStore {
   }
 }
 
-/** A snapshot of the cumulative counters. */
+/** One reading of the cumulative counters. */
 type Totals = Pick<Sample, 'reads' | 'writes' | 'failed' | 'cpuMs' | 'commands'> & {
   readonly cache: CacheLookups;
   readonly monotonicMs: number;
@@ -80,7 +80,7 @@ type Totals = Pick<Sample, 'reads' | 'writes' | 'failed' | 'cpuMs' | 'commands'>
 
 interface LoadSample {
   readonly spanMs: number;
-  readonly keys: readonly HotKey[];
+  readonly keys: readonly SampledKey[];
   readonly sectors: readonly number[];
 }
 

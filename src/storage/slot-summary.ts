@@ -14,7 +14,7 @@ import type { ChangeView } from './change-view.ts';
 import { CHANGES_SLOTS, type DigestTable, type SlotRange } from './engine.ts';
 import type { EngineKey, Growth } from './engine-key.ts';
 
-/** An immutable, encoded snapshot of a summary. */
+/** An immutable, encoded copy of a summary. */
 export interface SealedSummary {
   readonly bytes: Buffer;
   readonly liveKeys: number;

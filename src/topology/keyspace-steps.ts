@@ -86,7 +86,7 @@ export function withKeyspace(topology: PlacedTopology, keyspace: Keyspace): Agre
   const isSame = known?.name === keyspace.name && known.isLinearizable === keyspace.isLinearizable;
   const since = isSame ? (findRecord(definitions, keyspace.number)?.since ?? 0) : epoch + 1;
   let next = withRecord(withNextEpoch(topology), { keyspace, since }, known);
-  for (const each of findFollowers(configured, keyspace)) {
+  for (const each of findDependents(configured, keyspace)) {
     const record = { since: 0, ...findRecord(definitions, each.number) };
     next = withRecord(next, { ...record, keyspace: { ...each, ...quorumsOf(keyspace) } }, each);
   }
@@ -94,7 +94,7 @@ export function withKeyspace(topology: PlacedTopology, keyspace: Keyspace): Agre
 }
 
 /** Returns the other keyspaces whose quorums change if `keyspace` gets this definition. */
-export function findFollowers(configured: readonly Keyspace[], keyspace: Keyspace): Keyspace[] {
+export function findDependents(configured: readonly Keyspace[], keyspace: Keyspace): Keyspace[] {
   const first = findKeyspace(configured, '0');
   if (keyspace.number !== first.number || haveSameQuorums(first, keyspace)) return [];
   return configured.filter((each) => {

@@ -17,7 +17,7 @@ import {
 import { freePorts } from '../support/free-ports.ts';
 import { TestAuthority } from '../support/host/test-certificates.ts';
 import { requires, toolPath } from '../support/tools.ts';
-import { FollowerProcess, PROMPT_SOURCE } from '../support/transfer/test-follower.ts';
+import { ImporterProcess, PROMPT_SOURCE } from '../support/transfer/test-importer.ts';
 import {
   fillWithEveryType,
   SOURCE_TOOLS,
@@ -49,14 +49,14 @@ async function setUp(t: TestContext) {
   equal(await copy.send('FLUSHALL'), 'OK');
   const launch = (...args: readonly string[]) => {
     const margin = `--expiry-margin=${EXPIRY_MARGIN_MS}ms`;
-    const follower = new FollowerProcess([...args, '--url', node.url], margin);
-    t.after(() => follower.kill());
-    return follower;
+    const importer = new ImporterProcess([...args, '--url', node.url], margin);
+    t.after(() => importer.kill());
+    return importer;
   };
   const follow = async (...args: readonly string[]) => {
-    const follower = launch(...args);
-    await follower.untilPhase('following');
-    return follower;
+    const importer = launch(...args);
+    await importer.untilPhase('following');
+    return importer;
   };
   const runImport = (...args: string[]) => runKvorum(['import', ...args, '--url', node.url]);
   return { cluster, copy, connect, launch, follow, runImport };
@@ -85,12 +85,12 @@ async function untilReplicating(replica: TestSource): Promise<void> {
 }
 
 for (const [index, tool] of SOURCE_TOOLS.entries()) {
-  test(`${tool}: the follower, its link and each node die`, requires(tool), async (t) => {
+  test(`${tool}: the importer, its link and each node die`, requires(tool), async (t) => {
     const { cluster, connect, launch, follow, runImport } = await setUp(t);
     const source = await startSource(t, tool, '--repl-diskless-sync', index === 1 ? 'no' : 'yes');
     await fillWithEveryType(source, tool);
     await source.runAll(['DEL array array-with-cursor vectors']);
-    const follower = await whileWriting(source, index, async () => {
+    const importer = await whileWriting(source, index, async () => {
       const first = await follow(source.url);
       const second = launch(source.url);
       equal(await second.closed, 2);
@@ -108,9 +108,9 @@ for (const [index, tool] of SOURCE_TOOLS.entries()) {
       }
       return restarted;
     });
-    await follower.cutOver();
-    t.diagnostic(follower.stderr);
-    doesNotMatch(follower.stderr, /new snapshot: (?!a reply of the cluster was lost)/);
+    await importer.cutOver();
+    t.diagnostic(importer.stderr);
+    doesNotMatch(importer.stderr, /new snapshot: (?!a reply of the cluster was lost)/);
     await assertEqualData([source.connection], await connect());
     const checked = await runImport(source.url, '--check');
     equal(checked.code, 0, checked.stdout + checked.stderr);
@@ -122,16 +122,16 @@ for (const [index, tool] of SOURCE_TOOLS.entries()) {
     const replica = await startSource(t, tool, '--replicaof', '127.0.0.1', String(primary.port));
     await untilReplicating(replica);
     const sentinel = await startSentinel(t, tool, primary);
-    const follower = await whileWriting(primary, 10 + index, () => {
+    const importer = await whileWriting(primary, 10 + index, () => {
       return follow('redis://main', '--sentinel', sentinel);
     });
     await new GeneratedWrites(20 + index).send(primary.connection, 500);
     await Promise.allSettled([primary.connection.send('SHUTDOWN', 'NOSAVE', 'NOW')]);
-    await until('the follower notices', () => follower.stderr.includes('has failed over'));
+    await until('the importer notices', () => importer.stderr.includes('has failed over'));
     // Sentinel disconnects the clients of the replica that it promotes.
     const promoted = await RespConnection.open(addressOf(replica.port));
     await new GeneratedWrites(30 + index).send(promoted, 500);
-    await follower.cutOver();
+    await importer.cutOver();
     await assertEqualData([promoted], copy);
   });
 
@@ -154,13 +154,13 @@ for (const [index, tool] of SOURCE_TOOLS.entries()) {
     match(stopped.stderr, /being resharded/);
     await high.run('CLUSTER', 'SETSLOT', 9_000, 'STABLE');
 
-    const follower = await follow(low.url);
+    const importer = await follow(low.url);
     await high.run('FLUSHALL');
     await write(low, 50);
     await Promise.allSettled([low.connection.send('SHUTDOWN', 'NOSAVE', 'NOW')]);
     await replica.run('CLUSTER', 'FAILOVER', 'TAKEOVER');
     await write(replica, 60);
-    await follower.cutOver();
+    await importer.cutOver();
     await assertEqualData([replica.connection, high.connection], copy);
   });
 }
@@ -232,9 +232,9 @@ test(
     const tls = ['--source-ca', authority.ca, '--source-cert', cert, '--source-key', key];
     await copy.send('SET', 'unrelated', 1);
     const url = `rediss://copier:secret@127.0.0.1:${port}/3`;
-    const follower = await follow(url, '--keyspace', '5', ...tls);
+    const importer = await follow(url, '--keyspace', '5', ...tls);
     await source.runAll(['MOVE out 0', 'SELECT 0', 'MOVE in 3', 'FLUSHDB']);
-    await follower.cutOver();
+    await importer.cutOver();
     equal(String(await copy.send('KEYS', '*')), 'unrelated');
     await copy.send('SELECT', 5);
     deepEqual(((await copy.send('KEYS', '*')) as Buffer[]).map(String).sort(), ['in', 'stays']);
@@ -253,7 +253,7 @@ test(
     await repeat(6_000, "redis.call('HSETEX', 'hash', 'EX', 300 + i, 'FIELDS', 1, i, i)");
     await repeat(6_000, "redis.call('ZADD', 'scores', i, i)");
     await source.runAll(['EXPIRE scores 300', 'MSET a 0 b 0']);
-    const follower = await follow(source.url);
+    const importer = await follow(source.url);
     const transfer = "redis.call('INCR', i <= 700 and 'a' or 'b')";
     await Promise.all(Array.from({ length: 10 }, () => repeat(1_400, transfer)));
     await until(
@@ -268,24 +268,24 @@ test(
     );
     await source.connection.send('SETRANGE', 'zeros', 8_000_000, 'x');
     await repeat(3, "redis.call('BITOP', 'NOT', 'large' .. i, 'zeros')");
-    await follower.cutOver();
-    match(follower.stderr, /applied in parts/);
+    await importer.cutOver();
+    match(importer.stderr, /applied in parts/);
     await assertEqualData([source.connection], copy);
   },
 );
 
 test(
-  'without a follower a cutover fails, and Ctrl-C leaves true expiries',
+  'without an importer a cutover fails, and Ctrl-C leaves true expiries',
   requires('redis7'),
   async (t) => {
     const { copy, follow, runImport } = await setUp(t);
     const source = await startSource(t, 'redis7');
     await source.runAll(['SET k v EX 300']);
     match((await runImport(source.url, '--cutover')).stderr, /no import is following/);
-    const follower = await follow(source.url);
+    const importer = await follow(source.url);
     equal((await runImport(source.url, '--check')).code, 0);
-    follower.child.kill('SIGINT');
-    equal(await follower.closed, 130);
+    importer.child.kill('SIGINT');
+    equal(await importer.closed, 130);
     ok(Number(await copy.send('TTL', 'k')) <= 300);
     equal((await runImport(source.url, '--cutover', '--timeout', '2s')).code, 124);
   },
@@ -331,9 +331,9 @@ test('sentinels have TLS and a password of their own', requires('redis7'), async
     return `--sentinel=rediss://:other@${addressOf(each)}`;
   });
   const args = ['rediss://:secret@Main_1', ...sentinels, ...tls];
-  const follower = await follow(...args);
+  const importer = await follow(...args);
   equal((await runImport(...args, '--check')).code, 0);
-  await follower.cutOver();
+  await importer.cutOver();
   await assertEqualData([source.connection], copy);
 });
 

@@ -11,7 +11,7 @@ import { PROGRAM, type RunningNode, startCluster } from '../support/cluster-fixt
 import { installLibraries } from '../support/install-libraries.ts';
 import { BULLMQ, LibraryRun } from '../support/library-run.ts';
 import { requires } from '../support/tools.ts';
-import { PROMPT_SOURCE } from '../support/transfer/test-follower.ts';
+import { PROMPT_SOURCE } from '../support/transfer/test-importer.ts';
 import { TestSource } from '../support/transfer/test-source-server.ts';
 import { until } from '../support/until.ts';
 
@@ -51,15 +51,15 @@ test('BullMQ moves from Valkey to three nodes and back', requires('valkey9'), as
   const stopOnValkey = application.startWorkers(valkey);
   await application.runJobs(valkey, 0, JOBS);
   await start(1).succeed();
-  const follower = start(2);
+  const importer = start(2);
   await application.runJobs(valkey, JOBS, 2 * JOBS);
-  await until('the import follows', () => follower.output().includes('following:'));
+  await until('the import follows', () => importer.output().includes('following:'));
   await start(3).succeed();
   await application.runJobs(valkey, 2 * JOBS, 3 * JOBS);
   await stopOnValkey();
   await application.addJobs(valkey, 3 * JOBS, 4 * JOBS);
   await start(4).succeed();
-  await follower.succeed();
+  await importer.succeed();
 
   const stopOnCluster = application.startWorkers(node);
   const wayBack = start(5);

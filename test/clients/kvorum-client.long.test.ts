@@ -175,8 +175,8 @@ test('the TypeScript client', async (t) => {
     const moved = elsewhere.session(JSON.parse(JSON.stringify(token)));
     for (let n = 2; n < 30; n++) {
       await session.put('s', `${n}`, { w: 1 });
-      const follower = elsewhere.session(session.token);
-      equal(String((await follower.get('s', { r: 1 })).value), `${n}`);
+      const continued = elsewhere.session(session.token);
+      equal(String((await continued.get('s', { r: 1 })).value), `${n}`);
     }
     ok(Number((await moved.get('s', { r: 1 })).value) >= 1);
   });

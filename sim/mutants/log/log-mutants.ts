@@ -238,7 +238,7 @@ const SURROUNDINGS: readonly Mutant[] = [
   },
   {
     name: 'a voter keeps its intents from the candidate',
-    file: 'src/node/intent-migration.ts',
+    file: 'src/node/intent-upgrade.ts',
     text: 'if (slots === undefined) return undefined;',
     becomes: 'if (true) return undefined;',
   },

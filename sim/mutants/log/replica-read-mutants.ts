@@ -286,7 +286,7 @@ export const REPLICA_READ_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'proven pages outlive their head',
-    file: 'src/replication/hot-keys/hot-keys.ts',
+    file: 'src/replication/hot-keys/hot-key-cache.ts',
     text: 'hot.parts = undefined;',
     becomes: '',
   },

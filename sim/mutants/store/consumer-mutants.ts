@@ -16,13 +16,13 @@ export const CONSUMER_MUTANTS: readonly Mutant[] = [
   {
     name: 'an import saves its cursor before its writes are acknowledged',
     file: IMPORT,
-    text: '= session;\n  await settle(session);',
-    becomes: '= session;',
+    text: '= run;\n  await settle(run);',
+    becomes: '= run;',
   },
   {
     name: 'an import keeps its cursor through a reset',
     file: IMPORT,
-    text: 'await saveCursor(session, undefined);',
+    text: 'await saveCursor(run, undefined);',
     becomes: '',
   },
   {

@@ -4,19 +4,19 @@ import type { Mutant } from '../mutant.ts';
 
 export const FOLLOW_MUTANTS: readonly Mutant[] = [
   {
-    name: 'a follower ignores its fence',
+    name: 'an importer ignores its fence',
     file: 'src/admin/import/follow/fenced-target.ts',
     text: 'parseHash(fence).commit !== attempt.before',
     becomes: 'false',
   },
   {
-    name: 'a follower overlooks an expiry that it has not postponed in time',
+    name: 'an importer overlooks an expiry that it has not postponed in time',
     file: 'src/admin/import/follow/batch-writer.ts',
     text: 'if (schedule.isOverdue)',
     becomes: 'if (false)',
   },
   {
-    name: 'a follower lets the cluster expire keys',
+    name: 'an importer lets the cluster expire keys',
     file: 'src/admin/import/follow/expiry-schedule.ts',
     text: 'return expiresAt + POSTPONEMENT_MS;',
     becomes: 'return expiresAt;',
@@ -28,31 +28,31 @@ export const FOLLOW_MUTANTS: readonly Mutant[] = [
     becomes: '',
   },
   {
-    name: 'a follower overwrites a keyspace after its cutover',
+    name: 'an importer overwrites a keyspace after its cutover',
     file: 'src/admin/import/follow/keyspace-claims.ts',
     text: 'fence.source === sourceName',
     becomes: 'true',
   },
   {
-    name: 'a follower with --mirror overwrites live data',
+    name: 'an importer with --mirror overwrites live data',
     file: 'src/admin/import/follow/keyspace-claims.ts',
     text: 'if (fence.source === undefined)',
     becomes: 'if (fence.source === undefined && !isMirror)',
   },
   {
-    name: 'a follower takes a lost reply for a success',
+    name: 'an importer takes a lost reply for a success',
     file: 'src/admin/import/follow/fenced-target.ts',
     text: 'if (commit === attempt.after) return undefined;',
     becomes: 'if (commit === attempt.after) return [];',
   },
   {
-    name: 'a follower repeats any write after a lost reply',
+    name: 'an importer repeats any write after a lost reply',
     file: 'src/admin/import/follow/fenced-target.ts',
     text: 'commands.every(isIdempotent)',
     becomes: 'true',
   },
   {
-    name: 'a follower tears a transaction',
+    name: 'an importer tears a transaction',
     file: 'src/admin/import/follow/command-stream.ts',
     text: "isInMulti = name === 'multi'",
     becomes: 'isInMulti = false',

@@ -63,7 +63,7 @@ export const HOT_KEY_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'keys with the same hash share their reads',
-    file: 'src/replication/hot-keys/hot-keys.ts',
+    file: 'src/replication/hot-keys/hot-key-cache.ts',
     text: 'if (!isSameKey(hot.key, key)) return undefined;',
     becomes: '',
   },

@@ -1,5 +1,5 @@
-// Tests the migration that finishes the transactions that build 967a4e78 left unfinished
-// (node/intent-migration.ts). Such a transaction is stored as one value, its intent.
+// Tests the upgrade that finishes the transactions that build 967a4e78 left unfinished
+// (node/intent-upgrade.ts). Such a transaction is stored as one value, its intent.
 
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
@@ -9,7 +9,7 @@ import { writeVector } from '../../../src/causality/vector-format.ts';
 import type { VersionVector } from '../../../src/causality/version-vector.ts';
 import { LogStore } from '../../../src/leader/log/log-store.ts';
 import { intentKeyOf } from '../../../src/leader/maintenance/old-intents.ts';
-import { IntentMigration } from '../../../src/node/intent-migration.ts';
+import { IntentUpgrade } from '../../../src/node/intent-upgrade.ts';
 import { slotOf } from '../../../src/ring/slot.ts';
 import { FILLING } from '../../../src/topology/topology.ts';
 import { LATEST } from '../../cluster/cluster.ts';
@@ -64,7 +64,7 @@ function keysOf(index: number) {
  */
 async function storeLeftovers(t: TestContext, leftovers: readonly Leftover[], absent?: string) {
   // Without the search, the nodes leave intents untouched, as the releases after 967a4e78 did.
-  const search = t.mock.method(IntentMigration.prototype, 'search', async () => undefined);
+  const search = t.mock.method(IntentUpgrade.prototype, 'search', async () => undefined);
   // Purging would remove the intents.
   const { cluster, node, world } = await started({ purgePauseMs: 3_600_000 });
   await world.runFor(2_000);
@@ -107,11 +107,11 @@ async function storeLeftovers(t: TestContext, leftovers: readonly Leftover[], ab
 }
 
 /** Keeps starting nodes from finishing their intents. Returns a function that lets them begin. */
-function delayMigration(t: TestContext): () => void {
-  const { mock } = t.mock.method(IntentMigration.prototype, 'start', () => undefined);
+function delayUpgrade(t: TestContext): () => void {
+  const { mock } = t.mock.method(IntentUpgrade.prototype, 'start', () => undefined);
   return () => {
     mock.restore();
-    for (const call of mock.calls) (call.this as IntentMigration).start();
+    for (const call of mock.calls) (call.this as IntentUpgrade).start();
   };
 }
 
@@ -137,26 +137,26 @@ test('an unfinished transaction of 967a4e78 is applied whole or not at all', asy
 
 test('no command sees half of such a transaction, also beside a large transaction', async (t) => {
   const { node, world, start } = await storeLeftovers(t, [{ hasWritten: true }]);
-  const migrate = delayMigration(t);
+  const upgrade = delayUpgrade(t);
   await start();
   const large = transact(node('n2'), LATEST, [['{0}other'], 1_000]);
   const reads = [1, 2, 3].map(() => transact(node('n2'), LATEST, [['{0}a'], ['{0}b']]));
   await world.runFor(500);
-  migrate();
+  upgrade();
   for (const { seen } of await world.settle(Promise.all(reads))) deepEqual(seen, ['new', 'new']);
   equal((await world.settle(large)).kind, 'executed');
 });
 
 test('a transaction of another slot neither reads nor locks a key of an intent', async (t) => {
   const { node, world, start } = await storeLeftovers(t, [{ hasWritten: true }]);
-  const migrate = delayMigration(t);
+  const upgrade = delayUpgrade(t);
   await start();
   const read = () => world.settle(transact(node('n2'), LATEST, [['{1}a'], ['{0}a'], ['{0}b']]));
   // A Redis server repeats the transaction after this error.
   await rejects(read(), { code: 'KEYSPACE_GATHERING' });
   const large = transact(node('n2'), LATEST, [['{1}other'], '{0}b', 1_000]);
   await world.runFor(500);
-  migrate();
+  upgrade();
   deepEqual((await world.settle(transact(node('n2'), LATEST, [['{0}a']]))).seen, ['new']);
   equal((await world.settle(large)).kind, 'executed');
   deepEqual((await read()).seen, ['missing', 'new', 'new']);
@@ -164,18 +164,18 @@ test('a transaction of another slot neither reads nor locks a key of an intent',
 
 test('a leader that lacks an intent learns of it from a voter', async (t) => {
   const { node, world, start } = await storeLeftovers(t, [{ hasWritten: true }], 'n3');
-  const migrate = delayMigration(t);
+  const upgrade = delayUpgrade(t);
   await start(['n2', 'n3']);
   const read = transact(node('n3'), LATEST, [['{0}a'], ['{0}b']]);
   await world.runFor(500);
   equal(node('n3').metrics().groupsLed, 1);
-  migrate();
+  upgrade();
   deepEqual((await world.settle(read)).seen, ['new', 'new']);
 });
 
 test('slots do not migrate before the intents are finished', async (t) => {
   const { cluster, world, start } = await storeLeftovers(t, [{ hasWritten: true }]);
-  const migrate = delayMigration(t);
+  const upgrade = delayUpgrade(t);
   await start();
   ok(await world.settle(cluster.join('n4')));
   const hasSlots = () =>
@@ -183,6 +183,6 @@ test('slots do not migrate before the intents are finished', async (t) => {
   const endMs = world.nowMs + 15_000;
   await world.runUntil(() => hasSlots() || world.nowMs > endMs, 60_000);
   equal(hasSlots(), false);
-  migrate();
+  upgrade();
   await world.runUntil(hasSlots, 15_000);
 });

@@ -2,7 +2,7 @@
 
 import { fetchJson } from '../../admin/http-request.ts';
 import { requestCutover } from '../../admin/import/follow/cutover-request.ts';
-import { follow } from '../../admin/import/follow/follower.ts';
+import { follow } from '../../admin/import/follow/importer.ts';
 import { type LiveSource, nameOfSource } from '../../admin/import/follow/source-primaries.ts';
 import type { FollowStatus } from '../../admin/import/follow/synchronization.ts';
 import { ImportTarget } from '../../admin/import/target/import-target.ts';

@@ -25,7 +25,7 @@ import {
 import { pagesOfHead } from '../../datatypes/head.ts';
 import { isSteps, type MaybeSteps, type Steps } from '../../datatypes/steps.ts';
 import { stableBytes } from '../../datatypes/tree/dirty-nodes.ts';
-import { pagesOfPage } from '../../datatypes/tree/node.ts';
+import { childPagesOf } from '../../datatypes/tree/node.ts';
 import type { Execution, StoredPages } from '../../protocol/execution.ts';
 import type { Change, LiveValue, PutExpiry } from '../../protocol/request.ts';
 import { readString, readStrings } from '../../protocol/string-values.ts';
@@ -324,7 +324,7 @@ export class CollectionKeys {
       level = level.flatMap((number) => {
         const page = stableBytes(source.read(number));
         target.write(number, page);
-        return pagesOfPage(page);
+        return childPagesOf(page);
       });
     }
     return encodeEnvelope({ id: target.id, head });

@@ -48,7 +48,7 @@ const LOG_LINE_BYTES_MAX = 16 * 1024;
 const REPLICATE_ALL = 3;
 
 /** The server's side of the current run. The engine sets `host` before the script starts. */
-export const session = new RunLocal(() => ({
+export const scriptState = new RunLocal(() => ({
   host: undefined as ScriptHost | undefined,
   protocol: 2 as Protocol,
   /** Set while a call of a function repeats the top-level code of its library. */
@@ -56,7 +56,7 @@ export const session = new RunLocal(() => ({
 }));
 
 function host(): ScriptHost {
-  return session.get().host as ScriptHost;
+  return scriptState.get().host as ScriptHost;
 }
 
 export function apiError(message: string): LuaError {
@@ -108,7 +108,7 @@ export const FULL_API: Members = {
     if (args.length !== 1) throw apiError('redis.setresp() requires one argument.');
     const protocol = toInteger(args[0]);
     if (protocol !== 2 && protocol !== 3) throw apiError('RESP version must be 2 or 3.');
-    session.get().protocol = protocol;
+    scriptState.get().protocol = protocol;
     return NO_VALUES;
   },
   // The effects of a script are always replicated, so replicate_commands and set_repl do nothing
@@ -176,7 +176,7 @@ function commandCaller(onError: (error: LuaError) => LuaValue): (args: Values) =
   return function callCommand(args) {
     const words = toWords(args);
     if (words instanceof LuaError) return onError(words);
-    const { host, protocol } = session.get();
+    const { host, protocol } = scriptState.get();
     const reply = (host as ScriptHost).call(words, protocol, maySuspend());
     if (reply === undefined) return suspend(callCommand);
     const hasKind = typeof reply === 'object' && reply !== null && !isList(reply);
@@ -199,7 +199,7 @@ function log(args: Values): Results {
     throw apiError('First argument must be a number (log level).');
   const level = LOG_LEVELS[toInteger(args[0])];
   if (level === undefined) throw apiError('Invalid debug level.');
-  if (session.get().isLogMuted) return NO_VALUES;
+  if (scriptState.get().isLogMuted) return NO_VALUES;
   spend(WORK_PER_LOG_LINE);
   let line = '';
   for (let at = 1; at < args.length && line.length < LOG_LINE_BYTES_MAX; at++) {

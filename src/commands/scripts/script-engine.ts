@@ -34,7 +34,7 @@ import {
 } from '../../lua/lua.ts';
 import { type FunctionDeclaration, registerFunction, registry } from './function-registry.ts';
 import { errorValue, fromLua } from './lua-conversion.ts';
-import { BASIC_API, FULL_API, redisGlobals, session } from './redis-api.ts';
+import { BASIC_API, FULL_API, redisGlobals, scriptState } from './redis-api.ts';
 import type { ScriptHost } from './script-host.ts';
 import { type ScriptText, type ScriptValue, toBuffer, ValueLimitError } from './script-values.ts';
 
@@ -136,7 +136,7 @@ export function runProgram(program: Prototype, input: RunInput, host: ScriptHost
   const { functionName, randomState } = input;
   const globals = functionName === undefined ? GLOBALS.script : GLOBALS.libraryLoad;
   const reply = runSandboxed({ globals, limits: host, randomState }, () => {
-    session.get().host = host;
+    scriptState.get().host = host;
     if (functionName !== undefined) {
       return outcomeOf(callLibraryFunction(program, functionName, input), input, undefined);
     }
@@ -162,7 +162,7 @@ function outcomeOf(
   const run = suspendedRun();
   if (run !== undefined) return continueProgram.bind(undefined, run, input, tables);
   if (!(results instanceof UncaughtError)) {
-    return fromLua(firstResult(results), session.get().protocol);
+    return fromLua(firstResult(results), scriptState.get().protocol);
   }
   const position = `on ${results.source}:${results.line}.`;
   const text = `${errorText(results)} script: ${input.functionName ?? input.sha}, ${position}`;
@@ -217,7 +217,7 @@ function listFunctions(
   const options = { globals: GLOBALS.libraryLoad, limits, randomState: 0 };
   try {
     const listed = runSandboxed(options, () => {
-      session.get().host = host;
+      scriptState.get().host = host;
       const outcome = callProgram(program);
       if (outcome instanceof UncaughtError) return errorValue(errorText(outcome));
       return registry.get().declarations;
@@ -248,7 +248,7 @@ function callLibraryFunction(
   name: string,
   { keys, args }: ScriptInput,
 ): Results | UncaughtError {
-  const current = session.get();
+  const current = scriptState.get();
   current.isLogMuted = true;
   const loaded = callProgram(program);
   current.isLogMuted = false;

@@ -39,7 +39,7 @@ class NodeBuffer extends (Uint8Array as unknown as BufferClass) {
   /** The size of the memory, or 0 while a buffer of another length stands for the node. */
   capacity = 0;
   /** A copy that replies may view. It is dropped when the dirty node changes. */
-  snapshot: Buffer | undefined;
+  frozenCopy: Buffer | undefined;
 }
 Object.setPrototypeOf(NodeBuffer.prototype, Buffer.prototype);
 
@@ -175,7 +175,7 @@ export function stableBytes(node: Buffer, from = 0, to = node.length): Buffer {
   if (from === to) return NO_BYTES;
   if (!isDirty(node)) return node.subarray(from, to);
   if (to - from > COPIED_BYTES_MAX) {
-    return ((node as NodeBuffer).snapshot ??= Buffer.from(node)).subarray(from, to);
+    return ((node as NodeBuffer).frozenCopy ??= Buffer.from(node)).subarray(from, to);
   }
   const copy = Buffer.allocUnsafe(to - from);
   copyBytes(node, from, to, copy, 0);
@@ -219,7 +219,7 @@ function resize(dirty: NodeBuffer, size: number): NodeBuffer {
  * Lets `next` take the place of a dirty node, whose bytes from `from` on move to the end of `next`.
  */
 function moveTail(dirty: NodeBuffer, from: number, next: NodeBuffer): void {
-  dirty.snapshot = undefined;
+  dirty.frozenCopy = undefined;
   if (next === dirty) return;
   const growth = next.length - dirty.length;
   if (from < dirty.length)

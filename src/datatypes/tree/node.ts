@@ -187,7 +187,7 @@ export function hasSingleChild(node: Buffer): boolean {
 }
 
 /** Returns the pages that a page refers to. */
-export function pagesOfPage(node: Buffer): PageNumber[] {
+export function childPagesOf(node: Buffer): PageNumber[] {
   const pages: PageNumber[] = [];
   if (isLeaf(node)) return pages;
   for (const cell = new Cell(node); cell.nextChild(); ) pages.push(cell.page);

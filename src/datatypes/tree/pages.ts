@@ -1,7 +1,7 @@
 // The interface between a collection and the storage of its pages.
 //
 // A head refers to pages, and a page refers to further pages. Each page is referred to exactly
-// once. So storage can free, copy and verify any collection with pagesOfHead() and pagesOfPage(),
+// once. So storage can free, copy and verify any collection with pagesOfHead() and childPagesOf(),
 // without knowing its type.
 
 import { KvorumError } from '../../base/errors.ts';

@@ -9,7 +9,7 @@ import { mutants, readOrExpectedError } from '../../../test/support/inputs/test-
 import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
 import { Collection } from '../collection.ts';
 import { pageBytesOfHead, pagesOfHead } from '../head.ts';
-import { type Entry, pagesOfPage } from './node.ts';
+import { childPagesOf, type Entry } from './node.ts';
 import { PAGE_SIZES, type PageNumber, type PageSizes } from './pages.ts';
 import { type Tree, valueEntry } from './tree.ts';
 
@@ -253,7 +253,7 @@ test('a damaged head or page is an error, and no crash', () => {
   const samples = [stored.head, ...stored.pages.stored.values()];
   const property = fc.property(mutants([stored.head]), mutants(samples), (head, page) => {
     readOrExpectedError(() => pagesOfHead(head), ['BAD_BYTES']);
-    readOrExpectedError(() => pagesOfPage(page), ['BAD_BYTES']);
+    readOrExpectedError(() => childPagesOf(page), ['BAD_BYTES']);
   });
   fc.assert(property, casesOf(300));
 });

@@ -12,7 +12,7 @@ import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import { type CollectionId, decodeEnvelope, NO_PAGES } from '../../datatypes/envelope.ts';
 import { pagesOfHead } from '../../datatypes/head.ts';
 import { StringBuilder } from '../../datatypes/strings/paged-string.ts';
-import { pagesOfPage } from '../../datatypes/tree/node.ts';
+import { childPagesOf } from '../../datatypes/tree/node.ts';
 import type { PageNumber } from '../../datatypes/tree/pages.ts';
 import { bytesOfPage, idOf } from '../../leader/pages/anchor.ts';
 import { isFlushedHead } from '../../leader/pages/flushed-heads.ts';
@@ -224,7 +224,7 @@ class Collection {
       return;
     }
     const bytes = bytesOfPage(decodeObject(object));
-    const children = bytes === undefined ? [] : pagesOfPage(bytes);
+    const children = bytes === undefined ? [] : childPagesOf(bytes);
     if (children.length > 0) this.#childrenOf.set(page, children);
   }
 

@@ -8,7 +8,7 @@ import type { MemberIndex } from '../../protocol/addressing.ts';
 import {
   BYTES,
   type Codec,
-  indexIn,
+  enumCodec,
   list,
   optional,
   raw,
@@ -76,7 +76,7 @@ export function nameSource({ members, isMerged }: SlotSource): string {
   return `${members.join()} ${isMerged}`;
 }
 
-const FLAG = indexIn<boolean>([false, true], 'flag');
+const FLAG = enumCodec<boolean>([false, true], 'flag');
 const SOURCE = record<SlotSource>({ members: list(VARINT), isMerged: FLAG });
 
 /** The distinct sources, and for each slot the number of its source, from 1, or 0 for none. */

@@ -21,7 +21,7 @@ import { type Copy, peekCopy, readCopy } from '../check/local-copies.ts';
 const READS_AT_ONCE = 64;
 const key = new KeySpan();
 
-export interface CopyRequest {
+export interface WantedKey {
   readonly at: KeyAt;
   readonly name: string;
 }
@@ -95,7 +95,7 @@ export interface LoadOptions<Request> {
   onDropped(request: Request): void;
 }
 
-export class BatchLoads<Request extends CopyRequest> {
+export class BatchLoads<Request extends WantedKey> {
   /** The monotonic time since which the batch has waited for the disk without progress. */
   waitingSinceMs = Number.POSITIVE_INFINITY;
   readonly #context: ReplicationContext;

@@ -28,13 +28,13 @@ import { type BatchRecord, nameOfSlotKey } from '../write-set/batch-record.ts';
 import type { LoggedObject, Overlay } from '../write-set/overlay.ts';
 import type { Reads } from '../write-set/reads.ts';
 import { BatchExpiries } from './batch-expiries.ts';
-import { BatchLoads, type CopyRequest, type SlowReads } from './batch-loads.ts';
+import { BatchLoads, type SlowReads, type WantedKey } from './batch-loads.ts';
 
 /** A part of a check takes no further key once it has this size. */
 const PART_BYTES = 1024 * 1024;
 const NO_ITEMS: readonly Buffer[] = [Buffer.alloc(0)];
 
-interface Load extends CopyRequest {
+interface Load extends WantedKey {
   readonly record: BatchRecord;
   /** An entry may leave the overlay while an older copy is being read, so it is looked up first. */
   readonly logged: LoggedObject | undefined;

@@ -135,7 +135,7 @@ export class Wakeups {
     return this.#queues.toReversed().concat([...this.#signalled].flatMap(listQueues));
   }
 
-  /** Call this when the waiters that were served have been removed. */
+  /** Records which queues the logged batch has served. Remove the served waiters first. */
   noteLogged(records: ReadonlyMap<string, BatchRecord>): void {
     const waiters = this.#waiters;
     const unserved = new Set([...this.listRemaining(), ...this.#reported]);

@@ -73,7 +73,7 @@ export class LogStore {
   isRecovering: boolean;
   /** Whether marked entries were skipped within the last request timeout (key-marks.ts). */
   hasSkipped = false;
-  /** Whether a search has found no intent in the directory (node/intent-migration.ts). */
+  /** Whether a search has found no intent in the directory (node/intent-upgrade.ts). */
   isFreeOfIntents = false;
   readonly retention: Retention;
   readonly #engine: Engine;

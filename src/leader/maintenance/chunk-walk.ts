@@ -7,7 +7,7 @@ import { assert } from '../../base/assert.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import { decodeEnvelope, NO_PAGES } from '../../datatypes/envelope.ts';
 import { pagesOfHead } from '../../datatypes/head.ts';
-import { pagesOfPage } from '../../datatypes/tree/node.ts';
+import { childPagesOf } from '../../datatypes/tree/node.ts';
 import type { PageNumber } from '../../datatypes/tree/pages.ts';
 import {
   CHUNK_BYTES,
@@ -57,7 +57,7 @@ export class ChunkWalk {
     if (bytes === undefined) throw PAGE_MISSING;
     const page = this.#unread.pop();
     assert(page !== undefined, 'the chunk needs a page');
-    const children = pagesOfPage(bytes);
+    const children = childPagesOf(bytes);
     this.#unread.push(...children);
     this.#pages.push([page, bytes]);
     this.#bytes += bytes.length;

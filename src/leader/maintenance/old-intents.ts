@@ -7,7 +7,7 @@
 //   change  u8: 0 none │ 1 put: varint expiry, 0 never │ bytes value │ 2 delete
 //
 // An item that names the intent key itself marks a transaction that has already written other keys.
-// node/intent-migration.ts finds the intents, and asks the leaders to finish them.
+// node/intent-upgrade.ts finds the intents, and asks the leaders to finish them.
 
 import { ByteReader, badBytes } from '../../base/bytes.ts';
 import { hasCode } from '../../base/errors.ts';

@@ -21,15 +21,15 @@ import type { ReplicaView } from '../../protocol/replica-reads.ts';
 import { isStillLive } from '../../replication/fast-path/reads/outcomes.ts';
 import { slotOf } from '../../ring/slot.ts';
 import { KeySpan } from '../../storage/engine.ts';
-import {
-  type CopySource,
-  type LookProgress,
-  READ_BYTES_MAX,
-  type ViewDependencies,
-} from './copy-source.ts';
 import { FetchedCopies } from './fetched-copies.ts';
 import { allowsLooks, locateCopies } from './look-conditions.ts';
 import { LookKeys, NEEDS_LEADER, type ReadObjects } from './look-keys.ts';
+import {
+  type LookProgress,
+  type LookSource,
+  READ_BYTES_MAX,
+  type ViewDependencies,
+} from './look-source.ts';
 import { OwnCopies } from './own-copies.ts';
 import { ProvenParts } from './proven-parts.ts';
 
@@ -170,7 +170,7 @@ export class ConfirmedView implements ReplicaView, ReadObjects, LookProgress {
     return this.#readIds.length - 1;
   }
 
-  get #source(): CopySource {
+  get #source(): LookSource {
     if (this.isRemote) return (this.#fetched ??= new FetchedCopies(this.#dependencies, this));
     return (this.#own ??= new OwnCopies(this.#dependencies, this.#keyspace, this));
   }

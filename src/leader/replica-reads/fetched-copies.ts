@@ -11,12 +11,12 @@ import type { KeyAt } from '../../protocol/addressing.ts';
 import { isPage } from '../../protocol/page-keys.ts';
 import { KeySpan } from '../../storage/engine.ts';
 import {
-  type CopySource,
   type LookProgress,
+  type LookSource,
   type Lookup,
   READ_BYTES_MAX,
   type ViewDependencies,
-} from './copy-source.ts';
+} from './look-source.ts';
 
 interface FetchedCopy {
   readonly at: KeyAt;
@@ -31,7 +31,7 @@ interface FetchedCopy {
 const fetchedKey = new KeySpan();
 const fetched = new PlainObject();
 
-export class FetchedCopies implements CopySource {
+export class FetchedCopies implements LookSource {
   readonly #dependencies: ViewDependencies;
   readonly #progress: LookProgress;
   readonly #copies = new Map<string, FetchedCopy>();

@@ -4,7 +4,7 @@ import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
 import { majority } from '../../protocol/consistency-level.ts';
 import type { KeySpan } from '../../storage/engine.ts';
-import type { ViewDependencies } from './copy-source.ts';
+import type { ViewDependencies } from './look-source.ts';
 
 /** Whether the keyspace has batches of reads that reach a majority. Throws NO_SUCH_KEYSPACE. */
 export function allowsLooks({ context, plain }: ViewDependencies, number: KeyspaceNumber): boolean {

@@ -28,7 +28,7 @@ import { earlierExpiry, isStillLive } from '../../replication/fast-path/reads/ou
 import type { ReplicationContext } from '../../replication/replica/context.ts';
 import { KeySpan } from '../../storage/engine.ts';
 import { isFlushedHead } from '../pages/flushed-heads.ts';
-import type { Lookup } from './copy-source.ts';
+import type { Lookup } from './look-source.ts';
 import type { ProvenParts } from './proven-parts.ts';
 
 /** Ends a read that then goes to the leader, so no client sees this error. */
@@ -52,7 +52,7 @@ export interface ReadObjects {
   readonly provenParts: ProvenParts;
   /** Counts bytes that the read uses. Throws NEEDS_LEADER if they are too many. */
   countBytes(bytes: number): void;
-  /** Like CopySource.find(), but throws NEEDS_LEADER for an unusable object. */
+  /** Like LookSource.find(), but throws NEEDS_LEADER for an unusable object. */
   find(key: KeySpan, copy: PlainObject): Exclude<Lookup, 'unusable'>;
 }
 

@@ -14,12 +14,12 @@ import { KeySpan, StoredSpan } from '../../storage/engine.ts';
 import type { Stored } from '../../storage/engine-key.ts';
 import { nameOfSlotKey } from '../write-set/batch-record.ts';
 import {
-  type CopySource,
   type LookProgress,
+  type LookSource,
   type Lookup,
   READ_BYTES_MAX,
   type ViewDependencies,
-} from './copy-source.ts';
+} from './look-source.ts';
 
 interface PendingCopy {
   readonly at: KeyAt;
@@ -32,7 +32,7 @@ interface PendingCopy {
 const stored = new StoredSpan();
 const pendingKey = new KeySpan();
 
-export class OwnCopies implements CopySource, Reader<number> {
+export class OwnCopies implements LookSource, Reader<number> {
   /** The latest plain write among the copies. A write of the log is durable already. */
   #sequence = 0;
   readonly #dependencies: ViewDependencies;

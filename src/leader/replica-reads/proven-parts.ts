@@ -9,7 +9,11 @@ import { ByteSpan } from '../../base/bytes.ts';
 import type { PlainObject } from '../../causality/plain-object.ts';
 import type { PageNumber } from '../../datatypes/tree/pages.ts';
 import type { KeptReplies } from '../../protocol/replica-reads.ts';
-import { type HotKey, type HotKeys, KeptParts } from '../../replication/hot-keys/hot-keys.ts';
+import {
+  type HotKey,
+  type HotKeyCache,
+  KeptParts,
+} from '../../replication/hot-keys/hot-key-cache.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 
 /** A restored disk can confirm old pages until it is noticed, so no proof is kept for long. */
@@ -29,7 +33,7 @@ const object = new ByteSpan();
 
 /** The proven pages and replies that one look uses and adds. */
 export class ProvenParts implements KeptReplies {
-  readonly #hotKeys: HotKeys;
+  readonly #hotKeys: HotKeyCache;
   readonly #startMs: number;
   /** The current key, and its parts. */
   #hot: HotKey | undefined;
@@ -37,7 +41,7 @@ export class ProvenParts implements KeptReplies {
   #candidates: Candidate[] | undefined;
 
   /** `startMs` is the monotonic time of the look. */
-  constructor(hotKeys: HotKeys, startMs: number) {
+  constructor(hotKeys: HotKeyCache, startMs: number) {
     this.#hotKeys = hotKeys;
     this.#startMs = startMs;
   }

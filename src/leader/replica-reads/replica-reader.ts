@@ -7,8 +7,8 @@ import type { FastPath } from '../../replication/fast-path/fast-path.ts';
 import { GrowingEdits } from '../../replication/quorum/growing-edits.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
 import { ConfirmedView } from './confirmed-view.ts';
-import type { ViewDependencies } from './copy-source.ts';
 import { allowsLooks } from './look-conditions.ts';
+import type { ViewDependencies } from './look-source.ts';
 import { ReadBackoff } from './read-backoff.ts';
 
 export class ReplicaReader implements ReplicaReads {

@@ -6,7 +6,7 @@ import { type CollectionId, NO_PAGES } from '../../datatypes/envelope.ts';
 import type { ByteRange, StringValue } from '../../datatypes/strings/excerpt.ts';
 import type { PagedString } from '../../datatypes/strings/paged-string.ts';
 import type { DirtyNodes } from '../../datatypes/tree/dirty-nodes.ts';
-import { pagesOfPage } from '../../datatypes/tree/node.ts';
+import { childPagesOf } from '../../datatypes/tree/node.ts';
 import type { PageNumber } from '../../datatypes/tree/pages.ts';
 import type { StoredPages } from '../../protocol/execution.ts';
 import { ANCHOR, type PageAt } from '../../protocol/page-keys.ts';
@@ -112,7 +112,7 @@ export class WriteSetPages implements StoredPages {
   /** Frees the last of the pages, and replaces it with the pages below it, which it returns. */
   #freeLast(detached: PageNumber[]): PageNumber[] {
     const page = detached.pop() as PageNumber;
-    const children = pagesOfPage(this.read(page));
+    const children = childPagesOf(this.read(page));
     this.free(page);
     this.#freedCount += 1;
     detached.push(...children);

@@ -44,7 +44,7 @@ import type { ClusterMap } from '../cluster-map.ts';
 import { ControlPlane } from '../control/control-plane.ts';
 import type { Outcome } from '../control/decisions/controller.ts';
 import { FirstDecision } from '../control/decisions/first-decision.ts';
-import { TopologyFollower } from '../control/decisions/topology-follower.ts';
+import { TopologyLearner } from '../control/decisions/topology-learner.ts';
 import { DatabaseSwapper } from '../control/keyspaces/database-swapper.ts';
 import { KeyspaceChanges } from '../control/keyspaces/keyspace-changes.ts';
 import { KeyspaceEraser } from '../control/keyspaces/keyspace-eraser.ts';
@@ -53,13 +53,13 @@ import { GATHER_BYTES_MAX, Partitioner } from '../control/keyspaces/partitioner.
 import { StopReservations } from '../control/members/stop-reservations.ts';
 import { startExpiryHorizon } from '../expiry/expiry-horizon.ts';
 import { ChangeFeed } from '../feed/change-feed.ts';
-import { GossipAgent, type LoadSnapshot } from '../gossip-agent.ts';
+import { GossipAgent, type LoadFigures } from '../gossip-agent.ts';
 import type { ClusterIdentity } from '../identity/cluster-identity.ts';
 import { ForeignClusters } from '../identity/foreign-clusters.ts';
-import { IntentMigration } from '../intent-migration.ts';
+import { IntentUpgrade } from '../intent-upgrade.ts';
 import { KeyRequests } from '../key-requests.ts';
 import { KeyspaceRequests } from '../keyspace-requests.ts';
-import { takeLoadSnapshot } from '../load-snapshot.ts';
+import { collectLoadFigures } from '../load-figures.ts';
 import type { NodeOptions } from '../node-options.ts';
 import { RepairScheduler } from '../repair-scheduler.ts';
 import type { ServedRequests } from '../served-requests.ts';
@@ -119,13 +119,13 @@ export class Components {
   readonly purges: PurgeMember;
   readonly corruptionRepairer: CorruptionRepairer;
   readonly tombstoneCollector: TombstoneCollector;
-  readonly intents: IntentMigration;
+  readonly intents: IntentUpgrade;
   readonly sweeper: Sweeper;
   readonly snapshotMember: SnapshotMember;
   readonly keyRequests: KeyRequests;
   readonly keyspaceRequests: KeyspaceRequests;
   readonly gossip: GossipAgent;
-  readonly follower: TopologyFollower;
+  readonly learner: TopologyLearner;
   readonly control: ControlPlane;
   readonly keyspaceEraser: KeyspaceEraser;
   readonly swapper: DatabaseSwapper;
@@ -151,7 +151,7 @@ export class Components {
     const traffic = new SlotTraffic();
     const contacts = new FirstContacts(loaded, peers);
     const runOnPages: RunOnPages = (keyspace, task) => this.log.runOnPages(keyspace, task);
-    const intents = new IntentMigration(loaded, this.servers, runOnPages);
+    const intents = new IntentUpgrade(loaded, this.servers, runOnPages);
     this.intents = intents;
     const scans = new ScanBudget(loaded);
     const services = { replica, peers, contacts, intents, admission, stalls, scans, traffic };
@@ -176,15 +176,15 @@ export class Components {
     });
     this.purges = new PurgeMember(context, this.log);
     this.corruptionRepairer = new CorruptionRepairer(context, this.purges);
-    this.follower = this.#createFollower();
+    this.learner = this.#createLearner();
     this.servers.open({ map, peers, observers: replica.observers, ended: loaded.expiring.ended });
     this.limits = new SizeLimits(context, {
       coordinator,
       settings,
       onEvicted: (keyspace, key) => this.servers.onEvicted?.(keyspace, key),
     });
-    const voter = new Acceptor(engine, random, this.follower);
-    const ownBacklog = () => this.#loadSnapshot();
+    const voter = new Acceptor(engine, random, this.learner);
+    const ownBacklog = () => this.#loadFigures();
     const reservations = new StopReservations({ map, clock, random, peers, ownBacklog });
     const flushes = new FlushMember(context);
     this.feed = new ChangeFeed(context, { map, merger: this.merger, flushes, node: this });
@@ -205,7 +205,7 @@ export class Components {
       sizes,
       reservations,
       requestWithin,
-      follower: this.follower,
+      learner: this.learner,
       servers: this.servers,
     });
     this.keyspaceChanges = this.#createKeyspaceChanges(store);
@@ -224,7 +224,7 @@ export class Components {
     this.tombstoneCollector = new TombstoneCollector(context, {
       sendRequest,
       member: this.purges,
-      snapshots: this.repairScheduler.comparison.snapshots,
+      baselines: this.repairScheduler.comparison.baselines,
       restMs: options.purgePauseMs ?? PURGE_PAUSE_MS,
     });
     this.sweeper = new Sweeper(context, runOnPages);
@@ -247,9 +247,9 @@ export class Components {
     });
   }
 
-  #createFollower(): TopologyFollower {
+  #createLearner(): TopologyLearner {
     const { comparison } = this.repairScheduler;
-    return new TopologyFollower({
+    return new TopologyLearner({
       map: this.map,
       host: this.host,
       context: this.context,
@@ -279,7 +279,7 @@ export class Components {
       purges: this.purges,
       flushes,
       snapshots: this.snapshotMember,
-      topologies: this.follower,
+      topologies: this.learner,
       voter,
     });
   }
@@ -290,7 +290,7 @@ export class Components {
       clock: this.context.clock,
       log: this.context.log,
       send: (outgoing) => this.peers.gossip(outgoing),
-      loadSnapshot: () => this.#loadSnapshot(),
+      loadFigures: () => this.#loadFigures(),
       onTick: (nowMs) => this.#tick(nowMs),
     });
   }
@@ -363,7 +363,7 @@ export class Components {
       host: this.host,
       map: this.map,
       controller: this.control.controller,
-      follower: this.follower,
+      learner: this.learner,
       servers: this.servers,
     });
   }
@@ -393,12 +393,12 @@ export class Components {
     this.onUsers?.(this.map.topology.users);
   }
 
-  #loadSnapshot(): LoadSnapshot {
+  #loadFigures(): LoadFigures {
     const { gets, puts } = this.keyRequests.meters;
     const outcomes = [gets.counts, puts.counts];
     const hints = this.delivery.deliverable;
     const { stalledGroups } = this.log.counters;
-    return takeLoadSnapshot(this.context, outcomes, { hints, stalledGroups });
+    return collectLoadFigures(this.context, outcomes, { hints, stalledGroups });
   }
 
   changeTopology(change: (topology: AgreedTopology) => AgreedTopology): Promise<Outcome> {

@@ -20,7 +20,7 @@ export async function startComponents(node: Components, peerBind?: Address): Pro
   const handlers = {
     responder: node.responder,
     gossip: node.gossip,
-    topology: node.follower,
+    topology: node.learner,
     foreignClusters: node.foreignClusters,
   };
   await node.feed.retention.load();
@@ -37,7 +37,7 @@ export async function startComponents(node: Components, peerBind?: Address): Pro
     (keyspace, command) => node.log.runOnPages(keyspace, command),
     (at, expiry) => node.servers.onFieldExpiry?.(at, expiry),
   );
-  node.follower.start();
+  node.learner.start();
   node.control.start();
   node.keyspaceEraser.follow();
   node.swapper.follow();
@@ -56,7 +56,7 @@ export async function stopComponents(node: Components): Promise<void> {
   await node.log.stop();
   node.gossip.leave();
   const limitsClosed = node.limits.close();
-  node.follower.close();
+  node.learner.close();
   node.partitioning.close();
   node.firstDecision.close();
   node.keyspaceEraser.close();

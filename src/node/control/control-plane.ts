@@ -13,7 +13,7 @@ import type { ClusterWarning } from '../status.ts';
 import { Controller } from './decisions/controller.ts';
 import { createEmptyClusterCheck } from './decisions/empty-cluster.ts';
 import { ReleaseRecorder } from './decisions/release-recorder.ts';
-import type { TopologyFollower } from './decisions/topology-follower.ts';
+import type { TopologyLearner } from './decisions/topology-learner.ts';
 import type { KeyspaceSizes } from './keyspaces/keyspace-sizes.ts';
 import { KeyspaceSurvey } from './keyspaces/keyspace-survey.ts';
 import { LoadAdvice } from './keyspaces/load-advice.ts';
@@ -33,7 +33,7 @@ export interface ControlPlaneDependencies {
   readonly identity: ClusterIdentity;
   readonly voter: Acceptor;
   readonly sizes: KeyspaceSizes;
-  readonly follower: TopologyFollower;
+  readonly learner: TopologyLearner;
   readonly reservations: StopReservations;
   readonly servers: ServerLink;
   /** Returns a function that sends requests to any member, this node included, with a timeout. */
@@ -61,7 +61,7 @@ export class ControlPlane {
   readonly #addressUpdater: AddressUpdater | undefined;
 
   constructor(options: NodeOptions, dependencies: ControlPlaneDependencies) {
-    const { context, map, identity, voter, follower, reservations, requestWithin } = dependencies;
+    const { context, map, identity, voter, learner, reservations, requestWithin } = dependencies;
     const { clock, engine, log, random, requestMs, traffic } = context;
     this.#map = map;
     this.proposer = new Proposer({
@@ -75,7 +75,7 @@ export class ControlPlane {
       map,
       clock,
       log,
-      follower,
+      learner,
       proposer: this.proposer,
       sendRequest: requestWithin(requestMs),
       vote: () => voter.vote(),

@@ -39,7 +39,7 @@ import type { RollbackDetector } from '../../replication/replica/recovery/rollba
 import type { Replica } from '../../replication/replica/replica.ts';
 import type { ClusterMember } from '../../topology/topology.ts';
 import type { ClusterMap } from '../cluster-map.ts';
-import type { TopologyFollower } from '../control/decisions/topology-follower.ts';
+import type { TopologyLearner } from '../control/decisions/topology-learner.ts';
 import type { GossipAgent } from '../gossip-agent.ts';
 import type { ClusterIdentity } from '../identity/cluster-identity.ts';
 import type { ForeignClusters } from '../identity/foreign-clusters.ts';
@@ -116,7 +116,7 @@ export interface RemotePeersDependencies {
 export interface MessageHandlers {
   readonly responder: Pick<Responder, 'respond'>;
   readonly gossip: Pick<GossipAgent, 'receive'>;
-  readonly topology: Pick<TopologyFollower, 'observeEpoch' | 'adopt'>;
+  readonly topology: Pick<TopologyLearner, 'observeEpoch' | 'adopt'>;
   readonly foreignClusters: Pick<ForeignClusters, 'handleFrame'>;
 }
 

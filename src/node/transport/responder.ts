@@ -95,7 +95,7 @@ export interface ConsensusVoter {
   handleRequest(request: ConsensusRequest): Promise<ConsensusReply>;
 }
 
-/** This node's topology state (node/control/decisions/topology-follower.ts). */
+/** This node's topology state (node/control/decisions/topology-learner.ts). */
 export interface Topologies {
   exchange(request: TopologyRequest): MaybePromise<Reply>;
 }
@@ -223,10 +223,10 @@ export class Responder {
         return purges.open(request);
       case 'raise-watermarks':
         return purges.raise(request);
-      case 'snapshot-digests':
+      case 'take-baseline':
       case 'list-changes':
       case 'digest-keys':
-        return comparison.snapshots.respond(request);
+        return comparison.baselines.respond(request);
       case 'begin-flush':
         return flushes.begin(request);
       case 'flush':

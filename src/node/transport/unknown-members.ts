@@ -22,7 +22,7 @@ export interface UnknownMembersDependencies {
   readonly clock: Clock;
   readonly identity: ClusterIdentity;
   readonly send: (to: Address, message: Message) => void;
-  /** Adopts a topology. Throws like TopologyFollower.adopt(). */
+  /** Adopts a topology. Throws like TopologyLearner.adopt(). */
   readonly take: (topology: Buffer) => void;
 }
 

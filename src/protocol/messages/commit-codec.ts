@@ -6,8 +6,8 @@ import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import {
   BYTES,
   type Codec,
+  enumCodec,
   type Fields,
-  indexIn,
   list,
   optional,
   record,
@@ -80,15 +80,15 @@ export const COMMIT_RECORDS = list(
 
 export const INTENT_SUMMARY = optional(record({ id: TEXT, loggedMs: VARINT, home: GROUP }));
 
-const FLAG = indexIn([false, true], 'flag');
+const FLAG = enumCodec([false, true], 'flag');
 
 export const COMMIT_REPLY = record<CommitReply>({
-  answer: indexIn(['yes', 'no', 'undecided', 'prepared'], 'answer'),
+  answer: enumCodec(['yes', 'no', 'undecided', 'prepared'], 'answer'),
   needsResolution: FLAG,
   positions: list(record({ provisional: VARINT, final: VARINT })),
 });
 
-const KEY_STATE = indexIn<LockedKey['obstacle' | 'waiters']>(
+const KEY_STATE = enumCodec<LockedKey['obstacle' | 'waiters']>(
   [undefined, 'locked', 'undecided', 'moved', 'idle', 'unserved', 'congested'],
   'obstacle',
 );
@@ -121,7 +121,7 @@ export const LOCK_REPLY = optional(
     flushedPosition: VARINT,
     firstCollectionId: VARINT,
     isDiskFull: FLAG,
-    coverage: indexIn(['all', 'all-but-sloppy', 'some'], 'coverage'),
+    coverage: enumCodec(['all', 'all-but-sloppy', 'some'], 'coverage'),
     keys: list(LOCKED_KEY),
   }),
 );
@@ -172,7 +172,7 @@ function byKind<T extends { readonly kind: string }>(
       return { kind, field, codec: record<object>(fields) };
     }),
   ];
-  const indexes = indexIn(formats, 'kind');
+  const indexes = enumCodec(formats, 'kind');
   const formatsByKind = Map.groupBy(formats, ({ kind }) => kind);
   return {
     write(w, value) {

@@ -208,7 +208,7 @@ const REQUESTS: Request[] = [
     ...{ kind: 'raise-watermarks', keyspace, token: 2 ** 32 - 1, nowMs: 2 ** 45, swept: [slot] },
     slots: [{ slot, watermark: context }],
   },
-  { kind: 'snapshot-digests', keyspace, token: 1, slots: [slot] },
+  { kind: 'take-baseline', keyspace, token: 1, slots: [slot] },
   { kind: 'list-changes', keyspace, token: 1, slots: [] },
   { kind: 'digest-keys', keyspace, token: 1, keys: [{ slot, key }] },
   {

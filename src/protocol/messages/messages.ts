@@ -394,7 +394,7 @@ export interface Refused {
 }
 
 /**
- * A WriteOutcome as sent between nodes. Its receipt is a snapshot that later acknowledgements do
+ * A WriteOutcome as sent between nodes. Its receipt is a copy that later acknowledgements do
  * not update.
  */
 export type RemoteWriteOutcome =

@@ -58,7 +58,7 @@ export interface Load {
 
 /**
  * Expires the due fields of a hash, and frees some of its expired fields. The result is the index
- * in FIELD_EXPIRIES. For the key of an intent, it finishes the intent (node/intent-migration.ts).
+ * in FIELD_EXPIRIES. For the key of an intent, it finishes the intent (node/intent-upgrade.ts).
  */
 export interface Expire {
   readonly kind: 'expire';

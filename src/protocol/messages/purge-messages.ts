@@ -1,13 +1,13 @@
-// The messages of purges (tombstone-gc/purge.ts) and of digest snapshots
-// (repair/digest-snapshots.ts). message-codec.ts defines their encoding.
+// The messages of purges (tombstone-gc/purge.ts) and of digest baselines
+// (repair/digest-baselines.ts). message-codec.ts defines their encoding.
 
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import type { Dot } from '../../causality/dot.ts';
 import type { VersionVector } from '../../causality/version-vector.ts';
 
-export type PurgeRequest = OpenPurgeRequest | RaiseWatermarksRequest | SnapshotRequest;
-export type SnapshotRequest = SnapshotSlotsRequest | SnapshotKeysRequest;
-export type PurgeReply = PurgeOpened | SnapshotDigests | ChangedKeys;
+export type PurgeRequest = OpenPurgeRequest | RaiseWatermarksRequest | BaselineRequest;
+export type BaselineRequest = BaselineSlotsRequest | BaselineKeysRequest;
+export type PurgeReply = PurgeOpened | BaselineDigests | ChangedKeys;
 
 /** Begins a purge of these slots. Reply: `purge-opened`. */
 export interface OpenPurgeRequest {
@@ -58,23 +58,23 @@ export interface RaiseWatermarksRequest {
 }
 
 /**
- * `snapshot-digests` takes a snapshot of the digests of the slots. Reply: `digest-list`.
- * `list-changes` narrows the snapshot to the slots, or ends it if there are none. Reply:
+ * `take-baseline` takes a baseline of the digests of the slots. Reply: `digest-list`.
+ * `list-changes` narrows the baseline to the slots, or ends it if there are none. Reply:
  * `changed-keys`.
  */
-export interface SnapshotSlotsRequest {
-  readonly kind: 'snapshot-digests' | 'list-changes';
+export interface BaselineSlotsRequest {
+  readonly kind: 'take-baseline' | 'list-changes';
   readonly keyspace: KeyspaceNumber;
-  /** Identifies the snapshot. The sender chooses the token. */
+  /** Identifies the baseline. The sender chooses the token. */
   readonly token: number;
   readonly slots: readonly Slot[];
 }
 
 /**
- * Reads the digests of some keys. Reply: `digest-list`, with two digests per key: the snapshot
+ * Reads the digests of some keys. Reply: `digest-list`, with two digests per key: the baseline
  * digest and the current digest.
  */
-export interface SnapshotKeysRequest {
+export interface BaselineKeysRequest {
   readonly kind: 'digest-keys';
   readonly keyspace: KeyspaceNumber;
   readonly token: number;
@@ -91,7 +91,7 @@ export interface SlotKey {
   readonly key: Buffer;
 }
 
-export interface SnapshotDigests {
+export interface BaselineDigests {
   readonly kind: 'digest-list';
   /** The digests, eight bytes each, in request order. */
   readonly digests: Buffer;

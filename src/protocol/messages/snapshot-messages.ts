@@ -7,7 +7,7 @@ import type { DiskState } from '../disk-state.ts';
 import {
   BYTES,
   checked,
-  indexIn,
+  enumCodec,
   KEYSPACE,
   list,
   optional,
@@ -199,7 +199,7 @@ export const RESUME_REQUEST = record<Body<ResumeRequest>>({ id: VARINT });
 
 export const LEASE_REQUEST = record<Body<LeaseRequest>>({
   id: VARINT,
-  action: indexIn(['renew', 'release'], 'action'),
+  action: enumCodec(['renew', 'release'], 'action'),
 });
 
 export const SURVEY_REQUEST = record<Body<SurveyRequest>>({ id: VARINT, keyspace: KEYSPACE });

@@ -5,7 +5,7 @@ import { SLOT_COUNT } from '../../base/ids.ts';
 import {
   BYTES,
   checked,
-  indexIn,
+  enumCodec,
   list,
   optional,
   record,
@@ -80,7 +80,11 @@ export interface UsageReply extends SharedUsageFields {
 
 export const REGISTERS = list(
   checked(
-    record<LimitRegister>({ field: indexIn(LIMIT_FIELDS, 'limit'), value: VARINT, timeMs: VARINT }),
+    record<LimitRegister>({
+      field: enumCodec(LIMIT_FIELDS, 'limit'),
+      value: VARINT,
+      timeMs: VARINT,
+    }),
     isValidRegister,
     'a setting of the size limit is not valid',
   ),

@@ -3,7 +3,7 @@
 import type { FastPathCounters } from '../../protocol/fast-path-counters.ts';
 import type { GetOutcome, WriteOutcome } from '../../protocol/request.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
-import type { HotKeys } from '../hot-keys/hot-keys.ts';
+import type { HotKeyCache } from '../hot-keys/hot-key-cache.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { FastPathCopies } from '../replica/fast-path-copies.ts';
 import type { BatchScheduler } from './batch-scheduler.ts';
@@ -22,7 +22,7 @@ export interface BatchDependencies {
   readonly meters: Meters;
   readonly counters: FastPathCounters;
   readonly copies: FastPathCopies;
-  readonly hotKeys: HotKeys;
+  readonly hotKeys: HotKeyCache;
   readonly openPuts: PendingPuts;
   readonly sets: ReplicaSets;
   readonly scheduler: BatchScheduler;

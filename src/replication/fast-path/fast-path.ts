@@ -23,7 +23,7 @@ import type { FastPathRequests, FastPathValue, PreparedReplies } from '../../pro
 import { slotOfBytes } from '../../ring/slot.ts';
 import { KeySpan } from '../../storage/engine.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
-import { HotKeys } from '../hot-keys/hot-keys.ts';
+import { HotKeyCache } from '../hot-keys/hot-key-cache.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { FastPathCopies } from '../replica/fast-path-copies.ts';
 import type { Meters } from './batch-dependencies.ts';
@@ -46,7 +46,7 @@ const ignoreLoaded = (): void => {};
 export class FastPath implements FastPathRequests {
   readonly counters = createFastPathCounters();
   readonly copies: FastPathCopies;
-  readonly hotKeys: HotKeys;
+  readonly hotKeys: HotKeyCache;
   readonly logged: LoggedRequests;
   readonly localReads: LocalReads;
   readonly remoteReads: RemoteReads;
@@ -73,7 +73,7 @@ export class FastPath implements FastPathRequests {
     const scheduler = new BatchScheduler(context, () => this.localReads.finalReads.flush());
     const sets = new ReplicaSets(context, coordinator, scheduler);
     const openPuts = new PendingPuts();
-    this.hotKeys = new HotKeys(context);
+    this.hotKeys = new HotKeyCache(context);
     const dependencies = {
       context,
       coordinator,

@@ -8,7 +8,7 @@ import type { KeySpan } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { FastPathCopies } from '../replica/fast-path-copies.ts';
 import { PagedCopy } from '../strings/paged-copy.ts';
-import { type HotKey, type HotKeys, hasVersion } from './hot-keys.ts';
+import { type HotKey, type HotKeyCache, hasVersion } from './hot-key-cache.ts';
 
 /** A smaller value in memory is copied into each reply anyway. */
 const IN_MEMORY_BYTES_MIN = 32 * 1024;
@@ -16,7 +16,7 @@ const IN_MEMORY_BYTES_MIN = 32 * 1024;
 interface Dependencies {
   readonly context: ReplicationContext;
   readonly copies: FastPathCopies;
-  readonly hotKeys: HotKeys;
+  readonly hotKeys: HotKeyCache;
 }
 
 export class LargeCopies {

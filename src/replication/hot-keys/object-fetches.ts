@@ -10,7 +10,7 @@ import type { PeerResponse } from '../../protocol/cluster-view.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { PagedCopy } from '../strings/paged-copy.ts';
-import { type HotKey, type HotKeys, hasVersion } from './hot-keys.ts';
+import { type HotKey, type HotKeyCache, hasVersion } from './hot-key-cache.ts';
 
 /** Limits the memory of the objects in transit, whose sizes are unknown. */
 const TRANSFERS_MAX = 4;
@@ -37,7 +37,7 @@ interface Transfer extends WantedObject {
 interface Dependencies {
   readonly context: ReplicationContext;
   readonly coordinator: Coordinator;
-  readonly hotKeys: HotKeys;
+  readonly hotKeys: HotKeyCache;
 }
 
 export class ObjectFetches {

@@ -59,7 +59,10 @@ export class WriteStalls {
   readonly #dependencies: WriteStallsDependencies;
   /** The stalled writes, oldest first. */
   readonly #queue: StalledWrite[] = [];
-  /** The stalled batches, oldest first. They follow the writes, among which are their items. */
+  /**
+   * The stalled batches, oldest first. They are retried after single writes, which may be their own
+   * items.
+   */
   readonly #batches: StalledWrite[] = [];
   #bytes = 0;
   #itemsInProgress = 0;

@@ -13,10 +13,10 @@ import { slotOf } from '../../ring/slot.ts';
 import type { Engine } from '../../storage/engine.ts';
 import { openEngine } from '../../storage/open-engine.ts';
 import { corruption, diskFull } from '../../storage/storage-errors.ts';
+import { BaselineComparison } from './baseline-comparison.ts';
 import type { ComparisonResult } from './comparison.ts';
 import { PacedWindow } from './paced-window.ts';
 import { SlotRepair } from './slot-repair.ts';
-import { SnapshotComparison } from './snapshot-comparison.ts';
 
 const KEYSPACE = DEFAULT_KEYSPACE;
 
@@ -288,16 +288,16 @@ test('a repair leaves most of the time to clients, unless it gathers their keysp
   equal(await measureMs(true, true), aloneMs);
 });
 
-test('a comparison of snapshots reads no slot if hundreds of slots differ', async (t) => {
+test('a comparison of baselines reads no slot if hundreds of slots differ', async (t) => {
   const pair = await Pair.open();
   const keys = Array.from({ length: 400 }, (_, n) => `key-${n}`);
   for (const key of keys) await pair.put(pair.one, key);
   const { comparison, context, engine } = pair.one;
   const scans = t.mock.method(engine, 'scan').mock;
   const repair = new SlotRepair(context, new PacedWindow());
-  const dependencies = { context, repair, snapshots: comparison.snapshots };
+  const dependencies = { context, repair, baselines: comparison.baselines };
   const slots = [...new Set(keys.map((key) => slotOf(Buffer.from(key))))].sort((a, b) => a - b);
-  const comparing = new SnapshotComparison(dependencies, KEYSPACE, [1]).run(slots);
+  const comparing = new BaselineComparison(dependencies, KEYSPACE, [1]).run(slots);
   equal((await pair.world.settle(comparing)).size, 0);
   equal(scans.callCount(), 0);
 });

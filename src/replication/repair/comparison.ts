@@ -5,7 +5,7 @@
 //
 // A write in flight also makes digests differ for a moment. Each slot is therefore compared twice,
 // and only slots that differ both times are repaired. A continuously written slot always differs,
-// so the keys with writes in flight are first subtracted from its digests (snapshot-comparison.ts).
+// so the keys with writes in flight are first subtracted from its digests (baseline-comparison.ts).
 //
 // Digests can differ permanently although no key does, because the two sides pruned their contexts
 // at different points. Such a pair of digests is remembered, and the slot is skipped until either
@@ -34,7 +34,8 @@ import type { CompareRequest, Reply } from '../../protocol/messages/messages.ts'
 import type { RangeBucketsRequest, RangesRequest } from '../../protocol/messages/range-messages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { findLargeSlots } from '../replica/local-pages.ts';
-import { DigestSnapshots } from './digest-snapshots.ts';
+import { BaselineComparison, LARGE_SLOT_KEYS } from './baseline-comparison.ts';
+import { DigestBaselines } from './digest-baselines.ts';
 import { Handover } from './handover.ts';
 import { respondToRangeBuckets, respondToRanges } from './key-ranges.ts';
 import { PacedWindow } from './paced-window.ts';
@@ -45,7 +46,6 @@ import {
   SlotRepair,
   type SlotRepairOutcome,
 } from './slot-repair.ts';
-import { LARGE_SLOT_KEYS, SnapshotComparison } from './snapshot-comparison.ts';
 
 export interface ComparisonCounters extends ExchangeCounters {
   readonly exchanges: number;
@@ -131,7 +131,7 @@ export class Comparison {
   readonly sharing: SlotSharing;
   readonly syncTimes: SyncTimes;
   readonly handOver: Handover;
-  readonly snapshots: DigestSnapshots;
+  readonly baselines: DigestBaselines;
   readonly #context: ReplicationContext;
   readonly #window = new PacedWindow();
   readonly #repair: SlotRepair;
@@ -147,8 +147,8 @@ export class Comparison {
     this.syncTimes = new SyncTimes(context.view, this.sharing);
     this.#repair = new SlotRepair(context, this.#window);
     this.handOver = new Handover(context);
-    this.snapshots = new DigestSnapshots(context);
-    context.replica.onWidened = (at) => this.snapshots.noteWidened(at);
+    this.baselines = new DigestBaselines(context);
+    context.replica.onWidened = (at) => this.baselines.noteWidened(at);
   }
 
   get counters(): ComparisonCounters {
@@ -173,7 +173,7 @@ export class Comparison {
   close(): void {
     this.#isClosed = true;
     this.#window.close();
-    this.snapshots.close();
+    this.baselines.close();
   }
 
   /** Responds to a digest request from a member that is comparing itself with this node. */
@@ -269,10 +269,10 @@ export class Comparison {
     const search = { keyspace: keyspace.number, slots: unwritten, keysMax: LARGE_SLOT_KEYS };
     for await (const slot of findLargeSlots(context, search)) slots.push(slot);
     slots.sort((a, b) => a - b);
-    const dependencies = { context, snapshots: this.snapshots, repair: this.#repair };
+    const dependencies = { context, baselines: this.baselines, repair: this.#repair };
     for (const batch of groupsOf(slots, SLOTS_PER_REQUEST_MAX)) {
       if (this.#isClosed) break;
-      const comparison = new SnapshotComparison(dependencies, keyspace, [member]);
+      const comparison = new BaselineComparison(dependencies, keyspace, [member]);
       for (const slot of await comparison.run(batch)) agreed.add(slot);
     }
     return agreed;

@@ -26,7 +26,7 @@ export interface ReplicationContext extends ReplicaContext {
   readonly traffic: SlotTraffic;
 }
 
-/** The slots that may have an unfinished transaction of 967a4e78 (node/intent-migration.ts). */
+/** The slots that may have an unfinished transaction of 967a4e78 (node/intent-upgrade.ts). */
 export interface PendingIntents {
   isPending(keyspace: KeyspaceNumber, slot: Slot): boolean;
   /**

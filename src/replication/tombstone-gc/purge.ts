@@ -4,7 +4,7 @@
 // the data of its own node, whether or not the other nodes have raised theirs.
 //
 //   1. open     every primary reports its last dot, its clock and its watermarks
-//   2. compare  equal digests show that the copies of a slot agree (snapshot-comparison.ts); a slot
+//   2. compare  equal digests show that the copies of a slot agree (baseline-comparison.ts); a slot
 //               that differs in two purges in a row is repaired as in anti-entropy
 //   3. raise    in the slots that agree, every primary gets a watermark that covers the dots of 1,
 //               and erases the dead keys under it (purge-member.ts)
@@ -43,12 +43,12 @@ import type { PeerResponse } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { Request } from '../../protocol/messages/messages.ts';
 import type { PurgeOpened, SlotWatermark } from '../../protocol/messages/purge-messages.ts';
-import { SLOTS_PER_MESSAGE } from '../repair/slot-repair.ts';
 import {
-  SnapshotComparison,
-  type SnapshotDependencies,
+  BaselineComparison,
+  type BaselineDependencies,
   syncAll,
-} from '../repair/snapshot-comparison.ts';
+} from '../repair/baseline-comparison.ts';
+import { SLOTS_PER_MESSAGE } from '../repair/slot-repair.ts';
 import type { DeadSlot } from '../replica/expiry/dead-slots.ts';
 import { isLargeSlot } from '../replica/local-pages.ts';
 import { raisedWatermark } from '../replica/purge-watermarks.ts';
@@ -65,7 +65,7 @@ export interface PurgeTask {
 /** Sends a request to any member, including this node. */
 export type SendRequest = (member: MemberIndex, request: Request) => Promise<PeerResponse>;
 
-export interface PurgeDependencies extends SnapshotDependencies {
+export interface PurgeDependencies extends BaselineDependencies {
   readonly sendRequest: SendRequest;
   readonly member: PurgeMember;
 }
@@ -191,7 +191,7 @@ export class Purge {
     const { clock, dead, view } = context;
     const { keyspace, primaries } = this.#task;
     const others = primaries.filter((member) => member !== view.self);
-    const agreed = await new SnapshotComparison(this.#dependencies, keyspace, others).run(slots);
+    const agreed = await new BaselineComparison(this.#dependencies, keyspace, others).run(slots);
     // A first mismatch is not repaired, because hints may still be in flight and deliver the
     // difference more cheaply.
     const differing: DeadSlot[] = [];

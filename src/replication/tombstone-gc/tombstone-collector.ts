@@ -9,7 +9,7 @@ import type { Slot } from '../../base/ids.ts';
 import type { Timer } from '../../host/host.ts';
 import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import type { DigestSnapshots } from '../repair/digest-snapshots.ts';
+import type { DigestBaselines } from '../repair/digest-baselines.ts';
 import { PacedWindow } from '../repair/paced-window.ts';
 import { SlotRepair } from '../repair/slot-repair.ts';
 import type { ReplicationContext } from '../replica/context.ts';
@@ -65,7 +65,7 @@ const LOG_INTERVAL_MS = 60_000;
 interface CollectorOptions {
   readonly sendRequest: SendRequest;
   readonly member: PurgeMember;
-  readonly snapshots: DigestSnapshots;
+  readonly baselines: DigestBaselines;
   /**
    * The purge interval: milliseconds between the purges of a slot, so that one purge covers many
    * deletes.

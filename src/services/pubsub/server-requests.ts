@@ -14,7 +14,7 @@
 // are in keyspace-sizes.ts, scale-exchange.ts, database-swapper.ts and empty-cluster.ts of
 // node/control/. The kind 90 is in sentinel/sentinel-report.ts, and 91 in node/server-link.ts. The
 // kinds 70 to 73 are calls (services/peer-calls.ts) of machine/machine.ts, tracking-redirects.ts,
-// daemon/user-files.ts and machine/monitor-relay.ts. The kind 46 is in node/intent-migration.ts.
+// daemon/user-files.ts and machine/monitor-relay.ts. The kind 46 is in node/intent-upgrade.ts.
 
 import {
   ByteReader,

@@ -1,7 +1,7 @@
 // Pages in memory, for tests. They reject every use that real storage could not serve.
 
 import assert from 'node:assert/strict';
-import { pagesOfPage } from '../../../src/datatypes/tree/node.ts';
+import { childPagesOf } from '../../../src/datatypes/tree/node.ts';
 import type { PageNumber, PageSizes, Pages } from '../../../src/datatypes/tree/pages.ts';
 
 /** With these sizes a few dozen elements make a tree of several levels. */
@@ -34,7 +34,7 @@ export class MemoryPages implements Pages {
   }
 
   detach(page: PageNumber): void {
-    for (const child of pagesOfPage(this.#existing(page))) this.detach(child);
+    for (const child of childPagesOf(this.#existing(page))) this.detach(child);
     this.free(page);
   }
 

@@ -137,10 +137,10 @@ export class Side {
       case 'compare-range-buckets':
       case 'compare-ranges':
         return comparison.keysFor(request);
-      case 'snapshot-digests':
+      case 'take-baseline':
       case 'list-changes':
       case 'digest-keys':
-        return comparison.snapshots.respond(request);
+        return comparison.baselines.respond(request);
       case 'count-keys':
         return {
           kind: 'count',

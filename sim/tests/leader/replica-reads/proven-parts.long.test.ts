@@ -4,7 +4,7 @@ import { deepEqual, equal, match } from 'node:assert/strict';
 import { test } from 'node:test';
 import { ReadOnlyRun } from '../../../../src/commands/transactions/read-only-run.ts';
 import { PROOF_MS_MAX, REPLIES_MAX } from '../../../../src/leader/replica-reads/proven-parts.ts';
-import { READS_UNTIL_HOT } from '../../../../src/replication/hot-keys/hot-keys.ts';
+import { READS_UNTIL_HOT } from '../../../../src/replication/hot-keys/hot-key-cache.ts';
 import {
   QUIET_MS,
   ReplicaReadScenario,

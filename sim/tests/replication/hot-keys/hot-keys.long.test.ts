@@ -11,7 +11,7 @@ import { DEFAULT_KEYSPACE } from '../../../../src/protocol/keyspace.ts';
 import { ItemReader } from '../../../../src/protocol/messages/batch-items.ts';
 import type { Request } from '../../../../src/protocol/messages/messages.ts';
 import { readHeader, readMessage } from '../../../../src/protocol/wire/wire.ts';
-import { READS_UNTIL_HOT } from '../../../../src/replication/hot-keys/hot-keys.ts';
+import { READS_UNTIL_HOT } from '../../../../src/replication/hot-keys/hot-key-cache.ts';
 import type { Admission } from '../../../../src/replication/load/admission.ts';
 import { ValueFile } from '../../../../src/storage/values/value-file.ts';
 import { KEYSPACES, LATEST, SIBLINGS } from '../../../cluster/cluster.ts';

@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import type { KeyspaceNumber } from '../../../../src/base/ids.ts';
 import { DEFAULT_KEYSPACE, SIBLINGS_KEYSPACE } from '../../../../src/protocol/keyspace.ts';
 import { isPageSpan } from '../../../../src/protocol/page-keys.ts';
-import { READS_UNTIL_HOT } from '../../../../src/replication/hot-keys/hot-keys.ts';
+import { READS_UNTIL_HOT } from '../../../../src/replication/hot-keys/hot-key-cache.ts';
 import { StringAssembly } from '../../../../src/replication/strings/string-assembly.ts';
 import { LogStructuredEngine } from '../../../../src/storage/log-structured-engine.ts';
 import { loseRequests, requestsIn } from '../../../cluster/led-group.ts';

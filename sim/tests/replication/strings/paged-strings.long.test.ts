@@ -9,7 +9,7 @@ import { WriteSet } from '../../../../src/leader/write-set/write-set.ts';
 import { DEFAULT_KEYSPACE, SIBLINGS_KEYSPACE } from '../../../../src/protocol/keyspace.ts';
 import { isPage, isPageSpan } from '../../../../src/protocol/page-keys.ts';
 import { Coordinator } from '../../../../src/replication/coordinator/coordinator.ts';
-import { READS_UNTIL_HOT } from '../../../../src/replication/hot-keys/hot-keys.ts';
+import { READS_UNTIL_HOT } from '../../../../src/replication/hot-keys/hot-key-cache.ts';
 import { LogStructuredEngine } from '../../../../src/storage/log-structured-engine.ts';
 import { loseRequests } from '../../../cluster/led-group.ts';
 import type { Value } from '../../../cluster/redis-client.ts';

@@ -129,7 +129,7 @@ test('dead keys of many slots need only a few purges, then purging is idle', asy
   const before = written();
   scenario.requests = [];
   await scenario.world.runFor(3_000);
-  deepEqual([written(), scenario.count('open-purge', 'snapshot-digests')], [before, 0]);
+  deepEqual([written(), scenario.count('open-purge', 'take-baseline')], [before, 0]);
 });
 
 test('a constantly written slot is purged and compared without a scan', async () => {
@@ -172,11 +172,11 @@ test('a watermark does not cover a write that a primary is missing', async () =>
 test('a key that changes during a purge is exchanged before the watermark covers it', async () => {
   const scenario = await Scenario.begin(NO_ANTI_ENTROPY);
   let isDropping = true;
-  // n2 leads the slot's purges and has already taken its snapshot when its request reaches
+  // n2 leads the slot's purges and has already taken its baseline when its request reaches
   // n3.
   scenario.intercept = (request, name) => {
     if (name !== 'n3' || !isDropping) return undefined;
-    if (request.kind === 'snapshot-digests') {
+    if (request.kind === 'take-baseline') {
       void scenario.send('n2', '{k}kept', put('second'), { context: [] });
     }
     if (request.kind === 'digest-keys') isDropping = false;

@@ -1,6 +1,6 @@
 // Finds all differences between a source and a target, for `kvorum import --check`.
 //
-// While a follower runs, both sides change. A key that differs is then read again from both, and
+// While an importer runs, both sides change. A key that differs is then read again from both, and
 // is reported only if it differs each time.
 
 import { setTimeout as sleep } from 'node:timers/promises';

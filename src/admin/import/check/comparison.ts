@@ -41,7 +41,7 @@ export class Comparison {
   readonly #toTrueExpiry: (storedMs: number) => number;
   readonly #budget = new DumpBudget(KVORUM_DUMP_BYTES_MAX);
 
-  /** Postponed expiries count as differences, unless a follower is going to restore them. */
+  /** Postponed expiries count as differences, unless an importer is going to restore them. */
   constructor(target: ImportTarget, { isFollowed }: { readonly isFollowed: boolean }) {
     this.#target = target;
     this.#toTrueExpiry = isFollowed ? trueExpiryOf : Number;

@@ -101,13 +101,13 @@ test('a Redis that an import still follows is not emptied', NEEDS, async (t) => 
   const { apply, run, address } = await setUp(t);
   await run('SET kept a');
   await rejects(apply([RESET, END], { awaitsCutover: true }, true), /has had no cutover/);
-  const follower = await openSocket(address, { timeoutMs: 60_000 });
-  follower.resume().write('CLIENT SETNAME kvorum-import\r\n');
+  const importer = await openSocket(address, { timeoutMs: 60_000 });
+  importer.resume().write('CLIENT SETNAME kvorum-import\r\n');
   await until('it has a name', async () => /kvorum-import/.test(String(await run('CLIENT LIST'))));
-  follower.write('PSYNC ? -1\r\n');
+  importer.write('PSYNC ? -1\r\n');
   await until('it is a replica', async () => (await run('CLIENT LIST TYPE replica')) !== '');
   await rejects(
-    apply([RESET, END], {}, true).finally(() => follower.destroy()),
+    apply([RESET, END], {}, true).finally(() => importer.destroy()),
     /follows the target/,
   );
   equal(await run('GET kept'), 'a');

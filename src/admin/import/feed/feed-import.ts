@@ -23,7 +23,7 @@ export interface FeedImportOptions extends ChangeWriterOptions {
   readonly isMirror: boolean;
 }
 
-interface Session extends FeedImportOptions {
+interface ImportRun extends FeedImportOptions {
   readonly consumer: string;
   readonly target: FeedTarget;
   /** What the target's identify() returned at the start. */
@@ -45,27 +45,27 @@ export async function importFeed(
   options: FeedImportOptions,
 ): Promise<void> {
   const splitter = new JsonSplitter(INPUT);
-  let session: Session | undefined;
+  let run: ImportRun | undefined;
   let isComplete = false;
   for await (const chunk of input) {
     for (const object of splitter.split(chunk)) {
       const where = `${INPUT}:${object.line}`;
-      if (session === undefined) {
-        session = await openSession(parseHeader(object, where), options);
+      if (run === undefined) {
+        run = await beginRun(parseHeader(object, where), options);
         continue;
       }
       const line = parseFeedLine(object, where);
-      await applyLine(session, line, where);
+      await applyLine(run, line, where);
       isComplete = line.kind === 'end';
     }
-    if (session !== undefined) await settle(session);
+    if (run !== undefined) await settle(run);
   }
   if (isComplete) return;
   const message = 'the export has stopped, so the target may lack recent changes';
   throw new KvorumError('IO_ERROR', message, 'Start both commands again.');
 }
 
-async function openSession(header: FeedHeader, options: FeedImportOptions): Promise<Session> {
+async function beginRun(header: FeedHeader, options: FeedImportOptions): Promise<ImportRun> {
   const { server, keyspace, cursorFile, isMirror } = options;
   if (header.keysOnly) throw badOption('the export has no values', 'Omit --keys-only.');
   if (header.savedBy === 'export') {
@@ -93,26 +93,26 @@ async function openSession(header: FeedHeader, options: FeedImportOptions): Prom
   return { ...options, consumer: header.consumer, target, identity, writer };
 }
 
-async function applyLine(session: Session, line: FeedLine, where: string): Promise<void> {
-  if (line.kind === 'entry') await session.writer.write(line.entry, where);
-  else if (line.kind === 'deleted') await session.writer.delete(line.key);
-  else if (line.kind === 'cursor') await saveCursor(session, line.cursor);
+async function applyLine(run: ImportRun, line: FeedLine, where: string): Promise<void> {
+  if (line.kind === 'entry') await run.writer.write(line.entry, where);
+  else if (line.kind === 'deleted') await run.writer.delete(line.key);
+  else if (line.kind === 'cursor') await saveCursor(run, line.cursor);
   else if (line.kind === 'reset') {
-    await saveCursor(session, undefined);
-    await session.target.clear();
+    await saveCursor(run, undefined);
+    await run.target.clear();
   }
 }
 
-async function saveCursor(session: Session, cursor: string | undefined): Promise<void> {
-  const { cursorFile, consumer, identity: target } = session;
-  await settle(session);
+async function saveCursor(run: ImportRun, cursor: string | undefined): Promise<void> {
+  const { cursorFile, consumer, identity: target } = run;
+  await settle(run);
   if (cursorFile !== undefined) await writeCursorFile(cursorFile, { consumer, cursor, target });
 }
 
 /** Waits for all writes, and checks that the target still has the earlier writes. */
-async function settle(session: Session): Promise<void> {
-  await session.writer.settle();
-  if ((await session.target.identify()) !== session.identity) throw changedTargetError(session);
+async function settle(run: ImportRun): Promise<void> {
+  await run.writer.settle();
+  if ((await run.target.identify()) !== run.identity) throw changedTargetError(run);
 }
 
 function changedTargetError({ cursorFile }: FeedImportOptions): KvorumError {

@@ -107,7 +107,7 @@ async function checkRedis(server: ImportTarget, header: FeedHeader): Promise<voi
     const why = 'another kvorum import follows the target, and would send these writes back';
     throw badOption(why, 'Nothing was written. Finish that import with --cutover first.');
   }
-  // A follower that has stopped is not among the replicas.
+  // An importer that has stopped is not among the replicas.
   if (header.awaitsCutover) {
     throw badOption(
       `keyspace ${header.keyspace} has had no cutover, so the target may have newer data`,

@@ -1,8 +1,8 @@
-// How `kvorum import --cutover` talks to the follower: through a hash in the cluster, so the two
+// How `kvorum import --cutover` talks to the importer: through a hash in the cluster, so the two
 // may run on different machines. The hash expires soon after the requesting command has ended.
 //
 //   request   the id of the request
-//   ID        the follower's answer to that request: DONE, or the reason for a refusal
+//   ID        the importer's answer to that request: DONE, or the reason for a refusal
 
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -22,11 +22,11 @@ const ANSWER_TTL_MS = 60_000;
 interface CutoverOptions {
   readonly home: string;
   readonly sourceName: string;
-  /** How long the follower may show no sign of life. */
+  /** How long the importer may show no sign of life. */
   readonly timeoutMs: number;
 }
 
-/** Resolves when the follower has applied everything and has ended. */
+/** Resolves when the importer has applied everything and has ended. */
 export async function requestCutover(target: ImportTarget, options: CutoverOptions): Promise<void> {
   const { home, sourceName } = options;
   await target.open(home);
@@ -64,7 +64,7 @@ async function waitForAnswer(target: ImportTarget, { home, timeoutMs }: CutoverO
   }
   throw new KvorumError(
     'NO_ANSWER',
-    `the follower has shown no sign of life for ${timeoutMs} ms`,
+    `the importer has shown no sign of life for ${timeoutMs} ms`,
     'Do not switch yet. See the output of kvorum import --follow, and start it if it has failed.',
   );
 }

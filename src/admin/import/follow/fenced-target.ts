@@ -1,4 +1,4 @@
-// Commits transactions to the cluster exactly once, and only while no other follower has taken
+// Commits transactions to the cluster exactly once, and only while no other importer has taken
 // over.
 //
 // Each keyspace of the copy has a hash, the _fence_, with the id of the last transaction:
@@ -26,7 +26,7 @@ import { describeCommand, type Words } from './translate-command.ts';
 export const FENCE_KEY = Buffer.from('{kvorum-import}:follower');
 export const CUTOVER_KEY = Buffer.from('{kvorum-import}:cutover');
 
-/** In the forms that a follower sends, any sequence of these commands is idempotent. */
+/** In the forms that an importer sends, any sequence of these commands is idempotent. */
 const IDEMPOTENT_COMMANDS = new Set(['set', 'mset', 'restore', 'pexpireat', 'del', 'unlink']);
 
 export function isOwnKey(key: Buffer): boolean {
@@ -34,7 +34,7 @@ export function isOwnKey(key: Buffer): boolean {
 }
 
 export interface Fence {
-  /** The id of the follower's process, and the number of its transaction. */
+  /** The id of the importer's process, and the number of its transaction. */
   readonly commit?: string;
   readonly source?: string;
   /** The names of the function libraries that came from the source, separated by spaces. */
@@ -172,7 +172,7 @@ export class FencedTarget {
       if (!commit?.startsWith(this.#owner)) {
         throw badOption(
           `another import has taken over keyspace ${keyspace}, or a client has flushed it`,
-          'Run one follower for a keyspace, and let no client write to it before the cutover.',
+          'Run one importer for a keyspace, and let no client write to it before the cutover.',
         );
       }
       this.#commits.set(keyspace, commit);

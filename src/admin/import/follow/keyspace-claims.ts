@@ -1,7 +1,7 @@
-// Decides which keyspaces a follower may take over. It deletes the keys that the source lacks, so a
-// keyspace must be empty or an unfinished copy. A cutover removes the fences, so a follower that is
-// started again afterwards cannot overwrite live data. No flag overrides that, because a supervisor
-// would repeat the flag too.
+// Decides which keyspaces an importer may take over. It deletes the keys that the source lacks, so
+// a keyspace must be empty or an unfinished copy. A cutover removes the fences, so an importer that
+// is started again afterwards cannot overwrite live data. No flag overrides that, because a
+// supervisor would repeat the flag too.
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ReportResponse } from '../../../api/keyspaces.ts';
@@ -14,9 +14,9 @@ import { infoField } from '../live/source-servers.ts';
 import { type Fence, type FencedTarget, isOwnKey, readFence } from './fenced-target.ts';
 import { ALL_SLOTS } from './source-primaries.ts';
 
-/** How often a follower commits to each of its keyspaces, at least. */
+/** How often an importer commits to each of its keyspaces, at least. */
 export const HEARTBEAT_MS = 500;
-/** A follower that was only slow is stopped by the fence, so safety does not depend on this. */
+/** An importer that was only slow is stopped by the fence, so safety does not depend on this. */
 const TAKEOVER_MS = 6 * HEARTBEAT_MS;
 
 export interface ClaimOptions {
@@ -27,12 +27,12 @@ export interface ClaimOptions {
   readonly home: string;
   /** Whether the unfinished copy of another source may be replaced. */
   readonly isMirror: boolean;
-  /** The definitions of the keyspaces when the follower started. */
+  /** The definitions of the keyspaces when the importer started. */
   readonly definitions: readonly ReportResponse[];
 }
 
 export class KeyspaceClaims {
-  /** The libraries that earlier followers have loaded. */
+  /** The libraries that earlier importers have loaded. */
   readonly libraries = new Set<string>();
   readonly #target: FencedTarget;
   readonly #options: ClaimOptions;
@@ -50,7 +50,7 @@ export class KeyspaceClaims {
   }
 
   /**
-   * Claims the home keyspace, and the keyspaces that an earlier follower of the source has left.
+   * Claims the home keyspace, and the keyspaces that an earlier importer of the source has left.
    */
   async claimFirst(listed: readonly ListedKeyspace[]): Promise<void> {
     const { database, home, sourceName, isMirror } = this.#options;
@@ -89,7 +89,7 @@ export class KeyspaceClaims {
       throw badOption(
         `keyspace ${keyspace} has keys that may be live data, which following ${sourceName} ` +
           'would overwrite or delete',
-        'After a cutover, do not start the follower again. To discard these keys, run FLUSHDB in ' +
+        'After a cutover, do not start the importer again. To discard these keys, run FLUSHDB in ' +
           'that keyspace of the cluster first. To keep them, name a database in the URL and an ' +
           'empty --keyspace.',
       );
@@ -146,7 +146,7 @@ function evicts(limit: unknown, policy: unknown): boolean {
   return parseRedisSize(String(limit ?? 0)) !== 0 && policy !== 'noeviction';
 }
 
-/** Yields the keys of some slots in pages, without the follower's own keys. */
+/** Yields the keys of some slots in pages, without the importer's own keys. */
 export async function* scanKeys(
   target: FencedTarget,
   keyspace: string,

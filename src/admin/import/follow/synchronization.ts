@@ -4,7 +4,7 @@
 //                              ▲     ▼
 //                            reconnecting
 //
-// It ends with a cutover, or rejects. After SnapshotNeeded the follower starts the next one.
+// It ends with a cutover, or rejects. After SnapshotNeeded the importer starts the next one.
 
 import { setMaxListeners } from 'node:events';
 import { setImmediate as nextTick, setTimeout as sleep } from 'node:timers/promises';

@@ -50,7 +50,7 @@ import {
 } from '../../../topology/topology.ts';
 import { decodeTopology, encodeTopology } from '../../../topology/topology-codec.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
-import type { TopologyFollower } from './topology-follower.ts';
+import type { TopologyLearner } from './topology-learner.ts';
 
 /** Interval between two polls. */
 const POLL_INTERVAL_MS = 500;
@@ -69,7 +69,7 @@ export interface ControllerDependencies {
   readonly map: ClusterMap;
   readonly clock: Clock;
   readonly log: Log;
-  readonly follower: TopologyFollower;
+  readonly learner: TopologyLearner;
   readonly proposer: TopologyProposer;
   /** Returns what this node has promised and accepted as a voter. */
   readonly vote: () => Promise<Vote | undefined>;
@@ -193,14 +193,14 @@ export class Controller {
    * will never return: if they do, there are two clusters.
    */
   async recover(change: (topology: AgreedTopology) => AgreedTopology): Promise<void> {
-    const { proposer, follower, map } = this.#dependencies;
+    const { proposer, learner, map } = this.#dependencies;
     await this.#pollStates(); // Polling the members also fetches any later topology.
     const diskIds = await proposer.fetchDiskIds(
       map.present.filter((member) => map.isAlive(member)),
     );
     const next = withLastIncarnations(change(map.topology), map.beyondIncarnation);
-    follower.adopt(this.#encode(withVoters({ ...next, voters: [] }, diskIds)));
-    await Promise.all([this.#pollStates(), follower.hasStored(next.epoch)]);
+    learner.adopt(this.#encode(withVoters({ ...next, voters: [] }, diskIds)));
+    await Promise.all([this.#pollStates(), learner.hasStored(next.epoch)]);
   }
 
   /** Returns the voters that report that they have lost their votes along with their disks. */
@@ -399,7 +399,7 @@ export class Controller {
    * The newest members come first, because they take over slots.
    */
   async #pollStates(): Promise<ReadonlyMap<MemberIndex, TopologyReply>> {
-    const { sendRequest, follower, map } = this.#dependencies;
+    const { sendRequest, learner, map } = this.#dependencies;
     const states = new Map<MemberIndex, TopologyReply>();
     const { epoch } = map;
     let previousExchange: Promise<unknown> = Promise.resolve();
@@ -407,12 +407,12 @@ export class Controller {
       const response = await sendRequest(member, { kind: 'exchange-topology', epoch, topology });
       if (response.kind !== 'topology') return;
       states.set(member, response);
-      if (response.topology !== undefined) follower.adopt(response.topology);
+      if (response.topology !== undefined) learner.adopt(response.topology);
     };
     const exchanges = map.present.toReversed().map((member) => {
       if (map.gossip.heartbeat(member).epoch >= epoch) return exchange(member);
-      if (!map.isAlive(member)) return exchange(member, follower.encoded);
-      const queuedExchange = previousExchange.then(() => exchange(member, follower.encoded));
+      if (!map.isAlive(member)) return exchange(member, learner.encoded);
+      const queuedExchange = previousExchange.then(() => exchange(member, learner.encoded));
       previousExchange = queuedExchange;
       return queuedExchange;
     });
@@ -446,7 +446,7 @@ export class Controller {
   }
 
   async #propose(next: AgreedTopology, limitMs: number): Promise<Outcome> {
-    const { proposer, follower, map } = this.#dependencies;
+    const { proposer, learner, map } = this.#dependencies;
     const { topology } = map;
     const voters = decidersOf(topology, next);
     const diskIds = await this.#collectDiskIds(voters, limitMs);
@@ -457,10 +457,10 @@ export class Controller {
     const decision = await proposer.decide(proposal, limitMs);
     if (decision.kind !== 'decided') return decision;
     const decided = decodeTopology(decision.value);
-    follower.adopt(decision.value);
+    learner.adopt(decision.value);
     // Make the decision durable before reporting it, so that it survives a power failure of all
     // nodes.
-    await Promise.all([this.#pollStates(), follower.hasStored(decision.epoch)]);
+    await Promise.all([this.#pollStates(), learner.hasStored(decision.epoch)]);
     return { kind: 'decided', topology: decided, isOurs: decision.value.equals(value) };
   }
 

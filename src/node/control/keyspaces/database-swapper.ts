@@ -17,7 +17,7 @@ import type { AgreedTopology, Closing } from '../../../topology/topology.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import type { ServerLink } from '../../server-link.ts';
 import type { Controller } from '../decisions/controller.ts';
-import type { TopologyFollower } from '../decisions/topology-follower.ts';
+import type { TopologyLearner } from '../decisions/topology-learner.ts';
 
 const DRAINED_REQUEST = 42;
 const POLL_MS = 10;
@@ -38,7 +38,7 @@ interface SwapperDependencies {
   readonly host: Pick<Host, 'clock' | 'log' | 'random'>;
   readonly map: ClusterMap;
   readonly controller: Controller;
-  readonly follower: TopologyFollower;
+  readonly learner: TopologyLearner;
   readonly servers: ServerLink;
 }
 
@@ -135,9 +135,9 @@ export class DatabaseSwapper {
   }
 
   async #isDrained(id: number): Promise<boolean> {
-    const { follower, map, servers } = this.#dependencies;
+    const { learner, map, servers } = this.#dependencies;
     const { closing } = map.topology;
-    if (closing?.id !== id || !(await follower.hasStored(closing.since))) return false;
+    if (closing?.id !== id || !(await learner.hasStored(closing.since))) return false;
     return servers.databaseUsers?.isDrained() ?? true;
   }
 

@@ -19,7 +19,7 @@ import {
 import { applyPins, findRecord, listDatabases } from '../../../topology/keyspace-records.ts';
 import {
   chooseNumber,
-  findFollowers,
+  findDependents,
   withKeyspace,
   withoutKeyspace,
 } from '../../../topology/keyspace-steps.ts';
@@ -296,7 +296,7 @@ export class KeyspaceChanges {
     const risks = describeRisks(before, after, {
       keys,
       hasLeftovers: !topology.has(after.number) && hasCopies(after.number),
-      followers: findFollowers(topology.configured, after),
+      dependents: findDependents(topology.configured, after),
       copiesBefore: before === undefined ? 0 : topology.keyspace(before.number).n,
     });
     const isMoving = (next.placement.moving ?? next.placement).quorums?.[after.number];

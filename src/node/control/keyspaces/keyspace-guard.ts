@@ -56,24 +56,24 @@ interface Circumstances {
   /** Whether a keyspace that was removed from the configuration has left data under the number. */
   readonly hasLeftovers: boolean;
   /** The other keyspaces whose quorums change too. */
-  readonly followers: readonly Keyspace[];
+  readonly dependents: readonly Keyspace[];
   readonly copiesBefore: number;
 }
 
 export function describeRisks(
   before: Keyspace | undefined,
   after: Keyspace,
-  { copiesBefore, followers, hasLeftovers, keys }: Circumstances,
+  { copiesBefore, dependents, hasLeftovers, keys }: Circumstances,
 ): { readonly warnings: string[]; readonly copyLoss: string[] } {
   const { n, name } = after;
   const number = databaseOf(after);
   const isNew = before === undefined || isPlainDatabase(before);
-  const named = followers.filter((each) => !isPlainDatabase(each)).map((each) => `${each.name}, `);
+  const named = dependents.filter((each) => !isPlainDatabase(each)).map((each) => `${each.name}, `);
   const risks = {
     [`database ${number} has keys (${keys}), which become keys of "${name}"`]: keys > 0,
     [`an earlier keyspace with the number ${number} has left keys, which return`]: hasLeftovers,
     [`the new N, R and W also apply to ${named.join('')}the unnamed databases`]:
-      followers.length > 0,
+      dependents.length > 0,
     'R + W is at most N, so a read can miss an acknowledged write':
       mayMissWrites(after) && (isNew || !mayMissWrites(before)),
     'a crash of W nodes can lose acknowledged writes':

@@ -17,7 +17,7 @@ import {
   writeEntry,
 } from '../../../protocol/messages/read-items.ts';
 import { KeySpan, StoredSpan } from '../../../storage/engine.ts';
-import { hasVersion } from '../../hot-keys/hot-keys.ts';
+import { hasVersion } from '../../hot-keys/hot-key-cache.ts';
 import type { ReplicationContext } from '../../replica/context.ts';
 import { PagedCopy } from '../../strings/paged-copy.ts';
 import { KeyLoads, serveItems } from '../key-loads.ts';

@@ -20,7 +20,7 @@ import {
 } from '../../../protocol/messages/read-items.ts';
 import type { Receipt } from '../../../protocol/request.ts';
 import type { KeySpan } from '../../../storage/engine.ts';
-import { type HotKey, hasVersion, type KeptCopy } from '../../hot-keys/hot-keys.ts';
+import { type HotKey, hasVersion, type KeptCopy } from '../../hot-keys/hot-key-cache.ts';
 import type { ObjectFetches } from '../../hot-keys/object-fetches.ts';
 import { PagedCopy } from '../../strings/paged-copy.ts';
 import type { BatchDependencies } from '../batch-dependencies.ts';

@@ -1,6 +1,6 @@
 // Routes that read the current contents of slots, and restore the pages of a backup. A page is read
-// from a quorum and belongs to no session, so any node can serve the next page. Backups use the
-// reading routes only with --no-snapshot, and otherwise snapshot-routes.ts.
+// from a quorum and leaves no state on the node, so any node can serve the next page. Backups use
+// the reading routes only with --no-snapshot, and otherwise snapshot-routes.ts.
 // keyspace/slot-reads/slot-part.ts describes the page format.
 
 import type { FastifyReply } from 'fastify';

@@ -3,7 +3,7 @@
 import { deepEqual, equal, match, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import { parseKeyspaces } from '../../../../../src/config/keyspace-list.ts';
-import { TopologyFollower } from '../../../../../src/node/control/decisions/topology-follower.ts';
+import { TopologyLearner } from '../../../../../src/node/control/decisions/topology-learner.ts';
 import { KeyspaceFingerprints } from '../../../../../src/node/keyspace-fingerprints.ts';
 import { applyRecords } from '../../../../../src/topology/keyspace-records.ts';
 import { KeyspaceScenario } from '../../../../scenarios/test-keyspace-scenario.ts';
@@ -172,14 +172,14 @@ test('a replica that learns of the swap late discards no sibling', async (t) => 
   const scenario = await KeyspaceScenario.start(3);
   const { world } = scenario;
   const late = scenario.node('n3');
-  const { adopt } = TopologyFollower.prototype;
-  let closedFollower: TopologyFollower | undefined;
-  function adoptUntilClosed(this: TopologyFollower, encoded: Buffer): void {
-    if (this === closedFollower) return;
+  const { adopt } = TopologyLearner.prototype;
+  let closedLearner: TopologyLearner | undefined;
+  function adoptUntilClosed(this: TopologyLearner, encoded: Buffer): void {
+    if (this === closedLearner) return;
     adopt.call(this, encoded);
-    if (late.topology.closing !== undefined) closedFollower ??= this;
+    if (late.topology.closing !== undefined) closedLearner ??= this;
   }
-  const holding = t.mock.method(TopologyFollower.prototype, 'adopt', adoptUntilClosed);
+  const holding = t.mock.method(TopologyLearner.prototype, 'adopt', adoptUntilClosed);
   equal(await scenario.send('n1', 'SWAPDB', 0, 1), 'OK');
   const puts = [];
   for (const node of ['n1', 'n2']) {

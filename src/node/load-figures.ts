@@ -2,14 +2,14 @@
 
 import type { DiskSpace } from '../host/host.ts';
 import type { ReplicationContext } from '../replication/replica/context.ts';
-import type { LoadSnapshot } from './gossip-agent.ts';
+import type { LoadFigures } from './gossip-agent.ts';
 
 /** `outcomes` counts the finished requests of clients, and `hints` the deliverable hints. */
-export function takeLoadSnapshot(
+export function collectLoadFigures(
   { engine, admission, rebuild }: ReplicationContext,
   outcomes: readonly Readonly<Record<string, number>>[],
-  { hints, stalledGroups }: Pick<LoadSnapshot, 'hints' | 'stalledGroups'>,
-): LoadSnapshot {
+  { hints, stalledGroups }: Pick<LoadFigures, 'hints' | 'stalledGroups'>,
+): LoadFigures {
   const { state, disk, dataBytes } = engine.condition();
   const { read, write } = admission.refused;
   return {

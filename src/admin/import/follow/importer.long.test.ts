@@ -1,4 +1,4 @@
-// Follows a real server into a real node. The follower runs in this process, so that the tests can
+// Follows a real server into a real node. The importer runs in this process, so that the tests can
 // delay its requests and lose their replies. test/cli/follow.release.test.ts has the real faults.
 
 import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
@@ -16,7 +16,7 @@ import {
 import { freePorts } from '../../../../test/support/free-ports.ts';
 import { isThorough, seedsFrom, timesOf } from '../../../../test/support/inputs/test-repeats.ts';
 import { requires, toolPath } from '../../../../test/support/tools.ts';
-import { PROMPT_SOURCE } from '../../../../test/support/transfer/test-follower.ts';
+import { PROMPT_SOURCE } from '../../../../test/support/transfer/test-importer.ts';
 import {
   LIBRARY,
   SOURCE_TOOLS,
@@ -45,7 +45,7 @@ import { ImportTarget } from '../target/import-target.ts';
 import { requestCutover } from './cutover-request.ts';
 import { POSTPONEMENT_MS } from './expiry-schedule.ts';
 import { FENCE_KEY, FencedTarget, readFence } from './fenced-target.ts';
-import { follow } from './follower.ts';
+import { follow } from './importer.ts';
 
 const timeoutMs = 60_000;
 const VALKEY = requires('valkey9');
@@ -168,7 +168,7 @@ test('no key or field expires in the copy before the source says so', VALKEY, as
     return times.every((time) => time > POSTPONEMENT_MS);
   });
 
-  // The follower stalls until after an expiry that it has not postponed.
+  // The importer stalls until after an expiry that it has not postponed.
   const expiresAt = Date.now() + 1_300;
   await source.runAll(['DEL b h', `SET stalled 1 PXAT ${expiresAt}`]);
   await applied();
@@ -280,7 +280,7 @@ test('a new snapshot deletes keys and libraries, but never everything', VALKEY, 
   equal(await copy.send('DBSIZE'), 0);
 });
 
-test('a follower that has been replaced writes nothing', VALKEY, async (t) => {
+test('an importer that has been replaced writes nothing', VALKEY, async (t) => {
   const { copy, target } = await setUp(t);
   const options = { signal: t.signal, onNote: ok };
   const first = new FencedTarget(target, options);
@@ -367,7 +367,7 @@ test('--check reads keys again that have changed since its scan', VALKEY, async 
   await copy.send('EVAL', "for i = 1, 2500 do redis.call('SET', i, i) end", 0);
   reads = 0;
   equal((await check()).length, 2_501);
-  ok(reads <= 8, `only the first page waits for the follower, but there were ${reads} reads`);
+  ok(reads <= 8, `only the first page waits for the importer, but there were ${reads} reads`);
 });
 
 test('a large stream keeps its trimmed and deleted pending entries', VALKEY, async (t) => {
@@ -385,7 +385,7 @@ test('a large stream keeps its trimmed and deleted pending entries', VALKEY, asy
 });
 
 for (const tool of SOURCE_TOOLS) {
-  test(`a sentinel of ${tool} does not record the follower`, requires(tool), async (t) => {
+  test(`a sentinel of ${tool} does not record the importer`, requires(tool), async (t) => {
     const { source, start, cutOver } = await setUp(t, tool);
     const port = await freePorts(1);
     const path = join(source.directory, 'sentinel.conf');
@@ -401,7 +401,7 @@ for (const tool of SOURCE_TOOLS) {
     t.after(() => sentinel.close());
     await sentinel.send('SENTINEL', 'DEBUG', 'INFO-PERIOD', 100);
     await start();
-    await until('the sentinel has seen the follower', async () => {
+    await until('the sentinel has seen the importer', async () => {
       return String(await sentinel.send('SENTINEL', 'INFO-CACHE', 'main')).includes('slave0:');
     });
     deepEqual(await sentinel.send('SENTINEL', 'REPLICAS', 'main'), []);

@@ -1,12 +1,12 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyspaceNumber } from '../base/ids.ts';
-import { HotKeys, sumFrequentKeys } from './hot-keys.ts';
+import { HotKeySampler, sumFrequentKeys } from './hot-key-sampler.ts';
 
 const FIRST = 0 as KeyspaceNumber;
 
 test('the most frequently requested keys are found among many other keys', () => {
-  const hot = new HotKeys();
+  const hot = new HotKeySampler();
   for (let round = 0; round < 20_000; round++) {
     hot.record(FIRST, Buffer.from(`key ${round}`));
     if (round % 10 === 0) hot.record(FIRST, Buffer.from('\xff:hot', 'latin1'));

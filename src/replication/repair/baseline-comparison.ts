@@ -2,11 +2,11 @@
 // reading the slots. The cost is proportional to the number of writes in flight, not to the size of
 // a slot.
 //
-//   1. Each replica takes a snapshot of the digests of the slots (digest-snapshots.ts). Most slots
+//   1. Each replica takes a baseline of the digests of the slots (digest-baselines.ts). Most slots
 //      are equal.
-//   2. For the other slots, each replica lists the keys that have changed since its snapshot. A
+//   2. For the other slots, each replica lists the keys that have changed since its baseline. A
 //      write that was in flight changes its key on the replica that lacked it.
-//   3. Each replica reports what these keys contributed to its snapshot. If the snapshots are equal
+//   3. Each replica reports what these keys contributed to its baseline. If the baselines are equal
 //      without them, all other keys were equal.
 //   4. The listed keys that differed then, and still differ, are exchanged.
 //
@@ -21,15 +21,15 @@ import type { MemberIndex } from '../../protocol/addressing.ts';
 import { callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
 import { DIGEST_BYTES } from '../../protocol/hash-tree.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import type { SlotKey, SnapshotRequest } from '../../protocol/messages/purge-messages.ts';
+import type { BaselineRequest, SlotKey } from '../../protocol/messages/purge-messages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { findLargeSlots } from '../replica/local-pages.ts';
-import type { DigestSnapshots } from './digest-snapshots.ts';
+import type { DigestBaselines } from './digest-baselines.ts';
 import type { SlotRepair, SlotRepairOutcome } from './slot-repair.ts';
 
-export interface SnapshotDependencies {
+export interface BaselineDependencies {
   readonly context: ReplicationContext;
-  readonly snapshots: DigestSnapshots;
+  readonly baselines: DigestBaselines;
   readonly repair: SlotRepair;
 }
 
@@ -47,15 +47,15 @@ const EXAMINED_SLOTS_MAX = 256;
 /** The digest of a slot on each replica, in the order of the members. */
 type Digests = bigint[];
 
-export class SnapshotComparison {
-  readonly #dependencies: SnapshotDependencies;
+export class BaselineComparison {
+  readonly #dependencies: BaselineDependencies;
   readonly #keyspace: Keyspace;
   /** The replicas other than this node. */
   readonly #others: readonly MemberIndex[];
   readonly #token: number;
 
   constructor(
-    dependencies: SnapshotDependencies,
+    dependencies: BaselineDependencies,
     keyspace: Keyspace,
     others: readonly MemberIndex[],
   ) {
@@ -71,7 +71,7 @@ export class SnapshotComparison {
     const { clock } = this.#dependencies.context;
     const equal = new Set<Slot>();
     const at = { keyspace: this.#keyspace.number, token: this.#token };
-    const lists = await this.#digests({ ...at, kind: 'snapshot-digests', slots }, slots.length);
+    const lists = await this.#digests({ ...at, kind: 'take-baseline', slots }, slots.length);
     const differing = new Map<Slot, Digests>();
     for (const [index, slot] of lists === undefined ? [] : slots.entries()) {
       const digests = digestsAt(lists as Buffer[], index);
@@ -131,10 +131,10 @@ export class SnapshotComparison {
     const lists = await this.#digests({ ...at, kind: 'digest-keys', keys }, 2 * keys.length);
     if (lists === undefined) return undefined;
     return keys.filter(({ slot }, index) => {
-      const inSnapshot = digestsAt(lists, 2 * index);
+      const inBaseline = digestsAt(lists, 2 * index);
       const ofSlot = differing.get(slot) as Digests;
-      for (const [member, digest] of inSnapshot.entries()) (ofSlot[member] as bigint) ^= digest;
-      return !areEqual(inSnapshot) && !areEqual(digestsAt(lists, 2 * index + 1));
+      for (const [member, digest] of inBaseline.entries()) (ofSlot[member] as bigint) ^= digest;
+      return !areEqual(inBaseline) && !areEqual(digestsAt(lists, 2 * index + 1));
     });
   }
 
@@ -156,7 +156,7 @@ export class SnapshotComparison {
    * Returns the digest list of each replica, or undefined unless every replica responded with
    * `count` digests.
    */
-  async #digests(request: SnapshotRequest, count: number): Promise<Buffer[] | undefined> {
+  async #digests(request: BaselineRequest, count: number): Promise<Buffer[] | undefined> {
     const lists = (await this.#sendToAll(request)).flatMap((response) => {
       const isWhole =
         response.kind === 'digest-list' && response.digests.length === count * DIGEST_BYTES;
@@ -165,9 +165,9 @@ export class SnapshotComparison {
     return lists.length > this.#others.length ? lists : undefined;
   }
 
-  #sendToAll(request: SnapshotRequest): Promise<PeerResponse[]> {
-    const { context, snapshots } = this.#dependencies;
-    const respond = async () => await snapshots.respond(request);
+  #sendToAll(request: BaselineRequest): Promise<PeerResponse[]> {
+    const { context, baselines } = this.#dependencies;
+    const respond = async () => await baselines.respond(request);
     const own = respond().catch((): PeerResponse => LOST);
     const sendRequest = (member: MemberIndex) =>
       callPeer(context.peers, member, request, context.requestMs);

@@ -12,7 +12,7 @@ import { MemoryBudget } from '../../storage/memory-budget.ts';
 import { BlockCache } from '../../storage/sstable/block-cache.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
 import { hashOf } from '../replica/key-marks.ts';
-import { type HotKey, HotKeys, READS_UNTIL_HOT } from './hot-keys.ts';
+import { type HotKey, HotKeyCache, READS_UNTIL_HOT } from './hot-key-cache.ts';
 import { ObjectFetches } from './object-fetches.ts';
 import { RepeatedItems } from './repeated-items.ts';
 
@@ -27,7 +27,7 @@ function setUp(t: TestContext) {
   const calls: PeerCall[] = [];
   const peers = { sendRequest: (_: unknown, call: PeerCall) => void calls.push(call) };
   const context = testContext({ engine: { memory }, peers });
-  const hotKeys = new HotKeys(context);
+  const hotKeys = new HotKeyCache(context);
   t.after(() => hotKeys.close());
   const heat = (name: string, reads = READS_UNTIL_HOT) => {
     return Array.from({ length: reads }, () => hotKeys.recordRead(keyOf(name))).at(-1) as HotKey;

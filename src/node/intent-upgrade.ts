@@ -1,4 +1,4 @@
-// Migrates a data directory that may have intents, the stored transactions of build 967a4e78
+// Upgrades a data directory that may have intents, the stored transactions of build 967a4e78
 // (leader/maintenance/old-intents.ts).
 //
 // 1. A starting node looks for intents in its own copies. Their slots are _pending_. Once a search
@@ -28,7 +28,7 @@ const PENDING_SLOTS_REQUEST = 46;
 const SLOTS_PER_STEP = 256;
 const RETRY_MS = 100;
 
-export class IntentMigration implements PendingIntents {
+export class IntentUpgrade implements PendingIntents {
   readonly #context: LoadedContext;
   readonly #servers: ServerLink;
   readonly #runOnPages: RunOnPages;

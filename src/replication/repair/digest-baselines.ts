@@ -1,7 +1,7 @@
-// This node's side of a comparison of slots that clients keep writing to (snapshot-comparison.ts).
-// A snapshot holds the digests of some slots at one moment. While a snapshot is open, the node
+// This node's side of a comparison of slots that clients keep writing to (baseline-comparison.ts).
+// A baseline holds the digests of some slots at one moment. While a baseline is open, the node
 // records which keys of these slots change, and how their digests change. The node can therefore
-// compute what each key contributed to the snapshot, without keeping old copies.
+// compute what each key contributed to the baseline, without keeping old copies.
 //
 // The change record is bounded, and correctness does not depend on its completeness: if a change is
 // missing, the digests fail to match, and the slot is compared by another method.
@@ -18,21 +18,21 @@ import { DIGEST_BYTES } from '../../protocol/hash-tree.ts';
 import { digestOf } from '../../protocol/key-digest.ts';
 import type { Reply } from '../../protocol/messages/messages.ts';
 import type {
+  BaselineKeysRequest,
+  BaselineRequest,
+  BaselineSlotsRequest,
   SlotKey,
-  SnapshotKeysRequest,
-  SnapshotRequest,
-  SnapshotSlotsRequest,
 } from '../../protocol/messages/purge-messages.ts';
 import type { ChangeView } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 
-/** A key that has changed since the snapshot, with the XOR of its old and its current digest. */
+/** A key that has changed since the baseline, with the XOR of its old and its current digest. */
 interface ChangedKey extends SlotKey {
   high: number;
   low: number;
 }
 
-interface Snapshot {
+interface Baseline {
   readonly keyspace: KeyspaceNumber;
   slots: ReadonlySet<Slot>;
   /** Changed keys, indexed by the key's bytes as a latin1 string. */
@@ -46,10 +46,10 @@ const RECORD_BYTES_MAX = 512 * 1024;
 const ENTRY_BYTES = 112;
 const READ_CONCURRENCY = 16;
 
-export class DigestSnapshots {
+export class DigestBaselines {
   readonly #context: ReplicationContext;
-  /** Maps a token to its open snapshot. */
-  readonly #snapshots = new Map<number, Snapshot>();
+  /** Maps a token to its open baseline. */
+  readonly #baselines = new Map<number, Baseline>();
   /** The keys recorded by noteWidened(), oldest first. */
   readonly #widened = new Map<string, KeyAt>();
   #widenedBytes = 0;
@@ -58,16 +58,16 @@ export class DigestSnapshots {
     this.#context = context;
   }
 
-  /** Handles a snapshot request from another node. Rejects if the local disk fails. */
-  respond(request: SnapshotRequest): MaybePromise<Reply> {
-    if (request.kind === 'snapshot-digests') return this.#begin(request);
-    const snapshot = this.#snapshots.get(request.token);
-    if (snapshot === undefined) {
-      const why = 'the digest snapshot is no longer open';
+  /** Handles a baseline request from another node. Rejects if the local disk fails. */
+  respond(request: BaselineRequest): MaybePromise<Reply> {
+    if (request.kind === 'take-baseline') return this.#begin(request);
+    const baseline = this.#baselines.get(request.token);
+    if (baseline === undefined) {
+      const why = 'the digest baseline is no longer open';
       return { kind: 'refused', code: 'NOT_ENOUGH_REPLICAS', why, fix: 'Restart the comparison.' };
     }
-    if (request.kind === 'digest-keys') return this.#digestKeys(snapshot, request);
-    return this.#listChanges(snapshot, request);
+    if (request.kind === 'digest-keys') return this.#digestKeys(baseline, request);
+    return this.#listChanges(baseline, request);
   }
 
   /**
@@ -89,10 +89,10 @@ export class DigestSnapshots {
   }
 
   close(): void {
-    for (const token of this.#snapshots.keys()) this.#end(token);
+    for (const token of this.#baselines.keys()) this.#end(token);
   }
 
-  #begin({ keyspace, token, slots }: SnapshotSlotsRequest): Reply {
+  #begin({ keyspace, token, slots }: BaselineSlotsRequest): Reply {
     const { clock, engine, requestMs } = this.#context;
     const words = engine.digests(keyspace)?.words;
     const digests = Buffer.alloc(slots.length * DIGEST_BYTES);
@@ -102,48 +102,48 @@ export class DigestSnapshots {
     }
     this.#end(token);
     const timer = clock.after(2 * requestMs, () => this.#end(token));
-    const snapshot = { keyspace, slots: new Set(slots), changes: new Map(), bytes: 0, timer };
-    this.#snapshots.set(token, snapshot);
+    const baseline = { keyspace, slots: new Set(slots), changes: new Map(), bytes: 0, timer };
+    this.#baselines.set(token, baseline);
     engine.onChange = this.#record;
     return { kind: 'digest-list', digests };
   }
 
   #end(token: number): void {
-    this.#snapshots.get(token)?.timer.cancel();
-    this.#snapshots.delete(token);
-    if (this.#snapshots.size === 0) this.#context.engine.onChange = undefined;
+    this.#baselines.get(token)?.timer.cancel();
+    this.#baselines.delete(token);
+    if (this.#baselines.size === 0) this.#context.engine.onChange = undefined;
   }
 
   readonly #record = ({ key, digestHigh, digestLow }: ChangeView): void => {
-    for (const snapshot of this.#snapshots.values()) {
-      if (snapshot.keyspace !== key.keyspace || !snapshot.slots.has(key.slot)) continue;
+    for (const baseline of this.#baselines.values()) {
+      if (baseline.keyspace !== key.keyspace || !baseline.slots.has(key.slot)) continue;
       const name = key.bytes.toString('latin1', key.from, key.from + key.length);
-      let changed = snapshot.changes.get(name);
+      let changed = baseline.changes.get(name);
       if (changed === undefined) {
-        if (snapshot.bytes > RECORD_BYTES_MAX) continue;
+        if (baseline.bytes > RECORD_BYTES_MAX) continue;
         changed = { slot: key.slot, key: Buffer.from(name, 'latin1'), high: 0, low: 0 };
-        snapshot.changes.set(name, changed);
-        snapshot.bytes += ENTRY_BYTES + key.length;
+        baseline.changes.set(name, changed);
+        baseline.bytes += ENTRY_BYTES + key.length;
       }
       changed.high ^= digestHigh;
       changed.low ^= digestLow;
     }
   };
 
-  #listChanges(snapshot: Snapshot, { token, slots }: SnapshotSlotsRequest): Reply {
+  #listChanges(baseline: Baseline, { token, slots }: BaselineSlotsRequest): Reply {
     if (slots.length === 0) {
       this.#end(token);
       return { kind: 'changed-keys', keys: [] };
     }
-    snapshot.slots = new Set(slots);
-    const widened = [...this.#widened.values()].filter((at) => at.keyspace === snapshot.keyspace);
-    const keys = [...snapshot.changes.values(), ...widened];
-    return { kind: 'changed-keys', keys: keys.filter(({ slot }) => snapshot.slots.has(slot)) };
+    baseline.slots = new Set(slots);
+    const widened = [...this.#widened.values()].filter((at) => at.keyspace === baseline.keyspace);
+    const keys = [...baseline.changes.values(), ...widened];
+    return { kind: 'changed-keys', keys: keys.filter(({ slot }) => baseline.slots.has(slot)) };
   }
 
   async #digestKeys(
-    { keyspace, changes }: Snapshot,
-    { keys }: SnapshotKeysRequest,
+    { keyspace, changes }: Baseline,
+    { keys }: BaselineKeysRequest,
   ): Promise<Reply> {
     const { digestSeed, engine } = this.#context;
     const digests = Buffer.alloc(2 * DIGEST_BYTES * keys.length);

@@ -30,7 +30,7 @@ export interface LookProgress {
   repeat(index: number): void;
 }
 
-export interface CopySource {
+export interface LookSource {
   /** Looks up an object for a read. `copy` is valid until the next call. */
   find(key: KeySpan, index: number, copy: PlainObject): Lookup;
   /** Loads the pending copies of this look. */

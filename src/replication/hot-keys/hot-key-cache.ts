@@ -64,7 +64,7 @@ export class HotKey {
   }
 }
 
-export class HotKeys {
+export class HotKeyCache {
   readonly #context: Pick<BaseContext, 'clock' | 'engine'>;
   /** For each bucket, the hash of the key that was read last, and its number of reads in a row. */
   readonly #hashes = new Int32Array(BUCKET_COUNT);

@@ -8,7 +8,7 @@ import type { FollowStatus } from '../../../src/admin/import/follow/synchronizat
 import { PROGRAM, runKvorum } from '../cluster-fixture.ts';
 import { until } from '../until.ts';
 
-export class FollowerProcess {
+export class ImporterProcess {
   readonly child: ChildProcess;
   /** Resolves with the exit code. */
   readonly closed: Promise<number | null>;
@@ -16,7 +16,7 @@ export class FollowerProcess {
   stderr = '';
   readonly #args: readonly string[];
 
-  /** `args` name the source and the cluster, and `flags` are for the follower alone. */
+  /** `args` name the source and the cluster, and `flags` are for the importer alone. */
   constructor(args: readonly string[], ...flags: readonly string[]) {
     this.#args = args;
     const words = [PROGRAM, 'import', ...args, '--follow', '--json', ...flags];
@@ -41,10 +41,10 @@ export class FollowerProcess {
       equal(this.child.exitCode, null, this.stderr);
       return this.status?.phase === phase;
     };
-    await until(`the follower is ${phase}`, isReached, { msMax });
+    await until(`the importer is ${phase}`, isReached, { msMax });
   }
 
-  /** Runs `--cutover`, which must succeed and end the follower. */
+  /** Runs `--cutover`, which must succeed and end the importer. */
   async cutOver(...flags: readonly string[]): Promise<void> {
     const { code, stderr } = await runKvorum(['import', ...this.#args, '--cutover', ...flags]);
     equal(code, 0, `${stderr}${this.stderr}`);

@@ -44,7 +44,7 @@ const DROP_RETRY_MS = 5_000;
 /** Assumed throughput of the slowest write, in bytes per millisecond; as in admission.ts. */
 const BYTES_PER_MS = 2 * 1024;
 
-export interface FollowerDependencies {
+export interface LearnerDependencies {
   readonly map: ClusterMap;
   readonly host: Pick<Host, 'clock' | 'log'>;
   readonly context: ReplicationContext;
@@ -58,8 +58,8 @@ export interface FollowerDependencies {
   readonly passBarriers: () => Promise<boolean>;
 }
 
-export class TopologyFollower {
-  readonly #dependencies: FollowerDependencies;
+export class TopologyLearner {
+  readonly #dependencies: LearnerDependencies;
   #encoded: Buffer;
   #adoptedEpoch: number;
   /** The epoch of the topology that is in the data directory. */
@@ -71,7 +71,7 @@ export class TopologyFollower {
   /** Members from which a later topology has been requested and that have not responded yet. */
   readonly #fetchingFrom = new Set<MemberIndex>();
 
-  constructor(dependencies: FollowerDependencies) {
+  constructor(dependencies: LearnerDependencies) {
     this.#dependencies = dependencies;
     const { topology } = dependencies.map;
     this.#encoded = encodeTopology(topology);

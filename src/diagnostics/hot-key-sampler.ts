@@ -7,7 +7,7 @@
 import { type KeyspaceNumber, SLOT_COUNT } from '../base/ids.ts';
 import { slotOf } from '../ring/slot.ts';
 
-export interface HotKey {
+export interface SampledKey {
   readonly keyspace: KeyspaceNumber;
   readonly key: Buffer;
   /** Number of sampled calls. */
@@ -24,15 +24,15 @@ const SECTORS = 128;
 const SAMPLES_MIN = 8;
 
 /** Adds up the counts of equal keys, and omits the keys whose count does not show their rate. */
-export function sumFrequentKeys(keys: readonly HotKey[]): HotKey[] {
+export function sumFrequentKeys(keys: readonly SampledKey[]): SampledKey[] {
   const byName = Map.groupBy(keys, ({ keyspace, key }) => `${keyspace}:${key.toString('latin1')}`);
   const sums = Array.from(byName.values(), (equal) => {
-    return { ...(equal[0] as HotKey), count: equal.reduce((sum, { count }) => sum + count, 0) };
+    return { ...(equal[0] as SampledKey), count: equal.reduce((sum, { count }) => sum + count, 0) };
   });
   return sums.filter(({ count }) => count >= SAMPLES_MIN);
 }
 
-export class HotKeys {
+export class HotKeySampler {
   readonly #sectors = new Uint32Array(SECTORS);
   #counts = new Map<string, number>();
 
@@ -54,7 +54,7 @@ export class HotKeys {
   }
 
   /** Returns the keys with the most calls since the previous take(), and resets the counts. */
-  take(count: number): readonly HotKey[] {
+  take(count: number): readonly SampledKey[] {
     const topKeys = this.#topKeys(count);
     this.#counts.clear();
     return topKeys.map(([name, calls]) => {
