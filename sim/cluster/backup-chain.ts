@@ -1,16 +1,16 @@
 // Incremental backups of one keyspace of a simulated cluster, with the fetcher, the files, the
-// compactions and the restore pages of the command line.
+// compactions and the restore portions of the command line.
 
 import { deepEqual, fail } from 'node:assert/strict';
 import { DataFiles } from '../../src/admin/backup/data-files.ts';
 import { LayerReader, sortSlots } from '../../src/admin/backup/layer-reader.ts';
 import {
   type FetchCounts,
-  type PageSource,
+  type PortionSource,
   SlotFetcher,
 } from '../../src/admin/backup/slot-fetcher.ts';
 import type { ManifestFile } from '../../src/admin/backup/slot-file.ts';
-import { readRestorePages } from '../../src/admin/restore/restore-pages.ts';
+import { readRestorePortions } from '../../src/admin/restore/restore-portions.ts';
 import { crc32 } from '../../src/base/checksum.ts';
 import { SlotSet } from '../../src/base/slot-set.ts';
 import type { TakenSnapshot } from '../../src/keyspace/snapshot/take-snapshot.ts';
@@ -48,9 +48,9 @@ export class BackupChain {
     const store = this.#store;
     const keyspace = taken.keyspaces[0] as Keyspace;
     const target = { id: taken.id, name: keyspace.name };
-    const source: PageSource = {
+    const source: PortionSource = {
       readOutline: () => call((node) => node.snapshots.outline(target)),
-      readPage: (request) => call((node) => node.snapshots.backupPage(target, request)),
+      readPortion: (request) => call((node) => node.snapshots.backupPortion(target, request)),
     };
     const dataFiles = this.#dataFiles;
     const base = this.#last;
@@ -73,8 +73,8 @@ export class BackupChain {
     const layers = (await dataFiles.readSlots(files)).of(keyspace.number);
     const onDamaged = (key: Buffer) => fail(`the collection ${key} lacks a page`);
     const contents = { store, layers, savedAtMs: taken.wallMs, flushed, onDamaged };
-    const pages = await Array.fromAsync(
-      readRestorePages(contents, SlotSet.of(layers.keys())),
+    const portions = await Array.fromAsync(
+      readRestorePortions(contents, SlotSet.of(layers.keys())),
       ({ parts }) => parts,
     );
     const reader = new LayerReader(store, layers);
@@ -85,7 +85,7 @@ export class BackupChain {
           objects.push(`${slot} ${key.toString('hex')} ${crc32(object)}`);
       }
     }
-    this.#last = { files, cursor, fetched, saved: new Map([[keyspace, pages]]), objects };
+    this.#last = { files, cursor, fetched, saved: new Map([[keyspace, portions]]), objects };
     return this.#last;
   }
 

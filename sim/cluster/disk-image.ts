@@ -20,7 +20,7 @@ import { ItemReader } from '../../src/protocol/messages/batch-items.ts';
 import { type PageAt, pageAt } from '../../src/protocol/page-keys.ts';
 import { HintStore } from '../../src/replication/replica/hint-store.ts';
 import { slotOf } from '../../src/ring/slot.ts';
-import type { Engine, ScanPage, ScanRange } from '../../src/storage/engine.ts';
+import type { Engine, ScanPortion, ScanRange } from '../../src/storage/engine.ts';
 import { type EngineOptions, openEngine } from '../../src/storage/open-engine.ts';
 import type { PlacedTopology } from '../../src/topology/placed-topology.ts';
 import type { AgreedTopology } from '../../src/topology/topology.ts';
@@ -138,13 +138,13 @@ async function readObjects(
   const slots = { fromSlot: 0 as Slot, toSlot: (SLOT_COUNT - 1) as Slot };
   let range: ScanRange | undefined = { keyspace, ...slots };
   while (range !== undefined) {
-    const page: ScanPage = await engine.scan(range, { entriesMax: 1_000, bytesMax: 1 << 20 });
-    for (const entry of page.entries) {
+    const portion: ScanPortion = await engine.scan(range, { entriesMax: 1_000, bytesMax: 1 << 20 });
+    for (const entry of portion.entries) {
       const [at, object] = [pageAt(entry), decodeObject(entry.value)];
       if (at === undefined) objects.set(nameOf(keyspace, entry.key), object);
       else pages.set(nameOfPage(keyspace, at), object);
     }
-    range = page.next;
+    range = portion.next;
   }
 }
 

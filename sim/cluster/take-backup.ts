@@ -25,9 +25,11 @@ export async function readSnapshot(taken: TakenSnapshot, call: CallNode): Promis
     const all: Buffer[] = [];
     let from: CopyPosition | undefined;
     do {
-      const page = await call((node) => node.snapshots.copies(target, { slots, from }));
-      all.push(...(await Array.fromAsync(withCollections(keyspace.number, page.parts, readChunk))));
-      from = page.next;
+      const portion = await call((node) => node.snapshots.copies(target, { slots, from }));
+      all.push(
+        ...(await Array.fromAsync(withCollections(keyspace.number, portion.parts, readChunk))),
+      );
+      from = portion.next;
     } while (from !== undefined);
     saved.set(keyspace, all);
   }

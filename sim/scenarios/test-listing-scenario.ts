@@ -4,7 +4,7 @@
 import { deepEqual, ok } from 'node:assert/strict';
 import { mock } from 'node:test';
 import { RemotePeers } from '../../src/node/transport/remote-peers.ts';
-import { MemtableSource, TableSource } from '../../src/storage/page-merge.ts';
+import { MemtableSource, TableSource } from '../../src/storage/scan-merge.ts';
 import { Table } from '../../src/storage/sstable/table-reader.ts';
 import { ValueFiles } from '../../src/storage/values/value-files.ts';
 import { ReplyError, type Word } from '../cluster/redis-client.ts';

@@ -17,11 +17,11 @@ export {
 } from '../keyspace/slot-reads/slot-part.ts';
 export {
   BACKUP_CURSOR,
-  BACKUP_PAGE,
-  BACKUP_PAGE_REQUEST,
+  BACKUP_PORTION,
+  BACKUP_PORTION_REQUEST,
   type BackupCursor,
-  type BackupPage,
-  type BackupPageRequest,
+  type BackupPortion,
+  type BackupPortionRequest,
   KEYSPACE_OUTLINE,
   type KeyspaceOutline,
   NO_CURSOR,

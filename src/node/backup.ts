@@ -14,13 +14,13 @@ import {
 import { type RestoreRequest, Restorer } from '../keyspace/restore/restorer.ts';
 import { withAssembledStrings } from '../keyspace/slot-reads/assembled-strings.ts';
 import {
-  type ChunkPage,
+  type ChunkPortion,
   encodeChunkPart,
   withToken,
 } from '../keyspace/slot-reads/collection-parts.ts';
 import { createLiveSource } from '../keyspace/slot-reads/copy-source.ts';
 import {
-  type CopiesPage,
+  type CopiesPortion,
   type CopiesRequest,
   QuorumCopies,
 } from '../keyspace/slot-reads/quorum-copies.ts';
@@ -66,10 +66,10 @@ export class Backup {
     return { time, digests: await this.#copies.digests(keyspace) };
   }
 
-  /** Reads one page of a backup. Rejects with the errors of QuorumCopies.page(). */
-  async copies(request: CopiesRequest): Promise<CopiesPage> {
+  /** Reads one portion of a backup. Rejects with the errors of QuorumCopies.readPortion(). */
+  async copies(request: CopiesRequest): Promise<CopiesPortion> {
     await this.#context.admission.waitUntilNotBusy();
-    return await this.#copies.page({
+    return await this.#copies.readPortion({
       ...request,
       convert: (copies) => withAssembledStrings(this.#context, request.keyspace, copies),
     });
@@ -78,7 +78,7 @@ export class Backup {
   /**
    * Reads one chunk of a collection; see withCollections(). Rejects with BAD_BYTES or NO_ANSWER.
    */
-  async chunk(keyspace: KeyspaceNumber, encodedCursor: Buffer): Promise<ChunkPage> {
+  async chunk(keyspace: KeyspaceNumber, encodedCursor: Buffer): Promise<ChunkPortion> {
     const cursor = withToken(decodeCursor(encodedCursor), this.#context.random);
     const slot = slotOf(cursor.key);
     await this.#context.admission.waitUntilNotBusy();
@@ -90,7 +90,7 @@ export class Backup {
     return { parts: encodeChunkPart(slot, r.rest()), next: next.length === 0 ? undefined : next };
   }
 
-  /** Restores one page of a backup. Rejects with the errors of Restorer.restore(). */
+  /** Restores one portion of a backup. Rejects with the errors of Restorer.restore(). */
   async restore(request: RestoreRequest): Promise<RestoreCounts> {
     await this.#context.admission.waitUntilNotBusy();
     return await this.#restorer.restore(request);

@@ -49,13 +49,13 @@ export {
   RESTORE_EXTENTS,
   type RestoreExtent,
 } from '../keyspace/restore/restorer.ts';
-export { type ChunkPage, withCollections } from '../keyspace/slot-reads/collection-parts.ts';
+export { type ChunkPortion, withCollections } from '../keyspace/slot-reads/collection-parts.ts';
 export { countValues, readContents, readCopies } from '../keyspace/slot-reads/part-contents.ts';
-export type { CopiesPage } from '../keyspace/slot-reads/quorum-copies.ts';
+export type { CopiesPortion } from '../keyspace/slot-reads/quorum-copies.ts';
 export { readPart, type SlotPart, writePart } from '../keyspace/slot-reads/slot-part.ts';
 export {
-  BACKUP_PAGE,
-  BACKUP_PAGE_REQUEST,
+  BACKUP_PORTION,
+  BACKUP_PORTION_REQUEST,
   KEYSPACE_OUTLINE,
 } from '../keyspace/snapshot/backup-messages.ts';
 export { SNAPSHOT_RENEWAL_MS } from '../keyspace/snapshot/snapshot-member.ts';

@@ -12,7 +12,7 @@ import {
 import { hasCode } from '../base/errors.ts';
 import { asNodeId, type KeyspaceNumber, type Slot } from '../base/ids.ts';
 import { checkDirectory } from './directory-check.ts';
-import type { Engine, Reader, ScanPage, ScanRange, SlotRange } from './engine.ts';
+import type { Engine, Reader, ScanPortion, ScanRange, SlotRange } from './engine.ts';
 import type { Change } from './engine-key.ts';
 import type { EngineOptions } from './open-engine.ts';
 
@@ -181,8 +181,8 @@ test('a drop clears corruption in its own slots only', async () => {
   equal(await readKey(last), 'damaged');
   const limits = { entriesMax: 100, bytesMax: 1e6 };
   const upTo = (slot: number): ScanRange => ({ ...EVERYTHING, toSlot: slot as Slot });
-  const page = await server.settle(Promise.resolve(corrupted.scan(upTo(100 * first), limits)));
-  deepEqual(page, { entries: [], next: undefined });
+  const portion = await server.settle(Promise.resolve(corrupted.scan(upTo(100 * first), limits)));
+  deepEqual(portion, { entries: [], next: undefined });
   await server.settle(corrupted.drop(EVERYTHING).durable);
   await server.world.runFor(3_000);
   equal(await readKey(last), undefined);
@@ -259,7 +259,7 @@ test('dropping part of a table reclaims its space', async () => {
   equal((await server.settle(scanAll(engine))).length, 40);
 });
 
-test('a scan page skips many dropped keys, but only up to a limit', async () => {
+test('a scan portion skips many dropped keys, but only up to a limit', async () => {
   const server = new TestServer();
   const engine = await server.restart();
   const changes = Array.from({ length: 10_000 }, (_, n) => put(`k${n}`, 'x', n));
@@ -267,11 +267,11 @@ test('a scan page skips many dropped keys, but only up to a limit', async () => 
   await server.settle(engine.drop(slots(0, 10_000)).durable);
   const counts: number[] = [];
   for (let range: ScanRange | undefined = EVERYTHING; range !== undefined; ) {
-    const page: ScanPage = await server.settle(
+    const portion: ScanPortion = await server.settle(
       Promise.resolve(engine.scan(range, { entriesMax: 100_000, bytesMax: 1e9 })),
     );
-    counts.push(page.entries.length);
-    range = page.next;
+    counts.push(portion.entries.length);
+    range = portion.next;
   }
   deepEqual(counts, [0, 0, 1]);
 });

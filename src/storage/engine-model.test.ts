@@ -11,7 +11,7 @@ import {
   type Entry,
   KeySpan,
   type Reader,
-  type ScanPage,
+  type ScanPortion,
   type ScanRange,
   type SlotRange,
   type Snapshot,
@@ -292,11 +292,11 @@ class Run {
     const limits = { entriesMax: this.#random.between(1, 300), bytesMax: 20_000 };
     const entries: Entry[] = [];
     for (let range: ScanRange | undefined = whole; range !== undefined; ) {
-      const page: ScanPage = await this.#settled(reader.scan(range, limits));
-      ok(page.entries.length <= limits.entriesMax);
-      notDeepEqual(page.next, range, 'a page makes progress');
-      entries.push(...page.entries);
-      range = page.next;
+      const portion: ScanPortion = await this.#settled(reader.scan(range, limits));
+      ok(portion.entries.length <= limits.entriesMax);
+      notDeepEqual(portion.next, range, 'a portion makes progress');
+      entries.push(...portion.entries);
+      range = portion.next;
     }
     const shown = entries.map((entry) => {
       return `${nameOf(entry)} ${entry.value.toString('latin1')} ${entry.sequence}`;

@@ -115,12 +115,12 @@ test('a value at the threshold is large, and a value one byte shorter is not', a
 test('a scan reads no more large values than its limit allows', async () => {
   const values = await filled();
   const limits = { entriesMax: 1000, bytesMax: 2.5 * LARGE };
-  const page = await values.settle(Promise.resolve(values.engine.scan(EVERYTHING, limits)));
+  const portion = await values.settle(Promise.resolve(values.engine.scan(EVERYTHING, limits)));
   deepEqual(
-    page.entries.map(({ key }) => String(key)),
+    portion.entries.map(({ key }) => String(key)),
     ['key 0', 'key 1'],
   );
-  ok(page.next !== undefined);
+  ok(portion.next !== undefined);
 });
 
 test('overwriting or removing all values in a file deletes the file', async () => {
@@ -227,15 +227,15 @@ test('a corrupt value does not block relocation of the other values in its file'
   ok(values.engine.stats().compactions <= 1, 'the compaction is not retried endlessly');
 });
 
-test('a scan page ends before a corrupt value, and the next page reports it', async () => {
+test('a scan portion ends before a corrupt value, and the next portion reports it', async () => {
   const values = await filled();
   const [file = ''] = values.valueFiles;
   values.machine.directory.flipBit(file, Math.round(4.5 * LARGE));
   const limits = { entriesMax: 100, bytesMax: 1e9 };
-  const page = await values.settle(Promise.resolve(values.engine.scan(EVERYTHING, limits)));
-  equal(page.entries.at(-1)?.key.toString(), 'key 3');
-  equal(page.entries.at(-1)?.value.toString('latin1'), textOf('key 3'));
-  const { next } = page;
+  const portion = await values.settle(Promise.resolve(values.engine.scan(EVERYTHING, limits)));
+  equal(portion.entries.at(-1)?.key.toString(), 'key 3');
+  equal(portion.entries.at(-1)?.value.toString('latin1'), textOf('key 3'));
+  const { next } = portion;
   ok(next !== undefined);
   await rejects(values.settle((async () => values.engine.scan(next, limits))()), damaged);
 });
@@ -245,10 +245,10 @@ test('a scan with isSoundOnly skips a corrupt value', async () => {
   const [file = ''] = values.valueFiles;
   values.machine.directory.flipBit(file, Math.round(4.5 * LARGE));
   const limits = { entriesMax: 100, bytesMax: 1e9, skipsCorrupt: true };
-  const page = await values.settle(Promise.resolve(values.engine.scan(EVERYTHING, limits)));
+  const portion = await values.settle(Promise.resolve(values.engine.scan(EVERYTHING, limits)));
   const others = KEYS.filter((key) => key !== 'key 4');
   deepEqual(
-    page.entries.map(({ key, value }) => [key.toString(), value.toString('latin1')]),
+    portion.entries.map(({ key, value }) => [key.toString(), value.toString('latin1')]),
     others.map((key) => [key, textOf(key)]),
   );
 });

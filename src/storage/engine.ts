@@ -74,13 +74,14 @@ export interface ScanLimits {
   /** Whether an entry may have only the prefix of a large value, as in Engine.peekPrefix(). */
   readonly isPrefixEnough?: boolean;
   /**
-   * Whether to copy the entries of memtables as the page needs them, instead of a whole page at the
-   * start. That is faster if most entries are in tables, but the page sees more later writes.
+   * Whether to copy the entries of memtables as the portion needs them, instead of a whole portion
+   * at the start. That is faster if most entries are in tables, but the portion sees more later
+   * writes.
    */
   readonly copiesLazily?: boolean;
   /**
-   * Limits the scan to the entries with a greater sequence, and skips older tables unread. The page
-   * then also has the removals that still exist (Engine.retainRemovals), with empty values.
+   * Limits the scan to the entries with a greater sequence, and skips older tables unread. The
+   * portion then also has the removals that still exist (Engine.retainRemovals), with empty values.
    */
   readonly changedSince?: number;
 }
@@ -108,13 +109,13 @@ export interface SampledKey {
 
 export interface Entry extends EngineKey, Stored {}
 
-export interface ScanPage {
+export interface ScanPortion {
   /**
-   * The entries, ordered by slot and then by key bytes. Where many keys were removed, a page may be
-   * empty even though more pages follow.
+   * The entries, ordered by slot and then by key bytes. Where many keys were removed, a portion may
+   * be empty even though more portions follow.
    */
   readonly entries: readonly Entry[];
-  /** Range of the next page; undefined at the end of the scan. */
+  /** Range of the next portion; undefined at the end of the scan. */
   readonly next: ScanRange | undefined;
 }
 
@@ -124,7 +125,7 @@ export interface ScanPage {
  */
 export interface Reader {
   get(at: EngineKey): Stored | undefined | Promise<Stored | undefined>;
-  scan(range: ScanRange, limits: ScanLimits): ScanPage | Promise<ScanPage>;
+  scan(range: ScanRange, limits: ScanLimits): ScanPortion | Promise<ScanPortion>;
 }
 
 /** A consistent view for streaming and backup. It pins memory and files until it is released. */

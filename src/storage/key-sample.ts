@@ -5,7 +5,7 @@
 import type { MaybePromise } from '../base/maybe-promise.ts';
 import type { SampledKey, SampleRequest } from './engine.ts';
 import type { Memtable } from './memtable/memtable.ts';
-import { boundsOf, type KeyBounds } from './page-merge.ts';
+import { boundsOf, type KeyBounds } from './scan-merge.ts';
 import type { Table } from './sstable/table-reader.ts';
 import { engineKeyOf, tableKeyOf } from './table-entry.ts';
 

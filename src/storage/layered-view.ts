@@ -11,7 +11,7 @@ import type {
   SampledKey,
   SampleRequest,
   ScanLimits,
-  ScanPage,
+  ScanPortion,
   ScanRange,
 } from './engine.ts';
 import type { EngineKey, Stored } from './engine-key.ts';
@@ -25,9 +25,9 @@ import {
   type KeyBounds,
   LargeValueReads,
   MemtableSource,
-  PageMerge,
+  ScanMerge,
   TableSource,
-} from './page-merge.ts';
+} from './scan-merge.ts';
 import { hashOfTableKey } from './sstable/filter.ts';
 import type { Table } from './sstable/table-reader.ts';
 import {
@@ -132,17 +132,17 @@ export class LayeredView implements Reader {
     return isLoading;
   }
 
-  scan(range: ScanRange, limits: ScanLimits): ScanPage | Promise<ScanPage> {
+  scan(range: ScanRange, limits: ScanLimits): ScanPortion | Promise<ScanPortion> {
     return this.#runRead(() => {
       const largeValues = new LargeValueReads(
         this.tables.values,
         range,
         limits.skipsCorrupt ?? false,
       );
-      const page = this.#merge(range, limits, largeValues).run();
-      return page instanceof Promise
-        ? page.then((each) => largeValues.fill(each))
-        : largeValues.fill(page);
+      const portion = this.#merge(range, limits, largeValues).run();
+      return portion instanceof Promise
+        ? portion.then((each) => largeValues.fill(each))
+        : largeValues.fill(portion);
     });
   }
 
@@ -192,7 +192,7 @@ export class LayeredView implements Reader {
     return this.tables.values.stored(state);
   }
 
-  #merge(range: ScanRange, limits: ScanLimits, largeValues: LargeValueReads): PageMerge {
+  #merge(range: ScanRange, limits: ScanLimits, largeValues: LargeValueReads): ScanMerge {
     const bounds = boundsOf(range);
     const { changedSince = -1 } = limits;
     const memtables = this.#memtables.filter(({ lastSequence }) => lastSequence > changedSince);
@@ -213,7 +213,7 @@ export class LayeredView implements Reader {
       if (tables.length > 0) sources.push(new TableSource(tables, bounds));
     }
     const gaps = suspects.filter(reaches).flatMap((table) => this.#gapsOf(table, range));
-    return new PageMerge({ range, limits, drops: this.#drops }, sources, gaps, largeValues);
+    return new ScanMerge({ range, limits, drops: this.#drops }, sources, gaps, largeValues);
   }
 
   /**

@@ -37,7 +37,7 @@ import type {
   SampledKey,
   SampleRequest,
   ScanLimits,
-  ScanPage,
+  ScanPortion,
   ScanRange,
   SlotRange,
   Snapshot,
@@ -315,7 +315,7 @@ export class LogStructuredEngine implements Engine {
     return this.#view.load(key, onLoaded);
   }
 
-  scan(range: ScanRange, limits: ScanLimits): ScanPage | Promise<ScanPage> {
+  scan(range: ScanRange, limits: ScanLimits): ScanPortion | Promise<ScanPortion> {
     return this.#view.scan(range, limits);
   }
 
@@ -623,7 +623,7 @@ class PinnedSnapshot implements Snapshot {
     return this.#view.get(at);
   }
 
-  scan(range: ScanRange, limits: ScanLimits): ScanPage | Promise<ScanPage> {
+  scan(range: ScanRange, limits: ScanLimits): ScanPortion | Promise<ScanPortion> {
     assert(!this.#isReleased, 'a snapshot is not read after its release');
     return this.#view.scan(range, limits);
   }

@@ -80,7 +80,7 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a scan shows the older of two writes',
-    file: 'src/storage/page-merge.ts',
+    file: 'src/storage/scan-merge.ts',
     text: 'order === 0 && head.sequence > (other as TableEntry).sequence',
     becomes: 'order === 0 && head.sequence < (other as TableEntry).sequence',
   },

@@ -63,7 +63,7 @@ export async function isOwnBackup(
       if (keyspace.isLinearizable) continue;
       for (const part of await sampleSlots(saved, keyspace, cluster)) {
         const bytes = await store.read(part.file, part.offset, part.length);
-        const parts = await new SlotReader(cluster, keyspace).readFirstPage(part.slot);
+        const parts = await new SlotReader(cluster, keyspace).readFirstPortion(part.slot);
         const current = new Set(namesOfCopies(keyspace, parts));
         if (namesOfCopies(keyspace, bytes).some((name) => current.has(name))) return true;
       }

@@ -221,7 +221,7 @@ export class BackupSeries {
           const since = decodeCursor(hasDeletes ? previous?.cursor : undefined);
           const { cursor, flushed } = await fetcher.fetchChanges(
             keyspace.number,
-            snapshot.openPages(keyspace),
+            snapshot.openPortions(keyspace),
             since,
           );
           details.set(keyspace.number, { flushed, cursor: encodeCursor(cursor) });

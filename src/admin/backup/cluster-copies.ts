@@ -54,7 +54,7 @@ export type RestoreOptions = {
   readonly time: string;
   readonly match?: string | undefined;
   readonly dryRun?: boolean | undefined;
-  /** Whether the page has the head of a paged string. */
+  /** Whether the portion has the head of a paged string. */
   readonly hasPagedString?: boolean | undefined;
 };
 
@@ -172,7 +172,7 @@ export class ClusterCopies {
     return true;
   }
 
-  /** Restores a page. Rejects with NOT_UPGRADED if the node is too old for it or an option. */
+  /** Restores a portion. Rejects with NOT_UPGRADED if the node is too old for it or an option. */
   async restore(keyspace: string, options: RestoreOptions, parts: Buffer): Promise<RestoreCounts> {
     const { hasPagedString, ...query } = options;
     // A node of 0.2.0 would store a head that it cannot read, but rejects any value of `dryRun`.

@@ -5,15 +5,15 @@ import { buffer } from 'node:stream/consumers';
 import type { SnapshotResponse } from '../../api/maintenance.ts';
 import { hasCode, KvorumError } from '../../base/errors.ts';
 import {
-  BACKUP_PAGE,
-  BACKUP_PAGE_REQUEST,
+  BACKUP_PORTION,
+  BACKUP_PORTION_REQUEST,
   type BackupCursor,
   KEYSPACE_OUTLINE,
 } from '../../node/backup-format.ts';
 import { queryOf } from '../http-request.ts';
 import { retry } from '../retry.ts';
 import type { ClusterCopies, ClusterKeyspace } from './cluster-copies.ts';
-import type { PageSource } from './slot-fetcher.ts';
+import type { PortionSource } from './slot-fetcher.ts';
 import { SlotReader } from './slot-reader.ts';
 
 /** Number of snapshots that one command takes at most. A rolling restart ends several of them. */
@@ -92,7 +92,7 @@ export class ClusterSnapshot {
     return new SlotReader(this.#cluster, keyspace, this.#pathOf(keyspace));
   }
 
-  openPages(keyspace: ClusterKeyspace): PageSource {
+  openPortions(keyspace: ClusterKeyspace): PortionSource {
     const cluster = this.#cluster;
     const prefix = this.#pathOf(keyspace);
     return {
@@ -100,10 +100,10 @@ export class ClusterSnapshot {
         const path = `${prefix}/outline`;
         return KEYSPACE_OUTLINE.decode(await cluster.request({ method: 'GET', path }, buffer));
       },
-      async readPage(request) {
+      async readPortion(request) {
         const path = `${prefix}/changes`;
-        const body = BACKUP_PAGE_REQUEST.encode(request);
-        return BACKUP_PAGE.decode(await cluster.request({ method: 'POST', path, body }, buffer));
+        const body = BACKUP_PORTION_REQUEST.encode(request);
+        return BACKUP_PORTION.decode(await cluster.request({ method: 'POST', path, body }, buffer));
       },
     };
   }

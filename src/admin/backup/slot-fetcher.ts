@@ -7,8 +7,8 @@ import { ALL_SLOTS, type KeyspaceNumber, type Slot } from '../../base/ids.ts';
 import { SlotSet } from '../../base/slot-set.ts';
 import {
   type BackupCursor,
-  type BackupPage,
-  type BackupPageRequest,
+  type BackupPortion,
+  type BackupPortionRequest,
   decodeItems,
   isPage,
   type KeyspaceOutline,
@@ -30,10 +30,10 @@ export interface FetchCounts {
   bytes: number;
 }
 
-/** A keyspace in a snapshot (keyspace/snapshot/backup-pages.ts). */
-export interface PageSource {
+/** A keyspace in a snapshot (keyspace/snapshot/backup-portions.ts). */
+export interface PortionSource {
   readOutline(): Promise<KeyspaceOutline>;
-  readPage(request: BackupPageRequest): Promise<BackupPage>;
+  readPortion(request: BackupPortionRequest): Promise<BackupPortion>;
 }
 
 export interface FetchTarget {
@@ -58,7 +58,7 @@ export class SlotFetcher {
    */
   async fetchChanges(
     keyspace: KeyspaceNumber,
-    source: PageSource,
+    source: PortionSource,
     previous: BackupCursor,
   ): Promise<Omit<KeyspaceOutline, 'digests'>> {
     const { leftovers, saved } = this.#target;
@@ -69,8 +69,12 @@ export class SlotFetcher {
       return first?.kind === 'whole' && !leftovers.has(first.file) ? each : undefined;
     });
     const sources = [...cursor.sources];
-    for await (const page of readPages(source, { ...previous, sources: baseSources }, changed)) {
-      for (const { part, isDelta, source: current } of page.parts) {
+    for await (const portion of readPortions(
+      source,
+      { ...previous, sources: baseSources },
+      changed,
+    )) {
+      for (const { part, isDelta, source: current } of portion.parts) {
         // After a failover, the parts of one slot may come from different copies.
         const earlier = part.after === undefined ? current : sources[part.slot];
         const isSame = earlier !== undefined && nameSource(earlier) === nameSource(current);
@@ -105,19 +109,20 @@ export class SlotFetcher {
   }
 }
 
-async function* readPages(source: PageSource, base: BackupCursor, slots: SlotSet) {
-  const readAfter = ({ next, parts }: BackupPage) => {
+async function* readPortions(source: PortionSource, base: BackupCursor, slots: SlotSet) {
+  const readAfter = ({ next, parts }: BackupPortion) => {
     if (next === undefined) return undefined;
     const resume = next.after && { after: next.after, isDelta: parts.at(-1)?.isDelta === true };
     const rest = slots.within({ ...ALL_SLOTS, fromSlot: next.slot });
-    return source.readPage({ base, slots: rest, resume });
+    return source.readPortion({ base, slots: rest, resume });
   };
-  let reading = slots.size === 0 ? undefined : source.readPage({ base, slots, resume: undefined });
+  let reading =
+    slots.size === 0 ? undefined : source.readPortion({ base, slots, resume: undefined });
   while (reading !== undefined) {
-    const page = await reading;
-    // The node reads the next page meanwhile. Its failure matters only if it is awaited.
-    reading = readAfter(page);
+    const portion = await reading;
+    // The node reads the next portion meanwhile. Its failure matters only if it is awaited.
+    reading = readAfter(portion);
     reading?.catch(() => undefined);
-    yield page;
+    yield portion;
   }
 }

@@ -3,7 +3,7 @@
 
 import { buffer } from 'node:stream/consumers';
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
-import { type ChunkPage, withCollections } from '../../node/store.ts';
+import { type ChunkPortion, withCollections } from '../../node/store.ts';
 import { keyspacePath, queryOf } from '../http-request.ts';
 import { formatRanges } from '../progress.ts';
 import type { ClusterCopies, ClusterKeyspace } from './cluster-copies.ts';
@@ -12,7 +12,7 @@ const DIGEST_BYTES = 8;
 /** Maximum number of slots per request. Their list takes at most 12 KB in the request path. */
 const SLOTS_PER_REQUEST = 2_048;
 
-interface Page {
+interface Portion {
   readonly parts: Buffer;
   readonly next: string | undefined;
 }
@@ -60,9 +60,9 @@ export class SlotReader {
       const fetchFrom = (from?: string) => {
         return this.#fetch(`copies${queryOf({ slots: ranges, from, merged })}`);
       };
-      for (let fetching: Promise<Page> | undefined = fetchFrom(); fetching !== undefined; ) {
-        const { next, parts }: Page = await fetching;
-        // The node reads the next page meanwhile. Its failure matters only if it is awaited.
+      for (let fetching: Promise<Portion> | undefined = fetchFrom(); fetching !== undefined; ) {
+        const { next, parts }: Portion = await fetching;
+        // The node reads the next portion meanwhile. Its failure matters only if it is awaited.
         fetching = next === undefined ? undefined : fetchFrom(next);
         fetching?.catch(() => undefined);
         yield* withCollections(this.keyspace.number, parts, (cursor) => this.#fetchChunk(cursor));
@@ -71,16 +71,16 @@ export class SlotReader {
   }
 
   /** Returns the first parts of a slot, without the pages of collections. */
-  async readFirstPage(slot: Slot): Promise<Buffer> {
+  async readFirstPortion(slot: Slot): Promise<Buffer> {
     return (await this.#fetch(`copies?slots=${slot}`)).parts;
   }
 
-  async #fetchChunk(cursor: Buffer): Promise<ChunkPage> {
+  async #fetchChunk(cursor: Buffer): Promise<ChunkPortion> {
     const { next, parts } = await this.#fetch(`chunks?from=${cursor.toString('base64url')}`);
     return { parts, next: next === undefined ? undefined : Buffer.from(next, 'base64url') };
   }
 
-  #fetch(resource: string): Promise<Page> {
+  #fetch(resource: string): Promise<Portion> {
     const path = `${this.#path}/${resource}`;
     return this.#cluster.request({ method: 'GET', path }, async (response) => {
       return { parts: await buffer(response), next: response.headers['x-kvorum-next']?.toString() };

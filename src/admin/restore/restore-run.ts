@@ -1,8 +1,9 @@
 // Runs a planned restore (restore-plan.ts): sends the slots that differ from the cluster to a node.
 //
 // Slot digests identify identical slots, which are the majority when restoring into the original
-// cluster. The other slots are sent in pages (restore-pages.ts), several pages concurrently. A dry
-// run sends the same slots, and the node counts their keys instead of writing them.
+// cluster. The other slots are sent in portions (restore-portions.ts), several portions
+// concurrently. A dry run sends the same slots, and the node counts their keys instead of writing
+// them.
 
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { onlySlotOf } from '../../commands/keys/pattern-slot.ts';
@@ -13,7 +14,6 @@ import { hasSameUuid } from '../backup/backup-origin.ts';
 import { corruptionError } from '../backup/backup-store.ts';
 import { totalsOf } from '../backup/saved-slots.ts';
 import { Progress } from '../progress.ts';
-import { type RestorePage, readRestorePages, type SavedContents } from './restore-pages.ts';
 import {
   type DroppedSiblings,
   EXAMPLES,
@@ -21,6 +21,11 @@ import {
   type PlannedKeyspace,
   type RestorePlan,
 } from './restore-plan.ts';
+import {
+  type RestorePortion,
+  readRestorePortions,
+  type SavedContents,
+} from './restore-portions.ts';
 
 export interface RestoredKeyspace extends RestoreCounts {
   readonly name: string;
@@ -33,10 +38,10 @@ interface ComparedKeyspace extends PlannedKeyspace {
   readonly differing: readonly Slot[];
   /** The saved slots that the cluster has unchanged. */
   readonly unchanged: readonly Slot[];
-  restorePage(page: RestorePage): Promise<RestoreCounts>;
+  restorePortion(portion: RestorePortion): Promise<RestoreCounts>;
 }
 
-const CONCURRENT_PAGES = 4;
+const CONCURRENT_PORTIONS = 4;
 const DIGEST_BYTES = 8;
 
 /**
@@ -56,12 +61,12 @@ export async function restoreKeys(plan: RestorePlan): Promise<RestoredKeyspace[]
     for (const keyspace of keyspaces) {
       const { differing, dropped, saved } = keyspace;
       const sum = await countUnchangedKeys(plan, keyspace);
-      const pages = readRestorePages(selectContents(plan, saved, onDamaged), differing);
-      await sendPages(pages, async (page) => {
-        const counts = await keyspace.restorePage(page);
+      const portions = readRestorePortions(selectContents(plan, saved, onDamaged), differing);
+      await sendPortions(portions, async (portion) => {
+        const counts = await keyspace.restorePortion(portion);
         addCounts(sum, counts);
-        done.slots += page.slotCount;
-        done.bytes += page.parts.length;
+        done.slots += portion.slotCount;
+        done.bytes += portion.parts.length;
         done.keys += sumCounts(counts);
         progress.show({ share: done.slots / total, keys: done.keys, bytes: done.bytes });
       });
@@ -94,10 +99,10 @@ async function compareSlots(
   const slots = listMatchingSlots(match);
   if (isDryRun && keyspace.isNew) {
     // No node can count the keys, because a dry run does not define the keyspace.
-    const restorePage = async ({ parts }: RestorePage) => {
+    const restorePortion = async ({ parts }: RestorePortion) => {
       return countSavedKeys(parts, { outcome: 'written', match: plan.glob, nowMs: Date.now() });
     };
-    return { ...keyspace, differing: slots.filter(isSaved), unchanged: [], restorePage };
+    return { ...keyspace, differing: slots.filter(isSaved), unchanged: [], restorePortion };
   }
   const { digests, time } = await cluster.digests(name);
   // A digest covers keys and versions but not values, and two clusters may have identical versions.
@@ -110,7 +115,7 @@ async function compareSlots(
     ...keyspace,
     differing: slots.filter((slot) => (extent === 'all' || isSaved(slot)) && !isUnchanged(slot)),
     unchanged: slots.filter((slot) => isSaved(slot) && isUnchanged(slot)),
-    restorePage: ({ hasPagedString, parts }) => {
+    restorePortion: ({ hasPagedString, parts }) => {
       const options = { extent, time, match, dryRun: isDryRun, hasPagedString };
       return cluster.restore(name, options, parts);
     },
@@ -145,20 +150,21 @@ async function countUnchangedKeys(
     for (const slot of unchanged) sum.left += totalsOf(layers.get(slot) ?? []).keys;
     return sum;
   }
-  for await (const { parts } of readRestorePages(contents, unchanged)) {
+  for await (const { parts } of readRestorePortions(contents, unchanged)) {
     addCounts(sum, countSavedKeys(parts, { outcome: 'left', match, nowMs: Date.now() }));
   }
   return sum;
 }
 
-async function sendPages(
-  pages: AsyncIterable<RestorePage>,
-  send: (page: RestorePage) => Promise<void>,
+async function sendPortions(
+  portions: AsyncIterable<RestorePortion>,
+  send: (portion: RestorePortion) => Promise<void>,
 ): Promise<void> {
   const pending: Promise<void>[] = [];
-  for await (const page of pages) {
-    while (pending.length >= (page.isContinuation ? 1 : CONCURRENT_PAGES)) await pending.shift();
-    const sending = send(page);
+  for await (const portion of portions) {
+    while (pending.length >= (portion.isContinuation ? 1 : CONCURRENT_PORTIONS))
+      await pending.shift();
+    const sending = send(portion);
     // A failure is reported when the request is awaited.
     sending.catch(() => undefined);
     pending.push(sending);

@@ -31,8 +31,8 @@ type KeySize = Pick<KeyMetadata, 'bytes' | 'expiresAt'>;
 type Counts = Pick<CountedSegment, 'bytes' | 'volatileBytes' | 'measuredAt'>;
 
 const NEVER = Number.POSITIVE_INFINITY;
-/** Joining passes over all segments, which costs more than reading a page. */
-const PAGES_PER_JOIN = 64;
+/** Joining passes over all segments, which costs more than reading a portion. */
+const PORTIONS_PER_JOIN = 64;
 
 export class LargeSlot {
   bytes: number;
@@ -47,8 +47,10 @@ export class LargeSlot {
   #keysMax = NEVER;
   /** The index at which the search for a due segment continues. */
   #hand = 0;
-  #pagesRead = 0;
-  /** The keys written since the current page was requested, which the page may not reflect. */
+  #portionsRead = 0;
+  /**
+   * The keys written since the current portion was requested, which the portion may not reflect.
+   */
   #concurrent: Map<string, KeySize> | undefined;
 
   /** Takes over the counts that the ledger has for the slot. */
@@ -100,7 +102,7 @@ export class LargeSlot {
   }
 
   /**
-   * Recounts one page from the start of a segment, and passes its live keys to `visit`. Only one
+   * Recounts one portion from the start of a segment, and passes its live keys to `visit`. Only one
    * call may be in progress. Rejects if Engine.scan does.
    */
   async measure(index: number, visit: KeyVisitor | undefined) {
@@ -139,8 +141,8 @@ export class LargeSlot {
         this.volatileBytes -= replaced.volatileBytes;
       }
       this.dueAt = Math.min(this.dueAt, segment.dueAt);
-      this.#pagesRead += 1;
-      if (this.#pagesRead % PAGES_PER_JOIN === 0) this.#joinEmptySegments();
+      this.#portionsRead += 1;
+      if (this.#portionsRead % PORTIONS_PER_JOIN === 0) this.#joinEmptySegments();
       return { work, expiredBytes: Math.max(0, bytesBefore - this.bytes) };
     } finally {
       this.#concurrent = undefined;

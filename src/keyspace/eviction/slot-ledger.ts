@@ -23,10 +23,10 @@ import { describeStored, type KeyVisitor, SCAN_WORK, workOf } from './key-sizes.
 import { LargeSlot } from './large-slot.ts';
 
 const NEVER = Number.POSITIVE_INFINITY;
-const SCAN_PAGE_OPTIONS = { entriesMax: 500, bytesMax: 1024 * 1024, skipsCorrupt: true };
-/** A slot with more keys, or whose scan has more pages, is counted in segments. */
+const SCAN_LIMITS = { entriesMax: 500, bytesMax: 1024 * 1024, skipsCorrupt: true };
+/** A slot with more keys, or whose scan has more portions, is counted in segments. */
 const SMALL_SLOT_KEYS_MAX = 2_000;
-const SMALL_SLOT_PAGES_MAX = 4;
+const SMALL_SLOT_PORTIONS_MAX = 4;
 /** Work of one call to measure() for a large slot, which takes a few milliseconds. */
 const LARGE_SLOT_WORK = 16_384;
 /**
@@ -309,15 +309,15 @@ export class SlotLedger {
     if (this.isLed(slot)) this.#lists.begin(slot);
     try {
       let range: ScanRange | undefined = { keyspace, fromSlot: slot, toSlot: slot };
-      for (let pages = 0; range !== undefined; pages++) {
-        if (pages === SMALL_SLOT_PAGES_MAX) {
+      for (let portions = 0; range !== undefined; portions++) {
+        if (portions === SMALL_SLOT_PORTIONS_MAX) {
           scanning.slot = -1;
           this.#divide(slot);
           return work;
         }
-        const found = scanLiveKeys(this.#context, range, SCAN_PAGE_OPTIONS);
-        const page = found instanceof Promise ? await found : found;
-        for (const entry of page.entries) {
+        const found = scanLiveKeys(this.#context, range, SCAN_LIMITS);
+        const portion = found instanceof Promise ? await found : found;
+        for (const entry of portion.entries) {
           work += workOf(entry);
           describeStored(facts, entry);
           if (facts.bytes === 0 || hasExpired(facts.expiresAt, nowMs)) continue;
@@ -326,7 +326,7 @@ export class SlotLedger {
           this.#lists.update(slot, facts);
           visit?.(facts);
         }
-        range = page.next;
+        range = portion.next;
         if (range !== undefined) await this.#yield();
       }
       this.#recordMeasurement(slot, tally, nowMs);

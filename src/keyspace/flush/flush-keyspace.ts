@@ -42,7 +42,7 @@ import type { SlotRecord } from '../../replication/replica/written-slots.ts';
 import type { SendRequest } from '../../replication/tombstone-gc/purge.ts';
 import type { Put } from '../../storage/engine-key.ts';
 
-const SCAN_PAGE_OPTIONS = { entriesMax: 500, bytesMax: 1024 * 1024 };
+const SCAN_LIMITS = { entriesMax: 500, bytesMax: 1024 * 1024 };
 /** The keys that survive the drop of a large slot are written again in one batch of this size. */
 const KEPT_BYTES_MAX = 8 * 1024 * 1024;
 /** Attempts to have all these keys in memory at the same moment. */
@@ -169,15 +169,15 @@ export class FlushMember {
     const { clock, engine } = this.#context;
     const at = { keyspace: record.keyspace, slot };
     const range = { keyspace: at.keyspace, fromSlot: slot, toSlot: slot };
-    let page = await engine.scan(range, SCAN_PAGE_OPTIONS);
-    const kept = page.next && (await this.#dropUnwrittenKeys(record, slot));
+    let portion = await engine.scan(range, SCAN_LIMITS);
+    const kept = portion.next && (await this.#dropUnwrittenKeys(record, slot));
     if (kept !== undefined) return await this.#flushKeys(at, kept);
     for (;;) {
-      const keys = page.entries.map(({ key }) => key);
+      const keys = portion.entries.map(({ key }) => key);
       await this.#flushKeys(at, keys);
-      if (page.next === undefined) return;
+      if (portion.next === undefined) return;
       await sleep(clock, 0);
-      page = await engine.scan(page.next, SCAN_PAGE_OPTIONS);
+      portion = await engine.scan(portion.next, SCAN_LIMITS);
     }
   }
 

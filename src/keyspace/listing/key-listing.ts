@@ -1,5 +1,5 @@
-// Lists the keys of the whole cluster page by page, for SCAN, KEYS and FLUSHDB. Keys are ordered by
-// slot, then by key, so a position means the same on every replica. A key that exists from the
+// Lists the keys of the whole cluster in result pages, for SCAN, KEYS and FLUSHDB. Keys are ordered
+// by slot, then by key, so a position means the same on every replica. A key that exists from the
 // first page to the last is returned exactly once, whatever is written meanwhile.
 //
 // A page covers slots with the same primaries. It queries as many replicas as a read would and

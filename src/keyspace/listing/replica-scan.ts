@@ -1,5 +1,5 @@
-// Lists one page of the keys that this node stores, in the order of the engine: by slot, then by
-// key. The work for a page is bounded, and does not depend on the size of the slot.
+// Lists one result page of the keys that this node stores, in the order of the engine: by slot,
+// then by key. The work for a page is bounded, and does not depend on the size of the slot.
 //
 // The replica applies the filter, so the count is a number of matching keys. In each slot the scan
 // skips the keys that lack the literal prefix of the pattern. A page ends at the end of a slot if

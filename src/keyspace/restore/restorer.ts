@@ -163,8 +163,8 @@ export class Restorer {
     const end = endOf(keyspace, parts);
     let from: CopyPosition | undefined = startOf(parts);
     while (from !== undefined && !isReached(end, from)) {
-      const page = await this.#copies.page({ keyspace, slots, from });
-      const present = decodeParts(page.parts).flatMap((part) => decodeKeys(keyspace, part));
+      const portion = await this.#copies.readPortion({ keyspace, slots, from });
+      const present = decodeParts(portion.parts).flatMap((part) => decodeKeys(keyspace, part));
       const within = present.filter(({ at }) => !isBeyond(end, at));
       const pairs: KeyPair[] = [];
       for (const { at, object } of within) {
@@ -179,7 +179,7 @@ export class Restorer {
         });
       }
       await this.#restoreKeys(request, pairs, restored);
-      from = page.next;
+      from = portion.next;
     }
     await this.#restoreKeys(request, saved.slice(savedIndex).map(asAbsent), restored);
   }

@@ -9,7 +9,7 @@ import type { StoredObject } from '../../causality/stored-object.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
 import { StringAssembly } from '../../replication/strings/string-assembly.ts';
-import { type Copies, PAGE_BYTES } from './quorum-copies.ts';
+import { type Copies, PORTION_BYTES } from './quorum-copies.ts';
 import { decodeItems, encodeItems } from './slot-items.ts';
 import { findPagedStrings } from './whole-strings.ts';
 
@@ -21,7 +21,7 @@ const INCOMPLETE = new KvorumError(
 
 const plain = new PlainObject();
 
-/** The copies end early once the assembled strings fill a page. Rejects with NO_ANSWER. */
+/** The copies end early once the assembled strings fill a portion. Rejects with NO_ANSWER. */
 export async function withAssembledStrings(
   context: ReplicationContext,
   keyspace: KeyspaceNumber,
@@ -43,7 +43,7 @@ export async function withAssembledStrings(
     const whole = encodeObject(assembled);
     items[index] = { slot, key, object: whole };
     assembledBytes += whole.length;
-    if (assembledBytes < PAGE_BYTES) continue;
+    if (assembledBytes < PORTION_BYTES) continue;
     return { items: encodeItems(items.slice(0, index + 1)), next: { slot, after: key } };
   }
   return assembledBytes === 0 ? copies : { items: encodeItems(items), next: copies.next };

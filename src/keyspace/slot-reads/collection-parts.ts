@@ -17,14 +17,14 @@ import {
 } from '../../protocol/messages/collection-chunks.ts';
 import { readPart, writePart } from './slot-part.ts';
 
-export interface ChunkPage {
+export interface ChunkPortion {
   /** A part with one chunk. It is empty if the collection must be begun again. */
   readonly parts: Buffer;
   /** The cursor of the next chunk; undefined after the last. */
   readonly next: Buffer | undefined;
 }
 
-export type ReadChunk = (cursor: Buffer) => Promise<ChunkPage>;
+export type ReadChunk = (cursor: Buffer) => Promise<ChunkPortion>;
 
 /** Number of collections whose first chunks are fetched at once. Most have no further chunk. */
 const FETCHED_AT_ONCE = 32;
@@ -44,7 +44,7 @@ export async function* withCollections(
     for (const [index, { partAt, start }] of some.entries()) {
       if (partAt > yielded) yield parts.subarray(yielded, partAt);
       yielded = partAt;
-      yield* chunksFrom(firsts[index] as ChunkPage, start, readChunk);
+      yield* chunksFrom(firsts[index] as ChunkPortion, start, readChunk);
     }
   }
   yield parts.subarray(yielded);
@@ -53,11 +53,11 @@ export async function* withCollections(
 /**
  * The chunks of an abandoned attempt stay in the backup. Without a last chunk they restore nothing.
  */
-async function* chunksFrom(first: ChunkPage, start: Buffer, readChunk: ReadChunk) {
-  for (let page = first, attempts = 1; ; page = await readChunk(page.next ?? start)) {
-    if (page.parts.length > 0) {
-      yield page.parts;
-      if (page.next === undefined) return;
+async function* chunksFrom(first: ChunkPortion, start: Buffer, readChunk: ReadChunk) {
+  for (let portion = first, attempts = 1; ; portion = await readChunk(portion.next ?? start)) {
+    if (portion.parts.length > 0) {
+      yield portion.parts;
+      if (portion.next === undefined) return;
     } else if (++attempts > ATTEMPTS_MAX) {
       const why = 'the leader of a collection kept changing while the collection was read';
       throw new KvorumError('NO_ANSWER', why, 'Run the backup again.');

@@ -60,14 +60,17 @@ test('a stale replica with megabytes of purged keys does not resurrect them', as
   const ends: boolean[] = [];
   let from: CopyPosition | undefined;
   do {
-    const page = await world.settle(copies.page({ keyspace, slots: [slot], from }), 60_000);
-    for (const reader = new ByteReader(page.parts); reader.left > 0; ) {
+    const portion = await world.settle(
+      copies.readPortion({ keyspace, slots: [slot], from }),
+      60_000,
+    );
+    for (const reader = new ByteReader(portion.parts); reader.left > 0; ) {
       const { isLast, items } = readPart(reader);
       ends.push(isLast);
       const keys = new ItemReader(keyspace, items);
       while (keys.next()) found.push(String(keys.key.view()));
     }
-    from = page.next;
+    from = portion.next;
   } while (from !== undefined);
   deepEqual(found, ['{a}begin', '{a}kept']);
   equal(ends.at(-1), true);

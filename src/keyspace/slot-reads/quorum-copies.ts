@@ -30,10 +30,10 @@ import { type CopySource, noResponseError } from './copy-source.ts';
 import { writePart } from './slot-part.ts';
 import type { SlotSurvey, SlotVerdict } from './slot-survey.ts';
 
-export interface CopiesPage {
+export interface CopiesPortion {
   /** The backup parts, encoded by writePart(). */
   readonly parts: Buffer;
-  /** Where the next page begins; undefined if all slots are complete. */
+  /** Where the next portion begins; undefined if all slots are complete. */
   readonly next: CopyPosition | undefined;
 }
 
@@ -41,7 +41,7 @@ export interface CopiesRequest {
   readonly keyspace: KeyspaceNumber;
   /** The slots to read, in ascending order. */
   readonly slots: readonly Slot[];
-  /** The position at which to continue: the `next` field of the previous page. */
+  /** The position at which to continue: the `next` field of the previous portion. */
   readonly from?: CopyPosition | undefined;
   /** Whether the parts are whole instead of chunked (slot-part.ts). */
   readonly includesPages?: boolean | undefined;
@@ -60,8 +60,8 @@ interface SourceRange extends SlotVerdict {
 
 export type Copies = Pick<CopiesReply, 'items' | 'next'>;
 
-/** Maximum size of a page, excluding its last object. */
-export const PAGE_BYTES = 1024 * 1024;
+/** Maximum size of a portion, excluding its last object. */
+export const PORTION_BYTES = 1024 * 1024;
 /** Number of slots whose digests are requested at a time. */
 const SURVEY_SLOTS = 256;
 /** Number of keys that are merged concurrently. */
@@ -96,14 +96,14 @@ export class QuorumCopies {
     return digests;
   }
 
-  /** Reads one page of slots. Rejects with NO_ANSWER, or with the error of a replica. */
-  async page(request: CopiesRequest): Promise<CopiesPage> {
+  /** Reads one portion of slots. Rejects with NO_ANSWER, or with the error of a replica. */
+  async readPortion(request: CopiesRequest): Promise<CopiesPortion> {
     const { slots, from } = request;
     const w = new ByteWriter();
     const wanted = from === undefined ? slots : slots.filter((slot) => slot >= from.slot);
     let next = from !== undefined && from.slot === wanted[0] ? from : startOf(wanted[0]);
     let index = 0;
-    while (next !== undefined && w.length < PAGE_BYTES) {
+    while (next !== undefined && w.length < PORTION_BYTES) {
       const first = next.slot;
       const end = wanted.findIndex((slot) => slot >= first + SURVEY_SLOTS);
       const near = wanted.slice(index, end === -1 ? undefined : end);
@@ -115,7 +115,7 @@ export class QuorumCopies {
     return { parts: w.view(), next };
   }
 
-  /** Reads the object of a single key. Rejects like page(). */
+  /** Reads the object of a single key. Rejects like readPortion(). */
   async readObject(at: KeyAt): Promise<StoredObject> {
     const { keyspace, slot } = at;
     const { placement } = this.#source;
@@ -127,8 +127,8 @@ export class QuorumCopies {
   }
 
   /**
-   * Adds slots until all are complete or the page is full. Returns the position at which to
-   * continue if the page filled up first.
+   * Adds slots until all are complete or the portion is full. Returns the position at which to
+   * continue if the portion filled up first.
    */
   async #addSlots(
     w: ByteWriter,
@@ -142,7 +142,7 @@ export class QuorumCopies {
     const survey = await this.#source.survey({ keyspace, fromSlot, toSlot });
     let index = 0;
     let start: CopyPosition | undefined = from;
-    while (start !== undefined && w.length < PAGE_BYTES) {
+    while (start !== undefined && w.length < PORTION_BYTES) {
       const end = lastWithSameSource(survey, slots, index);
       const verdict = survey.requireVerdictOn(start.slot);
       const range = { ...verdict, keyspace, includesPages, start, toSlot: slots[end] as Slot };
@@ -182,18 +182,18 @@ export class QuorumCopies {
 
   /**
    * Returns the next keys of one slot, merged from all members. The result has at least one key
-   * unless the slot ends first, because a page continues after its last key, so an empty page would
-   * be requested forever.
+   * unless the slot ends first, because a portion continues after its last key, so an empty portion
+   * would be requested forever.
    */
   async #mergedCopies(range: SourceRange): Promise<Copies> {
     for (let { start } = range; ; ) {
-      const copies = await this.#mergedPage({ ...range, start });
+      const copies = await this.#mergedPortion({ ...range, start });
       if (copies.items.length > 0 || copies.next === undefined) return copies;
       start = copies.next;
     }
   }
 
-  async #mergedPage(range: SourceRange): Promise<Copies> {
+  async #mergedPortion(range: SourceRange): Promise<Copies> {
     const { keyspace, members, start } = range;
     const { slot } = start;
     const replies = await Promise.all(members.map((member) => this.#copyOf(member, range)));

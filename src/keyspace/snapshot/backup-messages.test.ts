@@ -5,7 +5,7 @@ import { expectCode, mutants } from '../../../test/support/inputs/test-fuzz.ts';
 import type { Slot } from '../../base/ids.ts';
 import { SlotSet } from '../../base/slot-set.ts';
 import { NO_DIGEST } from '../slot-reads/slot-part.ts';
-import { BACKUP_CURSOR, BACKUP_PAGE, BACKUP_PAGE_REQUEST } from './backup-messages.ts';
+import { BACKUP_CURSOR, BACKUP_PORTION, BACKUP_PORTION_REQUEST } from './backup-messages.ts';
 
 function checkBody<Body>(
   codec: { encode(body: Body): Buffer; decode(bytes: Buffer): Body },
@@ -34,10 +34,10 @@ test('the bodies read back unchanged, and damaged bodies get BAD_BYTES', () => {
   };
   const part = { slot, after, isLast: true, keys: 3, digest: NO_DIGEST, items: after };
   checkBody(BACKUP_CURSOR, base);
-  checkBody(BACKUP_PAGE_REQUEST, {
+  checkBody(BACKUP_PORTION_REQUEST, {
     base,
     slots: SlotSet.of([slot]),
     resume: { after, isDelta: true },
   });
-  checkBody(BACKUP_PAGE, { parts: [{ part, isDelta: true, source }], next: { slot, after } });
+  checkBody(BACKUP_PORTION, { parts: [{ part, isDelta: true, source }], next: { slot, after } });
 });

@@ -1,5 +1,5 @@
 // The binary bodies of the HTTP requests with which `kvorum backup` reads a snapshot
-// (backup-pages.ts). The manifest of a backup keeps the cursor for the next backup.
+// (backup-portions.ts). The manifest of a backup keeps the cursor for the next backup.
 
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
@@ -49,11 +49,11 @@ export interface KeyspaceOutline {
   readonly cursor: BackupCursor;
 }
 
-export interface BackupPageRequest {
+export interface BackupPortionRequest {
   readonly base: BackupCursor;
   /** The slots that remain to be read. */
   readonly slots: SlotSet;
-  /** Where the previous page has ended in the first slot, if it has begun that slot. */
+  /** Where the previous portion has ended in the first slot, if it has begun that slot. */
   readonly resume: { readonly after: Buffer; readonly isDelta: boolean } | undefined;
 }
 
@@ -64,7 +64,7 @@ export interface BackupPart {
   readonly source: SlotSource;
 }
 
-export interface BackupPage {
+export interface BackupPortion {
   readonly parts: readonly BackupPart[];
   /** Undefined if all slots are complete. */
   readonly next: CopyPosition | undefined;
@@ -118,8 +118,8 @@ export const KEYSPACE_OUTLINE = defineBody(
   }),
 );
 
-export const BACKUP_PAGE_REQUEST = defineBody(
-  record<BackupPageRequest>({
+export const BACKUP_PORTION_REQUEST = defineBody(
+  record<BackupPortionRequest>({
     base: CURSOR,
     slots: {
       write: (w, slots) => w.raw(slots.toBits()),
@@ -129,8 +129,8 @@ export const BACKUP_PAGE_REQUEST = defineBody(
   }),
 );
 
-export const BACKUP_PAGE = defineBody(
-  record<BackupPage>({
+export const BACKUP_PORTION = defineBody(
+  record<BackupPortion>({
     parts: list(
       record<BackupPart>({
         part: { write: writePart, read: readPart },

@@ -38,7 +38,7 @@ import type { Placement } from '../slot-reads/slot-survey.ts';
 
 /** A reply takes no further object once it has this size. */
 const REPLY_BYTES = 512 * 1024;
-/** A listing of changes reads at most this many pages of the engine, which may be empty. */
+/** A listing of changes reads at most this many portions of the engine, which may be empty. */
 const SCANS_PER_REPLY = 32;
 const ENTRIES_PER_SCAN = 1_024;
 
@@ -141,12 +141,14 @@ export class LocalSnapshot {
         ...(next.after && { after: next.after }),
       };
       const limits = { entriesMax: ENTRIES_PER_SCAN, bytesMax: REPLY_BYTES - bytes, changedSince };
-      const page = await this.#noteCorruption(range, async () => this.#reader.scan(range, limits));
-      for (const { slot, key, value } of page.entries) {
+      const portion = await this.#noteCorruption(range, async () =>
+        this.#reader.scan(range, limits),
+      );
+      for (const { slot, key, value } of portion.entries) {
         if (wanted.has(slot)) items.push({ slot, key, object: value });
         bytes += key.length + value.length;
       }
-      next = page.next && findPosition(slots, page.next);
+      next = portion.next && findPosition(slots, portion.next);
     }
     const counts = slots.map((slot) => keyCounts?.[slot] ?? 0);
     return { kind: 'snapshot-changed', items: encodeItems(items), next, keyCounts: counts };

@@ -1,4 +1,4 @@
-// Applies the merge function of a keyspace to the objects in a page of a snapshot. An export has
+// Applies the merge function of a keyspace to the objects in a portion of a snapshot. An export has
 // the values that clients read, and only the nodes can run a merge module.
 
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';

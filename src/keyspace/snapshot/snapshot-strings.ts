@@ -1,5 +1,5 @@
-// Puts the bytes of paged strings into a page of an export. Merge functions and siblings need whole
-// values, and so does the command line of 0.2.0.
+// Puts the bytes of paged strings into a portion of an export. Merge functions and siblings need
+// whole values, and so does the command line of 0.2.0.
 
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
@@ -12,14 +12,14 @@ import { bytesOfPage, idOf } from '../../leader/pages/anchor.ts';
 import { PAGE_MISSING } from '../../leader/write-set/write-set-pages.ts';
 import type { SlotAt } from '../../protocol/addressing.ts';
 import { pageKey } from '../../protocol/page-keys.ts';
-import type { CopiesPage } from '../slot-reads/quorum-copies.ts';
+import type { CopiesPortion } from '../slot-reads/quorum-copies.ts';
 import { decodeItems, encodeItems } from '../slot-reads/slot-items.ts';
 import { readPart, writePart } from '../slot-reads/slot-part.ts';
 import { withWholeStrings } from '../slot-reads/whole-strings.ts';
 import { isFlushed, PAGES_PER_REQUEST } from './snapshot-chunks.ts';
 import type { SnapshotSource } from './snapshot-source.ts';
 
-/** A page ends early once its assembled strings have this size. */
+/** A portion ends early once its assembled strings have this size. */
 const ASSEMBLED_BYTES_MAX = 1024 * 1024;
 
 const plain = new PlainObject();
@@ -28,8 +28,8 @@ const plain = new PlainObject();
 export async function assembleStrings(
   source: SnapshotSource,
   keyspace: KeyspaceNumber,
-  { next, parts }: CopiesPage,
-): Promise<CopiesPage> {
+  { next, parts }: CopiesPortion,
+): Promise<CopiesPortion> {
   const w = new ByteWriter(parts.length);
   let assembledBytes = 0;
   for (const r = new ByteReader(parts); r.left > 0; ) {

@@ -1,9 +1,9 @@
 // Snapshots of the whole cluster, which backups and exports read. A snapshot consists of a local
-// snapshot on each live member, and any of these members can serve its next page.
+// snapshot on each live member, and any of these members can serve its next portion.
 // docs/internals/data-transfer.md#snapshots explains the design.
 //
 //   taking    take-snapshot.ts ──► snapshot-member.ts on each member ──► local-snapshot.ts
-//   backups   backup-pages.ts ──► snapshot-source.ts ──► local-snapshot.ts
+//   backups   backup-portions.ts ──► snapshot-source.ts ──► local-snapshot.ts
 //   exports   quorum-copies.ts, snapshot-chunks.ts ──► snapshot-source.ts ──► local-snapshot.ts
 
 import { ByteWriter } from '../../base/bytes.ts';
@@ -16,10 +16,14 @@ import {
 } from '../../protocol/messages/collection-chunks.ts';
 import type { LeaseRequest, SnapshotId } from '../../protocol/messages/snapshot-messages.ts';
 import { slotOf } from '../../ring/slot.ts';
-import { type ChunkPage, encodeChunkPart, withToken } from '../slot-reads/collection-parts.ts';
-import { type CopiesPage, type CopiesRequest, QuorumCopies } from '../slot-reads/quorum-copies.ts';
-import type { BackupPage, BackupPageRequest, KeyspaceOutline } from './backup-messages.ts';
-import { outlineKeyspace, readBackupPage } from './backup-pages.ts';
+import { type ChunkPortion, encodeChunkPart, withToken } from '../slot-reads/collection-parts.ts';
+import {
+  type CopiesPortion,
+  type CopiesRequest,
+  QuorumCopies,
+} from '../slot-reads/quorum-copies.ts';
+import type { BackupPortion, BackupPortionRequest, KeyspaceOutline } from './backup-messages.ts';
+import { outlineKeyspace, readBackupPortion } from './backup-portions.ts';
 import { type LocalSnapshot, lostSnapshotError } from './local-snapshot.ts';
 import { withMergedValues } from './merged-parts.ts';
 import { readSnapshotChunk } from './snapshot-chunks.ts';
@@ -33,7 +37,7 @@ import {
   takeSnapshot,
 } from './take-snapshot.ts';
 
-/** A read gets this multiple of the request timeout, because a page may have large values. */
+/** A read gets this multiple of the request timeout, because a portion may have large values. */
 const READ_TIMEOUT_FACTOR = 3;
 
 export interface SnapshotDependencies extends Omit<TakeDependencies, 'selectKeyspaces'> {
@@ -49,7 +53,7 @@ export interface SnapshotKeyspace {
   readonly name: string;
 }
 
-export interface SnapshotPageRequest extends Omit<CopiesRequest, 'keyspace'> {
+export interface SnapshotPortionRequest extends Omit<CopiesRequest, 'keyspace'> {
   /** Whether strings are whole and the keyspace's merge function is applied, as in a read. */
   readonly isMerged?: boolean | undefined;
 }
@@ -88,17 +92,21 @@ export class Snapshots {
     return await copies.digests(keyspace.number);
   }
 
-  /** See QuorumCopies.page(). */
-  async copies(target: SnapshotKeyspace, request: SnapshotPageRequest): Promise<CopiesPage> {
+  /** See QuorumCopies.readPortion(). */
+  async copies(target: SnapshotKeyspace, request: SnapshotPortionRequest): Promise<CopiesPortion> {
     const { copies, keyspace, source } = await this.#open(target);
-    const page = await source.withFailover(async () => {
-      const stored = await copies.page({ ...request, keyspace: keyspace.number });
+    const portion = await source.withFailover(async () => {
+      const stored = await copies.readPortion({ ...request, keyspace: keyspace.number });
       return request.isMerged ? await assembleStrings(source, keyspace.number, stored) : stored;
     });
-    if (!request.isMerged || keyspace.merge === undefined) return page;
+    if (!request.isMerged || keyspace.merge === undefined) return portion;
     const { merger } = this.#dependencies;
-    const parts = await withMergedValues(page.parts, { keyspace, merger, nowMs: source.wallMs() });
-    return { ...page, parts };
+    const parts = await withMergedValues(portion.parts, {
+      keyspace,
+      merger,
+      nowMs: source.wallMs(),
+    });
+    return { ...portion, parts };
   }
 
   async outline(target: SnapshotKeyspace): Promise<KeyspaceOutline> {
@@ -106,15 +114,18 @@ export class Snapshots {
     return await outlineKeyspace({ copies, source, keyspace: keyspace.number });
   }
 
-  async backupPage(target: SnapshotKeyspace, request: BackupPageRequest): Promise<BackupPage> {
+  async backupPortion(
+    target: SnapshotKeyspace,
+    request: BackupPortionRequest,
+  ): Promise<BackupPortion> {
     const { copies, keyspace, source } = await this.#open(target);
     return await source.withFailover(() => {
-      return readBackupPage({ copies, source, keyspace: keyspace.number }, request);
+      return readBackupPortion({ copies, source, keyspace: keyspace.number }, request);
     });
   }
 
   /** Reads one chunk of a collection; see withCollections(). Also rejects with BAD_BYTES. */
-  async chunk(target: SnapshotKeyspace, encodedCursor: Buffer): Promise<ChunkPage> {
+  async chunk(target: SnapshotKeyspace, encodedCursor: Buffer): Promise<ChunkPortion> {
     const cursor = withToken(decodeCursor(encodedCursor), this.#dependencies.context.random);
     const { keyspace, source } = await this.#open(target);
     const { chunk, next } = await source.withFailover(() => {

@@ -76,8 +76,8 @@ export class ChangeFeed {
   }
 
   /**
-   * Yields one page, whose last event is the next cursor. Rejects with BAD_OPTION, CURSOR_EXPIRED,
-   * NO_SUCH_KEYSPACE, NO_ANSWER, OVERLOADED, and like Consumers.register().
+   * Yields one result page, whose last event is the next cursor. Rejects with BAD_OPTION,
+   * CURSOR_EXPIRED, NO_SUCH_KEYSPACE, NO_ANSWER, OVERLOADED, and like Consumers.register().
    */
   async *read(request: FeedRead): AsyncGenerator<FeedEvent> {
     const own = [...this.#running].filter(

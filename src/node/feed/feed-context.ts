@@ -2,7 +2,7 @@
 
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { FlushMember } from '../../keyspace/flush/flush-keyspace.ts';
-import type { ChunkPage } from '../../keyspace/slot-reads/collection-parts.ts';
+import type { ChunkPortion } from '../../keyspace/slot-reads/collection-parts.ts';
 import type { Merger } from '../../merge/merger.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { PeerResponse } from '../../protocol/cluster-view.ts';
@@ -18,7 +18,7 @@ export interface FeedDependencies {
   /** The node, which is not fully constructed before it opens. */
   readonly node: {
     readonly changeTopology: Controller['change'];
-    readonly backup: { chunk(keyspace: KeyspaceNumber, cursor: Buffer): Promise<ChunkPage> };
+    readonly backup: { chunk(keyspace: KeyspaceNumber, cursor: Buffer): Promise<ChunkPortion> };
   };
 }
 

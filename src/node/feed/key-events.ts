@@ -6,7 +6,7 @@ import { KvorumError } from '../../base/errors.ts';
 import { STUB_EXPIRY } from '../../causality/stub.ts';
 import { descends } from '../../causality/version-vector.ts';
 import { isPagedString, NO_PAGES, sizeOfValue } from '../../datatypes/envelope.ts';
-import type { ChunkPage } from '../../keyspace/slot-reads/collection-parts.ts';
+import type { ChunkPortion } from '../../keyspace/slot-reads/collection-parts.ts';
 import { readPart } from '../../keyspace/slot-reads/slot-part.ts';
 import { hasPagedSibling } from '../../keyspace/slot-reads/whole-strings.ts';
 import { idOf } from '../../leader/pages/anchor.ts';
@@ -58,7 +58,7 @@ export class KeyEvents {
   readonly #participants: Participants;
   readonly #options: EventOptions;
   readonly #nowMs: number;
-  readonly #firstChunks = new Map<KeyState, ChunkPage>();
+  readonly #firstChunks = new Map<KeyState, ChunkPortion>();
 
   constructor(participants: Participants, options: EventOptions) {
     this.#participants = participants;
@@ -121,13 +121,13 @@ export class KeyEvents {
     await Promise.all(fetches);
   }
 
-  #fetchChunk(cursor: Buffer): Promise<ChunkPage> {
+  #fetchChunk(cursor: Buffer): Promise<ChunkPortion> {
     const { context, scope } = this.#participants;
     return context.node.backup.chunk(scope.keyspace, cursor);
   }
 
   async *#readCollection(state: KeyState): AsyncGenerator<KeyEvent> {
-    let fetched = this.#firstChunks.get(state) as ChunkPage;
+    let fetched = this.#firstChunks.get(state) as ChunkPortion;
     this.#firstChunks.delete(state);
     let pageBytes = 0;
     for (;;) {

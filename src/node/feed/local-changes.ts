@@ -69,15 +69,15 @@ async function collect(
   let bytes = 0;
   let range: ScanRange = { keyspace, fromSlot: from.slot, toSlot, after: from.after };
   for (let reads = 0; reads < READS_MAX && count > 0; reads++) {
-    const page = await read(range, READ_LIMITS);
-    for (const { slot, key } of page.keys) {
+    const portion = await read(range, READ_LIMITS);
+    for (const { slot, key } of portion.keys) {
       keys.push({ slot, key });
       bytes += key.length;
       if (keys.length >= count || bytes >= KEY_BYTES_MAX)
         return { keys, next: { slot, after: key } };
     }
-    if (page.next === undefined) return { keys, next: undefined };
-    range = page.next;
+    if (portion.next === undefined) return { keys, next: undefined };
+    range = portion.next;
     await sleep(clock, 0);
   }
   return { keys, next: { slot: range.fromSlot, after: range.after } };

@@ -1,6 +1,6 @@
 // Reads and compares a slot in ranges of keys. The engine stores the keys of a slot in byte order,
-// so a message costs a few pages of a scan however large the slot is. The requester ends a range
-// where its own pages end. A responder that has far more keys in the range stops earlier.
+// so a message costs a few portions of a scan however large the slot is. The requester ends a range
+// where its own portions end. A responder that has far more keys in the range stops earlier.
 //
 //   requester   ├───── range ─────┤├───── range ─────┤
 //   responder   ├─────────────────┤├────────┤ stoppedAt: the next range begins here
@@ -35,11 +35,11 @@ import {
   respondToFingerprints,
 } from './key-fingerprints.ts';
 
-/** One page takes a millisecond or two, after which other work has its turn. */
-const SCAN_PAGE_OPTIONS = { entriesMax: 512, bytesMax: 512 * 1024 };
-/** Pages per range. The responder reads more, so that a few more keys do not make it stop. */
-export const REQUESTER_PAGES = 4;
-const RESPONDER_PAGES = 8;
+/** One portion takes a millisecond or two, after which other work has its turn. */
+const SCAN_LIMITS = { entriesMax: 512, bytesMax: 512 * 1024 };
+/** Portions per range. The responder reads more, so that a few more keys do not make it stop. */
+export const REQUESTER_PORTIONS = 4;
+const RESPONDER_PORTIONS = 8;
 
 export interface RangeAt extends KeyRange {
   readonly keyspace: KeyspaceNumber;
@@ -60,19 +60,19 @@ export function isUpTo(key: Buffer, last: Buffer | undefined): boolean {
 export async function readRange(
   { clock, digestSeed, engine, scans }: ReplicationContext,
   range: RangeAt,
-  pagesMax = RESPONDER_PAGES,
+  portionsMax = RESPONDER_PORTIONS,
 ): Promise<RangeKeys> {
   const { keyspace, slot, last } = range;
   const keys: DigestedKey[] = [];
   let { after } = range;
-  for (let pages = 1; ; pages++) {
+  for (let portions = 1; ; portions++) {
     const rest = { keyspace, fromSlot: slot, toSlot: slot, after };
-    const { entries, next } = await scans.run(() => engine.scan(rest, SCAN_PAGE_OPTIONS));
+    const { entries, next } = await scans.run(() => engine.scan(rest, SCAN_LIMITS));
     for (const entry of entries) {
       if (isUpTo(entry.key, last)) keys.push(digestKey(digestSeed, range, entry));
     }
     after = ifBefore(next?.after, last);
-    if (after === undefined || pages === pagesMax) return { keys, stoppedAt: after };
+    if (after === undefined || portions === portionsMax) return { keys, stoppedAt: after };
     await sleep(clock, 0);
   }
 }

@@ -28,10 +28,10 @@ const RESPONSE_BYTES = 1024 * 1024;
 /** Number of entries read from the engine at a time, which takes a fraction of a millisecond. */
 const SCAN_ENTRIES = 64;
 /**
- * A response ends after this many pages that removed keys have cut short. Otherwise a request would
- * pass over all purged keys of a large slot, and time out.
+ * A response ends after this many portions that removed keys have cut short. Otherwise a request
+ * would pass over all purged keys of a large slot, and time out.
  */
-const SHORT_PAGES_MAX = 8;
+const SHORT_PORTIONS_MAX = 8;
 /** The copier yields to the event loop after this many milliseconds. */
 const STEP_MS = { usual: 0.5, gathering: 10 };
 
@@ -348,19 +348,23 @@ export async function handleCopySlots(
   let range: ScanRange | undefined = { keyspace, fromSlot, toSlot, ...(after && { after }) };
   let last = 0;
   let steppedMs = clock.monotonicMs();
-  let shortPages = 0;
-  while (range !== undefined && items.length < RESPONSE_BYTES && shortPages < SHORT_PAGES_MAX) {
+  let shortPortions = 0;
+  while (
+    range !== undefined &&
+    items.length < RESPONSE_BYTES &&
+    shortPortions < SHORT_PORTIONS_MAX
+  ) {
     const limits = { entriesMax: SCAN_ENTRIES, bytesMax: RESPONSE_BYTES - items.length };
-    const page = await reader.scan(range, limits);
-    for (const entry of page.entries) {
+    const portion = await reader.scan(range, limits);
+    for (const entry of portion.entries) {
       const { length } = entry.value;
       const at = items.begin(key.of(entry), length);
       entry.value.copy(items.buffer, at);
       items.end(at, at + length);
       last = Math.max(last, entry.sequence);
     }
-    if (page.entries.length < SCAN_ENTRIES) shortPages += 1;
-    range = page.next;
+    if (portion.entries.length < SCAN_ENTRIES) shortPortions += 1;
+    range = portion.next;
     if (clock.monotonicMs() - steppedMs < findStepMs(view, keyspace)) continue;
     await new Promise<void>((resolve) => clock.atTickEnd(resolve));
     steppedMs = clock.monotonicMs();

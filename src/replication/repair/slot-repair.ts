@@ -34,7 +34,7 @@ import {
   type KeyDifference,
   keysInBuckets,
 } from './key-fingerprints.ts';
-import { compareRanges, isUpTo, REQUESTER_PAGES, readRange } from './key-ranges.ts';
+import { compareRanges, isUpTo, REQUESTER_PORTIONS, readRange } from './key-ranges.ts';
 import { PacedWindow } from './paced-window.ts';
 
 /** The part of a slot that is still to be compared: all keys after `after`. */
@@ -201,7 +201,7 @@ export class SlotRepair {
       if (part === undefined) break;
       const { slot, after, failures } = part;
       const rest = { keyspace: keyspace.number, slot, after, last: undefined };
-      const ours = await unlessCorrupt(readRange(this.#context, rest, REQUESTER_PAGES));
+      const ours = await unlessCorrupt(readRange(this.#context, rest, REQUESTER_PORTIONS));
       if (ours === undefined) {
         incomplete.add(slot);
         continue;

@@ -2,7 +2,7 @@
 
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { isPage, keyAfterPages } from '../../protocol/page-keys.ts';
-import type { Reader, ScanLimits, ScanPage, ScanRange } from '../../storage/engine.ts';
+import type { Reader, ScanLimits, ScanPortion, ScanRange } from '../../storage/engine.ts';
 
 /** Keys rarely continue with this many bytes 0xff. */
 const HIGH_BYTES = Buffer.alloc(16, 0xff);
@@ -20,7 +20,7 @@ export function scanClientKeys(
   engine: Reader,
   range: ScanRange,
   limits: ScanLimits,
-): MaybePromise<ScanPage> {
+): MaybePromise<ScanPortion> {
   return thenOrNow(engine.scan(range, limits), (found) => {
     const { next } = found;
     const entries = found.entries.filter((entry) => !isPage(entry));

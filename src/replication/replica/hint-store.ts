@@ -33,10 +33,10 @@ export interface HintLimits {
 export const HINT_LIMITS: HintLimits = { bytesMax: 64 * 1024 ** 2, windowMs: 24 * 3_600_000 };
 
 /**
- * A small scan page suffices, because the first hint in a slot nearly always shows whether the slot
- * has any.
+ * A small scan portion suffices, because the first hint in a slot nearly always shows whether the
+ * slot has any.
  */
-const SCAN_PAGE_OPTIONS = { entriesMax: 16, bytesMax: 4 * 1024 };
+const SCAN_LIMITS = { entriesMax: 16, bytesMax: 4 * 1024 };
 
 /** The hints for one target. */
 export interface PendingHints {
@@ -149,14 +149,14 @@ export class HintStore {
     if (this.#pending.size === 0) return false;
     let range: ScanRange | undefined = { keyspace: HINTS_KEYSPACE, fromSlot: slot, toSlot: slot };
     while (range !== undefined) {
-      const page = await this.#engine.scan(range, SCAN_PAGE_OPTIONS);
-      if (page.entries.some((entry) => this.#isKnown(readHint(entry)))) return true;
+      const portion = await this.#engine.scan(range, SCAN_LIMITS);
+      if (portion.entries.some((entry) => this.#isKnown(readHint(entry)))) return true;
       // The scan would pass over all delivered hints of the slot that are not compacted yet. The
       // count is the last resort: it is too low if a hint was dropped during its delivery.
-      if (page.entries.length === 0 && page.next !== undefined) {
+      if (portion.entries.length === 0 && portion.next !== undefined) {
         return this.#engine.countOf(HINTS_KEYSPACE, slot) !== 0;
       }
-      range = page.next;
+      range = portion.next;
     }
     return false;
   }

@@ -9,11 +9,11 @@ import {
   type Entry,
   isCorruption,
   type ScanLimits,
-  type ScanPage,
+  type ScanPortion,
   type ScanRange,
 } from '../../storage/engine.ts';
 
-const SCAN_PAGE_OPTIONS = { entriesMax: 1_000, bytesMax: 1024 * 1024 };
+const SCAN_LIMITS = { entriesMax: 1_000, bytesMax: 1024 * 1024 };
 
 /**
  * Yields all entries of the keyspace, except for slots with corrupt entries, which are added to
@@ -28,7 +28,7 @@ export function readableEntries(
 }
 
 /**
- * Yields the entries of a range. If a page is unreadable, the remaining slots are read one at a
+ * Yields the entries of a range. If a portion is unreadable, the remaining slots are read one at a
  * time.
  */
 async function* entriesIn(
@@ -38,13 +38,13 @@ async function* entriesIn(
 ): AsyncGenerator<Entry, void> {
   let remaining: ScanRange | undefined = range;
   while (remaining !== undefined) {
-    const page: ScanPage | undefined = await readPage(engine, remaining);
-    if (page === undefined) {
+    const portion: ScanPortion | undefined = await readPortion(engine, remaining);
+    if (portion === undefined) {
       yield* entriesBySlot(engine, remaining, unreadable);
       return;
     }
-    yield* page.entries;
-    remaining = page.next;
+    yield* portion.entries;
+    remaining = portion.next;
   }
 }
 
@@ -65,12 +65,12 @@ async function* entriesBySlot(
   }
 }
 
-/** Reads one page. Returns undefined if the page has corrupt entries. */
-async function readPage(
+/** Reads one portion. Returns undefined if the portion has corrupt entries. */
+async function readPortion(
   engine: Engine,
   range: ScanRange,
-  limits: ScanLimits = SCAN_PAGE_OPTIONS,
-): Promise<ScanPage | undefined> {
+  limits: ScanLimits = SCAN_LIMITS,
+): Promise<ScanPortion | undefined> {
   try {
     return await engine.scan(range, limits);
   } catch (error) {
@@ -86,13 +86,13 @@ export async function* readableIn(
   { keyspace, slot }: SlotAt,
 ): AsyncGenerator<Entry, void> {
   let remaining: ScanRange | undefined = { keyspace, fromSlot: slot, toSlot: slot };
-  let limits: ScanLimits = SCAN_PAGE_OPTIONS;
+  let limits: ScanLimits = SCAN_LIMITS;
   while (remaining !== undefined) {
-    const page: ScanPage | undefined = await readPage(engine, remaining, limits);
-    if (page === undefined) limits = { ...SCAN_PAGE_OPTIONS, skipsCorrupt: true };
+    const portion: ScanPortion | undefined = await readPortion(engine, remaining, limits);
+    if (portion === undefined) limits = { ...SCAN_LIMITS, skipsCorrupt: true };
     else {
-      yield* page.entries;
-      remaining = page.next;
+      yield* portion.entries;
+      remaining = portion.next;
     }
   }
 }

@@ -1,10 +1,10 @@
 // Divides a large slot into segments of consecutive keys, so that background work can keep state
 // for each segment, and read only the segments that need it. A slot begins as one segment. Each
-// page that is read from the start of a segment becomes a segment, so the boundaries follow the
+// portion that is read from the start of a segment becomes a segment, so the boundaries follow the
 // keys as they come and go:
 //
 //   before   ├── a ──┼─ b ─┼─────── c ───────┤
-//   page             ├───────────┤
+//   portion             ├───────────┤
 //   after    ├── a ──┼─── new ───┼──── c ────┤
 
 import { copyUnpooled } from '../../base/bytes.ts';
@@ -21,7 +21,7 @@ const SEGMENTS_PREFERRED = 8_192;
 const SEGMENT_KEYS_MIN = 128;
 const SEGMENT_KEYS_MAX = 4_096;
 
-/** Returns the limits of a page that is to become a segment. */
+/** Returns the limits of a portion that is to become a segment. */
 export function segmentLimits(engine: Engine, { keyspace, slot }: SlotAt): ScanLimits {
   const keys = Math.ceil(engine.countOf(keyspace, slot) / SEGMENTS_PREFERRED);
   const entriesMax = Math.min(SEGMENT_KEYS_MAX, Math.max(SEGMENT_KEYS_MIN, keys));
@@ -44,8 +44,8 @@ export function segmentOf<T extends Segment>(segments: readonly T[], key: Buffer
 }
 
 /**
- * Puts the segment of a page at `index`. It ends with the key `last`, or with the slot. Returns the
- * segments that it covers completely. The rest of a partly covered segment keeps its state.
+ * Puts the segment of a portion at `index`. It ends with the key `last`, or with the slot. Returns
+ * the segments that it covers completely. The rest of a partly covered segment keeps its state.
  */
 export function replaceSegments<T extends Segment>(
   segments: T[],

@@ -28,7 +28,7 @@ export interface PurgeCounters {
 }
 
 const NEVER = Number.POSITIVE_INFINITY;
-const SCAN_PAGE_OPTIONS = { entriesMax: 500, bytesMax: 1024 * 1024 };
+const SCAN_LIMITS = { entriesMax: 500, bytesMax: 1024 * 1024 };
 /** Number of keys to process (about two milliseconds of work) before yielding to the event loop. */
 const STEP_KEYS = 500;
 const DISK_READ_CONCURRENCY = 32;
@@ -126,18 +126,18 @@ export class Eraser {
     const { keyspace } = slot;
     let range: ScanRange | undefined = { keyspace, fromSlot: slot.slot, toSlot: slot.slot };
     while (range !== undefined) {
-      const page = await engine.scan(range, SCAN_PAGE_OPTIONS);
-      for (const { key, value } of page.entries) {
+      const portion = await engine.scan(range, SCAN_LIMITS);
+      for (const { key, value } of portion.entries) {
         const fromMs = deadFrom(readVersion(new ByteReader(value)));
         if (fromMs <= pass.nowMs) {
           cost.deadKeys += 1;
           if (this.#eraseKey(pass, slot, key)) await this.#pause(pass);
         } else if (fromMs !== NEVER) dead.addTo(found, key, fromMs);
       }
-      cost.keys += page.entries.length;
-      pass.keys += page.entries.length + 1;
+      cost.keys += portion.entries.length;
+      pass.keys += portion.entries.length + 1;
       if (pass.keys >= STEP_KEYS) await this.#pause(pass);
-      range = page.next;
+      range = portion.next;
     }
   }
 

@@ -173,7 +173,7 @@ class Pair {
       const expected = [...this.model.keys()]
         .filter((name) => name > first && name >= low && name.slice(0, 6) <= high)
         .sort();
-      deepEqual(pagesOf(this.memtable, start, most, most * 20).map(this.#checked), expected);
+      deepEqual(portionsOf(this.memtable, start, most, most * 20).map(this.#checked), expected);
     }
   }
 
@@ -203,7 +203,7 @@ class Pair {
   };
 }
 
-function pagesOf(
+function portionsOf(
   memtable: Memtable,
   range: ScanRange,
   most: number,
@@ -211,13 +211,13 @@ function pagesOf(
 ): TableEntry[] {
   const entries: TableEntry[] = [];
   for (let next: ScanRange | undefined = range; next !== undefined; ) {
-    const page = memtable.scan(next, { entriesMax: most, bytesMax });
-    ok(page.entries.length <= most);
-    const bytes = page.entries.reduce((sum, entry) => sum + bytesOf(entry), 0);
-    ok(bytes <= bytesMax || page.entries.length === 1, 'a page respects its byte limit');
-    ok(page.next === undefined || page.entries.length > 0, 'a page makes progress');
-    entries.push(...page.entries);
-    next = page.next;
+    const portion = memtable.scan(next, { entriesMax: most, bytesMax });
+    ok(portion.entries.length <= most);
+    const bytes = portion.entries.reduce((sum, entry) => sum + bytesOf(entry), 0);
+    ok(bytes <= bytesMax || portion.entries.length === 1, 'a portion respects its byte limit');
+    ok(portion.next === undefined || portion.entries.length > 0, 'a portion makes progress');
+    entries.push(...portion.entries);
+    next = portion.next;
   }
   return entries;
 }
@@ -284,7 +284,7 @@ test('a large slot is paged in order while keys are added to it', () => {
   for (let number = 3000; number < 3100; number++) {
     if (number % 30 === 0) for (let more = 0; more < 500; more++) add(number * 1000 + more);
     add(number);
-    const all = pagesOf(
+    const all = portionsOf(
       memtable,
       { ...makeKey(0, 0, ''), fromSlot: 4 as Slot, toSlot: 4 as Slot },
       1e5,
@@ -319,7 +319,7 @@ test('the memory overhead per key is small', () => {
   for (let number = 0; number < total; number++) {
     memtable.apply(put(makeKey(0, number % 1000, keyOf(number)), Buffer.alloc(100)), number + 1);
   }
-  const payload = pagesOf(
+  const payload = portionsOf(
     memtable,
     { ...makeKey(0, 0, ''), fromSlot: 0 as Slot, toSlot: 1000 as Slot },
     1000,
@@ -349,7 +349,7 @@ test('memory is reused after the last release, and earlier reads stay valid', ()
   const first = new Memtable(SEED, memory);
   first.apply(put(at, Buffer.alloc(100, 'a')), 1);
   const got = first.get(at)?.value;
-  const [scanned] = pagesOf(first, range, 10, 1000);
+  const [scanned] = portionsOf(first, range, 10, 1000);
   first.hold();
   first.release();
   const second = new Memtable(SEED, memory);

@@ -189,8 +189,8 @@ export class Memtable {
     return address === 0 ? undefined : this.#arena.peekAt(address, found);
   }
 
-  /** Returns one page of entries, including removed keys. */
-  scan(range: ScanRange, limits: ScanLimits): MemtablePage {
+  /** Returns one portion of entries, including removed keys. */
+  scan(range: ScanRange, limits: ScanLimits): MemtablePortion {
     const { keyspace, fromSlot, toSlot, after } = range;
     const { changedSince = -1 } = limits;
     const entries: TableEntry[] = [];
@@ -332,12 +332,12 @@ export class MemtableMemory {
   }
 }
 
-export interface MemtablePage {
+export interface MemtablePortion {
   /**
    * The entries in key order; at least one unless the range is empty. Removed keys are included
    * because they hide older entries in tables.
    */
   readonly entries: readonly TableEntry[];
-  /** The range of the next page; undefined if the scan is complete. */
+  /** The range of the next portion; undefined if the scan is complete. */
   readonly next: ScanRange | undefined;
 }

@@ -1,6 +1,7 @@
 // Provides the sorted keys of each slot for scans of a memtable that is still being written. A slot
-// with few keys is sorted for every page. For a large slot the sorted keys are cached, and newly
-// added keys are merged in, so that paging through the slot does not sort it again for every page.
+// with few keys is sorted for every portion. For a large slot the sorted keys are cached, and newly
+// added keys are merged in, so that paging through the slot does not sort it again for every
+// portion.
 
 import { assert } from '../../base/assert.ts';
 import { SLOT_COUNT } from '../../base/ids.ts';
@@ -8,7 +9,7 @@ import type { RecordArena } from './record-arena.ts';
 
 /**
  * Minimum number of keys for which the sort order is cached. Sorting fewer keys costs less than the
- * rest of the work for a page.
+ * rest of the work for a portion.
  */
 const CACHED_KEYS_MIN = 128;
 /** If more than one key in 16 is new, sorting all of them is faster than merging. */

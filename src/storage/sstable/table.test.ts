@@ -254,10 +254,10 @@ test('cursors read ahead, use the cache, and fill it only if allowed', async () 
     equal((await drain(table.cursor(START, undefined, { fillCache: false }))).length, 20_000);
     ok(table.stats().reads <= bytes / (256 * 1024 - 8192) + 1, `${table.stats().reads} reads`);
     equal(cache.stats().blocks, 0);
-    const page = table.cursor(START, undefined);
-    equal((await page.nextBlock())?.[0]?.key.toString(), 'k00000');
+    const portion = table.cursor(START, undefined);
+    equal((await portion.nextBlock())?.[0]?.key.toString(), 'k00000');
     ok(cache.stats().blocks <= 2);
-    await drain(page);
+    await drain(portion);
     const { reads } = table.stats();
     const again = table.cursor(START, undefined);
     let seen = 0;

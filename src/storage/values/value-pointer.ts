@@ -23,7 +23,7 @@ export interface ValuePointer {
   readonly offset: number;
   readonly pieceBytes: number;
   /**
-   * Length of the decoded value. It lets a scan determine how many values fit in a page before
+   * Length of the decoded value. It lets a scan determine how many values fit in a portion before
    * reading them.
    */
   readonly valueBytes: number;

@@ -2,7 +2,7 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import type { ChunkPage } from '../../../../src/keyspace/slot-reads/collection-parts.ts';
+import type { ChunkPortion } from '../../../../src/keyspace/slot-reads/collection-parts.ts';
 import type { Node } from '../../../../src/node/node.ts';
 import { DEFAULT_KEYSPACE } from '../../../../src/protocol/keyspace.ts';
 import { encodeCursor } from '../../../../src/protocol/messages/collection-chunks.ts';
@@ -217,7 +217,7 @@ test('a collection that is being read in chunks keeps its earlier pages', async 
   });
   let text = '';
   while (cursor !== undefined) {
-    const { next, parts }: ChunkPage = await six.world.settle(
+    const { next, parts }: ChunkPortion = await six.world.settle(
       backup.chunk(DEFAULT_KEYSPACE.number, cursor),
     );
     text += parts.toString('latin1');

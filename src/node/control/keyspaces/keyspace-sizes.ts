@@ -4,12 +4,12 @@
 
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { type Clock, sleep } from '../../../host/host.ts';
-import type { Engine, ScanPage, ScanRange } from '../../../storage/engine.ts';
+import type { Engine, ScanPortion, ScanRange } from '../../../storage/engine.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 
 /** Enough for a busy node to scan a million small keys. */
 const SCAN_MS_MAX = 10_000;
-const SCAN_PAGE_LIMITS = { entriesMax: 1_000, bytesMax: 1024 * 1024, skipsCorrupt: true };
+const SCAN_LIMITS = { entriesMax: 1_000, bytesMax: 1024 * 1024, skipsCorrupt: true };
 /** A result is reused for this multiple of the time that its scan took, which bounds the cost. */
 const REUSE_FACTOR = 30;
 /**
@@ -112,10 +112,11 @@ export class KeyspaceSizes {
     const start = { epoch: map.epoch, writtenBytes };
     let bytes = 0;
     while (range !== undefined && bytes <= SCAN_LIMIT_FACTOR * bytesMax) {
-      const page: ScanPage = await engine.scan(range, SCAN_PAGE_LIMITS);
-      for (const { key, value } of page.entries) bytes += key.length + value.length;
-      range = page.next;
-      // A page that is in memory needs no I/O, so the requests of clients would not get their turn.
+      const portion: ScanPortion = await engine.scan(range, SCAN_LIMITS);
+      for (const { key, value } of portion.entries) bytes += key.length + value.length;
+      range = portion.next;
+      // A portion that is in memory needs no I/O, so the requests of clients would not get their
+      // turn.
       if (range !== undefined) await sleep(clock, 0);
     }
     const size = { bytes, slots, isPartial: range !== undefined };

@@ -5,8 +5,8 @@
 // The counts are kept in memory. All slots with the same primaries share a map from expiry time to
 // the number of keys that expire then. Times are rounded up by at most 1/512 of the TTL, which
 // keeps the maps small for any number of keys. Every write updates the maps. Keys written before
-// startup must be read from disk, so they are counted in the background, page by page, after the
-// first query.
+// startup must be read from disk, so they are counted in the background, portion by portion, after
+// the first query.
 //
 // A stub (causality/expired-values.ts) no longer has its expiry time, so a change to a stub
 // decrements a different past bucket than the key was added to. Only the sum over all past buckets
@@ -54,7 +54,7 @@ interface ExpiryGroup {
 interface SlotCount {
   readonly number: number;
   after: Buffer | undefined;
-  /** The buckets of the keys written since the current page was requested, by latin1 name. */
+  /** The buckets of the keys written since the current portion was requested, by latin1 name. */
   concurrent: Map<string, number> | undefined;
 }
 
@@ -66,7 +66,7 @@ const BUCKETS_MAX = 4 * BUCKETS_PER_TTL;
  */
 const STEP_MS = 5;
 const PAUSE_FACTOR = 5;
-const SCAN_PAGE_OPTIONS = { entriesMax: 500, bytesMax: 1024 * 1024 };
+const SCAN_LIMITS = { entriesMax: 500, bytesMax: 1024 * 1024 };
 const NEVER = 0;
 
 export class ExpiringKeys {
@@ -244,7 +244,7 @@ export class ExpiringKeys {
     const hasTime = () => !this.#isClosed && clock.monotonicMs() - fromMs <= STEP_MS;
     for (const number of this.#uncounted) {
       try {
-        while (this.#uncounted.has(number) && hasTime()) await this.#countPage(number);
+        while (this.#uncounted.has(number) && hasTime()) await this.#countPortion(number);
       } catch (error) {
         // Unreadable keys are not counted now. They are counted when a repair rewrites them.
         if (!(error instanceof KvorumError)) throw error;
@@ -256,15 +256,15 @@ export class ExpiringKeys {
     this.#countLater((clock.monotonicMs() - fromMs) * PAUSE_FACTOR);
   }
 
-  /** Counts the next page of the first uncounted slot. */
-  async #countPage(number: number): Promise<void> {
+  /** Counts the next portion of the first uncounted slot. */
+  async #countPortion(number: number): Promise<void> {
     const keyspace = Math.floor(number / SLOT_COUNT) as KeyspaceNumber;
     const slot = (number % SLOT_COUNT) as Slot;
     const counting = (this.#counting ??= { number, after: undefined, concurrent: undefined });
     assert(counting.number === number, 'slots are counted one at a time');
     const concurrent = (counting.concurrent = new Map<string, number>());
     const range = { keyspace, fromSlot: slot, toSlot: slot, after: counting.after };
-    const { entries, next } = await scanClientKeys(this.#context.engine, range, SCAN_PAGE_OPTIONS);
+    const { entries, next } = await scanClientKeys(this.#context.engine, range, SCAN_LIMITS);
     // A recount has begun meanwhile.
     if (this.#counting !== counting) return;
     const last = next?.after;

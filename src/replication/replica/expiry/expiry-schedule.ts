@@ -1,12 +1,12 @@
 // Finds the keys of a slot that are due, when the index of expiring keys has no room for them. It
 // knows the earliest time in each segment of the slot (slot-segments.ts). After one pass over the
-// slot, an expiry therefore costs one page, however many keys the slot has.
+// slot, an expiry therefore costs one portion, however many keys the slot has.
 //
 // Invariant: the time of a segment is no later than any time noted for its keys since it was read.
 
 import { sleep } from '../../../host/host.ts';
 import type { SlotAt } from '../../../protocol/addressing.ts';
-import { type Entry, isCorruption, type ScanPage } from '../../../storage/engine.ts';
+import { type Entry, isCorruption, type ScanPortion } from '../../../storage/engine.ts';
 import type { BaseContext } from '../base-context.ts';
 import { scanClientKeys } from '../client-keys.ts';
 import { replaceSegments, type Segment, segmentLimits, segmentOf } from '../slot-segments.ts';
@@ -16,8 +16,8 @@ interface TimedSegment extends Segment {
 }
 
 const NEVER = Number.POSITIVE_INFINITY;
-/** Number of pages between two pauses, which take about a millisecond. */
-const STEP_PAGES = 4;
+/** Number of portions between two pauses, which take about a millisecond. */
+const STEP_PORTIONS = 4;
 
 export class ExpirySchedule {
   readonly #context: BaseContext;
@@ -26,7 +26,7 @@ export class ExpirySchedule {
   #segments: TimedSegment[] = [{ after: undefined, dueMs: 0 }];
   /** Segments whose keys are gone are never due. At this number, a new pass removes them. */
   #segmentsMax = NEVER;
-  /** The notes since the current page was requested, which the page may not reflect. */
+  /** The notes since the current portion was requested, which the portion may not reflect. */
   #concurrent: { readonly key: Buffer; readonly dueMs: number }[] | undefined;
 
   /** Reading pauses for `pauseFactor` times the time that it has taken. */
@@ -57,33 +57,33 @@ export class ExpirySchedule {
       this.#segments = [{ after: undefined, dueMs: 0 }];
     const segments = this.#segments;
     const isFullPass = segments.length === 1;
-    let pages = 0;
+    let portions = 0;
     let steppedMs = clock.monotonicMs();
     for (let index = 0; index < segments.length; index++) {
       const { after, dueMs } = segments[index] as TimedSegment;
       if (dueMs > nowMs) continue;
       const concurrent = (this.#concurrent = []);
-      let page: ScanPage;
+      let portion: ScanPortion;
       try {
-        page = await this.#readPage(after);
+        portion = await this.#readPortion(after);
       } finally {
         this.#concurrent = undefined;
       }
       replaceSegments(segments, index, {
         segment: { after, dueMs: NEVER },
-        last: page.next?.after,
+        last: portion.next?.after,
       });
       for (const { key, dueMs: notedMs } of concurrent) this.note(key, notedMs);
-      visit(page.entries);
-      pages += 1;
-      if (pages % STEP_PAGES !== 0) continue;
+      visit(portion.entries);
+      portions += 1;
+      if (portions % STEP_PORTIONS !== 0) continue;
       await sleep(clock, this.#pauseFactor * (clock.monotonicMs() - steppedMs));
       steppedMs = clock.monotonicMs();
     }
     if (isFullPass) this.#segmentsMax = 4 * segments.length;
   }
 
-  async #readPage(after: Buffer | undefined): Promise<ScanPage> {
+  async #readPortion(after: Buffer | undefined): Promise<ScanPortion> {
     const { engine } = this.#context;
     const { keyspace, slot } = this.#at;
     const range = { keyspace, fromSlot: slot, toSlot: slot, after };

@@ -16,11 +16,11 @@ import {
   estimateEntries,
   type IndexState,
   LiveSpans,
-  type RangePage,
+  type RangePortion,
   type Span,
 } from './live-spans.ts';
 
-const PAGE_LIMITS = { entriesMax: 512, bytesMax: 512 * 1024, isPrefixEnough: true };
+const PORTION_LIMITS = { entriesMax: 512, bytesMax: 512 * 1024, isPrefixEnough: true };
 /** An update works in steps of this duration. Beside clients it takes a fifth of the time. */
 const STEP_MS = 2;
 const PAUSE_FACTOR = 4;
@@ -140,14 +140,14 @@ export class LiveIndex implements IndexState {
     await this.#pauseIfDue();
   }
 
-  /** Divides the first page of the range that ends with `last`. Returns whether more is left. */
+  /** Divides the first portion of the range that ends with `last`. Returns whether more is left. */
   async #divide(indexed: IndexedSlot, last: string): Promise<boolean> {
     const { spans } = indexed;
     const range = spans.beginDivision(last);
     try {
-      const page = await this.#readPage(indexed, range);
+      const portion = await this.#readPortion(indexed, range);
       const bytesBefore = spans.list.bytes;
-      const hasRest = spans.endDivision(range, page, this);
+      const hasRest = spans.endDivision(range, portion, this);
       this.#bytes += spans.list.bytes - bytesBefore;
       return hasRest;
     } catch (error) {
@@ -156,16 +156,19 @@ export class LiveIndex implements IndexState {
     }
   }
 
-  async #readPage({ keyspace, slot }: SlotAt, span: Span): Promise<RangePage> {
+  async #readPortion({ keyspace, slot }: SlotAt, span: Span): Promise<RangePortion> {
     const after = keyBefore(Buffer.from(span.first, 'latin1'));
     const range = { keyspace, fromSlot: slot, toSlot: slot, after };
-    const entriesMax = Math.min(PAGE_LIMITS.entriesMax, estimateEntries(span));
-    const page = await scanClientKeys(this.#context.engine, range, { ...PAGE_LIMITS, entriesMax });
-    const keys = page.entries.map(({ key, value }) => ({
+    const entriesMax = Math.min(PORTION_LIMITS.entriesMax, estimateEntries(span));
+    const portion = await scanClientKeys(this.#context.engine, range, {
+      ...PORTION_LIMITS,
+      entriesMax,
+    });
+    const keys = portion.entries.map(({ key, value }) => ({
       key: key.toString('latin1'),
       deadFromMs: deadFrom(readVersion(new ByteReader(value))),
     }));
-    return { keys, next: page.next && findFirstKeyOf(page.next) };
+    return { keys, next: portion.next && findFirstKeyOf(portion.next) };
   }
 
   async #pauseIfDue(): Promise<void> {

@@ -8,7 +8,7 @@ import {
   type Entry,
   KeySpan,
   type ScanLimits,
-  type ScanPage,
+  type ScanPortion,
   type ScanRange,
   StoredSpan,
 } from '../../../storage/engine.ts';
@@ -19,12 +19,12 @@ import { estimateEntries, GAP_KEYS_MIN, isSingleKey, type Span } from './live-sp
 
 type ScanContext = Pick<ReplicaContext, 'dead' | 'engine' | 'liveIndex'>;
 
-/** Like scanClientKeys(), but the page may omit keys that are deleted or expired. */
+/** Like scanClientKeys(), but the portion may omit keys that are deleted or expired. */
 export function scanLiveKeys(
   context: ScanContext,
   range: ScanRange,
   limits: ScanLimits,
-): MaybePromise<ScanPage> {
+): MaybePromise<ScanPortion> {
   const { engine, liveIndex } = context;
   if (!liveIndex.isUsedFor(range.keyspace)) return scanClientKeys(engine, range, limits);
   return new LiveScan(context, range, limits).run();
@@ -51,7 +51,7 @@ class LiveScan {
     this.#bytesLeft = limits.bytesMax;
   }
 
-  async run(): Promise<ScanPage> {
+  async run(): Promise<ScanPortion> {
     const { engine, liveIndex } = this.#context;
     const { keyspace, toSlot } = this.#range;
     while (this.#slot <= toSlot) {
@@ -74,7 +74,7 @@ class LiveScan {
     this.#after = undefined;
   }
 
-  /** A read that finds nothing also counts, so that the work for a page is bounded. */
+  /** A read that finds nothing also counts, so that the work for a portion is bounded. */
   #add(entries: readonly Entry[]): void {
     this.#entries.push(...entries);
     this.#entriesLeft -= Math.max(1, entries.length);

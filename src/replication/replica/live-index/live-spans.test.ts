@@ -16,14 +16,16 @@ class ModelSlot {
     this.spans.noteWrite(life, this);
   }
 
-  /** Divides one page, which misses the writes. Returns false if no range is due. */
-  divide(pageKeys: number, writes: readonly KeyLife[]): boolean {
+  /** Divides one portion, which misses the writes. Returns false if no range is due. */
+  divide(portionKeys: number, writes: readonly KeyLife[]): boolean {
     this.spans.removeExpiredKeys(this.nowMs);
     const [due] = this.spans.listDueRanges(this.nowMs);
     const range = due && this.spans.beginDivision(due.last);
     const rest = [...this.deaths.keys()].sort().filter((key) => range && key >= range.first);
-    const keys = rest.slice(0, pageKeys).map((key) => ({ key, deadFromMs: this.deaths.get(key)! }));
-    const next = rest.length > pageKeys ? `${rest[pageKeys - 1]}\0` : undefined;
+    const keys = rest
+      .slice(0, portionKeys)
+      .map((key) => ({ key, deadFromMs: this.deaths.get(key)! }));
+    const next = rest.length > portionKeys ? `${rest[portionKeys - 1]}\0` : undefined;
     for (const life of writes) this.write(life);
     if (range !== undefined) this.spans.endDivision(range, { keys, next }, this);
     return range !== undefined;
@@ -44,15 +46,15 @@ test('every live key is in a span, also with concurrent writes and without memor
   });
   const step = fc.record({
     writes: fc.array(life, { maxLength: 40, size: 'max' }),
-    pageKeys: fc.integer({ min: 1, max: 60 }),
+    portionKeys: fc.integer({ min: 1, max: 60 }),
     isFull: fc.boolean(),
   });
   const property = fc.property(fc.array(step, { maxLength: 20, size: 'max' }), (steps) => {
     const slot = new ModelSlot();
-    for (const { writes, pageKeys, isFull } of steps) {
+    for (const { writes, portionKeys, isFull } of steps) {
       slot.nowMs += 1;
       slot.isFull = isFull;
-      slot.divide(pageKeys, writes);
+      slot.divide(portionKeys, writes);
       slot.assertComplete();
     }
   });

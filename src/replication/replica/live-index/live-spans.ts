@@ -26,9 +26,9 @@ export interface KeyLife {
 }
 
 /** The first keys of a range, as the engine has returned them. */
-export interface RangePage {
+export interface RangePortion {
   readonly keys: readonly KeyLife[];
-  /** The first key that the page does not cover; undefined at the end of the slot. */
+  /** The first key that the portion does not cover; undefined at the end of the slot. */
   readonly next: string | undefined;
 }
 
@@ -58,7 +58,7 @@ export class LiveSpans {
   readonly list = new SpanList<Span>();
   /** The net number of single keys that writes have added. */
   #addedCount = 0;
-  /** The writes since beginDivision(), which the page may have missed. */
+  /** The writes since beginDivision(), which the portion may have missed. */
   #concurrent: KeyLife[] | undefined;
 
   constructor({ isEmpty }: { readonly isEmpty: boolean }) {
@@ -110,7 +110,7 @@ export class LiveSpans {
     });
   }
 
-  /** Returns the current range that ends with `last`. Must precede the read of its page. */
+  /** Returns the current range that ends with `last`. Must precede the read of its portion. */
   beginDivision(last: string): Span {
     const range = this.list.findFrom(last);
     assert(range?.last === last, 'only a division removes a range');
@@ -118,10 +118,12 @@ export class LiveSpans {
     return range;
   }
 
-  /** Replaces the start of the range by the spans of the page. Returns whether a range is left. */
-  endDivision({ first, last }: Bounds, { keys, next }: RangePage, state: IndexState): boolean {
+  /**
+   * Replaces the start of the range by the spans of the portion. Returns whether a range is left.
+   */
+  endDivision({ first, last }: Bounds, { keys, next }: RangePortion, state: IndexState): boolean {
     const concurrent = this.#concurrent;
-    assert(concurrent !== undefined, 'writes are recorded while a page is read');
+    assert(concurrent !== undefined, 'writes are recorded while a portion is read');
     this.#concurrent = undefined;
     this.list.remove(last);
     const inRange = keys.filter(({ key }) => key >= first && key <= last);

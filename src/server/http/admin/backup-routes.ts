@@ -1,7 +1,7 @@
-// Routes that read the current contents of slots, and restore the pages of a backup. A page is read
-// from a quorum and leaves no state on the node, so any node can serve the next page. Backups use
-// the reading routes only with --no-snapshot, and otherwise snapshot-routes.ts.
-// keyspace/slot-reads/slot-part.ts describes the page format.
+// Routes that read the current contents of slots, and restore the portions of a backup. A portion
+// is read from a quorum and leaves no state on the node, so any node can serve the next portion.
+// Backups use the reading routes only with --no-snapshot, and otherwise snapshot-routes.ts.
+// keyspace/slot-reads/slot-part.ts describes the portion format.
 
 import type { FastifyReply } from 'fastify';
 import Type from 'typebox';
@@ -11,8 +11,8 @@ import { hasCode } from '../../../base/errors.ts';
 import { parseClientGlob } from '../../../base/glob.ts';
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import {
-  type ChunkPage,
-  type CopiesPage,
+  type ChunkPortion,
+  type CopiesPortion,
   type CopyPosition,
   RESTORE_EXTENTS,
 } from '../../../node/store.ts';
@@ -20,18 +20,19 @@ import { badRequest } from '../problem.ts';
 import { BYTES, KeyspaceParams, NO_KEYSPACE, route } from '../route.ts';
 
 /**
- * Maximum request body size. A page holds 1 MiB plus one more object, which may have many siblings.
+ * Maximum request body size. A portion holds 1 MiB plus one more object, which may have many
+ * siblings.
  */
 const BODY_BYTES_MAX = 64 * 1024 * 1024;
 
 const TIME_HEADER = { 'X-Kvorum-Time': text('The `time` for a restore that starts now.') };
 export const NEXT_HEADER = {
-  'X-Kvorum-Next': text('`from` of the next page; absent on the last page.'),
+  'X-Kvorum-Next': text('`from` of the next portion; absent on the last portion.'),
 };
 
-export const PAGE_QUERY = {
+export const PORTION_QUERY = {
   slots: text('Ascending: `0-99,105`.'),
-  from: optional(text('X-Kvorum-Next of the previous page.')),
+  from: optional(text('X-Kvorum-Next of the previous portion.')),
 };
 export const CHUNK_QUERY = { from: text('A cursor in base64url, such as X-Kvorum-Next.') };
 
@@ -51,14 +52,17 @@ export const BACKUP_ROUTES = [
   }),
   route('GET /v1/keyspaces/:keyspace/copies', {
     id: 'getCopies',
-    summary: 'Get all keys of the given slots with their siblings, one page at a time',
+    summary: 'Get all keys of the given slots with their siblings, one portion at a time',
     isLogged: true,
     params: KeyspaceParams,
-    query: exactObject(PAGE_QUERY),
-    returns: ['A page.', BYTES, NEXT_HEADER],
+    query: exactObject(PORTION_QUERY),
+    returns: ['A portion.', BYTES, NEXT_HEADER],
     problems: NO_KEYSPACE,
     async run({ node, keyspace: { number: keyspace }, query, reply }) {
-      return sendPage(reply, await node.backup.copies({ keyspace, ...parsePageQuery(query) }));
+      return sendPortion(
+        reply,
+        await node.backup.copies({ keyspace, ...parsePortionQuery(query) }),
+      );
     },
   }),
   route('GET /v1/keyspaces/:keyspace/chunks', {
@@ -76,7 +80,7 @@ export const BACKUP_ROUTES = [
   route('POST /v1/keyspaces/:keyspace/copies', {
     id: 'restoreCopies',
     summary: 'Restore keys from a backup',
-    description: 'The body is one page of a backup. The request is safe to retry.',
+    description: 'The body is one portion of a backup. The request is safe to retry.',
     params: KeyspaceParams,
     query: exactObject({
       extent: Type.Enum([...RESTORE_EXTENTS], {
@@ -103,11 +107,11 @@ export const BACKUP_ROUTES = [
 ];
 
 /** Throws BAD_REQUEST. */
-export function parsePageQuery({ slots, from }: { slots: string; from?: string | undefined }) {
+export function parsePortionQuery({ slots, from }: { slots: string; from?: string | undefined }) {
   return { slots: parseSlots(slots), from: from === undefined ? undefined : parsePosition(from) };
 }
 
-export function sendPage(reply: FastifyReply, { next, parts }: CopiesPage): FastifyReply {
+export function sendPortion(reply: FastifyReply, { next, parts }: CopiesPortion): FastifyReply {
   if (next !== undefined) reply.header('x-kvorum-next', formatPosition(next));
   return reply.type('application/octet-stream').send(parts);
 }
@@ -116,7 +120,7 @@ export function sendPage(reply: FastifyReply, { next, parts }: CopiesPage): Fast
 export async function sendChunk(
   reply: FastifyReply,
   from: string,
-  readChunk: (cursor: Buffer) => Promise<ChunkPage>,
+  readChunk: (cursor: Buffer) => Promise<ChunkPortion>,
 ): Promise<FastifyReply> {
   const { next, parts } = await readChunk(Buffer.from(from, 'base64url')).catch((error) => {
     if (!hasCode(error, 'BAD_BYTES')) throw error;
@@ -153,7 +157,7 @@ function parsePosition(text: string): CopyPosition {
   if (slot === '' || Number(slot) >= SLOT_COUNT) {
     throw badRequest(
       `"${text}" is not a valid position`,
-      'Send X-Kvorum-Next of the previous page, or omit it.',
+      'Send X-Kvorum-Next of the previous portion, or omit it.',
     );
   }
   const key = after === undefined ? undefined : Buffer.from(after, 'base64url');

@@ -1,14 +1,14 @@
 // Routes behind `kvorum backup` and `kvorum export`: they take a snapshot of the cluster, and read
-// it page by page. Any node that was running when the snapshot was taken can serve the next page.
-// The pages of an export have the same format as those of backup-routes.ts.
+// it portion by portion. Any node that was running when the snapshot was taken can serve the next
+// portion. The portions of an export have the same format as those of backup-routes.ts.
 
 import Type from 'typebox';
 import { SnapshotResponse } from '../../../api/maintenance.ts';
 import { boolean, exactObject, integer, optional, text } from '../../../api/schema.ts';
 import { hasCode } from '../../../base/errors.ts';
 import {
-  BACKUP_PAGE,
-  BACKUP_PAGE_REQUEST,
+  BACKUP_PORTION,
+  BACKUP_PORTION_REQUEST,
   KEYSPACE_OUTLINE,
   SNAPSHOT_RENEWAL_MS,
 } from '../../../node/store.ts';
@@ -18,10 +18,10 @@ import { accountOf } from '../route-rights.ts';
 import {
   CHUNK_QUERY,
   NEXT_HEADER,
-  PAGE_QUERY,
-  parsePageQuery,
+  PORTION_QUERY,
+  parsePortionQuery,
   sendChunk,
-  sendPage,
+  sendPortion,
 } from './backup-routes.ts';
 import { withOptions } from './keyspace-routes.ts';
 
@@ -39,7 +39,7 @@ const Count = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
 const IdResponse = Type.Object({ id: integer() });
 
 /** A cursor has a watermark for each member, and each watermark has an entry for each member. */
-const PAGE_REQUEST_BYTES_MAX = 4 * 1024 * 1024;
+const PORTION_REQUEST_BYTES_MAX = 4 * 1024 * 1024;
 const RETENTION_MS_MAX = 30 * 86_400_000;
 
 const LOST = { 410: 'This node does not have the snapshot, or too few other nodes have it.' };
@@ -110,18 +110,18 @@ export const SNAPSHOT_ROUTES = [
   }),
   route('GET /v1/snapshots/:id/keyspaces/:name/copies', {
     id: 'getSnapshotCopies',
-    summary: 'Get all keys of the given slots from a snapshot, one page at a time',
+    summary: 'Get all keys of the given slots from a snapshot, one portion at a time',
     isLogged: true,
     params: KeyspaceParams,
     query: exactObject({
-      ...PAGE_QUERY,
+      ...PORTION_QUERY,
       merged: optional(boolean('Applies the merge function of the keyspace to siblings.')),
     }),
-    returns: ['A page.', BYTES, NEXT_HEADER],
+    returns: ['A portion.', BYTES, NEXT_HEADER],
     problems: READ_PROBLEMS,
     async run({ node, params, query, reply }) {
-      const request = { ...parsePageQuery(query), isMerged: query.merged };
-      return sendPage(reply, await node.snapshots.copies(params, request));
+      const request = { ...parsePortionQuery(query), isMerged: query.merged };
+      return sendPortion(reply, await node.snapshots.copies(params, request));
     },
   }),
   route('GET /v1/snapshots/:id/keyspaces/:name/chunks', {
@@ -148,16 +148,16 @@ export const SNAPSHOT_ROUTES = [
   }),
   route('POST /v1/snapshots/:id/keyspaces/:name/changes', {
     id: 'getSnapshotChanges',
-    summary: 'Get what has changed in the given slots since a backup, one page at a time',
+    summary: 'Get what has changed in the given slots since a backup, one portion at a time',
     description: 'The body has the slots and the cursor of that backup. Nothing is changed.',
     params: KeyspaceParams,
     body: BYTES,
-    bodyLimit: PAGE_REQUEST_BYTES_MAX,
-    returns: ['A page.', BYTES],
+    bodyLimit: PORTION_REQUEST_BYTES_MAX,
+    returns: ['A portion.', BYTES],
     problems: READ_PROBLEMS,
     async run({ node, params, bytes, reply }) {
-      const page = await node.snapshots.backupPage(params, decodePageRequest(bytes));
-      return reply.type('application/octet-stream').send(BACKUP_PAGE.encode(page));
+      const portion = await node.snapshots.backupPortion(params, decodePortionRequest(bytes));
+      return reply.type('application/octet-stream').send(BACKUP_PORTION.encode(portion));
     },
   }),
 ];
@@ -199,11 +199,14 @@ export const BACKUP_CONSUMER_ROUTES = [
 ];
 
 /** Throws BAD_REQUEST. */
-function decodePageRequest(bytes: Buffer) {
+function decodePortionRequest(bytes: Buffer) {
   try {
-    return BACKUP_PAGE_REQUEST.decode(bytes);
+    return BACKUP_PORTION_REQUEST.decode(bytes);
   } catch (error) {
     if (!hasCode(error, 'BAD_BYTES')) throw error;
-    throw badRequest('the body is not a request for a page', 'Use kvorum backup of this release.');
+    throw badRequest(
+      'the body is not a request for a portion',
+      'Use kvorum backup of this release.',
+    );
   }
 }

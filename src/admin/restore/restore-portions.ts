@@ -18,10 +18,10 @@ import type { BackupStore } from '../backup/backup-store.ts';
 import { LayerReader } from '../backup/layer-reader.ts';
 import type { SlotLayers } from '../backup/saved-slots.ts';
 
-/** A page takes no further part once it has this size. */
-const PAGE_BYTES = 1024 * 1024;
+/** A portion takes no further part once it has this size. */
+const PORTION_BYTES = 1024 * 1024;
 /** Limits the work of a request that deletes the keys of slots which the backup has few keys in. */
-const SLOTS_PER_PAGE = 256;
+const SLOTS_PER_PORTION = 256;
 
 export interface SavedContents {
   readonly store: BackupStore;
@@ -34,20 +34,20 @@ export interface SavedContents {
   onDamaged(key: Buffer): void;
 }
 
-export interface RestorePage {
+export interface RestorePortion {
   readonly parts: Buffer;
-  /** Whether the page continues a collection, so that it must wait for the earlier pages. */
+  /** Whether the portion continues a collection, so that it must wait for the earlier portions. */
   readonly isContinuation: boolean;
-  /** Number of slots that end in the page. */
+  /** Number of slots that end in the portion. */
   readonly slotCount: number;
   readonly hasPagedString: boolean;
 }
 
-/** Yields the pages for these ascending slots. A slot that the backup lacks is sent as empty. */
-export async function* readRestorePages(
+/** Yields the portions for these ascending slots. A slot that the backup lacks is sent as empty. */
+export async function* readRestorePortions(
   contents: SavedContents,
   slots: Iterable<Slot>,
-): AsyncGenerator<RestorePage> {
+): AsyncGenerator<RestorePortion> {
   const reader = new LayerReader(contents.store, contents.layers);
   const w = new ByteWriter();
   let isContinuation = false;
@@ -62,7 +62,7 @@ export async function* readRestorePages(
         hasPagedString ||= value !== undefined && isPagedString(value);
       }
       if (part.isLast) slotCount += 1;
-      if (w.length < PAGE_BYTES && slotCount < SLOTS_PER_PAGE) continue;
+      if (w.length < PORTION_BYTES && slotCount < SLOTS_PER_PORTION) continue;
       yield { parts: w.copy(), isContinuation, slotCount, hasPagedString };
       w.clear();
       isContinuation = false;

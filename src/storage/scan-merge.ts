@@ -1,21 +1,22 @@
-// Merges one page of a scan from all memtables and tables that overlap its range. For each key, the
-// page contains the entry with the highest sequence, unless that entry is a removal or was dropped.
-// Memory use is limited to the page plus one entry, block or memtable page per source.
+// Merges one portion of a scan from all memtables and tables that overlap its range. For each key,
+// the portion contains the entry with the highest sequence, unless that entry is a removal or was
+// dropped. Memory use is limited to the portion plus one entry, block or memtable portion per
+// source.
 //
 // The merge runs synchronously as long as all sources can be read from memory, and continues
-// asynchronously when a source must read the disk. If data is corrupt, the page ends before the
-// corruption, and the merge rejects only if the page would be empty. A scan therefore returns all
-// readable entries, in order, up to the first corruption.
+// asynchronously when a source must read the disk. If data is corrupt, the portion ends before the
+// corruption, and the merge rejects only if the portion would be empty. A scan therefore returns
+// all readable entries, in order, up to the first corruption.
 //
-// Each source is a memtable, or one or more tables of a level, and reads at most a page or a few
-// blocks ahead. For a large value the page initially holds a pointer, which LargeValueReads then
+// Each source is a memtable, or one or more tables of a level, and reads at most a portion or a few
+// blocks ahead. For a large value the portion initially holds a pointer, which LargeValueReads then
 // resolves.
 
 import { SLOT_COUNT } from '../base/ids.ts';
 import type { DropMap } from './drop-map.ts';
-import type { Entry, ScanLimits, ScanPage, ScanRange } from './engine.ts';
+import type { Entry, ScanLimits, ScanPortion, ScanRange } from './engine.ts';
 import type { EngineKey } from './engine-key.ts';
-import type { Memtable, MemtablePage } from './memtable/memtable.ts';
+import type { Memtable, MemtablePortion } from './memtable/memtable.ts';
 import type { Table, TableCursor } from './sstable/table-reader.ts';
 import { isCorruption } from './storage-errors.ts';
 import {
@@ -30,7 +31,7 @@ import {
 import type { ValueFiles } from './values/value-files.ts';
 import { decodePointer, prefixOfValue, type ValuePointer } from './values/value-pointer.ts';
 
-export interface PageRequest {
+export interface PortionRequest {
   readonly range: ScanRange;
   readonly limits: ScanLimits;
   readonly drops: DropMap;
@@ -44,8 +45,8 @@ export interface Gap {
 
 const NUL = Buffer.alloc(1);
 /**
- * Maximum number of hidden keys that one page skips. Skipping this many takes a few milliseconds,
- * after which the page ends so that other requests can run.
+ * Maximum number of hidden keys that one portion skips. Skipping this many takes a few
+ * milliseconds, after which the portion ends so that other requests can run.
  */
 const HIDDEN_MAX = 4096;
 /** With `copiesLazily`, each copy from a memtable is half as large as all copies before it. */
@@ -65,7 +66,7 @@ function rangeAfter({ keyspace, toSlot }: ScanRange, { slot, key }: EngineKey): 
   return { keyspace, fromSlot: slot, toSlot, after: key };
 }
 
-export class PageMerge {
+export class ScanMerge {
   readonly #range: ScanRange;
   readonly #limits: ScanLimits;
   readonly #drops: DropMap;
@@ -84,7 +85,7 @@ export class PageMerge {
 
   /** `gaps` must contain only gaps that overlap the range. */
   constructor(
-    { range, limits, drops }: PageRequest,
+    { range, limits, drops }: PortionRequest,
     sources: readonly EntrySource[],
     gaps: readonly Gap[],
     largeValues: LargeValueReads,
@@ -99,7 +100,7 @@ export class PageMerge {
     this.#gap = gaps.toSorted((a, b) => Buffer.compare(a.firstKey, b.firstKey))[0];
   }
 
-  run(): ScanPage | Promise<ScanPage> {
+  run(): ScanPortion | Promise<ScanPortion> {
     try {
       return this.#run();
     } catch (error) {
@@ -107,7 +108,7 @@ export class PageMerge {
     }
   }
 
-  #run(): ScanPage | Promise<ScanPage> {
+  #run(): ScanPortion | Promise<ScanPortion> {
     while (this.#primed < this.#sources.length) {
       const waiting = this.#advance(this.#primed);
       this.#primed += 1;
@@ -124,16 +125,16 @@ export class PageMerge {
       if (isFinished) return { entries: this.#entries, next: undefined };
       if (!this.#isVisible(entry)) {
         this.#hidden += 1;
-        if (this.#hidden === HIDDEN_MAX) return this.#pageUpTo(engineKeyOf(entry.key));
+        if (this.#hidden === HIDDEN_MAX) return this.#portionUpTo(engineKeyOf(entry.key));
       } else if (!this.#add(entry)) {
-        return this.#pageUpTo(this.#entries.at(-1) as Entry);
+        return this.#portionUpTo(this.#entries.at(-1) as Entry);
       }
       const waiting = this.#advancePast(entry.key);
       if (waiting !== undefined) return this.#resumeAfter(waiting);
     }
   }
 
-  #resumeAfter(waiting: Promise<unknown>): Promise<ScanPage> {
+  #resumeAfter(waiting: Promise<unknown>): Promise<ScanPortion> {
     return waiting.then(
       () => this.run(),
       (error) => this.#cutShort(error),
@@ -195,8 +196,8 @@ export class PageMerge {
   }
 
   /**
-   * Adds the entry to the page. Returns false if the page is full, in which case the entry belongs
-   * to the next page.
+   * Adds the entry to the portion. Returns false if the portion is full, in which case the entry
+   * belongs to the next portion.
    */
   #add({ key, kind, value: stored, sequence }: TableEntry): boolean {
     const { entriesMax, bytesMax, isPrefixEnough } = this.#limits;
@@ -213,14 +214,14 @@ export class PageMerge {
     return true;
   }
 
-  #pageUpTo(entry: EngineKey): ScanPage {
+  #portionUpTo(entry: EngineKey): ScanPortion {
     return { entries: this.#entries, next: rangeAfter(this.#range, entry) };
   }
 
-  #cutShort(error: unknown): ScanPage {
+  #cutShort(error: unknown): ScanPortion {
     const last = this.#entries.at(-1);
     if (last === undefined) throw error;
-    return this.#pageUpTo(last);
+    return this.#portionUpTo(last);
   }
 }
 
@@ -240,33 +241,33 @@ export interface KeyBounds {
 export class MemtableSource implements EntrySource {
   readonly #memtable: Memtable;
   readonly #limits: ScanLimits;
-  #page: MemtablePage;
+  #portion: MemtablePortion;
   #copied = 0;
   #at = 0;
 
   constructor(memtable: Memtable, range: ScanRange, limits: ScanLimits) {
     this.#memtable = memtable;
     this.#limits = limits;
-    this.#page = this.#copy(range);
+    this.#portion = this.#copy(range);
   }
 
   next(): TableEntry | undefined {
-    const { entries, next } = this.#page;
+    const { entries, next } = this.#portion;
     const entry = entries[this.#at++];
     if (entry !== undefined) return entry;
     if (next === undefined) return undefined;
-    this.#page = this.#copy(next);
+    this.#portion = this.#copy(next);
     this.#at = 0;
     return this.next();
   }
 
-  #copy(range: ScanRange): MemtablePage {
+  #copy(range: ScanRange): MemtablePortion {
     const { bytesMax, changedSince, copiesLazily } = this.#limits;
     if (!copiesLazily) return this.#memtable.scan(range, this.#limits);
     const entriesMax = Math.max(LAZY_ENTRIES_MIN, this.#copied >> 1);
-    const page = this.#memtable.scan(range, { entriesMax, bytesMax, changedSince });
-    this.#copied += page.entries.length;
-    return page;
+    const portion = this.#memtable.scan(range, { entriesMax, bytesMax, changedSince });
+    this.#copied += portion.entries.length;
+    return portion;
   }
 }
 
@@ -309,9 +310,9 @@ export class TableSource implements EntrySource {
 }
 
 /**
- * Reads the large values of one page. While the page is merged, only the pointers to these values
- * are known. When the entries of the page are complete, the values are read in parallel, which
- * suits an SSD.
+ * Reads the large values of one portion. While the portion is merged, only the pointers to these
+ * values are known. When the entries of the portion are complete, the values are read in parallel,
+ * which suits an SSD.
  */
 export class LargeValueReads {
   readonly #files: ValueFiles;
@@ -320,7 +321,7 @@ export class LargeValueReads {
   readonly #waiting: { readonly index: number; readonly pointer: ValuePointer }[] = [];
 
   /**
-   * `range` is the range of the page. With `skipsCorrupt`, entries with unreadable values are
+   * `range` is the range of the portion. With `skipsCorrupt`, entries with unreadable values are
    * omitted.
    */
   constructor(files: ValueFiles, range: ScanRange, skipsCorrupt: boolean) {
@@ -330,22 +331,22 @@ export class LargeValueReads {
   }
 
   /**
-   * Records that the page entry at `index` needs its value read. Calls must be in ascending index
-   * order.
+   * Records that the portion entry at `index` needs its value read. Calls must be in ascending
+   * index order.
    */
   add(index: number, pointer: ValuePointer): void {
     this.#waiting.push({ index, pointer });
   }
 
   /**
-   * Returns the page with its values, truncated before the first unreadable value. Rejects with
+   * Returns the portion with its values, truncated before the first unreadable value. Rejects with
    * CORRUPTION or IO_ERROR if that value belongs to the first entry.
    */
-  fill(page: ScanPage): ScanPage | Promise<ScanPage> {
-    return this.#waiting.length === 0 ? page : this.#fill(page);
+  fill(portion: ScanPortion): ScanPortion | Promise<ScanPortion> {
+    return this.#waiting.length === 0 ? portion : this.#fill(portion);
   }
 
-  async #fill({ entries, next }: ScanPage): Promise<ScanPage> {
+  async #fill({ entries, next }: ScanPortion): Promise<ScanPortion> {
     const reads = this.#waiting.map(async ({ pointer }) => this.#files.read(pointer));
     const outcomes = await Promise.allSettled(reads);
     const whole = [...entries];

@@ -18,19 +18,19 @@ import { decodeItems, encodeItems, REMOVED, type SlotItem } from '../slot-reads/
 import { readPart, splitDigest, UNKNOWN_DIGEST } from '../slot-reads/slot-part.ts';
 import type { SlotSurvey, SlotVerdict } from '../slot-reads/slot-survey.ts';
 import type {
-  BackupPage,
-  BackupPageRequest,
   BackupPart,
+  BackupPortion,
+  BackupPortionRequest,
   KeyspaceOutline,
   SlotSource,
 } from './backup-messages.ts';
 import { chooseChangeSources } from './change-sources.ts';
 import type { SnapshotSource } from './snapshot-source.ts';
 
-/** A page takes no further range of slots once it has this size. */
-const PAGE_BYTES = 1024 * 1024;
+/** A portion takes no further range of slots once it has this size. */
+const PORTION_BYTES = 1024 * 1024;
 /** Limits the duration of a request whose ranges are short, or have few changes. */
-const RANGES_PER_PAGE = 64;
+const RANGES_PER_PORTION = 64;
 /** Number of slots that one request to a member covers at most. */
 const SLOTS_PER_RANGE = 256;
 const CONCURRENT_MERGES = 8;
@@ -67,14 +67,14 @@ export async function outlineKeyspace(slots: SnapshotSlots): Promise<KeyspaceOut
 }
 
 /** A slot begins again if it cannot continue as a delta, because a member has failed. */
-export async function readBackupPage(
+export async function readBackupPortion(
   slots: SnapshotSlots,
-  request: BackupPageRequest,
-): Promise<BackupPage> {
+  request: BackupPortionRequest,
+): Promise<BackupPortion> {
   const survey = await slots.source.survey(slots);
-  const page = await new PageReader(slots, survey, request).read();
+  const portion = await new PortionReader(slots, survey, request).read();
   await requireSameSurvey(slots, survey);
-  return page;
+  return portion;
 }
 
 /** The failover of a concurrent request replaces the survey, and with it the sources of slots. */
@@ -86,17 +86,17 @@ function sourceOf({ members, digest }: SlotVerdict): SlotSource {
   return { members: members.toSorted((a, b) => a - b), isMerged: digest === undefined };
 }
 
-class PageReader {
+class PortionReader {
   readonly #snapshot: SnapshotSlots;
   readonly #survey: SlotSurvey;
-  readonly #request: BackupPageRequest;
+  readonly #request: BackupPortionRequest;
   readonly #slots: readonly Slot[];
   /** The positions of the base, without those that their members have rejected. */
   readonly #positions: Map<MemberIndex, ChangePosition>;
   readonly #parts: BackupPart[] = [];
   #bytes = 0;
 
-  constructor(snapshot: SnapshotSlots, survey: SlotSurvey, request: BackupPageRequest) {
+  constructor(snapshot: SnapshotSlots, survey: SlotSurvey, request: BackupPortionRequest) {
     this.#snapshot = snapshot;
     this.#survey = survey;
     this.#request = request;
@@ -104,11 +104,11 @@ class PageReader {
     this.#positions = new Map(request.base.positions.map((each) => [each.member, each.position]));
   }
 
-  async read(): Promise<BackupPage> {
+  async read(): Promise<BackupPortion> {
     const parts = this.#parts;
     for (let index = 0, ranges = 0; index < this.#slots.length; ) {
       const range = this.#planRange(index);
-      if (this.#bytes >= PAGE_BYTES || ranges === RANGES_PER_PAGE)
+      if (this.#bytes >= PORTION_BYTES || ranges === RANGES_PER_PORTION)
         return { parts, next: range.from };
       const next = await (range.members.length > 0
         ? this.#addDeltas(range)
@@ -149,7 +149,12 @@ class PageReader {
    */
   async #addWhole({ slots, from }: Range): Promise<CopyPosition | undefined> {
     const { copies, keyspace } = this.#snapshot;
-    const { next, parts } = await copies.page({ keyspace, slots, from, includesPages: true });
+    const { next, parts } = await copies.readPortion({
+      keyspace,
+      slots,
+      from,
+      includesPages: true,
+    });
     for (const r = new ByteReader(parts); r.left > 0; ) this.#add(readPart(r), false);
     return next;
   }
