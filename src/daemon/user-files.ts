@@ -22,11 +22,11 @@ import { saveUsers } from '../config/saved-users.ts';
 import { captureFile, listUserFiles } from '../config/user-sources.ts';
 import type { Log } from '../host/host.ts';
 import { type InputFile, isInputStream } from '../host/input-files.ts';
-import type { ServerLink } from '../node/store.ts';
-import { type Peer, PeerCalls } from '../services/peer-calls.ts';
+import type { Peer, ServerLink } from '../node/store.ts';
+import { TopicCall } from '../protocol/calls/topic-call.ts';
 import type { SupervisorLink } from './processes/supervisor-link.ts';
 
-const USER_CALLS = 72;
+export const USER_FILES_CALL = new TopicCall<Topics>('user-files');
 /** The time that a node has to load the files. It grows with the users, because hashing is slow. */
 const LOAD_MS_MIN = 5_000;
 const LOAD_MS_PER_USER = 1_000;
@@ -47,14 +47,13 @@ interface Topics {
 export class UserFiles implements UserSettingsSource {
   readonly #config: NodeConfig;
   readonly #parts: UserFilesParts;
-  readonly #calls: PeerCalls<Topics> | undefined;
   #adoptions: Promise<unknown> = Promise.resolve();
 
   constructor(config: NodeConfig, parts: UserFilesParts) {
     this.#config = config;
     this.#parts = parts;
     const topics: Topics = { loadIfEqual: (records) => this.#loadIfEqual(records) };
-    this.#calls = parts.servers && new PeerCalls(parts.servers, USER_CALLS, topics);
+    parts.servers?.handle(USER_FILES_CALL, USER_FILES_CALL.dispatchTo(topics));
     parts.link?.setUserLoader((records) => this.#adoptKeptFiles(records));
   }
 
@@ -105,20 +104,17 @@ export class UserFiles implements UserSettingsSource {
 
   async #loadOnOtherMachines(records: readonly UserRecord[]): Promise<void> {
     const { log, servers } = this.#parts;
-    if (servers === undefined || this.#calls === undefined) return;
+    if (servers === undefined) return;
     const others = servers.peers.filter((peer) => !isSameMachine(peer, this.#config.member));
     const machines = Map.groupBy(others, ({ name }) => machineOf(name));
     const contacts = Array.from(machines.values(), (processes) => {
       return processes.find(({ isAlive }) => isAlive) ?? (processes[0] as Peer);
     });
-    const outcomes = await this.#calls.callEach(contacts, {
-      topic: 'loadIfEqual',
-      argument: records,
-      budgetMs: loadTimeoutMs(records),
-    });
-    for (const { peer, result } of outcomes) {
-      if (result === true) continue;
-      const why = result === false ? 'its files differ or are unusable' : 'it has not confirmed';
+    const request = USER_FILES_CALL.encodeTopic({ topic: 'loadIfEqual', argument: records });
+    const outcomes = await servers.requestFromEach(contacts, request, loadTimeoutMs(records));
+    for (const { peer, response } of outcomes) {
+      if (response === true) continue;
+      const why = response === false ? 'its files differ or are unusable' : 'it has not confirmed';
       log.warn('ACL LOAD not applied', { member: machineOf(peer.name), why });
     }
   }

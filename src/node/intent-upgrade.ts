@@ -9,7 +9,6 @@
 // A leader may lack an intent that a majority has. So a member tells a candidate its pending slots
 // before it votes, and slots do not migrate to another group while any slot is pending.
 
-import { ByteReader, ByteWriter } from '../base/bytes.ts';
 import { KvorumError } from '../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
 import { decodeObject } from '../causality/object-format.ts';
@@ -17,13 +16,17 @@ import { sleep } from '../host/host.ts';
 import type { LoadedContext } from '../leader/log/log-context.ts';
 import { findIntent, intentKeyOf } from '../leader/maintenance/old-intents.ts';
 import type { MemberIndex, SlotAt } from '../protocol/addressing.ts';
-import { readKeyspace, readSlot } from '../protocol/field-codec.ts';
+import { EMPTY, repeated } from '../protocol/calls/call-codecs.ts';
+import { PeerCall } from '../protocol/calls/peer-call.ts';
+import { KEYSPACE, record, SLOT } from '../protocol/field-codec.ts';
 import type { RunOnPages } from '../protocol/messages/page-commands.ts';
 import type { PendingIntents } from '../replication/replica/context.ts';
 import type { ServerLink } from './server-link.ts';
 
-/** The request is `u8 kind │ u8 keyspace │ u16 slot*`, and its response is empty. */
-const PENDING_SLOTS_REQUEST = 46;
+export const REPORT_PENDING_SLOTS = new PeerCall('report-pending-slots', {
+  request: record({ keyspace: KEYSPACE, slots: repeated(SLOT) }),
+  response: EMPTY,
+});
 /** Number of intents that are finished concurrently. */
 const SLOTS_PER_STEP = 256;
 const RETRY_MS = 100;
@@ -40,7 +43,9 @@ export class IntentUpgrade implements PendingIntents {
     this.#context = context;
     this.#servers = servers;
     this.#runOnPages = runOnPages;
-    servers.setKindHandler(PENDING_SLOTS_REQUEST, (request) => this.#respond(request));
+    servers.handle(REPORT_PENDING_SLOTS, ({ keyspace, slots }) => {
+      for (const slot of slots) this.#add({ keyspace, slot });
+    });
   }
 
   /** Searches the local copies. It must finish before this node votes or leads. */
@@ -82,23 +87,13 @@ export class IntentUpgrade implements PendingIntents {
   reportTo(candidate: MemberIndex, keyspace: KeyspaceNumber): Promise<void> | undefined {
     const slots = this.#pending.get(keyspace);
     if (slots === undefined) return undefined;
-    const w = new ByteWriter();
-    w.u8(PENDING_SLOTS_REQUEST);
-    w.u8(keyspace);
-    for (const slot of slots) w.u16(slot);
+    const request = REPORT_PENDING_SLOTS.encode({ keyspace, slots: [...slots] });
     const number = this.#context.view.nodeNumber(candidate);
-    return this.#servers.request(number, w.view()).then((response) => {
+    return this.#servers.request(number, request).then((response) => {
       if (response !== undefined) return;
       const why = 'the candidate has not confirmed the slots with unfinished transactions';
       throw new KvorumError('NO_ANSWER', why, 'Retry the request.');
     });
-  }
-
-  #respond(request: Buffer): Buffer {
-    const r = new ByteReader(request, 1);
-    const keyspace = readKeyspace(r);
-    while (r.left > 0) this.#add({ keyspace, slot: readSlot(r) });
-    return Buffer.alloc(0);
   }
 
   #add({ keyspace, slot }: SlotAt): void {

@@ -1,21 +1,21 @@
-// Carries requests between the Redis servers of the nodes, such as those for pub/sub. The requests
-// are opaque bytes here; services/pubsub/server-requests.ts defines their format. The link also
-// notifies this node's server of expired and evicted keys, and carries the rare requests of the
-// control plane.
+// Carries the calls between the servers of the nodes (protocol/calls/peer-call.ts), and keeps their
+// handlers. The link also notifies this node's server of expired and evicted keys.
 //
 // A broadcast skips a node that is down: its clients miss the message, as if they were disconnected
-// from it themselves. So a node that starts asks the others whether they count it as alive:
-//
-//   91 liveness   varint node number     → u8 1 if that node is alive
+// from it themselves. So a node that starts asks the others whether they count it as alive.
 
-import { ByteReader, ByteWriter } from '../base/bytes.ts';
+import { assert } from '../base/assert.ts';
+import { badBytes } from '../base/bytes.ts';
 import type { NodeId } from '../base/ids.ts';
-import type { MaybePromise } from '../base/maybe-promise.ts';
+import { type MaybePromise, thenOrNow } from '../base/maybe-promise.ts';
 import { sleep } from '../host/host.ts';
 import type { ClientCommands } from '../keyspace/snapshot/snapshot-member.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
+import { BOOLEAN } from '../protocol/calls/call-codecs.ts';
+import { PeerCall, type PeerRequest } from '../protocol/calls/peer-call.ts';
 import type { Peers } from '../protocol/cluster-view.ts';
 import type { FieldExpiryListener } from '../protocol/execution.ts';
+import { VARINT } from '../protocol/field-codec.ts';
 import type { CopyObservers } from '../replication/replica/copy-observers.ts';
 import type {
   CopyExpiryListener,
@@ -27,11 +27,12 @@ import type { ClusterMap } from './cluster-map.ts';
 
 /** Response timeout: longer than any healthy node takes, but short for the waiting client. */
 const RESPONSE_TIMEOUT_MS = 1_000;
-const LIVENESS = 91;
 const LIVENESS_POLL_MS = 50;
 /** A node that the others cannot reach starts anyway after this time. */
 const LIVENESS_WAIT_MS_MAX = 3_000;
-const NOTHING = Buffer.alloc(0);
+
+/** Asks whether the receiver counts the node with this number as alive. */
+export const IS_ALIVE = new PeerCall('is-alive', { request: VARINT, response: BOOLEAN });
 
 interface NodeDependencies {
   readonly map: ClusterMap;
@@ -40,12 +41,7 @@ interface NodeDependencies {
   readonly observers: Pick<CopyObservers, 'onChange'>;
 }
 
-export interface MemberResponse {
-  readonly name: string;
-  readonly response: Buffer | 'down' | 'no-response';
-}
-
-interface Peer {
+export interface Peer {
   readonly number: number;
   readonly name: string;
   readonly isAlive: boolean;
@@ -58,7 +54,10 @@ interface BroadcastOptions {
   readonly nodes?: readonly number[];
 }
 
-type KindHandler = (call: Buffer) => MaybePromise<Buffer>;
+/** The buffers of the request are valid only until the handler returns. */
+type Handler<Request, Response> = (
+  request: Request,
+) => MaybePromise<[Response] extends [null] ? void : Response>;
 
 /** The clients of this node, as SWAPDB and snapshots see them. */
 interface DatabaseUsers extends ClientCommands {
@@ -80,8 +79,7 @@ export class ServerLink {
   #onKeyExpired: ExpiryListener | undefined;
   #onCopyExpired: CopyExpiryListener | undefined;
   #onChange: CopyObservers['onChange'];
-  #handler: (call: Buffer) => Buffer = () => NOTHING;
-  readonly #kindHandlers = new Map<number | undefined, KindHandler>();
+  readonly #handlers = new Map<number | undefined, (request: Buffer) => MaybePromise<Buffer>>();
 
   /** Opens the link. The node calls this when it can reach other nodes. */
   open(dependencies: NodeDependencies): void {
@@ -89,9 +87,7 @@ export class ServerLink {
     dependencies.ended.setListener(this.#onKeyExpired);
     dependencies.ended.setCopyListener(this.#onCopyExpired);
     dependencies.observers.onChange = this.#onChange;
-    this.setKindHandler(LIVENESS, (call) => {
-      return Buffer.of(Number(this.reachable.includes(new ByteReader(call, 1).varint())));
-    });
+    this.handle(IS_ALIVE, (node) => this.reachable.includes(node));
   }
 
   /**
@@ -101,13 +97,11 @@ export class ServerLink {
   async untilSeenAlive(): Promise<void> {
     if (this.#node === undefined) return;
     const { clock } = this.#node.map;
-    const w = new ByteWriter();
-    w.u8(LIVENESS);
-    w.varint(this.number);
+    const request = IS_ALIVE.encode(this.number);
     const endMs = clock.monotonicMs() + LIVENESS_WAIT_MS_MAX;
     while (clock.monotonicMs() < endMs) {
-      const responses = await this.broadcast(w.view());
-      if (!responses?.some((response) => response[0] === 0)) return;
+      const responses = await this.broadcast(request);
+      if (!responses?.includes(false)) return;
       await sleep(clock, LIVENESS_POLL_MS);
     }
   }
@@ -172,13 +166,13 @@ export class ServerLink {
   }
 
   /**
-   * Sends a request to one node. The response is undefined if none arrived, and is valid only
-   * during the callback.
+   * Sends a request to one node. `onResponse` runs before any later message is handled. It gets
+   * undefined if the node has not responded, or has refused the request.
    */
-  requestFromNode(
+  requestFromNode<Response>(
     number: number,
-    call: Buffer,
-    onResponse: (response: Buffer | undefined) => void = () => undefined,
+    { bytes, call }: PeerRequest<Response>,
+    onResponse: (response: Response | undefined) => void = () => undefined,
     budgetMs = RESPONSE_TIMEOUT_MS,
   ): void {
     const { map, peers } = this.#node ?? {};
@@ -188,67 +182,62 @@ export class ServerLink {
       return;
     }
     peers.sendRequest([member], {
-      request: { kind: 'ask-server', call },
+      request: { kind: 'ask-server', call: bytes },
       budgetMs,
-      onResponse: (_, response) => {
-        onResponse(response.kind === 'server-says' ? response.response : undefined);
+      onResponse: (_, reply) => {
+        onResponse(reply.kind === 'server-says' ? call.decodeResponse(reply.response) : undefined);
       },
     });
   }
 
-  /** Like requestFromNode(), but resolves with a copy of the response. */
-  request(number: number, call: Buffer, budgetMs?: number): Promise<Buffer | undefined> {
-    return new Promise((resolve) => {
-      const onResponse = (response?: Buffer) => resolve(response && Buffer.from(response));
-      this.requestFromNode(number, call, onResponse, budgetMs);
-    });
+  /** Like requestFromNode(), but resolves with the response. */
+  request<Response>(
+    number: number,
+    request: PeerRequest<Response>,
+    budgetMs?: number,
+  ): Promise<Response | undefined> {
+    return new Promise((resolve) => this.requestFromNode(number, request, resolve, budgetMs));
   }
 
   /** Like request(), for the member with this id. */
-  async requestById(id: NodeId, call: Buffer): Promise<Buffer | undefined> {
+  async requestById<Response>(
+    id: NodeId,
+    request: PeerRequest<Response>,
+  ): Promise<Response | undefined> {
     const map = this.#node?.map;
     const member = map?.present.find((each) => map.nodeId(each) === id);
     if (map === undefined || member === undefined) return undefined;
-    return await this.request(map.nodeNumber(member), call);
+    return await this.request(map.nodeNumber(member), request);
   }
 
-  /** Sets the handler for requests from other servers. */
-  setRequestHandler(response: (call: Buffer) => Buffer): void {
-    this.#handler = response;
-  }
-
-  /** Sets a separate handler for the requests whose first byte is `kind`. */
-  setKindHandler(kind: number, response: KindHandler): void {
-    this.#kindHandlers.set(kind, response);
-  }
-
-  respond(call: Buffer): MaybePromise<Buffer> {
-    return (this.#kindHandlers.get(call[0]) ?? this.#handler)(call);
-  }
-
-  /** Sends a request to the other members. Resolves with each response, or why there is none. */
-  async requestFromMembers(call: Buffer): Promise<MemberResponse[]> {
-    const responses = this.peers.map(async ({ isAlive, name, number }): Promise<MemberResponse> => {
-      if (!isAlive) return { name, response: 'down' };
-      return { name, response: (await this.request(number, call)) ?? 'no-response' };
-    });
-    return Promise.all(responses);
+  /** Like request(), for several nodes at once. A node that is down is not asked. */
+  requestFromEach<Response>(
+    peers: readonly Peer[],
+    request: PeerRequest<Response>,
+    budgetMs?: number,
+  ): Promise<{ peer: Peer; response: Response | undefined }[]> {
+    return Promise.all(
+      peers.map(async (peer) => {
+        if (!peer.isAlive) return { peer, response: undefined };
+        return { peer, response: await this.request(peer.number, request, budgetMs) };
+      }),
+    );
   }
 
   /**
    * Sends a request to all other live nodes, and resolves with the responses that arrive. Returns
    * undefined if there are no such nodes.
    */
-  broadcast(
-    call: Buffer,
+  broadcast<Response>(
+    { bytes, call }: PeerRequest<Response>,
     { budgetMs = RESPONSE_TIMEOUT_MS, nodes }: BroadcastOptions = {},
-  ): Promise<readonly Buffer[]> | undefined {
+  ): Promise<readonly Response[]> | undefined {
     const members =
       nodes?.flatMap((node) => this.#node?.map.memberNumbered(node) ?? []) ?? this.#reachable();
     if (this.#node === undefined || members.length === 0) return undefined;
     const { map, peers } = this.#node;
     return new Promise((resolve) => {
-      const responses: Buffer[] = [];
+      const responses: Response[] = [];
       const missing = new Set(members);
       // The transport divides a request to many members into several requests.
       const cancellations: (() => void)[] = [];
@@ -259,18 +248,37 @@ export class ServerLink {
         } else for (const cancel of cancellations) cancel();
       };
       peers.sendRequest(members, {
-        request: { kind: 'ask-server', call },
+        request: { kind: 'ask-server', call: bytes },
         budgetMs,
         slowAfterMs: RESPONSE_TIMEOUT_MS,
         onSlow: cancelIfAllDown,
         onOpen: (cancel) => cancellations.push(cancel),
-        onResponse: (member, response) => {
-          if (response.kind === 'server-says') responses.push(Buffer.from(response.response));
+        onResponse: (member, reply) => {
+          const response =
+            reply.kind === 'server-says' ? call.decodeResponse(reply.response) : undefined;
+          if (response !== undefined) responses.push(response);
           missing.delete(member);
           if (missing.size === 0) resolve(responses);
         },
       });
     });
+  }
+
+  /** Begins to answer a call. */
+  handle<Request, Response>(
+    call: PeerCall<Request, Response>,
+    handler: NoInfer<Handler<Request, Response>>,
+  ): void {
+    assert(!this.#handlers.has(call.kind), `the call ${call.name} has only one handler`);
+    const encode = (response: unknown) => call.encodeResponse(response as Response);
+    this.#handlers.set(call.kind, (request) => thenOrNow(handler(call.decode(request)), encode));
+  }
+
+  /** Answers another node. Throws BAD_BYTES if the request is malformed or has no handler here. */
+  respond(request: Buffer): MaybePromise<Buffer> {
+    const handler = this.#handlers.get(request[0]);
+    if (handler === undefined) throw badBytes('an unknown kind of server request');
+    return handler(request);
   }
 
   /** Returns the other live members. */

@@ -176,7 +176,7 @@ export type { Explanation } from './explanation.ts';
 export type { ChangeFeed, FeedEvent } from './feed/change-feed.ts';
 export type { NamedRepair, RepairScheduler } from './repair-scheduler.ts';
 export { EXTENTS, type Extent, type ServedRequests } from './served-requests.ts';
-export type { ServerLink } from './server-link.ts';
+export type { Peer, ServerLink } from './server-link.ts';
 export type { ClusterWarning } from './status.ts';
 export {
   type ClusterInfo,

@@ -3,14 +3,14 @@
 
 import type { Absence, BackupRecord } from '../api/reports.ts';
 import { printable } from '../base/byte-text.ts';
-import { PeerCalls } from '../services/peer-calls.ts';
+import { runTopic, TopicCall } from '../protocol/calls/topic-call.ts';
 import type { Session } from '../sessions/session.ts';
 import { History, type Range } from './history.ts';
 import { KeyCounter, reportNode } from './node-report.ts';
 import type { ProcessView } from './process-view.ts';
 import { addCalls } from './samples.ts';
 
-const REPORT_REQUEST = 30;
+export const REPORT_CALL = new TopicCall<Topics>('reports');
 /** Maximum number of connections and of slow commands that one node reports. */
 const CLIENTS_MAX = 500;
 const SLOW_COMMANDS_MAX = 128;
@@ -71,14 +71,14 @@ type ReportOf<Topic extends keyof Topics> = NonNullable<ReturnType<Topics[Topic]
 export class Reporter {
   readonly history: History;
   readonly #view: ProcessView;
-  readonly #calls: PeerCalls<Topics>;
+  readonly #topics: Topics;
 
   constructor(view: ProcessView) {
     const keys = new KeyCounter(view);
     this.history = new History(view, keys);
     this.#view = view;
-    const topics = defineTopics(view, this.history, keys);
-    this.#calls = new PeerCalls(view.store.servers, REPORT_REQUEST, topics);
+    this.#topics = defineTopics(view, this.history, keys);
+    view.store.servers.handle(REPORT_CALL, REPORT_CALL.dispatchTo(this.#topics));
   }
 
   /** Requests a report from every member. Resolves within the response timeout of the link. */
@@ -88,13 +88,14 @@ export class Reporter {
   ): Promise<Gathered<ReportOf<Topic>>> {
     const { name, store } = this.#view;
     const call = { topic, argument: argument[0] };
-    const pending = this.#calls.callEach(store.servers.peers, call);
-    const own = { peer: { name, isAlive: true }, result: this.#calls.callLocally(call) };
+    const request = REPORT_CALL.encodeTopic(call);
+    const pending = store.servers.requestFromEach(store.servers.peers, request);
+    const own = { peer: { name, isAlive: true }, response: runTopic(this.#topics, call) };
     const reports: Gathered<ReportOf<Topic>>['reports'][number][] = [];
     const missing: Gathered<unknown>['missing'][number][] = [];
-    for (const { peer, result } of [own, ...(await pending)]) {
-      if (result !== undefined)
-        reports.push({ name: peer.name, report: result as ReportOf<Topic> });
+    for (const { peer, response } of [own, ...(await pending)]) {
+      if (response !== undefined)
+        reports.push({ name: peer.name, report: response as ReportOf<Topic> });
       else missing.push({ name: peer.name, why: peer.isAlive ? 'no-response' : 'down' });
     }
     return { reports, missing };

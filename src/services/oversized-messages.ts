@@ -3,7 +3,6 @@
 // message in parts for each run.
 //
 //   reference   u8 3 │ varint node number │ varint id │ varint length
-//   request     u8 21 │ varint id │ varint offset   → the next part; nothing if it was withdrawn
 
 import { ByteReader, ByteWriter } from '../base/bytes.ts';
 import { KvorumError } from '../base/errors.ts';
@@ -13,9 +12,16 @@ import {
   MESSAGE_KIND,
   type TransactionMessage,
 } from '../commands/transactions/transaction-message.ts';
-import type { Payload, Store } from '../node/store.ts';
+import type { Payload, ServerLink, Store } from '../node/store.ts';
+import { REMAINING_BYTES } from '../protocol/calls/call-codecs.ts';
+import { PeerCall } from '../protocol/calls/peer-call.ts';
+import { record, VARINT } from '../protocol/field-codec.ts';
 
-export const MESSAGE_PART = 21;
+/** Returns the next part of a message, or no bytes if the message was withdrawn. */
+export const FETCH_PART = new PeerCall('fetch-message-part', {
+  request: record({ id: VARINT, offset: VARINT }),
+  response: REMAINING_BYTES,
+});
 const PART_BYTES = 4 * 1024 * 1024;
 const PART_TIMEOUT_MS = 5_000;
 const NOTHING = Buffer.alloc(0);
@@ -27,6 +33,12 @@ export function isReference(payload: Payload): payload is Buffer {
 
 export class OversizedMessages {
   readonly #offered = new Map<number, Buffer>();
+
+  constructor(servers: ServerLink) {
+    servers.handle(FETCH_PART, ({ id, offset }) => {
+      return this.#offered.get(id)?.subarray(offset, offset + PART_BYTES) ?? NOTHING;
+    });
+  }
 
   /** Returns the reference to a message, which is kept until withdraw(). */
   offer(message: TransactionMessage, { servers }: Pick<Store, 'servers'>): Buffer {
@@ -45,14 +57,6 @@ export class OversizedMessages {
 
   withdraw(reference: Buffer): void {
     this.#offered.delete(readReference(reference).id);
-  }
-
-  /** Returns the response to the request of a leader. Throws BAD_BYTES. */
-  respond(request: Buffer): Buffer {
-    const r = new ByteReader(request, 1);
-    const bytes = this.#offered.get(r.varint()) ?? NOTHING;
-    const offset = r.varint();
-    return bytes.subarray(offset, offset + PART_BYTES);
   }
 
   /**
@@ -75,11 +79,8 @@ export class OversizedMessages {
     try {
       const message = Buffer.allocUnsafe(length);
       for (let offset = 0; offset < length; ) {
-        const w = new ByteWriter();
-        w.u8(MESSAGE_PART);
-        w.varint(id);
-        w.varint(offset);
-        const part = await servers.request(node, w.view(), PART_TIMEOUT_MS);
+        const request = FETCH_PART.encode({ id, offset });
+        const part = await servers.request(node, request, PART_TIMEOUT_MS);
         if (part === undefined || part.length === 0) throwUnavailable();
         offset += part.copy(message, offset);
       }

@@ -3,21 +3,30 @@ import { it } from 'node:test';
 import fc from 'fast-check';
 import { mutants, readOrExpectedError } from '../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../test/support/inputs/test-repeats.ts';
+import { callLink } from '../../test/support/server/test-peer-call.ts';
 import { ByteWriter } from '../base/bytes.ts';
 import { scriptOf } from '../commands/scripts/script-cache.ts';
 import { Scripts } from '../commands/scripts/scripts.ts';
 import { nodeClock } from '../host/node-clock.ts';
 import { silentLog } from '../host/node-log.ts';
+import { ServerLink } from '../node/server-link.ts';
 import type { Store } from '../node/store.ts';
-import { forgetEverywhere, handleScriptRequest, learnScripts } from './script-requests.ts';
+import type { PeerRequest } from '../protocol/calls/peer-call.ts';
+import { forgetEverywhere, handleScriptCalls, learnScripts } from './script-requests.ts';
 
 const script = scriptOf(Buffer.from('return 1'), true);
 assert.ok(typeof script !== 'string');
 const { sha } = script;
 
+function linkTo(scripts: Scripts): ServerLink {
+  const link = new ServerLink();
+  handleScriptCalls(link, scripts);
+  return link;
+}
+
 /** A store whose only other server is `other`. */
 function storeWithPeer(other: Scripts): Store {
-  const sendRequest = async (request: Buffer) => [handleScriptRequest(other, request)];
+  const sendRequest = async (request: PeerRequest<unknown>) => [callLink(linkTo(other), request)];
   return { servers: { broadcast: sendRequest } } as unknown as Store;
 }
 
@@ -36,7 +45,7 @@ it('a malformed request is rejected', () => {
   w.bytes(Buffer.from(sha));
   const property = fc.property(mutants([Buffer.from(w.view()), Buffer.from([17])]), (request) => {
     readOrExpectedError(
-      () => handleScriptRequest(new Scripts(nodeClock(), silentLog), request),
+      () => linkTo(new Scripts(nodeClock(), silentLog)).respond(request),
       ['BAD_BYTES'],
     );
   });
@@ -51,9 +60,9 @@ it('large scripts are fetched in several responses that each fit into a frame', 
     return large.sha;
   });
   const megabytes: number[] = [];
-  const sendRequest = async (request: Buffer) => {
-    const response = handleScriptRequest(there, request) as Buffer;
-    megabytes.push(Math.round(response.length / 1e6));
+  const sendRequest = async (request: PeerRequest<readonly Buffer[]>) => {
+    const response = callLink(linkTo(there), request);
+    megabytes.push(Math.round(Buffer.concat(response).length / 1e6));
     return [response];
   };
   await learnScripts(here, { servers: { broadcast: sendRequest } } as unknown as Store, [

@@ -1,44 +1,41 @@
-// The requests about scripts that the Redis servers of the nodes send each other, in addition to
-// those about channels (services/pubsub/server-requests.ts). They let a script that one node has
-// received run on all nodes.
-//
-//   u8 kind
-//   16 find   bytes SHA-1*   → for each: bytes script; empty if it is unknown
-//   17 forget                → nothing
-//   18 kill                  → u8: whether a script was running
-//   20 load   bytes script   → nothing
+// The calls between nodes that let a script which one node has received run on all nodes.
 
-import { ByteReader, ByteWriter } from '../base/bytes.ts';
 import { scriptOf } from '../commands/scripts/script-cache.ts';
 import type { Scripts } from '../commands/scripts/scripts.ts';
-import type { Store } from '../node/store.ts';
+import type { ServerLink, Store } from '../node/store.ts';
+import { BOOLEAN, EMPTY, LATIN1, repeated } from '../protocol/calls/call-codecs.ts';
+import { PeerCall } from '../protocol/calls/peer-call.ts';
+import { BYTES } from '../protocol/field-codec.ts';
 
-const FIND = 16;
-const FORGET = 17;
-const KILL = 18;
-const LOAD = 20;
+/** Returns the script for each SHA-1, or no bytes if it is unknown or does not fit. */
+export const FIND_SCRIPTS = new PeerCall('find-scripts', {
+  request: repeated(LATIN1),
+  response: repeated(BYTES),
+});
+export const FORGET_SCRIPTS = new PeerCall('forget-scripts', { request: EMPTY, response: EMPTY });
+/** Returns whether a script was running. */
+export const KILL_SCRIPTS = new PeerCall('kill-scripts', { request: EMPTY, response: BOOLEAN });
+export const LOAD_SCRIPT = new PeerCall('load-script', { request: BYTES, response: EMPTY });
+
 /** A response must fit into a frame. It has one script of any size, or several up to this size. */
 const RESPONSE_BYTES = 4 * 1024 * 1024;
-const EMPTY_RESPONSE = Buffer.alloc(0);
+const NO_SCRIPT = Buffer.alloc(0);
 
-/** Returns the response to a request about scripts; undefined for any other request. */
-export function handleScriptRequest(scripts: Scripts, request: Buffer): Buffer | undefined {
-  const r = new ByteReader(request);
-  const w = new ByteWriter();
-  const kind = r.u8();
-  if (kind === FIND) {
-    let foundBytes = 0;
-    while (r.left > 0) {
-      const text = scripts.known.find(r.bytes().toString('latin1'))?.text ?? EMPTY_RESPONSE;
-      const fits = foundBytes === 0 || foundBytes + text.length <= RESPONSE_BYTES;
-      w.bytes(fits ? text : EMPTY_RESPONSE);
-      if (fits) foundBytes += text.length;
-    }
-  } else if (kind === FORGET) scripts.forgetAll();
-  else if (kind === KILL) w.u8(scripts.slow.kill() ? 1 : 0);
-  else if (kind === LOAD) keepLoaded(scripts, r.bytes());
-  else return undefined;
-  return w.view();
+export function handleScriptCalls(servers: ServerLink, scripts: Scripts): void {
+  servers.handle(FIND_SCRIPTS, (shas) => findScripts(scripts, shas));
+  servers.handle(FORGET_SCRIPTS, () => scripts.forgetAll());
+  servers.handle(KILL_SCRIPTS, () => scripts.slow.kill());
+  servers.handle(LOAD_SCRIPT, (text) => keepLoaded(scripts, text));
+}
+
+function findScripts(scripts: Scripts, shas: readonly string[]): Buffer[] {
+  let foundBytes = 0;
+  return shas.map((sha) => {
+    const text = scripts.known.find(sha)?.text ?? NO_SCRIPT;
+    if (foundBytes > 0 && foundBytes + text.length > RESPONSE_BYTES) return NO_SCRIPT;
+    foundBytes += text.length;
+    return text;
+  });
 }
 
 /**
@@ -52,15 +49,9 @@ export async function learnScripts(
   const isUnknown = (sha: string) => scripts.known.find(sha) === undefined;
   const unknown = [...new Set(shas)].filter(isUnknown);
   if (unknown.length === 0) return;
-  const w = new ByteWriter();
-  w.u8(FIND);
-  for (const sha of unknown) w.bytes(Buffer.from(sha, 'latin1'));
-  for (const response of (await store.servers.broadcast(w.view())) ?? []) {
-    const r = new ByteReader(response);
-    while (r.left > 0) {
-      const text = r.bytes();
-      if (text.length > 0) keepLoaded(scripts, text);
-    }
+  const responses = (await store.servers.broadcast(FIND_SCRIPTS.encode(unknown))) ?? [];
+  for (const text of responses.flat()) {
+    if (text.length > 0) keepLoaded(scripts, text);
   }
   // A response has a size limit, so it may have omitted some of the scripts.
   const left = unknown.filter(isUnknown);
@@ -74,20 +65,17 @@ function keepLoaded(scripts: Scripts, text: Buffer): void {
 
 /** Sends a loaded script to the other live nodes, so that it outlives this node. */
 export async function loadEverywhere(store: Store, text: Buffer): Promise<void> {
-  const w = new ByteWriter();
-  w.u8(LOAD);
-  w.bytes(text);
-  await store.servers.broadcast(w.view());
+  await store.servers.broadcast(LOAD_SCRIPT.encode(text));
 }
 
 export async function forgetEverywhere(scripts: Scripts, store: Store): Promise<void> {
   scripts.forgetAll();
-  await store.servers.broadcast(Buffer.from([FORGET]));
+  await store.servers.broadcast(FORGET_SCRIPTS.encode(null));
 }
 
 /** Kills the running scripts on all nodes. Returns whether any script was running. */
 export async function killEverywhere(scripts: Scripts, store: Store): Promise<boolean> {
   const wasHere = scripts.slow.kill();
-  const others = (await store.servers.broadcast(Buffer.from([KILL]))) ?? [];
-  return wasHere || others.some((response) => response[0] === 1);
+  const others = (await store.servers.broadcast(KILL_SCRIPTS.encode(null))) ?? [];
+  return wasHere || others.includes(true);
 }

@@ -2,11 +2,11 @@
 // permission. The leader serves a waiter without asking its node, and the cancellation travels to
 // the leader like any other request. So a change of the users is acknowledged only when every live
 // node reports that its revoked commands have ended: no later write can then be served to them.
-//
-//   ask-server   u8 11   → u8 1 while a revoked command has not ended
 
 import { type Clock, sleep } from '../host/host.ts';
 import type { Store } from '../node/store.ts';
+import { BOOLEAN, EMPTY } from '../protocol/calls/call-codecs.ts';
+import { PeerCall } from '../protocol/calls/peer-call.ts';
 import { BlockingWindow } from './blocking-window.ts';
 
 /** What INFO reports of a command that waits. */
@@ -27,7 +27,11 @@ export interface BlockedCommand {
   interruptIfClosed?: () => void;
 }
 
-const HAS_REVOKED = 11;
+/** Asks whether the receiver has a revoked command that has not ended. */
+export const HAS_REVOKED = new PeerCall('has-revoked-commands', {
+  request: EMPTY,
+  response: BOOLEAN,
+});
 const POLL_MS = 10;
 
 export class BlockedClients {
@@ -41,7 +45,7 @@ export class BlockedClients {
     this.window = new BlockingWindow(clock);
     this.#servers = servers;
     this.#clock = clock;
-    servers.setKindHandler(HAS_REVOKED, () => Buffer.of(Number(this.#revoked.size > 0)));
+    servers.handle(HAS_REVOKED, () => this.#revoked.size > 0);
   }
 
   add(command: BlockedCommand): void {
@@ -76,8 +80,8 @@ export class BlockedClients {
    */
   async awaitCancellations(): Promise<void> {
     for (;;) {
-      const responses = await this.#servers.broadcast(Buffer.of(HAS_REVOKED));
-      if (this.#revoked.size === 0 && !responses?.some(([hasRevoked]) => hasRevoked === 1)) return;
+      const responses = await this.#servers.broadcast(HAS_REVOKED.encode(null));
+      if (this.#revoked.size === 0 && !responses?.includes(true)) return;
       await sleep(this.#clock, POLL_MS);
     }
   }

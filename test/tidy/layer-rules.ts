@@ -72,6 +72,9 @@ const BELOW_SERVING = [
   'src/node/store.ts', // The narrow interface of a node, which names the types of lower layers.
   ...HOST_SEAM, // The host interface provides `Clock` and `Log`.
   'src/ring/slot.ts',
+  // These files declare the calls between the servers of different nodes.
+  'src/protocol/calls/',
+  'src/protocol/field-codec.ts',
 ];
 /** These folders serve the clients of any protocol. Each may import the folders before it. */
 const SERVING_FOLDERS = [
@@ -104,6 +107,7 @@ const BELOW_PROCESS = [
   'src/rdb/',
   'src/datatypes/', // Allowed because an import stages collections.
   'src/merge/', // Allowed because a configuration may name merge functions.
+  'src/protocol/calls/', // Allowed because ACL LOAD reaches the other machines.
   'src/protocol/keyspace.ts', // Allowed because a configuration may name keyspace presets.
   'src/protocol/size-limit.ts', // Allowed because a configuration may name eviction policies.
   'src/ring/slot.ts', // Allowed because append-only files delete keys by slot.

@@ -30,8 +30,8 @@ export const KEYSPACE_MUTANTS: readonly Mutant[] = [
   {
     name: 'databases are swapped without a member that does not respond',
     file: 'src/node/control/keyspaces/database-swapper.ts',
-    text: 'response[0] === 1',
-    becomes: 'response[0] !== 0',
+    text: '(response ? []',
+    becomes: '(response !== false ? []',
   },
   {
     name: 'a leader that has missed a swap checks the rights to the other database',

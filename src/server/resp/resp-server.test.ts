@@ -32,7 +32,6 @@ const NO_STORE = {
   wallMs: () => 0,
   transactions: { setRunner: () => undefined },
   gate: new TestGate(),
-  servers: new ServerLink(),
   keyspaces: [],
 } as unknown as Store;
 
@@ -130,9 +129,9 @@ afterEach(async () => {
 
 async function start(options: Partial<RespServerOptions> = {}): Promise<RespServer> {
   const server = await startTestServer({
-    store: NO_STORE,
     commands: { find, run: (received) => routeCommand(clientCall(received)) },
     ...options,
+    store: { ...(options.store ?? NO_STORE), servers: new ServerLink() },
   });
   open.push(server);
   return server;

@@ -29,13 +29,13 @@ import {
   type RespServerInfo,
 } from '../../server-state/server-state.ts';
 import { Machine, type ServerIdentity } from '../../services/machine/machine.ts';
-import { MESSAGE_PART, OversizedMessages } from '../../services/oversized-messages.ts';
+import { OversizedMessages } from '../../services/oversized-messages.ts';
 import { Channels } from '../../services/pubsub/channels.ts';
 import { KeyspaceEvents } from '../../services/pubsub/keyspace-events.ts';
 import { RemoteSubscribers } from '../../services/pubsub/remote-subscribers.ts';
-import { handleServerRequest } from '../../services/pubsub/server-requests.ts';
+import { handleChannelCalls } from '../../services/pubsub/server-requests.ts';
 import { SubscriptionLeases } from '../../services/pubsub/subscription-leases.ts';
-import { handleScriptRequest, learnScripts } from '../../services/script-requests.ts';
+import { handleScriptCalls, learnScripts } from '../../services/script-requests.ts';
 import { Sentinel, type SentinelOptions } from '../../services/sentinel/sentinel.ts';
 import { SharedSettings } from '../../services/settings/shared-settings.ts';
 import { Tracking } from '../../services/tracking/tracking.ts';
@@ -45,7 +45,7 @@ import { DEFAULT_RESP_LIMITS, fitToHeap, type RespLimits } from '../../sessions/
 import type { Notices, Session } from '../../sessions/session.ts';
 import { SpoolSpace } from '../read-ahead/spool-space.ts';
 import { CATALOG, COMMAND_INDEX, findCommand } from './command-table.ts';
-import { handleClientRequest } from './commands/client-requests.ts';
+import { handleClientCalls } from './commands/client-requests.ts';
 import { indexSentinelCommands } from './commands/sentinel-port.ts';
 import { closeGracefully } from './connection/close-gracefully.ts';
 import { Connection, type ConnectionDependencies, type Drops } from './connection/connection.ts';
@@ -162,7 +162,7 @@ class ListeningServer implements RespServer, RespServerInfo {
   readonly work = new SharedWork();
   readonly permissions = new PermissionCodec(CATALOG);
   readonly transactionMemory = new SharedBudget(fitToHeap(TRANSACTION_BYTES_MAX));
-  readonly oversizedMessages = new OversizedMessages();
+  readonly oversizedMessages: OversizedMessages;
   readonly scripts: Scripts;
   readonly drops: Drops = {
     protocolErrors: 0,
@@ -218,15 +218,10 @@ class ListeningServer implements RespServer, RespServerInfo {
     };
     this.tracking = new Tracking(options.store, options, (id) => this.findSession(id));
     this.settings = new SharedSettings(this, options.store, options.clock);
-    servers.setRequestHandler((request) => {
-      return (
-        handleScriptRequest(this.scripts, request) ??
-        this.settings.respond(request) ??
-        handleClientRequest(this, request) ??
-        handleServerRequest(this, request)
-      );
-    });
-    servers.setKindHandler(MESSAGE_PART, (request) => this.oversizedMessages.respond(request));
+    this.oversizedMessages = new OversizedMessages(servers);
+    handleChannelCalls(servers, this.channels);
+    handleScriptCalls(servers, this.scripts);
+    handleClientCalls(servers, this);
     options.store.transactions.setRunner(runnerOf(this, options.store));
     this.#notices = new SlotNotices(options.store);
     this.sentinel = new Sentinel(
@@ -241,7 +236,7 @@ class ListeningServer implements RespServer, RespServerInfo {
     this.ownSlots = new OwnSlots(options.store);
     this.blockedClients = new BlockedClients(servers, options.clock);
     this.databases = new DatabaseGate(options.store, this);
-    this.machine = new Machine(this, options.store, options.machine);
+    this.machine = new Machine(this, { store: options.store, servers, shared: options.machine });
     this.access.onChange = () => {
       this.blockedClients.cancelDenied();
       this.#disconnectForbiddenSubscribers();

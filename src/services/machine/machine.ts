@@ -14,9 +14,14 @@ import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { processNumberOf } from '../../base/process-names.ts';
 import { resetCounters } from '../../diagnostics/counters.ts';
 import type { PauseRequest } from '../../diagnostics/diagnostics.ts';
-import type { Store } from '../../node/store.ts';
+import type { Peer, ServerLink, Store } from '../../node/store.ts';
+import {
+  type ResultOf,
+  runTopic,
+  TopicCall,
+  type TopicRequest,
+} from '../../protocol/calls/topic-call.ts';
 import type { Session } from '../../sessions/session.ts';
-import { type Peer, type PeerCall, PeerCalls, type ResultOf } from '../peer-calls.ts';
 import { readSlowLogPage } from './merged-logs.ts';
 import { listOtherProcesses, type MonitoredServer, MonitorRelay } from './monitor-relay.ts';
 import {
@@ -26,7 +31,7 @@ import {
   type ProcessState,
 } from './process-figures.ts';
 
-const MACHINE_CALLS = 70;
+export const MACHINE_CALL = new TopicCall<Topics>('machine');
 /** A busy process gets this long to confirm a change. */
 const CHANGE_TIMEOUT_MS = 5_000;
 /** FUNCTION STATS shortens the arguments of a call to these limits, so that they fit a frame. */
@@ -50,6 +55,13 @@ export interface RunningFunction {
 interface Caller {
   readonly session: Session;
   readonly transaction?: unknown;
+}
+
+interface MachineOptions {
+  readonly store: Store;
+  readonly servers: ServerLink;
+  /** The shared port and the supervisor, if the machine has several processes. */
+  readonly shared?: ServerIdentity | undefined;
 }
 
 type Server = ProcessState & MonitoredServer & { readonly port: number };
@@ -106,20 +118,19 @@ function confirming<Argument = undefined>(change: (argument: Argument) => void) 
 export class Machine {
   readonly monitors: MonitorRelay;
   readonly #server: Server;
-  readonly #servers: Store['servers'];
+  readonly #servers: ServerLink;
   readonly #shared: ServerIdentity | undefined;
-  readonly #calls: PeerCalls<Topics>;
+  readonly #topics: Topics;
   #measuring: Promise<unknown> = Promise.resolve();
   #nextFigures: Promise<Figures> | undefined;
 
-  /** `shared` has the shared port and the supervisor, if the machine has several processes. */
-  constructor(server: Server, store: Store, shared: ServerIdentity | undefined) {
+  constructor(server: Server, { store, servers, shared }: MachineOptions) {
     this.#server = server;
-    this.#servers = store.servers;
+    this.#servers = servers;
     this.#shared = shared;
-    this.monitors = new MonitorRelay(server, store.servers);
-    const topics = defineTopics(server, store, this.monitors);
-    this.#calls = new PeerCalls(store.servers, MACHINE_CALLS, topics);
+    this.monitors = new MonitorRelay(server, servers);
+    this.#topics = defineTopics(server, store, this.monitors);
+    servers.handle(MACHINE_CALL, MACHINE_CALL.dispatchTo(this.#topics));
   }
 
   /** Returns the other processes that a command covers. */
@@ -145,29 +156,31 @@ export class Machine {
   /** Returns the results of the processes that respond, in the order of their numbers. */
   read<Topic extends keyof Topics>(
     caller: Caller | 'all',
-    call: PeerCall<Topics, Topic>,
+    call: TopicRequest<Topics, Topic>,
   ): MaybePromise<ResultOf<Topics, Topic>[]> {
     const others = this.othersFor(caller);
-    const own = this.#calls.callLocally(call) as ResultOf<Topics, Topic>;
+    const own = runTopic(this.#topics, call) as ResultOf<Topics, Topic>;
     if (others.length === 0) return [own];
-    return this.#calls.callEach(others, call).then((outcomes) => {
-      return [{ peer: { name: this.#servers.name }, result: own }, ...outcomes]
+    const request = MACHINE_CALL.encodeTopic(call);
+    return this.#servers.requestFromEach(others, request).then((outcomes) => {
+      return [{ peer: { name: this.#servers.name }, response: own }, ...outcomes]
         .sort((a, b) => processNumberOf(a.peer.name) - processNumberOf(b.peer.name))
-        .flatMap(({ result }) => (result === undefined ? [] : [result]));
+        .flatMap(({ response }) => (response === undefined ? [] : [response]));
     });
   }
 
   /** Applies a change. Rejects with INDETERMINATE unless every live process confirms it. */
   change<Topic extends keyof Topics>(
     caller: Caller | 'all',
-    call: PeerCall<Topics, Topic>,
+    call: TopicRequest<Topics, Topic>,
   ): MaybePromise<void> {
     const others = this.othersFor(caller);
-    this.#calls.callLocally(call);
+    runTopic(this.#topics, call);
     if (others.length === 0) return;
+    const request = MACHINE_CALL.encodeTopic(call);
     const confirmations = others.map(async ({ isAlive, name, number }) => {
       // A process that seems to be down gets the change too, because it may just have started.
-      const result = this.#calls.call(number, { ...call, budgetMs: CHANGE_TIMEOUT_MS });
+      const result = this.#servers.request(number, request, CHANGE_TIMEOUT_MS);
       if (!isAlive || (await result) !== undefined) return;
       const why = `the process ${name} has not confirmed the command`;
       throw new KvorumError('INDETERMINATE', why, 'The command is safe to retry.');
@@ -181,7 +194,7 @@ export class Machine {
    */
   measure(caller: Caller): MaybePromise<Figures> {
     // A sentinel reports no sums, and must answer while another process hangs.
-    if (caller.session.role === 'sentinel') return this.#calls.callLocally({ topic: 'figures' });
+    if (caller.session.role === 'sentinel') return this.#topics.figures();
     const collect = () => thenOrNow(this.read(caller, { topic: 'figures' }), combineFigures);
     if (!this.isShared(caller)) return collect();
     if (this.#nextFigures === undefined) {
@@ -197,9 +210,10 @@ export class Machine {
 
   /** Takes over the pause and the monitors of the other processes. Call it before serving. */
   async catchUp(): Promise<void> {
+    const request = MACHINE_CALL.encodeTopic({ topic: 'state' });
     const requests = this.othersFor('all').map(async ({ number }) => {
-      const state = await this.#calls.call(number, { topic: 'state' });
-      if (state?.pause) this.#calls.callLocally({ topic: 'pause', argument: state.pause });
+      const state = await this.#servers.request(number, request);
+      if (state?.pause) this.#topics.pause(state.pause);
       if (state?.hasMonitors) this.monitors.addSubscriber(number);
     });
     await Promise.all(requests);

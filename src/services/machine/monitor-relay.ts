@@ -11,11 +11,11 @@ import { TickEndQueue } from '../../base/tick-end-queue.ts';
 import { type Reply, simple } from '../../commands/replies/reply.ts';
 import type { Diagnostics } from '../../diagnostics/diagnostics.ts';
 import type { Clock, Timer } from '../../host/host.ts';
-import type { ServerLink } from '../../node/store.ts';
+import type { Peer, ServerLink } from '../../node/store.ts';
+import { TopicCall } from '../../protocol/calls/topic-call.ts';
 import type { Session } from '../../sessions/session.ts';
-import { type Peer, PeerCalls } from '../peer-calls.ts';
 
-const MONITOR_CALLS = 73;
+export const MONITOR_CALL = new TopicCall<Topics>('monitors');
 const RENEW_MS = 1_000;
 /** JSON at most doubles the size of a line, so these bytes fit into a frame. */
 const BATCH_BYTES = 4 * 1024 * 1024;
@@ -54,7 +54,6 @@ export function listOtherProcesses(servers: ServerLink): Peer[] {
 export class MonitorRelay {
   readonly #server: MonitoredServer;
   readonly #servers: ServerLink;
-  readonly #calls: PeerCalls<Topics>;
   readonly #tickEnd: TickEndQueue<Subscriber>;
   readonly #subscribers = new Map<number, Subscriber>();
   /** Maps the connections that monitor the machine to whether their MONITOR has been answered. */
@@ -65,13 +64,14 @@ export class MonitorRelay {
     this.#server = server;
     this.#servers = servers;
     this.#tickEnd = new TickEndQueue(server.clock, (subscriber) => void this.#send(subscriber));
-    this.#calls = new PeerCalls<Topics>(servers, MONITOR_CALLS, {
+    const handler = MONITOR_CALL.dispatchTo({
       watch: (node) => {
         this.addSubscriber(node);
         return true;
       },
       show: (batch) => this.#show(batch),
     });
+    servers.handle(MONITOR_CALL, handler);
   }
 
   hasMonitors(): boolean {
@@ -108,7 +108,8 @@ export class MonitorRelay {
     if (!this.hasMonitors()) return;
     this.#timer = this.#server.clock.after(RENEW_MS, () => void this.#subscribe());
     const others = listOtherProcesses(this.#servers);
-    await this.#calls.callEach(others, { topic: 'watch', argument: this.#servers.number });
+    const request = MONITOR_CALL.encodeTopic({ topic: 'watch', argument: this.#servers.number });
+    await this.#servers.requestFromEach(others, request);
   }
 
   #queue(line: string): void {
@@ -131,7 +132,8 @@ export class MonitorRelay {
     subscriber.queuedBytes = 0;
     subscriber.lines = [];
     subscriber.hasDropped = false;
-    const result = await this.#calls.call(node, { topic: 'show', argument: { lines, hasDropped } });
+    const request = MONITOR_CALL.encodeTopic({ topic: 'show', argument: { lines, hasDropped } });
+    const result = await this.#servers.request(node, request);
     subscriber.unconfirmedBytes -= queuedBytes;
     const isWanted = result ?? this.#servers.reachable.includes(node);
     const isRenewed = this.#subscribers.get(node) !== subscriber || subscriber.renewals > renewals;

@@ -18,7 +18,7 @@ import type { Clock } from '../../host/host.ts';
 import { databaseAt, type Store } from '../../node/store.ts';
 import type { Channels } from './channels.ts';
 import type { RemoteSubscribers } from './remote-subscribers.ts';
-import { type ChannelMessage, encodeServerRequest } from './server-requests.ts';
+import { type ChannelMessage, PUBLISH_EVENTS } from './server-requests.ts';
 import { type Destination, toDestination } from './subscription-summary.ts';
 
 /**
@@ -101,7 +101,7 @@ export class KeyspaceEvents implements EventSink {
   flush(): void {
     if (this.#pending.length === 0) return;
     for (const [node, messages] of this.#remoteSubscribers.route(this.#pending)) {
-      this.#store.servers.requestFromNode(node, encodeServerRequest({ kind: 'events', messages }));
+      this.#store.servers.requestFromNode(node, PUBLISH_EVENTS.encode(messages));
     }
     this.#pending = [];
     this.#bytes = 0;

@@ -4,11 +4,9 @@
 //
 // Leases are acquired and renewed only when something is published, and no message waits for them.
 
-import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { Clock, Host } from '../../host/host.ts';
 import type { ServerLink } from '../../node/store.ts';
-import { SCOPES } from '../../sessions/listener.ts';
 import { ACQUIRE, COUNT, LEASE_MS, RELEASE, REVOKE } from './subscription-leases.ts';
 import { type Destination, SubscriptionSummary } from './subscription-summary.ts';
 
@@ -18,7 +16,6 @@ const RENEW_AFTER_MS = LEASE_MS - 400;
 const PAUSE_MS = 250;
 /** How long a script waits for the counts of other nodes, while it delays other commands. */
 export const COUNT_WAIT_MS = 500;
-const NOTHING = Buffer.alloc(0);
 
 interface Lease {
   /** The latest summary that has arrived, which is valid only before `untilMs`. */
@@ -45,12 +42,11 @@ export class RemoteSubscribers {
     this.#servers = servers;
     this.#clock = clock;
     this.#run = random.u32();
-    servers.setKindHandler(REVOKE, (request) => {
-      const lease = this.#leases.get(new ByteReader(request, 1).u32());
-      if (lease === undefined) return NOTHING;
+    servers.handle(REVOKE, (grantor) => {
+      const lease = this.#leases.get(grantor);
+      if (lease === undefined) return;
       invalidate(lease);
       lease.renewAtMs = clock.monotonicMs() + PAUSE_MS;
-      return NOTHING;
     });
   }
 
@@ -92,12 +88,10 @@ export class RemoteSubscribers {
   /** Gives up all leases, so that no SUBSCRIBE waits for this node after it has stopped. */
   close(): void {
     this.#isClosed = true;
-    const w = new ByteWriter();
-    w.u8(RELEASE);
-    w.u32(this.#run);
+    const request = RELEASE.encode(this.#run);
     for (const [node, lease] of this.#leases) {
       invalidate(lease);
-      this.#servers.requestFromNode(node, w.view());
+      this.#servers.requestFromNode(node, request);
     }
   }
 
@@ -130,20 +124,18 @@ export class RemoteSubscribers {
     const { revocations } = lease;
     lease.isRequested = true;
     lease.renewAtMs = sentMs + PAUSE_MS;
-    const w = new ByteWriter();
-    w.u8(ACQUIRE);
-    w.u32(this.#servers.number);
-    w.u32(this.#run);
-    w.varint(lease.version);
-    this.#servers.requestFromNode(node, w.view(), (response) => {
+    const request = ACQUIRE.encode({
+      node: this.#servers.number,
+      run: this.#run,
+      knownVersion: lease.version,
+    });
+    this.#servers.requestFromNode(node, request, (response) => {
       lease.isRequested = false;
       lease.isSilent = response === undefined;
-      // A node whose server has not started responds with nothing.
-      if (response === undefined || response.length === 0) return;
-      const r = new ByteReader(response);
-      const version = r.varint();
+      if (response === undefined) return;
+      const { version, summary } = response;
       if (version !== lease.version) {
-        lease.summary = new SubscriptionSummary(Buffer.from(response.subarray(r.at)));
+        lease.summary = new SubscriptionSummary(summary);
         lease.version = version;
       }
       // A revocation may have overtaken the response.
@@ -155,19 +147,15 @@ export class RemoteSubscribers {
 
   async #requestCount(node: number, destination: Destination): Promise<number> {
     const lease = this.#leases.get(node) as Lease;
-    const w = new ByteWriter();
-    w.u8(COUNT);
-    w.u8(SCOPES.indexOf(destination.scope));
-    w.bytes(destination.channel);
     // The request keeps the usual time limit, because the failure detector counts its timeout.
-    const { promise, resolve } = Promise.withResolvers<Buffer | undefined>();
+    const { promise, resolve } = Promise.withResolvers<number | undefined>();
     const timer = this.#clock.after(COUNT_WAIT_MS, () => resolve(undefined));
-    void this.#servers.request(node, w.view()).then(resolve);
+    void this.#servers.request(node, COUNT.encode(destination)).then(resolve);
     const response = await promise;
     timer.cancel();
     lease.isSilent = response === undefined;
     if (response === undefined) return lease.summary?.countListed(destination) ?? 0;
-    return response.length === 0 ? 0 : new ByteReader(response).varint();
+    return response;
   }
 }
 

@@ -3,15 +3,18 @@ import { it } from 'node:test';
 import fc from 'fast-check';
 import { mutants, readOrExpectedError } from '../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
+import { callLink } from '../../../test/support/server/test-peer-call.ts';
 import type { Reply } from '../../commands/replies/reply.ts';
+import { ServerLink } from '../../node/server-link.ts';
 import type { Listener, Scope } from '../../sessions/listener.ts';
 import { Channels } from './channels.ts';
 import {
   allNames,
-  encodeServerRequest,
-  handleServerRequest,
-  type ServerRequest,
-  type ServerRequestContext,
+  COUNT_SUBSCRIBERS,
+  handleChannelCalls,
+  LIST_SUBSCRIPTIONS,
+  PUBLISH,
+  PUBLISH_EVENTS,
   sumOf,
 } from './server-requests.ts';
 
@@ -26,55 +29,57 @@ class RecordingListener implements Listener {
   }
 }
 
-function listening(
-  ...topics: readonly (readonly [Scope, Buffer])[]
-): [ServerRequestContext, RecordingListener] {
+function listening(...topics: readonly (readonly [Scope, Buffer])[]) {
   const channels = new Channels();
   const listener = new RecordingListener();
   for (const [scope, name] of topics) channels.join(listener, scope, name);
-  const news = { respond: () => Buffer.alloc(0) };
-  return [{ channels, tracking: { news } }, listener];
+  const link = new ServerLink();
+  handleChannelCalls(link, channels);
+  return { link, channels, listener };
 }
 
-const REQUESTS: readonly ServerRequest[] = [
-  { kind: 'publish', scope: 'channels', channel: news, message: other },
-  { kind: 'publish', scope: 'shardChannels', channel: other, message: news },
-  { kind: 'count', scope: 'channels', names: [other, news] },
-  { kind: 'names', scope: 'patterns' },
-  { kind: 'events', messages: [{ channel: news, message: other }] },
-];
+const REQUESTS = {
+  publish: PUBLISH.encode({ scope: 'channels', channel: news, message: other }),
+  sharded: PUBLISH.encode({ scope: 'shardChannels', channel: other, message: news }),
+  count: COUNT_SUBSCRIBERS.encode({ scope: 'channels', names: [other, news] }),
+  names: LIST_SUBSCRIPTIONS.encode('patterns'),
+  events: PUBLISH_EVENTS.encode([{ channel: news, message: other }]),
+};
 
 it('a message is delivered for each channel and pattern that it matches', () => {
-  const [server, listener] = listening(['channels', news], ['patterns', Buffer.from('n*')]);
-  const response = handleServerRequest(server, encodeServerRequest(REQUESTS[0] as ServerRequest));
-  assert.deepEqual(sumOf([5], [response]), [7]);
+  const { link, channels, listener } = listening(
+    ['channels', news],
+    ['patterns', Buffer.from('n*')],
+  );
+  assert.equal(callLink(link, REQUESTS.publish), 2);
   assert.deepEqual(listener.received, [
     ['message', news, other],
     ['pmessage', Buffer.from('n*'), news, other],
   ]);
-  server.channels.leaveAll(listener);
-  assert.equal(server.channels.publish('channels', news, other), 0);
+  channels.leaveAll(listener);
+  assert.equal(channels.publish('channels', news, other), 0);
 });
 
 it('counts are added up, and names are collected', () => {
-  const [server] = listening(['channels', news], ['patterns', other]);
-  const send = (index: number) =>
-    handleServerRequest(server, encodeServerRequest(REQUESTS[index] as ServerRequest));
-  assert.deepEqual(sumOf([1, 1], [send(2), send(2)]), [1, 3]);
-  assert.deepEqual([...allNames(['news'], [send(3), send(3)])], [news, other, other]);
+  const { link } = listening(['channels', news], ['patterns', other]);
+  const counts = callLink(link, REQUESTS.count);
+  const names = callLink(link, REQUESTS.names);
+  assert.equal(names.toString('hex'), '0102ff00');
+  assert.deepEqual(sumOf([1, 1], [counts, counts]), [1, 3]);
+  assert.deepEqual([...allNames(['news'], [names, names])], [news, other, other]);
 });
 
 it('events are delivered', () => {
-  const [server, listener] = listening(['channels', news]);
-  handleServerRequest(server, encodeServerRequest(REQUESTS[4] as ServerRequest));
+  const { link, listener } = listening(['channels', news]);
+  callLink(link, REQUESTS.events);
   assert.deepEqual(listener.received, [['message', news, other]]);
 });
 
 it('a malformed request is rejected', () => {
-  const samples = REQUESTS.map((request) => Buffer.from(encodeServerRequest(request)));
+  const samples = Object.values(REQUESTS).map(({ bytes }) => bytes);
   const property = fc.property(mutants(samples), (request) => {
-    const [server] = listening(['channels', news]);
-    readOrExpectedError(() => handleServerRequest(server, request), ['BAD_BYTES']);
+    const { link } = listening(['channels', news]);
+    readOrExpectedError(() => link.respond(request), ['BAD_BYTES']);
   });
   fc.assert(property, casesOf(1_000));
 });

@@ -2,24 +2,37 @@
 // node only while it holds a lease (remote-subscribers.ts). So no message is lost if SUBSCRIBE
 // replies only when all earlier leases have been revoked or have expired.
 //
-//   22 acquire   u32 holder │ u32 holder's run │ varint known version   → varint version │ summary?
-//   23 revoke    u32 grantor                                            → nothing
-//   24 release   u32 holder's run                                       → nothing
-//   25 count     u8 scope │ bytes channel                               → varint receivers
-//
-// The response omits the summary if the holder knows its version. Leases are not stored, so a node
-// that starts assumes that its previous run has just granted a lease to every member.
+// Leases are not stored, so a node that starts assumes that its previous run has just granted a
+// lease to every member.
 
-import { ByteReader, ByteWriter, badBytes } from '../../base/bytes.ts';
 import { type Clock, type Host, sleep } from '../../host/host.ts';
 import type { ServerLink } from '../../node/store.ts';
-import { SCOPES } from '../../sessions/listener.ts';
+import { EMPTY, REMAINING_BYTES } from '../../protocol/calls/call-codecs.ts';
+import { PeerCall } from '../../protocol/calls/peer-call.ts';
+import { BYTES, record, U32, VARINT } from '../../protocol/field-codec.ts';
 import type { Channels } from './channels.ts';
+import { CHANNEL_SCOPE } from './server-requests.ts';
 
-export const ACQUIRE = 22;
-export const REVOKE = 23;
-export const RELEASE = 24;
-export const COUNT = 25;
+interface LeaseRequest {
+  /** The node number and the run of the holder. */
+  readonly node: number;
+  readonly run: number;
+  readonly knownVersion: number;
+}
+
+/** The summary has no bytes if the holder knows its version. */
+export const ACQUIRE = new PeerCall('acquire-lease', {
+  request: record<LeaseRequest>({ node: U32, run: U32, knownVersion: VARINT }),
+  response: record({ version: VARINT, summary: REMAINING_BYTES }),
+});
+/** The request is the node number of the grantor. */
+export const REVOKE = new PeerCall('revoke-lease', { request: U32, response: EMPTY });
+/** The request is the run of the holder. */
+export const RELEASE = new PeerCall('release-lease', { request: U32, response: EMPTY });
+export const COUNT = new PeerCall('count-receivers', {
+  request: record({ scope: CHANNEL_SCOPE, channel: BYTES }),
+  response: VARINT,
+});
 
 /**
  * How long a holder uses a lease, from the time of its request. A longer lease would need fewer
@@ -55,11 +68,10 @@ export class SubscriptionLeases {
     this.#version = 1 + host.random.u32() * 2 ** 16;
     this.#inheritedUntilMs = host.clock.monotonicMs() + HONORED_MS;
     channels.onSummaryChange = () => this.#revokeAll();
-    servers.setKindHandler(ACQUIRE, (request) => this.#grant(new ByteReader(request, 1)));
-    servers.setKindHandler(COUNT, (request) => this.#count(new ByteReader(request, 1)));
-    servers.setKindHandler(RELEASE, (request) => {
-      this.#grants.delete(new ByteReader(request, 1).u32());
-      return NOTHING;
+    servers.handle(ACQUIRE, (request) => this.#grant(request));
+    servers.handle(COUNT, ({ scope, channel }) => channels.reach(scope, channel));
+    servers.handle(RELEASE, (run) => {
+      this.#grants.delete(run);
     });
   }
 
@@ -76,28 +88,15 @@ export class SubscriptionLeases {
     return this.#revocations.size === 0 ? undefined : Promise.all(this.#revocations);
   }
 
-  #grant(r: ByteReader): Buffer {
-    const node = r.u32();
-    const run = r.u32();
-    const knownVersion = r.varint();
+  #grant({ node, run, knownVersion }: LeaseRequest) {
     const nowMs = this.#clock.monotonicMs();
     if (!this.#grants.has(run)) {
       for (const [each, { untilMs }] of this.#grants)
         if (untilMs <= nowMs) this.#grants.delete(each);
     }
     this.#grants.set(run, { node, untilMs: nowMs + HONORED_MS });
-    const w = new ByteWriter();
-    w.varint(this.#version);
-    if (knownVersion !== this.#version) w.raw(this.#channels.summary());
-    return w.view();
-  }
-
-  #count(r: ByteReader): Buffer {
-    const scope = SCOPES[r.u8()];
-    if (scope === undefined || scope === 'patterns') throw badBytes('an unknown kind of channel');
-    const w = new ByteWriter();
-    w.varint(this.#channels.reach(scope, r.bytes()));
-    return w.view();
+    const summary = knownVersion === this.#version ? NOTHING : this.#channels.summary();
+    return { version: this.#version, summary };
   }
 
   #revokeAll(): void {
@@ -114,11 +113,9 @@ export class SubscriptionLeases {
 
   /** A holder that seems to be down may only be paused or cut off, so its lease must expire. */
   async #revoke({ node, untilMs }: Grant): Promise<void> {
-    const w = new ByteWriter();
-    w.u8(REVOKE);
-    w.u32(this.#servers.number);
+    const request = REVOKE.encode(this.#servers.number);
     while (this.#clock.monotonicMs() < untilMs) {
-      if ((await this.#servers.request(node, w.view())) !== undefined) return;
+      if ((await this.#servers.request(node, request)) !== undefined) return;
       await sleep(this.#clock, RETRY_MS);
     }
   }

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { mutants, readOrExpectedError } from '../../../test/support/inputs/test-fuzz.ts';
 import type { NodeId } from '../../base/ids.ts';
-import { decodeReport, encodeReport, type SentinelReport } from './sentinel-report.ts';
+import { EXCHANGE_REPORTS, type SentinelReport } from './sentinel-report.ts';
 
 const REPORT: SentinelReport = {
   sender: 'a'.repeat(40) as NodeId,
@@ -12,6 +12,9 @@ const REPORT: SentinelReport = {
   ports: { shared: undefined, sentinel: 26_379, replica: 11_001 },
   names: ['cache', 'jobs'],
 };
+
+const encodeReport = (report: SentinelReport) => EXCHANGE_REPORTS.encode(report).bytes;
+const decodeReport = (bytes: Buffer) => EXCHANGE_REPORTS.decode(bytes);
 
 test('a report survives its encoding', () => {
   deepEqual(decodeReport(encodeReport(REPORT)), REPORT);

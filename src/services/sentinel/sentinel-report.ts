@@ -1,14 +1,10 @@
-// What the sentinel of a node tells the other nodes. It travels in an `ask-server` message, and the
-// response is the report of the receiver.
-//
-//   u8 90 │ bytes node id │ u8 1 if ready │ varint failover epoch
-//         │ varint shared port │ varint Sentinel port │ varint replica port     0 if there is none
-//         │ (bytes master name)*
+// What the sentinel of a node tells the other nodes.
 
-import { ByteReader, ByteWriter, badBytes } from '../../base/bytes.ts';
 import type { NodeId } from '../../base/ids.ts';
+import { BOOLEAN, LATIN1, prefixed, repeated } from '../../protocol/calls/call-codecs.ts';
+import { CALL_KINDS, PeerCall } from '../../protocol/calls/peer-call.ts';
+import { checked, converted, record, VARINT } from '../../protocol/field-codec.ts';
 
-export const SENTINEL_REPORT = 90;
 const PORT_MAX = 65_535;
 
 /** The open ports of a machine that the topology does not record. */
@@ -30,33 +26,21 @@ export interface SentinelReport {
   readonly names: readonly string[];
 }
 
-export function encodeReport(report: SentinelReport): Buffer {
-  const { shared, sentinel, replica } = report.ports;
-  const w = new ByteWriter();
-  w.u8(SENTINEL_REPORT);
-  w.bytes(Buffer.from(report.sender, 'latin1'));
-  w.u8(Number(report.isReady));
-  w.varint(report.failoverEpoch);
-  for (const port of [shared, sentinel, replica]) w.varint(port ?? 0);
-  for (const name of report.names) w.bytes(Buffer.from(name, 'latin1'));
-  return w.view();
-}
+/** The number 0 stands for a port that is not open. */
+const PORT = converted<number | undefined, number>(
+  checked(VARINT, (port) => port <= PORT_MAX, 'an invalid port in the report of a sentinel'),
+  { encode: (port) => port ?? 0, decode: (port) => (port === 0 ? undefined : port) },
+);
+const REPORT = record<SentinelReport>({
+  sender: converted(LATIN1, { encode: (id) => id, decode: (id) => id as NodeId }),
+  isReady: BOOLEAN,
+  failoverEpoch: VARINT,
+  ports: record<MachinePorts>({ shared: PORT, sentinel: PORT, replica: PORT }),
+  names: repeated(LATIN1),
+});
 
-/** Throws BAD_BYTES. */
-export function decodeReport(bytes: Buffer): SentinelReport {
-  const r = new ByteReader(bytes);
-  if (r.u8() !== SENTINEL_REPORT) throw badBytes('not the report of a sentinel');
-  const sender = r.bytes().toString('latin1') as NodeId;
-  const isReady = r.u8() === 1;
-  const failoverEpoch = r.varint();
-  const ports = { shared: readPort(r), sentinel: readPort(r), replica: readPort(r) };
-  const names: string[] = [];
-  while (r.left > 0) names.push(r.bytes().toString('latin1'));
-  return { sender, isReady, failoverEpoch, ports, names };
-}
-
-function readPort(r: ByteReader): number | undefined {
-  const port = r.varint();
-  if (port > PORT_MAX) throw badBytes(`port ${port} in the report of a sentinel`);
-  return port === 0 ? undefined : port;
-}
+/** Returns the report of the receiver. */
+export const EXCHANGE_REPORTS = new PeerCall('exchange-sentinel-reports', {
+  request: REPORT,
+  response: prefixed(CALL_KINDS['exchange-sentinel-reports'], REPORT),
+});

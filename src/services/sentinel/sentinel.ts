@@ -14,6 +14,7 @@ import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { machineOf } from '../../base/process-names.ts';
 import type { Clock } from '../../host/host.ts';
 import type { ClusterStatus, Store } from '../../node/store.ts';
+import type { PeerRequest } from '../../protocol/calls/peer-call.ts';
 import type { PortRole } from '../../sessions/session.ts';
 import { Channels, type SubscriptionLimits } from '../pubsub/channels.ts';
 import {
@@ -22,13 +23,7 @@ import {
   type SentinelEvent,
   SWITCH_MASTER,
 } from './sentinel-events.ts';
-import {
-  decodeReport,
-  encodeReport,
-  type MachinePorts,
-  SENTINEL_REPORT,
-  type SentinelReport,
-} from './sentinel-report.ts';
+import { EXCHANGE_REPORTS, type MachinePorts, type SentinelReport } from './sentinel-report.ts';
 import { buildView, hasOnlyRedisPort, type Instance, type SentinelView } from './sentinel-view.ts';
 
 /** The name in the sample configuration of Redis Sentinel, which most installations keep. */
@@ -98,7 +93,7 @@ export class Sentinel {
     this.names = options.names ?? DEFAULT_NAMES;
     this.isLoginOptional = options.isLoginOptional ?? false;
     this.listPorts = options.listPorts ?? (() => ({}));
-    dependencies.store.servers.setKindHandler(SENTINEL_REPORT, (bytes) => this.#respond(bytes));
+    dependencies.store.servers.handle(EXCHANGE_REPORTS, (report) => this.#respond(report));
   }
 
   /** The latest view; undefined while Sentinel is unused, or this node cannot name a master. */
@@ -161,30 +156,30 @@ export class Sentinel {
     this.#isActive ||= this.#announcesOnRedisPort || subscriptions > 0;
     if (!this.#isActive) return;
     this.#updateView();
-    const report = encodeReport(this.#buildReport());
+    const report = EXCHANGE_REPORTS.encode(this.#buildReport());
     const oldestMs = clock.monotonicMs() - REPORT_AGE_MS_MAX;
     for (const id of this.#listLivePeers()) {
       const latest = this.#exchanges.get(id);
-      const isCurrent = latest?.delivered?.equals(report) && latest.atMs > oldestMs;
+      const isCurrent = latest?.delivered?.equals(report.bytes) && latest.atMs > oldestMs;
       if (!isCurrent && !this.#inFlight.has(id)) this.#inFlight.set(id, this.#exchange(id, report));
     }
   }
 
-  async #exchange(id: NodeId, report: Buffer): Promise<void> {
+  async #exchange(id: NodeId, report: PeerRequest<SentinelReport>): Promise<void> {
     const { clock, store } = this.#dependencies;
     const response = await store.servers.requestById(id, report);
     this.#inFlight.delete(id);
-    const delivered = response === undefined ? undefined : report;
+    const delivered = response === undefined ? undefined : report.bytes;
     this.#exchanges.set(id, { delivered, atMs: clock.monotonicMs() });
-    if (response?.[0] === SENTINEL_REPORT) this.#record(decodeReport(response));
+    if (response !== undefined) this.#record(response);
     this.#updateView();
   }
 
-  #respond(request: Buffer): Buffer {
-    this.#record(decodeReport(request));
+  #respond(report: SentinelReport): SentinelReport {
+    this.#record(report);
     this.#isActive = true;
     this.poll();
-    return encodeReport(this.#buildReport());
+    return this.#buildReport();
   }
 
   #record(report: SentinelReport): void {

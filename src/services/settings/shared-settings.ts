@@ -6,8 +6,6 @@
 // Each parameter is a last-writer-wins register. A node exchanges all registers with each other
 // member once, and again after any of its registers has changed; it repeats an exchange until the
 // member responds. So CONFIG SET needs no quorum, and an idle cluster sends nothing.
-//
-//   7 settings  (bytes name │ bytes value │ varint time)*   → the same, after the merge
 
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { parseEventClasses } from '../../commands/keyspace-events.ts';
@@ -16,6 +14,9 @@ import { DEFAULT_ENCODING_LIMITS, type EncodingLimits } from '../../datatypes/en
 import type { Diagnostics } from '../../diagnostics/diagnostics.ts';
 import type { Clock, Timer } from '../../host/host.ts';
 import type { SettingsFile, Store } from '../../node/store.ts';
+import { LATIN1, repeated } from '../../protocol/calls/call-codecs.ts';
+import { PeerCall } from '../../protocol/calls/peer-call.ts';
+import { record, VARINT } from '../../protocol/field-codec.ts';
 import type { KeyspaceEvents } from '../pubsub/keyspace-events.ts';
 import type { Tracking } from '../tracking/tracking.ts';
 import {
@@ -71,7 +72,18 @@ interface Register {
   readonly timeMs: number;
 }
 
-const SETTINGS = 7;
+interface NamedRegister extends Register {
+  readonly name: string;
+}
+
+/** The format of the registers, between nodes and on disk. */
+const REGISTERS = repeated(record<NamedRegister>({ name: LATIN1, value: LATIN1, timeMs: VARINT }));
+/** Returns the registers of the receiver after the merge. */
+export const EXCHANGE_SETTINGS = new PeerCall('exchange-settings', {
+  request: REGISTERS,
+  response: REGISTERS,
+});
+
 /** Interval between attempts to reach the members that are not in sync. */
 const RETRY_MS = 1_000;
 /**
@@ -100,6 +112,10 @@ export class SharedSettings {
     this.#server = server;
     this.#store = store;
     this.#clock = clock;
+    store.servers.handle(EXCHANGE_SETTINGS, (registers) => {
+      this.#mergeAll(registers);
+      return this.#listRegisters();
+    });
   }
 
   /** Loads the saved registers, and saves all later changes. Throws BAD_BYTES. */
@@ -107,7 +123,7 @@ export class SharedSettings {
     const wasSaved = this.#isSaved;
     this.processSettings = processSettings;
     for (const [name, { value }] of this.#registers) this.#apply(name, value);
-    if (file.saved !== undefined) this.#mergeAll(file.saved);
+    if (file.saved !== undefined) this.#mergeAll(REGISTERS.read(new ByteReader(file.saved)));
     this.#isSaved = wasSaved;
     this.#file = file;
   }
@@ -125,7 +141,9 @@ export class SharedSettings {
   async #writeTo(file: SettingsFile): Promise<void> {
     while (!this.#isSaved) {
       this.#isSaved = true;
-      await file.save(this.#encode(new ByteWriter())).catch((error) => {
+      const w = new ByteWriter();
+      REGISTERS.write(w, this.#listRegisters());
+      await file.save(w.view()).catch((error) => {
         this.#isSaved = false;
         throw error;
       });
@@ -178,19 +196,10 @@ export class SharedSettings {
     await Promise.all(behind.map((number) => this.#exchangeWith(number)));
   }
 
-  /** Handles a settings request from another node; undefined for other kinds. Throws BAD_BYTES. */
-  respond(request: Buffer): Buffer | undefined {
-    if (request[0] !== SETTINGS) return undefined;
-    this.#mergeAll(request.subarray(1));
-    return this.#encode(new ByteWriter());
-  }
-
   #exchangeWith(number: number): Promise<void> {
     const { servers } = this.#store;
     const inSync = this.#inSync;
-    const w = new ByteWriter();
-    w.u8(SETTINGS);
-    const request = this.#encode(w);
+    const request = EXCHANGE_SETTINGS.encode(this.#listRegisters());
     return new Promise((resolve) => {
       servers.requestFromNode(number, request, (response) => {
         if (response !== undefined) {
@@ -203,20 +212,12 @@ export class SharedSettings {
     });
   }
 
-  #encode(w: ByteWriter): Buffer {
-    for (const [name, { value, timeMs }] of this.#registers) {
-      w.bytes(Buffer.from(name, 'latin1'));
-      w.bytes(Buffer.from(value, 'latin1'));
-      w.varint(timeMs);
-    }
-    return w.view();
+  #listRegisters(): NamedRegister[] {
+    return Array.from(this.#registers, ([name, register]) => ({ name, ...register }));
   }
 
-  #mergeAll(bytes: Buffer): void {
-    for (const r = new ByteReader(bytes); r.left > 0; ) {
-      const name = r.bytes().toString('latin1');
-      this.#merge(name, { value: r.bytes().toString('latin1'), timeMs: r.varint() });
-    }
+  #mergeAll(registers: readonly NamedRegister[]): void {
+    for (const { name, ...register } of registers) this.#merge(name, register);
     this.#saveSoon();
   }
 

@@ -11,11 +11,11 @@
 
 import { type Clock, sleep } from '../../host/host.ts';
 import type { ServerLink } from '../../node/store.ts';
+import { TopicCall } from '../../protocol/calls/topic-call.ts';
 import type { Session } from '../../sessions/session.ts';
-import { PeerCalls } from '../peer-calls.ts';
 import { FULL_INVALIDATION_INTERVAL_MS } from './write-notifier.ts';
 
-const REDIRECT_CALLS = 71;
+export const REDIRECT_CALL = new TopicCall<Topics>('tracking-redirects');
 const CHECK_MS = 500;
 const RETRY_MS = 250;
 /** Beyond this size a queue invalidates all keys. JSON needs up to six bytes for each byte. */
@@ -63,7 +63,6 @@ export class TrackingRedirects {
   readonly #servers: ServerLink;
   readonly #clock: Clock;
   readonly #endpoints: RedirectEndpoints;
-  readonly #calls: PeerCalls<Topics>;
   /** Both maps are keyed by node number. */
   readonly #receivers = new Map<number, Receiver>();
   readonly #sources = new Map<number, Source>();
@@ -72,18 +71,20 @@ export class TrackingRedirects {
     this.#servers = servers;
     this.#clock = clock;
     this.#endpoints = endpoints;
-    this.#calls = new PeerCalls<Topics>(servers, REDIRECT_CALLS, {
+    const handler = REDIRECT_CALL.dispatchTo({
       find: (target) => endpoints.isConnected(target),
       deliver: (delivery) => this.#receive(delivery),
       check: (node) => (this.#receivers.get(node)?.targets.size ?? 0) > 0,
     });
+    servers.handle(REDIRECT_CALL, handler);
   }
 
   /** Resolves with the number of the other node that has a connection, as soon as it responds. */
   findNode(target: number): Promise<number | undefined> {
+    const request = REDIRECT_CALL.encodeTopic({ topic: 'find', argument: target });
     return new Promise((resolve, reject) => {
       const requests = this.#servers.reachable.map(async (node) => {
-        if (await this.#calls.call(node, { topic: 'find', argument: target })) resolve(node);
+        if (await this.#servers.request(node, request)) resolve(node);
       });
       Promise.all(requests).then(() => resolve(undefined), reject);
     });
@@ -155,7 +156,7 @@ export class TrackingRedirects {
 
   #deliver(node: number, messages: Delivery['messages']): Promise<number[] | undefined> {
     const argument = { source: this.#servers.number, messages };
-    return this.#calls.call(node, { topic: 'deliver', argument });
+    return this.#servers.request(node, REDIRECT_CALL.encodeTopic({ topic: 'deliver', argument }));
   }
 
   #receive({ source: node, messages }: Delivery): number[] {
@@ -179,10 +180,8 @@ export class TrackingRedirects {
     do {
       await sleep(this.#clock, CHECK_MS);
       const { deliveries } = source;
-      const isUsed = await this.#calls.call(node, {
-        topic: 'check',
-        argument: this.#servers.number,
-      });
+      const request = REDIRECT_CALL.encodeTopic({ topic: 'check', argument: this.#servers.number });
+      const isUsed = await this.#servers.request(node, request);
       const nowMs = this.#clock.monotonicMs();
       if (isUsed !== undefined) nextInvalidationMs = 0;
       else if (nowMs >= nextInvalidationMs) {

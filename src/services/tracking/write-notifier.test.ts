@@ -3,14 +3,16 @@ import { it } from 'node:test';
 import fc from 'fast-check';
 import { mutants, readOrExpectedError } from '../../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
-import { ByteReader } from '../../base/bytes.ts';
+import { callLink } from '../../../test/support/server/test-peer-call.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { Clock } from '../../host/host.ts';
 import { nodeRandom } from '../../host/node-random.ts';
-import type { CopyChange, ServerLink } from '../../node/store.ts';
+import { ServerLink } from '../../node/server-link.ts';
+import type { CopyChange } from '../../node/store.ts';
+import type { PeerRequest } from '../../protocol/calls/peer-call.ts';
 import { WriteNotifier } from './write-notifier.ts';
 
-type ResponseCallback = (response: Buffer | undefined) => void;
+type ResponseCallback = (response: unknown) => void;
 
 /** A set of nodes with a lossy network and a clock that the test advances. */
 class Net {
@@ -49,12 +51,14 @@ class Net {
 
 class TestNode {
   readonly received: string[] = [];
+  readonly receiver = new ServerLink();
   readonly news: WriteNotifier;
   onChange: ((change: CopyChange | undefined) => void) | undefined;
 
   constructor(net: Net, number: number) {
     const link = {
       number,
+      handle: this.receiver.handle.bind(this.receiver),
       get others() {
         return net.nodes.map((_, index) => index + 1).filter((each) => each !== number);
       },
@@ -64,13 +68,12 @@ class TestNode {
       setCopyExpiryListener: () => undefined,
       requestFromNode: (
         to: number,
-        request: Buffer,
+        request: PeerRequest<unknown>,
         onResponse: ResponseCallback = () => undefined,
       ) => {
-        const copy = Buffer.from(request);
-        net.sent.push(copy);
+        net.sent.push(request.bytes);
         if (net.isLosing(number, to)) queueMicrotask(() => onResponse(undefined));
-        else onResponse(deliver(net.nodes[to - 1] as TestNode, copy));
+        else onResponse(callLink((net.nodes[to - 1] as TestNode).receiver, request));
       },
     } as unknown as ServerLink;
     this.news = new WriteNotifier(
@@ -87,11 +90,6 @@ class TestNode {
     const keyspace = 0 as KeyspaceNumber;
     this.onChange?.({ keyspace, key: Buffer.from(key), actor: 7, counter: 1 });
   }
-}
-
-function deliver({ news }: TestNode, request: Buffer): Buffer {
-  const r = new ByteReader(request);
-  return news.respond(r.u8(), r);
 }
 
 it('a watcher receives all writes, and other nodes receive none', async () => {
@@ -151,7 +149,7 @@ it('a malformed message is rejected', async () => {
   await net.pass(100);
   const property = fc.property(mutants(net.sent), (request) => {
     if (request[0] !== 5 && request[0] !== 6) return;
-    readOrExpectedError(() => deliver(a, request), ['BAD_BYTES']);
+    readOrExpectedError(() => a.receiver.respond(request), ['BAD_BYTES']);
   });
   fc.assert(property, casesOf(1_000));
 });

@@ -5,22 +5,48 @@
 // far. Both travel in order on one connection. So the watcher knows whether it has missed messages,
 // or that it cannot tell.
 //
-//   5 watch    u32 watcher │ u8 expiry too      → u32 run │ varint number of messages so far
-//   6 written  u32 sender │ u32 run │ varint message number
-//              (u8 keyspace │ bytes key │ varint actor │ varint counter)*       → nothing
+//   changes   (u8 keyspace │ bytes key │ varint actor │ varint counter)*
 //
 // A run begins with the first watch request, or the first after a pause. Keyspace 255 stands for
 // all keys of all keyspaces (FLUSHDB). Actor 0 with a counter means that the replica expired at
-// that time. Earlier releases neither send nor read the byte that requests expiry reports.
+// that time.
 
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import { TickEndQueue } from '../../base/tick-end-queue.ts';
 import type { Clock, Host, Random, Timer } from '../../host/host.ts';
 import type { CopyChange, ServerLink } from '../../node/store.ts';
+import { BOOLEAN, EMPTY, REMAINING_BYTES } from '../../protocol/calls/call-codecs.ts';
+import { PeerCall, type PeerRequest } from '../../protocol/calls/peer-call.ts';
+import { record, U32, VARINT } from '../../protocol/field-codec.ts';
 
-export const WATCH = 5;
-export const WRITTEN = 6;
+/** How many messages a node has sent to a watcher in the current run. */
+interface Progress {
+  readonly run: number;
+  readonly messages: number;
+}
+
+interface WriteReport {
+  readonly sender: number;
+  readonly run: number;
+  readonly message: number;
+  /** The changes are encoded when they happen, once for all watchers. */
+  readonly changes: Buffer;
+}
+
+export const WATCH_WRITES = new PeerCall('watch-writes', {
+  request: record({ watcher: U32, wantsExpiry: BOOLEAN }),
+  response: record<Progress>({ run: U32, messages: VARINT }),
+});
+export const REPORT_WRITES = new PeerCall('report-writes', {
+  request: record<WriteReport>({
+    sender: U32,
+    run: U32,
+    message: VARINT,
+    changes: REMAINING_BYTES,
+  }),
+  response: EMPTY,
+});
 
 /** Receives the changes of local and remote replicas. */
 export interface ChangeListener {
@@ -85,6 +111,10 @@ export class WriteNotifier {
     this.#random = random;
     this.#reader = reader;
     this.#tickEnd = new TickEndQueue(clock, () => this.#send());
+    servers.handle(WATCH_WRITES, ({ watcher, wantsExpiry }) => {
+      return this.#handleWatch(watcher, wantsExpiry);
+    });
+    servers.handle(REPORT_WRITES, (report) => this.#handleReport(report));
   }
 
   /**
@@ -124,16 +154,13 @@ export class WriteNotifier {
     this.#listen();
   }
 
-  /** Handles a watch request or a change report from another node. Throws BAD_BYTES. */
-  respond(kind: number, r: ByteReader): Buffer {
-    const number = r.u32();
-    if (kind === WATCH) return this.#handleWatch(number, r.left > 0 && r.u8() === 1);
-    const run = r.u32();
-    const message = r.varint();
+  /** Throws BAD_BYTES. */
+  #handleReport({ sender: number, run, message, changes }: WriteReport): void {
     const source = this.#sources.get(number);
     const isNext = source?.run === run && source.messages + 1 === message;
     this.#sources.set(number, { run, messages: message, isSure: source?.isSure ?? false });
     if (!isNext) this.#miss();
+    const r = new ByteReader(changes);
     while (r.left > 0) {
       const keyspace = r.u8() as KeyspaceNumber;
       const change = { keyspace, key: r.bytes(), actor: r.varint(), counter: r.varint() };
@@ -141,10 +168,9 @@ export class WriteNotifier {
       if (keyspace === ALL_KEYSPACES) this.#reader.missed();
       else this.#reader.changed(change);
     }
-    return NOTHING;
   }
 
-  #handleWatch(number: number, wantsExpiry: boolean): Buffer {
+  #handleWatch(number: number, wantsExpiry: boolean): Progress {
     const untilMs = this.#clock.monotonicMs() + LEASE_MS;
     let watcher = this.#watchers.get(number);
     if (watcher === undefined) {
@@ -154,10 +180,7 @@ export class WriteNotifier {
     watcher.untilMs = untilMs;
     watcher.wantsExpiry = wantsExpiry;
     this.#listen();
-    const w = new ByteWriter();
-    w.u32(watcher.run);
-    w.varint(watcher.messages);
-    return w.view();
+    return { run: watcher.run, messages: watcher.messages };
   }
 
   /** Subscribes to local changes for as long as this node or any watcher needs them. */
@@ -197,13 +220,13 @@ export class WriteNotifier {
         continue;
       }
       watcher.messages += 1;
-      const w = new ByteWriter();
-      w.u8(WRITTEN);
-      w.u32(this.#servers.number);
-      w.u32(watcher.run);
-      w.varint(watcher.messages);
-      w.append(this.#changes);
-      this.#servers.requestFromNode(number, w.view());
+      const request = REPORT_WRITES.encode({
+        sender: this.#servers.number,
+        run: watcher.run,
+        message: watcher.messages,
+        changes: this.#changes.view(),
+      });
+      this.#servers.requestFromNode(number, request);
     }
     this.#changes.clear();
   }
@@ -230,15 +253,15 @@ export class WriteNotifier {
 
   /** Renews all watches. Returns whether the same nodes report as before and nothing was missed. */
   async #renewAll(): Promise<boolean> {
-    const request = new ByteWriter();
-    request.u8(WATCH);
-    request.u32(this.#servers.number);
-    request.u8(this.#wantsExpiry ? 1 : 0);
-    const renewals = this.#servers.others.map((number) => this.#renew(number, request.view()));
+    const request = WATCH_WRITES.encode({
+      watcher: this.#servers.number,
+      wantsExpiry: this.#wantsExpiry,
+    });
+    const renewals = this.#servers.others.map((number) => this.#renew(number, request));
     return (await Promise.all(renewals)).every((isSame) => isSame);
   }
 
-  #renew(number: number, request: Buffer): Promise<boolean> {
+  #renew(number: number, request: PeerRequest<Progress>): Promise<boolean> {
     return new Promise((resolve) => {
       // Process the response synchronously, because the next message may be in the same frame.
       this.#servers.requestFromNode(number, request, (response) => {
@@ -249,9 +272,7 @@ export class WriteNotifier {
           resolve(!wasSure);
           return;
         }
-        const r = new ByteReader(response);
-        const run = r.u32();
-        const messages = r.varint();
+        const { run, messages } = response;
         this.#sources.set(number, { run, messages, isSure: true });
         resolve(wasSure && source?.run === run && source.messages === messages);
       });

@@ -14,6 +14,7 @@ import { freshCounters } from '../../../src/diagnostics/counters.ts';
 import { Diagnostics } from '../../../src/diagnostics/diagnostics.ts';
 import { nodeClock } from '../../../src/host/node-clock.ts';
 import { nodeRandom } from '../../../src/host/node-random.ts';
+import { ServerLink } from '../../../src/node/server-link.ts';
 import type { Store } from '../../../src/node/store.ts';
 import { runnerOf } from '../../../src/routing/script-server-commands.ts';
 import { CATALOG, COMMAND_INDEX, findCommand } from '../../../src/server/resp/command-table.ts';
@@ -82,7 +83,7 @@ export function testServer(
     },
     work: new SharedWork(),
     permissions: new PermissionCodec(CATALOG),
-    oversizedMessages: new OversizedMessages(),
+    oversizedMessages: new OversizedMessages(store.servers),
     transactionMemory: new SharedBudget(Number.POSITIVE_INFINITY),
     ownSlots: new OwnSlots(store),
     sentinel: new Sentinel({ store, clock: host.clock, channels, isReady: () => true }),
@@ -93,7 +94,7 @@ export function testServer(
     disconnect: () => undefined,
     sendPush: () => undefined,
   };
-  return Object.assign(server, { machine: new Machine(server, store, undefined) });
+  return Object.assign(server, { machine: new Machine(server, { store, servers: store.servers }) });
 }
 
 export class TestConnection {
@@ -113,7 +114,8 @@ export class TestConnection {
     this.server.clock = { ...nodeClock(), wallMs: () => store.wallMs() };
     this.server.ownSlots = new OwnSlots(store);
     this.server.node = store;
-    this.server.machine = new Machine(this.server, store, undefined);
+    // Connections may share a store, but each has its own server, and a link serves only one.
+    this.server.machine = new Machine(this.server, { store, servers: new ServerLink() });
     this.server.databases = new DatabaseGate(store, this.server);
     this.server.databases.add(this.session, { isBusy: () => false, list: () => [] });
     store.transactions.setRunner(runnerOf(this.server, store));

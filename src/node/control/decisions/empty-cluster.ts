@@ -1,13 +1,14 @@
 // Finds out whether the cluster has no keys. Its slots can then be placed in copysets for free.
-//
-//   ask-server   u8 45   → u8 1 if the node has no keys, otherwise 0
 
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
+import { BOOLEAN, EMPTY } from '../../../protocol/calls/call-codecs.ts';
+import { PeerCall } from '../../../protocol/calls/peer-call.ts';
 import type { Engine } from '../../../storage/engine.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import type { ServerLink } from '../../server-link.ts';
 
-const EMPTY_REQUEST = 45;
+/** Asks whether the receiver has no keys. */
+export const IS_EMPTY = new PeerCall('is-empty', { request: EMPTY, response: BOOLEAN });
 /** A starting node may be slow, and without its response the cluster keeps its many groups. */
 const RESPONSE_TIMEOUT_MS = 5_000;
 
@@ -22,13 +23,13 @@ export function createEmptyClusterCheck(
   dependencies: EmptyClusterDependencies,
 ): () => Promise<boolean> {
   const { servers } = dependencies;
-  servers.setKindHandler(EMPTY_REQUEST, () => Buffer.of(Number(!hasKeys(dependencies))));
+  servers.handle(IS_EMPTY, () => !hasKeys(dependencies));
   return async () => {
     if (hasKeys(dependencies)) return false;
-    const request = Buffer.of(EMPTY_REQUEST);
+    const request = IS_EMPTY.encode(null);
     const options = { budgetMs: RESPONSE_TIMEOUT_MS };
     const responses = (await servers.broadcast(request, options)) ?? [];
-    return responses.filter(([isEmpty]) => isEmpty === 1).length === servers.others.length;
+    return responses.filter((isEmpty) => isEmpty).length === servers.others.length;
   };
 }
 

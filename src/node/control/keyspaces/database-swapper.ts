@@ -1,11 +1,12 @@
 // Runs SWAPDB through the steps of topology/database-swap.ts. It needs all members, because a
 // member that missed the closing would go on serving the earlier numbers. If the node that runs it
 // dies, the controller reopens the databases.
-//
-//   ask-server   u8 42 │ u32 id of the closing   → u8 1 if it is stored and no command uses them
 
 import { KvorumError, messageOf } from '../../../base/errors.ts';
 import { type Host, sleep, type Timer } from '../../../host/host.ts';
+import { BOOLEAN } from '../../../protocol/calls/call-codecs.ts';
+import { PeerCall } from '../../../protocol/calls/peer-call.ts';
+import { U32 } from '../../../protocol/field-codec.ts';
 import {
   findSwappable,
   withClosing,
@@ -19,7 +20,8 @@ import type { ServerLink } from '../../server-link.ts';
 import type { Controller } from '../decisions/controller.ts';
 import type { TopologyLearner } from '../decisions/topology-learner.ts';
 
-const DRAINED_REQUEST = 42;
+/** Asks whether the closing with this id is stored, and no command uses its databases. */
+export const IS_DRAINED = new PeerCall('is-drained', { request: U32, response: BOOLEAN });
 const POLL_MS = 10;
 /** Time limit for the commands that began before the closing; the default request timeout. */
 const DRAIN_MS = 3_000;
@@ -51,9 +53,7 @@ export class DatabaseSwapper {
 
   constructor(dependencies: SwapperDependencies) {
     this.#dependencies = dependencies;
-    dependencies.servers.setKindHandler(DRAINED_REQUEST, async (request) => {
-      return Buffer.of(Number(await this.#isDrained(request.readUInt32BE(1))));
-    });
+    dependencies.servers.handle(IS_DRAINED, (id) => this.#isDrained(id));
   }
 
   /** Limits the duration of a closing. Call it at startup and whenever the topology has changed. */
@@ -119,12 +119,11 @@ export class DatabaseSwapper {
   /** Resolves when all members are drained, or the closing has ended. Rejects with NO_ANSWER. */
   async #awaitDrain({ id }: Closing): Promise<void> {
     const { host, map, servers } = this.#dependencies;
-    const request = Buffer.of(DRAINED_REQUEST, 0, 0, 0, 0);
-    request.writeUInt32BE(id, 1);
+    const request = IS_DRAINED.encode(id);
     const endMs = host.clock.monotonicMs() + DRAIN_MS;
     while (map.topology.closing?.id === id) {
-      const responses = await servers.requestFromMembers(request);
-      const busy = responses.flatMap(({ name, response }) => (response[0] === 1 ? [] : name));
+      const responses = await servers.requestFromEach(servers.peers, request);
+      const busy = responses.flatMap(({ peer, response }) => (response ? [] : peer.name));
       if (!(await this.#isDrained(id))) busy.push(map.nameOf(map.self));
       if (busy.length === 0) return;
       if (host.clock.monotonicMs() >= endMs || this.#isClosed) {

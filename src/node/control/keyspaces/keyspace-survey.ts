@@ -1,10 +1,11 @@
 // Collects the load and size of the keyspaces and the use of the disks, for partition-policy.ts.
-//
-//   ask-server   u8 48 │ (u8 keyspace whose size is wanted)*   → JSON NodeReport
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { machineOf } from '../../../base/process-names.ts';
 import type { Clock } from '../../../host/host.ts';
+import { json, repeated } from '../../../protocol/calls/call-codecs.ts';
+import { PeerCall } from '../../../protocol/calls/peer-call.ts';
+import { KEYSPACE } from '../../../protocol/field-codec.ts';
 import type { Keyspace } from '../../../protocol/keyspace.ts';
 import type { KeyspaceCount, KeyspaceCounts } from '../../../replication/load/keyspace-counts.ts';
 import type { Engine } from '../../../storage/engine.ts';
@@ -16,7 +17,11 @@ import type { ClusterMap } from '../../cluster-map.ts';
 import type { ServerLink } from '../../server-link.ts';
 import { estimateSize, type KeyspaceSizes, type LocalSize } from './keyspace-sizes.ts';
 
-const SURVEY_REQUEST = 48;
+/** The request names the keyspaces whose size is wanted. */
+export const SURVEY_KEYSPACES = new PeerCall('survey-keyspaces', {
+  request: repeated(KEYSPACE),
+  response: json<NodeReport>(),
+});
 
 interface SurveyDependencies {
   readonly map: ClusterMap;
@@ -45,18 +50,14 @@ export class KeyspaceSurvey {
   constructor(dependencies: SurveyDependencies) {
     this.#dependencies = dependencies;
     this.#reportedMs = dependencies.clock.monotonicMs();
-    dependencies.servers.setKindHandler(SURVEY_REQUEST, (request) => {
-      const measured = [...request.subarray(1)] as KeyspaceNumber[];
-      return Buffer.from(JSON.stringify(this.#report(measured)));
-    });
+    dependencies.servers.handle(SURVEY_KEYSPACES, (measured) => this.#report(measured));
   }
 
   async run(measured: readonly KeyspaceNumber[]): Promise<SurveyResult> {
     const own = this.#report(measured);
-    const request = Buffer.of(SURVEY_REQUEST, ...measured);
+    const request = SURVEY_KEYSPACES.encode(measured);
     const responses = (await this.#dependencies.servers.broadcast(request)) ?? [];
-    const others = responses.filter(({ length }) => length > 0);
-    return new SurveyResult([own, ...others.map((each) => JSON.parse(each.toString()))]);
+    return new SurveyResult([own, ...responses]);
   }
 
   #report(measured: readonly KeyspaceNumber[]): NodeReport {

@@ -1,11 +1,11 @@
 // Tells the operator what would help a keyspace that spends its time on the order of its
 // connections, or that is limited by its one leader. The controller finds such keyspaces in its
 // survey, and tells all nodes, because any node may be asked for the status.
-//
-//   ask-server   u8 52 │ (u8 keyspace)*    order
-//   ask-server   u8 53 │ (u8 keyspace)*    one leader; from release 4 on
 
 import type { Clock } from '../../../host/host.ts';
+import { EMPTY, repeated } from '../../../protocol/calls/call-codecs.ts';
+import { PeerCall } from '../../../protocol/calls/peer-call.ts';
+import { U8 } from '../../../protocol/field-codec.ts';
 import { isPlainDatabase, type Keyspace } from '../../../protocol/keyspace.ts';
 import { findChoice, isAutomatic, isOneGroup } from '../../../topology/partitions.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
@@ -13,7 +13,11 @@ import type { ServerLink } from '../../server-link.ts';
 import type { ClusterWarning } from '../../status.ts';
 import type { SurveyResult } from './keyspace-survey.ts';
 
-const ADVICE_REQUESTS = { order: 52, leader: 53 } as const;
+/** A request has the numbers of the keyspaces. Release 0.3.0 knows only `order`. */
+export const ADVICE_CALLS = {
+  order: new PeerCall('advise-order', { request: repeated(U8), response: EMPTY }),
+  leader: new PeerCall('advise-leader', { request: repeated(U8), response: EMPTY }),
+};
 /**
  * A request that pays for order costs at least twice as much as it would otherwise, so a third of
  * the requests take half of the time. Below this rate per second, the time does not matter.
@@ -22,7 +26,7 @@ const COSTLY = { share: 1 / 3, rate: 200 } as const;
 /** The advice outlasts its cause, so that an operator finds it after a benchmark or a bulk load. */
 const SHOWN_MS = 60_000;
 
-type Topic = keyof typeof ADVICE_REQUESTS;
+type Topic = keyof typeof ADVICE_CALLS;
 
 interface AdviceDependencies {
   readonly clock: Clock;
@@ -38,9 +42,8 @@ export class LoadAdvice {
   constructor(dependencies: AdviceDependencies) {
     this.#dependencies = dependencies;
     for (const topic of ['order', 'leader'] as const) {
-      dependencies.servers.setKindHandler(ADVICE_REQUESTS[topic], (request) => {
-        this.#record(topic, request.subarray(1));
-        return Buffer.alloc(0);
+      dependencies.servers.handle(ADVICE_CALLS[topic], (keyspaces) => {
+        this.#record(topic, keyspaces);
       });
     }
   }
@@ -58,7 +61,7 @@ export class LoadAdvice {
   async announce(topic: Topic, keyspaces: readonly number[]): Promise<void> {
     if (keyspaces.length === 0) return;
     this.#record(topic, keyspaces);
-    await this.#dependencies.servers.broadcast(Buffer.of(ADVICE_REQUESTS[topic], ...keyspaces));
+    await this.#dependencies.servers.broadcast(ADVICE_CALLS[topic].encode(keyspaces));
   }
 
   warnings(): ClusterWarning[] {

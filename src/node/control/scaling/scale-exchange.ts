@@ -1,15 +1,18 @@
 // The exchange between the autoscaler and the other nodes, once a second. The controller learns
 // where the requests go. The other nodes learn what it has concluded, so that each can show it in
 // `kvorum status`, and so that the next controller still checks the last step.
-//
-//   ask-server   u8 41 │ JSON ScaleRequest   → JSON ScaleResponse
 
 import type { Clock } from '../../../host/host.ts';
+import { json } from '../../../protocol/calls/call-codecs.ts';
+import { PeerCall } from '../../../protocol/calls/peer-call.ts';
 import type { KeyspaceTraffic, SlotTraffic } from '../../../replication/load/slot-traffic.ts';
 import type { GrowthStep, ScaleAdvice } from '../../../topology/scaling.ts';
 import type { ServerLink } from '../../server-link.ts';
 
-const SCALE_REQUEST = 41;
+export const EXCHANGE_SCALING = new PeerCall('exchange-scaling', {
+  request: json<ScaleRequest>(),
+  response: json<ScaleResponse>(),
+});
 /** A notice is outdated if the controller has not repeated it for this long. */
 const NOTICE_MS = 10_000;
 
@@ -52,15 +55,10 @@ export class ScaleExchange {
 
   constructor(dependencies: ScaleExchangeDependencies) {
     this.#dependencies = dependencies;
-    dependencies.servers.setKindHandler(SCALE_REQUEST, (request) => {
-      const { notice, summary }: ScaleRequest = JSON.parse(request.toString('utf8', 1));
+    dependencies.servers.handle(EXCHANGE_SCALING, ({ notice, summary }) => {
       if (notice !== undefined) this.setNotice(notice);
       if (summary.why !== undefined) this.setSummary(summary);
-      const response: ScaleResponse = {
-        traffic: dependencies.traffic.takeReport(),
-        step: this.step,
-      };
-      return Buffer.from(JSON.stringify(response));
+      return { traffic: dependencies.traffic.takeReport(), step: this.step };
     });
   }
 
@@ -100,16 +98,10 @@ export class ScaleExchange {
   async run(): Promise<KeyspaceTraffic[]> {
     const { servers, traffic } = this.#dependencies;
     const notice = this.#isCurrent ? this.#notice : undefined;
-    const json = Buffer.from(
-      JSON.stringify({ notice, summary: this.summary } satisfies ScaleRequest),
-    );
-    const request = Buffer.concat([Buffer.of(SCALE_REQUEST), json]);
+    const request = EXCHANGE_SCALING.encode({ notice, summary: this.summary });
     const own = traffic.takeReport();
-    const replies = (await servers.broadcast(request)) ?? [];
-    // A node without autoscaling replies with nothing.
-    const responses = replies
-      .filter(({ length }) => length > 0)
-      .map((reply): ScaleResponse => JSON.parse(reply.toString()));
+    // A node without autoscaling refuses the request.
+    const responses = (await servers.broadcast(request)) ?? [];
     if (!this.#isCurrent && responses.length > 0) {
       this.#notice = { step: responses.find(({ step }) => step !== undefined)?.step };
     }

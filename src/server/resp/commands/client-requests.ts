@@ -1,30 +1,36 @@
 // Lists, closes, finds and unblocks the connections of all nodes. A node that is down or does not
 // respond within a second is left out.
-//
-//   8 find-client   varint id      → bytes: the name of the node, if the client is connected to it
-//   9 kill-clients  bytes word*    → varint: the number of connections that were closed
-//  10 unblock       varint id │ u8 1 for an error   → varint: 1 if the client was blocked
-//  12 list-clients  bytes word*    → the lines of CLIENT LIST
-//
-// The words are filters (client-filter.ts).
 
-import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { replyOf } from '../../../commands/replies/error-replies.ts';
 import { bytesOf, type Reply } from '../../../commands/replies/reply.ts';
-import { databaseOf } from '../../../node/store.ts';
+import { databaseOf, type ServerLink } from '../../../node/store.ts';
+import { REMAINING_BYTES, repeated } from '../../../protocol/calls/call-codecs.ts';
+import { PeerCall } from '../../../protocol/calls/peer-call.ts';
+import { BYTES, enumCodec, record, VARINT } from '../../../protocol/field-codec.ts';
 import type { ClientCall } from '../../../server-state/client-call.ts';
 import type { RespServerInfo } from '../../../server-state/server-state.ts';
-import { sumOf } from '../../../services/pubsub/server-requests.ts';
 import { clientLine } from '../../../sessions/client-line.ts';
 import type { Session, Unblocking } from '../../../sessions/session.ts';
 import { type ClientAction, parseClientFilter } from './client-filter.ts';
 
-// Kind 8 is reserved.
-const KILL_CLIENTS = 9;
-const UNBLOCK_CLIENT = 10;
-const LIST_CLIENTS = 12;
-const KINDS = [KILL_CLIENTS, UNBLOCK_CLIENT, LIST_CLIENTS];
+/** The words of the filters (client-filter.ts). */
+const FILTERS = repeated(BYTES);
+/** Returns the number of connections that were closed. */
+export const KILL_CLIENTS = new PeerCall('kill-clients', { request: FILTERS, response: VARINT });
+/** Returns the lines of CLIENT LIST. */
+export const LIST_CLIENTS = new PeerCall('list-clients', {
+  request: FILTERS,
+  response: REMAINING_BYTES,
+});
+/** Returns 1 if the client was blocked on the receiver, and otherwise 0. */
+export const UNBLOCK_CLIENT = new PeerCall('unblock-client', {
+  request: record<UnblockRequest>({
+    id: VARINT,
+    how: enumCodec(['timeout', 'error'], 'unblocking'),
+  }),
+  response: VARINT,
+});
 
 /** The filters must fit into a frame. This is room for about 60,000 client ids. */
 const FILTER_BYTES_MAX = 1024 * 1024;
@@ -38,16 +44,16 @@ const NOT_DB = Buffer.from('NOT-DB');
 
 type Server = Pick<RespServerInfo, 'access' | 'clock' | 'sessions' | 'findSession' | 'disconnect'>;
 
-interface Selection {
+interface Selection<Response> {
   /** The matching connections of this node. */
   readonly sessions: readonly Session[];
   /** The responses of the other nodes. */
-  readonly responses: MaybePromise<readonly Buffer[]>;
+  readonly responses: MaybePromise<readonly Response[]>;
 }
 
 /** Returns the reply to CLIENT LIST with these filters. */
 export function listClients(call: ClientCall, words: readonly Buffer[]): MaybePromise<Reply> {
-  const selection = selectClients(call, 'list', words);
+  const selection = selectClients(call, { action: 'list', peerCall: LIST_CLIENTS }, words);
   if ('refused' in selection) return selection.refused;
   const local = linesOf(call.server, selection.sessions);
   return thenOrNow(selection.responses, (responses): Reply => {
@@ -57,7 +63,7 @@ export function listClients(call: ClientCall, words: readonly Buffer[]): MaybePr
 
 /** Closes the connections that match the filters, and returns their number or an error. */
 export function killClients(call: ClientCall, words: readonly Buffer[]): MaybePromise<Reply> {
-  const selection = selectClients(call, 'kill', words);
+  const selection = selectClients(call, { action: 'kill', peerCall: KILL_CLIENTS }, words);
   if ('refused' in selection) return selection.refused;
   const { sessions, responses } = selection;
   for (const session of sessions) {
@@ -65,15 +71,15 @@ export function killClients(call: ClientCall, words: readonly Buffer[]): MaybePr
     if (session === call.session) session.isQuitting = true;
     else call.server.disconnect(session);
   }
-  return thenOrNow(responses, (all) => sumOf([sessions.length], all)[0] as number);
+  return thenOrNow(responses, (counts) => sessions.length + sum(counts));
 }
 
 /** Finds the matching connections of this node, and sends the action to the other nodes. */
-function selectClients(
+function selectClients<Response>(
   call: ClientCall,
-  action: ClientAction,
+  { action, peerCall }: { action: ClientAction; peerCall: PeerCall<readonly Buffer[], Response> },
   typed: readonly Buffer[],
-): Selection | { readonly refused: Reply } {
+): Selection<Response> | { readonly refused: Reply } {
   const { server, session, store } = call;
   if (bytesOf(typed) > FILTER_BYTES_MAX) return { refused: FILTERS_TOO_LARGE };
   const words = [...confinementOf(call), ...typed];
@@ -86,15 +92,13 @@ function selectClients(
   // wherever it is, because an operator who revokes access may use any connection for that.
   const isClusterClient = session.isClusterAware || session.clientDetector.isClusterClient;
   const reachesAll = !isClusterClient || (action === 'kill' && filter.namesClients);
-  const w = new ByteWriter();
-  w.u8(action === 'kill' ? KILL_CLIENTS : LIST_CLIENTS);
-  for (const word of words) w.bytes(word);
+  const request = peerCall.encode(words);
   if (server.redirect !== 'moved' && reachesAll) {
-    return { sessions, responses: store.servers.broadcast(w.view()) ?? [] };
+    return { sessions, responses: store.servers.broadcast(request) ?? [] };
   }
   const processes = server.machine.othersFor(call).filter(({ isAlive }) => isAlive);
   if (processes.length === 0) return { sessions, responses: [] };
-  const requests = processes.map(({ number }) => store.servers.request(number, w.view()));
+  const requests = processes.map(({ number }) => store.servers.request(number, request));
   const responses = Promise.all(requests).then((all) => all.filter((each) => each !== undefined));
   return { sessions, responses };
 }
@@ -119,7 +123,7 @@ function linesOf({ clock }: Server, sessions: readonly Session[]): string {
 
 interface UnblockRequest {
   readonly id: number;
-  readonly how: Unblocking;
+  readonly how: Exclude<Unblocking, 'disconnect'>;
 }
 
 /** Returns 1 if the client was blocked, on this node or on another, and otherwise 0. */
@@ -129,12 +133,8 @@ export function unblockClient(
 ): MaybePromise<number> {
   const count = unblockHere(server, request);
   if (count !== undefined || !Number.isSafeInteger(request.id) || request.id < 1) return count ?? 0;
-  const w = new ByteWriter();
-  w.u8(UNBLOCK_CLIENT);
-  w.varint(request.id);
-  w.u8(Number(request.how === 'error'));
-  const asking = store.servers.broadcast(w.view());
-  return asking?.then((responses) => sumOf([0], responses)[0] as number) ?? 0;
+  const asking = store.servers.broadcast(UNBLOCK_CLIENT.encode(request));
+  return asking?.then(sum) ?? 0;
 }
 
 /** Returns undefined if the client is not connected to this node. */
@@ -145,28 +145,23 @@ function unblockHere(server: Server, { id, how }: UnblockRequest): number | unde
   return session && Number(unblock !== undefined);
 }
 
-/**
- * Handles a client request from another node; undefined for other request kinds. Throws BAD_BYTES.
- */
-export function handleClientRequest(server: Server, request: Buffer): Buffer | undefined {
-  const r = new ByteReader(request);
-  const kind = r.u8();
-  if (!KINDS.includes(kind)) return undefined;
-  const w = new ByteWriter();
-  if (kind === UNBLOCK_CLIENT) {
-    w.varint(unblockHere(server, { id: r.varint(), how: r.u8() === 1 ? 'error' : 'timeout' }) ?? 0);
-    return w.view();
-  }
-  const sessions = openSessions(server);
-  const words: Buffer[] = [];
-  while (r.left > 0) words.push(r.bytes());
-  const filter = parseClientFilter(server, kind === KILL_CLIENTS ? 'kill' : 'list', words);
-  const matching = 'refused' in filter ? [] : sessions.filter(filter.matches);
-  if (kind === LIST_CLIENTS) {
-    const lines = Buffer.from(linesOf(server, matching));
+function sum(counts: readonly number[]): number {
+  return counts.reduce((total, count) => total + count, 0);
+}
+
+export function handleClientCalls(servers: ServerLink, server: Server): void {
+  const findMatching = (action: ClientAction, words: readonly Buffer[]) => {
+    const filter = parseClientFilter(server, action, words);
+    return 'refused' in filter ? [] : openSessions(server).filter(filter.matches);
+  };
+  servers.handle(LIST_CLIENTS, (words) => {
+    const lines = Buffer.from(linesOf(server, findMatching('list', words)));
     return lines.subarray(0, lines.lastIndexOf('\n', LIST_BYTES_MAX) + 1);
-  }
-  for (const session of matching) server.disconnect(session);
-  w.varint(matching.length);
-  return w.view();
+  });
+  servers.handle(KILL_CLIENTS, (words) => {
+    const sessions = findMatching('kill', words);
+    for (const session of sessions) server.disconnect(session);
+    return sessions.length;
+  });
+  servers.handle(UNBLOCK_CLIENT, (request) => unblockHere(server, request) ?? 0);
 }

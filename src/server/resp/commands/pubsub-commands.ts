@@ -14,6 +14,7 @@ import { errorWithBytes, type Reply, streamedArray } from '../../../commands/rep
 import { TimeSlices } from '../../../commands/time-slices.ts';
 import { CONTAINER, KEYLESS, STANDALONE } from '../../../commands/trait-families.ts';
 import type { RowTraits } from '../../../commands/traits.ts';
+import type { PeerRequest } from '../../../protocol/calls/peer-call.ts';
 import {
   type ClientCall,
   type ServerRow,
@@ -26,8 +27,9 @@ import {
 } from '../../../services/pubsub/channels.ts';
 import {
   allNames,
-  encodeServerRequest,
-  type ServerRequest,
+  COUNT_SUBSCRIBERS,
+  LIST_SUBSCRIPTIONS,
+  PUBLISH,
   sumOf,
 } from '../../../services/pubsub/server-requests.ts';
 import { toDestination } from '../../../services/pubsub/subscription-summary.ts';
@@ -205,14 +207,14 @@ function publish(
   server.events.flush();
   const nodes = [...server.remoteSubscribers.route([toDestination(scope, channel)]).keys()];
   // Forward to the other nodes first, so that local delivery overlaps with the network round trip.
-  const forwarded = store.servers.broadcast(
-    encodeServerRequest({ kind: 'publish', scope, channel, message }),
-    { ...AWAITING_SLOW_NODES, nodes },
-  );
+  const forwarded = store.servers.broadcast(PUBLISH.encode({ scope, channel, message }), {
+    ...AWAITING_SLOW_NODES,
+    nodes,
+  });
   const local = server.channels.publish(scope, channel, message);
   return forwarded === undefined
     ? local
-    : forwarded.then((responses) => sumOf([local], responses)[0] ?? local);
+    : forwarded.then((counts) => counts.reduce((sum, count) => sum + count, local));
 }
 
 function namesRow(name: string, scope: Scope, since: string): ServerRow {
@@ -261,7 +263,8 @@ function countsRow(name: string, scope: Scope, since: string): ServerRow {
       if (names.length === 0) return [];
       checkNamesFitFrame(names);
       const local = names.map((each) => call.server.channels.count(scope, each));
-      const sums = sumOf(local, await queryOtherNodes(call, { kind: 'count', scope, names }));
+      const request = COUNT_SUBSCRIBERS.encode({ scope, names });
+      const sums = sumOf(local, await queryOtherNodes(call, request));
       return names.flatMap((each, index): Reply[] => [each, sums[index] ?? 0]);
     },
   };
@@ -278,7 +281,7 @@ function checkNamesFitFrame(names: readonly Buffer[]): void {
 
 /** Returns the distinct names that have a subscriber on any node and match `glob`, if given. */
 async function namesOf(call: ClientCall, scope: Scope, glob?: Glob): Promise<Buffer[]> {
-  const responses = await queryOtherNodes(call, { kind: 'names', scope });
+  const responses = await queryOtherNodes(call, LIST_SUBSCRIPTIONS.encode(scope));
   const seen = responses.length > 0 ? new SeenKeys() : undefined;
   const names = allNames(call.server.channels.names(scope), responses);
   return new TimeSlices(call.server.clock).filter(names, (name) => {
@@ -290,12 +293,12 @@ async function namesOf(call: ClientCall, scope: Scope, glob?: Glob): Promise<Buf
  * Sends a request to all other nodes. With `redirect = "moved"` each node reports only for itself,
  * as in SCAN, because cluster clients query every node and add up the results.
  */
-async function queryOtherNodes(
+async function queryOtherNodes<Response>(
   { store, server }: ClientCall,
-  request: ServerRequest,
-): Promise<readonly Buffer[]> {
+  request: PeerRequest<Response>,
+): Promise<readonly Response[]> {
   if (server.redirect === 'moved') return [];
-  return (await store.servers.broadcast(encodeServerRequest(request), AWAITING_SLOW_NODES)) ?? [];
+  return (await store.servers.broadcast(request, AWAITING_SLOW_NODES)) ?? [];
 }
 
 function wrongCount({ args }: ClientCall): Reply {
