@@ -31,7 +31,7 @@ export interface Heading {
 }
 
 /** This module is two levels deep both in a checkout and in the bundle (dist/program). */
-const PACKAGE_ROOT = resolve(import.meta.dirname, '../..');
+export const PACKAGE_ROOT = resolve(import.meta.dirname, '../..');
 const TOP_PAGES = ['README.md', 'CHANGELOG.md', 'ARCHITECTURE.md', 'CONTRIBUTING.md'];
 const FOLDERS = ['docs', 'examples', 'deploy'];
 const ERRORS_PAGE = 'docs/reference/errors.md';
@@ -43,6 +43,7 @@ const READING_ORDER = [
   'docs/concepts/',
   'docs/guides/',
   'docs/operating/install.md',
+  'docs/operating/production.md',
   'docs/operating/',
   'docs/reference/',
   'examples/',

@@ -27,6 +27,11 @@ const COMMANDS: readonly CommandRow[] = [
     load: async () => (await import('./dev/dev.ts')).defineDev,
   },
   {
+    name: 'init',
+    summary: 'prepare a cluster on servers: password, certificates, settings',
+    load: async () => (await import('./node/init.ts')).defineInit,
+  },
+  {
     name: 'start',
     summary: 'run one node',
     load: async () => (await import('./node/start.ts')).defineStart,

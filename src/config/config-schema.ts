@@ -84,6 +84,7 @@ const settings = Object.fromEntries(
 export const ConfigSchema = Type.Object(
   {
     ...settings,
+    'paths-relative-to': Type.Optional(Type.Enum(['working-directory', 'file'])),
     cluster: SettingList,
     join: SettingList,
     'http-names': SettingList,

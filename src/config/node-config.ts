@@ -7,7 +7,7 @@
 // addresses.
 
 import { availableParallelism, totalmem } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import type { KvorumError } from '../base/errors.ts';
 import { badOption } from '../base/errors.ts';
 import { type Address, isLoopback, joinAddress, splitAddress } from '../base/ids.ts';
@@ -50,6 +50,7 @@ import {
   parseHostNames,
   parsePositiveNumber,
   parseSetting,
+  resolvePath,
   SETTING_CHOICES,
   type Setting,
   type SettingName,
@@ -190,7 +191,9 @@ export async function readConfiguration(
     }
   };
   const fromFile = (name: SettingName): Settings => {
-    return new Map([[name, parseSetting(name, String(config[name]), `${name} in ${at(name)}`)]]);
+    const setting = parseSetting(name, String(config[name]), `${name} in ${at(name)}`);
+    const isBesideFile = path !== undefined && config['paths-relative-to'] === 'file';
+    return new Map([[name, isBesideFile ? resolvePath(name, setting, dirname(path)) : setting]]);
   };
   const inFile = NODE_SETTINGS.filter((name) => config[name] !== undefined);
   const sources = [

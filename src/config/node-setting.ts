@@ -7,6 +7,7 @@
 
 import { existsSync } from 'node:fs';
 import { isIPv4, isIPv6 } from 'node:net';
+import { resolve } from 'node:path';
 import { type Command, Option } from 'commander';
 import { badOption } from '../base/errors.ts';
 import { type Address, asAddress, splitAddress } from '../base/ids.ts';
@@ -217,6 +218,13 @@ export function parseSetting(name: SettingName, value: string, from: string): Se
   }
   if (NAMES.includes(name)) return { value: parseName({ value, from }), from };
   return { value: trimmed({ value, from }), from };
+}
+
+/** Resolves a setting against `directory` if it is a path. */
+export function resolvePath(name: SettingName, setting: Setting, directory: string): Setting {
+  const isOnSearchPath = name === 'scale-command' && !setting.value.includes('/');
+  if (!PATHS.includes(name) || isOnSearchPath) return setting;
+  return { ...setting, value: resolve(directory, setting.value) };
 }
 
 function trimmed({ value, from }: Setting): string {

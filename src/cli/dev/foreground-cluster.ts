@@ -4,6 +4,7 @@
 import { existsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { queryOf, requestJson } from '../../admin/http-request.ts';
+import { asShellWord } from '../../admin/shell-word.ts';
 import { hasCode, KvorumError, messageOf } from '../../base/errors.ts';
 import { onStopSignals } from '../../host/stop-signals.ts';
 import type { ScaleReport, TopologyReport } from '../../node/store.ts';
@@ -214,10 +215,6 @@ function warnOfIgnoredConfig({ flags }: DevOptions): void {
   const warning = styled(['yellow', 'bold'], 'warning', process.stderr);
   printNote(`${warning} the nodes of kvorum dev ignore KVORUM_CONFIG`);
   printNote('  fix:  name their file with --config.');
-}
-
-function asShellWord(text: string): string {
-  return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }
 
 /** Errors are left out, because they are printed when the node exits. */

@@ -1,0 +1,226 @@
+// Reads and writes the directory of `kvorum init`. The folders of the nodes may be moved away, so
+// its top level has everything that a further node or a renewal needs:
+//
+//   ca.pem  ca.key  password  cluster.secret  admin.env
+//   inventory.toml      the nodes; written last, so that it marks the directory as complete
+//   n1/                 kvorum.toml  kvorum.service  node.pem  ca.pem  password  cluster.secret
+
+import { createPrivateKey, X509Certificate } from 'node:crypto';
+import {
+  chmodSync,
+  chownSync,
+  closeSync,
+  existsSync,
+  fsyncSync,
+  mkdirSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
+import { basename, dirname, join } from 'node:path';
+import { parse, stringify } from 'smol-toml';
+import { badOption, KvorumError, messageOf } from '../../base/errors.ts';
+import { readTextFile } from '../../config/text-file.ts';
+import { tryLockTemporaryFile } from '../../host/disk/file-lock.ts';
+import type { Authority } from './certificates.ts';
+import {
+  checkNodes,
+  formatHost,
+  type PlannedNode,
+  parseHosts,
+  parseSharedNames,
+} from './host-list.ts';
+
+export const FILES = {
+  authority: 'ca.pem',
+  authorityKey: 'ca.key',
+  password: 'password',
+  secret: 'cluster.secret',
+  variables: 'admin.env',
+  inventory: 'inventory.toml',
+  config: 'kvorum.toml',
+  unit: 'kvorum.service',
+  certificate: 'node.pem',
+} as const;
+
+const PUBLIC_FILES: readonly string[] = [FILES.authority, FILES.unit];
+const LOCK_FILE = '.kvorum-init.lock';
+const INVENTORY_HEADER = `# kvorum init --add and --renew read this file. Remove a host when its node has left the cluster.
+# Each certificate is valid for its host and for all names.
+`;
+const RESTORE_FIX = 'Restore the file as kvorum init has written it.';
+
+export interface Inventory {
+  readonly nodes: readonly PlannedNode[];
+  /** The names and addresses at which clients reach any node, as through a load balancer. */
+  readonly names: readonly string[];
+}
+
+/** The text of each file, and the entries of each folder, by name. */
+export interface Entries {
+  readonly [name: string]: string | Entries;
+}
+
+export class ClusterDirectory {
+  readonly path: string;
+
+  constructor(path: string) {
+    this.path = path;
+  }
+
+  /** Runs `work` as the only writer of the directory. Rejects with BAD_OPTION or IO_ERROR. */
+  async change<Result>(kind: 'new' | 'existing', work: () => Promise<Result>): Promise<Result> {
+    this.#requireKind(kind);
+    try {
+      mkdirSync(this.path, { recursive: true, mode: 0o700 });
+      const lock = await tryLockTemporaryFile(join(this.path, LOCK_FILE));
+      if (lock === undefined) {
+        throw badOption(`another kvorum init is writing to ${this.path}`, 'Wait until it ends.');
+      }
+      return await work().finally(() => lock.release());
+    } catch (error) {
+      if (error instanceof KvorumError || typeof Object(error).code !== 'string') throw error;
+      const fix = 'Check that --out is a directory to which you may write, on a disk with space.';
+      throw new KvorumError('IO_ERROR', `cannot write to ${this.path}`, fix, error);
+    }
+  }
+
+  #requireKind(kind: 'new' | 'existing'): void {
+    const hasCluster = existsSync(join(this.path, FILES.inventory));
+    if (kind === 'new' && hasCluster) {
+      const fix = 'Nothing was changed. Use --add HOST or --renew, or give --out a new directory.';
+      throw badOption(`${this.path} already has a cluster`, fix);
+    }
+    if (kind === 'existing' && !hasCluster) {
+      const fix = 'Give --out the directory that kvorum init --hosts has completed.';
+      throw badOption(`${this.path} has no readable ${FILES.inventory}`, fix);
+    }
+  }
+
+  list(): string[] {
+    return readdirSync(this.path);
+  }
+
+  readInventory(): Inventory {
+    const from = join(this.path, FILES.inventory);
+    const { hosts = [], names = [] } = this.#read(FILES.inventory, parse);
+    const nodes = parseHosts({ value: String(hosts), from });
+    checkNodes(nodes, from);
+    return { nodes, names: parseSharedNames({ value: String(names), from }) };
+  }
+
+  readAuthority(): Authority {
+    const certificate = this.#read(FILES.authority, (text) => new X509Certificate(text));
+    const key = this.#read(FILES.authorityKey, createPrivateKey);
+    const path = join(this.path, FILES.authority);
+    if (
+      !certificate.checkPrivateKey(key) ||
+      key.asymmetricKeyDetails?.namedCurve !== 'prime256v1'
+    ) {
+      throw badOption(`${FILES.authorityKey} is not the P-256 key of ${path}`, RESTORE_FIX);
+    }
+    if (Date.parse(certificate.validTo) <= Date.now()) {
+      const fix = 'Check the clock, or use another authority: docs/operating/tls.md';
+      throw badOption(`${path} has expired on ${certificate.validTo}`, fix);
+    }
+    return { certificate: this.readText(FILES.authority), key: this.readText(FILES.authorityKey) };
+  }
+
+  readText(name: string): string {
+    return this.#read(name, (text) => text);
+  }
+
+  #read<Content>(name: string, decode: (text: string) => Content): Content {
+    const path = join(this.path, name);
+    try {
+      const text = readTextFile(path);
+      if (text.trim() === '') throw new Error('it is empty');
+      return decode(text);
+    } catch (error) {
+      throw badOption(`cannot use ${path}: ${messageOf(error)}`, RESTORE_FIX, error);
+    }
+  }
+
+  /** Creates entries that must not exist, and saves the inventory. A failure removes them again. */
+  create(entries: Entries, { nodes, names }: Inventory): void {
+    const existing = this.list().filter((name) => Object.hasOwn(entries, name));
+    if (existing.length > 0) {
+      const fix =
+        'Nothing was changed. If an interrupted kvorum init has left these files, remove them. ' +
+        'Otherwise choose another directory or node name.';
+      throw badOption(`${this.path} already has ${existing.join(', ')}`, fix);
+    }
+    const created: string[] = [];
+    try {
+      writeEntries(this.path, entries, created);
+      const text = stringify({ hosts: nodes.map(formatHost), names });
+      replaceFile(join(this.path, FILES.inventory), `${INVENTORY_HEADER}${text}`);
+    } catch (error) {
+      for (const path of created) rmSync(path, { recursive: true, force: true });
+      throw error;
+    }
+  }
+
+  /** Throws BAD_OPTION if a renewal would destroy a certificate that the operator has supplied. */
+  refuseForeignCertificate({ name }: PlannedNode, authority: Authority): void {
+    const path = join(this.path, name, FILES.certificate);
+    if (!existsSync(path) || isIssuedBy(readFileSync(path), authority)) return;
+    const fix = 'Nothing was changed. To replace that file, remove it first.';
+    throw badOption(`${path} is not a certificate of the authority in ${this.path}`, fix);
+  }
+
+  replaceCertificate({ name }: PlannedNode, text: string): void {
+    mkdirSync(join(this.path, name), { recursive: true, mode: 0o700 });
+    replaceFile(join(this.path, name, FILES.certificate), text);
+  }
+}
+
+function isIssuedBy(pem: Buffer, authority: Authority): boolean {
+  try {
+    return new X509Certificate(pem).verify(new X509Certificate(authority.certificate).publicKey);
+  } catch {
+    return false;
+  }
+}
+
+/** Appends each path to `created` as soon as it exists. */
+function writeEntries(folder: string, entries: Entries, created: string[]): void {
+  for (const [name, content] of Object.entries(entries)) {
+    const path = join(folder, name);
+    if (typeof content !== 'string') {
+      mkdirSync(path, { mode: 0o700 });
+      created.push(path);
+      writeEntries(path, content, created);
+      continue;
+    }
+    const file = openSync(path, 'wx', PUBLIC_FILES.includes(name) ? 0o644 : 0o600);
+    created.push(path);
+    try {
+      writeFileSync(file, content);
+      fsyncSync(file);
+    } finally {
+      closeSync(file);
+    }
+  }
+}
+
+/** Replaces a file atomically. It keeps its owner and mode, so that a node can still read it. */
+function replaceFile(path: string, text: string): void {
+  const old = statSync(path, { throwIfNoEntry: false });
+  const temporary = join(dirname(path), `.${basename(path)}.new`);
+  rmSync(temporary, { force: true });
+  try {
+    writeFileSync(temporary, text, { flag: 'wx', mode: 0o600, flush: true });
+    if (old !== undefined) {
+      chownSync(temporary, old.uid, old.gid);
+      chmodSync(temporary, old.mode);
+    }
+    renameSync(temporary, path);
+  } finally {
+    rmSync(temporary, { force: true });
+  }
+}

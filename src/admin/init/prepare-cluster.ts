@@ -1,0 +1,185 @@
+// The three jobs of `kvorum init`: a new cluster, further nodes, and new certificates. They only
+// write files, and contact no server. Each job checks all of its input before it writes.
+
+import { randomBytes } from 'node:crypto';
+import { existsSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { badOption } from '../../base/errors.ts';
+import { throwIfAny } from '../../config/config-errors.ts';
+import { readConfigFile } from '../../config/config-file.ts';
+import type { ConfigFile } from '../../config/config-schema.ts';
+import { asShellWord } from '../shell-word.ts';
+import {
+  type Authority,
+  computeExpiry,
+  createAuthority,
+  issueCertificate,
+} from './certificates.ts';
+import { ClusterDirectory, type Entries, FILES, type Inventory } from './cluster-directory.ts';
+import {
+  checkNodes,
+  hostOf,
+  type PlannedNode,
+  parseHosts,
+  parseSharedNames,
+  requireLocations,
+} from './host-list.ts';
+import {
+  chooseSharedSettings,
+  formatFounderConfig,
+  formatJoinerConfig,
+  formatUnit,
+  nameService,
+} from './node-files.ts';
+
+/** With these names in each certificate, clients can also verify a node through an SSH tunnel. */
+const LOOPBACK_NAMES = ['localhost', '127.0.0.1', '::1'];
+
+export interface InitOptions {
+  readonly out: string;
+  /** The lifetime of the certificates of the nodes. */
+  readonly days: number;
+}
+
+export interface Prepared {
+  readonly inventory: Inventory;
+  /** The nodes whose files were written. */
+  readonly written: readonly PlannedNode[];
+  readonly expiry: Date;
+}
+
+export async function createCluster(
+  hosts: string,
+  { out, days, names = '' }: InitOptions & { readonly names?: string },
+): Promise<Prepared> {
+  const nodes = parseHosts({ value: hosts, from: '--hosts' });
+  checkNewNodes(nodes, nodes, '--hosts');
+  const inventory = { nodes, names: parseSharedNames({ value: names, from: '--names' }) };
+  const directory = new ClusterDirectory(out);
+  return await directory.change('new', async () => {
+    const authority = await createAuthority();
+    const prepared = { inventory, written: nodes, expiry: computeExpiry(authority, days) };
+    const secrets = { [FILES.password]: generateSecret(), [FILES.secret]: generateSecret() };
+    const configure = (node: PlannedNode) => formatFounderConfig(node, inventory);
+    const entries = {
+      ...secrets,
+      [FILES.authority]: authority.certificate,
+      [FILES.authorityKey]: authority.key,
+      [FILES.variables]: formatVariables(out, inventory),
+      ...(await buildFolders(prepared, { authority, secrets, configure })),
+    };
+    directory.create(entries, inventory);
+    return prepared;
+  });
+}
+
+export async function addNodes(hosts: string, { out, days }: InitOptions): Promise<Prepared> {
+  const directory = new ClusterDirectory(out);
+  return await directory.change('existing', async () => {
+    const earlier = directory.readInventory();
+    const seeds = earlier.nodes;
+    const usedNames = [...seeds.map(({ name }) => name), ...directory.list()];
+    const written = parseHosts({ value: hosts, from: '--add' }, usedNames);
+    const repeated = seeds.find((seed) => written.some(({ listen }) => listen === seed.listen));
+    if (repeated !== undefined) {
+      const fix =
+        `Nothing was changed. Use the folder ${join(out, repeated.name)}. If that node has left ` +
+        `the cluster, first remove it from ${join(out, FILES.inventory)}.`;
+      throw badOption(`${repeated.listen} is already prepared, as ${repeated.name}`, fix);
+    }
+    const nodes = [...seeds, ...written];
+    checkNewNodes(written, nodes, '--add');
+    const inventory = { ...earlier, nodes };
+    const authority = directory.readAuthority();
+    const prepared = { inventory, written, expiry: computeExpiry(authority, days) };
+    const secrets = {
+      [FILES.password]: directory.readText(FILES.password),
+      [FILES.secret]: directory.readText(FILES.secret),
+    };
+    const template = readFirstConfig(out, seeds) ?? chooseSharedSettings(earlier);
+    const configure = (node: PlannedNode) => formatJoinerConfig(node, { nodes, seeds, template });
+    directory.create(await buildFolders(prepared, { authority, secrets, configure }), inventory);
+    return prepared;
+  });
+}
+
+/** Old and new certificates work together, so an interrupted renewal can simply be repeated. */
+export async function renewCertificates({ out, days }: InitOptions): Promise<Prepared> {
+  const directory = new ClusterDirectory(out);
+  return await directory.change('existing', async () => {
+    const inventory = directory.readInventory();
+    const authority = directory.readAuthority();
+    const { nodes } = inventory;
+    const prepared = { inventory, written: nodes, expiry: computeExpiry(authority, days) };
+    for (const node of nodes) directory.refuseForeignCertificate(node, authority);
+    for (const node of nodes) {
+      directory.replaceCertificate(node, await certifyNode(node, authority, prepared));
+    }
+    return prepared;
+  });
+}
+
+function checkNewNodes(
+  newNodes: readonly PlannedNode[],
+  nodes: readonly PlannedNode[],
+  from: string,
+): void {
+  checkNodes(nodes, from);
+  requireLocations(newNodes, nodes);
+  const reserved = Object.values(FILES).find((file) => newNodes.some(({ name }) => name === file));
+  if (reserved === undefined) return;
+  throw badOption(`${from}: ${reserved} is the name of a file`, 'Give the node another name.');
+}
+
+interface FolderParts {
+  readonly authority: Authority;
+  readonly secrets: Entries;
+  readonly configure: (node: PlannedNode) => string;
+}
+
+async function buildFolders(
+  prepared: Prepared,
+  { authority, secrets, configure }: FolderParts,
+): Promise<Entries> {
+  const folders: Record<string, Entries> = {};
+  for (const node of prepared.written) {
+    folders[node.name] = {
+      ...secrets,
+      [FILES.authority]: authority.certificate,
+      [FILES.certificate]: await certifyNode(node, authority, prepared),
+      [FILES.config]: configure(node),
+      [FILES.unit]: formatUnit(node, nameService(node, prepared.inventory.nodes)),
+    };
+  }
+  return folders;
+}
+
+function certifyNode(node: PlannedNode, authority: Authority, { inventory, expiry }: Prepared) {
+  const hosts = [hostOf(node), ...inventory.names, ...LOOPBACK_NAMES];
+  return issueCertificate(authority, { name: node.name, hosts, expiry });
+}
+
+function readFirstConfig(out: string, nodes: readonly PlannedNode[]): ConfigFile | undefined {
+  const path = nodes.map(({ name }) => join(out, name, FILES.config)).find(existsSync);
+  if (path === undefined) return undefined;
+  const { config, faults } = readConfigFile(path);
+  throwIfAny(faults);
+  return config;
+}
+
+/** Hexadecimal digits need no escaping in a URL or a shell. */
+function generateSecret(): string {
+  return `${randomBytes(32).toString('hex')}\n`;
+}
+
+/** The password is given as a file, because a node in the same shell would refuse KVORUM_PASSWORD. */
+function formatVariables(out: string, { nodes }: Inventory): string {
+  const variables = {
+    KVORUM_URL: `rediss://${nodes[0]?.listen}`,
+    KVORUM_CA: resolve(out, FILES.authority),
+    KVORUM_PASSWORD_FILE: resolve(out, FILES.password),
+  };
+  return Object.entries(variables)
+    .map(([name, value]) => `export ${name}=${asShellWord(value)}\n`)
+    .join('');
+}
