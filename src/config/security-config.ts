@@ -33,7 +33,7 @@ export function parseSecuritySettings(settings: Settings): TlsSettings {
   if (rule === 'off') return { tls: undefined, isTlsRequired: false, secret };
   if (cert === undefined) {
     const from = (anyTlsFile ?? settings.get('tls'))?.from;
-    const fix = 'Set tls-cert; docs/operating/tls.md shows how to create a certificate.';
+    const fix = 'Set tls-cert; kvorum init creates certificates (docs/operating/tls.md).';
     throw badOption(`${from} needs a certificate of this node`, fix);
   }
   const tls = { cert, key: key ?? cert, ca, ...(clientCa && { clientCa }) };

@@ -37,6 +37,10 @@ export function parseHosts(list: Setting, usedNames: readonly string[] = []): Pl
   return entries.map((entry, index) => {
     const [, name = `n${lastNumber + index + 1}`, address, dc, rack] = ENTRY.exec(entry) ?? [];
     if (address === undefined) throw badOption(`${from}: "${entry}" is not a host`, ENTRY_FIX);
+    if (dc !== undefined && rack === undefined && /[.:]/.test(dc) && !/[.:]/.test(address)) {
+      const fix = `Write only ${dc}. If that is a data center, write ${address}:${DEFAULT_PORT}@${dc}`;
+      throw badOption(`${from}: "${entry}" reads as a login, but @ begins a location`, fix);
+    }
     return {
       name,
       listen: parseAddress({ value: address, from }),
@@ -78,7 +82,11 @@ function parseAddress({ value, from }: Setting): Address {
 /** Throws BAD_OPTION if these nodes cannot form a cluster. */
 export function checkNodes(nodes: readonly PlannedNode[], from: string): void {
   const tables = nodes.map((node) => {
-    return { ...node, listen: node.listen.replace(/^localhost:/, '127.0.0.1:') };
+    // The names become folders, whose case some file systems ignore.
+    return {
+      name: node.name.toLowerCase(),
+      listen: node.listen.replace(/^localhost:/, '127.0.0.1:'),
+    };
   });
   parseMembers({ tables, at: () => from }, DEFAULT_CLUSTER_NAME);
 }

@@ -25,6 +25,7 @@ const CONFIG_HEADER = `# Start this node with: kvorum start --config kvorum.toml
 `;
 /** The settings that describe one node, and which a further node therefore does not inherit. */
 const OWN_SETTINGS: readonly (keyof ConfigFile)[] = [
+  'node-id',
   'listen',
   'http',
   'peer',
@@ -80,8 +81,8 @@ export function formatJoinerConfig(node: PlannedNode, { nodes, seeds, template }
 
 function formatConfig(node: PlannedNode, settings: ConfigFile): string {
   const config: ConfigFile = {
-    ...settings,
     'node-id': node.name,
+    ...settings,
     ...chooseBindAddresses(node),
     'paths-relative-to': 'file',
     data: 'data',

@@ -27,6 +27,9 @@ Examples:
     $ kvorum start
     ready n1 redis://127.0.0.1:7001 http://127.0.0.1:8001
 
+  From a folder of kvorum init, with a password and TLS:
+    $ kvorum start --config n1/kvorum.toml
+
   Serving from four cores (docs/operating/processes.md):
     $ kvorum start --processes 4
 

@@ -1,4 +1,4 @@
-// Generates test certificates with the openssl program, as described in docs/operating/tls.md.
+// Generates test certificates with the openssl program, as an outside authority would.
 
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
