@@ -225,7 +225,7 @@ export class Connection implements Waiter {
     this.#pipeline = new Pipeline({
       ...dependencies,
       redirects,
-      fastPath: this.#fastPath,
+      fastPath: this.#fastPath.replies,
       session: this.session,
       writer: this.#writer,
       onProgress: () => this.#requestFlush(),
@@ -654,7 +654,7 @@ export class Connection implements Waiter {
   #isFull(inFlightMax: number): boolean {
     const { depth, inFlight, unfinished, window } = this.#pipeline;
     const plain = this.#fastPath;
-    if (plain.count >= inFlightMax || plain.bytes >= this.#backlogBytesMax) return true;
+    if (plain.count >= inFlightMax || plain.replies.bytes >= this.#backlogBytesMax) return true;
     if (plain.awaitedBytes >= this.#dependencies.server.limits.outputBytesMax) return true;
     if (unfinished + plain.count > 0 && this.#isShortOfMemory()) return true;
     const isWriting = plain.hasOpenWrite || (this.#isWriteThrottled && unfinished > 0);
@@ -680,7 +680,7 @@ export class Connection implements Waiter {
   get #expectedBytes(): number {
     // A batch has a copy of each value, besides the received bytes.
     const batchedBytes = 2 * this.#fastPath.largeValueBytes;
-    return this.#pipeline.expectedBytes + this.#fastPath.bytes + batchedBytes;
+    return this.#pipeline.expectedBytes + this.#fastPath.replies.bytes + batchedBytes;
   }
 
   #countPipeline(expectedBytes: number): void {

@@ -1,0 +1,51 @@
+// A fast-path request has no object. Its state is one small integer: the sum of these flags and of
+// the index of its command.
+
+import {
+  KEY_PROPERTIES,
+  type KeyProperty,
+  PROPERTY_NAMES,
+} from '../../../../commands/keys/key-properties.ts';
+import type { PlainName } from '../../protocol/resp-parser.ts';
+
+/** The store has neither confirmed nor corrected the reply. */
+export const OPEN = 1;
+export const WRITE = 2;
+export const FOUND = 4;
+export const TIMED = 8;
+/** The reply is large or corrected, and is kept apart from the encoded replies. */
+export const OTHER = 16;
+/** The command is KV.GET or KV.PUT, and the encoded reply is still missing its receipt. */
+export const KV = 32;
+/** The command is DEL or UNLINK. */
+export const DELETE = 64;
+/** The outcome comes from another node, or from the disk. */
+export const REMOTE = 128;
+/** The bits above the flags hold the index of the command in COMMANDS. */
+const COMMAND_SHIFT = 8;
+
+export interface PlainCommand {
+  readonly name: PlainName;
+  /** The part of the state that all requests of the command share. */
+  readonly state: number;
+  readonly property: KeyProperty | undefined;
+}
+
+const ROWS: readonly (readonly [name: PlainName, flags: number, property?: KeyProperty])[] = [
+  ['get', 0],
+  ['set', WRITE],
+  ['setex', WRITE],
+  ['kv.get', KV],
+  ['kv.put', WRITE + KV],
+  ['del', WRITE + DELETE],
+  ['unlink', WRITE + DELETE],
+  ...PROPERTY_NAMES.map((name) => [name, 0, KEY_PROPERTIES[name]] as const),
+];
+export const COMMANDS = ROWS.map(([name, flags, property], index): PlainCommand => {
+  return { name, state: flags + (index << COMMAND_SHIFT), property };
+});
+export const COMMANDS_BY_NAME = new Map(COMMANDS.map((command) => [command.name, command]));
+
+export function commandOfState(state: number): PlainCommand {
+  return COMMANDS[state >> COMMAND_SHIFT] as PlainCommand;
+}
