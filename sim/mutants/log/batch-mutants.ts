@@ -111,7 +111,7 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
   {
     name: 'a put of a batch is repeated after its acknowledgement',
     file: 'src/replication/fast-path/put-batch.ts',
-    text: 'isAcknowledged: this.#isDecided',
+    text: 'isAcknowledged: this.#isConfirmed',
     becomes: 'isAcknowledged: false',
   },
   {

@@ -3,7 +3,10 @@
 //
 // A request without a final outcome continues unbatched, through this node's coordinator, if
 // quorum/retry-rules.ts allows it.
+//
+//   filling ──► sent ── a response, a loss or a timeout ──► answered
 
+import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
@@ -38,15 +41,21 @@ interface ForwardedRequest {
   readonly bytes: number;
 }
 
+type State =
+  | 'filling'
+  | 'sent'
+  /** Each request has its outcome, or continues unbatched. */
+  | 'answered';
+
 export class ForwardedBatch implements OrderedBatch {
   readonly items = BatchItems.take();
-  readonly requests: ForwardedRequest[] = [];
+  readonly #requests: ForwardedRequest[] = [];
   readonly #dependencies: BatchDependencies;
   readonly #rules: Rules;
   readonly #member: MemberIndex;
   readonly #startMs: number;
   readonly #epoch: number;
-  #isSent = false;
+  #state: State = 'filling';
 
   constructor(dependencies: BatchDependencies, rules: Rules, member: MemberIndex) {
     this.#dependencies = dependencies;
@@ -59,18 +68,24 @@ export class ForwardedBatch implements OrderedBatch {
   get hasRoom(): boolean {
     // Requests from different epochs are metered separately: see Admission.countEarlier().
     const isCurrent = this.#epoch === this.#dependencies.context.view.epoch;
-    return !this.#isSent && isCurrent && this.items.length < BATCH_BYTES_MAX;
+    return this.#state === 'filling' && isCurrent && this.items.length < BATCH_BYTES_MAX;
   }
 
-  /** Sends the batch. Must be called only once. */
+  /** Registers the request whose item was just appended. */
+  add(request: ForwardedRequest): void {
+    assert(this.#state === 'filling', 'a request joins only an unsent batch');
+    this.#requests.push(request);
+  }
+
   async send(): Promise<void> {
+    assert(this.#state === 'filling', 'a batch is sent once');
+    this.#state = 'sent';
     const { context, coordinator } = this.#dependencies;
     const member = this.#member;
     const keyspace = this.#rules.keyspace.number;
     const items = this.items.view();
-    this.#isSent = true;
     let extraMs = 0;
-    for (const { bytes } of this.requests) {
+    for (const { bytes } of this.#requests) {
       if (bytes > SMALL_PART_BYTES_MAX) extraMs += transferMs(bytes);
     }
     const response = await coordinator.forwarder.sendWrites(member, {
@@ -80,6 +95,12 @@ export class ForwardedBatch implements OrderedBatch {
     });
     // The member has restarted, or the batch arrived too late.
     if (response.kind === 'clock') coordinator.leaderClocks.forget(member);
+    this.#answer(response);
+  }
+
+  #answer(response: PeerResponse): void {
+    assert(this.#state === 'sent', 'a sent batch is answered once');
+    this.#state = 'answered';
     const outcomes = this.#decodeOutcomes(response);
     const unfinished = this.#endAll(outcomes ?? []);
     const mayBeExecuted = outcomes === undefined && mayHaveRun(response, 'batch');
@@ -97,7 +118,7 @@ export class ForwardedBatch implements OrderedBatch {
     if (reply.kind !== 'coordinated-many') return undefined;
     try {
       const outcomes = decodeOutcomes(reply);
-      return outcomes.length === this.requests.length ? outcomes : undefined;
+      return outcomes.length === this.#requests.length ? outcomes : undefined;
     } catch (error) {
       if (!(error instanceof KvorumError)) throw error;
       return undefined;
@@ -106,7 +127,7 @@ export class ForwardedBatch implements OrderedBatch {
 
   /** Completes the requests that have a final outcome. Returns the indexes of the others. */
   #endAll(outcomes: readonly (GetOutcome | WriteOutcome | undefined)[]): Set<number> {
-    const { requests } = this;
+    const requests = this.#requests;
     const unfinished = new Set<number>();
     // Requests with the usual outcomes are metered together.
     const run = { found: 0, missing: 0, ok: 0, bytes: 0 };
@@ -148,7 +169,7 @@ export class ForwardedBatch implements OrderedBatch {
     const lastRetries = new Map<PreparedReplies, Map<Slot, Promise<void>>>();
     const reader = new ItemReader(this.#rules.keyspace.number, this.items.view());
     while (reader.next()) {
-      const request = this.requests[reader.index] as ForwardedRequest;
+      const request = this.#requests[reader.index] as ForwardedRequest;
       if (!unfinished.has(reader.index)) continue;
       if (request.isWrite && mayBeExecuted) {
         this.#end(request, { kind: 'indeterminate', ...noProgress(this.#rules.w ?? []) });

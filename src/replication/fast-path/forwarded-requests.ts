@@ -46,7 +46,7 @@ export class ForwardedRequests {
     addGetItem(batch.items, key);
     this.#dependencies.meters.gets.begin(0);
     const reply = replies.expectMissing(EMPTY_VECTOR, NO_RECEIPT, false, true);
-    batch.requests.push({ replies, reply, isWrite: false, bytes: 0 });
+    batch.add({ replies, reply, isWrite: false, bytes: 0 });
     return true;
   }
 
@@ -57,7 +57,7 @@ export class ForwardedRequests {
     addPutItem(batch.items, key, value);
     this.#dependencies.meters.puts.begin(value.length);
     const reply = replies.expectWritten(NO_RECEIPT, NO_DOT, NO_CONTEXT, batch);
-    batch.requests.push({ replies, reply, isWrite: true, bytes: value.length });
+    batch.add({ replies, reply, isWrite: true, bytes: value.length });
     return true;
   }
 

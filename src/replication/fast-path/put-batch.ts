@@ -8,7 +8,14 @@
 // in which case its fallback depends on the slot. An affected put continues as an individual
 // ReplicatedWrite, which receives all past and future responses. If several puts of its key are
 // pending, the last of them continues (pending-puts.ts).
+//
+//   filling ──► sent ──── W copies are durable ────► confirmed
+//                │                                      ▲
+//                └── all puts have left ──► dissolved ──┘
+//
+// Responses keep arriving in the last two states, and lead to hints or shorter contexts.
 
+import { assert } from '../../base/assert.ts';
 import type { Slot } from '../../base/ids.ts';
 import type { Actor, Dot } from '../../causality/dot.ts';
 import { decodeObject } from '../../causality/object-format.ts';
@@ -114,6 +121,15 @@ export interface PutBatchOptions {
   readonly need: QuorumRequirement;
 }
 
+type State =
+  /** Puts join the batch. A conflict in an earlier batch can already make a put leave it. */
+  | 'filling'
+  | 'sent'
+  /** Each put gets its outcome from an individual write. */
+  | 'dissolved'
+  /** The puts that were still in the batch are acknowledged, and are never repeated. */
+  | 'confirmed';
+
 export class PutBatch implements RelayableCall, PendingWrite {
   readonly items: BatchItems;
   readonly receipt: WriteReceipt;
@@ -162,9 +178,7 @@ export class PutBatch implements RelayableCall, PendingWrite {
   #triedFallbacks: MemberIndex[] | undefined;
   /** Ends the wait for primaries when the quorum is reached only with fallbacks. */
   #primariesTimer: Timer | undefined;
-  #isSent = false;
-  #isDecided = false;
-  #isFinished = false;
+  #state: State = 'filling';
   /**
    * The promise of whenFinished(). Allocated on first use, because few callers wait for a batch.
    */
@@ -206,6 +220,14 @@ export class PutBatch implements RelayableCall, PendingWrite {
     return this.#firstDot;
   }
 
+  get #isConfirmed(): boolean {
+    return this.#state === 'confirmed';
+  }
+
+  get #isFinished(): boolean {
+    return this.#state === 'confirmed' || this.#state === 'dissolved';
+  }
+
   mayShareKeysWith(other: PutBatch): boolean {
     if (this.receipt.epoch !== other.receipt.epoch) return true;
     const ours = this.#options.holders;
@@ -237,6 +259,7 @@ export class PutBatch implements RelayableCall, PendingWrite {
    * number.
    */
   add(sequence: number, copy: WrittenCopy, replies: WriteReplies): void {
+    assert(this.#state === 'filling', 'a put joins only an unsent batch');
     const { written, context } = copy;
     const { actor, counter, valueLength } = written;
     if (this.#numbers.length === 0) {
@@ -259,13 +282,14 @@ export class PutBatch implements RelayableCall, PendingWrite {
 
   /** Sends the batch to the other replicas. Called once, at the end of the event-loop tick. */
   send(via: MergedRequests): void {
+    assert(this.#state === 'filling', 'a batch is sent once');
+    this.#state = 'sent';
     const { context, coordinator } = this.#dependencies;
     const { view } = context;
     const { absent, holders, keyspace } = this.#options;
     const down = absent.length === 0 ? absent : absent.filter((member) => !view.isAlive(member));
     const others = holders.filter((member) => member !== view.self && !down.includes(member));
     this.request = { kind: 'store-many', keyspace: keyspace.number, items: this.items.view() };
-    this.#isSent = true;
     if (others.length === 0) coordinator.ownDisk.add(this);
     else if (areLocal(view, others)) via.sendRequest(others, this);
     else sendAcrossDataCenters(context, others, this);
@@ -298,6 +322,7 @@ export class PutBatch implements RelayableCall, PendingWrite {
   }
 
   onResponse(member: MemberIndex, response: PeerResponse): void {
+    assert(this.#state !== 'filling', 'only a sent batch gets responses');
     if (response.kind === 'stored-many') {
       this.#handleOtherWrites(response.others);
       if (this.#unbatched !== undefined) this.#passToUnbatched(member, response.others);
@@ -369,7 +394,7 @@ export class PutBatch implements RelayableCall, PendingWrite {
       if (isRolledBack || decidePut({ ...progress, verdict }) !== 'settled') leaving.push(index);
       this.#closable?.delete(index);
     }
-    if (!this.#isDecided) this.#unbatch(leaving);
+    if (!this.#isConfirmed) this.#unbatch(leaving);
   }
 
   /**
@@ -397,9 +422,9 @@ export class PutBatch implements RelayableCall, PendingWrite {
   #conclude(): void {
     const quorum = this.#quorum;
     const { clock, view } = this.#dependencies.context;
-    const state = this.#isDecided ? 'reached' : quorum.state();
+    const state = this.#isConfirmed ? 'reached' : quorum.state();
     if (state === 'impossible') this.#unbatch(this.#numbers.keys());
-    if (!this.#isDecided && state === 'reached') {
+    if (!this.#isConfirmed && state === 'reached') {
       if (!quorum.canSucceedWithoutFallbacks()) this.#confirm();
       else this.#primariesTimer ??= awaitPrimaries(clock, this.deadlineMs, () => this.#confirm());
     } else if (quorum.waitsOnlyFor(view.self)) this.#dependencies.coordinator.ownDisk.add(this);
@@ -410,9 +435,8 @@ export class PutBatch implements RelayableCall, PendingWrite {
     this.items.release();
   }
 
+  /** Reports that the batch has left the state `sent`. */
   #end(): void {
-    if (this.#isFinished) return;
-    this.#isFinished = true;
     this.#dependencies.openPuts.delete(this);
     this.#finished?.resolve();
     this.#listener.onFinished();
@@ -420,10 +444,12 @@ export class PutBatch implements RelayableCall, PendingWrite {
 
   /** Acknowledges all puts that are still in the batch, once W copies of them are durable. */
   #confirm(): void {
-    this.#isDecided = true;
+    const previous = this.#state;
+    assert(previous === 'sent' || previous === 'dissolved', 'a sent batch is confirmed once');
+    this.#state = 'confirmed';
     this.#primariesTimer?.cancel();
     if (this.#dependencies.openPuts.hasOpenBefore(this)) this.#recordOvertaking();
-    this.#end();
+    if (previous === 'sent') this.#end();
     const unbatched = this.#unbatched;
     const count = this.#numbers.length;
     let forwarded = 0;
@@ -467,12 +493,15 @@ export class PutBatch implements RelayableCall, PendingWrite {
     const wanted = new Set(indexes);
     for (const index of this.#unbatched?.keys() ?? []) wanted.delete(index);
     if (wanted.size > 0) this.#resumeAll(wanted);
-    if (this.#isSent && this.#unbatched?.size === this.#numbers.length) this.#end();
+    if (this.#state === 'sent' && this.#unbatched?.size === this.#numbers.length) {
+      this.#state = 'dissolved';
+      this.#end();
+    }
   }
 
   #resumeAll(wanted: ReadonlySet<number>): void {
     const { openPuts } = this.#dependencies;
-    if (this.#isDecided) {
+    if (this.#isConfirmed) {
       // The clients already have their replies. All that remains is to store hints for unreachable
       // members.
       this.#resumeEach(wanted);
@@ -523,12 +552,12 @@ export class PutBatch implements RelayableCall, PendingWrite {
     const applied = { kind: 'minted', dot, context, object, previous: undefined, durable } as const;
     const { need, holders, primaries } = this.#options;
     const { deadlineMs } = this;
-    const sent = { need, holders, primaries, deadlineMs, isAcknowledged: this.#isDecided };
+    const sent = { need, holders, primaries, deadlineMs, isAcknowledged: this.#isConfirmed };
     const { write, outcome } = this.#dependencies.coordinator.resumePut(request, applied, sent);
     this.#addUnbatched(index, write);
     for (const member of this.#confirmed) write.onResponse(member, { kind: 'stored', context });
     for (const member of this.#lost) write.onResponse(member, { kind: 'lost', wasSent: true });
-    if (this.#isDecided) return;
+    if (this.#isConfirmed) return;
     const isTentative = isSettledByOnePeer(this.#options.keyspace, need);
     this.#dependencies.openPuts.recordResumed(nameOf(key), { dot, outcome, isTentative });
     this.#correctWith(index, outcome);

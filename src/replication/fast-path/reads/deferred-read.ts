@@ -5,7 +5,12 @@
 //                  └── slow, unreadable or declined ──► coordinator
 //
 // A read waits for each of the two at most once, so it ends even if the cache forgets its block.
+//
+// Its states are:
+//
+//   new ──► waiting ──► ended
 
+import { assert } from '../../../base/assert.ts';
 import type { PreparedReplies } from '../../../protocol/request.ts';
 import { KeySpan } from '../../../storage/engine.ts';
 import type { Stored } from '../../../storage/engine-key.ts';
@@ -19,6 +24,13 @@ export interface DeferredReadDependencies extends BatchDependencies {
   readAgain(deferred: DeferredRead): boolean;
 }
 
+type State =
+  /** The client has no placeholder yet, so the fast path may still decline the read. */
+  | 'new'
+  | 'waiting'
+  /** A batch or the coordinator has taken over. A late block or value is ignored. */
+  | 'ended';
+
 export class DeferredRead implements PendingWrite {
   readonly key = new KeySpan();
   readonly read: ClientRead;
@@ -26,7 +38,7 @@ export class DeferredRead implements PendingWrite {
   /** The object that was read from a value file. */
   large: Stored | undefined;
   readonly #dependencies: DeferredReadDependencies;
-  #state: 'new' | 'waiting' | 'ended' = 'new';
+  #state: State = 'new';
 
   constructor(dependencies: DeferredReadDependencies, key: KeySpan, replies: PreparedReplies) {
     const startMs = dependencies.context.clock.monotonicMs();
@@ -52,6 +64,7 @@ export class DeferredRead implements PendingWrite {
   }
 
   endWait(): ClientRead {
+    assert(this.#state === 'waiting', 'a read ends its wait for the disk once');
     this.#state = 'ended';
     this.#dependencies.coordinator.ownDisk.delete(this);
     return this.read;
@@ -66,6 +79,7 @@ export class DeferredRead implements PendingWrite {
   }
 
   #wait(): void {
+    assert(this.#state === 'new', 'a read takes one permit');
     this.#state = 'waiting';
     this.#dependencies.coordinator.ownDisk.add(this);
     this.read.begin();

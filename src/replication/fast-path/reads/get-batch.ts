@@ -4,7 +4,11 @@
 // its value has expired meanwhile, or if too few members respond.
 //
 // Reads that have found the same version of a key share one item, and one fallback.
+//
+//   filling ──► sent ─┬─ R have compared, and the local copies are durable ──► confirmed
+//                     └─ too few respond, or the local disk is slow ─────────► abandoned
 
+import { assert } from '../../../base/assert.ts';
 import type { ByteSpan } from '../../../base/bytes.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
 import type { PeerCall, PeerResponse } from '../../../protocol/cluster-view.ts';
@@ -26,6 +30,15 @@ export interface GetBatchDependencies extends BatchDependencies {
   readonly repeatedItems: RepeatedItems;
 }
 
+type State =
+  | 'filling'
+  /** Single reads may fall back while the batch waits. */
+  | 'sent'
+  /** The remaining reads have their replies. A later response only counts for response times. */
+  | 'confirmed'
+  /** All reads have fallen back. */
+  | 'abandoned';
+
 export class GetBatch implements PeerCall, PendingRead, PendingWrite {
   readonly items = BatchItems.take();
   readonly receipt: ReadReceipt;
@@ -36,7 +49,6 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
   lateAtMs = 0;
   leavesAtOnce = false;
   deadlineMs: number;
-  isFinished = false;
   /** Sequence number of the latest copy that was read. It must be durable before clients see it. */
   lastSequence = 0;
   readonly #dependencies: GetBatchDependencies;
@@ -54,6 +66,7 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
   #expiries: number[] | undefined;
   /** The permits of the prepared replies that are still in the batch, by their outcomes. */
   readonly #permits = { found: 0, missing: 0, forwarded: 0 };
+  #state: State = 'filling';
   #isLocalDurable = true;
   #sentCount = 0;
   #hedge: MemberIndex | undefined;
@@ -76,8 +89,13 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
     return this.#numbers.length;
   }
 
+  get isFinished(): boolean {
+    return this.#state === 'confirmed' || this.#state === 'abandoned';
+  }
+
   /** Begins a read of the copy with this sequence number, whose version has `length` bytes. */
   addVersion(key: KeySpan, copy: ByteSpan, length: number, sequence: number): void {
+    assert(this.#state === 'filling', 'a read joins only an unsent batch');
     this.items.addPrefix(key, copy, length);
     const item = this.#dependencies.repeatedItems.deduplicateLast(this.#batchNumber, this.items);
     if (item !== this.count) this.#itemIndexes ??= this.#numbers.map((_, index) => index);
@@ -109,6 +127,8 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
 
   /** Sends the batch to other primaries. Called once. */
   send(via: MergedRequests): void {
+    assert(this.#state === 'filling', 'a batch is sent once');
+    this.#state = 'sent';
     const { keyspace } = this.#set.rules;
     const { replica } = this.#dependencies.context;
     this.request = { kind: 'compare-many', keyspace: keyspace.number, items: this.items.view() };
@@ -119,6 +139,7 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
   }
 
   onResponse(member: MemberIndex, reply: PeerResponse): void {
+    assert(this.#state !== 'filling', 'only a sent batch gets responses');
     const { context, coordinator } = this.#dependencies;
     const { hedger } = coordinator.reader;
     if (reply.kind === 'lost') hedger.times.recordLoss(member);
@@ -150,7 +171,7 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
   /** Has all reads fall back, because the local disk is slow or too few members respond. */
   giveUp(): void {
     if (this.isFinished) return;
-    this.#finish();
+    this.#finish('abandoned');
     this.#fallBack(this.#numbers.keys());
     this.items.release();
   }
@@ -189,7 +210,7 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
   #conclude(): void {
     const hasQuorum = this.receipt.members.length >= this.#set.r;
     if (this.isFinished || !this.#isLocalDurable || !hasQuorum) return;
-    this.#finish();
+    this.#finish('confirmed');
     if (this.#expiries !== undefined) this.#dropExpired(this.#expiries);
     const unconfirmed = this.#unconfirmed;
     for (let read = 0; read < this.#numbers.length; read++) {
@@ -203,8 +224,9 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
     gets.end('forwarded', this.#permits.forwarded, 0, this.#startMs);
   }
 
-  #finish(): void {
-    this.isFinished = true;
+  #finish(state: 'confirmed' | 'abandoned'): void {
+    assert(this.#state === 'sent', 'a sent batch finishes once');
+    this.#state = state;
     this.#dependencies.scheduler.endGets(this.#set, this.count);
   }
 

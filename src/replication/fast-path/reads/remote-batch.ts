@@ -1,5 +1,10 @@
 // The items that the remote reads of one tick (remote-read.ts) send to one primary, in one request.
+//
+//   filling ──► sent ──── a response or a loss ────► answered
+//                │                                      ▲
+//                └── the primary is late ──► hedged ────┘
 
+import { assert } from '../../../base/assert.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import type { Timer } from '../../../host/host.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
@@ -16,18 +21,24 @@ import type { RemoteRead, RequestBatch } from './remote-read.ts';
 /** How long remote reads wait for a slow primary if no other primary answers in its place. */
 const SLOW_MS_MAX = 500;
 
+type State =
+  | 'filling'
+  /** The reads count against the send window. */
+  | 'sent'
+  /** The reads have asked other primaries, and have left the send window. */
+  | 'hedged'
+  | 'answered';
+
 export class RemoteBatch implements ForwardedReads, RequestBatch {
   readonly items = BatchItems.take();
   readonly reads: RemoteRead[] = [];
   readonly startMs: number;
   readonly askedMs: number;
   readonly budgetMs: number;
-  wasHedged = false;
-  isFinished = false;
   readonly #dependencies: BatchDependencies;
   readonly #rules: Rules;
   readonly #member: MemberIndex;
-  #isSent = false;
+  #state: State = 'filling';
   /** Number of reads in the sent batch, of which several may share an item. */
   #readCount = 0;
   #timer: Timer | undefined;
@@ -43,16 +54,24 @@ export class RemoteBatch implements ForwardedReads, RequestBatch {
   }
 
   get hasRoom(): boolean {
-    return !this.#isSent && this.items.length < BATCH_BYTES_MAX;
+    return this.#state === 'filling' && this.items.length < BATCH_BYTES_MAX;
+  }
+
+  get wasHedged(): boolean {
+    return this.#state === 'hedged';
+  }
+
+  get isFinished(): boolean {
+    return this.#state === 'answered';
   }
 
   get request(): Request {
     return { kind: 'read-many', keyspace: this.#rules.keyspace.number, items: this.items.view() };
   }
 
-  /** Sends the batch. Must be called only once. */
   send(): void {
-    this.#isSent = true;
+    assert(this.#state === 'filling', 'a batch is sent once');
+    this.#state = 'sent';
     for (const read of this.reads) {
       read.close();
       this.#readCount += read.readers.length;
@@ -62,9 +81,11 @@ export class RemoteBatch implements ForwardedReads, RequestBatch {
   }
 
   onResponse(_: MemberIndex, reply: PeerResponse): void {
-    this.isFinished = true;
+    const previous = this.#state;
+    assert(previous === 'sent' || previous === 'hedged', 'a sent batch is answered once');
+    this.#state = 'answered';
     this.#timer?.cancel();
-    if (!this.wasHedged) this.#dependencies.scheduler.endGets(this.#rules, this.#readCount);
+    if (previous === 'sent') this.#dependencies.scheduler.endGets(this.#rules, this.#readCount);
     if (reply.kind === 'read-copies') this.#addEntries(reply.entries);
     else {
       this.#forEachRead((read, { key }) => {
@@ -83,7 +104,8 @@ export class RemoteBatch implements ForwardedReads, RequestBatch {
 
   hedge(): boolean {
     if (this.isFinished || this.wasHedged) return false;
-    this.wasHedged = true;
+    assert(this.#state === 'sent', 'only a sent batch is hedged');
+    this.#state = 'hedged';
     // A member that hangs must not hold back the next batches.
     this.#dependencies.scheduler.endGets(this.#rules, this.#readCount);
     this.#forEachRead((read, { key }) => read.isOpen && read.askAnother(key));
@@ -101,7 +123,8 @@ export class RemoteBatch implements ForwardedReads, RequestBatch {
     try {
       for (const entry = new EntryReader(entries); entry.next(); ) {
         const { index } = entry;
-        if (!needsEntry[index]) continue;
+        // A malformed response may repeat an index.
+        if (!needsEntry[index] || !this.reads[index]!.isOpen) continue;
         needsEntry[index] = !this.reads[index]!.addEntry(this.#member, entry, answeredMs, tally);
       }
     } catch (error) {

@@ -6,7 +6,13 @@
 // version that this node has kept, and takes the agreed object from the first of these sources:
 //
 //   the kept copy of that version ──► the response ──► a request of its own (object-fetches.ts)
+//
+// A read passes through these states:
+//
+//   joinable ──► asking ── R versions are equal ──► agreed ──► ended
+//                  └─────────────── falls back ──────────────────▲
 
+import { assert } from '../../../base/assert.ts';
 import { ByteReader, ByteSpan } from '../../../base/bytes.ts';
 import { PAGED_COPIES_RELEASE } from '../../../base/release.ts';
 import { isCountedFormat, readVersion } from '../../../causality/object-format.ts';
@@ -52,6 +58,15 @@ export interface RemoteReadDependencies extends BatchDependencies {
 /** A client, or a reader of the encoded object, which is undefined for an absent key. */
 type WaitingReader = ClientRead | Reader<Buffer | undefined>;
 
+type State =
+  /** No primary has been asked, so further readers may join. */
+  | 'joinable'
+  | 'asking'
+  /** The version is known. Its object may still have to be fetched. */
+  | 'agreed'
+  /** Each reader has its result, or has fallen back. */
+  | 'ended';
+
 export class RemoteRead {
   readonly primaries: ChosenPrimaries;
   /** The batch for the first primary. It was created before any primary was asked. */
@@ -65,6 +80,7 @@ export class RemoteRead {
    * The copy whose version the remote read names. The key may lose it before the responses arrive.
    */
   readonly #known: KeptCopy | undefined;
+  #state: State = 'joinable';
   #asked: readonly MemberIndex[];
   /** A bit for each of `#asked` that has reported the version of `#content`, and their number. */
   #agreedBits = 0;
@@ -94,6 +110,7 @@ export class RemoteRead {
   }
 
   addReader(reader: WaitingReader): void {
+    assert(this.#state === 'joinable', 'a reader joins before any primary is asked');
     // Most remote reads have one reader, and push() would reserve room for many.
     if (this.readers.length === 0) this.readers = [reader];
     else this.readers.push(reader);
@@ -101,12 +118,13 @@ export class RemoteRead {
 
   /** Called when a batch with the key is sent. A later read must see later writes. */
   close(): void {
+    if (this.#state === 'joinable') this.#state = 'asking';
     if (this.#hot !== undefined) this.#dependencies.openReads.delete(this.#hot);
   }
 
   /** Whether the remote read needs further responses. */
   get isOpen(): boolean {
-    return this.readers.length > 0 && this.#agreedCount < this.primaries.members.length;
+    return this.#state === 'joinable' || this.#state === 'asking';
   }
 
   /** Asks a further primary. Returns false if there is none. */
@@ -122,6 +140,7 @@ export class RemoteRead {
    * Adds a response to an open remote read. Returns false if it must fall back. Throws BAD_BYTES.
    */
   addEntry(member: MemberIndex, entry: EntryReader, answeredMs: number, tally: ReadTally): boolean {
+    assert(this.#state === 'asking', 'only a read that lacks responses takes an entry');
     const { bytes, from, length } = entry.content;
     this.#hasDiffered = this.#agreedCount > 0 && !this.#hasVersionOf(entry);
     if (this.#hasDiffered) return false;
@@ -129,7 +148,8 @@ export class RemoteRead {
     this.#versionLength = entry.versionLength;
     this.#agreedBits |= 1 << this.#asked.indexOf(member);
     this.#agreedCount += 1;
-    if (this.isOpen) return true;
+    if (this.#agreedCount < this.primaries.members.length) return true;
+    this.#state = 'agreed';
     if (this.#hot === undefined || this.#takeObject(this.#hot))
       return this.#confirm(answeredMs, tally) || this.#fetchString(answeredMs);
     if (this.#versionLength === 0) return false;
@@ -139,6 +159,8 @@ export class RemoteRead {
 
   /** `hasResponse` means that a primary may have omitted the value because of its size. */
   fallBack(key: KeySpan, hasResponse: boolean): void {
+    assert(this.#state !== 'joinable', 'a read falls back only after it was sent');
+    this.#state = 'ended';
     const mayBeLarge = hasResponse && !this.#hasDiffered;
     const options = { key, reason: 'replies', sequence: 0, mayBeLarge } as const;
     const fallback = new Fallback(this.#dependencies, options);
@@ -207,6 +229,7 @@ export class RemoteRead {
 
   /** Gives the readers the agreed object. Returns false if it does not answer the clients. */
   #confirm(answeredMs: number, tally: ReadTally): boolean {
+    assert(this.#state === 'agreed', 'only an agreed version is confirmed');
     const { readers } = this;
     const outcome = readers.some(isClient) ? this.#outcomeAt(answeredMs) : undefined;
     this.readers = [];
@@ -220,7 +243,9 @@ export class RemoteRead {
       }
     }
     if (this.readers.length > 0) this.#answerFromPagedCopy(answeredMs, tally);
-    return this.readers.length === 0;
+    if (this.readers.length > 0) return false;
+    this.#state = 'ended';
+    return true;
   }
 
   /** Answers the clients for which the agreed copy of a paged string has enough bytes. */
