@@ -5,6 +5,7 @@
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { join, resolve, sep } from 'node:path';
 import { badOption, ERROR_CODES } from '../base/errors.ts';
+import { FORMER_PAGES, FORMER_SECTIONS } from './former-pages.ts';
 
 export interface Found {
   /** The path within the package. */
@@ -78,22 +79,33 @@ export class Manual {
     throw badOption(`the manual has no page "${reference}"`, 'kvorum docs lists the pages.');
   }
 
-  /** Returns the sections that contain these whole words, in upper or lower case. */
-  search(words: string): Match[] {
-    if (words.trim() === '') return [];
-    const literal = words.trim().replace(/[^\w\s]/g, '\\$&');
-    const pattern = new RegExp(`(?<!\\w)${literal}(?!\\w)`, 'i');
-    return this.listPages().flatMap(({ name }) => {
+  /**
+   * Returns the sections that contain a phrase, in upper or lower case. If there are none, its
+   * words may be apart, and may be the beginnings of longer words.
+   */
+  search(phrase: string): Match[] {
+    const words = phrase.replace(/[^\w\s]/g, '\\$&').match(/\S+/g);
+    if (words === null) return [];
+    const exact = this.#findSections([`${words.join('\\s+')}(?!\\w)`]);
+    return exact.length > 0 ? exact : this.#findSections(words);
+  }
+
+  /** Returns the sections that match all expressions. Sections with a matching heading come first. */
+  #findSections(expressions: readonly string[]): Match[] {
+    const patterns = expressions.map((each) => new RegExp(`^.*?(?<!\\w)${each}.*`, 'gim'));
+    const matches = this.listPages().flatMap(({ name }) => {
       const page = readFileSync(join(this.root, name), 'utf8');
       return parseHeadings(page).flatMap(({ anchor, start }, index, headings) => {
         const section = page.slice(start, headings[index + 1]?.start);
-        const lines = section
-          .split('\n')
-          .filter((line) => pattern.test(line))
-          .map((line) => line.trim().replace(/\s+/g, ' '));
-        return lines.length > 0 ? { reference: `${name}#${anchor}`, lines } : [];
+        const hits = patterns.map((pattern) => [...section.matchAll(pattern)]);
+        if (hits.some(({ length }) => length === 0)) return [];
+        const sorted = hits.flat().sort((a, b) => a.index - b.index);
+        const lines = new Set(sorted.map(([line]) => line.trim().replace(/\s+/g, ' ')));
+        const rank = sorted[0]?.index === 0 ? 0 : 1;
+        return { reference: `${name}#${anchor}`, lines: [...lines], rank };
       });
     });
+    return matches.sort((a, b) => a.rank - b.rank).map(({ rank, ...match }) => match);
   }
 
   /** Returns undefined if there is no such file. Throws BAD_OPTION if it lacks the section. */
@@ -101,21 +113,29 @@ export class Manual {
     // A reference that is copied from a sentence may bring its punctuation along.
     const bare = reference.replace(/^\(|[).,;:/]{1,3}$/g, '');
     const isCode = ERROR_CODES.some((code) => code === bare.toUpperCase());
-    const [file = '', anchor] = isCode ? [ERRORS_PAGE, bare] : bare.split('#');
-    const name = this.#findName(file) ?? this.#findByTitle(file);
-    if (name === undefined) return this.#findHttpCode(bare);
+    const [file = '', anchor] = (isCode ? `${ERRORS_PAGE}#${bare}` : bare).toLowerCase().split('#');
+    const name = this.#names.find((each) => hasEnding(each, file)) ?? this.#findByTitle(file);
+    if (name === undefined) return this.#findHttpCode(bare) ?? this.#findSuccessor(file, anchor);
+    const successor = FORMER_SECTIONS.get(`${name.replace(/^docs\/|\.md$/g, '')}#${anchor}`);
+    if (successor !== undefined) return this.find(successor);
     const path = join(this.root, name);
     if (statSync(path).isDirectory())
       return { name, path, text: `${listBelow(name).join('\n')}\n` };
     const text = readFileSync(path, 'utf8');
-    return { name, path, text: anchor ? cutSection(name, text, anchor.toLowerCase()) : text };
+    return { name, path, text: anchor ? cutSection(name, text, anchor) : text };
   }
 
-  #findName(file: string): string | undefined {
-    const endings = [`/${file}`, `/${file}.md`].map((ending) => ending.toLowerCase());
-    return this.#names.find((name) => {
-      return endings.some((ending) => `/${name.toLowerCase()}`.endsWith(ending));
-    });
+  /** A section that the successor lacks is answered with all that replaces the former page. */
+  #findSuccessor(file: string, anchor: string | undefined): Found | undefined {
+    const [, , successor] =
+      FORMER_PAGES.find(([name]) => hasEnding(`docs/${name}.md`, file)) ??
+      FORMER_PAGES.find(([, title]) => title.toLowerCase() === file) ??
+      [];
+    if (successor === undefined) return undefined;
+    const found = this.find(successor);
+    const headings = parseHeadings(readFileSync(found.path, 'utf8'));
+    const hasSection = headings.some((heading) => heading.anchor === anchor);
+    return hasSection ? this.find(`${found.name}#${anchor}`) : found;
   }
 
   #findByTitle(title: string): string | undefined {
@@ -131,6 +151,12 @@ export class Manual {
     const found = this.find(`${ERRORS_PAGE}#over-http`);
     return found.text.includes(`| \`${code.toUpperCase()}\``) ? found : undefined;
   }
+}
+
+/** `ending` is in lower case, and may leave out `.md`. */
+function hasEnding(name: string, ending: string): boolean {
+  const path = `/${name.toLowerCase()}`;
+  return path.endsWith(`/${ending}`) || path.endsWith(`/${ending}.md`);
 }
 
 function rankPage(name: string): number {

@@ -133,7 +133,7 @@ const COMMANDS: readonly CommandRow[] = [
   },
   {
     name: 'docs',
-    summary: 'print a page of the manual, an example or a deployment file',
+    summary: 'search the manual, or print a page, an example or a deployment file',
     load: async () => (await import('./docs.ts')).defineDocs,
   },
   {

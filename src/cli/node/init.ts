@@ -133,9 +133,12 @@ function explainStart({ inventory, written }: Prepared, out: string): string[] {
         'id kvorum 2>/dev/null || useradd --system kvorum',
         `install -D -o kvorum -m 600 -t /etc/${service} ${name}/*`,
         `cp ${name}/${FILES.unit} /etc/systemd/system/${service}.service`,
-        `systemctl enable --now ${service}    # without systemd: kvorum start --config ${name}/${FILES.config}`,
+        `systemctl enable --now ${service}`,
       ]),
     ),
+    formatStep('Or start it in the foreground, without systemd:', [
+      `kvorum start --config ${written[0]?.name}/${FILES.config}`,
+    ]),
   ];
   return [
     ...(written.every(isLocal) ? [localStep] : remoteSteps),
