@@ -66,8 +66,14 @@ test('a search finds a phrase across lines, words that are apart, and headings f
 });
 
 test('the pages, titles and cited sections of release 0.3.0 are found', () => {
-  const list = readFileSync(new URL('../../test/releases/manual-0.3.0.txt', import.meta.url), 'utf8');
-  const missing = list.trim().split('\n').filter((reference) => !manual.lookUp(reference));
+  const list = readFileSync(
+    new URL('../../test/releases/manual-0.3.0.txt', import.meta.url),
+    'utf8',
+  );
+  const missing = list
+    .trim()
+    .split('\n')
+    .filter((reference) => !manual.lookUp(reference));
   equal(missing.join(), '');
   for (const [name, , successor] of FORMER_PAGES) {
     equal(manual.find(name).text, manual.find(successor).text);

@@ -90,7 +90,7 @@ export class Manual {
     return exact.length > 0 ? exact : this.#findSections(words);
   }
 
-  /** Returns the sections that match all expressions. Sections with a matching heading come first. */
+  /** Returns the sections that match all expressions. Matching headings come first. */
   #findSections(expressions: readonly string[]): Match[] {
     const patterns = expressions.map((each) => new RegExp(`^.*?(?<!\\w)${each}.*`, 'gim'));
     const matches = this.listPages().flatMap(({ name }) => {

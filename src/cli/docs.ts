@@ -32,7 +32,9 @@ export function defineDocs(command: Command): void {
       'a page, page#section, an error code, a file in examples/ or deploy/, or words',
     )
     .option('--path', 'print where the file or folder is installed, instead of its text')
-    .addOption(new Option('--search', 'search the text, even for the name of a page').conflicts('path'))
+    .addOption(
+      new Option('--search', 'search the text, even for the name of a page').conflicts('path'),
+    )
     .option('--json', 'print JSON')
     .addHelpText('after', HELP)
     .action((words: readonly string[], flags: DocsFlags) => {

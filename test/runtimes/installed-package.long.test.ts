@@ -4,7 +4,7 @@
 
 import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { mkdir, readdir, readFile, symlink, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, readdir, readFile, symlink, writeFile } from 'node:fs/promises';
 import { delimiter, dirname, join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
@@ -95,6 +95,13 @@ async function testNode(t: TestContext, project: string, node: string): Promise<
     const { stdout, stderr } = await run(project, [node, program, 'keyspace', 'check', module]);
     match(stdout, /: lawful, /);
     equal(stderr, '');
+  });
+
+  await t.test('prepares a secure cluster, without a warning', async () => {
+    const out = await mkdtemp(join(project, 'cluster-'));
+    const init = [node, program, 'init', '--hosts', 'a.example,192.0.2.2,2001:db8::3'];
+    equal((await run(project, [...init, '--out', out])).stderr, '');
+    await run(project, [node, program, 'config', 'check', join(out, 'n3/kvorum.toml')]);
   });
 
   await t.test('replies as Redis does, and runs job queues', requires('redis7'), async (t) => {

@@ -3,7 +3,7 @@
 //
 //   ca.pem  ca.key  password  cluster.secret  admin.env
 //   inventory.toml      the nodes; written last, so that it marks the directory as complete
-//   n1/                 kvorum.toml  kvorum.service  node.pem  ca.pem  password  cluster.secret
+//   a folder per node   kvorum.toml  kvorum.service  node.pem  ca.pem  password  cluster.secret
 
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import {
@@ -49,7 +49,8 @@ export const FILES = {
 
 const PUBLIC_FILES: readonly string[] = [FILES.authority, FILES.unit];
 const LOCK_FILE = '.kvorum-init.lock';
-const INVENTORY_HEADER = `# kvorum init --add and --renew read this file. Remove a host when its node has left the cluster.
+const INVENTORY_HEADER = `# kvorum init --add and --renew read this file.
+# Remove a host when its node has left the cluster.
 # Each certificate is valid for its host and for all names.
 `;
 const RESTORE_FIX = 'Restore the file as kvorum init has written it.';

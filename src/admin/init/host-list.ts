@@ -38,7 +38,7 @@ export function parseHosts(list: Setting, usedNames: readonly string[] = []): Pl
     const [, name = `n${lastNumber + index + 1}`, address, dc, rack] = ENTRY.exec(entry) ?? [];
     if (address === undefined) throw badOption(`${from}: "${entry}" is not a host`, ENTRY_FIX);
     if (dc !== undefined && rack === undefined && /[.:]/.test(dc) && !/[.:]/.test(address)) {
-      const fix = `Write only ${dc}. If that is a data center, write ${address}:${DEFAULT_PORT}@${dc}`;
+      const fix = `Write only ${dc}. For a data center, write ${address}:${DEFAULT_PORT}@${dc}`;
       throw badOption(`${from}: "${entry}" reads as a login, but @ begins a location`, fix);
     }
     return {
@@ -56,6 +56,7 @@ export function formatHost({ name, listen, dc, rack }: PlannedNode): string {
 
 /** Parses the names and addresses that all nodes share. Throws BAD_OPTION. */
 export function parseSharedNames({ value, from }: Setting): string[] {
+  if (value.includes('*')) throw badOption(`${from} has a wildcard`, 'List each name in full.');
   return splitList(value).map((name) => splitAddress(parseAddress({ value: name, from })).host);
 }
 
@@ -88,6 +89,13 @@ export function checkNodes(nodes: readonly PlannedNode[], from: string): void {
       listen: node.listen.replace(/^localhost:/, '127.0.0.1:'),
     };
   });
+  const repeated = tables.find(({ listen }, index) => {
+    return tables.findIndex((other) => other.listen === listen) < index;
+  });
+  if (repeated !== undefined) {
+    const fix = 'List each server once, or give each of its nodes a port: HOST:7001,HOST:7002';
+    throw badOption(`${from}: ${repeated.listen} is given twice`, fix);
+  }
   parseMembers({ tables, at: () => from }, DEFAULT_CLUSTER_NAME);
 }
 

@@ -146,5 +146,5 @@ export function formatUnit(node: PlannedNode, service: string): string {
     assert(line.test(unit), 'the shipped unit has each line that is replaced');
     unit = unit.replace(line, replacement);
   }
-  return `# The commands that install this unit are in docs/operating/production.md#systemd.\n\n${unit}`;
+  return `# To install this unit, see docs/operating/production.md#systemd.\n\n${unit}`;
 }

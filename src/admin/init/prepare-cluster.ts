@@ -172,7 +172,7 @@ function generateSecret(): string {
   return `${randomBytes(32).toString('hex')}\n`;
 }
 
-/** The password is given as a file, because a node in the same shell would refuse KVORUM_PASSWORD. */
+/** The password is given as a file, because a node in the same shell refuses KVORUM_PASSWORD. */
 function formatVariables(out: string, { nodes }: Inventory): string {
   const variables = {
     KVORUM_URL: `rediss://${nodes[0]?.listen}`,

@@ -147,7 +147,7 @@ function explainStart({ inventory, written }: Prepared, out: string): string[] {
       adaptCommands('kvorum status'),
     ]),
     formatStep(
-      `Applications trust ${join(out, FILES.authority)}, and take PASSWORD from ${join(out, FILES.password)}:`,
+      `Applications trust ${join(out, FILES.authority)}, ` + `and take PASSWORD from ${join(out, FILES.password)}:`,
       [`rediss://default:PASSWORD@${inventory.nodes[0]?.listen}`],
     ),
     `Keep ${join(out, FILES.authorityKey)} safe and off the servers: --add and --renew need it.\n` +
@@ -156,7 +156,7 @@ function explainStart({ inventory, written }: Prepared, out: string): string[] {
 }
 
 function explainRenewal({ inventory, written }: Prepared, out: string): string[] {
-  const effect = `A running node takes the new ${FILES.certificate} in its folder within about ten seconds.`;
+  const effect = `A running node takes its new ${FILES.certificate} within about ten seconds.`;
   const commands = written
     .filter((node) => !isLocal(node))
     .map((node) => {
