@@ -26,6 +26,7 @@ import { FEED_MUTANTS } from './store/feed-mutants.ts';
 import { FOLLOW_MUTANTS } from './store/follow-mutants.ts';
 import { FORWARD_MUTANTS } from './store/forward-mutants.ts';
 import { HOT_KEY_MUTANTS } from './store/hot-key-mutants.ts';
+import { INIT_MUTANTS } from './store/init-mutants.ts';
 import { KEYSPACE_MUTANTS } from './store/keyspace-mutants.ts';
 import { MACHINE_MUTANTS } from './store/machine-mutants.ts';
 import { MOVE_MUTANTS } from './store/move-mutants.ts';
@@ -50,6 +51,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...CAUSALITY_MUTANTS,
   ...COMMIT_MUTANTS,
   ...CONSUMER_MUTANTS,
+  ...INIT_MUTANTS,
   ...COORDINATION_MUTANTS,
   ...OFFER_MUTANTS,
   ...ORDER_MUTANTS,

@@ -147,7 +147,8 @@ function explainStart({ inventory, written }: Prepared, out: string): string[] {
       adaptCommands('kvorum status'),
     ]),
     formatStep(
-      `Applications trust ${join(out, FILES.authority)}, ` + `and take PASSWORD from ${join(out, FILES.password)}:`,
+      `Applications trust ${join(out, FILES.authority)}, ` +
+        `and take PASSWORD from ${join(out, FILES.password)}:`,
       [`rediss://default:PASSWORD@${inventory.nodes[0]?.listen}`],
     ),
     `Keep ${join(out, FILES.authorityKey)} safe and off the servers: --add and --renew need it.\n` +
