@@ -62,11 +62,12 @@ export async function listKeys(
   const typedKeys = new Set<Buffer>();
   let from: KeyPosition | undefined = request.from;
   let examined = 0;
+  const late = new Set<MemberIndex>();
   while (from !== undefined && keys.length < request.count) {
     const count = request.count - keys.length;
     // While the number of nodes changes, R may differ between slots.
     const keyspace = view.keyspace(request.keyspace, from.slot);
-    const page = { ...request, from, count, deadlineMs, keyExists };
+    const page = { ...request, from, count, deadlineMs, keyExists, late };
     const range = await listRange(context, keyspace, page);
     if (range.kind === 'no-answer') {
       if (from === request.from) return range;
@@ -89,6 +90,7 @@ export async function listKeys(
 interface PageRange extends ListRequest {
   readonly deadlineMs: number;
   readonly keyExists: KeyExistsCheck;
+  readonly late: Set<MemberIndex>;
 }
 
 interface ListedRange {
@@ -116,7 +118,7 @@ async function listRange(
   const toSlot = Math.min(lastSlot, rangeEnd(view, keyspace, from.slot)) as Slot;
   const range = { keyspace: number, from, toSlot, count };
   const request: ScanKeysRequest = { kind: 'scan-keys', ...range, pattern, type };
-  const options = { need, request, deadlineMs };
+  const options = { need, request, deadlineMs, late: page.late };
   const held = await collectListings(context, primaries, options);
   if ('kind' in held) return held;
   let listings = [...held.values()];
@@ -163,6 +165,8 @@ type Listings = ReadonlyMap<MemberIndex, ScannedKeys>;
 interface ListingOptions {
   readonly need: QuorumRequirement;
   readonly request: ScanKeysRequest;
+  /** The members whose responses are overdue, also for earlier ranges. */
+  readonly late: Set<MemberIndex>;
   readonly deadlineMs: number;
 }
 
@@ -173,7 +177,7 @@ interface ListingOptions {
 async function collectListings(
   context: ReplicationContext,
   primaries: readonly MemberIndex[],
-  { need, request, deadlineMs }: ListingOptions,
+  { need, request, deadlineMs, late }: ListingOptions,
 ): Promise<Listings | NoResponse> {
   const { clock, view } = context;
   const held = new Map<MemberIndex, ScannedKeys>();
@@ -195,22 +199,26 @@ async function collectListings(
     const eligible = inOrder.filter((member) => countsTowardClause(clause, view, member));
     const waiting = eligible.filter((member) => member !== view.self && view.isAlive(member));
     const got = () => eligible.filter((member) => held.has(member) && isCounted(member)).length;
-    const calls = new Set<Promise<void>>();
-    const track = (call: Promise<void>) => {
-      const tracked = call.finally(() => calls.delete(tracked));
-      calls.add(tracked);
+    const calls = new Map<MemberIndex, Promise<void>>();
+    const track = (member: MemberIndex, call: Promise<void>) => {
+      const tracked = call.finally(() => {
+        calls.delete(member);
+        late.delete(member);
+      });
+      calls.set(member, tracked);
     };
-    if (eligible.includes(view.self)) track(askSelf());
-    let hedgeCount = 0;
+    const countTimely = () => [...calls.keys()].filter((member) => !late.has(member)).length;
+    if (eligible.includes(view.self)) track(view.self, askSelf());
     while (got() < clause.needed) {
-      for (const member of waiting.splice(0, clause.needed + hedgeCount - got() - calls.size)) {
-        track(askPeer(member, waiting.length > 0));
+      while (waiting.length > 0 && got() + countTimely() < clause.needed) {
+        const member = waiting.shift() as MemberIndex;
+        track(member, askPeer(member, waiting.length > 0));
       }
       if (calls.size === 0) break;
+      const response = Promise.race(calls.values());
       // With R = 1, another replica might lack the writes of this node's clients.
-      const mayHedge = waiting.length > 0 && clause.needed > 1;
-      if (mayHedge) hedgeCount += Number(await isLate(clock, Promise.race(calls)));
-      else await Promise.race(calls);
+      if (waiting.length === 0 || clause.needed === 1) await response;
+      else if (await isLate(clock, response)) for (const member of calls.keys()) late.add(member);
     }
     if (got() >= clause.needed) continue;
     const rebuilding = [...held.keys()].filter((member) => !isCounted(member)).length;
@@ -240,11 +248,12 @@ function isLate(clock: Clock, call: Promise<void>): Promise<boolean> {
 async function replaceStaleListing(
   { clock, peers, view }: ReplicationContext,
   primaries: readonly MemberIndex[],
-  { deadlineMs, held, need, request }: ListingOptions & { readonly held: Listings },
+  { deadlineMs, held, late, need, request }: ListingOptions & { readonly held: Listings },
 ): Promise<ScannedKeys[]> {
   const original = [...held.values()];
   const spare = localFirst(view, primaries).find((member) => {
-    if (member === view.self || held.has(member) || view.isSilent(member)) return false;
+    if (member === view.self || held.has(member)) return false;
+    if (late.has(member) || view.isSilent(member)) return false;
     return view.isAlive(member) && need.some((clause) => countsTowardClause(clause, view, member));
   });
   const all = [...held];

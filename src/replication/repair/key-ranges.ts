@@ -111,7 +111,9 @@ export async function respondToRanges(
   context: ReplicationContext,
   { keyspace, salt, ranges: requested }: RangesRequest,
 ): Promise<RangesReply> {
-  const { rebuild, replica } = context;
+  const { clock, rebuild, replica, requestMs } = context;
+  // The scans may wait for their budget, and the response must arrive before its timeout.
+  const untilMs = clock.monotonicMs() + requestMs / 3;
   const hasDroppedMarks = replica.marks.isAnyDropped(keyspace);
   const ranges: ComparedRange[] = [];
   let count = 0;
@@ -128,6 +130,7 @@ export async function respondToRanges(
     count += ours.keys.length;
     for (const { key } of match.keys) bytes += key.length;
     if (ours.stoppedAt !== undefined || count >= KEYS_MAX || bytes >= KEY_BYTES_MAX) break;
+    if (clock.monotonicMs() >= untilMs) break;
   }
   const isRebuilding = requested.some(({ slot }) => rebuild.isRebuilding({ keyspace, slot }));
   return { kind: 'ranges', ranges, isRebuilding: isRebuilding || hasDroppedMarks };
