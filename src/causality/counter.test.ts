@@ -163,7 +163,7 @@ test('merging is associative', () => {
   );
 });
 
-test('once replicas are in sync, shares of earlier incarnations are folded into the base', () => {
+test('replicas in sync fold the contributions of earlier incarnations into the base', () => {
   fc.assert(
     fc.property(counting, counting, (before, after) => {
       const nodes = runSteps(before, () => undefined);
