@@ -14,6 +14,7 @@ import { stalePathFindings } from './path-rules.ts';
 import { plainFormFindings } from './plain-form-rules.ts';
 import { banFindings, machineFindings, purityFindings } from './purity-rules.ts';
 import { reachabilityFindings } from './reachability.ts';
+import { simLayoutFindings } from './sim-layout.ts';
 import * as sizes from './size-rules.ts';
 import { skipFindings } from './skip-rules.ts';
 import type { Finding, SourceFile } from './source-file.ts';
@@ -107,6 +108,20 @@ test('guarantees', () => {
     equal(guaranteeFindings(page, namedTests, files).length, count, section);
   }
 });
+
+const NEIGHBOURS = ['src/a/b/c.ts', 'sim/world/disk.ts'].map((path) => sourceFile(path, ''));
+
+canary('the layout of sim/', (files) => simLayoutFindings([...NEIGHBOURS, ...files]), [
+  ['sim/tests/a/x.test.ts', '', false],
+  ['sim/tests/a/b/x.long.test.ts', '', false],
+  ['sim/tests/b/x.test.ts', '', true],
+  ['sim/tests/x.test.ts', '', true],
+  ['sim/tests/a/scenario.ts', '', true],
+  ['sim/world/disk.long.test.ts', '', false],
+  ['sim/world/expiry.test.ts', '', true],
+  ['sim/redis/expiry.test.ts', '', true],
+  ['sim/models/raft/search.test.ts', '', false],
+]);
 
 canary('skipped tests', skipFindings, [
   ['test/a.test.ts', "test('a', (t) => t.skip('no server'));", true],
@@ -281,7 +296,7 @@ test('documents', () => {
   const page = (text: string) => [{ path: 'docs/a.md', text }];
   const paths = new Set(['docs', 'docs/a.md', 'README.md']);
   const isBroken = (text: string) => documents.linkFindings(page(text), paths).length > 0;
-  equal(documents.missingDocuments(['README.md']).length, 6);
+  equal(documents.missingDocuments(['README.md']).length, 5);
   equal(documents.titleFindings(page('text')).length, 1);
   equal(documents.titleFindings(page('# A\n# B')).length, 1);
   equal(documents.titleFindings(page('# A\n```sh\n# comment\n```\n')).length, 0);

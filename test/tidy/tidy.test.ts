@@ -20,6 +20,7 @@ import { stalePathFindings } from './path-rules.ts';
 import { plainFormFindings } from './plain-form-rules.ts';
 import { banFindings, machineFindings, purityFindings } from './purity-rules.ts';
 import { reachabilityFindings } from './reachability.ts';
+import { simLayoutFindings } from './sim-layout.ts';
 import * as sizes from './size-rules.ts';
 import { skipFindings } from './skip-rules.ts';
 import type { Finding, SourceFile } from './source-file.ts';
@@ -88,6 +89,8 @@ test('no banned construct is used', () => expectNone(banFindings(files)));
 test('literals and declarations are written plainly', () => expectNone(plainFormFindings(files)));
 
 test('only test/support/tools.ts skips tests', () => expectNone(skipFindings(files)));
+
+test('the simulated tests follow the folders of src/', () => expectNone(simLayoutFindings(files)));
 
 test('files, lines and folders fit the limits', () => expectNone(sizes.sizeFindings(files)));
 
