@@ -6,7 +6,12 @@
 //   0 ───► 1 … 32 ───────► 33 … 288 ─────► 289 … 2,336 ──► 2,337 … 18,720
 //   root   of 512 slots    of 64 slots     of 8 slots      of 1 slot
 //
-// If only slot 100 differs, the replicas visit the nodes 0, 1, 34, 301 and 2,437.
+// The two replicas take turns in descending one level. If only slot 100 differs:
+//
+//   A ── digests of the root's children ──► B   node 1 differs
+//     ◄─ digests of the children of 1 ─────     node 34 differs
+//     ── digests of the children of 34 ───►     node 301 differs
+//     ◄─ digests of the children of 301 ───     leaf 2,437 differs, which is slot 100
 //
 // A node of the tree is compared by the digests of its children, 8 bytes each, and a leaf by its
 // own digest. Two equal trees therefore cost the 256 bytes of the root, and each slot that differs

@@ -1,4 +1,7 @@
-// A quorum read with read repair:
+// A quorum read merges the copies of R replicas, which may differ. It asks for their versions, and
+// fetches a value only from a replica that has a write which the local copy lacks. It then sends
+// the merged object to the replicas that were behind. This _read repair_ heals the keys in use long
+// before anti-entropy finds them (Dynamo, section 5).
 //
 //   local copy ──┐
 //   versions of ─┴→ quorum decided → fetch missing values → respond

@@ -1,6 +1,12 @@
 // The rule by which a copy is confirmed. Every read takes a copy, and has R primaries vouch for its
-// version. Two equal versions also prove that a peer has accepted the put (put-rules.ts), so such a
-// read never waits for a tentative copy. In any other case a quorum read merges the copies.
+// version. An acknowledged write is on W of the N primaries, so with R + W > N one of the R has it.
+// If their versions are equal, the copy therefore misses no such write. With v2 on n1 and n2:
+//
+//   n1 has v2, n2 has v2    confirmed: the client gets the copy
+//   n3 has v1, n2 has v2    not confirmed: a quorum read merges the copies (quorum-reader.ts)
+//
+// Two equal versions also prove that a peer has accepted the put (put-rules.ts), so such a read
+// never waits for a tentative copy.
 
 import { majority } from '../../protocol/consistency-level.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
