@@ -273,10 +273,14 @@ function parseConflictRule(
   return { conflictRule: 'merge', merge: { ...merge, limitMs } };
 }
 
+export function isModulePath(merge: string): boolean {
+  return MODULE.test(merge);
+}
+
 /** Resolves a merge rule. `name` is a built-in function, or a module path relative to `file`. */
 export function resolveMergeRule(name: string, where: string, file: string): MergeRule {
   const limitMs = LIMIT_MS_DEFAULT;
-  if (MODULE.test(name)) {
+  if (isModulePath(name)) {
     return { name, module: pathToFileURL(resolve(dirname(file), name)).href, limitMs };
   }
   const builtIn = Object.keys(BUILT_IN_FUNCTIONS).find((each) => isSameKey(each, name));

@@ -178,7 +178,7 @@ export function suggestSetting(typed: string): string | undefined {
 }
 
 /** Settings that are used exactly as written: paths, and names that identify the cluster. */
-const PATHS: readonly SettingName[] = SETTING_TABLE.flatMap(([name, placeholder]) => {
+export const PATHS: readonly SettingName[] = SETTING_TABLE.flatMap(([name, placeholder]) => {
   return ['<path>', '<directory>', '<program>'].includes(placeholder) ? name : [];
 });
 const NAMES: readonly SettingName[] = ['node-id', 'cluster-name', 'host', 'rack', 'dc', 'replace'];

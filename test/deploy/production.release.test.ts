@@ -48,8 +48,15 @@ async function followPage(t: TestContext, install: string): Promise<void> {
   for (const machine of [admin, ...servers]) await machine.run(install);
   doesNotMatch(await admin.run(`exec 2>&1\n${next()}`), /warning|note/i);
 
-  const startNode = next() + next();
+  const firewall = next();
+  const startService = next();
+  const startNode = firewall + startService;
   for (const server of servers) await server.run(startNode);
+  await stranger.run(
+    'mkdir -p node/data && touch node/kvorum.service && echo kept > node/data/file',
+  );
+  await rejects(stranger.run(startService), /omitting directory/);
+  equal(await stranger.run('cat node/data/file'), 'kept\n');
   await untilHealthy(admin, 3);
   match(await admin.run(next()), /^OK/m);
   for (const port of [7001, 8001, 9001, 10001, 11001]) {
@@ -76,11 +83,11 @@ async function followPage(t: TestContext, install: string): Promise<void> {
   deepEqual(blocks, []);
 
   const readSerial = 'openssl x509 -noout -serial';
-  const oldSerial = await admin.run(`${readSerial} < cluster/n2/node.pem`);
+  const oldSerial = await admin.run(`${readSerial} < cluster/n4/node.pem`);
   await admin.run(readBlocks('tls.md').join(''));
-  const serial = await admin.run(`${readSerial} < cluster/n2/node.pem`);
+  const serial = await admin.run(`${readSerial} < cluster/n4/node.pem`);
   notEqual(serial, oldSerial);
-  const served = `openssl s_client -connect 198.18.0.2:7001 </dev/null | ${readSerial}`;
+  const served = `openssl s_client -connect 198.18.0.4:7001 </dev/null | ${readSerial}`;
   await untilPrinted(admin, served, new RegExp(serial));
 
   await fourth.run('systemctl restart kvorum');
@@ -107,6 +114,7 @@ async function followOutput(t: TestContext, install: string): Promise<void> {
     const output = await admin.run(`kvorum init ${flag} '${host}@east/r${index}' --out cluster`);
     const [copy, start] = output.match(/(^ {2}.*\n)+/gm) ?? [];
     ok(copy && start, output);
+    match(output, /kvorum start --config \S+ --data \/var\/lib\/kvorum$/m);
     await admin.run(copy);
     if (index === 2) await server.run("sed -i '1i processes = 2' n3/kvorum.toml");
     await server.run(start);

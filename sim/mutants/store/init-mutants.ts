@@ -1,4 +1,4 @@
-// Bugs in `kvorum init`. Each exposes or destroys a secret.
+// Bugs in `kvorum init`. Each exposes or destroys a secret, or confuses two nodes.
 
 import type { Mutant } from '../mutant.ts';
 
@@ -13,6 +13,12 @@ export const INIT_MUTANTS: readonly Mutant[] = [
     name: 'a renewal replaces the certificate of another authority',
     file: 'src/admin/init/prepare-cluster.ts',
     text: 'for (const node of nodes) directory.refuseForeignCertificate(node, authority);',
+    becomes: '',
+  },
+  {
+    name: 'init gives a new node the name of a former member',
+    file: 'src/admin/init/prepare-cluster.ts',
+    text: 'refuseFormerNames(written, earlier);',
     becomes: '',
   },
 ];

@@ -33,6 +33,7 @@ import {
   type PlannedNode,
   parseHosts,
   parseSharedNames,
+  splitList,
 } from './host-list.ts';
 
 export const FILES = {
@@ -50,15 +51,23 @@ export const FILES = {
 const PUBLIC_FILES: readonly string[] = [FILES.authority, FILES.unit];
 const LOCK_FILE = '.kvorum-init.lock';
 const INVENTORY_HEADER = `# kvorum init --add and --renew read this file.
-# Remove a host when its node has left the cluster.
+# When a node has left the cluster, add its name to gone: gone = ["n1"].
+# Never remove or reorder hosts: the names and services of later nodes depend on them.
 # Each certificate is valid for its host and for all names.
 `;
 const RESTORE_FIX = 'Restore the file as kvorum init has written it.';
 
 export interface Inventory {
+  /** All nodes that were ever prepared, in that order. */
   readonly nodes: readonly PlannedNode[];
+  /** The names of the nodes that have left the cluster. */
+  readonly gone: readonly string[];
   /** The names and addresses at which clients reach any node, as through a load balancer. */
   readonly names: readonly string[];
+}
+
+export function listMembers({ nodes, gone }: Inventory): PlannedNode[] {
+  return nodes.filter(({ name }) => !gone.includes(name));
 }
 
 /** The text of each file, and the entries of each folder, by name. */
@@ -108,10 +117,24 @@ export class ClusterDirectory {
 
   readInventory(): Inventory {
     const from = join(this.path, FILES.inventory);
-    const { hosts = [], names = [] } = this.#read(FILES.inventory, parse);
+    const { hosts = [], gone = [], names = [] } = this.#read(FILES.inventory, parse);
     const nodes = parseHosts({ value: String(hosts), from });
-    checkNodes(nodes, from);
-    return { nodes, names: parseSharedNames({ value: String(names), from }) };
+    const inventory = {
+      nodes,
+      gone: splitList(String(gone)),
+      names: parseSharedNames({ value: String(names), from }),
+    };
+    const unknown = inventory.gone.find((name) => !nodes.some((node) => node.name === name));
+    if (unknown !== undefined) {
+      const fix = 'Write the name of the node, such as "n1", and keep its entry in hosts.';
+      throw badOption(`${from}: "${unknown}" is in gone, but no host has that name`, fix);
+    }
+    const members = listMembers(inventory);
+    if (members.length === 0) {
+      throw badOption(`${from}: all nodes are gone`, 'Prepare a new cluster with --hosts.');
+    }
+    checkNodes(members, from);
+    return inventory;
   }
 
   readAuthority(): Authority {
@@ -147,7 +170,7 @@ export class ClusterDirectory {
   }
 
   /** Creates entries that must not exist, and saves the inventory. A failure removes them again. */
-  create(entries: Entries, { nodes, names }: Inventory): void {
+  create(entries: Entries, { nodes, gone, names }: Inventory): void {
     const existing = this.list().filter((name) => Object.hasOwn(entries, name));
     if (existing.length > 0) {
       const fix =
@@ -158,7 +181,7 @@ export class ClusterDirectory {
     const created: string[] = [];
     try {
       writeEntries(this.path, entries, created);
-      const text = stringify({ hosts: nodes.map(formatHost), names });
+      const text = stringify({ hosts: nodes.map(formatHost), gone, names });
       replaceFile(join(this.path, FILES.inventory), `${INVENTORY_HEADER}${text}`);
     } catch (error) {
       for (const path of created) rmSync(path, { recursive: true, force: true });

@@ -60,7 +60,7 @@ export function parseSharedNames({ value, from }: Setting): string[] {
   return splitList(value).map((name) => splitAddress(parseAddress({ value: name, from })).host);
 }
 
-function splitList(text: string): string[] {
+export function splitList(text: string): string[] {
   return text.split(/[\s,]+/).filter((entry) => entry !== '');
 }
 

@@ -2,14 +2,16 @@
 
 import { readFileSync } from 'node:fs';
 import { isIP } from 'node:net';
-import { join } from 'node:path';
+import { join, normalize } from 'node:path';
 import { stringify } from 'smol-toml';
 import { assert } from '../../base/assert.ts';
 import { joinAddress, splitAddress } from '../../base/ids.ts';
 import type { ConfigFile, MemberTable } from '../../config/config-schema.ts';
+import { isModulePath } from '../../config/keyspace-list.ts';
 import { HTTP_OFFSET, PEER_OFFSET } from '../../config/member-list.ts';
+import { PATHS } from '../../config/node-setting.ts';
 import { PACKAGE_ROOT } from '../manual.ts';
-import { FILES, type Inventory } from './cluster-directory.ts';
+import { FILES, type Inventory, listMembers } from './cluster-directory.ts';
 import {
   countServers,
   hasNetworkName,
@@ -43,12 +45,20 @@ const OWN_SETTINGS: readonly (keyof ConfigFile)[] = [
   'replace',
   'tls-key',
 ];
+const FOLDER_SETTINGS: ConfigFile = {
+  'paths-relative-to': 'file',
+  data: 'data',
+  'password-file': FILES.password,
+  'cluster-secret-file': FILES.secret,
+  'tls-cert': FILES.certificate,
+  'tls-ca': FILES.authority,
+};
 
 /** Returns the settings that all nodes of a new cluster have. */
-export function chooseSharedSettings({ nodes, names }: Inventory): ConfigFile {
-  const httpNames = names.filter((name) => isIP(name) === 0);
+export function chooseSharedSettings(inventory: Inventory): ConfigFile {
+  const httpNames = inventory.names.filter((name) => isIP(name) === 0);
   return {
-    gossip: hasSeveralDataCenters(nodes) ? 'wan' : undefined,
+    gossip: hasSeveralDataCenters(listMembers(inventory)) ? 'wan' : undefined,
     'http-names': httpNames.length > 0 ? httpNames : undefined,
   };
 }
@@ -60,7 +70,7 @@ export function formatFounderConfig(node: PlannedNode, inventory: Inventory): st
 }
 
 interface Joining {
-  /** All nodes, including the new nodes. */
+  /** All nodes, including the new nodes and the former members. */
   readonly nodes: readonly PlannedNode[];
   readonly seeds: readonly PlannedNode[];
   /** The settings of an earlier node, to which the operator may have added keyspaces. */
@@ -79,17 +89,42 @@ export function formatJoinerConfig(node: PlannedNode, { nodes, seeds, template }
   });
 }
 
+/**
+ * Returns a warning for each inherited setting whose file a new folder lacks. The files are not
+ * copied, because they may exist only on the servers, and a module may import further files.
+ */
+export function listMissingFiles(template: ConfigFile): string[] {
+  const inherited = PATHS.filter(
+    (name) => !OWN_SETTINGS.includes(name) && !(name in FOLDER_SETTINGS),
+  );
+  const modules = new Set(
+    template.keyspaces?.flatMap(({ merge }) => merge ?? []).filter(isModulePath),
+  );
+  const supplied: readonly string[] = [
+    FILES.authority,
+    FILES.certificate,
+    FILES.password,
+    FILES.secret,
+  ];
+  return [
+    ...inherited.map((name) => ({ name, path: template[name] })),
+    ...[...modules].map((path) => ({ name: 'merge', path })),
+  ]
+    .filter(({ path }) => typeof path === 'string' && !supplied.includes(normalize(path)))
+    .map(({ name, path }) => {
+      return (
+        `${name} = ${JSON.stringify(path)} is inherited without its file; ` +
+        'copy that file from an existing server before you start a new node'
+      );
+    });
+}
+
 function formatConfig(node: PlannedNode, settings: ConfigFile): string {
   const config: ConfigFile = {
     'node-id': node.name,
     ...settings,
     ...chooseBindAddresses(node),
-    'paths-relative-to': 'file',
-    data: 'data',
-    'password-file': FILES.password,
-    'cluster-secret-file': FILES.secret,
-    'tls-cert': FILES.certificate,
-    'tls-ca': FILES.authority,
+    ...FOLDER_SETTINGS,
   };
   return `${CONFIG_HEADER}\n${stringify(config).trimEnd()}\n`;
 }

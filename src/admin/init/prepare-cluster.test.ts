@@ -1,4 +1,13 @@
-import { deepEqual, equal, match, notEqual, ok, rejects, throws } from 'node:assert/strict';
+import {
+  deepEqual,
+  doesNotMatch,
+  equal,
+  match,
+  notEqual,
+  ok,
+  rejects,
+  throws,
+} from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import {
   appendFileSync,
@@ -23,6 +32,7 @@ import { nodeClock } from '../../host/node-clock.ts';
 import { silentLog } from '../../host/node-log.ts';
 import { ClusterDirectory } from './cluster-directory.ts';
 import { formatHost, listWarnings, parseHosts } from './host-list.ts';
+import { nameService } from './node-files.ts';
 import { addNodes, createCluster, renewCertificates } from './prepare-cluster.ts';
 
 const HOSTS = '192.0.2.1,192.0.2.2,192.0.2.3';
@@ -47,6 +57,12 @@ async function readFolder(...folder: readonly string[]) {
   security.close();
   deepEqual(security.warnings(), []);
   return config;
+}
+
+function markGone(out: string, ...names: readonly string[]): void {
+  const path = join(out, 'inventory.toml');
+  const text = readFileSync(path, 'utf8');
+  writeFileSync(path, text.replace(/^gone = .*/m, `gone = ${JSON.stringify(names)}`));
 }
 
 const parse = (value: string) => parseHosts({ value, from: '--hosts' });
@@ -156,7 +172,10 @@ test('a complete or half-written directory is never overwritten', async (t) => {
 test('a failed write leaves nothing behind', (t) => {
   const { root } = setUp(t);
   const entries = { password: 'a', n1: { password: 'a', 'missing/file': 'b' } };
-  throws(() => new ClusterDirectory(root).create(entries, { nodes: [], names: [] }), /ENOENT/);
+  throws(
+    () => new ClusterDirectory(root).create(entries, { nodes: [], gone: [], names: [] }),
+    /ENOENT/,
+  );
   deepEqual(readdirSync(root), []);
 });
 
@@ -176,13 +195,80 @@ test('further nodes join, inherit settings, and are never prepared twice', async
   deepEqual(readTree(out), before);
 
   for (const name of ['n1', 'n2']) rmSync(join(out, name), { recursive: true });
-  await addNodes('c.example@dc1/r3', options);
+  match((await addNodes('c.example@dc1/r3', options)).warnings.join(), /no member has a kvorum/);
   const { member, peerBind } = await readFolder(out, 'n3');
   deepEqual(
     [member.peerAddress, member.rack, isWildcard(peerBind)],
     ['c.example:9001', 'r3', true],
   );
   equal(readTree(out)['n3/password'], before.password);
+});
+
+test('a node that is gone changes neither the service nor the host of other nodes', async (t) => {
+  const { out, options } = setUp(t);
+  await createCluster('a.example,a.example:7002,b.example,c.example', options);
+  markGone(out, 'n1');
+  const { written, inventory } = await renewCertificates(options);
+  deepEqual(
+    written.map((node) => nameService(node, inventory.nodes)),
+    ['kvorum-n2', 'kvorum', 'kvorum'],
+  );
+  await addNodes('a.example:7003', options);
+  for (const name of ['n2', 'n5']) equal((await readFolder(out, name)).member.host, 'n1');
+  deepEqual((await readFolder(out, 'n5')).join, [
+    'a.example:7002',
+    'b.example:7001',
+    'c.example:7001',
+  ]);
+});
+
+test('the address of a former member is used again, but never its name', async (t) => {
+  const { out, options } = setUp(t);
+  await createCluster(HOSTS, options);
+  markGone(out, 'n9');
+  await rejects(addNodes('a', options), /no host has that name/);
+  markGone(out, 'n1', 'n2', 'n3');
+  await rejects(addNodes('a', options), /all nodes are gone/);
+  markGone(out, 'n3');
+  rmSync(join(out, 'n3'), { recursive: true });
+  for (const host of ['n3=a', 'N3=a']) await rejects(addNodes(host, options), /former member/);
+  await addNodes('192.0.2.3', options);
+  const { written } = await renewCertificates(options);
+  deepEqual(
+    written.map(({ name }) => name),
+    ['n1', 'n2', 'n4'],
+  );
+});
+
+test('each inherited file that a new folder lacks gets a warning', async (t) => {
+  const { out, options } = setUp(t);
+  await createCluster(HOSTS, options);
+  const path = join(out, 'n1/kvorum.toml');
+  const missing = ['tls-client-ca = "/etc/clients.pem"', 'acl-file = "users.acl"'];
+  const lines = [
+    ...missing,
+    'scale-ca-file = "./ca.pem"',
+    'tls-key = "own.key"',
+    readFileSync(path, 'utf8'),
+    '[[keyspaces]]\nnumber = 20\nname = "carts"\nmerge = "./cart.ts"',
+    '[[keyspaces]]\nnumber = 21\nname = "tags"\nmerge = "set-union"',
+  ];
+  writeFileSync(path, lines.join('\n'));
+  const { warnings } = await addNodes('a', options);
+  deepEqual(
+    warnings.map((text) => text.split(' is inherited')[0]),
+    [...missing, 'merge = "./cart.ts"'],
+  );
+});
+
+test('a further data center gets a warning until gossip is set for it', async (t) => {
+  const { out, options } = setUp(t);
+  await createCluster(HOSTS, options);
+  deepEqual((await addNodes('a', options)).warnings, []);
+  match((await addNodes('b@west', options)).warnings.join(), /set gossip = "wan"/);
+  const path = join(out, 'n1/kvorum.toml');
+  writeFileSync(path, `gossip = "wan"\n${readFileSync(path, 'utf8')}`);
+  doesNotMatch((await addNodes('c@west', options)).warnings.join(), /gossip/);
 });
 
 test('a renewal changes only the certificates, which never outlive the authority', async (t) => {

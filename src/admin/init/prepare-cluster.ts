@@ -15,10 +15,18 @@ import {
   createAuthority,
   issueCertificate,
 } from './certificates.ts';
-import { ClusterDirectory, type Entries, FILES, type Inventory } from './cluster-directory.ts';
+import {
+  ClusterDirectory,
+  type Entries,
+  FILES,
+  type Inventory,
+  listMembers,
+} from './cluster-directory.ts';
 import {
   checkNodes,
+  hasSeveralDataCenters,
   hostOf,
+  listWarnings,
   type PlannedNode,
   parseHosts,
   parseSharedNames,
@@ -29,6 +37,7 @@ import {
   formatFounderConfig,
   formatJoinerConfig,
   formatUnit,
+  listMissingFiles,
   nameService,
 } from './node-files.ts';
 
@@ -46,6 +55,7 @@ export interface Prepared {
   /** The nodes whose files were written. */
   readonly written: readonly PlannedNode[];
   readonly expiry: Date;
+  readonly warnings: readonly string[];
 }
 
 export async function createCluster(
@@ -54,11 +64,16 @@ export async function createCluster(
 ): Promise<Prepared> {
   const nodes = parseHosts({ value: hosts, from: '--hosts' });
   checkNewNodes(nodes, nodes, '--hosts');
-  const inventory = { nodes, names: parseSharedNames({ value: names, from: '--names' }) };
+  const inventory = { nodes, gone: [], names: parseSharedNames({ value: names, from: '--names' }) };
   const directory = new ClusterDirectory(out);
   return await directory.change('new', async () => {
     const authority = await createAuthority();
-    const prepared = { inventory, written: nodes, expiry: computeExpiry(authority, days) };
+    const prepared = {
+      inventory,
+      written: nodes,
+      expiry: computeExpiry(authority, days),
+      warnings: listWarnings(nodes),
+    };
     const secrets = { [FILES.password]: generateSecret(), [FILES.secret]: generateSecret() };
     const configure = (node: PlannedNode) => formatFounderConfig(node, inventory);
     const entries = {
@@ -77,26 +92,42 @@ export async function addNodes(hosts: string, { out, days }: InitOptions): Promi
   const directory = new ClusterDirectory(out);
   return await directory.change('existing', async () => {
     const earlier = directory.readInventory();
-    const seeds = earlier.nodes;
-    const usedNames = [...seeds.map(({ name }) => name), ...directory.list()];
+    const seeds = listMembers(earlier);
+    const usedNames = [...earlier.nodes.map(({ name }) => name), ...directory.list()];
     const written = parseHosts({ value: hosts, from: '--add' }, usedNames);
     const repeated = seeds.find((seed) => written.some(({ listen }) => listen === seed.listen));
     if (repeated !== undefined) {
       const fix =
         `Nothing was changed. Use the folder ${join(out, repeated.name)}. If that node has left ` +
-        `the cluster, first remove it from ${join(out, FILES.inventory)}.`;
+        `the cluster, first add "${repeated.name}" to the list gone in ${join(out, FILES.inventory)}.`;
       throw badOption(`${repeated.listen} is already prepared, as ${repeated.name}`, fix);
     }
-    const nodes = [...seeds, ...written];
-    checkNewNodes(written, nodes, '--add');
+    refuseFormerNames(written, earlier);
+    const members = [...seeds, ...written];
+    checkNewNodes(written, members, '--add');
+    const nodes = [...earlier.nodes, ...written];
     const inventory = { ...earlier, nodes };
     const authority = directory.readAuthority();
-    const prepared = { inventory, written, expiry: computeExpiry(authority, days) };
+    const config = readFirstConfig(out, seeds);
+    const template = config ?? chooseSharedSettings(earlier);
+    const warnings = [...listWarnings(members), ...listMissingFiles(template)];
+    if (config === undefined) {
+      warnings.push(
+        `no member has a ${FILES.config} in ${out}; ` +
+          'copy your own settings and keyspaces from an existing server to each new node',
+      );
+    }
+    if (hasSeveralDataCenters(members) && template.gossip !== 'wan') {
+      warnings.push(
+        'gossip is set for a local network; if the data centers are far apart, set gossip = "wan" ' +
+          `in each ${FILES.config}, in ${out} and on the servers, and restart one node at a time`,
+      );
+    }
+    const prepared = { inventory, written, expiry: computeExpiry(authority, days), warnings };
     const secrets = {
       [FILES.password]: directory.readText(FILES.password),
       [FILES.secret]: directory.readText(FILES.secret),
     };
-    const template = readFirstConfig(out, seeds) ?? chooseSharedSettings(earlier);
     const configure = (node: PlannedNode) => formatJoinerConfig(node, { nodes, seeds, template });
     directory.create(await buildFolders(prepared, { authority, secrets, configure }), inventory);
     return prepared;
@@ -109,14 +140,27 @@ export async function renewCertificates({ out, days }: InitOptions): Promise<Pre
   return await directory.change('existing', async () => {
     const inventory = directory.readInventory();
     const authority = directory.readAuthority();
-    const { nodes } = inventory;
-    const prepared = { inventory, written: nodes, expiry: computeExpiry(authority, days) };
+    const nodes = listMembers(inventory);
+    const prepared = {
+      inventory,
+      written: nodes,
+      expiry: computeExpiry(authority, days),
+      warnings: [],
+    };
     for (const node of nodes) directory.refuseForeignCertificate(node, authority);
     for (const node of nodes) {
       directory.replaceCertificate(node, await certifyNode(node, authority, prepared));
     }
     return prepared;
   });
+}
+
+function refuseFormerNames(newNodes: readonly PlannedNode[], { gone }: Inventory): void {
+  const names = newNodes.map(({ name }) => name.toLowerCase());
+  const reused = gone.find((name) => names.includes(name.toLowerCase()));
+  if (reused === undefined) return;
+  const fix = 'The cluster remembers that name. Give the node another name, or omit the name.';
+  throw badOption(`--add: ${reused} is the name of a former member`, fix);
 }
 
 function checkNewNodes(

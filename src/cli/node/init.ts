@@ -2,8 +2,8 @@
 
 import { isAbsolute, join, resolve } from 'node:path';
 import { type Command, Option } from 'commander';
-import { FILES } from '../../admin/init/cluster-directory.ts';
-import { hostOf, isLocal, listWarnings, type PlannedNode } from '../../admin/init/host-list.ts';
+import { FILES, listMembers } from '../../admin/init/cluster-directory.ts';
+import { hostOf, isLocal, type PlannedNode } from '../../admin/init/host-list.ts';
 import { nameService } from '../../admin/init/node-files.ts';
 import type { Prepared } from '../../admin/init/prepare-cluster.ts';
 import { asShellWord } from '../../admin/shell-word.ts';
@@ -67,7 +67,7 @@ async function init(flags: InitFlags): Promise<void> {
   }
   const out = parseSetting('data', flags.out, '--out').value;
   const prepared = await prepare(flags, out);
-  const warnings = flags.renew ? [] : listWarnings(prepared.inventory.nodes);
+  const { warnings } = prepared;
   if (flags.json) return printJson({ ...describeResult(prepared, out), warnings });
   const paragraphs = flags.renew ? explainRenewal(prepared, out) : explainStart(prepared, out);
   printData(`${[formatNodes(prepared, out), ...paragraphs].join('\n\n')}\n`);
@@ -89,7 +89,7 @@ async function prepare({ hosts, add, names, days }: InitFlags, out: string): Pro
 function describeResult({ inventory, written, expiry }: Prepared, out: string) {
   return {
     directory: resolve(out),
-    url: `rediss://${inventory.nodes[0]?.listen}`,
+    url: `rediss://${listMembers(inventory)[0]?.listen}`,
     passwordFile: resolve(out, FILES.password),
     caFile: resolve(out, FILES.authority),
     expires: expiry.toISOString(),
@@ -122,6 +122,7 @@ function explainStart({ inventory, written }: Prepared, out: string): string[] {
     'Start each node in its own terminal:',
     written.map(({ name }) => `${start} ${quotePath(out, name, FILES.config)}`),
   );
+  const examples = listServiceExamples(written, inventory.nodes);
   const remoteSteps = [
     formatStep(
       'Copy each folder to its server, and open the ports above between all servers:',
@@ -129,16 +130,20 @@ function explainStart({ inventory, written }: Prepared, out: string): string[] {
     ),
     formatStep(
       'On each server, install Kvorum, and start the node as root with the name of its folder:',
-      listServiceExamples(written, inventory.nodes).flatMap(({ name, service }) => [
+      examples.flatMap(({ name, service }) => [
         'id kvorum 2>/dev/null || useradd --system kvorum',
-        `install -D -o kvorum -m 600 -t /etc/${service} ${name}/*`,
-        `cp ${name}/${FILES.unit} /etc/systemd/system/${service}.service`,
+        // `install` fails for a folder with data, so that no service starts without that data.
+        `install -D -o kvorum -m 600 -t /etc/${service} ${name}/* &&`,
+        `cp ${name}/${FILES.unit} /etc/systemd/system/${service}.service &&`,
         `systemctl enable --now ${service}`,
       ]),
     ),
-    formatStep('Or start it in the foreground, without systemd:', [
-      `kvorum start --config ${written[0]?.name}/${FILES.config}`,
-    ]),
+    formatStep(
+      'Or start it in the foreground, with the same data directory:',
+      examples.map(({ name, service }) => {
+        return `kvorum start --config ${name}/${FILES.config} --data /var/lib/${service}`;
+      }),
+    ),
   ];
   return [
     ...(written.every(isLocal) ? [localStep] : remoteSteps),
@@ -149,7 +154,7 @@ function explainStart({ inventory, written }: Prepared, out: string): string[] {
     formatStep(
       `Applications trust ${join(out, FILES.authority)}, ` +
         `and take PASSWORD from ${join(out, FILES.password)}:`,
-      [`rediss://default:PASSWORD@${inventory.nodes[0]?.listen}`],
+      [`rediss://default:PASSWORD@${listMembers(inventory)[0]?.listen}`],
     ),
     `Keep ${join(out, FILES.authorityKey)} safe and off the servers: --add and --renew need it.\n` +
       adaptCommands('For a firewall, monitoring and backups, see: kvorum docs production'),
