@@ -94,15 +94,15 @@ test('dropping a keyspace deletes its tables without reading them', async () => 
   equal((await server.settle(scanAll(engine))).length, 6);
 });
 
-test('slots released in waves share one flush, at a different time on each node', async () => {
+test('slots released in tranches share one flush, at a different time on each node', async () => {
   const freedMs = new Set<number>();
   for (const digit of ['1', '2', '3']) {
     const server = new TestServer();
     const engine = await server.restart(TINY, { ...OWNER, nodeId: asNodeId(digit.repeat(40)) });
     await fill(server, engine, 20);
     const before = tables(server);
-    for (const wave of [slots(0, 499), slots(500, 999), slots(1_000, 16_383)]) {
-      await server.settle(engine.giveUp(wave).durable);
+    for (const tranche of [slots(0, 499), slots(500, 999), slots(1_000, 16_383)]) {
+      await server.settle(engine.giveUp(tranche).durable);
       await server.world.runFor(8_000);
     }
     equal(await keysOf(server, engine), '');

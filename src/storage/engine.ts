@@ -180,8 +180,8 @@ export interface Engine extends Reader {
    */
   drop(...ranges: readonly SlotRange[]): Written;
   /**
-   * Like drop(), for slots that are released in several waves. Their disk space is reclaimed later,
-   * unless space is low.
+   * Like drop(), for slots that are released in several tranches. Their disk space is reclaimed
+   * later, unless space is low.
    */
   giveUp(...ranges: readonly SlotRange[]): Written;
   /**

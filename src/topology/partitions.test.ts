@@ -27,7 +27,12 @@ import { decodeTopology, encodeTopology } from './topology-codec.ts';
 
 const [JOBS, OTHER] = [DEFAULT_KEYSPACE, SIBLINGS_KEYSPACE];
 const KEYSPACES = [JOBS, OTHER];
-const IN_WAVES = { handedOver: SlotSet.ALL, heldUp: SlotSet.NONE, lastOf: () => 1, wave: 6_000 };
+const IN_TRANCHES = {
+  handedOver: SlotSet.ALL,
+  heldUp: SlotSet.NONE,
+  lastOf: () => 1,
+  tranche: 6_000,
+};
 
 function member(index: number): ClusterMember {
   const name = `n${index}`;
@@ -65,7 +70,7 @@ function stepsFrom(first: PlacedTopology): PlacedTopology[] {
   const steps = [first];
   for (let last = first; ; steps.push(last)) {
     const isDue = last.placement.moving === undefined && needsPlan(last, KEYSPACES);
-    const next = isDue ? withPlan(last, KEYSPACES) : nextMigrationStep(last, IN_WAVES);
+    const next = isDue ? withPlan(last, KEYSPACES) : nextMigrationStep(last, IN_TRANCHES);
     if (next === undefined) return steps;
     last = adopt(next, last);
   }

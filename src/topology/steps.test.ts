@@ -13,7 +13,7 @@ import { DEFAULT_KEYSPACE } from '../protocol/keyspace.ts';
 import { withPlan } from './partitions.ts';
 import { PlacedTopology } from './placed-topology.ts';
 import {
-  computeWaveSize,
+  computeTrancheSize,
   findHostSharers,
   nextMigrationStep,
   type Progress,
@@ -65,7 +65,7 @@ function slotsIn(stage: number, { placement }: AgreedTopology): number {
  */
 function migrationSteps(progress: Partial<Progress>): AgreedTopology[] {
   const all = {
-    ...{ handedOver: SlotSet.ALL, heldUp: SlotSet.NONE, lastOf: () => 1, wave: SLOT_COUNT },
+    ...{ handedOver: SlotSet.ALL, heldUp: SlotSet.NONE, lastOf: () => 1, tranche: SLOT_COUNT },
     ...progress,
   };
   const found = [joining()];
@@ -77,8 +77,8 @@ function migrationSteps(progress: Partial<Progress>): AgreedTopology[] {
 }
 
 test('with little data all slots move at the same time, in four steps', () => {
-  equal(computeWaveSize(0), SLOT_COUNT);
-  equal(computeWaveSize((60 * MIB) / SLOT_COUNT), SLOT_COUNT);
+  equal(computeTrancheSize(0), SLOT_COUNT);
+  equal(computeTrancheSize((60 * MIB) / SLOT_COUNT), SLOT_COUNT);
   const steps = migrationSteps({});
   deepEqual(
     steps.map((each) => [FILLING, SWITCHING, ARRIVED].map((stage) => slotsIn(stage, each))),
@@ -232,7 +232,7 @@ test('a capacity change can be cancelled once the old capacity is set again', ()
 test("reusing the previous topology's tables gives the same placement", () => {
   const keyspaces = [DEFAULT_KEYSPACE];
   let before: PlacedTopology | undefined;
-  for (const each of migrationSteps({ wave: SLOT_COUNT / 4 })) {
+  for (const each of migrationSteps({ tranche: SLOT_COUNT / 4 })) {
     const placed = new PlacedTopology({ ...each, keyspaces }, before);
     const fresh = new PlacedTopology({ ...each, keyspaces });
     for (let at = 0; at < SLOT_COUNT; at += 64) {
@@ -250,7 +250,7 @@ test("reusing the previous topology's tables gives the same placement", () => {
 test('all slots of a span have the same stage and replicas as its first slot', () => {
   const pair = { ...DEFAULT_KEYSPACE, number: 1 as KeyspaceNumber, name: 'pair', n: 2, r: 1, w: 2 };
   const keyspaces = [DEFAULT_KEYSPACE, pair];
-  for (const each of migrationSteps({ wave: SLOT_COUNT / 4 })) {
+  for (const each of migrationSteps({ tranche: SLOT_COUNT / 4 })) {
     const placed = new PlacedTopology({ ...each, keyspaces });
     let calls = 0;
     const describe = (slot: Slot) => {
@@ -269,36 +269,36 @@ test('all slots of a span have the same stage and replicas as its first slot', (
   }
 });
 
-test('with much data slots migrate in waves, and the first ones arrive early', () => {
-  const wave = computeWaveSize((100 * 1024 * MIB) / SLOT_COUNT);
-  equal(wave, SLOT_COUNT / 16);
-  const steps = migrationSteps({ wave });
-  ok(steps.every((each) => slotsIn(FILLING, each) <= wave));
+test('with much data slots migrate in tranches, and the first ones arrive early', () => {
+  const tranche = computeTrancheSize((100 * 1024 * MIB) / SLOT_COUNT);
+  equal(tranche, SLOT_COUNT / 16);
+  const steps = migrationSteps({ tranche });
+  ok(steps.every((each) => slotsIn(FILLING, each) <= tranche));
   ok(steps.length <= 16 + 4, `${steps.length} topologies`);
-  ok(slotsIn(ARRIVED, steps[4] as AgreedTopology) >= wave);
+  ok(slotsIn(ARRIVED, steps[4] as AgreedTopology) >= tranche);
   equal(steps.at(-1)?.placement.moving, undefined);
 });
 
 test('slots advance, and others start, when half of the filling slots are handed over', () => {
-  const wave = 1_000;
+  const tranche = 1_000;
   let handedOver = 0;
   const step = (topology: AgreedTopology) =>
     nextMigrationStep(topology, {
       handedOver: SlotSet.ALL.first(handedOver),
       heldUp: SlotSet.NONE,
       lastOf: () => 1,
-      wave,
+      tranche,
     });
   const filling = step(joining()) as AgreedTopology;
-  equal(slotsIn(FILLING, filling), wave);
+  equal(slotsIn(FILLING, filling), tranche);
   equal(step(filling), undefined);
   handedOver = 499;
   equal(step(filling), undefined);
   handedOver = 500;
   const next = step(filling) as AgreedTopology;
-  deepEqual([slotsIn(SWITCHING, next), slotsIn(FILLING, next)], [500, wave]);
+  deepEqual([slotsIn(SWITCHING, next), slotsIn(FILLING, next)], [500, tranche]);
   const later = step(next) as AgreedTopology;
-  deepEqual([slotsIn(ARRIVED, later), slotsIn(FILLING, later)], [500, wave]);
+  deepEqual([slotsIn(ARRIVED, later), slotsIn(FILLING, later)], [500, tranche]);
   equal(step(later), undefined);
 });
 

@@ -3,8 +3,8 @@
 // topology decide it (consensus/).
 //
 // Members may join and leave at any time. They gain and lose slots according to a plan, and a new
-// plan is made only while no slots are migrating. Slots start filling in waves, so that a new node
-// serves its first slots early and few slots are stored on both sides at a time.
+// plan is made only while no slots are migrating. Slots start filling in tranches, so that a new
+// node serves its first slots early and few slots are stored on both sides at a time.
 //
 // A plan is cancelled by swapping its two layouts: a slot that was filling in one direction is
 // switching back in the other.
@@ -49,35 +49,35 @@ export interface Progress {
    * stores any data.
    */
   lastOf(member: MemberIndex): number | undefined;
-  /** Maximum number of slots that may be filling at the same time; see computeWaveSize(). */
-  readonly wave: number;
+  /** Maximum number of slots that may be filling at the same time; see computeTrancheSize(). */
+  readonly tranche: number;
 }
 
 /**
- * Approximate number of waves for a plan with much data. Each wave costs 1.5 seconds in addition to
- * the copying.
+ * Approximate number of tranches for a plan with much data. Each tranche costs 1.5 seconds in
+ * addition to the copying.
  */
-const WAVES = 16;
+const TRANCHES = 16;
 /**
- * Minimum size of a migration wave. It takes a few seconds to copy, so small clusters need only one
- * wave.
+ * Minimum size of a migration tranche. It takes a few seconds to copy, so small clusters need only
+ * one tranche.
  */
-const WAVE_BYTES_MIN = 64 * 1024 * 1024;
+const TRANCHE_BYTES_MIN = 64 * 1024 * 1024;
 
 /**
  * Returns how many slots should be copied at the same time; with little data, that is all slots.
  * `slotBytes` is the average size of a slot on one node.
  */
-export function computeWaveSize(slotBytes: number): number {
-  const least = Math.floor(WAVE_BYTES_MIN / Math.max(1, slotBytes));
-  return Math.min(SLOT_COUNT, Math.max(SLOT_COUNT / WAVES, least));
+export function computeTrancheSize(slotBytes: number): number {
+  const least = Math.floor(TRANCHE_BYTES_MIN / Math.max(1, slotBytes));
+  return Math.min(SLOT_COUNT, Math.max(SLOT_COUNT / TRANCHES, least));
 }
 
 /**
  * Returns the next topology of the current plan, or undefined if there is nothing to do yet. Called
  * once all nodes with slots have applied `topology`. Each topology interrupts anti-entropy and
  * takes seconds, so slots advance in groups: at least half of a stage's slots, and at least half a
- * wave of new slots.
+ * tranche of new slots.
  */
 export function nextMigrationStep(
   topology: AgreedTopology,
@@ -110,10 +110,10 @@ export function finalPlacement({ placement }: AgreedTopology): Placement {
   };
 }
 
-/** Starts filling the next slots if there is room for half a wave. */
-function beginToFill(stages: Uint8Array, { heldUp, wave }: Progress): void {
-  const room = wave - slotsAt(stages, FILLING).without(heldUp).size;
-  if (room < wave / 2) return;
+/** Starts filling the next slots if there is room for half a tranche. */
+function beginToFill(stages: Uint8Array, { heldUp, tranche }: Progress): void {
+  const room = tranche - slotsAt(stages, FILLING).without(heldUp).size;
+  if (room < tranche / 2) return;
   setStage(stages, slotsAt(stages, RESTING).without(heldUp).first(room), FILLING);
 }
 

@@ -102,7 +102,7 @@ test('disks that are full of expired keys accept writes again', async () => {
     scenario.world.node('n1').quartz.wallMs() + EXPIRES_AFTER_MS,
   );
   await scenario.assertWritesResume(keyCount, 3 * EXPIRES_AFTER_MS);
-  // One primary leads the purge of a slot, because concurrent rounds would cancel each other.
+  // One primary leads the purge of a slot, because concurrent purges would cancel each other.
   for (const node of scenario.cluster.running()) {
     const { erased, watermarksRaised } = node.metrics().purging;
     assert.ok(watermarksRaised <= erased, `${watermarksRaised} rounds for ${erased} keys`);

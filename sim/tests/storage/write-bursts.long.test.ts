@@ -83,15 +83,15 @@ test('reads neither fail nor wait while writes are stalled', async () => {
   }
   const node = cluster.node('n1') as Node;
   const replies: string[] = [];
-  let [fullTiers, lateRounds] = [0, 0];
+  let [fullRounds, lateRounds] = [0, 0];
   for (let round = 1; round <= 100; round++) {
-    fullTiers += Number(node.gate.isFull('write'));
+    fullRounds += Number(node.gate.isFull('write'));
     for (const reader of readers) reader.request(['GET', 'read'], (got) => replies.push(`${got}`));
     await world.runFor(20);
     lateRounds += Number(replies.length < round * readers.length);
   }
   assert.ok(node.metrics().engine.writesRefused > 0, 'the memtables were full');
-  assert.ok(fullTiers >= 10, `writes held all permits in ${fullTiers} rounds`);
+  assert.ok(fullRounds >= 10, `writes held all permits in ${fullRounds} rounds`);
   assert.deepEqual([lateRounds, ...new Set(replies)], [0, 'value']);
   for (const name of cluster.names) world.node(name).directory.setPace({ syncMs: 1 });
   for (const each of [...readers, ...writers]) each.close();

@@ -34,7 +34,7 @@ import { disturbedError } from './snapshot-member.ts';
 /** The time limit of the first pause, besides its round trips. It doubles with each attempt. */
 const FIRST_PAUSE_LIMIT_MS = 200;
 /** A pause lasts for three round trips, plus those that the running writes need. */
-const PAUSE_PHASE_TRIPS = 8;
+const PAUSE_ROUND_TRIPS = 8;
 /** With a round trip of more than this share of the request timeout, a member is slow. */
 const SLOW_SHARE = 1 / 12;
 /** After a failed attempt, writes run for at least this multiple of the time that they paused. */
@@ -80,7 +80,7 @@ export async function takeSnapshot(dependencies: TakeDependencies): Promise<Take
     const keyspaces = dependencies.selectKeyspaces();
     const { members, groups } = chooseParticipants(dependencies.context, roundTrips, keyspaces);
     const roundTripMs = Math.max(...members.map((member) => roundTrips.get(member) as number));
-    const wantedMs = FIRST_PAUSE_LIMIT_MS * 2 ** failures + PAUSE_PHASE_TRIPS * roundTripMs;
+    const wantedMs = FIRST_PAUSE_LIMIT_MS * 2 ** failures + PAUSE_ROUND_TRIPS * roundTripMs;
     // The commands that wait at a leader must not run out of time.
     const limitMs = Math.ceil(Math.min(wantedMs, requestMs / 2));
     const startMs = clock.monotonicMs();

@@ -102,7 +102,7 @@ export class SlotCopier {
       });
     });
     const tasks = await Promise.all(sources);
-    // Go turn-robin, so that all source nodes are used and no node gets all of its requests at
+    // Go round-robin, so that all source nodes are used and no node gets all of its requests at
     // once.
     const turnCount = Math.max(0, ...tasks.map((each) => each.length));
     for (let turn = 0; turn < turnCount; turn++) {

@@ -33,7 +33,7 @@ import {
 } from '../../../topology/partitions.ts';
 import type { PlacedTopology } from '../../../topology/placed-topology.ts';
 import {
-  computeWaveSize,
+  computeTrancheSize,
   isBalanced,
   nextMigrationStep,
   type Progress,
@@ -441,7 +441,7 @@ export class Controller {
         const { incarnation, keepsForOthers } = states.get(member) ?? {};
         return keepsForOthers === false ? incarnation : undefined;
       },
-      wave: computeWaveSize(this.#dependencies.slotBytes() ?? Number.POSITIVE_INFINITY),
+      tranche: computeTrancheSize(this.#dependencies.slotBytes() ?? Number.POSITIVE_INFINITY),
     };
   }
 

@@ -11,7 +11,11 @@ import { SlotSet } from '../../../base/slot-set.ts';
 import { DEFAULT_KEYSPACE } from '../../../protocol/keyspace.ts';
 import { withChoice, withPlan } from '../../../topology/partitions.ts';
 import { PlacedTopology } from '../../../topology/placed-topology.ts';
-import { computeWaveSize, nextMigrationStep, withJoinedMember } from '../../../topology/steps.ts';
+import {
+  computeTrancheSize,
+  nextMigrationStep,
+  withJoinedMember,
+} from '../../../topology/steps.ts';
 import type { AgreedTopology, ClusterMember } from '../../../topology/topology.ts';
 import { MoveProgress } from './move-progress.ts';
 
@@ -68,13 +72,13 @@ test('a node reports the remaining work, the rate and the ETA of a migration', (
     handedOver: SlotSet.ALL,
     heldUp: SlotSet.NONE,
     lastOf: () => 1,
-    wave: SLOT_COUNT / 2,
+    tranche: SLOT_COUNT / 2,
   };
   for (let step = 0; step < 3; step++) {
     follow(
       nextMigrationStep(map.topology, {
         ...stepOptions,
-        wave: step === 0 ? stepOptions.wave : 0,
+        tranche: step === 0 ? stepOptions.tranche : 0,
       }) ?? map.topology,
     );
   }
@@ -87,7 +91,7 @@ test('a node reports the remaining work, the rate and the ETA of a migration', (
   ok(Math.abs(half.bytesPerSecond / ((done * 64 * 1024) / 10) - 1) < 0.3);
 });
 
-test('the waves of a gathering depend only on the size of the gathered keyspace', () => {
+test('the tranches of a gathering depend only on the size of the gathered keyspace', () => {
   const tiny = { ...DEFAULT_KEYSPACE, name: 'tiny', number: 1 as KeyspaceNumber };
   const keyspaces = [DEFAULT_KEYSPACE, tiny];
   const members = [1, 2, 3, 4, 5, 6].map(member);
@@ -97,12 +101,12 @@ test('the waves of a gathering depend only on the size of the gathered keyspace'
     countOf: (keyspace: KeyspaceNumber) => (keyspace === tiny.number ? 1 : 1_000),
     digests: () => ({}) as never,
   };
-  const waves = keyspaces.map(({ number }) => {
+  const tranches = keyspaces.map(({ number }) => {
     const choice = { keyspace: number, partition: 'none', by: 'operator', atMs: 0 } as const;
     const planned = withPlan(withChoice(spread, choice, keyspaces), keyspaces);
     const map = { self: 0, topology: new PlacedTopology({ ...planned, keyspaces }) };
     const { slotBytes } = new MoveProgress(map, { monotonicMs: () => 0 }, engine);
-    return SLOT_COUNT / computeWaveSize(slotBytes!);
+    return SLOT_COUNT / computeTrancheSize(slotBytes!);
   });
-  deepEqual(waves, [16, 1]);
+  deepEqual(tranches, [16, 1]);
 });

@@ -130,15 +130,15 @@ export class MoveProgress {
   }
 
   /**
-   * Average size of a slot on this node, in the keyspaces that migrate in waves; undefined if the
-   * node has no slots.
+   * Average size of a slot on this node, in the keyspaces that migrate in tranches; undefined if
+   * the node has no slots.
    */
   get slotBytes(): number | undefined {
     const { topology } = this.#map;
     const sizes = this.#slotSizes(topology);
     if (sizes.size === 0) return undefined;
-    const inWaves = [...sizes].filter(([keyspace]) => !topology.movesAsOne(keyspace.number));
-    const total = inWaves.reduce((sum, [, bytes]) => sum + bytes, 0);
+    const inTranches = [...sizes].filter(([keyspace]) => !topology.movesAsOne(keyspace.number));
+    const total = inTranches.reduce((sum, [, bytes]) => sum + bytes, 0);
     const { moving } = topology.placement;
     if (moving === undefined || !isSameAssignment(topology.placement, moving)) return total;
     // The plan only gathers, spreads or changes some keyspaces.

@@ -101,7 +101,7 @@ class Scenario {
   }
 }
 
-test('with much data, a node gets slots in waves and serves the first wave early', async (t) => {
+test('a node gets much data in tranches and serves the first tranche early', async (t) => {
   // Report huge slots, so that a few keys trigger the behaviour for terabytes of data.
   t.mock.getter(MoveProgress.prototype, 'slotBytes', () => 1e9);
   const scenario = await new Scenario(3).begin();
