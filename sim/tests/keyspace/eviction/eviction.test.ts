@@ -228,6 +228,9 @@ test('evictions invalidate client caches, and OBJECT reports idle time and frequ
   await story.world.runFor(3_100);
   equal(await story.send('n2', 'EXISTS', 'k'), 1);
   await story.read(await story.connect('n1', 'CLIENT NO-TOUCH ON'), ['k']);
+  // A sharded channel has nothing to do with the key of the same name.
+  await story.connect('n1', 'SPUBLISH k message', 'SUNSUBSCRIBE k');
+  await story.world.runFor(100);
   for (const name of story.cluster.names)
     equal(await story.send(name, 'OBJECT', 'IDLETIME', 'k'), 3);
   const caching = await story.connect('n3', 'HELLO 3', 'CLIENT TRACKING ON', 'GET k');

@@ -167,7 +167,7 @@ function subscriptionRows({ name, scope, since, what, syntax }: SubscriptionKind
       ...common,
       name: unsubscribeName,
       arity: -1,
-      traits: { ...SUBSCRIPTION, isOnSentinelPort, touchesKeys: keys !== NO_KEYS },
+      traits: { ...SUBSCRIPTION, isOnSentinelPort },
       complexity: PER_NAME,
       syntax: `[${syntax} [${syntax} ...]]`,
       summary: `Unsubscribes from the given ${what}, or from all of them.`,
