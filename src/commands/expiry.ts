@@ -58,7 +58,7 @@ function timeToLiveRow(
     arity: 2,
     flags: 'readonly fast',
     keys: oneKey('RO access'),
-    traits: KEY_INSPECTION,
+    traits: { ...KEY_INSPECTION, fastPath: 'read' },
     categories: '@keyspace @read @fast',
     tips: unit.isAbsolute ? '' : 'nondeterministic_output',
     syntax: 'key',

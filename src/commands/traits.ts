@@ -95,6 +95,9 @@ export type WaiterEffect = 'any' | 'adds' | 'takes' | 'none';
 /** The reply of a read that routing/instant-reads.ts can serve. */
 export type InstantReply = 'value' | 'values' | 'count';
 
+/** The request to the store for a call on the fast path. A versioned request has a context. */
+export type FastPath = 'read' | 'write' | 'delete' | 'versioned-read' | 'versioned-write';
+
 /** No default is safe for these traits. */
 interface EssentialTraits {
   readonly path: Path;
@@ -110,6 +113,9 @@ interface EssentialTraits {
 
 /** Most commands have none of these traits. */
 interface SpecialTraits {
+  /** Set if its simplest calls bypass the handler. resp-parser.ts must recognize these calls. */
+  readonly fastPath: FastPath | undefined;
+
   // Size (command-size.ts)
   /** Maximum number of arguments, not counting the name. */
   readonly argumentsMax: number;
@@ -201,6 +207,7 @@ export function completeTraits(row: RowTraits): Traits {
     touchesKeys: row.touchesKeys,
     inTransaction: row.inTransaction,
     inScript: row.inScript,
+    fastPath: row.fastPath,
     argumentsMax: row.argumentsMax ?? DEFAULT_ARGUMENTS_MAX,
     carriesData: row.carriesData ?? false,
     instantRead: row.instantRead,

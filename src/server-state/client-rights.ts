@@ -2,7 +2,7 @@
 
 import type { Denied } from '../auth/access-log.ts';
 import type { ByteSpan } from '../base/bytes.ts';
-import { KEY_PROPERTIES } from '../commands/keys/key-properties.ts';
+import type { CommandSpec } from '../commands/command-spec.ts';
 import { LISTENING_COMMANDS } from '../services/pubsub/channels.ts';
 import { clientLine } from '../sessions/client-line.ts';
 import type { Scope } from '../sessions/listener.ts';
@@ -31,11 +31,15 @@ export function hasForbiddenSubscription(session: Session): boolean {
 }
 
 /** Whether the connection's user may run a fast-path read or write on the key in `span`. */
-export function mayRunOnFastPath(session: Session, command: string, span: ByteSpan): boolean {
+export function mayRunOnFastPath(
+  session: Session,
+  { flags, name }: CommandSpec,
+  span: ByteSpan,
+): boolean {
   // A request that fails this test takes the regular path, which may ask for fewer rights.
-  const writes = command !== 'get' && command !== 'kv.get' && !(command in KEY_PROPERTIES);
+  const writes = flags.includes('write');
   const keys = [{ key: span.view(), reads: !writes, writes }];
-  const use = { command, keys, keyspaces: [session.database] };
+  const use = { command: name, keys, keyspaces: [session.database] };
   return session.account.rights.denial(use) === undefined;
 }
 

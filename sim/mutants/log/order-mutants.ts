@@ -48,7 +48,7 @@ export const ORDER_MUTANTS: readonly Mutant[] = [
   {
     name: 'a DEL on the fast path is overtaken',
     file: 'src/server/resp/connection/pipeline.ts',
-    text: "return name !== 'del' && name !== 'unlink';",
+    text: "return traits.fastPath !== 'delete';",
     becomes: 'return true;',
   },
   {

@@ -16,6 +16,7 @@ const DELETION: RowTraits = {
   ...TIME_SLICED,
   order: (args) => (args.length === 2 ? 'leader' : 'sequenced'),
   touchesKeys: false,
+  fastPath: 'delete',
 };
 
 const PER_KEY = 'O(N) for N keys';
@@ -60,6 +61,7 @@ export const KEY_COMMANDS = commandGroup('generic', [
       order: (args) => (args.length === 2 ? 'plain' : 'sequenced'),
       touchesKeys: false,
       instantRead: 'count',
+      fastPath: 'read',
     },
     categories: '@keyspace @read @fast',
     tips: SUM_ACROSS_SHARDS_TIPS,
@@ -88,7 +90,7 @@ export const KEY_COMMANDS = commandGroup('generic', [
     arity: 2,
     flags: 'readonly fast',
     keys: oneKey('RO'),
-    traits: KEY_INSPECTION,
+    traits: { ...KEY_INSPECTION, fastPath: 'read' },
     categories: '@keyspace @read @fast',
     syntax: 'key',
     summary: 'Returns the type of a key, or "none" if it does not exist.',

@@ -22,7 +22,7 @@ function setExpiringRow(name: string, time: string, unit: ExpiryUnit, since: str
     arity: 4,
     flags: 'write denyoom',
     keys: oneKey('OW update'),
-    traits: STRING_OVERWRITE,
+    traits: { ...STRING_OVERWRITE, fastPath: time === 'seconds' ? 'write' : undefined },
     categories: '@write @string @slow',
     syntax: `key ${time} value`,
     summary: `Sets a key with a time to live in ${time}.`,

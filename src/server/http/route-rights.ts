@@ -18,6 +18,7 @@ import { joinAddress, splitAddress } from '../../base/ids.ts';
 import { databaseOf, findKeyspace, type Store } from '../../node/store.ts';
 import { clientLine } from '../../sessions/client-line.ts';
 import { newSession } from '../../sessions/session.ts';
+import { COMMAND_INDEX } from '../resp/command-table.ts';
 import { parseKey } from './keys/key-request.ts';
 import { Problem } from './problem.ts';
 import { recordLogin } from './socket-logins.ts';
@@ -32,7 +33,6 @@ declare module 'fastify' {
 }
 
 const SCHEME = /^(basic|bearer) +([^ ].*)$/is;
-const WRITING_RIGHTS = ['kv.put', 'kv.del'];
 /** Methods that change nothing. */
 export const READ_METHODS = ['GET', 'HEAD'];
 
@@ -80,7 +80,7 @@ export function guardRoutes(
       throw recordDenial(request, access, { account, reason: 'database', object: String(number) });
     }
     const { encoding } = request.query as { readonly encoding?: 'utf8' | 'base64url' };
-    const writes = WRITING_RIGHTS.includes(right);
+    const writes = COMMAND_INDEX.named(right)?.flags.includes('write') === true;
     const keys =
       params.key === undefined
         ? []

@@ -17,6 +17,7 @@ import type { AccessControl, Account } from '../../../auth/access-control.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import { abortedReply } from '../../../commands/replies/error-replies.ts';
 import { isError, isPushes, type Reply } from '../../../commands/replies/reply.ts';
+import { LISTENING_COMMANDS } from '../../../services/pubsub/channels.ts';
 import { DEFAULT_RESP_LIMITS } from '../../../sessions/limits.ts';
 import { findCommand } from '../../resp/command-table.ts';
 import {
@@ -155,7 +156,7 @@ function addCommands(scope: FastifyInstance, routes: RedisRoutes, shared: RouteD
 }
 
 function addStreams(scope: FastifyInstance, routes: RedisRoutes): void {
-  for (const name of ['subscribe', 'psubscribe']) {
+  for (const name of [LISTENING_COMMANDS.channels, LISTENING_COMMANDS.patterns]) {
     scope.route({
       method: ['GET', 'POST'],
       url: `${PREFIX}/${name}/*`,

@@ -29,10 +29,8 @@ import {
 } from '../../../rdb/dump.ts';
 import { type ClientCall, serverCommands } from '../../../server-state/client-call.ts';
 
-/** These subcommands read keys. */
-const INSPECTIONS = ['digest', 'digest-value', 'object'];
-
 interface Subcommand {
+  readonly readsKeys?: boolean;
   readonly syntax: string;
   readonly summary: string;
   /** The number of arguments after the subcommand; undefined if it is open. */
@@ -83,15 +81,27 @@ const WITHOUT_EFFECT = [
 const SUBCOMMANDS = new Map<string, Subcommand>([
   [
     'digest',
-    { syntax: '', summary: 'Returns a digest of all keys and values.', count: 0, run: digestOfAll },
+    {
+      readsKeys: true,
+      syntax: '',
+      summary: 'Returns a digest of all keys and values.',
+      count: 0,
+      run: digestOfAll,
+    },
   ],
   [
     'digest-value',
-    { syntax: 'key [key ...]', summary: 'Returns a digest of each value.', run: digestsOfValues },
+    {
+      readsKeys: true,
+      syntax: 'key [key ...]',
+      summary: 'Returns a digest of each value.',
+      run: digestsOfValues,
+    },
   ],
   [
     'object',
     {
+      readsKeys: true,
       syntax: 'key',
       summary: 'Shows the encoding and size of a value.',
       count: 1,
@@ -139,7 +149,7 @@ export const DEBUG_COMMANDS = serverCommands('server', [
       ...KEYLESS_NO_SCRIPT,
       order: 'barrier',
       inTransaction: (args) =>
-        INSPECTIONS.includes(wordAt(args, 1)) ? 'inspection' : 'independent',
+        SUBCOMMANDS.get(wordAt(args, 1))?.readsKeys ? 'inspection' : 'independent',
       // DEBUG PROTOCOL returns constants, with which test suites check how scripts convert replies.
       inScript: (args) => (wordAt(args, 1) === 'protocol' ? 'waiting' : 'forbidden'),
       crossesKeyspaces: true,

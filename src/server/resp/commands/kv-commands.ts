@@ -67,7 +67,7 @@ export const KV_COMMANDS = serverCommands('kvorum', [
     arity: -2,
     flags: 'readonly fast',
     keys: oneKey('RO access'),
-    traits: { ...VERSIONED, redisEquivalent: 'get' },
+    traits: { ...VERSIONED, redisEquivalent: 'get', fastPath: 'versioned-read' },
     categories: '@read @fast',
     syntax: 'key [R answers | level] [AFTER context]',
     summary: 'Returns all values of a key, and the context with which to replace them.',
@@ -90,7 +90,13 @@ export const KV_COMMANDS = serverCommands('kvorum', [
     arity: -3,
     flags: 'write denyoom',
     keys: oneKey('RW update'),
-    traits: { ...VERSIONED, order: orderOfPut, touchesKeys: false, redisEquivalent: 'set' },
+    traits: {
+      ...VERSIONED,
+      order: orderOfPut,
+      touchesKeys: false,
+      redisEquivalent: 'set',
+      fastPath: 'versioned-write',
+    },
     categories: '@write @slow',
     syntax:
       'key value [CONTEXT context] [IF absent | present | unchanged] [W copies | level] ' +

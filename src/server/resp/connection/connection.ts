@@ -122,7 +122,7 @@ export class Connection {
       redirects,
       session,
       writer: this.#output.writer,
-      allowsFastPath: (key, name) => this.#pipeline.allowsFastPath(key, name),
+      allowsFastPath: (key, command) => this.#pipeline.allowsFastPath(key, command),
       onProgress: requestFlush,
     });
     this.#pipeline = new Pipeline({

@@ -43,7 +43,6 @@ import { routeCommand } from '../../../routing/route-command.ts';
 import { type ClientCall, SENT, type ServerCommand } from '../../../server-state/client-call.ts';
 import { forgetTransaction, recordRejection } from '../../../sessions/open-transaction.ts';
 import { stopBlocking } from '../../../sessions/session.ts';
-import type { PlainName } from '../protocol/resp-parser.ts';
 import { CommandOrder, isKeyed } from './command-order.ts';
 import { DeferredCommands } from './deferred-commands.ts';
 import { type FastPathReplies, NO_FAST_PATH } from './fast-path-replies.ts';
@@ -194,19 +193,20 @@ export class Pipeline {
   }
 
   /** Whether a fast-path request for `key` may start before the unfinished commands end. */
-  allowsFastPath(key: ByteSpan, name: PlainName): boolean {
-    if (!this.#keepsOrderOnFastPath(name)) return false;
+  allowsFastPath(key: ByteSpan, command: ServerCommand): boolean {
+    if (!this.#keepsOrderOnFastPath(command)) return false;
     if (this.#order.isIdle) return true;
     return this.#paused === undefined && this.#order.isKeyFree(key.view());
   }
 
   /** The fast path orders requests on different keys only within a linearizable replica group. */
-  #keepsOrderOnFastPath(name: PlainName): boolean {
+  #keepsOrderOnFastPath({ traits }: ServerCommand): boolean {
     const keyspace = this.#keyspace;
     if (keyspace === undefined || keyspace.order === 'key') return true;
-    if (!keyspace.isLinearizable) return name !== 'del' && name !== 'unlink';
+    if (!keyspace.isLinearizable) return traits.fastPath !== 'delete';
     const { partitioning } = this.#dependencies.store;
-    return name.startsWith('kv.') || !partitioning.commitsAcrossGroups(keyspace.number);
+    // A command such as KV.GET could not keep its order by going to the leader either.
+    return traits.path === 'node' || !partitioning.commitsAcrossGroups(keyspace.number);
   }
 
   get #keyspace(): Keyspace | undefined {

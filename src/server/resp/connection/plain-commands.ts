@@ -24,8 +24,9 @@ import {
   SMALL_PART_BYTES_MAX,
 } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
+import type { ServerCommand } from '../../../server-state/client-call.ts';
 import { mayRunOnFastPath } from '../../../server-state/client-rights.ts';
-import type { PlainLimits, PlainName, RespParser } from '../protocol/resp-parser.ts';
+import type { PlainLimits, RespParser } from '../protocol/resp-parser.ts';
 import { ExpectedReplies, type ExpectedRepliesDependencies } from './plain/expected-replies.ts';
 import { HeldReplies, type HeldRepliesDependencies } from './plain/held-replies.ts';
 import { KeyWait } from './plain/key-wait.ts';
@@ -39,7 +40,7 @@ export interface PlainCommandsDependencies
     RequestTimesDependencies {
   isReady(): boolean;
   /** See Pipeline.allowsFastPath(). */
-  allowsFastPath(key: ByteSpan, name: PlainName): boolean;
+  allowsFastPath(key: ByteSpan, command: ServerCommand): boolean;
   /** Called when replies can be released. */
   onProgress(): void;
 }
@@ -131,15 +132,18 @@ export class PlainCommands {
     const limits = session.account.user === undefined ? this.#loginLimits : this.#limits;
     const found = parser.findPlain(key, value, limits);
     if (found === 'incomplete' || found === 'other') return found;
-    if (!session.account.mayAll && !mayRunOnFastPath(session, found, key)) return 'other';
-    if (!this.#dependencies.allowsFastPath(key, found)) return 'other';
+    // A command usually has the same name as the previous command.
+    let { command } = this.#expected;
+    if (command.name !== found) command = COMMANDS_BY_NAME.get(found) as PlainCommand;
+    if (!session.account.mayAll && !mayRunOnFastPath(session, command.spec, key)) return 'other';
+    if (!this.#dependencies.allowsFastPath(key, command.spec)) return 'other';
     if (!this.#dependencies.redirects.allowsFastPath(key)) return 'other';
     if (!this.#followRemoteWrite()) return 'loading';
     const ttlMs = parser.plainTtlMs;
     value.expiresAt = ttlMs === 0 ? 0 : this.#dependencies.store.wallMs() + ttlMs;
     const before = this.count;
     try {
-      if (!this.#begin(found)) {
+      if (!this.#begin(command)) {
         return this.#wait.load(key, parser, this.#limits) ? 'loading' : 'other';
       }
     } catch (thrown) {
@@ -161,12 +165,10 @@ export class PlainCommands {
     return false;
   }
 
-  #begin(name: PlainName): boolean {
+  #begin(command: PlainCommand): boolean {
     const { clock, session, server, store } = this.#dependencies;
     const expected = this.#expected;
-    // A command usually has the same name as the previous command.
-    if (expected.command.name !== name)
-      expected.command = COMMANDS_BY_NAME.get(name) as PlainCommand;
+    expected.command = command;
     const isGet = (expected.command.state & WRITE) === 0;
     // Only the regular path publishes keyspace events.
     if (server.events.isOn && (!isGet || server.events.wants('keymiss'))) return false;
@@ -178,7 +180,7 @@ export class PlainCommands {
     const reply = this.#requests.nextNumber;
     if (!this.#offer(reply)) return false;
     const { limits } = store;
-    if (limits.isOn && !session.isNoTouch && server.commands.named(name)?.traits.touchesKeys)
+    if (limits.isOn && !session.isNoTouch && command.spec.traits.touchesKeys)
       limits.touch(session.keyspace, key);
     this.#requests.setKey(reply, key);
     if (isTimed) {
@@ -188,7 +190,7 @@ export class PlainCommands {
     counts.calls += 1;
     server.counters.commands += 1;
     session.commandCount += 1;
-    session.lastCommand = name;
+    session.lastCommand = command.name;
     return true;
   }
 

@@ -85,15 +85,7 @@ const LETTER_A = 0x61;
 const LOGIN_ARGUMENTS_MAX = 10;
 const LOGIN_BYTES_MAX = 16 * 1024;
 
-export type PlainName =
-  | 'get'
-  | 'set'
-  | 'setex'
-  | 'kv.get'
-  | 'kv.put'
-  | 'del'
-  | 'unlink'
-  | PropertyName;
+type PlainName = 'get' | 'set' | 'setex' | 'kv.get' | 'kv.put' | 'del' | 'unlink' | PropertyName;
 
 function prefixOf(name: PlainName, words: number) {
   return { name, head: Buffer.from(`*${words}\r\n$${name.length}\r\n${name}\r\n`) };

@@ -4,9 +4,11 @@
 import {
   KEY_PROPERTIES,
   type KeyProperty,
-  PROPERTY_NAMES,
+  type PropertyName,
 } from '../../../../commands/keys/key-properties.ts';
-import type { PlainName } from '../../protocol/resp-parser.ts';
+import type { FastPath } from '../../../../commands/traits.ts';
+import type { ServerCommand } from '../../../../server-state/client-call.ts';
+import { COMMAND_INDEX } from '../../command-table.ts';
 
 /** The store has neither confirmed nor corrected the reply. */
 export const OPEN = 1;
@@ -25,25 +27,28 @@ export const REMOTE = 128;
 const COMMAND_SHIFT = 8;
 
 export interface PlainCommand {
-  readonly name: PlainName;
+  readonly name: string;
+  readonly spec: ServerCommand;
   /** The part of the state that all requests of the command share. */
   readonly state: number;
   readonly property: KeyProperty | undefined;
 }
 
-const ROWS: readonly (readonly [name: PlainName, flags: number, property?: KeyProperty])[] = [
-  ['get', 0],
-  ['set', WRITE],
-  ['setex', WRITE],
-  ['kv.get', KV],
-  ['kv.put', WRITE + KV],
-  ['del', WRITE + DELETE],
-  ['unlink', WRITE + DELETE],
-  ...PROPERTY_NAMES.map((name) => [name, 0, KEY_PROPERTIES[name]] as const),
-];
-export const COMMANDS = ROWS.map(([name, flags, property], index): PlainCommand => {
-  return { name, state: flags + (index << COMMAND_SHIFT), property };
-});
+const FLAGS: Readonly<Record<FastPath, number>> = {
+  read: 0,
+  write: WRITE,
+  delete: WRITE + DELETE,
+  'versioned-read': KV,
+  'versioned-write': WRITE + KV,
+};
+
+export const COMMANDS = COMMAND_INDEX.commands
+  .filter(({ traits }) => traits.fastPath !== undefined)
+  .map((spec, index): PlainCommand => {
+    const { name, traits } = spec;
+    const state = FLAGS[traits.fastPath as FastPath] + (index << COMMAND_SHIFT);
+    return { name, spec, state, property: KEY_PROPERTIES[name as PropertyName] };
+  });
 export const COMMANDS_BY_NAME = new Map(COMMANDS.map((command) => [command.name, command]));
 
 export function commandOfState(state: number): PlainCommand {
