@@ -3,6 +3,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { commandNameFindings } from './command-name-rules.ts';
 import * as documents from './document-rules.ts';
 import { errorPageFindings, unusedCodeFindings } from './error-codes.ts';
 import { fileCycleFindings } from './file-cycles.ts';
@@ -44,6 +45,23 @@ canary('references', (files) => referenceFindings(files, PACKED), [
   ['src/a.ts', "fix('Try examples/b.toml');", true],
   ['src/a.ts', '// See docs/b.md.', false],
   ['deploy/a.service', 'Documentation=file:///opt/kvorum/docs/b.md', true],
+]);
+
+canary('names of commands', commandNameFindings, [
+  ['src/a.ts', "const A = new Set([\n  'get',\n  // Why.\n  'client|id',\n]);", true],
+  ['src/a.ts', "const A = new Map([\n  ['lpush', B],\n  ['rpush', C],\n]);", true],
+  ['src/a.ts', "const A = { hget: 1, 'kv.get': 2 };", true],
+  ['src/a.ts', "const A = 'incr decr'.split(' ');", true],
+  ['src/a.ts', 'const A = /^(ping|quit)$/;', true],
+  ['src/a.ts', "const a = name === 'del' || name === 'unlink';", true],
+  ['src/a.ts', "switch (a) {\n  case 'auth':\n    return 1;\n  case 'hello':\n}", true],
+  ['src/a.ts', "const a = call.command.name === 'exec';", true],
+  ['src/a.ts', "const a = spec?.name.startsWith('kv.');", true],
+  ['src/a.ts', 'const a = B.has(call.command.name);', true],
+  ['src/a.ts', "const OPTIONS = ['nx', 'xx', 'get', 'persist', 'keepttl'];", false],
+  ['src/a.ts', "const LEVELS = ['debug', 'info'];", false],
+  ['src/a.ts', "// ['del', 'unlink']\nsend(['CONFIG', 'GET', command.name]);", false],
+  ['src/client/a.ts', "const A = ['del', 'unlink'];", false],
 ]);
 
 canary('plain forms', plainFormFindings, [

@@ -8,6 +8,7 @@ import { test } from 'node:test';
 import { NODE_MIN } from '../../bin/node-version.js';
 import { ERROR_CODES } from '../../src/base/errors.ts';
 import { HISTOGRAM_ROWS, METRIC_ROWS } from '../../src/reports/metrics/metric-table.ts';
+import { commandNameFindings } from './command-name-rules.ts';
 import * as documents from './document-rules.ts';
 import { errorPageFindings, unusedCodeFindings } from './error-codes.ts';
 import { fileCycleFindings } from './file-cycles.ts';
@@ -87,6 +88,8 @@ test('the core uses only the host interface', () => expectNone(machineFindings(f
 test('no banned construct is used', () => expectNone(banFindings(files)));
 
 test('literals and declarations are written plainly', () => expectNone(plainFormFindings(files)));
+
+test('only the rows describe commands', () => expectNone(commandNameFindings(files)));
 
 test('only test/support/tools.ts skips tests', () => expectNone(skipFindings(files)));
 
