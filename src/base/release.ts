@@ -16,6 +16,9 @@ export const ATOMIC_KEYS_RELEASE = 4;
 /** The first release whose commit log has references (storage/log/log-format.ts). */
 export const LOG_REFERENCES_RELEASE = 4;
 
+/** The first release that abridges entries (protocol/messages/repeated-values.ts). */
+export const REPEATED_VALUES_RELEASE = 4;
+
 /** The first release whose followers check the entries of raft/offer.ts. */
 export const OFFERS_RELEASE = 4;
 

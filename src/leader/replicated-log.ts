@@ -9,7 +9,7 @@
 
 import { formatErrorWithFix, KvorumError } from '../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
-import type { MaybePromise } from '../base/maybe-promise.ts';
+import { type MaybePromise, thenOrNow } from '../base/maybe-promise.ts';
 import type { Merger } from '../merge/merger.ts';
 import type { MemberIndex, SlotAt } from '../protocol/addressing.ts';
 import type {
@@ -21,7 +21,7 @@ import type {
 import { refuseDropped } from '../protocol/keyspace.ts';
 import type { Barrier, Command } from '../protocol/messages/log-commands.ts';
 import { usesKeys } from '../protocol/messages/log-commands.ts';
-import type { GroupId, LogRequest } from '../protocol/messages/log-messages.ts';
+import type { AppendRequest, GroupId, LogRequest } from '../protocol/messages/log-messages.ts';
 import type { Reply } from '../protocol/messages/messages.ts';
 import { type PageCommand, sizeOfTask } from '../protocol/messages/page-commands.ts';
 import type { LogsReport } from '../protocol/messages/snapshot-messages.ts';
@@ -501,16 +501,20 @@ export class ReplicatedLog implements LeaderPath {
       case 'log-vote':
         this.#recovery.hurry(group);
         return driver.respond(group, request, sender);
-      case 'log-append': {
-        const bytes = bytesOf(request.entries);
-        return this.#context.stalls.run(bytes, () => {
-          const isChecked = request.check && passesCheck(this.#context, group, request.check);
-          const reply = driver.respond(group, request, sender, isChecked);
-          this.#leaders.watch(group);
-          return reply;
-        });
-      }
+      case 'log-append':
+        return thenOrNow(driver.appends.complete(group, request), (complete) =>
+          complete ? this.#append(group, complete, sender) : driver.refuse(group, request, sender),
+        );
     }
+  }
+
+  #append(group: Group, request: AppendRequest, sender: MemberIndex): MaybePromise<Reply> {
+    return this.#context.stalls.run(bytesOf(request.entries), () => {
+      const isChecked = request.check && passesCheck(this.#context, group, request.check);
+      const reply = this.#driver.respond(group, request, sender, isChecked);
+      this.#leaders.watch(group);
+      return reply;
+    });
   }
 
   /**

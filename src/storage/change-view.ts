@@ -3,8 +3,8 @@
 // value would take a sixth of the log replay time.
 
 import { ByteSpan } from '../base/bytes.ts';
-import type { Change, Excerpt, Growth, SharedValue } from './engine-key.ts';
-import { KeySpan } from './engine-key.ts';
+import type { Change, Excerpt, Growth, SharedPart, SharedValue } from './engine-key.ts';
+import { CommonSuffix, KeySpan } from './engine-key.ts';
 import { type EntryKind, REMOVAL, VALUE } from './table-entry.ts';
 
 const NO_BYTES: Buffer = Buffer.alloc(0);
@@ -19,7 +19,14 @@ export class ChangeView {
   digestHigh = 0;
   digestLow = 0;
   shared: SharedValue | undefined;
-  excerpt: Excerpt | undefined;
+  excerpt: SharedPart | undefined;
+  suffix: CommonSuffix | undefined;
+
+  setExcerpt(excerpt: Excerpt | undefined): void {
+    const isSuffix = excerpt instanceof CommonSuffix;
+    this.excerpt = isSuffix ? undefined : excerpt;
+    this.suffix = isSuffix ? excerpt : undefined;
+  }
 
   /** Points this view at `change` and returns it. */
   of(change: Change): this {
@@ -30,7 +37,7 @@ export class ChangeView {
     this.kind = change.kind === 'put' ? VALUE : REMOVAL;
     this.value.pointAt(change.kind === 'put' ? change.value : NO_BYTES);
     this.shared = change.kind === 'put' ? change.shared : undefined;
-    this.excerpt = change.kind === 'put' ? change.excerpt : undefined;
+    this.setExcerpt(change.kind === 'put' ? change.excerpt : undefined);
     return this;
   }
 }

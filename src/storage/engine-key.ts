@@ -35,14 +35,37 @@ export class SharedValue {
   address = 0;
 }
 
+/** Says where the engine has the bytes of a put already. */
+export type Excerpt = SharedPart | CommonSuffix;
+
 /**
  * Says that a shared value contains the key of a put at `offset`, directly followed by the value of
  * that put. The log segment and the memtable that hold the shared value then store a reference, and
  * all others store a copy. The put is not affected by later changes to the shared value's own key.
  */
-export interface Excerpt {
+export interface SharedPart {
   readonly source: SharedValue;
   readonly offset: number;
+}
+
+/** A shorter suffix is copied. The replay of the log depends on this number. */
+export const SUFFIX_BYTES_MIN = 16 * 1024;
+
+/**
+ * Says that the value of a put, from `offset` on, is probably the end of the present value of a
+ * key. If that value is in the current log segment and memtable, the engine compares the bytes, and
+ * stores them only once. The put is not affected by later changes to that key.
+ */
+export class CommonSuffix {
+  readonly key: EngineKey;
+  readonly offset: number;
+  /** The suffix, if the engine has found it. The value of a replayed put ends before it. */
+  found: Buffer | undefined;
+
+  constructor(key: EngineKey, offset: number) {
+    this.key = key;
+    this.offset = offset;
+  }
 }
 
 /**

@@ -211,6 +211,7 @@ export class LogStructuredEngine implements Engine {
   /** The changes are readable at once, and durable when the log has synced their batch. */
   write(changes: readonly Change[], time = 0, use: SpaceUse = 'data'): Written {
     const delayMs = this.#admit(changes, use);
+    this.#memtables.findSuffixes(changes, this.#log.firstReferableSequence);
     const written = this.#log.append(changes, time);
     this.#memtables.noteTime(time);
     // An iterator would be allocated, because the callers pass several kinds of arrays.
@@ -250,6 +251,7 @@ export class LogStructuredEngine implements Engine {
   }
 
   put(change: ChangeView, time: number): number {
+    if (change.suffix !== undefined) return 0;
     if (!this.#canAcceptImmediately(this.#memtables.active.bytesFor(change))) return 0;
     const sequence = this.#log.appendOne(change, time);
     this.#memtables.noteTime(time);

@@ -1,4 +1,4 @@
-// Mutants of the strings that are stored in pages.
+// Mutants of large strings: their pages, and the entries that omit them.
 
 import type { Mutant } from '../mutant.ts';
 
@@ -39,8 +39,8 @@ export const STRING_MUTANTS: readonly Mutant[] = [
   {
     name: 'a string gets pages where it could get siblings',
     file: BATCH,
-    text: "keyspace.conflictRule === 'latest'",
-    becomes: 'true',
+    text: "keyspace.conflictRule !== 'latest'",
+    becomes: 'false',
   },
   {
     name: 'a paged string grows beyond object-max',
@@ -91,9 +91,45 @@ export const STRING_MUTANTS: readonly Mutant[] = [
     becomes: 'false && ',
   },
   {
-    name: 'a renewal makes pages that a replica which reads alone may miss',
-    file: 'src/leader/write-set/batch-strings.ts',
-    text: ' || !this.#willReadsFindPages()',
+    name: 'a follower completes an entry with the value of another write',
+    file: 'src/leader/log/abridged-appends.ts',
+    text: 'isSameDot(each.dot, dot) && each.time === time',
+    becomes: 'true',
+  },
+  {
+    name: 'a follower logs an entry whose value it lacks',
+    file: 'src/leader/log/abridged-appends.ts',
+    text: 'results.includes(false)',
+    becomes: 'false',
+  },
+  {
+    name: 'the retransmission of an entry is abridged',
+    file: 'src/leader/log/abridged-appends.ts',
+    text: 'receivers.has(to)',
+    becomes: 'false',
+  },
+  {
+    name: 'a stored entry is loaded without its values',
+    file: 'src/leader/log/log-store.ts',
+    text: 'fillIn(this.#loading.entry, value, r.rest());',
+    becomes: 'fillIn(this.#loading.entry, value, Buffer.alloc(r.left));',
+  },
+  {
+    name: 'a remembered reply lacks its omitted value',
+    file: 'src/protocol/messages/repeated-values.ts',
+    text: 'bytes.copy(entry.replies, offset)',
+    becomes: 'entry.replies.fill(0, offset, offset + bytes.length)',
+  },
+  {
+    name: 'an object behind an omitted value keeps its offset',
+    file: 'src/leader/log/apply.ts',
+    text: ' - this.#omittedBytes',
     becomes: '',
+  },
+  {
+    name: 'a node of release 3 gets abridged entries',
+    file: 'src/leader/write-set/write-set.ts',
+    text: 'this.context.view.hasRelease(REPEATED_VALUES_RELEASE)',
+    becomes: 'true',
   },
 ];

@@ -183,4 +183,34 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
       'const result = before === undefined ? operation() : before.t' + 'hen(operation, operation);',
     becomes: 'const result = operation();',
   },
+  {
+    name: 'a suffix is shared without a comparison',
+    file: 'src/storage/memtable/memtable.ts',
+    text: 'value.subarray(-suffix.length).equals(suffix)',
+    becomes: 'value.length >= suffix.length',
+  },
+  {
+    name: 'a suffix names a source in an earlier segment',
+    file: 'src/storage/memtable/memtable.ts',
+    text: 'sequence >= sequenceMin',
+    becomes: 'sequence > 0',
+  },
+  {
+    name: 'a suffix names a source that its own write replaces',
+    file: 'src/storage/memtable/memtable-stack.ts',
+    text: '!writesKey(changes.slice(0, index), key)',
+    becomes: 'true',
+  },
+  {
+    name: 'two keys write their prefixes into one block',
+    file: 'src/storage/memtable/suffix-blocks.ts',
+    text: 'block.owner === key',
+    becomes: 'true',
+  },
+  {
+    name: 'an overwritten key keeps the block of its old suffix',
+    file: 'src/storage/memtable/memtable.ts',
+    text: 'this.#blocks.forget(address)',
+    becomes: 'void 0',
+  },
 ];

@@ -9,8 +9,8 @@ const STRING = 'SET @k $bytes';
 const HASH = 'HSET @k {%# v}';
 
 export const EXCEPTIONS: readonly SweepCase[] = [
-  // SET needs no leader, so it stores one object. Only later changes move a string into pages.
-  ...linear('bytes', `${STRING} | EXPIRE @k 9000 => 1`, `${STRING} | RENAME @k @to => OK`),
+  // SET needs no leader, so it stores one object. The new key may have other replicas.
+  ...linear('bytes', `${STRING} | RENAME @k @to => OK`),
   // The pages of a collection are stored in its slot and keyspace, which other nodes may own.
   ...linear(
     'elements',

@@ -7,6 +7,7 @@ import {
   type ReplyLookup,
   type Result,
 } from '../../protocol/messages/log-commands.ts';
+import { type EntryContent, viewValue } from '../../protocol/messages/repeated-values.ts';
 import type { Attempt } from '../log/remembered-replies.ts';
 import type { Proposal, ProposalQueue } from '../proposals/proposal.ts';
 
@@ -16,30 +17,51 @@ const ENTRY_REPLY_BYTES_MAX = 8 * 1024 * 1024;
 const READ_REPLY_BYTES_MAX = 4_096;
 const UNKNOWN = encodeResults([{ kind: 'unknown' }]);
 
+interface ReplyOptions {
+  readonly itemBytes: number;
+  readonly marker: Attempt;
+  /** The repeated values of these writes receive their offsets in the replies. */
+  readonly writes?: EntryContent;
+}
+
 /**
  * Returns the replies of an entry whose items have `itemBytes`. The leader keeps the results of its
  * own clients, so the entry needs only `marker` for all of them.
  */
 export function encodeReplies(
   executed: readonly Proposal[],
-  { itemBytes, marker }: { readonly itemBytes: number; readonly marker: Attempt },
+  { itemBytes, marker, writes }: ReplyOptions,
 ): Buffer {
   const w = new ByteWriter(32);
   writeFences(w, executed);
   writeReply(w, marker, UNKNOWN);
   const room = Math.min(ENTRY_REPLY_BYTES_MAX, TRANSACTION_BYTES_MAX - itemBytes);
+  const valueInSlot =
+    writes?.repeated && new Map(writes.repeated.map((value) => [value.slot, value]));
   // A read could be repeated, but would then see the later writes of its own connection.
   let writingQueues: Set<ProposalQueue> | undefined;
   for (let index = executed.length - 1; index >= 0; index--) {
-    const { attempt, hasWritten, queue, result } = executed[index] as Proposal;
+    const { attempt, command, hasWritten, queue, result } = executed[index] as Proposal;
     if (attempt === undefined || !(hasWritten || writingQueues?.has(queue))) continue;
     (writingQueues ??= new Set()).add(queue);
     const results = encodeResults([result as Result]);
     const fits = w.length + results.length <= room;
     if (hasWritten) writeReply(w, attempt, fits ? results : UNKNOWN);
     else if (fits && results.length <= READ_REPLY_BYTES_MAX) writeReply(w, attempt, results);
+    const value = command.kind === 'barrier' ? undefined : valueInSlot?.get(command.slot);
+    if (writes === undefined || value === undefined || !hasWritten || !fits) continue;
+    const offset = locateValue(results, viewValue(writes.items, value));
+    if (offset !== undefined) value.replyOffsets.push(w.length - results.length + offset);
   }
   return w.view();
+}
+
+/** Looks only behind the first field with the value's length, which keeps the time linear. */
+function locateValue(results: Buffer, value: Buffer): number | undefined {
+  const length = new ByteWriter(8);
+  length.varint(value.length);
+  const offset = results.indexOf(length.view()) + length.length;
+  return results.subarray(offset, offset + value.length).equals(value) ? offset : undefined;
 }
 
 function writeFences(w: ByteWriter, executed: readonly Proposal[]): void {

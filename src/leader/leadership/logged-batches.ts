@@ -126,12 +126,12 @@ export class LoggedBatches {
     records: readonly CommitRecord[] | undefined,
   ) {
     const { group, log } = this.#leader;
-    const { items } = writes;
+    const { items, repeated } = writes;
     const position = positionOfEntry(writes, group);
-    const replies = encodeReplies(executed, { itemBytes: items.length, marker });
+    const replies = encodeReplies(executed, { itemBytes: items.length, marker, writes });
     try {
       // Whether there is room for the data was decided before the batch.
-      log.append({ position, items, replies, records }, 'upkeep');
+      log.append({ position, items, replies, records, repeated }, 'upkeep');
     } catch (error) {
       if (!(error instanceof KvorumError)) throw error;
       // After a write stall, the proposals come back until a flush has made room.

@@ -63,14 +63,14 @@ export class Offers {
     const { group, log } = this.#leader;
     const { executed, writeSet } = batch.run;
     const writes = writeSet.encode();
-    const { items } = writes;
+    const { items, repeated } = writes;
     const marker = this.#leader.replies.newAttempt();
-    const replies = encodeReplies(executed, { itemBytes: items.length, marker });
+    const replies = encodeReplies(executed, { itemBytes: items.length, marker, writes });
     this.#offer = { batch, writes, marker, withdrawal: undefined };
     for (const proposal of executed) proposal.markLogged(proposal.hasWritten);
     const position = positionOfEntry(writes, group);
     batch.receipts.noteLogged(position);
-    log.offer({ position, items, replies }, check);
+    log.offer({ position, items, replies, repeated }, check);
   }
 
   /** `entry` is what the leader has logged. Without an acceptor, it withdraws the offer. */

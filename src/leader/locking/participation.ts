@@ -168,9 +168,11 @@ export class Participation implements OpenTransactions {
     const itemBytes = run.writeSet.bytes;
     const replies = encodeReplies(run.executed, { itemBytes, marker: ANY_MARKER });
     // The same write stores the header of the log, and may remove its settled entries.
-    const changeCount = 2 + group.log.entries.length;
-    // The reply to a request is smaller than its record and its writes.
-    const bytes = itemBytes + replies.length + 2 * answerBytes + changeCount * LOG_CHANGE_BYTES;
+    let changeCount = 2;
+    for (const { repeated } of group.log.entries) changeCount += 1 + (repeated?.length ?? 0);
+    // The reply to a request is smaller than its record and its writes, and the description of a
+    // repeated value is smaller than its item.
+    const bytes = 2 * (itemBytes + answerBytes) + replies.length + changeCount * LOG_CHANGE_BYTES;
     return engine.wouldStall(bytes, changeCount);
   }
 

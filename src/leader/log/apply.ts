@@ -11,8 +11,9 @@ import type { LogEntry } from '../../protocol/messages/log-messages.ts';
 import { DeferredItems } from '../../replication/fast-path/key-loads.ts';
 import { FastPathCopies, ON_DISK } from '../../replication/replica/fast-path-copies.ts';
 import { isCorruption } from '../../storage/engine.ts';
-import type { Excerpt } from '../../storage/engine-key.ts';
+import { CommonSuffix, type Excerpt } from '../../storage/engine-key.ts';
 import type { LogContext } from './log-context.ts';
+import type { StoredItems } from './log-store.ts';
 
 /**
  * Number of objects that are merged before other work gets an event-loop tick. A batch usually
@@ -55,11 +56,9 @@ export class Applier {
     const countMax = isLarge ? STEP_OBJECTS.large : STEP_OBJECTS.batch;
     const step: Step = { epoch: entry.epoch, merges: [], deferred: undefined, excerpts: [] };
     const items = this.#context.logs.locateItems(entry);
-    // The objects share one excerpt, which is copied for those that have to wait.
-    const excerpt = items && { source: items.source, offset: 0 };
+    const excerpts = items && new ItemExcerpts(entry, items);
     for (let count = 0; reader.next(); count++) {
-      if (items && excerpt) excerpt.offset = items.offset + reader.key.from;
-      this.#applyItem(step, reader, excerpt, true);
+      this.#applyItem(step, reader, excerpts?.locate(reader), true);
       if (count < countMax) continue;
       const pause = sleep(this.#context.clock, 0);
       return Promise.all([pause, this.#finish(step)]).then(() => {
@@ -86,7 +85,7 @@ export class Applier {
     if (isGone) return;
     const sequence = this.#copies.merge(key, value, excerpt);
     if (sequence > 0) return;
-    const ownExcerpt = excerpt && { ...excerpt };
+    const ownExcerpt = excerpt instanceof CommonSuffix ? excerpt : excerpt && { ...excerpt };
     if (sequence === ON_DISK && mayDefer) {
       step.deferred ??= new DeferredItems(this.#context, key.keyspace);
       if (step.deferred.add(reader)) {
@@ -124,6 +123,40 @@ export class Applier {
     } catch (error) {
       return ignoreCorruption(error);
     }
+  }
+}
+
+/** Says where the engine has the objects of an entry, which must be located in their order. */
+class ItemExcerpts {
+  readonly #repeated: LogEntry['repeated'];
+  readonly #items: StoredItems;
+  /** The objects share one excerpt, which is copied for those that have to wait. */
+  readonly #part: { readonly source: StoredItems['source']; offset: number };
+  /** The number and size of the values that the stored entry omits before the current item. */
+  #omittedCount = 0;
+  #omittedBytes = 0;
+
+  constructor({ repeated }: LogEntry, items: StoredItems) {
+    this.#repeated = repeated;
+    this.#items = items;
+    this.#part = { source: items.source, offset: 0 };
+  }
+
+  locate({ key, value }: ItemReader): Excerpt {
+    let next = this.#repeated?.[this.#omittedCount];
+    while (next !== undefined && next.itemOffset < key.from) {
+      this.#omittedBytes += next.length;
+      this.#omittedCount += 1;
+      next = this.#repeated?.[this.#omittedCount];
+    }
+    if (next !== undefined && next.itemOffset < value.from + value.length) {
+      return new CommonSuffix(
+        this.#items.values[this.#omittedCount]!,
+        next.itemOffset - value.from,
+      );
+    }
+    this.#part.offset = this.#items.offset + key.from - this.#omittedBytes;
+    return this.#part;
   }
 }
 

@@ -12,8 +12,8 @@ import { termAt } from '../../causality/position.ts';
 import type { Timer } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { callPeer } from '../../protocol/cluster-view.ts';
-import type { LogEntry } from '../../protocol/messages/log-messages.ts';
-import { hasNews } from '../../raft/leader.ts';
+import type { AppendRequest, LogEntry } from '../../protocol/messages/log-messages.ts';
+import { hasNews, NO_ITEMS } from '../../raft/leader.ts';
 import { bytesOf, lastOf } from '../../raft/log-state.ts';
 import { isOpenOffer } from '../../raft/offer.ts';
 import { isTransient, paceOf, step, stepInPlace } from '../../raft/raft.ts';
@@ -30,6 +30,7 @@ import type {
 import { markedEntriesOf, markedIntentsOf } from '../../raft/visibility.ts';
 import { transferMs } from '../../replication/load/admission.ts';
 import type { SpaceUse } from '../../storage/engine-key.ts';
+import { AbridgedAppends } from './abridged-appends.ts';
 import { Applier } from './apply.ts';
 import type { Candidacy, Group } from './group.ts';
 import type { LogContext } from './log-context.ts';
@@ -51,6 +52,7 @@ const PRE_VOTE_SHARE = 1 / 3;
 type Ticket = PromiseWithResolvers<Reply>;
 
 export class Driver {
+  readonly appends: AbridgedAppends;
   readonly #context: LogContext;
   readonly #replies: RememberedReplies;
   readonly #applier: Applier;
@@ -67,6 +69,7 @@ export class Driver {
     this.#context = context;
     this.#replies = replies;
     this.#applier = new Applier(context);
+    this.appends = new AbridgedAppends(context);
   }
 
   /** Ends the ticks. Followers go on responding. */
@@ -125,6 +128,12 @@ export class Driver {
       ticket.reject(error);
     }
     return ticket.promise;
+  }
+
+  /** Responds as to an offer that has failed its check, so that the leader sends again. */
+  refuse(group: Group, request: AppendRequest, from: MemberIndex): Promise<Reply> {
+    const check = { items: NO_ITEMS, expiresAt: 0 };
+    return this.respond(group, { ...request, entries: [], check }, from);
   }
 
   /** Begins an election, which ends with one call of the candidacy. */
@@ -263,7 +272,7 @@ export class Driver {
     const { request, to } = sent;
     const bytes = request.kind === 'log-append' ? bytesOf(request.entries) : 0;
     peers.sendRequest([to], {
-      request,
+      request: request.kind === 'log-append' ? this.appends.abridge(request, to) : request,
       budgetMs: requestMs + transferMs(bytes),
       endsOnSilence: request.kind === 'log-vote',
       onResponse: (_, response) => {

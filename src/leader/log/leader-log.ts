@@ -80,11 +80,13 @@ export class LeaderLog {
     this.#driver.step(this.#group, { kind: 'offer', entry: this.#beginEntry(content), check });
   }
 
-  #beginEntry({ position, items, replies, records }: Omit<LogEntry, 'epoch'>): LogEntry {
+  #beginEntry(content: Omit<LogEntry, 'epoch'>): LogEntry {
+    const { position, items, replies, records, repeated } = content;
     const { clock, view } = this.#context;
     const { log } = this.#group;
     if (this.#applied >= lastOf(log)) this.#progressMs = clock.monotonicMs();
-    return { position, epoch: Math.max(view.epoch, epochOf(log)), items, replies, records };
+    const epoch = Math.max(view.epoch, epochOf(log));
+    return { position, epoch, items, replies, records, repeated };
   }
 
   /** Sends newly committed objects to the other side, and settles the entries that need no copy. */

@@ -4,6 +4,7 @@
 //   key: 07                        value: u8 flags │ varint count │ (u8 keyspace │ varint term)*
 //   key: 08 │ group                value: varint term │ base │ base epoch │ lost position
 //   key: 09 │ group │ varint cell  value: entry (protocol/messages/log-messages.ts)
+//   key: the same │ u32 index      value: a value that this entry omits
 //
 // The flags are 1 if release 0.1.0 has written the record, 2 while the node is recovering, 4 if
 // marked entries were just skipped, and 8 if the directory has no intents. The terms after them are
@@ -14,7 +15,9 @@
 // again, and trimmed entries leave no trail of removals that a start would have to scan.
 //
 // An entry is a shared value of the engine, so its objects are not stored again when it is applied.
+// A value that it repeats has a record of its own, which shares its bytes with the key's copy.
 
+import { assert } from '../../base/assert.ts';
 import { ByteReader, ByteWriter, copyUnpooled } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
@@ -29,12 +32,15 @@ import {
   readEntry,
   writeEntry,
 } from '../../protocol/messages/log-messages.ts';
+import { abridge, expand, fillIn, viewValue } from '../../protocol/messages/repeated-values.ts';
 import { bytesOfEntry, EMPTY_LOG, type LogState } from '../../raft/log-state.ts';
 import type { Engine, Entry } from '../../storage/engine.ts';
 import {
   type Change,
-  type Excerpt,
+  CommonSuffix,
+  type EngineKey,
   type Put,
+  type SharedPart,
   SharedValue,
   type SpaceUse,
 } from '../../storage/engine-key.ts';
@@ -57,6 +63,7 @@ export const LOG_SLOT = 0 as Slot;
 const SCRATCH_BYTES_MAX = 1024 * 1024;
 /** Holds the values of one call of save(), until the engine has copied them. */
 const scratch = new ByteWriter();
+const NO_PUTS: readonly Put[] = [];
 
 export interface StoredLog {
   readonly id: GroupId;
@@ -66,6 +73,18 @@ export interface StoredLog {
   readonly keys: RecordKeys;
   /** Sequence number of the last write; 0 if there was none since the start. */
   sequence: number;
+}
+
+interface PlacedEntry {
+  readonly log: StoredLog;
+  readonly cell: number;
+  readonly entry: LogEntry;
+}
+
+/** Where the engine has the items of an entry, which are abridged if it repeats values. */
+export interface StoredItems extends SharedPart {
+  /** The records of these values. */
+  readonly values: readonly EngineKey[];
 }
 
 export class LogStore {
@@ -78,11 +97,13 @@ export class LogStore {
   readonly retention: Retention;
   readonly #engine: Engine;
   readonly #view: Pick<ClusterView, 'hasRelease'> | undefined;
-  readonly #storedItems = new WeakMap<LogEntry, Excerpt>();
+  readonly #storedItems = new WeakMap<LogEntry, StoredItems>();
   readonly #logs = new Map<string, StoredLog>();
   /** Maps a keyspace to the term up to which this node elects no leader in it. */
   readonly #fences = new Map<KeyspaceNumber, number>();
   #hasNodeRecord = false;
+  /** The entry that load() has read last, and the number of its values that have followed. */
+  #loading: { readonly key: Buffer; readonly entry: LogEntry; valueCount: number } | undefined;
 
   /** Without `view`, the store uses only the formats of the oldest release. */
   constructor(engine: Engine, view?: Pick<ClusterView, 'hasRelease'>) {
@@ -158,7 +179,14 @@ export class LogStore {
       putOf(log.keys.header, encodeHeader(scratch, next), log.state === EMPTY_LOG),
     ];
     for (let cell = 0; cell < Math.max(cells.length, log.cells.length); cell++) {
-      if (cells[cell] !== log.cells[cell]) changes.push(this.#changeOf(log, cell, cells[cell]));
+      const before = log.cells[cell];
+      const entry = cells[cell];
+      if (entry === before) continue;
+      for (let index = 0; index < (before?.repeated?.length ?? 0); index++) {
+        changes.push(removalOf(log.keys.ofValue(cell, index)));
+      }
+      if (entry === undefined) changes.push(removalOf(log.keys.ofCell(cell)));
+      else this.#addPuts(changes, { log, cell, entry });
     }
     log.sequence = this.#engine.write(changes, 0, use).sequence;
     log.state = next;
@@ -166,21 +194,25 @@ export class LogStore {
   }
 
   /** Returns where the engine has the items of an entry that was saved since the start. */
-  locateItems(entry: LogEntry): Excerpt | undefined {
+  locateItems(entry: LogEntry): StoredItems | undefined {
     return this.#storedItems.get(entry);
   }
 
-  #changeOf(log: StoredLog, cell: number, entry: LogEntry | undefined): Change {
-    const key = log.keys.ofCell(cell);
-    if (entry === undefined) {
-      return { kind: 'removal', keyspace: PURGE_KEYSPACE, slot: LOG_SLOT, key, growth: -1 };
-    }
-    const w = scratch.length + bytesOfEntry(entry) > SCRATCH_BYTES_MAX ? writerFor(entry) : scratch;
+  #addPuts(changes: Change[], placed: PlacedEntry): void {
+    const { log, cell, entry } = placed;
+    assert(entry.omitted === undefined, 'a log has only complete entries');
+    const stored = abridge(entry);
+    const isLarge = scratch.length + bytesOfEntry(stored) > SCRATCH_BYTES_MAX;
+    const w = isLarge ? writerFor(stored) : scratch;
     const start = w.length;
-    const offset = writeEntry(w, entry) - start;
+    const offset = writeEntry(w, stored) - start;
     const source = this.#view?.hasRelease(LOG_REFERENCES_RELEASE) ? new SharedValue() : undefined;
-    if (source !== undefined) this.#storedItems.set(entry, { source, offset });
-    return putOf(key, w.view(start), log.cells[cell] === undefined, source);
+    const values = listValuePuts(placed);
+    if (source !== undefined) this.#storedItems.set(entry, { source, offset, values });
+    changes.push(
+      putOf(log.keys.ofCell(cell), w.view(start), log.cells[cell] === undefined, source),
+    );
+    for (const put of values) changes.push(put);
   }
 
   /** Loads a record at startup. Other kinds of records in its keyspace are ignored. */
@@ -198,12 +230,30 @@ export class LogStore {
     } else if (kind === ENTRY) {
       const log = this.logOf(readGroupId(k));
       const cell = k.varint();
-      const entry = readEntry(v);
+      const entry = this.#loadEntry(key.subarray(0, k.at), k.left > 0 ? k.u32() : undefined, v);
+      if (entry === undefined) return;
       const length = Math.max(log.cells.length, cell + 1);
       log.cells = Array.from({ length }, (_, each) => (each === cell ? entry : log.cells[each]));
       const entries = [...log.state.entries, entry].sort((a, b) => a.position - b.position);
       log.state = { ...log.state, entries };
     }
+  }
+
+  /** Returns an entry once it is complete. The records of its values directly follow its own. */
+  #loadEntry(key: Buffer, valueIndex: number | undefined, r: ByteReader): LogEntry | undefined {
+    if (valueIndex === undefined) {
+      this.#loading = { key: Buffer.from(key), entry: expand(readEntry(r)), valueCount: 0 };
+    } else {
+      const value = this.#loading?.entry.repeated?.[valueIndex];
+      // The record of the entry was unreadable, so all logs will be discarded.
+      if (value === undefined || !this.#loading?.key.equals(key)) return undefined;
+      fillIn(this.#loading.entry, value, r.rest());
+      this.#loading.valueCount += 1;
+    }
+    const { entry, valueCount } = this.#loading;
+    if (valueCount < (entry.repeated?.length ?? 0)) return undefined;
+    this.#loading = undefined;
+    return entry;
   }
 
   /**
@@ -221,11 +271,13 @@ export class LogStore {
   /** Returns all records, so that they can be rewritten. */
   records(): Put[] {
     const logs = [...this.#logs.values()].filter(({ state }) => state !== EMPTY_LOG);
-    const puts = logs.flatMap(({ keys, state, cells }) => [
-      putOf(keys.header, encodeHeader(new ByteWriter(40), state), true),
-      ...cells.flatMap((entry, cell) =>
-        entry ? [putOf(keys.ofCell(cell), encodeEntry(entry), true)] : [],
-      ),
+    const puts = logs.flatMap((log) => [
+      putOf(log.keys.header, encodeHeader(new ByteWriter(40), log.state), true),
+      ...log.cells.flatMap((entry, cell) => {
+        if (entry === undefined) return [];
+        const put = putOf(log.keys.ofCell(cell), encodeEntry(abridge(entry)), true);
+        return [put, ...listValuePuts({ log, cell, entry })];
+      }),
     ]);
     this.#hasNodeRecord = true;
     return [this.#nodePut(true), ...puts];
@@ -322,6 +374,19 @@ function putOf(key: Buffer, value: Buffer, isFirst: boolean, shared?: SharedValu
   return { kind: 'put', keyspace: PURGE_KEYSPACE, slot: LOG_SLOT, key, value, growth, shared };
 }
 
+function removalOf(key: Buffer): Change {
+  return { kind: 'removal', keyspace: PURGE_KEYSPACE, slot: LOG_SLOT, key, growth: -1 };
+}
+
+function listValuePuts({ log, cell, entry }: PlacedEntry): readonly Put[] {
+  if (entry.repeated === undefined) return NO_PUTS;
+  return entry.repeated.map((value, index) => {
+    const copy = { keyspace: log.id.keyspace, slot: value.slot, key: value.key };
+    const put = putOf(log.keys.ofValue(cell, index), viewValue(entry.items, value), true);
+    return { ...put, excerpt: new CommonSuffix(copy, 0) };
+  });
+}
+
 /** The log of a group whose members all keep up has fewer entries. */
 const CACHED_CELLS = 8;
 
@@ -339,6 +404,13 @@ class RecordKeys {
   ofCell(cell: number): Buffer {
     if (cell >= CACHED_CELLS) return keyOf(ENTRY, this.#id, cell);
     return (this.#cells[cell] ??= copyUnpooled(keyOf(ENTRY, this.#id, cell)));
+  }
+
+  ofValue(cell: number, index: number): Buffer {
+    const w = new ByteWriter(32);
+    w.raw(this.ofCell(cell));
+    w.u32(index);
+    return w.view();
   }
 }
 

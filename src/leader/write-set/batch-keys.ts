@@ -5,7 +5,13 @@ import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import { encodeObject } from '../../causality/object-format.ts';
 import { LOG } from '../../causality/position.ts';
-import { EMPTY_OBJECT, isLive, latestOf, liveSiblings } from '../../causality/siblings.ts';
+import {
+  EMPTY_OBJECT,
+  isLive,
+  latestOf,
+  liveSiblings,
+  newestLive,
+} from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import type { WriteOrder } from '../../causality/successor.ts';
 import { descends } from '../../causality/version-vector.ts';
@@ -161,7 +167,9 @@ export class BatchKeys {
     const effect = shown === known ? decision.effect : undefined;
     const isCollection =
       request.change.kind === 'put' ? request.change.isCollection : paged && true;
-    const head = effect === 'expire' ? this.strings.prepareExpiry(known, request.key) : undefined;
+    // GETEX returns the bytes of a paged string, but rewrites only its head.
+    const head =
+      effect === 'expire' && whole !== shown ? newestLive(known, this.writeSet.nowMs) : undefined;
     // A string may be a view of a buffer that its caller reuses.
     const isReused = request.change.kind === 'put' && !isCollection && source !== 'request';
     const value = isReused ? Buffer.from(decision.value) : (head ?? decision).value;

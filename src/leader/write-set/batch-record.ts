@@ -7,11 +7,15 @@
 import { toByteString } from '../../base/byte-strings.ts';
 import { type ByteWriter, LOOP_BYTES_MAX } from '../../base/bytes.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
+import { hasCounter } from '../../causality/counter.ts';
+import { isSameDot } from '../../causality/dot.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
 import type { SlotKey } from '../../protocol/messages/commit-messages.ts';
+import type { RepeatedValue } from '../../protocol/messages/repeated-values.ts';
 import { type PageAt, pageAt } from '../../protocol/page-keys.ts';
 import type { MergedValues } from '../../replication/quorum/merged-values.ts';
+import { SUFFIX_BYTES_MIN } from '../../storage/engine-key.ts';
 import { ITEM_HEAD_BYTES } from '../log/items.ts';
 
 export function nameOfKey(key: Buffer): string {
@@ -80,6 +84,22 @@ export abstract class BatchRecord<Version = unknown> implements SlotAt {
 
   itemBytes(objectBytes: number): number {
     return ITEM_HEAD_BYTES + this.keyLength + objectBytes;
+  }
+
+  /** Describes the value of an item that ends at `end`, if it is large and has not changed. */
+  findRepeatedValue(logged: StoredObject, end: number): RepeatedValue | undefined {
+    const last = logged.siblings[logged.siblings.length - 1];
+    if (last === undefined || last.value.length < SUFFIX_BYTES_MIN) return undefined;
+    if (this.object === undefined || hasCounter(this.object) || hasCounter(logged))
+      return undefined;
+    const { value } = last;
+    const earlier = this.object.siblings.find((each) => each.value.equals(value));
+    // A version is logged unchanged only because followers may lack it.
+    if (earlier === undefined || isSameDot(earlier.dot, last.dot)) return undefined;
+    const { key, slot } = this.at;
+    const { dot, time } = earlier;
+    const { length } = value;
+    return { slot, key, dot, time, length, itemOffset: end - length, replyOffsets: [] };
   }
 
   /** Writes an item with the record's key, and encodes its content in place. */

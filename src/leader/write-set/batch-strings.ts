@@ -1,9 +1,7 @@
 // Large strings, as one run of a batch writes them. An edit of a few bytes moves a large string
 // into pages (datatypes/strings/paged-string.ts), and later edits rewrite only the pages that they
-// change. Repeated changes of the expiry move it too, and then rewrite only its head. Any other
-// write that needs the value gets it whole, and stores it whole.
+// change. Any other write that needs the value gets it whole, and stores it whole.
 
-import { LOG } from '../../causality/position.ts';
 import { newestLive } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import {
@@ -17,11 +15,8 @@ import { type Edit, evaluateEdit, isPatch, listReadRanges } from '../../datatype
 import { EMPTY, type NextValue, type PatchTarget } from '../../datatypes/strings/edited.ts';
 import { viewString } from '../../datatypes/strings/excerpt.ts';
 import { LARGE_STRING_BYTES, PagedString } from '../../datatypes/strings/paged-string.ts';
-import type { Keyspace } from '../../protocol/keyspace.ts';
-import { defaultRequirement } from '../../protocol/quorum-requirement.ts';
 import type { LiveValue, WriteRequest } from '../../protocol/request.ts';
 import { type PageSource, readString } from '../../protocol/string-values.ts';
-import { isMajorityRead } from '../../replication/register/read-rules.ts';
 import { type Decision, defaultExpiry } from '../../replication/replica/change.ts';
 import { slotOf } from '../../ring/slot.ts';
 import type { BatchPages } from './batch-pages.ts';
@@ -50,14 +45,15 @@ export class BatchStrings implements PageSource {
     if (change.kind !== 'edit' || !isPatch(change) || returnsValue(request)) return undefined;
     if ((before ?? condition ?? context) !== undefined) return undefined;
     const { keyspace, nowMs } = this.#pages.writeSet;
-    if (!allowsPages(keyspace)) return undefined;
+    // Under other conflict rules a head could become one of several siblings, which are read whole.
+    if (keyspace.conflictRule !== 'latest') return undefined;
     const stored = newestLive(known, nowMs);
     const isPaged = stored !== undefined && isPagedString(stored);
     if (!(isPaged || gainsFromPages(stored, change))) return undefined;
     const previous = stored && readString(stored, { key, ranges: listReadRanges(change) }, this);
     const next = evaluateEdit(change, previous).next as NextValue | undefined;
     if (next === undefined) return { kind: 'condition-failed', previous };
-    const fits = fitsIntoObject(keyspace, next.length);
+    const fits = next.length + METADATA_BYTES_MAX <= keyspace.limits.objectBytesMax;
     const keepsLength = isPaged && next.length === viewString(previous).length;
     if (next.length < LARGE_STRING_BYTES || !(fits || keepsLength)) return undefined;
     const value = this.#writePages(key, stored, next);
@@ -75,34 +71,7 @@ export class BatchStrings implements PageSource {
     return { ...known, siblings: known.siblings.with(known.siblings.indexOf(stored), whole) };
   }
 
-  /**
-   * Returns the head that a change of the expiry rewrites in place of a large string, and moves the
-   * string into pages if that pays. Returns undefined if the value itself is rewritten.
-   */
-  prepareExpiry(known: StoredObject, key: Buffer): LiveValue | undefined {
-    const { keyspace, nowMs } = this.#pages.writeSet;
-    const stored = newestLive(known, nowMs) as LiveValue;
-    if (stored.isCollection) return stored;
-    const { length } = stored.value;
-    if (length < LARGE_STRING_BYTES || !isRenewal(stored)) return undefined;
-    if (!allowsPages(keyspace) || !fitsIntoObject(keyspace, length)) return undefined;
-    if (known.siblings.length > 1 || !this.#willReadsFindPages()) return undefined;
-    return { ...stored, value: this.#writePages(key, stored, { length }), isCollection: true };
-  }
-
-  /** A replica may skip the pages, and then cannot serve a later head alone. */
-  #willReadsFindPages(): boolean {
-    const { context, keyspace } = this.#pages.writeSet;
-    const { view } = context;
-    const need = defaultRequirement(keyspace, 'R', view.dataCenterOf(view.self));
-    return need !== undefined && isMajorityRead(keyspace, need);
-  }
-
-  #writePages(
-    key: Buffer,
-    stored: LiveValue | undefined,
-    next: Pick<NextValue, 'length' | 'patch'>,
-  ): Buffer {
+  #writePages(key: Buffer, stored: LiveValue | undefined, next: NextValue): Buffer {
     const envelope = stored?.isCollection && decodeEnvelope(stored.value);
     const pages = this.pagesOf(key, envelope?.id ?? NO_PAGES);
     this.#pages.writeSet.checkSpace(pages.slot);
@@ -114,23 +83,6 @@ export class BatchStrings implements PageSource {
     const head = string.edit(next.length, patch, pages);
     return encodeEnvelope({ id: pages.id, head });
   }
-}
-
-/** Under other conflict rules a head could become one of several siblings, which are read whole. */
-function allowsPages(keyspace: Keyspace): boolean {
-  return keyspace.conflictRule === 'latest';
-}
-
-function fitsIntoObject({ limits }: Keyspace, length: number): boolean {
-  return length + METADATA_BYTES_MAX <= limits.objectBytesMax;
-}
-
-/**
- * Whether the log has given the value its expiry, so that further changes are likely. A single
- * change after a SET is cheaper without pages, which would have to be freed at the next SET.
- */
-function isRenewal({ dot, expiresAt }: LiveValue): boolean {
-  return expiresAt !== 0 && dot.actor === LOG;
 }
 
 function returnsValue({ replacesAnyType, returnPrevious }: WriteRequest): boolean {

@@ -2,6 +2,7 @@
 
 import { type Renumbering, renumbered } from '../../causality/renumbering.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
+import type { RepeatedValue } from '../../protocol/messages/repeated-values.ts';
 import type { BatchRecord } from './batch-record.ts';
 
 /** A write set as it is logged. */
@@ -9,6 +10,7 @@ export interface EncodedWrites {
   /** The position of the last write. */
   readonly position: number;
   readonly items: Buffer;
+  readonly repeated?: readonly RepeatedValue[] | undefined;
   /** The records of the batch by their names. Some of them may be unwritten. */
   readonly records: ReadonlyMap<string, BatchRecord>;
   /** Set if the records have provisional positions. */

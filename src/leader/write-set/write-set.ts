@@ -8,6 +8,7 @@ import { assert } from '../../base/assert.ts';
 import { ByteWriter } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
+import { REPEATED_VALUES_RELEASE } from '../../base/release.ts';
 import type { Dot } from '../../causality/dot.ts';
 import { writeObject } from '../../causality/object-format.ts';
 import { LOG, lastPositionOf, termOf } from '../../causality/position.ts';
@@ -22,6 +23,7 @@ import {
   TRANSACTION_BYTES_MAX,
 } from '../../protocol/execution.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
+import type { RepeatedValue } from '../../protocol/messages/repeated-values.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
 import type { Author } from '../../replication/replica/next-object.ts';
 import { appendTo } from '../log/short-lists.ts';
@@ -406,12 +408,18 @@ export class WriteSet implements Author {
     this.#state = 'encoded';
     const w = this.mayEstimate ? scratch : new ByteWriter(this.bytes);
     w.clear();
+    const mayAbridge = this.context.view.hasRelease(REPEATED_VALUES_RELEASE);
+    let repeated: RepeatedValue[] | undefined;
     for (const record of this.records) {
       if (record.written === undefined) continue;
-      record.object = record.toObject();
-      record.writeItem(w, record.object, writeObject);
+      const object = record.toObject();
+      record.writeItem(w, object, writeObject);
+      const value = mayAbridge ? record.findRepeatedValue(object, w.length) : undefined;
+      if (value !== undefined) (repeated ??= []).push(value);
+      record.object = object;
     }
     const items = w === scratch ? w.copy() : w.view();
-    return { position: this.position, items, records: this.reads.records, renumbering: undefined };
+    const { records } = this.reads;
+    return { position: this.position, items, repeated, records, renumbering: undefined };
   }
 }

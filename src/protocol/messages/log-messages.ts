@@ -25,8 +25,9 @@
 //   log-inspected u8 has an intent │ text id │ logged ms │ home group
 //
 //   group   see group-id.ts
-//   entry   position │ epoch, + 2^32 if replies follow, + 2^33 if records follow │ bytes items
-//           │ bytes replies │ records (commit-codec.ts)
+//   entry   position │ epoch, + 2^32 with replies, + 2^33 with records, + 2^34 if abridged
+//           │ bytes items │ bytes replies │ records (commit-codec.ts)
+//           │ omitted (repeated-values.ts)
 //   flags   1 if the follower may skip entries, 2 if a check follows
 //   check   bytes items, each with a vector │ expiry time
 //   leader  0 for none, or its member index + 1
@@ -40,6 +41,7 @@ import { readKeyspace, readMany } from '../field-codec.ts';
 import { type GroupId, readGroupId, writeGroupId } from '../group-id.ts';
 import { COMMIT_RECORDS, INTENT_SUMMARY } from './commit-codec.ts';
 import type { CommitRecord, Intent } from './commit-messages.ts';
+import { type EntryContent, readOmitted, writeOmitted } from './repeated-values.ts';
 
 export type { GroupId };
 
@@ -51,15 +53,11 @@ export interface EntryRange {
   readonly last: number;
 }
 
-export interface LogEntry {
+export interface LogEntry extends EntryContent {
   /** The position of the entry's last write. An entry without writes has a position of its own. */
   readonly position: number;
   /** The epoch of the topology in which the group had the entry's slots. It never decreases. */
   readonly epoch: number;
-  /** The written keys with their complete objects, in the format of batch-items.ts. */
-  readonly items: Buffer;
-  /** The replies to its commands, in the format of leader/log/remembered-replies.ts. */
-  readonly replies?: Buffer | undefined;
   /** The records of transactions across groups. */
   readonly records?: readonly CommitRecord[] | undefined;
 }
@@ -402,16 +400,19 @@ export function readLogReply(r: ByteReader, kind: LogReply['kind']): LogReply {
  */
 const HAS_REPLIES = 2 ** 32;
 const HAS_RECORDS = 2 ** 33;
+const IS_ABRIDGED = 2 ** 34;
 
 /** Returns the offset of the items in the writer. */
 export function writeEntry(w: ByteWriter, entry: LogEntry): number {
-  const { position, epoch, items, replies, records } = entry;
+  const { position, epoch, items, replies, records, omitted } = entry;
   w.varint(position);
-  w.varint(epoch + (replies ? HAS_REPLIES : 0) + (records ? HAS_RECORDS : 0));
+  const flags = (replies ? HAS_REPLIES : 0) + (records ? HAS_RECORDS : 0);
+  w.varint(epoch + flags + (omitted ? IS_ABRIDGED : 0));
   w.bytes(items);
   const itemsOffset = w.length - items.length;
   if (replies !== undefined) w.bytes(replies);
   if (records !== undefined) COMMIT_RECORDS.write(w, records);
+  if (omitted !== undefined) writeOmitted(w, omitted);
   return itemsOffset;
 }
 
@@ -424,7 +425,9 @@ export function readEntry(r: ByteReader): LogEntry {
     flagged % HAS_RECORDS < HAS_REPLIES
       ? { position, epoch, items }
       : { position, epoch, items, replies: r.bytes() };
-  return flagged < HAS_RECORDS ? entry : { ...entry, records: COMMIT_RECORDS.read(r) };
+  const withRecords =
+    flagged % IS_ABRIDGED < HAS_RECORDS ? entry : { ...entry, records: COMMIT_RECORDS.read(r) };
+  return flagged < IS_ABRIDGED ? withRecords : { ...withRecords, omitted: readOmitted(r) };
 }
 
 function writeMember(w: ByteWriter, member: MemberIndex | undefined): void {

@@ -126,7 +126,16 @@ const REQUESTS: Request[] = [
     epoch: 4,
     committed: 301,
     settled: 300,
-    entries: [{ position: 302, epoch: 4, items: key }],
+    entries: [
+      {
+        position: 302,
+        epoch: 4,
+        items: key,
+        omitted: [
+          { slot, key, dot, time: 2 ** 52, length: 20_000, itemOffset: 1, replyOffsets: [9] },
+        ],
+      },
+    ],
     check: { items: Buffer.from('any items'), expiresAt: 2 ** 41 },
   },
   { kind: 'log-check', ...group, term: 7, items: Buffer.from('any items') },

@@ -274,7 +274,7 @@ export class FastPathCopies implements FoundCopy {
     if (dies && dead.missingFlag(key).length > 0) return 0;
     const change = this.#change;
     change.kind = VALUE;
-    change.excerpt = excerpt;
+    change.setExcerpt(excerpt);
     const wasLive = before !== undefined && !before.isTombstone;
     change.growth = isPageSpan(key) ? 0 : ((Number(!isTombstone) - Number(wasLive)) as Growth);
     change.key.keyspace = key.keyspace;
@@ -287,7 +287,8 @@ export class FastPathCopies implements FoundCopy {
     digest.add(after.bytes, after.from);
     change.digestHigh = digest.high;
     change.digestLow = digest.low;
-    const sequence = this.#context.engine.put(change, this.#replica.time) || this.#write(change);
+    const sequence =
+      this.#context.engine.put(change, this.#replica.time) || this.#write(change, excerpt);
     if (sequence === 0) return 0;
     this.#context.liveIndex.noteWrite(key, isTombstone ? 0 : expiresAt || Infinity);
     this.#replica.observers.noteWritten(key, before, after);
@@ -302,7 +303,7 @@ export class FastPathCopies implements FoundCopy {
    * Writes a change for which the engine must seal a memtable or delay the acknowledgement, as it
    * must for many of the large values. Returns 0 if the engine rejects the change.
    */
-  #write({ digestHigh, digestLow, excerpt, growth, key, value }: ChangeView): number {
+  #write({ digestHigh, digestLow, growth, key, value }: ChangeView, excerpt?: Excerpt): number {
     const { engine, view } = this.#context;
     if (engine.isStalled) return 0;
     const at = { keyspace: key.keyspace, slot: key.slot, key: key.view() };

@@ -19,7 +19,7 @@ import { prepareLastInTick } from '../../base/tick-end-queue.ts';
 import type { Host, Timer } from '../../host/host.ts';
 import type { ChangeView } from '../change-view.ts';
 import type { EngineStats, SlotRange, Written } from '../engine.ts';
-import type { Change } from '../engine-key.ts';
+import { type Change, SUFFIX_BYTES_MIN } from '../engine-key.ts';
 import { diskFull, engineClosed, logPoisoned } from '../storage-errors.ts';
 import { LogBatch, SEGMENT_HEADER_BYTES, segmentName } from './log-format.ts';
 import type { LogSegment } from './log-segment.ts';
@@ -88,6 +88,11 @@ const BATCH_BYTES_INITIAL = 64 * 1024;
 const SPARE_WRITERS_MAX = 6;
 /** A good disk syncs a backlog of this size in a few tens of milliseconds. */
 const BACKLOG_BYTES_MAX = 8 * 1024 * 1024;
+/**
+ * For this many syncs after a large batch, no small batch begins a preallocated segment. A large
+ * value often fills its segment, and the change of its expiry that follows could not refer to it.
+ */
+const SYNCS_AFTER_LARGE_BATCH = 256;
 const DONE = Promise.resolve();
 
 export class CommitLog {
@@ -116,7 +121,9 @@ export class CommitLog {
   #bytesWritten = 0;
   #lastSequence: number;
   #durableSequence: number;
+  #firstReferableSequence: number;
   #syncs = 0;
+  #syncsAtLargeBatch = Number.NEGATIVE_INFINITY;
   #state: EngineStats['state'] = 'open';
   /** The error returned for every write while the log rejects writes. */
   #rejection: KvorumError | undefined;
@@ -136,6 +143,12 @@ export class CommitLog {
     this.#closed = [...tail.closed];
     this.#lastSequence = tail.lastSequence;
     this.#durableSequence = tail.lastSequence;
+    this.#firstReferableSequence = tail.lastSequence + 1;
+  }
+
+  /** The writes from this sequence on share their segment with a next write that refers to them. */
+  get firstReferableSequence(): number {
+    return this.#firstReferableSequence;
   }
 
   get lastSequence(): number {
@@ -180,6 +193,7 @@ export class CommitLog {
   startSegment(): void {
     this.#filling = undefined;
     this.#nextStartsSegment = true;
+    this.#firstReferableSequence = this.#lastSequence + 1;
     this.#window.clear();
   }
 
@@ -344,6 +358,7 @@ export class CommitLog {
     const batch = this.#queue.shift() as LogBatch;
     this.#segment.noteWritten();
     this.#syncs += 1;
+    if (batch.bytes.length >= SUFFIX_BYTES_MIN) this.#syncsAtLargeBatch = this.#syncs;
     this.#bytesWritten += batch.bytes.length;
     this.#maybePreallocateNext();
     this.#durableSequence = batch.lastSequence;
@@ -365,6 +380,8 @@ export class CommitLog {
     const { fileBytes, isTorn, size } = this.#segment;
     if (isTorn || size === SEGMENT_HEADER_BYTES) return false;
     if (startsSegment || size >= this.#options.segmentBytesMax) return true;
+    const followsLargeBatch = this.#syncs - this.#syncsAtLargeBatch < SYNCS_AFTER_LARGE_BATCH;
+    if (followsLargeBatch && bytes.length < SUFFIX_BYTES_MIN) return false;
     return this.#preallocator.isReady && size + bytes.length > fileBytes;
   }
 
@@ -379,6 +396,7 @@ export class CommitLog {
       return false;
     }
     this.#window.clear();
+    this.#firstReferableSequence = Math.max(this.#firstReferableSequence, batch.firstSequence);
     return true;
   }
 

@@ -15,11 +15,14 @@
 //   head      bits 0-1: the kind; 0 put, 1 removal, 2 drop, 3 reference
 //             bits 2-3: change of the slot's number of live keys; 0 none, 1 plus one, 2 minus one
 //             (0 for a drop, which leaves no keys)
-//             bit 4: the entry has a digest; bit 5: the value of a put is shared; bits 6-7 are 0
+//             bit 4: the entry has a digest; bit 5: the value of a put is shared
+//             bit 6: a suffix follows the put; bit 7 is 0
+//   suffix    keyspace u8 · slot u16 · key length varint · key · length varint
 //   time      the greatest hybrid time of the writes in the batch; 0 if none has one
 //
 // A reference is a put whose key and value lie at an offset in an earlier shared value of the
-// segment (shared-window.ts). Releases up to 0.3.0 know neither references nor shared values.
+// segment (shared-window.ts). A suffix continues the value of its put with the last bytes of a
+// key's latest value in the segment. Releases up to 0.3.0 know none of these three.
 //
 // The checksum of a batch covers its length and payload. It is seeded with the position of the
 // batch (crc32 of segment number u32 · offset u32), so that a batch in the wrong file or at the
@@ -36,6 +39,7 @@
 import { assert } from '../../base/assert.ts';
 import {
   ByteReader,
+  ByteSpan,
   type ByteWriter,
   badBytes,
   storeVarint,
@@ -46,7 +50,7 @@ import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { ChangeView } from '../change-view.ts';
 import { readSlotRange, writeSlotRange } from '../drop-map.ts';
 import type { SlotRange } from '../engine.ts';
-import type { Change, Growth } from '../engine-key.ts';
+import { type Change, CommonSuffix, type Growth, SUFFIX_BYTES_MIN } from '../engine-key.ts';
 import { checkFormat, corruption } from '../storage-errors.ts';
 import { REMOVAL, VALUE } from '../table-entry.ts';
 import { ReplayWindow, WriteWindow } from './shared-window.ts';
@@ -72,6 +76,7 @@ const GROWTH_MASK = 3;
 const SHRINKS = 2;
 const HAS_DIGEST = 16;
 const IS_SHARED = 32;
+const HAS_SUFFIX = 64;
 /** Maps bits 2-3 of an entry's head to the change in the slot's key count. */
 const GROWTHS: readonly Growth[] = [0, 1, -1];
 
@@ -216,7 +221,8 @@ export class LogBatch {
    * method.
    */
   #addEntry(change: ChangeView): void {
-    const { key, value, kind, digestHigh, digestLow, excerpt, shared } = change;
+    const { key, kind, digestHigh, digestLow, excerpt, shared, suffix } = change;
+    const value = suffix?.found ? viewPrefix(change.value, suffix.offset) : change.value;
     const { keyspace, slot } = key;
     const distance = excerpt && this.#window.distanceTo(excerpt.source);
     const isReference = excerpt !== undefined && distance !== undefined;
@@ -242,10 +248,19 @@ export class LogBatch {
       if (kind === VALUE) at = value.copyTo(out, storeVarint(out, at, value.length));
     }
     if (shared !== undefined) {
-      assert(excerpt === undefined, 'an excerpt is not shared');
+      assert((excerpt ?? suffix) === undefined, 'an excerpt is not shared');
       this.#window.add(shared);
     }
     this.bytes.advanceTo(at);
+    if (suffix?.found) this.#addSuffix(suffix, suffix.found.length);
+  }
+
+  #addSuffix({ key: source }: CommonSuffix, length: number): void {
+    this.bytes.u8(source.keyspace);
+    this.bytes.u16(source.slot);
+    this.bytes.bytes(source.key);
+    this.bytes.varint(length);
+    this.hasReferences = true;
   }
 
   #noteWrite(time: number): void {
@@ -265,6 +280,12 @@ export class LogBatch {
   }
 }
 
+function viewPrefix({ bytes, from }: ByteSpan, length: number): ByteSpan {
+  const prefix = new ByteSpan();
+  prefix.pointAt(bytes, from, length);
+  return prefix;
+}
+
 function storeU32(bytes: Buffer, at: number, value: number): number {
   bytes[at] = value >>> 24;
   bytes[at + 1] = value >>> 16;
@@ -273,9 +294,9 @@ function storeU32(bytes: Buffer, at: number, value: number): number {
   return at + 4;
 }
 
-function flagsOf({ growth, digestHigh, digestLow, shared }: ChangeView): number {
+function flagsOf({ growth, digestHigh, digestLow, shared, suffix }: ChangeView): number {
   const growing = (growth < 0 ? SHRINKS : growth) << GROWTH_SHIFT;
-  const sharing = shared === undefined ? 0 : IS_SHARED;
+  const sharing = (shared === undefined ? 0 : IS_SHARED) | (suffix?.found ? HAS_SUFFIX : 0);
   return growing | sharing | (digestHigh === 0 && digestLow === 0 ? 0 : HAS_DIGEST);
 }
 
@@ -313,6 +334,8 @@ export function replayBatch(
         readCommonFields(reader, head, change);
         if ((head & KIND_MASK) === REFERENCE) readReference(reader, window, change);
         else readKeyAndValue(reader, payload, change);
+        change.suffix = (head & HAS_SUFFIX) === 0 ? undefined : readSuffix(reader, window, change);
+        keepIfLarge(window, change);
         change.shared = (head & IS_SHARED) === 0 ? undefined : window.add(change.value.view());
         if (sequence > after) target.apply(change, sequence);
       }
@@ -327,8 +350,8 @@ function readCommonFields(reader: ByteReader, head: number, change: ChangeView):
   const { key } = change;
   const kind = head & KIND_MASK;
   const growth = GROWTHS[(head >>> GROWTH_SHIFT) & GROWTH_MASK];
-  const highestFlag = kind === VALUE ? IS_SHARED : HAS_DIGEST;
-  if (kind === DROP || growth === undefined || head >= 2 * highestFlag) {
+  const headLimit = kind === VALUE ? HAS_SUFFIX | IS_SHARED : IS_SHARED;
+  if (kind === DROP || growth === undefined || head >= headLimit) {
     throw badBytes(`invalid entry head byte ${head}`);
   }
   change.kind = kind === REMOVAL ? REMOVAL : VALUE;
@@ -347,6 +370,20 @@ function readKeyAndValue(reader: ByteReader, payload: Buffer, change: ChangeView
   const valueLength = change.kind === REMOVAL ? 0 : reader.varint();
   change.value.pointAt(payload, reader.skip(valueLength), valueLength);
   change.excerpt = undefined;
+}
+
+function readSuffix(reader: ByteReader, window: ReplayWindow, { value }: ChangeView): CommonSuffix {
+  const keyspace = reader.u8() as KeyspaceNumber;
+  const source = { keyspace, slot: reader.u16() as Slot, key: reader.bytes() };
+  const suffix = new CommonSuffix(source, value.length);
+  suffix.found = window.suffixOf(source, reader.varint());
+  return suffix;
+}
+
+function keepIfLarge(window: ReplayWindow, { key, suffix, value }: ChangeView): void {
+  if (suffix === undefined && value.length < SUFFIX_BYTES_MIN) return;
+  const at = { keyspace: key.keyspace, slot: key.slot, key: key.view() };
+  window.addLarge(at, suffix?.found ?? value.view());
 }
 
 function readReference(reader: ByteReader, window: ReplayWindow, change: ChangeView): void {

@@ -1,12 +1,13 @@
 // The latest shared values of a segment, to which its puts may refer (log-format.ts). The writer
 // and the replay count these values alike, so a reference names its source by a distance: 0 for the
-// latest shared value, 1 for the value before it, and so on.
+// latest shared value, 1 for the value before it, and so on. A common suffix names its source by
+// its key, so the replay also keeps the latest large value of each key.
 //
 // Invariant: a reference and its source are in the same segment. A segment can thus be replayed
 // without the tables, and after the segments before it have been removed.
 
 import { badBytes, copyUnpooled } from '../../base/bytes.ts';
-import { SharedValue } from '../engine-key.ts';
+import { type EngineKey, SharedValue, SUFFIX_BYTES_MIN } from '../engine-key.ts';
 
 /** A distance fits in a byte. An entry is applied long before so many later entries are logged. */
 export const WINDOW_VALUES = 256;
@@ -39,6 +40,22 @@ interface ReplayedValue {
 export class ReplayWindow {
   readonly #values: ReplayedValue[] = [];
   #count = 0;
+  /** These are views, so they take at most the memory of the segment. */
+  readonly #largeValues = new Map<string, Buffer>();
+
+  /** `end` is the value, or the suffix that it shares. */
+  addLarge(at: EngineKey, end: Buffer): void {
+    this.#largeValues.set(nameOf(at), end);
+  }
+
+  /** Throws BAD_BYTES. */
+  suffixOf(at: EngineKey, length: number): Buffer {
+    const end = this.#largeValues.get(nameOf(at));
+    if (end === undefined || length > end.length || length < SUFFIX_BYTES_MIN) {
+      throw badBytes('a common suffix has no source in its segment');
+    }
+    return end.subarray(-length);
+  }
 
   /** Copies `bytes`, because a view would keep the reader's whole buffer in memory. */
   add(bytes: Buffer): SharedValue {
@@ -53,4 +70,8 @@ export class ReplayWindow {
     if (distance >= this.#count) throw badBytes('a reference has no source in its segment');
     return this.#values[(this.#count - 1 - distance) % WINDOW_VALUES] as ReplayedValue;
   }
+}
+
+function nameOf({ key, keyspace, slot }: EngineKey): string {
+  return `${keyspace}/${slot}/${key.toString('latin1')}`;
 }

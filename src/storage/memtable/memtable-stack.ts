@@ -17,11 +17,12 @@ import type { Random } from '../../host/host.ts';
 import type { ChangeView } from '../change-view.ts';
 import type { LiveDrops } from '../drop-map.ts';
 import type { SlotRange } from '../engine.ts';
-import type { Change } from '../engine-key.ts';
+import { type Change, CommonSuffix, type EngineKey } from '../engine-key.ts';
 import type { ChangeTarget } from '../log/log-format.ts';
 import type { SealedSummary, Summary } from '../slot-summary.ts';
 import { Memtable, MemtableMemory } from './memtable.ts';
 import { ARENA_BYTES_MAX } from './record-arena.ts';
+import { BLOCK_OVERHEAD_BYTES } from './suffix-blocks.ts';
 
 /**
  * Memory overhead of a change beyond its key and value, including the index. Measured with 1 M keys
@@ -148,6 +149,20 @@ export class MemtableStack implements ChangeTarget {
     return this.#flushed;
   }
 
+  /** Sets CommonSuffix.found for the changes of a write. See Memtable.hasSuffix(). */
+  findSuffixes(changes: readonly Change[], sequenceMin: number): void {
+    for (let index = 0; index < changes.length; index++) {
+      const change = changes[index] as Change;
+      if (change.kind !== 'put' || !(change.excerpt instanceof CommonSuffix)) continue;
+      const { key, offset } = change.excerpt;
+      const suffix = change.value.subarray(offset);
+      const isFound =
+        !writesKey(changes.slice(0, index), key) &&
+        this.#active.hasSuffix(key, suffix, sequenceMin);
+      change.excerpt.found = isFound ? suffix : undefined;
+    }
+  }
+
   apply(change: ChangeView, sequence: number): void {
     this.#makeRoom(this.#active.bytesFor(change) + CHANGE_OVERHEAD_BYTES, sequence);
     this.#activeBytes += this.#active.bytesFor(change) + CHANGE_OVERHEAD_BYTES;
@@ -202,12 +217,19 @@ export class MemtableStack implements ChangeTarget {
   }
 }
 
-/** Returns the total length of the keys and values in `changes`. */
+function writesKey(changes: readonly Change[], { key, keyspace, slot }: EngineKey): boolean {
+  return changes.some((at) => at.keyspace === keyspace && at.slot === slot && at.key.equals(key));
+}
+
+/** Returns the most bytes that a memtable stores for the keys and values in `changes`. */
 export function bytesOfAll(changes: readonly Change[]): number {
   let bytes = 0;
   for (let index = 0; index < changes.length; index++) {
     const change = changes[index] as Change;
     bytes += change.key.length + (change.kind === 'put' ? change.value.length : 0);
+    if (change.kind === 'put' && change.excerpt instanceof CommonSuffix) {
+      bytes += BLOCK_OVERHEAD_BYTES;
+    }
   }
   return bytes;
 }

@@ -21,7 +21,7 @@ import { SLOT_COUNT } from '../../base/ids.ts';
 import type { ChangeView } from '../change-view.ts';
 import type { SampledKey, SampleRequest, ScanLimits, ScanRange, StoredSpan } from '../engine.ts';
 import type { EngineKey } from '../engine-key.ts';
-import { KeySpan } from '../engine-key.ts';
+import { KeySpan, SUFFIX_BYTES_MIN } from '../engine-key.ts';
 import {
   type EntryKind,
   engineKeyOf,
@@ -32,6 +32,7 @@ import {
 import { hashOf, KeyIndex } from './key-index.ts';
 import { type ArenaImage, REFERENCE_BYTES, RecordArena, SHARED } from './record-arena.ts';
 import { SlotLists, SlotOrders } from './slot-orders.ts';
+import { SuffixBlocks, type SuffixPut } from './suffix-blocks.ts';
 
 const SHARED_COPY_BYTES_MIN = 256 * 1024;
 
@@ -43,6 +44,7 @@ export class Memtable {
   readonly #index: KeyIndex;
   readonly #lists: SlotLists;
   readonly #orders: SlotOrders;
+  readonly #blocks: SuffixBlocks;
   #entries = 0;
   #firstSequence = 0;
   #lastSequence = 0;
@@ -66,6 +68,7 @@ export class Memtable {
     this.#index = new KeyIndex(this.#arena, this.#piece.index);
     this.#lists = new SlotLists(this.#arena);
     this.#orders = new SlotOrders(this.#arena, this.#lists);
+    this.#blocks = new SuffixBlocks(this.#arena);
   }
 
   /** Number of keys, including removed keys. */
@@ -132,7 +135,10 @@ export class Memtable {
     assert(!this.#isSealed, 'a sealed memtable accepts no writes');
     assert(sequence >= this.#lastSequence, 'sequences never decrease');
     const address = this.#addressOf(key);
-    if (this.#mayRefer(change)) this.#arena.setReference(address, change, sequence);
+    const suffixPut = this.#toSuffixPut(change);
+    if (suffixPut === undefined) this.#blocks.forget(address);
+    if (suffixPut !== undefined) this.#blocks.store(suffixPut, sequence);
+    else if (this.#mayRefer(change)) this.#arena.setReference(address, change, sequence);
     else this.#arena.setValue(address, shared === undefined ? kind : SHARED, value, sequence);
     if (shared !== undefined) {
       shared.sequence = sequence;
@@ -144,7 +150,34 @@ export class Memtable {
 
   /** Returns the number of bytes that apply() would store for the key and value of a change. */
   bytesFor(change: ChangeView): number {
+    const suffixPut = this.#toSuffixPut(change);
+    if (suffixPut !== undefined) return change.key.length + this.#blocks.bytesFor(suffixPut);
     return change.key.length + (this.#mayRefer(change) ? REFERENCE_BYTES : change.value.length);
+  }
+
+  /**
+   * Whether a put may share `suffix` with the value of a key, which must have been written at
+   * `sequenceMin` or later. A value shares only one suffix, because a replay keeps no more of it.
+   */
+  hasSuffix(at: EngineKey, suffix: Buffer, sequenceMin: number): boolean {
+    const key = this.#find(this.#lookupKey.of(at));
+    if (key === 0 || suffix.length < SUFFIX_BYTES_MIN) return false;
+    if ((this.#blocks.sharedBytesOf(key) ?? suffix.length) !== suffix.length) return false;
+    const { sequence, value } = this.#arena.entryAt(key);
+    return sequence >= sequenceMin && value.subarray(-suffix.length).equals(suffix);
+  }
+
+  /** A suffix that was not found gets a block too, because the next put is likely to share it. */
+  #toSuffixPut(change: ChangeView): SuffixPut | undefined {
+    const { suffix, value } = change;
+    if (suffix === undefined) return undefined;
+    if (!suffix.found && value.length - suffix.offset < SUFFIX_BYTES_MIN) return undefined;
+    const source = suffix.found ? this.#find(this.#lookupKey.of(suffix.key)) : 0;
+    return { change, suffix, key: this.#find(change.key), source };
+  }
+
+  #find(key: KeySpan): number {
+    return this.#index.find(this.hashOf(key), key);
   }
 
   /** Whether this memtable holds the source of an excerpt, and a reference would save space. */

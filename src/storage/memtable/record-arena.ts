@@ -26,7 +26,7 @@ import { assert } from '../../base/assert.ts';
 import { type ByteSpan, LOOP_BYTES_MAX } from '../../base/bytes.ts';
 import type { ChangeView } from '../change-view.ts';
 import type { StoredSpan } from '../engine.ts';
-import type { Excerpt, KeySpan } from '../engine-key.ts';
+import type { KeySpan, SharedPart } from '../engine-key.ts';
 import {
   type EntryKind,
   type KeyState,
@@ -62,6 +62,12 @@ function valueWordsOf(form: number, length: number): number {
 export interface ArenaImage {
   readonly memory: SharedArrayBuffer;
   readonly keysEnd: number;
+}
+
+interface BlockPart {
+  readonly address: number;
+  readonly from: number;
+  readonly length: number;
 }
 
 export class RecordArena {
@@ -133,12 +139,31 @@ export class RecordArena {
 
   /** Stores a change whose excerpt has its source in this arena. */
   setReference(key: number, change: ChangeView, sequence: number): void {
-    const { source, offset } = change.excerpt as Excerpt;
+    const { source, offset } = change.excerpt as SharedPart;
     const from = offset + change.key.length;
     const { length } = change.value;
     assert(from + length <= this.valueLengthAt(source.address), 'an excerpt lies in its source');
     const word = this.#addRecord(key, REFERENCE, length, sequence);
     this.#words[word] = source.address;
+    this.#words[word + 1] = from;
+  }
+
+  /** Adds a shared value that belongs to no key, and returns its address. The caller fills it. */
+  addBlock(length: number): number {
+    assert(length >= VALUE_LENGTH_LONG, 'a block is large');
+    const size = valueWordsOf(SHARED, length);
+    this.#makeRoom(size);
+    this.#valueWords += size;
+    const address = this.#valueWords - 1;
+    const word = this.#words.length - address;
+    this.#words[word - 1] = length;
+    this.#words[word + 1] = (SHARED << SEQUENCE_HIGH_BITS) | (VALUE_LENGTH_LONG << LENGTH_SHIFT);
+    return address;
+  }
+
+  setBlockReference(key: number, { address, from, length }: BlockPart, sequence: number): void {
+    const word = this.#addRecord(key, REFERENCE, length, sequence);
+    this.#words[word] = address;
     this.#words[word + 1] = from;
   }
 

@@ -222,6 +222,8 @@ test('a string whose expiry is renewed is followed, exported and restored', asyn
   const consumer = new FeedConsumer(s.cluster);
   await s.send('n1', 'SET', 'k', text);
   for (const expiry of [4e9, 4e9 + 1, 4e9 + 2]) {
+    // The first two changes find the string whole, and the last finds it in pages.
+    if (expiry === 4e9 + 2) await s.send('n1', 'SETRANGE', 'k', 0, 'x');
     await s.send('n2', 'EXPIREAT', 'k', expiry);
     await s.world.runFor(500);
     consumer.copy.delete('k');

@@ -33,8 +33,8 @@ async function run(s: PageScenario, name: string, commands: string): Promise<Val
   return reply;
 }
 
-function renewed(key: string, text: string): string {
-  return `SET ${key} ${text}; EXPIRE ${key} 8000; EXPIRE ${key} 9000`;
+function storePaged(key: string, text: string): string {
+  return `SET ${key} ${text}; SETRANGE ${key} 0 ${text[0]}; EXPIRE ${key} 9000`;
 }
 
 /** Unlike equal(), this does not print long strings. */
@@ -55,45 +55,55 @@ async function countBytes({ cluster, world }: PageScenario, work: () => Promise<
   return { logged: sumLogged() - before, sent };
 }
 
-test('a renewal of the expiry neither logs nor sends the value', async () => {
-  const s = await PageScenario.begin(4, { keyspaces: [DEFAULT_KEYSPACE, LINEAR], ...NO_REPAIR });
+test('the first change of the expiry neither logs nor sends the value', async () => {
+  const keyspaces = [DEFAULT_KEYSPACE, SIBLINGS_KEYSPACE, LINEAR];
+  const s = await PageScenario.begin(4, { keyspaces, ...NO_REPAIR });
   const changes = [
     'EXPIRE k 9500 GT',
     'PEXPIREAT k 4000000000000',
     'PERSIST k',
     'MULTI; PEXPIRE k 7000000; EXEC',
   ];
-  for (const [{ number }, length] of [
-    [DEFAULT_KEYSPACE, 40_000],
-    [DEFAULT_KEYSPACE, 500_000],
-    [LINEAR, 50_000],
+  const storeWhole = (key: string, text: string) => `SET ${key} ${text} EX 9000`;
+  for (const [{ number }, length, store] of [
+    [DEFAULT_KEYSPACE, 20_000, storeWhole],
+    [SIBLINGS_KEYSPACE, 50_000, storeWhole],
+    [LINEAR, 50_000, storeWhole],
+    [DEFAULT_KEYSPACE, 40_000, storePaged],
+    [DEFAULT_KEYSPACE, 500_000, storeWhole],
   ] as const) {
     const text = textOf(length);
-    await run(s, 'n1', `SELECT ${number}; ${renewed('k', text)}`);
-    await s.world.runFor(500);
     const loggedCopies: number[] = [];
+    const sentCopies: number[] = [];
     for (const name of s.cluster.names) {
       const expect = async (command: string, reply: string) => {
         expectText(await run(s, name, `SELECT ${number}; ${command}`), reply);
       };
+      const countAfterSet = async (command: string, reply: string) => {
+        await run(s, name, `SELECT ${number}; ${store('k', text)}`);
+        await s.world.runFor(500);
+        return countBytes(s, () => expect(command, reply));
+      };
       for (const change of changes) {
-        const { logged, sent } = await countBytes(s, () => expect(change, '1'));
-        ok(logged + sent < 10_000, `${change} on ${name}: ${logged} + ${sent} bytes`);
+        const { logged, sent } = await countAfterSet(change, '1');
+        ok(logged + sent < 10_000, `${change} of ${length} on ${name}: ${logged} + ${sent} bytes`);
       }
-      const { logged } = await countBytes(s, () => expect('GETEX k EX 9000', text));
+      const { logged, sent } = await countAfterSet('GETEX k EX 7000', text);
       loggedCopies.push(Math.floor(logged / length));
-      await expect('TTL k', '9000');
+      sentCopies.push(Math.floor(sent / length));
+      await expect('TTL k', '7000');
       await expect('GET k', text);
     }
-    // Each replica logs the reply to a forwarded write, so that it survives the leader.
-    deepEqual(loggedCopies.sort(), [0, 3, 3, 3]);
+    // Each replica logs the reply to a forwarded write, and no object has a paged string's bytes.
+    deepEqual(loggedCopies.sort(), store === storePaged ? [0, 3, 3, 3] : [0, 0, 0, 0]);
+    deepEqual(sentCopies.sort(), store === storePaged ? [0, 3, 3, 3] : [0, 1, 1, 1]);
   }
 });
 
 test('a renewed string expires on all nodes, and leaves no pages', async () => {
   const s = await PageScenario.begin(4);
   const text = textOf(40_000);
-  await run(s, 'n1', `${renewed('k', `old${text}`)}; ${renewed('k', text)}; EXPIRE k 20`);
+  await run(s, 'n1', `${storePaged('k', `old${text}`)}; ${storePaged('k', text)}; EXPIRE k 20`);
   for (const name of s.cluster.names)
     expectText(await run(s, name, 'GET k; GET k; GET k; GET k; GET k'), text);
   await s.world.runFor(20_000);
@@ -104,23 +114,17 @@ test('a renewed string expires on all nodes, and leaves no pages', async () => {
   await s.expectNoLeftovers(60_000);
 });
 
-test('a string stays whole after one EXPIRE, and where pages could harm its reads', async () => {
-  const weak = { ...DEFAULT_KEYSPACE, name: 'weak', number: LINEAR.number, r: 1, w: 1 };
-  const s = await PageScenario.begin(3, { keyspaces: [DEFAULT_KEYSPACE, SIBLINGS_KEYSPACE, weak] });
-  const text = textOf(40_000);
-  await run(s, 'n1', `SET a ${text} EX 8000; EXPIRE a 9000; SETNX b ${text}; EXPIRE b 9000`);
-  await run(s, 'n1', `SELECT ${SIBLINGS_KEYSPACE.number}; ${renewed('k', text)}`);
-  equal(await run(s, 'n1', `SELECT ${weak.number}; ${renewed('k', text)}`), 1);
+test('changes of the expiry move no string into pages', async () => {
+  const s = await PageScenario.begin();
+  equal(await run(s, 'n1', `SET k ${textOf(40_000)}; EXPIRE k 70; EXPIRE k 80; EXPIRE k 90`), 1);
   equal((await s.pagesOn('n1')).all, 0);
-  await run(s, 'n1', 'SELECT 0; EXPIRE a 9500');
-  ok((await s.pagesOn('n1')).all > 0);
 });
 
 test('a replica that has missed a string and its renewals serves it without a leader', async () => {
   const s = await PageScenario.begin(3, NO_REPAIR);
   const text = textOf(50_000);
   await s.crash('n3');
-  await run(s, 'n1', `${renewed('k', text)}; EXPIREAT k 4000000000`);
+  await run(s, 'n1', `${storePaged('k', text)}; EXPIREAT k 4000000000`);
   ok((await s.pagesOn('n1')).all > 0);
   loseRequests(s.world, ({ kind }) => /^(log-|compare-digests)/.test(kind));
   await s.start('n3');
@@ -132,7 +136,7 @@ test('a replica that has missed a string and its renewals serves it without a le
 test('paged strings take the fast path on nodes with and without a replica', async (t) => {
   const s = await PageScenario.begin(4, NO_REPAIR);
   const text = textOf(50_000);
-  await run(s, 'n1', renewed('k', text));
+  await run(s, 'n1', storePaged('k', text));
   const unbatched = t.mock.method(Coordinator.prototype, 'get');
   for (const name of s.cluster.names) {
     equal(await run(s, name, 'STRLEN k'), text.length);
@@ -166,7 +170,7 @@ test('a hot paged string is assembled and sent once for each edit', async (t) =>
 test('a leader reads a string without records of its pages, and sees its own edits', async (t) => {
   const s = await PageScenario.begin();
   const text = textOf(100_000);
-  await run(s, 'n1', renewed('k', text));
+  await run(s, 'n1', storePaged('k', text));
   const reads = t.mock.method(BatchPages.prototype, 'read');
   for (const command of ['GETEX k EX 9000', 'MULTI; GET k; EXEC', 'BITOP OR to k k; GET to']) {
     expectText(await run(s, 'n2', command), text);
@@ -180,7 +184,7 @@ test('pages on disk are read together', async (t) => {
   const s = await PageScenario.begin(1);
   const text = textOf(100_000);
   const keys = [...'abcdefghijkl'].map((name) => `{k}${name}`);
-  for (const key of keys) await run(s, 'n1', renewed(key, text));
+  for (const key of keys) await run(s, 'n1', storePaged(key, text));
   // After a restart no leader has hot pages. The device is then needed for every page.
   await s.crash('n1');
   await s.start('n1');
