@@ -41,7 +41,7 @@ export const EXCEPTIONS: readonly Exception[] = [
     commands: 'MOVE',
     state: /beside writers/,
     reason: 'It copies the key again after each change.',
-    error: 'ERR the key changes too often',
+    error: 'TRYAGAIN the key changes too often',
   },
   {
     commands: 'BLPOP, BRPOP, BLMPOP, BLMOVE, BRPOPLPUSH, BZPOPMIN, BZPOPMAX, BZMPOP',

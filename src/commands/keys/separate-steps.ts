@@ -3,8 +3,10 @@
 // writes.
 //
 // RENAME and MOVE first write the target and then delete the source, so for a moment both exist,
-// and both remain if the delete fails. A write to the source in between is moved as well. Within a
-// keyspace a collection still needs a leader; between keyspaces it travels as the payload of DUMP.
+// and both remain if the delete fails. A write to the source in between is moved as well. If the
+// source keeps changing, the command takes its write of the target back: to delete the source first
+// would lose acknowledged writes in a crash. Within a keyspace a collection still needs a leader;
+// between keyspaces it travels as the payload of DUMP.
 
 import { assert } from '../../base/assert.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
@@ -21,7 +23,7 @@ import type { FailedWrite } from '../replies/write-failure.ts';
 import { callOf, dumpKey, readNewest, restore } from './dump.ts';
 
 const NOT_UNDONE = error(
-  'ERR indeterminate: another client deleted the source meanwhile, and the target may have its ' +
+  'ERR indeterminate: another client changed the source meanwhile, and the target may have its ' +
     'value; read the target before writing again [INDETERMINATE]',
 );
 export const NO_SUCH_KEY = error('ERR no such key');
@@ -29,7 +31,7 @@ const IN_TRANSACTION = error(
   'ERR a transaction or script cannot use a key of another database (Send this command ' +
     'separately.) [BAD_OPTION]',
 );
-const TOO_BUSY = error('ERR the key changes too often to be moved: both keys exist');
+const TOO_BUSY = error('TRYAGAIN the key changes too often: it was not moved');
 /** Maximum number of attempts to move a source key that keeps changing. */
 const ATTEMPTS_MAX = 100;
 
@@ -83,7 +85,7 @@ export async function renameInSteps(call: Call, onlyIfAbsent: boolean): Promise<
     publishRename(keys, call);
     return onlyIfAbsent ? 1 : OK;
   }
-  return TOO_BUSY;
+  return (await undo(keys, to, written as TargetWrite)) ? TOO_BUSY : NOT_UNDONE;
 }
 
 /**
@@ -115,7 +117,7 @@ export function publishRename(keys: KeyAccess | CollectionKeys, { args }: Call):
   keys.publish('rename_to', to);
 }
 
-/** Restores the target after another client took the source first. Returns false on a failure. */
+/** Restores the target of a RENAME that gives up. Returns false on a failure. */
 async function undo(keys: KeyAccess, to: Buffer, written: TargetWrite): Promise<boolean> {
   const { context, original } = written;
   const change = original
@@ -189,7 +191,7 @@ export async function moveInSteps(call: Call, keyspace: KeyspaceNumber): Promise
     target.publish('move_to', key);
     return 1;
   }
-  return TOO_BUSY;
+  return isFailedWrite(await target.write(key, { kind: 'delete' })) ? NOT_UNDONE : TOO_BUSY;
 }
 
 /** Replaces the target of a BITOP that is also a source, and returns its new length. */
