@@ -87,7 +87,7 @@ export const DEFAULT_RESP_LIMITS: RespLimits = {
   readAheadBytesMax: 1024 * MIB,
   spoolsBytesMax: 8 * 1024 * MIB,
   // The largest value arrives in this time at 560 KB/s. A slower link gets more time: see
-  // connection.ts.
+  // unfinished-command.ts.
   halfCommandMs: 30_000,
   // The default login timeout can be short, because clients log in with their first command.
   loginMs: 10_000,

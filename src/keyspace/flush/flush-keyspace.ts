@@ -18,7 +18,7 @@
 //
 // Invariants: nothing is dropped under watermarks that are not durable. A key is dropped only if
 // nothing was written to it since the flush began and no write is in progress: a writer that has
-// seen the old value (replica.ts) would put it back into the counts. A member confirms only if it
+// seen the old value would put it back into the counts. A member confirms only if it
 // has neither led a term above the fence nor made a derived write of its own.
 
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';

@@ -10,7 +10,7 @@ import type { Socket } from 'node:net';
 import type { Clock } from '../../../../host/host.ts';
 import { ReadAhead, type ReadAheadOwner } from '../../../read-ahead/read-ahead.ts';
 import type { SpoolSpace } from '../../../read-ahead/spool-space.ts';
-import { type Chunk, Inbox } from '../inbox.ts';
+import { type Chunk, Inbox } from './inbox.ts';
 
 export interface InputDependencies {
   readonly clock: Clock;
