@@ -35,6 +35,30 @@ test('a common suffix is stored once, also at the start of a segment and in a re
   ok((await textAt(restarted, 'k')) === `version 99${LARGE}`);
 });
 
+/** Returns the number of flushes that the renewals of a value of 140 KB cause. */
+async function countFlushesOfRenewals(count: number): Promise<number> {
+  const server = new TestServer();
+  const engine = await server.restart({ memtableBytesMax: 256 * 1024 });
+  const suffix = ''.padEnd(140_000, 'abcdefg');
+  for (let version = 0; version < count; version++) {
+    engine.write([putFrom('k', 'copy', '', suffix)]);
+    engine.write([putFrom('copy', 'k', `version ${version}`, suffix), removal('copy')]);
+    await server.world.runFor(100);
+  }
+  const { flushes } = engine.stats();
+  const restarted = await server.restart();
+  ok((await server.settle(textAt(restarted, 'k'))) === `version ${count - 1}${suffix}`);
+  return flushes;
+}
+
+test('a suffix of more than half a memtable is shared too', async () => {
+  equal(await countFlushesOfRenewals(20), 0);
+});
+
+test('shared suffixes fill a memtable in the end, which bounds the size of a replay', async () => {
+  equal(await countFlushesOfRenewals(40), 1);
+});
+
 test('right and wrong suffixes survive rotations, flushes and restarts', async () => {
   const server = new TestServer();
   const { random } = server.world;

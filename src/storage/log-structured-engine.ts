@@ -211,7 +211,6 @@ export class LogStructuredEngine implements Engine {
   /** The changes are readable at once, and durable when the log has synced their batch. */
   write(changes: readonly Change[], time = 0, use: SpaceUse = 'data'): Written {
     const delayMs = this.#admit(changes, use);
-    this.#memtables.findSuffixes(changes, this.#log.firstReferableSequence);
     const written = this.#log.append(changes, time);
     this.#memtables.noteTime(time);
     // An iterator would be allocated, because the callers pass several kinds of arrays.
@@ -505,7 +504,8 @@ export class LogStructuredEngine implements Engine {
   #admit(changes: readonly Change[], use: SpaceUse): number {
     const refusal = this.#log.state === 'open' ? this.#diskFullErrorFor(use) : undefined;
     if (refusal !== undefined) throw refusal;
-    const hasRoom = this.#memtables.hasRoomFor(bytesOfAll(changes), changes.length);
+    const savedBytes = this.#memtables.findSuffixes(changes, this.#log.firstReferableSequence);
+    const hasRoom = this.#memtables.hasRoomFor(bytesOfAll(changes) - savedBytes, changes.length);
     if (hasRoom && this.#memtables.sealedCount === 0) return 0;
     const pressure = this.#pressureAt(hasRoom ? this.#memtables.fill : 1);
     if (pressure.kind === 'refuse') {
@@ -513,7 +513,11 @@ export class LogStructuredEngine implements Engine {
       this.isStalled = true;
       throw this.#rejections.overloaded;
     }
-    if (!hasRoom) this.#seal();
+    if (!hasRoom) {
+      this.#seal();
+      // The new memtable and segment have none of the suffixes.
+      this.#memtables.findSuffixes(changes, this.#log.firstReferableSequence);
+    }
     return pressure.kind === 'slow' ? pressure.delayMs : 0;
   }
 

@@ -40,7 +40,7 @@ interface ReplayedValue {
 export class ReplayWindow {
   readonly #values: ReplayedValue[] = [];
   #count = 0;
-  /** These are views, so they take at most the memory of the segment. */
+  /** These views keep the read buffers and shared values alive: at most twice the segment. */
   readonly #largeValues = new Map<string, Buffer>();
 
   /** `end` is the value, or the suffix that it shares. */

@@ -25,6 +25,12 @@ import { ARENA_BYTES_MAX } from './record-arena.ts';
 import { BLOCK_OVERHEAD_BYTES } from './suffix-blocks.ts';
 
 /**
+ * A replay into smaller memtables may have to store each shared suffix again. So a part of the
+ * suffix counts toward the fill of the memtable, which bounds that replay to this many memtables.
+ */
+const REPLAY_GROWTH_MAX = 64;
+
+/**
  * Memory overhead of a change beyond its key and value, including the index. Measured with 1 M keys
  * and rounded up.
  */
@@ -149,8 +155,12 @@ export class MemtableStack implements ChangeTarget {
     return this.#flushed;
   }
 
-  /** Sets CommonSuffix.found for the changes of a write. See Memtable.hasSuffix(). */
-  findSuffixes(changes: readonly Change[], sequenceMin: number): void {
+  /**
+   * Sets CommonSuffix.found for the changes of a write; see Memtable.hasSuffix(). Returns how many
+   * bytes the write certainly saves. Only the first suffix counts, because it may claim a block.
+   */
+  findSuffixes(changes: readonly Change[], sequenceMin: number): number {
+    let savedBytes: number | undefined;
     for (let index = 0; index < changes.length; index++) {
       const change = changes[index] as Change;
       if (change.kind !== 'put' || !(change.excerpt instanceof CommonSuffix)) continue;
@@ -160,12 +170,16 @@ export class MemtableStack implements ChangeTarget {
         !writesKey(changes.slice(0, index), key) &&
         this.#active.hasSuffix(key, suffix, sequenceMin);
       change.excerpt.found = isFound ? suffix : undefined;
+      savedBytes ??= this.#active.hasBlockFor(change, change.excerpt) ? suffix.length : 0;
     }
+    return savedBytes ?? 0;
   }
 
   apply(change: ChangeView, sequence: number): void {
     this.#makeRoom(this.#active.bytesFor(change) + CHANGE_OVERHEAD_BYTES, sequence);
     this.#activeBytes += this.#active.bytesFor(change) + CHANGE_OVERHEAD_BYTES;
+    const suffix = change.suffix?.found;
+    if (suffix !== undefined) this.#activeBytes += Math.ceil(suffix.length / REPLAY_GROWTH_MAX);
     this.#active.apply(change, sequence);
     this.summary.apply(change);
   }

@@ -20,7 +20,7 @@ import { assert } from '../../base/assert.ts';
 import { SLOT_COUNT } from '../../base/ids.ts';
 import type { ChangeView } from '../change-view.ts';
 import type { SampledKey, SampleRequest, ScanLimits, ScanRange, StoredSpan } from '../engine.ts';
-import type { EngineKey } from '../engine-key.ts';
+import type { CommonSuffix, EngineKey } from '../engine-key.ts';
 import { KeySpan, SUFFIX_BYTES_MIN } from '../engine-key.ts';
 import {
   type EntryKind,
@@ -165,6 +165,13 @@ export class Memtable {
     if ((this.#blocks.sharedBytesOf(key) ?? suffix.length) !== suffix.length) return false;
     const { sequence, value } = this.#arena.entryAt(key);
     return sequence >= sequenceMin && value.subarray(-suffix.length).equals(suffix);
+  }
+
+  /** Whether a put of the key would store only its prefix. */
+  hasBlockFor(at: EngineKey, suffix: CommonSuffix): boolean {
+    const key = this.#find(this.#lookupKey.of(at));
+    const source = this.#find(this.#lookupKey.of(suffix.key));
+    return this.#blocks.hasBlockFor({ key, source, suffix });
   }
 
   /** A suffix that was not found gets a block too, because the next put is likely to share it. */

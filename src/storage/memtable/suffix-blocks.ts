@@ -53,10 +53,14 @@ export class SuffixBlocks {
     if (this.#blocks.size > 0) this.#blocks.delete(key);
   }
 
+  hasBlockFor(put: Omit<SuffixPut, 'change'>): boolean {
+    return this.#findBlock(put) !== undefined;
+  }
+
   /** A prefix counts although it is overwritten in place, because it takes space in the log. */
   bytesFor(put: SuffixPut): number {
     const { offset } = put.suffix;
-    if (this.#findBlock(put) !== undefined) return offset + REFERENCE_BYTES;
+    if (this.hasBlockFor(put)) return offset + REFERENCE_BYTES;
     return offset + suffixOf(put).length + BLOCK_OVERHEAD_BYTES;
   }
 
@@ -73,7 +77,7 @@ export class SuffixBlocks {
     if (source !== 0 && !this.#blocks.has(source)) this.#blocks.set(source, block);
   }
 
-  #findBlock({ key, source, suffix }: SuffixPut): Block | undefined {
+  #findBlock({ key, source, suffix }: Omit<SuffixPut, 'change'>): Block | undefined {
     const block = this.#blocks.get(source);
     if (block === undefined || block.suffixBytes !== suffix.found?.length) return undefined;
     const isFree = suffix.offset === 0 || block.owner === 0 || block.owner === key;
