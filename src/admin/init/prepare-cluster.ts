@@ -99,7 +99,8 @@ export async function addNodes(hosts: string, { out, days }: InitOptions): Promi
     if (repeated !== undefined) {
       const fix =
         `Nothing was changed. Use the folder ${join(out, repeated.name)}. If that node has left ` +
-        `the cluster, first add "${repeated.name}" to the list gone in ${join(out, FILES.inventory)}.`;
+        `the cluster, first add "${repeated.name}" to the list gone in ` +
+        `${join(out, FILES.inventory)}.`;
       throw badOption(`${repeated.listen} is already prepared, as ${repeated.name}`, fix);
     }
     refuseFormerNames(written, earlier);
@@ -119,8 +120,9 @@ export async function addNodes(hosts: string, { out, days }: InitOptions): Promi
     }
     if (hasSeveralDataCenters(members) && template.gossip !== 'wan') {
       warnings.push(
-        'gossip is set for a local network; if the data centers are far apart, set gossip = "wan" ' +
-          `in each ${FILES.config}, in ${out} and on the servers, and restart one node at a time`,
+        'gossip is set for a local network; if the data centers are far apart, set ' +
+          `gossip = "wan" in each ${FILES.config}, in ${out} and on the servers, and restart ` +
+          'one node at a time',
       );
     }
     const prepared = { inventory, written, expiry: computeExpiry(authority, days), warnings };
