@@ -13,7 +13,7 @@ const WITHIN_RUNNER: readonly Rule[] = [
 ];
 const OUTSIDE_RUNNER: readonly Rule[] = [
   [/^replication\/tombstone-gc\//, 'purging'],
-  [/^server\//, 'clients'],
+  [/^(server|server-state|sessions|routing|services|auth|diagnostics|reports)\//, 'clients'],
   [/^(leader|raft)\//, 'rounds'],
 ];
 /** Frames and syncs begin in callbacks of their own, so no caller shows what they serve. */
