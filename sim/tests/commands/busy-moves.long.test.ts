@@ -1,6 +1,6 @@
 // MOVE takes several steps, between which other clients may write its key.
 
-import { deepEqual, match } from 'node:assert/strict';
+import { deepEqual, equal, match } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyspaceNumber } from '../../../src/base/ids.ts';
 import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
@@ -25,5 +25,47 @@ for (const increment of ['INCR k', 'HINCRBY k field 1']) {
       ['EXISTS', 'k'],
     ]);
     deepEqual([await s.send('n3', ...words), targetCount], [count + 1, 0]);
+  });
+
+  test(`a MOVE loses no ${increment} of its target`, async () => {
+    const s = await PageScenario.begin(3, { keyspaces: [DEFAULT_KEYSPACE, SECOND] });
+    const words = increment.split(' ');
+    const target = s.cluster.connect('n3');
+    await s.world.settle(target.send('SELECT', 1));
+    await s.send('n1', ...words);
+    let isMoving = true;
+    const writers = ['n1', 'n1'].map(async (name) => {
+      for (const client = s.cluster.connect(name); isMoving; ) await client.send(...words);
+    });
+    const writeCopy = async () => {
+      const script = "return redis.call('EXISTS', KEYS[1]) == 1 and redis.call(unpack(ARGV))";
+      for (;;) {
+        const count = await target.send('EVAL', script, 1, 'k', ...words);
+        if (typeof count === 'number') return count;
+      }
+    };
+    const writing = writeCopy();
+    match(await s.errorOf('n2', 'MOVE', 'k', 1), /INDETERMINATE/);
+    isMoving = false;
+    const [count] = await s.world.settle(Promise.all([writing, ...writers]));
+    equal(await s.world.settle(target.send(...words)), count + 1);
+  });
+}
+
+for (const command of ['HSET k # v', 'SADD k #', 'ZADD k 1 #', 'RPUSH k #', 'XADD k * # v']) {
+  test(`a MOVE recognizes its copy of a large key beside ${command}`, async () => {
+    const s = await PageScenario.begin(3, { keyspaces: [DEFAULT_KEYSPACE, SECOND] });
+    const wordsOf = (n: number) => command.replace('#', `${n}`.padEnd(60, '.')).split(' ');
+    await s.sendAll(
+      'n1',
+      Array.from({ length: 300 }, (_, n) => wordsOf(n)),
+    );
+    const write = async () => {
+      const client = s.cluster.connect('n1');
+      for (let n = 300; n < 330; n++) await client.send(...wordsOf(n));
+    };
+    const writing = write();
+    equal(await s.send('n2', 'MOVE', 'k', 1), 1);
+    await s.world.settle(writing);
   });
 }

@@ -70,9 +70,14 @@ export async function renameInSteps(call: Call, onlyIfAbsent: boolean): Promise<
     const put = await keys.write(
       to,
       { kind: 'put', value, expiresAt },
-      onlyIfAbsent ? { condition, context: written?.context } : { returnPrevious: true },
+      onlyIfAbsent || written ? { condition, context: written?.context } : { returnPrevious: true },
     );
     if (isFailedWrite(put)) return writeFailedReply(put);
+    if (put.kind === 'condition-failed' && written && !onlyIfAbsent) {
+      // Another client has written the target, so an undo must restore that value.
+      written = undefined;
+      continue;
+    }
     if (put.kind === 'condition-failed') return onlyIfAbsent ? 0 : runAtomically(call);
     written = { context: put.context, original: written ? written.original : put.previous };
     const deletion = await keys.write(
@@ -85,7 +90,7 @@ export async function renameInSteps(call: Call, onlyIfAbsent: boolean): Promise<
     publishRename(keys, call);
     return onlyIfAbsent ? 1 : OK;
   }
-  return (await undo(keys, to, written as TargetWrite)) ? TOO_BUSY : NOT_UNDONE;
+  return written === undefined || (await undo(keys, to, written)) ? TOO_BUSY : NOT_UNDONE;
 }
 
 /**
@@ -133,9 +138,10 @@ export async function copyInSteps(call: Call, target: Target): Promise<Reply> {
   if (live === undefined) return 0;
   if ('reply' in live) return live.reply;
   if (live.isCollection && keyspace === call.keyspace) return runAtomically(call);
-  const copied = await writeCopy(call, live, target);
-  if (copied === 1) call.effects.events.publish('copy_to', keyspace, key);
-  return copied;
+  const copy = await writeCopy(call, live, target);
+  if ('reply' in copy) return copy.reply;
+  call.effects.events.publish('copy_to', keyspace, key);
+  return 1;
 }
 
 interface Target {
@@ -144,54 +150,74 @@ interface Target {
   readonly replaces: boolean;
 }
 
-/** Copies the command's first key, whose value is `live`. Returns 1, 0 or an error. */
-async function writeCopy(call: Call, live: LiveValue, target: Target): Promise<Reply> {
+/** Identifies the copy of a string by its version, and that of a collection by its contents. */
+type WrittenCopy = { readonly context: VersionVector } | { readonly payload: Buffer };
+
+/** Copies the command's first key, whose value is `live`. Otherwise the reply is 0 or an error. */
+async function writeCopy(
+  call: Call,
+  live: LiveValue,
+  target: Target,
+): Promise<WrittenCopy | { readonly reply: Reply }> {
   const { keyspace, key, replaces } = target;
   const { value, expiresAt } = live;
-  if (call.transaction !== undefined && keyspace !== call.keyspace) return IN_TRANSACTION;
+  if (call.transaction !== undefined && keyspace !== call.keyspace)
+    return { reply: IN_TRANSACTION };
   if (!live.isCollection) {
     const keys = new KeyAccess({ ...call, keyspace }, 'none');
     const options = replaces ? {} : ({ condition: 'absent' } as const);
     const put = await keys.write(key, { kind: 'put', value, expiresAt }, options);
-    if (put.kind === 'ok') keys.publish('new', key);
-    return writtenCount(put);
+    if (put.kind !== 'ok') return { reply: writtenCount(put) };
+    keys.publish('new', key);
+    return { context: put.context };
   }
   const payload = await dumpKey(call, call.args[1] as Buffer);
-  if (!Buffer.isBuffer(payload)) return payload ?? 0;
+  if (!Buffer.isBuffer(payload)) return { reply: payload ?? 0 };
   const words = [key, String(expiresAt), payload, 'ABSTTL', ...(replaces ? ['REPLACE'] : [])];
   const reply = await restore(callOf({ ...call, keyspace }, 'restore', words));
-  if (!isError(reply)) return 1;
-  return reply.text.startsWith('BUSYKEY') ? 0 : reply;
+  if (!isError(reply)) return { payload };
+  return { reply: reply.text.startsWith('BUSYKEY') ? 0 : reply };
 }
 
+/** Each attempt either moves the key or takes its copy back, and never overwrites the target. */
 export async function moveInSteps(call: Call, keyspace: KeyspaceNumber): Promise<Reply> {
   const key = call.args[1] as Buffer;
   const source = new KeyAccess(call, 'none');
-  const target = new KeyAccess({ ...call, keyspace }, 'none');
-  let isCopied = false;
+  const targetCall = { ...call, keyspace };
   for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
     const live = await readNewest(source, key);
-    if (live === undefined) {
-      return isCopied && isFailedWrite(await target.write(key, { kind: 'delete' }))
-        ? NOT_UNDONE
-        : 0;
-    }
+    if (live === undefined) return 0;
     if ('reply' in live) return live.reply;
-    const refusal = isCopied ? undefined : await probeSource(source, key, live.receipt);
+    const refusal = await probeSource(source, key, live.receipt);
     if (refusal !== undefined) return refusal;
-    const copied = await writeCopy(call, live, { keyspace, key, replaces: isCopied });
-    if (copied === 0 && isCopied) continue;
-    if (copied !== 1) return copied;
-    isCopied = true;
+    const copy = await writeCopy(call, live, { keyspace, key, replaces: false });
+    if ('reply' in copy) return copy.reply;
     const unchanged = { condition: 'unchanged', context: live.context } as const;
     const deletion = await source.write(key, { kind: 'delete' }, unchanged);
     if (isFailedWrite(deletion)) return sourceRemainsReply(deletion);
-    if (deletion.kind !== 'ok') continue;
-    source.publish('move_from', key);
-    target.publish('move_to', key);
-    return 1;
+    if (deletion.kind === 'ok') {
+      source.publish('move_from', key);
+      new KeyAccess(targetCall, 'none').publish('move_to', key);
+      return 1;
+    }
+    if (!(await deleteCopy(targetCall, key, copy))) return NOT_UNDONE;
   }
-  return isFailedWrite(await target.write(key, { kind: 'delete' })) ? NOT_UNDONE : TOO_BUSY;
+  return TOO_BUSY;
+}
+
+/** Returns false if another client has written the copy, or if the delete fails. */
+async function deleteCopy(call: Call, key: Buffer, copy: WrittenCopy): Promise<boolean> {
+  const keys = new KeyAccess(call, 'none');
+  const live = await readNewest(keys, key);
+  if (live === undefined) return true;
+  if ('reply' in live) return false;
+  if ('payload' in copy) {
+    const payload = await dumpKey(call, key);
+    if (!Buffer.isBuffer(payload) || !payload.equals(copy.payload)) return false;
+  }
+  const { context } = 'context' in copy ? copy : live;
+  const deletion = await keys.write(key, { kind: 'delete' }, { condition: 'unchanged', context });
+  return deletion.kind === 'ok';
 }
 
 /** Replaces the target of a BITOP that is also a source, and returns its new length. */
