@@ -488,7 +488,7 @@ export class Executor implements Leadership, PacedLeader, BatchScheduler, Watche
     this.#batch = undefined;
     const { left, proposals, reads, runMs } = batch;
     const isFull = reads.hasLoaded || left.length > 0;
-    this.leader.pacer.noteRun(this.#pace, { isFull, runMs });
+    this.leader.pacer.noteRun(this.#pace, { clientCount: countClients(proposals), isFull, runMs });
     this.#batchSize = nextBatchSize(this.#batchSize, {
       end,
       keptCount: proposals.length,
@@ -610,6 +610,17 @@ export class Executor implements Leadership, PacedLeader, BatchScheduler, Watche
     if (!isWaiting && this.leader.log.finished === lastOf(this.#group.log))
       this.#completeRetirement(this.#retirement);
   }
+}
+
+/** The proposals that a client has sent together are adjacent. */
+function countClients(proposals: readonly Proposal[]): number {
+  let count = 0;
+  let previous: Proposal | undefined;
+  for (const proposal of proposals) {
+    if (proposal.queue !== previous?.queue) count += 1;
+    previous = proposal;
+  }
+  return count;
 }
 
 function isCommand(proposal: Proposal): boolean {

@@ -24,6 +24,12 @@ const PERIOD_MS = 100;
 /** A node counts as busy from this utilization on. Larger batches lower it by about a third. */
 const BUSY_SHARE = 0.35;
 /**
+ * With this many clients in an average batch, a lower utilization counts as busy. Their commands
+ * wait for each other anyway, and nodes that share their cores never reach a high utilization.
+ */
+const MANY_CLIENTS = 3;
+const BUSY_SHARE_WITH_MANY_CLIENTS = 0.15;
+/**
  * A wave waits at most this long for its batches, and the next wave does not wait for the groups
  * that took longer. A saturated node needs about half of it.
  */
@@ -45,6 +51,7 @@ export interface PacedLeader {
 }
 
 export interface EndedRun {
+  readonly clientCount: number;
   readonly runMs: number;
   /** Whether the batch has waited for the disk, or has had no room for all its proposals. */
   readonly isFull: boolean;
@@ -82,12 +89,17 @@ export class Pacer {
   #timer: Timer | undefined;
 
   #isBusy = false;
-  /** The start of the current period, and the busy time of the event loop until then. */
-  readonly #period: { sinceMs: number; busyBeforeMs: number };
+  /** The start of the current period, and its batches with the sum of their clients. */
+  readonly #period: { sinceMs: number; busyBeforeMs: number; batches: number; clients: number };
 
   constructor(clock: Clock) {
     this.#clock = clock;
-    this.#period = { sinceMs: clock.monotonicMs(), busyBeforeMs: clock.busyMs() };
+    this.#period = {
+      sinceMs: clock.monotonicMs(),
+      busyBeforeMs: clock.busyMs(),
+      batches: 0,
+      clients: 0,
+    };
   }
 
   /** Schedules a batch of a leader that is ready. The leader asks again after each commit. */
@@ -133,26 +145,32 @@ export class Pacer {
   }
 
   /** Overlapping batches hide round trips, which matters more if they are large or go far. */
-  noteRun(pace: Pace, { isFull, runMs }: EndedRun): void {
-    this.#measureLoad();
+  noteRun(pace: Pace, { clientCount, isFull, runMs }: EndedRun): void {
+    this.#measureLoad(clientCount);
     const isLarge = isFull || runMs >= LARGE_BATCH_MS;
     pace.joinsWaves = this.#isBusy && !isLarge && pace.leader.hasMajorityNearby;
   }
 
   /** Begins a wave of the batches that this node coordinates across groups. */
   beginCoordinatedWave(options: WaveOptions): Wave {
-    this.#measureLoad();
+    this.#measureLoad(options.clientCount);
     return new Wave(this.#clock, options, this.#isBusy);
   }
 
-  #measureLoad(): void {
+  #measureLoad(clientCount: number): void {
     const period = this.#period;
+    period.batches += 1;
+    period.clients += clientCount;
     const passedMs = this.#clock.monotonicMs() - period.sinceMs;
     if (passedMs < PERIOD_MS) return;
     const busyMs = this.#clock.busyMs() - period.busyBeforeMs;
-    this.#isBusy = busyMs >= BUSY_SHARE * passedMs;
+    const hasManyClients = period.clients >= MANY_CLIENTS * period.batches;
+    this.#isBusy =
+      busyMs >= (hasManyClients ? BUSY_SHARE_WITH_MANY_CLIENTS : BUSY_SHARE) * passedMs;
     period.sinceMs += passedMs;
     period.busyBeforeMs += busyMs;
+    period.batches = 0;
+    period.clients = 0;
   }
 
   #scheduleWave(): void {
