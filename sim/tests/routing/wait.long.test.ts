@@ -89,6 +89,10 @@ test('WAIT counts the group with the fewest copies of a write across groups', as
   deepEqual(await send(client, 'WAIT 2 1000'), [2]);
   cluster.crash(victim);
   await world.runFor(5_000);
-  await send(client, ...write);
-  deepEqual(await send(client, 'WAIT 2 1000'), [1]);
+  // The groups commit concurrently, so either group may respond first.
+  for (const name of cluster.names.filter((each) => each !== victim)) {
+    const writer = cluster.connect(name);
+    await send(writer, ...write);
+    deepEqual(await send(writer, 'WAIT 2 1000'), [1]);
+  }
 });
