@@ -123,7 +123,8 @@ async function followOutput(t: TestContext, install: string): Promise<void> {
     match(await admin.run(`${LOGIN}kvorum get greeting --url 'rediss://${host}:7001'`), /^hello$/m);
     await admin.run(`curl -fg --cacert cluster/ca.pem 'https://${host}:8001/readyz'`);
   }
-  match(await admin.run(`${LOGIN}kvorum keyspace list`), /default +3 +2 +2/);
+  // The cluster is healthy already while the third server gets its copies.
+  await untilPrinted(admin, `${LOGIN}kvorum keyspace list`, /default +3 +2 +2/);
 }
 
 function untilHealthy(admin: Machine, nodes: number): Promise<void> {
