@@ -12,7 +12,9 @@ import { corruption } from '../storage/storage-errors.ts';
 import { Acceptor, type KnownDecisions, readVote, type Vote, votePut } from './acceptor.ts';
 
 const VOTE: Vote = {
-  ...{ birth: 4_660, epoch: 4, promised: { counter: 2, node: 7 } },
+  birth: 4_660,
+  epoch: 4,
+  promised: { counter: 2, node: 7 },
   accepted: { ballot: { counter: 1, node: 5 }, value: Buffer.from('any') },
 };
 const NOTHING_DECIDED: KnownDecisions = {

@@ -65,7 +65,10 @@ function slotsIn(stage: number, { placement }: AgreedTopology): number {
  */
 function migrationSteps(progress: Partial<Progress>): AgreedTopology[] {
   const all = {
-    ...{ handedOver: SlotSet.ALL, heldUp: SlotSet.NONE, lastOf: () => 1, tranche: SLOT_COUNT },
+    handedOver: SlotSet.ALL,
+    heldUp: SlotSet.NONE,
+    lastOf: () => 1,
+    tranche: SLOT_COUNT,
     ...progress,
   };
   const found = [joining()];

@@ -18,7 +18,8 @@ import {
   sumOf,
 } from './server-requests.ts';
 
-const [news, other] = [Buffer.from('news'), Buffer.from([255, 0])];
+const news = Buffer.from('news');
+const other = Buffer.from([255, 0]);
 
 class RecordingListener implements Listener {
   listening: Listener['listening'];
