@@ -49,7 +49,7 @@ export async function reservePorts(count: number, start = randomInt(BLOCKS)): Pr
 }
 
 /** Whether all ports of `count` consecutive nodes are free. `first` is the first Redis port. */
-export async function arePortsFree(first: number, count: number): Promise<boolean> {
+async function arePortsFree(first: number, count: number): Promise<boolean> {
   for (const offset of OFFSETS) {
     const ports = Array.from({ length: count }, (_, i) => first + offset + i);
     if ((await firstTakenPort(ports)) !== undefined) return false;
