@@ -12,7 +12,7 @@ const TMPFS = 0x0102_1994;
  */
 const LOAD_AT_START = (loadavg()[0] as number).toFixed(1);
 
-/** For example `8 × Processor X, 24 GiB, Linux 6.1, Node.js 26.10.0, Kvorum 0.3.0, …`. */
+/** For example `8 × Processor X, 24 GiB, Linux 6.1, Node.js 26.10.0, Kvorum 0.4.0, …`. */
 export function describeMachine(): string {
   const processors = cpus();
   return [

@@ -28,8 +28,8 @@ Examples:
   $ kvorum status
   Cluster 554aac8ab1cb, epoch 1, as n1 sees it
   Node  State         Address         Release    Keys  Data on disk  Busy  Slots held
-  n1    up            127.0.0.1:7001  0.3.0    10,014        2.1 MB   34%      100.0%
-  n2    up            127.0.0.1:7002  0.3.0    10,014        2.1 MB   31%      100.0%
+  n1    up            127.0.0.1:7001  0.4.0    10,014        2.1 MB   34%      100.0%
+  n2    up            127.0.0.1:7002  0.4.0    10,014        2.1 MB   31%      100.0%
   n3    down for 3 s  127.0.0.1:7003  –             –             –     –           –
   Degraded: 2 of 3 nodes up, every slot is served
   Data: 10,014 keys, each counted once; 4.2 MB with all copies
