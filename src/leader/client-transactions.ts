@@ -2,6 +2,7 @@
 // and without a promise or a closure for each transaction.
 
 import { KvorumError } from '../base/errors.ts';
+import { appendTo } from '../base/short-lists.ts';
 import {
   type SubmittedOutcome,
   TRANSACTION_BYTES_MAX,
@@ -10,7 +11,6 @@ import {
 import { refuseDropped } from '../protocol/keyspace.ts';
 import type { Meters } from '../replication/fast-path/batch-dependencies.ts';
 import type { ReplicationContext } from '../replication/replica/context.ts';
-import { appendTo } from './log/short-lists.ts';
 import type { Proposal, ProposalResult, Submitter } from './proposals/proposal.ts';
 import type { ReplicatedLog } from './replicated-log.ts';
 

@@ -94,7 +94,7 @@ export function withEntry(log: LogState, entry: LogEntry): LogState {
   assert(termOf(entry.position) === log.term, 'a leader appends only in its own term');
   assert(entry.position > lastOf(log), 'positions ascend');
   assert(entry.epoch >= epochOf(log), 'the epochs of a log never decrease');
-  return { ...log, entries: log.entries.concat([entry]) };
+  return { ...log, entries: log.entries.concat(entry) };
 }
 
 /** Removes the entries up to `position`. */

@@ -36,11 +36,9 @@ export function stepDown({ actions, raft }: Step, why: string): void {
 export function applyCommitted({ actions, raft }: Step): void {
   const { applied, committed, isApplying, log } = raft;
   if (isApplying) return;
-  const entries = log.entries.slice(
-    countUpTo(log.entries, applied),
-    countUpTo(log.entries, committed),
-  );
-  if (entries.length === 0) return;
+  const from = countUpTo(log.entries, applied);
+  const to = countUpTo(log.entries, committed);
+  if (from === to) return;
   raft.isApplying = true;
-  actions.push({ kind: 'apply', entries });
+  actions.push({ kind: 'apply', entries: log.entries.slice(from, to) });
 }

@@ -271,9 +271,15 @@ export type Action =
   | { readonly kind: 'progress' }
   | { readonly kind: 'stepped-down'; readonly why: string };
 
+/** Takes the actions of a step. */
+export interface ActionList {
+  push(action: Action): void;
+  unshift(action: Action): void;
+}
+
 /** A step while it runs: the state that it changes, and the actions so far. */
-export interface Step {
+export interface Step<Actions extends ActionList = ActionList> {
   readonly raft: Raft;
   readonly view: View;
-  readonly actions: Action[];
+  readonly actions: Actions;
 }

@@ -13,6 +13,7 @@
 // marks stand in for a majority, but for no further copies. key-marks.ts protects the requests that
 // are under way at that moment.
 
+import { appendTo } from '../base/short-lists.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
 import type { Intent, TransactionId } from '../protocol/messages/commit-messages.ts';
 import type { LogEntry } from '../protocol/messages/log-messages.ts';
@@ -61,8 +62,9 @@ export function shownBy({ applied, matched }: Progress): number {
 
 /** Returns the members that have durably applied the entry at `position`. */
 export function membersWith({ followers, own }: Leader, position: number): MemberIndex[] {
-  const members = own.applied >= position ? [own.member] : [];
-  for (const { applied, member } of followers) if (applied >= position) members.push(member);
+  let members = own.applied >= position ? [own.member] : [];
+  for (const { applied, member } of followers)
+    if (applied >= position) members = appendTo(members, member);
   return members;
 }
 
@@ -71,13 +73,13 @@ export function membersWith({ followers, own }: Leader, position: number): Membe
  */
 export function copiesOf({ id, leader }: Raft, position: number, view: View): MemberIndex[] {
   const { followers, own } = leader as Leader;
-  const members = membersWith(leader as Leader, position);
+  let members = membersWith(leader as Leader, position);
   const majority = majorityOf(id.members, view);
   if (members.length >= majority) return members;
   for (let at = 0; at <= followers.length; at++) {
     const each = at === 0 ? own : followers[at - 1]!;
     const isMarking = each.applied < position && shownBy(each) >= position;
-    if (isMarking && members.length < majority) members.push(each.member);
+    if (isMarking && members.length < majority) members = appendTo(members, each.member);
   }
   return members;
 }

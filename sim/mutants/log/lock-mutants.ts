@@ -72,7 +72,7 @@ export const LOCK_MUTANTS: readonly Mutant[] = [
   {
     name: 'a follower confirms no entry while it applies a large entry',
     file: 'src/leader/log/apply.ts',
-    text: 'onPause();',
+    text: 'this.#onPause(group);',
     becomes: '',
   },
   {

@@ -10,6 +10,7 @@ import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
+import { appendTo } from '../../base/short-lists.ts';
 import {
   DEFAULT_WAITER_RULE,
   mustYield,
@@ -19,7 +20,6 @@ import type { LockedKey } from '../../protocol/messages/commit-messages.ts';
 import type { Result } from '../../protocol/messages/log-commands.ts';
 import { readStrings } from '../../protocol/string-values.ts';
 import { Wakeup } from '../blocking/wait-queue.ts';
-import { appendTo } from '../log/short-lists.ts';
 import { runPageTask } from '../maintenance/page-tasks.ts';
 import { type Proposal, waitOf } from '../proposals/proposal.ts';
 import type { BatchKeys } from '../write-set/batch-keys.ts';

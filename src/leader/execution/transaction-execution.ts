@@ -4,6 +4,7 @@
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
+import { appendTo } from '../../base/short-lists.ts';
 import { positionIn } from '../../causality/position.ts';
 import { liveSiblings } from '../../causality/siblings.ts';
 import { commandLimits } from '../../datatypes/command-memory.ts';
@@ -26,7 +27,6 @@ import type { WriteRequest } from '../../protocol/request.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
 import { hasExpiringHead } from '../../replication/replica/expiry/expiring-head.ts';
 import { slotOf } from '../../ring/slot.ts';
-import { appendTo } from '../log/short-lists.ts';
 import { expireFields } from '../maintenance/expire-fields.ts';
 import type { Proposal, ProposalQueue } from '../proposals/proposal.ts';
 import type { BatchKeys } from '../write-set/batch-keys.ts';

@@ -5,6 +5,7 @@
 
 import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
+import { appendTo } from '../../base/short-lists.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { CommitRecord } from '../../protocol/messages/commit-messages.ts';
 import type { Barrier, Result } from '../../protocol/messages/log-commands.ts';
@@ -19,7 +20,6 @@ import { encodeReplies, highestOf, lookupOf } from '../execution/entry-replies.t
 import type { LeaderState } from '../execution/leader-state.ts';
 import type { Group } from '../log/group.ts';
 import type { Attempt } from '../log/remembered-replies.ts';
-import { appendTo } from '../log/short-lists.ts';
 import type { Proposal } from '../proposals/proposal.ts';
 import { awaitedCopiesOf, hasCopies, isMetByMajority } from '../proposals/required-copies.ts';
 import type { EncodedWrites } from '../write-set/overlay.ts';

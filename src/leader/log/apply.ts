@@ -4,7 +4,6 @@
 //
 // Invariant: only committed entries become objects. Whatever repair spreads is therefore final.
 
-import type { KeyspaceNumber } from '../../base/ids.ts';
 import { sleep } from '../../host/host.ts';
 import { ItemReader } from '../../protocol/messages/batch-items.ts';
 import type { LogEntry } from '../../protocol/messages/log-messages.ts';
@@ -12,6 +11,7 @@ import { DeferredItems } from '../../replication/fast-path/key-loads.ts';
 import { FastPathCopies, ON_DISK } from '../../replication/replica/fast-path-copies.ts';
 import { isCorruption } from '../../storage/engine.ts';
 import { CommonSuffix, type Excerpt } from '../../storage/engine-key.ts';
+import type { Group } from './group.ts';
 import type { LogContext } from './log-context.ts';
 import type { StoredItems } from './log-store.ts';
 
@@ -36,22 +36,24 @@ interface Step {
 export class Applier {
   readonly #context: LogContext;
   readonly #copies: FastPathCopies;
+  readonly #onPause: (group: Group) => void;
 
-  constructor(context: LogContext) {
+  /** `onPause` is called between the steps of a large entry. */
+  constructor(context: LogContext, onPause: (group: Group) => void) {
+    this.#onPause = onPause;
     this.#context = context;
     this.#copies = new FastPathCopies(context, context.replica);
   }
 
   /**
    * Returns undefined if all objects were merged at once. They are visible then, but not yet
-   * durable. Calls `onPause` between the steps of a large entry. Throws or rejects with the errors
-   * of Engine.write.
+   * durable. Throws or rejects with the errors of Engine.write.
    */
-  apply(keyspace: KeyspaceNumber, entry: LogEntry, onPause: () => void): Promise<void> | undefined {
-    return this.#applyRest(new ItemReader(keyspace, entry.items), entry, onPause);
+  apply(group: Group, entry: LogEntry): Promise<void> | undefined {
+    return this.#applyRest(group, new ItemReader(group.id.keyspace, entry.items), entry);
   }
 
-  #applyRest(reader: ItemReader, entry: LogEntry, onPause: () => void): Promise<void> | undefined {
+  #applyRest(group: Group, reader: ItemReader, entry: LogEntry): Promise<void> | undefined {
     const isLarge = entry.items.length > LARGE_ENTRY_BYTES;
     const countMax = isLarge ? STEP_OBJECTS.large : STEP_OBJECTS.batch;
     const step: Step = { epoch: entry.epoch, merges: [], deferred: undefined, excerpts: [] };
@@ -62,8 +64,8 @@ export class Applier {
       if (count < countMax) continue;
       const pause = sleep(this.#context.clock, 0);
       return Promise.all([pause, this.#finish(step)]).then(() => {
-        onPause();
-        return this.#applyRest(reader, entry, onPause);
+        this.#onPause(group);
+        return this.#applyRest(group, reader, entry);
       });
     }
     return this.#finish(step);

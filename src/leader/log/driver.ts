@@ -16,7 +16,7 @@ import type { AppendRequest, LogEntry } from '../../protocol/messages/log-messag
 import { hasNews, NO_ITEMS } from '../../raft/leader.ts';
 import { bytesOf, lastOf } from '../../raft/log-state.ts';
 import { isOpenOffer } from '../../raft/offer.ts';
-import { isTransient, paceOf, step, stepInPlace } from '../../raft/raft.ts';
+import { copyOf, isTransient, paceOf, stepInPlace } from '../../raft/raft.ts';
 import type {
   Action,
   Input,
@@ -31,6 +31,7 @@ import { markedEntriesOf, markedIntentsOf } from '../../raft/visibility.ts';
 import { transferMs } from '../../replication/load/admission.ts';
 import type { SpaceUse } from '../../storage/engine-key.ts';
 import { AbridgedAppends } from './abridged-appends.ts';
+import { ActionStack } from './action-stack.ts';
 import { Applier } from './apply.ts';
 import type { Candidacy, Group } from './group.ts';
 import type { LogContext } from './log-context.ts';
@@ -56,6 +57,7 @@ export class Driver {
   readonly #context: LogContext;
   readonly #replies: RememberedReplies;
   readonly #applier: Applier;
+  readonly #actions = new ActionStack();
   /** The groups that have something to send at the end of the event-loop tick. */
   #sending = new Set<Group>();
   /** The groups that get the next tick of each pace. */
@@ -68,7 +70,7 @@ export class Driver {
   constructor(context: LogContext, replies: RememberedReplies) {
     this.#context = context;
     this.#replies = replies;
-    this.#applier = new Applier(context);
+    this.#applier = new Applier(context, (group) => this.step(group, { kind: 'apply-paused' }));
     this.appends = new AbridgedAppends(context);
   }
 
@@ -83,25 +85,35 @@ export class Driver {
    * in which case nothing has changed.
    */
   step(group: Group, input: Input, use: SpaceUse = 'drop'): void {
-    const { applied, log } = group.raft;
-    const takeStep = isTransient(group.raft, input) ? stepInPlace : step;
-    const { actions, raft } = takeStep(group.raft, input, group.view);
-    assert(group.log === log, 'the disk takes a change of the log before the group does');
-    const first = actions[0];
-    const isSkipping = actions.some(isSkip);
-    if (isSkipping) this.#recordSkip(group);
-    if (first?.kind === 'persist') this.#context.logs.save(group.stored, first.log, use);
-    const hasOtherMarks = raft.log !== log || raft.applied !== applied;
-    group.raft = raft;
-    if (isSkipping) group.skipped = raft.applied;
-    if (hasOtherMarks) {
-      const { marks } = this.#context.replica;
-      if (isSkipping) marks.skip(group);
-      marks.follow(group, markedEntriesOf(raft));
-      marks.followIntents(group, markedIntentsOf(raft));
+    const actions = this.#actions;
+    const start = actions.beginStep();
+    try {
+      const { log, view } = group;
+      const { applied } = group.raft;
+      const raft = isTransient(group.raft, input) ? group.raft : copyOf(group.raft);
+      stepInPlace({ raft, view, actions }, input);
+      assert(group.log === log, 'the disk takes a change of the log before the group does');
+      const first = actions.at(start);
+      const isSkipping = actions.has('skipped');
+      if (isSkipping) this.#recordSkip(group);
+      if (first?.kind === 'persist') this.#context.logs.save(group.stored, first.log, use);
+      const hasOtherMarks = raft.log !== log || raft.applied !== applied;
+      group.raft = raft;
+      if (isSkipping) group.skipped = raft.applied;
+      if (hasOtherMarks) this.#updateMarks(group, isSkipping);
+      this.#schedule(group);
+      for (let at = start; at < actions.length; at++) this.#perform(group, actions.at(at)!);
+    } finally {
+      actions.endStep(start);
     }
-    this.#schedule(group);
-    for (const action of actions) this.#perform(group, action);
+  }
+
+  #updateMarks(group: Group, isSkipping: boolean): void {
+    const { raft } = group;
+    const { marks } = this.#context.replica;
+    if (isSkipping) marks.skip(group);
+    marks.follow(group, markedEntriesOf(raft));
+    marks.followIntents(group, markedIntentsOf(raft));
   }
 
   /** The marks of skipped entries do not survive a restart, so a start must wait instead. */
@@ -309,10 +321,9 @@ export class Driver {
   #apply(group: Group, entries: readonly LogEntry[]): void {
     group.applyingSinceMs = Math.min(group.applyingSinceMs, this.#context.clock.monotonicMs());
     let position = 0;
-    const onPause = () => this.step(group, { kind: 'apply-paused' });
     try {
       for (const entry of entries) {
-        const applying = this.#applier.apply(group.id.keyspace, entry, onPause);
+        const applying = this.#applier.apply(group, entry);
         if (applying !== undefined) {
           void this.#awaitApply(group, applying, { entry, previous: position });
           return;
@@ -415,10 +426,6 @@ export class Driver {
     group.replicatedMs = nowMs;
     this.step(group, { kind: 'tick', pace });
   }
-}
-
-function isSkip({ kind }: Action): boolean {
-  return kind === 'skipped';
 }
 
 function includes(later: OwnSynced, { applied, last, term }: OwnSynced): boolean {

@@ -22,6 +22,7 @@ import { ByteReader, ByteWriter, copyUnpooled } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { LOG_REFERENCES_RELEASE } from '../../base/release.ts';
+import { appendTo } from '../../base/short-lists.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
 import { readKeyspace, readMany } from '../../protocol/field-codec.ts';
 import { readGroupId, writeGroupId } from '../../protocol/group-id.ts';
@@ -175,7 +176,7 @@ export class LogStore {
     if (next === log.state) return;
     const cells = assignCells(log.cells, next.entries);
     scratch.clear();
-    const changes: Change[] = [
+    let changes: Change[] = [
       putOf(log.keys.header, encodeHeader(scratch, next), log.state === EMPTY_LOG),
     ];
     for (let cell = 0; cell < Math.max(cells.length, log.cells.length); cell++) {
@@ -186,7 +187,7 @@ export class LogStore {
         changes.push(removalOf(log.keys.ofValue(cell, index)));
       }
       if (entry === undefined) changes.push(removalOf(log.keys.ofCell(cell)));
-      else this.#addPuts(changes, { log, cell, entry });
+      else changes = this.#appendPuts(changes, { log, cell, entry });
     }
     log.sequence = this.#engine.write(changes, 0, use).sequence;
     log.state = next;
@@ -198,7 +199,8 @@ export class LogStore {
     return this.#storedItems.get(entry);
   }
 
-  #addPuts(changes: Change[], placed: PlacedEntry): void {
+  /** Returns the list to use from then on; see appendTo(). */
+  #appendPuts(changes: Change[], placed: PlacedEntry): Change[] {
     const { log, cell, entry } = placed;
     assert(entry.omitted === undefined, 'a log has only complete entries');
     const stored = abridge(entry);
@@ -209,10 +211,10 @@ export class LogStore {
     const source = this.#view?.hasRelease(LOG_REFERENCES_RELEASE) ? new SharedValue() : undefined;
     const values = listValuePuts(placed);
     if (source !== undefined) this.#storedItems.set(entry, { source, offset, values });
-    changes.push(
-      putOf(log.keys.ofCell(cell), w.view(start), log.cells[cell] === undefined, source),
-    );
-    for (const put of values) changes.push(put);
+    const put = putOf(log.keys.ofCell(cell), w.view(start), log.cells[cell] === undefined, source);
+    const extended = appendTo(changes, put);
+    for (const value of values) extended.push(value);
+    return extended;
   }
 
   /** Loads a record at startup. Other kinds of records in its keyspace are ignored. */

@@ -4,6 +4,7 @@
 import { assert } from '../../base/assert.ts';
 import type { Slot } from '../../base/ids.ts';
 import { LinkedList } from '../../base/linked-list.ts';
+import { appendTo } from '../../base/short-lists.ts';
 import type { Timer } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { sizeOfCommitPart } from '../../protocol/messages/commit-messages.ts';
@@ -18,7 +19,6 @@ import type { Coordination } from '../cross-group/coordination.ts';
 import { Executor } from '../leadership/executor.ts';
 import type { Group } from '../log/group.ts';
 import type { Groups } from '../log/groups.ts';
-import { appendTo } from '../log/short-lists.ts';
 import { ClientQueue, type QueueRouter } from '../proposals/client-queue.ts';
 import { Proposal, type RoutedRequest, type Submitter, waitOf } from '../proposals/proposal.ts';
 import { CoordinatedWindows } from './coordinated-windows.ts';

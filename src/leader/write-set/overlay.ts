@@ -1,5 +1,6 @@
 // The writes of a leader's entries that it has not applied yet. Later batches read through them.
 
+import { appendTo } from '../../base/short-lists.ts';
 import { type Renumbering, renumbered } from '../../causality/renumbering.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import type { RepeatedValue } from '../../protocol/messages/repeated-values.ts';
@@ -31,10 +32,10 @@ export function loggedObjectOf({ renumbering }: EncodedWrites, record: BatchReco
 
 export class Overlay {
   /** The oldest entry first. */
-  readonly #entries: { readonly position: number; readonly writes: EncodedWrites }[] = [];
+  #entries: { readonly position: number; readonly writes: EncodedWrites }[] = [];
 
   add(position: number, writes: EncodedWrites): void {
-    this.#entries.push({ position, writes });
+    this.#entries = appendTo(this.#entries, { position, writes });
   }
 
   removeUpTo(applied: number): void {

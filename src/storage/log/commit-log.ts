@@ -15,6 +15,7 @@
 import { assert } from '../../base/assert.ts';
 import { ByteWriter } from '../../base/bytes.ts';
 import { hasCode, type KvorumError, messageOf } from '../../base/errors.ts';
+import { appendTo } from '../../base/short-lists.ts';
 import { prepareLastInTick } from '../../base/tick-end-queue.ts';
 import type { Host, Timer } from '../../host/host.ts';
 import type { ChangeView } from '../change-view.ts';
@@ -99,7 +100,7 @@ export class CommitLog {
   readonly #host: Pick<Host, 'disk' | 'clock' | 'log'>;
   readonly #options: CommitLogOptions;
   /** Batches that are not durable yet, oldest first. The first one may be in flight. */
-  readonly #queue: LogBatch[] = [];
+  #queue: LogBatch[] = [];
   /** The last batch in the queue, while it still accepts writes. */
   #filling: LogBatch | undefined;
   readonly #spareWriters: ByteWriter[] = [];
@@ -306,7 +307,7 @@ export class CommitLog {
       this.#window,
     );
     this.#nextStartsSegment = false;
-    this.#queue.push(batch);
+    this.#queue = appendTo(this.#queue, batch);
     this.#filling = batch;
     return batch;
   }

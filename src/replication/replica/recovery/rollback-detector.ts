@@ -34,6 +34,7 @@ import { assert } from '../../../base/assert.ts';
 import { ByteReader, ByteWriter, copyUnpooled } from '../../../base/bytes.ts';
 import { KvorumError, messageOf } from '../../../base/errors.ts';
 import { INCARNATION_EPOCH_MS, type Slot } from '../../../base/ids.ts';
+import { appendTo } from '../../../base/short-lists.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
 import { type DiskState, type DiskStates, NO_DISK_STATE } from '../../../protocol/disk-state.ts';
 import { readMany } from '../../../protocol/field-codec.ts';
@@ -189,12 +190,12 @@ export class RollbackDetector {
    * next write. A full disk keeps its reserve for deletes, and gets the records with a later call.
    */
   savePeers(members: readonly MemberIndex[]): void {
-    const puts: Put[] = [];
+    let puts: Put[] = [];
     this.#values.clear();
     for (let index = 0; index < members.length; index++) {
       const peer = this.#recordOf(members[index]!);
       if (peer === undefined || peer.state === peer.stored) continue;
-      puts.push(peerPut(this.#values, peer, peer.stored === undefined));
+      puts = appendTo(puts, peerPut(this.#values, peer, peer.stored === undefined));
     }
     if (puts.length === 0) return;
     const last = this.#context.engine.lastSequence();

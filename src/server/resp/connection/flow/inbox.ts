@@ -3,6 +3,8 @@
 // waited and whether the client is still sending. While the inbox is full the socket is paused, and
 // the next data read may have waited in the kernel since the pause.
 
+import { appendTo } from '../../../../base/short-lists.ts';
+
 /** Reading pauses when the inbox has this size. */
 export const INBOX_BYTES_MAX = 128 * 1024;
 /** The size of one socket read. After a full read there is usually more data in the socket. */
@@ -38,7 +40,7 @@ export class Inbox {
 
   push(bytes: Buffer, nowMs: number): void {
     this.#newestMs = this.#unreadSinceMs ?? nowMs;
-    this.#chunks.push({ bytes, receivedMs: this.#newestMs });
+    this.#chunks = appendTo(this.#chunks, { bytes, receivedMs: this.#newestMs });
     this.#bytes += bytes.length;
     if (bytes.length < READ_BYTES) this.#unreadSinceMs = undefined;
   }
