@@ -69,3 +69,39 @@ for (const command of ['HSET k # v', 'SADD k #', 'ZADD k 1 #', 'RPUSH k #', 'XAD
     await s.world.settle(writing);
   });
 }
+
+for (const change of ['PERSIST k', 'DEL k']) {
+  test(`a MOVE notices a ${change} of its copy`, async () => {
+    const s = await PageScenario.begin(3, { keyspaces: [DEFAULT_KEYSPACE, SECOND] });
+    const target = s.cluster.connect('n3');
+    await s.world.settle(target.send('SELECT', 1));
+    await s.send('n1', 'HSET', 'k', 'field', 1);
+    await s.send('n1', 'EXPIRE', 'k', 1_000);
+    let isMoving = true;
+    const writers = ['n1', 'n1'].map(async (name) => {
+      const client = s.cluster.connect(name);
+      while (isMoving) await client.send('HINCRBY', 'k', 'field', 1);
+    });
+    const changeCopy = async () => {
+      let reply: unknown;
+      while (reply !== 1) reply = await target.send(...change.split(' '));
+    };
+    const changing = changeCopy();
+    match(await s.errorOf('n2', 'MOVE', 'k', 1), /INDETERMINATE/);
+    isMoving = false;
+    await s.world.settle(Promise.all([changing, ...writers]));
+  });
+}
+
+test('a MOVE recognizes its copy of a set that RESTORE has sorted', async () => {
+  const s = await PageScenario.begin(3, { keyspaces: [DEFAULT_KEYSPACE, SECOND] });
+  await s.send('n1', 'SADD', 'k', 'x', 3, 1, 2);
+  await s.send('n1', 'SREM', 'k', 'x');
+  const write = async () => {
+    const client = s.cluster.connect('n1');
+    for (let member = 10; member < 40; member++) await client.send('SADD', 'k', member);
+  };
+  const writing = write();
+  equal(await s.send('n2', 'MOVE', 'k', 1), 1);
+  await s.world.settle(writing);
+});

@@ -1,5 +1,6 @@
 // DUMP and RESTORE, which need the leader only for collections. transfer.ts has their rows.
 
+import { assert } from '../../base/assert.ts';
 import { badBytes } from '../../base/bytes.ts';
 import type { CollectionType } from '../../base/data-types.ts';
 import { integer64 } from '../../base/integer64.ts';
@@ -7,7 +8,7 @@ import type { VersionVector } from '../../causality/version-vector.ts';
 import { Collection } from '../../datatypes/collection.ts';
 import { type CollectionPart, isLivePart, partBytes } from '../../datatypes/collection-part.ts';
 import { CollectionBuilder, consistencyCheck, partsOf } from '../../datatypes/content.ts';
-import { forEachRange, STEP_ELEMENTS, type Steps } from '../../datatypes/steps.ts';
+import { finish, forEachRange, STEP_ELEMENTS, type Steps } from '../../datatypes/steps.ts';
 import type { LiveValue, Receipt } from '../../protocol/request.ts';
 import {
   collectionTypeOfDump,
@@ -130,6 +131,25 @@ export function callOf(call: Call, name: string, words: readonly (string | Buffe
 /** Returns the reply of DUMP for a key. */
 export function dumpKey(call: Call, key: Buffer): Promise<Reply> {
   return dump(callOf(call, 'dump', [key]));
+}
+
+/** Compares two payloads of DUMP. RESTORE may give a set another encoding, and so another order. */
+export function haveSameContents(one: Buffer, other: Buffer): boolean {
+  if (one.equals(other)) return true;
+  const areSets = collectionTypeOfDump(one) === 'set' && collectionTypeOfDump(other) === 'set';
+  if (!areSets || one.length !== other.length) return false;
+  const members = readMembers(one);
+  return [...readMembers(other)].every((member) => members.delete(member)) && members.size === 0;
+}
+
+function readMembers(payload: Buffer): Set<string> {
+  const members = new Set<string>();
+  const parsing = parseDumpedCollection(payload, Number.MAX_SAFE_INTEGER, (part) => {
+    if (part.kind === 'element') members.add(part.value.toString('latin1'));
+  });
+  const fault = finish(parsing);
+  assert(fault === undefined, 'a node can read the payloads of its own DUMP');
+  return members;
 }
 
 export async function dump(call: Call): Promise<Reply> {

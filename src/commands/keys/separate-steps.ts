@@ -9,6 +9,7 @@
 // between keyspaces it travels as the payload of DUMP.
 
 import { assert } from '../../base/assert.ts';
+import { hasExpired } from '../../base/expiry.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { VersionVector } from '../../causality/version-vector.ts';
 import { consistentReadLevel, findKeyspaceByNumber } from '../../protocol/keyspace.ts';
@@ -20,7 +21,7 @@ import type { Call } from '../call.ts';
 import { describeFailedWrite, isFailedWrite, writeFailedReply } from '../replies/error-replies.ts';
 import { error, isError, OK, type Reply } from '../replies/reply.ts';
 import type { FailedWrite } from '../replies/write-failure.ts';
-import { callOf, dumpKey, readNewest, restore } from './dump.ts';
+import { callOf, dumpKey, haveSameContents, readNewest, restore } from './dump.ts';
 
 const NOT_UNDONE = error(
   'ERR indeterminate: another client changed the source meanwhile, and the target may have its ' +
@@ -151,7 +152,9 @@ interface Target {
 }
 
 /** Identifies the copy of a string by its version, and that of a collection by its contents. */
-type WrittenCopy = { readonly context: VersionVector } | { readonly payload: Buffer };
+type WrittenCopy =
+  | { readonly expiresAt: number; readonly context: VersionVector }
+  | { readonly expiresAt: number; readonly payload: Buffer };
 
 /** Copies the command's first key, whose value is `live`. Otherwise the reply is 0 or an error. */
 async function writeCopy(
@@ -169,13 +172,13 @@ async function writeCopy(
     const put = await keys.write(key, { kind: 'put', value, expiresAt }, options);
     if (put.kind !== 'ok') return { reply: writtenCount(put) };
     keys.publish('new', key);
-    return { context: put.context };
+    return { expiresAt, context: put.context };
   }
   const payload = await dumpKey(call, call.args[1] as Buffer);
   if (!Buffer.isBuffer(payload)) return { reply: payload ?? 0 };
   const words = [key, String(expiresAt), payload, 'ABSTTL', ...(replaces ? ['REPLACE'] : [])];
   const reply = await restore(callOf({ ...call, keyspace }, 'restore', words));
-  if (!isError(reply)) return { payload };
+  if (!isError(reply)) return { expiresAt, payload };
   return { reply: reply.text.startsWith('BUSYKEY') ? 0 : reply };
 }
 
@@ -205,15 +208,16 @@ export async function moveInSteps(call: Call, keyspace: KeyspaceNumber): Promise
   return TOO_BUSY;
 }
 
-/** Returns false if another client has written the copy, or if the delete fails. */
+/** Returns false if another client has written or removed the copy, or if the delete fails. */
 async function deleteCopy(call: Call, key: Buffer, copy: WrittenCopy): Promise<boolean> {
   const keys = new KeyAccess(call, 'none');
   const live = await readNewest(keys, key);
-  if (live === undefined) return true;
+  if (live === undefined) return hasExpired(copy.expiresAt, call.keys.nowMs());
   if ('reply' in live) return false;
   if ('payload' in copy) {
+    if (live.expiresAt !== copy.expiresAt) return false;
     const payload = await dumpKey(call, key);
-    if (!Buffer.isBuffer(payload) || !payload.equals(copy.payload)) return false;
+    if (!Buffer.isBuffer(payload) || !haveSameContents(payload, copy.payload)) return false;
   }
   const { context } = 'context' in copy ? copy : live;
   const deletion = await keys.write(key, { kind: 'delete' }, { condition: 'unchanged', context });
