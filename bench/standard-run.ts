@@ -24,7 +24,7 @@ import { scan } from './parts/scan.ts';
  * its time on two cores. `large-data` is last, because the disk stays busy with its deleted files.
  */
 const SECONDS_MAX = new Map<ClusterBenchmark, number>([
-  [inMemory, 1_680],
+  [inMemory, 1_200],
   [jobs, 300],
   [blocking, 270],
   [linearizable, 360],

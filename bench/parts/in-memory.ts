@@ -45,7 +45,7 @@ export const inMemory: ClusterBenchmark = {
     ...COMMAND_DEFAULTS,
     'value-bytes': '1000',
     memory: '1gb',
-    rounds: '21',
+    rounds: '9',
     seconds: '0.7',
     'warm-seconds': '30',
     valkey: 'auto',

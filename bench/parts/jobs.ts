@@ -16,7 +16,7 @@ export const jobs: ClusterBenchmark = {
     systems: '3,valkey',
     jobs: '500',
     ...LOAD_DEFAULTS,
-    rounds: '13',
+    rounds: '9',
     'warm-seconds': '25',
     valkey: 'auto',
   },

@@ -41,7 +41,7 @@ export const linearizable: ClusterBenchmark = {
   defaults: {
     only: 'set,get,incr',
     ...COMMAND_DEFAULTS,
-    rounds: '25',
+    rounds: '11',
     seconds: '0.7',
     'warm-seconds': '20',
   },
