@@ -38,6 +38,11 @@ export const EXCEPTIONS: readonly Exception[] = [
     isOccasional: true,
   },
   {
+    commands: 'GETEX',
+    state: /on edited keys: bytes/,
+    reason: 'The log keeps its reply for the next leader.',
+  },
+  {
     commands: 'MOVE',
     state: /beside writers/,
     reason: 'It copies the key again after each change.',
