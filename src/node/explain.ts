@@ -83,8 +83,10 @@ export async function explainKey(
   const logged = fates.find(
     ({ fate, sibling }) => fate === 'answered' && sibling.dot.actor === LOG,
   );
-  const holder =
-    logged && reports.find(({ version }) => version && has(version, logged.sibling.dot));
+  const holders = reports.filter(({ version }) => {
+    return logged && version && has(version, logged.sibling.dot);
+  });
+  const holder = holders.find(({ member }) => member === view.self) ?? holders[0];
   const envelope = holder && (await fetchEnvelope(context, { keyspace, at }, holder.member));
   return { reports, fallbacks, hinted, verdicts: fates, envelope, intent };
 }
