@@ -1,7 +1,7 @@
 // Directed tests of the leaders in a linearizable keyspace. Each test plays one specific sequence
 // of events.
 
-import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
+import { deepEqual, equal, notDeepEqual, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import { hasCode } from '../../../../src/base/errors.ts';
 import type { NodeId } from '../../../../src/base/ids.ts';
@@ -125,7 +125,8 @@ test('a key that a rejected write saw as expired stays so under the next leader'
   await world.settle(transaction);
   cluster.crash(leader);
   const outcome = await world.settle(node(next).get({ keyspace, key: KEY }));
-  equal(outcome.kind, 'missing');
+  ok(outcome.kind === 'missing');
+  notDeepEqual(outcome.context, read.context, 'the expiry is logged, so no clock can undo it');
   await world.settle(cluster.closeAll());
 });
 

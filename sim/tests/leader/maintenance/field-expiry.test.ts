@@ -5,6 +5,7 @@ import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import { decodeValue } from '../../../../src/datatypes/envelope.ts';
 import { DEFAULT_KEYSPACE } from '../../../../src/protocol/keyspace.ts';
+import { visibleSiblings } from '../../../../src/replication/replica/expiry/expiring-head.ts';
 import type { Word } from '../../../cluster/redis-client.ts';
 import { PageScenario } from '../../../scenarios/test-page-scenario.ts';
 
@@ -213,4 +214,27 @@ test('DUMP and RESTORE keep expiries', async () => {
     times,
   );
   equal(await scenario.send('n2', 'OBJECT', 'ENCODING', 'copy'), 'listpackex');
+});
+
+test('a new field survives a step of the clock that cluster time follows', async () => {
+  const scenario = await PageScenario.begin(1);
+  await scenario.send('n1', ...setFields('h', 900_000, 'late'));
+  await scenario.send('n1', ...setFields('h', 30, 'early', 2_000));
+  await scenario.world.runFor(35);
+  equal(await scenario.send('n1', 'HLEN', 'h'), 1);
+  scenario.world.node('n1').quartz.jump(-60_000);
+  equal(await scenario.send('n1', ...setFields('h', 1_000, 'new')), 1);
+  deepEqual(await scenario.send('n1', 'HKEYS', 'h'), ['new0', 'late0']);
+});
+
+test('a stored hash is invisible once its last field has expired', async () => {
+  const scenario = await PageScenario.begin();
+  const { cluster, world } = scenario;
+  await scenario.send('n1', ...setFields('h', 10_000, 'f'));
+  await world.runFor(300);
+  const { objects } = await world.settle(cluster.durableContents('n1'));
+  const [, object] = [...objects].find(([key]) => key.slice(2) === 'h')!;
+  const nowMs = world.node('n1').quartz.wallMs();
+  equal(visibleSiblings(object, nowMs).length, 1);
+  deepEqual(visibleSiblings(object, nowMs + 20_000), []);
 });

@@ -253,8 +253,11 @@ test('a non-replica reads what is durable on a quorum', async (t) => {
     const fromMs = world.nowMs;
     const writing = put('third');
     await world.runFor(10);
+    const local = cluster.node(first)?.get({ keyspace: LATEST, key: Buffer.from(key), r: 1 });
+    const localMs = Promise.resolve(local).then(() => world.nowMs - fromMs);
     assert.equal(resultOf(await get()), 'third');
     assert.ok(world.nowMs - fromMs > 100, `${world.nowMs - fromMs} ms`);
+    assert.ok((await world.settle(localMs)) > 100, 'a read of a single replica waits too');
     await world.settle(writing);
     for (const disk of disks) disk.setPace({ syncMs: 1 });
     await world.runFor(5_000);
