@@ -8,7 +8,7 @@ import type { Socket } from 'node:net';
 import { ByteWriter } from '../base/bytes.ts';
 import { KvorumError, messageOf } from '../base/errors.ts';
 import type { Address } from '../base/ids.ts';
-import { LinkedList } from '../base/linked-list.ts';
+import { LinkedList } from '../base/lists/linked-list.ts';
 import type { Login } from './node-url.ts';
 import {
   connectionError,

@@ -2,7 +2,7 @@
 // and without a promise or a closure for each transaction.
 
 import { KvorumError } from '../base/errors.ts';
-import { appendTo } from '../base/short-lists.ts';
+import { appendTo } from '../base/lists/short-lists.ts';
 import {
   type SubmittedOutcome,
   TRANSACTION_BYTES_MAX,

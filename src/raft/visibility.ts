@@ -13,7 +13,7 @@
 // marks stand in for a majority, but for no further copies. key-marks.ts protects the requests that
 // are under way at that moment.
 
-import { appendTo } from '../base/short-lists.ts';
+import { appendTo } from '../base/lists/short-lists.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
 import type { Intent, TransactionId } from '../protocol/messages/commit-messages.ts';
 import type { LogEntry } from '../protocol/messages/log-messages.ts';

@@ -7,7 +7,7 @@
 // A command that finds an element is as cheap as any other command, so it widens the window.
 
 import type { Slot } from '../base/ids.ts';
-import { LinkedList } from '../base/linked-list.ts';
+import { LinkedList } from '../base/lists/linked-list.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
 import type { Clock, Timer } from '../host/host.ts';
 

@@ -46,7 +46,7 @@ const PURE: readonly string[] = [
   'src/protocol/quorum-requirement.ts',
   'src/leader/leadership/batch-size.ts',
   'src/leader/check/check-quorum.ts',
-  'src/base/short-lists.ts',
+  'src/base/lists/short-lists.ts',
   'src/leader/write-set/object-size.ts',
   'src/leader/write-set/undo-log.ts',
   'src/replication/load/latency-quantile.ts',

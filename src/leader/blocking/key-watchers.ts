@@ -9,7 +9,7 @@
 // of other nodes therefore do not race for the same element, and the key stays reserved.
 
 import type { KeyspaceNumber } from '../../base/ids.ts';
-import { LinkedList } from '../../base/linked-list.ts';
+import { LinkedList } from '../../base/lists/linked-list.ts';
 import { type Clock, sleep } from '../../host/host.ts';
 import type {
   RunningWait,

@@ -7,7 +7,7 @@ import { assert } from '../../base/assert.ts';
 import { ByteWriter } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
-import { appendTo } from '../../base/short-lists.ts';
+import { appendTo } from '../../base/lists/short-lists.ts';
 import { hasCounter } from '../../causality/counter.ts';
 import { isSameDot } from '../../causality/dot.ts';
 import { decodeObject, decodeObjectCopy } from '../../causality/object-format.ts';

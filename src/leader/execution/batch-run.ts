@@ -9,8 +9,8 @@
 import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
+import { appendTo } from '../../base/lists/short-lists.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
-import { appendTo } from '../../base/short-lists.ts';
 import {
   DEFAULT_WAITER_RULE,
   mustYield,

@@ -3,8 +3,8 @@
 
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
+import { appendTo } from '../../base/lists/short-lists.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
-import { appendTo } from '../../base/short-lists.ts';
 import { positionIn } from '../../causality/position.ts';
 import { liveSiblings } from '../../causality/siblings.ts';
 import { commandLimits } from '../../datatypes/command-memory.ts';

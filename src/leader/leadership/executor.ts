@@ -12,8 +12,8 @@
 import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { OUTAGE_FIX } from '../../base/link-fault.ts';
+import { appendTo } from '../../base/lists/short-lists.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
-import { appendTo } from '../../base/short-lists.ts';
 import { firstPositionOf, POSITIONS_PER_TERM, termOf } from '../../causality/position.ts';
 import { type LockHolder, LockTable } from '../../commit/lock-table.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';

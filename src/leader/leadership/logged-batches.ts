@@ -5,7 +5,7 @@
 
 import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
-import { appendTo } from '../../base/short-lists.ts';
+import { appendTo } from '../../base/lists/short-lists.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { CommitRecord } from '../../protocol/messages/commit-messages.ts';
 import type { Barrier, Result } from '../../protocol/messages/log-commands.ts';

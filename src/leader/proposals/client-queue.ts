@@ -15,7 +15,7 @@
 //   Otherwise the commands of a pipeline would time out one after the other.
 
 import { assert } from '../../base/assert.ts';
-import type { Link } from '../../base/linked-list.ts';
+import type { Link } from '../../base/lists/linked-list.ts';
 import type { Proposal, ProposalQueue, ProposalResult, QueueKind } from './proposal.ts';
 
 export interface QueueRouter {

@@ -3,8 +3,8 @@
 
 import { assert } from '../../base/assert.ts';
 import type { Slot } from '../../base/ids.ts';
-import { LinkedList } from '../../base/linked-list.ts';
-import { appendTo } from '../../base/short-lists.ts';
+import { LinkedList } from '../../base/lists/linked-list.ts';
+import { appendTo } from '../../base/lists/short-lists.ts';
 import type { Timer } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { sizeOfCommitPart } from '../../protocol/messages/commit-messages.ts';

@@ -1,6 +1,6 @@
 // The writes of a leader's entries that it has not applied yet. Later batches read through them.
 
-import { appendTo } from '../../base/short-lists.ts';
+import { appendTo } from '../../base/lists/short-lists.ts';
 import { type Renumbering, renumbered } from '../../causality/renumbering.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import type { RepeatedValue } from '../../protocol/messages/repeated-values.ts';

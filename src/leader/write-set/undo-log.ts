@@ -2,7 +2,7 @@
 // for the next command, so a write allocates nothing here.
 
 import { assert } from '../../base/assert.ts';
-import { appendTo } from '../../base/short-lists.ts';
+import { appendTo } from '../../base/lists/short-lists.ts';
 import type { BatchRecord } from './batch-record.ts';
 
 export interface UndoStep {

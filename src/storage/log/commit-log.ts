@@ -15,7 +15,7 @@
 import { assert } from '../../base/assert.ts';
 import { ByteWriter } from '../../base/bytes.ts';
 import { hasCode, type KvorumError, messageOf } from '../../base/errors.ts';
-import { appendTo } from '../../base/short-lists.ts';
+import { appendTo } from '../../base/lists/short-lists.ts';
 import { prepareLastInTick } from '../../base/tick-end-queue.ts';
 import type { Host, Timer } from '../../host/host.ts';
 import type { ChangeView } from '../change-view.ts';

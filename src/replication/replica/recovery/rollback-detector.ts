@@ -34,7 +34,7 @@ import { assert } from '../../../base/assert.ts';
 import { ByteReader, ByteWriter, copyUnpooled } from '../../../base/bytes.ts';
 import { KvorumError, messageOf } from '../../../base/errors.ts';
 import { INCARNATION_EPOCH_MS, type Slot } from '../../../base/ids.ts';
-import { appendTo } from '../../../base/short-lists.ts';
+import { appendTo } from '../../../base/lists/short-lists.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
 import { type DiskState, type DiskStates, NO_DISK_STATE } from '../../../protocol/disk-state.ts';
 import { readMany } from '../../../protocol/field-codec.ts';

@@ -3,7 +3,7 @@
 // waited and whether the client is still sending. While the inbox is full the socket is paused, and
 // the next data read may have waited in the kernel since the pause.
 
-import { appendTo } from '../../../../base/short-lists.ts';
+import { appendTo } from '../../../../base/lists/short-lists.ts';
 
 /** Reading pauses when the inbox has this size. */
 export const INBOX_BYTES_MAX = 128 * 1024;
