@@ -196,7 +196,8 @@ export class GossipAgent {
       if (state === 'alive' || state === 'left') log.info(`node ${state}`, change);
       else log.warn(`node ${state}`, change);
     }
-    if (health.isSlow !== (logged?.isSlow ?? false)) {
+    // A slow member that goes down loses its mark too, but it has not recovered.
+    if (map.isAlive(member) && health.isSlow !== (logged?.isSlow ?? false)) {
       const fields = { member: name, answerMs: round(health.answerMs ?? 0) };
       if (health.isSlow) log.warn('node slow', fields);
       else log.info('node no longer slow', fields);

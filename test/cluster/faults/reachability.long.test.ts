@@ -6,6 +6,7 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import type { EventsResponse } from '../../../src/api/reports.ts';
 import type { StatusResponse } from '../../../src/api/status.ts';
 import type { ClusterNode } from '../../../src/testing/start-cluster.ts';
 import { Browser } from '../../support/browser.ts';
@@ -37,6 +38,13 @@ test('a node that is cut off sends its operator to the other nodes', async (t) =
     match(metrics, /^kvorum_members_unreachable{cause="network"} 2$/m);
     match(await fetchText(`${n1.httpUrl}/readyz`), /may be cut off/);
     match(await fetchText(`${n2.httpUrl}/metrics`), /^kvorum_in_minority 0$/m);
+    await until('the latest events of both nodes report their outages', async () => {
+      const { events }: EventsResponse = JSON.parse(await fetchText(`${n1.httpUrl}/v1/events`));
+      return ['n2', 'n3'].every((name) => {
+        const latest = events.find(({ text }) => text.startsWith(name));
+        return latest?.text === `${name} became unreachable`;
+      });
+    });
     for (const query of ['', '?lost=n2,n3']) {
       const refusal = await fetchText(`${n1.httpUrl}/v1/recovery${query}`, 'POST');
       match(refusal, /first run kvorum status on the other nodes.*recover/);
@@ -49,8 +57,12 @@ test('a node that is cut off sends its operator to the other nodes', async (t) =
     await browser.open(n1.httpUrl);
     await browser.waitForText('n1 may be cut off');
     await browser.waitForText('Too few nodes report');
-    doesNotMatch(await browser.text(), HARMFUL_ADVICE);
-    doesNotMatch(await browser.text(), /(is|went) down|The nodes reject/);
+    // The events load separately, and they record the refused requests of the previous test.
+    const ownRequest = 'User default requested POST /v1/recovery';
+    await browser.waitForText(ownRequest);
+    const text = (await browser.text()).replaceAll(ownRequest, '');
+    doesNotMatch(text, HARMFUL_ADVICE);
+    doesNotMatch(text, /(is|went) down|The nodes reject/);
     const link = browser.page.getByRole('link', { name: 'Console of n2' });
     equal(await link.getAttribute('href'), `${n2.httpUrl}/`);
     await cluster.kill(n1);
