@@ -105,3 +105,28 @@ test('a MOVE recognizes its copy of a set that RESTORE has sorted', async () => 
   equal(await s.send('n2', 'MOVE', 'k', 1), 1);
   await s.world.settle(writing);
 });
+
+test('a MOVE recognizes its copy of a hash whose fields expire meanwhile', async () => {
+  const s = await PageScenario.begin(3, { keyspaces: [DEFAULT_KEYSPACE, SECOND] });
+  await s.send('n1', 'HSET', 'k', 'lasting', 1);
+  const write = async () => {
+    const client = s.cluster.connect('n1');
+    for (let n = 1; n < 60; n++) await client.send('HSETEX', 'k', 'PX', n, 'FIELDS', 1, n, 'v');
+  };
+  const writing = write();
+  equal(await s.send('n2', 'MOVE', 'k', 1), 1);
+  await s.world.settle(writing);
+});
+
+test('a MOVE recognizes its copy in a keyspace with a default expiry', async () => {
+  const keyspaces = [DEFAULT_KEYSPACE, { ...SECOND, ttlMs: 60_000 }];
+  const s = await PageScenario.begin(3, { keyspaces });
+  await s.send('n1', 'HSET', 'k', 'field', 1);
+  const write = async () => {
+    const client = s.cluster.connect('n1');
+    for (let n = 0; n < 30; n++) await client.send('HINCRBY', 'k', 'field', 1);
+  };
+  const writing = write();
+  equal(await s.send('n2', 'MOVE', 'k', 1), 1);
+  await s.world.settle(writing);
+});

@@ -89,7 +89,12 @@ export function runAtomically(call: Call): Promise<Reply> {
   return call.keys.runAtomically(call);
 }
 
-function runSteps(call: Call, steps: Steps<Reply>, begun?: TimeSlices): MaybePromise<Reply> {
+/** Runs steps in time slices, between which the node does other work. */
+export function runSteps<Result>(
+  call: Call,
+  steps: Steps<Result>,
+  begun?: TimeSlices,
+): MaybePromise<Result> {
   let slices = begun;
   for (;;) {
     const step = steps.next();

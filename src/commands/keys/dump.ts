@@ -6,9 +6,15 @@ import type { CollectionType } from '../../base/data-types.ts';
 import { integer64 } from '../../base/integer64.ts';
 import type { VersionVector } from '../../causality/version-vector.ts';
 import { Collection } from '../../datatypes/collection.ts';
-import { type CollectionPart, isLivePart, partBytes } from '../../datatypes/collection-part.ts';
+import {
+  type CollectionPart,
+  expiryOf,
+  isLivePart,
+  partBytes,
+  stringsOf,
+} from '../../datatypes/collection-part.ts';
 import { CollectionBuilder, consistencyCheck, partsOf } from '../../datatypes/content.ts';
-import { finish, forEachRange, STEP_ELEMENTS, type Steps } from '../../datatypes/steps.ts';
+import { forEachRange, STEP_ELEMENTS, type Steps } from '../../datatypes/steps.ts';
 import type { LiveValue, Receipt } from '../../protocol/request.ts';
 import {
   collectionTypeOfDump,
@@ -133,23 +139,25 @@ export function dumpKey(call: Call, key: Buffer): Promise<Reply> {
   return dump(callOf(call, 'dump', [key]));
 }
 
-/** Compares two payloads of DUMP. RESTORE may give a set another encoding, and so another order. */
-export function haveSameContents(one: Buffer, other: Buffer): boolean {
+/**
+ * Compares two payloads of DUMP. RESTORE may give a set or a hash another encoding, and so another
+ * order, and the fields of a hash may have expired between the two commands.
+ */
+export function* haveSameContents(one: Buffer, other: Buffer, nowMs: number): Steps<boolean> {
   if (one.equals(other)) return true;
-  const areSets = collectionTypeOfDump(one) === 'set' && collectionTypeOfDump(other) === 'set';
-  if (!areSets || one.length !== other.length) return false;
-  const members = readMembers(one);
-  return [...readMembers(other)].every((member) => members.delete(member)) && members.size === 0;
-}
-
-function readMembers(payload: Buffer): Set<string> {
-  const members = new Set<string>();
-  const parsing = parseDumpedCollection(payload, Number.MAX_SAFE_INTEGER, (part) => {
-    if (part.kind === 'element') members.add(part.value.toString('latin1'));
-  });
-  const fault = finish(parsing);
-  assert(fault === undefined, 'a node can read the payloads of its own DUMP');
-  return members;
+  const type = collectionTypeOfDump(one);
+  if (type !== collectionTypeOfDump(other) || (type !== 'set' && type !== 'hash')) return false;
+  const unmatched = new Set<string>();
+  for (const payload of [one, other]) {
+    const fault = yield* parseDumpedCollection(payload, Number.MAX_SAFE_INTEGER, (part) => {
+      if (!isLivePart(part, nowMs)) return;
+      const strings = stringsOf(part).map((each) => `${each.length} ${each.toString('latin1')}`);
+      const identity = [expiryOf(part), ...strings].join();
+      if (!unmatched.delete(identity)) unmatched.add(identity);
+    });
+    assert(fault === undefined, 'a node can read the payloads of its own DUMP');
+  }
+  return unmatched.size === 0;
 }
 
 export async function dump(call: Call): Promise<Reply> {

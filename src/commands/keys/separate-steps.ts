@@ -14,7 +14,7 @@ import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { VersionVector } from '../../causality/version-vector.ts';
 import { consistentReadLevel, findKeyspaceByNumber } from '../../protocol/keyspace.ts';
 import type { Change, LiveValue, Receipt } from '../../protocol/request.ts';
-import { type CollectionKeys, runAtomically } from '../access/collection-keys.ts';
+import { type CollectionKeys, runAtomically, runSteps } from '../access/collection-keys.ts';
 import { KeyAccess } from '../access/key-access.ts';
 import { stringOf, writtenCount } from '../access/outcome-replies.ts';
 import type { Call } from '../call.ts';
@@ -211,17 +211,23 @@ export async function moveInSteps(call: Call, keyspace: KeyspaceNumber): Promise
 /** Returns false if another client has written or removed the copy, or if the delete fails. */
 async function deleteCopy(call: Call, key: Buffer, copy: WrittenCopy): Promise<boolean> {
   const keys = new KeyAccess(call, 'none');
-  const live = await readNewest(keys, key);
-  if (live === undefined) return hasExpired(copy.expiresAt, call.keys.nowMs());
-  if ('reply' in live) return false;
-  if ('payload' in copy) {
-    if (live.expiresAt !== copy.expiresAt) return false;
-    const payload = await dumpKey(call, key);
-    if (!Buffer.isBuffer(payload) || !haveSameContents(payload, copy.payload)) return false;
+  for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+    const live = await readNewest(keys, key);
+    if (live === undefined) return hasExpired(copy.expiresAt, call.keys.nowMs());
+    if ('reply' in live) return false;
+    if ('payload' in copy) {
+      if (live.expiresAt !== copy.expiresAt) return false;
+      const payload = await dumpKey(call, key);
+      if (!Buffer.isBuffer(payload)) return false;
+      const comparison = haveSameContents(payload, copy.payload, call.keys.nowMs());
+      if (!(await runSteps(call, comparison))) return false;
+    }
+    const { context } = 'context' in copy ? copy : live;
+    const deletion = await keys.write(key, { kind: 'delete' }, { condition: 'unchanged', context });
+    // The removal of expired fields gives a hash a new version, although no client has written it.
+    if (deletion.kind !== 'condition-failed' || 'context' in copy) return deletion.kind === 'ok';
   }
-  const { context } = 'context' in copy ? copy : live;
-  const deletion = await keys.write(key, { kind: 'delete' }, { condition: 'unchanged', context });
-  return deletion.kind === 'ok';
+  return false;
 }
 
 /** Replaces the target of a BITOP that is also a source, and returns its new length. */
