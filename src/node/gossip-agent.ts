@@ -182,6 +182,9 @@ export class GossipAgent {
     const { map, log } = this.#dependencies;
     const health = memberHealth(map, member);
     const logged = this.#loggedHealth[member];
+    // The relayed heartbeats of a starting member may precede its first response. It has not gone
+    // down, and a warning reports it if it stays unreachable.
+    if (health.state === 'down' && (logged?.state ?? 'unheard') === 'unheard') return;
     this.#loggedHealth[member] = health;
     const { state, phi, silentMs } = health;
     const name = map.members[member]?.name;

@@ -57,6 +57,28 @@ test('a cleanly stopped node is reported as left, a crashed node as down', async
   await world.settle(cluster.closeAll());
 });
 
+test('a starting node that others reach first is not logged as having gone down', async () => {
+  const world = new SimWorld(4);
+  const cluster = new SimCluster(world, 3, {});
+  const stateOfN3 = () => {
+    const members = cluster.node('n1')?.cluster.status().members;
+    return members?.find(({ name }) => name === 'n3')?.health.state;
+  };
+  await world.settle(Promise.all(['n1', 'n2'].map((name) => cluster.start(name))));
+  await world.runFor(1_000);
+  world.network.partition(['n1'], ['n3']);
+  await world.settle(cluster.start('n3'));
+  await world.runUntil(() => stateOfN3() === 'down');
+  await world.runFor(500);
+  world.network.healAll();
+  await world.runUntil(() => stateOfN3() === 'alive');
+  const downs = world
+    .logLines()
+    .filter(({ node, event }) => node === 'n1' && event === 'node down');
+  deepEqual(downs, []);
+  await world.settle(cluster.closeAll());
+});
+
 test('a stopping node completes the requests that were forwarded to it', async () => {
   const { world, cluster } = await started(8, { storage: {} });
   await world.runUntil(() => cluster.names.every((name) => !cluster.slotsRebuilding(name)));
