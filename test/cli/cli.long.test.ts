@@ -178,9 +178,14 @@ test('kvorum dev: three nodes, one store', async (t) => {
   });
 
   await t.test('status prints a nodetool-style table or JSON', async () => {
-    const table = await runKvorum(['status', ...http]);
-    equal(table.code, 0, table.stderr);
-    const [title, columns, ...lines] = table.stdout.trimEnd().split('\n');
+    let table = '';
+    await until('all nodes report their figures in time', async () => {
+      const { code, stderr, stdout } = await runKvorum(['status', ...http]);
+      equal(code, 0, stderr);
+      table = stdout;
+      return /^Data:/m.test(table);
+    });
+    const [title, columns, ...lines] = table.trimEnd().split('\n');
     const rows = lines.slice(0, 3);
     match(title ?? '', /^Cluster [0-9a-f]{12}, epoch \d+, as n1 sees it$/);
     match(columns ?? '', /^Node +State +Address +Release +Keys +Data on disk +Busy +Slots held$/);

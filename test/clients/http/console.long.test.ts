@@ -26,7 +26,7 @@ test('the console', requires('chromium'), async (t) => {
   await t.test('the first view is small, and covers all nodes through one port', async () => {
     await browser.open(n1.httpUrl);
     await browser.waitForText('3 of 3 nodes are up');
-    await browser.waitForText('n3 started');
+    await browser.page.locator('.events li').first().waitFor();
     const keys = `document.querySelector('.tile b').textContent`;
     await until('the keys are counted', async () => (await browser.evaluate(keys)) === '4');
     const cells = browser.page.locator('tr:has(.node-link) td:nth-child(5)');
@@ -44,6 +44,13 @@ test('the console', requires('chromium'), async (t) => {
     const texts = await Promise.all(files.map(async (url) => (await fetch(url)).text()));
     const bytes = texts.reduce((sum, text) => sum + gzipSync(text).length, 0);
     ok(bytes < FIRST_VIEW_BYTES_MAX, `${bytes} bytes`);
+  });
+
+  await t.test('the events include those of other nodes', async () => {
+    await browser.click('All events');
+    await browser.waitForText('Each node remembers');
+    await browser.waitForText('n3 started');
+    await browser.page.goBack();
   });
 
   await t.test('a large command is shown while it runs, without its key', async () => {
