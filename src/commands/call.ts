@@ -13,6 +13,7 @@ import type { ByteSpan } from '../base/bytes.ts';
 import type { KvorumError } from '../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
+import type { Dot } from '../causality/dot.ts';
 import type { EncodingLimits } from '../datatypes/encoding-limits.ts';
 import type { Clock, Random } from '../host/host.ts';
 import type { Execution, KeyView, Rewind } from '../protocol/execution.ts';
@@ -75,6 +76,14 @@ export interface Keys {
    * that function runs instead, as it does without a majority. Absent in a transaction.
    */
   runAtomically?(call: Call, otherwise?: () => Promise<Reply>): Promise<Reply>;
+  /** Like runAtomically(), and also identifies the version that the command has written. */
+  runWrite?(call: Call): Promise<VersionedReply>;
+}
+
+export interface VersionedReply {
+  readonly reply: Reply;
+  /** The dot of the command's last write; undefined if it has written nothing. */
+  readonly dot: Dot | undefined;
 }
 
 /** The properties of a client that affect the results of its commands. */

@@ -27,7 +27,7 @@ import type { ServerLink } from './server-link.ts';
 import type { ClusterInfo } from './status.ts';
 
 export { decodeContext, encodeContext } from '../causality/context.ts';
-export type { Dot } from '../causality/dot.ts';
+export type { Actor, Dot } from '../causality/dot.ts';
 export { millisOf } from '../causality/hybrid-clock.ts';
 export { readVector, writeVector } from '../causality/vector-format.ts';
 export { descends, type VersionVector } from '../causality/version-vector.ts';

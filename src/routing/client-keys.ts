@@ -5,7 +5,7 @@
 import type { Denial } from '../access/rights.ts';
 import type { KeyspaceNumber } from '../base/ids.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
-import type { Call, Keys } from '../commands/call.ts';
+import type { Call, Keys, VersionedReply } from '../commands/call.ts';
 import {
   type AccessingCall,
   type DeniedIn,
@@ -17,6 +17,7 @@ import type { EventSink } from '../commands/keyspace-events.ts';
 import type { Reply } from '../commands/replies/reply.ts';
 import {
   BatchedRequests,
+  type Dot,
   type GetOutcome,
   type GetRequest,
   getBatched,
@@ -107,15 +108,19 @@ class ClientKeys implements Keys, Effects {
     return writeBatched(this.#received.store, request);
   }
 
-  async runAtomically(
-    { args, command, isTracked, keyspace }: Call,
-    otherwise?: () => Promise<Reply>,
-  ): Promise<Reply> {
+  async runAtomically(call: Call, otherwise?: () => Promise<Reply>): Promise<Reply> {
+    return await runOnLeader(this.#clientCallOf(call), { runDirectly: otherwise });
+  }
+
+  async runWrite(call: Call): Promise<VersionedReply> {
+    const dots: Dot[] = [];
+    const reply = await runOnLeader(this.#clientCallOf(call), { onWrite: (dot) => dots.push(dot) });
+    return { reply, dot: dots.at(-1) };
+  }
+
+  #clientCallOf({ args, command, isTracked, keyspace }: Call): ClientCall {
     const received = { ...this.#received, args, command: command as ServerCommand };
-    return await runOnLeader(
-      { ...clientCall(received, isTracked), keyspace },
-      { runDirectly: otherwise },
-    );
+    return { ...clientCall(received, isTracked), keyspace };
   }
 
   batch(keyspace: KeyspaceNumber, keys: KeyList): BatchedRequests {

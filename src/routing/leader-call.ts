@@ -450,6 +450,10 @@ class LeaderCall implements TransactionRequest, Replay {
     return this.#trackedKeys?.has(key.toString('latin1')) === true;
   }
 
+  get onWrite(): Replay['onWrite'] {
+    return this.#work.onWrite;
+  }
+
   get localRunner(): Replay['localRunner'] {
     return this.#work.multi?.localRunner;
   }

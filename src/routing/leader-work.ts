@@ -9,7 +9,7 @@ import { type JournalOptions, NO_EFFECTS } from '../commands/transactions/journa
 import type { KeyVersion } from '../commands/transactions/key-version.ts';
 import { FLAG, TransactionMessage } from '../commands/transactions/transaction-message.ts';
 import type { TransactionResult } from '../commands/transactions/transaction-result.ts';
-import { databaseAt, type WaitOutcome, type WaitRequest } from '../node/store.ts';
+import { type Dot, databaseAt, type WaitOutcome, type WaitRequest } from '../node/store.ts';
 import { slotOf } from '../ring/slot.ts';
 import type { ClientCall } from '../server-state/client-call.ts';
 
@@ -28,6 +28,8 @@ export interface LeaderWork {
   readonly isLeaderOptional?: boolean;
   /** Whether the command may run beside the adjacent plain commands of other replica groups. */
   readonly isPlain?: boolean;
+  /** Called with the dot of each write, after the commit. */
+  readonly onWrite?: (dot: Dot) => void;
   /** Replaces the replay of the journal, and returns the reply. */
   readonly takeResult?: (result: TransactionResult) => Reply;
 }
@@ -137,19 +139,21 @@ function flagsOf({ isTracked, server, session }: ClientCall, work: LeaderWork): 
 
 function journalOptionsOf(
   { server, session }: ClientCall,
-  { multi, script }: LeaderWork,
+  { multi, onWrite, script }: LeaderWork,
 ): JournalOptions {
   const { diagnostics, events } = server;
-  const isNoLoop = session.tracking?.isNoLoop === true;
+  const recordsWrites = session.tracking?.isNoLoop === true || onWrite !== undefined;
   // This node itself shows a single command to MONITOR and to the slow log.
-  if (multi === undefined && script === undefined && !events.isOn && !isNoLoop) return NO_EFFECTS;
+  if (multi === undefined && script === undefined && !events.isOn && !recordsWrites) {
+    return NO_EFFECTS;
+  }
   // The replay drops what the settings at that position of the transaction exclude.
   const recordsAll = multi?.setsParameters === true;
   return {
     eventClasses: recordsAll ? ALL_EVENTS : events.isOn ? events.classes : '',
     monitoredAddress: diagnostics.hasMonitors ? session.remoteAddress : '',
     slowerThanUs: recordsAll ? 0 : diagnostics.slowLog.slowerThanUs,
-    isNoLoop,
+    recordsWrites,
   };
 }
 

@@ -13,6 +13,7 @@ import { TimeSlices } from '../commands/time-slices.ts';
 import type { JournalContent, JournalEntry } from '../commands/transactions/journal.ts';
 import type { TransactionResult } from '../commands/transactions/transaction-result.ts';
 import { callsOf, countError, countTime } from '../diagnostics/counters.ts';
+import type { Actor, Dot } from '../node/store.ts';
 import type { ClientCall, ServerCommand } from '../server-state/client-call.ts';
 import { logDenial } from '../server-state/client-rights.ts';
 import type { LocalRunner } from './leader-work.ts';
@@ -22,6 +23,7 @@ export interface Replay {
   /** Whether client tracking knew of the key before it was read. */
   wasTracked(key: Buffer): boolean;
   readonly localRunner: LocalRunner | undefined;
+  readonly onWrite?: ((dot: Dot) => void) | undefined;
 }
 
 /** A longer journal is replayed in time slices. */
@@ -152,6 +154,7 @@ function perform(replay: Omit<Replay, 'localRunner'>, entry: JournalEntry): unde
     case 'written': {
       const [, key, actor, counter] = entry;
       tracking.afterWrite(session, { keyspace, key, actor, counter });
+      replay.onWrite?.({ actor: actor as Actor, counter });
       break;
     }
   }

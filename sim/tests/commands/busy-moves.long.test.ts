@@ -93,6 +93,29 @@ for (const change of ['PERSIST k', 'DEL k']) {
   });
 }
 
+test('a MOVE keeps a target that another client has rewritten with equal contents', async () => {
+  const s = await PageScenario.begin(3, { keyspaces: [DEFAULT_KEYSPACE, SECOND] });
+  const target = s.cluster.connect('n3');
+  await s.world.settle(target.send('SELECT', 1));
+  await s.send('n1', 'HSET', 'k', 'field', 1);
+  let isMoving = true;
+  const writers = ['n1', 'n1'].map(async (name) => {
+    const client = s.cluster.connect(name);
+    while (isMoving) await client.send('HINCRBY', 'k', 'field', 1);
+  });
+  const script = `local payload = redis.call('DUMP', KEYS[1])
+    return payload and redis.call('RESTORE', KEYS[1], 0, payload, 'REPLACE') and 1`;
+  const rewriteCopy = async () => {
+    let reply: unknown;
+    while (reply !== 1) reply = await target.send('EVAL', script, 1, 'k');
+  };
+  const rewriting = rewriteCopy();
+  match(await s.errorOf('n2', 'MOVE', 'k', 1), /INDETERMINATE/);
+  isMoving = false;
+  await s.world.settle(Promise.all([rewriting, ...writers]));
+  equal(await s.world.settle(target.send('EXISTS', 'k')), 1);
+});
+
 test('a MOVE recognizes its copy of a set that RESTORE has sorted', async () => {
   const s = await PageScenario.begin(3, { keyspaces: [DEFAULT_KEYSPACE, SECOND] });
   await s.send('n1', 'SADD', 'k', 'x', 3, 1, 2);

@@ -89,12 +89,7 @@ export function runAtomically(call: Call): Promise<Reply> {
   return call.keys.runAtomically(call);
 }
 
-/** Runs steps in time slices, between which the node does other work. */
-export function runSteps<Result>(
-  call: Call,
-  steps: Steps<Result>,
-  begun?: TimeSlices,
-): MaybePromise<Result> {
+function runSteps(call: Call, steps: Steps<Reply>, begun?: TimeSlices): MaybePromise<Reply> {
   let slices = begun;
   for (;;) {
     const step = steps.next();

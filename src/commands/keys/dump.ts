@@ -1,18 +1,11 @@
 // DUMP and RESTORE, which need the leader only for collections. transfer.ts has their rows.
 
-import { assert } from '../../base/assert.ts';
 import { badBytes } from '../../base/bytes.ts';
 import type { CollectionType } from '../../base/data-types.ts';
 import { integer64 } from '../../base/integer64.ts';
 import type { VersionVector } from '../../causality/version-vector.ts';
 import { Collection } from '../../datatypes/collection.ts';
-import {
-  type CollectionPart,
-  expiryOf,
-  isLivePart,
-  partBytes,
-  stringsOf,
-} from '../../datatypes/collection-part.ts';
+import { type CollectionPart, isLivePart, partBytes } from '../../datatypes/collection-part.ts';
 import { CollectionBuilder, consistencyCheck, partsOf } from '../../datatypes/content.ts';
 import { forEachRange, STEP_ELEMENTS, type Steps } from '../../datatypes/steps.ts';
 import type { LiveValue, Receipt } from '../../protocol/request.ts';
@@ -137,27 +130,6 @@ export function callOf(call: Call, name: string, words: readonly (string | Buffe
 /** Returns the reply of DUMP for a key. */
 export function dumpKey(call: Call, key: Buffer): Promise<Reply> {
   return dump(callOf(call, 'dump', [key]));
-}
-
-/**
- * Compares two payloads of DUMP. RESTORE may give a set or a hash another encoding, and so another
- * order, and the fields of a hash may have expired between the two commands.
- */
-export function* haveSameContents(one: Buffer, other: Buffer, nowMs: number): Steps<boolean> {
-  if (one.equals(other)) return true;
-  const type = collectionTypeOfDump(one);
-  if (type !== collectionTypeOfDump(other) || (type !== 'set' && type !== 'hash')) return false;
-  const unmatched = new Set<string>();
-  for (const payload of [one, other]) {
-    const fault = yield* parseDumpedCollection(payload, Number.MAX_SAFE_INTEGER, (part) => {
-      if (!isLivePart(part, nowMs)) return;
-      const strings = stringsOf(part).map((each) => `${each.length} ${each.toString('latin1')}`);
-      const identity = [expiryOf(part), ...strings].join();
-      if (!unmatched.delete(identity)) unmatched.add(identity);
-    });
-    assert(fault === undefined, 'a node can read the payloads of its own DUMP');
-  }
-  return unmatched.size === 0;
 }
 
 export async function dump(call: Call): Promise<Reply> {

@@ -14,14 +14,14 @@ import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { VersionVector } from '../../causality/version-vector.ts';
 import { consistentReadLevel, findKeyspaceByNumber } from '../../protocol/keyspace.ts';
 import type { Change, LiveValue, Receipt } from '../../protocol/request.ts';
-import { type CollectionKeys, runAtomically, runSteps } from '../access/collection-keys.ts';
+import { type CollectionKeys, runAtomically } from '../access/collection-keys.ts';
 import { KeyAccess } from '../access/key-access.ts';
 import { stringOf, writtenCount } from '../access/outcome-replies.ts';
 import type { Call } from '../call.ts';
 import { describeFailedWrite, isFailedWrite, writeFailedReply } from '../replies/error-replies.ts';
 import { error, isError, OK, type Reply } from '../replies/reply.ts';
 import type { FailedWrite } from '../replies/write-failure.ts';
-import { callOf, dumpKey, haveSameContents, readNewest, restore } from './dump.ts';
+import { callOf, dumpKey, readNewest } from './dump.ts';
 
 const NOT_UNDONE = error(
   'ERR indeterminate: another client changed the source meanwhile, and the target may have its ' +
@@ -151,10 +151,11 @@ interface Target {
   readonly replaces: boolean;
 }
 
-/** Identifies the copy of a string by its version, and that of a collection by its contents. */
-type WrittenCopy =
-  | { readonly expiresAt: number; readonly context: VersionVector }
-  | { readonly expiresAt: number; readonly payload: Buffer };
+interface WrittenCopy {
+  readonly expiresAt: number;
+  /** Undefined if nothing was written, because the value had expired. */
+  readonly context: VersionVector | undefined;
+}
 
 /** Copies the command's first key, whose value is `live`. Otherwise the reply is 0 or an error. */
 async function writeCopy(
@@ -177,8 +178,9 @@ async function writeCopy(
   const payload = await dumpKey(call, call.args[1] as Buffer);
   if (!Buffer.isBuffer(payload)) return { reply: payload ?? 0 };
   const words = [key, String(expiresAt), payload, 'ABSTTL', ...(replaces ? ['REPLACE'] : [])];
-  const reply = await restore(callOf({ ...call, keyspace }, 'restore', words));
-  if (!isError(reply)) return { expiresAt, payload };
+  assert(call.keys.runWrite !== undefined, 'a transaction uses only one keyspace');
+  const { reply, dot } = await call.keys.runWrite(callOf({ ...call, keyspace }, 'restore', words));
+  if (!isError(reply)) return { expiresAt, context: dot && [dot] };
   return { reply: reply.text.startsWith('BUSYKEY') ? 0 : reply };
 }
 
@@ -210,24 +212,12 @@ export async function moveInSteps(call: Call, keyspace: KeyspaceNumber): Promise
 
 /** Returns false if another client has written or removed the copy, or if the delete fails. */
 async function deleteCopy(call: Call, key: Buffer, copy: WrittenCopy): Promise<boolean> {
+  const { context, expiresAt } = copy;
+  if (context === undefined) return true;
   const keys = new KeyAccess(call, 'none');
-  for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
-    const live = await readNewest(keys, key);
-    if (live === undefined) return hasExpired(copy.expiresAt, call.keys.nowMs());
-    if ('reply' in live) return false;
-    if ('payload' in copy) {
-      if (live.expiresAt !== copy.expiresAt) return false;
-      const payload = await dumpKey(call, key);
-      if (!Buffer.isBuffer(payload)) return false;
-      const comparison = haveSameContents(payload, copy.payload, call.keys.nowMs());
-      if (!(await runSteps(call, comparison))) return false;
-    }
-    const { context } = 'context' in copy ? copy : live;
-    const deletion = await keys.write(key, { kind: 'delete' }, { condition: 'unchanged', context });
-    // The removal of expired fields gives a hash a new version, although no client has written it.
-    if (deletion.kind !== 'condition-failed' || 'context' in copy) return deletion.kind === 'ok';
-  }
-  return false;
+  const deletion = await keys.write(key, { kind: 'delete' }, { condition: 'unchanged', context });
+  if (deletion.kind !== 'condition-failed') return deletion.kind === 'ok';
+  return hasExpired(expiresAt, call.keys.nowMs()) && (await readNewest(keys, key)) === undefined;
 }
 
 /** Replaces the target of a BITOP that is also a source, and returns its new length. */

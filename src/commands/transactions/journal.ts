@@ -46,15 +46,15 @@ export interface JournalOptions {
   readonly monitoredAddress: string;
   /** The threshold of the slow log in microseconds; negative if the log is disabled. */
   readonly slowerThanUs: number;
-  /** Whether the client uses CLIENT TRACKING with NOLOOP. */
-  readonly isNoLoop: boolean;
+  /** Whether the dots of writes are needed, as for CLIENT TRACKING with NOLOOP. */
+  readonly recordsWrites: boolean;
 }
 
 export const NO_EFFECTS: JournalOptions = {
   eventClasses: '',
   monitoredAddress: '',
   slowerThanUs: -1,
-  isNoLoop: false,
+  recordsWrites: false,
 };
 
 export interface JournalContent {
@@ -121,7 +121,7 @@ export class Journal implements Effects, EventSink, JournalContent {
   }
 
   afterWrite(_: AccessingCall, key: Buffer, { dot }: WriteOk): void {
-    if (this.options.isNoLoop) this.add(['written', key, dot.actor, dot.counter]);
+    if (this.options.recordsWrites) this.add(['written', key, dot.actor, dot.counter]);
   }
 
   recordDenial(reason: Denial['kind'], context: DeniedIn | undefined, object: string): void {

@@ -32,7 +32,7 @@ const TRANSACTIONS = [
       eventClasses: 'AK',
       monitoredAddress: '[::1]:50000',
       slowerThanUs: -1,
-      isNoLoop: true,
+      recordsWrites: true,
     },
     seed: 2 ** 48 - 1,
     database: 3,

@@ -60,7 +60,7 @@ export const FLAG = {
 } as const;
 /** These flags exist only in the encoding. */
 const IS_MULTI = 1;
-const IS_NO_LOOP = 1 << 6;
+const RECORDS_WRITES = 1 << 6;
 const HAS_REPLIES = 1 << 13;
 
 /** Room for the fields of a limited size. */
@@ -116,7 +116,7 @@ export class TransactionMessage implements Encodable {
     writeHead(w, this);
     let flags = this.flags & ~FLAG.isAcrossGroups;
     if (queued !== undefined) flags |= IS_MULTI;
-    if (journal.isNoLoop) flags |= IS_NO_LOOP;
+    if (journal.recordsWrites) flags |= RECORDS_WRITES;
     if (recordedReplies !== undefined) flags |= HAS_REPLIES;
     w.u16(flags);
     w.text(this.rights);
@@ -143,10 +143,10 @@ export function decodeMessage(bytes: Buffer): TransactionMessage {
   readHead(r, message);
   const flags = r.u16();
   if (flags >= 2 * HAS_REPLIES) throw badBytes(`a transaction has the unknown flags ${flags}`);
-  message.flags = flags & ~(IS_MULTI | IS_NO_LOOP | HAS_REPLIES);
+  message.flags = flags & ~(IS_MULTI | RECORDS_WRITES | HAS_REPLIES);
   message.rights = r.text();
   message.libraries = r.u32();
-  message.journal = readJournalOptions(r, (flags & IS_NO_LOOP) !== 0);
+  message.journal = readJournalOptions(r, (flags & RECORDS_WRITES) !== 0);
   message.seed = r.varint();
   const parts = r.u8();
   if (parts & 1) throw badBytes('a transaction has a reserved part');
@@ -193,10 +193,11 @@ function readSingleCommand(r: ByteReader): readonly Buffer[] {
   return args;
 }
 
-function readJournalOptions(r: ByteReader, isNoLoop: boolean): JournalOptions {
+function readJournalOptions(r: ByteReader, recordsWrites: boolean): JournalOptions {
   const eventClasses = r.text();
   const monitoredAddress = r.text();
   const slowerThanUs = r.varint() - 1;
-  const isEmpty = eventClasses === '' && monitoredAddress === '' && slowerThanUs < 0 && !isNoLoop;
-  return isEmpty ? NO_EFFECTS : { eventClasses, monitoredAddress, slowerThanUs, isNoLoop };
+  const isEmpty =
+    eventClasses === '' && monitoredAddress === '' && slowerThanUs < 0 && !recordsWrites;
+  return isEmpty ? NO_EFFECTS : { eventClasses, monitoredAddress, slowerThanUs, recordsWrites };
 }

@@ -195,7 +195,7 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
     const message = this.#message;
     const { args, queued, script } = message;
     if (this.journal.isOn) this.#recordFieldExpiries();
-    if (this.journal.options.isNoLoop) this.#recordOverwrites();
+    if (this.journal.options.recordsWrites) this.#recordOverwrites();
     if (queued !== undefined) {
       this.#compareLibraries();
       return new QueuedCommands(this, queued).run();
