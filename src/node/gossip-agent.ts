@@ -182,9 +182,10 @@ export class GossipAgent {
     const { map, log } = this.#dependencies;
     const health = memberHealth(map, member);
     const logged = this.#loggedHealth[member];
-    // The relayed heartbeats of a starting member may precede its first response. It has not gone
-    // down, and a warning reports it if it stays unreachable.
-    if (health.state === 'down' && (logged?.state ?? 'unheard') === 'unheard') return;
+    // The relayed heartbeats of a starting member may precede its first response, so it is only
+    // reported if they keep arriving without a response.
+    const isNew = health.state === 'down' && (logged?.state ?? 'unheard') === 'unheard';
+    if (isNew && !map.gossip.detector.isHeardWhileDown(member, map.clock.monotonicMs())) return;
     this.#loggedHealth[member] = health;
     const { state, phi, silentMs } = health;
     const name = map.members[member]?.name;

@@ -57,7 +57,7 @@ test('a cleanly stopped node is reported as left, a crashed node as down', async
   await world.settle(cluster.closeAll());
 });
 
-test('a starting node that others reach first is not logged as having gone down', async () => {
+test('a starting node that others reach first is logged as down only if that lasts', async () => {
   const world = new SimWorld(4);
   const cluster = new SimCluster(world, 3, {});
   const stateOfN3 = () => {
@@ -70,12 +70,14 @@ test('a starting node that others reach first is not logged as having gone down'
   await world.settle(cluster.start('n3'));
   await world.runUntil(() => stateOfN3() === 'down');
   await world.runFor(500);
-  world.network.healAll();
-  await world.runUntil(() => stateOfN3() === 'alive');
-  const downs = world
-    .logLines()
-    .filter(({ node, event }) => node === 'n1' && event === 'node down');
-  deepEqual(downs, []);
+  const listDowns = () =>
+    world.logLines().filter(({ node, event }) => node === 'n1' && event === 'node down');
+  deepEqual(listDowns(), []);
+  await world.runFor(10_000);
+  deepEqual(
+    listDowns().map(({ fields }) => fields.member),
+    ['n3'],
+  );
   await world.settle(cluster.closeAll());
 });
 
