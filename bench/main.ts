@@ -180,7 +180,7 @@ function help(): string {
   return [
     'npm run bench -- [NAME …] [options]; NAME --help lists the options of a benchmark',
     '--program FILE measures the nodes of another build, such as dist/program/kvorum.js',
-    '\nThe parts of the standard run, which takes up to 45 minutes and runs if no name is given.',
+    '\nThe parts of the standard run, which takes 35 minutes or more and runs if no name is given.',
     '--write puts their results into docs/reference/benchmarks.md and the pages that quote it.',
     ...list(STANDARD),
     '\nOther benchmarks:',

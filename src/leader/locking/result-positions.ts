@@ -1,5 +1,6 @@
-// A client with CLIENT TRACKING NOLOOP recognizes its own writes by their dots. So the result of
-// its large or coordinated transaction needs the final positions (causality/renumbering.ts).
+// MOVE and a client with CLIENT TRACKING NOLOOP recognize their own writes by their dots. So the
+// result of a large or coordinated transaction needs the final positions
+// (causality/renumbering.ts).
 
 import type { Renumbering } from '../../causality/renumbering.ts';
 import type { Encodable } from '../../protocol/payload.ts';
