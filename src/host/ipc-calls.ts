@@ -40,7 +40,7 @@ export function createIpcCall<Request, Result>(child: ChildProcess): IpcCall<Req
 /** Answers the calls of the parent. Any error but a KvorumError is a bug, and stays uncaught. */
 export function serveIpcCalls<Request>(handle: (request: Request) => unknown): void {
   // Sending fails only if the parent has ended.
-  const send = (reply: Reply) => process.send?.(reply, () => undefined);
+  const send = (reply: Reply) => process.send?.(reply, undefined, undefined, () => undefined);
   process.on('message', async (call) => {
     const { id, request } = call as { id: number; request: Request };
     try {

@@ -273,7 +273,7 @@ export class SupervisorLink implements MachineView {
 
   #send(message: ToSupervisor): void {
     // A failure means that the supervisor is gone, which the event `disconnect` handles.
-    process.send?.(message, () => undefined);
+    process.send?.(message, undefined, undefined, () => undefined);
   }
 }
 
