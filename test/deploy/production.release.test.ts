@@ -121,7 +121,9 @@ async function followOutput(t: TestContext, install: string): Promise<void> {
     await untilHealthy(admin, index === 2 ? 4 : index + 1);
     if (index === 0) await admin.run(`${LOGIN}kvorum put greeting hello`);
     match(await admin.run(`${LOGIN}kvorum get greeting --url 'rediss://${host}:7001'`), /^hello$/m);
-    await admin.run(`curl -fg --cacert cluster/ca.pem 'https://${host}:8001/readyz'`);
+    // A process is a member before it serves, and its machine is not ready until then.
+    const probe = `curl -fg --cacert cluster/ca.pem 'https://${host}:8001/readyz'`;
+    await untilPrinted(admin, probe, /"isReady":true/);
   }
   // The cluster is healthy already while the third server gets its copies.
   await untilPrinted(admin, `${LOGIN}kvorum keyspace list`, /default +3 +2 +2/);
