@@ -6,7 +6,7 @@
 
 import { countsOf, defineMetrics } from './metric-row.ts';
 
-const ENGINE_STATES = ['open', 'disk-full', 'poisoned', 'closed'] as const;
+const ENGINE_STATES = ['open', 'disk-full', 'disk-fault', 'poisoned', 'closed'] as const;
 
 export const ENGINE_ROWS = defineMetrics((_, node) => node?.engine, {
   'kvorum_engine_state{state}': [
