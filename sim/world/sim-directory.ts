@@ -5,6 +5,7 @@
 // Tests and sim/faults set disk faults here.
 
 import { assert } from '../../src/base/assert.ts';
+import { PROBE_NAME } from '../../src/storage/health/disk-probe.ts';
 import type { SimFile } from './sim-file.ts';
 import type { SimProcess } from './sim-process.ts';
 import type { SimRandom } from './sim-random.ts';
@@ -32,10 +33,20 @@ export const SSD: DiskLatencies = { readMs: 0.1, memoryShare: 0.5, appendMs: 0.0
 /** The default disk capacity, which exceeds what any simulated run writes. */
 const DEFAULT_CAPACITY_BYTES = 1024 ** 4;
 
-/** Wildcard file name that makes a fault apply to any file. */
+/** Wildcard file name that makes a fault apply to any file with data. */
 export const ANY_FILE = '*';
 /** Special file name that makes a fault apply to the directory sync. */
 export const THE_DIRECTORY = '.';
+
+/**
+ * A fault that lasts until it is repaired, also across crashes.
+ *
+ *   failing         every operation fails with EIO
+ *   read-only       changes, syncs and opens fail with EROFS; reads of open files work
+ *   frozen          no operation ends before the repair
+ *   no-descriptors  everything that needs a new descriptor fails with EMFILE
+ */
+export type LastingFault = 'failing' | 'read-only' | 'frozen' | 'no-descriptors';
 
 export class SimDirectory {
   readonly #random: SimRandom;
@@ -48,6 +59,9 @@ export class SimDirectory {
   readonly #readCounts = new Map<string, number>();
   #capacityBytes = DEFAULT_CAPACITY_BYTES;
   #pace = SSD;
+  #fault: LastingFault | undefined;
+  /** The operations that wait for the end of a freeze, oldest first. */
+  readonly #frozenOperations: (() => void)[] = [];
   /** The process run that holds the directory lock. */
   lockedBy: SimProcess | undefined;
 
@@ -59,10 +73,25 @@ export class SimDirectory {
     return this.#pace;
   }
 
-  /** Whether the disk is slow, has been filled up, or is going to fail a sync. */
+  /** Whether the disk is slow, has been filled up, has a fault, or is going to fail a sync. */
   get isFaulty(): boolean {
+    if (this.#fault !== undefined) return true;
     const isFilled = this.#capacityBytes !== DEFAULT_CAPACITY_BYTES;
     return isFilled || this.#pace.syncMs > SSD.syncMs || this.#failingSyncs.size > 0;
+  }
+
+  get fault(): LastingFault | undefined {
+    return this.#fault;
+  }
+
+  /** Begins a lasting fault, or repairs the disk if `fault` is undefined. */
+  setFault(fault: LastingFault | undefined): void {
+    this.#fault = fault;
+    if (fault !== 'frozen') for (const resume of this.#frozenOperations.splice(0)) resume();
+  }
+
+  whenThawed(resume: () => void): void {
+    this.#frozenOperations.push(resume);
   }
 
   setPace(pace: Partial<DiskLatencies>): void {
@@ -148,15 +177,17 @@ export class SimDirectory {
     this.#failingReads.add(name);
   }
 
-  /** Removes pending faults and the capacity limit. */
+  /** Removes pending and lasting faults, and the capacity limit. */
   clearFaults(): void {
     this.#failingSyncs.clear();
     this.#failingReads.clear();
     this.setCapacity(undefined);
+    this.setFault(undefined);
   }
 
   takeSyncFault(name: string): boolean {
-    return this.#failingSyncs.delete(name) || this.#failingSyncs.delete(ANY_FILE);
+    if (this.#failingSyncs.delete(name)) return true;
+    return name !== PROBE_NAME && this.#failingSyncs.delete(ANY_FILE);
   }
 
   /**

@@ -9,9 +9,18 @@ import { assert } from '../../src/base/assert.ts';
 import { KvorumError } from '../../src/base/errors.ts';
 import { diskError } from '../../src/host/disk/node-disk-file.ts';
 import type { Disk, DiskFile, DiskLock, DiskSpace, ReadListener } from '../../src/host/host.ts';
-import { type SimDirectory, THE_DIRECTORY } from './sim-directory.ts';
+import { type LastingFault, type SimDirectory, THE_DIRECTORY } from './sim-directory.ts';
 import { SimFile } from './sim-file.ts';
 import { ORDERING_GAP_MS, type SimProcess } from './sim-process.ts';
+
+/** The errno with which each lasting fault fails one kind of operation. */
+type Errnos = Readonly<Partial<Record<LastingFault, string>>>;
+
+const READING: Errnos = { failing: 'EIO' };
+const CHANGING: Errnos = { ...READING, 'read-only': 'EROFS' };
+const LISTING: Errnos = { ...READING, 'no-descriptors': 'EMFILE' };
+/** Files are always opened for writing too. */
+const OPENING: Errnos = { ...CHANGING, ...LISTING };
 
 export class SimDisk implements Disk {
   readonly #directory: SimDirectory;
@@ -25,6 +34,7 @@ export class SimDisk implements Disk {
   create(name: string): Promise<DiskFile> {
     return this.#perform(`creates ${name}`, () => {
       assertPlainName(name);
+      checkFault(this.#directory, name, OPENING);
       if (this.#directory.find(name) !== undefined) throw failure(name, 'EEXIST');
       if (this.#directory.freeBytes() === 0) throw failure(name, 'ENOSPC');
       const file = new SimFile();
@@ -35,23 +45,29 @@ export class SimDisk implements Disk {
 
   open(name: string): Promise<DiskFile> {
     return this.#perform(`opens ${name}`, () => {
+      checkFault(this.#directory, name, OPENING);
       return new SimDiskFile(name, this.#existing(name), this.#directory, this.#process);
     });
   }
 
   list(): Promise<string[]> {
-    return this.#perform('lists', () => this.#directory.names());
+    return this.#perform('lists', () => {
+      checkFault(this.#directory, THE_DIRECTORY, LISTING);
+      return this.#directory.names();
+    });
   }
 
   rename(from: string, to: string): Promise<void> {
     return this.#perform(`renames ${from} to ${to}`, () => {
       assertPlainName(to);
+      checkFault(this.#directory, from, CHANGING);
       this.#directory.change({ kind: 'rename', from, to, file: this.#existing(from) });
     });
   }
 
   remove(name: string): Promise<void> {
     return this.#perform(`removes ${name}`, () => {
+      checkFault(this.#directory, name, CHANGING);
       this.#existing(name);
       this.#directory.change({ kind: 'remove', name });
     });
@@ -60,7 +76,8 @@ export class SimDisk implements Disk {
   syncDirectory(): Promise<void> {
     const changes = this.#directory.changes();
     const delayMs = this.#directory.randomLatencyMs(this.#directory.pace.syncMs);
-    return this.#process.perform(delayMs, 'synced its directory', () => {
+    return this.#performAfter(delayMs, 'synced its directory', () => {
+      checkFault(this.#directory, THE_DIRECTORY, OPENING);
       if (this.#directory.takeDirectoryFault()) throw failure(THE_DIRECTORY, 'EIO');
       this.#directory.makeDurable(changes);
     });
@@ -96,7 +113,13 @@ export class SimDisk implements Disk {
 
   #perform<T>(label: string, act: () => T): Promise<T> {
     const delayMs = this.#directory.randomLatencyMs(this.#directory.pace.appendMs);
-    return this.#process.perform(delayMs, label, act);
+    return this.#performAfter(delayMs, label, act);
+  }
+
+  #performAfter<T>(delayMs: number, label: string, act: () => T): Promise<T> {
+    return this.#process.perform(delayMs, label, () => {
+      return runUnlessFrozen(this.#directory, this.#process, act);
+    }) as Promise<T>;
   }
 }
 
@@ -127,6 +150,7 @@ class SimDiskFile implements DiskFile {
     if (!this.#process.isAlive) return this.#never();
     const append = this.#file.beginAppend(bytes);
     return this.#performInOrder(`appended ${bytes.length} to ${this.name}`, () => {
+      this.#checkChange(() => this.#file.abandon(append));
       if (bytes.length <= this.#directory.freeBytes()) return this.#file.finishAppend(append);
       this.#file.finishAppend(append, this.#directory.randomShortWriteBytes());
       throw failure(this.name, 'ENOSPC');
@@ -136,9 +160,10 @@ class SimDiskFile implements DiskFile {
   truncate(length: number): Promise<void> {
     if (!this.#process.isAlive) return this.#never();
     const cut = this.#file.beginTruncation(length);
-    return this.#performInOrder(`cut ${this.name} to ${length}`, () =>
-      this.#file.finishTruncation(cut),
-    );
+    return this.#performInOrder(`cut ${this.name} to ${length}`, () => {
+      this.#checkChange(() => this.#file.abandon(cut));
+      this.#file.finishTruncation(cut);
+    });
   }
 
   writeThrough(bytes: Buffer, offset: number): Promise<void> {
@@ -146,6 +171,8 @@ class SimDiskFile implements DiskFile {
     const write = this.#file.beginWrite(offset, bytes);
     const delayMs = this.#directory.randomLatencyMs(this.#directory.pace.syncMs);
     return this.#perform(delayMs, `wrote ${bytes.length} through to ${this.name}`, () => {
+      if (this.#directory.fault === 'failing') this.#file.failWrite(write);
+      this.#checkChange(() => this.#file.finishWrite(write, 0));
       const growth = Math.max(0, offset + bytes.length - this.#file.length);
       if (growth > this.#directory.freeBytes()) {
         const short = this.#directory.randomShortWriteBytes();
@@ -162,18 +189,21 @@ class SimDiskFile implements DiskFile {
     this.#directory.countRead(this.name);
     const delayMs = this.#directory.randomLatencyMs(this.#directory.pace.readMs);
     return this.#perform(delayMs, `read ${length} of ${this.name} at ${offset}`, () => {
+      checkFault(this.#directory, this.name, READING);
       if (this.#directory.takeReadFault(this.name)) throw failure(this.name, 'EIO');
       return this.#file.read(offset, length);
     });
   }
 
   readNow(into: Buffer, offset: number): number | undefined {
-    if (!this.#process.isAlive || !this.#directory.randomIsInMemory()) return undefined;
+    if (!this.#process.isAlive || this.#directory.fault === 'frozen') return undefined;
+    if (!this.#directory.randomIsInMemory()) return undefined;
     return this.readBlocking(into, offset);
   }
 
   readBlocking(into: Buffer, offset: number): number {
     if (this.#isClosed) throw failure(this.name, 'EBADF');
+    checkFault(this.#directory, this.name, READING);
     if (this.#directory.takeReadFault(this.name)) throw failure(this.name, 'EIO');
     this.#directory.countRead(this.name);
     return this.#file.read(offset, into.length).copy(into);
@@ -192,6 +222,7 @@ class SimDiskFile implements DiskFile {
     const covered = this.#file.completedChanges();
     const delayMs = this.#directory.randomLatencyMs(this.#directory.pace.syncMs);
     return this.#perform(delayMs, `synced ${this.name}`, () => {
+      this.#checkChange(() => this.#file.failSync(covered));
       if (!this.#directory.takeSyncFault(this.name)) return this.#file.makeDurable(covered);
       this.#file.failSync(covered);
       throw failure(this.name, 'EIO');
@@ -204,6 +235,13 @@ class SimDiskFile implements DiskFile {
     });
   }
 
+  /** Throws if a lasting fault prevents changes, after `giveUp` has ended the change. */
+  #checkChange(giveUp: () => void): void {
+    const { fault } = this.#directory;
+    if (fault !== undefined && fault in CHANGING) giveUp();
+    checkFault(this.#directory, this.name, CHANGING);
+  }
+
   #performInOrder(label: string, act: () => void): Promise<void> {
     const nowMs = this.#process.nowMs;
     const ownEndMs = nowMs + this.#directory.randomLatencyMs(this.#directory.pace.appendMs);
@@ -212,15 +250,34 @@ class SimDiskFile implements DiskFile {
   }
 
   #perform<T>(delayMs: number, label: string, act: () => T): Promise<T> {
-    return this.#process.perform(delayMs, label, () => {
+    const actIfOpen = () => {
       if (this.#isClosed) throw failure(this.name, 'EBADF');
       return act();
-    });
+    };
+    return this.#process.perform(delayMs, label, () => {
+      return runUnlessFrozen(this.#directory, this.#process, actIfOpen);
+    }) as Promise<T>;
   }
 
   #never(): Promise<void> {
     return new Promise(() => undefined);
   }
+}
+
+/** Runs `act` at once, or when the disk thaws if it is frozen. */
+function runUnlessFrozen<T>(
+  directory: SimDirectory,
+  life: SimProcess,
+  act: () => T,
+): T | Promise<T> {
+  if (directory.fault !== 'frozen') return act();
+  const thawed = new Promise<void>((resume) => directory.whenThawed(() => life.deliver(resume)));
+  return thawed.then(() => (life.isAlive ? act() : new Promise<T>(() => undefined)));
+}
+
+function checkFault({ fault }: SimDirectory, name: string, errnos: Errnos): void {
+  const errno = fault === undefined ? undefined : errnos[fault];
+  if (errno !== undefined) throw failure(name, errno);
 }
 
 function assertPlainName(name: string): void {

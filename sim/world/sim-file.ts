@@ -93,6 +93,11 @@ export class SimFile {
     this.#bitFlips.clear(cut.length);
   }
 
+  /** Forgets an append or a truncation that the system has refused. */
+  abandon(change: Change): void {
+    this.#changes = this.#changes.filter((each) => each !== change);
+  }
+
   beginWrite(offset: number, bytes: Buffer): Write {
     assert(this.#changes.length === 0, 'appends are synced before a write-through begins');
     assert(offset <= this.length, `a write at ${offset} of ${this.length} bytes leaves no hole`);

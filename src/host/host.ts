@@ -140,9 +140,9 @@ export interface DiskFile {
   /**
    * Writes bytes at `offset`, over existing ones or at the end, and resolves when they are durable:
    * append() and sync() in one call, for these bytes only. It is fastest over existing bytes. Call
-   * it only when all appended bytes are synced. After DISK_FULL some of the bytes may be written,
-   * and writing all of them again is correct; after IO_ERROR see sync(). The buffer must not change
-   * until the promise settles.
+   * it only when all appended bytes are synced. After a refusal (no space, no descriptor, or a
+   * read-only file) some of the bytes may be written, and writing all of them again is correct;
+   * after other errors see sync(). The buffer must not change until the promise settles.
    */
   writeThrough(bytes: Buffer, offset: number): Promise<void>;
   truncate(length: number): Promise<void>;

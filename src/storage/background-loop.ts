@@ -1,13 +1,16 @@
 // Runs background work such as flushing, one step at a time, while work remains. A failed step
-// loses no data, so it is retried: every second if the disk is full, and with exponential backoff
-// after other failures, because frequent retries do not help a failing disk.
+// loses no data, so it is retried: every second if space or descriptors are short, and with
+// exponential backoff after other failures, because frequent retries do not help a failing disk.
 
 import { hasCode, messageOf } from '../base/errors.ts';
 import type { Host, Timer } from '../host/host.ts';
+import { type DiskFault, faultOf } from './health/disk-fault.ts';
 import { engineClosed } from './storage-errors.ts';
 
-const RETRY_DISK_FULL_MS = 1_000;
+const RETRY_MS = 1_000;
 const RETRY_MS_MAX = 60_000;
+/** A single failure is no fault of the disk. */
+const FAILURES_OF_FAULT = 2;
 
 export class BackgroundLoop {
   readonly #host: Pick<Host, 'clock' | 'log'>;
@@ -16,7 +19,8 @@ export class BackgroundLoop {
   #running: Promise<void> | undefined;
   #isPoked = false;
   #isStopped = false;
-  #isDiskFull = false;
+  /** The cause of the last step's failure; undefined after a success. */
+  #lastFault: DiskFault | undefined;
   #failures = 0;
   #consecutiveFailures = 0;
   #sleeping: { readonly timer: Timer; readonly wake: () => void } | undefined;
@@ -33,7 +37,12 @@ export class BackgroundLoop {
 
   /** Whether the last step failed because the disk was full. */
   get isDiskFull(): boolean {
-    return this.#isDiskFull;
+    return this.#lastFault === 'full';
+  }
+
+  /** The fault that keeps the steps from succeeding, if any. */
+  get fault(): DiskFault | undefined {
+    return this.#consecutiveFailures >= FAILURES_OF_FAULT ? this.#lastFault : undefined;
   }
 
   get failures(): number {
@@ -50,6 +59,13 @@ export class BackgroundLoop {
   readonly throwIfStopped = (): void => {
     if (this.#isStopped) throw engineClosed();
   };
+
+  /** Retries a failed step at once, and forgets its failures, because their cause has ended. */
+  retryNow(): void {
+    if (this.#consecutiveFailures === 0) return;
+    this.#consecutiveFailures = 0;
+    this.wake();
+  }
 
   wake(): void {
     this.#sleeping?.timer.cancel();
@@ -96,16 +112,18 @@ export class BackgroundLoop {
   }
 
   #recordSuccess(): void {
-    if (this.#isDiskFull) this.#host.log.info('disk-full-healed', { work: this.#name });
-    this.#isDiskFull = false;
+    if (this.isDiskFull) this.#host.log.info('disk-full-healed', { work: this.#name });
+    this.#lastFault = undefined;
     this.#consecutiveFailures = 0;
   }
 
   async #handleFailure(error: unknown): Promise<void> {
     this.#failures += 1;
     this.#consecutiveFailures += 1;
-    const isFull = hasCode(error, 'DISK_FULL');
-    if (!isFull || !this.#isDiskFull) {
+    const fault = faultOf(error);
+    const isFull = fault === 'full';
+    const isShortage = isFull || fault === 'no-descriptors';
+    if (!isShortage || fault !== this.#lastFault) {
       const fields = {
         work: this.#name,
         failures: this.#consecutiveFailures,
@@ -113,8 +131,8 @@ export class BackgroundLoop {
       };
       this.#host.log.error(isFull ? 'disk-full' : 'background-work-failed', fields);
     }
-    this.#isDiskFull = isFull;
-    const doubled = RETRY_DISK_FULL_MS * 2 ** (this.#consecutiveFailures - 1);
-    await this.sleep(isFull ? RETRY_DISK_FULL_MS : Math.min(RETRY_MS_MAX, doubled));
+    this.#lastFault = fault;
+    const doubled = RETRY_MS * 2 ** (this.#consecutiveFailures - 1);
+    await this.sleep(isShortage ? RETRY_MS : Math.min(RETRY_MS_MAX, doubled));
   }
 }

@@ -131,7 +131,8 @@ class Trace {
       if (n % 7 === 0) await this.#read(engine, n);
       if (n === 30) engine.snapshot().release();
     }
-    await sleep(host.clock, 5);
+    // The compactions of the last writes need this time.
+    await sleep(host.clock, 20);
     for (let n = 1; n <= keys; n++) await this.#read(engine, n);
     await engine.close();
   }

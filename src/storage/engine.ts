@@ -9,11 +9,13 @@ import type { ClusterId, KeyspaceNumber, NodeId, Slot } from '../base/ids.ts';
 import type { DiskSpace, Random } from '../host/host.ts';
 import type { ChangeView } from './change-view.ts';
 import type { Change, EngineKey, KeySpan, SpaceUse, Stored } from './engine-key.ts';
+import type { DiskFault } from './health/disk-fault.ts';
 import type { MemoryBudget } from './memory-budget.ts';
 import type { StoredSpan } from './table-entry.ts';
 
 export { ChangeView } from './change-view.ts';
 export { KeySpan } from './engine-key.ts';
+export type { DiskFault } from './health/disk-fault.ts';
 export type { MemoryBudget } from './memory-budget.ts';
 export { isCorruption } from './storage-errors.ts';
 export { REMOVAL, StoredSpan, VALUE } from './table-entry.ts';
@@ -45,8 +47,8 @@ export interface Written {
   /** Sequence of the write. All of its changes become durable together. */
   readonly sequence: number;
   /**
-   * Resolves when the write is durable. Rejects with LOG_POISONED, DISK_FULL or CLOSED, in which
-   * case the write may or may not survive a crash.
+   * Resolves when the write is durable. Rejects with LOG_POISONED, DISK_FULL, IO_ERROR or CLOSED,
+   * in which case the write may or may not survive a crash.
    */
   readonly durable: Promise<void>;
 }
@@ -162,7 +164,7 @@ export interface Engine extends Reader {
   put(change: ChangeView, time: number): number;
   /**
    * Writes the changes atomically. `time` is a timestamp for newestTime(). Throws LOG_POISONED,
-   * DISK_FULL, OVERLOADED or CLOSED, in which case nothing has changed.
+   * DISK_FULL, IO_ERROR, OVERLOADED or CLOSED, in which case nothing has changed.
    */
   write(changes: readonly Change[], time?: number, use?: SpaceUse): Written;
   /** Whether flushes are so far behind that the last memtable is in use. */
@@ -262,6 +264,14 @@ export interface Engine extends Reader {
 }
 
 export interface EngineCondition extends Pick<EngineStats, 'state' | 'disk'> {
+  /**
+   * Set while the node cannot store writes, or its disk fails at other work, such as compactions or
+   * reads. `state` tells whether writes are rejected. The fault ends when the disk works again,
+   * except that the state `poisoned` lasts until a restart.
+   */
+  readonly diskFault: DiskFault | undefined;
+  /** The number of times that damage was found since the start, by whatever work. */
+  readonly damageFound: number;
   /** Whether any file is known to be corrupt, in which case `stats().damaged` may be non-empty. */
   readonly isDamaged: boolean;
   /** Size of all tables and value files. */
@@ -366,9 +376,9 @@ export interface EngineStats {
   readonly liveDrops: number;
   /**
    * The state of the engine. In `disk-full`, so little space is free that only deletes and drops
-   * may be accepted.
+   * may be accepted. In `disk-fault`, all writes are rejected until the disk works again.
    */
-  readonly state: 'open' | 'disk-full' | 'poisoned' | 'closed';
+  readonly state: 'open' | 'disk-full' | 'disk-fault' | 'poisoned' | 'closed';
   /**
    * Disk space of the file system that holds the data directory; undefined if it could not be
    * determined.

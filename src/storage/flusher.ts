@@ -30,7 +30,7 @@ export interface FlushedLog {
   readonly lastSequence: number;
   /**
    * Resolves when the log is durable up to `sequence`. Rejects with LOG_POISONED or CLOSED, or with
-   * DISK_FULL while the log waits for space.
+   * DISK_FULL or IO_ERROR while the log retries a write that the system has refused.
    */
   whenDurable(sequence: number): Promise<void>;
   firstSegmentAfter(sequence: number): number;
@@ -52,7 +52,7 @@ export interface FlusherDependencies {
   readonly onFlushed: () => void;
 }
 
-const LOG_FULL_RETRY_MS = 1_000;
+const LOG_RETRY_MS = 1_000;
 
 export class Flusher {
   readonly #dependencies: FlusherDependencies;
@@ -100,7 +100,7 @@ export class Flusher {
   }
 
   /**
-   * Waits until the log is durable up to `sequence`, retrying while the disk is full. Rejects with
+   * Waits until the log is durable up to `sequence`, retrying as long as the log does. Rejects with
    * LOG_POISONED or CLOSED.
    */
   async #waitUntilDurable(sequence: number): Promise<void> {
@@ -110,9 +110,9 @@ export class Flusher {
         await this.#dependencies.log.whenDurable(sequence);
         return;
       } catch (error) {
-        if (!hasCode(error, 'DISK_FULL')) throw error;
+        if (!hasCode(error, 'DISK_FULL') && !hasCode(error, 'IO_ERROR')) throw error;
       }
-      await this.loop.sleep(LOG_FULL_RETRY_MS);
+      await this.loop.sleep(LOG_RETRY_MS);
     }
   }
 

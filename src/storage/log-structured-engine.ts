@@ -19,7 +19,7 @@
 
 import { assert } from '../base/assert.ts';
 import { crc32 } from '../base/checksum.ts';
-import type { KvorumError } from '../base/errors.ts';
+import { hasCode, type KvorumError } from '../base/errors.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
 import { type DiskLock, type Host, sleep, type Timer } from '../host/host.ts';
 import { ChangeTail } from './change-tail.ts';
@@ -28,6 +28,7 @@ import { Compactor, type CompactorOptions } from './compaction/compactor.ts';
 import { Reclaimer } from './compaction/reclaimer.ts';
 import type {
   DigestTable,
+  DiskFault,
   Engine,
   EngineCondition,
   EngineStats,
@@ -47,6 +48,7 @@ import type {
 import type { Change, EngineKey, KeySpan, SpaceUse, Stored } from './engine-key.ts';
 import { type OpenIdentity, OwnIdentity } from './files/identity-file.ts';
 import { Flusher } from './flusher.ts';
+import { DiskMonitor } from './health/disk-monitor.ts';
 import { LayeredView } from './layered-view.ts';
 import { CommitLog, type CommitLogOptions } from './log/commit-log.ts';
 import type { RecoveredLog } from './log/log-recovery.ts';
@@ -110,6 +112,7 @@ export class LogStructuredEngine implements Engine {
   readonly #compactor: Compactor;
   readonly #reclaimer: Reclaimer;
   readonly #scrubber: Scrubber;
+  readonly #monitor: DiskMonitor;
   readonly #identity: OwnIdentity;
   readonly #change = new ChangeView();
   readonly #tail = new ChangeTail();
@@ -143,6 +146,7 @@ export class LogStructuredEngine implements Engine {
       tail: recovered.log,
       hasRoomFor: (bytes) => recovered.space.hasRoomFor(bytes),
     });
+    this.#monitor = new DiskMonitor({ host, log: this.#log, onRepaired: () => this.#retryWork() });
     this.#view = this.#currentView();
     this.#reportMemory();
     const writePace = paceOfWrites(host.clock, () => this.#log.stats().logBytesWritten);
@@ -274,7 +278,8 @@ export class LogStructuredEngine implements Engine {
 
   #drop(ranges: readonly SlotRange[], waitMs: number): Written {
     assert(ranges.length > 0, 'a drop has at least one range');
-    if (this.#identity.isProvisional) throw this.#rejections.diskFull;
+    const refusal = this.#refusalFor('drop');
+    if (refusal !== undefined) throw refusal;
     const dropped = ranges.map((range) => {
       const { fromSlot, toSlot } = range;
       assert(
@@ -385,14 +390,17 @@ export class LogStructuredEngine implements Engine {
 
   get state(): EngineCondition['state'] {
     const { state } = this.#log;
-    const isFull = this.#isDiskFull || this.#recovered.space.isLow;
-    return state === 'open' && isFull ? 'disk-full' : state;
+    if (state !== 'open') return state;
+    if (this.#monitor.refusal !== undefined) return 'disk-fault';
+    return this.#isDiskFull || this.#recovered.space.isLow ? 'disk-full' : 'open';
   }
 
   condition(): EngineCondition {
     return {
       state: this.state,
       disk: this.#recovered.space.stats.disk,
+      diskFault: this.#diskFault,
+      damageFound: this.#scrubber.stats.damageFound,
       isDamaged: this.#tables.isDamaged,
       dataBytes: this.#tables.set.bytes + this.#tables.values.bytes,
     };
@@ -447,6 +455,18 @@ export class LogStructuredEngine implements Engine {
     return this.#closing;
   }
 
+  /** Of several faults, the one that rejects writes comes first. */
+  get #diskFault(): DiskFault | undefined {
+    if (this.#log.fault !== undefined) return this.#log.fault;
+    if (this.state === 'disk-full') return 'full';
+    return this.#monitor.fault ?? this.#flusher.loop.fault ?? this.#compactor.loop.fault;
+  }
+
+  #retryWork(): void {
+    this.#flusher.loop.retryNow();
+    this.#compactor.loop.retryNow();
+  }
+
   get #isDiskFull(): boolean {
     return (
       this.#identity.isProvisional ||
@@ -455,8 +475,11 @@ export class LogStructuredEngine implements Engine {
     );
   }
 
-  /** Returns a DISK_FULL error if there is too little space for this use, otherwise undefined. */
-  #diskFullErrorFor(use: SpaceUse): KvorumError | undefined {
+  /** Returns the error for a write that the log would accept, but that the disk cannot store. */
+  #refusalFor(use: SpaceUse): KvorumError | undefined {
+    if (this.#log.state !== 'open') return undefined;
+    const { refusal } = this.#monitor;
+    if (refusal !== undefined) return refusal;
     const { space } = this.#recovered;
     if (this.#identity.isProvisional) return this.#rejections.diskFull;
     if (space.refuses(use)) return space.refusal(use);
@@ -466,7 +489,7 @@ export class LogStructuredEngine implements Engine {
 
   /** Whether one data change can be accepted without a delay and without sealing a memtable. */
   #canAcceptImmediately(bytes: number): boolean {
-    if (this.#log.state !== 'open' || this.#diskFullErrorFor('data') !== undefined) return false;
+    if (this.#log.state !== 'open' || this.#refusalFor('data') !== undefined) return false;
     if (!this.#memtables.hasRoomFor(bytes, 1)) return false;
     if (this.#memtables.sealedCount === 0) return true;
     return this.#pressureAt(this.#memtables.fill).kind === 'none';
@@ -502,7 +525,7 @@ export class LogStructuredEngine implements Engine {
    * reject the write.
    */
   #admit(changes: readonly Change[], use: SpaceUse): number {
-    const refusal = this.#log.state === 'open' ? this.#diskFullErrorFor(use) : undefined;
+    const refusal = this.#refusalFor(use);
     if (refusal !== undefined) throw refusal;
     const savedBytes = this.#memtables.findSuffixes(changes, this.#log.firstReferableSequence);
     const hasRoom = this.#memtables.hasRoomFor(bytesOfAll(changes) - savedBytes, changes.length);
@@ -592,6 +615,7 @@ export class LogStructuredEngine implements Engine {
   }
 
   readonly #reportError = (error: unknown): void => {
+    if (hasCode(error, 'IO_ERROR')) this.#monitor.noteFailedRead();
     if (!isCorruption(error)) return;
     this.#counts.corruptReads += 1;
     this.#host.log.error('corrupt-read', { why: error.message });
@@ -605,7 +629,12 @@ export class LogStructuredEngine implements Engine {
       const logClosed = this.#log.close();
       this.#recovered.space.stop();
       const stopped = [this.#flusher.stop(), this.#compactor.stop(), this.#scrubber.stop()];
-      await Promise.allSettled([logClosed, this.#identity.stop(), ...stopped]);
+      await Promise.allSettled([
+        logClosed,
+        this.#identity.stop(),
+        this.#monitor.stop(),
+        ...stopped,
+      ]);
       await this.#tables.close();
       await logClosed;
       await this.#identity.recordCleanShutdown(this.#log.durableSequence);

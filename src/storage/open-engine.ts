@@ -21,6 +21,7 @@ import {
 import { LIMIT_NAME, SETTINGS_NAME } from './files/settings-file.ts';
 import { temporaryNameOf } from './files/whole-file.ts';
 import { type FlushedLog, Flusher, type FlusherDependencies } from './flusher.ts';
+import { PROBE_NAME } from './health/disk-probe.ts';
 import { segmentNumberOf } from './log/log-format.ts';
 import { type LogExpectation, type RecoveredLog, recoverLog } from './log/log-recovery.ts';
 import { UNFINISHED_NAME } from './log/log-segment.ts';
@@ -252,7 +253,7 @@ export function isNodeFile(name: string): boolean {
 /** Whether the storage engine writes a file of this name. */
 export function isEngineFile(name: string): boolean {
   const isWhole = WHOLE_FILES.some((each) => name === each || name === temporaryNameOf(each));
-  return isWhole || name === UNFINISHED_NAME || isData(name);
+  return isWhole || name === UNFINISHED_NAME || name === PROBE_NAME || isData(name);
 }
 
 const WHOLE_FILES = [IDENTITY_NAME, MANIFEST_NAME, SCRUB_NAME];

@@ -159,6 +159,8 @@ export class NodeDiskFile implements DiskFile, QueuedFile {
       this.#openingThrough ??= open(this.#path, flags);
       this.#through = await this.#openingThrough;
     } catch (error) {
+      // The next write tries again, because the process may have been short of descriptors.
+      this.#openingThrough = undefined;
       throw diskError(this.name, error);
     }
     await this.writeThrough(bytes, offset);

@@ -5,9 +5,9 @@
 //
 // A failed sync is never retried, because the kernel may have dropped the unwritten pages and
 // marked them as clean. Instead the log is poisoned and rejects all further writes (Rebello et al.:
-// "Can Applications Recover from fsync Failures?", USENIX ATC 2020). A full disk is different
-// because the append itself failed: the batches stay in memory and are retried at the same offset
-// every second.
+// "Can Applications Recover from fsync Failures?", USENIX ATC 2020). It is different if the
+// system refuses the write because the disk is full or read-only, or has no descriptor for the
+// file. Then the batches stay in memory and are retried at the same offset every second.
 //
 // Invariant: unless the log is poisoned, every sequence that append() returned is durable or in the
 // queue.
@@ -21,6 +21,7 @@ import type { Host, Timer } from '../../host/host.ts';
 import type { ChangeView } from '../change-view.ts';
 import type { EngineStats, SlotRange, Written } from '../engine.ts';
 import { type Change, SUFFIX_BYTES_MIN } from '../engine-key.ts';
+import { type DiskFault, faultOf, faultRefusal } from '../health/disk-fault.ts';
 import { diskFull, engineClosed, logPoisoned } from '../storage-errors.ts';
 import { LogBatch, SEGMENT_HEADER_BYTES, segmentName } from './log-format.ts';
 import type { LogSegment } from './log-segment.ts';
@@ -63,7 +64,7 @@ type LogStats = Pick<
   'logBytes' | 'logSegments' | 'logBytesWritten' | 'syncs' | 'state'
 >;
 
-const RETRY_DISK_FULL_MS = 1000;
+const RETRY_MS = 1000;
 /**
  * Preallocation starts only after a segment has reached this size, because a low-traffic log does
  * not benefit from it.
@@ -124,6 +125,9 @@ export class CommitLog {
   #durableSequence: number;
   #firstReferableSequence: number;
   #syncs = 0;
+  #failedWrites = 0;
+  #writingBytes = 0;
+  #fault: DiskFault | undefined;
   #syncsAtLargeBatch = Number.NEGATIVE_INFINITY;
   #state: EngineStats['state'] = 'open';
   /** The error returned for every write while the log rejects writes. */
@@ -171,6 +175,23 @@ export class CommitLog {
     return this.#state;
   }
 
+  /** Why the log rejects writes, unless it does so only because it is closed. */
+  get fault(): DiskFault | undefined {
+    return this.#fault;
+  }
+
+  get writesEnded(): number {
+    return this.#syncs + this.#failedWrites;
+  }
+
+  get writingBytes(): number {
+    return this.#writingBytes;
+  }
+
+  get currentSegmentName(): string {
+    return segmentName(this.#segment.number);
+  }
+
   stats(): LogStats {
     const logBytes = this.#closed.reduce((sum, { bytes }) => sum + bytes, this.#segment.size);
     const logSegments = this.#closed.length + 1;
@@ -215,7 +236,7 @@ export class CommitLog {
     }
   }
 
-  /** Appends a write. Throws LOG_POISONED, DISK_FULL or CLOSED without changing anything. */
+  /** Appends a write. Throws LOG_POISONED, DISK_FULL, IO_ERROR or CLOSED, and changes nothing. */
   append(changes: readonly Change[], time: number): Written {
     const batch = this.#openBatch();
     batch.add(changes, time);
@@ -280,15 +301,15 @@ export class CommitLog {
   }
 
   /**
-   * Always closes the log. Rejects with LOG_POISONED or DISK_FULL if some writes did not become
-   * durable.
+   * Always closes the log. Rejects with LOG_POISONED, DISK_FULL or IO_ERROR if some writes did not
+   * become durable.
    */
   async close(): Promise<void> {
     const before = this.#state;
     this.#state = 'closed';
     this.#retry?.cancel();
     await this.#whenDrained();
-    if (before === 'disk-full' && this.#queue.length > 0) {
+    if (isRetrying(before) && this.#queue.length > 0) {
       this.#startDraining();
       await this.#whenDrained();
     }
@@ -337,11 +358,12 @@ export class CommitLog {
   #writeNext(): void {
     const batch = this.#queue[0];
     if (batch === undefined) {
-      if (this.#state === 'disk-full') this.#resumeWrites();
+      if (isRetrying(this.#state)) this.#resumeWrites();
       this.#endDraining();
       return;
     }
     if (batch === this.#filling) this.#filling = undefined;
+    this.#writingBytes = batch.bytes.length;
     const rotates = this.#isRotationDue(batch) && this.#prepareRotation(batch);
     try {
       const writing = rotates ? this.#rotateAndWrite(batch) : this.#write(batch);
@@ -359,6 +381,7 @@ export class CommitLog {
     const batch = this.#queue.shift() as LogBatch;
     this.#segment.noteWritten();
     this.#syncs += 1;
+    this.#writingBytes = 0;
     if (batch.bytes.length >= SUFFIX_BYTES_MIN) this.#syncsAtLargeBatch = this.#syncs;
     this.#bytesWritten += batch.bytes.length;
     this.#maybePreallocateNext();
@@ -372,8 +395,11 @@ export class CommitLog {
   };
 
   readonly #onFailed = (error: unknown): void => {
-    if (hasCode(error, 'DISK_FULL')) this.#waitForSpace(error);
-    else this.#becomePoisoned(error);
+    this.#failedWrites += 1;
+    this.#writingBytes = 0;
+    const fault = faultOf(error);
+    if (fault === 'failing') this.#becomePoisoned(error);
+    else this.#retryLater(fault, error);
     this.#endDraining();
   };
 
@@ -434,28 +460,36 @@ export class CommitLog {
     if (isUsual && this.#spareWriters.length < SPARE_WRITERS_MAX) this.#spareWriters.push(writer);
   }
 
-  #waitForSpace(cause: unknown): void {
-    if (this.#state === 'open') {
-      this.#state = 'disk-full';
-      this.#host.log.error('disk-full', { segment: this.#segment.number });
-    }
+  #retryLater(fault: DiskFault, cause: unknown): void {
     this.#filling = undefined;
-    const rejection = diskFull(cause);
+    const rejection = fault === 'full' ? diskFull(cause) : faultRefusal(fault);
     this.#rejection = rejection;
     for (const batch of this.#queue) batch.reject(rejection);
     if (this.#state === 'closed') return;
-    this.#retry = this.#host.clock.after(RETRY_DISK_FULL_MS, () => this.#startDraining());
+    if (fault !== this.#fault) {
+      const { log } = this.#host;
+      if (fault === 'full') log.error('disk-full', { segment: this.#segment.number });
+      else log.error('disk-fault', { fault, why: messageOf(cause) });
+    }
+    this.#fault = fault;
+    this.#state = fault === 'full' ? 'disk-full' : 'disk-fault';
+    this.#retry = this.#host.clock.after(RETRY_MS, () => this.#startDraining());
   }
 
   #resumeWrites(): void {
+    const { log } = this.#host;
+    const fault = this.#fault;
+    if (fault === 'full') log.info('disk-full-healed', { durableSequence: this.#durableSequence });
+    else log.info('disk-fault-ended', { fault });
     this.#state = 'open';
+    this.#fault = undefined;
     this.#rejection = undefined;
-    this.#host.log.info('disk-full-healed', { durableSequence: this.#durableSequence });
   }
 
   #becomePoisoned(cause: unknown): void {
     const rejection = logPoisoned(cause);
     this.#rejection = rejection;
+    this.#fault = 'failing';
     if (this.#state !== 'closed') this.#state = 'poisoned';
     this.#filling = undefined;
     this.#host.log.error('log-poisoned', { cause: messageOf(cause) });
@@ -466,4 +500,9 @@ export class CommitLog {
     if (this.#state === 'closed') return engineClosed();
     return this.#rejection ?? engineClosed();
   }
+}
+
+/** Whether the system has refused a write, which the log retries. */
+function isRetrying(state: EngineStats['state']): boolean {
+  return state === 'disk-full' || state === 'disk-fault';
 }

@@ -99,7 +99,7 @@ export class LogSegment {
 
   /**
    * Resolves when the batch is durable, after which the caller must call noteWritten(). After
-   * DISK_FULL the same batch may be written again.
+   * a refusal (DiskFile.writeThrough) the same batch may be written again.
    */
   write(batch: Buffer): Promise<void> {
     this.#pendingBytes = batch.length;
@@ -189,6 +189,8 @@ export class SegmentPreallocator {
   #preallocation: Promise<void> | undefined;
   /** Serializes the operations that use the next segment number. */
   readonly #numbering = new SerialQueue();
+  /** Whether a failed attempt may have left a file under the name of the next segment. */
+  #mayHaveLeftover = false;
   #isClosed = false;
 
   constructor(host: Pick<Host, 'disk' | 'log'>, nextNumber: number) {
@@ -216,7 +218,7 @@ export class SegmentPreallocator {
     return this.#numbering.run(async () => {
       const ready = this.#ready;
       this.#ready = undefined;
-      const segment = ready ?? (await LogSegment.create(this.#host.disk, this.#nextNumber));
+      const segment = ready ?? (await this.#create());
       this.#nextNumber += 1;
       return segment;
     });
@@ -230,6 +232,16 @@ export class SegmentPreallocator {
     if (ready === undefined) return;
     await ready.close();
     await this.#host.disk.remove(segmentName(ready.number)).catch(ignore);
+  }
+
+  async #create(): Promise<LogSegment> {
+    const { disk } = this.#host;
+    const name = segmentName(this.#nextNumber);
+    if (this.#mayHaveLeftover && (await disk.list()).includes(name)) await disk.remove(name);
+    this.#mayHaveLeftover = true;
+    const segment = await LogSegment.create(disk, this.#nextNumber);
+    this.#mayHaveLeftover = false;
+    return segment;
   }
 
   async #preallocate(bytes: number): Promise<void> {
@@ -266,6 +278,7 @@ export class SegmentPreallocator {
       this.#ready = await LogSegment.open(disk, number, SEGMENT_HEADER_BYTES);
     } catch (error) {
       // Removes the file so that a segment with this number can still be created later.
+      this.#mayHaveLeftover = true;
       await disk.remove(segmentName(number));
       throw error;
     }
