@@ -35,7 +35,6 @@ const SITUATION_BY_LOG_EVENT: Readonly<Record<string, string>> = {
   dropped: 'whole tables are dropped',
   'watermarks written anew': 'damaged watermarks are written anew',
   'damaged hints dropped': 'damaged hints are dropped',
-  'table-suspect': 'a compaction meets damage',
   topology: 'a node takes another topology',
   'given-up slots dropped': 'a node drops slots that have moved away',
 };
@@ -131,11 +130,13 @@ const EVIDENCE: Readonly<Record<string, (evidence: RunEvidence) => number>> = {
   'a session reads': ({ history }) => history.sessionReads.length,
 };
 
+const COMPACTED_DAMAGE = 'a compaction meets damage';
 const RECLAIMED = 'a table is rewritten for its dead bytes';
 
 export const SITUATIONS: readonly string[] = [
   ...new Set(Object.values(SITUATION_BY_LOG_EVENT)),
   'a member that was down comes back',
+  COMPACTED_DAMAGE,
   RECLAIMED,
   ...Object.keys(COUNTERS),
   ...Object.keys(EVIDENCE),
@@ -148,6 +149,7 @@ export class Coverage {
     const name = SITUATION_BY_LOG_EVENT[event];
     if (name !== undefined) this.#add(name, 1);
     if (event === 'compacted' && fields.kind === 'reclaim') this.#add(RECLAIMED, 1);
+    if (event === 'damage-found' && fields.foundBy === 'compaction') this.#add(COMPACTED_DAMAGE, 1);
     const isBack = event === 'node alive' && fields.was === 'down';
     if (isBack) this.#add('a member that was down comes back', 1);
   }

@@ -5,7 +5,7 @@ import { getPriority, setPriority } from 'node:os';
 import { parentPort, workerData } from 'node:worker_threads';
 import { assert } from '../base/assert.ts';
 import { KvorumError } from '../base/errors.ts';
-import { openNodeDisk } from './disk/node-disk.ts';
+import { openExistingNodeDisk } from './disk/node-disk.ts';
 import { governJobHeap } from './heap-governor.ts';
 import type { Disk, JobBody } from './host.ts';
 import { JobPacer } from './job-pacer.ts';
@@ -68,10 +68,12 @@ async function run(name: string, request: unknown): Promise<void> {
 }
 
 async function outcomeOf(name: string, request: unknown, pacer: JobPacer): Promise<ThreadOutcome> {
+  // A thread remembers a failed import, even if only descriptors were short. Such a failure is
+  // therefore left to end the thread, and the next job gets a new one.
+  const module: unknown = await import(modules[name] as string);
+  const { runJob } = module as { readonly runJob: JobBody };
   try {
-    const module: unknown = await import(modules[name] as string);
-    const { runJob } = module as { readonly runJob: JobBody };
-    const disk = directory === undefined ? NO_DISK : await openNodeDisk(directory);
+    const disk = directory === undefined ? NO_DISK : await openExistingNodeDisk(directory);
     return { kind: 'done', answer: await runJob(disk, request, pacer) };
   } catch (error) {
     return failure(error);

@@ -394,6 +394,7 @@ export interface ScrubStats {
   readonly bytesRead: number;
   /** Number of complete scrub passes over all files. */
   readonly passes: number;
+  /** See EngineCondition.damageFound: it includes the findings of all other work. */
   readonly damageFound: number;
   /**
    * Start time of the last complete scrub pass, in milliseconds since 1970; 0 if no pass has

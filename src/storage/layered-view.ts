@@ -68,7 +68,7 @@ export class LayeredView implements Reader {
   readonly #drops: DropMap;
   readonly #onError: (error: unknown) => void;
 
-  /** `onError` is called with every error that a read throws or rejects with. */
+  /** `onError` is called with every error that a read throws, rejects with or skips. */
   constructor(layers: Layers, onError: (error: unknown) => void) {
     this.#memtables = layers.memtables;
     this.#inMemory = [...layers.memtables, ...(layers.flushed ?? [])];
@@ -137,7 +137,7 @@ export class LayeredView implements Reader {
       const largeValues = new LargeValueReads(
         this.tables.values,
         range,
-        limits.skipsCorrupt ?? false,
+        limits.skipsCorrupt ? this.#onError : undefined,
       );
       const portion = this.#merge(range, limits, largeValues).run();
       return portion instanceof Promise

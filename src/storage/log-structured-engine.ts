@@ -400,7 +400,7 @@ export class LogStructuredEngine implements Engine {
       state: this.state,
       disk: this.#recovered.space.stats.disk,
       diskFault: this.#diskFault,
-      damageFound: this.#scrubber.stats.damageFound,
+      damageFound: this.#tables.findings.count,
       isDamaged: this.#tables.isDamaged,
       dataBytes: this.#tables.set.bytes + this.#tables.values.bytes,
     };

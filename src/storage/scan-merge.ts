@@ -317,17 +317,21 @@ export class TableSource implements EntrySource {
 export class LargeValueReads {
   readonly #files: ValueFiles;
   readonly #range: ScanRange;
-  readonly #skipsCorrupt: boolean;
+  readonly #onSkipped: ((error: unknown) => void) | undefined;
   readonly #waiting: { readonly index: number; readonly pointer: ValuePointer }[] = [];
 
   /**
-   * `range` is the range of the portion. With `skipsCorrupt`, entries with unreadable values are
-   * omitted.
+   * `range` is the range of the portion. With `onSkipped`, entries with unreadable values are
+   * omitted, and their errors are passed to it.
    */
-  constructor(files: ValueFiles, range: ScanRange, skipsCorrupt: boolean) {
+  constructor(
+    files: ValueFiles,
+    range: ScanRange,
+    onSkipped: ((error: unknown) => void) | undefined,
+  ) {
     this.#files = files;
     this.#range = range;
-    this.#skipsCorrupt = skipsCorrupt;
+    this.#onSkipped = onSkipped;
   }
 
   /**
@@ -355,7 +359,8 @@ export class LargeValueReads {
       const outcome = outcomes[n] as PromiseSettledResult<Buffer>;
       if (outcome.status === 'fulfilled') {
         whole[index] = { ...(whole[index] as Entry), value: outcome.value };
-      } else if (this.#skipsCorrupt && isCorruption(outcome.reason)) {
+      } else if (this.#onSkipped !== undefined && isCorruption(outcome.reason)) {
+        this.#onSkipped(outcome.reason);
         skipped.add(index);
       } else {
         const last = whole[index - 1];

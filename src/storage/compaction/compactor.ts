@@ -17,8 +17,10 @@ import { hasCode } from '../../base/errors.ts';
 import type { Clock, Host, Job, Jobs } from '../../host/host.ts';
 import { BackgroundLoop } from '../background-loop.ts';
 import type { RemovalRetention } from '../engine.ts';
+import type { DamageFinding } from '../health/damage-findings.ts';
+import { faultOf } from '../health/disk-fault.ts';
 import { startPacedJob } from '../paced-job.ts';
-import type { ScrubRequest, ScrubVerdict } from '../scrub/scrub-job.ts';
+import { damageOf, type ScrubRequest, type ScrubVerdict } from '../scrub/scrub-job.ts';
 import { fileOf } from '../storage-errors.ts';
 import { restoreTableInfo, type TableInfo, tableName } from '../table-entry.ts';
 import type { LiveTable } from '../tables/table-set.ts';
@@ -277,7 +279,9 @@ export class Compactor {
       throw error;
     }
     const { bytesRead, bytesStripped, bytesWritten, entriesDropped, moved } = result;
-    tables.values.quarantine(moved.unreadable);
+    for (const number of moved.unreadable) {
+      tables.values.quarantine(number, { why: 'a value cannot be read', foundBy: 'compaction' });
+    }
     this.#counts.compactions += 1;
     this.#counts.valueBytesMoved += moved.bytesMoved;
     this.#counts.compactionBytesRead += bytesRead;
@@ -298,26 +302,26 @@ export class Compactor {
    * corrupt.
    */
   async #markSuspects(plan: CompactionPlan): Promise<boolean> {
-    const { host, tables } = this.#dependencies;
+    const { tables } = this.#dependencies;
     const numbers = new Set(tablesReadBy(plan).map(({ number }) => number));
-    const suspects: number[] = [];
+    const suspects: DamageFinding[] = [];
     for (const table of tables.set.all) {
-      if (!numbers.has(table.info.number) || (await this.#isIntact(table))) continue;
-      suspects.push(table.info.number);
-      host.log.error('table-suspect', { table: table.info.number, level: table.info.level });
+      const { number } = table.info;
+      const why = numbers.has(number) ? await this.#findDamage(table) : undefined;
+      if (why !== undefined) suspects.push({ file: tableName(number), why, foundBy: 'compaction' });
     }
     if (suspects.length === 0) return false;
     await tables.install({ added: [], removed: [], suspects }, this.#dependencies.onCompacted);
     return true;
   }
 
-  async #isIntact({ content, info }: LiveTable): Promise<boolean> {
+  /** Resolves with what is wrong with the table, if anything. */
+  async #findDamage({ content, info }: LiveTable): Promise<string | undefined> {
     this.loop.throwIfStopped();
-    if (content instanceof Error) return false;
+    if (content instanceof Error) return content.message;
     const order: ScrubRequest = { kind: 'table', number: info.number };
     this.#check = this.#dependencies.host.jobs.start('scrub', order);
-    const verdict = (await this.#check.done) as ScrubVerdict;
-    return verdict.kind === 'sound';
+    return damageOf((await this.#check.done) as ScrubVerdict);
   }
 }
 
@@ -326,7 +330,7 @@ export class Compactor {
  */
 function isInputError(error: unknown, plan: CompactionPlan): boolean {
   if (hasCode(error, 'CORRUPTION')) return true;
-  if (!hasCode(error, 'IO_ERROR')) return false;
+  if (!hasCode(error, 'IO_ERROR') || faultOf(error) !== 'failing') return false;
   return tablesReadBy(plan).some(({ number }) => tableName(number) === fileOf(error));
 }
 

@@ -33,6 +33,12 @@ export function scrubbedName({ kind, number }: ScrubRequest): string {
   return NAMES[kind](number);
 }
 
+/** Returns what is wrong with a verified file, or undefined if it is sound. */
+export function damageOf(verdict: ScrubVerdict): string | undefined {
+  if (verdict.kind === 'sound') return undefined;
+  return verdict.kind === 'bad' ? verdict.why : 'the file is missing';
+}
+
 /** Verifies a file. Rejects with CLOSED if the job is cancelled, or with IO_ERROR. */
 export async function scrub(
   disk: Disk,

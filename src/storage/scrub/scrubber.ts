@@ -9,8 +9,8 @@
 //   the log       its writes are still in memory, and are flushed to a table
 //   the manifest  its content is in memory, and is written again
 //
-// All corruption is logged and counted. A background job verifies one file at a time, at a rate
-// that protects request latency. nextStep() determines when each file is due.
+// A background job verifies one file at a time, at a rate that protects request latency. nextStep()
+// determines when each file is due.
 //
 // New data is checked within two periods. After a restart, a corrupt value file counts as intact
 // until the corruption is found again. A corrupt log segment is removed only by the flush after the
@@ -20,12 +20,13 @@ import { messageOf } from '../../base/errors.ts';
 import type { Host } from '../../host/host.ts';
 import { BackgroundLoop } from '../background-loop.ts';
 import type { ScrubStats } from '../engine.ts';
+import type { DamageFinding } from '../health/damage-findings.ts';
 import type { ClosedSegment } from '../log/commit-log.ts';
 import { type PacedJob, startPacedJob } from '../paced-job.ts';
-import { MANIFEST_NAME } from '../tables/manifest.ts';
 import type { TableStore } from '../tables/table-store.ts';
 import type { ScrubPass } from './scrub-job.ts';
 import {
+  damageOf,
   type ScrubProgress,
   type ScrubRequest,
   type ScrubVerdict,
@@ -66,7 +67,6 @@ export class Scrubber {
   #filesChecked = 0;
   #bytesRead = 0;
   #passes = 0;
-  #corruptionCount = 0;
   /** Names of the files in which a read detected corruption. They are verified next. */
   readonly #suspected = new Set<string>();
 
@@ -87,7 +87,7 @@ export class Scrubber {
       filesChecked: this.#filesChecked,
       bytesRead: this.#bytesRead,
       passes: this.#passes,
-      damageFound: this.#corruptionCount,
+      damageFound: this.#dependencies.tables.findings.count,
       checkedAsOfMs: this.#checkedAsOfMs,
     };
   }
@@ -131,9 +131,9 @@ export class Scrubber {
       this.#suspected.clear();
       return false;
     }
+    // The file stays suspected if its verification fails, as it does without descriptors.
+    await this.#verify(file, 'read');
     this.#suspected.delete(scrubbedName(file));
-    const verdict = await this.#check(file);
-    if (verdict.kind !== 'sound') await this.#quarantine(file, reasonOf(verdict));
     return true;
   }
 
@@ -149,32 +149,28 @@ export class Scrubber {
   }
 
   async #checkFile(file: NumberedFile): Promise<void> {
-    const verdict = await this.#check(file);
-    const isLive = this.#files().some(({ number }) => number === file.number);
-    if (verdict.kind !== 'sound' && isLive) await this.#quarantine(file, reasonOf(verdict));
+    await this.#verify(file, 'scrub');
     this.#pass = { ...this.#pass, next: file.number + 1 };
     await this.#saveProgress();
   }
 
-  /**
-   * Marks a file as corrupt. The counter is incremented only afterwards, so that it never runs
-   * ahead of the list of corrupt ranges.
-   */
-  async #quarantine(file: NumberedFile, why: string): Promise<void> {
+  /** Verifies a file, and sets it aside if it is damaged. */
+  async #verify(file: NumberedFile, foundBy: DamageFinding['foundBy']): Promise<void> {
     const { onSuspects, tables } = this.#dependencies;
-    if (file.kind === 'values') tables.values.quarantine([file.number]);
-    else await tables.install({ added: [], removed: [], suspects: [file.number] }, onSuspects);
-    this.#recordCorruption(scrubbedName(file), why);
+    const why = damageOf(await this.#check(file));
+    // A compaction may have removed the file meanwhile.
+    if (why === undefined || !this.#files().some(({ number }) => number === file.number)) return;
+    if (file.kind === 'values') return tables.values.quarantine(file.number, { why, foundBy });
+    const suspects = [{ file: scrubbedName(file), why, foundBy }];
+    await tables.install({ added: [], removed: [], suspects }, onSuspects);
   }
 
   async #endPass(): Promise<void> {
-    if (await this.#dependencies.tables.repairManifest()) {
-      this.#recordCorruption(MANIFEST_NAME, 'it could not be read and was rewritten');
-    }
+    await this.#dependencies.tables.repairManifest();
     await this.#checkLog();
     this.#passes += 1;
     this.#checkedAsOfMs = this.#pass.beganMs;
-    const counts = { files: this.#filesChecked, damageFound: this.#corruptionCount };
+    const counts = { files: this.#filesChecked, damageFound: this.stats.damageFound };
     this.#dependencies.host.log.info('scrubbed', counts);
     this.#pass = this.#newPass();
     this.#savedAtMs = Number.NEGATIVE_INFINITY;
@@ -184,10 +180,14 @@ export class Scrubber {
   async #checkLog(): Promise<void> {
     for (const { number, bytes } of this.#dependencies.segments()) {
       const order = { kind: 'log', number, bytes } as const;
-      const verdict = await this.#check(order);
+      const why = damageOf(await this.#check(order));
       const isNeeded = this.#dependencies.segments().some((each) => each.number === number);
-      if (verdict.kind === 'sound' || !isNeeded) continue;
-      this.#recordCorruption(scrubbedName(order), reasonOf(verdict));
+      if (why === undefined || !isNeeded) continue;
+      this.#dependencies.tables.findings.record({
+        file: scrubbedName(order),
+        why,
+        foundBy: 'scrub',
+      });
       this.#dependencies.onLogCorrupt();
       return;
     }
@@ -206,11 +206,6 @@ export class Scrubber {
     }
   }
 
-  #recordCorruption(file: string, why: string): void {
-    this.#dependencies.host.log.error('damage-found', { file, why });
-    this.#corruptionCount += 1;
-  }
-
   #newPass(): ScrubPass {
     const { host, tables } = this.#dependencies;
     return { beganMs: host.clock.wallMs(), next: 0, end: tables.nextNumber };
@@ -225,10 +220,6 @@ export class Scrubber {
       log.warn('scrub-progress-not-kept', { why: messageOf(error) });
     });
   }
-}
-
-function reasonOf(verdict: ScrubVerdict): string {
-  return verdict.kind === 'bad' ? verdict.why : 'the file is missing';
 }
 
 export interface NumberedFile {

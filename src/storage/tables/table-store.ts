@@ -15,6 +15,7 @@ import { SerialQueue } from '../../base/serial-queue.ts';
 import type { Host } from '../../host/host.ts';
 import { LiveDrops } from '../drop-map.ts';
 import type { CorruptRange } from '../engine.ts';
+import { type DamageFinding, DamageFindings } from '../health/damage-findings.ts';
 import type { BlockCache } from '../sstable/block-cache.ts';
 import { openTable, type Table } from '../sstable/table-reader.ts';
 import { corruption, isCorruption, openOrCorruption } from '../storage-errors.ts';
@@ -22,7 +23,13 @@ import { engineKeyOf, type TableFile, type TableInfo, tableName } from '../table
 import { valuesName } from '../values/value-file.ts';
 import { type Damage, ValueFiles } from '../values/value-files.ts';
 import { areSameUses } from '../values/value-pointer.ts';
-import { type Manifest, type ManifestTable, readManifest, writeManifest } from './manifest.ts';
+import {
+  MANIFEST_NAME,
+  type Manifest,
+  type ManifestTable,
+  readManifest,
+  writeManifest,
+} from './manifest.ts';
 import { LiveTable, TableSet } from './table-set.ts';
 
 /**
@@ -35,8 +42,8 @@ export interface TableChange {
   readonly added: readonly TableInfo[];
   /** Numbers of the tables that the added tables replace. */
   readonly removed: readonly number[];
-  /** Numbers of the tables that were found to be partly unreadable. */
-  readonly suspects?: readonly number[];
+  /** The tables that were found to be partly unreadable. */
+  readonly suspects?: readonly DamageFinding[];
   /** The new flushed state, if the change flushes writes. */
   readonly flushedState?: FlushedState;
 }
@@ -53,6 +60,7 @@ export class TableStore {
   readonly #host: StoreHost;
   readonly #cache: BlockCache;
   readonly drops: LiveDrops;
+  readonly findings: DamageFindings;
   /** The value files to which the tables refer. */
   readonly values: ValueFiles;
   #manifest: Manifest;
@@ -75,7 +83,8 @@ export class TableStore {
     this.drops = new LiveDrops(manifest.drops, manifest.flushedSequence);
     this.#manifest = manifest;
     this.#nextTable = nextTable;
-    this.values = new ValueFiles(host);
+    this.findings = new DamageFindings(host.log);
+    this.values = new ValueFiles(host, this.findings);
     this.#set = new TableSet([], this.values);
   }
 
@@ -89,6 +98,9 @@ export class TableStore {
     for (const { info, isSuspect } of this.#manifest.tables) {
       const { table } = await this.#openTable(info, isSuspect, (name) => names.has(name));
       tables.push(table);
+      if (!isSuspect) continue;
+      const why = 'it was found to be damaged before the start';
+      this.findings.record({ file: tableName(info.number), why, foundBy: 'open' });
     }
     this.#set = new TableSet(tables, this.values);
   }
@@ -145,16 +157,18 @@ export class TableStore {
     return this.#changes.run(() => this.#install(change, inSameTick));
   }
 
-  /** Rewrites the manifest if the file cannot be read. Resolves to whether it was rewritten. */
-  repairManifest(): Promise<boolean> {
+  /** Rewrites the manifest if the file cannot be read. */
+  repairManifest(): Promise<void> {
     return this.#changes.run(async () => {
       const { disk } = this.#host;
       const found = await readManifest(disk).catch((error) => {
         if (!isCorruption(error)) throw error;
         return undefined;
       });
-      if (found === undefined) await writeManifest(disk, this.#manifest);
-      return found === undefined;
+      if (found !== undefined) return;
+      this.findings.record({ file: MANIFEST_NAME, why: 'it could not be read', foundBy: 'scrub' });
+      await writeManifest(disk, this.#manifest);
+      this.findings.noteRewritten(MANIFEST_NAME);
     });
   }
 
@@ -212,7 +226,8 @@ export class TableStore {
     const removed = new Set(change.removed);
     const kept = before.all.filter(({ info }) => !removed.has(info.number));
     for (const table of kept) {
-      if (change.suspects?.includes(table.info.number)) table.isSuspect = true;
+      const name = tableName(table.info.number);
+      if (change.suspects?.some(({ file }) => file === name)) table.isSuspect = true;
     }
     const set = new TableSet([...kept, ...added], this.values);
     const manifest = this.#manifestOf(set, change);
@@ -221,6 +236,9 @@ export class TableStore {
     } catch (error) {
       set.unpin();
       throw error;
+    } finally {
+      // A damaged disk may be unable to write the manifest, which must not hide the damage.
+      for (const finding of change.suspects ?? []) this.findings.record(finding);
     }
     this.#manifest = manifest;
     this.#set = set;
@@ -266,8 +284,7 @@ export class TableStore {
       const table = new LiveTable(info, content, isSuspect, (each) => this.#dispose(each));
       this.#open.add(table);
       if (!(content instanceof Error)) return { table, damage: corruptValues };
-      const fields = { file: tableName(info.number), why: content.message };
-      this.#host.log.error('table-damaged', fields);
+      this.findings.record({ file: tableName(info.number), why: content.message, foundBy: 'open' });
       return { table, damage: content };
     } catch (error) {
       await this.values.release(info.values, false);

@@ -10,6 +10,7 @@ import { messageOf } from '../../base/errors.ts';
 import type { Host } from '../../host/host.ts';
 import type { CorruptRange } from '../engine.ts';
 import type { Stored } from '../engine-key.ts';
+import type { DamageFinding, DamageFindings } from '../health/damage-findings.ts';
 import { corruption, openOrCorruption } from '../storage-errors.ts';
 import type { KeyState, ValueUse } from '../table-entry.ts';
 import { LargeReadQueue } from './large-read-queue.ts';
@@ -29,11 +30,13 @@ interface HeldFile {
 
 export class ValueFiles {
   readonly #host: Pick<Host, 'disk' | 'log'>;
+  readonly #findings: DamageFindings;
   readonly #files = new Map<number, HeldFile>();
   readonly #largeReads = new LargeReadQueue();
 
-  constructor(host: Pick<Host, 'disk' | 'log'>) {
+  constructor(host: Pick<Host, 'disk' | 'log'>, findings: DamageFindings) {
     this.#host = host;
+    this.#findings = findings;
   }
 
   /** The files from which values may be moved. `bytes` counts all records, including garbage. */
@@ -116,14 +119,11 @@ export class ValueFiles {
     for (const { file, content } of unreferenced) await this.#close(file, content, removes);
   }
 
-  /** Quarantines these files, so that compaction does not move their values. */
-  quarantine(numbers: readonly number[]): void {
-    for (const number of numbers) {
-      const held = this.#files.get(number);
-      if (held === undefined || held.isQuarantined) continue;
-      held.isQuarantined = true;
-      this.#host.log.error('values-set-aside', { file: valuesName(number) });
-    }
+  /** Quarantines a damaged file, so that compaction does not move its values. */
+  quarantine(number: number, finding: Omit<DamageFinding, 'file'>): void {
+    const held = this.#files.get(number);
+    if (held !== undefined) held.isQuarantined = true;
+    this.#findings.record({ file: valuesName(number), ...finding });
   }
 
   /** Returns the value to which `state` points. Throws or rejects with CORRUPTION or IO_ERROR. */
@@ -150,7 +150,7 @@ export class ValueFiles {
     const content = isThere(valuesName(number)) ? await this.#open(number) : missing(number);
     this.#files.set(number, { content, tables: 1, isQuarantined: false });
     if (!(content instanceof Error)) return undefined;
-    this.#host.log.error('values-damaged', { file: valuesName(number), why: content.message });
+    this.#findings.record({ file: valuesName(number), why: content.message, foundBy: 'open' });
     return content;
   }
 
