@@ -230,10 +230,10 @@ export interface Log {
 
 /**
  * The log itself adds `node`, the node that writes the line. Fields for other nodes are `member`
- * and `peer`.
+ * and `peer`. No field may have the name of a key that the log adds.
  */
 export type LogFields = Readonly<Record<string, string | number | boolean | undefined>> & {
-  readonly node?: undefined;
+  readonly [key in 'node' | 'level' | 'time' | 'event']?: undefined;
 };
 
 /**

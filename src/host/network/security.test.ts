@@ -80,7 +80,7 @@ async function secured(kind: Kind, log: Log = silentLog): Promise<NodeSecurity> 
 /** A network endpoint that records the frames it receives and the lines it logs. */
 class TestEndpoint {
   readonly heard = new Listener();
-  readonly lines: (LogFields & { readonly event: string })[] = [];
+  readonly lines: { readonly event: string; readonly [field: string]: unknown }[] = [];
   endpoint!: Endpoint;
 
   static async open(kind: Kind | 'plain'): Promise<TestEndpoint> {
@@ -93,7 +93,7 @@ class TestEndpoint {
     return end;
   }
 
-  logged(event: string): LogFields | undefined {
+  logged(event: string) {
     return this.lines.find((line) => line.event === event);
   }
 }
