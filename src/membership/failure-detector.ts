@@ -11,7 +11,8 @@
 // since the last response. A member is therefore also down if other nodes relay its heartbeats but
 // it does not respond to this node. A broken connection counts immediately. Independently of its
 // state, a member is `slow` if its response time is high, and `silent` from the time at which a
-// request has waited in vain for any response until the next response.
+// request has waited in vain for any response until the next response. It is `stalled` while its
+// link loses large frames, which node/transport/link-probes.ts finds out.
 //
 // The time for which this node's own tick is overdue does not count against the other members,
 // because their messages may be waiting unread. Each node decides for itself, and its verdicts are
@@ -82,6 +83,7 @@ interface MemberRecord {
   /** The waits for the member that have ended with a response. */
   readonly delays: RecentMaximum;
   isSilent: boolean;
+  isStalled: boolean;
   hasLeft: boolean;
   isBroken: boolean;
   /** Number of rounds with a failed request since the last response. */
@@ -130,6 +132,7 @@ export class FailureDetector {
         awaitedMs: undefined,
         delays: new RecentMaximum(DELAYS_KEPT_MS),
         isSilent: false,
+        isStalled: false,
         hasLeft: false,
         isBroken: false,
         failures: 0,
@@ -169,6 +172,15 @@ export class FailureDetector {
 
   isSilent(member: number): boolean {
     return this.#recordOf(member).isSilent;
+  }
+
+  /** The verdict on the member's link. It outlasts responses, outages and restarts. */
+  isStalled(member: number): boolean {
+    return this.#recordOf(member).isStalled;
+  }
+
+  setStalled(member: number, isStalled: boolean): void {
+    this.#recordOf(member).isStalled = isStalled;
   }
 
   /**

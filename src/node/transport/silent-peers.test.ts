@@ -13,7 +13,7 @@ const PEER = 'n2:9000' as Address;
 class Calls {
   readonly silent = new SilentPeers();
   readonly replaced: string[] = [];
-  readonly #openedMs = { data: 0, gossip: 0 };
+  readonly #openedMs = { data: 0, gossip: 0, probe: 0 };
   #nowMs = 0;
   readonly #endpoint: Endpoint = {
     address: 'n1:9000' as Address,

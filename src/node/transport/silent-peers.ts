@@ -19,6 +19,8 @@ const TIMEOUT_MS_MAX = 60_000;
  */
 const OWN_PAUSE_MS = 2_000;
 
+type WatchedChannel = Exclude<Channel, 'probe'>;
+
 interface Silence {
   readonly sinceMs: number;
   /** How long a connection may stay open without a response. */
@@ -27,15 +29,18 @@ interface Silence {
 
 export class SilentPeers {
   /** The silence of each member by channel; undefined if no message to it awaits a response. */
-  readonly #silences: Readonly<Record<Channel, (Silence | undefined)[]>> = { data: [], gossip: [] };
+  readonly #silences: Readonly<Record<WatchedChannel, (Silence | undefined)[]>> = {
+    data: [],
+    gossip: [],
+  };
   #lastGossipMs = Number.NEGATIVE_INFINITY;
 
   /** Records that a message sent to `member` at `sentMs` has no response yet. */
-  recordSent(member: MemberIndex, channel: Channel, sentMs: number): void {
+  recordSent(member: MemberIndex, channel: WatchedChannel, sentMs: number): void {
     this.#silences[channel][member] ??= { sinceMs: sentMs, timeoutMs: TIMEOUT_MS };
   }
 
-  recordResponse(member: MemberIndex, channel: Channel): void {
+  recordResponse(member: MemberIndex, channel: WatchedChannel): void {
     const silences = this.#silences[channel];
     if (silences[member] !== undefined) silences[member] = undefined;
   }
