@@ -36,6 +36,7 @@ export class SimEndpoint implements Endpoint {
   readonly #connections: Readonly<Record<Channel, Map<Address, SimConnection>>> = {
     data: new Map(),
     gossip: new Map(),
+    probe: new Map(),
   };
   #isClosed = false;
 

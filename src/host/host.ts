@@ -202,10 +202,10 @@ export interface Endpoint {
 }
 
 /**
- * Each channel has its own connection, so its frames do not wait for those of the other channel.
- * The default is `data`.
+ * Each channel has its own connection, so its frames do not wait for those of other channels.
+ * The default is `data`. `probe` is used only to test a doubted link, and never causes onLost.
  */
-export type Channel = 'data' | 'gossip';
+export type Channel = 'data' | 'gossip' | 'probe';
 
 /** Maximum frame size in bytes. Sending a larger frame is a bug. */
 export const FRAME_BYTES_MAX = 24 * 1024 * 1024;

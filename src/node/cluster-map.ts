@@ -146,7 +146,7 @@ export class ClusterMap implements ClusterView {
    */
   recordAddresses(member: MemberIndex, to: Partial<Addresses>): void {
     const known = this.topology.members[member];
-    if (known === undefined || (member !== this.self && this.isAlive(member))) return;
+    if (known === undefined || (member !== this.self && this.isRunning(member))) return;
     this.#addressChanges.set(member, { from: known.peerAddress, to });
     this.#rebuildIndexes();
   }
@@ -319,8 +319,19 @@ export class ClusterMap implements ClusterView {
     return epoch < (this.members[member]?.awayIn ?? 0);
   }
 
+  /** Whether requests may go to the member: it is running, and its link is not stalled. */
   isAlive(member: MemberIndex): boolean {
+    return this.isRunning(member) && !this.gossip.detector.isStalled(member);
+  }
+
+  /** Whether gossip shows that the member is running. Its heartbeat is then current. */
+  isRunning(member: MemberIndex): boolean {
     return member === this.self || (this.gossip.detector.isAlive(member) && !this.isLost(member));
+  }
+
+  /** Whether the member is running, but its link with this node loses large frames. */
+  isStalled(member: MemberIndex): boolean {
+    return this.gossip.detector.isStalled(member) && this.isRunning(member);
   }
 
   isUnknown(member: MemberIndex): boolean {

@@ -114,6 +114,7 @@ class TcpEndpoint implements Endpoint {
   readonly #outgoing: Readonly<Record<Channel, Map<Address, OutgoingConnection>>> = {
     data: new Map(),
     gossip: new Map(),
+    probe: new Map(),
   };
   #closed: Promise<void> | undefined;
 
