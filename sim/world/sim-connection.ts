@@ -4,7 +4,8 @@
 // minutes, unless a new connection replaces it.
 //
 // The link (sim-link.ts) decides what happens to frames that are caught in a cut: they are either
-// lost, or delivered after the cut, possibly long after their sender has given up.
+// lost, or delivered after the cut, possibly long after their sender has given up. A frame that
+// is too large for its link is retransmitted in the same way, until the link is repaired.
 
 /** Minimum and maximum TCP retransmission timeout on Linux. */
 const RESEND_MS_MIN = 200;
@@ -12,6 +13,7 @@ const RESEND_MS_MAX = 120_000;
 
 export interface ConnectionPath {
   isCut(): boolean;
+  losesLargeFrames(): boolean;
   after(ms: number, label: string, run: () => void): void;
 }
 
@@ -29,6 +31,8 @@ export class SimConnection {
    * queued frames.
    */
   #inFlightAtCut: (() => void)[] = [];
+  /** Whether a waiting frame was too large for the link. */
+  #hasLargeFrame = false;
   /**
    * Whether the owner has abandoned the connection, because it noticed the loss or opened a new
    * connection.
@@ -61,6 +65,13 @@ export class SimConnection {
     deliver();
   }
 
+  /** Blocks the connection from the next frame on, which is too large for the link. */
+  block(nowMs: number): void {
+    this.#openedMs ??= nowMs;
+    this.#hasLargeFrame = true;
+    this.stall();
+  }
+
   /** Queues a frame that was in flight during a cut for delivery after the retransmission. */
   retransmit(deliver: () => void): void {
     if (this.isStalled) this.#inFlightAtCut.push(deliver);
@@ -76,13 +87,14 @@ export class SimConnection {
     this.#waiting ??= [];
     this.#path.after(pauseMs, 'sends again', () => {
       if (this.isGivenUp) return;
-      if (this.#path.isCut()) {
+      if (this.#path.isCut() || (this.#hasLargeFrame && this.#path.losesLargeFrames())) {
         this.stall(Math.min(2 * pauseMs, RESEND_MS_MAX));
         return;
       }
       const waiting = [...this.#inFlightAtCut, ...(this.#waiting ?? [])];
       this.#inFlightAtCut = [];
       this.#waiting = undefined;
+      this.#hasLargeFrame = false;
       for (const deliver of waiting) deliver();
     });
   }

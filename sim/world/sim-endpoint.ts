@@ -20,6 +20,7 @@ export interface Carrier {
   transmit(from: SimEndpoint, to: Address, frame: Buffer, channel: Channel): void;
   /** Whether the link from this node to `to` is cut. */
   isCutOff(from: SimEndpoint, to: Address): boolean;
+  losesLargeFrames(from: string, to: string): boolean;
   /** Removes a closed endpoint. */
   drop(endpoint: SimEndpoint): void;
 }
@@ -67,6 +68,7 @@ export class SimEndpoint implements Endpoint {
     if (known !== undefined) return known;
     const connection = new SimConnection({
       isCut: () => this.#carrier.isCutOff(this, peer),
+      losesLargeFrames: () => this.#carrier.losesLargeFrames(this.life.node, nodeOf(peer)),
       after: (ms, label, run) => this.life.after(ms, label, run),
     });
     this.#connections[channel].set(peer, connection);
@@ -111,4 +113,9 @@ export class SimEndpoint implements Endpoint {
     }
     if (!this.#isClosed) this.#receiver.onLost(peer);
   }
+}
+
+/** Returns the host part of an address. Node names never contain brackets. */
+export function nodeOf(address: Address): string {
+  return address.slice(0, address.lastIndexOf(':'));
 }

@@ -102,10 +102,18 @@ export class SimEvents {
    * Calls `run` after `delayMs` of virtual time, rounded up to whole microseconds, at least one.
    */
   after(delayMs: number, label: string, run: () => void): SimEvent {
+    return this.#add(delayMs, label, this.#random.u32()).withCallback(run);
+  }
+
+  /** Like after(), but draws no random number: the event is the first of its microsecond. */
+  afterWithoutDraw(delayMs: number, label: string, run: () => void): SimEvent {
+    return this.#add(delayMs, label, 0).withCallback(run);
+  }
+
+  #add(delayMs: number, label: string, tieBreak: number): SimEvent {
     assert(delayMs >= 0 && Number.isFinite(delayMs), 'a delay is finite and not negative');
     const us = this.#nowUs + Math.max(1, Math.ceil(delayMs * 1000));
-    const at = { us, tieBreak: this.#random.u32(), sequence: this.#sequence++ };
-    const event = new SimEvent(at, label).withCallback(run);
+    const event = new SimEvent({ us, tieBreak, sequence: this.#sequence++ }, label);
     push(this.#heap, event);
     return event;
   }

@@ -41,6 +41,8 @@ export class SimLink {
   /** This link's overrides of the network's default quality. */
   overrides: Partial<LinkQuality> | undefined;
   isCut = false;
+  /** A longer frame blocks its connection, as a packet above the MTU of the path does. */
+  frameBytesMax = Number.POSITIVE_INFINITY;
   #lastArrivalMs = 0;
 
   /**
@@ -53,5 +55,11 @@ export class SimLink {
     if (random.chance(quality.reorderChance)) return delayMs;
     this.#lastArrivalMs = Math.max(nowMs + delayMs, this.#lastArrivalMs + ORDERING_GAP_MS);
     return this.#lastArrivalMs - nowMs;
+  }
+
+  /** Returns the mean delay of an in-order frame. It draws no number, and delays no other frame. */
+  meanDelayMs(quality: LinkQuality, nowMs: number): number {
+    const behindOthersMs = this.#lastArrivalMs + ORDERING_GAP_MS - nowMs;
+    return Math.max(quality.delayMsMin + quality.delayMsMean, behindOthersMs);
   }
 }

@@ -37,6 +37,25 @@ async function twoPeers(seed: number): Promise<{ world: SimWorld; one: Peer; two
   return { world, one: await startPeer(world, 'n1'), two: await startPeer(world, 'n2') };
 }
 
+test('a frame that is too large blocks its connection, but no other', async () => {
+  const { world, one, two } = await twoPeers(1);
+  const { address } = two.endpoint;
+  const heardLengths = () => two.heard.frames.map(({ length }) => length);
+  world.network.loseLargeFrames('n1', 'n2');
+  for (const bytes of [1_400, 1_401, 1]) one.endpoint.send(address, Buffer.alloc(bytes));
+  one.endpoint.send(address, Buffer.alloc(2), 'gossip');
+  await world.runFor(1_000);
+  deepEqual(heardLengths(), [1_400, 2]);
+  ok(one.endpoint.reconnect(address, 'data', 0));
+  for (const bytes of [3, 5_000, 4]) one.endpoint.send(address, Buffer.alloc(bytes));
+  await world.runFor(1_000);
+  deepEqual(heardLengths(), [1_400, 2, 3]);
+  world.network.carryLargeFrames('n1', 'n2');
+  await world.runFor(2_000);
+  deepEqual(heardLengths(), [1_400, 2, 3, 5_000, 4]);
+  deepEqual(one.heard.lost, []);
+});
+
 test('a one-way cut is silent and leaves the reverse direction open', async () => {
   const { world, one, two } = await twoPeers(1);
   world.network.cut('n1', 'n2');

@@ -8,13 +8,20 @@
 // connection reset. A cut link is silent, like a pulled cable, and its connections stay silent for
 // a while after it is restored (sim-connection.ts). `reset()` breaks the connections between two
 // running nodes, like a firewall that has dropped its connection state.
+//
+// A link can also lose only large frames. Such a frame blocks its connection, while other
+// connections keep carrying small frames.
+//
+// The nodes' probes of their links suffer cuts and size limits, but no random faults. So their
+// schedule does not change the random numbers that a seed gives to all other frames.
 
 import { crc32 } from '../../src/base/checksum.ts';
 import { KvorumError } from '../../src/base/errors.ts';
 import { type Address, joinAddress, splitAddress } from '../../src/base/ids.ts';
 import type { Channel, Endpoint, Network, Receiver } from '../../src/host/host.ts';
+import { PROBE_PADDING } from '../../src/node/transport/link-probes.ts';
 import type { SimConnection } from './sim-connection.ts';
-import { type Carrier, SimEndpoint } from './sim-endpoint.ts';
+import { type Carrier, nodeOf, SimEndpoint } from './sim-endpoint.ts';
 import type { SimEvents } from './sim-events.ts';
 import { type LinkQuality, QUIET_LINK, SimLink } from './sim-link.ts';
 import type { SimProcess } from './sim-process.ts';
@@ -22,6 +29,7 @@ import type { SimRandom } from './sim-random.ts';
 
 const FIRST_EPHEMERAL_PORT = 40_000;
 const BIND_MS = 0.05;
+const SMALL_FRAME_BYTES_MAX = 1_400;
 
 export class SimNetwork implements Carrier {
   readonly #events: SimEvents;
@@ -30,8 +38,10 @@ export class SimNetwork implements Carrier {
   /** The links by sender and receiver. */
   readonly #links = new Map<string, Map<string, SimLink>>();
   readonly #isolated = new Set<string>();
-  /** Called with every frame that is sent, even if it gets lost. */
+  /** Called with every frame that is sent, even if it gets lost, except for link probes. */
   onFrame: ((from: string, to: string, frame: Buffer) => void) | undefined;
+  /** Called with every link probe and echo that is sent. */
+  onLinkProbe: ((from: string, to: string, frame: Buffer) => void) | undefined;
   #quality = QUIET_LINK;
   #nextPort = FIRST_EPHEMERAL_PORT;
 
@@ -72,6 +82,24 @@ export class SimNetwork implements Carrier {
     this.#events.note(`heal ${from}>${to}`);
   }
 
+  /**
+   * Makes the link from `from` to `to` lose the frames above `bytesMax`, until `carryLargeFrames()`
+   * or `healAll()`. The other direction is not changed.
+   */
+  loseLargeFrames(from: string, to: string, bytesMax = SMALL_FRAME_BYTES_MAX): void {
+    this.#link(from, to).frameBytesMax = bytesMax;
+    this.#events.note(`limit ${from}>${to} to ${bytesMax} bytes`);
+  }
+
+  carryLargeFrames(from: string, to: string): void {
+    this.#link(from, to).frameBytesMax = Number.POSITIVE_INFINITY;
+    this.#events.note(`lift the limit ${from}>${to}`);
+  }
+
+  losesLargeFrames(from: string, to: string): boolean {
+    return this.#link(from, to).frameBytesMax < Number.POSITIVE_INFINITY;
+  }
+
   /** Cuts every link from one group to the other; the other direction stays open. */
   cutAll(group: readonly string[], others: readonly string[]): void {
     for (const from of group) for (const to of others) if (from !== to) this.cut(from, to);
@@ -97,10 +125,11 @@ export class SimNetwork implements Carrier {
     this.#events.note(`rejoin ${node}`);
   }
 
-  /** Restores all cut links and removes all quality overrides. */
+  /** Restores all cut links, and removes all size limits and quality overrides. */
   healAll(): void {
     for (const link of this.#links.values().flatMap((links) => links.values())) {
       link.isCut = false;
+      link.frameBytesMax = Number.POSITIVE_INFINITY;
       link.overrides = undefined;
     }
     this.#isolated.clear();
@@ -131,7 +160,8 @@ export class SimNetwork implements Carrier {
   /** Whether the link is open, loses no frames and has a delay of at most `delayMsMax`. */
   isReliable(from: string, to: string, delayMsMax: number): boolean {
     const { delayMsMean, delayMsMin, lossChance } = this.#qualityOf(this.#link(from, to));
-    return !this.isCut(from, to) && lossChance === 0 && delayMsMin + delayMsMean <= delayMsMax;
+    if (this.isCut(from, to) || this.losesLargeFrames(from, to)) return false;
+    return lossChance === 0 && delayMsMin + delayMsMean <= delayMsMax;
   }
 
   /** All addresses on which a node listens. */
@@ -161,13 +191,14 @@ export class SimNetwork implements Carrier {
 
   transmit(from: SimEndpoint, to: Address, frame: Buffer, channel: Channel): void {
     const [fromNode, toNode] = [from.life.node, nodeOf(to)];
-    this.onFrame?.(fromNode, toNode, frame);
+    const isProbe = isLinkProbe(frame);
+    (isProbe ? this.onLinkProbe : this.onFrame)?.(fromNode, toNode, frame);
     const link = this.#link(fromNode, toNode);
     const quality = this.#qualityOf(link);
     const what = `${from.address}>${to} ${frame.length} ${crc32(frame)}`;
     from.connectedPeers.add(to);
-    const isLost = this.#random.chance(quality.lossChance);
-    const copies = this.#random.chance(quality.duplicateChance) ? 2 : 1;
+    const isLost = !isProbe && this.#random.chance(quality.lossChance);
+    const copies = !isProbe && this.#random.chance(quality.duplicateChance) ? 2 : 1;
     const connection = from.connectionTo(to, channel);
     const isCut = this.isCut(fromNode, toNode);
     if (isCut) connection.stall();
@@ -175,10 +206,16 @@ export class SimNetwork implements Carrier {
       this.#events.note(`lost ${what}`);
       return;
     }
+    if (frame.length > link.frameBytesMax) connection.block(this.#events.nowMs);
     connection.transmit(this.#events.nowMs, () => {
+      const arrive = () => this.#arrive(from, to, frame, connection);
+      if (isProbe) {
+        const delayMs = link.meanDelayMs(quality, this.#events.nowMs);
+        this.#events.afterWithoutDraw(delayMs, `probe ${what}`, arrive);
+        return;
+      }
       for (let copy = 0; copy < copies; copy++) {
         const delayMs = link.randomDelayMs(quality, this.#events.nowMs, this.#random);
-        const arrive = () => this.#arrive(from, to, frame, connection);
         this.#events.after(delayMs, `frame ${what}`, arrive);
       }
     });
@@ -256,7 +293,7 @@ function checkLocalAddress({ node }: SimProcess, address: Address, bind: Address
   throw new KvorumError('BAD_OPTION', `${node} cannot listen on ${bind}`, `Use ${node}:port.`);
 }
 
-/** Returns the host part of an address. Node names never contain brackets. */
-function nodeOf(address: Address): string {
-  return address.slice(0, address.lastIndexOf(':'));
+function isLinkProbe(frame: Buffer): boolean {
+  const at = frame.length - PROBE_PADDING.length;
+  return at > 0 && PROBE_PADDING.compare(frame, at) === 0;
 }

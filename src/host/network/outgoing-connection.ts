@@ -280,7 +280,7 @@ export class OutgoingConnection {
 
   /** Calls onLost once for all losses in the current event-loop tick. */
   #reportLoss(): void {
-    if (this.#isLossScheduled) return;
+    if (this.#isLossScheduled || this.#options.channel === 'probe') return;
     this.#isLossScheduled = true;
     setImmediate(() => {
       this.#isLossScheduled = false;

@@ -44,6 +44,7 @@ import type { GossipAgent } from '../gossip-agent.ts';
 import type { ClusterIdentity } from '../identity/cluster-identity.ts';
 import type { ForeignClusters } from '../identity/foreign-clusters.ts';
 import { LateWrites } from './late-writes.ts';
+import { LATE_REQUEST_MS, LinkProbes } from './link-probes.ts';
 import { MESSAGE_BYTES_MAX, Outbox } from './outbox.ts';
 import { isWaitingFor, type PendingRequest, PendingRequests } from './pending-requests.ts';
 import { RequestDeduplicator } from './request-deduplicator.ts';
@@ -155,6 +156,7 @@ export class RemotePeers implements Peers, Receiver {
   readonly #deduplicator = new RequestDeduplicator();
   readonly #lateWrites: LateWrites;
   readonly #silentPeers = new SilentPeers();
+  readonly #linkProbes: LinkProbes;
   readonly #unknownMembers: UnknownMembers;
   readonly #sender: SenderIdentity;
   /** The message handlers; undefined until open() is called. No frame arrives before that call. */
@@ -193,6 +195,13 @@ export class RemotePeers implements Peers, Receiver {
       send: (to, message) => this.#endpoint?.send(to, this.#frameOf(message)),
       take: (topology) => this.#handlers?.topology.adopt(topology),
     });
+    this.#linkProbes = new LinkProbes({
+      ...dependencies,
+      getEndpoint: () => this.#endpoint,
+      frameOf: (message) => this.#frameOf(message),
+      nextRequestId: () => this.#pendingRequests.nextId(),
+      onStalled: (member) => this.#giveUpRequestsTo(member),
+    });
   }
 
   /**
@@ -212,6 +221,11 @@ export class RemotePeers implements Peers, Receiver {
     this.#endpoint = undefined;
     for (const { id, members } of this.#pendingRequests.list()) this.#reportAllLost(id, members);
     await endpoint?.close();
+  }
+
+  /** Call it at every tick of gossip. */
+  tick(nowMs: number): void {
+    this.#linkProbes.tick(nowMs);
   }
 
   sendRequest(members: readonly MemberIndex[], call: PeerCall): void {
@@ -365,6 +379,7 @@ export class RemotePeers implements Peers, Receiver {
           isDetached = true;
         }
         const message = readMessage(r);
+        if (this.#linkProbes.handle(member, message)) continue;
         if (!hasUnrelayedReply && this.#isUnrelayedReply(message, member)) {
           this.#recordReply(member);
           hasUnrelayedReply = true;
@@ -386,7 +401,12 @@ export class RemotePeers implements Peers, Receiver {
     const member = map.memberAt(peer);
     if (member === undefined) return;
     if (fault !== undefined) map.recordLinkFault(peer, fault);
-    map.gossip.detector.recordDisconnect(member, clock.monotonicMs());
+    // On a stalled link, every TLS handshake may fail while the old gossip connection works.
+    if (!map.isStalled(member)) map.gossip.detector.recordDisconnect(member, clock.monotonicMs());
+    this.#giveUpRequestsTo(member);
+  }
+
+  #giveUpRequestsTo(member: MemberIndex): void {
     for (const open of this.#pendingRequests.list()) {
       if (open.relay?.delegate === member) this.#resendWithoutRelay(open);
       if (!open.call.waitsForDeadline)
@@ -599,6 +619,7 @@ export class RemotePeers implements Peers, Receiver {
     const nowMs = this.#dependencies.clock.monotonicMs();
     for (const open of this.#pendingRequests.listWithDeadline()) {
       if (open.call.endsOnSilence) this.#watch(open, nowMs);
+      if (nowMs - open.sentMs >= LATE_REQUEST_MS) this.#hastenProbes(open);
       if (open.slowMs <= nowMs) {
         open.slowMs = Number.POSITIVE_INFINITY;
         open.call.onSlow?.();
@@ -607,6 +628,12 @@ export class RemotePeers implements Peers, Receiver {
       if (open.deadlineMs > nowMs) continue;
       this.#reportTimeouts(open, nowMs);
       this.#reportAllLost(open.id, open.members);
+    }
+  }
+
+  #hastenProbes(open: PendingRequest): void {
+    for (const member of open.members) {
+      if (isWaitingFor(open, member)) this.#linkProbes.hasten(member);
     }
   }
 
