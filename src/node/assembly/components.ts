@@ -297,6 +297,7 @@ export class Components {
 
   #tick(nowMs: number): void {
     this.context.admission.recordTick(nowMs);
+    this.peers.tick(nowMs);
     this.control.tick(nowMs);
     this.identity.tick(nowMs);
     this.feed.consumers.tick(nowMs);
