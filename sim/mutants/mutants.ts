@@ -20,6 +20,7 @@ import { REPLICA_READ_MUTANTS } from './log/replica-read-mutants.ts';
 import { STRING_MUTANTS } from './log/string-mutants.ts';
 import type { Mutant } from './mutant.ts';
 import { CAUSALITY_MUTANTS } from './store/causality-mutants.ts';
+import { CONDITION_MUTANTS } from './store/condition-mutants.ts';
 import { CONSUMER_MUTANTS } from './store/consumer-mutants.ts';
 import { EVICTION_MUTANTS } from './store/eviction-mutants.ts';
 import { FEED_MUTANTS } from './store/feed-mutants.ts';
@@ -50,6 +51,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...HOT_KEY_MUTANTS,
   ...CAUSALITY_MUTANTS,
   ...COMMIT_MUTANTS,
+  ...CONDITION_MUTANTS,
   ...CONSUMER_MUTANTS,
   ...INIT_MUTANTS,
   ...COORDINATION_MUTANTS,

@@ -26,6 +26,7 @@ const Health = Type.Object({
   answerMs: optional(number('Typical response time of the node.')),
   isSlow: boolean(),
   isDiskFull: boolean('If true, the node rejects writes.'),
+  fault: optional(text('The kind of the condition because of which the node counts as no copy.')),
   clockAheadMs: optional(number('Offset of the node clock from cluster time.')),
   keyspacesDiffering: Type.Array(integer(), {
     description: 'Keyspaces that the node defines differently.',
@@ -76,6 +77,14 @@ export const Member = Type.Object({
   health: Health,
   outage: optional(Outage),
   slots: integer('Number of slots for which the node is the first replica.'),
+});
+
+const Condition = Type.Object({
+  kind: text('One of the kinds in docs/operating/troubleshoot.md, such as `disk-full`.'),
+  name: text('The node, the address or the keyspace that the condition concerns.'),
+  severity: Type.Enum(['critical', 'warning', 'note']),
+  problem: text(),
+  advice: text(),
 });
 
 const Warning = Type.Object({
@@ -152,7 +161,11 @@ export const StatusResponse = Type.Object({
   hasQuorum: boolean('Whether every slot has enough live replicas for its read and write quorums.'),
   reads: Extent,
   writes: Extent,
-  warnings: Type.Array(Warning, { description: 'Conditions that an operator should know about.' }),
+  verdict: Type.Enum(['healthy', 'degraded', 'unhealthy'], {
+    description: 'A cluster is healthy if all its conditions are notes.',
+  }),
+  conditions: Type.Array(Condition, { description: 'What is wrong, the worst first.' }),
+  warnings: Type.Array(Warning, { description: 'The conditions in the form of release 0.4.0.' }),
   members: Type.Array(Member),
   owners: Type.Array(SlotOwner, {
     description: 'Slot ranges and the node to contact for each: [from, to, name].',

@@ -5,6 +5,7 @@ export const LINK_FIXES = {
   'closed-port': 'start it, or if it is running, check the address in its --listen and --peer',
   network: 'check its machine, its address, and the network and firewalls in between',
   address: 'check that it is running, and the address in its --listen, --peer and --advertise',
+  mtu: 'check the MTU of their network, and the firewalls in between',
   handshake: 'check that it is running, and read its status or log',
   secret: 'give all nodes the same --cluster-secret-file',
   certificate: 'check --tls-cert and --tls-ca of both nodes',

@@ -25,13 +25,15 @@ import { nodeClock } from '../host/node-clock.ts';
 import { JOB_THREAD_BYTES, nodeJobs } from '../host/node-jobs.ts';
 import type { NodeLog } from '../host/node-log.ts';
 import { nodeRandom } from '../host/node-random.ts';
+import { formatCondition } from '../node/conditions/condition.ts';
+import type { OwnCondition } from '../node/conditions/reported-conditions.ts';
 import type { ScalingOptions } from '../node/control/scaling/machines.ts';
 import { FILTERED_JOBS } from '../node/expiry/filtered-jobs.ts';
 import { beginRejoin, finishRejoin, type Rejoin } from '../node/identity/rejoin.ts';
 import type { Node } from '../node/node.ts';
 import type { OpenedDirectory } from '../node/node-options.ts';
 import { startNode } from '../node/start-node.ts';
-import type { ClusterWarning, JoiningNode } from '../node/store.ts';
+import type { JoiningNode } from '../node/store.ts';
 import { EventLog } from '../reports/events.ts';
 import type { Stage } from '../reports/process-view.ts';
 import { requireClientCertificates } from '../server/http/client-certificates.ts';
@@ -50,6 +52,7 @@ import { findMembers, type JoinedCluster, joinCluster } from './join-cluster.ts'
 import { checkMergeFunctions, createUserModuleJobs } from './merge-candidates.ts';
 import { applyUserSettings, openAccessControl } from './node-access.ts';
 import { makePrivate } from './private-directory.ts';
+import { findProcessConditions } from './process-conditions.ts';
 import { joinMachine, refuseUnreachableMachine } from './processes/join-machine.ts';
 import type { LinkedNode, SupervisorLink } from './processes/supervisor-link.ts';
 import { firstTopology, warnOfOverriddenKeyspaces } from './recorded-keyspaces.ts';
@@ -94,7 +97,7 @@ export class NodeProcess implements LinkedNode {
   readonly #rejoinDue = Promise.withResolvers<Rejoin>();
   /** Whether the node had keys, users or functions when its servers were closed. */
   #hadData = true;
-  #directoryWarnings: () => ClusterWarning[] = () => [];
+  #listSetAside: () => OwnCondition[] = () => [];
   readonly #config: NodeConfig;
   readonly #log: NodeLog;
   readonly #security: NodeSecurity;
@@ -212,7 +215,8 @@ export class NodeProcess implements LinkedNode {
       const onRejoin = this.#rejoinDue.resolve;
       const options = { ...parts, hostName, clusterUuid, servers, onUsers, onRejoin, ...pace };
       const onDirectoryOpen = (opened: OpenedDirectory) => this.#decideDefaultPorts(disk, opened);
-      const node = await startNode({ ...this.#host, disk }, { ...options, onDirectoryOpen });
+      const hooks = { onDirectoryOpen, listProcessConditions: () => this.#listConditions() };
+      const node = await startNode({ ...this.#host, disk }, { ...options, ...hooks });
       await this.#inspectDirectory();
       await this.#backups.open(disk);
       (this.#resp as RespServer).spools.disk = disk;
@@ -249,10 +253,15 @@ export class NodeProcess implements LinkedNode {
     const fallback = await findReadFallback(dataDirectory);
     if (fallback !== undefined)
       this.#log.info('reads from disk take a slower path', { ...fallback });
-    this.#directoryWarnings = await watchSetAside(dataDirectory, member.name);
-    for (const { message } of this.#directoryWarnings()) {
-      this.#log.warn('data set aside', { why: message });
+    this.#listSetAside = await watchSetAside(dataDirectory, member.name);
+    for (const condition of this.#listSetAside()) {
+      this.#log.warn('data set aside', { why: formatCondition(condition) });
     }
+  }
+
+  #listConditions(): OwnCondition[] {
+    const facts = { isStarting: this.stage === 'starting', security: this.#security };
+    return [...findProcessConditions(this.#config.member.name, facts), ...this.#listSetAside()];
   }
 
   /**
@@ -334,6 +343,7 @@ export class NodeProcess implements LinkedNode {
     if (this.stage === 'starting') await this.#resp?.info.machine.catchUp();
     if (this.stage !== 'starting') return;
     this.#stage = 'serving';
+    this.node?.announceConditions();
     this.#link?.reportStatus();
     await this.#http?.measure();
   }
@@ -410,8 +420,7 @@ export class NodeProcess implements LinkedNode {
     const running = (): Node | undefined => store.node;
     const logLines = () => log.counts();
     const security = this.#security;
-    const directoryWarnings = () => this.#directoryWarnings();
-    const shown = { running, store, resp, logLines, security, directoryWarnings };
+    const shown = { running, store, resp, logLines, security };
     const { clusterName } = this.#config;
     const reported = { clusterName, events: this.#events, backups: this.#backups };
     const keyspaceFormat = createKeyspaceFormat(this.#config.topology.keyspaces);

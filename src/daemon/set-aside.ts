@@ -6,8 +6,8 @@ import { readdir, rename } from 'node:fs/promises';
 import { join } from 'node:path';
 import { openNodeDisk } from '../host/disk/node-disk.ts';
 import { diskError } from '../host/disk/node-disk-file.ts';
+import type { OwnCondition } from '../node/conditions/reported-conditions.ts';
 import type { MoveFiles } from '../node/identity/rejoin.ts';
-import type { ClusterWarning } from '../node/store.ts';
 
 const PREFIX = 'set-aside-';
 /**
@@ -44,22 +44,24 @@ export function fileMoverFor(directory: string): MoveFiles {
 }
 
 /**
- * Returns a function that lists a warning for each set-aside subdirectory with data that still
+ * Returns a function that lists a condition for each set-aside subdirectory with data that still
  * exists.
  */
 export async function watchSetAside(
   directory: string,
   nodeName: string,
-): Promise<() => ClusterWarning[]> {
+): Promise<() => OwnCondition[]> {
   const paths = (await readdir(directory))
     .filter((name) => isSetAsideFolder(name) && !name.endsWith(EMPTY_SUFFIX))
     .map((name) => join(directory, name));
-  const describe = (path: string): ClusterWarning => {
-    const message =
+  const describe = (path: string): OwnCondition => {
+    const problem =
       `${nodeName} accepted writes before it found its cluster again, and the cluster does not ` +
-      `have them: they are kept in ${path}; recover them (docs/operating/troubleshoot.md), ` +
-      'then move that directory away';
-    return { kind: 'set-aside', name: nodeName, message };
+      'have them';
+    const advice =
+      `they are kept in ${path}; recover them (docs/operating/troubleshoot.md), then move that ` +
+      'directory away';
+    return { kind: 'set-aside', name: nodeName, problem, advice };
   };
   return () => paths.filter((path) => existsSync(path)).map(describe);
 }

@@ -9,6 +9,7 @@ import {
 import { casesOf } from '../../test/support/inputs/test-repeats.ts';
 import { ByteReader, ByteWriter } from '../base/bytes.ts';
 import {
+  BROKEN_LINKS_MAX,
   type GossipMessage,
   type Heartbeat,
   IDLE,
@@ -69,8 +70,19 @@ const loadExtension = fc.record(
   },
   plain,
 );
+const report = fc.record(
+  {
+    conditions: fc.nat(),
+    brokenLinks: fc.array(fc.nat(2 ** 21 - 1), { maxLength: BROKEN_LINKS_MAX }),
+  },
+  plain,
+);
+const reportingExtension = fc.tuple(loadExtension, report).map(([extension, reported]) => {
+  return { ...extension, report: reported };
+});
+const extension = fc.oneof(loadExtension, reportingExtension);
 const heartbeat = fc
-  .tuple(stamp, fc.nat(), load, fc.option(loadExtension, { nil: undefined }))
+  .tuple(stamp, fc.nat(), load, fc.option(extension, { nil: undefined }))
   .map(([stamped, epoch, carried, extended]): Heartbeat => {
     return { ...stamped, epoch, load: { ...IDLE, ...carried, ...extended } };
   });
@@ -136,6 +148,17 @@ test("the first release reads a load extension as an unknown member's heartbeat"
   const longer = encode({ kind: 'closing', heartbeats: [extended, { ...N7, member: 9 }] });
   deepEqual(firstReleaseMembers(bytes), [7, 9]);
   deepEqual(firstReleaseMembers(longer), [7, 2 ** 21 + 7, 9]);
+});
+
+test('a report costs bytes only if it is not empty, and earlier releases skip it', () => {
+  const encodeWith = (added: object) => {
+    const heartbeats = [{ ...N7, load: { ...N7.load, ...LOAD_EXTENSION, ...added } }];
+    return encode({ kind: 'closing', heartbeats });
+  };
+  equal(encodeWith({ report: { conditions: 0, brokenLinks: [] } }).length, encodeWith({}).length);
+  const bytes = encodeWith({ report: { conditions: 5, brokenLinks: [0, 9] } });
+  deepEqual(firstReleaseMembers(bytes), [7, 2 ** 21 + 7, 2 ** 22 + 7]);
+  ok(bytes.toString('hex').endsWith('878080020500' + '0100000a00'));
 });
 
 /**

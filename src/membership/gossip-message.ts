@@ -19,13 +19,17 @@
 //   heartbeats  varint count │ heartbeat*
 //   stamp       varint member │ varint generation │ varint 2 · version + hasLeft
 //   heartbeat   stamp │ varint epoch │ u8 flags: 1 disk full │ u8 free disk space in per cent
-//               varint timer lateness in ms │ varint requests per second │ extension?
-//   extension   varint 2^21 + member │ varint round trip in ms │ varint 2 · stalled groups
+//               varint timer lateness in ms │ varint requests per second │ extension? │ report?
+//   extension   varint 2^21 + member │ varint round trip in ms
+//               varint 2 · stalled groups + whether the member reports its conditions
 //               varint hints │ u8 flags: 1 rebuilding │ u8 busy in per cent
 //               varint data in per cent │ varint rejections per second
+//   report      varint 2^22 + member │ varint conditions │ u8 0 │ link │ u8 0 │ u8 0 │ link │ link
+//   link        varint 1 + the node number at the other end of a broken link, or 0
 //
-// The load extension is encoded and counted as the heartbeat of a member that cannot exist, because
-// node numbers have 21 bits.
+// The load extension and the report are encoded and counted as the heartbeats of members that
+// cannot exist, because node numbers have 21 bits. So earlier releases skip them. An empty report
+// is left out.
 
 import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
 
@@ -100,7 +104,21 @@ export interface Load {
   readonly hints: number;
   /** Number of replica groups that the member leads without making progress. */
   readonly stalledGroups: number;
+  /** Absent if no heartbeat was received yet, or if the member runs release 0.4.0 or earlier. */
+  readonly report?: SelfReport;
 }
+
+/** What is wrong with a member, as only that member can tell. */
+export interface SelfReport {
+  /** One bit for each kind of condition (node/conditions/reported-conditions.ts). */
+  readonly conditions: number;
+  /** The node numbers of up to BROKEN_LINKS_MAX running members with which it exchanges no data. */
+  readonly brokenLinks: readonly number[];
+}
+
+export const BROKEN_LINKS_MAX = 3;
+
+const EMPTY_REPORT: SelfReport = { conditions: 0, brokenLinks: [] };
 
 const NO_LOAD_EXTENSION = {
   busyPercent: undefined,
@@ -122,9 +140,9 @@ export const IDLE: Load = {
 
 const KINDS = ['digest', 'answer', 'closing'] as const;
 const DISK_FULL = 1;
-const REBUILDING = 1;
-/** Offset added to a member's node number to mark its load extension. */
+/** Offsets that are added to a member's node number to mark its load extension and its report. */
 const EXTENSION_OFFSET = 2 ** 21;
+const REPORT_OFFSET = 2 ** 22;
 /**
  * Maximum generation: milliseconds up to the year 10889. A refuted generation plus one can still be
  * encoded.
@@ -171,24 +189,51 @@ export function stampBytes({ member, generation, version }: Stamp): number {
 }
 
 export function heartbeatBytes(heartbeat: Heartbeat): number {
-  const { epoch, load } = heartbeat;
+  return entriesOf(heartbeat).reduce((sum, entry) => sum + entryBytes(entry), 0);
+}
+
+function entryBytes(entry: Heartbeat): number {
+  const { epoch, load } = entry;
   const loadBytes = 2 + varintBytes(load.lateMs) + varintBytes(load.requestsPerSecond);
-  return stampBytes(heartbeat) + varintBytes(epoch) + loadBytes + extensionBytes(heartbeat);
+  return stampBytes(entry) + varintBytes(epoch) + loadBytes;
 }
 
-function extensionBytes({ member, load }: Heartbeat): number {
-  if (load.busyPercent === undefined) return 0;
-  const { dataPercent, refusedPerSecond, hints } = load;
-  const figures = varintBytes(dataPercent) + varintBytes(refusedPerSecond) + varintBytes(hints);
-  return stampBytes(extensionStampOf(member, load)) + 2 + figures;
+/** Returns a heartbeat, followed by the entries that carry its extension and its report. */
+function entriesOf(heartbeat: Heartbeat): Heartbeat[] {
+  const { member, load } = heartbeat;
+  if (load.busyPercent === undefined) return [heartbeat];
+  const entries = [heartbeat, encodeExtension(member, load)];
+  const { report = EMPTY_REPORT } = load;
+  const isEmpty = report.conditions === 0 && report.brokenLinks.length === 0;
+  return isEmpty ? entries : [...entries, encodeReport(member, report)];
 }
 
-function extensionStampOf(member: number, { roundTripMs, stalledGroups }: Load): Stamp {
+function encodeExtension(member: number, load: Load): Heartbeat {
   return {
     member: EXTENSION_OFFSET + member,
-    generation: roundTripMs,
-    version: stalledGroups,
+    generation: load.roundTripMs,
+    version: load.stalledGroups,
+    hasLeft: load.report !== undefined,
+    epoch: load.hints,
+    load: {
+      ...IDLE,
+      isDiskFull: load.isRebuilding,
+      freePercent: load.busyPercent ?? 0,
+      lateMs: load.dataPercent,
+      requestsPerSecond: load.refusedPerSecond,
+    },
+  };
+}
+
+function encodeReport(member: number, { conditions, brokenLinks }: SelfReport): Heartbeat {
+  const [first = 0, second = 0, third = 0] = brokenLinks.map((number) => number + 1);
+  return {
+    member: REPORT_OFFSET + member,
+    generation: conditions,
+    version: 0,
     hasLeft: false,
+    epoch: first,
+    load: { ...IDLE, freePercent: 0, lateMs: second, requestsPerSecond: third },
   };
 }
 
@@ -220,27 +265,17 @@ function writeStamp(w: ByteWriter, { member, generation, version, hasLeft }: Sta
 }
 
 function writeHeartbeats(w: ByteWriter, heartbeats: readonly Heartbeat[]): void {
-  const extended = heartbeats.filter(({ load }) => load.busyPercent !== undefined);
-  w.varint(heartbeats.length + extended.length);
-  for (const heartbeat of heartbeats) {
-    const { epoch, load } = heartbeat;
-    writeStamp(w, heartbeat);
+  const entries = heartbeats.flatMap(entriesOf);
+  w.varint(entries.length);
+  for (const entry of entries) {
+    const { epoch, load } = entry;
+    writeStamp(w, entry);
     w.varint(epoch);
     w.u8(load.isDiskFull ? DISK_FULL : 0);
     w.u8(load.freePercent);
     w.varint(load.lateMs);
     w.varint(load.requestsPerSecond);
-    if (load.busyPercent !== undefined) writeExtension(w, heartbeat);
   }
-}
-
-function writeExtension(w: ByteWriter, { member, load }: Heartbeat): void {
-  writeStamp(w, extensionStampOf(member, load));
-  w.varint(load.hints);
-  w.u8(load.isRebuilding ? REBUILDING : 0);
-  w.u8(load.busyPercent ?? 0);
-  w.varint(load.dataPercent);
-  w.varint(load.refusedPerSecond);
 }
 
 /** Reads entries one by one, so that a malformed count cannot cause a large allocation. */
@@ -259,24 +294,27 @@ function readStamp(r: ByteReader): Stamp {
   return { member, generation, version: Math.floor(state / 2), hasLeft: state % 2 === 1 };
 }
 
-/** Reads heartbeats, merging each load extension into the preceding heartbeat. */
+/** Reads heartbeats, merging each extension and each report into the preceding heartbeat. */
 function readHeartbeats(r: ByteReader): Heartbeat[] {
   const heartbeats: Heartbeat[] = [];
-  for (const each of readAll(r, readHeartbeat)) {
+  for (const entry of readAll(r, readHeartbeat)) {
     const last = heartbeats.at(-1);
-    if (each.member < EXTENSION_OFFSET) heartbeats.push(each);
-    else if (last?.member === each.member - EXTENSION_OFFSET) {
-      heartbeats[heartbeats.length - 1] = {
-        ...last,
-        load: { ...last.load, ...decodeExtension(each) },
-      };
+    if (entry.member < EXTENSION_OFFSET) heartbeats.push(entry);
+    else if (last !== undefined) {
+      const added = decodeAddition(entry, entry.member - last.member);
+      heartbeats[heartbeats.length - 1] = { ...last, load: { ...last.load, ...added } };
     }
   }
   return heartbeats;
 }
 
-function decodeExtension({ epoch, generation, load, version }: Heartbeat): Partial<Load> {
-  return {
+function decodeAddition(entry: Heartbeat, offset: number): Partial<Load> {
+  if (offset === EXTENSION_OFFSET) return decodeExtension(entry);
+  return offset === REPORT_OFFSET ? { report: decodeReport(entry) } : {};
+}
+
+function decodeExtension({ epoch, generation, hasLeft, load, version }: Heartbeat): Partial<Load> {
+  const extension = {
     busyPercent: load.freePercent,
     dataPercent: load.lateMs,
     refusedPerSecond: load.requestsPerSecond,
@@ -285,6 +323,12 @@ function decodeExtension({ epoch, generation, load, version }: Heartbeat): Parti
     stalledGroups: version,
     roundTripMs: generation,
   };
+  return hasLeft ? { ...extension, report: EMPTY_REPORT } : extension;
+}
+
+function decodeReport({ epoch, generation, load }: Heartbeat): SelfReport {
+  const links = [epoch, load.lateMs, load.requestsPerSecond];
+  return { conditions: generation, brokenLinks: links.filter(Boolean).map((link) => link - 1) };
 }
 
 function readHeartbeat(r: ByteReader): Heartbeat {

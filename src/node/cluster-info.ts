@@ -13,6 +13,7 @@ import { coordinators } from '../protocol/cluster-view.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
 import type { ClusterMember } from '../topology/topology.ts';
 import type { ClusterMap } from './cluster-map.ts';
+import { findReported } from './conditions/reported-conditions.ts';
 import { findOutage } from './reachability.ts';
 import {
   type ClusterInfo,
@@ -139,8 +140,11 @@ export function memberStatus(map: ClusterMap, index: MemberIndex): MemberStatus 
 
 export function memberHealth(map: ClusterMap, index: MemberIndex): MemberHealth {
   const { detector } = map.gossip;
-  const { load, epoch } = map.gossip.heartbeat(index);
-  const reported = { isDiskFull: load.isDiskFull, epoch, load };
+  const heartbeat = map.gossip.heartbeat(index);
+  const { epoch } = heartbeat;
+  const { report, ...load } = heartbeat.load;
+  const fault = map.isRunning(index) ? findReported(heartbeat.load, 'isNoCopy') : undefined;
+  const reported = { isDiskFull: load.isDiskFull, fault, epoch, load };
   if (index === map.self) return { ...HEALTHY, ...reported, clockAheadMs: map.time.aheadMs() };
   const nowMs = map.clock.monotonicMs();
   return {
@@ -150,7 +154,7 @@ export function memberHealth(map: ClusterMap, index: MemberIndex): MemberHealth 
     answerMs: detector.answerMs(index),
     isSlow: detector.isSlow(index),
     // While a member is down, its last known clock reading is too old to warn about.
-    clockAheadMs: map.isAlive(index) ? map.time.aheadMs(index) : undefined,
+    clockAheadMs: map.isRunning(index) ? map.time.aheadMs(index) : undefined,
     // N, R and W depend on the number of nodes, so only members at the same epoch are compared.
     keyspacesDiffering: epoch === map.epoch ? map.fingerprints.differing(index) : [],
     ...reported,

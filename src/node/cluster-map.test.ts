@@ -10,7 +10,7 @@ import {
   type Keyspace,
   SIBLINGS_KEYSPACE,
 } from '../protocol/keyspace.ts';
-import { copyWarnings } from './cluster-warnings.ts';
+import { findShortKeyspaces } from './conditions/cluster-conditions.ts';
 import { KeyspaceFingerprints } from './keyspace-fingerprints.ts';
 
 const BOTH = [DEFAULT_KEYSPACE, SIBLINGS_KEYSPACE];
@@ -92,7 +92,7 @@ test('nodes without fingerprints ignore them and cause no warning', () => {
 test('warnings name the keyspaces that have too few hosts for their replicas', () => {
   const warningsFor = (configured: Keyspace[], hosts: number) => {
     const keyspaces = configured.map((each) => cappedTo(each, hosts, ['dc1']));
-    return copyWarnings({ configured, keyspaces }).map(({ message }) => message.split(':')[0]);
+    return findShortKeyspaces({ configured, keyspaces }).map(({ problem }) => problem);
   };
   const pair = { ...CARTS, n: 2 };
   deepEqual(warningsFor([...BOTH, pair, PLAIN], 3), []);

@@ -3,16 +3,12 @@
 
 import type { Clock, Log, Timer } from '../host/host.ts';
 import type { Outgoing } from '../membership/gossip.ts';
-import type { GossipMessage, Load } from '../membership/gossip-message.ts';
+import type { GossipMessage, Load, SelfReport } from '../membership/gossip-message.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
 import { memberHealth } from './cluster-info.ts';
 import type { ClusterMap } from './cluster-map.ts';
-import { clusterWarnings } from './cluster-warnings.ts';
 import { findOutage } from './reachability.ts';
-import type { ClusterWarning, MemberHealth } from './status.ts';
-
-/** Interval at which the cluster is checked for warnings to log. */
-const WARNING_CHECK_INTERVAL_MS = 5_000;
+import type { MemberHealth } from './status.ts';
 
 /**
  * Weight of a new sample in the smoothed timer lag, so that a lasting delay shows but one pause
@@ -27,14 +23,6 @@ const SINGLE_NODE_TICK_MS = 1_000;
  * Time constant for smoothing event loop utilization: short pauses vanish, sustained load shows.
  */
 const UTILIZATION_SMOOTHING_MS = 5_000;
-
-const WARNING_EVENTS: Partial<Record<ClusterWarning['kind'], string>> = {
-  'copies-given-up': 'copies missing',
-  'lost-node': 'lost node runs',
-  'missing-process': 'process missing',
-  rebuilding: 'node rebuilding',
-  'stalled-leader': 'leader stalled',
-};
 
 export interface GossipAgentDependencies {
   readonly map: ClusterMap;
@@ -58,15 +46,13 @@ export interface LoadFigures
   readonly requests: number;
   /** Number of reads and writes rejected since startup. */
   readonly refused: number;
+  readonly report: SelfReport;
 }
 
 export class GossipAgent {
   readonly #dependencies: GossipAgentDependencies;
   /** The health that was last logged, by member. */
   readonly #loggedHealth: MemberHealth[] = [];
-  /** Logged warnings that still apply, by kind and name. */
-  #warned = new Map<string, ClusterWarning>();
-  #warnedMs: number;
   #timer: Timer | undefined;
   #lateMs = 0;
   #busyShare = 0;
@@ -77,7 +63,6 @@ export class GossipAgent {
     const { clock } = dependencies;
     this.#measured.atMs = clock.monotonicMs();
     this.#measured.busyMs = clock.busyMs();
-    this.#warnedMs = this.#measured.atMs;
   }
 
   start(): void {
@@ -116,7 +101,6 @@ export class GossipAgent {
     for (let member = 0; member < map.members.length; member++) {
       if (member !== map.self) this.#logChange(member);
     }
-    if (nowMs - this.#warnedMs >= WARNING_CHECK_INTERVAL_MS) this.#logWarnings(nowMs);
     const tickMs = map.members.length > 1 ? map.gossip.nextTickMs(moment) : SINGLE_NODE_TICK_MS;
     map.gossip.detector.expectTick(nowMs + tickMs);
     this.#timer = clock.after(tickMs, () => {
@@ -159,23 +143,6 @@ export class GossipAgent {
       .map((each) => map.gossip.detector.answerMs(each) ?? 0)
       .sort((a, b) => a - b);
     return Math.round(times[(times.length - 1) >> 1] ?? 0);
-  }
-
-  #logWarnings(nowMs: number): void {
-    const { map, log } = this.#dependencies;
-    this.#warnedMs = nowMs;
-    const named = clusterWarnings(map).map((each) => [`${each.kind} ${each.name}`, each] as const);
-    const warnings = new Map<string, ClusterWarning>(named);
-    for (const [id, { kind, name, message }] of warnings) {
-      if (this.#warned.has(id)) continue;
-      const fields = { of: name, message };
-      if (kind === 'copies') log.info('copies missing', fields);
-      else log.warn(WARNING_EVENTS[kind] ?? `${kind} differs`, fields);
-    }
-    for (const [id, { kind, name }] of this.#warned) {
-      if (!warnings.has(id)) log.info(`${kind} warning ended`, { of: name });
-    }
-    this.#warned = warnings;
   }
 
   #logChange(member: MemberIndex): void {

@@ -8,7 +8,7 @@ import type { LoadFigures } from './gossip-agent.ts';
 export function collectLoadFigures(
   { engine, admission, rebuild }: ReplicationContext,
   outcomes: readonly Readonly<Record<string, number>>[],
-  { hints, stalledGroups }: Pick<LoadFigures, 'hints' | 'stalledGroups'>,
+  { hints, report, stalledGroups }: Pick<LoadFigures, 'hints' | 'report' | 'stalledGroups'>,
 ): LoadFigures {
   const { state, disk, dataBytes } = engine.condition();
   const { read, write } = admission.refused;
@@ -19,6 +19,7 @@ export function collectLoadFigures(
     isRebuilding: rebuild.slotsWaiting > 0,
     hints,
     stalledGroups,
+    report,
     requests: outcomes.reduce((sum, counts) => sum + totalOf(counts), 0),
     refused: read + write,
   };

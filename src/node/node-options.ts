@@ -8,6 +8,7 @@ import type { HintLimits } from '../replication/replica/hint-store.ts';
 import type { EngineOptions } from '../storage/open-engine.ts';
 import type { PlacedTopology } from '../topology/placed-topology.ts';
 import type { Addresses } from '../topology/topology.ts';
+import type { OwnCondition } from './conditions/reported-conditions.ts';
 import type { ScalingOptions } from './control/scaling/machines.ts';
 import type { Rejoin } from './identity/rejoin.ts';
 import type { ServerLink } from './server-link.ts';
@@ -59,6 +60,8 @@ export interface NodeOptions {
   readonly sizeLimit?: SizeLimit | undefined;
   /** The link through which this node's Redis server sends requests to those of other nodes. */
   readonly servers?: ServerLink;
+  /** Returns the conditions of the process around the node, such as those of its certificate. */
+  readonly listProcessConditions?: () => readonly OwnCondition[];
   /** Called when the data directory is open, before the node writes to it or contacts others. */
   readonly onDirectoryOpen?: (directory: OpenedDirectory) => Promise<void>;
   /** Called with the users that the cluster has agreed on, at startup and after each change. */

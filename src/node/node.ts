@@ -25,7 +25,7 @@ import { Components, type LoadedState } from './assembly/components.ts';
 import { startComponents, stopComponents } from './assembly/lifecycle.ts';
 import type { Backup } from './backup.ts';
 import type { ClusterMap } from './cluster-map.ts';
-import { clusterWarnings } from './cluster-warnings.ts';
+import type { HealthCondition } from './conditions/condition.ts';
 import type { Outcome } from './control/decisions/controller.ts';
 import type { FirstDecision } from './control/decisions/first-decision.ts';
 import type { KeyspaceChanges } from './control/keyspaces/keyspace-changes.ts';
@@ -46,7 +46,6 @@ import type { StartProgress } from './start-progress.ts';
 import type { ClusterInfo } from './status.ts';
 import type {
   ChangeLibraries,
-  ClusterWarning,
   Gate,
   GetOutcome,
   GetRequest,
@@ -239,12 +238,12 @@ export class Node implements Store {
     if (this.foreignClusters.isSuspended)
       return { reads: 'none', writes: 'none', hasQuorum: false };
     const map = this.#map;
-    const hasSpace = this.#context.engine.condition().state === 'open';
+    const isDiskUsable = this.#context.engine.condition().state === 'open';
     return servedRequests(map.topology, {
       home: map.dataCenterOf(map.self),
       dataCenterOf: (member) => map.dataCenterOf(member),
       isAlive: (member) => map.isAlive(member),
-      acceptsWrites: (member) => (member === map.self ? hasSpace : !map.isDiskFull(member)),
+      acceptsWrites: (member) => (member === map.self ? isDiskUsable : !map.isDiskFull(member)),
     });
   }
 
@@ -252,8 +251,18 @@ export class Node implements Store {
     return collectMetrics(this.#components);
   }
 
-  warnings(): ClusterWarning[] {
-    const ofCluster = [...this.foreignClusters.warnings(), ...clusterWarnings(this.#map)];
-    return [...ofCluster, ...this.#components.control.warnings()];
+  /** Returns what is wrong with the cluster, the worst first. */
+  conditions(): HealthCondition[] {
+    return this.#components.conditions.list();
+  }
+
+  findReasonToYield(): HealthCondition | undefined {
+    return this.#components.conditions.findReasonToYield();
+  }
+
+  /** Tells the other members at once that the conditions of the process have changed. */
+  announceConditions(): void {
+    this.#components.ownConditions.refresh();
+    this.#components.gossip.announce();
   }
 }

@@ -1,5 +1,5 @@
 // Which client requests the cluster can serve, as this node sees it. Reads need enough live
-// primaries of a key; writes need enough live nodes whose disks are not full. Readiness, `kvorum
+// primaries of a key; writes need enough live nodes whose disks accept writes. Readiness, `kvorum
 // status`, the metrics and the Redis server all use this function, so they always agree.
 
 import type { MemberIndex } from '../protocol/addressing.ts';
@@ -33,7 +33,7 @@ export interface MemberView {
   readonly home: string;
   dataCenterOf(member: MemberIndex): string;
   isAlive(member: MemberIndex): boolean;
-  /** Whether a live member has room on its disk for writes. */
+  /** Whether the disk of a live member accepts writes. */
   acceptsWrites(member: MemberIndex): boolean;
 }
 

@@ -1,11 +1,11 @@
-// What a node reports about the cluster: its members, their health, the owners of slots, and
-// warnings.
+// What a node reports about the cluster: its members, their health, and the owners of slots.
 
 import type { Address, ClusterId, ClusterUuid, KeyspaceNumber, NodeId, Slot } from '../base/ids.ts';
 import type { LinkFault } from '../base/link-fault.ts';
 import type { MemberState } from '../membership/failure-detector.ts';
 import { IDLE, type Load } from '../membership/gossip-message.ts';
 import { MEMBERSHIPS } from '../topology/topology.ts';
+import type { ConditionKind } from './conditions/condition.ts';
 
 /** The part of a store that describes the cluster instead of keys. */
 export interface ClusterInfo {
@@ -99,6 +99,8 @@ export interface MemberHealth {
   readonly isSlow: boolean;
   /** Whether the member rejects writes because its disk is full. */
   readonly isDiskFull: boolean;
+  /** The condition because of which the member does not count as a copy, if it reports one. */
+  readonly fault?: ConditionKind | undefined;
   /**
    * Milliseconds by which the member's clock is ahead of cluster time; negative if it is behind.
    * Undefined if the member is down or has sent nothing yet.
@@ -108,7 +110,7 @@ export interface MemberHealth {
   readonly keyspacesDiffering: readonly number[];
   /** The newest topology epoch that the member knows; 0 if it has sent nothing yet. */
   readonly epoch: number;
-  readonly load: Load;
+  readonly load: Omit<Load, 'report'>;
 }
 
 /** The health of this node itself. */
@@ -132,29 +134,8 @@ export interface OwnedRange {
   readonly owner: NodeId;
 }
 
-/**
- * A problem that an operator should know of although requests are still served. `kvorum status`
- * shows a warning as long as it applies; the log mentions it once.
- */
 export interface ClusterWarning {
-  readonly kind:
-    | 'clock'
-    | 'copies'
-    | 'copies-given-up'
-    | 'keyspace'
-    | 'lost-node'
-    | 'minority'
-    | 'missing-process'
-    | 'order'
-    | 'other-cluster'
-    | 'placement'
-    | 'rebuilding'
-    | 'scaling'
-    | 'security'
-    | 'set-aside'
-    | 'stalled-leader'
-    | 'unreachable';
-  /** Name of the node or keyspace concerned. */
+  readonly kind: 'other-cluster';
   readonly name: string;
   readonly message: string;
 }

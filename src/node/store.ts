@@ -155,6 +155,12 @@ export type { SyncState } from '../replication/repair/anti-entropy.ts';
 export type { CopyChange } from '../replication/replica/copy-observers.ts';
 export { copiesOf, type KeyspaceCopies } from '../topology/keyspace-copies.ts';
 export type { Backup } from './backup.ts';
+export {
+  formatCondition,
+  type HealthCondition,
+  judgeHealth,
+  severityOf,
+} from './conditions/condition.ts';
 export type {
   KeyspaceChange,
   KeyspaceChanges,
@@ -177,7 +183,6 @@ export type { ChangeFeed, FeedEvent } from './feed/change-feed.ts';
 export type { NamedRepair, RepairScheduler } from './repair-scheduler.ts';
 export { EXTENTS, type Extent, type ServedRequests } from './served-requests.ts';
 export type { Peer, ServerLink } from './server-link.ts';
-export type { ClusterWarning } from './status.ts';
 export {
   type ClusterInfo,
   type ClusterStatus,

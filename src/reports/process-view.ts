@@ -2,7 +2,13 @@
 // provides it before the node is ready.
 
 import type { NodeMetrics } from '../node/metrics.ts';
-import type { ClusterInfo, MemberChanges, ServedRequests, Store } from '../node/store.ts';
+import type {
+  ClusterInfo,
+  HealthCondition,
+  MemberChanges,
+  ServedRequests,
+  Store,
+} from '../node/store.ts';
 import type { RespServerInfo } from '../server-state/server-state.ts';
 import type { BackupHistory } from './backup-history.ts';
 import type { EventLog } from './events.ts';
@@ -19,7 +25,6 @@ export interface SecurityView {
   readonly certificateEndsMs: number | undefined;
   /** Number of client connections since startup; counted only if the node has a certificate. */
   readonly connections: Readonly<Record<'tls' | 'plain' | 'refused', number>>;
-  warnings(): readonly string[];
 }
 
 /** The other processes of the machine, for which its first process reports too. */
@@ -58,5 +63,8 @@ export interface ObservedNode {
   readonly cluster: ClusterInfo;
   metrics(): NodeMetrics;
   served(): ServedRequests;
+  conditions(): readonly HealthCondition[];
+  /** Returns the condition because of which clients should use another machine, if any. */
+  findReasonToYield(): HealthCondition | undefined;
   readonly members: MemberChanges;
 }

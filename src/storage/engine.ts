@@ -263,7 +263,7 @@ export interface Engine extends Reader {
   close(): Promise<void>;
 }
 
-export interface EngineCondition extends Pick<EngineStats, 'state' | 'disk'> {
+export interface EngineCondition extends Pick<EngineStats, 'state' | 'disk' | 'diskReservedBytes'> {
   /**
    * Set while the node cannot store writes, or its disk fails at other work, such as compactions or
    * reads. `state` tells whether writes are rejected. The fault ends when the disk works again,

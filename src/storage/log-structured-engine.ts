@@ -399,6 +399,7 @@ export class LogStructuredEngine implements Engine {
     return {
       state: this.state,
       disk: this.#recovered.space.stats.disk,
+      diskReservedBytes: this.#recovered.space.stats.reservedBytes,
       diskFault: this.#diskFault,
       damageFound: this.#scrubber.stats.damageFound,
       isDamaged: this.#tables.isDamaged,

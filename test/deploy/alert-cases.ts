@@ -2,6 +2,8 @@
 // must fire. Values use promtool's notation: `0+60x30` starts at 0 and increases by 60, thirty
 // times.
 
+import type { ConditionKind } from '../../src/node/conditions/condition.ts';
+
 type Labels = Readonly<Record<string, string>>;
 
 export interface AlertCase {
@@ -16,32 +18,70 @@ const JOB = { job: 'kvorum' };
 const critical = { severity: 'critical' };
 const warning = { severity: 'warning' };
 
+/** Returns the series with which n1 and n2 both report a condition. */
+function conditionSeries(kind: string, name: string, values: string) {
+  const of = (instance: string) => {
+    return `kvorum_condition{job="kvorum", instance="${instance}", kind="${kind}", name="${name}"}`;
+  };
+  return { [of('n1')]: values, [of('n2')]: values };
+}
+
+/** Returns a case in which a lasting condition of n3 raises exactly one alert. */
+function caseOf(kind: ConditionKind, alert: string, labels: Labels): AlertCase {
+  const series = conditionSeries(kind, 'n3', '1x5');
+  return {
+    name: kind,
+    after: '3h',
+    series,
+    fires: { [alert]: [{ ...JOB, name: 'n3', ...labels }] },
+  };
+}
+
+/** Like caseOf(), for an alert that covers several kinds and therefore has the kind as a label. */
+function casesOf(kinds: readonly ConditionKind[], alert: string, labels: Labels): AlertCase[] {
+  return kinds.map((kind) => caseOf(kind, alert, { kind, ...labels }));
+}
+
+/** The name of each case is the kind of its condition. */
+export const CONDITION_CASES: readonly AlertCase[] = [
+  caseOf('stalled-leader', 'KvorumLeaderStalled', warning),
+  caseOf('minority', 'KvorumNodeInMinority', warning),
+  caseOf('unreachable', 'KvorumNodeUnreachable', warning),
+  ...casesOf(['down', 'missing-process'], 'KvorumNodeDown', warning),
+  caseOf('broken-link', 'KvorumLinkBroken', critical),
+  ...casesOf(
+    ['disk-read-only', 'disk-failing', 'disk-frozen', 'no-descriptors'],
+    'KvorumStorageFailed',
+    critical,
+  ),
+  caseOf('disk-full', 'KvorumDiskFull', critical),
+  caseOf('disk-low', 'KvorumDiskNearlyFull', warning),
+  ...casesOf(['damage', 'repaired-damage'], 'KvorumDataDamaged', warning),
+  ...casesOf(['rebuilding', 'copies-given-up'], 'KvorumCopiesMissing', warning),
+  caseOf('copies', 'KvorumTooFewHosts', warning),
+  caseOf('client-limit', 'KvorumClientsRefused', warning),
+  caseOf('certificate', 'KvorumCertificateEnds', warning),
+  caseOf('clock', 'KvorumClockWrong', warning),
+  caseOf('keyspace', 'KvorumSettingsDiffer', warning),
+  ...casesOf(['other-cluster', 'lost-node'], 'KvorumForeignNode', warning),
+  ...casesOf(['security', 'set-aside', 'starting', 'unreported'], 'KvorumNeedsAttention', warning),
+  {
+    name: 'requests-refused',
+    after: '3h',
+    series: {
+      ...conditionSeries('requests-refused', 'n1', '1x5'),
+      'kvorum_writes_served{job="kvorum", instance="n1", keys="all"}': '0x5',
+    },
+    fires: { KvorumKeysRefused: [{ ...JOB, ...critical }] },
+  },
+];
+
 export const ALERT_CASES: readonly AlertCase[] = [
   {
-    name: 'a node that is cut off does not report the other nodes as down',
+    name: 'a leader has stepped down between two scrapes',
     after: '30m',
-    fires: {
-      KvorumNodeInMinority: [{ ...JOB, ...warning, instance: 'n1' }],
-      KvorumNodeUnreachable: [{ ...JOB, ...warning, cause: 'secret' }],
-    },
+    fires: { KvorumLeaderSteppedDown: [{ ...JOB, ...warning, instance: 'n2' }] },
     series: {
-      'kvorum_in_minority{job="kvorum", instance="n1"}': '1x60',
-      'kvorum_members_by_state{job="kvorum", instance="n1", state="down"}': '2x60',
-      'kvorum_members_unreachable{job="kvorum", instance="n1", cause="secret"}': '2x60',
-      'kvorum_members_unreachable{job="kvorum", instance="n1", cause="network"}': '0x60',
-    },
-  },
-  {
-    name: 'a leader is stalled, and another leader has stepped down between two scrapes',
-    after: '30m',
-    fires: {
-      KvorumLeaderStalled: [
-        { ...JOB, ...warning, instance: 'n1' },
-        { ...JOB, ...warning, instance: 'n2' },
-      ],
-    },
-    series: {
-      'kvorum_groups_stalled{job="kvorum", instance="n1"}': '0x29 1x5',
       'kvorum_leader_stalls_total{job="kvorum", instance="n2"}': '0x25 1x10',
       'kvorum_leader_stalls_total{job="kvorum", instance="n3"}': '0x5 1x30',
     },
@@ -51,20 +91,16 @@ export const ALERT_CASES: readonly AlertCase[] = [
     after: '30m',
     fires: {},
     series: {
+      ...conditionSeries('down', 'n3', '_x26 1 1 1 1 stale'),
+      ...conditionSeries('starting', 'n3', '_x30 1'),
+      ...conditionSeries('rebuilding', 'n3', '1x60'),
+      ...conditionSeries('order', 'default', '1x60'),
       'up{job="kvorum", instance="n2"}': '1x9 0 1x50',
       'kvorum_serving{job="kvorum", instance="n2"}': '1x9 0 1x50',
       'kvorum_reads_served{job="kvorum", instance="n1", keys="all"}': '1x60',
       'kvorum_reads_served{job="kvorum", instance="n2", keys="all"}': '1x9 0 1x50',
       'kvorum_writes_served{job="kvorum", instance="n1", keys="all"}': '1x60',
-      'kvorum_members_by_state{job="kvorum", instance="n1", state="down"}': '0x9 1 0x50',
-      'kvorum_engine_state{job="kvorum", instance="n1", state="open"}': '1x60',
-      'kvorum_engine_state{job="kvorum", instance="n1", state="disk-full"}': '0x60',
-      'kvorum_engine_state{job="kvorum", instance="n1", state="poisoned"}': '0x60',
-      'kvorum_disk_free_bytes{job="kvorum", instance="n1"}': '50000x60',
-      'kvorum_disk_reserved_bytes{job="kvorum", instance="n1"}': '2000x60',
-      'kvorum_scrub_damage_found_total{job="kvorum", instance="n1"}': '3x60',
       'kvorum_scrub_checked_timestamp_seconds{job="kvorum", instance="n1"}': '0x60',
-      'kvorum_refilling_slots{job="kvorum", instance="n1"}': '5000x5 0x55',
       'kvorum_restore_point_timestamp_seconds{job="kvorum", instance="n1"}': '1+60x60',
       'kvorum_restore_point_timestamp_seconds{job="kvorum", instance="n2"}': '1x60',
       'kvorum_restore_point_interval_seconds{job="kvorum", instance="n1"}': '60x60',
@@ -72,8 +108,6 @@ export const ALERT_CASES: readonly AlertCase[] = [
       'kvorum_reaping_waits{job="kvorum", instance="n1", node="n2"}': '0x9 70 0x50',
       'kvorum_requests_refused_total{job="kvorum", instance="n1", class="read"}': '7x60',
       'kvorum_member_busy_ratio{job="kvorum", instance="n1", member="n2"}': '0.6x60',
-      'kvorum_member_clock_ahead_seconds{job="kvorum", instance="n1", member="n2"}': '-0.2x60',
-      'kvorum_member_keyspaces_differing{job="kvorum", instance="n1", member="n2"}': '0x60',
       'kvorum_write_duration_seconds_bucket{job="kvorum", instance="n1", le="0.01"}': '0+600x60',
       'kvorum_write_duration_seconds_bucket{job="kvorum", instance="n1", le="+Inf"}': '0+600x60',
     },
@@ -125,30 +159,11 @@ export const ALERT_CASES: readonly AlertCase[] = [
       'up{job="kvorum", instance="n2"}': '0x60',
       'kvorum_serving{job="kvorum", instance="n1"}': '0x60',
       'kvorum_reads_served{job="kvorum", instance="n1", keys="all"}': '0x60',
-      'kvorum_members_by_state{job="kvorum", instance="n1", state="down"}': '2x60',
     },
     fires: {
       KvorumKeysRefused: [{ ...JOB, ...critical }],
       KvorumNodeSilent: [{ ...JOB, ...warning, instance: 'n2' }],
       KvorumNodeNotServing: [{ ...JOB, ...critical, instance: 'n1' }],
-      KvorumNodeDown: [{ ...JOB, ...warning }],
-    },
-  },
-  {
-    name: 'one disk is full, one has failed, and one returns corrupt data',
-    after: '10m',
-    series: {
-      'kvorum_engine_state{job="kvorum", instance="n1", state="disk-full"}': '1x60',
-      'kvorum_disk_free_bytes{job="kvorum", instance="n1"}': '1000x60',
-      'kvorum_disk_reserved_bytes{job="kvorum", instance="n1"}': '2000x60',
-      'kvorum_engine_state{job="kvorum", instance="n2", state="poisoned"}': '1x60',
-      'kvorum_scrub_damage_found_total{job="kvorum", instance="n3"}': '0x5 2x55',
-    },
-    fires: {
-      KvorumDiskFull: [{ ...JOB, ...critical, instance: 'n1', state: 'disk-full' }],
-      KvorumDiskNearlyFull: [{ ...JOB, ...warning, instance: 'n1' }],
-      KvorumStorageFailed: [{ ...JOB, ...critical, instance: 'n2', state: 'poisoned' }],
-      KvorumDataDamaged: [{ ...JOB, ...warning, instance: 'n3' }],
     },
   },
   {
@@ -169,20 +184,13 @@ export const ALERT_CASES: readonly AlertCase[] = [
     },
   },
   {
-    name: 'a certificate, a clock, a configuration and a password are wrong',
+    name: 'a password is wrong',
     after: '30m',
     series: {
       'kvorum_logins_failed_total{job="kvorum", instance="n3"}': '0+30x60',
-      'kvorum_certificate_ends_timestamp_seconds{job="kvorum", instance="n1"}': '864000x60',
-      'kvorum_certificate_ends_timestamp_seconds{job="kvorum", instance="n2"}': '8640000x60',
-      'kvorum_member_clock_ahead_seconds{job="kvorum", instance="n1", member="n3"}': '-3600x60',
-      'kvorum_member_keyspaces_differing{job="kvorum", instance="n1", member="n3"}': '1x60',
     },
     fires: {
-      KvorumCertificateEnds: [{ ...JOB, ...warning, instance: 'n1' }],
-      KvorumClockWrong: [{ ...JOB, ...warning, member: 'n3' }],
       KvorumLoginsFail: [{ ...JOB, ...warning, instance: 'n3' }],
-      KvorumSettingsDiffer: [{ ...JOB, ...warning, member: 'n3' }],
     },
   },
 ];
@@ -190,45 +198,13 @@ export const ALERT_CASES: readonly AlertCase[] = [
 /** Cases for alerts that fire only after hours or days. */
 export const SLOW_ALERT_CASES: readonly AlertCase[] = [
   {
-    name: 'three nodes on two hosts',
-    after: '3h',
-    series: {
-      'kvorum_members{job="kvorum", instance="n1"}': '3x5',
-      'kvorum_keyspace_copies_missing{job="kvorum", instance="n1", keyspace="default"}': '1x5',
-      'kvorum_keyspace_copies_missing{job="kvorum", instance="n2", keyspace="default"}': '1x5',
-      'kvorum_keyspace_copies_missing{job="kvorum", instance="n1", keyspace="pair"}': '0x5',
-    },
-    fires: { KvorumTooFewHosts: [{ ...JOB, ...warning, keyspace: 'default' }] },
-  },
-  {
-    name: 'a single node',
-    after: '3h',
-    series: {
-      'kvorum_members{job="kvorum", instance="n1"}': '1x5',
-      'kvorum_keyspace_copies_missing{job="kvorum", instance="n1", keyspace="default"}': '2x5',
-    },
-    fires: {},
-  },
-  {
-    name: 'a single machine with two processes',
-    after: '3h',
-    series: {
-      'kvorum_members{job="kvorum", instance="n1", process="n1"}': '2x5',
-      'kvorum_members{job="kvorum", instance="n1", process="n1~2"}': '2x5',
-      'kvorum_keyspace_copies_missing{job="kvorum", instance="n1", keyspace="default"}': '2x5',
-    },
-    fires: {},
-  },
-  {
     name: 'a node that other nodes depend on is down for weeks',
     after: '400h',
     series: {
-      'kvorum_refilling_slots{job="kvorum", instance="n1"}': '900x500',
       'kvorum_reaping_waits{job="kvorum", instance="n1", node="n2"}': '40x500',
       'kvorum_scrub_checked_timestamp_seconds{job="kvorum", instance="n1"}': '1x500',
     },
     fires: {
-      KvorumCopiesMissing: [{ ...JOB, ...warning, instance: 'n1' }],
       KvorumDeletesNotPurged: [{ ...JOB, ...warning, instance: 'n1', node: 'n2' }],
       KvorumDataUnchecked: [{ ...JOB, ...warning, instance: 'n1' }],
     },

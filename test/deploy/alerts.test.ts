@@ -9,10 +9,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { parse, stringify } from 'yaml';
+import { CONDITION_RULES } from '../../src/node/conditions/condition.ts';
 import { requires, toolPath } from '../support/tools.ts';
 import { linkFindings } from '../tidy/document-rules.ts';
 import { pathsUnder, ROOT } from '../tidy/source-file.ts';
-import { ALERT_CASES, type AlertCase, SLOW_ALERT_CASES } from './alert-cases.ts';
+import { ALERT_CASES, type AlertCase, CONDITION_CASES, SLOW_ALERT_CASES } from './alert-cases.ts';
 
 interface Rule {
   readonly alert: string;
@@ -70,12 +71,22 @@ test('each alert has a remedy and a valid documentation link', async () => {
   }
 });
 
+test('each condition has a line in the manual, and an alert unless it is a note', async () => {
+  const rows = (await read('docs/operating/troubleshoot.md')).match(/^\| `.*?\|/gm)?.join() ?? '';
+  const alerted = CONDITION_CASES.map(({ name }) => name);
+  for (const [kind, { isNoCopy, severity }] of Object.entries(CONDITION_RULES)) {
+    ok(rows.includes(`\`${kind}\`${isNoCopy ? ' ✗' : ''}`), `the manual lacks ${kind}`);
+    ok(severity === 'note' || alerted.includes(kind), `no alert is tested for ${kind}`);
+  }
+});
+
 test('every alert fires when it should, and only then', requires('promtool'), async (t) => {
-  const tested = [...ALERT_CASES, ...SLOW_ALERT_CASES].flatMap(({ fires }) => Object.keys(fires));
+  const slowCases = [...CONDITION_CASES, ...SLOW_ALERT_CASES];
+  const tested = [...ALERT_CASES, ...slowCases].flatMap(({ fires }) => Object.keys(fires));
   deepEqual([...new Set(tested)].sort(), rules.map(({ alert }) => alert).sort());
   await promtool(t, 'check', alerts);
   await promtool(t, 'test', testFile(ALERT_CASES, '1m'));
-  await promtool(t, 'test', testFile(SLOW_ALERT_CASES, '1h'));
+  await promtool(t, 'test', testFile(slowCases, '1h'));
 });
 
 test('the queries of the dashboard are valid', requires('promtool'), async (t) => {

@@ -66,7 +66,7 @@ test('a clock that is off by an hour does not affect expiry', async () => {
     deepEqual(scenario.warnings.toSorted(), warned, 'each node warns about n2 exactly once');
     const named = cluster.running().map((node) =>
       node
-        .warnings()
+        .conditions()
         .map((each) => each.name)
         .join(),
     );

@@ -52,7 +52,7 @@ test('three scattered nodes with keys get copysets as they grow, and keep them',
   };
   await checkCounters(1);
   await s.decide();
-  deepEqual(nodeOf(s).warnings(), []);
+  deepEqual(nodeOf(s).conditions(), []);
   await s.world.settle(Promise.all(['n4', 'n5', 'n6'].map((name) => s.cluster.join(name))));
   await s.untilAtRest();
   equal(groupsOf(s), 6);
@@ -144,9 +144,9 @@ test('an operator moves a cluster to copysets while clients count', async () => 
   await s.decide();
   const findAdvice = () =>
     nodeOf(s)
-      .warnings()
+      .conditions()
       .find(({ kind }) => kind === 'placement');
-  match(findAdvice()?.message ?? '', /6 nodes are scattered over 20 replica groups/);
+  match(findAdvice()?.problem ?? '', /6 nodes are scattered over 20 replica groups/);
   const { members } = nodeOf(s);
   ok((await s.world.settle(members.preview({ copysets: true }))).slots > 0);
   equal((await s.world.settle(members.placeInCopysets())).kind, 'decided');

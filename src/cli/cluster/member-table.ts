@@ -107,11 +107,13 @@ function formatState({ state, health, outage }: MemberRow): string {
     left: `stopped${since}`,
     unheard: 'not seen yet',
   }[health.state];
+  // A node of release 0.4.0 reports no faults except a full disk.
+  const fault = health.fault ?? (health.isDiskFull ? 'disk-full' : '');
   const conditions = {
     joining: state === 'joining',
     leaving: state === 'leaving',
     slow: health.isSlow && health.state !== 'down' && health.state !== 'left',
-    'disk full': health.isDiskFull,
+    [fault.replace('-', ' ')]: fault !== '',
     rebuilding: health.load.isRebuilding,
   };
   const words = Object.entries(conditions).flatMap(([word, applies]) => (applies ? [word] : []));

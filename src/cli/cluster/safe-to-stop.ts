@@ -19,6 +19,7 @@ Examples:
 
 A node may stop when all keys can be read and written without it, most voters are left, no copies
 are being rebuilt, and no slots are migrating. If all other nodes are up, no hints may be pending.
+A node with a full or unusable disk, with damage or with a broken link does not count as a copy.
 Exit code 0 if so, otherwise 1, 2 if there is no such node, and 124 after --wait-timeout.
 The processes of a machine are judged together.
 A node that may stop counts as down for other such requests, until it has restarted or for 60

@@ -7,6 +7,12 @@ import { escapeControls } from '../../base/byte-text.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { machineOf } from '../../base/process-names.ts';
 import { formatByteSize } from '../../base/size-text.ts';
+import {
+  formatCondition,
+  type HealthCondition,
+  judgeHealth,
+  severityOf,
+} from '../../node/store.ts';
 import type { StatusPage } from '../../server/http/admin/status-routes.ts';
 import { EXIT } from '../terminal/exit-code.ts';
 import { addHttpOptions } from '../terminal/http-options.ts';
@@ -32,6 +38,7 @@ Examples:
   n2    up            127.0.0.1:7002  0.4.0    10,014        2.1 MB   31%      100.0%
   n3    down for 3 s  127.0.0.1:7003  –             –             –     –           –
   Degraded: 2 of 3 nodes up, every slot is served
+    n3 is down; n1 cannot reach n3 at 127.0.0.1:9003, because …
   Data: 10,014 keys, each counted once; 4.2 MB with all copies
   Disk of n1: 79 GB of 252 GB free, checked as of 2026-11-20T04:10Z
   Copies of n1, compared: n2 in sync as of 3 s ago; n3 in sync as of 61 s ago
@@ -43,6 +50,7 @@ the block cache, and its hit rate. Large commands and the autoscaler have lines 
   Large command on n2: ZUNIONSTORE in slot 866 of keyspace default, for 4 s; 3 commands wait
   Autoscaling within 3 to 12 nodes stays at 3: it waits while n3 is down
 
+Each condition has a line with advice. "Healthy" means that all conditions are mere notes.
 A node is "unreachable" if it may be running, and a line names the cause. If the queried node
 reaches no majority, it may itself be cut off: ask another node with --url.
 
@@ -102,9 +110,7 @@ function formatStatus(page: StatusPage): string {
   return [
     `${cluster}, as ${self.name} sees it${stage}`,
     memberTable(members),
-    healthLine(page),
-    ...migrationLines(page),
-    ...page.warnings.map(({ message }) => styled('yellow', `  ${message}`, process.stdout)),
+    ...healthLines(page),
     ...scaleLines(page),
     ...largeCommandLines(members),
     ...formatPartitions(page.partitions),
@@ -189,33 +195,43 @@ function areAllServed({ isServing, reads, writes }: StatusPage): boolean {
   return isServing && reads === 'all' && writes === 'all';
 }
 
-function healthLine(page: StatusPage): string {
+const VERDICT_TITLES = { healthy: 'Healthy', degraded: 'Degraded', unhealthy: 'Unhealthy' };
+const COLORS = { critical: 'red', warning: 'yellow', note: 'yellow' } as const;
+
+function healthLines(page: StatusPage): string[] {
   const { members } = page;
+  const { conditions, verdict } = readHealth(page);
   const up = members.filter(({ isAlive }) => isAlive).length;
   const isOwnView = members.some(({ outage }) => outage?.state === 'unreachable');
   const state = isOwnView ? `reachable from ${page.self.name}` : 'up';
-  const count = `${up} of ${members.length} nodes ${state}${formatDataCenters(members)}`;
-  const { stdout } = process;
-  if (!areAllServed(page)) {
-    const isLost = !page.isServing || page.reads === 'none' || page.writes === 'none';
-    const where = isOwnView ? ' on this node' : '';
-    return styled(
-      'red',
-      `${isLost ? 'Unhealthy' : 'Degraded'}: ${count}, ${formatRejections(page)}${where}`,
-      stdout,
-    );
+  const parts = [`${up} of ${members.length} nodes ${state}${formatDataCenters(members)}`];
+  if (!areAllServed(page)) parts.push(formatRejections(page) + (isOwnView ? ' on this node' : ''));
+  else if (conditions.some(({ kind }) => kind === 'stalled-leader')) {
+    parts.push('a leader makes no progress');
+  } else if (verdict !== 'healthy') parts.push('every slot is served');
+  const isCritical = !areAllServed(page) || conditions.some((each) => each.severity === 'critical');
+  const faultColor = isCritical ? 'red' : 'yellow';
+  const headline = `${VERDICT_TITLES[verdict]}: ${parts.join(', ')}`;
+  return [
+    styled(verdict === 'healthy' ? 'green' : faultColor, headline, process.stdout),
+    ...migrationLines(page),
+    ...conditions.map(({ message, severity }) => {
+      return styled(COLORS[severity], `  ${message}`, process.stdout);
+    }),
+  ];
+}
+
+/** A node of release 0.4.0 or earlier reports only warnings, whose kinds are all known here. */
+function readHealth(page: StatusPage) {
+  if (page.conditions !== undefined) {
+    const conditions = page.conditions.map((each) => ({ ...each, message: formatCondition(each) }));
+    return { conditions, verdict: page.verdict };
   }
-  if (page.warnings.some(({ kind }) => kind === 'stalled-leader')) {
-    return styled('red', `Degraded: ${count}, a leader makes no progress`, stdout);
-  }
-  // A cluster that never had more nodes is in its intended state, so its missing replicas are only
-  // a note. So is advice on order, placement and scaling.
-  const areNotes = page.warnings.every(({ kind }) =>
-    ['copies', 'order', 'placement', 'scaling'].includes(kind),
-  );
-  const isHealthy = up === members.length && areNotes;
-  if (isHealthy) return styled('green', `Healthy: ${count}`, stdout);
-  return styled('yellow', `Degraded: ${count}, every slot is served`, stdout);
+  const conditions = page.warnings.map(({ kind, message }) => {
+    const known = { kind: kind as HealthCondition['kind'], message };
+    return { ...known, severity: severityOf(known) };
+  });
+  return { conditions, verdict: judgeHealth(conditions, page) };
 }
 
 const SERVED = { all: 'are served', some: 'of some slots are refused', none: 'are refused' };
@@ -231,14 +247,10 @@ type CorruptRange = Engine['damaged'][number];
 
 /**
  * Returns lines on the queried node's disk: free space, time of the last complete scrub, and
- * alarms.
+ * damaged files.
  */
 function storageLines({ engine, self }: StatusPage): string[] {
-  const alarms = [
-    ...spaceAlarms(engine),
-    ...poisonAlarms(engine),
-    ...engine.damaged.map((each) => corruptionAlarm(each)),
-  ];
+  const alarms = engine.damaged.map((each) => corruptionAlarm(each));
   const disk = [formatSpace(engine), formatScrub(engine)].filter((each) => each !== undefined);
   return [
     `Disk of ${self.name}: ${disk.join(', ')}`,
@@ -246,27 +258,15 @@ function storageLines({ engine, self }: StatusPage): string[] {
   ];
 }
 
-function formatSpace({ disk }: Engine): string | undefined {
+function formatSpace({ disk, diskReservedBytes, state }: Engine): string | undefined {
   if (disk === undefined) return undefined;
-  return `${formatByteSize(disk.freeBytes)} of ${formatByteSize(disk.totalBytes)} free`;
+  const free = `${formatByteSize(disk.freeBytes)} of ${formatByteSize(disk.totalBytes)} free`;
+  return state === 'disk-full' ? `${free}, ${formatByteSize(diskReservedBytes)} reserved` : free;
 }
 
 function formatScrub({ scrub }: Engine): string {
   if (scrub.checkedAsOfMs === 0) return 'not yet fully checked';
   return `checked as of ${new Date(scrub.checkedAsOfMs).toISOString().slice(0, 16)}Z`;
-}
-
-function spaceAlarms({ diskReservedBytes, state }: Engine): string[] {
-  if (state !== 'disk-full') return [];
-  return [
-    `full: the node keeps ${formatByteSize(diskReservedBytes)} free, and rejects all writes ` +
-      'except deletes',
-  ];
-}
-
-function poisonAlarms({ state }: Engine): string[] {
-  if (state !== 'poisoned') return [];
-  return ['failed: the node rejects writes; check the disk, then restart the node'];
 }
 
 function corruptionAlarm({ extent, file, ...range }: CorruptRange): string {

@@ -1,17 +1,15 @@
-// Judges the health of the cluster, and says what to do about each problem.
+// Presents the verdict and the conditions that the queried node reports.
 
 import type { Member, StatusResponse } from '../../api/status.ts';
 import type { Cluster } from '../shell/contexts.ts';
-import { capitalize, formatCount, formatDuration, formatList } from '../text/formatting.ts';
-import { countMachines, listProcesses, machineOf } from './machines.ts';
+import { capitalize, formatCount, formatList } from '../text/formatting.ts';
+import { countMachines } from './machines.ts';
 
 export interface Advice {
   readonly level: 'bad' | 'warning' | 'info';
   readonly what: string;
   readonly remedy: string;
 }
-
-const FULL_SOON_PERCENT = 15;
 
 /**
  * Returns whether a current member is down. That includes members that the queried node has not
@@ -26,59 +24,21 @@ export function mayBeRunning(member: Member, { isInMinority = false }: StatusRes
   return isDown(member) && (isInMinority || member.outage?.state === 'unreachable');
 }
 
-/** Returns the problems that an operator should know about, worst first. */
-export function collectAdvice(status: StatusResponse): readonly Advice[] {
-  const { members, moves, reads, writes } = status;
-  const advice: Advice[] = [];
-  const refused = [reads === 'all' ? [] : 'reads', writes === 'all' ? [] : 'writes'].flat();
-  // A suspended node explains its rejections in a warning of its own.
-  if (refused.length > 0 && status.self.stage !== 'suspended') {
-    const extent = reads === 'none' || writes === 'none' ? 'all' : 'some';
-    const subject = status.isInMinority ? `${status.self.name} rejects` : 'The nodes reject';
-    const what = `${subject} ${refused.join(' and ')} of ${extent} keys`;
-    const remedy = status.isInMinority
-      ? 'Open the console of another node. If that node serves, send the clients there.'
-      : 'Start the nodes that are down, and free space on disks that are full.';
-    advice.push({ level: 'bad', what, remedy });
-  }
-  for (const member of members.filter(isDown)) {
-    const outage = describeOutage(member, status);
-    if (outage) advice.push({ level: refused.length > 0 ? 'bad' : 'warning', ...outage });
-  }
-  for (const { name, health } of members.filter((each) => each.isAlive)) {
-    const { freePercent, isRebuilding } = health.load;
-    if (health.isDiskFull) {
-      const remedy = 'Free up disk space, delete keys, or add a node.';
-      advice.push({
-        level: 'warning',
-        what: `The disk of ${name} is full: the node rejects writes`,
-        remedy,
-      });
-    } else if (freePercent < FULL_SOON_PERCENT) {
-      const what = `The disk of ${name} has ${freePercent}% free`;
-      advice.push({
-        level: 'info',
-        what,
-        remedy: 'Add a node, or give this node a larger disk.',
-      });
-    }
-    if (isRebuilding && !status.warnings.some(({ kind }) => kind === 'rebuilding')) {
-      const remedy =
-        'It restores its replicas from the other nodes automatically: keep those nodes running.';
-      advice.push({ level: 'info', what: `${name} is being rebuilt`, remedy });
-    }
-  }
-  // The outages above and the notice of a minority cover the other kinds.
-  const warningAdvice = status.warnings
-    .filter(({ kind }) => kind !== 'minority' && kind !== 'unreachable')
-    .map(({ kind, message }): Advice => {
-      const level = ['copies', 'order', 'placement', 'scaling'].includes(kind) ? 'info' : 'warning';
-      return { level, ...splitWarning(message) };
+const LEVELS = { critical: 'bad', warning: 'warning', note: 'info' } as const;
+
+/** Returns the conditions that the node lists, worst first, and what else is worth knowing. */
+export function collectAdvice({ conditions, members, moves }: StatusResponse): readonly Advice[] {
+  // The notice on every page covers a minority.
+  const advice = conditions
+    .filter(({ kind }) => kind !== 'minority')
+    .map(({ advice, problem, severity }): Advice => {
+      return {
+        level: LEVELS[severity],
+        what: problem,
+        remedy: advice.replace(/^[a-z]+ /, capitalize),
+      };
     });
-  if (
-    countMachines(members) === 1 &&
-    !status.warnings.some(({ kind }) => kind === 'copies-given-up')
-  ) {
+  if (countMachines(members) === 1 && !conditions.some(({ kind }) => kind === 'copies-given-up')) {
     const remedy = 'Take backups, or add two more nodes, each on its own host.';
     advice.push({ level: 'info', what: 'Each key has only one replica, on this machine', remedy });
   }
@@ -93,45 +53,8 @@ export function collectAdvice(status: StatusResponse): readonly Advice[] {
         : `${formatCount(slotsWaiting)} slots are blocked until ${formatList(waitsFor)} is back.`;
     advice.push({ level: 'info', what, remedy });
   }
-  return [...advice, ...warningAdvice].sort(
-    (a, b) => LEVELS.indexOf(a.level) - LEVELS.indexOf(b.level),
-  );
+  return advice;
 }
-
-function splitWarning(message: string): Omit<Advice, 'level'> {
-  const colon = message.indexOf(': ');
-  if (colon < 0) return { what: message, remedy: '' };
-  const remedy = message.slice(colon + 2).replace(/^[a-z]+ /, capitalize);
-  return { what: message.slice(0, colon), remedy };
-}
-
-/** Returns undefined for a process that the advice on its machine covers. */
-function describeOutage(member: Member, status: StatusResponse) {
-  const { name, health, outage, peerAddress } = member;
-  const { members, warnings } = status;
-  if (mayBeRunning(member, status)) {
-    const warning = warnings.find((each) => each.kind === 'unreachable' && each.name === name);
-    return warning && splitWarning(warning.message);
-  }
-  const machine = machineOf(name);
-  const { silentMs } = health;
-  const since =
-    silentMs === undefined ? '' : ` and has not responded for ${formatDuration(silentMs)}`;
-  const what = `${name} is down${since}`;
-  if (listProcesses(members, name).every(isDown)) {
-    const evidence = outage ? `Its address is ${peerAddress}, and ${outage.why}. ` : '';
-    const remedy =
-      `${evidence}If it is running, check that address and the network. Otherwise ` +
-      'restart it, and it will catch up on missed writes. If its machine is permanently lost, ' +
-      `start another node with --join and --replace ${machine}, or declare it lost.`;
-    return name === machine ? { what, remedy } : undefined;
-  }
-  if (warnings.some((each) => each.kind === 'missing-process' && each.name === machine))
-    return undefined;
-  return { what, remedy: `The machine ${machine} restarts this process. Its log has the cause.` };
-}
-
-const LEVELS = ['bad', 'warning', 'info'];
 
 export const VERDICTS = {
   ok: 'Healthy',
@@ -140,8 +63,8 @@ export const VERDICTS = {
 } as const;
 
 export function verdictOf({ status, isStale }: Cluster): keyof typeof VERDICTS {
-  if (isStale || status.reads !== 'all' || status.writes !== 'all') return 'bad';
-  return collectAdvice(status).some(({ level }) => level !== 'info') ? 'warning' : 'ok';
+  if (isStale || status.conditions.some(({ kind }) => kind === 'requests-refused')) return 'bad';
+  return status.verdict === 'healthy' ? 'ok' : 'warning';
 }
 
 /** Each key is counted by its first live replica, so the total needs the reports of all of them. */

@@ -5,6 +5,7 @@ import type { NodeReport } from '../../api/reports.ts';
 import type { Member } from '../../api/status.ts';
 import { nodeAddress } from '../shell/addresses.ts';
 import type { Cluster } from '../shell/contexts.ts';
+import { capitalize } from '../text/formatting.ts';
 import { pill } from '../ui/components.ts';
 import { a, type Child, span } from '../ui/tags.ts';
 import { isDown } from './advice.ts';
@@ -26,7 +27,7 @@ export function statePill(member: Member): Child {
   const { state, health } = member;
   if (member.outage?.state === 'unreachable') return pill('Unreachable', 'bad');
   if (isDown(member)) return pill('Down', 'bad');
-  if (health.isDiskFull) return pill('Disk full', 'bad');
+  if (health.fault !== undefined) return pill(capitalize(health.fault.replace('-', ' ')), 'bad');
   if (health.state === 'suspect') return pill('Suspect', 'warning');
   if (state === 'joining') return pill('Joining', 'info');
   if (state === 'leaving') return pill('Leaving', 'info');

@@ -3,7 +3,7 @@
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { PendingHints } from '../../replication/replica/hint-store.ts';
 import { memberHealth } from '../cluster-info.ts';
-import { copiesMissing } from '../cluster-warnings.ts';
+import { copiesMissing } from '../conditions/cluster-conditions.ts';
 import type { NodeMetrics } from '../metrics.ts';
 import type { Components } from './components.ts';
 

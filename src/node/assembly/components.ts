@@ -41,6 +41,8 @@ import type { AgreedTopology } from '../../topology/topology.ts';
 import { Backup } from '../backup.ts';
 import { LiveClusterInfo } from '../cluster-info.ts';
 import type { ClusterMap } from '../cluster-map.ts';
+import { ConditionList } from '../conditions/condition-list.ts';
+import { OwnConditions } from '../conditions/own-conditions.ts';
 import { ControlPlane } from '../control/control-plane.ts';
 import type { Outcome } from '../control/decisions/controller.ts';
 import { FirstDecision } from '../control/decisions/first-decision.ts';
@@ -125,6 +127,8 @@ export class Components {
   readonly keyRequests: KeyRequests;
   readonly keyspaceRequests: KeyspaceRequests;
   readonly gossip: GossipAgent;
+  readonly ownConditions: OwnConditions;
+  readonly conditions: ConditionList;
   readonly learner: TopologyLearner;
   readonly control: ControlPlane;
   readonly keyspaceEraser: KeyspaceEraser;
@@ -230,6 +234,8 @@ export class Components {
     this.sweeper = new Sweeper(context, runOnPages);
     startExpiryHorizon(context, map.time, options.expiryGraceMs);
     rollback.onRollback = () => this.#distrustDirectory(voter);
+    this.ownConditions = this.#createOwnConditions(options);
+    this.conditions = this.#createConditionList(store);
     this.gossip = this.#createGossipAgent();
     this.startProgress = new StartProgress({ map, context, gossip: this.gossip, node: this });
   }
@@ -284,6 +290,30 @@ export class Components {
     });
   }
 
+  #createOwnConditions({ listProcessConditions }: NodeOptions): OwnConditions {
+    return new OwnConditions({
+      map: this.map,
+      engine: this.context.engine,
+      listOthers: () => [
+        ...this.foreignClusters.warnings().map(({ kind, name, message }) => {
+          const [problem = '', ...advice] = message.split(': ');
+          return { kind, name, problem, advice: advice.join(': ') };
+        }),
+        ...(listProcessConditions?.() ?? []),
+      ],
+    });
+  }
+
+  #createConditionList(store: OwnStore): ConditionList {
+    return new ConditionList({
+      map: this.map,
+      log: this.context.log,
+      own: this.ownConditions,
+      served: () => store.served(),
+      listAdvice: () => this.control.listAdvice(),
+    });
+  }
+
   #createGossipAgent(): GossipAgent {
     return new GossipAgent({
       map: this.map,
@@ -300,6 +330,7 @@ export class Components {
     this.peers.tick(nowMs);
     this.control.tick(nowMs);
     this.identity.tick(nowMs);
+    this.conditions.tick(nowMs);
     this.feed.consumers.tick(nowMs);
     this.context.rollback.save();
   }
@@ -399,7 +430,8 @@ export class Components {
     const outcomes = [gets.counts, puts.counts];
     const hints = this.delivery.deliverable;
     const { stalledGroups } = this.log.counters;
-    return collectLoadFigures(this.context, outcomes, { hints, stalledGroups });
+    const report = this.ownConditions.report();
+    return collectLoadFigures(this.context, outcomes, { hints, report, stalledGroups });
   }
 
   changeTopology(change: (topology: AgreedTopology) => AgreedTopology): Promise<Outcome> {

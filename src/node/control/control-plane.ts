@@ -6,10 +6,10 @@ import { Proposer } from '../../consensus/proposer.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
 import type { SendRequest } from '../../replication/tombstone-gc/purge.ts';
 import type { ClusterMap } from '../cluster-map.ts';
+import type { HealthCondition } from '../conditions/condition.ts';
 import type { ClusterIdentity } from '../identity/cluster-identity.ts';
 import type { NodeOptions } from '../node-options.ts';
 import type { ServerLink } from '../server-link.ts';
-import type { ClusterWarning } from '../status.ts';
 import { Controller } from './decisions/controller.ts';
 import { createEmptyClusterCheck } from './decisions/empty-cluster.ts';
 import { ReleaseRecorder } from './decisions/release-recorder.ts';
@@ -133,9 +133,9 @@ export class ControlPlane {
     return this.#scaler?.report ?? scaleOf(this.#map);
   }
 
-  warnings(): ClusterWarning[] {
+  listAdvice(): HealthCondition[] {
     const advice = adviseConversion(this.#map.topology);
-    return [...advice, ...this.#loadAdvice.warnings(), ...(this.#scaler?.warnings() ?? [])];
+    return [...advice, ...this.#loadAdvice.listAdvice(), ...(this.#scaler?.listAdvice() ?? [])];
   }
 
   setScaleRange(range: NodeRange): void {

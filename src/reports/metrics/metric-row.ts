@@ -4,19 +4,22 @@
 //   kvorum_members:                ['Members of the cluster.', 'members']
 //   'kvorum_reads_total{outcome}': ['Reads, by outcome.', (node) => ({ ok: node.ok, … })]
 //
-// A name is in base units and may have one label. A name that ends with `_total` is a counter, and
-// any other name is a gauge.
+// A name is in base units. A name that ends with `_total` is a counter, and any other name is a
+// gauge.
 
 import type { NodeMetrics } from '../../node/metrics.ts';
 import type { ProcessView } from '../process-view.ts';
 
-/** A value, or an object with a value for each value of the label. Undefined values are omitted. */
-type Reading = number | object | undefined;
+/**
+ * A value, or an object with a value for each value of the only label. Undefined values are
+ * omitted. With several labels, it is an array with the labels of each series whose value is 1.
+ */
+export type Reading = number | object | undefined;
 
 export interface MetricRow {
   readonly type: 'counter' | 'gauge';
   readonly name: string;
-  readonly label: string | undefined;
+  readonly labels: readonly string[];
   readonly help: string;
   /** `node` is undefined while the node starts; then only the servers have values. */
   read(view: ProcessView, node: NodeMetrics | undefined): Reading;
@@ -32,7 +35,7 @@ export function defineMetrics<Source>(
   table: Readonly<Record<string, readonly [help: string, read: Reader<NoInfer<Source>>]>>,
 ): MetricRow[] {
   return Object.entries(table).map(([key, [help, reader]]) => {
-    const [name = '', label] = key.split(/[{}]/);
+    const [name = '', ...labels] = key.split(/[{,}]/).filter((part) => part !== '');
     const read: MetricRow['read'] = (view, node) => {
       const source = findSource(view, node);
       if (source === undefined) return undefined;
@@ -40,7 +43,7 @@ export function defineMetrics<Source>(
         ? reader(source)
         : ((source as Source)[reader] as Reading);
     };
-    return { type: name.endsWith('_total') ? 'counter' : 'gauge', name, label, help, read };
+    return { type: name.endsWith('_total') ? 'counter' : 'gauge', name, labels, help, read };
   });
 }
 

@@ -4,8 +4,10 @@ import { LINK_CAUSES } from '../../base/link-fault.ts';
 import {
   EXTENTS,
   findKeyspaceByNumber,
+  judgeHealth,
   type LimitStatus,
   MEMBER_STATES,
+  severityOf,
 } from '../../node/store.ts';
 import type { ProcessView } from '../process-view.ts';
 import { readinessOf } from '../readiness.ts';
@@ -361,7 +363,18 @@ const GOSSIP_ROWS = defineMetrics((_, node) => node, {
   ],
 });
 
-const REACHABILITY_ROWS = defineMetrics((view) => view.running(), {
+const CONDITION_ROWS = defineMetrics((view) => view.running(), {
+  'kvorum_condition{kind,name,severity}': [
+    '1 for each condition that kvorum status lists on this node.',
+    (node) =>
+      node.conditions().map((each) => {
+        return { kind: each.kind, name: each.name, severity: severityOf(each) };
+      }),
+  ],
+  kvorum_healthy: [
+    '1 if kvorum status calls the cluster healthy on this node.',
+    (node) => Number(judgeHealth(node.conditions(), node.served()) === 'healthy'),
+  ],
   kvorum_in_minority: [
     '1 if this node reaches at most half of the machines, so that it may be cut off.',
     ({ members }) => Number(members.isInMinority),
@@ -430,7 +443,7 @@ export const METRIC_ROWS: readonly MetricRow[] = [
   PROCESS_ROWS,
   NODE_ROWS,
   GOSSIP_ROWS,
-  REACHABILITY_ROWS,
+  CONDITION_ROWS,
   ENGINE_ROWS,
   RESP_ROWS,
 ].flat();

@@ -3,9 +3,10 @@
 // machine adds the metrics of the other processes, and the label `process` tells them apart.
 
 import { monitorEventLoopDelay } from 'node:perf_hooks';
-import { Counter, collectDefaultMetrics, Gauge, type Metric, Registry } from 'prom-client';
+import { collectDefaultMetrics, Gauge, type Metric, Registry } from 'prom-client';
 import { type Histogram, LATENCY_BOUNDS_MS, type NodeMetrics } from '../../node/metrics.ts';
 import type { ProcessView } from '../process-view.ts';
+import type { Reading } from './metric-row.ts';
 import { HISTOGRAM_ROWS, METRIC_ROWS } from './metric-table.ts';
 
 /** Interval for prom-client's timer, so long that the timer never fires. */
@@ -24,24 +25,14 @@ export function metricsPage(view: ProcessView): MetricsPage {
   collectProcessMetrics(registry);
   const { machine } = view;
   if (machine !== undefined) registry.setDefaultLabels({ process: view.name });
-  for (const { type, name, label, help, read } of METRIC_ROWS) {
-    const metric: Counter | Gauge = new (type === 'counter' ? Counter : Gauge)({
-      name,
-      help,
-      labelNames: label === undefined ? [] : [label],
-      registers: [registry],
-      collect() {
-        metric.reset();
-        const reading = read(view, node);
-        if (typeof reading === 'number') return metric.inc(reading);
-        for (const [labelValue, value] of Object.entries(reading ?? {})) {
-          if (value !== undefined) metric.inc({ [label as string]: labelValue }, value);
-        }
-      },
-    });
+  // The registry needs only a metric's `get` method. A gauge of prom-client would export 0 for a
+  // reading that is undefined.
+  for (const { type, name, labels, help, read } of METRIC_ROWS) {
+    const get = async () => ({ name, help, type, values: samplesOf(labels, read(view, node)) });
+    registry.registerMetric({ name, get } as unknown as Metric);
   }
   // The node has already filled the buckets. A histogram of prom-client would have to observe every
-  // request, and the registry only needs a metric's `get` method.
+  // request.
   for (const [name, help, field] of HISTOGRAM_ROWS) {
     const get = async () => {
       return {
@@ -60,6 +51,19 @@ export function metricsPage(view: ProcessView): MetricsPage {
     return others.length === 0 ? own : mergePages([own, ...others]);
   };
   return { contentType: registry.contentType, text };
+}
+
+function samplesOf(labelNames: readonly string[], reading: Reading) {
+  if (reading === undefined) return [];
+  if (typeof reading === 'number') return [{ labels: {}, value: reading }];
+  if (Array.isArray(reading)) {
+    // Prometheus rejects a series that occurs twice.
+    const distinct = new Map(reading.map((labels) => [JSON.stringify(labels), labels]));
+    return [...distinct.values()].map((labels) => ({ labels, value: 1 }));
+  }
+  return Object.entries(reading).flatMap(([labelValue, value]) => {
+    return value === undefined ? [] : { labels: { [labelNames[0] as string]: labelValue }, value };
+  });
 }
 
 /** Merges pages. The text format requires that all samples of a metric follow its only heading. */

@@ -42,7 +42,7 @@ before(async () => {
     ...{ name: 'n1', store, resp, stage: () => 'serving' as const, running: () => undefined },
     ...{ clusterName: 'test', events: { list: () => [] }, backups: { records: [], add() {} } },
     keyspaceFormat: createKeyspaceFormat([]),
-    security: { certificateEndsMs: undefined, connections, warnings: () => [] },
+    security: { certificateEndsMs: undefined, connections },
     logLines: () => ({ written: 0, dropped: 0, repeated: 0, waiting: 0 }),
   };
   const address = '127.0.0.1:0' as Address;

@@ -4,7 +4,6 @@
 import type {
   Backup,
   ChangeFeed,
-  ClusterWarning,
   JoiningNode,
   KeyspaceChanges,
   RepairScheduler,
@@ -19,8 +18,6 @@ export interface NodeView extends ProcessView {
   /** The secret URL at which `kvorum dev` injects faults; undefined for any other node. */
   readonly devControlUrl?: string | undefined;
   readonly keyspaceFormat: KeyspaceFormat;
-  /** Warnings about the data directory of this node. */
-  directoryWarnings?(): readonly ClusterWarning[];
   /**
    * Rejects if the members could not reach a node that wants to join. `isListening` says whether
    * its peer port is open already.
@@ -34,7 +31,6 @@ export interface NodeView extends ProcessView {
 }
 
 export interface RunningNode extends ObservedNode {
-  warnings(): readonly ClusterWarning[];
   readonly scale: ScaleReport;
   readonly feed: Pick<ChangeFeed, 'read' | 'consumers'>;
   readonly keyspaceChanges: KeyspaceChanges;

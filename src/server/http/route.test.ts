@@ -73,7 +73,6 @@ async function createApp(t: TestContext) {
     security: {
       certificateEndsMs: undefined,
       connections: { tls: 0, plain: 0, refused: 0 },
-      warnings: () => [],
     },
     logLines: () => ({ written: 0, dropped: 0, repeated: 0, waiting: 0 }),
   };

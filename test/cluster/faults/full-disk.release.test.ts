@@ -136,10 +136,7 @@ test('a node with a full disk reports it, serves reads and recovers', PREREQUISI
     // Compaction may have freed space since, so the disk is filled again.
     await fillUp(cluster, filler);
     const { stdout } = await runKvorum(['status', ...http]);
-    match(
-      stdout,
-      /\nDisk of n1: \d+ MB of 110 MB free, not .*\n( {2}full: the node keeps 30 MB free, .*\n)?/,
-    );
+    match(stdout, /\nDisk of n1: \d+ MB of 110 MB free, (30 MB reserved, )?not /);
     const { engine } = JSON.parse((await runKvorum(['status', '--json', ...http])).stdout);
     equal(engine.diskReservedBytes, 30 * MIB);
     equal(engine.disk.totalBytes, DISK_MIB * MIB);

@@ -6,11 +6,14 @@
 #       authorization: { credentials_file: password }
 #       static_configs: [{ targets: ['n1:8001', 'n2:8001', 'n3:8001'] }]
 #
+# The rules on `kvorum_condition` repeat the conditions that `kvorum status` lists. The nodes
+# decide them, so these rules only say how long each may last.
 # `docs` names the page with details.
 
 groups:
   - name: kvorum
     rules:
+      # One node that refuses requests may be cut off, so this rule needs all nodes to agree.
       - alert: KvorumKeysRefused
         expr: >-
           max by (job) (kvorum_reads_served{keys="all"}) == 0
@@ -22,12 +25,138 @@ groups:
           remedy: Run kvorum status on each node. Restart stopped nodes, repair the network, or free space on full disks.
           docs: docs/operating/monitor.md#readiness
       - alert: KvorumLeaderStalled
-        expr: kvorum_groups_stalled > 0 or increase(kvorum_leader_stalls_total[10m]) > 0
+        expr: max by (job, name) (kvorum_condition{kind="stalled-leader"})
         labels: { severity: warning }
         annotations:
-          summary: A leader on {{ $labels.instance }} makes no progress, or has stepped down for that reason.
+          summary: A leader on {{ $labels.name }} makes no progress.
           remedy: Look for "leader stepped down" in the log of the node, and check its disk.
           docs: docs/operating/troubleshoot.md#a-leader-makes-no-progress
+      - alert: KvorumNodeInMinority
+        expr: max by (job, name) (kvorum_condition{kind="minority"})
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.name }} reaches no majority of the nodes, and may be cut off."
+          remedy: Run kvorum status on another node before you change anything.
+          docs: docs/operating/troubleshoot.md#a-network-partition
+      - alert: KvorumNodeUnreachable
+        expr: max by (job, name) (kvorum_condition{kind="unreachable"})
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.name }} may be running, but a node cannot talk to it."
+          remedy: Run kvorum status on each node, which names the cause and the fix.
+          docs: docs/operating/troubleshoot.md#nodes-cannot-talk-to-each-other
+      - alert: KvorumNodeDown
+        expr: max by (job, name, kind) (kvorum_condition{kind=~"down|missing-process"})
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.name }} is down, stopped or cut off, and the majority stores hints for it."
+          remedy: Find the cause with kvorum status. If the node is not running, restart or replace it.
+          docs: docs/operating/scale.md#replacing-a-dead-node
+      - alert: KvorumLinkBroken
+        expr: max by (job, name) (kvorum_condition{kind="broken-link"})
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.name }} is running, but cannot exchange data with other nodes."
+          remedy: Check the MTU of the network, and the firewalls between the nodes.
+          docs: docs/operating/troubleshoot.md#conditions
+      - alert: KvorumStorageFailed
+        expr: >-
+          max by (job, name, kind)
+          (kvorum_condition{kind=~"disk-read-only|disk-failing|disk-frozen|no-descriptors"})
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.name }} cannot store writes: {{ $labels.kind }}."
+          remedy: Keep the other nodes running. Read the log of the node, and check its disk.
+          docs: docs/operating/troubleshoot.md#conditions
+      - alert: KvorumDiskFull
+        expr: max by (job, name) (kvorum_condition{kind="disk-full"})
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.name }} rejects writes because its disk is full."
+          remedy: Delete keys or other files, make the disk larger, or add a node.
+          docs: docs/operating/troubleshoot.md#a-full-disk
+      - alert: KvorumDiskNearlyFull
+        expr: max by (job, name) (kvorum_condition{kind="disk-low"})
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.name }} is low on disk space and will soon reject writes."
+          remedy: Make the disk larger, or add a node.
+          docs: docs/operating/troubleshoot.md#a-full-disk
+      - alert: KvorumDataDamaged
+        expr: max by (job, name, kind) (kvorum_condition{kind=~"damage|repaired-damage"})
+        labels: { severity: warning }
+        annotations:
+          summary: The disk of {{ $labels.name }} returned corrupt data; replicas repair it.
+          remedy: Replace the disk if it happens again.
+          docs: docs/operating/troubleshoot.md#a-lost-disk
+      - alert: KvorumCopiesMissing
+        expr: max by (job, name, kind) (kvorum_condition{kind=~"rebuilding|copies-given-up"})
+        for: 2h
+        labels: { severity: warning }
+        annotations:
+          summary: "Copies of {{ $labels.name }} are still missing: {{ $labels.kind }}."
+          remedy: Start the nodes that are down, and replace the nodes that have left.
+          docs: docs/operating/troubleshoot.md#a-lost-disk
+      - alert: KvorumTooFewHosts
+        expr: max by (job, name) (kvorum_condition{kind="copies"})
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: The keys of {{ $labels.name }} have fewer replicas than configured.
+          remedy: Add nodes, each on its own host.
+          docs: docs/operating/troubleshoot.md#keys-have-too-few-replicas
+      - alert: KvorumClientsRefused
+        expr: max by (job, name) (kvorum_condition{kind="client-limit"})
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.name }} refuses clients, because it has too many."
+          remedy: Close idle connections, or raise maxclients and the limit of open files.
+          docs: docs/operating/troubleshoot.md#conditions
+      - alert: KvorumCertificateEnds
+        expr: max by (job, name) (kvorum_condition{kind="certificate"})
+        labels: { severity: warning }
+        annotations:
+          summary: The certificate of {{ $labels.name }} has expired, or expires soon.
+          remedy: Replace the certificate file. The node reloads it without a restart.
+          docs: docs/operating/tls.md#renewing
+      - alert: KvorumClockWrong
+        expr: max by (job, name) (kvorum_condition{kind="clock"})
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: The clock of {{ $labels.name }} is wrong.
+          remedy: Correct the clock, and synchronize it with NTP.
+          docs: docs/operating/troubleshoot.md#a-clock-is-wrong
+      - alert: KvorumSettingsDiffer
+        expr: max by (job, name) (kvorum_condition{kind="keyspace"})
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: The nodes define the keyspace {{ $labels.name }} differently.
+          remedy: Run kvorum keyspace alter on a node with the right definition.
+          docs: docs/operating/troubleshoot.md#a-keyspace-differs-between-nodes
+      - alert: KvorumForeignNode
+        expr: max by (job, name, kind) (kvorum_condition{kind=~"other-cluster|lost-node"})
+        labels: { severity: warning }
+        annotations:
+          summary: "A node that does not belong to the cluster contacts it: {{ $labels.kind }}, {{ $labels.name }}."
+          remedy: Run kvorum status, which names the node and the fix.
+          docs: docs/operating/troubleshoot.md#conditions
+      - alert: KvorumNeedsAttention
+        expr: >-
+          max by (job, name, kind)
+          (kvorum_condition{kind=~"security|set-aside|starting|unreported"})
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.name }} has the condition {{ $labels.kind }}."
+          remedy: Run kvorum status on that node, which says what to do.
+          docs: docs/operating/troubleshoot.md#conditions
       - alert: KvorumNodeSilent
         expr: up{job="kvorum"} == 0
         for: 1m
@@ -44,64 +173,14 @@ groups:
           summary: "{{ $labels.instance }} is not serving requests."
           remedy: Its /readyz endpoint reports the reason.
           docs: docs/operating/monitor.md#readiness
-      - alert: KvorumNodeInMinority
-        expr: kvorum_in_minority == 1
-        for: 1m
+      # A stall may begin and end between two scrapes.
+      - alert: KvorumLeaderSteppedDown
+        expr: increase(kvorum_leader_stalls_total[10m]) > 0
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} reaches no majority of the nodes, and may be cut off."
-          remedy: Run kvorum status on another node before you change anything.
-          docs: docs/operating/troubleshoot.md#a-network-partition
-      - alert: KvorumNodeUnreachable
-        expr: max by (job, cause) (kvorum_members_unreachable) > 0
-        for: 5m
-        labels: { severity: warning }
-        annotations:
-          summary: "Nodes that may be running cannot talk to each other. Cause: {{ $labels.cause }}."
-          remedy: Run kvorum status on each node, which names the nodes and the fix.
-          docs: docs/operating/troubleshoot.md#nodes-cannot-talk-to-each-other
-      # A node in a minority cannot tell whether the other nodes are down.
-      - alert: KvorumNodeDown
-        expr: >-
-          max by (job) (kvorum_members_by_state{state="down"}
-          unless on (job, instance) kvorum_in_minority == 1) > 0
-        for: 5m
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $value }} members are down or cut off, and the majority stores hints for them."
-          remedy: Find them and the cause with kvorum status. If they are not running, restart or replace them.
-          docs: docs/operating/scale.md#replacing-a-dead-node
-      - alert: KvorumStorageFailed
-        expr: kvorum_engine_state{state="poisoned"} == 1
-        labels: { severity: critical }
-        annotations:
-          summary: The disk of {{ $labels.instance }} failed, and the node rejects writes.
-          remedy: Read its log, check the disk, and restart the node.
-          docs: docs/reference/errors.md#log_poisoned
-      - alert: KvorumDiskFull
-        expr: kvorum_engine_state{state="disk-full"} == 1
-        labels: { severity: critical }
-        annotations:
-          summary: "{{ $labels.instance }} rejects writes because its disk is full."
-          remedy: Delete keys or other files, make the disk larger, or add a node.
-          docs: docs/operating/troubleshoot.md#a-full-disk
-      - alert: KvorumDiskNearlyFull
-        expr: kvorum_disk_free_bytes < 2 * kvorum_disk_reserved_bytes
-        for: 5m
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $labels.instance }} is low on disk space and will soon reject writes."
-          remedy: Make the disk larger, or add a node.
-          docs: docs/operating/troubleshoot.md#a-full-disk
-      - alert: KvorumDataDamaged
-        expr: >-
-          increase(kvorum_scrub_damage_found_total[1d]) > 0
-          or increase(kvorum_engine_corrupt_reads_total[1d]) > 0
-        labels: { severity: warning }
-        annotations:
-          summary: The disk of {{ $labels.instance }} returned corrupt data; replicas repair it.
-          remedy: Replace the disk if it happens again.
-          docs: docs/operating/troubleshoot.md#a-lost-disk
+          summary: A leader on {{ $labels.instance }} has stepped down, because it made no progress.
+          remedy: Look for "leader stepped down" in the log of the node, and check its disk.
+          docs: docs/operating/troubleshoot.md#a-leader-makes-no-progress
       - alert: KvorumDataUnchecked
         expr: time() - (kvorum_scrub_checked_timestamp_seconds > 0) > 14 * 86400
         for: 1h
@@ -110,25 +189,6 @@ groups:
           summary: "{{ $labels.instance }} has not completed a scrub for two weeks."
           remedy: Use a faster disk, or raise both scrub-period and this rule's threshold.
           docs: docs/reference/configuration.md#settings-of-a-node
-      - alert: KvorumCopiesMissing
-        expr: kvorum_refilling_slots > 0
-        for: 2h
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $labels.instance }} is still rebuilding {{ $value }} slots after a disk loss."
-          remedy: Start the nodes that are down, because they hold the other replicas.
-          docs: docs/operating/troubleshoot.md#a-lost-disk
-      - alert: KvorumTooFewHosts
-        expr: >-
-          max by (job, keyspace) (kvorum_keyspace_copies_missing) > 0
-          and on (job) max by (job) (kvorum_members)
-          > max by (job) (count by (job, instance) (kvorum_members))
-        for: 1h
-        labels: { severity: warning }
-        annotations:
-          summary: "Each key of {{ $labels.keyspace }} is missing {{ $value }} replicas."
-          remedy: Add nodes, each on its own host.
-          docs: docs/operating/troubleshoot.md#keys-have-too-few-replicas
       - alert: KvorumDeletesNotPurged
         expr: kvorum_reaping_waits > 0 unless on (job, instance) kvorum_in_minority == 1
         for: 2d
@@ -163,29 +223,6 @@ groups:
           summary: The p99 write latency is {{ $value | humanizeDuration }}.
           remedy: Look for a slow disk, a slow network, or a busy node.
           docs: docs/operating/monitor.md#capacity
-      - alert: KvorumCertificateEnds
-        expr: kvorum_certificate_ends_timestamp_seconds - time() < 14 * 86400
-        labels: { severity: warning }
-        annotations:
-          summary: The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
-          remedy: Replace the certificate file. The node reloads it without a restart.
-          docs: docs/operating/tls.md#renewing
-      - alert: KvorumClockWrong
-        expr: max by (job, member) (abs(kvorum_member_clock_ahead_seconds)) > 3
-        for: 1m
-        labels: { severity: warning }
-        annotations:
-          summary: The clock of {{ $labels.member }} is {{ $value | humanizeDuration }} off.
-          remedy: Correct the clock, and synchronize it with NTP.
-          docs: docs/operating/troubleshoot.md#a-clock-is-wrong
-      - alert: KvorumSettingsDiffer
-        expr: max by (job, member) (kvorum_member_keyspaces_differing) > 0
-        for: 15m
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $labels.member }} defines {{ $value }} keyspaces differently."
-          remedy: Run kvorum keyspace alter on a node with the right definition.
-          docs: docs/operating/troubleshoot.md#a-keyspace-differs-between-nodes
       # The part after `or` is for nodes of release 0.2.0, which report no locations.
       - alert: KvorumRestorePointOld
         expr: >-

@@ -36,7 +36,7 @@ function countStalls({ cluster }: QueueScenario): number[] {
 /** Returns, for each node, the nodes that its status reports as stalled. */
 function listWarnings({ cluster }: QueueScenario): string[] {
   return cluster.running().map((node) => {
-    const warnings = node.warnings().filter(({ kind }) => kind === 'stalled-leader');
+    const warnings = node.conditions().filter(({ kind }) => kind === 'stalled-leader');
     return warnings.map(({ name }) => name).join();
   });
 }

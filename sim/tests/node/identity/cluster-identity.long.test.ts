@@ -3,6 +3,7 @@
 
 import { deepEqual, equal, match, notEqual, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
+import { formatCondition } from '../../../../src/node/conditions/condition.ts';
 import type { Node } from '../../../../src/node/node.ts';
 import { DEFAULT_KEYSPACE } from '../../../../src/protocol/keyspace.ts';
 import { copiesOf } from '../../../../src/topology/keyspace-copies.ts';
@@ -89,9 +90,9 @@ class Scenario {
 
   warningsOf(name: string): string[] {
     return this.node(name)
-      .warnings()
+      .conditions()
       .filter(({ kind }) => kind === 'other-cluster')
-      .map(({ message }) => message);
+      .map(formatCondition);
   }
 
   /**

@@ -89,7 +89,7 @@ test('a keyspace missing on one node is reported; the rest are still compared', 
   await scenario.start('n3');
   await scenario.world.runUntil(() => scenario.countKeysOnN3() === KEYS.length, 60_000);
   const named = scenario.cluster.running().map((node) => {
-    return node.warnings().flatMap(({ kind, name }) => (kind === 'keyspace' ? [name] : []));
+    return node.conditions().flatMap(({ kind, name }) => (kind === 'keyspace' ? [name] : []));
   });
   assert.deepEqual(named, [
     ['siblings', '3'],

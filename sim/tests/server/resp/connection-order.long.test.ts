@@ -114,7 +114,7 @@ test('every node suggests order = "key" for a keyspace that pays for order', asy
   const listAdvice = () => {
     return cluster
       .running()
-      .flatMap((node) => node.warnings().filter(({ kind }) => kind === 'order'));
+      .flatMap((node) => node.conditions().filter(({ kind }) => kind === 'order'));
   };
   deepEqual(listAdvice(), []);
   for (const each of cluster.running()) each.partitionPolicy.start();
@@ -124,7 +124,7 @@ test('every node suggests order = "key" for a keyspace that pays for order', asy
     await world.runFor(2_500);
   }
   equal(listAdvice().length, 5);
-  match(listAdvice()[0]?.message ?? '', /cluster client, or .* alter default --order key$/);
+  match(listAdvice()[0]?.advice ?? '', /cluster client, or .* alter default --order key$/);
   const node = cluster.node('n1');
   ok(node);
   await world.settle(node.keyspaceChanges.alter('default', (old) => ({ ...old, order: 'key' })));

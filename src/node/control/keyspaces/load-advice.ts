@@ -9,8 +9,8 @@ import { U8 } from '../../../protocol/field-codec.ts';
 import { isPlainDatabase, type Keyspace } from '../../../protocol/keyspace.ts';
 import { findChoice, isAutomatic, isOneGroup } from '../../../topology/partitions.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
+import type { HealthCondition } from '../../conditions/condition.ts';
 import type { ServerLink } from '../../server-link.ts';
-import type { ClusterWarning } from '../../status.ts';
 import type { SurveyResult } from './keyspace-survey.ts';
 
 /** A request has the numbers of the keyspaces. Release 0.3.0 knows only `order`. */
@@ -64,7 +64,7 @@ export class LoadAdvice {
     await this.#dependencies.servers.broadcast(ADVICE_CALLS[topic].encode(keyspaces));
   }
 
-  warnings(): ClusterWarning[] {
+  listAdvice(): HealthCondition[] {
     const { topology } = this.#dependencies.map;
     const ordered = this.#listAdvised('order').filter(({ order }) => order !== 'key');
     const limited = this.#listAdvised('leader').filter(({ number }) => topology.movesAsOne(number));
@@ -86,17 +86,18 @@ export class LoadAdvice {
     for (const keyspace of keyspaces) this.#endsMs[topic].set(keyspace, endMs);
   }
 
-  #describeOrder(keyspace: Keyspace): ClusterWarning {
+  #describeOrder(keyspace: Keyspace): HealthCondition {
     const { name } = keyspace;
     const isSpread = !isOneGroup(this.#dependencies.map.topology, keyspace);
-    const message =
-      `keyspace "${name}" spends much of its time on the order of commands on different keys: ` +
+    const cost = 'spends much of its time on the order of commands on different keys';
+    const problem = `keyspace "${name}" ${cost}`;
+    const advice =
       `if the order of each key is enough, ${isSpread ? 'use a cluster client, or ' : ''}` +
       `run ${formatOrderCommand(keyspace)}`;
-    return { kind: 'order', name, message };
+    return { kind: 'order', name, problem, advice };
   }
 
-  #describeLeader(keyspace: Keyspace): ClusterWarning {
+  #describeLeader(keyspace: Keyspace): HealthCondition {
     const { name, order, partition } = keyspace;
     const isFixed = !isAutomatic(this.#dependencies.map.topology, keyspace);
     const change = partition === 'none' ? `alter ${name} --partition auto` : `spread ${name}`;
@@ -104,11 +105,12 @@ export class LoadAdvice {
     const orderByKey =
       '; if its pipelines mix in GET and SET, order = "key" takes these off the leader: ' +
       formatOrderCommand(keyspace);
-    const message =
-      `keyspace "${name}" is limited by its one leader, so more nodes alone will not help: ` +
+    const limit = 'is limited by its one leader, so more nodes alone will not help';
+    const problem = `keyspace "${name}" ${limit}`;
+    const advice =
       `use a cluster client${spreading}, or move some keys to a second keyspace` +
       (order === 'key' ? '' : orderByKey);
-    return { kind: 'placement', name, message };
+    return { kind: 'placement', name, problem, advice };
   }
 }
 

@@ -48,10 +48,11 @@ import {
 import { encodeTopology } from '../../../topology/topology-codec.ts';
 import { standingOf } from '../../cluster-info.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
-import { copyWarnings } from '../../cluster-warnings.ts';
+import { findShortKeyspaces } from '../../conditions/cluster-conditions.ts';
+import { formatCondition } from '../../conditions/condition.ts';
 import type { ClusterIdentity } from '../../identity/cluster-identity.ts';
-import { isInMinority, reachabilityWarnings } from '../../reachability.ts';
-import type { ClusterWarning, Standing } from '../../status.ts';
+import { isInMinority } from '../../reachability.ts';
+import type { Standing } from '../../status.ts';
 import { type Controller, decidersOf } from '../decisions/controller.ts';
 import {
   checkPlacementPossible,
@@ -197,11 +198,6 @@ export class MemberChanges {
 
   get isInMinority(): boolean {
     return isInMinority(this.#map);
-  }
-
-  /** Returns the warnings about members that this node does not reach. */
-  explainMissing(): ClusterWarning[] {
-    return reachabilityWarnings(this.#map);
   }
 
   /** Learns the new addresses of members from another node's topology report, or a member list. */
@@ -479,9 +475,9 @@ export class MemberChanges {
         ? withNextPlan(marked, configured)
         : new PlacedTopology({ ...marked, keyspaces: configured });
     const { keyspaces } = planned.layouts.at(-1) as Layout;
-    const known = copyWarnings(topology).map(({ message }) => message);
-    const warnings = copyWarnings({ configured: planned.configured, keyspaces })
-      .map(({ message }) => message)
+    const known = findShortKeyspaces(topology).map(formatCondition);
+    const warnings = findShortKeyspaces({ configured: planned.configured, keyspaces })
+      .map(formatCondition)
       .filter((message) => !known.includes(message));
     const copyLoss = describeCopyLoss(topology, next);
     const partitions = reportPartitions(planned);
@@ -503,7 +499,7 @@ export class MemberChanges {
   async reserveStop(name: string): Promise<StopAdvice> {
     const index = this.#indexOf(name);
     // The reservation of any process counts for its machine, but only a live process gets one.
-    const holder = this.#map.processesOf(index).find((each) => this.#map.isAlive(each)) ?? index;
+    const holder = this.#map.processesOf(index).find((each) => this.#map.isRunning(each)) ?? index;
     return await this.#reservations.reserve(holder, (reports) => {
       return this.adviceToStop(name, reports);
     });

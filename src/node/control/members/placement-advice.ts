@@ -4,10 +4,10 @@
 import { nameGroup, type PreferenceTable } from '../../../ring/preference-list.ts';
 import type { Layout } from '../../../topology/layout.ts';
 import type { PlacedTopology } from '../../../topology/placed-topology.ts';
-import type { ClusterWarning } from '../../status.ts';
+import type { HealthCondition } from '../../conditions/condition.ts';
 
 /** Returns no advice during a migration, or before the first decision of a new cluster. */
-export function adviseConversion(topology: PlacedTopology): ClusterWarning[] {
+export function adviseConversion(topology: PlacedTopology): HealthCondition[] {
   const { definitions, layouts, placement, served, slotHolders } = topology;
   if (placement.copysets || placement.moving || definitions === undefined) return [];
   const layout = layouts[0] as Layout;
@@ -17,8 +17,8 @@ export function adviseConversion(topology: PlacedTopology): ClusterWarning[] {
   const nodes = slotHolders.length;
   const what = `the slots of ${nodes} nodes are scattered over ${groups} replica groups`;
   const cost = 'batches are small and many commands are forwarded';
-  const fix = 'preview the conversion with kvorum plan --copysets, and start it with --yes';
-  return [{ kind: 'placement', name: keyspace.name, message: `${what}, so ${cost}: ${fix}` }];
+  const advice = 'preview the conversion with kvorum plan --copysets, and start it with --yes';
+  return [{ kind: 'placement', name: keyspace.name, problem: `${what}, so ${cost}`, advice }];
 }
 
 function hasOwnerInSeveralGroups({ lists }: PreferenceTable): boolean {

@@ -106,7 +106,7 @@ export class StopReservations {
     const { map, random } = this.#dependencies;
     const local = judge({ reserved: this.reserved });
     // A member that is down or has left needs no reservation, because stopping it changes nothing.
-    if (!local.isSafe || !map.isPresent(member) || !map.isAlive(member)) return local;
+    if (!local.isSafe || !map.isPresent(member) || !map.isRunning(member)) return local;
     const { generation } = map.gossip.heartbeat(member);
     const node = map.nodeNumber(member);
     const request = { kind: 'reserve-stop', node, generation, token: random.u32() } as const;

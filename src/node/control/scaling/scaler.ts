@@ -19,7 +19,7 @@ import {
 import { withSurplusMemberLeaving, withWantedNodeCount } from '../../../topology/steps.ts';
 import type { ClusterMember } from '../../../topology/topology.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
-import type { ClusterWarning } from '../../status.ts';
+import type { HealthCondition } from '../../conditions/condition.ts';
 import type { Controller } from '../decisions/controller.ts';
 import { withNextPlan } from '../members/change-preview.ts';
 import { refuseCopyLoss } from '../members/copy-guard.ts';
@@ -83,10 +83,10 @@ export class Scaler {
   }
 
   /** Says why more nodes do not help, as the controller has reported it. */
-  warnings(): ClusterWarning[] {
+  listAdvice(): HealthCondition[] {
     const { advice } = this.#dependencies.exchange;
     if (advice === undefined) return [];
-    return [{ kind: 'scaling', name: advice.name, message: `${advice.problem}: ${advice.remedy}` }];
+    return [{ kind: 'scaling', name: advice.name, problem: advice.problem, advice: advice.remedy }];
   }
 
   async #run(): Promise<void> {

@@ -3,6 +3,12 @@
 import Type from 'typebox';
 import { exactObject, optional, text } from '../../../api/schema.ts';
 import { HealthResponse, ReadinessResponse, StatusResponse } from '../../../api/status.ts';
+import {
+  formatCondition,
+  type HealthCondition,
+  judgeHealth,
+  severityOf,
+} from '../../../node/store.ts';
 import { withLocations } from '../../../reports/backup-history.ts';
 import type { MetricsPage } from '../../../reports/metrics/metrics-page.ts';
 import { REQUEST_KINDS, readinessOf } from '../../../reports/readiness.ts';
@@ -63,10 +69,11 @@ export const STATUS_ROUTE = route('GET /v1/status', {
 export type StatusPage = ReturnType<typeof statusPage>;
 
 function statusPage(node: RunningNode, view: NodeView) {
-  const { name, security } = view;
   const status = node.cluster.status();
   const { consumers, engine, sync, slotsRebuilding } = node.metrics();
   const { isInMinority, moves, partitions } = node.members.report();
+  const served = node.served();
+  const conditions = node.conditions();
   const names = new Map(status.members.map(({ id, name }) => [id, name]));
   return {
     clusterId: status.clusterId,
@@ -75,15 +82,10 @@ function statusPage(node: RunningNode, view: NodeView) {
     self: { id: status.self as string, name: view.name, stage: view.stage() },
     isInMinority,
     isServing: status.isServing,
-    ...node.served(),
-    warnings: [
-      ...node.members.explainMissing(),
-      ...node.warnings(),
-      ...(view.directoryWarnings?.() ?? []),
-      ...security.warnings().map((why) => {
-        return { kind: 'security', name, message: `${name}: ${why}` } as const;
-      }),
-    ],
+    ...served,
+    verdict: judgeHealth(conditions, served),
+    conditions: conditions.map((each) => ({ ...each, severity: severityOf(each) })),
+    warnings: conditions.flatMap(convertToWarning),
     members: status.members,
     owners: status.owners.map(
       ({ from, to, owner }) => [from, to, names.get(owner) ?? owner] as const,
@@ -96,4 +98,17 @@ function statusPage(node: RunningNode, view: NodeView) {
     scale: node.scale,
     consumers: withLocations(consumers, view.backups),
   };
+}
+
+/** The kinds that programs of release 0.4.0 know by another name. */
+const EARLIER_KINDS: Partial<Record<HealthCondition['kind'], string>> = {
+  certificate: 'security',
+  down: 'unreachable',
+};
+
+function convertToWarning(condition: HealthCondition) {
+  const { kind, name } = condition;
+  // These programs take every unknown kind for a fault.
+  if (kind === 'repaired-damage') return [];
+  return [{ kind: EARLIER_KINDS[kind] ?? kind, name, message: formatCondition(condition) }];
 }

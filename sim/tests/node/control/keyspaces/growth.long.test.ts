@@ -3,6 +3,7 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { formatUseOfNewNode } from '../../../../../src/cli/cluster/partition-format.ts';
+import { formatCondition } from '../../../../../src/node/conditions/condition.ts';
 import { DEFAULT_KEYSPACE } from '../../../../../src/protocol/keyspace.ts';
 import { slotOf } from '../../../../../src/ring/slot.ts';
 import type { RedisClusterOptions } from '../../../../cluster/redis-cluster.ts';
@@ -66,7 +67,7 @@ function makeBusy({ cluster, world }: PartitionScenario): void {
 }
 
 function listAdvice({ cluster }: PartitionScenario, pattern: RegExp): string[] {
-  const messages = cluster.running().flatMap((node) => node.warnings().map((each) => each.message));
+  const messages = cluster.running().flatMap((node) => node.conditions().map(formatCondition));
   return messages.filter((message) => pattern.test(message));
 }
 

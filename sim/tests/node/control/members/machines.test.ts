@@ -4,6 +4,7 @@ import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Address } from '../../../../../src/base/ids.ts';
 import { machineOf } from '../../../../../src/base/process-names.ts';
+import { formatCondition } from '../../../../../src/node/conditions/condition.ts';
 import type { Node } from '../../../../../src/node/node.ts';
 import { DEFAULT_KEYSPACE } from '../../../../../src/protocol/keyspace.ts';
 import { SimCluster } from '../../../../cluster/cluster.ts';
@@ -58,14 +59,16 @@ test('a single machine that gives up a process has lost no copy', async () => {
   const { node, settle, world } = await startMachines(1, ['n1~2']);
   equal((await settle(node('n1~2').members.retireProcess())).kind, 'decided');
   await world.runUntil(() => node('n1').cluster.status().members.length === 1, WAIT_MS);
-  deepEqual(node('n1').warnings(), []);
+  deepEqual(node('n1').conditions(), []);
 });
 
 test('all nodes name the remedy if a machine runs without some of its processes', async () => {
   const { cluster, node, world } = await startMachines(3, ['n1~2', 'n1~3']);
   const warningsOf = (name: string) => {
-    const warnings = node(name).warnings();
-    return warnings.flatMap(({ kind, message }) => (kind === 'missing-process' ? message : []));
+    const warnings = node(name).conditions();
+    return warnings.flatMap((each) =>
+      each.kind === 'missing-process' ? formatCondition(each) : [],
+    );
   };
   for (const name of ['n1~2', 'n1~3']) cluster.crash(name);
   await world.runFor(10_000);

@@ -29,7 +29,7 @@ async function startCluster(size: number, keyspace = DEFAULT_KEYSPACE) {
   const settle = <Result>(promise: Promise<Result>) => world.settle(promise, WAIT_MS);
   const warningKinds = (name: string) =>
     node(name)
-      .warnings()
+      .conditions()
       .map(({ kind }) => kind);
   return { cluster, node, settle, untilCalm: waitUntilStable, warningKinds, world };
 }

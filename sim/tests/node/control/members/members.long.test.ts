@@ -191,7 +191,7 @@ test('a dead node can be declared lost as the first change, and is replaced', as
   const warned = () =>
     scenario
       .node('n1')
-      .warnings()
+      .conditions()
       .map(({ kind, name }) => `${kind} ${name}`);
   assert.deepEqual(warned(), []);
   scenario.cluster.start('n3');

@@ -100,7 +100,7 @@ test('a peer gets no reply while its release is too old', async () => {
     replyCounts.push(peer.replies.splice(0).length);
   }
   deepEqual(replyCounts, [1, 0, 1]);
-  const [warning] = cluster.node('n1')!.members.explainMissing();
-  match(warning?.message ?? '', /cannot reach n3 .* release that is too old/);
+  const [condition] = cluster.node('n1')!.conditions();
+  match(condition?.problem ?? '', /cannot reach n3 .* release that is too old/);
   match(JSON.stringify(world.logLines()), /Start it with release 0.4.0/);
 });

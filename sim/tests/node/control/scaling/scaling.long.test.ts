@@ -2,6 +2,7 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { formatCondition } from '../../../../../src/node/conditions/condition.ts';
 import type { Machines, MachineTarget } from '../../../../../src/node/control/scaling/machines.ts';
 import { DEFAULT_KEYSPACE } from '../../../../../src/protocol/keyspace.ts';
 import { isPresent } from '../../../../../src/topology/topology.ts';
@@ -109,7 +110,8 @@ async function sendFor(
 /** Returns the distinct advice that `kvorum status` would show on the running nodes. */
 function adviceOf({ cluster }: PartitionScenario): string {
   const messages = cluster.running().map((node) => {
-    return node.warnings().find(({ kind }) => kind === 'scaling')?.message ?? 'none';
+    const advice = node.conditions().find(({ kind }) => kind === 'scaling');
+    return advice === undefined ? 'none' : formatCondition(advice);
   });
   return [...new Set(messages.map((each) => each.replaceAll(/\d+ %/g, 'X %')))].join('\n');
 }
