@@ -1,6 +1,6 @@
 // Configures the memory allocator of a node. By default, glibc gives each thread an arena of its
 // own, and keeps freed buffers of up to 32 MiB in them, which adds about 35 MB to a busy node. The
-// allocator reads its settings only when a process starts.
+// allocator reads its settings only when a process starts, and so does the thread pool.
 
 import { listInheritedDescriptors } from './descriptors.js';
 
@@ -9,6 +9,9 @@ export const ALLOCATOR_SETTINGS = {
   MALLOC_ARENA_MAX: '1',
   MALLOC_MMAP_THRESHOLD_: String(256 * 1024),
   MALLOC_TRIM_THRESHOLD_: String(4 * 1024 * 1024),
+  // A frozen disk holds one thread for each kind of work that writes. With the default of four,
+  // none may be left to resolve the names of peers, to check passwords or to read.
+  UV_THREADPOOL_SIZE: '12',
 };
 
 /** Passes the settings to the processes that this process starts. Returns whether any was unset. */
