@@ -1,8 +1,10 @@
 import { equal, ok, rejects } from 'node:assert/strict';
-import { mkdtemp, rm } from 'node:fs/promises';
+import { existsSync } from 'node:fs';
+import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { getPriority, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { pathToFileURL } from 'node:url';
 import { type JobsHost, jobsContract } from '../../test/support/host/jobs.contract.ts';
 import { requires } from '../../test/support/tools.ts';
 import { hasCode } from '../base/errors.ts';
@@ -52,6 +54,27 @@ test('a module that cannot be loaded is a rejection, not a crash', () =>
     await rejects(jobs.start('unknown', {}).done);
     equal(await jobs.start('test', { kind: 'steps', file: 'a', steps: 1, bytes: 1 }).done, 'did 1');
   }));
+
+test('a module that could not be loaded once is loaded again for the next job', async (t) => {
+  const directory = await mkdtemp(join(tmpdir(), 'kvorum-jobs-'));
+  const path = join(directory, 'job.mjs');
+  const jobs = nodeJobs({ directory, modules: { late: pathToFileURL(path).href } });
+  t.after(() => jobs.close().then(() => rm(directory, { recursive: true })));
+  await writeFile(path, "throw new Error('too many open files');");
+  await rejects(jobs.start('late', {}).done, /too many open files/);
+  await writeFile(path, "export const runJob = async () => 'loaded';");
+  equal(await jobs.start('late', {}).done, 'loaded');
+});
+
+test('a job does not create a data directory that has been removed', async (t) => {
+  const directory = await mkdtemp(join(tmpdir(), 'kvorum-jobs-'));
+  const jobs = nodeJobs({ directory, modules: MODULES });
+  t.after(() => jobs.close());
+  await rm(directory, { recursive: true });
+  const order = { kind: 'steps', file: 'a', steps: 1, bytes: 1 };
+  await rejects(jobs.start('test', order).done, { code: 'IO_ERROR' });
+  equal(existsSync(directory), false);
+});
 
 test('the node keeps the directory lock while its jobs run', () =>
   withJobs(async ({ jobs, disk }) => {

@@ -23,6 +23,8 @@ export class BackgroundLoop {
   #lastFault: DiskFault | undefined;
   #failures = 0;
   #consecutiveFailures = 0;
+  /** The pause after the next failure that is not a shortage. */
+  #backoffMs = RETRY_MS;
   #sleeping: { readonly timer: Timer; readonly wake: () => void } | undefined;
 
   /**
@@ -64,6 +66,7 @@ export class BackgroundLoop {
   retryNow(): void {
     if (this.#consecutiveFailures === 0) return;
     this.#consecutiveFailures = 0;
+    this.#backoffMs = RETRY_MS;
     this.wake();
   }
 
@@ -114,6 +117,7 @@ export class BackgroundLoop {
   #recordSuccess(): void {
     if (this.isDiskFull) this.#host.log.info('disk-full-healed', { work: this.#name });
     this.#lastFault = undefined;
+    this.#backoffMs = RETRY_MS;
     this.#consecutiveFailures = 0;
   }
 
@@ -132,7 +136,8 @@ export class BackgroundLoop {
       this.#host.log.error(isFull ? 'disk-full' : 'background-work-failed', fields);
     }
     this.#lastFault = fault;
-    const doubled = RETRY_MS * 2 ** (this.#consecutiveFailures - 1);
-    await this.sleep(isShortage ? RETRY_MS : Math.min(RETRY_MS_MAX, doubled));
+    const pauseMs = isShortage ? RETRY_MS : this.#backoffMs;
+    if (!isShortage) this.#backoffMs = Math.min(RETRY_MS_MAX, 2 * pauseMs);
+    await this.sleep(pauseMs);
   }
 }

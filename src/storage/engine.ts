@@ -5,6 +5,7 @@
 // not see writes that a power cut could lose compares their sequences with durableSequence().
 // Methods return their result synchronously if it is in memory, and otherwise return a promise.
 
+import type { KvorumError } from '../base/errors.ts';
 import type { ClusterId, KeyspaceNumber, NodeId, Slot } from '../base/ids.ts';
 import type { DiskSpace, Random } from '../host/host.ts';
 import type { ChangeView } from './change-view.ts';
@@ -167,6 +168,8 @@ export interface Engine extends Reader {
    * DISK_FULL, IO_ERROR, OVERLOADED or CLOSED, in which case nothing has changed.
    */
   write(changes: readonly Change[], time?: number, use?: SpaceUse): Written;
+  /** Returns the error that write() would throw because of the disk, if any. */
+  refusalFor(use: SpaceUse): KvorumError | undefined;
   /** Whether flushes are so far behind that the last memtable is in use. */
   readonly isBacklogged: boolean;
   /** Whether megabytes of writes wait for the commit log, and take memory until they are synced. */

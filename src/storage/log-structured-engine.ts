@@ -249,6 +249,17 @@ export class LogStructuredEngine implements Engine {
     return this.#memtables.sealedCount >= this.#limits.sealedMax;
   }
 
+  refusalFor(use: SpaceUse): KvorumError | undefined {
+    if (this.#log.state !== 'open') return this.#log.rejection;
+    const { refusal } = this.#monitor;
+    if (refusal !== undefined) return refusal;
+    const { space } = this.#recovered;
+    if (this.#identity.isProvisional) return this.#rejections.diskFull;
+    if (space.refuses(use)) return space.refusal(use);
+    // Upkeep and drops free space, so they are accepted as long as the log has room for them.
+    return use === 'data' && this.#isDiskFull ? this.#rejections.diskFull : undefined;
+  }
+
   wouldStall(bytes: number, changeCount: number): boolean {
     return this.isBacklogged && !this.#memtables.hasRoomFor(bytes, changeCount);
   }
@@ -278,7 +289,7 @@ export class LogStructuredEngine implements Engine {
 
   #drop(ranges: readonly SlotRange[], waitMs: number): Written {
     assert(ranges.length > 0, 'a drop has at least one range');
-    const refusal = this.#refusalFor('drop');
+    const refusal = this.refusalFor('drop');
     if (refusal !== undefined) throw refusal;
     const dropped = ranges.map((range) => {
       const { fromSlot, toSlot } = range;
@@ -476,21 +487,9 @@ export class LogStructuredEngine implements Engine {
     );
   }
 
-  /** Returns the error for a write that the log would accept, but that the disk cannot store. */
-  #refusalFor(use: SpaceUse): KvorumError | undefined {
-    if (this.#log.state !== 'open') return undefined;
-    const { refusal } = this.#monitor;
-    if (refusal !== undefined) return refusal;
-    const { space } = this.#recovered;
-    if (this.#identity.isProvisional) return this.#rejections.diskFull;
-    if (space.refuses(use)) return space.refusal(use);
-    // Upkeep and drops free space, so they are accepted as long as the log has room for them.
-    return use === 'data' && this.#isDiskFull ? this.#rejections.diskFull : undefined;
-  }
-
   /** Whether one data change can be accepted without a delay and without sealing a memtable. */
   #canAcceptImmediately(bytes: number): boolean {
-    if (this.#log.state !== 'open' || this.#refusalFor('data') !== undefined) return false;
+    if (this.refusalFor('data') !== undefined) return false;
     if (!this.#memtables.hasRoomFor(bytes, 1)) return false;
     if (this.#memtables.sealedCount === 0) return true;
     return this.#pressureAt(this.#memtables.fill).kind === 'none';
@@ -526,7 +525,7 @@ export class LogStructuredEngine implements Engine {
    * reject the write.
    */
   #admit(changes: readonly Change[], use: SpaceUse): number {
-    const refusal = this.#refusalFor(use);
+    const refusal = this.refusalFor(use);
     if (refusal !== undefined) throw refusal;
     const savedBytes = this.#memtables.findSuffixes(changes, this.#log.firstReferableSequence);
     const hasRoom = this.#memtables.hasRoomFor(bytesOfAll(changes) - savedBytes, changes.length);

@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { chmod, mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { chmod, mkdtemp, rename, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -26,6 +26,17 @@ test('an existing directory opens unchanged; a file in its place is an IO_ERROR'
     await writeFile(join(directory, 'kept'), 'x');
     deepEqual(await (await openNodeDisk(directory)).list(), ['kept']);
     await rejects(openNodeDisk(join(directory, 'kept')), (error) => hasCode(error, 'IO_ERROR'));
+  }));
+
+test('a durable write that could not open its descriptor may be repeated', () =>
+  withDirectory(async (directory) => {
+    const file = await (await openNodeDisk(directory)).create('log');
+    await rename(join(directory, 'log'), join(directory, 'away'));
+    await rejects(file.writeThrough(Buffer.from('batch'), 0), { code: 'IO_ERROR' });
+    await rename(join(directory, 'away'), join(directory, 'log'));
+    await file.writeThrough(Buffer.from('batch'), 0);
+    equal(String(await file.read(0, 10)), 'batch');
+    await file.close();
   }));
 
 test('an unwritable directory is an IO_ERROR that explains the fix', () =>

@@ -32,6 +32,7 @@ import { type ClusterId, INCARNATION_EPOCH_MS, type NodeId } from '../../base/id
 import { SerialQueue } from '../../base/serial-queue.ts';
 import type { Clock, Disk, Host, Timer } from '../../host/host.ts';
 import type { Identity } from '../engine.ts';
+import { faultOf } from '../health/disk-fault.ts';
 import { engineClosed, foreignDirectory } from '../storage-errors.ts';
 import { decodeFramed, encodeFramed, readWhole, replaceWhole } from './whole-file.ts';
 
@@ -233,14 +234,14 @@ export class OwnIdentity {
 
   /**
    * Records a clean shutdown; `closedAt` is the sequence of the last log write. This step is
-   * skipped on a full disk, in which case the next startup has more to check.
+   * skipped if the system refuses it, in which case the next startup has more to check.
    */
   async recordCleanShutdown(closedAt: number): Promise<void> {
     if (this.isProvisional) return;
     try {
       await writeIdentity(this.#host.disk, { ...this.#current, closedAt });
     } catch (error) {
-      if (!hasCode(error, 'DISK_FULL')) throw error;
+      if (faultOf(error) === 'failing') throw error;
       this.#host.log.warn('clean-end-not-noted', { why: messageOf(error) });
     }
   }

@@ -8,8 +8,9 @@ import { hasCode, KvorumError, messageOf } from '../../base/errors.ts';
  */
 export type DiskFault = 'full' | 'read-only' | 'failing' | 'frozen' | 'no-descriptors';
 
-// The errors of other threads keep only their code and their message, which names the errno.
-const DESCRIPTOR_ERRNO = /\b(EMFILE|ENFILE)\b/;
+// The errors of other threads keep only their code and their message. That names the errno, or
+// describes it if the error comes from the module loader.
+const DESCRIPTOR_ERRNO = /\b(EMFILE|ENFILE|too many open files|file table overflow)\b/;
 const READ_ONLY_ERRNO = /\b(EROFS|EACCES|EPERM)\b/;
 
 /** Returns the fault that a failed operation on the disk indicates. */

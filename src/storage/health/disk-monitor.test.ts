@@ -1,6 +1,8 @@
 import { deepEqual, equal, ok, rejects, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import { OWNER, put, TestServer, textAt } from '../../../test/support/storage/test-engine.ts';
+import { KvorumError } from '../../base/errors.ts';
+import type { Jobs } from '../../host/host.ts';
 import type { DiskFault, Engine } from '../engine.ts';
 import { IDENTITY_NAME } from '../files/identity-file.ts';
 import { segmentName } from '../log/log-format.ts';
@@ -120,6 +122,36 @@ test('repeated failures of reads are a fault, which ends with them', async () =>
   await server.fill(engine, ['writes go on']);
   await world.runUntil(() => engine.condition().diskFault === undefined, NOTICED_WITHIN_MS);
 });
+
+for (const [why, fault, endsWithinMs] of [
+  ['Worker initialization failure: EMFILE', 'no-descriptors', 2_000],
+  ['Cannot read package config package.json: too many open files.', 'no-descriptors', 2_000],
+  ['out of memory', 'failing', 61_000],
+] as const) {
+  test(`flushes that keep failing are a fault until one succeeds: ${why}`, async () => {
+    const server = new TestServer();
+    const host = server.machine.boot();
+    let isFailing = true;
+    const jobs: Jobs = {
+      start(name, order) {
+        const job = host.jobs.start(name, order);
+        if (!isFailing) return job;
+        const done = job.done.then(() => Promise.reject(new KvorumError('JOB_FAILED', why, '')));
+        return { ...job, done };
+      },
+      close: () => host.jobs.close(),
+    };
+    const engine = await server.settle(openEngine({ ...host, jobs }, OWNER));
+    await server.fill(engine, ['first']);
+    engine.snapshot().release();
+    await server.world.runFor(120_000);
+    const { diskFault, state } = engine.condition();
+    deepEqual({ diskFault, state }, { diskFault: fault, state: 'open' });
+    isFailing = false;
+    await server.world.runUntil(() => engine.condition().diskFault === undefined, endsWithinMs);
+    equal(engine.stats().flushes, 1);
+  });
+}
 
 for (const fault of ['read-only', 'no-descriptors', 'frozen'] as const) {
   test(`a busy engine outlasts the fault "${fault}", whenever it begins`, async () => {

@@ -180,6 +180,12 @@ export class CommitLog {
     return this.#fault;
   }
 
+  /** The error for writes while the state is not `open`. */
+  get rejection(): KvorumError {
+    if (this.#state === 'closed') return engineClosed();
+    return this.#rejection ?? engineClosed();
+  }
+
   get writesEnded(): number {
     return this.#syncs + this.#failedWrites;
   }
@@ -270,7 +276,7 @@ export class CommitLog {
   }
 
   #openBatch(): LogBatch {
-    if (this.#state !== 'open') throw this.#rejectionError();
+    if (this.#state !== 'open') throw this.rejection;
     return this.#filling ?? this.#startBatch();
   }
 
@@ -293,7 +299,7 @@ export class CommitLog {
       const batch = this.#queue[index] as LogBatch;
       if (sequence <= batch.lastSequence) return batch.durable;
     }
-    const refused = Promise.reject(this.#rejectionError());
+    const refused = Promise.reject(this.rejection);
     // As with a batch's promise, this avoids an unhandled rejection if the caller fails before
     // awaiting it.
     refused.catch((reason) => reason);
@@ -494,11 +500,6 @@ export class CommitLog {
     this.#filling = undefined;
     this.#host.log.error('log-poisoned', { cause: messageOf(cause) });
     for (const batch of this.#queue.splice(0)) batch.reject(rejection);
-  }
-
-  #rejectionError(): KvorumError {
-    if (this.#state === 'closed') return engineClosed();
-    return this.#rejection ?? engineClosed();
   }
 }
 
