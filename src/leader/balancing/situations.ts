@@ -21,13 +21,14 @@ export class Situations {
   describe(group: Group, commandCounts?: ReadonlyMap<MemberIndex, number>): Situation {
     const { engine, view } = this.#context;
     const { self } = view;
+    const hasDiskFault = engine.condition().diskFault !== undefined;
     const plan = this.#planOf(group);
     const members = plan?.primaries ?? group.id.members;
     const commands = commandCounts && this.#creditToOwners(commandCounts, plan);
     const live = members.filter(group.view.isAlive).map((member) => ({
       member,
       dataCenter: view.dataCenterOf(member),
-      isDiskFull: member === self ? engine.condition().state !== 'open' : view.isDiskFull(member),
+      isDiskFull: member === self ? hasDiskFault : view.isDiskFull(member),
       delayMs: view.delayMsOf(member),
       ownedSlots: plan?.slotsByOwner.get(member) ?? 0,
       commands: commands?.get(member) ?? 0,

@@ -18,6 +18,7 @@ import { firstPositionOf, POSITIONS_PER_TERM, termOf } from '../../causality/pos
 import { type LockHolder, LockTable } from '../../commit/lock-table.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { CommitRecord } from '../../protocol/messages/commit-messages.ts';
+import { usesKeys } from '../../protocol/messages/log-commands.ts';
 import type { LogEntry } from '../../protocol/messages/log-messages.ts';
 import { mayExecute } from '../../raft/leader.ts';
 import { countUpTo, lastOf } from '../../raft/log-state.ts';
@@ -28,7 +29,12 @@ import { Waiters } from '../blocking/waiters.ts';
 import { Checker } from '../check/check.ts';
 import { Batch, type BatchFailure } from '../execution/batch.ts';
 import { SlowReads } from '../execution/batch-loads.ts';
-import { diskFullErrorOf, findHungWork } from '../execution/disk-health.ts';
+import {
+  DISK_FULL,
+  diskFullErrorOf,
+  findHungWork,
+  isHeldUpByDisks,
+} from '../execution/disk-health.ts';
 import { LargeTransactions } from '../execution/large-transactions.ts';
 import {
   type BatchDependencies,
@@ -257,6 +263,7 @@ export class Executor implements Leadership, PacedLeader, BatchScheduler, Watche
         if (wait === undefined) this.#queue = appendTo(this.#queue, proposal);
         else this.leader.waiters.add(proposal, wait);
       }
+      this.#failCommandsIfHeldUp();
       this.#schedule();
       this.#reportArrivals(proposals);
     } else for (const proposal of proposals) proposal.refuse();
@@ -278,6 +285,14 @@ export class Executor implements Leadership, PacedLeader, BatchScheduler, Watche
     this.#noteHung('its disk hangs');
     if (work === 'command') this.#resignWithoutBatch('its disk hangs');
     else void this.retire('its disk hangs');
+  }
+
+  /** No later entry could be committed either, so the queued commands need not wait. */
+  #failCommandsIfHeldUp(): void {
+    if (this.#queue.length === 0 || !isHeldUpByDisks(this.leader)) return;
+    const commands = this.#queue.filter((each) => isCommand(each) && usesKeys(each.command));
+    this.#queue = removeWithMessages(this.#queue, commands);
+    for (const proposal of commands) proposal.finish({ kind: 'failed', error: DISK_FULL });
   }
 
   onStall(culprit: Proposal | undefined): void {
@@ -333,6 +348,7 @@ export class Executor implements Leadership, PacedLeader, BatchScheduler, Watche
 
   onTick(): void {
     this.isAppending = false;
+    this.#failCommandsIfHeldUp();
     if (this.leader.log.isStalled) this.resign('no majority applies its entries');
     else this.leader.log.copies.retry();
   }

@@ -131,7 +131,8 @@ export class Driver {
   respond(group: Group, request: Request, from: MemberIndex, isChecked = false): Promise<Reply> {
     const ticket: Ticket = Promise.withResolvers();
     const isAppend = request.kind === 'log-append';
-    const use = isAppend && request.entries.length > 0 ? 'upkeep' : 'drop';
+    // Like a vote, the empty entry that begins a term is stored as long as the log has room.
+    const use = isAppend && request.entries.some(hasContent) ? 'upkeep' : 'drop';
     try {
       this.step(group, { kind: 'request', from, request, ticket, isChecked }, use);
       if (isAppend && request.term === group.log.term) group.replicatedMs = group.heardMs;
@@ -426,6 +427,10 @@ export class Driver {
     group.replicatedMs = nowMs;
     this.step(group, { kind: 'tick', pace });
   }
+}
+
+function hasContent({ items, records }: LogEntry): boolean {
+  return items.length > 0 || records !== undefined;
 }
 
 function includes(later: OwnSynced, { applied, last, term }: OwnSynced): boolean {

@@ -117,6 +117,8 @@ export class Proposal {
   isCancelled = false;
   /** The number of leaders that have failed while they may have been running the command. */
   lostLeaders = 0;
+  /** Whether the proposal has come back to its client queue without having been executed. */
+  wasRefused = false;
   /** How often a coordinator has sent the proposal back because a key was reserved. */
   yieldCount = 0;
   /** The result of the last run on the local leader, and whether that run has written. */
@@ -304,6 +306,7 @@ export class Proposal {
     this.budgetMs += extraMs;
     this.deadlineMs += extraMs;
     this.isLarge = isLarge;
+    this.wasRefused ||= !isLarge;
     this.hasWritten = false;
     this.queue.refuseAfter(this);
     this.#state = 'waiting';

@@ -8,7 +8,12 @@ import { appendTo } from '../../base/lists/short-lists.ts';
 import type { Timer } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { sizeOfCommitPart } from '../../protocol/messages/commit-messages.ts';
-import { type Command, decodeCommands, type Result } from '../../protocol/messages/log-commands.ts';
+import {
+  type Command,
+  decodeCommands,
+  type Result,
+  usesKeys,
+} from '../../protocol/messages/log-commands.ts';
 import type { ExecuteRequest } from '../../protocol/messages/log-messages.ts';
 import type { Reply } from '../../protocol/messages/messages.ts';
 import { sizeOfTask } from '../../protocol/messages/page-commands.ts';
@@ -16,6 +21,7 @@ import type { CommandStream } from '../../protocol/request.ts';
 import { carriedBytesOf, transferMs } from '../../replication/load/admission.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
 import type { Coordination } from '../cross-group/coordination.ts';
+import { findRefusalOfEntries } from '../execution/disk-health.ts';
 import { Executor } from '../leadership/executor.ts';
 import type { Group } from '../log/group.ts';
 import type { Groups } from '../log/groups.ts';
@@ -228,6 +234,7 @@ export class Router implements QueueRouter {
         proposal.finish({ kind: 'late' });
         continue;
       }
+      if (proposal.wasRefused && this.#failForDisk(proposal)) continue;
       const spansGroups = this.#coordinated.spansGroups(proposal);
       if (queue.isIdle && (spansGroups || this.#coordinated.changesGroupsOften(proposal))) {
         const window = this.#coordinated.take(queue, nowMs);
@@ -279,6 +286,14 @@ export class Router implements QueueRouter {
     if (proposal.lostLeaders <= LOST_LEADERS_MAX) return false;
     if (proposal.command.kind !== 'transaction' || waitOf(proposal) !== undefined) return false;
     return nowMs - proposal.activeSinceMs > this.#dependencies.context.requestMs;
+  }
+
+  /** Ends the proposal and returns true if the disks keep its group from having a leader. */
+  #failForDisk(proposal: Proposal): boolean {
+    if (!usesKeys(proposal.command)) return false;
+    const error = findRefusalOfEntries(this.#dependencies.context, this.#groupOf(proposal));
+    if (error !== undefined) proposal.finish({ kind: 'failed', error });
+    return error !== undefined;
   }
 
   #groupOf({ command, request }: Proposal): Group {
