@@ -4,7 +4,7 @@
 
 import { hasCode, messageOf } from '../base/errors.ts';
 import type { Host, Timer } from '../host/host.ts';
-import { type DiskFault, faultOf } from './health/disk-fault.ts';
+import { type DiskFault, faultOf } from './disk-fault.ts';
 import { engineClosed } from './storage-errors.ts';
 
 const RETRY_MS = 1_000;

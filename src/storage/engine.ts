@@ -9,14 +9,14 @@ import type { KvorumError } from '../base/errors.ts';
 import type { ClusterId, KeyspaceNumber, NodeId, Slot } from '../base/ids.ts';
 import type { DiskSpace, Random } from '../host/host.ts';
 import type { ChangeView } from './change-view.ts';
+import type { DiskFault } from './disk-fault.ts';
 import type { Change, EngineKey, KeySpan, SpaceUse, Stored } from './engine-key.ts';
-import type { DiskFault } from './health/disk-fault.ts';
 import type { MemoryBudget } from './memory-budget.ts';
 import type { StoredSpan } from './table-entry.ts';
 
 export { ChangeView } from './change-view.ts';
+export type { DiskFault } from './disk-fault.ts';
 export { KeySpan } from './engine-key.ts';
-export type { DiskFault } from './health/disk-fault.ts';
 export type { MemoryBudget } from './memory-budget.ts';
 export { isCorruption } from './storage-errors.ts';
 export { REMOVAL, StoredSpan, VALUE } from './table-entry.ts';

@@ -81,6 +81,19 @@ for (const fault of ['read-only', 'failing', 'frozen'] as const) {
   });
 }
 
+for (const fault of ['read-only', 'failing', 'frozen'] as const) {
+  test(`a leader whose disk is ${fault} gives way if a command needs its sync`, async () => {
+    const scenario = await QueueScenario.start(3, OPTIONS);
+    const [leader = ''] = listLeaders(scenario);
+    const other = scenario.cluster.names.find((name) => name !== leader) as string;
+    scenario.world.node(leader).directory.setFault(fault);
+    equal(await scenario.run(other, 'SET counter 1'), 'OK');
+    equal(await scenario.run(other, 'INCR counter'), 2);
+    await assertServed(scenario, [other]);
+    ok(!listLeaders(scenario).includes(leader));
+  });
+}
+
 for (const [what, freeBytes] of [
   ['less than the reserve', 0.8 * RESERVED],
   ['too little for deletes', 0.3 * RESERVED],
@@ -113,7 +126,7 @@ test('a transaction that only reads gets a leader on disks too full for deletes'
   deepEqual(await runPromptly(scenario, 'n2', ['MULTI', 'GET old', 'EXEC']), ['v']);
 });
 
-test('writes are refused at once behind an entry for which the followers have no room', async () => {
+test('writes are refused at once behind an entry that the followers cannot store', async () => {
   const scenario = await QueueScenario.start(3, OPTIONS);
   const { cluster, world } = scenario;
   await scenario.run('n1', 'SET old v');

@@ -85,6 +85,10 @@ export class BatchReads implements Reads {
     return Math.min(this.#loads?.waitingSinceMs ?? Number.POSITIVE_INFINITY, this.#syncingSinceMs);
   }
 
+  get isAwaitingSync(): boolean {
+    return Number.isFinite(this.#syncingSinceMs);
+  }
+
   get hasUnchecked(): boolean {
     return this.#unchecked.length > 0;
   }

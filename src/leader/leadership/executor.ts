@@ -281,7 +281,15 @@ export class Executor implements Leadership, PacedLeader, BatchScheduler, Watche
   /** Gossip reports a node as alive although its disk hangs, so no other member would take over. */
   #stepDownIfHung(): void {
     const work = findHungWork(this.leader, this.#batch);
-    if (work === undefined || this.#group.liveOthers().length < this.#group.majority) return;
+    if (work !== undefined) this.#stepDownForDisk(work);
+  }
+
+  onSyncHung(): void {
+    this.#stepDownForDisk('command');
+  }
+
+  #stepDownForDisk(work: 'command' | 'log'): void {
+    if (this.#group.liveOthers().length < this.#group.majority) return;
     this.#noteHung('its disk hangs');
     if (work === 'command') this.#resignWithoutBatch('its disk hangs');
     else void this.retire('its disk hangs');

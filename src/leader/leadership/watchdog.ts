@@ -25,6 +25,11 @@ const SAMPLES_PER_TIMEOUT = 12;
 const COMMAND_SAMPLES_MAX = 8;
 /** The limit otherwise. A check, a commit and a read of the disk time out earlier by themselves. */
 const SAMPLES_MAX = 16;
+/**
+ * The limit while a batch waits for the local disk, and no sync ends. The other members may have
+ * what the batch has read, and its commands then reach the next leader in time.
+ */
+const UNSYNCED_SAMPLES_MAX = 4;
 /** Loading keys counts as progress for this many runs. Only a blocked command can cause more. */
 const LOADING_RUNS_MAX = 64;
 /** A report outlasts its leadership for the time of an election, while gossip spreads it. */
@@ -44,6 +49,8 @@ export interface WatchedExecutor {
   readonly hasWork: boolean;
   /** Called at each sample from the limit on. */
   onStall(culprit: Proposal | undefined): void;
+  /** Called at each sample from UNSYNCED_SAMPLES_MAX on. */
+  onSyncHung(): void;
 }
 
 export class Watchdog {
@@ -53,6 +60,9 @@ export class Watchdog {
   readonly #suspects = new Map<Proposal | Waiter, number>();
   /** What the previous sample has found. */
   #previous: { batch: Batch; run: BatchRun | undefined; readBytes: number } | undefined;
+  /** The engine's durable sequence, and for how many samples a batch has waited for the next. */
+  #durableSequence = 0;
+  #unsyncedCount = 0;
   #isReported = false;
   #timer: Timer | undefined;
 
@@ -102,7 +112,17 @@ export class Watchdog {
     const count = this.#sampleCount - this.#allowanceMs(batch) / this.#intervalMs;
     if (count >= limit / 2) this.#setReported(true);
     if (count >= limit) this.#executor.onStall(culprit);
+    else if (this.#isSyncHung(batch)) this.#executor.onSyncHung();
   };
+
+  #isSyncHung(batch: Batch | undefined): boolean {
+    const durableSequence = this.#executor.leader.context.engine.durableSequence();
+    if (durableSequence !== this.#durableSequence) this.#unsyncedCount = 0;
+    this.#durableSequence = durableSequence;
+    this.#unsyncedCount = batch?.reads.isAwaitingSync ? this.#unsyncedCount + 1 : 0;
+    const allowedCount = Math.floor(this.#allowanceMs(batch) / this.#intervalMs);
+    return this.#unsyncedCount >= UNSYNCED_SAMPLES_MAX + allowedCount;
+  }
 
   #hasLoaded(batch: Batch | undefined): boolean {
     if (batch === undefined || batch !== this.#previous?.batch) return false;

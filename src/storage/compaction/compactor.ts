@@ -16,9 +16,9 @@
 import { hasCode } from '../../base/errors.ts';
 import type { Clock, Host, Job, Jobs } from '../../host/host.ts';
 import { BackgroundLoop } from '../background-loop.ts';
+import { faultOf } from '../disk-fault.ts';
 import type { RemovalRetention } from '../engine.ts';
 import type { DamageFinding } from '../health/damage-findings.ts';
-import { faultOf } from '../health/disk-fault.ts';
 import { startPacedJob } from '../paced-job.ts';
 import { damageOf, type ScrubRequest, type ScrubVerdict } from '../scrub/scrub-job.ts';
 import { fileOf } from '../storage-errors.ts';

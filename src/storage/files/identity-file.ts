@@ -31,8 +31,8 @@ import { hasCode, messageOf } from '../../base/errors.ts';
 import { type ClusterId, INCARNATION_EPOCH_MS, type NodeId } from '../../base/ids.ts';
 import { SerialQueue } from '../../base/serial-queue.ts';
 import type { Clock, Disk, Host, Timer } from '../../host/host.ts';
+import { faultOf } from '../disk-fault.ts';
 import type { Identity } from '../engine.ts';
-import { faultOf } from '../health/disk-fault.ts';
 import { engineClosed, foreignDirectory } from '../storage-errors.ts';
 import { decodeFramed, encodeFramed, readWhole, replaceWhole } from './whole-file.ts';
 

@@ -7,7 +7,7 @@
 
 import { type KvorumError, messageOf } from '../../base/errors.ts';
 import type { Host, Timer } from '../../host/host.ts';
-import { type DiskFault, faultOf, faultRefusal } from './disk-fault.ts';
+import { type DiskFault, faultOf, faultRefusal } from '../disk-fault.ts';
 import { DiskProbe } from './disk-probe.ts';
 
 /** What the monitor sees of the commit log. */

@@ -1,6 +1,6 @@
 // The ways in which a disk can fail its node, and the errors for writes that they prevent.
 
-import { hasCode, KvorumError, messageOf } from '../../base/errors.ts';
+import { hasCode, KvorumError, messageOf } from '../base/errors.ts';
 
 /**
  * `failing` stands for all errors of the disk that have no name of their own. In `no-descriptors`,
