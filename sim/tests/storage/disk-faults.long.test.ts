@@ -6,6 +6,7 @@ import { test } from 'node:test';
 import { ReplyError } from '../../../src/client/reply-parser.ts';
 import type { Value } from '../../cluster/redis-client.ts';
 import { QueueScenario } from '../../scenarios/test-queue-scenario.ts';
+import { RedisScenario } from '../../scenarios/test-scenario.ts';
 
 const RESERVED = 1_000_000;
 const OPTIONS = {
@@ -91,6 +92,19 @@ for (const fault of ['read-only', 'failing', 'frozen'] as const) {
     equal(await scenario.run(other, 'INCR counter'), 2);
     await assertServed(scenario, [other]);
     ok(!listLeaders(scenario).includes(leader));
+  });
+}
+
+for (const frozen of ['n1', 'n2', 'n3']) {
+  test(`a group elects a leader beside the frozen disk of ${frozen}`, async () => {
+    for (const name of ['n1', 'n2', 'n3'].filter((each) => each !== frozen)) {
+      const scenario = await RedisScenario.begin(OPTIONS);
+      const { world } = scenario;
+      world.node(frozen).directory.setFault('frozen');
+      const startMs = world.nowMs;
+      equal(await scenario.send(name, 'INCR', 'counter'), 1);
+      ok(world.nowMs - startMs < OPTIONS.requestMs / 2, `${world.nowMs - startMs} ms on ${name}`);
+    }
   });
 }
 

@@ -156,6 +156,13 @@ export class Driver {
     this.#stepOrConcede(group, { kind: 'campaign', termMin, nominatedIn });
   }
 
+  /** Ends this member's election or leadership, and leaves the group to another member. */
+  concede(group: Group, why: string): void {
+    const candidacy = this.#endElection(group);
+    this.step(group, { kind: 'resign', why });
+    candidacy?.onDefeated(group.liveOthers()[0]);
+  }
+
   /** Tells the leader that a request waits for the entries which this member has not applied. */
   requestCommit(group: Group): void {
     const { applied, leader, log } = group.raft;
@@ -183,9 +190,7 @@ export class Driver {
       this.step(group, input);
     } catch (error) {
       if (!(error instanceof KvorumError)) throw error;
-      const candidacy = this.#endElection(group);
-      this.step(group, { kind: 'resign', why: error.message });
-      candidacy?.onDefeated(group.liveOthers()[0]);
+      this.concede(group, error.message);
     }
   }
 

@@ -14,6 +14,13 @@ import type { Recovery } from '../log/recovery.ts';
 
 /** Upper bound of the random pause after an election without a result. */
 const BACKOFF_MS = 40;
+/** The share of the request timeout for which a candidate waits for any sync of its own disk. */
+const OWN_SYNC_SHARE = 1 / 3;
+/**
+ * For this many request timeouts after it has conceded early, a candidate waits for its disk in
+ * full. Otherwise a group whose disks are all slow would never get a leader.
+ */
+const PATIENT_TIMEOUTS = 10;
 
 /** Where the commands of a group go; undefined if that cannot be said at the moment. */
 export type Destination = Executor | MemberIndex | undefined;
@@ -53,6 +60,8 @@ export class Leaders {
   readonly #elections = new Map<Group, Promise<Destination>>();
   /** When this node last failed as a candidate or leader, and could be the cause. */
   readonly #failedMs = new Map<Group, number>();
+  /** When this node last conceded an election because its disk did not respond. */
+  readonly #concededMs = new Map<Group, number>();
   readonly #watched = new Map<Group, Timer>();
   /** Maps a keyspace to the monotonic time until which it has no election, during a flush. */
   readonly #heldMs = new Map<number, number>();
@@ -197,6 +206,7 @@ export class Leaders {
     const { clock, random, requestMs } = context;
     const fromMs = clock.monotonicMs();
     this.#recovery.hurry(group);
+    const diskTimer = this.#concedeIfDiskHangs(group);
     const next = await new Promise<Destination>((resolve) => {
       const candidacy: Candidacy = {
         mayLead: () => this.#mayLead(group),
@@ -205,6 +215,7 @@ export class Leaders {
       };
       driver.campaign(group, candidacy, nominatedIn);
     });
+    diskTimer.cancel();
     if (next instanceof Executor) return next;
     // An election that times out suggests that the local disk hangs.
     if (clock.monotonicMs() - fromMs >= requestMs) this.#failedMs.set(group, clock.monotonicMs());
@@ -214,6 +225,25 @@ export class Leaders {
     }
     await sleep(clock, random.u32() % BACKOFF_MS);
     return group.liveLeader();
+  }
+
+  /** Lets another member campaign while the commands still have time, if no sync ends here. */
+  #concedeIfDiskHangs(group: Group): Timer {
+    const { context, driver } = this.#dependencies;
+    const { clock, engine, requestMs } = context;
+    const durableSequence = engine.durableSequence();
+    const waitMs = requestMs * OWN_SYNC_SHARE;
+    return clock.after(waitMs, () => {
+      const nowMs = clock.monotonicMs();
+      const isWaiting = group.candidacy !== undefined && nowMs - group.syncingSinceMs > waitMs / 2;
+      if (!isWaiting || engine.durableSequence() !== durableSequence) return;
+      const patientUntilMs =
+        (this.#concededMs.get(group) ?? -Infinity) + PATIENT_TIMEOUTS * requestMs;
+      if (nowMs < patientUntilMs || group.liveOthers().length < group.majority) return;
+      this.#concededMs.set(group, nowMs);
+      this.#failedMs.set(group, nowMs);
+      driver.concede(group, 'its disk hangs');
+    });
   }
 
   #lead(group: Group, term: number): Executor {
