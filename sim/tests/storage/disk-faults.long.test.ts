@@ -6,7 +6,6 @@ import { test } from 'node:test';
 import { ReplyError } from '../../../src/client/reply-parser.ts';
 import type { Value } from '../../cluster/redis-client.ts';
 import { QueueScenario } from '../../scenarios/test-queue-scenario.ts';
-import { RedisScenario } from '../../scenarios/test-scenario.ts';
 
 const RESERVED = 1_000_000;
 const OPTIONS = {
@@ -95,18 +94,23 @@ for (const fault of ['read-only', 'failing', 'frozen'] as const) {
   });
 }
 
-for (const frozen of ['n1', 'n2', 'n3']) {
-  test(`a group elects a leader beside the frozen disk of ${frozen}`, async () => {
-    for (const name of ['n1', 'n2', 'n3'].filter((each) => each !== frozen)) {
-      const scenario = await RedisScenario.begin(OPTIONS);
-      const { world } = scenario;
-      world.node(frozen).directory.setFault('frozen');
-      const startMs = world.nowMs;
-      equal(await scenario.send(name, 'INCR', 'counter'), 1);
-      ok(world.nowMs - startMs < OPTIONS.requestMs / 2, `${world.nowMs - startMs} ms on ${name}`);
-    }
-  });
-}
+test('idle groups elect their leaders beside a disk that has just frozen', async () => {
+  let delayedCount = 0;
+  for (const frozen of ['n1', 'n2', 'n3']) {
+    const scenario = await QueueScenario.start(5, OPTIONS);
+    const { world } = scenario;
+    deepEqual(listLeaders(scenario), []);
+    world.node(frozen).directory.setFault('frozen');
+    const startMs = world.nowMs;
+    const increments = Array.from({ length: 40 }, async (_, index) => {
+      const [reply] = await scenario.startPipeline('n4', `INCR counter${index}`);
+      if (world.nowMs - startMs > PROMPT_MS) delayedCount += 1;
+      return reply;
+    });
+    deepEqual(await world.settle(Promise.all(increments)), Array(40).fill(1));
+  }
+  ok(delayedCount > 0, 'a member with a frozen disk has been a candidate');
+});
 
 for (const [what, freeBytes] of [
   ['less than the reserve', 0.8 * RESERVED],
