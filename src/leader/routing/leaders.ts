@@ -14,10 +14,10 @@ import type { Recovery } from '../log/recovery.ts';
 
 /** Upper bound of the random pause after an election without a result. */
 const BACKOFF_MS = 40;
-/** The share of the request timeout for which a candidate waits for any sync of its own disk. */
-const OWN_SYNC_SHARE = 1 / 3;
+/** The share of the request timeout for which a candidate waits for a disk. */
+const SYNC_SHARE = 1 / 3;
 /**
- * For this many request timeouts after it has conceded early, a candidate waits for its disk in
+ * For this many request timeouts after it has given up early, a candidate waits for the disks in
  * full. Otherwise a group whose disks are all slow would never get a leader.
  */
 const PATIENT_TIMEOUTS = 10;
@@ -60,8 +60,8 @@ export class Leaders {
   readonly #elections = new Map<Group, Promise<Destination>>();
   /** When this node last failed as a candidate or leader, and could be the cause. */
   readonly #failedMs = new Map<Group, number>();
-  /** When this node last conceded an election because its disk did not respond. */
-  readonly #concededMs = new Map<Group, number>();
+  /** When this node last gave up an election because a disk did not respond. */
+  readonly #gaveUpMs = new Map<Group, number>();
   readonly #watched = new Map<Group, Timer>();
   /** Maps a keyspace to the monotonic time until which it has no election, during a flush. */
   readonly #heldMs = new Map<number, number>();
@@ -206,7 +206,7 @@ export class Leaders {
     const { clock, random, requestMs } = context;
     const fromMs = clock.monotonicMs();
     this.#recovery.hurry(group);
-    const diskTimer = this.#concedeIfDiskHangs(group);
+    const diskTimer = this.#giveUpIfDiskHangs(group);
     const next = await new Promise<Destination>((resolve) => {
       const candidacy: Candidacy = {
         mayLead: () => this.#mayLead(group),
@@ -227,22 +227,30 @@ export class Leaders {
     return group.liveLeader();
   }
 
-  /** Lets another member campaign while the commands still have time, if no sync ends here. */
-  #concedeIfDiskHangs(group: Group): Timer {
+  /**
+   * Ends an election that waits for a hanging disk, while the commands still have time. That is the
+   * local disk, or that of the member whose vote would decide between two candidates.
+   */
+  #giveUpIfDiskHangs(group: Group): Timer {
     const { context, driver } = this.#dependencies;
     const { clock, engine, requestMs } = context;
     const durableSequence = engine.durableSequence();
-    const waitMs = requestMs * OWN_SYNC_SHARE;
+    const waitMs = requestMs * SYNC_SHARE;
     return clock.after(waitMs, () => {
       const nowMs = clock.monotonicMs();
-      const isWaiting = group.candidacy !== undefined && nowMs - group.syncingSinceMs > waitMs / 2;
-      if (!isWaiting || engine.durableSequence() !== durableSequence) return;
-      const patientUntilMs =
-        (this.#concededMs.get(group) ?? -Infinity) + PATIENT_TIMEOUTS * requestMs;
-      if (nowMs < patientUntilMs || group.liveOthers().length < group.majority) return;
-      this.#concededMs.set(group, nowMs);
-      this.#failedMs.set(group, nowMs);
-      driver.concede(group, 'its disk hangs');
+      const { ballot } = group.raft;
+      const sinceMs = nowMs - (this.#gaveUpMs.get(group) ?? -Infinity);
+      if (ballot?.isPreVote !== false || sinceMs < PATIENT_TIMEOUTS * requestMs) return;
+      const isOwnDiskHung =
+        nowMs - group.syncingSinceMs > waitMs / 2 && engine.durableSequence() === durableSequence;
+      if (isOwnDiskHung && group.liveOthers().length >= group.majority) {
+        this.#gaveUpMs.set(group, nowMs);
+        this.#failedMs.set(group, nowMs);
+        driver.concede(group, 'its disk hangs');
+      } else if (ballot.refuser !== undefined) {
+        this.#gaveUpMs.set(group, nowMs);
+        driver.step(group, { kind: 'timeout' });
+      }
     });
   }
 
