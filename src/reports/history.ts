@@ -6,6 +6,7 @@ import type { CommandCalls, KeyLoad } from '../api/reports.ts';
 import { CALLS_PER_TIMED, type CallCounts } from '../diagnostics/counters.ts';
 import { type SampledKey, sumFrequentKeys } from '../diagnostics/hot-key-sampler.ts';
 import type { NodeMetrics } from '../node/metrics.ts';
+import { readResidentBytes } from '../services/machine/memory-usage.ts';
 import { dataBytesOf, type KeyCounter } from './node-report.ts';
 import type { ProcessView } from './process-view.ts';
 import {
@@ -168,7 +169,7 @@ export class History {
       keys: sum(counts.map(({ keys }) => keys)),
       storedKeys: sum(counts.map(({ storedKeys = 0 }) => storedKeys)),
       dataBytes: dataBytesOf(metrics),
-      memoryBytes: process.memoryUsage.rss(),
+      memoryBytes: readResidentBytes(),
       clients: info.connectionCount(),
     });
     const { hotKeys } = info.diagnostics;

@@ -5,6 +5,7 @@ import type { LargeCommand, NodeReport } from '../api/reports.ts';
 import { KVORUM_VERSION } from '../base/versions.ts';
 import { nameTransaction } from '../commands/transactions/transaction-runner.ts';
 import type { NodeMetrics } from '../node/metrics.ts';
+import { readResidentBytes } from '../services/machine/memory-usage.ts';
 import type { ProcessView } from './process-view.ts';
 import { sum, type summarizeLookups } from './samples.ts';
 
@@ -97,7 +98,7 @@ export function reportNode(
     valueFileBytes: engine.valueFileBytes,
     logBytes: engine.logBytes,
     disk: engine.disk,
-    memoryBytes: process.memoryUsage.rss(),
+    memoryBytes: readResidentBytes(),
     clients: info.connectionCount(),
     groupsLed: metrics.groupsLed,
     sync: Object.fromEntries(metrics.sync),

@@ -22,6 +22,7 @@ import {
   type TopicRequest,
 } from '../../protocol/calls/topic-call.ts';
 import type { Session } from '../../sessions/session.ts';
+import { readMemoryUsage } from './memory-usage.ts';
 import { readSlowLogPage } from './merged-logs.ts';
 import { listOtherProcesses, type MonitoredServer, MonitorRelay } from './monitor-relay.ts';
 import {
@@ -72,7 +73,7 @@ function defineTopics(server: Server, store: Store, monitors: MonitorRelay) {
   const { latency, slowLog } = diagnostics;
   return {
     figures: () => measureProcess(server, store),
-    heap: () => process.memoryUsage(),
+    heap: () => readMemoryUsage(),
     resetFigures: confirming(() => {
       resetCounters(counters);
       access.denials.resetCounts();

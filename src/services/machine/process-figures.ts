@@ -14,6 +14,7 @@ import { isListening } from '../../sessions/listener.ts';
 import type { Session } from '../../sessions/session.ts';
 import type { Channels } from '../pubsub/channels.ts';
 import type { Tracking } from '../tracking/tracking.ts';
+import { readResidentBytes } from './memory-usage.ts';
 
 /** The parts of a Redis server that keep their state in one process. */
 export interface ProcessState {
@@ -55,7 +56,7 @@ export function measureProcess(server: ProcessState, store: Store) {
   const waits = blockedClients.listWaits();
   const { expired, keyspaces } = store.keyFigures();
   const tracked = server.tracking.sizes();
-  const rss = process.memoryUsage.rss();
+  const rss = readResidentBytes();
   const usage = process.resourceUsage();
   return {
     totals: {
