@@ -47,6 +47,8 @@ async function runProgram(
     // The program gets its own process group, so that its children can be killed with it.
     detached: true,
   });
+  // Without a process id, the program has not started, and may not even have its pipes.
+  if (child.pid === undefined) await waitForExit(child);
   let output = '';
   for (const stream of [child.stdout, child.stderr]) {
     stream.setEncoding('utf8').on('data', (text: string) => {

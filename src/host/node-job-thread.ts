@@ -68,9 +68,11 @@ async function run(name: string, request: unknown): Promise<void> {
 }
 
 async function outcomeOf(name: string, request: unknown, pacer: JobPacer): Promise<ThreadOutcome> {
+  // A thread remembers a failed import, for example for lack of open files. So such a failure ends
+  // the thread, and the next job gets a new one.
+  const module: unknown = await import(modules[name] as string);
+  const { runJob } = module as { readonly runJob: JobBody };
   try {
-    const module: unknown = await import(modules[name] as string);
-    const { runJob } = module as { readonly runJob: JobBody };
     const disk = directory === undefined ? NO_DISK : await openNodeDisk(directory);
     return { kind: 'done', answer: await runJob(disk, request, pacer) };
   } catch (error) {
