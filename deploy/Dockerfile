@@ -32,7 +32,7 @@ VOLUME /data
 ENV KVORUM_DATA=/data \
     KVORUM_LISTEN=[::]:7001 \
     KVORUM_HTTP=[::]:8001 \
-    KVORUM_PEER=127.0.0.1:9001
+    KVORUM_PEER=auto
 EXPOSE 7001 8001 9001 10001 11001
 HEALTHCHECK --interval=10s --timeout=5s --start-period=60s --start-interval=1s \
   CMD ["node", "/opt/kvorum/deploy/healthcheck.js"]

@@ -6,7 +6,8 @@
 import { networkInterfaces } from 'node:os';
 import { badOption } from '../base/errors.ts';
 import { type Address, joinAddress, splitAddress } from '../base/ids.ts';
-import { parseAddressSetting, type Setting } from './node-setting.ts';
+import type { ConfigFile } from './config-schema.ts';
+import { parseAddressSetting, type Setting, type Settings } from './node-setting.ts';
 
 /** Throws BAD_OPTION. */
 export function bindAddress(
@@ -21,6 +22,17 @@ export function bindAddress(
     throw badOption(`${setting.from} has port 0`, fix);
   }
   return host === '::' && !hasIpv6() ? joinAddress('0.0.0.0', port) : address;
+}
+
+/**
+ * Returns the address for `peer = "auto"`, with which one container image suits a node on its own
+ * and a member of a cluster. The only member of a list can gain peers if it authenticates them.
+ */
+export function choosePeerBind(settings: Settings, file: ConfigFile): string {
+  const listed = settings.get('cluster')?.value.split(',').length ?? file.members?.length ?? 0;
+  const authenticates = settings.has('cluster-secret-file') || settings.has('tls-ca');
+  const hasPeers = settings.has('join') || listed > (authenticates ? 0 : 1);
+  return hasPeers ? '[::]:9001' : '127.0.0.1:9001';
 }
 
 function machineHasIpv6(): boolean {

@@ -19,7 +19,7 @@ import type { NodeOptions } from '../node/node-options.ts';
 import type { SizeLimit } from '../protocol/size-limit.ts';
 import type { Redirect } from '../server-state/server-state.ts';
 import type { ClusterMember, Topology } from '../topology/topology.ts';
-import { bindAddress } from './bind-address.ts';
+import { bindAddress, choosePeerBind } from './bind-address.ts';
 import {
   allOf,
   combineInFileOrder,
@@ -203,6 +203,9 @@ export async function readConfiguration(
   ];
   // Earlier sources override later sources.
   const settings = new Map(sources.toReversed().flatMap((source) => [...source]));
+  const peer = settings.get('peer');
+  if (peer?.value === 'auto')
+    settings.set('peer', { ...peer, value: choosePeerBind(settings, config) });
   const password = environment.KVORUM_PASSWORD;
   return { settings, file: config, path, at, password, faults };
 }

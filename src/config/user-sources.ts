@@ -74,6 +74,7 @@ function readOrExplain<Contents>(path: string, read: (path: string) => Contents)
     throw badOption(
       `cannot read ${path}: ${messageOf(error)}`,
       'Check the path and its permissions.',
+      error,
     );
   }
 }

@@ -43,6 +43,20 @@ test('the image runs a single node if a password is set', async () => {
   ]);
 });
 
+test('the image listens for peers on all addresses only if the node can have peers', async () => {
+  const findPeerBind = async (variables: Environment) => {
+    const environment = { ...IMAGE_ENV, KVORUM_PASSWORD: 'secret', KVORUM_NODE_ID: 'n1' };
+    return (await readNodeConfig({}, { ...environment, ...variables })).peerBind;
+  };
+  const secret = { KVORUM_CLUSTER_SECRET_FILE: 'secret' };
+  const [one, two] = [{ KVORUM_CLUSTER: 'n1=a:7001' }, { KVORUM_CLUSTER: 'n1=a:7001,n2=b:7001' }];
+  for (const alone of [{}, secret, one]) equal(await findPeerBind(alone), '127.0.0.1:9001');
+  for (const member of [one, two, { KVORUM_JOIN: 'b:7001', KVORUM_ADVERTISE: 'a' }]) {
+    equal(await findPeerBind({ ...secret, ...member }), everyAddress(9001));
+  }
+  await rejects(findPeerBind(two), /other nodes need not authenticate/);
+});
+
 test('the image gets the files of the package, but not the secrets of Compose', async () => {
   match(DOCKERFILE, /node scripts\/build\.js;/, 'only the whole build writes licenses.txt');
   const rules = (await read('Dockerfile.dockerignore')).split('\n');
