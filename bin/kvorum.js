@@ -6,7 +6,7 @@ import { existsSync } from 'node:fs';
 import * as nodeModule from 'node:module';
 import { fileURLToPath } from 'node:url';
 import { applyAllocatorSettings, passAllocatorSettings } from './allocator.js';
-import { isAbleNode, NODE_MIN } from './node-version.js';
+import { findUnfitRuntime, isAbleNode, NODE_MIN } from './node-version.js';
 import { endWithNpm, handleSignalsAsInit } from './parent.js';
 
 const SOURCE = fileURLToPath(new URL('../src/cli/kvorum.ts', import.meta.url));
@@ -16,6 +16,13 @@ const SOURCE = fileURLToPath(new URL('../src/cli/kvorum.ts', import.meta.url));
  */
 const COMPILE_CACHE = fileURLToPath(new URL('../../.cache/kvorum', import.meta.url));
 
+const unfitRuntime = findUnfitRuntime(process.argv[2]);
+if (unfitRuntime !== undefined) {
+  process.stderr.write(`error: this command needs Node.js ${NODE_MIN} or newer, not ${unfitRuntime}
+  fix:  install Node.js, and run:  npx kvorum …
+        (programs that import 'kvorum/client' run on ${unfitRuntime} too)\n`);
+  process.exit(1);
+}
 if (process.argv[2] === 'start') applyAllocatorSettings();
 if (['dev', 'dev-temporary'].includes(process.argv[2])) passAllocatorSettings();
 handleSignalsAsInit();

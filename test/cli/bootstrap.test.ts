@@ -210,3 +210,15 @@ test('a node gets the allocator settings, and keeps its process ID', requires('l
     equal(stderr, '');
   }),
 );
+
+test('another runtime is told to use Node.js', async () => {
+  for (const [runtime, command] of [
+    ['deno', 'status'],
+    ['bun', 'start'],
+  ] as const) {
+    const pretend = `data:text/javascript,process.versions.${runtime}='2'`;
+    const { code, stderr } = await node(['--import', pretend, join(BIN, 'kvorum.js'), command]);
+    equal(code, 1);
+    match(stderr, new RegExp(`needs Node.js .* not ${runtime}\n.*npx kvorum`, 'i'));
+  }
+});
