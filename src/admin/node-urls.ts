@@ -7,7 +7,7 @@
 // port that the node advertises, unless the given port is forwarded.
 
 import type { Socket } from 'node:net';
-import { hasCode, KvorumError } from '../base/errors.ts';
+import { hasCode, KvorumError, messageOf } from '../base/errors.ts';
 import { type Address, splitAddress } from '../base/ids.ts';
 import { type Login, parseDestination, parseLogin } from '../client/node-url.ts';
 import { probePort, type TlsTrust } from '../client/open-socket.ts';
@@ -118,6 +118,11 @@ export async function findHttpFromRedis(url: URL, timeoutMs: number): Promise<UR
     (await openHttpTunnel(url, { timeoutMs })).destroy();
     return url;
   } catch (error) {
+    // The HTTP port has room for operators. Only TLS proves that it leads to the same node.
+    if (isEncrypted(url) && messageOf(error).includes('max number of clients')) {
+      const { port } = splitAddress(addressOf(url));
+      return withProtocol(url, 'http', `${url.hostname}:${port + HTTP_OFFSET}`);
+    }
     if (!hasCode(error, 'NOT_PERMITTED')) throw error;
     const connection = await openRedis(url, { timeoutMs });
     const info = await connection.send('INFO', 'server', 'kvorum').finally(() => {

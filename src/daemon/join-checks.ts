@@ -29,7 +29,9 @@ export async function requireLink({ from, to, security }: Link): Promise<void> {
   if (fault === undefined) return;
   const why = `${from.name} cannot reach ${to.name} at ${to.peerAddress}, because ${fault.why}`;
   if (isMismatch(fault.cause)) {
-    throw badOption(why, `The node has not joined: ${LINK_FIXES[fault.cause]}.`);
+    // The clock of a machine that has just booted may still be set.
+    const code = fault.cause === 'clock' ? 'UNREACHABLE' : 'BAD_OPTION';
+    throw new KvorumError(code, why, `The node has not joined: ${LINK_FIXES[fault.cause]}.`);
   }
   const fix =
     fault.cause === 'handshake'
