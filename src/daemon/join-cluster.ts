@@ -20,6 +20,7 @@ import { RespConnection } from '../client/resp-connection.ts';
 import type { NodeConfig } from '../config/node-config.ts';
 import { readPassword } from '../config/user-sources.ts';
 import type { Disk, Log } from '../host/host.ts';
+import type { ConnectionBudget } from '../host/network/connection-budget.ts';
 import type { PeerSecurity } from '../host/network/peer-security.ts';
 import { tcpNetwork } from '../host/network/tcp-network.ts';
 import { readAuthorities, readTlsFile } from '../host/network/tls-files.ts';
@@ -57,6 +58,7 @@ interface JoinParts {
   readonly disk: Disk;
   readonly log: Log;
   readonly security: PeerSecurity;
+  readonly budget?: ConnectionBudget;
 }
 
 /**

@@ -49,6 +49,7 @@ import { refuseLoopback, requireLink } from './join-checks.ts';
 import { findMembers, type JoinedCluster, joinCluster } from './join-cluster.ts';
 import { checkMergeFunctions, createUserModuleJobs } from './merge-candidates.ts';
 import { applyUserSettings, openAccessControl } from './node-access.ts';
+import { OpenFiles } from './open-files.ts';
 import { makePrivate } from './private-directory.ts';
 import { joinMachine, refuseUnreachableMachine } from './processes/join-machine.ts';
 import type { LinkedNode, SupervisorLink } from './processes/supervisor-link.ts';
@@ -102,6 +103,7 @@ export class NodeProcess implements LinkedNode {
   readonly #store: StartingStore;
   readonly #events: EventLog;
   readonly #backups: BackupHistoryFile;
+  readonly #openFiles: OpenFiles;
   #resp: RespServer | undefined;
   #http: HttpServer | undefined;
   readonly #dev: DevHooks | undefined;
@@ -123,7 +125,10 @@ export class NodeProcess implements LinkedNode {
     this.#security = security;
     const jobs = nodeJobs({ directory: config.dataDirectory, modules: FILTERED_JOBS });
     const guests = createUserModuleJobs();
-    const tcp = tcpNetwork({ log, security });
+    const countMembers = () => (this.node ?? config).topology.members.filter(isPresent).length;
+    const { dataDirectory } = config;
+    this.#openFiles = new OpenFiles({ dataDirectory, clock, log, countMembers });
+    const tcp = tcpNetwork({ log, security, budget: this.#openFiles.budget });
     const network = dev?.wrapNetwork(tcp) ?? tcp;
     this.#dev = dev;
     this.#host = { clock, log, random: nodeRandom(), network, jobs, guests };
@@ -190,6 +195,7 @@ export class NodeProcess implements LinkedNode {
       servers: this.#store.servers,
       running: () => this.#store.node,
     });
+    await this.#openFiles.start();
     await this.#startServers(access);
     const disk = await openNodeDisk(dataDirectory);
     await refuseForeignFiles(dataDirectory, disk);
@@ -274,7 +280,8 @@ export class NodeProcess implements LinkedNode {
     const log = this.#log;
     if (link !== undefined && link.place.number > 1)
       return joinMachine(config, { disk, link, log });
-    if (config.join.length > 0) return joinCluster(config, { disk, log, security: this.#security });
+    const ports = { security: this.#security, budget: this.#openFiles.budget };
+    if (config.join.length > 0) return joinCluster(config, { disk, log, ...ports });
     if (link !== undefined && !config.isListed) await refuseUnreachableMachine(config, disk);
     return { topology: await firstTopology(config, disk) };
   }
@@ -332,6 +339,7 @@ export class NodeProcess implements LinkedNode {
     if (this.stage === 'starting') await this.#resp?.info.subscriptionLeases.whenAnnounced();
     if (this.stage === 'starting') await this.#resp?.info.settings.sync();
     if (this.stage === 'starting') await this.#resp?.info.machine.catchUp();
+    if (this.stage === 'starting') await this.#openFiles.measure();
     if (this.stage !== 'starting') return;
     this.#stage = 'serving';
     this.#link?.reportStatus();
@@ -343,6 +351,7 @@ export class NodeProcess implements LinkedNode {
     this.#link?.reportStatus();
     this.#sharedServer?.close();
     this.#sentinelListeners.close();
+    this.#openFiles.close();
     // The node's timers do not keep the process alive, so this timer does until everything is
     // closed.
     const awake = setInterval(() => undefined, 1_000);
@@ -388,8 +397,10 @@ export class NodeProcess implements LinkedNode {
     const isReady = () => this.stage !== 'starting';
     const store = this.#store;
     const port = this.#link && findSharedPort(this.#config, this.#link.place);
+    const { budget } = this.#openFiles;
     const resp = await startRespServer({
       address: clientBind,
+      budget,
       store,
       access,
       clock,
@@ -403,7 +414,7 @@ export class NodeProcess implements LinkedNode {
       },
       machine: port === undefined ? undefined : { port, processId: process.ppid },
       isReady,
-      guard: (server) => this.#security.guardClients(server, REDIS_PORT),
+      guard: (server) => this.#security.guardClients(server, REDIS_PORT, budget),
       acceptHttp: (socket) => (this.#http ? this.#http.accept(socket) : socket.destroy()),
     });
     this.#resp = resp;
@@ -420,6 +431,7 @@ export class NodeProcess implements LinkedNode {
       machine: this.#link,
       devControlUrl: this.#dev?.controlUrl,
       keyspaceFormat,
+      clientLimit: this.#openFiles,
       stage: () => this.stage,
       checkJoiningNode: this.#checkJoiningNode.bind(this),
       ...shown,
@@ -432,9 +444,10 @@ export class NodeProcess implements LinkedNode {
       names,
       view,
       log,
+      budget,
       acceptRedis: (socket) => resp.accept(socket),
       guard: (server) => {
-        security.guardClients(server, HTTP_PORT);
+        security.guardClients(server, HTTP_PORT, budget);
         if (!security.requiresClientCertificates) return;
         requireClientCertificates(server, (socket) => security.refuseClient(socket));
       },
@@ -450,7 +463,7 @@ export class NodeProcess implements LinkedNode {
   #createRedisServer(): Server {
     const resp = this.#resp as RespServer;
     const server = createServer(SOCKET_OPTIONS, (socket) => resp.accept(withCheapReads(socket)));
-    this.#security.guardClients(server, REDIS_PORT);
+    this.#security.guardClients(server, REDIS_PORT, this.#openFiles.budget);
     return server;
   }
 }

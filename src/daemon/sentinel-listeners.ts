@@ -11,7 +11,7 @@ import { joinAddress, splitAddress } from '../base/ids.ts';
 import type { NodeConfig } from '../config/node-config.ts';
 import type { RolePort } from '../config/sentinel-config.ts';
 import type { Log } from '../host/host.ts';
-import { listenError } from '../server/listen-error.ts';
+import { listenError } from '../host/network/listen-error.ts';
 import { type DefaultPorts, readDefaultPorts } from './default-ports-file.ts';
 
 interface ListenerDependencies {
@@ -37,7 +37,7 @@ export class SentinelListeners {
 
   /**
    * Opens the ports that the settings ask for, and the default ports if the choice of the directory
-   * is known. Rejects with PORT_IN_USE or BAD_OPTION; the caller must then call close().
+   * is known. Rejects with a listenError(); the caller must then call close().
    */
   async open(): Promise<void> {
     const { dataDirectory, sentinel } = this.#config;

@@ -4,13 +4,14 @@
 //   {"level":"warn","time":"2026-12-18T09:00:00Z","node":"n1","member":"n2","event":"node down"}
 //
 // A line passes through LogRepeats, which suppresses and counts duplicates, and then through
-// LogOutput, which never blocks the node.
+// LogOutput, which never blocks the node. In the journal of systemd, it also gets its priority.
 
 import { constants, fstatSync, openSync, write, writeSync } from 'node:fs';
 import { pino } from 'pino';
 import { escapeControlsInJson } from '../base/byte-text.ts';
 import { errnoOf } from './disk/node-disk-file.ts';
 import type { Log, LogFields } from './host.ts';
+import { addPriority, isJournal } from './systemd.ts';
 
 export type LogLevel = LineLevel | 'silent';
 
@@ -53,7 +54,7 @@ export function nodeLog({ node, level = 'info', descriptor = 2 }: NodeLogOptions
       base: { node },
       messageKey: 'event',
       timestamp: pino.stdTimeFunctions.isoTime,
-      hooks: { streamWrite: escapeControlsInJson },
+      hooks: { streamWrite: isJournal(descriptor) ? formatForJournal : escapeControlsInJson },
       formatters: { level: (label) => ({ level: label }) },
     },
     output,
@@ -74,6 +75,11 @@ export function nodeLog({ node, level = 'info', descriptor = 2 }: NodeLogOptions
       output.flush();
     },
   };
+}
+
+function formatForJournal(line: string): string {
+  const [, level = 'info'] = /^\{"level":"(error|warn|debug)"/.exec(line) ?? [];
+  return addPriority(escapeControlsInJson(line), level as LineLevel);
 }
 
 /** A logger that writes nothing, for tests and for commands that print their own output. */

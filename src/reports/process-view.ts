@@ -22,6 +22,16 @@ export interface SecurityView {
   warnings(): readonly string[];
 }
 
+/** The limit of clients, which follows from the limit of open files. */
+export interface ClientLimitView {
+  /** The value of `maxclients` for this process. */
+  readonly clientsMax: number;
+  /** The limit of open files; Infinity if there is none. */
+  readonly openFilesMax: number;
+  /** Whether a limit of connections has turned clients away in the last minute. */
+  readonly hasRefusedRecently: boolean;
+}
+
 /** The other processes of the machine, for which its first process reports too. */
 export interface MachineView {
   /** Whether the first process has to report that some process has not begun to serve. */
@@ -38,6 +48,7 @@ export interface ProcessView {
   readonly events: Pick<EventLog, 'list'>;
   readonly backups: BackupHistory;
   readonly security: SecurityView;
+  readonly clientLimit: ClientLimitView;
   stage(): Stage;
   /** Returns the running node, or undefined while the node is opening its data directory. */
   running(): ObservedNode | undefined;

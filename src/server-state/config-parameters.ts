@@ -44,7 +44,7 @@ export function configParameters(
     ['cluster-require-full-coverage', 'no'],
     ['databases', String(Math.max(...store.keyspaces.map(databaseOf)) + 1)],
     ['io-threads', '1'],
-    ['maxclients', String(processes * limits.connectionsMax)],
+    ['maxclients', String(processes * server.connectionsMax)],
     ['maxmemory', String(sizeLimit.bytes)],
     ['maxmemory-policy', sizeLimit.policy],
     ['maxmemory-samples', String(sizeLimit.samples)],
@@ -195,6 +195,9 @@ function parseChanges(call: ClientCall): Changes | Refused {
       const parsed = parseLimitParameter(name, value);
       if (typeof parsed === 'string') return failed(parsed);
       sizeLimit = { ...sizeLimit, ...parsed };
+    } else if (name === 'maxclients' && current.get(name) !== value) {
+      const why = `the limit of open files decides it, and allows ${current.get(name)}`;
+      return { ...failed(`can't set immutable config: ${why}`), isUnsupported: true };
     } else if (current.get(name) !== value.toLowerCase()) {
       return { ...failed("can't set immutable config"), isUnsupported: true };
     }

@@ -32,6 +32,8 @@ export interface RespServerInfo extends Environment {
   readonly port: number;
   readonly redirect: Redirect;
   readonly limits: RespLimits;
+  /** The value of `maxclients` for this process, which follows the limit of open files. */
+  readonly connectionsMax: number;
   readonly counters: RespCounters;
   readonly diagnostics: Diagnostics;
   readonly drops: { readonly slowReaders: number };

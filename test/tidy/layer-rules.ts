@@ -99,6 +99,7 @@ const BELOW_PROCESS = [
   'src/auth/',
   'src/services/',
   'src/server-state/server-state.ts', // Allowed because a configuration names the redirect mode.
+  'src/sessions/limits.ts', // Allowed because the limit of open files may lower that of clients.
   'src/reports/',
   'src/export-format/',
   'src/server/',
@@ -239,6 +240,8 @@ export const LAYERS: readonly Layer[] = [
       'src/api/',
       'src/rdb/',
       'src/host/network/cheap-sockets.ts', // The server uses it for the sockets that it accepts.
+      'src/host/network/connection-budget.ts', // All listeners of a process share it.
+      'src/host/network/listen-error.ts', // All listeners report the same errors.
       'src/host/strip-types.ts', // A checkout serves the console from its sources.
       'src/console/console.ts', // The console's browser bundle, which the HTTP server serves.
     ],

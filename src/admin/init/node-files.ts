@@ -171,6 +171,7 @@ export function formatUnit(node: PlannedNode, service: string): string {
   const replacements = {
     Description: `Description=Kvorum node ${node.name}`,
     ExecStart: `ExecStart=/usr/bin/env kvorum start ${flags}`,
+    SyslogIdentifier: `SyslogIdentifier=kvorum-${node.name}`,
     DynamicUser: 'User=kvorum\nPrivateTmp=yes',
     StateDirectory: `StateDirectory=${service}`,
   };

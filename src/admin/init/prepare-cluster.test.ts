@@ -138,6 +138,7 @@ test('the folders describe one cluster, with its locations and names', async (t)
   ok(new X509Certificate(files['n2/node.pem'] ?? '').checkHost('all.example'));
   match(files['n3/kvorum.service'] ?? '', /--data \/var\/lib\/kvorum\n/);
   match(files['n4/kvorum.service'] ?? '', /--data \/var\/lib\/kvorum-n4\n/);
+  match(files['n4/kvorum.service'] ?? '', /^Type=notify$.*^SyslogIdentifier=kvorum-n4$/ms);
 });
 
 test('only the settings of a file with paths-relative-to follow that file', async (t) => {

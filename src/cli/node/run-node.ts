@@ -1,5 +1,6 @@
 // Runs one node on the real machine, with its Redis server and its HTTP server.
 //
+//   wait for the addresses and the clock of the machine
 //   servers listen ("starting") → data directory, peers open → members respond: "ready"
 //   SIGTERM: servers finish their requests → node closes → exit 0     second signal: exit at once
 //   SIGTERM before the node is open: exit 0; the directory is as after a crash, which is safe
@@ -16,7 +17,13 @@ import { governMainHeap } from '../../host/heap-governor.ts';
 import { openSecurity } from '../../host/network/security.ts';
 import { nodeClock } from '../../host/node-clock.ts';
 import { EXIT } from '../terminal/exit-code.ts';
-import { announce, openProcessLog, type RunOptions, untilStopped } from './server-process.ts';
+import {
+  announce,
+  openServerProcess,
+  type RunOptions,
+  untilStopped,
+  waitForMachine,
+} from './server-process.ts';
 
 /**
  * Resolves when a signal has stopped the node; rejects if it could not start. `place` is given if a
@@ -31,10 +38,12 @@ export async function runNode(
   flushCompileCache();
   governMainHeap(config.storage.memoryBytes);
   fitCommandsToMemory(config.storage.memoryBytes ?? Number.POSITIVE_INFINITY);
-  const log = openProcessLog(config);
+  const server = openServerProcess(config);
+  const { log } = server;
   const link = place && new SupervisorLink(place, { name: config.member.name, log });
-  const security = await openSecurity(config.security, { clock: nodeClock(), log });
   const stopped = untilStopped(log, options.stopsWithParent, link?.stopDue);
+  await waitForMachine(config, server, { isAttended: options.isAttended, stopped });
+  const security = await openSecurity(config.security, { clock: nodeClock(), log });
   let isAnnounced = false;
   try {
     for (;;) {
@@ -48,6 +57,8 @@ export async function runNode(
           announce(config, options.asJson);
           isAnnounced = true;
         }
+        // A suspended node has started too, and may wait for its operator for any time.
+        if (running.stage !== 'starting') void server.service.reportStarted();
         await ended;
       } finally {
         await running.close();

@@ -2,8 +2,9 @@
 // stops it.
 
 import { type ChildProcess, spawn } from 'node:child_process';
+import { isatty } from 'node:tty';
 import { type Command, Option } from 'commander';
-import { badOption } from '../../base/errors.ts';
+import { badOption, KvorumError } from '../../base/errors.ts';
 import { type NodeConfig, readNodeConfig } from '../../config/node-config.ts';
 import { addSettingFlags } from '../../config/node-setting.ts';
 import { type ProcessPlace, processConfig } from '../../config/process-config.ts';
@@ -11,6 +12,7 @@ import { preloadSecretFiles } from '../../config/secret-files.ts';
 import { captureFile, listUserFiles } from '../../config/user-sources.ts';
 import type { DevHooks } from '../../daemon/node-process.ts';
 import { finishRemovals, listStoredProcesses } from '../../daemon/processes/process-directories.ts';
+import { mayPassByItself } from '../../daemon/start-obstacles.ts';
 import { withoutRunnerFlags, withoutRunnerVariables } from '../../host/inherited-options.ts';
 import {
   INHERIT_FILES_FLAG,
@@ -19,7 +21,15 @@ import {
   passInputFiles,
 } from '../../host/input-files.ts';
 import { nodeClock } from '../../host/node-clock.ts';
-import { announce, openProcessLog, type RunOptions, untilStopped } from './server-process.ts';
+import { requireOpenFiles } from '../../host/open-file-limit.ts';
+import { isService } from '../../host/systemd.ts';
+import {
+  announce,
+  openServerProcess,
+  type RunOptions,
+  untilStopped,
+  waitForMachine,
+} from './server-process.ts';
 
 const HELP = `
 Examples:
@@ -84,9 +94,24 @@ export function defineStart(command: Command): void {
 }
 
 export async function start(flags: Record<string, unknown>, dev?: DevHooks): Promise<void> {
+  try {
+    await runServer(flags, dev);
+  } catch (error) {
+    // The shipped units never restart a node after BAD_OPTION.
+    if (!isService() || !mayPassByItself(error)) throw error;
+    throw new KvorumError('IO_ERROR', error.message, error.fix, error.cause);
+  }
+}
+
+async function runServer(flags: Record<string, unknown>, dev: DevHooks | undefined): Promise<void> {
+  requireOpenFiles();
   if (flags.inheritFiles === true) await inheritInputFiles();
   const config = await readNodeConfig(flags, process.env);
-  const options = { asJson: flags.json === true, stopsWithParent: flags.stopWithParent === true };
+  const options = {
+    asJson: flags.json === true,
+    stopsWithParent: flags.stopWithParent === true,
+    isAttended: dev !== undefined || (isatty(0) && isatty(2)),
+  };
   const place = flags.supervised === undefined ? undefined : parsePlace(String(flags.supervised));
   if (place === undefined) preloadSecretFiles(config);
   const stored = place === undefined ? await listStoredProcesses(config.dataDirectory) : [];
@@ -118,11 +143,15 @@ async function runMachine(
   options: RunOptions,
 ): Promise<number> {
   const { Supervisor } = await import('../../daemon/processes/supervisor.ts');
-  const log = openProcessLog(config);
+  const server = openServerProcess(config);
+  const { log, service } = server;
   const onReady = () => announce(config, options.asJson);
-  const parts = { clock: nodeClock(), log, spawn: spawnProcess, onReady };
+  const onStarted = () => void service.reportStarted();
+  const parts = { clock: nodeClock(), log, spawn: spawnProcess, onReady, onStarted };
   const supervisor = new Supervisor({ config, stored, ...parts });
-  void untilStopped(log, options.stopsWithParent).then(() => supervisor.stop());
+  const stopped = untilStopped(log, options.stopsWithParent);
+  await waitForMachine(config, server, { isAttended: options.isAttended, stopped });
+  void stopped.then(() => supervisor.stop());
   await finishRemovals(config.dataDirectory);
   // The timer of a restart does not keep this process alive, so this timer does.
   const awake = setInterval(() => undefined, 60_000);

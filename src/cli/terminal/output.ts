@@ -4,6 +4,7 @@
 import { styleText } from 'node:util';
 import { escapeControlsInJson, escapeControlsInLines } from '../../base/byte-text.ts';
 import { KvorumError, messageOf } from '../../base/errors.ts';
+import { addPriority, isJournal, type Priority } from '../../host/systemd.ts';
 import { adaptCommands } from './suggested-commands.ts';
 
 type Style = Parameters<typeof styleText>[0];
@@ -28,7 +29,11 @@ export function printOutput<Result>(
 
 /** Prints human-readable advice and progress to standard error. */
 export function printNote(text: string): void {
-  process.stderr.write(`${adaptCommands(text)}\n`);
+  printDiagnostic(adaptCommands(text), text.startsWith('warning:') ? 'warn' : 'info');
+}
+
+function printDiagnostic(text: string, priority: Priority): void {
+  process.stderr.write(`${isJournal(2) ? addPriority(text, priority) : text}\n`);
 }
 
 /** Adds colour if `stream` supports it, considering NO_COLOR, FORCE_COLOR and pipes. */
@@ -38,7 +43,7 @@ export function styled(style: Style, text: string, stream: NodeJS.WriteStream): 
 
 export function printError(error: unknown, asJson: boolean): void {
   const text = asJson ? JSON.stringify({ error: errorFields(error) }) : formatError(error);
-  process.stderr.write(`${text}\n`);
+  printDiagnostic(text, 'error');
 }
 
 /** Returns the fields of an error for `--json` output. */

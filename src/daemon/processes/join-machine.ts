@@ -12,7 +12,7 @@ import { type Address, asClusterUuid, isWildcard, splitAddress } from '../../bas
 import { isSameMachine } from '../../base/process-names.ts';
 import type { NodeConfig } from '../../config/node-config.ts';
 import type { Disk, Log } from '../../host/host.ts';
-import { listenError } from '../../server/listen-error.ts';
+import { listenError } from '../../host/network/listen-error.ts';
 import { readIdentity } from '../../storage/open-engine.ts';
 import { isPresent } from '../../topology/topology.ts';
 import { decodeTopology } from '../../topology/topology-codec.ts';
@@ -47,6 +47,7 @@ export async function joinMachine(
       const timeoutMs = isMember ? PATIENCE_MS : REQUEST_TIMEOUT_MS;
       if (isSurplus && hasNoData) await link.stopUnlessMember(timeoutMs);
       const joined = await link.requestJoin({ ...body, clusterUuid: uuid }, timeoutMs);
+      link.isWaitingToJoin = false;
       return {
         topology: { ...decodeTopology(Buffer.from(joined.topology)), keyspaces },
         clusterUuid:
@@ -63,12 +64,13 @@ export async function joinMachine(
       }
       if (isLate && !hasWarned) log.warn('not joined yet', { why });
       hasWarned = isLate;
+      link.isWaitingToJoin = isLate;
       await sleep(RETRY_MS);
     }
   }
 }
 
-/** Rejects with PORT_IN_USE or BAD_OPTION if the node could not listen for its peers. */
+/** Rejects with a listenError() if the node could not listen for its peers. */
 async function checkPeerPort(address: Address): Promise<void> {
   const server = createServer((socket) => socket.destroy());
   try {

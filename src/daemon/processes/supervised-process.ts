@@ -72,6 +72,11 @@ export class SupervisedProcess {
     return this.#child !== undefined;
   }
 
+  /** The number of connections that the supervisor keeps open for the process. */
+  get unconfirmedCount(): number {
+    return this.#unconfirmed.size;
+  }
+
   /** Whether the process would handle a connection now. */
   get isListening(): boolean {
     const isResponsive = this.#child !== undefined && this.#missedIntervals < SILENT_INTERVALS;

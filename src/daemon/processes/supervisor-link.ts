@@ -59,6 +59,7 @@ export class SupervisorLink implements MachineView {
   readonly place: ProcessPlace;
   /** The ports on which the supervisor listens. */
   ports: MachinePorts = {};
+  isWaitingToJoin = false;
   readonly #name: string;
   readonly #log: Log;
   readonly #stopDue = Promise.withResolvers<string>();
@@ -122,7 +123,8 @@ export class SupervisorLink implements MachineView {
   reportStatus(): void {
     const { defaultPorts, isListening = false, stage } = this.#running ?? {};
     const isServing = stage === 'serving' || stage === 'suspended';
-    this.#send({ kind: 'status', isListening, isServing, hasLeft: this.#hasLeft, defaultPorts });
+    const membership = { isWaitingToJoin: this.isWaitingToJoin, hasLeft: this.#hasLeft };
+    this.#send({ kind: 'status', isListening, isServing, ...membership, defaultPorts });
   }
 
   /** Asks the first process for membership. Rejects with NO_ANSWER, or like members.join(). */

@@ -25,7 +25,8 @@ import {
 } from '../../config/process-config.ts';
 import type { Clock, Log } from '../../host/host.ts';
 import { keepInputFiles } from '../../host/input-files.ts';
-import { listenError } from '../../server/listen-error.ts';
+import { listenError } from '../../host/network/listen-error.ts';
+import { readOpenFileLimit } from '../../host/open-file-limit.ts';
 import { SOCKET_OPTIONS } from '../../server/resp/connection/tcp-listener.ts';
 import { SentinelListeners } from '../sentinel-listeners.ts';
 import {
@@ -39,6 +40,8 @@ import { type ProcessExit, SupervisedProcess } from './supervised-process.ts';
 
 /** Maximum number of connections that wait for a process to listen. Further ones are closed. */
 const WAITING_MAX = 4_096;
+/** The supervisor keeps these files for itself and for each process, so that it can restart one. */
+const RESERVED_FILES = { own: 48, perProcess: 4 };
 
 export interface SupervisorOptions {
   readonly config: NodeConfig;
@@ -49,6 +52,11 @@ export interface SupervisorOptions {
   spawn(place: ProcessPlace): ChildProcess;
   /** Called once, when every process has begun to serve. */
   onReady(): void;
+  /**
+   * Called once, when the machine is ready, or when only new processes are missing because too few
+   * other machines run to admit them.
+   */
+  onStarted?(): void;
 }
 
 export class Supervisor {
@@ -60,6 +68,8 @@ export class Supervisor {
   readonly #waiting: Socket[] = [];
   /** Each port has its own turn, because a client alternates between a sentinel and its master. */
   readonly #connectionCounts = new Map<number | undefined, number>();
+  readonly #openFilesMax = readOpenFileLimit();
+  #hasStarted = false;
   #isReady = false;
   #isStopping = false;
   #exitCode = 0;
@@ -92,7 +102,7 @@ export class Supervisor {
 
   /**
    * Resolves with the exit code of the machine, when all processes have ended. Rejects with
-   * PORT_IN_USE or BAD_OPTION if a shared address cannot be bound.
+   * a listenError() if a shared address cannot be bound.
    */
   async run(): Promise<number> {
     if (this.#options.config.processes > 1) await this.#listen();
@@ -174,6 +184,11 @@ export class Supervisor {
     const listening = processes.flatMap(([number, { isListening }]) => (isListening ? number : []));
     this.#processes.get(1)?.send({ kind: 'machine', isReady: this.#isReady, listening });
     if (this.#isReady && !wasReady) this.#options.onReady();
+    const hasStarted = processes.every(([, { hasServed, status }]) => {
+      return hasServed || status?.isWaitingToJoin;
+    });
+    if (hasStarted && !this.#hasStarted) this.#options.onStarted?.();
+    this.#hasStarted ||= hasStarted;
   }
 
   #sendPorts(to: number): void {
@@ -192,10 +207,18 @@ export class Supervisor {
   #createServer(): Server {
     return createServer({ ...SOCKET_OPTIONS, pauseOnConnect: true }, (socket) => {
       socket.on('error', () => socket.destroy());
-      if (this.#waiting.length < WAITING_MAX) this.#waiting.push(socket);
+      if (this.#hasRoomForConnection()) this.#waiting.push(socket);
       else socket.destroy();
       this.#handOverConnections();
     });
+  }
+
+  #hasRoomForConnection(): boolean {
+    let files = RESERVED_FILES.own + this.#waiting.length;
+    for (const { unconfirmedCount } of this.#processes.values()) {
+      files += RESERVED_FILES.perProcess + unconfirmedCount;
+    }
+    return this.#waiting.length < WAITING_MAX && files < this.#openFilesMax;
   }
 
   async #listen(): Promise<void> {

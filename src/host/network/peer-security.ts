@@ -4,6 +4,7 @@
 import type { Server, Socket } from 'node:net';
 import type { ConnectionOptions } from 'node:tls';
 import type { Address } from '../../base/ids.ts';
+import type { ConnectionBudget } from './connection-budget.ts';
 import type { GreetingOptions } from './peer-greeting.ts';
 
 export interface PeerSecurity {
@@ -16,7 +17,7 @@ export interface PeerSecurity {
   /** Whether this node falls back to plaintext for a peer that does not support TLS. */
   readonly mayBePlain: boolean;
   /** Adds TLS termination between a server's incoming connections and its listener. */
-  guard(server: Server): void;
+  guard(server: Server, budget?: ConnectionBudget): void;
   /**
    * Returns the reason to reject a peer because of its invalid or missing certificate, or undefined
    * if the peer is accepted.

@@ -25,6 +25,7 @@ import { tlsFault } from '../../base/tls-fault.ts';
 import { utf16Form } from '../../base/utf16.ts';
 import type { Clock, Log } from '../host.ts';
 import { LiveFiles } from '../live-files.ts';
+import type { ConnectionBudget } from './connection-budget.ts';
 import type { PeerSecurity } from './peer-security.ts';
 import {
   type Credentials,
@@ -184,11 +185,13 @@ export class NodeSecurity implements PeerSecurity {
   }
 
   /** Enables TLS on the Redis or HTTP port. */
-  guardClients(server: Server, { plainRefusal, certificateRefusal, tls }: ClientPort): void {
+  guardClients(server: Server, port: ClientPort, budget?: ConnectionBudget): void {
+    const { plainRefusal, certificateRefusal, tls } = port;
     const { credentials } = this.#files;
     if (credentials === undefined) return;
     addTlsListener(server, {
       credentials,
+      budget,
       authorities: 'clientCa',
       tls: { ...tls, requestCert: this.requiresClientCertificates, rejectUnauthorized: false },
       plainRefusal: this.mayBePlain ? undefined : plainRefusal,
@@ -217,11 +220,12 @@ export class NodeSecurity implements PeerSecurity {
     this.#log.info('client-refused', { from, why });
   }
 
-  guard(server: Server): void {
+  guard(server: Server, budget?: ConnectionBudget): void {
     const { credentials } = this.#files;
     if (credentials === undefined) return;
     addTlsListener(server, {
       credentials,
+      budget,
       // Certificates are checked in refusalOf(), which reports a reason; OpenSSL would only close
       // the connection.
       tls: {

@@ -14,7 +14,6 @@
 import { createServer, type Server, type Socket } from 'node:net';
 import { KvorumError, messageOf } from '../../base/errors.ts';
 import { type Address, joinAddress, splitAddress } from '../../base/ids.ts';
-import { errnoOf } from '../disk/node-disk-file.ts';
 import {
   type Channel,
   type Endpoint,
@@ -25,7 +24,9 @@ import {
   type Sender,
 } from '../host.ts';
 import { withCheapReads } from './cheap-sockets.ts';
+import type { ConnectionBudget } from './connection-budget.ts';
 import { FrameReader, PREAMBLE_BYTES_MAX } from './frame-stream.ts';
+import { listenError } from './listen-error.ts';
 import { KEEP_ALIVE_MS, OutgoingConnection } from './outgoing-connection.ts';
 import { AcceptorHandshake } from './peer-greeting.ts';
 import { PeerNames } from './peer-names.ts';
@@ -71,6 +72,8 @@ export interface TcpOptions {
   readonly quietMsMax?: number;
   /** How nodes authenticate each other. By default there is no authentication. */
   readonly security?: PeerSecurity;
+  /** Counts the connections of unidentified peers, and closes some of them if files are short. */
+  readonly budget?: ConnectionBudget | undefined;
 }
 
 export function tcpNetwork(options: TcpOptions): Network {
@@ -107,6 +110,7 @@ class TcpEndpoint implements Endpoint {
   readonly #log: Log;
   readonly #quietMsMax: number;
   readonly #security: PeerSecurity;
+  readonly #budget: ConnectionBudget | undefined;
   readonly #names: PeerNames;
   readonly #incoming = new Map<Socket, Incoming>();
   /** Connections whose peer has not identified itself yet, oldest first. */
@@ -125,10 +129,12 @@ class TcpEndpoint implements Endpoint {
     this.#log = log;
     this.#quietMsMax = quietMsMax;
     this.#security = security;
+    this.#budget = options.budget;
+    this.#budget?.trackNewcomers(this.#unidentified);
     this.#names = new PeerNames(log);
     server.maxConnections = CONNECTIONS_MAX;
     server.on('connection', (socket) => this.#accept(withCheapReads(socket)));
-    security.guard(server);
+    security.guard(server, this.#budget);
     server.on('error', (error) => log.error('peer-server-failed', { why: error.message }));
   }
 
@@ -236,6 +242,7 @@ class TcpEndpoint implements Endpoint {
 
   #addUnidentified(socket: Socket): void {
     this.#unidentified.add(socket);
+    this.#budget?.makeRoom();
     if (this.#unidentified.size <= UNIDENTIFIED_MAX) return;
     const [oldest] = this.#unidentified;
     this.#unidentified.delete(oldest as Socket);
@@ -279,7 +286,7 @@ function isSendersFault(error: unknown): boolean {
 function listen(server: Server, address: Address): Promise<Address> {
   const { host, port } = splitAddress(address);
   return new Promise((resolve, reject) => {
-    server.once('error', (error) => reject(listenError(address, error)));
+    server.once('error', (error) => reject(listenError(address, '--peer', error)));
     server.listen({ host, port }, () => {
       server.removeAllListeners('error');
       const bound = server.address();
@@ -287,23 +294,4 @@ function listen(server: Server, address: Address): Promise<Address> {
       resolve(joinAddress(host, boundPort));
     });
   });
-}
-
-function listenError(address: Address, cause: unknown): KvorumError {
-  const why = `cannot listen on ${address}: ${messageOf(cause)}`;
-  switch (errnoOf(cause)) {
-    case 'EADDRINUSE': {
-      const fix = 'Stop the process that uses the port, or choose another one with --peer.';
-      return new KvorumError('PORT_IN_USE', why, fix, cause);
-    }
-    case 'EMFILE':
-    case 'ENFILE':
-      return new KvorumError('IO_ERROR', why, 'Raise the open file limit (ulimit -n).', cause);
-    default: {
-      const fix =
-        'Set --peer to an address of this machine and a port that you may open. 0.0.0.0:9001 ' +
-        'listens on all addresses, regardless of the address in the member list.';
-      return new KvorumError('BAD_OPTION', why, fix, cause);
-    }
-  }
 }

@@ -216,11 +216,23 @@ function checkValidityPeriod(certificate: X509Certificate, file: TlsPath, nowMs:
   const { subject, validFrom, validTo } = certificate;
   const name = commonNameOf(subject);
   if (nowMs > Date.parse(validTo)) {
-    throw tlsFileError(file, `has expired: ${name} was valid until ${validTo}`, 'Renew it.');
+    const why = `has expired: ${name} was valid until ${validTo}`;
+    throw new CertificateTimeError(tlsFileError(file, why, 'Renew it.'), { isEarly: false });
   }
   if (nowMs >= Date.parse(validFrom)) return;
   const fix = 'Correct the clock of this machine, or wait.';
-  throw tlsFileError(file, `is not valid yet: ${name} is valid from ${validFrom}`, fix);
+  const why = `is not valid yet: ${name} is valid from ${validFrom}`;
+  throw new CertificateTimeError(tlsFileError(file, why, fix), { isEarly: true });
+}
+
+/** The clock is outside the validity of a certificate, which may be the fault of the clock. */
+export class CertificateTimeError extends KvorumError {
+  readonly isEarly: boolean;
+
+  constructor({ code, message, fix }: KvorumError, { isEarly }: { isEarly: boolean }) {
+    super(code, message, fix);
+    this.isEarly = isEarly;
+  }
 }
 
 /** Returns the common name, such as `CN=n1`, from a multi-line certificate subject. */

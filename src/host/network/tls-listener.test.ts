@@ -5,6 +5,7 @@ import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { after, type TestContext, test } from 'node:test';
 import { connect as connectTls } from 'node:tls';
 import { TestAuthority } from '../../../test/support/host/test-certificates.ts';
+import { ConnectionBudget } from './connection-budget.ts';
 import { addTlsListener, HANDSHAKE_MS_MAX, type TlsListenerOptions } from './tls-listener.ts';
 
 const authority = new TestAuthority();
@@ -20,11 +21,16 @@ const credentials = {
  * Starts an echo server behind the TLS listener, with mocked timers so that the test controls the
  * handshake deadline.
  */
-async function startServer(t: TestContext, plainRefusal: string | undefined) {
+async function startServer(
+  t: TestContext,
+  plainRefusal: string | undefined,
+  budget?: ConnectionBudget,
+) {
   t.mock.timers.enable({ apis: ['setTimeout'] });
   const refusals: string[] = [];
   const server = createServer((socket) => socket.on('error', () => undefined).pipe(socket));
-  addTlsListener(server, { credentials, plainRefusal, onRefused: (_, why) => refusals.push(why) });
+  const onRefused = (_: string, why: string) => refusals.push(why);
+  addTlsListener(server, { budget, credentials, plainRefusal, onRefused });
   await once(server.listen(0, '127.0.0.1'), 'listening');
   t.after(() => server.close());
   const { port } = server.address() as AddressInfo;
@@ -62,4 +68,14 @@ test('with optional TLS, a silent connection is plaintext at the deadline', asyn
   t.mock.timers.tick(HANDSHAKE_MS_MAX);
   equal(await echo(client), 'hello');
   deepEqual(refusals, []);
+});
+
+test('unfinished handshakes count towards the connection budget', async (t) => {
+  const budget = new ConnectionBudget();
+  budget.resize(5);
+  const { open } = await startServer(t, 'TLS, please', budget);
+  const connections = [];
+  for (let count = 0; count < 7; count++) connections.push(await open());
+  const closed = connections.map(({ accepted }) => accepted.destroyed);
+  deepEqual(closed, [true, true, false, false, false, false, false]);
 });

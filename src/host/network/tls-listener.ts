@@ -14,6 +14,7 @@ import { createServer, TLSSocket, type TlsOptions, type Server as TlsServer } fr
 import { joinAddress } from '../../base/ids.ts';
 import { reasonOfFailure } from '../../base/tls-fault.ts';
 import type { LiveFiles } from '../live-files.ts';
+import type { ConnectionBudget } from './connection-budget.ts';
 import type { Credentials } from './tls-files.ts';
 
 export interface TlsListenerOptions {
@@ -34,6 +35,8 @@ export interface TlsListenerOptions {
   /** Called for each rejected connection. */
   readonly onRefused: (from: string, why: string) => void;
   readonly tls?: TlsOptions;
+  /** Counts the pending connections, and closes some of them if files are short. */
+  readonly budget?: ConnectionBudget | undefined;
 }
 
 export const TLS_FIRST_BYTE = 0x16;
@@ -72,6 +75,7 @@ class TlsListener {
   constructor(server: Server, options: TlsListenerOptions) {
     this.#options = options;
     const { credentials } = options;
+    options.budget?.trackNewcomers(this.#pending);
     const listeners = server.listeners('connection');
     server.removeAllListeners('connection');
     this.#accept = (socket) => {
@@ -148,6 +152,7 @@ class TlsListener {
     socket.on('close', () => {
       if (this.#pending.get(from) === socket) this.#pending.delete(from);
     });
+    this.#options.budget?.makeRoom();
     if (this.#pending.size <= PENDING_MAX) return;
     const [oldest] = this.#pending.values();
     oldest?.destroy();

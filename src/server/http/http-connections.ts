@@ -3,10 +3,11 @@
 // A connection is idle until the head of a request has arrived, and again after its last response.
 // When there are too many connections, the one that has been idle for the longest time is closed;
 // HTTP clients expect that of a keep-alive connection. Fewer connections may be active than open,
-// so there is always an idle connection to close.
+// so there is always an idle connection to close. A low limit of open files lowers both limits.
 
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
+import { type ConnectionBudget, NEWCOMERS_MIN } from '../../host/network/connection-budget.ts';
 
 export interface HttpConnectionLimits {
   readonly connectionsMax: number;
@@ -17,8 +18,6 @@ export interface HttpConnectionLimits {
 }
 
 export const DEFAULT_HTTP_CONNECTION_LIMITS: HttpConnectionLimits = {
-  // The default connection limit. Together with 10,000 Redis connections it stays below a limit of
-  // 16,384 open files.
   connectionsMax: 5_000,
   activeMax: 4_000,
   // The default HTTP stall timeout matches the stall timeout for Redis clients.
@@ -27,6 +26,7 @@ export const DEFAULT_HTTP_CONNECTION_LIMITS: HttpConnectionLimits = {
 
 export class HttpConnections {
   readonly #limits: HttpConnectionLimits;
+  readonly #budget: ConnectionBudget;
   /** Idle connections, the longest idle first. */
   readonly #idle = new Set<Socket>();
   /** Maps each active connection to its number of unfinished requests. */
@@ -35,11 +35,22 @@ export class HttpConnections {
   /**
    * Create the instance before TLS is added to the server, so that it sees the decrypted sockets.
    */
-  constructor(server: Server, limits: HttpConnectionLimits) {
+  constructor(server: Server, limits: HttpConnectionLimits, budget: ConnectionBudget) {
     this.#limits = limits;
+    this.#budget = budget;
+    budget.trackNewcomers(this.#idle);
+    budget.track({
+      count: () => this.#active.size,
+      guaranteed: () => this.activeMax + NEWCOMERS_MIN,
+      close: (count) => this.#closeExcessRequests(count),
+    });
     server.on('connection', (socket) => this.#add(socket));
     server.prependListener('request', (request, response) => this.#begin(request, response));
     server.setTimeout(limits.stalledMs, (socket: Socket) => this.#handleSilence(socket));
+  }
+
+  get activeMax(): number {
+    return Math.min(this.#limits.activeMax, this.#budget.httpRequestsMax);
   }
 
   /**
@@ -47,7 +58,7 @@ export class HttpConnections {
    * probe.
    */
   get isOverLimit(): boolean {
-    return this.#active.size > this.#limits.activeMax;
+    return this.#active.size > this.activeMax;
   }
 
   /** Stops limiting a connection that has switched to another protocol. */
@@ -69,6 +80,15 @@ export class HttpConnections {
       this.#idle.delete(socket);
       this.#active.delete(socket);
     });
+    this.#budget.makeRoom();
+  }
+
+  /** Closes the oldest of the connections that are active beyond the limit. */
+  #closeExcessRequests(count: number): void {
+    for (const socket of this.#active.keys().drop(this.activeMax).take(count)) {
+      this.#active.delete(socket);
+      socket.destroy();
+    }
   }
 
   #begin({ socket }: IncomingMessage, response: ServerResponse): void {

@@ -43,6 +43,7 @@ before(async () => {
     ...{ clusterName: 'test', events: { list: () => [] }, backups: { records: [], add() {} } },
     keyspaceFormat: createKeyspaceFormat([]),
     security: { certificateEndsMs: undefined, connections, warnings: () => [] },
+    clientLimit: { clientsMax: 10_000, openFilesMax: 65_536, hasRefusedRecently: false },
     logLines: () => ({ written: 0, dropped: 0, repeated: 0, waiting: 0 }),
   };
   const address = '127.0.0.1:0' as Address;

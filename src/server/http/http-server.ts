@@ -3,10 +3,12 @@
 import { STATUS_CODES } from 'node:http';
 import type { Server, Socket } from 'node:net';
 import type { FastifyInstance } from 'fastify';
+import { messageOf } from '../../base/errors.ts';
 import { type Address, joinAddress, splitAddress } from '../../base/ids.ts';
 import type { Log } from '../../host/host.ts';
+import { ConnectionBudget } from '../../host/network/connection-budget.ts';
+import { listenError } from '../../host/network/listen-error.ts';
 import type { MetricsPage } from '../../reports/metrics/metrics-page.ts';
-import { listenError } from '../listen-error.ts';
 import { newHttpApp } from './http-app.ts';
 import {
   DEFAULT_HTTP_CONNECTION_LIMITS,
@@ -20,7 +22,7 @@ import { malformedRequest, Problem, problemBody } from './problem.ts';
 /** How long a client has to read the error response after its input was rejected. */
 const LINGER_MS = 1_000;
 /** These routes are served however many requests are in progress. */
-const PROBES = ['/healthz', '/readyz', '/metrics'];
+const PROBES = ['/healthz', '/readyz', '/metrics', '/v1/status'];
 const DRAIN_MS = 2_000;
 /** The only target of CONNECT: the Redis server of this node. */
 const REDIS_TARGET = 'redis:0';
@@ -35,6 +37,8 @@ export interface HttpServerOptions {
   readonly names: readonly string[];
   readonly view: NodeView;
   readonly log: Log;
+  /** The open files that all listeners of the process share. */
+  readonly budget?: ConnectionBudget;
   /** Inserts TLS between the server's connections and its connection listener. */
   guard?(server: Server): void;
   /** Takes over the connections that ask for the Redis protocol with `CONNECT redis:0`. */
@@ -53,7 +57,7 @@ export interface HttpServer {
   close(): Promise<void>;
 }
 
-/** Starts the server. Rejects with PORT_IN_USE, or with BAD_OPTION if the address is not local. */
+/** Starts the server. Rejects with a listenError(). */
 export async function startHttpServer(options: HttpServerOptions): Promise<HttpServer> {
   // The metrics library is loaded when it is first needed, because it would delay the start.
   let page: Promise<MetricsPage> | undefined;
@@ -64,7 +68,8 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
     return page;
   };
   const app = await newHttpApp({ ...options, metricsPage, onUnreadable: rejectMalformedRequest });
-  const connections = limitConnections(app, DEFAULT_HTTP_CONNECTION_LIMITS);
+  const { budget = new ConnectionBudget(), log } = options;
+  const connections = limitConnections(app, DEFAULT_HTTP_CONNECTION_LIMITS, budget);
   // A socket may not switch back and forth, because each switch takes the place of a connection.
   const fromRedis = new WeakSet<Socket>();
   // Web pages cannot send CONNECT, so they cannot reach the Redis protocol in this way.
@@ -90,12 +95,15 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
   const { metricsAddress, names } = options;
   const metricsServer =
     metricsAddress &&
-    (await startMetricsServer({ address: metricsAddress, names, metricsPage }).catch(
+    (await startMetricsServer({ address: metricsAddress, names, metricsPage, budget }).catch(
       async (error) => {
         await app.close();
         throw error;
       },
     ));
+  for (const server of [app.server, metricsServer]) {
+    server?.on('error', (thrown) => log.warn('accept-failed', { reason: messageOf(thrown) }));
+  }
   const bound = app.server.address();
   const boundPort = bound !== null && typeof bound === 'object' ? bound.port : port;
   return {
@@ -121,13 +129,16 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
 export function limitConnections(
   app: FastifyInstance,
   limits: HttpConnectionLimits,
+  budget = new ConnectionBudget(),
 ): HttpConnections {
-  const connections = new HttpConnections(app.server, limits);
+  const connections = new HttpConnections(app.server, limits, budget);
   app.addHook('onRequest', (request, reply, done) => {
     if (!connections.isOverLimit) return done();
     reply.header('connection', 'close');
     if (PROBES.includes(request.routeOptions.url ?? '')) return done();
-    const message = `${limits.activeMax} HTTP connections have a request in progress on this node`;
+    budget.refusals += 1;
+    const { activeMax } = connections;
+    const message = `${activeMax} HTTP connections have a request in progress on this node`;
     const fix = 'The request was not executed. Retry it, or send it to another node.';
     done(new Problem({ status: 503, code: 'OVERLOADED', message, fix }));
   });

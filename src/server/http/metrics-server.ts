@@ -5,8 +5,9 @@ import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import { messageOf } from '../../base/errors.ts';
 import { type Address, splitAddress } from '../../base/ids.ts';
+import type { ConnectionBudget } from '../../host/network/connection-budget.ts';
+import { listenError } from '../../host/network/listen-error.ts';
 import type { MetricsPage } from '../../reports/metrics/metrics-page.ts';
-import { listenError } from '../listen-error.ts';
 import { AllowedHostNames, checkHost } from './http-app.ts';
 import { HttpConnections } from './http-connections.ts';
 
@@ -16,10 +17,11 @@ const LIMITS = { connectionsMax: 64, activeMax: 32, stalledMs: 10_000 };
 interface MetricsServerOptions {
   readonly address: Address;
   readonly names: readonly string[];
+  readonly budget: ConnectionBudget;
   readonly metricsPage: () => Promise<MetricsPage>;
 }
 
-/** Starts the server. Rejects with PORT_IN_USE, or with BAD_OPTION if the address is not local. */
+/** Starts the server. Rejects with a listenError(). */
 export async function startMetricsServer(options: MetricsServerOptions): Promise<Server> {
   const names = new AllowedHostNames(options.names);
   // Concurrent scrapes share one page, so that anonymous clients cannot queue up work.
@@ -44,7 +46,7 @@ export async function startMetricsServer(options: MetricsServerOptions): Promise
   });
   // Bounds the responses that a client can queue by pipelining.
   server.maxRequestsPerSocket = 16;
-  new HttpConnections(server, LIMITS);
+  new HttpConnections(server, LIMITS, options.budget);
   try {
     await once(server.listen(splitAddress(options.address)), 'listening');
   } catch (cause) {

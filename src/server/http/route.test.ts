@@ -75,6 +75,7 @@ async function createApp(t: TestContext) {
       connections: { tls: 0, plain: 0, refused: 0 },
       warnings: () => [],
     },
+    clientLimit: { clientsMax: 10_000, openFilesMax: 65_536, hasRefusedRecently: false },
     logLines: () => ({ written: 0, dropped: 0, repeated: 0, waiting: 0 }),
   };
   const page = metricsPage(view);

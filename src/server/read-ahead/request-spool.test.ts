@@ -1,4 +1,4 @@
-import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -8,6 +8,7 @@ import { setImmediate as nextTick } from 'node:timers/promises';
 import fc from 'fast-check';
 import { openNodeDisk } from '../../host/disk/node-disk.ts';
 import { NodeDiskFile } from '../../host/disk/node-disk-file.ts';
+import { ConnectionBudget } from '../../host/network/connection-budget.ts';
 import { RequestSpool } from './request-spool.ts';
 import { SPOOL_MEMORY_BYTES, type SpoolLimits, SpoolSpace } from './spool-space.ts';
 
@@ -91,6 +92,19 @@ test('a spool without disk space fills the shared memory, and loses nothing', as
   ok(pushed.length < SPOOL_MEMORY_BYTES + 2 * MIB);
   ok((await drain(spool)).equals(pushed));
   await waitUntilFree(space);
+});
+
+test('spools open only as many files as the connection budget allows', async (t) => {
+  const { disk, space: unlimited } = await openSpool(t);
+  const budget = new ConnectionBudget();
+  budget.resize(32);
+  const space = new SpoolSpace(unlimited.limits, budget);
+  space.disk = disk;
+  const file = await space.createFile();
+  await rejects(space.createFile(), /limit of open files/);
+  await space.closeFile(file);
+  await space.closeFile(await space.createFile());
+  equal(budget.used, 0);
 });
 
 test('no bytes follow a part of the file that cannot be read', async (t) => {

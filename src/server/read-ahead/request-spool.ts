@@ -155,7 +155,7 @@ export class RequestSpool {
     this.#file = undefined;
     this.#writtenBytes = 0;
     this.#readBytes = 0;
-    return file.close();
+    return this.#space.closeFile(file);
   }
 
   #fail(error: unknown): void {

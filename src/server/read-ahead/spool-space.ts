@@ -6,6 +6,7 @@
 import { SerialQueue } from '../../base/serial-queue.ts';
 import { SharedBudget } from '../../base/shared-budget.ts';
 import type { Disk, DiskFile } from '../../host/host.ts';
+import { ConnectionBudget } from '../../host/network/connection-budget.ts';
 
 export interface SpoolLimits {
   /** The bytes that may be read ahead for one connection. */
@@ -27,11 +28,17 @@ export class SpoolSpace {
   disk: Disk | undefined;
   /** All files have the same name, so they are created one at a time. */
   readonly #creations = new SerialQueue();
+  readonly #budget: ConnectionBudget;
+  #fileCount = 0;
   #fileBytes = 0;
   #fileBytesMax = 0;
 
-  constructor(limits: SpoolLimits) {
+  constructor(limits: SpoolLimits, budget = new ConnectionBudget()) {
     this.limits = limits;
+    this.#budget = budget;
+    // A spool keeps its file until it is empty.
+    const count = () => this.#fileCount;
+    budget.track({ count, guaranteed: count, close: () => undefined });
   }
 
   /** The total size of the open files. */
@@ -43,6 +50,9 @@ export class SpoolSpace {
     return this.#creations.run(async () => {
       const { disk } = this;
       if (disk === undefined) throw new Error('the node has not opened its data directory');
+      if (this.#fileCount >= this.#budget.spoolFilesMax) {
+        throw new Error(`its limit of open files allows ${this.#fileCount} temporary files`);
+      }
       const { freeBytes } = await disk.space();
       const share = Math.floor((freeBytes + this.#fileBytes) * FREE_SPACE_SHARE);
       this.#fileBytesMax = Math.min(share, this.limits.spoolsBytesMax);
@@ -55,8 +65,15 @@ export class SpoolSpace {
         await file.close();
         throw error;
       }
+      this.#fileCount += 1;
+      this.#budget.makeRoom();
       return file;
     });
+  }
+
+  closeFile(file: DiskFile): Promise<void> {
+    this.#fileCount -= 1;
+    return file.close();
   }
 
   /** Reserves space in the files. Throws if too little is left. */

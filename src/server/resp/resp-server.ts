@@ -18,6 +18,7 @@ import { freshCounters, type RespCounters } from '../../diagnostics/counters.ts'
 import { Diagnostics } from '../../diagnostics/diagnostics.ts';
 import { SAMPLE_MS } from '../../diagnostics/rate-meter.ts';
 import { type Clock, type Log, type Random, sleep, type Timer } from '../../host/host.ts';
+import { ConnectionBudget } from '../../host/network/connection-budget.ts';
 import type { Store } from '../../node/store.ts';
 import { runnerOf } from '../../routing/script-server-commands.ts';
 import { AdmissionQueue } from '../../server-state/admission-queue.ts';
@@ -66,6 +67,8 @@ export interface RespServerOptions {
   readonly random: Random;
   readonly log: Log;
   readonly limits?: Partial<RespLimits>;
+  /** The open files that all listeners of the process share. */
+  readonly budget?: ConnectionBudget | undefined;
   readonly redirect?: Redirect;
   /** The enabled classes of keyspace events, in normalized form. */
   readonly notifyKeyspaceEvents?: string;
@@ -128,7 +131,7 @@ const SWEEPS_PER_HALF_COMMAND = 4;
 /** Interval between checks for dead nodes; doubled while there are no clients. */
 const DEAD_NODE_POLL_MS = 250;
 
-/** Starts the server. Rejects with PORT_IN_USE, or with BAD_OPTION if the address is not local. */
+/** Starts the server. Rejects with a listenError(). */
 export async function startRespServer(options: RespServerOptions): Promise<RespServer> {
   const server = new ListeningServer(options);
   await server.listen(options.address, options.listen ?? tcpListener(options.log, options.guard));
@@ -182,7 +185,8 @@ class ListeningServer implements RespServer, RespServerInfo {
   /** For each socket from another port, a promise that resolves when it has closed. */
   readonly #adopted = new Set<Promise<void>>();
   #nextId: number;
-  #lingeringRejections = 0;
+  readonly #lingeringRejections = new Set<Socket>();
+  readonly #budget: ConnectionBudget;
   #listening: Listening | undefined;
   #sweepTimer: Timer | undefined;
   readonly #notices: SlotNotices;
@@ -206,7 +210,8 @@ class ListeningServer implements RespServer, RespServerInfo {
     this.isSingleSlot = this.redirect === 'moved';
     this.limits = { ...DEFAULT_RESP_LIMITS, ...options.limits };
     this.admissionQueue = new AdmissionQueue(options.store, options.clock);
-    this.spools = new SpoolSpace(this.limits);
+    this.#budget = options.budget ?? new ConnectionBudget();
+    this.spools = new SpoolSpace(this.limits, this.#budget);
     const { servers } = options.store;
     this.subscriptionLeases = new SubscriptionLeases(this.channels, servers, options);
     this.remoteSubscribers = new RemoteSubscribers(servers, options);
@@ -300,6 +305,10 @@ class ListeningServer implements RespServer, RespServerInfo {
     return this;
   }
 
+  get connectionsMax(): number {
+    return Math.min(this.limits.connectionsMax, this.#budget.redisClientsMax);
+  }
+
   get waiting(): number {
     return this.admissionQueue.size;
   }
@@ -362,6 +371,12 @@ class ListeningServer implements RespServer, RespServerInfo {
   }
 
   async listen(address: Address, listen: Listen): Promise<void> {
+    this.#budget.trackNewcomers(this.#lingeringRejections);
+    this.#budget.track({
+      count: () => this.#connections.size,
+      guaranteed: () => this.connectionsMax,
+      close: (count) => this.#closeNewestConnections(count),
+    });
     this.#listening = await listen(address, (socket) => this.#admit(socket));
     this.#sweepLater();
     this.#sampleRates();
@@ -478,11 +493,20 @@ class ListeningServer implements RespServer, RespServerInfo {
     if (isSentinel) this.#sentinelConnections += 1;
     this.#connections.set(id, connection);
     this.#unused.set(connection, this.clock.monotonicMs());
+    this.#budget.makeRoom();
+  }
+
+  /** Frees files after the limit has fallen below the number of connections. */
+  #closeNewestConnections(count: number): void {
+    for (const [id, connection] of [...this.#connections].slice(-count)) {
+      this.#connections.delete(id);
+      connection.destroy();
+    }
   }
 
   /** Returns whether the limits allow another connection. */
   #makeRoom(isSentinel: boolean): boolean {
-    const { connectionsMax } = this.limits;
+    const { connectionsMax } = this;
     const sentinelsMax = connectionsMax * SENTINEL_CONNECTIONS_SHARE;
     if (isSentinel && this.#sentinelConnections >= sentinelsMax) return false;
     return this.#connections.size < connectionsMax || this.#closeSilentConnection();
@@ -506,14 +530,16 @@ class ListeningServer implements RespServer, RespServerInfo {
 
   #refuse(socket: Socket): void {
     this.counters.connectionsRefused++;
+    this.#budget.refusals++;
     socket.on('error', () => socket.destroy());
-    if (this.#isClosing || this.#lingeringRejections >= LINGERING_REJECTIONS_MAX) {
+    if (this.#isClosing || this.#lingeringRejections.size >= LINGERING_REJECTIONS_MAX) {
       socket.destroy();
       return;
     }
-    this.#lingeringRejections++;
-    socket.on('close', () => this.#lingeringRejections--);
+    this.#lingeringRejections.add(socket);
+    socket.on('close', () => this.#lingeringRejections.delete(socket));
     closeGracefully(socket, TOO_MANY_CLIENTS, this.clock);
+    this.#budget.makeRoom();
   }
 
   #sampleRates(): void {

@@ -73,6 +73,7 @@ export function testServer(
     port: 7001,
     redirect: 'auto',
     limits: DEFAULT_RESP_LIMITS,
+    connectionsMax: DEFAULT_RESP_LIMITS.connectionsMax,
     channels,
     counters: { ...freshCounters(), connectionsAccepted: 1 },
     databases: new DatabaseGate(store, { ...parts, ...host }),

@@ -176,10 +176,10 @@ function serverFields(call: ClientCall, { maxima }: Figures, status: ClusterStat
 }
 
 function clientFields(call: ClientCall, { sets, totals }: Figures): Fields {
-  const { limits, machine } = call.server;
+  const { connectionsMax, machine } = call.server;
   return [
     ['connected_clients', totals.connectedClients],
-    ['maxclients', machine.countProcesses(call) * limits.connectionsMax],
+    ['maxclients', machine.countProcesses(call) * connectionsMax],
     ['blocked_clients', totals.blockedClients],
     ['tracking_clients', totals.trackingClients],
     ['pubsub_clients', totals.subscribedClients],

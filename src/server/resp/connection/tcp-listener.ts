@@ -6,7 +6,7 @@ import { messageOf } from '../../../base/errors.ts';
 import { type Address, joinAddress, splitAddress } from '../../../base/ids.ts';
 import type { Log } from '../../../host/host.ts';
 import { withCheapReads } from '../../../host/network/cheap-sockets.ts';
-import { listenError } from '../../listen-error.ts';
+import { listenError } from '../../../host/network/listen-error.ts';
 
 /** Binds `address`, and calls `accept` with each connection that arrives there. */
 export type Listen = (address: Address, accept: (socket: Socket) => void) => Promise<Listening>;
@@ -29,7 +29,7 @@ export const SOCKET_OPTIONS = {
 
 /**
  * Returns a TCP `Listen` function. `guard` may put TLS in front of the connections. The function
- * rejects with PORT_IN_USE, or with BAD_OPTION if the address is not local to this machine.
+ * rejects with a listenError().
  */
 export function tcpListener(log: Log, guard?: (server: Server) => void): Listen {
   return async (address, accept) => {
