@@ -8,7 +8,6 @@ import { errnoOf } from '../host/disk/node-disk-file.ts';
 import type { Clock, Log, Timer } from '../host/host.ts';
 import { ConnectionBudget } from '../host/network/connection-budget.ts';
 import { RAISE_LIMIT_FIX, readOpenFileLimit } from '../host/open-file-limit.ts';
-import type { ClientLimitView } from '../reports/process-view.ts';
 import { DEFAULT_RESP_LIMITS } from '../sessions/limits.ts';
 
 /** Node.js, the listeners and the log take about 30 files, and up to six threads take 4 each. */
@@ -49,9 +48,10 @@ export interface OpenFilesOptions {
   readLimit?(): number;
 }
 
-export class OpenFiles implements ClientLimitView {
+export class OpenFiles {
   readonly budget = new ConnectionBudget(DEFAULT_RESP_LIMITS.connectionsMax);
   readonly #options: OpenFilesOptions;
+  /** The limit of open files; Infinity if there is none. */
   openFilesMax = Number.POSITIVE_INFINITY;
   #dataFiles = 0;
   #ticks = 0;
@@ -64,10 +64,12 @@ export class OpenFiles implements ClientLimitView {
     this.#options = options;
   }
 
+  /** The value of `maxclients` for this process. */
   get clientsMax(): number {
     return this.budget.redisClientsMax;
   }
 
+  /** Whether a limit of connections has turned clients away in the last minute. */
   get hasRefusedRecently(): boolean {
     return this.#options.clock.monotonicMs() - this.#refusals.atMs < RECENT_MS;
   }
