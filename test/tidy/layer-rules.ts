@@ -246,7 +246,7 @@ export const LAYERS: readonly Layer[] = [
   },
   {
     folder: 'src/client/',
-    may: ['src/base/', 'src/ring/slot.ts'],
+    may: ['src/base/', 'src/host/network/certificate-host.ts', 'src/ring/slot.ts'],
     why: 'it runs in other people’s programs',
   },
   {
