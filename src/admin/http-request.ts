@@ -8,6 +8,7 @@ import { type Login, parseLogin } from '../client/node-url.ts';
 import { openRedisTunnel, type TlsTrust } from '../client/open-socket.ts';
 import { parseTimeoutMs } from '../config/node-setting.ts';
 import { errnoOf } from '../host/disk/node-disk-file.ts';
+import { checkCertificateHost } from '../host/network/certificate-host.ts';
 import { loginFrom } from './login.ts';
 import { NodeError } from './node-refusal.ts';
 import {
@@ -204,7 +205,8 @@ async function chooseTransport(call: NodeRequest, login: Login | undefined) {
   }
   const url = `${origin}${pathname}${search}`;
   if (protocol === 'http:') return { send: request, url, agent: false };
-  const tls = call.tls ?? (await tlsFor(call.url));
+  const trust = call.tls ?? (await tlsFor(call.url));
+  const tls = { ...trust, checkServerIdentity: checkCertificateHost };
   return { send: (await import('node:https')).request, url, agent: false, ...(tls as object) };
 }
 

@@ -9,6 +9,7 @@ import { connect as connectTls } from 'node:tls';
 import { KvorumError, messageOf } from '../base/errors.ts';
 import { type Address, splitAddress } from '../base/ids.ts';
 import { adviseOnTlsFault, tlsFault } from '../base/tls-fault.ts';
+import { checkCertificateHost } from '../host/network/certificate-host.ts';
 
 export interface TlsTrust {
   /**
@@ -111,7 +112,8 @@ function tlsOptionsFor(host: string, { ca, cert, key }: TlsTrust) {
   const own = { cert: cert && Buffer.from(cert), key: key && Buffer.from(key) };
   // An intermediate authority is trusted without its root.
   const trust = { ca: ca && Buffer.from(ca), allowPartialTrustChain: ca !== undefined };
-  return { ...own, ...trust, servername: isIP(host) === 0 ? host : undefined };
+  const servername = isIP(host) === 0 ? host : undefined;
+  return { ...own, ...trust, servername, checkServerIdentity: checkCertificateHost };
 }
 
 export function connectionError(address: Address, cause: Error): KvorumError {

@@ -9,6 +9,7 @@ import { NodeHttpHandler } from '@smithy/node-http-handler';
 import { badOption, messageOf } from '../../base/errors.ts';
 import { NOT_TLS, tlsFault } from '../../base/tls-fault.ts';
 import { errnoOf } from '../../host/disk/node-disk-file.ts';
+import { checkCertificateHost } from '../../host/network/certificate-host.ts';
 
 type Handle = NodeHttpHandler['handle'];
 type Response = Awaited<ReturnType<Handle>>['response'];
@@ -35,7 +36,7 @@ export class S3Connections extends NodeHttpHandler {
       const options = { keepAlive: true, timeout: timeoutMs, proxyEnv };
       return {
         httpAgent: new Agent(options),
-        httpsAgent: new TlsAgent({ ...options, ca }),
+        httpsAgent: new TlsAgent({ ...options, ca, checkServerIdentity: checkCertificateHost }),
         connectionTimeout: timeoutMs,
         socketTimeout: timeoutMs,
       };

@@ -13,7 +13,6 @@
 import type { Server, Socket } from 'node:net';
 import {
   type ConnectionOptions,
-  checkServerIdentity,
   createSecureContext,
   type SecureContext,
   TLSSocket,
@@ -25,6 +24,7 @@ import { tlsFault } from '../../base/tls-fault.ts';
 import { utf16Form } from '../../base/utf16.ts';
 import type { Clock, Log } from '../host.ts';
 import { LiveFiles } from '../live-files.ts';
+import { checkCertificateHost } from './certificate-host.ts';
 import type { PeerSecurity } from './peer-security.ts';
 import {
   type Credentials,
@@ -165,7 +165,7 @@ export class NodeSecurity implements PeerSecurity {
   findHostMismatch(host: string | undefined): string | undefined {
     const certificate = this.#files.credentials?.content.certificate;
     if (host === undefined || certificate === undefined) return undefined;
-    if (checkServerIdentity(host, certificate.toLegacyObject()) === undefined) return undefined;
+    if (checkCertificateHost(host, certificate.toLegacyObject()) === undefined) return undefined;
     const names = escapeControls(certificate.subjectAltName ?? certificate.subject ?? 'no name');
     return `is for ${names}, not for the address ${host}`;
   }
@@ -244,7 +244,11 @@ export class NodeSecurity implements PeerSecurity {
     const { cert, key, ca } = credentials.content;
     this.#context ??= createSecureContext({ cert, key, ca, minVersion: 'TLSv1.3' });
     const isChecked = ca !== undefined || secrets === undefined;
-    return { secureContext: this.#context, rejectUnauthorized: isChecked };
+    return {
+      secureContext: this.#context,
+      rejectUnauthorized: isChecked,
+      checkServerIdentity: checkCertificateHost,
+    };
   }
 
   refusalOf(socket: Socket, caller: Address): string | undefined {
@@ -252,7 +256,7 @@ export class NodeSecurity implements PeerSecurity {
     const fault = findCertificateFault(socket);
     if (fault !== undefined) return fault;
     const certificate = (socket as TLSSocket).getPeerCertificate();
-    return checkServerIdentity(splitAddress(caller).host, certificate)?.message;
+    return checkCertificateHost(splitAddress(caller).host, certificate)?.message;
   }
 
   close(): void {
