@@ -178,7 +178,7 @@ export class OutgoingConnection {
   #dial(isPlain = false): Socket {
     const { peer, names, security } = this.#options;
     const address = { ...splitAddress(peer), lookup: names.lookup, timeout: CONNECT_TIMEOUT_MS };
-    const tls = isPlain ? undefined : security.dialOptions();
+    const tls = isPlain ? undefined : security.dialOptions(peer);
     const socket = tls === undefined ? connect(address) : tlsConnect({ ...address, ...tls });
     this.#step = 'connect';
     const lost = (why: string, error?: unknown) => {
