@@ -69,6 +69,7 @@ import {
   authenticatesPeers,
   parseSecuritySettings,
   rejectUnauthenticatedTls,
+  withClientHost,
   withPeerDemands,
 } from './security-config.ts';
 import {
@@ -306,9 +307,8 @@ function ownConfig(
   const isJoining = shared.join.length > 0 && !shared.isListed;
   const member = isJoining ? advertisedMember(own, advertised) : own;
   const hasPeers = shared.topology.members.length > 1 || isJoining;
-  const security = hasPeers
-    ? withPeerDemands(shared.security, member.peerAddress)
-    : shared.security;
+  const forClients = withClientHost(shared.security, member.clientAddress);
+  const security = hasPeers ? withPeerDemands(forClients, member.peerAddress) : forClients;
   const config = {
     ...shared,
     topology: isJoining ? { ...shared.topology, members: [member] } : shared.topology,

@@ -52,6 +52,13 @@ export function withPeerDemands(settings: TlsSettings, peerAddress: Address): Tl
   return { ...settings, tls: { ...tls, usages, peerHost: splitAddress(peerAddress).host } };
 }
 
+/** Returns the settings with the host for which clients verify the certificate. */
+export function withClientHost(settings: TlsSettings, clientAddress: Address): TlsSettings {
+  const { tls } = settings;
+  if (tls === undefined) return settings;
+  return { ...settings, tls: { ...tls, clientHost: splitAddress(clientAddress).host } };
+}
+
 /** Returns whether other nodes must authenticate. */
 export function authenticatesPeers({ tls, isTlsRequired, secret }: TlsSettings): boolean {
   return secret !== undefined || (isTlsRequired && tls?.ca !== undefined);

@@ -6,19 +6,21 @@ import { join } from 'node:path';
 import { KvorumError } from '../base/errors.ts';
 import { parseProcessDirectory } from '../config/process-config.ts';
 import { SAVED_USERS_NAME } from '../config/saved-users.ts';
-import { LOCK_NAME_PREFIX } from '../host/disk/node-disk.ts';
+import { LOCK_FILE_NAME, LOCK_NAME_PREFIX } from '../host/disk/node-disk.ts';
 import { diskError } from '../host/disk/node-disk-file.ts';
 import type { Disk } from '../host/host.ts';
 import { temporaryNameOf } from '../storage/files/whole-file.ts';
 import { isNodeFile, isStoredData } from '../storage/open-engine.ts';
 import { BACKUP_HISTORY_NAME } from './backup-history-file.ts';
 import { DEFAULT_PORTS_NAME } from './default-ports-file.ts';
+import { RETIRED_SECRETS_NAME } from './retired-secrets-file.ts';
 
 /** Maps the name of each text file to the way in which the file begins. */
 const TEXT_SIGNATURES = new Map([
   [SAVED_USERS_NAME, /^\{"format":/],
   [BACKUP_HISTORY_NAME, /^\[[{\]]/],
   [DEFAULT_PORTS_NAME, /^\s*(open|closed)/],
+  [RETIRED_SECRETS_NAME, /^[0-9a-f]+$/],
 ]);
 const BINARY_SIGNATURE = /^KV[A-Z]{2}/;
 /** A crash can leave a file empty, or filled with zeros. */
@@ -29,6 +31,11 @@ const SIGNATURE_BYTES = 16;
 export function isNodeEntry(name: string): boolean {
   if (findSignature(name) !== undefined) return true;
   return name.startsWith(LOCK_NAME_PREFIX) || parseProcessDirectory(name) !== undefined;
+}
+
+/** Whether a node cannot start unless it may open this entry. */
+export function isNeededNodeEntry(name: string): boolean {
+  return isNodeEntry(name) && (name === LOCK_FILE_NAME || !name.startsWith(LOCK_NAME_PREFIX));
 }
 
 /**

@@ -2,6 +2,7 @@
 // prints the resulting settings. Without --node-id it checks every member in the file.
 
 import type { Command } from 'commander';
+import { badOption, type KvorumError } from '../../base/errors.ts';
 import {
   mergesOf,
   type NodeConfig,
@@ -13,8 +14,9 @@ import { addSettingFlags, type Setting } from '../../config/node-setting.ts';
 import { listWantedProcesses, processConfigs } from '../../config/process-config.ts';
 import { checkMergeFunctionsAlone, formatCheckResult } from '../../daemon/merge-candidates.ts';
 import { createAccessControl } from '../../daemon/node-access.ts';
-import { type NodeSecurity, openSecurity } from '../../host/network/security.ts';
-import { tlsFileError } from '../../host/network/tls-files.ts';
+import { type Defect, findDefects } from '../../host/network/certificate-defects.ts';
+import { openSecurity } from '../../host/network/security.ts';
+import { readCredentials } from '../../host/network/tls-files.ts';
 import { nodeClock } from '../../host/node-clock.ts';
 import { silentLog } from '../../host/node-log.ts';
 import { PlacedTopology } from '../../topology/placed-topology.ts';
@@ -115,28 +117,33 @@ async function checkFiles(configs: readonly [NodeConfig, ...NodeConfig[]]): Prom
   const parts = { clock: nodeClock(), log: silentLog };
   const opened = await openSecurity(configs[0].security, parts);
   opened.close();
-  checkCertificateHost(opened, configs);
+  await checkCertificate(configs);
   const access = await createAccessControl(configs[0], { ...parts, running: () => undefined });
   for (const config of configs) refuseOpenClients(config, access.initialAccount.mayAll);
 }
 
 /**
- * Throws BAD_OPTION if the certificate fits none of the nodes. One node is enough, because each
- * machine may have its own certificate under the same path.
+ * Rejects with BAD_OPTION if the certificate works for none of the nodes. One node is enough,
+ * because each machine may have its own certificate under the same path.
  */
-function checkCertificateHost(
-  opened: NodeSecurity,
-  configs: readonly [NodeConfig, ...NodeConfig[]],
-): void {
+async function checkCertificate(configs: readonly [NodeConfig, ...NodeConfig[]]): Promise<void> {
   const { tls, isTlsRequired } = configs[0].security;
   if (tls === undefined) return;
-  const faults = configs.flatMap(({ member, security }) => {
-    const mismatch = opened.findHostMismatch(security.tls?.peerHost);
-    if (mismatch === undefined) return [];
-    const fix =
-      'Other nodes reject it. Issue a certificate that has this address as a subjectAltName.';
-    return tlsFileError(tls.cert, `${mismatch} of ${member.name}`, fix);
-  });
+  const credentials = await readCredentials(tls, Date.now());
+  const faults: KvorumError[] = [];
+  const notes = new Set<string>();
+  for (const { member, security } of configs) {
+    const defects = await findDefects(credentials, security.tls ?? tls);
+    // Clients may reach a node by another name than the one that it advertises.
+    const fault = defects.find(({ kind }) => kind !== 'client-host');
+    if (fault !== undefined) faults.push(describeDefect(fault, member.name));
+    if (defects[0] !== undefined) notes.add(describeDefect(defects[0], member.name).message);
+  }
   if (isTlsRequired && faults.length === configs.length) throw faults[0];
-  for (const { message } of faults) printNote(`note: ${message}`);
+  for (const note of notes) printNote(`note: ${note}`);
+}
+
+function describeDefect({ kind, error }: Defect, node: string): KvorumError {
+  const isOfNode = kind === 'peer-host' || kind === 'client-host';
+  return isOfNode ? badOption(`${error.message} of ${node}`, error.fix) : error;
 }

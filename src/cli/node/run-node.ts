@@ -11,6 +11,7 @@ import type { NodeConfig } from '../../config/node-config.ts';
 import type { ProcessPlace } from '../../config/process-config.ts';
 import { type DevHooks, NodeProcess } from '../../daemon/node-process.ts';
 import { SupervisorLink } from '../../daemon/processes/supervisor-link.ts';
+import { openRetiredSecrets } from '../../daemon/retired-secrets-file.ts';
 import { fitCommandsToMemory } from '../../datatypes/command-memory.ts';
 import { governMainHeap } from '../../host/heap-governor.ts';
 import { openSecurity } from '../../host/network/security.ts';
@@ -33,7 +34,8 @@ export async function runNode(
   fitCommandsToMemory(config.storage.memoryBytes ?? Number.POSITIVE_INFINITY);
   const log = openProcessLog(config);
   const link = place && new SupervisorLink(place, { name: config.member.name, log });
-  const security = await openSecurity(config.security, { clock: nodeClock(), log });
+  const retiredSecrets = await openRetiredSecrets(config.dataDirectory, log);
+  const security = await openSecurity(config.security, { clock: nodeClock(), log, retiredSecrets });
   const stopped = untilStopped(log, options.stopsWithParent, link?.stopDue);
   let isAnnounced = false;
   try {

@@ -10,9 +10,9 @@ export interface PeerSecurity {
   /** Returns the secrets for a new connection, and whether the peer must authenticate. */
   proofs(): Pick<GreetingOptions, 'secrets' | 'mustProve'>;
   /**
-   * Returns the TLS options for outgoing connections, or undefined if this node does not use TLS.
+   * Returns the TLS options for a connection to a peer, or undefined if this node does not use TLS.
    */
-  dialOptions(): ConnectionOptions | undefined;
+  dialOptions(peer: Address): ConnectionOptions | undefined;
   /** Whether this node falls back to plaintext for a peer that does not support TLS. */
   readonly mayBePlain: boolean;
   /** Adds TLS termination between a server's incoming connections and its listener. */

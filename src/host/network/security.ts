@@ -18,22 +18,16 @@ import {
   TLSSocket,
   type TlsOptions,
 } from 'node:tls';
-import { escapeControls } from '../../base/byte-text.ts';
 import { type Address, joinAddress, splitAddress } from '../../base/ids.ts';
 import { tlsFault } from '../../base/tls-fault.ts';
-import { utf16Form } from '../../base/utf16.ts';
 import type { Clock, Log } from '../host.ts';
 import { LiveFiles } from '../live-files.ts';
+import { findHostMismatch } from './certificate-defects.ts';
 import { checkCertificateHost } from './certificate-host.ts';
+import { CertificateRenewal } from './certificate-renewal.ts';
+import { type RetiredSecrets, readSecrets, type Secrets } from './cluster-secrets.ts';
 import type { PeerSecurity } from './peer-security.ts';
-import {
-  type Credentials,
-  readCredentials,
-  readTlsFile,
-  type TlsPath,
-  type TlsPaths,
-  tlsFileError,
-} from './tls-files.ts';
+import { type Credentials, readCredentials, type TlsPath, type TlsPaths } from './tls-files.ts';
 import { addTlsListener } from './tls-listener.ts';
 
 export interface SecurityOptions {
@@ -51,6 +45,7 @@ interface Dependencies {
   readonly clock: Clock;
   readonly log: Log;
   readonly lookMs?: number;
+  readonly retiredSecrets?: RetiredSecrets;
 }
 
 /**
@@ -63,11 +58,14 @@ export async function openSecurity(
   const { tls, secret } = options;
   let security: NodeSecurity | undefined;
   const onLook = () => security?.logWarnings();
+  const renewal = tls && new CertificateRenewal(tls);
   const credentials =
-    tls &&
+    renewal &&
     (await LiveFiles.open({
       name: 'certificate',
-      read: (known?: Credentials) => readCredentials(tls, parts.clock.wallMs(), known),
+      read: (known?: Credentials) => {
+        return renewal.admit(readCredentials(tls, parts.clock.wallMs(), known), known);
+      },
       onLook,
       ...parts,
     }));
@@ -75,11 +73,11 @@ export async function openSecurity(
     secret &&
     (await LiveFiles.open({
       name: 'cluster secret',
-      read: (known?: Secrets) => readSecrets(secret, known),
+      read: (known?: Secrets) => readSecrets(secret, parts.retiredSecrets, known),
       onLook,
       ...parts,
     }));
-  security = new NodeSecurity(options, parts, { credentials, secrets });
+  security = new NodeSecurity(options, parts, { credentials, renewal, secrets });
   security.logWarnings();
   return security;
 }
@@ -97,6 +95,7 @@ export interface ClientPort {
 
 interface Files {
   readonly credentials: LiveFiles<Credentials> | undefined;
+  readonly renewal: CertificateRenewal | undefined;
   readonly secrets: LiveFiles<Secrets> | undefined;
 }
 
@@ -133,11 +132,19 @@ export class NodeSecurity implements PeerSecurity {
   }
 
   /**
-   * The time at which the certificate expires, in milliseconds since 1970; undefined without a
-   * certificate.
+   * The time at which the certificate or the authority that it needs expires, in milliseconds since
+   * 1970; undefined without a certificate.
    */
   get certificateEndsMs(): number | undefined {
     return this.#files.credentials?.content.endsMs;
+  }
+
+  /**
+   * Why the node refuses the certificate or secret on disk, and still uses the previous files;
+   * undefined if it uses the files on disk.
+   */
+  get renewalFault(): string | undefined {
+    return this.#files.credentials?.fault ?? this.#files.secrets?.fault;
   }
 
   /** Returns operator warnings about certificates and secrets, such as an upcoming expiry. */
@@ -147,27 +154,21 @@ export class NodeSecurity implements PeerSecurity {
     const warnings = faults.map((why) => `it still uses the previous files, because ${why}`);
     if (secrets !== undefined && this.#options.isOpen) warnings.push(OPEN_CLUSTER_WARNING);
     if (credentials === undefined) return warnings;
-    const mismatch = this.findHostMismatch(this.#options.tls?.peerHost);
+    const { certificate, chain, firstToEnd, endsMs } = credentials.content;
+    const mismatch = findHostMismatch(certificate, this.#options.tls?.peerHost);
     if (mismatch !== undefined) {
       warnings.push(
         `its certificate ${mismatch}, so other nodes reject it: issue a new certificate`,
       );
     }
-    const { certificate, endsMs } = credentials.content;
     const leftMs = endsMs - this.#clock.wallMs();
-    const lifeMs = endsMs - Date.parse(certificate.validFrom);
+    const lifeMs = endsMs - Date.parse(firstToEnd.validFrom);
     if (leftMs > Math.min(MS_LEFT, lifeMs * SHARE_LEFT)) return warnings;
     const verb = leftMs > 0 ? 'expires' : 'expired';
-    return [`its certificate ${verb} on ${certificate.validTo}: renew it`, ...warnings];
-  }
-
-  /** Describes the certificate if a node that connects to `host` would reject its names. */
-  findHostMismatch(host: string | undefined): string | undefined {
-    const certificate = this.#files.credentials?.content.certificate;
-    if (host === undefined || certificate === undefined) return undefined;
-    if (checkCertificateHost(host, certificate.toLegacyObject()) === undefined) return undefined;
-    const names = escapeControls(certificate.subjectAltName ?? certificate.subject ?? 'no name');
-    return `is for ${names}, not for the address ${host}`;
+    const what = chain.includes(firstToEnd)
+      ? 'its certificate'
+      : 'the authority of its certificate';
+    return [`${what} ${verb} on ${firstToEnd.validTo}: renew it`, ...warnings];
   }
 
   /** Logs each warning when it begins to apply. */
@@ -218,7 +219,7 @@ export class NodeSecurity implements PeerSecurity {
   }
 
   guard(server: Server): void {
-    const { credentials } = this.#files;
+    const { credentials, renewal } = this.#files;
     if (credentials === undefined) return;
     addTlsListener(server, {
       credentials,
@@ -228,6 +229,7 @@ export class NodeSecurity implements PeerSecurity {
         minVersion: 'TLSv1.3',
         requestCert: this.#usesMutualTls,
         rejectUnauthorized: false,
+        SNICallback: (name, use) => use(null, renewal?.selectContext(name)),
       },
       plainRefusal: this.mayBePlain ? undefined : '',
       onRefused: (from, why) => this.#log.warn('connection-refused', { from, why }),
@@ -238,9 +240,10 @@ export class NodeSecurity implements PeerSecurity {
     return { secrets: this.#files.secrets?.content.all ?? [], mustProve: !this.#options.isOpen };
   }
 
-  dialOptions(): ConnectionOptions | undefined {
-    const { credentials, secrets } = this.#files;
+  dialOptions(peer: Address): ConnectionOptions | undefined {
+    const { credentials, renewal, secrets } = this.#files;
     if (credentials === undefined) return undefined;
+    renewal?.addPeer(peer);
     const { cert, key, ca } = credentials.content;
     this.#context ??= createSecureContext({ cert, key, ca, minVersion: 'TLSv1.3' });
     const isChecked = ca !== undefined || secrets === undefined;
@@ -277,34 +280,4 @@ function findCertificateFault(socket: Socket): string | undefined {
   if (socket.authorized) return undefined;
   const code = String(socket.authorizationError);
   return tlsFault(code) ?? `its certificate cannot be verified: ${code}`;
-}
-
-interface Secrets {
-  readonly text: string;
-  /** The secrets as HMAC keys. This node authenticates itself with the first key. */
-  readonly all: readonly Buffer[];
-}
-
-/**
- * Minimum length of a secret: the output of `openssl rand -hex 16`. A shorter secret could be
- * brute-forced from a captured proof.
- */
-const SECRET_LENGTH_MIN = 32;
-
-/**
- * Reads the secrets, one per line. The additional secrets are accepted so that the first secret can
- * be rotated.
- */
-async function readSecrets(file: TlsPath, known?: Secrets): Promise<Secrets> {
-  const bytes = await readTlsFile(file);
-  const text = new TextDecoder(utf16Form(bytes)).decode(bytes);
-  if (text === known?.text) return known;
-  const lines = text.split('\n').map((line) => line.trim());
-  const secrets = lines.filter((line) => line !== '');
-  const fix = `Generate one secret for all nodes: openssl rand -hex 32 > ${file.path}`;
-  if (secrets.length === 0) throw tlsFileError(file, 'is empty', fix);
-  if (secrets.some(({ length }) => length < SECRET_LENGTH_MIN)) {
-    throw tlsFileError(file, `contains a secret shorter than ${SECRET_LENGTH_MIN} characters`, fix);
-  }
-  return { text, all: secrets.map((secret) => Buffer.from(secret)) };
 }

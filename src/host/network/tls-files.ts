@@ -29,6 +29,8 @@ export interface TlsPaths {
   readonly usages?: readonly KeyUsage[];
   /** The host at which other nodes connect, and for which they verify the certificate. */
   readonly peerHost?: string;
+  /** The host that the node advertises to clients. */
+  readonly clientHost?: string;
 }
 
 /** The object identifiers of the extended key usages of TLS (RFC 5280, 4.2.1.12). */
@@ -44,8 +46,13 @@ export interface Credentials {
   readonly ca: Buffer | undefined;
   readonly clientCa: Buffer | undefined;
   readonly certificate: X509Certificate;
-  /** The earliest expiry time of any certificate in the chain, in milliseconds since 1970. */
+  readonly chain: Chain;
+  /** The certificate that expires first, of the chain and the authority that it needs. */
+  readonly firstToEnd: X509Certificate;
+  /** The expiry time of `firstToEnd`, in milliseconds since 1970. */
   readonly endsMs: number;
+  /** A file whose last PEM block has no end, as after an interrupted copy. */
+  readonly incompleteFile: TlsPath | undefined;
 }
 
 /**
@@ -57,12 +64,14 @@ export async function readCredentials(
   nowMs: number,
   known?: Credentials,
 ): Promise<Credentials> {
-  const [cert, key, ca, clientCa] = await Promise.all([
+  const [cert, key, forPeers, forClients] = await Promise.all([
     readTlsFile(paths.cert),
     readTlsFile(paths.key),
-    paths.ca && readAuthorities(paths.ca),
-    paths.clientCa && readAuthorities(paths.clientCa),
+    paths.ca && readAuthorityFile(paths.ca),
+    paths.clientCa && readAuthorityFile(paths.clientCa),
   ]);
+  const ca = forPeers?.anchors;
+  const clientCa = forClients?.anchors;
   const hasSameAuthorities = isSame(known?.ca, ca) && isSame(known?.clientCa, clientCa);
   if (known?.cert.equals(cert) && known.key.equals(key) && hasSameAuthorities) return known;
   const chain = parseCertificates(cert, paths.cert);
@@ -70,7 +79,10 @@ export async function readCredentials(
   checkKey(chain, parsePrivateKey(key, paths.key), paths);
   checkOrder(chain, paths.cert);
   for (const each of chain) checkValidityPeriod(each, paths.cert, nowMs);
-  for (const usage of paths.usages ?? []) checkKeyUsage(chain, usage, paths.cert);
+  for (const usage of paths.usages ?? []) {
+    const fault = findUsageFault(chain, usage, paths.cert);
+    if (fault !== undefined) throw fault;
+  }
   try {
     createSecureContext({ cert, key, ca });
   } catch (error) {
@@ -82,8 +94,29 @@ export async function readCredentials(
       error,
     );
   }
-  const endsMs = Math.min(...chain.map(({ validTo }) => Date.parse(validTo)));
-  return { cert, key, ca, clientCa, certificate, endsMs };
+  const firstToEnd = findFirstToEnd(chain, forPeers?.certificates ?? []);
+  const files = [{ file: paths.cert, bytes: cert }, forPeers, forClients];
+  const incompleteFile = files.find((each) => each && isIncomplete(each.bytes))?.file;
+  const details = { certificate, chain, firstToEnd, endsMs: endOf(firstToEnd), incompleteFile };
+  return { cert, key, ca, clientCa, ...details };
+}
+
+/** Of several authorities that have signed the chain, the one that lasts longest counts. */
+function findFirstToEnd(chain: Chain, authorities: readonly X509Certificate[]): X509Certificate {
+  const issuers = authorities.filter((authority) => {
+    return chain.some((each) => each.checkIssued(authority) && each.verify(authority.publicKey));
+  });
+  const needed = issuers.sort((a, b) => endOf(b) - endOf(a)).slice(0, 1);
+  return [...chain, ...needed].reduce((first, each) => (endOf(each) < endOf(first) ? each : first));
+}
+
+function endOf({ validTo }: X509Certificate): number {
+  return Date.parse(validTo);
+}
+
+function isIncomplete(pem: Buffer): boolean {
+  const lastBlock = pem.toString('latin1').split('-----BEGIN ').at(-1) ?? '';
+  return !/-----END [^-]+-----/.test(lastBlock);
 }
 
 /**
@@ -91,8 +124,14 @@ export async function readCredentials(
  * intermediate without its root. Rejects with BAD_OPTION if the file is invalid.
  */
 export async function readAuthorities(file: TlsPath): Promise<Buffer> {
-  const authorities = parseCertificates(await readTlsFile(file), file);
-  return Buffer.from(authorities.map(formatTrustAnchor).join(''));
+  return (await readAuthorityFile(file)).anchors;
+}
+
+async function readAuthorityFile(file: TlsPath) {
+  const bytes = await readTlsFile(file);
+  const certificates = parseCertificates(bytes, file);
+  const anchors = Buffer.from(certificates.map(formatTrustAnchor).join(''));
+  return { file, bytes, certificates, anchors };
 }
 
 /** The DER that `openssl x509 -addtrust serverAuth -addtrust clientAuth` appends. */
@@ -204,12 +243,16 @@ const USAGE_FIXES: Readonly<Record<KeyUsage, string>> = {
 };
 
 /** A certificate without the extension for extended key usages may be used for any purpose. */
-function checkKeyUsage(chain: Chain, usage: KeyUsage, file: TlsPath): void {
+export function findUsageFault(
+  chain: Chain,
+  usage: KeyUsage,
+  file: TlsPath,
+): KvorumError | undefined {
   const unfit = chain.find(({ keyUsage }) => keyUsage?.includes(KEY_USAGES[usage]) === false);
-  if (unfit === undefined) return;
+  if (unfit === undefined) return undefined;
   const name = commonNameOf(unfit.subject) || 'the certificate';
   const why = `would be rejected by other nodes: ${name} lacks the extended key usage ${usage}`;
-  throw tlsFileError(file, why, USAGE_FIXES[usage]);
+  return tlsFileError(file, why, USAGE_FIXES[usage]);
 }
 
 function checkValidityPeriod(certificate: X509Certificate, file: TlsPath, nowMs: number): void {
