@@ -25,6 +25,7 @@ class Cluster {
   hasMajority = true;
   /** The value of KVORUM_PASSWORD. */
   password: string | undefined;
+  passwordFile: string | undefined;
   readonly #directory = mkdtempSync(join(tmpdir(), 'kvorum-users-'));
   readonly #nodes = new Map<string, AccessControl>();
   #records: readonly UserRecord[] = [];
@@ -42,7 +43,11 @@ class Cluster {
     writeFileSync(this.path('users.acl'), lines);
     mkdirSync(this.path(name), { recursive: true });
     const config = {
-      users: { aclFile: this.path('users.acl'), password: this.password },
+      users: {
+        aclFile: this.path('users.acl'),
+        password: this.password,
+        passwordFile: this.passwordFile,
+      },
       dataDirectory: this.path(name),
       ...{ clientBind: `${host}:1`, httpBind: `${host}:2`, peerBind: '127.0.0.1:3', security: {} },
     } as NodeConfig;
@@ -55,6 +60,12 @@ class Cluster {
     access.follow(this.#records);
     await access.publishSettings();
     return access;
+  }
+
+  /** Writes the password file, which all nodes share. */
+  writePassword(password: string): void {
+    this.passwordFile = this.path('password');
+    writeFileSync(this.passwordFile, password);
   }
 
   readonly #changeUsers: Node['members']['changeUsers'] = async (
@@ -190,4 +201,45 @@ test('removing a password removes each of its hashes', async (t) => {
   const n1 = await new Cluster(t).start('n1', `user app on >one ${hashed('one')} ${hashed('two')}`);
   await n1.setUser('app', ['<one']);
   deepEqual(n1.findUser('app')?.secrets, [tokenHash('two')]);
+});
+
+async function listLogins(access: AccessControl): Promise<string[]> {
+  const { secrets = [] } = access.findUser('default') ?? {};
+  const logins = [];
+  for (const password of ['old', 'new', 'third']) {
+    if (await access.passwords.findMatchingSecret(password, secrets)) logins.push(password);
+  }
+  return logins;
+}
+
+for (const step of ['ACL LOAD', 'a restart']) {
+  test(`an outdated password file undoes no rotation that has ended with ${step}`, async (t) => {
+    const cluster = new Cluster(t);
+    cluster.writePassword('old');
+    let n1 = await cluster.start('n1', '');
+    await n1.setUser('default', ['>new']);
+    await n1.setUser('default', ['<old']);
+    cluster.writePassword('new');
+    await (step === 'ACL LOAD' ? n1.reload() : cluster.start('n1', ''));
+
+    cluster.writePassword('old');
+    await cluster.start('n1', 'user app on');
+    n1 = await cluster.start('n1', '');
+    await rejects(n1.reload(), /has a password that a rotation has retired/);
+    deepEqual(await listLogins(n1), ['new']);
+
+    await n1.setUser('default', ['>old']);
+    await n1.reload();
+    deepEqual(await listLogins(n1), ['old']);
+  });
+}
+
+test('a password that only the file has changed is restored with the file', async (t) => {
+  const cluster = new Cluster(t);
+  cluster.writePassword('old');
+  await (await cluster.start('n1', '')).setUser('default', ['>new']);
+  for (const password of ['third', 'old']) {
+    cluster.writePassword(password);
+    deepEqual(await listLogins(await cluster.start('n1', '')), [password]);
+  }
 });

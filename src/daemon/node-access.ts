@@ -3,22 +3,29 @@
 
 import { existsSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { DEFAULT_USER, type UserRecord } from '../access/user.ts';
+import { DEFAULT_USER, type User, type UserRecord } from '../access/user.ts';
 import { AccessControl } from '../auth/access-control.ts';
 import { Passwords } from '../auth/passwords.ts';
 import { settingsAtStart } from '../auth/user-settings.ts';
-import { printable } from '../base/byte-text.ts';
-import { KvorumError, messageOf } from '../base/errors.ts';
+import { printable, toByteString } from '../base/byte-text.ts';
+import { badOption, KvorumError, messageOf } from '../base/errors.ts';
 import { readConfiguredUsers } from '../config/configured-users.ts';
 import { type NodeConfig, refuseOpenClients } from '../config/node-config.ts';
-import { readSavedUsers } from '../config/saved-users.ts';
+import { readSavedUsers, type SavedUsers } from '../config/saved-users.ts';
+import { readPassword } from '../config/user-sources.ts';
 import { openNodeDisk } from '../host/disk/node-disk.ts';
 import type { Clock, Log } from '../host/host.ts';
 import type { Node } from '../node/node.ts';
 import { CATALOG } from '../server/resp/command-table.ts';
 import { readIdentity } from '../storage/open-engine.ts';
 import { decodeTopology } from '../topology/topology-codec.ts';
+import { findRecordedHashes, RetiredPasswords } from './retired-passwords.ts';
 import { UserFiles, type UserFilesParts } from './user-files.ts';
+
+const RETIRED = 'has a password that a rotation has retired';
+const RETIRED_FIX =
+  'Write the current password into it. To return to the retired password, first add it with ' +
+  'ACL SETUSER.';
 
 interface Dependencies extends Pick<UserFilesParts, 'link' | 'servers'> {
   readonly clock: Clock;
@@ -52,7 +59,7 @@ export async function openAccessControl(
 interface StoredUsers {
   readonly decided: readonly UserRecord[];
   /** The users from the settings, as the node last read them. */
-  readonly saved?: readonly UserRecord[] | undefined;
+  readonly saved?: SavedUsers | undefined;
 }
 
 /** Creates the access control without reading a data directory. Rejects with BAD_OPTION. */
@@ -64,27 +71,65 @@ export async function createAccessControl(
   const passwords = new Passwords();
   const { clock, log, running } = parts;
   const created = Promise.withResolvers<AccessControl>();
+  const retired = new RetiredPasswords({
+    configured: findRecordedHashes(saved?.users ?? []),
+    retired: saved?.retired ?? [],
+  });
+  const { passwordFile } = config.users;
+  const correct = (users: readonly User[], accepted: readonly string[]) => {
+    return passwordFile === undefined ? undefined : retired.correct(users, accepted);
+  };
+  const listAccepted = () => access.findUser(DEFAULT_USER)?.secrets ?? [];
   const source = new UserFiles(config, {
     ...parts,
     passwords,
+    retired,
+    onLoad(users) {
+      const isOutdated = correct(users, listAccepted()) !== undefined;
+      if (isOutdated) throw badOption(`${passwordFile} ${RETIRED}`, RETIRED_FIX);
+      retired.observeLoad(users, listAccepted());
+    },
     async adopt(users) {
       const access = await created.promise;
+      retired.observeLoad(users, listAccepted());
       // A node that is still opening saves its settings in applyUserSettings().
       if (access.adopt(users) && running() !== undefined) await access.publishSettings();
     },
   });
-  const users = await readConfiguredUsers(config.users, passwords, [...(saved ?? []), ...decided]);
-  const access = new AccessControl({
+  const known = [...(saved?.users ?? []), ...decided, retired.record];
+  const read = await readConfiguredUsers(config.users, passwords, known);
+  const accepted = findRecordedHashes(decided);
+  const corrected = correct(read, accepted);
+  if (corrected !== undefined) {
+    log.warn('password file not applied', { why: `${passwordFile} ${RETIRED}`, fix: RETIRED_FIX });
+  }
+  const users = corrected ?? read;
+  retired.observeStart(users, accepted);
+  const password = toByteString(readPassword(config.users) ?? '');
+  const matchesFile = async (hashes: readonly string[]) => {
+    return (await passwords.findMatchingSecret(password, hashes)) !== undefined;
+  };
+  const access: AccessControl = new AccessControl({
     catalog: CATALOG,
     passwords,
     clock,
     log,
-    settings: settingsAtStart(users, saved),
+    settings: settingsAtStart(users, saved?.users),
     source,
     async changeUsers(change) {
       const node = running();
-      if (node !== undefined) return await node.members.changeUsers(change);
-      throw new KvorumError('UNREACHABLE', 'this node is starting', 'Try again in a second.');
+      if (node === undefined) {
+        throw new KvorumError('UNREACHABLE', 'this node is starting', 'Try again in a second.');
+      }
+      let before: readonly UserRecord[] = [];
+      const outcome = await node.members.changeUsers((records) => {
+        before = records;
+        return change(records);
+      });
+      if (outcome.kind === 'decided') {
+        await retired.observePublication(findRecordedHashes(before), matchesFile);
+      }
+      return outcome;
     },
   });
   access.follow(decided);

@@ -25,6 +25,7 @@ import { type InputFile, isInputStream } from '../host/input-files.ts';
 import type { Peer, ServerLink } from '../node/store.ts';
 import { TopicCall } from '../protocol/calls/topic-call.ts';
 import type { SupervisorLink } from './processes/supervisor-link.ts';
+import type { RetiredPasswords } from './retired-passwords.ts';
 
 export const USER_FILES_CALL = new TopicCall<Topics>('user-files');
 /** The time that a node has to load the files. It grows with the users, because hashing is slow. */
@@ -34,6 +35,9 @@ const LOAD_MS_PER_USER = 1_000;
 export interface UserFilesParts {
   readonly log: Log;
   readonly passwords: Passwords;
+  readonly retired: RetiredPasswords;
+  /** Called with the users that ACL LOAD has read on this node. Throws BAD_OPTION to refuse. */
+  onLoad(users: readonly User[]): void;
   readonly servers?: ServerLink | undefined;
   readonly link?: SupervisorLink | undefined;
   /** Applies users that another node has loaded. Rejects with BAD_OPTION. */
@@ -67,7 +71,8 @@ export class UserFiles implements UserSettingsSource {
       const why = `the users came from ${paths.join(' and ')}, which can be read only once`;
       throw badOption(why, 'They are unchanged. Restart the node, or use ACL SETUSER.');
     }
-    const { files, users } = await this.#readCurrentFiles(known);
+    const { files, users } = await this.#readCurrentFiles([...known, this.#parts.retired.record]);
+    this.#parts.onLoad(users);
     const records = users.map(toRecord);
     const distribute = async () => {
       await Promise.all([this.#loadOnMachine(files, records), this.#loadOnOtherMachines(records)]);
@@ -80,7 +85,7 @@ export class UserFiles implements UserSettingsSource {
   }
 
   save(users: readonly UserRecord[]): Promise<void> {
-    return saveUsers(this.#config.dataDirectory, users);
+    return saveUsers(this.#config.dataDirectory, { users, retired: this.#parts.retired.hashes });
   }
 
   async #readCurrentFiles(known: readonly UserRecord[]) {
