@@ -40,6 +40,11 @@ export function addCaOption(command: Command): Command {
   return command;
 }
 
+export function listCertificateFiles(): string[] {
+  const ofNode = ['KVORUM_TLS_CERT', 'KVORUM_TLS_KEY'].map((name) => fromEnvironment(name));
+  return [...Object.values(files), ...ofNode].flatMap((file) => file?.path ?? []);
+}
+
 /**
  * Loads the trusted certificate authorities. Resolves with undefined if the defaults of Node.js
  * apply. Rejects with BAD_OPTION.

@@ -102,6 +102,7 @@ const PROGRAMS = {
 /** Each check returns whether this machine, and this user, have the feature. */
 const FEATURES = {
   linux: () => process.platform === 'linux',
+  root: () => process.geteuid?.() === 0,
   'the right to mount a tmpfs': () => {
     const directory = mkdtempSync(join(tmpdir(), 'kvorum-mount-'));
     const isMounted = succeeds('mount', '-t', 'tmpfs', '-o', 'size=1m', 'tmpfs', directory);

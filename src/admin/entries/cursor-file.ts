@@ -1,9 +1,10 @@
 // The file from which `kvorum export --follow` resumes. It holds one JSON object, and is replaced
 // atomically.
 
-import { readFile, rename, writeFile } from 'node:fs/promises';
+import { readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { badOption, KvorumError } from '../../base/errors.ts';
 import { errnoOf } from '../../host/disk/node-disk-file.ts';
+import { handOverFile } from '../file-owner.ts';
 
 export interface SavedCursor {
   readonly consumer: string;
@@ -31,9 +32,13 @@ export async function readCursorFile(path: string): Promise<SavedCursor | undefi
 
 /** Rejects with IO_ERROR. */
 export async function writeCursorFile(path: string, saved: SavedCursor): Promise<void> {
+  const part = `${path}.part`;
   try {
-    await writeFile(`${path}.part`, `${JSON.stringify(saved)}\n`, { mode: 0o600, flush: true });
-    await rename(`${path}.part`, path);
+    // A killed run of another user may have left this file.
+    await rm(part, { force: true });
+    await writeFile(part, `${JSON.stringify(saved)}\n`, { flag: 'wx', mode: 0o600, flush: true });
+    handOverFile(part, path);
+    await rename(part, path);
   } catch (error) {
     const fix = 'Choose a file in a directory that exists, is writable and has free space.';
     throw new KvorumError('IO_ERROR', `cannot write the cursor file ${path}`, fix, error);

@@ -1,7 +1,8 @@
 // The destination of `kvorum export --follow`: standard output, or a file to which it appends.
 
-import { fdatasyncSync, fstatSync, openSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, fdatasyncSync, fstatSync, openSync, statSync, writeFileSync } from 'node:fs';
 import { badOption, KvorumError } from '../../base/errors.ts';
+import { handOverFile } from '../file-owner.ts';
 import { finishLastLine } from './last-line.ts';
 
 export class FeedOutput {
@@ -21,7 +22,9 @@ export class FeedOutput {
         const why = `--follow appends only to an uncompressed, regular file, which ${path} is not`;
         throw badOption(why, 'Name another file, or redirect standard output.');
       }
+      const isNew = !existsSync(path);
       this.#file = openSync(path, 'a+', 0o600);
+      if (isNew) handOverFile(path);
       finishLastLine(this.#file);
     } catch (error) {
       throw error instanceof KvorumError ? error : this.#writeError(error);

@@ -26,15 +26,17 @@ import {
 import { queryOf } from '../../admin/http-request.ts';
 import { Progress } from '../../admin/progress.ts';
 import { StorageOutage } from '../../admin/s3/storage-outage.ts';
+import { listCertificateFiles } from '../../admin/trusted-certificates.ts';
 import { badOption, hasCode, KvorumError, messageOf } from '../../base/errors.ts';
 import { formatByteSize } from '../../base/size-text.ts';
 import { durationMs } from '../../config/node-setting.ts';
 import { restrictAccess } from '../../daemon/private-directory.ts';
-import { LOCK_NAME_PREFIX, openNodeDisk } from '../../host/disk/node-disk.ts';
+import { LOCK_FILE_NAME, LOCK_NAME_PREFIX, openNodeDisk } from '../../host/disk/node-disk.ts';
 import { onStopSignals } from '../../host/stop-signals.ts';
 import { exitBySignal } from '../terminal/exit-code.ts';
 import { addHttpOptions } from '../terminal/http-options.ts';
 import { printData, printNote, printOutput } from '../terminal/output.ts';
+import { runAsDirectoryOwner } from '../terminal/run-as-owner.ts';
 import { addLocationOptions, type LocationFlags, openStore, S3_HELP } from './backup-location.ts';
 
 const HELP = `
@@ -83,13 +85,24 @@ export function defineBackup(command: Command): void {
     .addHelpText('after', HELP)
     .action(async (location: string, flags: BackupFlags) => {
       const schedule = parseSchedule(flags);
-      const job = new BackupJob(await openStore(location, flags), flags, schedule);
+      const store = await openStore(location, flags);
+      if (store instanceof DirectoryStore) runAsBackupOwner(store.location);
+      const job = new BackupJob(store, flags, schedule);
       try {
         await (schedule.everyMs === undefined ? job.run() : repeat(job, schedule.everyMs));
       } finally {
         await job.unlock();
       }
     });
+}
+
+function runAsBackupOwner(directory: string): void {
+  const { KVORUM_PASSWORD_FILE: passwordFile } = process.env;
+  runAsDirectoryOwner({
+    directory,
+    isOwnEntry: (name) => isBackupFile(name) || name === LOCK_FILE_NAME,
+    inputs: [...listCertificateFiles(), ...(passwordFile === undefined ? [] : [passwordFile])],
+  });
 }
 
 /**

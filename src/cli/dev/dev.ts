@@ -8,6 +8,7 @@ import { badOption } from '../../base/errors.ts';
 import { didYouMean } from '../../config/config-errors.ts';
 import { parseMemory } from '../../config/node-config.ts';
 import { type Column, printOutput, styled, textTable } from '../terminal/output.ts';
+import { runAsDirectoryOwner } from '../terminal/run-as-owner.ts';
 import { adaptCommands } from '../terminal/suggested-commands.ts';
 import { startControlServer } from './control-server.ts';
 import { readDevAccess } from './dev-access.ts';
@@ -125,6 +126,11 @@ async function runDev(flags: DevFlags, { args: [word], commands }: Command): Pro
   const { portFlags } = devLayout({ ...flags, nodes: nodes ?? DEFAULT_NODE_COUNT });
   if (memory !== undefined) parseMemory({ value: memory, from: '--memory' });
   const access = await readDevAccess(flags.config, process.env);
+  runAsDirectoryOwner({
+    directory: data,
+    isOwnEntry: (name) => /^n\d+$/.test(name),
+    inputs: [flags.config, ...Object.values(access.flags)].filter((path) => path !== undefined),
+  });
   const optionsWith = (nodeMemory: string | undefined): DevOptions => ({
     password: access.password,
     flags: {

@@ -1,12 +1,14 @@
 // `kvorum doctor` examines a data directory without starting a node and without changing anything.
 
+import { existsSync } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import type { Command } from 'commander';
 import { badOption } from '../../base/errors.ts';
 import { processDirectory } from '../../config/process-config.ts';
+import { isNeededNodeEntry } from '../../daemon/directory-entries.ts';
 import { listStoredProcesses } from '../../daemon/processes/process-directories.ts';
-import { openNodeDisk } from '../../host/disk/node-disk.ts';
+import { LOCK_FILE_NAME, openNodeDisk } from '../../host/disk/node-disk.ts';
 import { findReadFallback, type ReadFallback } from '../../host/disk/read-fallback.ts';
 import { silentLog } from '../../host/node-log.ts';
 import {
@@ -17,6 +19,7 @@ import {
 import { isStoredData } from '../../storage/open-engine.ts';
 import { EXIT } from '../terminal/exit-code.ts';
 import { printOutput, styled } from '../terminal/output.ts';
+import { runAsDirectoryOwner } from '../terminal/run-as-owner.ts';
 
 const HELP = `
 Examples:
@@ -70,6 +73,11 @@ async function examine(directory: string): Promise<DirectoryReport> {
   if (!names.some(isStoredData) && processes.length === 0) {
     const fix = 'Name the data directory of one node, such as .kvorum/dev/n1.';
     throw badOption(`${directory} has no data of a node`, fix);
+  }
+  const folders = [directory, ...processes.map((number) => processDirectory(directory, number))];
+  // A missing lock file is all that the check creates.
+  if (folders.some((folder) => !existsSync(join(folder, LOCK_FILE_NAME)))) {
+    runAsDirectoryOwner({ directory, isOwnEntry: isNeededNodeEntry });
   }
   const { identity, findings: own } = await examineProcess(directory);
   const findings = [...own];

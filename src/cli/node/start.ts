@@ -2,13 +2,16 @@
 // stops it.
 
 import { type ChildProcess, spawn } from 'node:child_process';
+import { fileURLToPath } from 'node:url';
 import { type Command, Option } from 'commander';
 import { badOption } from '../../base/errors.ts';
-import { type NodeConfig, readNodeConfig } from '../../config/node-config.ts';
+import { splitAddress } from '../../base/ids.ts';
+import { mergesOf, type NodeConfig, readNodeConfig } from '../../config/node-config.ts';
 import { addSettingFlags } from '../../config/node-setting.ts';
 import { type ProcessPlace, processConfig } from '../../config/process-config.ts';
-import { preloadSecretFiles } from '../../config/secret-files.ts';
+import { listSecretFiles, preloadSecretFiles } from '../../config/secret-files.ts';
 import { captureFile, listUserFiles } from '../../config/user-sources.ts';
+import { isNeededNodeEntry } from '../../daemon/directory-entries.ts';
 import type { DevHooks } from '../../daemon/node-process.ts';
 import { finishRemovals, listStoredProcesses } from '../../daemon/processes/process-directories.ts';
 import { withoutRunnerFlags, withoutRunnerVariables } from '../../host/inherited-options.ts';
@@ -19,6 +22,7 @@ import {
   passInputFiles,
 } from '../../host/input-files.ts';
 import { nodeClock } from '../../host/node-clock.ts';
+import { runAsDirectoryOwner } from '../terminal/run-as-owner.ts';
 import { announce, openProcessLog, type RunOptions, untilStopped } from './server-process.ts';
 
 const HELP = `
@@ -95,9 +99,11 @@ export async function start(flags: Record<string, unknown>, dev?: DevHooks): Pro
     const configPath = (flags.config as string | undefined) ?? process.env.KVORUM_CONFIG;
     if (configPath !== undefined) keepInputFiles([captureFile(configPath)]);
     keepInputFiles(listUserFiles(config.users).map(captureFile));
+    runAsDataOwner(config);
     process.exitCode = await runMachine(config, stored, options);
     return;
   }
+  if (place === undefined) runAsDataOwner(config);
   // The supervisor saves memory by not loading the code of a node.
   const { runNode } = await import('./run-node.ts');
   await runNode(
@@ -105,6 +111,24 @@ export async function start(flags: Record<string, unknown>, dev?: DevHooks): Pro
     { ...options, dev },
     place,
   );
+}
+
+/** Only root may listen on a port below this. */
+const USER_PORT_MIN = 1_024;
+
+function runAsDataOwner(config: NodeConfig): void {
+  const privileged = [config.clientBind, config.httpBind, config.peerBind].find((address) => {
+    return splitAddress(address).port < USER_PORT_MIN;
+  });
+  runAsDirectoryOwner({
+    directory: config.dataDirectory,
+    isOwnEntry: isNeededNodeEntry,
+    inputs: listSecretFiles(config),
+    modules: mergesOf(config.topology).flatMap(({ module }) =>
+      module ? fileURLToPath(module) : [],
+    ),
+    needsRoot: privileged && `only root may listen on ${privileged}`,
+  });
 }
 
 /**

@@ -1,9 +1,10 @@
 // Counts the outcome of each key of an import and writes it to the --report file.
 
-import { closeSync, fchmodSync, fstatSync, openSync, writeFileSync } from 'node:fs';
+import { closeSync, existsSync, fchmodSync, fstatSync, openSync, writeFileSync } from 'node:fs';
 import { KvorumError } from '../../../base/errors.ts';
 import { toJsonBytes } from '../../entries/json-entries.ts';
 import { Omissions } from '../../entries/omissions.ts';
+import { handOverFile } from '../../file-owner.ts';
 import type { Outcome } from './entry-writer.ts';
 
 const BUFFERED_CHARACTERS_MAX = 64 * 1024;
@@ -19,7 +20,9 @@ export class ImportReport {
   constructor(path: string | undefined) {
     if (path === undefined) return;
     try {
+      const isNew = !existsSync(path);
       const descriptor = openSync(path, 'w', 0o600);
+      if (isNew) handOverFile(path);
       if (fstatSync(descriptor).isFile()) fchmodSync(descriptor, 0o600);
       this.#file = { path, descriptor };
     } catch (error) {
