@@ -10,6 +10,7 @@ import { parseTimeoutMs } from '../config/node-setting.ts';
 import { errnoOf } from '../host/disk/node-disk-file.ts';
 import { checkCertificateHost } from '../host/network/certificate-host.ts';
 import { loginFrom } from './login.ts';
+import { chooseNode, isNodeFailure } from './node-choice.ts';
 import { NodeError } from './node-refusal.ts';
 import {
   addressOf,
@@ -27,6 +28,8 @@ const HEADER_BYTES_MAX = 64 * 1024;
 
 export interface HttpFlags {
   readonly url: string;
+  /** The URLs of all nodes that the command may use, if there are several. */
+  readonly nodeUrls?: readonly string[] | undefined;
   readonly timeout: string;
   readonly json?: boolean;
 }
@@ -48,13 +51,44 @@ export interface NodeRequest {
    * environment.
    */
   readonly login?: Login | undefined;
+  readonly signal?: AbortSignal | undefined;
 }
 
 /**
- * Sends a GET. Rejects with UNREACHABLE, NO_ANSWER, BAD_OPTION, or the error that the node returns.
+ * Sends a GET. If the node fails, the command moves on to another node of `nodeUrls`. Rejects with
+ * UNREACHABLE, NO_ANSWER, BAD_OPTION, or the error that the node returns.
  */
-export function fetchJson<Body>(flags: HttpFlags, path: string): Promise<Body> {
-  return sendJson(flags, 'GET', path);
+export async function fetchJson<Body>(flags: HttpFlags, path: string): Promise<Body> {
+  try {
+    return await sendJson(flags, 'GET', path);
+  } catch (error) {
+    if (flags.nodeUrls === undefined || !isNodeFailure(error)) throw error;
+    const failed = httpUrls.get(flags.url)?.host ?? new URL(flags.url).host;
+    const others = flags.nodeUrls.filter((url) => new URL(url).host !== failed);
+    const url = await chooseReadyNode(others, flags.timeout);
+    if (url === undefined) throw error;
+    httpUrls.set(flags.url, await findHttpUrl({ ...flags, url }));
+    return await sendJson(flags, 'GET', path);
+  }
+}
+
+/** The time for which a node is asked whether it is ready, even if --timeout is longer. */
+const READINESS_MS_MAX = 5_000;
+
+/** Resolves like chooseNode(). Rejects with BAD_OPTION. */
+export function chooseReadyNode(
+  urls: readonly string[],
+  timeout: string,
+): Promise<string | undefined> {
+  const timeoutMs = Math.min(parseTimeoutMs(timeout), READINESS_MS_MAX);
+  return chooseNode(urls, async (node, signal) => {
+    const call = { url: new URL('/readyz', node), method: 'GET', timeoutMs, signal } as const;
+    const response = await sendRequest(call).catch((error) => {
+      throw toRequestError(call, error);
+    });
+    response.destroy();
+    return response.statusCode === 200;
+  });
 }
 
 export function keyspacePath(nameOrNumber: string): string {
@@ -180,6 +214,7 @@ async function sendRequest(call: NodeRequest): Promise<IncomingMessage> {
       method,
       timeout: timeoutMs,
       auth,
+      signal: call.signal,
       maxHeaderSize: HEADER_BYTES_MAX,
       ...connection,
     };
@@ -196,9 +231,10 @@ async function sendRequest(call: NodeRequest): Promise<IncomingMessage> {
 /** Returns the function, URL and options with which a request reaches its node. */
 async function chooseTransport(call: NodeRequest, login: Login | undefined) {
   const { pathname, search, origin, protocol } = call.url;
-  const { timeoutMs } = call;
+  const { timeoutMs, signal } = call;
   if (protocolOf(call.url) === 'redis') {
-    const socket = (await openHttpTunnel(call.url, { timeoutMs, login })).setTimeout(timeoutMs);
+    const socket = await openHttpTunnel(call.url, { timeoutMs, login, signal });
+    socket.setTimeout(timeoutMs);
     // The node may not know the name of its Redis port as a name for HTTP requests.
     const url = `http://localhost${pathname}${search}`;
     return { send: request, url, createConnection: () => socket };

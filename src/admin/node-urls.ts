@@ -91,6 +91,7 @@ export async function parseNodeUrl(text: string, timeoutMs: number): Promise<URL
 export interface TunnelOptions {
   readonly timeoutMs: number;
   readonly login?: Login | undefined;
+  readonly signal?: AbortSignal | undefined;
 }
 
 /**
@@ -145,6 +146,6 @@ async function verifiedHttpUrl(redis: URL, port: number, timeoutMs: number): Pro
 }
 
 async function openRedis(url: URL, options: TunnelOptions): Promise<RespConnection> {
-  const { timeoutMs, login = parseLogin(url) ?? loginFrom(process.env) } = options;
-  return RespConnection.open(addressOf(url), { timeoutMs, login, tls: await tlsFor(url) });
+  const { login = parseLogin(url) ?? loginFrom(process.env) } = options;
+  return RespConnection.open(addressOf(url), { ...options, login, tls: await tlsFor(url) });
 }

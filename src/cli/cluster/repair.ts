@@ -45,8 +45,10 @@ export function defineRepair(command: Command): void {
       const { slots, keyspace } = flags;
       const query = new URLSearchParams({ ...(slots && { slots }), ...(keyspace && { keyspace }) });
       for (const { label, url } of await listProcesses(flags)) {
-        let repair = await sendJson<NamedRepair>({ ...flags, url }, 'POST', `/v1/repairs?${query}`);
-        if (flags.wait) repair = await waitForRepair({ ...flags, url }, repair);
+        // No other node knows this repair.
+        const node = { ...flags, url, nodeUrls: undefined };
+        let repair = await sendJson<NamedRepair>(node, 'POST', `/v1/repairs?${query}`);
+        if (flags.wait) repair = await waitForRepair(node, repair);
         printOutput(flags, repair, (each) => `${label}${formatRepair(each)}`);
         if (!repair.isRunning && repair.missed.length > 0) process.exitCode = EXIT.unhealthy;
       }
