@@ -125,6 +125,11 @@ test('a cluster from kvorum init', TOOLS, async (t) => {
     await start(copy);
     equal((await administer(`get greeting --url rediss://127.0.0.3:${port}`)).trim(), 'hello');
   });
+
+  await t.test('the commands of admin.env work while the first node is frozen', async () => {
+    nodes[0]?.kill('SIGSTOP');
+    match(await administer('keyspace list'), /\bdefault\b/);
+  });
 });
 
 async function run(tool: Tool, ...args: readonly string[]): Promise<string> {

@@ -56,6 +56,11 @@ export function computeExpiry(authority: Authority, days: number): Date {
   return new Date(Math.min(Date.now() + days * DAY_MS, notAfter.getTime()));
 }
 
+/** Returns the whole lifetime of a certificate that is issued at present, with its backdating. */
+export function countValidDays(expiry: Date): number {
+  return Math.round((expiry.getTime() - Date.now() + BACKDATING_MS) / DAY_MS);
+}
+
 interface Subject {
   readonly name: string;
   /** The host names and IP addresses at which the node is reached. */

@@ -26,6 +26,7 @@ import { parse, stringify } from 'smol-toml';
 import { badOption, KvorumError, messageOf } from '../../base/errors.ts';
 import { readTextFile } from '../../config/text-file.ts';
 import { tryLockTemporaryFile } from '../../host/disk/file-lock.ts';
+import { handOverFile } from '../file-owner.ts';
 import type { Authority } from './certificates.ts';
 import {
   checkNodes,
@@ -49,6 +50,8 @@ export const FILES = {
 } as const;
 
 const PUBLIC_FILES: readonly string[] = [FILES.authority, FILES.unit];
+/** The files of the top level of which each folder has a copy. */
+const COPIED_FILES = [FILES.password, FILES.secret, FILES.authority];
 const LOCK_FILE = '.kvorum-init.lock';
 const INVENTORY_HEADER = `# kvorum init --add and --renew read this file.
 # When a node has left the cluster, add its name to gone: gone = ["n1"].
@@ -91,6 +94,7 @@ export class ClusterDirectory {
       if (lock === undefined) {
         throw badOption(`another kvorum init is writing to ${this.path}`, 'Wait until it ends.');
       }
+      if (kind === 'existing') handOverFile(join(this.path, LOCK_FILE));
       return await work().finally(() => lock.release());
     } catch (error) {
       if (error instanceof KvorumError || typeof Object(error).code !== 'string') throw error;
@@ -181,6 +185,7 @@ export class ClusterDirectory {
     const created: string[] = [];
     try {
       writeEntries(this.path, entries, created);
+      for (const path of created) this.#handOver(path);
       const text = stringify({ hosts: nodes.map(formatHost), gone, names });
       replaceFile(join(this.path, FILES.inventory), `${INVENTORY_HEADER}${text}`);
     } catch (error) {
@@ -198,8 +203,49 @@ export class ClusterDirectory {
   }
 
   replaceCertificate({ name }: PlannedNode, text: string): void {
-    mkdirSync(join(this.path, name), { recursive: true, mode: 0o700 });
-    replaceFile(join(this.path, name, FILES.certificate), text);
+    const folder = join(this.path, name);
+    const path = join(folder, FILES.certificate);
+    const created = [folder, path].filter((each) => !existsSync(each));
+    mkdirSync(folder, { recursive: true, mode: 0o700 });
+    replaceFile(path, text);
+    for (const each of created) this.#handOver(each);
+  }
+
+  /**
+   * Updates the copies of the password, the secret and the authority in the folders of these nodes,
+   * so that a folder brings no outdated file to its server. Returns a warning for each copy that
+   * was changed after its original, and which is kept because it may be the only current one.
+   */
+  updateCopies(nodes: readonly PlannedNode[]): string[] {
+    return COPIED_FILES.flatMap((name) => {
+      const original = join(this.path, name);
+      const text = existsSync(original) ? readTextFile(original) : '';
+      if (text.trim() === '') return [];
+      const copies = nodes.map((node) => join(this.path, node.name, name)).filter(existsSync);
+      const differing = copies.filter((copy) => readTextFile(copy).trim() !== text.trim());
+      const newer = differing.filter((copy) => statSync(copy).mtimeMs > statSync(original).mtimeMs);
+      for (const copy of differing) if (!newer.includes(copy)) replaceFile(copy, text);
+      if (newer.length === 0) return [];
+      return (
+        `${original} differs from the newer ${newer.join(', ')}; before you copy a folder, ` +
+        `write the current contents into ${original}, and run kvorum init --renew`
+      );
+    });
+  }
+
+  /** Replaces admin.env with the result of `edit`, unless the operator has removed that file. */
+  editVariables(edit: (text: string) => string): void {
+    const path = join(this.path, FILES.variables);
+    if (!existsSync(path)) return;
+    const before = readTextFile(path);
+    const after = edit(before);
+    if (after !== before) replaceFile(path, after);
+  }
+
+  /** What root adds to the cluster of another user belongs to that user. */
+  #handOver(path: string): void {
+    const inventory = join(this.path, FILES.inventory);
+    if (existsSync(inventory)) handOverFile(path, inventory);
   }
 }
 

@@ -19,6 +19,11 @@ const DEFAULT_PORT = 7001;
 const ENTRY = /^(?:([^=@/]+)=)?([^=@/]+)(?:@([^=@/]+)(?:\/([^=@/]+))?)?$/;
 const ENTRY_FIX =
   'Write [name=]host[:port][@dc[/rack]] for each node: 10.0.0.1,db2.example.org,[fd00::3]:7001';
+/** The accounts of the common server images and deployment tools. */
+const USUAL_USERS = (
+  'root admin administrator user kvorum deploy ansible vagrant ubuntu debian centos fedora rocky ' +
+  'almalinux core pi opc ec2-user azureuser cloud-user'
+).split(' ');
 /** The default number of replicas, and the smallest cluster that survives the loss of a server. */
 export const SAFE_SERVER_COUNT = 3;
 
@@ -34,10 +39,12 @@ export function parseHosts(list: Setting, usedNames: readonly string[] = []): Pl
     0,
     ...usedNames.map((name) => Number(/^n(\d+)$/.exec(name)?.[1] ?? 0)),
   );
+  const addresses = entries.map((entry) => ENTRY.exec(entry)?.[2]);
   return entries.map((entry, index) => {
     const [, name = `n${lastNumber + index + 1}`, address, dc, rack] = ENTRY.exec(entry) ?? [];
     if (address === undefined) throw badOption(`${from}: "${entry}" is not a host`, ENTRY_FIX);
-    if (dc !== undefined && rack === undefined && /[.:]/.test(dc) && !/[.:]/.test(address)) {
+    const isRepeated = addresses.indexOf(address) !== addresses.lastIndexOf(address);
+    if (dc !== undefined && isLogin({ address, dc, rack, isRepeated })) {
       const fix = `Write only ${dc}. For a data center, write ${address}:${DEFAULT_PORT}@${dc}`;
       throw badOption(`${from}: "${entry}" reads as a login, but @ begins a location`, fix);
     }
@@ -48,6 +55,23 @@ export function parseHosts(list: Setting, usedNames: readonly string[] = []): Pl
       rack: rack && parseName({ value: rack, from }),
     };
   });
+}
+
+interface LocatedHost {
+  readonly address: string;
+  readonly dc: string;
+  readonly rack: string | undefined;
+  /** Whether another entry has the same text before its `@`. */
+  readonly isRepeated: boolean;
+}
+
+/** Whether `address@dc` is rather the `user@host` of SSH. With a port, it never is. */
+function isLogin({ address, dc, rack, isRepeated }: LocatedHost): boolean {
+  if (address.includes(':') || isIP(address) !== 0) return false;
+  if (isIP(dc) !== 0 || dc.includes(':')) return true;
+  if (address.includes('.')) return false;
+  const users = [...USUAL_USERS, process.env.USER, process.env.SUDO_USER];
+  return users.includes(address) || (rack === undefined && (isRepeated || dc.includes('.')));
 }
 
 export function formatHost({ name, listen, dc, rack }: PlannedNode): string {

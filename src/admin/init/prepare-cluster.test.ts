@@ -20,6 +20,7 @@ import {
   renameSync,
   rmSync,
   statSync,
+  utimesSync,
   writeFileSync,
 } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -88,6 +89,14 @@ test('hosts that cannot form a cluster are refused before anything is written', 
     [/is not a host/, 'fe80::1%eth0', 'a:70000'],
     [/is not an address/, '192.0.2', '192.0.2.010', '7001', 'a;b', '$(a)', '-a'],
     [/as a login/, 'root@192.0.2.1', 'root@db1.example,root@db2.example'],
+    [
+      /as a login/,
+      'root@db1',
+      'x=ubuntu@db1/r1',
+      'ann@db1,ann@db2',
+      'ann.lee@192.0.2.1',
+      'ann@[::1]',
+    ],
     [/nobody can connect/, '0.0.0.0', '::'],
     [/port/, 'a:0', 'a:65000'],
     [/name of a/, '..=a', 'password=a'],
@@ -300,4 +309,56 @@ test('a renewal refuses the files of another authority', async (t) => {
     await rejects(renewCertificates(options), message);
     deepEqual(readTree(out), before);
   }
+});
+
+test('a renewal and a further node update the copies of rotated files', async (t) => {
+  const { out, options } = setUp(t);
+  await createCluster(HOSTS, options);
+  rmSync(join(out, 'n3'), { recursive: true });
+  const jobs = [() => renewCertificates(options), () => addNodes('a', options)];
+  for (const [round, job] of jobs.entries()) {
+    const text = `${String(round).repeat(32)}\n`;
+    for (const name of ['password', 'cluster.secret']) writeFileSync(join(out, name), text);
+    appendFileSync(join(out, 'ca.pem'), `# Round ${round}\n`);
+    deepEqual((await job()).warnings, []);
+    const files = readTree(out);
+    for (const name of ['password', 'cluster.secret', 'ca.pem']) {
+      for (const node of ['n1', 'n2']) equal(files[`${node}/${name}`], files[name]);
+    }
+  }
+  deepEqual(readdirSync(join(out, 'n3')), ['node.pem']);
+});
+
+test('a copy that was changed after its original is kept, with a warning', async (t) => {
+  const { out, options } = setUp(t);
+  await createCluster(HOSTS, options);
+  utimesSync(join(out, 'password'), 1, 1);
+  writeFileSync(join(out, 'n2/password'), 'rotated');
+  const { warnings } = await renewCertificates(options);
+  match(warnings.join(), /password differs from the newer .*n2\/password;/);
+  equal(readTree(out)['n2/password'], 'rotated');
+});
+
+test('admin.env lists the current members, and keeps the lines of the operator', async (t) => {
+  const { out, options } = setUp(t);
+  await createCluster('a,b', options);
+  const path = join(out, 'admin.env');
+  match(readFileSync(path, 'utf8'), /^export KVORUM_ADDRESSES='?a:7001,b:7001'?$/m);
+  writeFileSync(path, 'export KVORUM_URL=rediss://a:7001\nexport KVORUM_USER=ann\n');
+  await renewCertificates(options);
+  markGone(out, 'n1');
+  await addNodes('c', options);
+  deepEqual(readFileSync(path, 'utf8').replaceAll("'", '').split('\n'), [
+    'export KVORUM_URL=rediss://b:7001',
+    'export KVORUM_ADDRESSES=b:7001,c:7001',
+    'export KVORUM_USER=ann',
+    '',
+  ]);
+});
+
+test("a lifetime beyond Apple's limit gets a warning", async (t) => {
+  const { out } = setUp(t);
+  match((await createCluster(HOSTS, { out, days: 3_650 })).warnings.join(), /825 days/);
+  match((await addNodes('a', { out, days: 825 })).warnings.join(), /825 days/);
+  deepEqual((await renewCertificates({ out, days: 824 })).warnings, []);
 });

@@ -3,15 +3,16 @@
 
 import { randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { join } from 'node:path';
 import { badOption } from '../../base/errors.ts';
 import { throwIfAny } from '../../config/config-errors.ts';
 import { readConfigFile } from '../../config/config-file.ts';
 import type { ConfigFile } from '../../config/config-schema.ts';
-import { asShellWord } from '../shell-word.ts';
+import { formatVariables, updateVariables } from './admin-variables.ts';
 import {
   type Authority,
   computeExpiry,
+  countValidDays,
   createAuthority,
   issueCertificate,
 } from './certificates.ts';
@@ -44,6 +45,9 @@ import {
 /** With these names in each certificate, clients can also verify a node through an SSH tunnel. */
 const LOOPBACK_NAMES = ['localhost', '127.0.0.1', '::1'];
 
+/** The longest lifetime that Apple's systems accept, even from a private authority. */
+const APPLE_DAYS_MAX = 825;
+
 export interface InitOptions {
   readonly out: string;
   /** The lifetime of the certificates of the nodes. */
@@ -68,11 +72,12 @@ export async function createCluster(
   const directory = new ClusterDirectory(out);
   return await directory.change('new', async () => {
     const authority = await createAuthority();
+    const expiry = computeExpiry(authority, days);
     const prepared = {
       inventory,
       written: nodes,
-      expiry: computeExpiry(authority, days),
-      warnings: listWarnings(nodes),
+      expiry,
+      warnings: [...listWarnings(nodes), ...warnOfLifetime(expiry)],
     };
     const secrets = { [FILES.password]: generateSecret(), [FILES.secret]: generateSecret() };
     const configure = (node: PlannedNode) => formatFounderConfig(node, inventory);
@@ -111,7 +116,12 @@ export async function addNodes(hosts: string, { out, days }: InitOptions): Promi
     const authority = directory.readAuthority();
     const config = readFirstConfig(out, seeds);
     const template = config ?? chooseSharedSettings(earlier);
-    const warnings = [...listWarnings(members), ...listMissingFiles(template)];
+    const expiry = computeExpiry(authority, days);
+    const warnings = [
+      ...listWarnings(members),
+      ...listMissingFiles(template),
+      ...warnOfLifetime(expiry),
+    ];
     if (config === undefined) {
       warnings.push(
         `no member has a ${FILES.config} in ${out}; ` +
@@ -125,14 +135,14 @@ export async function addNodes(hosts: string, { out, days }: InitOptions): Promi
           'one node at a time',
       );
     }
-    const prepared = { inventory, written, expiry: computeExpiry(authority, days), warnings };
+    const prepared = { inventory, written, expiry, warnings };
     const secrets = {
       [FILES.password]: directory.readText(FILES.password),
       [FILES.secret]: directory.readText(FILES.secret),
     };
     const configure = (node: PlannedNode) => formatJoinerConfig(node, { nodes, seeds, template });
     directory.create(await buildFolders(prepared, { authority, secrets, configure }), inventory);
-    return prepared;
+    return updateOtherFiles(directory, prepared);
   });
 }
 
@@ -143,18 +153,30 @@ export async function renewCertificates({ out, days }: InitOptions): Promise<Pre
     const inventory = directory.readInventory();
     const authority = directory.readAuthority();
     const nodes = listMembers(inventory);
-    const prepared = {
-      inventory,
-      written: nodes,
-      expiry: computeExpiry(authority, days),
-      warnings: [],
-    };
+    const expiry = computeExpiry(authority, days);
+    const prepared = { inventory, written: nodes, expiry, warnings: warnOfLifetime(expiry) };
     for (const node of nodes) directory.refuseForeignCertificate(node, authority);
     for (const node of nodes) {
       directory.replaceCertificate(node, await certifyNode(node, authority, prepared));
     }
-    return prepared;
+    return updateOtherFiles(directory, prepared);
   });
+}
+
+/** Makes the folders of all members and admin.env agree with the top level of the directory. */
+function updateOtherFiles(directory: ClusterDirectory, prepared: Prepared): Prepared {
+  const { inventory } = prepared;
+  directory.editVariables((text) => updateVariables(text, inventory));
+  const warnings = [...prepared.warnings, ...directory.updateCopies(listMembers(inventory))];
+  return { ...prepared, warnings };
+}
+
+function warnOfLifetime(expiry: Date): string[] {
+  if (countValidDays(expiry) <= APPLE_DAYS_MAX) return [];
+  return [
+    `macOS and iOS reject a certificate that is valid for more than ${APPLE_DAYS_MAX} days, ` +
+      `counted from yesterday; for their clients, use --days ${APPLE_DAYS_MAX - 1} or less`,
+  ];
 }
 
 function refuseFormerNames(newNodes: readonly PlannedNode[], { gone }: Inventory): void {
@@ -216,16 +238,4 @@ function readFirstConfig(out: string, nodes: readonly PlannedNode[]): ConfigFile
 /** Hexadecimal digits need no escaping in a URL or a shell. */
 function generateSecret(): string {
   return `${randomBytes(32).toString('hex')}\n`;
-}
-
-/** The password is given as a file, because a node in the same shell refuses KVORUM_PASSWORD. */
-function formatVariables(out: string, { nodes }: Inventory): string {
-  const variables = {
-    KVORUM_URL: `rediss://${nodes[0]?.listen}`,
-    KVORUM_CA: resolve(out, FILES.authority),
-    KVORUM_PASSWORD_FILE: resolve(out, FILES.password),
-  };
-  return Object.entries(variables)
-    .map(([name, value]) => `export ${name}=${asShellWord(value)}\n`)
-    .join('');
 }

@@ -27,7 +27,8 @@ Examples:
     $ kvorum init --hosts 127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003 --out trial
 
 A host is [name=]host[:port][@dc[/rack]]; an IPv6 address with a port is [fd00::1]:7001.
-The command contacts no server. It overwrites nothing, except its own certificates with --renew.
+The command contacts no server. --renew replaces its own certificates. --add and --renew also copy
+a changed password, cluster.secret or ca.pem of --out into the folders, and update admin.env.
 
 Next: docs/operating/production.md`;
 
