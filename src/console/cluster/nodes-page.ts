@@ -2,6 +2,7 @@
 
 import type { HistoryPoint, HistoryResponse, NodeReport } from '../../api/reports.ts';
 import type { Member } from '../../api/status.ts';
+import { isLoggedIn } from '../api/node-api.ts';
 import { type Cluster, useCluster, useUser } from '../shell/contexts.ts';
 import { formatCount, formatDuration, formatPercent, formatSize } from '../text/formatting.ts';
 import {
@@ -35,7 +36,8 @@ export function NodesPage({ route: [name] }: { readonly route: readonly string[]
   const { isAdmin } = useUser();
   const { history, recent, rangeButtons } = useHistory();
   if (name) return use(NodePage, { name, history, recent, rangeButtons, key: name });
-  const { command, note } = suggestJoinCommand(cluster.status.members);
+  const protection = { hasTls: location.protocol === 'https:', hasPassword: isLoggedIn() };
+  const { command, note } = suggestJoinCommand(cluster.status.members, protection);
   const joining = `${note} Slots migrate to the node without interrupting clients.`;
   return page(
     {
