@@ -3,7 +3,13 @@ import { test } from 'node:test';
 import type { Member } from '../../api/status.ts';
 import { suggestJoinCommand } from './join-command.ts';
 
-function flagsFor(host: string, ports: Readonly<Record<string, number>>): string {
+const OPEN = { hasTls: false, hasPassword: false };
+
+function flagsFor(
+  host: string,
+  ports: Readonly<Record<string, number>>,
+  protection = OPEN,
+): string {
   const members = Object.entries(ports).map(([name, port]) => ({
     name,
     isAlive: true,
@@ -11,7 +17,10 @@ function flagsFor(host: string, ports: Readonly<Record<string, number>>): string
     httpAddress: `${host}:${port + 1_000}`,
     peerAddress: `${host}:${port + 2_000}`,
   }));
-  return suggestJoinCommand(members as Member[]).command.replace('npx kvorum start ', '');
+  return suggestJoinCommand(members as Member[], protection).command.replace(
+    'npx kvorum start ',
+    '',
+  );
 }
 
 test('a node joins a cluster on loopback from a free port of the same machine', () => {
@@ -26,5 +35,25 @@ test('a node joins a cluster on loopback from a free port of the same machine', 
 });
 
 test('another machine uses the same port', () => {
-  equal(flagsFor('a.test', { n2: 6379 }), '--node-id n3 --listen HOST:6379 --join a.test:6379');
+  equal(
+    flagsFor('a.test', { n2: 6379 }),
+    '--node-id n3 --listen HOST:6379 --join a.test:6379 --insecure-no-auth',
+  );
+});
+
+test('a node of a secure cluster gets the files that it needs', () => {
+  const withPassword = { hasTls: false, hasPassword: true };
+  equal(
+    flagsFor('a.test', { n1: 7001 }, withPassword),
+    '--node-id n2 --listen HOST:7001 --join a.test:7001 --password-file password ' +
+      '--cluster-secret-file cluster.secret',
+  );
+  equal(
+    flagsFor('127.0.0.1', { n1: 7001 }, withPassword),
+    '--node-id n2 --listen 127.0.0.1:7002 --join 127.0.0.1:7001 --password-file password',
+  );
+  equal(
+    flagsFor('a.test', { n1: 7001 }, { hasTls: true, hasPassword: true }),
+    'npx kvorum init --add HOST:7001 --out cluster',
+  );
 });

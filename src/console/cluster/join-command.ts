@@ -15,7 +15,20 @@ export interface JoinCommand {
   readonly note: string;
 }
 
-export function suggestJoinCommand(members: readonly Member[]): JoinCommand {
+/** What the console knows of the cluster's protection, from its own connection. */
+export interface Protection {
+  readonly hasTls: boolean;
+  readonly hasPassword: boolean;
+}
+
+const INIT_NOTE =
+  'Run this where kvorum init wrote the directory of the cluster, and follow the steps that it ' +
+  'prints. With your own certificates, see kvorum docs scale.';
+
+export function suggestJoinCommand(
+  members: readonly Member[],
+  protection: Protection,
+): JoinCommand {
   const alive = members.filter(({ isAlive, name }) => isAlive && name === machineOf(name));
   const seeds = alive.slice(0, 2).map(({ clientAddress }) => clientAddress);
   const [first = 'HOST:7001'] = seeds;
@@ -28,13 +41,30 @@ export function suggestJoinCommand(members: readonly Member[]): JoinCommand {
   const names = members.map(({ name }) => name);
   let number = countMachines(members) + 1;
   while (names.includes(`n${number}`)) number += 1;
-  const flags = `--listen ${listen}${processes > 1 ? ` --processes ${processes}` : ''}`;
+  if (protection.hasTls) {
+    const command = `npx kvorum init --add ${listen} --out cluster`;
+    return { command, note: isLocal ? INIT_NOTE : `HOST is the new machine. ${INIT_NOTE}` };
+  }
+  const flags = [
+    `--node-id n${number} --listen ${listen}`,
+    ...(processes > 1 ? [`--processes ${processes}`] : []),
+    `--join ${seeds.join(',')}`,
+    ...listAccessFlags(protection, isLocal),
+  ];
+  const place = isLocal
+    ? 'The nodes listen on loopback, so run this on their machine.'
+    : 'Run this on the new machine, with its address as HOST.';
+  const files = ' Give it the password file of the other nodes, and their secret if they have one.';
   return {
-    command: `npx kvorum start --node-id n${number} ${flags} --join ${seeds.join(',')}`,
-    note: isLocal
-      ? 'The nodes listen on loopback, so run this on their machine.'
-      : 'Run this on the new machine, with its address as HOST.',
+    command: `npx kvorum start ${flags.join(' ')}`,
+    note: protection.hasPassword ? `${place}${files}` : place,
   };
+}
+
+/** Beyond loopback, a node needs a password and a secret, or the flag that waives them. */
+function listAccessFlags({ hasPassword }: Protection, isLocal: boolean): string[] {
+  if (!hasPassword) return isLocal ? [] : ['--insecure-no-auth'];
+  return ['--password-file password', ...(isLocal ? [] : ['--cluster-secret-file cluster.secret'])];
 }
 
 /** Returns the first port for `--listen` from which no port of a member would be derived. */
