@@ -195,11 +195,16 @@ export class ClusterDirectory {
   }
 
   /** Throws BAD_OPTION if a renewal would destroy a certificate that the operator has supplied. */
-  refuseForeignCertificate({ name }: PlannedNode, authority: Authority): void {
-    const path = join(this.path, name, FILES.certificate);
-    if (!existsSync(path) || isIssuedBy(readFileSync(path), authority)) return;
+  refuseForeignCertificate(node: PlannedNode, authority: Authority): void {
+    if (!this.#hasForeignCertificate(node, authority.certificate)) return;
+    const path = join(this.path, node.name, FILES.certificate);
     const fix = 'Nothing was changed. To replace that file, remove it first.';
     throw badOption(`${path} is not a certificate of the authority in ${this.path}`, fix);
+  }
+
+  #hasForeignCertificate({ name }: PlannedNode, authorityPem: string): boolean {
+    const path = join(this.path, name, FILES.certificate);
+    return existsSync(path) && !isIssuedBy(readFileSync(path), authorityPem);
   }
 
   replaceCertificate({ name }: PlannedNode, text: string): void {
@@ -221,7 +226,11 @@ export class ClusterDirectory {
       const original = join(this.path, name);
       const text = existsSync(original) ? readTextFile(original) : '';
       if (text.trim() === '') return [];
-      const copies = nodes.map((node) => join(this.path, node.name, name)).filter(existsSync);
+      // A folder with a certificate of the operator needs the authority of that certificate.
+      const copying = nodes.filter((node) => {
+        return name !== FILES.authority || !this.#hasForeignCertificate(node, text);
+      });
+      const copies = copying.map((node) => join(this.path, node.name, name)).filter(existsSync);
       const differing = copies.filter((copy) => readTextFile(copy).trim() !== text.trim());
       const newer = differing.filter((copy) => statSync(copy).mtimeMs > statSync(original).mtimeMs);
       for (const copy of differing) if (!newer.includes(copy)) replaceFile(copy, text);
@@ -249,9 +258,9 @@ export class ClusterDirectory {
   }
 }
 
-function isIssuedBy(pem: Buffer, authority: Authority): boolean {
+function isIssuedBy(pem: Buffer, authorityPem: string): boolean {
   try {
-    return new X509Certificate(pem).verify(new X509Certificate(authority.certificate).publicKey);
+    return new X509Certificate(pem).verify(new X509Certificate(authorityPem).publicKey);
   } catch {
     return false;
   }

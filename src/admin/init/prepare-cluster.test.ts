@@ -362,3 +362,13 @@ test("a lifetime beyond Apple's limit gets a warning", async (t) => {
   match((await addNodes('a', { out, days: 825 })).warnings.join(), /825 days/);
   deepEqual((await renewCertificates({ out, days: 824 })).warnings, []);
 });
+
+test('a folder with a certificate of the operator keeps its own authority', async (t) => {
+  const { root, out, options } = setUp(t);
+  await createCluster(HOSTS, options);
+  await createCluster(HOSTS, { ...options, out: join(root, 'other') });
+  cpSync(join(root, 'other/n2'), join(out, 'n2'), { recursive: true });
+  utimesSync(join(out, 'n2/ca.pem'), 1, 1);
+  await addNodes('a', options);
+  equal(readTree(out)['n2/ca.pem'], readTree(root)['other/ca.pem']);
+});

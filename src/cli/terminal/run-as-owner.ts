@@ -50,8 +50,8 @@ export function runAsDirectoryOwner(use: DirectoryUse): void {
     if (!existsSync(directory)) return;
     const why = `${directory} belongs to user ${owner.uid}, who could not use the files of root`;
     const fix =
-      `Nothing was changed. The command cannot run as that user, because ${obstacle}. Remove ` +
-      'that obstacle, or give the directory and its files to root.';
+      `Nothing was changed. The command cannot run as that user, because ${obstacle}. Use ` +
+      'another directory, or give this one and its files to root if that user does not need them.';
     throw badOption(why, fix);
   }
   const files = inputs.filter((path) => existsSync(path) && !isInputStream(path));

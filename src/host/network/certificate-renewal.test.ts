@@ -98,6 +98,7 @@ test('a node starts with a defect, and is then renewed with or without it', asyn
   const offer = await startRenewal({ node: NEW.node });
   equal((await offer({ node: pemOf(other.issue('next')) })).certificate.subject, 'CN=next');
   equal((await offer(OLD)).certificate.subject, 'CN=old');
+  await rejects(offer({ node: NEW.node }), /rejected by the authority/);
 });
 
 test('an authority is replaced in steps, and is removed only when no peer needs it', async (t) => {

@@ -7,7 +7,7 @@
 
 import { createSecureContext, type SecureContext } from 'node:tls';
 import { type Address, splitAddress } from '../../base/ids.ts';
-import { findDefects } from './certificate-defects.ts';
+import { type Defect, findDefects } from './certificate-defects.ts';
 import { verifyCertificate, verifyServer } from './certificate-trust.ts';
 import { type Credentials, type TlsPaths, tlsFileError } from './tls-files.ts';
 
@@ -27,6 +27,8 @@ interface AuthorityChange {
 export class CertificateRenewal {
   readonly #paths: TlsPaths;
   readonly #peers = new Set<Address>();
+  /** The defects that the files in use had when the node took them. */
+  #tolerated: readonly Defect['kind'][] = [];
   /** The certificate with which this node waits for its peers. */
   #waiting: SecureContext | undefined;
 
@@ -48,24 +50,23 @@ export class CertificateRenewal {
     let waiting: SecureContext | undefined;
     try {
       const next = await reading;
-      if (known === undefined || next === known) return next;
-      await this.#refuseNewDefects(known, next);
-      const why = await this.#findCutOff(known, next);
-      if (why === undefined) return next;
-      // Callers are still verified by the old authorities.
-      waiting = createSecureContext({ cert: next.cert, key: next.key, ca: known.ca });
-      throw tlsFileError(this.#paths.ca ?? this.#paths.cert, why, AUTHORITY_FIX);
+      if (next === known) return next;
+      const defects = await findDefects(next, this.#paths);
+      if (known !== undefined) {
+        const added = defects.find(({ kind }) => !this.#tolerated.includes(kind));
+        if (added !== undefined) throw added.error;
+        const why = await this.#findCutOff(known, next);
+        if (why !== undefined) {
+          // Callers are still verified by the old authorities.
+          waiting = createSecureContext({ cert: next.cert, key: next.key, ca: known.ca });
+          throw tlsFileError(this.#paths.ca ?? this.#paths.cert, why, AUTHORITY_FIX);
+        }
+      }
+      this.#tolerated = defects.map(({ kind }) => kind);
+      return next;
     } finally {
       this.#waiting = waiting;
     }
-  }
-
-  async #refuseNewDefects(known: Credentials, next: Credentials): Promise<void> {
-    const defects = await findDefects(next, this.#paths);
-    if (defects.length === 0) return;
-    const tolerated = (await findDefects(known, this.#paths)).map(({ kind }) => kind);
-    const added = defects.find(({ kind }) => !tolerated.includes(kind));
-    if (added !== undefined) throw added.error;
   }
 
   /** Returns why the new authorities would cut the node off; undefined if they would not. */
