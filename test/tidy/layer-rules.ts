@@ -249,7 +249,7 @@ export const LAYERS: readonly Layer[] = [
   },
   {
     folder: 'src/client/',
-    may: ['src/base/', 'src/ring/slot.ts'],
+    may: ['src/base/', 'src/host/network/certificate-host.ts', 'src/ring/slot.ts'],
     why: 'it runs in other people’s programs',
   },
   {

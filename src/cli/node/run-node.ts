@@ -12,6 +12,7 @@ import type { NodeConfig } from '../../config/node-config.ts';
 import type { ProcessPlace } from '../../config/process-config.ts';
 import { type DevHooks, NodeProcess } from '../../daemon/node-process.ts';
 import { SupervisorLink } from '../../daemon/processes/supervisor-link.ts';
+import { openRetiredSecrets } from '../../daemon/retired-secrets-file.ts';
 import { fitCommandsToMemory } from '../../datatypes/command-memory.ts';
 import { governMainHeap } from '../../host/heap-governor.ts';
 import { openSecurity } from '../../host/network/security.ts';
@@ -43,7 +44,8 @@ export async function runNode(
   const link = place && new SupervisorLink(place, { name: config.member.name, log });
   const stopped = untilStopped(log, options.stopsWithParent, link?.stopDue);
   await waitForMachine(config, server, { isAttended: options.isAttended, stopped });
-  const security = await openSecurity(config.security, { clock: nodeClock(), log });
+  const retiredSecrets = await openRetiredSecrets(config.dataDirectory, log);
+  const security = await openSecurity(config.security, { clock: nodeClock(), log, retiredSecrets });
   let isAnnounced = false;
   try {
     for (;;) {

@@ -3,13 +3,15 @@
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { isatty } from 'node:tty';
+import { fileURLToPath } from 'node:url';
 import { type Command, Option } from 'commander';
 import { badOption, KvorumError } from '../../base/errors.ts';
-import { type NodeConfig, readNodeConfig } from '../../config/node-config.ts';
+import { mergesOf, type NodeConfig, readNodeConfig } from '../../config/node-config.ts';
 import { addSettingFlags } from '../../config/node-setting.ts';
 import { type ProcessPlace, processConfig } from '../../config/process-config.ts';
-import { preloadSecretFiles } from '../../config/secret-files.ts';
+import { listSecretFiles, preloadSecretFiles } from '../../config/secret-files.ts';
 import { captureFile, listUserFiles } from '../../config/user-sources.ts';
+import { isNeededNodeEntry } from '../../daemon/directory-entries.ts';
 import type { DevHooks } from '../../daemon/node-process.ts';
 import { finishRemovals, listStoredProcesses } from '../../daemon/processes/process-directories.ts';
 import { mayPassByItself } from '../../daemon/start-obstacles.ts';
@@ -23,6 +25,7 @@ import {
 import { nodeClock } from '../../host/node-clock.ts';
 import { requireOpenFiles } from '../../host/open-file-limit.ts';
 import { isService } from '../../host/systemd.ts';
+import { runAsDirectoryOwner } from '../terminal/run-as-owner.ts';
 import {
   announce,
   openServerProcess,
@@ -120,9 +123,11 @@ async function runServer(flags: Record<string, unknown>, dev: DevHooks | undefin
     const configPath = (flags.config as string | undefined) ?? process.env.KVORUM_CONFIG;
     if (configPath !== undefined) keepInputFiles([captureFile(configPath)]);
     keepInputFiles(listUserFiles(config.users).map(captureFile));
+    runAsDataOwner(config);
     process.exitCode = await runMachine(config, stored, options);
     return;
   }
+  if (place === undefined) runAsDataOwner(config);
   // The supervisor saves memory by not loading the code of a node.
   const { runNode } = await import('./run-node.ts');
   await runNode(
@@ -130,6 +135,24 @@ async function runServer(flags: Record<string, unknown>, dev: DevHooks | undefin
     { ...options, dev },
     place,
   );
+}
+
+/** Only root may listen on a port below this. */
+const USER_PORT_MIN = 1_024;
+
+function runAsDataOwner(config: NodeConfig): void {
+  const privileged = [config.clientBind, config.httpBind, config.peerBind].find((address) => {
+    return splitAddress(address).port < USER_PORT_MIN;
+  });
+  runAsDirectoryOwner({
+    directory: config.dataDirectory,
+    isOwnEntry: isNeededNodeEntry,
+    inputs: listSecretFiles(config),
+    modules: mergesOf(config.topology).flatMap(({ module }) =>
+      module ? fileURLToPath(module) : [],
+    ),
+    needsRoot: privileged && `only root may listen on ${privileged}`,
+  });
 }
 
 /**
