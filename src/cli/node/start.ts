@@ -6,6 +6,7 @@ import { isatty } from 'node:tty';
 import { fileURLToPath } from 'node:url';
 import { type Command, Option } from 'commander';
 import { badOption, KvorumError } from '../../base/errors.ts';
+import { splitAddress } from '../../base/ids.ts';
 import { mergesOf, type NodeConfig, readNodeConfig } from '../../config/node-config.ts';
 import { addSettingFlags } from '../../config/node-setting.ts';
 import { type ProcessPlace, processConfig } from '../../config/process-config.ts';

@@ -131,7 +131,8 @@ export class Driver {
   respond(group: Group, request: Request, from: MemberIndex, isChecked = false): Promise<Reply> {
     const ticket: Ticket = Promise.withResolvers();
     const isAppend = request.kind === 'log-append';
-    const use = isAppend && request.entries.length > 0 ? 'upkeep' : 'drop';
+    // Like a vote, the empty entry that begins a term is stored as long as the log has room.
+    const use = isAppend && request.entries.some(hasContent) ? 'upkeep' : 'drop';
     try {
       this.step(group, { kind: 'request', from, request, ticket, isChecked }, use);
       if (isAppend && request.term === group.log.term) group.replicatedMs = group.heardMs;
@@ -153,6 +154,13 @@ export class Driver {
     group.candidacy = candidacy;
     const termMin = termAt(this.#context.clock.wallMs());
     this.#stepOrConcede(group, { kind: 'campaign', termMin, nominatedIn });
+  }
+
+  /** Ends this member's election or leadership, and leaves the group to another member. */
+  concede(group: Group, why: string): void {
+    const candidacy = this.#endElection(group);
+    this.step(group, { kind: 'resign', why });
+    candidacy?.onDefeated(group.liveOthers()[0]);
   }
 
   /** Tells the leader that a request waits for the entries which this member has not applied. */
@@ -182,9 +190,7 @@ export class Driver {
       this.step(group, input);
     } catch (error) {
       if (!(error instanceof KvorumError)) throw error;
-      const candidacy = this.#endElection(group);
-      this.step(group, { kind: 'resign', why: error.message });
-      candidacy?.onDefeated(group.liveOthers()[0]);
+      this.concede(group, error.message);
     }
   }
 
@@ -426,6 +432,10 @@ export class Driver {
     group.replicatedMs = nowMs;
     this.step(group, { kind: 'tick', pace });
   }
+}
+
+function hasContent({ items, records }: LogEntry): boolean {
+  return items.length > 0 || records !== undefined;
 }
 
 function includes(later: OwnSynced, { applied, last, term }: OwnSynced): boolean {
