@@ -266,7 +266,8 @@ export class NodeProcess implements LinkedNode {
   }
 
   #listConditions(): OwnCondition[] {
-    const facts = { isStarting: this.stage === 'starting', security: this.#security };
+    const isStarting = this.stage === 'starting';
+    const facts = { isStarting, openFiles: this.#openFiles, security: this.#security };
     return [...findProcessConditions(this.#config.member.name, facts), ...this.#listSetAside()];
   }
 

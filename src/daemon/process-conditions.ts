@@ -3,17 +3,19 @@
 
 import type { NodeSecurity } from '../host/network/security.ts';
 import { describeReported, type OwnCondition } from '../node/conditions/reported-conditions.ts';
+import type { OpenFiles } from './open-files.ts';
 
 export interface ProcessFacts {
   readonly isStarting: boolean;
-  readonly security: Pick<NodeSecurity, 'warnings'>;
+  readonly openFiles: Pick<OpenFiles, 'hasRefusedRecently'>;
+  readonly security: Pick<NodeSecurity, 'listFaults'>;
 }
 
 export function findProcessConditions(name: string, facts: ProcessFacts): OwnCondition[] {
-  return [
-    ...(facts.isStarting ? [describeReported('starting', name)] : []),
-    ...facts.security.warnings().map((why): OwnCondition => {
-      return { kind: 'security', name, problem: name, advice: why };
-    }),
-  ];
+  const conditions: OwnCondition[] = facts.security.listFaults().map((fault) => {
+    return { ...fault, name, problem: `${name}: ${fault.problem}` };
+  });
+  if (facts.isStarting) conditions.push(describeReported('starting', name));
+  if (facts.openFiles.hasRefusedRecently) conditions.push(describeReported('client-limit', name));
+  return conditions;
 }

@@ -26,7 +26,7 @@ const N7: Heartbeat = {
   version: 300,
   hasLeft: false,
   epoch: 3,
-  load: { ...IDLE, isDiskFull: true, freePercent: 4, lateMs: 2, requestsPerSecond: 200 },
+  load: { ...IDLE, rejectsWrites: true, freePercent: 4, lateMs: 2, requestsPerSecond: 200 },
 };
 const LOAD_EXTENSION = {
   busyPercent: 83,
@@ -51,7 +51,7 @@ const stamp = fc.record(
 );
 const load = fc.record(
   {
-    isDiskFull: fc.boolean(),
+    rejectsWrites: fc.boolean(),
     freePercent: fc.nat(255),
     lateMs: fc.nat(),
     requestsPerSecond: fc.nat(),

@@ -18,7 +18,7 @@
 //   stamps      varint count │ stamp*
 //   heartbeats  varint count │ heartbeat*
 //   stamp       varint member │ varint generation │ varint 2 · version + hasLeft
-//   heartbeat   stamp │ varint epoch │ u8 flags: 1 disk full │ u8 free disk space in per cent
+//   heartbeat   stamp │ varint epoch │ u8 flags: 1 rejects writes │ u8 free disk space in per cent
 //               varint timer lateness in ms │ varint requests per second │ extension? │ report?
 //   extension   varint 2^21 + member │ varint round trip in ms
 //               varint 2 · stalled groups + whether the member reports its conditions
@@ -77,8 +77,8 @@ export interface Heartbeat extends Stamp {
 }
 
 export interface Load {
-  /** Whether the member rejects writes because its disk is full. */
-  readonly isDiskFull: boolean;
+  /** Whether the member rejects writes, because its disk is full or unusable. */
+  readonly rejectsWrites: boolean;
   /** Free disk space in per cent; 255 if unknown. */
   readonly freePercent: number;
   /**
@@ -131,7 +131,7 @@ const NO_LOAD_EXTENSION = {
 } as const;
 
 export const IDLE: Load = {
-  isDiskFull: false,
+  rejectsWrites: false,
   freePercent: 255,
   lateMs: 0,
   requestsPerSecond: 0,
@@ -139,7 +139,7 @@ export const IDLE: Load = {
 };
 
 const KINDS = ['digest', 'answer', 'closing'] as const;
-const DISK_FULL = 1;
+const REJECTS_WRITES = 1;
 /** Offsets that are added to a member's node number to mark its load extension and its report. */
 const EXTENSION_OFFSET = 2 ** 21;
 const REPORT_OFFSET = 2 ** 22;
@@ -217,7 +217,7 @@ function encodeExtension(member: number, load: Load): Heartbeat {
     epoch: load.hints,
     load: {
       ...IDLE,
-      isDiskFull: load.isRebuilding,
+      rejectsWrites: load.isRebuilding,
       freePercent: load.busyPercent ?? 0,
       lateMs: load.dataPercent,
       requestsPerSecond: load.refusedPerSecond,
@@ -271,7 +271,7 @@ function writeHeartbeats(w: ByteWriter, heartbeats: readonly Heartbeat[]): void 
     const { epoch, load } = entry;
     writeStamp(w, entry);
     w.varint(epoch);
-    w.u8(load.isDiskFull ? DISK_FULL : 0);
+    w.u8(load.rejectsWrites ? REJECTS_WRITES : 0);
     w.u8(load.freePercent);
     w.varint(load.lateMs);
     w.varint(load.requestsPerSecond);
@@ -318,7 +318,7 @@ function decodeExtension({ epoch, generation, hasLeft, load, version }: Heartbea
     busyPercent: load.freePercent,
     dataPercent: load.lateMs,
     refusedPerSecond: load.requestsPerSecond,
-    isRebuilding: load.isDiskFull,
+    isRebuilding: load.rejectsWrites,
     hints: epoch,
     stalledGroups: version,
     roundTripMs: generation,
@@ -336,11 +336,11 @@ function readHeartbeat(r: ByteReader): Heartbeat {
   const epoch = r.varint();
   const flags = r.u8();
   const freePercent = r.u8();
-  if (flags > DISK_FULL) throw badBytes(`invalid heartbeat flags ${flags}`);
-  const isDiskFull = flags === DISK_FULL;
+  if (flags > REJECTS_WRITES) throw badBytes(`invalid heartbeat flags ${flags}`);
+  const rejectsWrites = flags === REJECTS_WRITES;
   const lateMs = r.varint();
   const requestsPerSecond = r.varint();
-  const load = { isDiskFull, freePercent, lateMs, requestsPerSecond, ...NO_LOAD_EXTENSION };
+  const load = { rejectsWrites, freePercent, lateMs, requestsPerSecond, ...NO_LOAD_EXTENSION };
   return { ...stamp, epoch, load };
 }
 

@@ -13,7 +13,7 @@ import { coordinators } from '../protocol/cluster-view.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
 import type { ClusterMember } from '../topology/topology.ts';
 import type { ClusterMap } from './cluster-map.ts';
-import { findReported } from './conditions/reported-conditions.ts';
+import { findReported, listReported } from './conditions/reported-conditions.ts';
 import { findOutage } from './reachability.ts';
 import {
   type ClusterInfo,
@@ -24,6 +24,7 @@ import {
   type OwnedRange,
   type Route,
   type Standing,
+  showLoad,
 } from './status.ts';
 
 export interface ClusterInfoSources {
@@ -140,11 +141,10 @@ export function memberStatus(map: ClusterMap, index: MemberIndex): MemberStatus 
 
 export function memberHealth(map: ClusterMap, index: MemberIndex): MemberHealth {
   const { detector } = map.gossip;
-  const heartbeat = map.gossip.heartbeat(index);
-  const { epoch } = heartbeat;
-  const { report, ...load } = heartbeat.load;
-  const fault = map.isRunning(index) ? findReported(heartbeat.load, 'isNoCopy') : undefined;
-  const reported = { isDiskFull: load.isDiskFull, fault, epoch, load };
+  const { load, epoch } = map.gossip.heartbeat(index);
+  const isDiskFull = listReported(load).includes('disk-full');
+  const fault = map.isRunning(index) ? findReported(load, 'isNoCopy') : undefined;
+  const reported = { isDiskFull, fault, epoch, load: showLoad(load, isDiskFull) };
   if (index === map.self) return { ...HEALTHY, ...reported, clockAheadMs: map.time.aheadMs() };
   const nowMs = map.clock.monotonicMs();
   return {

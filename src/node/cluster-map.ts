@@ -28,7 +28,6 @@ import { findChoice } from '../topology/partitions.ts';
 import type { PlacedTopology } from '../topology/placed-topology.ts';
 import { type Addresses, type ClusterMember, isPresent, numberOf } from '../topology/topology.ts';
 import { ClusterTime } from './cluster-time.ts';
-import { rejectsWrites } from './conditions/reported-conditions.ts';
 import { KeyspaceFingerprints } from './keyspace-fingerprints.ts';
 
 export interface ClusterMapOptions {
@@ -381,7 +380,7 @@ export class ClusterMap implements ClusterView {
   }
 
   isDiskFull(member: MemberIndex): boolean {
-    return rejectsWrites(this.gossip.heartbeat(member).load);
+    return this.gossip.heartbeat(member).load.rejectsWrites;
   }
 
   isRebuilding(member: MemberIndex): boolean {

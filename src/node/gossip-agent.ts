@@ -40,7 +40,7 @@ export interface GossipAgentDependencies {
 export interface LoadFigures
   extends Pick<
     Load,
-    'isDiskFull' | 'freePercent' | 'dataPercent' | 'isRebuilding' | 'hints' | 'stalledGroups'
+    'rejectsWrites' | 'freePercent' | 'dataPercent' | 'isRebuilding' | 'hints' | 'stalledGroups'
   > {
   /** Number of reads and writes coordinated since startup. */
   readonly requests: number;

@@ -13,7 +13,7 @@ export function collectLoadFigures(
   const { state, disk, dataBytes } = engine.condition();
   const { read, write } = admission.refused;
   return {
-    isDiskFull: state !== 'open',
+    rejectsWrites: state !== 'open',
     freePercent: disk === undefined ? 255 : percentOf(disk.freeBytes, disk),
     dataPercent: disk === undefined ? 0 : percentOf(dataBytes, disk),
     isRebuilding: rebuild.slotsWaiting > 0,

@@ -110,7 +110,13 @@ export interface MemberHealth {
   readonly keyspacesDiffering: readonly number[];
   /** The newest topology epoch that the member knows; 0 if it has sent nothing yet. */
   readonly epoch: number;
-  readonly load: Omit<Load, 'report'>;
+  readonly load: Omit<Load, 'rejectsWrites' | 'report'> & { readonly isDiskFull: boolean };
+}
+
+/** Returns the figures of a heartbeat as operators see them. */
+export function showLoad(load: Load, isDiskFull: boolean): MemberHealth['load'] {
+  const { rejectsWrites, report, ...figures } = load;
+  return { isDiskFull, ...figures };
 }
 
 /** The health of this node itself. */
@@ -124,7 +130,7 @@ export const HEALTHY: MemberHealth = {
   clockAheadMs: 0,
   keyspacesDiffering: [],
   epoch: 0,
-  load: IDLE,
+  load: showLoad(IDLE, false),
 };
 
 export interface OwnedRange {

@@ -1,6 +1,6 @@
 // Replaces the files of running nodes, which listen on real peer ports.
 
-import { equal, match, rejects } from 'node:assert/strict';
+import { deepEqual, equal, match, rejects } from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -126,12 +126,12 @@ test('nodes that all get a new authority at once take it together', async (t) =>
   const files = { ca: NEW.ca, node: pemOf(other.issue('new', { days: 9 })) };
   const endsMs = Date.parse(new X509Certificate(files.node).validTo);
   first.write(files);
-  await until('the first node waits', () => /would cut off/.test(`${first.security.renewalFault}`));
+  await until('the first node waits', () => /would cut off/.test(`${first.security.warnings()}`));
   second.write(files);
   await until('both nodes have the new certificate', () => {
     return [first, second].every(({ security }) => security.certificateEndsMs === endsMs);
   });
-  equal(first.security.renewalFault, undefined);
+  deepEqual(first.security.warnings(), []);
 });
 
 test('a certificate ends with the authority that it needs, and with no other', async (t) => {

@@ -22,11 +22,11 @@ import { type Address, joinAddress, splitAddress } from '../../base/ids.ts';
 import { tlsFault } from '../../base/tls-fault.ts';
 import type { Clock, Log } from '../host.ts';
 import { LiveFiles } from '../live-files.ts';
-import type { ConnectionBudget } from './connection-budget.ts';
 import { findHostMismatch } from './certificate-defects.ts';
 import { checkCertificateHost } from './certificate-host.ts';
 import { CertificateRenewal } from './certificate-renewal.ts';
 import { type RetiredSecrets, readSecrets, type Secrets } from './cluster-secrets.ts';
+import type { ConnectionBudget } from './connection-budget.ts';
 import type { PeerSecurity } from './peer-security.ts';
 import { type Credentials, readCredentials, type TlsPath, type TlsPaths } from './tls-files.ts';
 import { addTlsListener } from './tls-listener.ts';
@@ -107,8 +107,18 @@ interface Files {
 const SHARE_LEFT = 1 / 5;
 const MS_LEFT = 14 * 86_400_000;
 
-const OPEN_CLUSTER_WARNING =
-  'nodes without the cluster secret are accepted: once all have it, remove insecure-no-auth';
+/** In `problem`, "it" is this node. The kinds are those of node/conditions/condition.ts. */
+export interface SecurityFault {
+  readonly kind: 'certificate' | 'security';
+  readonly problem: string;
+  readonly advice: string;
+}
+
+const OPEN_CLUSTER: SecurityFault = {
+  kind: 'security',
+  problem: 'nodes without the cluster secret are accepted',
+  advice: 'once all have it, remove insecure-no-auth',
+};
 
 export class NodeSecurity implements PeerSecurity {
   readonly mayBePlain: boolean;
@@ -140,36 +150,36 @@ export class NodeSecurity implements PeerSecurity {
     return this.#files.credentials?.content.endsMs;
   }
 
-  /**
-   * Why the node refuses the certificate or secret on disk, and still uses the previous files;
-   * undefined if it uses the files on disk.
-   */
-  get renewalFault(): string | undefined {
-    return this.#files.credentials?.fault ?? this.#files.secrets?.fault;
-  }
-
-  /** Returns operator warnings about certificates and secrets, such as an upcoming expiry. */
-  warnings(): string[] {
+  /** Returns what an operator should know about certificates and secrets, such as an expiry. */
+  listFaults(): SecurityFault[] {
     const { credentials, secrets } = this.#files;
-    const faults = [credentials, secrets].flatMap((files) => files?.fault ?? []);
-    const warnings = faults.map((why) => `it still uses the previous files, because ${why}`);
-    if (secrets !== undefined && this.#options.isOpen) warnings.push(OPEN_CLUSTER_WARNING);
-    if (credentials === undefined) return warnings;
+    const refusals = [credentials, secrets].flatMap((files) => files?.fault ?? []);
+    const faults = refusals.map((why): SecurityFault => {
+      const problem = `it still uses the previous files, because ${why}`;
+      return { kind: 'security', problem, advice: 'correct them before its next start' };
+    });
+    if (secrets !== undefined && this.#options.isOpen) faults.push(OPEN_CLUSTER);
+    if (credentials === undefined) return faults;
     const { certificate, chain, firstToEnd, endsMs } = credentials.content;
     const mismatch = findHostMismatch(certificate, this.#options.tls?.peerHost);
     if (mismatch !== undefined) {
-      warnings.push(
-        `its certificate ${mismatch}, so other nodes reject it: issue a new certificate`,
-      );
+      const problem = `its certificate ${mismatch}, so other nodes reject it`;
+      faults.push({ kind: 'security', problem, advice: 'issue a new certificate' });
     }
     const leftMs = endsMs - this.#clock.wallMs();
     const lifeMs = endsMs - Date.parse(firstToEnd.validFrom);
-    if (leftMs > Math.min(MS_LEFT, lifeMs * SHARE_LEFT)) return warnings;
+    if (leftMs > Math.min(MS_LEFT, lifeMs * SHARE_LEFT)) return faults;
     const verb = leftMs > 0 ? 'expires' : 'expired';
     const what = chain.includes(firstToEnd)
       ? 'its certificate'
       : 'the authority of its certificate';
-    return [`${what} ${verb} on ${firstToEnd.validTo}: renew it`, ...warnings];
+    const problem = `${what} ${verb} on ${firstToEnd.validTo}`;
+    return [{ kind: 'certificate', problem, advice: 'renew it' }, ...faults];
+  }
+
+  /** Returns the faults as sentences. */
+  warnings(): string[] {
+    return this.listFaults().map(({ problem, advice }) => `${problem}: ${advice}`);
   }
 
   /** Logs each warning when it begins to apply. */

@@ -19,8 +19,6 @@ export interface ConditionRule {
   readonly severity: Severity;
   /** The member does not count as a copy when an operator asks whether another member may stop. */
   readonly isNoCopy?: true;
-  /** Coordinators and leaders send writes to other members, if these suffice. */
-  readonly rejectsWrites?: true;
   /** The member is not ready, unless no other machine is in a better state. */
   readonly yieldsClients?: true;
 }
@@ -28,7 +26,6 @@ export interface ConditionRule {
 const UNUSABLE_DISK = {
   severity: 'critical',
   isNoCopy: true,
-  rejectsWrites: true,
   yieldsClients: true,
 } as const;
 
@@ -47,7 +44,7 @@ const RULES = {
   'disk-frozen': UNUSABLE_DISK,
   'no-descriptors': UNUSABLE_DISK,
   // Reads and deletes work on a full disk, so the member keeps its clients.
-  'disk-full': { severity: 'critical', isNoCopy: true, rejectsWrites: true },
+  'disk-full': { severity: 'critical', isNoCopy: true },
   'disk-low': { severity: 'warning' },
   damage: { severity: 'warning', isNoCopy: true },
   'repaired-damage': { severity: 'note' },

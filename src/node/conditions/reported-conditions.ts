@@ -54,7 +54,7 @@ const TEXTS = {
   }),
   'client-limit': (name) => ({
     problem: `${name} has refused clients within the last minute, because it had too many`,
-    advice: 'close idle connections, or raise maxclients and the limit of open files',
+    advice: 'close idle connections, add nodes, or raise its limit of open files',
   }),
   certificate: (name) => ({
     problem: `the certificate of ${name} has expired, or expires soon`,
@@ -94,8 +94,8 @@ export function encodeKinds(kinds: readonly ReportedKind[]): number {
 const DISK_FULL_BIT = encodeKinds(['disk-full']);
 
 /** A member of release 0.4.0 reports only a full disk. */
-function bitsOf({ isDiskFull, report }: Load): number {
-  return report?.conditions ?? (isDiskFull ? DISK_FULL_BIT : 0);
+function bitsOf({ rejectsWrites, report }: Load): number {
+  return report?.conditions ?? (rejectsWrites ? DISK_FULL_BIT : 0);
 }
 
 /** Returns the kinds that a member reports. Kinds of later releases are left out. */
@@ -109,13 +109,4 @@ type Effect = Exclude<keyof ConditionRule, 'severity'>;
 /** Returns the first kind with this effect that a member reports. */
 export function findReported(load: Load, effect: Effect): ReportedKind | undefined {
   return listReported(load).find((kind) => CONDITION_RULES[kind][effect]);
-}
-
-const REJECTING_BITS = encodeKinds(
-  REPORTED_KINDS.filter((kind) => CONDITION_RULES[kind].rejectsWrites),
-);
-
-/** Tests bits only, because each batch of writes asks for each of its replicas. */
-export function rejectsWrites(load: Load): boolean {
-  return (bitsOf(load) & REJECTING_BITS) !== 0;
 }

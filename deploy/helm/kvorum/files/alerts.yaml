@@ -115,7 +115,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.name }} refuses clients, because it has too many."
-          remedy: Close idle connections, or raise maxclients and the limit of open files.
+          remedy: Close idle connections, add nodes, or raise the limit of open files.
           docs: docs/operating/troubleshoot.md#conditions
       - alert: KvorumCertificateEnds
         expr: max by (job, name) (kvorum_condition{kind="certificate"})

@@ -110,7 +110,11 @@ function findFault(
 }
 
 function isUnusableNode(map: ClusterMap, member: MemberIndex): boolean {
-  return map.isRunning(member) && (map.isDiskFull(member) || brokenLinksOf(map, member).length > 0);
+  if (!map.isRunning(member)) return false;
+  const isDiskUnusable = findReported(map.gossip.heartbeat(member).load, 'yieldsClients');
+  return (
+    isDiskUnusable !== undefined || map.isDiskFull(member) || brokenLinksOf(map, member).length > 0
+  );
 }
 
 /** Whether reads and writes of all keys find enough replicas, from each data center. */
