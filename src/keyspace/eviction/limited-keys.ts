@@ -206,9 +206,10 @@ export class LimitedKeys {
   reconcile(): void {
     if (this.#limit.bytes === 0) return;
     for (const keyspace of this.keyspaces) {
-      if (this.#context.engine.digests(keyspace) === undefined) continue;
+      const digests = this.#context.engine.digests(keyspace);
+      if (digests === undefined) continue;
       const ledger = this.#ledgers.get(keyspace) ?? this.#openLedger(keyspace);
-      if (ledger.reconcile()) this.#measureDueMs = 0;
+      if (ledger.reconcile(digests)) this.#measureDueMs = 0;
     }
   }
 
@@ -327,6 +328,7 @@ export class LimitedKeys {
       liveBytes += bytes;
     };
     this.#measureDueMs = clock.monotonicMs() + MEASURE_INTERVAL_MS;
+    if (!ledgers.some((ledger) => ledger.isAnyDue(nowMs))) return false;
     for (let step = 0; step < positions && work < STEP_WORK; step++) {
       const position = this.#measureHand % positions;
       this.#measureHand = position + 1;

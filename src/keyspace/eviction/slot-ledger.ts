@@ -13,10 +13,11 @@
 import { KvorumError } from '../../base/errors.ts';
 import { hasExpired } from '../../base/expiry.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
+import { SlotSet } from '../../base/slot-set.ts';
 import { sleep } from '../../host/host.ts';
 import { scanLiveKeys } from '../../replication/replica/live-index/live-scan.ts';
 import type { ReplicaContext } from '../../replication/replica/replica-context.ts';
-import type { ScanRange } from '../../storage/engine.ts';
+import { CHANGES_SLOTS, type DigestTable, type ScanRange } from '../../storage/engine.ts';
 import { hashKey } from './access-table.ts';
 import { KeyLists, KeyMetadata, type ListBudget } from './key-lists.ts';
 import { describeStored, type KeyVisitor, SCAN_WORK, workOf } from './key-sizes.ts';
@@ -80,6 +81,13 @@ export class SlotLedger {
    */
   readonly #expectedKeys = new Int32Array(SLOT_COUNT);
   readonly #isLed = new Uint8Array(SLOT_COUNT);
+  /** The slots of `#isLed`, as a set that is cheap to compare. */
+  #ledSlots = SlotSet.NONE;
+  /** No slot is due before this time. */
+  #earliestDueAt = NEVER;
+  /** The engine's counters of changes, and their values at the last reconcile(), or 0. */
+  #changes: DigestTable['changes'] | undefined;
+  readonly #reconciledChanges = new Float64Array(SLOT_COUNT / CHANGES_SLOTS);
   /** No counted key expires before this time. */
   #nextExpiry = NEVER;
   readonly #facts = new KeyMetadata();
@@ -97,6 +105,7 @@ export class SlotLedger {
   close(): void {
     this.#lists.dropAll();
     this.#isLed.fill(0);
+    this.#ledSlots = SlotSet.NONE;
   }
 
   isLed(slot: Slot): boolean {
@@ -122,6 +131,19 @@ export class SlotLedger {
     return dueAt === 0 || (dueAt <= nowMs && this.isLed(slot));
   }
 
+  /** Whether isDue() holds for any slot. It reads the slots only if one may be due. */
+  isAnyDue(nowMs: number): boolean {
+    if (nowMs < this.#earliestDueAt) return false;
+    let earliest = NEVER;
+    for (let slot = 0 as Slot; slot < SLOT_COUNT && earliest > nowMs; slot++) {
+      const dueAt = this.#dueAt[slot] as number;
+      if (dueAt < earliest && (dueAt === 0 || this.isLed(slot))) earliest = dueAt;
+    }
+    if (earliest <= nowMs) return true;
+    this.#earliestDueAt = earliest;
+    return false;
+  }
+
   isUnknown(slot: Slot): boolean {
     return this.#dueAt[slot] === 0;
   }
@@ -129,6 +151,7 @@ export class SlotLedger {
   /** Records a write. Returns by how many bytes the slot has grown. */
   recordWrite(slot: Slot, before: KeyMetadata, after: KeyMetadata): number {
     if (slot === this.#scanning.slot) this.#scanning.hasChanged = true;
+    this.#reconciledChanges[Math.floor(slot / CHANGES_SLOTS)] = 0;
     const isEmpty = this.#expectedKeys[slot] === 0 && !this.isUnknown(slot);
     if (isEmpty) this.#endSegments(slot);
     if (isEmpty && this.isLed(slot) && slot !== this.#scanning.slot) this.#lists.begin(slot);
@@ -147,7 +170,7 @@ export class SlotLedger {
     const bytes = (this.#bytes[slot] as number) + added - removed;
     this.#set(slot, bytes, (this.#volatileBytes[slot] as number) + volatileGrowth);
     if (added > 0 && after.expiresAt !== 0) {
-      this.#dueAt[slot] = Math.min(this.#dueAt[slot] as number, after.expiresAt);
+      this.#setDue(slot, Math.min(this.#dueAt[slot] as number, after.expiresAt));
       this.#nextExpiry = Math.min(this.#nextExpiry, after.expiresAt);
     }
     if (this.#lists.has(slot)) {
@@ -163,29 +186,47 @@ export class SlotLedger {
   followLeaders(): void {
     const { view } = this.#context;
     const keyspace = view.keyspace(this.keyspace);
-    for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
-      const isLed = view.leader(keyspace, slot) === view.self;
-      if (isLed === this.isLed(slot)) continue;
-      this.#addToSums(slot, -1);
-      this.#isLed[slot] = isLed ? 1 : 0;
-      this.#addToSums(slot, 1);
-      this.#lists.drop(slot);
-      this.#divideIfLarge(slot);
+    const before = this.#ledSlots;
+    const led = view.slotsWhere((slot) => view.leader(keyspace, slot) === view.self);
+    this.#ledSlots = led;
+    for (const { fromSlot, toSlot } of led.without(before).union(before.without(led)).spans()) {
+      for (let slot = fromSlot; slot <= toSlot; slot++) this.#toggleLed(slot);
     }
   }
 
+  #toggleLed(slot: Slot): void {
+    this.#addToSums(slot, -1);
+    this.#isLed[slot] = this.isLed(slot) ? 0 : 1;
+    this.#addToSums(slot, 1);
+    this.#earliestDueAt = Math.min(this.#earliestDueAt, this.#dueAt[slot] as number);
+    this.#lists.drop(slot);
+    this.#divideIfLarge(slot);
+  }
+
   /** Finds the slots that have had unreported changes. Returns whether there are any. */
-  reconcile(): boolean {
+  reconcile({ changes }: DigestTable): boolean {
+    if (changes !== this.#changes) this.#reconciledChanges.fill(0);
+    this.#changes = changes;
+    let hasFound = false;
+    for (let block = 0; block < changes.length; block++) {
+      if (changes[block] === this.#reconciledChanges[block]) continue;
+      this.#reconciledChanges[block] = changes[block] as number;
+      if (this.#reconcileBlock((block * CHANGES_SLOTS) as Slot)) hasFound = true;
+    }
+    return hasFound;
+  }
+
+  #reconcileBlock(fromSlot: Slot): boolean {
     const { engine } = this.#context;
     let hasFound = false;
-    for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
+    for (let slot = fromSlot; slot < fromSlot + CHANGES_SLOTS; slot++) {
       const keys = engine.countOf(this.keyspace, slot);
       const expected = this.#expectedKeys[slot] as number;
       if (keys === expected) continue;
       if (slot === this.#scanning.slot) this.#scanning.hasChanged = true;
       if (keys < expected || keys === 0) this.#set(slot, 0, 0);
       this.#expectedKeys[slot] = keys;
-      this.#dueAt[slot] = keys === 0 ? NEVER : 0;
+      this.#setDue(slot, keys === 0 ? NEVER : 0);
       this.#lists.drop(slot);
       this.#endSegments(slot);
       hasFound = true;
@@ -252,7 +293,7 @@ export class SlotLedger {
       return work;
     } catch (error) {
       if (!(error instanceof KvorumError)) throw error;
-      this.#dueAt[slot] = this.#context.view.wallMs() + RETRY_MS;
+      this.#setDue(slot, this.#context.view.wallMs() + RETRY_MS);
       return 0;
     }
   }
@@ -281,7 +322,7 @@ export class SlotLedger {
 
   #copyCounts(slot: Slot, { bytes, volatileBytes, dueAt }: LargeSlot): void {
     this.#set(slot, bytes, volatileBytes);
-    this.#dueAt[slot] = dueAt;
+    this.#setDue(slot, dueAt);
   }
 
   #readList(slot: Slot, visit?: KeyVisitor): number {
@@ -331,13 +372,13 @@ export class SlotLedger {
       }
       this.#recordMeasurement(slot, tally, nowMs);
       this.#expectedKeys[slot] = engine.countOf(keyspace, slot);
-      if (scanning.hasChanged && tally.keys <= RESCANNED_KEYS_MAX) this.#dueAt[slot] = 0;
+      if (scanning.hasChanged && tally.keys <= RESCANNED_KEYS_MAX) this.#setDue(slot, 0);
     } catch (error) {
       // Either the node is closing, or the disk is corrupt, which other components report and
       // repair.
       if (!(error instanceof KvorumError)) throw error;
       scanning.hasChanged = true;
-      this.#dueAt[slot] = nowMs + RETRY_MS;
+      this.#setDue(slot, nowMs + RETRY_MS);
     }
     if (scanning.hasChanged) this.#lists.drop(slot);
     scanning.slot = -1;
@@ -351,9 +392,14 @@ export class SlotLedger {
   #recordMeasurement(slot: Slot, { bytes, volatileBytes, nextExpiry }: Tally, nowMs: number): void {
     this.expiredBytes += Math.max(0, this.bytesOf(slot) - bytes);
     this.#set(slot, bytes, volatileBytes);
-    this.#dueAt[slot] = nextExpiry;
+    this.#setDue(slot, nextExpiry);
     this.#nextExpiry = Math.min(this.#nextExpiry, nextExpiry);
     this.#measuredAt[slot] = nowMs;
+  }
+
+  #setDue(slot: Slot, dueAt: number): void {
+    this.#dueAt[slot] = dueAt;
+    if (dueAt < this.#earliestDueAt) this.#earliestDueAt = dueAt;
   }
 
   #set(slot: Slot, bytes: number, volatileBytes: number): void {

@@ -166,6 +166,13 @@ export class DeadSlots {
     return this.toCheck(Number.MAX_VALUE);
   }
 
+  /** Like all(), for one keyspace. */
+  allIn(keyspace: KeyspaceNumber): DeadSlot[] {
+    const found: DeadSlot[] = [];
+    this.#tables[keyspace]?.collectDue(Number.MAX_VALUE, found);
+    return found;
+  }
+
   /**
    * Returns the slots that are due for a check at the monotonic time `nowMs`, in ascending order.
    */

@@ -23,6 +23,8 @@ import type { ObjectVersion } from '../../../causality/siblings.ts';
 import { STUB_EXPIRY } from '../../../causality/stub.ts';
 import type { Timer } from '../../../host/host.ts';
 import type { KeyAt, MemberIndex, SlotAt } from '../../../protocol/addressing.ts';
+import type { ClusterView } from '../../../protocol/cluster-view.ts';
+import type { Keyspace } from '../../../protocol/keyspace.ts';
 import { KeySpan } from '../../../storage/engine.ts';
 import type { BaseContext } from '../base-context.ts';
 import { scanClientKeys } from '../client-keys.ts';
@@ -49,6 +51,8 @@ interface ExpiryGroup {
   /** When `byExpiry` reaches this size, its past buckets are combined. */
   bucketsMax: number;
 }
+
+type Routing = Pick<ClusterView, 'primaries' | 'spans' | 'twinOf'>;
 
 /** The progress of counting a slot. Its keys up to `after` and their changes are counted. */
 interface SlotCount {
@@ -151,8 +155,30 @@ export class ExpiringKeys {
     const counting = this.#counting;
     if (counting && Math.floor(counting.number / SLOT_COUNT) === keyspace)
       this.#counting = undefined;
-    for (const slot of this.#dead.all()) {
-      if (slot.keyspace === keyspace) this.#uncounted.add(numberOf(slot));
+    for (const slot of this.#dead.allIn(keyspace)) this.#uncounted.add(numberOf(slot));
+  }
+
+  /**
+   * Moves the counts to the current topology. Only a keyspace whose slots are grouped differently
+   * than `before` is counted again.
+   */
+  followTopology(before: Routing): void {
+    const { view } = this.#context;
+    const isSameByTwins = new Map<string, boolean>();
+    for (const keyspace of view.keyspaces) {
+      const { number } = keyspace;
+      const groups = this.#groups[number];
+      if (groups === undefined) continue;
+      const twins = `${before.twinOf(number)} ${view.twinOf(number)}`;
+      const isSame = isSameByTwins.get(twins) ?? haveSameGroups(keyspace, before, view);
+      isSameByTwins.set(twins, isSame);
+      if (!isSame) {
+        this.recount(number);
+        continue;
+      }
+      const moved = new Map<readonly MemberIndex[], ExpiryGroup>();
+      for (const group of groups.values()) moved.set(view.primaries(keyspace, group.slot), group);
+      this.#groups[number] = moved;
     }
   }
 
@@ -287,6 +313,18 @@ export class ExpiringKeys {
     this.#uncounted.delete(number);
     this.#counting = undefined;
   }
+}
+
+/** Whether the slots that share a list of primaries in one topology also do so in the other. */
+function haveSameGroups(keyspace: Keyspace, before: Routing, after: Routing): boolean {
+  const successors = new Map<readonly MemberIndex[], readonly MemberIndex[]>();
+  for (const { fromSlot } of [...before.spans, ...after.spans]) {
+    const old = before.primaries(keyspace, fromSlot);
+    const current = after.primaries(keyspace, fromSlot);
+    if ((successors.get(old) ?? current) !== current) return false;
+    successors.set(old, current);
+  }
+  return new Set(successors.values()).size === successors.size;
 }
 
 /**
