@@ -82,7 +82,7 @@ test('the change counters show which slots have a new digest', () => {
   deepEqual(changedSince(first), [2]);
   const second = known();
   digests.clear({ keyspace, fromSlot: slot, toSlot: slot });
-  equal(changedSince(second).includes(2), true);
+  deepEqual(changedSince(second), [2]);
 });
 
 test('invalid digest encodings are rejected with BAD_BYTES', () => {

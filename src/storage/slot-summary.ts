@@ -184,7 +184,8 @@ export class SlotDigests {
   clear(range: SlotRange): void {
     this.#table.clear(range);
     const changes = this.#changesOf(range.keyspace);
-    for (let index = 0; index < changes.length; index++) {
+    const last = Math.floor(range.toSlot / CHANGES_SLOTS);
+    for (let index = Math.floor(range.fromSlot / CHANGES_SLOTS); index <= last; index++) {
       changes[index] = (changes[index] as number) + 1;
     }
   }

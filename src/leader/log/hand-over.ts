@@ -94,6 +94,7 @@ export class HandOver {
   #successors(): Map<Group, Set<Group>> {
     const { logs, view } = this.#context;
     const found = new Map<Group, Set<Group>>();
+    if (!view.isMigrating) return found;
     const used = [...logs.logs].filter(({ id, state }) => {
       return state !== EMPTY_LOG && this.#groups.isKnown(id);
     });

@@ -37,6 +37,7 @@ import { Replica } from '../../replication/replica/replica.ts';
 import type { SendRequest } from '../../replication/tombstone-gc/purge.ts';
 import { PurgeMember } from '../../replication/tombstone-gc/purge-member.ts';
 import { TombstoneCollector } from '../../replication/tombstone-gc/tombstone-collector.ts';
+import type { PlacedTopology } from '../../topology/placed-topology.ts';
 import type { AgreedTopology } from '../../topology/topology.ts';
 import { Backup } from '../backup.ts';
 import { LiveClusterInfo } from '../cluster-info.ts';
@@ -254,7 +255,7 @@ export class Components {
       host: this.host,
       context: this.context,
       purges: this.purges,
-      onSwap: { before: () => this.plain.renew(), after: () => this.#followTopology() },
+      onSwap: { before: () => this.plain.renew(), after: (old) => this.#followTopology(old) },
       handedOver: () => comparison.handOver.handedOver(),
       onSettled: () => comparison.handOver.settle(),
       passBarriers: async () => this.intents.isFinished && this.log.passBarriers(),
@@ -379,13 +380,12 @@ export class Components {
   }
 
   /** Updates the components after routing has switched to a new topology. */
-  #followTopology(): void {
-    const { expiring, view } = this.context;
+  #followTopology(before: PlacedTopology): void {
     this.feed.retention.follow();
     this.repairScheduler.comparison.follow();
     this.coordinator.extend();
     this.log.followTopology();
-    for (const { number } of view.keyspaces) expiring.recount(number);
+    this.context.expiring.followTopology(before);
     this.limits.followTopology();
     this.keyspaceEraser.follow();
     this.swapper.follow();

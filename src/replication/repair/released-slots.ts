@@ -11,6 +11,7 @@ import { SlotSet } from '../../base/slot-set.ts';
 import { sleep } from '../../host/host.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { ReplicationContext } from '../replica/context.ts';
+import { listUsedSlots } from '../replica/local-keys.ts';
 import { dropSlots, type OpenPurges } from './corruption-repair.ts';
 
 /**
@@ -76,12 +77,6 @@ function findReleasedSlots(
 ): Slot[] {
   const others = SlotSet.ALL.without(view.heldBy(keyspace, view.self));
   const slots = watermarks.slotWatermarksIn(keyspace.number, others).map(({ slot }) => slot);
-  const words = engine.digests(keyspace.number)?.words;
-  if (words === undefined) return slots;
-  for (const { fromSlot, toSlot } of others.spans()) {
-    for (let slot = fromSlot; slot <= toSlot; slot++) {
-      if (words[2 * slot] !== 0 || words[2 * slot + 1] !== 0) slots.push(slot);
-    }
-  }
-  return [...SlotSet.of(slots)];
+  const used = others.spans().flatMap((span) => listUsedSlots(engine, keyspace.number, span));
+  return [...SlotSet.of([...slots, ...used])];
 }

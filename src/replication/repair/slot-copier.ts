@@ -19,7 +19,7 @@ import type { CopiesReply, CopyRequest } from '../../protocol/messages/messages.
 import { KeySpan, type Reader, type ScanRange } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { FastPathCopies } from '../replica/fast-path-copies.ts';
-import { countLocalKeys } from '../replica/local-keys.ts';
+import { countLocalKeys, listUsedSlots } from '../replica/local-keys.ts';
 import { mayHavePages } from '../replica/local-pages.ts';
 import { PacedWindow } from './paced-window.ts';
 
@@ -176,14 +176,15 @@ export class SlotCopier {
   async #isFilled(task: CopyTask, keysEach: number, isBehind: boolean): Promise<boolean> {
     const { clock, engine, view } = this.#context;
     const { keyspace, member, fromSlot, toSlot } = task;
-    let own = 0;
-    for (let slot = fromSlot; slot <= toSlot; slot++) own += engine.countOf(keyspace, slot);
+    const used = listUsedSlots(engine, keyspace, task);
+    const own = used.reduce((sum, slot) => sum + engine.countOf(keyspace, slot), 0);
     if (own < (keysEach * (toSlot - fromSlot + 1)) / 2) return false;
     // The keys that this node lacks may all have one hash tag, which the average does not show.
     const slots = SlotSet.ALL.within(task);
     if (isBehind && own < (await this.#countKeysOf(member, keyspace, slots)) / 2) return false;
     let steppedMs = clock.monotonicMs();
-    for (let slot = fromSlot; slot <= toSlot && !this.#isClosed; slot++) {
+    for (const slot of used) {
+      if (this.#isClosed) break;
       if (engine.countOf(keyspace, slot) === 0) continue;
       if (await mayHavePages(engine, { keyspace, slot }).catch(() => true)) return false;
       if (clock.monotonicMs() - steppedMs < findStepMs(view, keyspace)) continue;
