@@ -9,8 +9,8 @@
 //     └───────────────┴──────────────── echo on the data channel ──────────────────────┘
 //
 // A probe may merely wait behind a long transfer, so a doubted link is probed over new connections
-// that carry nothing else. Only the time in which the member shows signs of life counts against it,
-// which excuses a pause of either process. The data connection to a stalled member is replaced for
+// that carry nothing else. A probe has failed only if the member has shown a sign of life since,
+// and pauses of this process do not count. The data connection to a stalled member is replaced for
 // each probe, because TCP would take up to two minutes to notice the repair.
 //
 // A probe is an `is-alive` call with trailing bytes, and its echo has the same bytes:
@@ -20,6 +20,7 @@
 // Release 0.4.0 ignores the trailing bytes. Its short reply proves only the way there.
 
 import type { Channel, Endpoint, Log } from '../../host/host.ts';
+import { TICK_MS_MAX } from '../../membership/failure-detector.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { CALL_KINDS } from '../../protocol/calls/peer-call.ts';
 import type { Message } from '../../protocol/wire/wire.ts';
@@ -47,10 +48,11 @@ export const LATE_REQUEST_MS = 900;
 const ECHO_MS = 900;
 const ECHO_ROUND_TRIPS = 4;
 const DOUBTS_MAX = 3;
-/** The most that one sign of life counts: a round of the slowest gossip. */
-const SIGN_OF_LIFE_MS = 1_000;
-/** A failing connection takes a member down until its next gossip, which takes less than this. */
-const BRIEFLY_DOWN_MS = 1_000;
+/**
+ * The doubts that outlast an outage of the member. The gossip of a large cluster has large frames
+ * too, so a member with a stalled link may be alive for only seconds at a time.
+ */
+const DOUBTS_KEPT = 1;
 /**
  * The pause between the probes of a stalled link. It grows with the cluster, because each probe
  * leaves a connection behind that the other side may keep for a minute.
@@ -74,17 +76,16 @@ interface Link {
   /** Whether the next probe has a reason, so that the member's probes do not replace it. */
   isHastened: boolean;
   provenMs: number;
-  /** The last tick at which gossip showed the member as alive. */
-  aliveMs: number;
-  /** The last tick that followed a sign of life. */
-  heardMs: number;
+  /** Whether gossip showed the member as alive at the last tick. */
+  wasAlive: boolean;
   awaited: AwaitedEcho | undefined;
 }
 
 interface AwaitedEcho {
   /** A repeated probe keeps its request id, so that a late echo counts. */
   readonly ids: Readonly<Record<ProbedChannel, number>>;
-  /** For how long the member has shown signs of life since the last probe. */
+  sentMs: number;
+  /** The time since `sentMs`, without the pauses of this process. */
   waitedMs: number;
   doubts: number;
 }
@@ -105,15 +106,14 @@ export class LinkProbes {
     for (const member of map.present) {
       if (member === map.self) continue;
       const link = this.#linkTo(member);
-      if (!map.gossip.detector.isAlive(member)) {
-        if (nowMs - link.aliveMs < BRIEFLY_DOWN_MS) continue;
-        link.awaited = undefined;
-        link.dueMs = nowMs;
-        continue;
-      }
-      link.aliveMs = nowMs;
-      if (link.awaited !== undefined) this.#wait(member, link.awaited, nowMs);
-      else if (nowMs >= link.dueMs && firstProbes < FIRST_PROBES_PER_TICK) {
+      const { awaited, wasAlive } = link;
+      link.wasAlive = map.gossip.detector.isAlive(member);
+      if (!link.wasAlive) link.dueMs = nowMs;
+      else if (awaited !== undefined && wasAlive) this.#wait(member, awaited, nowMs);
+      else if (awaited !== undefined) {
+        awaited.doubts = Math.min(awaited.doubts, DOUBTS_KEPT);
+        this.#repeat(member, awaited, nowMs);
+      } else if (nowMs >= link.dueMs && firstProbes < FIRST_PROBES_PER_TICK) {
         firstProbes += 1;
         this.#begin(member, nowMs);
       }
@@ -174,29 +174,30 @@ export class LinkProbes {
     const { nextRequestId } = this.#dependencies;
     const link = this.#linkTo(member);
     const ids = { data: nextRequestId(), probe: nextRequestId() };
-    link.awaited = { ids, waitedMs: 0, doubts: 0 };
-    link.heardMs = nowMs;
+    link.awaited = { ids, sentMs: nowMs, waitedMs: 0, doubts: 0 };
     this.#probe(member, 'data', link.awaited);
   }
 
   #wait(member: MemberIndex, awaited: AwaitedEcho, nowMs: number): void {
     const { map, log, onStalled } = this.#dependencies;
     const { detector } = map.gossip;
-    const link = this.#linkTo(member);
+    awaited.waitedMs += Math.min(nowMs - this.#tickedMs, TICK_MS_MAX);
     const silentMs = detector.silentMs(member, nowMs) ?? Number.POSITIVE_INFINITY;
-    if (silentMs > nowMs - this.#tickedMs) return;
-    awaited.waitedMs += Math.min(nowMs - link.heardMs, SIGN_OF_LIFE_MS);
-    link.heardMs = nowMs;
-    if (awaited.waitedMs < this.#patienceMs(member)) return;
-    awaited.waitedMs = 0;
+    if (awaited.waitedMs < this.#patienceMs(member) || nowMs - silentMs <= awaited.sentMs) return;
     if (!detector.isStalled(member) && awaited.doubts === DOUBTS_MAX) {
       detector.setStalled(member, true);
       log.warn('link stalled', { member: map.nameOf(member) });
       onStalled(member);
     }
+    this.#repeat(member, awaited, nowMs);
+  }
+
+  #repeat(member: MemberIndex, awaited: AwaitedEcho, nowMs: number): void {
+    awaited.sentMs = nowMs;
+    awaited.waitedMs = 0;
     // The earlier probe may have been dropped with its connection.
     this.#probe(member, 'data', awaited);
-    if (detector.isStalled(member)) return;
+    if (this.#dependencies.map.gossip.detector.isStalled(member)) return;
     awaited.doubts += 1;
     this.#probe(member, 'probe', awaited);
   }
@@ -234,8 +235,7 @@ export class LinkProbes {
       dueMs: never,
       isHastened: false,
       provenMs: never,
-      aliveMs: never,
-      heardMs: never,
+      wasAlive: false,
       awaited: undefined,
     };
     return this.#links[member];

@@ -60,6 +60,25 @@ test('a restart does not hide a stalled link', async () => {
   deepEqual([isAlive, health?.state], [false, 'alive']);
 });
 
+test('a member stays unavailable although its gossip is lost too, and comes and goes', async () => {
+  const { world, cluster } = await startIdle(7);
+  // This size is to a cluster of seven nodes what a packet is to a cluster of fifty.
+  for (const name of cluster.names) {
+    world.network.loseLargeFrames(name, 'n7', 170);
+    world.network.loseLargeFrames('n7', name, 170);
+  }
+  await world.runFor(2 * NOTICED_MS);
+  const states = new Set<string>();
+  for (let second = 0; second < 40; second++) {
+    const { members } = (cluster.node('n1') as Node).cluster.status();
+    const { isAlive, health } = members.find(({ name }) => name === 'n7') ?? {};
+    equal(isAlive, false, `after ${second} s`);
+    states.add(String(health?.state));
+    await world.runFor(1_000);
+  }
+  ok(states.has('alive') && states.has('down'), [...states].join());
+});
+
 test('pauses, crashes, partitions and delays stall no link', async () => {
   const { world, cluster, takeVerdicts } = await startIdle(3);
   for (const ms of [1_500, 1_500, 3_000, 6_000, 14_000, 30_000]) {
