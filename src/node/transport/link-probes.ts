@@ -49,11 +49,6 @@ const ECHO_MS = 900;
 const ECHO_ROUND_TRIPS = 4;
 const DOUBTS_MAX = 3;
 /**
- * The doubts that outlast an outage of the member. The gossip of a large cluster has large frames
- * too, so a member with a stalled link may be alive for only seconds at a time.
- */
-const DOUBTS_KEPT = 1;
-/**
  * The pause between the probes of a stalled link. It grows with the cluster, because each probe
  * leaves a connection behind that the other side may keep for a minute.
  */
@@ -88,6 +83,12 @@ interface AwaitedEcho {
   /** The time since `sentMs`, without the pauses of this process. */
   waitedMs: number;
   doubts: number;
+  /**
+   * How often the member has come back from being down. The gossip of a large cluster has large
+   * frames too, so a member with a stalled link may be alive for only seconds at a time. Each
+   * return counts as one doubt, in place of the probes that the outage may have swallowed.
+   */
+  returns: number;
 }
 
 export class LinkProbes {
@@ -111,7 +112,8 @@ export class LinkProbes {
       if (!link.wasAlive) link.dueMs = nowMs;
       else if (awaited !== undefined && wasAlive) this.#wait(member, awaited, nowMs);
       else if (awaited !== undefined) {
-        awaited.doubts = Math.min(awaited.doubts, DOUBTS_KEPT);
+        awaited.returns += 1;
+        awaited.doubts = awaited.returns;
         this.#repeat(member, awaited, nowMs);
       } else if (nowMs >= link.dueMs && firstProbes < FIRST_PROBES_PER_TICK) {
         firstProbes += 1;
@@ -150,6 +152,7 @@ export class LinkProbes {
     if (link === undefined || awaited === undefined) return false;
     if (requestId === awaited.ids.probe) {
       awaited.doubts = 0;
+      awaited.returns = 0;
       return true;
     }
     if (requestId !== awaited.ids.data) return false;
@@ -174,30 +177,32 @@ export class LinkProbes {
     const { nextRequestId } = this.#dependencies;
     const link = this.#linkTo(member);
     const ids = { data: nextRequestId(), probe: nextRequestId() };
-    link.awaited = { ids, sentMs: nowMs, waitedMs: 0, doubts: 0 };
+    link.awaited = { ids, sentMs: nowMs, waitedMs: 0, doubts: 0, returns: 0 };
     this.#probe(member, 'data', link.awaited);
   }
 
   #wait(member: MemberIndex, awaited: AwaitedEcho, nowMs: number): void {
-    const { map, log, onStalled } = this.#dependencies;
-    const { detector } = map.gossip;
+    const { detector } = this.#dependencies.map.gossip;
     awaited.waitedMs += Math.min(nowMs - this.#tickedMs, TICK_MS_MAX);
     const silentMs = detector.silentMs(member, nowMs) ?? Number.POSITIVE_INFINITY;
     if (awaited.waitedMs < this.#patienceMs(member) || nowMs - silentMs <= awaited.sentMs) return;
-    if (!detector.isStalled(member) && awaited.doubts === DOUBTS_MAX) {
+    this.#repeat(member, awaited, nowMs);
+  }
+
+  /** Probes again after a failed probe, and gives the verdict after too many. */
+  #repeat(member: MemberIndex, awaited: AwaitedEcho, nowMs: number): void {
+    const { map, log, onStalled } = this.#dependencies;
+    const { detector } = map.gossip;
+    if (!detector.isStalled(member) && awaited.doubts >= DOUBTS_MAX) {
       detector.setStalled(member, true);
       log.warn('link stalled', { member: map.nameOf(member) });
       onStalled(member);
     }
-    this.#repeat(member, awaited, nowMs);
-  }
-
-  #repeat(member: MemberIndex, awaited: AwaitedEcho, nowMs: number): void {
     awaited.sentMs = nowMs;
     awaited.waitedMs = 0;
     // The earlier probe may have been dropped with its connection.
     this.#probe(member, 'data', awaited);
-    if (this.#dependencies.map.gossip.detector.isStalled(member)) return;
+    if (detector.isStalled(member)) return;
     awaited.doubts += 1;
     this.#probe(member, 'probe', awaited);
   }

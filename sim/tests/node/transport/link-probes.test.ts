@@ -18,7 +18,8 @@ async function startIdle(size: number, options: ClusterOptions = {}) {
   const verdicts: string[] = [];
   const world = new SimWorld(1, {
     hear: ({ node, event, fields }) => {
-      if (event.startsWith('link ')) verdicts.push(`${node}: ${fields.member} ${event.slice(5)}`);
+      const verdict = /^link (stalled|recovered)$/.exec(event)?.[1];
+      if (verdict !== undefined) verdicts.push(`${node}: ${fields.member} ${verdict}`);
     },
   });
   const rare = { antiEntropyMs: 3_600_000, purgePauseMs: 3_600_000 };
