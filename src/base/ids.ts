@@ -16,6 +16,8 @@ export type ClusterId = string & { readonly brand: 'ClusterId' };
 export type ClusterUuid = string & { readonly brand: 'ClusterUuid' };
 
 export const UUID_BYTES = 16;
+/** The first bytes of a UUID, which a cluster keeps when all its nodes move to new addresses. */
+export const ORIGIN_BYTES = 12;
 
 /** A hash slot, 0 … 16383: one of the equal partitions of the keys. */
 export type Slot = number & { readonly brand: 'Slot' };
@@ -52,6 +54,12 @@ export function asClusterUuid(text: string): ClusterUuid {
 
 export function uuidFromBytes(bytes: Buffer): ClusterUuid {
   return asClusterUuid(bytes.toString('hex').replace(/^(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-'));
+}
+
+/** Whether two UUIDs belong to the same cluster, or to clusters that have moved apart. */
+export function haveSameOrigin(one: string | undefined, other: string | undefined): boolean {
+  const originOf = (uuid: string) => uuid.replaceAll('-', '').slice(0, 2 * ORIGIN_BYTES);
+  return one !== undefined && other !== undefined && originOf(one) === originOf(other);
 }
 
 export function uuidToBytes(uuid: ClusterUuid): Buffer {

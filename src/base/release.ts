@@ -5,7 +5,7 @@
 //
 // Source: `metadata.version` of Kafka (KIP-778).
 
-export const OWN_RELEASE = 4;
+export const OWN_RELEASE = 5;
 
 /** The oldest release that can share a cluster with this release. */
 export const OLDEST_RELEASE = 3;
@@ -27,6 +27,9 @@ export const PAGED_COPIES_RELEASE = 4;
 
 /** The first release that chooses the mode of a keyspace by the kind of its clients. */
 export const CLIENT_KINDS_RELEASE = 4;
+
+/** The first release that reads introductions (protocol/wire/introduction.ts). */
+export const INTRODUCTIONS_RELEASE = 5;
 
 /** Stands for all releases before OLDEST_RELEASE. */
 export const UNSUPPORTED_RELEASE = 0;

@@ -97,6 +97,11 @@ const COMMANDS: readonly CommandRow[] = [
     load: async () => (await import('./backup/restore.ts')).defineRestore,
   },
   {
+    name: 'clone',
+    summary: 'turn copied data directories into an independent cluster',
+    load: async () => (await import('./node/clone.ts')).defineClone,
+  },
+  {
     name: 'get',
     summary: 'print the value of a key',
     load: async () => (await import('./keys/get.ts')).defineGet,

@@ -4,6 +4,9 @@
 //
 //   address → HTTP address (as given, or as the Redis port reports it) → POST /v1/members
 //
+// A directory that has moved to a new address may be a copy, so it makes its request only after
+// the members have admitted it (node/identity/address-guard.ts).
+//
 // A new node answers handshakes on its peer port meanwhile, for the checks of join-checks.ts.
 
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -12,7 +15,14 @@ import { readClusterUuid, requireCluster } from '../admin/cluster-check.ts';
 import { isNonHttpResponse, queryOf, requestJson } from '../admin/http-request.ts';
 import { NodeError } from '../admin/node-refusal.ts';
 import { badOption, type ErrorCode, hasCode, KvorumError, messageOf } from '../base/errors.ts';
-import { type Address, asAddress, asClusterUuid, type ClusterUuid } from '../base/ids.ts';
+import {
+  type Address,
+  asAddress,
+  asClusterUuid,
+  type ClusterUuid,
+  haveSameOrigin,
+} from '../base/ids.ts';
+import { isFirstProcess } from '../base/process-names.ts';
 import { OWN_RELEASE } from '../base/release.ts';
 import type { Login } from '../client/node-url.ts';
 import type { TlsTrust } from '../client/open-socket.ts';
@@ -23,7 +33,10 @@ import type { Disk, Log } from '../host/host.ts';
 import type { PeerSecurity } from '../host/network/peer-security.ts';
 import { tcpNetwork } from '../host/network/tcp-network.ts';
 import { readAuthorities, readTlsFile } from '../host/network/tls-files.ts';
+import { readAddressRecord } from '../node/identity/address-record.ts';
 import { readIntactRecord } from '../node/identity/cluster-identity.ts';
+import { findMove } from '../node/identity/last-address.ts';
+import type { Contacts } from '../node/identity/own-move.ts';
 import type { Node } from '../node/node.ts';
 import { copiesOf, type TopologyReport } from '../node/store.ts';
 import type { StatusPage } from '../server/http/admin/status-routes.ts';
@@ -65,6 +78,7 @@ interface JoinParts {
  */
 export async function joinCluster(config: NodeConfig, parts: JoinParts): Promise<JoinedCluster> {
   const request = await readJoinRequest(config, parts.disk, parts.log);
+  if (request.whileMoving !== undefined) return { topology: request.whileMoving };
   if (request.canStart) return await requestUntilJoined(config, request, parts);
   const receiver = { onFrame: () => undefined, onLost: () => undefined };
   const peerPort = await tcpNetwork(parts).open(
@@ -155,7 +169,23 @@ export async function readJoinRequest(config: NodeConfig, disk: Disk, log: Log) 
     replace: config.replace,
   };
   const uuid = identity && (await readIntactRecord({ disk, log }))?.uuid;
-  return { body, isMember, canStart: isMember || config.isListed, known, uuid };
+  const hasMoved = known && findMove(known, body, await readAddressRecord({ disk, log }));
+  const whileMoving = hasMoved && { ...known, keyspaces: config.topology.keyspaces };
+  return { body, isMember, canStart: isMember || config.isListed, known, uuid, whileMoving };
+}
+
+/** Makes the request that joinCluster() has put off, for a change of the capacity or the like. */
+export async function joinWhenAdmitted(config: NodeConfig, node: Node, parts: JoinParts) {
+  const { move, whenAdmitted } = node.addressGuard;
+  if (move === undefined || config.join.length === 0 || !isFirstProcess(config.member)) return;
+  await whenAdmitted;
+  await joinCluster(config, parts);
+}
+
+/** Returns the other nodes that the configuration names. A further process follows the first. */
+export function listContacts({ join, member, topology }: NodeConfig): Contacts {
+  const listed = topology.members.filter(({ name }) => name !== member.name);
+  return { listed, seeds: isFirstProcess(member) ? join : [] };
 }
 
 /**
@@ -195,15 +225,34 @@ export async function findMembers(config: NodeConfig, node: Node, isClosed: () =
   const search = async () => {
     const endpoints = await listEndpoints(addresses, config);
     const learnFrom = async (endpoint: Endpoint) => {
+      if (node.addressGuard.move !== undefined) return await helpMove(node, endpoint);
       node.members.learnAddresses(await getJson<TopologyReport>(endpoint, '/v1/topology'));
     };
     await Promise.allSettled(endpoints.map(learnFrom));
   };
+  if (node.addressGuard.move !== undefined) await Promise.allSettled([search()]);
   for (let pauseMs = SEARCH_MS; ; pauseMs = Math.min(2 * pauseMs, SEARCH_MS_MAX)) {
+    if (node.addressGuard.move !== undefined) pauseMs = SEARCH_MS;
     await sleep(pauseMs, undefined, { ref: false });
     if (isClosed()) return;
     if (!node.members.isAnyMissing) pauseMs = SEARCH_MS;
     else await Promise.allSettled([search()]);
+  }
+}
+
+/** Tells a node at a new address whom a seed knows, and whether the seed is a running member. */
+async function helpMove({ addressGuard, cluster }: Node, seed: Endpoint): Promise<void> {
+  try {
+    const { clusterUuid, members, self } = await getJson<StatusPage>(seed, '/v1/status');
+    const own = cluster.status().clusterUuid;
+    if (own !== undefined && !haveSameOrigin(clusterUuid, own)) return;
+    const present = members.map(({ peerAddress }) => ({ peerAddress: asAddress(peerAddress) }));
+    addressGuard.move?.addCandidates(present);
+    if (self.stage === 'serving') addressGuard.move?.confirmSeed();
+  } catch (error) {
+    // A user may have the right to add nodes without the right to read the status.
+    if (!hasCode(error, 'NOT_PERMITTED')) throw error;
+    addressGuard.move?.confirmSeed();
   }
 }
 

@@ -46,7 +46,13 @@ import { keepSettings } from './cluster-settings.ts';
 import { type DefaultPorts, decideDefaultPorts } from './default-ports-file.ts';
 import { refuseForeignFiles } from './directory-entries.ts';
 import { refuseLoopback, requireLink } from './join-checks.ts';
-import { findMembers, type JoinedCluster, joinCluster } from './join-cluster.ts';
+import {
+  findMembers,
+  type JoinedCluster,
+  joinCluster,
+  joinWhenAdmitted,
+  listContacts,
+} from './join-cluster.ts';
 import { checkMergeFunctions, createUserModuleJobs } from './merge-candidates.ts';
 import { applyUserSettings, openAccessControl } from './node-access.ts';
 import { makePrivate } from './private-directory.ts';
@@ -160,7 +166,15 @@ export class NodeProcess implements LinkedNode {
     return this.#store.node?.foreignClusters.isSuspended ? 'suspended' : this.#stage;
   }
 
-  /** Resolves if the node must be closed, to rejoin its cluster with an empty directory. */
+  /** Whether the node has finished its start, although it may be suspended. */
+  get hasStarted(): boolean {
+    return this.#stage === 'serving';
+  }
+
+  /**
+   * Resolves if the node must be closed, to rejoin its cluster with an empty directory. Rejects if
+   * its directory is a copy.
+   */
   get rejoinDue(): Promise<Rejoin> {
     return this.#rejoinDue.promise;
   }
@@ -210,7 +224,17 @@ export class NodeProcess implements LinkedNode {
         : undefined;
       const parts = { topology: placed, self, addresses, peerBind, storage, gossip, sizeLimit };
       const onRejoin = this.#rejoinDue.resolve;
-      const options = { ...parts, hostName, clusterUuid, servers, onUsers, onRejoin, ...pace };
+      const guard = { contacts: listContacts(this.#config), onRefused: this.#rejoinDue.reject };
+      const options = {
+        ...parts,
+        ...guard,
+        hostName,
+        clusterUuid,
+        servers,
+        onUsers,
+        onRejoin,
+        ...pace,
+      };
       const onDirectoryOpen = (opened: OpenedDirectory) => this.#decideDefaultPorts(disk, opened);
       const node = await startNode({ ...this.#host, disk }, { ...options, onDirectoryOpen });
       await this.#inspectDirectory();
@@ -227,6 +251,10 @@ export class NodeProcess implements LinkedNode {
       node.partitionPolicy.start();
       // The first decision changes no member, so the list may have newer addresses than it.
       if (isListed && node.topology.epoch === 2) node.members.learnAddresses(placed);
+      const joining = { disk, log: this.#log, security: this.#security };
+      joinWhenAdmitted(this.#config, node, joining).catch((error) => {
+        this.#log.warn('started without news of the cluster', { why: messageOf(error) });
+      });
       findMembers(this.#config, node, () => this.#stage === 'stopping').catch((error) => {
         this.#log.warn('members not searched for', { why: messageOf(error) });
       });
@@ -322,17 +350,18 @@ export class NodeProcess implements LinkedNode {
 
   async untilServing(): Promise<void> {
     const { clock } = this.#host;
-    const openedMs = clock.monotonicMs();
-    while (this.stage === 'starting') {
+    let openedMs = clock.monotonicMs();
+    while (this.#stage === 'starting') {
       this.node?.startProgress.advance();
-      if (this.#mayServe(clock.monotonicMs() - openedMs)) break;
+      if (this.node?.foreignClusters.delaysStart) openedMs = clock.monotonicMs();
+      else if (this.#mayServe(clock.monotonicMs() - openedMs)) break;
       await sleep(clock, POLL_MS);
     }
     if (this.stage === 'starting') await this.#store.servers.untilSeenAlive();
     if (this.stage === 'starting') await this.#resp?.info.subscriptionLeases.whenAnnounced();
     if (this.stage === 'starting') await this.#resp?.info.settings.sync();
     if (this.stage === 'starting') await this.#resp?.info.machine.catchUp();
-    if (this.stage !== 'starting') return;
+    if (this.#stage !== 'starting') return;
     this.#stage = 'serving';
     this.#link?.reportStatus();
     await this.#http?.measure();

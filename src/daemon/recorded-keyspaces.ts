@@ -6,6 +6,8 @@ import { optionsOf } from '../config/keyspace-options.ts';
 import { clusterIdOf } from '../config/member-list.ts';
 import type { NodeConfig } from '../config/node-config.ts';
 import type { Disk, Log } from '../host/host.ts';
+import { silentLog } from '../host/node-log.ts';
+import { readAddressRecord } from '../node/identity/address-record.ts';
 import { databaseOf, isPlainDatabase, type Keyspace } from '../protocol/keyspace.ts';
 import { readIdentity } from '../storage/open-engine.ts';
 import type { PlacedTopology } from '../topology/placed-topology.ts';
@@ -14,7 +16,8 @@ import { decodeTopology } from '../topology/topology-codec.ts';
 
 /**
  * Returns the configured first topology. The cluster id is a digest of the copies that the cluster
- * began with, so it is computed from those if the file has been updated after a command.
+ * began with, so it is computed from those if the file has been updated after a command. A clone
+ * keeps the id of its original, whatever its members are.
  */
 export async function firstTopology(
   { clusterName, topology }: NodeConfig,
@@ -24,6 +27,8 @@ export async function firstTopology(
   const identity = await readIdentity(disk).catch(() => undefined);
   if (identity?.topology === undefined || identity.clusterId === topology.clusterId)
     return topology;
+  const record = await readAddressRecord({ disk, log: silentLog });
+  if (record?.clonedAs !== undefined) return { ...topology, clusterId: identity.clusterId };
   const { copies = [], definitions = [] } = decodeTopology(identity.topology);
   if (definitions.length === 0) return topology;
   const keyspaces = copies.map(({ number, copies: each }) => {

@@ -203,7 +203,7 @@ export class StartingStore implements Store {
     if (this.#node === undefined) {
       return new KvorumError('UNREACHABLE', 'this node is starting', 'Try again in a second.');
     }
-    const fix = 'The request was not executed. Use another node; kvorum status shows the cause.';
+    const fix = `The request was not executed. ${this.#node.foreignClusters.suspension}.`;
     return new KvorumError('UNREACHABLE', 'this node is suspended', fix);
   }
 }

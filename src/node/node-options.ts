@@ -1,6 +1,7 @@
 // The options with which a node starts.
 
 import type { UserRecord } from '../access/user.ts';
+import type { KvorumError } from '../base/errors.ts';
 import type { Address, ClusterUuid, NodeId } from '../base/ids.ts';
 import type { GossipPresetName } from '../membership/gossip-preset.ts';
 import type { SizeLimit } from '../protocol/size-limit.ts';
@@ -9,6 +10,7 @@ import type { EngineOptions } from '../storage/open-engine.ts';
 import type { PlacedTopology } from '../topology/placed-topology.ts';
 import type { Addresses } from '../topology/topology.ts';
 import type { ScalingOptions } from './control/scaling/machines.ts';
+import type { Contacts } from './identity/own-move.ts';
 import type { Rejoin } from './identity/rejoin.ts';
 import type { ServerLink } from './server-link.ts';
 
@@ -21,6 +23,10 @@ export interface NodeOptions {
   readonly clusterUuid?: ClusterUuid | undefined;
   /** Called if the node must be closed, to rejoin its cluster with an empty directory. */
   readonly onRejoin?: ((rejoin: Rejoin) => void) | undefined;
+  /** Called if the node must be closed, because its directory is a copy of a member's. */
+  readonly onRefused?: ((error: KvorumError) => void) | undefined;
+  /** The other nodes that the configuration names. */
+  readonly contacts?: Contacts | undefined;
   /** Address to listen on for other nodes, if it differs from the peer address in the topology. */
   readonly peerBind?: Address | undefined;
   /** The node's current addresses, if they may differ from those in the topology. */

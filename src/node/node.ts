@@ -36,6 +36,7 @@ import type { NodeRange, ScaleReport } from './control/scaling/scaler.ts';
 import { explainKey } from './explain.ts';
 import { type Explanation, explanationOf } from './explanation.ts';
 import type { ChangeFeed } from './feed/change-feed.ts';
+import type { AddressGuard } from './identity/address-guard.ts';
 import type { ForeignClusters } from './identity/foreign-clusters.ts';
 import type { NodeMetrics } from './metrics.ts';
 import type { NodeOptions } from './node-options.ts';
@@ -59,6 +60,7 @@ import type {
 } from './store.ts';
 
 export class Node implements Store {
+  readonly addressGuard: AddressGuard;
   readonly foreignClusters: ForeignClusters;
   readonly cluster: ClusterInfo;
   readonly repairScheduler: RepairScheduler;
@@ -90,6 +92,7 @@ export class Node implements Store {
     this.#components = components;
     this.#map = components.map;
     this.#context = components.context;
+    this.addressGuard = components.addressGuard;
     this.foreignClusters = components.foreignClusters;
     this.cluster = components.cluster;
     this.repairScheduler = components.repairScheduler;

@@ -7,6 +7,7 @@ import { ClusterMap, notAMember } from './cluster-map.ts';
 import { retentionAtStart } from './feed/retention.ts';
 import { ClusterIdentity } from './identity/cluster-identity.ts';
 import { hasLastRunFirstRelease } from './identity/earlier-release.ts';
+import { LastAddress } from './identity/last-address.ts';
 import { Node } from './node.ts';
 import type { NodeOptions } from './node-options.ts';
 import { baseContext, loadContext, loadLimitSettings, loadTopology } from './stored-state.ts';
@@ -31,8 +32,9 @@ export async function startNode(host: Host, options: NodeOptions): Promise<Node>
     const context = baseContext(host, map, engine, requestMs);
     const loaded = await loadContext(context, options.hintLimits);
     const identity = await ClusterIdentity.load(host, map, known);
+    const lastAddress = await LastAddress.load(host, { ...known, map, identity }, options);
     const settings = await loadLimitSettings(host, options.sizeLimit);
-    const node = new Node(host, options, { map, identity, loaded, settings });
+    const node = new Node(host, options, { map, identity, lastAddress, loaded, settings });
     await node.open(options.peerBind);
     return node;
   } catch (error) {

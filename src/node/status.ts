@@ -139,6 +139,7 @@ export interface OwnedRange {
 export interface ClusterWarning {
   readonly kind:
     | 'clock'
+    | 'copied-disk'
     | 'copies'
     | 'copies-given-up'
     | 'keyspace'

@@ -17,8 +17,8 @@ const COMMAND_MS_MAX = 5 * 60_000;
  */
 const NPM = ['ci', '--omit=dev', '--ignore-scripts', '--no-audit', '--no-fund', '--prefer-offline'];
 
-/** Release 0.3.0, the only earlier release that can share a cluster with this release. */
-export const PREVIOUS_RELEASE = 'af0b58be';
+/** Release 0.4.0, whose clusters are upgraded node by node. */
+export const PREVIOUS_RELEASE = 'ab6cbc09';
 
 const run = promisify(execFile);
 

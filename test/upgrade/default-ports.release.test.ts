@@ -22,8 +22,9 @@ test('an upgrade neither opens nor closes a port', requires('the git history'), 
   const releases = [
     { name: '0.1.0', program: await installRelease('0a0594dd', t), roles: [] },
     { name: '0.2.0', program: await installRelease('2855d45d', t), roles: ['sentinel', 'slave'] },
+    { name: '0.3.0', program: await installRelease('af0b58be', t), roles: ['sentinel', 'slave'] },
     {
-      name: '0.3.0',
+      name: '0.4.0',
       program: await installRelease(PREVIOUS_RELEASE, t),
       roles: ['sentinel', 'slave'],
     },

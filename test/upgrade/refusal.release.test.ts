@@ -8,7 +8,7 @@ import { installRelease } from '../support/earlier-release.ts';
 import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
 
-const ADVICE = 'Stop all nodes and start them with release 0.4.0, or upgrade all nodes to 0.3.0';
+const ADVICE = 'Stop all nodes and start them with release 0.5.0, or upgrade all nodes to 0.3.0';
 
 test('a node of 0.2.0 is refused until it is upgraded', requires('the git history'), async (t) => {
   const program = await installRelease('2855d45d', t);

@@ -8,7 +8,7 @@ export const ROLLBACK_MUTANTS: readonly Mutant[] = [
   {
     name: 'a node ignores that a peer has seen a later state of its disk',
     file: DETECTOR,
-    text: 'if (!this.#contains(receiver)) this.#noteRollback(member, receiver);',
+    text: 'if (!this.contains(receiver)) this.#noteRollback(member, receiver);',
     becomes: '',
   },
   {

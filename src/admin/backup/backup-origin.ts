@@ -7,6 +7,7 @@
 // an object records the node, incarnation and millisecond of its write.
 
 import { KvorumError } from '../../base/errors.ts';
+import { haveSameOrigin } from '../../base/ids.ts';
 import { readCopies } from '../../node/store.ts';
 import type { Manifest } from './backup-directory.ts';
 import type { BackupStore } from './backup-store.ts';
@@ -23,7 +24,7 @@ const SLOTS_SAMPLED = 16;
 export type ClusterIdentity = Pick<Manifest, 'clusterId' | 'clusterUuid'>;
 
 export function hasSameUuid({ clusterUuid }: ClusterIdentity, cluster: ClusterCopies): boolean {
-  return clusterUuid !== undefined && clusterUuid === cluster.clusterUuid;
+  return haveSameOrigin(clusterUuid, cluster.clusterUuid);
 }
 
 /** Throws FOREIGN_DIRECTORY if any backup certainly belongs to another cluster. */

@@ -40,11 +40,13 @@ export async function runNode(
     for (;;) {
       const running = new NodeProcess(config, { link, log, security, dev: options.dev });
       const ended = Promise.race([stopped, running.rejoinDue]);
+      // A copy may be refused while it is still being opened. The error is thrown below.
+      ended.catch(() => undefined);
       try {
         const isOpen = await Promise.race([running.open().then(() => true), stopped]);
         if (!isOpen) process.exit(EXIT.ok);
         await Promise.race([running.untilServing(), ended]);
-        if (running.stage === 'serving' && !isAnnounced) {
+        if (running.hasStarted && !isAnnounced) {
           announce(config, options.asJson);
           isAnnounced = true;
         }

@@ -36,7 +36,8 @@ export async function joinMachine(
   { disk, link, log }: { disk: Disk; link: SupervisorLink; log: Log },
 ): Promise<JoinedCluster> {
   const { keyspaces } = config.topology;
-  const { body, isMember, known, uuid } = await readJoinRequest(config, disk, log);
+  const { body, isMember, known, uuid, whileMoving } = await readJoinRequest(config, disk, log);
+  if (whileMoving !== undefined) return { topology: whileMoving };
   const isSurplus = link.place.number > link.place.wanted;
   const hasNoData = isMember === false || body.clusterId === undefined;
   if (!isMember && !isSurplus) await checkPeerPort(config.peerBind);

@@ -39,6 +39,7 @@ const METRICS_TIMEOUT_MS = 2_000;
 /** The current run of the node in this process. */
 export interface LinkedNode {
   readonly stage: Stage;
+  readonly hasStarted: boolean;
   readonly node: Node | undefined;
   readonly isListening: boolean;
   readonly defaultPorts: DefaultPorts | undefined;
@@ -120,8 +121,11 @@ export class SupervisorLink implements MachineView {
   }
 
   reportStatus(): void {
-    const { defaultPorts, isListening = false, stage } = this.#running ?? {};
-    const isServing = stage === 'serving' || stage === 'suspended';
+    const {
+      defaultPorts,
+      isListening = false,
+      hasStarted: isServing = false,
+    } = this.#running ?? {};
     this.#send({ kind: 'status', isListening, isServing, hasLeft: this.#hasLeft, defaultPorts });
   }
 

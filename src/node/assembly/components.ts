@@ -54,8 +54,10 @@ import { StopReservations } from '../control/members/stop-reservations.ts';
 import { startExpiryHorizon } from '../expiry/expiry-horizon.ts';
 import { ChangeFeed } from '../feed/change-feed.ts';
 import { GossipAgent, type LoadFigures } from '../gossip-agent.ts';
+import { AddressGuard } from '../identity/address-guard.ts';
 import type { ClusterIdentity } from '../identity/cluster-identity.ts';
 import { ForeignClusters } from '../identity/foreign-clusters.ts';
+import type { LastAddress } from '../identity/last-address.ts';
 import { IntentUpgrade } from '../intent-upgrade.ts';
 import { KeyRequests } from '../key-requests.ts';
 import { KeyspaceRequests } from '../keyspace-requests.ts';
@@ -80,6 +82,7 @@ const ANTI_ENTROPY_INTERVAL_MS = 10_000;
 export interface LoadedState {
   readonly map: ClusterMap;
   readonly identity: ClusterIdentity;
+  readonly lastAddress: LastAddress;
   readonly loaded: LoadedContext;
   readonly settings: LimitSettings;
 }
@@ -90,6 +93,7 @@ interface OwnStore extends Pick<Store, 'write' | 'countKeys'> {
 }
 
 export class Components {
+  readonly addressGuard: AddressGuard;
   readonly foreignClusters: ForeignClusters;
   readonly cluster: ClusterInfo;
   readonly repairScheduler: RepairScheduler;
@@ -158,6 +162,7 @@ export class Components {
     const context: LogContext = { ...loaded, ...services, partitioning: this.partitioning };
     this.context = context;
     this.peers = peers;
+    this.addressGuard = this.#createAddressGuard(state, options);
     this.foreignClusters = this.#createForeignClusters(options);
     this.merger = new Merger(host);
     const clocks = new LeaderClocks(context);
@@ -234,11 +239,17 @@ export class Components {
     this.startProgress = new StartProgress({ map, context, gossip: this.gossip, node: this });
   }
 
+  #createAddressGuard({ loaded, ...state }: LoadedState, { onRefused }: NodeOptions): AddressGuard {
+    const send = this.peers.sendIntroduction.bind(this.peers);
+    return new AddressGuard({ ...loaded, ...state, send, onRefused });
+  }
+
   #createForeignClusters({ onRejoin }: NodeOptions): ForeignClusters {
     const { clock, engine, log } = this.context;
     return new ForeignClusters({
       map: this.map,
       identity: this.identity,
+      addressGuard: this.addressGuard,
       clock,
       log,
       engine,

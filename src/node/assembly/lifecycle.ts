@@ -22,6 +22,7 @@ export async function startComponents(node: Components, peerBind?: Address): Pro
     gossip: node.gossip,
     topology: node.learner,
     foreignClusters: node.foreignClusters,
+    addressGuard: node.addressGuard,
   };
   await node.feed.retention.load();
   await node.intents.search();
@@ -29,6 +30,7 @@ export async function startComponents(node: Components, peerBind?: Address): Pro
   await node.peers.open(network, handlers, peerBind);
   node.onUsers?.(node.map.topology.users);
   log.info('node started', { incarnation: node.context.engine.identity.incarnation });
+  node.addressGuard.start();
   node.gossip.start();
   node.limits.start();
   node.log.start();
@@ -49,6 +51,7 @@ export async function startComponents(node: Components, peerBind?: Address): Pro
 
 /** Stops all work, and closes the engine. All requests of clients must have finished. */
 export async function stopComponents(node: Components): Promise<void> {
+  const guardClosed = node.addressGuard.close();
   node.intents.close();
   node.sweeper.close();
   node.plain.hotKeys.close();
@@ -71,7 +74,7 @@ export async function stopComponents(node: Components): Promise<void> {
   await node.peers.close();
   node.snapshotMember.close();
   node.context.rollback.savePeers(node.map.present);
-  await Promise.all([node.identity.close(), limitsClosed]);
+  await Promise.all([guardClosed.then(() => node.identity.close()), limitsClosed]);
   await node.context.engine.close();
 }
 

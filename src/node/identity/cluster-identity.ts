@@ -8,10 +8,17 @@
 // A majority would not be enough, because the missing member may be the only one that has kept its
 // disk.
 //
-// The UUID has version 7 (RFC 9562), so it also records when it was generated.
+// The UUID has version 7 (RFC 9562), so it also records when it was generated. When all nodes move
+// to new addresses, they may be copies, so they replace its last bytes (move-verdict.ts).
 
 import { messageOf } from '../../base/errors.ts';
-import { type ClusterUuid, UUID_BYTES, uuidFromBytes, uuidToBytes } from '../../base/ids.ts';
+import {
+  type ClusterUuid,
+  ORIGIN_BYTES,
+  UUID_BYTES,
+  uuidFromBytes,
+  uuidToBytes,
+} from '../../base/ids.ts';
 import type { Host } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { FrameHeader } from '../../protocol/wire/wire.ts';
@@ -66,7 +73,7 @@ export class ClusterIdentity {
       stored = undefined;
     }
     if (stored !== undefined) identity.#bytes = uuidToBytes(stored);
-    else if (joined !== undefined) identity.#adopt(uuidToBytes(joined));
+    else if (joined !== undefined) identity.adopt(uuidToBytes(joined));
     else identity.#generateIfDue();
     await identity.#recording;
     return identity;
@@ -89,7 +96,7 @@ export class ClusterIdentity {
   /** Learns from the header of a member's frame. Call it for each accepted frame. */
   observeHeader(member: MemberIndex, { clusterUuid, epoch }: FrameHeader): void {
     if (this.#bytes !== undefined) return;
-    if (clusterUuid !== undefined) this.#adopt(Buffer.from(clusterUuid));
+    if (clusterUuid !== undefined) this.adopt(Buffer.from(clusterUuid));
     else {
       this.#epochWithoutUuid[member] = epoch;
       this.#generateIfDue();
@@ -114,14 +121,22 @@ export class ClusterIdentity {
       return map.isAlive(member) && this.#epochWithoutUuid[member] === map.epoch;
     };
     if (first !== map.self || !others.every(hasNone)) return;
-    const { clock, random } = this.#host;
-    this.#adopt(generateUuid(clock.wallMs(), random.bytes(UUID_BYTES)));
+    this.adopt(this.generateBranch());
   }
 
-  #adopt(bytes: Buffer): void {
+  /** Returns a new UUID with the origin of the current one, if there is one. */
+  generateBranch(): Buffer {
+    const { clock, random } = this.#host;
+    const bytes = generateUuid(clock.wallMs(), random.bytes(UUID_BYTES));
+    this.#bytes?.copy(bytes, 0, 0, ORIGIN_BYTES);
+    return bytes;
+  }
+
+  adopt(bytes: Buffer): void {
     this.#bytes = bytes;
     this.#host.log.info('cluster identified', { uuid: this.uuid });
-    this.#recording = this.#record();
+    const record = () => this.#record();
+    this.#recording = this.#recording?.then(record) ?? record();
   }
 
   async #record(): Promise<void> {
@@ -152,7 +167,7 @@ export async function readIntactRecord({
   }
 }
 
-function generateUuid(wallMs: number, randomBytes: Uint8Array): Buffer {
+export function generateUuid(wallMs: number, randomBytes: Uint8Array): Buffer {
   const bytes = Buffer.from(randomBytes);
   bytes.writeUIntBE(Math.max(0, wallMs), 0, TIME_BYTES);
   bytes.writeUInt8(0x70 | (bytes.readUInt8(6) & 0x0f), 6); // Set the UUID version to 7.

@@ -3,7 +3,13 @@
 // it fetches their topology and acts as membership-claim.ts decides.
 
 import type { ByteReader } from '../../base/bytes.ts';
-import { type Address, SLOT_COUNT, type Slot, uuidFromBytes } from '../../base/ids.ts';
+import {
+  type Address,
+  haveSameOrigin,
+  SLOT_COUNT,
+  type Slot,
+  uuidFromBytes,
+} from '../../base/ids.ts';
 import type { Clock, Log } from '../../host/host.ts';
 import type { GossipMessage } from '../../membership/gossip-message.ts';
 import { type FrameHeader, readMessage } from '../../protocol/wire/wire.ts';
@@ -12,7 +18,10 @@ import { type ClusterMember, isPresent } from '../../topology/topology.ts';
 import { decodeTopology } from '../../topology/topology-codec.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import type { ClusterWarning } from '../status.ts';
+import type { AddressGuard } from './address-guard.ts';
 import { type ClusterIdentity, uuidAgeMs } from './cluster-identity.ts';
+import { describeBranch } from './copy-advice.ts';
+import { isListedTopology } from './listed-cluster.ts';
 import { judgeClaim, mayBeReplacement } from './membership-claim.ts';
 import type { Rejoin } from './rejoin.ts';
 
@@ -28,6 +37,7 @@ const CALLERS_MAX = 64;
 export interface ForeignClustersDependencies {
   readonly map: ClusterMap;
   readonly identity: ClusterIdentity;
+  readonly addressGuard: AddressGuard;
   readonly clock: Clock;
   readonly log: Log;
   /** Sends a request for the topology, as a node without a UUID would. */
@@ -45,6 +55,8 @@ interface Caller {
   /** The age of the caller's cluster at its latest digest. */
   ageMs: number;
   hasSeenPredecessor: boolean;
+  /** Whether one of the two clusters has branched off the other (move-verdict.ts). */
+  isBranch: boolean;
   /** Whether the caller has been reported as a node of an unrelated cluster. */
   isReported: boolean;
 }
@@ -69,7 +81,17 @@ export class ForeignClusters {
    * Whether this node must reject clients, because its data may not be that of its real cluster.
    */
   get isSuspended(): boolean {
-    return this.#suspension !== undefined;
+    return this.#suspension !== undefined || this.#dependencies.addressGuard.isSuspended;
+  }
+
+  /** Why this node rejects clients, and what to do. */
+  get suspension(): string | undefined {
+    return this.#suspension ?? this.#dependencies.addressGuard.suspension;
+  }
+
+  /** Whether this node must not announce that it has started. */
+  get delaysStart(): boolean {
+    return this.#suspension !== undefined || this.#dependencies.addressGuard.delaysStart;
   }
 
   /** Whether this node stores any keys, users or functions. */
@@ -99,9 +121,10 @@ export class ForeignClusters {
     }
     this.#forgetSilent();
     const reported = [...this.#callers].filter(([, { isReported }]) => isReported);
-    return reported.map(([address]) => {
-      return { kind: 'other-cluster', name: address, message: describeCaller(address, name) };
+    const callers = reported.map(([address, caller]): ClusterWarning => {
+      return { kind: 'other-cluster', name: address, message: this.#describe(caller, address) };
     });
+    return [...this.#dependencies.addressGuard.warnings(), ...callers];
   }
 
   /** Handles a foreign frame; `messages` is the rest of it. Throws BAD_BYTES. */
@@ -124,7 +147,7 @@ export class ForeignClusters {
   }
 
   #handleDigest(header: FrameHeader, { sentMs, stamps }: Digest, from: Address): void {
-    const { clock, map, requestTopology } = this.#dependencies;
+    const { addressGuard, clock, identity, map, requestTopology } = this.#dependencies;
     const nowMs = clock.monotonicMs();
     const caller = this.#callers.get(from) ?? this.#track(from, nowMs);
     if (caller === undefined) return;
@@ -134,9 +157,11 @@ export class ForeignClusters {
     // The digest of a large cluster covers only some of its members.
     const predecessor = stamps.find(({ member }) => member === map.selfNumber);
     if (predecessor !== undefined) caller.hasSeenPredecessor = predecessor.generation > 0;
-    const isCandidate = mayBeReplacement(this.#compareWith(caller, header));
+    caller.isBranch = haveSameOrigin(identity.uuid, clusterUuid && uuidFromBytes(clusterUuid));
+    const isCandidate = !caller.isBranch && mayBeReplacement(this.#compareWith(caller, header));
     if (!isCandidate || nowMs - caller.firstContactMs > REPLY_TIMEOUT_MS)
       this.#report(caller, from);
+    if (caller.isReported) addressGuard.notifyStranger(header, from);
     if (!isCandidate || nowMs - caller.requestedMs < REQUEST_PERIOD_MS) return;
     caller.requestedMs = nowMs;
     requestTopology(from);
@@ -156,14 +181,16 @@ export class ForeignClusters {
   #judge(header: FrameHeader, topology: Buffer, from: Address): void {
     const { identity, log, map, onRejoin } = this.#dependencies;
     const caller = this.#callers.get(from);
-    if (caller === undefined) return;
+    if (caller === undefined || caller.isBranch) return;
     const { clusterId, members } = decodeTopology(topology);
     const { id, name, peerAddress } = this.#self;
     const listed = members.find((member) => member.id === id && isPresent(member));
+    const hasOwnAddress =
+      clusterId === map.topology.clusterId && listed?.peerAddress === peerAddress;
     const keys = this.#countKeys();
     const verdict = judgeClaim({
       ...this.#compareWith(caller, header),
-      isListed: clusterId === map.topology.clusterId && listed?.peerAddress === peerAddress,
+      isListed: hasOwnAddress && isListedTopology(map, topology),
       hasData: this.hasData(),
       isFirstRun: identity.isFirstRun,
       hasSeenPredecessor: caller.hasSeenPredecessor,
@@ -184,8 +211,13 @@ export class ForeignClusters {
   #report(caller: Caller, from: Address): void {
     if (caller.isReported || this.isSuspended) return;
     caller.isReported = true;
-    const why = describeCaller(from, this.#self.name);
+    const why = this.#describe(caller, from);
     this.#dependencies.log.warn('frame of a stranger refused', { peer: from, why });
+  }
+
+  #describe({ isBranch }: Caller, address: Address): string {
+    const { name } = this.#self;
+    return isBranch ? describeBranch(name, address) : describeCaller(address, name);
   }
 
   #track(address: Address, nowMs: number): Caller | undefined {
@@ -197,6 +229,7 @@ export class ForeignClusters {
       requestedMs: Number.NEGATIVE_INFINITY,
       ageMs: 0,
       hasSeenPredecessor: false,
+      isBranch: false,
       isReported: false,
     };
     this.#callers.set(address, caller);

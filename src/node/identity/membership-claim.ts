@@ -16,7 +16,10 @@ export interface MembershipClaim {
    */
   readonly ownAgeMs: number;
   readonly callerAgeMs: number;
-  /** Whether the caller's topology has a current member with this node's id and address. */
+  /**
+   * Whether the caller's topology has a current member with this node's id and address, and fits
+   * the rest of this node's member list.
+   */
   readonly isListed: boolean;
   /** Whether this node has keys, users or functions. */
   readonly hasData: boolean;

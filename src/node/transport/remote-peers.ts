@@ -41,6 +41,7 @@ import type { ClusterMember } from '../../topology/topology.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import type { TopologyLearner } from '../control/decisions/topology-learner.ts';
 import type { GossipAgent } from '../gossip-agent.ts';
+import type { AddressGuard } from '../identity/address-guard.ts';
 import type { ClusterIdentity } from '../identity/cluster-identity.ts';
 import type { ForeignClusters } from '../identity/foreign-clusters.ts';
 import { LateWrites } from './late-writes.ts';
@@ -118,6 +119,7 @@ export interface MessageHandlers {
   readonly gossip: Pick<GossipAgent, 'receive'>;
   readonly topology: Pick<TopologyLearner, 'observeEpoch' | 'adopt'>;
   readonly foreignClusters: Pick<ForeignClusters, 'handleFrame'>;
+  readonly addressGuard: AddressGuard;
 }
 
 export interface PeerCounters {
@@ -293,6 +295,7 @@ export class RemotePeers implements Peers, Receiver {
   gossip({ to, exchange, message }: Outgoing): void {
     const address = this.#dependencies.map.members[to]?.peerAddress;
     if (address === undefined || this.#endpoint === undefined) return;
+    if (this.#handlers?.addressGuard.isMuted) return;
     const nowMs = this.#dependencies.clock.monotonicMs();
     if (message.kind === 'digest')
       this.#silentPeers.beforeGossip(this.#endpoint, to, address, nowMs);
@@ -301,6 +304,11 @@ export class RemotePeers implements Peers, Receiver {
     const frame = this.#frameOf({ kind: 'gossip', requestId: exchange, gossip: message }, receiver);
     this.counters.gossipBytesSent += frame.length;
     this.#endpoint.send(address, frame, 'gossip');
+  }
+
+  /** Sends a frame of identity/address-guard.ts. */
+  sendIntroduction(address: Address, frame: Buffer): void {
+    this.#endpoint?.send(address, frame, 'gossip');
   }
 
   /**
@@ -342,11 +350,13 @@ export class RemotePeers implements Peers, Receiver {
       const r = new ByteReader(frame);
       let isDetached = false;
       const header = readHeader(r);
+      const guard = this.#handlers?.addressGuard;
+      if (guard === undefined || guard.intercept(header, r, from)) return;
       const member = this.#memberOf(header, from);
       if (member === 'unknown' && this.#unknownMembers.handleFrame(header, r, from)) return;
       if (typeof member === 'string')
         this.#handlers?.foreignClusters.handleFrame(header, r, from.address);
-      if (typeof member !== 'number') return;
+      if (typeof member !== 'number' || !guard.accepts(member, frame, from)) return;
       this.#dependencies.identity.observeHeader(member, header);
       this.#dependencies.map.releases.record(member, header.release);
       if (header.diskStates) this.#dependencies.rollback.observe(member, header.diskStates);
@@ -383,6 +393,7 @@ export class RemotePeers implements Peers, Receiver {
 
   onLost(peer: Address, fault?: LinkFault): void {
     const { map, clock } = this.#dependencies;
+    this.#handlers?.addressGuard.recordFailure(peer);
     const member = map.memberAt(peer);
     if (member === undefined) return;
     if (fault !== undefined) map.recordLinkFault(peer, fault);

@@ -13,6 +13,7 @@ import type { Clock, Sender } from '../../host/host.ts';
 import { type FrameHeader, type Message, readMessage } from '../../protocol/wire/wire.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import type { ClusterIdentity } from '../identity/cluster-identity.ts';
+import { isListedTopology } from '../identity/listed-cluster.ts';
 
 /** How long known members have to deliver the topology, and an unknown member has to respond. */
 const TIMEOUT_MS = 2_000;
@@ -53,7 +54,9 @@ export class UnknownMembers {
     while (this.#contact.hasRequested && messages.left > 0) {
       const message = readMessage(messages);
       if (message.kind !== 'reply' || message.reply.kind !== 'topology') continue;
-      if (message.reply.topology !== undefined) take(message.reply.topology);
+      if (message.reply.topology === undefined) continue;
+      if (identity.bytes === undefined && !isListedTopology(map, message.reply.topology)) continue;
+      take(message.reply.topology);
     }
     if (nowMs < this.#contact.dueMs || map.epoch !== epoch) return true;
     const isSameCluster = clusterUuid !== undefined && identity.bytes?.equals(clusterUuid) === true;

@@ -1,9 +1,10 @@
 // The field of a frame's header that names the release of the sender (base/release.ts).
 //
-//   varint length = 8 │ bits 0 to 58: capabilities │ bits 59 to 63: release − 3
+//   varint length │ bits 0 to 58: capabilities │ bits 59 to 63: release − 3 │ suffix, optional
 //
 // Bit n is bit n mod 8 of byte n / 8. The capabilities are constant. Release 0.3.0 tests them one
-// by one and ignores the other bits, and older releases send a shorter field.
+// by one and ignores the other bits, and older releases send a shorter field. Releases up to 0.4.0
+// skip the suffix (introduction.ts).
 
 import type { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { UNSUPPORTED_RELEASE } from '../../base/release.ts';
@@ -13,25 +14,24 @@ const LAST_CAPABILITIES = 0b111;
 const RELEASE_SHIFT = 3;
 const BASE_RELEASE = 3;
 
-/** The length of the field without its prefix. */
+/** The length of the field without its prefix and suffix. */
 export const RELEASE_BYTES = LEADING_CAPABILITIES.length + 1;
 
-export function writeRelease(w: ByteWriter, release: number): void {
-  w.varint(RELEASE_BYTES);
+export function writeRelease(w: ByteWriter, release: number, suffix?: Buffer): void {
+  w.varint(RELEASE_BYTES + (suffix?.length ?? 0));
   w.raw(LEADING_CAPABILITIES);
   w.u8(((release - BASE_RELEASE) << RELEASE_SHIFT) | LAST_CAPABILITIES);
+  if (suffix !== undefined) w.raw(suffix);
 }
 
-/** Ignores any further bytes that a later release appends. Throws BAD_BYTES. */
-export function readRelease(r: ByteReader): number {
-  const length = r.varint();
+/** Reads a field of this length, up to its suffix. Throws BAD_BYTES. */
+export function readRelease(r: ByteReader, length: number): number {
   if (length < RELEASE_BYTES) {
     r.skip(length);
     return UNSUPPORTED_RELEASE;
   }
   r.skip(RELEASE_BYTES - 1);
   const last = r.u8();
-  r.skip(length - RELEASE_BYTES);
   if ((last & LAST_CAPABILITIES) !== LAST_CAPABILITIES) return UNSUPPORTED_RELEASE;
   return BASE_RELEASE + (last >> RELEASE_SHIFT);
 }

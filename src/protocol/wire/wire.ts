@@ -68,6 +68,8 @@ export interface SenderIdentity {
   readonly clusterUuid?: Buffer | undefined;
   /** The sender's release; defaults to this release. */
   readonly release?: number;
+  /** The suffix of the release field. A frame with disk states has none. */
+  readonly suffix?: Buffer;
 }
 
 export interface FrameHeader extends SenderIdentity {
@@ -114,7 +116,7 @@ export function writeHeader(w: ByteWriter, senderIdentity: SenderIdentity): void
   w.u32(senderIdentity.sender);
   const { clusterUuid, epoch, release = OWN_RELEASE } = senderIdentity;
   w.varint(epoch);
-  writeRelease(w, release);
+  writeRelease(w, release, senderIdentity.suffix);
   if (clusterUuid !== undefined) {
     w.raw(UUID_MARK);
     w.raw(clusterUuid);
@@ -174,10 +176,14 @@ export function readHeader(r: ByteReader): FrameHeader {
   const clusterTag = r.u32();
   const sender = r.u32();
   const epoch = r.varint();
-  const release = readRelease(r);
+  const length = r.varint();
+  const release = readRelease(r, length);
+  const suffix = length > RELEASE_BYTES ? r.raw(length - RELEASE_BYTES) : undefined;
   const clusterUuid = r.skipIfNext(UUID_MARK) ? readUuid(r) : undefined;
   const diskStates = readDiskStates(r);
-  if (diskStates === undefined) return { time, clusterTag, sender, epoch, release, clusterUuid };
+  if (diskStates === undefined) {
+    return { time, clusterTag, sender, epoch, release, clusterUuid, ...(suffix && { suffix }) };
+  }
   if (!r.skipIfNext(CLUSTER_TIME_MARK)) {
     return { time, clusterTag, sender, epoch, release, clusterUuid, diskStates };
   }

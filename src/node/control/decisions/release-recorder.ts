@@ -1,7 +1,9 @@
 // Finishes an upgrade. Every decision records the lowest release of the members (controller.ts), so
-// the controller only has to decide one topology after the last member has been upgraded.
+// the controller only has to decide one topology after the last member has been upgraded. The
+// same decision names the disks of a clone's voters (identity/clone.ts).
 
 import { messageOf } from '../../../base/errors.ts';
+import { UNKNOWN_DISK_ID } from '../../../consensus/acceptor.ts';
 import type { Log } from '../../../host/host.ts';
 import { withNextEpoch } from '../../../topology/steps.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
@@ -28,8 +30,11 @@ export class ReleaseRecorder {
     const map = this.#map;
     const { releases, topology } = map;
     // The first epoch is left to first-decision.ts.
-    if (topology.epoch === 1 || topology.release === releases.own) return false;
-    if (releases.findLowest(topology) <= topology.release) return false;
+    if (topology.epoch === 1) return false;
+    const isUpgraded =
+      topology.release !== releases.own && releases.findLowest(topology) > topology.release;
+    const isCloned = topology.voters.some(({ birth }) => birth === UNKNOWN_DISK_ID);
+    if (!isUpgraded && !isCloned) return false;
     // A member that is down would keep the new epoch from settling.
     return map.present.every((member) => map.isAlive(member));
   }

@@ -37,12 +37,9 @@ export class AddressUpdater {
   #hasWarned = false;
   /** Whether an announcement is scheduled or under way. */
   #isAnnouncing = false;
-  /** Whether the node knows only the configured topology, as on an empty disk. */
-  #hasFirstTopology: boolean;
 
   constructor(dependencies: AddressUpdaterDependencies) {
     this.#dependencies = dependencies;
-    this.#hasFirstTopology = dependencies.map.epoch === 1;
     this.#recordOwnAddresses();
   }
 
@@ -54,12 +51,10 @@ export class AddressUpdater {
   }
 
   /**
-   * Compares the addresses again when a node with an empty disk learns the cluster's topology.
-   * Later topologies are not compared, or two processes with one name would take turns announcing.
+   * Compares the addresses with a new topology. An empty or restored disk does not know what the
+   * cluster has recorded. Of two processes with one name, only one receives topologies.
    */
   follow(): void {
-    if (!this.#hasFirstTopology || this.#dependencies.map.epoch === 1) return;
-    this.#hasFirstTopology = false;
     this.#recordOwnAddresses();
     if (!this.#isAnnouncing) this.start();
   }

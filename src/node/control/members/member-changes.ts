@@ -585,5 +585,6 @@ function isSame(known: ClusterMember, member: Partial<ClusterMember>): boolean {
 
 function nameTaken({ name, peerAddress }: ClusterMember): KvorumError {
   const why = `the cluster already has a node "${name}", alive at ${peerAddress}`;
-  return new KvorumError('BAD_OPTION', why, 'Give this node another name with --node-id.');
+  const fix = 'Give this node another name with --node-id. For a copied disk, run kvorum clone.';
+  return new KvorumError('BAD_OPTION', why, fix);
 }

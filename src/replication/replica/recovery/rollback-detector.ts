@@ -174,7 +174,7 @@ export class RollbackDetector {
   /** Handles the disk states in a frame from the member. Call it before any message is handled. */
   observe(member: MemberIndex, { sender, receiver }: DiskStates): void {
     this.#compared.add(member);
-    if (!this.#contains(receiver)) this.#noteRollback(member, receiver);
+    if (!this.contains(receiver)) this.#noteRollback(member, receiver);
     if (sender.run === 0) return;
     const number = this.#context.view.nodeNumber(member);
     const peer = this.#peers.get(number);
@@ -228,7 +228,8 @@ export class RollbackDetector {
     return this.#peers.get(this.#context.view.nodeNumber(member));
   }
 
-  #contains({ run, sequence }: DiskState): boolean {
+  /** Whether the directory has all that it had in this state. */
+  contains({ run, sequence }: DiskState): boolean {
     if (run === this.#run) return sequence <= this.#context.engine.durableSequence();
     if (run === 0 || run < (this.#history[0]?.run ?? this.#run)) return true;
     for (const ended of this.#history) {

@@ -84,7 +84,7 @@ test('a node of the previous release may join only until the upgrade is finished
   equal((await join(OLDEST_RELEASE)).kind, 'decided');
   await rejects(join(OLDEST_RELEASE - 1), { fix: /upgrade all nodes to 0.3.0 first/ });
   await s.upgrade('n2');
-  await rejects(join(OLDEST_RELEASE), { code: 'BAD_OPTION', fix: /Start it with release 0.4.0/ });
+  await rejects(join(OLDEST_RELEASE), { code: 'BAD_OPTION', fix: /Start it with release 0.5.0/ });
 });
 
 test('a peer gets no reply while its release is too old', async () => {
@@ -102,5 +102,5 @@ test('a peer gets no reply while its release is too old', async () => {
   deepEqual(replyCounts, [1, 0, 1]);
   const [warning] = cluster.node('n1')!.members.explainMissing();
   match(warning?.message ?? '', /cannot reach n3 .* release that is too old/);
-  match(JSON.stringify(world.logLines()), /Start it with release 0.4.0/);
+  match(JSON.stringify(world.logLines()), /Start it with release 0.5.0/);
 });

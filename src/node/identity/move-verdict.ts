@@ -1,0 +1,95 @@
+// Decides what a node does that has started with a member's data at a new address. It may be that
+// member, or a copy of its disk. Until the verdict it serves no client and sends no message, so it
+// has written nothing that its cluster could ever receive.
+//
+// A node joins running members only if nothing speaks against it. If none runs, the moved nodes go
+// on together under a new UUID: they may be copies that cannot reach their originals, and the two
+// groups then refuse each other for ever.
+
+/** Members that neither answer nor refuse the connection are awaited for this long. */
+const ANSWERS_MS = 1_500;
+/** An outdated disk waits this long for its original, which may be restarting. */
+export const ORIGINAL_MS = 20_000;
+/** The moved nodes go on when none has appeared or vanished for this long. */
+const STEADY_MS = 2_000;
+
+/** The latest answer of a running member. */
+export interface Answer {
+  /** The address at which the member reaches another process as this node. */
+  readonly takenAt: string | undefined;
+  /** Whether the member has seen writes of this node that the directory lacks. */
+  readonly isAhead: boolean;
+  /** Whether the directory has seen a run of the member that the member has never had. */
+  readonly hasDiverged: boolean;
+  /** Whether the member has moved together with this node. */
+  readonly isFellow: boolean;
+}
+
+export interface MoveFacts {
+  readonly waitedMs: number;
+  /** The address of a running member with this node's name. */
+  readonly originalAt: string | undefined;
+  /** Describes a running member to which the member list gives a new address. */
+  readonly misplaced: string | undefined;
+  readonly answers: readonly Answer[];
+  /** Whether a member, or the previous address of this node, may still answer. */
+  readonly isAnswerDue: boolean;
+  /** Whether the only seeds are new, and none is known to be a running member. */
+  readonly hasUnknownSeeds: boolean;
+  /** Whether this is a further process of a machine whose first process is not admitted. */
+  readonly awaitsFirstProcess: boolean;
+  /** The number of machines in the cluster, and of those that are moving, including this one. */
+  readonly machines: number;
+  readonly moving: number;
+  /** The names of the silent machines that may still have their addresses. */
+  readonly missing: readonly string[];
+  /** Whether this is the first of the moving machines, and for how long these have been the same. */
+  readonly isFirst: boolean;
+  readonly steadyMs: number;
+}
+
+/**
+ * `join`: work with the members that have answered. `branch`: go on with the moved nodes. `wait`:
+ * the verdict may come without an operator. `hold`: as it is, the node looks like a copy. `refuse`:
+ * it is a copy.
+ */
+export type MoveVerdict =
+  | { readonly kind: 'join' | 'branch' }
+  | { readonly kind: 'wait' | 'hold' | 'refuse'; readonly why: string };
+
+export function judgeMove(facts: MoveFacts): MoveVerdict {
+  const { answers, misplaced, originalAt } = facts;
+  if (originalAt !== undefined)
+    return { kind: 'refuse', why: `its original runs at ${originalAt}` };
+  if (answers.some(({ hasDiverged, isAhead }) => hasDiverged && isAhead)) {
+    return { kind: 'refuse', why: 'it has worked with copies of the other members' };
+  }
+  const isOutdated = answers.some(({ isAhead }) => isAhead);
+  if (misplaced !== undefined) return { kind: isOutdated ? 'refuse' : 'hold', why: misplaced };
+  if (facts.awaitsFirstProcess) return { kind: 'wait', why: 'its first process is not admitted' };
+  if (answers.length === 0) return judgeWithoutMembers(facts);
+  const takenAt = answers.find((answer) => answer.takenAt !== undefined)?.takenAt;
+  if (takenAt !== undefined) {
+    return { kind: 'wait', why: `the other members still reach its original at ${takenAt}` };
+  }
+  if (answers.some(({ isFellow }) => isFellow)) return { kind: 'join' };
+  if (facts.hasUnknownSeeds) {
+    return { kind: 'hold', why: 'its cluster runs, but --join names none of the running members' };
+  }
+  if (facts.isAnswerDue && facts.waitedMs < ANSWERS_MS) {
+    return { kind: 'wait', why: 'not all members have answered' };
+  }
+  if (isOutdated && facts.waitedMs < ORIGINAL_MS) {
+    const why = `its data is outdated, so its original has ${ORIGINAL_MS / 1_000} s to return`;
+    return { kind: 'wait', why };
+  }
+  return { kind: 'join' };
+}
+
+function judgeWithoutMembers(facts: MoveFacts): MoveVerdict {
+  const { isFirst, machines, missing, moving, steadyMs } = facts;
+  if (missing.length > 0) return { kind: 'wait', why: `it has not found ${missing.join(', ')}` };
+  if (2 * moving <= machines) return { kind: 'wait', why: 'most members have not started' };
+  if (isFirst && steadyMs >= STEADY_MS) return { kind: 'branch' };
+  return { kind: 'wait', why: 'the moved members are still gathering' };
+}

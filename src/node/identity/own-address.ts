@@ -1,0 +1,42 @@
+// Finds out whether another process has the address of this node. A cloned machine with an
+// unchanged configuration names the address of its original, so all responses go there and it hears
+// nothing. A node that hears nothing therefore sends frames to its own address. If these neither
+// arrive nor fail, somebody else receives them.
+
+/** The checks before the first probe. A reachable member has responded by then. */
+const QUIET_CHECKS = 4;
+/** So many probes outlast the time limit for opening a connection. */
+const PROBES_MAX = 16;
+
+export class OwnAddress {
+  /** Whether any frame has reached this process. */
+  isReachable = false;
+  #checks = 0;
+  #unansweredProbes = 0;
+  #hasFailed = false;
+  #wasTaken = false;
+
+  get isTaken(): boolean {
+    return this.#wasTaken && !this.isReachable;
+  }
+
+  /** Whether the first probes are still under way. */
+  get isInDoubt(): boolean {
+    return !this.isReachable && !this.#hasFailed && this.#unansweredProbes > 0;
+  }
+
+  /** Returns whether a probe must be sent. Call it four times a second. */
+  check(): boolean {
+    this.#checks += 1;
+    if (this.isReachable || this.#checks <= QUIET_CHECKS) return false;
+    this.#wasTaken ||= this.#unansweredProbes >= PROBES_MAX;
+    this.#unansweredProbes += 1;
+    return true;
+  }
+
+  /** Records that the connection to the own address has failed. */
+  recordFailure(): void {
+    this.#hasFailed = true;
+    this.#unansweredProbes = 0;
+  }
+}
