@@ -140,9 +140,9 @@ export interface DiskFile {
   /**
    * Writes bytes at `offset`, over existing ones or at the end, and resolves when they are durable:
    * append() and sync() in one call, for these bytes only. It is fastest over existing bytes. Call
-   * it only when all appended bytes are synced. After DISK_FULL some of the bytes may be written,
-   * and writing all of them again is correct; after IO_ERROR see sync(). The buffer must not change
-   * until the promise settles.
+   * it only when all appended bytes are synced. After a refusal (no space, no descriptor, or a
+   * read-only file) some of the bytes may be written, and writing all of them again is correct;
+   * after other errors see sync(). The buffer must not change until the promise settles.
    */
   writeThrough(bytes: Buffer, offset: number): Promise<void>;
   truncate(length: number): Promise<void>;
@@ -202,10 +202,10 @@ export interface Endpoint {
 }
 
 /**
- * Each channel has its own connection, so its frames do not wait for those of the other channel.
- * The default is `data`.
+ * Each channel has its own connection, so its frames do not wait for those of other channels.
+ * The default is `data`. `probe` is used only to test a doubted link, and never causes onLost.
  */
-export type Channel = 'data' | 'gossip';
+export type Channel = 'data' | 'gossip' | 'probe';
 
 /** Maximum frame size in bytes. Sending a larger frame is a bug. */
 export const FRAME_BYTES_MAX = 24 * 1024 * 1024;
