@@ -19,6 +19,7 @@ import { REDIS_MUTANTS } from './log/redis-mutants.ts';
 import { REPLICA_READ_MUTANTS } from './log/replica-read-mutants.ts';
 import { STRING_MUTANTS } from './log/string-mutants.ts';
 import type { Mutant } from './mutant.ts';
+import { ADDRESS_MUTANTS } from './store/address-mutants.ts';
 import { CAUSALITY_MUTANTS } from './store/causality-mutants.ts';
 import { CONDITION_MUTANTS } from './store/condition-mutants.ts';
 import { CONSUMER_MUTANTS } from './store/consumer-mutants.ts';
@@ -82,6 +83,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...REGRESSION_MUTANTS,
   ...REPAIR_MUTANTS,
   ...ROLLBACK_MUTANTS,
+  ...ADDRESS_MUTANTS,
   ...STORAGE_MUTANTS,
 ];
 

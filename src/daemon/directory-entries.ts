@@ -9,7 +9,6 @@ import { SAVED_USERS_NAME } from '../config/saved-users.ts';
 import { LOCK_NAME_PREFIX } from '../host/disk/node-disk.ts';
 import { diskError } from '../host/disk/node-disk-file.ts';
 import type { Disk } from '../host/host.ts';
-import { ADDRESS_NAME } from '../node/identity/address-record.ts';
 import { temporaryNameOf } from '../storage/files/whole-file.ts';
 import { isNodeFile, isStoredData } from '../storage/open-engine.ts';
 import { BACKUP_HISTORY_NAME } from './backup-history-file.ts';
@@ -58,8 +57,7 @@ function findSignature(name: string): RegExp | undefined {
   for (const [own, signature] of TEXT_SIGNATURES) {
     if (name === own || name === temporaryNameOf(own)) return signature;
   }
-  const isAddress = name === ADDRESS_NAME || name === temporaryNameOf(ADDRESS_NAME);
-  return isNodeFile(name) || isAddress ? BINARY_SIGNATURE : undefined;
+  return isNodeFile(name) ? BINARY_SIGNATURE : undefined;
 }
 
 async function readStart(path: string): Promise<string> {

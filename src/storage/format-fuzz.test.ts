@@ -17,11 +17,12 @@ import { entriesUpTo, entry, removal as removed } from '../../test/support/stora
 import { ByteWriter } from '../base/bytes.ts';
 import { crc32 } from '../base/checksum.ts';
 import type { ErrorCode } from '../base/errors.ts';
-import { SLOT_COUNT, uuidFromBytes } from '../base/ids.ts';
+import { asAddress, SLOT_COUNT, uuidFromBytes } from '../base/ids.ts';
 import { compress, compressedBytesMax, decompress } from '../base/lz4.ts';
 import { ChangeView } from './change-view.ts';
 import type { SlotRange } from './engine.ts';
 import { SharedValue } from './engine-key.ts';
+import { decodeAddressRecord, encodeAddressRecord } from './files/address-file.ts';
 import { decodeClusterRecord, encodeClusterRecord } from './files/cluster-file.ts';
 import { decodeIdentity, encodeIdentity } from './files/identity-file.ts';
 import { BATCH_HEADER_BYTES, LogBatch, replayBatch } from './log/log-format.ts';
@@ -157,6 +158,22 @@ const PARSERS: readonly Parser[] = [
     read(bytes) {
       const record = decodeClusterRecord(withFixedChecksum(bytes));
       deepEqual(decodeClusterRecord(encodeClusterRecord(record)), record);
+    },
+  },
+  {
+    name: 'address',
+    samples: [
+      encodeAddressRecord({
+        peerAddress: asAddress('a:9001'),
+        configured: [asAddress('b:9001')],
+        uuid: uuidFromBytes(Buffer.alloc(16, 0x7a)),
+        refusal: 'its original runs',
+      }),
+    ],
+    codes: FORMATS,
+    read(bytes) {
+      const record = decodeAddressRecord(withFixedChecksum(bytes));
+      deepEqual(decodeAddressRecord(encodeAddressRecord(record)), record);
     },
   },
   {

@@ -7,6 +7,7 @@ import type { Host } from '../host/host.ts';
 import { PLAN_DEFAULTS } from './compaction/compaction-plan.ts';
 import type { CompactorOptions } from './compaction/compactor.ts';
 import type { Engine } from './engine.ts';
+import { ADDRESS_NAME } from './files/address-file.ts';
 import { CLUSTER_NAME } from './files/cluster-file.ts';
 import {
   checkOwner,
@@ -45,6 +46,13 @@ import {
   recoverTables,
 } from './tables/table-recovery.ts';
 
+export {
+  ADDRESS_NAME,
+  type AddressRecord,
+  encodeAddressRecord,
+  readAddressRecord,
+  writeAddressRecord,
+} from './files/address-file.ts';
 export { type ClusterRecord, readClusterRecord, writeClusterRecord } from './files/cluster-file.ts';
 export { readIdentity, writeIdentity } from './files/identity-file.ts';
 /** Exported for callers that need a directory's owner or topology before they open it. */
@@ -244,7 +252,7 @@ export function isStoredData(name: string): boolean {
 
 /** Whether a node writes a file of this name into its data directory. */
 export function isNodeFile(name: string): boolean {
-  const isOwn = [CLUSTER_NAME, LIMIT_NAME, SETTINGS_NAME].some(
+  const isOwn = [ADDRESS_NAME, CLUSTER_NAME, LIMIT_NAME, SETTINGS_NAME].some(
     (own) => name === own || name === temporaryNameOf(own),
   );
   return isEngineFile(name) || isOwn;

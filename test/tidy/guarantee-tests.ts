@@ -202,6 +202,16 @@ export const GUARANTEE_TESTS: GuaranteeTests = {
       'the minority side refuses every write that cannot be merged',
     ],
   ],
+  'A copy of a disk never changes its running original': [
+    [
+      'sim/tests/node/identity/copied-disks.long.test.ts',
+      'a copy beside its original is refused for good, and reported for a while',
+    ],
+    [
+      'sim/tests/node/identity/copied-disks.long.test.ts',
+      'three copies that have worked in isolation stay apart when connected',
+    ],
+  ],
   'A restored node counts towards no read quorum and no majority until it has caught up': [
     [
       'sim/tests/replication/replica/recovery/rolled-back-nodes.test.ts',

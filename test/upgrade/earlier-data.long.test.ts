@@ -284,6 +284,18 @@ test('the data of 2855d45d, whose large strings get pages when they are edited',
   });
 });
 
+test('the data of ab6cbc09, without the file `address`, moves to other ports', async (t) => {
+  const { connections } = await openRelease(t, 'ab6cbc09');
+  for (const connection of connections) {
+    await expectReads(connection, [
+      ['GET greeting', ['hello']],
+      ['HGETALL order', ['state', 'paid']],
+      ['ACL USERS', ['ann', 'default'], 'unordered'],
+      ['SELECT mail', ['OK']],
+    ]);
+  }
+});
+
 async function expectOnlyRedisPorts({ connections }: OpenRelease): Promise<void> {
   const ports = connections.map(({ address }) => splitAddress(address).port);
   for (const port of ports.flatMap((each) => [each + SENTINEL_OFFSET, each + REPLICA_OFFSET])) {

@@ -191,7 +191,7 @@ export class AddressGuard {
       }
       // An empty node gets the addresses of the members, and takes the UUID if they fit its list.
       const isEmpty = !hasUuid && identity.bytes !== undefined && this.#understands(header);
-      if (isEmpty || map.isAlive(member)) {
+      if (isEmpty || map.isRunning(member)) {
         this.#notify(header, from.address, 'member');
         return false;
       }
@@ -214,7 +214,7 @@ export class AddressGuard {
     if (this.#twin === undefined) return false;
     const { clock, map } = this.#dependencies;
     if (clock.monotonicMs() - this.#twin.atMs > TWIN_MS) return false;
-    return !map.present.some((member) => member !== map.self && map.isAlive(member));
+    return !map.present.some((member) => member !== map.self && map.isRunning(member));
   }
 
   get #standing(): Standing {
@@ -390,7 +390,7 @@ export class AddressGuard {
     const members = map.members.map(({ peerAddress }, member) => ({
       number: map.nodeNumber(member),
       peerAddress,
-      isUp: map.isAlive(member) || map.isUnknown(member),
+      isUp: map.isRunning(member) || map.isUnknown(member),
       seen: rollback.stateOf(member),
     }));
     const suffix = encodeIntroduction({

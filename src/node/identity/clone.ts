@@ -8,7 +8,7 @@
 //
 // A conversion that a crash has interrupted is completed by repeating it.
 
-import { createHash } from 'node:crypto';
+import { crc32 } from '../../base/checksum.ts';
 import { badOption } from '../../base/errors.ts';
 import {
   type ClusterUuid,
@@ -21,13 +21,18 @@ import { isFirstProcess } from '../../base/process-names.ts';
 import { UNKNOWN_DISK_ID } from '../../consensus/acceptor.ts';
 import type { Host } from '../../host/host.ts';
 import { DEFAULT_KEYSPACE, type Keyspace } from '../../protocol/keyspace.ts';
-import { readIdentity, writeClusterRecord, writeIdentity } from '../../storage/open-engine.ts';
+import {
+  readAddressRecord,
+  readIdentity,
+  writeAddressRecord,
+  writeClusterRecord,
+  writeIdentity,
+} from '../../storage/open-engine.ts';
 import { PlacedTopology } from '../../topology/placed-topology.ts';
 import { withChangedMember } from '../../topology/steps.ts';
 import { type Addresses, type AgreedTopology, isPresent } from '../../topology/topology.ts';
 import { decodeTopology, encodeTopology } from '../../topology/topology-codec.ts';
-import { readAddressRecord, writeAddressRecord } from './address-record.ts';
-import { generateUuid, readIntactRecord, uuidAgeMs } from './cluster-identity.ts';
+import { generateUuid, readIntactRecord, uuidTimeMs } from './cluster-identity.ts';
 
 export interface CloneOptions {
   /** The machines of the clone. The original's other members are declared lost. */
@@ -92,8 +97,12 @@ function findMachine(name: string, { machines }: CloneOptions) {
 function deriveUuid(parent: ClusterUuid | undefined, { machines }: CloneOptions): ClusterUuid {
   const bytes = parent === undefined ? Buffer.alloc(UUID_BYTES) : uuidToBytes(parent);
   const list = machines.map(({ name, peerAddress }) => `${name}=${peerAddress}`).sort();
-  const hash = createHash('sha256').update(bytes.subarray(0, ORIGIN_BYTES)).update(list.join());
-  return uuidFromBytes(generateUuid(-uuidAgeMs(bytes, 0), hash.digest().subarray(0, UUID_BYTES)));
+  const source = `${bytes.toString('hex', 0, ORIGIN_BYTES)} ${list.join()}`;
+  const digest = Buffer.alloc(UUID_BYTES);
+  for (let at = 0; at < UUID_BYTES; at += 4) {
+    digest.writeUInt32BE(crc32(Buffer.from(`${source} ${at}`)), at);
+  }
+  return uuidFromBytes(generateUuid(uuidTimeMs(bytes), digest));
 }
 
 /**

@@ -177,5 +177,9 @@ export function generateUuid(wallMs: number, randomBytes: Uint8Array): Buffer {
 
 /** Returns the milliseconds from the generation of a UUID to the time `wallMs`. */
 export function uuidAgeMs(uuid: Buffer, wallMs: number): number {
-  return wallMs - uuid.readUIntBE(0, TIME_BYTES);
+  return wallMs - uuidTimeMs(uuid);
+}
+
+export function uuidTimeMs(uuid: Buffer): number {
+  return uuid.readUIntBE(0, TIME_BYTES);
 }

@@ -1,7 +1,7 @@
 // What nodes tell an operator about copied disks and about clusters at each other's addresses.
 
 import { KvorumError } from '../../base/errors.ts';
-import { ADDRESS_NAME } from './address-record.ts';
+import { ADDRESS_NAME } from '../../storage/open-engine.ts';
 
 const CLONE =
   'to use copied disks as a separate cluster, stop them and run kvorum clone ' +

@@ -1,19 +1,19 @@
 // Compares the address with which a node starts with the address at which its data directory has
-// last worked, and keeps the record of that address (address-record.ts).
+// last worked, and keeps the record of that address (storage/files/address-file.ts).
 
 import { messageOf } from '../../base/errors.ts';
 import { type Address, type ClusterUuid, type NodeId, uuidToBytes } from '../../base/ids.ts';
 import type { Host } from '../../host/host.ts';
 import type { Identity } from '../../storage/engine.ts';
-import { type AgreedTopology, type ClusterMember, isPresent } from '../../topology/topology.ts';
-import type { ClusterMap } from '../cluster-map.ts';
-import type { NodeOptions } from '../node-options.ts';
 import {
   type AddressRecord,
   encodeAddressRecord,
   readAddressRecord,
   writeAddressRecord,
-} from './address-record.ts';
+} from '../../storage/open-engine.ts';
+import { type AgreedTopology, type ClusterMember, isPresent } from '../../topology/topology.ts';
+import type { ClusterMap } from '../cluster-map.ts';
+import type { NodeOptions } from '../node-options.ts';
 import type { ClusterIdentity } from './cluster-identity.ts';
 import { refusedCopyError } from './copy-advice.ts';
 import type { Contacts } from './own-move.ts';
@@ -60,7 +60,7 @@ export class LastAddress {
     this.contacts = options.contacts ?? { listed: [], seeds: [] };
   }
 
-  /** Rejects with BAD_OPTION if the directory is a known copy, and with IO_ERROR or NEWER_FORMAT. */
+  /** Rejects with BAD_OPTION for a known copy, and with IO_ERROR or NEWER_FORMAT. */
   static async load(
     host: RecordHost,
     parts: LastAddressParts,

@@ -9,7 +9,9 @@
 /** Members that neither answer nor refuse the connection are awaited for this long. */
 const ANSWERS_MS = 1_500;
 /** An outdated disk waits this long for its original, which may be restarting. */
-export const ORIGINAL_MS = 20_000;
+const ORIGINAL_MS = 20_000;
+/** The members find a previous process of this node down in far less time. */
+const TAKEN_MS = 20_000;
 /** The moved nodes go on when none has appeared or vanished for this long. */
 const STEADY_MS = 2_000;
 
@@ -26,7 +28,8 @@ export interface Answer {
 }
 
 export interface MoveFacts {
-  readonly waitedMs: number;
+  /** For how long members have answered that this node's place is free, or that it is taken. */
+  readonly answeredMs: number;
   /** The address of a running member with this node's name. */
   readonly originalAt: string | undefined;
   /** Describes a running member to which the member list gives a new address. */
@@ -43,7 +46,7 @@ export interface MoveFacts {
   readonly moving: number;
   /** The names of the silent machines that may still have their addresses. */
   readonly missing: readonly string[];
-  /** Whether this is the first of the moving machines, and for how long these have been the same. */
+  /** Whether this is the first of the moving machines, and since when they are the same. */
   readonly isFirst: boolean;
   readonly steadyMs: number;
 }
@@ -70,16 +73,17 @@ export function judgeMove(facts: MoveFacts): MoveVerdict {
   if (answers.length === 0) return judgeWithoutMembers(facts);
   const takenAt = answers.find((answer) => answer.takenAt !== undefined)?.takenAt;
   if (takenAt !== undefined) {
-    return { kind: 'wait', why: `the other members still reach its original at ${takenAt}` };
+    const why = `the other members still reach its original at ${takenAt}`;
+    return { kind: facts.answeredMs < TAKEN_MS ? 'wait' : 'refuse', why };
   }
   if (answers.some(({ isFellow }) => isFellow)) return { kind: 'join' };
   if (facts.hasUnknownSeeds) {
     return { kind: 'hold', why: 'its cluster runs, but --join names none of the running members' };
   }
-  if (facts.isAnswerDue && facts.waitedMs < ANSWERS_MS) {
+  if (facts.isAnswerDue && facts.answeredMs < ANSWERS_MS) {
     return { kind: 'wait', why: 'not all members have answered' };
   }
-  if (isOutdated && facts.waitedMs < ORIGINAL_MS) {
+  if (isOutdated && facts.answeredMs < ORIGINAL_MS) {
     const why = `its data is outdated, so its original has ${ORIGINAL_MS / 1_000} s to return`;
     return { kind: 'wait', why };
   }

@@ -9,9 +9,9 @@ import { type DiskState, NO_DISK_STATE } from '../../protocol/disk-state.ts';
 import type { Introduction } from '../../protocol/wire/introduction.ts';
 import type { FrameHeader } from '../../protocol/wire/wire.ts';
 import type { RollbackDetector } from '../../replication/replica/recovery/rollback-detector.ts';
+import type { AddressRecord } from '../../storage/open-engine.ts';
 import { type ClusterMember, numberOf } from '../../topology/topology.ts';
 import type { ClusterMap } from '../cluster-map.ts';
-import type { AddressRecord } from './address-record.ts';
 import type { ClusterIdentity } from './cluster-identity.ts';
 import { type Answer, judgeMove, type MoveVerdict } from './move-verdict.ts';
 
@@ -57,6 +57,7 @@ export class OwnMove {
   readonly #movers = new Map<number, Heard>();
   #originalAt: Address | undefined;
   #hasUnknownSeeds: boolean;
+  #place = { state: 'unknown', sinceMs: 0 };
   #steady = { movers: '', sinceMs: 0 };
 
   constructor(
@@ -171,13 +172,16 @@ export class OwnMove {
     if (moving.join() !== this.#steady.movers) {
       this.#steady = { movers: moving.join(), sinceMs: nowMs };
     }
+    const isTaken = members.values().some(({ takenAt }) => takenAt !== undefined);
+    const state = isTaken ? 'taken' : members.size > 0 ? 'free' : 'unknown';
+    if (state !== this.#place.state) this.#place = { state, sinceMs: nowMs };
     const silent = map.present.filter((member) => {
       return !isMoving(member) && !members.has(map.nodeNumber(member));
     });
     const awaited = silent.map((member) => (map.members[member] as ClusterMember).peerAddress);
     const first = machines.find((each) => map.nameOf(each) === machineOf(map.nameOf(map.self)));
     return judgeMove({
-      waitedMs: nowMs - map.startMs,
+      answeredMs: nowMs - this.#place.sinceMs,
       originalAt: this.#originalAt,
       misplaced: this.#misplaced.values().next().value,
       answers: [...members.values()],

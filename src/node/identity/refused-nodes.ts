@@ -65,7 +65,7 @@ export class RefusedNodes {
     for (const [key, { lastMs, node }] of this.#reports) {
       const member = map.memberAt(node.address as Address);
       const isOver = map.clock.monotonicMs() - lastMs > PERIODS[node.kind].keptMs;
-      if (isOver || (member !== undefined && map.isAlive(member))) this.#reports.delete(key);
+      if (isOver || (member !== undefined && map.isRunning(member))) this.#reports.delete(key);
     }
   }
 }

@@ -9,12 +9,13 @@ import {
 import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { hasCode } from '../../base/errors.ts';
-import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
+import type { Address, KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { OWN_RELEASE, UNSUPPORTED_RELEASE } from '../../base/release.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { FRAME_BYTES_MAX } from '../../host/host.ts';
 import { MESSAGE_BYTES_MAX, Outbox } from '../../node/transport/outbox.ts';
 import { type DiskStates, reserveDiskStates, setDiskStates } from '../disk-state.ts';
+import { decodeIntroduction, encodeIntroduction, type Introduction } from './introduction.ts';
 import {
   FRAME_HEADER_BYTES_MAX,
   type FrameHeader,
@@ -127,8 +128,28 @@ test('a frame has the bytes of its example', () => {
   writeHeader(w, { ...HEADER, clusterUuid: undefined });
   setTime(w, HEADER.time);
   writeMessage(w, counted);
-  const example = '0e 000d18c2e2800005 fedcba98 00000007 03 08 ffdfa9d7ffefb70f 02 00000102 06 05';
+  const example = '0e 000d18c2e2800005 fedcba98 00000007 03 08 ffdfa9d7ffefb717 02 00000102 06 05';
   deepEqual(read(Buffer.from(example.replaceAll(' ', ''), 'hex')), read(w.copy()));
+});
+
+const INTRODUCTION: Introduction = {
+  isQuestion: true,
+  standing: 'moving',
+  process: 0xfffffffe,
+  hasDiverged: false,
+  parent: Buffer.alloc(16, 0x5c),
+  members: [
+    { number: 7, peerAddress: 'b:9001' as Address, isUp: true, seen: { run: 300, sequence: 9 } },
+  ],
+};
+
+test('an introduction travels in the header, before the messages', () => {
+  const w = new ByteWriter();
+  writeHeader(w, { ...HEADER, suffix: encodeIntroduction(INTRODUCTION) });
+  for (const message of MESSAGES) writeMessage(w, message);
+  const { header, messages } = read(w.copy());
+  deepEqual(header.suffix && decodeIntroduction(header.suffix), INTRODUCTION);
+  deepEqual([header.clusterUuid, messages], [HEADER.clusterUuid, MESSAGES]);
 });
 
 test('the relay and the relayed request have the bytes of their examples', () => {
@@ -212,6 +233,13 @@ test('a mutated frame is decoded or rejected with BAD_BYTES', () => {
     readOrExpectedError(() => read(bytes), ['BAD_BYTES']);
   });
   fc.assert(property, casesOf(5_000));
+});
+
+test('a mutated introduction is decoded or rejected with BAD_BYTES', () => {
+  const property = fc.property(mutants([encodeIntroduction(INTRODUCTION)]), (bytes) => {
+    readOrExpectedError(() => decodeIntroduction(bytes), ['BAD_BYTES']);
+  });
+  fc.assert(property, casesOf(1_000));
 });
 
 test('an outbox puts all messages into one frame, then starts another', () => {

@@ -70,13 +70,13 @@ test('an outdated copy waits for an original that restarts', async () => {
   match(s.refusals.get('x') ?? '', /copy of n1/);
 });
 
-test('a copy that cannot reach its original is not admitted while the others do', async () => {
+test('a copy that cannot reach its original is refused while the others do', async () => {
   const s = await AddressScenario.begin();
   s.copy('a', 'x');
   s.world.network.partition(['x'], ['a']);
   await s.start('x', 'x b c');
   await s.world.runFor(25_000);
-  match(s.warningsOf('x'), /the other members still reach its original at a:9000/);
+  match(s.refusals.get('x') ?? '', /the other members still reach its original at a:9000/);
   await s.expectCluster('a b c');
 });
 
@@ -91,28 +91,34 @@ test('a copy whose only seed is no running member is not admitted', async () => 
   await s.expectCluster('a y c');
 });
 
-for (const copies of ['x y', 'x y z']) {
-  test(`copies on ${copies} that have worked in isolation stay apart when connected`, async () => {
-    const s = await AddressScenario.begin();
-    s.copy('a b c', 'x y z');
-    s.world.network.partition(['a', 'b', 'c'], ['x', 'y', 'z']);
-    await s.startAll('x y z', copies);
-    await s.world.pollUntil(() => s.node('y').served().hasQuorum, 20_000);
-    await s.world.runFor(5_000);
-    await s.flush('y');
-    s.world.network.healAll();
-    await expectProductionUnharmed(s, copies);
-    equal(await s.world.settle(s.node('x').countKeys(s.node('x').keyspaces[0]!.number)), 0);
+async function connectIsolatedCopies(copies: string): Promise<void> {
+  const s = await AddressScenario.begin();
+  s.copy('a b c', 'x y z');
+  s.world.network.partition(['a', 'b', 'c'], ['x', 'y', 'z']);
+  await s.startAll('x y z', copies);
+  await s.world.pollUntil(() => s.node('y').served().hasQuorum, 20_000);
+  await s.world.runFor(5_000);
+  await s.flush('y');
+  s.world.network.healAll();
+  await expectProductionUnharmed(s, copies);
+  equal(await s.world.settle(s.node('x').countKeys(s.node('x').keyspaces[0]!.number)), 0);
 
-    // One of them even gets the configuration of production, while its original is down.
-    s.crash('a', 'y', 'z');
-    s.move('x', 'w');
-    await s.start('w', 'w b c');
-    await s.world.runFor(25_000);
-    await s.start('a', 'a b c');
-    await s.expectCluster('a b c');
-  });
+  // One of them even gets the configuration of production, while its original is down.
+  s.crash('a', 'y', 'z');
+  s.move('x', 'w');
+  await s.start('w', 'w b c');
+  await s.world.runFor(25_000);
+  await s.start('a', 'a b c');
+  await s.expectCluster('a b c');
 }
+
+test('two copies that have worked in isolation stay apart when connected', () => {
+  return connectIsolatedCopies('x y');
+});
+
+test('three copies that have worked in isolation stay apart when connected', () => {
+  return connectIsolatedCopies('x y z');
+});
 
 test('a node that has joined the copies does not suspend a member that they lack', async () => {
   const s = await AddressScenario.begin();
@@ -177,24 +183,30 @@ test('an old machine waits while its restored disk runs elsewhere', async () => 
   equal(s.warningsOf('a'), '');
 });
 
-for (const order of ['c x y', 'x y c']) {
-  test(`a new cluster that starts in the order ${order} reuses an address of another`, async () => {
-    const s = await AddressScenario.begin();
-    await s.join('n4', 'd', 'a');
-    await s.waitUntilWhole('a b c d');
-    s.crash('c');
-    s.world.node('c').wipeDisk();
-    for (const machine of order.split(' ')) {
-      await s.start(machine, 'x y c');
-      await s.world.runFor(6_000);
-    }
-    await s.expectCluster('x y c', 0);
-    notEqual(s.uuidOf('c'), s.uuidOf('a'));
-    match(s.warningsOf('a'), /another cluster has the address of n3, c:9000/);
-    match(s.warningsOf('c'), /other-cluster: the node at a:9000/);
-    deepEqual([...s.refusals], []);
-  });
+async function reuseAddress(order: string): Promise<void> {
+  const s = await AddressScenario.begin();
+  await s.join('n4', 'd', 'a');
+  await s.waitUntilWhole('a b c d');
+  s.crash('c');
+  s.world.node('c').wipeDisk();
+  for (const machine of order.split(' ')) {
+    await s.start(machine, 'x y c');
+    await s.world.runFor(6_000);
+  }
+  await s.expectCluster('x y c', 0);
+  notEqual(s.uuidOf('c'), s.uuidOf('a'));
+  match(s.warningsOf('a'), /another cluster has the address of n3, c:9000/);
+  match(s.warningsOf('c'), /other-cluster: the node at a:9000/);
+  deepEqual([...s.refusals], []);
 }
+
+test('a new cluster starts first at the address of a dead member of another', () => {
+  return reuseAddress('c x y');
+});
+
+test('a new cluster starts last at the address of a dead member of another', () => {
+  return reuseAddress('x y c');
+});
 
 test('a new node does not replace a dead member of a cluster at a listed address', async () => {
   const s = await AddressScenario.begin();
@@ -205,26 +217,32 @@ test('a new node does not replace a dead member of a cluster at a listed address
   match(s.warningsOf('x'), /other addresses than the member list of n1.*--join/);
 });
 
-for (const list of ['x y z', 'x y']) {
-  test(`a clone on ${list} from snapshots of different instants is independent`, async () => {
-    const s = await AddressScenario.begin();
-    for (const [index, machine] of list.split(' ').entries()) {
-      s.copy('abc'[index] as string, machine);
-      await s.write('a', `state ${index}`);
-      await s.clone(machine, list);
-    }
-    await s.clone('x', list);
-    await s.startAll(list);
-    await s.expectCluster(list);
-    notEqual(s.uuidOf('x'), s.uuidOf('a'));
-    ok(s.node('x').topology.voters.every(({ birth }) => birth > 0));
-    await s.join('n9', 'w', 'x');
-    await s.flush('x');
-    await s.expectCluster(`${list} w`, 0);
-    await s.expectCluster('a b c');
-    equal(s.warningsOf('a'), '');
-  });
+async function cloneSnapshots(list: string): Promise<void> {
+  const s = await AddressScenario.begin();
+  for (const [index, machine] of list.split(' ').entries()) {
+    s.copy('abc'[index] as string, machine);
+    await s.write('a', `state ${index}`);
+    await s.clone(machine, list);
+  }
+  await s.clone('x', list);
+  await s.startAll(list);
+  await s.expectCluster(list);
+  notEqual(s.uuidOf('x'), s.uuidOf('a'));
+  ok(s.node('x').topology.voters.every(({ birth }) => birth > 0));
+  await s.join('n9', 'w', 'x');
+  await s.flush('x');
+  await s.expectCluster(`${list} w`, 0);
+  await s.expectCluster('a b c');
+  equal(s.warningsOf('a'), '');
 }
+
+test('a clone from three snapshots of different instants is independent', () => {
+  return cloneSnapshots('x y z');
+});
+
+test('a clone from two of three snapshots is independent', () => {
+  return cloneSnapshots('x y');
+});
 
 test('a clone needs its own member in the list, and a copy of each slot', async () => {
   const s = await AddressScenario.begin();

@@ -1,5 +1,6 @@
 // The file `address`, which records where a node has last worked as a member. A start at another
-// address is a move (own-move.ts). Without the file, the stored topology has that address.
+// address is a move (node/identity/own-move.ts). Without the file, the stored topology has the
+// last address.
 //
 //   magic "KVAD" u32 · format u32 · text peer address · varint count · text configured address* ·
 //   bytes UUID · bytes parent UUID · bytes UUID of the clone · text refusal ·
@@ -8,16 +9,17 @@
 // Absent values are empty. The file is replaced as a whole, and earlier releases ignore it.
 
 import { messageOf } from '../../base/errors.ts';
-import { type Address, type ClusterUuid, uuidFromBytes, uuidToBytes } from '../../base/ids.ts';
-import type { Disk, Host } from '../../host/host.ts';
-import { readMany } from '../../protocol/field-codec.ts';
-import { isCorruption } from '../../storage/engine.ts';
 import {
-  decodeFramed,
-  encodeFramed,
-  readWhole,
-  replaceWhole,
-} from '../../storage/files/whole-file.ts';
+  type Address,
+  type ClusterUuid,
+  UUID_BYTES,
+  uuidFromBytes,
+  uuidToBytes,
+} from '../../base/ids.ts';
+import type { Disk, Host } from '../../host/host.ts';
+import { isCorruption } from '../engine.ts';
+import { corruption } from '../storage-errors.ts';
+import { decodeFramed, encodeFramed, readWhole, replaceWhole } from './whole-file.ts';
 
 export const ADDRESS_NAME = 'address';
 const FRAME = { name: ADDRESS_NAME, magic: 'KVAD', format: 1 };
@@ -73,13 +75,20 @@ export function encodeAddressRecord(record: AddressRecord): Buffer {
 /** Throws CORRUPTION, NEWER_FORMAT or OLDER_FORMAT. */
 export function decodeAddressRecord(bytes: Buffer): AddressRecord {
   return decodeFramed(FRAME, bytes, (reader) => {
+    const readAddresses = () => {
+      const addresses: Address[] = [];
+      for (let left = reader.varint(); left > 0; left--) addresses.push(reader.text() as Address);
+      return addresses;
+    };
     const readUuid = () => {
       const uuid = reader.bytes();
-      return uuid.length === 0 ? undefined : uuidFromBytes(uuid);
+      if (uuid.length === 0) return undefined;
+      if (uuid.length === UUID_BYTES) return uuidFromBytes(uuid);
+      throw corruption(ADDRESS_NAME, 'a UUID is not valid');
     };
     return {
       peerAddress: reader.text() as Address,
-      configured: readMany(reader, (each) => each.text() as Address),
+      configured: readAddresses(),
       uuid: readUuid(),
       parent: readUuid(),
       clonedAs: readUuid(),

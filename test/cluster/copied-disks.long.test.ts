@@ -1,0 +1,57 @@
+// Starts snapshots of two disks beside their cluster, and then turns them into a cluster of their
+// own. sim/tests/node/identity/ has the other cases.
+
+import { equal, match, notEqual, rejects } from 'node:assert/strict';
+import { cp } from 'node:fs/promises';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { addressOf, RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
+import { freePorts } from '../support/free-ports.ts';
+import { until } from '../support/until.ts';
+
+async function send(node: RunningNode, ...words: readonly string[]): Promise<string> {
+  const connection = await node.connect();
+  return String(await connection.sendWords(words).finally(() => connection.close()));
+}
+
+test('copied disks are refused until kvorum clone makes them independent', async (t) => {
+  const cluster = await startCluster({ nodes: 3, owner: t });
+  const [original, second] = cluster.nodes as [RunningNode, RunningNode];
+  equal((await runKvorum(['keyspace', 'create', 'mail', '--url', original.url])).code, 0);
+  equal(await send(original, 'ACL', 'SETUSER', 'ann', 'on'), 'OK');
+  equal(await send(original, 'HSET', 'order', 'state', 'paid'), '1');
+
+  const port = await freePorts(2);
+  const list = ['--cluster', `n1=${addressOf(port)},n2=${addressOf(port + 1)}`];
+  const wholeList = ['--cluster', `${list[1]},n3=${cluster.nodes[2]?.address}`];
+  const directory = join(cluster.directory, 'copies');
+  const copies = ['n1', 'n2'].map((name, index) => {
+    return new RunningNode(name, port + index, directory, { flags: list });
+  });
+  const [copy] = copies as [RunningNode];
+  t.after(() => Promise.all(copies.map((node) => node.kill('SIGKILL'))));
+  for (const { directory: from, name, pid } of [original, second]) {
+    process.kill(pid as number, 'SIGSTOP');
+    await cp(from, join(directory, name), { recursive: true });
+    process.kill(pid as number, 'SIGCONT');
+  }
+
+  const refused = new RunningNode('n1', port, directory, { flags: wholeList });
+  await rejects(refused.start());
+  equal(refused.exitCode, 2);
+  match(refused.log, /is a copy of n1: its original runs at .*kvorum clone/s);
+  match(original.log, /copy refused/);
+
+  const inUse = await runKvorum(['clone', copy.directory, second.directory, ...list]);
+  match(inUse.stderr, /DIRECTORY_LOCKED/);
+  for (const node of copies) equal((await runKvorum(['clone', node.directory, ...list])).code, 0);
+  await Promise.all(copies.map((node) => node.start()));
+  const readState = (node: RunningNode) => send(node, 'HGET', 'order', 'state').catch(String);
+  await until('the clone has the key', async () => (await readState(copy)) === 'paid');
+  match(await send(copy, 'ACL', 'USERS'), /ann/);
+  match((await runKvorum(['keyspace', 'list', '--url', copy.url])).stdout, /mail/);
+  notEqual(await send(copy, 'KV.CLUSTER'), await send(original, 'KV.CLUSTER'));
+  const flush = () => send(copy, 'FLUSHALL').catch(String);
+  await until('the clone is flushed', async () => (await flush()) === 'OK');
+  equal(await readState(original), 'paid');
+});
