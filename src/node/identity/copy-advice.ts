@@ -18,7 +18,7 @@ export function refusedCopyError(name: string, why: string): KvorumError {
 
 export function describeMove(name: string, why: string): string {
   return (
-    `${name} serves no clients, because it has a new address and may be a copy: ${why}; if it ` +
+    `${name} serves no clients, because it has a new address and may be a copy (${why}): if it ` +
     `has moved, start the other members and give it their current addresses; ${CLONE}`
   );
 }
