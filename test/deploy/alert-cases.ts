@@ -63,7 +63,7 @@ export const CONDITION_CASES: readonly AlertCase[] = [
   caseOf('certificate', 'KvorumCertificateEnds', warning),
   caseOf('clock', 'KvorumClockWrong', warning),
   caseOf('keyspace', 'KvorumSettingsDiffer', warning),
-  ...casesOf(['other-cluster', 'lost-node'], 'KvorumForeignNode', warning),
+  ...casesOf(['other-cluster', 'copied-disk', 'lost-node'], 'KvorumForeignNode', warning),
   ...casesOf(['security', 'set-aside', 'starting', 'unreported'], 'KvorumNeedsAttention', warning),
   {
     name: 'requests-refused',

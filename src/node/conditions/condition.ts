@@ -60,6 +60,7 @@ const RULES = {
   'copies-given-up': { severity: 'warning' },
   'lost-node': { severity: 'warning' },
   'other-cluster': { severity: 'warning' },
+  'copied-disk': { severity: 'warning' },
   'set-aside': { severity: 'warning' },
   // A cluster that never had more nodes is in its intended state.
   copies: { severity: 'note' },

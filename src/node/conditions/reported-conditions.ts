@@ -72,6 +72,10 @@ const TEXTS = {
     problem: `${name} has set writes aside that the cluster does not have`,
     advice: referTo(name),
   }),
+  'copied-disk': (name) => ({
+    problem: `${name} has met a copy of a member's disk, or may be one`,
+    advice: referTo(name),
+  }),
 } as const satisfies Partial<Record<ConditionKind, (name: string) => ConditionText>>;
 
 export type ReportedKind = keyof typeof TEXTS;

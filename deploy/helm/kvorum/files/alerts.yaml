@@ -141,7 +141,7 @@ groups:
           remedy: Run kvorum keyspace alter on a node with the right definition.
           docs: docs/operating/troubleshoot.md#a-keyspace-differs-between-nodes
       - alert: KvorumForeignNode
-        expr: max by (job, name, kind) (kvorum_condition{kind=~"other-cluster|lost-node"})
+        expr: max by (job, name, kind) (kvorum_condition{kind=~"other-cluster|copied-disk|lost-node"})
         labels: { severity: warning }
         annotations:
           summary: "A node that does not belong to the cluster contacts it: {{ $labels.kind }}, {{ $labels.name }}."
