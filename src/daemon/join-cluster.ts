@@ -14,6 +14,7 @@ import { DEFAULT_USER } from '../access/user.ts';
 import { readClusterUuid, requireCluster } from '../admin/cluster-check.ts';
 import { isNonHttpResponse, queryOf, requestJson } from '../admin/http-request.ts';
 import { NodeError } from '../admin/node-refusal.ts';
+import type { ReadinessResponse } from '../api/status.ts';
 import { badOption, type ErrorCode, hasCode, KvorumError, messageOf } from '../base/errors.ts';
 import {
   type Address,
@@ -345,6 +346,19 @@ function buildRequest(address: Address, path: string, { login, tls, timeoutMs }:
   return { url, login, timeoutMs, tls };
 }
 
+/**
+ * Rejects if a seed without a quorum advertises the address of a node that has one. A cloned
+ * machine does so, and would lead this node into the cluster of its original.
+ */
+async function refuseClonedSeed(seed: TimedEndpoint, advertised: Address): Promise<void> {
+  const request = { ...buildRequest(advertised, '/readyz', seed), method: 'GET' } as const;
+  const readiness = await requestJson<ReadinessResponse>(request).catch(() => undefined);
+  if (readiness?.hasQuorum !== true) return;
+  const why = `${seed.address} advertises the address of another node, ${advertised}`;
+  const fix = 'If it runs on a copied disk, stop it and run kvorum clone.';
+  throw new KvorumError('UNREACHABLE', why, fix);
+}
+
 /** Returns the HTTP address of the node that listens at `address` for HTTP or for Redis clients. */
 async function resolveHttpAddress(target: TimedEndpoint): Promise<Address> {
   const { address, clusterUuid, tls, timeoutMs } = target;
@@ -363,6 +377,9 @@ async function resolveHttpAddress(target: TimedEndpoint): Promise<Address> {
     const advertised = asAddress(http.trim());
     const uuid = await readClusterUuid(address, target);
     if (uuid !== undefined) await requireCluster(advertised, uuid, target);
+    if (/^members_alive:1\s/m.test(info) && /^serving:0\s/m.test(info)) {
+      await refuseClonedSeed(target, advertised);
+    }
     return advertised;
   }
   const fix = 'Give the HTTP address of a node, such as 10.0.0.1:8001.';

@@ -5,6 +5,7 @@ import { equal, match, notEqual, rejects } from 'node:assert/strict';
 import { cp } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { HTTP_OFFSET, PEER_OFFSET } from '../../src/config/member-list.ts';
 import { addressOf, RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
 import { freePorts } from '../support/free-ports.ts';
 import { until } from '../support/until.ts';
@@ -12,6 +13,11 @@ import { until } from '../support/until.ts';
 async function send(node: RunningNode, ...words: readonly string[]): Promise<string> {
   const connection = await node.connect();
   return String(await connection.sendWords(words).finally(() => connection.close()));
+}
+
+function bindFlags(port: number): string[] {
+  const ports = { listen: port, http: port + HTTP_OFFSET, peer: port + PEER_OFFSET };
+  return Object.entries(ports).flatMap(([flag, each]) => [`--${flag}`, addressOf(each)]);
 }
 
 test('copied disks are refused until kvorum clone makes them independent', async (t) => {
@@ -41,6 +47,22 @@ test('copied disks are refused until kvorum clone makes them independent', async
   equal(refused.exitCode, 2);
   match(refused.log, /is a copy of n1: its original runs at .*kvorum clone/s);
   match(original.log, /copy refused/);
+
+  // A cloned machine has the unchanged list, and only listens elsewhere.
+  const machine = new RunningNode('n2', port + 1, directory, {
+    flags: ['--config', join(cluster.directory, 'kvorum.toml'), ...bindFlags(port + 1)],
+  });
+  t.after(() => machine.kill('SIGKILL'));
+  const neverReady = rejects(machine.start());
+  await until('the clone suspends itself', () => machine.log.includes('another process answers'));
+  match(await send(machine, 'GET', 'key').catch(String), /suspended.*kvorum clone/);
+  const newcomer = new RunningNode('n4', port, directory, {
+    flags: ['--listen', addressOf(port), '--join', machine.address],
+  });
+  t.after(() => newcomer.kill('SIGKILL'));
+  const neverJoined = rejects(newcomer.start());
+  await until('the seed is refused', () => newcomer.log.includes('address of another node'));
+  await Promise.all([machine.kill('SIGKILL'), newcomer.kill('SIGKILL'), neverReady, neverJoined]);
 
   const inUse = await runKvorum(['clone', copy.directory, second.directory, ...list]);
   match(inUse.stderr, /DIRECTORY_LOCKED/);
