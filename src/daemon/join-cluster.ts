@@ -248,7 +248,8 @@ async function helpMove({ addressGuard, cluster }: Node, seed: Endpoint): Promis
     if (own !== undefined && !haveSameOrigin(clusterUuid, own)) return;
     const present = members.map(({ peerAddress }) => ({ peerAddress: asAddress(peerAddress) }));
     addressGuard.move?.addCandidates(present);
-    if (self.stage === 'serving') addressGuard.move?.confirmSeed();
+    const isOwnCluster = own === undefined || clusterUuid === own;
+    if (isOwnCluster && self.stage === 'serving') addressGuard.move?.confirmSeed();
   } catch (error) {
     // A user may have the right to add nodes without the right to read the status.
     if (!hasCode(error, 'NOT_PERMITTED')) throw error;

@@ -5,6 +5,7 @@ import { equal, match, notEqual, rejects } from 'node:assert/strict';
 import { cp } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { ReplyError } from '../../src/client/reply-parser.ts';
 import { HTTP_OFFSET, PEER_OFFSET } from '../../src/config/member-list.ts';
 import { addressOf, RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
 import { freePorts } from '../support/free-ports.ts';
@@ -12,7 +13,8 @@ import { until } from '../support/until.ts';
 
 async function send(node: RunningNode, ...words: readonly string[]): Promise<string> {
   const connection = await node.connect();
-  return String(await connection.sendWords(words).finally(() => connection.close()));
+  const reply = await connection.sendWords(words).finally(() => connection.close());
+  return reply instanceof ReplyError ? reply.text : String(reply);
 }
 
 function bindFlags(port: number): string[] {
@@ -55,7 +57,7 @@ test('copied disks are refused until kvorum clone makes them independent', async
   t.after(() => machine.kill('SIGKILL'));
   const neverReady = rejects(machine.start());
   await until('the clone suspends itself', () => machine.log.includes('another process answers'));
-  match(await send(machine, 'GET', 'key').catch(String), /suspended.*kvorum clone/);
+  match(await send(machine, 'GET', 'key'), /suspended.*kvorum clone/);
   const newcomer = new RunningNode('n4', port, directory, {
     flags: ['--listen', addressOf(port), '--join', machine.address],
   });
@@ -68,12 +70,12 @@ test('copied disks are refused until kvorum clone makes them independent', async
   match(inUse.stderr, /DIRECTORY_LOCKED/);
   for (const node of copies) equal((await runKvorum(['clone', node.directory, ...list])).code, 0);
   await Promise.all(copies.map((node) => node.start()));
-  const readState = (node: RunningNode) => send(node, 'HGET', 'order', 'state').catch(String);
+  const readState = (node: RunningNode) => send(node, 'HGET', 'order', 'state');
   await until('the clone has the key', async () => (await readState(copy)) === 'paid');
   match(await send(copy, 'ACL', 'USERS'), /ann/);
   match((await runKvorum(['keyspace', 'list', '--url', copy.url])).stdout, /mail/);
   notEqual(await send(copy, 'KV.CLUSTER'), await send(original, 'KV.CLUSTER'));
-  const flush = () => send(copy, 'FLUSHALL').catch(String);
+  const flush = () => send(copy, 'FLUSHALL');
   await until('the clone is flushed', async () => (await flush()) === 'OK');
   equal(await readState(original), 'paid');
 });

@@ -175,6 +175,7 @@ export class OwnMove {
     const isTaken = members.values().some(({ takenAt }) => takenAt !== undefined);
     const state = isTaken ? 'taken' : members.size > 0 ? 'free' : 'unknown';
     if (state !== this.#place.state) this.#place = { state, sinceMs: nowMs };
+    const hasOriginals = members.values().some(({ uuid }) => !this.#identity.conflictsWith(uuid));
     const silent = map.present.filter((member) => {
       return !isMoving(member) && !members.has(map.nodeNumber(member));
     });
@@ -186,7 +187,7 @@ export class OwnMove {
       misplaced: this.#misplaced.values().next().value,
       answers: [...members.values()],
       isAnswerDue: [this.#previousAddress, ...awaited].some((each) => !this.#tried.has(each)),
-      hasUnknownSeeds: this.#hasUnknownSeeds,
+      hasUnknownSeeds: this.#hasUnknownSeeds && hasOriginals,
       awaitsFirstProcess:
         first !== undefined && first !== map.self && !members.has(map.nodeNumber(first)),
       machines: machines.length,

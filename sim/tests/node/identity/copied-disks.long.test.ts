@@ -103,13 +103,17 @@ async function connectIsolatedCopies(copies: string): Promise<void> {
   await expectProductionUnharmed(s, copies);
   equal(await s.world.settle(s.node('x').countKeys(s.node('x').keyspaces[0]!.number)), 0);
 
-  // One of them even gets the configuration of production, while its original is down.
-  s.crash('a', 'y', 'z');
+  // While n1 is down, n2 gets the address at which the copy of n1 looks for the copy of n2.
+  s.crash('a', 'y');
+  s.move('b', 'y');
+  await s.start('y', 'a y c');
+  await s.world.runFor(10_000);
+  // Then the copy of n1 even gets the configuration of production.
   s.move('x', 'w');
-  await s.start('w', 'w b c');
+  await s.start('w', 'w y c');
   await s.world.runFor(25_000);
   await s.start('a', 'a b c');
-  await s.expectCluster('a b c');
+  await s.expectCluster('a y c');
 }
 
 test('two copies that have worked in isolation stay apart when connected', () => {
