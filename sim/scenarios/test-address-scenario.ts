@@ -36,15 +36,19 @@ function parseList(list: string): ClusterMember[] {
 }
 
 export class AddressScenario {
-  readonly world = new SimWorld(1);
+  readonly world: SimWorld;
   /** Maps each machine whose node has ended as a copy to the message. */
   readonly refusals = new Map<string, string>();
   readonly #nodes = new Map<string, Node>();
   readonly #advertised = new Map<string, Address>();
 
+  private constructor(seed: number) {
+    this.world = new SimWorld(seed);
+  }
+
   /** Starts production, and writes its keys. */
-  static async begin(): Promise<AddressScenario> {
-    const scenario = new AddressScenario();
+  static async begin(seed = 1): Promise<AddressScenario> {
+    const scenario = new AddressScenario(seed);
     await scenario.startAll('a b c');
     await scenario.waitUntilWhole('a b c');
     await scenario.write('a', 'paid');

@@ -105,3 +105,32 @@ for (const list of ['a b c', 'x y z']) {
     await expectNoSuspicion(s, list);
   });
 }
+
+for (const seed of [1, 2]) {
+  test(`random moves of one, two or all nodes need no operator, seed ${seed}`, async () => {
+    const s = await AddressScenario.begin(seed);
+    const pick = (below: number) => s.world.random.u32() % below;
+    let machines = ['a', 'b', 'c'];
+    for (let step = 0; step < 8; step++) {
+      s.world.network.setQuality({ lossChance: 0.02 });
+      const first = pick(3);
+      const moved = [first, (first + 1) % 3, (first + 2) % 3].slice(0, 1 + pick(3));
+      const from = moved.map((node) => machines[node] as string);
+      const isRotation = moved.length > 1 && pick(2) === 0;
+      const to = from.map((_, at) => (isRotation ? from.at(at - 1) : `m${step}-${at}`) as string);
+      s.move(from.join(' '), to.join(' '));
+      machines = machines.map((machine) => to[from.indexOf(machine)] ?? machine);
+      for (const machine of to) {
+        for (let crashes = pick(3); crashes > 0; crashes--) {
+          await s.start(machine, machines.join(' '));
+          await s.world.runFor(pick(3_000));
+          s.crash(machine);
+        }
+        await s.start(machine, machines.join(' '));
+        await s.world.runFor(pick(3_000));
+      }
+      s.world.network.setQuality({});
+      await s.expectCluster(machines.join(' '));
+    }
+  });
+}
