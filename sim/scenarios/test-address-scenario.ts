@@ -114,6 +114,14 @@ export class AddressScenario {
     await this.startAs(machine, own, { topology, clusterUuid: node.cluster.status().clusterUuid });
   }
 
+  /** Lets each node read the topologies of the others, as the daemon does with a member list. */
+  searchMembers(machines: readonly string[]): void {
+    const nodes = machines.map((machine) => this.node(machine));
+    for (const { members } of nodes) {
+      for (const other of nodes) members.learnAddresses(other.members.report());
+    }
+  }
+
   crash(...machines: string[]): void {
     for (const machine of machines) {
       this.#nodes.delete(machine);

@@ -130,6 +130,8 @@ for (const seed of [1, 2]) {
         await s.world.runFor(pick(3_000));
       }
       s.world.network.setQuality({});
+      await s.world.runFor(4_000);
+      s.searchMembers(machines);
       await s.expectCluster(machines.join(' '));
     }
   });
