@@ -10,8 +10,8 @@ export const ACCIDENTS = {
   'read-only disk': ({ world }, name) => world.node(name).directory.setFault('read-only'),
   'frozen disk': ({ world }, name) => world.node(name).directory.setFault('frozen'),
   'full disk': ({ world }, name) => {
-    const { directory } = world.node(name);
-    directory.setCapacity(directory.usedBytes());
+    // With any more, a segment of the log that the node deletes would make room again.
+    world.node(name).directory.setCapacity(1);
   },
   'small MTU of a node': ({ names, world }, name) => {
     for (const other of names.filter((each) => each !== name)) {
