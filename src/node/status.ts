@@ -141,7 +141,7 @@ export interface OwnedRange {
 }
 
 export interface ClusterWarning {
-  readonly kind: 'other-cluster';
+  readonly kind: 'copied-disk' | 'other-cluster';
   readonly name: string;
   readonly message: string;
 }

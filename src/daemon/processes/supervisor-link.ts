@@ -39,6 +39,7 @@ const METRICS_TIMEOUT_MS = 2_000;
 /** The current run of the node in this process. */
 export interface LinkedNode {
   readonly stage: Stage;
+  readonly hasStarted: boolean;
   readonly node: Node | undefined;
   readonly isListening: boolean;
   readonly defaultPorts: DefaultPorts | undefined;
@@ -121,10 +122,9 @@ export class SupervisorLink implements MachineView {
   }
 
   reportStatus(): void {
-    const { defaultPorts, isListening = false, stage } = this.#running ?? {};
-    const isServing = stage === 'serving' || stage === 'suspended';
+    const { defaultPorts, hasStarted = false, isListening = false } = this.#running ?? {};
     const membership = { isWaitingToJoin: this.isWaitingToJoin, hasLeft: this.#hasLeft };
-    this.#send({ kind: 'status', isListening, isServing, ...membership, defaultPorts });
+    this.#send({ kind: 'status', isListening, isServing: hasStarted, ...membership, defaultPorts });
   }
 
   /** Asks the first process for membership. Rejects with NO_ANSWER, or like members.join(). */
