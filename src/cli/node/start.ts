@@ -2,15 +2,20 @@
 // stops it.
 
 import { type ChildProcess, spawn } from 'node:child_process';
+import { isatty } from 'node:tty';
+import { fileURLToPath } from 'node:url';
 import { type Command, Option } from 'commander';
-import { badOption } from '../../base/errors.ts';
-import { type NodeConfig, readNodeConfig } from '../../config/node-config.ts';
+import { badOption, KvorumError } from '../../base/errors.ts';
+import { splitAddress } from '../../base/ids.ts';
+import { mergesOf, type NodeConfig, readNodeConfig } from '../../config/node-config.ts';
 import { addSettingFlags } from '../../config/node-setting.ts';
 import { type ProcessPlace, processConfig } from '../../config/process-config.ts';
-import { preloadSecretFiles } from '../../config/secret-files.ts';
+import { listSecretFiles, preloadSecretFiles } from '../../config/secret-files.ts';
 import { captureFile, listUserFiles } from '../../config/user-sources.ts';
+import { isNeededNodeEntry } from '../../daemon/directory-entries.ts';
 import type { DevHooks } from '../../daemon/node-process.ts';
 import { finishRemovals, listStoredProcesses } from '../../daemon/processes/process-directories.ts';
+import { mayPassByItself } from '../../daemon/start-obstacles.ts';
 import { withoutRunnerFlags, withoutRunnerVariables } from '../../host/inherited-options.ts';
 import {
   INHERIT_FILES_FLAG,
@@ -19,7 +24,16 @@ import {
   passInputFiles,
 } from '../../host/input-files.ts';
 import { nodeClock } from '../../host/node-clock.ts';
-import { announce, openProcessLog, type RunOptions, untilStopped } from './server-process.ts';
+import { requireOpenFiles } from '../../host/open-file-limit.ts';
+import { isService } from '../../host/systemd.ts';
+import { runAsDirectoryOwner } from '../terminal/run-as-owner.ts';
+import {
+  announce,
+  openServerProcess,
+  type RunOptions,
+  untilStopped,
+  waitForMachine,
+} from './server-process.ts';
 
 const HELP = `
 Examples:
@@ -84,9 +98,24 @@ export function defineStart(command: Command): void {
 }
 
 export async function start(flags: Record<string, unknown>, dev?: DevHooks): Promise<void> {
+  try {
+    await runServer(flags, dev);
+  } catch (error) {
+    // The shipped units never restart a node after BAD_OPTION.
+    if (!isService() || !mayPassByItself(error)) throw error;
+    throw new KvorumError('IO_ERROR', error.message, error.fix, error.cause);
+  }
+}
+
+async function runServer(flags: Record<string, unknown>, dev: DevHooks | undefined): Promise<void> {
+  requireOpenFiles();
   if (flags.inheritFiles === true) await inheritInputFiles();
   const config = await readNodeConfig(flags, process.env);
-  const options = { asJson: flags.json === true, stopsWithParent: flags.stopWithParent === true };
+  const options = {
+    asJson: flags.json === true,
+    stopsWithParent: flags.stopWithParent === true,
+    isAttended: dev !== undefined || (isatty(0) && isatty(2)),
+  };
   const place = flags.supervised === undefined ? undefined : parsePlace(String(flags.supervised));
   if (place === undefined) preloadSecretFiles(config);
   const stored = place === undefined ? await listStoredProcesses(config.dataDirectory) : [];
@@ -95,9 +124,11 @@ export async function start(flags: Record<string, unknown>, dev?: DevHooks): Pro
     const configPath = (flags.config as string | undefined) ?? process.env.KVORUM_CONFIG;
     if (configPath !== undefined) keepInputFiles([captureFile(configPath)]);
     keepInputFiles(listUserFiles(config.users).map(captureFile));
+    runAsDataOwner(config);
     process.exitCode = await runMachine(config, stored, options);
     return;
   }
+  if (place === undefined) runAsDataOwner(config);
   // The supervisor saves memory by not loading the code of a node.
   const { runNode } = await import('./run-node.ts');
   await runNode(
@@ -105,6 +136,24 @@ export async function start(flags: Record<string, unknown>, dev?: DevHooks): Pro
     { ...options, dev },
     place,
   );
+}
+
+/** Only root may listen on a port below this. */
+const USER_PORT_MIN = 1_024;
+
+function runAsDataOwner(config: NodeConfig): void {
+  const privileged = [config.clientBind, config.httpBind, config.peerBind].find((address) => {
+    return splitAddress(address).port < USER_PORT_MIN;
+  });
+  runAsDirectoryOwner({
+    directory: config.dataDirectory,
+    isOwnEntry: isNeededNodeEntry,
+    inputs: listSecretFiles(config),
+    modules: mergesOf(config.topology).flatMap(({ module }) =>
+      module ? fileURLToPath(module) : [],
+    ),
+    needsRoot: privileged && `only root may listen on ${privileged}`,
+  });
 }
 
 /**
@@ -118,11 +167,15 @@ async function runMachine(
   options: RunOptions,
 ): Promise<number> {
   const { Supervisor } = await import('../../daemon/processes/supervisor.ts');
-  const log = openProcessLog(config);
+  const server = openServerProcess(config);
+  const { log, service } = server;
   const onReady = () => announce(config, options.asJson);
-  const parts = { clock: nodeClock(), log, spawn: spawnProcess, onReady };
+  const onStarted = () => void service.reportStarted();
+  const parts = { clock: nodeClock(), log, spawn: spawnProcess, onReady, onStarted };
   const supervisor = new Supervisor({ config, stored, ...parts });
-  void untilStopped(log, options.stopsWithParent).then(() => supervisor.stop());
+  const stopped = untilStopped(log, options.stopsWithParent);
+  await waitForMachine(config, server, { isAttended: options.isAttended, stopped });
+  void stopped.then(() => supervisor.stop());
   await finishRemovals(config.dataDirectory);
   // The timer of a restart does not keep this process alive, so this timer does.
   const awake = setInterval(() => undefined, 60_000);

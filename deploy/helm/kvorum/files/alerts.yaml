@@ -115,7 +115,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.name }} refuses clients, because it has too many."
-          remedy: Close idle connections, or raise maxclients and the limit of open files.
+          remedy: Close idle connections, add nodes, or raise the limit of open files.
           docs: docs/operating/troubleshoot.md#conditions
       - alert: KvorumCertificateEnds
         expr: max by (job, name) (kvorum_condition{kind="certificate"})
@@ -141,7 +141,7 @@ groups:
           remedy: Run kvorum keyspace alter on a node with the right definition.
           docs: docs/operating/troubleshoot.md#a-keyspace-differs-between-nodes
       - alert: KvorumForeignNode
-        expr: max by (job, name, kind) (kvorum_condition{kind=~"other-cluster|lost-node"})
+        expr: max by (job, name, kind) (kvorum_condition{kind=~"other-cluster|copied-disk|lost-node"})
         labels: { severity: warning }
         annotations:
           summary: "A node that does not belong to the cluster contacts it: {{ $labels.kind }}, {{ $labels.name }}."
