@@ -220,7 +220,7 @@ export class Controller {
   async isSilent(member: MemberIndex): Promise<boolean> {
     const { clock, map } = this.#dependencies;
     const fromMs = clock.monotonicMs();
-    while (!map.isAlive(member)) {
+    while (!map.isRunning(member)) {
       const nowMs = clock.monotonicMs();
       const silentMs = map.gossip.detector.silentMs(member, nowMs) ?? nowMs - fromMs;
       if (silentMs >= SILENT_MS) return true;

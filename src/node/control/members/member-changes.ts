@@ -242,7 +242,7 @@ export class MemberChanges {
     const isMember = known !== undefined && isPresent(known);
     if (isMember) {
       if (isSame(known, withKnownPlacement(topology, member))) return this.#unchanged();
-      if (this.#map.isAlive(index) && known.peerAddress !== member.peerAddress) {
+      if (this.#map.isRunning(index) && known.peerAddress !== member.peerAddress) {
         throw nameTaken(known);
       }
     }
@@ -331,7 +331,8 @@ export class MemberChanges {
     const deciders = decidersOf(topology, next);
     const wiped = await this.#controller.findVotersWithoutVote(deciders);
     const intact = deciders.filter((voter) => !wiped.includes(voter));
-    const down = intact.filter(({ member }) => !this.#map.isAlive(member));
+    // A voter whose link with this node is stalled may still decide with the other voters.
+    const down = intact.filter(({ member }) => !this.#map.isRunning(member));
     if (intact.length - down.length >= quorumOf(deciders)) {
       const leaves = names.map((name) => `kvorum leave ${name} --lost`).join(', ');
       const fix = leaves || 'No recovery is needed.';
@@ -449,7 +450,7 @@ export class MemberChanges {
     let next = withProposedChange(this.#map.topology, proposal);
     if (proposal.add !== undefined && proposal.remove !== undefined) {
       const index = this.#indexOf(proposal.remove);
-      const membership = this.#map.isAlive(index) ? 'leaving' : 'lost';
+      const membership = this.#map.isRunning(index) ? 'leaving' : 'lost';
       next = withChangedMember(next, (this.#map.members[index] as ClusterMember).id, {
         membership,
       });

@@ -3,6 +3,7 @@
 
 import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
+import type { Address } from '../../../../../src/base/ids.ts';
 import { RESERVATION_MS } from '../../../../../src/node/control/members/stop-reservations.ts';
 import type { Node } from '../../../../../src/node/node.ts';
 import { DEFAULT_KEYSPACE } from '../../../../../src/protocol/keyspace.ts';
@@ -124,4 +125,19 @@ test('exactly one of three concurrent stop reservations is granted', async () =>
   deepEqual(await reserveAll([first]), []);
   await world.runFor(RESERVATION_MS);
   deepEqual(await reserveAll([first]), [first], 'an unused reservation expires');
+});
+
+test('a member with a stalled link keeps its name, and its vote prevents a recovery', async () => {
+  const { cluster, node, settle, world } = await startCluster(3);
+  const { members, topology } = node('n1');
+  const outageOf = (index: number) => node('n1').cluster.status().members[index]?.outage;
+  cluster.crash('n3');
+  world.network.loseLargeFrames('n1', 'n2');
+  await world.runUntil(() => outageOf(1)?.cause === 'mtu', WAIT_MS);
+
+  await rejects(settle(members.recover(['n3'], { isConfirmed: true })), /enough voters/);
+  const { number, ...stalled } = topology.members[1] as ClusterMember;
+  const namesake = { ...stalled, peerAddress: 'n4:9000' as Address };
+  const keyspaces = copiesOf(topology.configured);
+  await rejects(settle(members.join({ ...namesake, keyspaces })), /already has a node "n2"/);
 });
