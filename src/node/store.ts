@@ -161,6 +161,7 @@ export {
   judgeHealth,
   severityOf,
 } from './conditions/condition.ts';
+export { describeReported } from './conditions/reported-conditions.ts';
 export type {
   KeyspaceChange,
   KeyspaceChanges,

@@ -1,9 +1,10 @@
-import { deepEqual, equal } from 'node:assert/strict';
+import { deepEqual, equal, match } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Address, NodeId } from '../../base/ids.ts';
 import { HEALTHY, type MemberStatus } from '../../node/store.ts';
+import type { StatusPage } from '../../server/http/admin/status-routes.ts';
 import { largeCommandLines, memberTable, totalLines } from './member-table.ts';
-import { machineLines, scaleLines, syncLines } from './status.ts';
+import { healthLines, machineLines, scaleLines, syncLines } from './status.ts';
 
 const N1: MemberStatus = {
   ...{ id: 'd9fd8819' as NodeId, name: 'n1', state: 'in', isAlive: true, slots: 8192 },
@@ -99,4 +100,18 @@ test('the sync line shows when the replicas were last in sync', () => {
   equal(lineOf(0, 50_000), `${copies} in sync as of 10 s ago`);
   equal(lineOf(7, 30_000), `${copies} 7 slots differed, the oldest was in sync 30 s ago`);
   equal(lineOf(7, 0), `${copies} 7 slots differed, some since they were first compared`);
+});
+
+test('a node of an earlier release is not healthy with a bad disk or a missing member', () => {
+  const report = (state: string, n2: Partial<MemberStatus> = {}) => {
+    const members = [N1, { ...N1, name: 'n2', ...n2 }];
+    const served = { isServing: true, reads: 'all', writes: 'all' };
+    const page = { ...served, self: N1, members, warnings: [], engine: { state } };
+    return healthLines(page as unknown as StatusPage).join('\n');
+  };
+  match(report('open'), /Healthy: 2 of 2 nodes up/);
+  match(report('poisoned'), /Degraded: .*the disk of n1 fails/s);
+  const health = { ...N1.health, isDiskFull: true };
+  match(report('open', { health }), /Degraded: .*the disk of n2 is full/s);
+  match(report('open', { isAlive: false }), /Degraded: 1 of 2 nodes up/);
 });

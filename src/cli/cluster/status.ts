@@ -8,6 +8,7 @@ import { KvorumError } from '../../base/errors.ts';
 import { machineOf } from '../../base/process-names.ts';
 import { formatByteSize } from '../../base/size-text.ts';
 import {
+  describeReported,
   formatCondition,
   type HealthCondition,
   judgeHealth,
@@ -198,7 +199,7 @@ function areAllServed({ isServing, reads, writes }: StatusPage): boolean {
 const VERDICT_TITLES = { healthy: 'Healthy', degraded: 'Degraded', unhealthy: 'Unhealthy' };
 const COLORS = { critical: 'red', warning: 'yellow', note: 'yellow' } as const;
 
-function healthLines(page: StatusPage): string[] {
+export function healthLines(page: StatusPage): string[] {
   const { members } = page;
   const { conditions, verdict } = readHealth(page);
   const up = members.filter(({ isAlive }) => isAlive).length;
@@ -221,17 +222,28 @@ function healthLines(page: StatusPage): string[] {
   ];
 }
 
-/** A node of release 0.4.0 or earlier reports only warnings, whose kinds are all known here. */
 function readHealth(page: StatusPage) {
-  if (page.conditions !== undefined) {
-    const conditions = page.conditions.map((each) => ({ ...each, message: formatCondition(each) }));
-    return { conditions, verdict: page.verdict };
-  }
-  const conditions = page.warnings.map(({ kind, message }) => {
-    const known = { kind: kind as HealthCondition['kind'], message };
-    return { ...known, severity: severityOf(known) };
-  });
-  return { conditions, verdict: judgeHealth(conditions, page) };
+  if (page.conditions === undefined) return readEarlierHealth(page);
+  const conditions = page.conditions.map((each) => ({ ...each, message: formatCondition(each) }));
+  return { conditions, verdict: page.verdict };
+}
+
+/**
+ * A node of release 0.4.0 or earlier reports only warnings, whose kinds are all known here. They
+ * leave out full and failed disks, and those of some releases leave out members that are down.
+ */
+function readEarlierHealth(page: StatusPage) {
+  const { engine, members, self, warnings } = page;
+  const full = members.filter(({ health, isAlive }) => isAlive && health.isDiskFull);
+  const faults = full.map(({ name }) => describeReported('disk-full', name));
+  if (engine.state === 'poisoned') faults.push(describeReported('disk-failing', self.name));
+  const conditions = [
+    ...faults.map((fault) => ({ kind: fault.kind, message: formatCondition(fault) })),
+    ...warnings.map(({ kind, message }) => ({ kind: kind as HealthCondition['kind'], message })),
+  ].map((each) => ({ ...each, severity: severityOf(each) }));
+  const verdict = judgeHealth(conditions, page);
+  const isAnyDown = members.some(({ isAlive }) => !isAlive);
+  return { conditions, verdict: verdict === 'healthy' && isAnyDown ? 'degraded' : verdict };
 }
 
 const SERVED = { all: 'are served', some: 'of some slots are refused', none: 'are refused' };
