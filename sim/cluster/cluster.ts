@@ -11,6 +11,7 @@ import { OWN_RELEASE } from '../../src/base/release.ts';
 import { type Dot, nodeNumberOf } from '../../src/causality/dot.ts';
 import { LOG } from '../../src/causality/position.ts';
 import type { Host } from '../../src/host/host.ts';
+import type { OwnCondition } from '../../src/node/conditions/reported-conditions.ts';
 import type { Outcome } from '../../src/node/control/decisions/controller.ts';
 import type { ScalingOptions } from '../../src/node/control/scaling/machines.ts';
 import { beginRejoin, finishRejoin, type Rejoin } from '../../src/node/identity/rejoin.ts';
@@ -93,6 +94,8 @@ export interface ClusterOptions {
   /** Data center of each node, in the order of names; by default all nodes are in one. */
   readonly dataCenters?: readonly string[];
   readonly hintLimits?: HintLimits;
+  /** Returns the conditions of the process around a node; none by default. */
+  readonly listProcessConditions?: (name: string) => readonly OwnCondition[];
   /** Enables autoscaling of the number of nodes with the traffic. */
   readonly scaling?: ScalingOptions;
   /**
@@ -293,6 +296,7 @@ export class SimCluster {
       relieveAfterMs: this.#options.relieveAfterMs,
       gatherBytesMax: this.#options.gatherBytesMax,
       addresses: this.#options.addresses?.[name],
+      listProcessConditions: () => this.#options.listProcessConditions?.(name) ?? [],
       onUsers: (users: readonly UserRecord[]) => this.#options.onUsers?.(users, name),
       onRejoin: (rejoin: Rejoin) => void this.#rejoin(name, host, rejoin),
     };

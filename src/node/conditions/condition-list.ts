@@ -69,7 +69,7 @@ export class ConditionList {
 
   /**
    * Returns the condition because of which clients should leave this machine. There is none if no
-   * other machine is in a better state, because the clients would then lose what still works.
+   * other machine is ready to take them, because the clients would then lose what still works.
    */
   findReasonToYield(): HealthCondition | undefined {
     const { map } = this.#sources;
@@ -81,7 +81,11 @@ export class ConditionList {
     const processes = map.processesOf(map.self).filter((member) => live.includes(member));
     const [reason] = processes.flatMap((member) => findOn(member) ?? []);
     if (reason === undefined) return undefined;
-    const isFit = (member: MemberIndex) => map.processesOf(member).every((each) => !findOn(each));
+    const isReady = (member: MemberIndex) => {
+      const isStarting = listReported(map.gossip.heartbeat(member).load).includes('starting');
+      return !isStarting && findOn(member) === undefined;
+    };
+    const isFit = (member: MemberIndex) => map.processesOf(member).every(isReady);
     return live.some(isFit) ? reason : undefined;
   }
 

@@ -2,6 +2,7 @@
 
 import { deepEqual, equal, match } from 'node:assert/strict';
 import { test } from 'node:test';
+import { describeReported } from '../../../../src/node/conditions/reported-conditions.ts';
 import type { Node } from '../../../../src/node/node.ts';
 import { ACCIDENTS, type AccidentName } from '../../../faults/accidents.ts';
 import { NOTICED_MS } from '../../../oracles/health-oracle.ts';
@@ -50,6 +51,21 @@ test('no node gives up its clients if all disks are unusable', async () => {
   deepEqual(listYielding(), []);
   equal(listOn('n1')[0], 'requests-refused n1');
   deepEqual(node('n1').served(), { reads: 'all', writes: 'none', hasQuorum: true });
+});
+
+test('no node gives up its clients to a machine that is still starting', async () => {
+  const starting = new Set(['n3']);
+  const s = await RedisScenario.begin({
+    listProcessConditions: (name) =>
+      starting.has(name) ? [describeReported('starting', name)] : [],
+  });
+  for (const name of ['n1', 'n2']) s.world.node(name).directory.setFault('read-only');
+  await s.world.runFor(NOTICED_MS);
+  const findReason = () => (s.cluster.node('n1') as Node).findReasonToYield()?.kind;
+  equal(findReason(), undefined);
+  starting.clear();
+  await s.world.runFor(5_000);
+  equal(findReason(), 'disk-read-only');
 });
 
 test('a node with a full disk keeps its clients, but counts as no copy', async () => {
