@@ -2,7 +2,7 @@ import { deepEqual, equal, ok, rejects, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import { OWNER, put, TestServer, textAt } from '../../../test/support/storage/test-engine.ts';
 import { KvorumError } from '../../base/errors.ts';
-import type { Jobs } from '../../host/host.ts';
+import { type Jobs, sleep } from '../../host/host.ts';
 import type { DiskFault, Engine } from '../engine.ts';
 import { IDENTITY_NAME } from '../files/identity-file.ts';
 import { segmentName } from '../log/log-format.ts';
@@ -103,6 +103,18 @@ test('a pause of the process, a slow disk and one failed probe are no faults', a
   directory.failNextSync(PROBE_NAME);
   await world.runFor(20_000);
   equal(directory.takeSyncFault(PROBE_NAME), false, 'a probe has met the failure');
+  deepEqual(eventsOf('disk-fault'), []);
+});
+
+test('a probe whose steps each wait for a busy event loop shows no frozen disk', async (t) => {
+  const { host, world, eventsOf } = await start();
+  const open = host.disk.open.bind(host.disk);
+  const lateOpen = t.mock.method(host.disk, 'open', async (name: string) => {
+    await sleep(host.clock, 3_500);
+    return await open(name);
+  });
+  await world.runFor(60_000);
+  ok(lateOpen.mock.callCount() >= 10);
   deepEqual(eventsOf('disk-fault'), []);
 });
 

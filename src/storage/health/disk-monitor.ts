@@ -50,7 +50,7 @@ export class DiskMonitor {
   #writingForMs: number | undefined;
   /** The probe in progress; never rejects. */
   #probing: Promise<void> | undefined;
-  /** For how long neither the probe in progress nor any write of the log has ended. */
+  /** For how long neither a step of the probe in progress nor a write of the log has ended. */
   #probingForMs = 0;
   #probeDueMs: number;
   #failedProbes = 0;
@@ -62,7 +62,11 @@ export class DiskMonitor {
   constructor(parts: DiskMonitorDependencies) {
     const { clock, disk } = parts.host;
     this.#dependencies = parts;
-    this.#probe = new DiskProbe(disk, () => parts.log.currentSegmentName);
+    // Each step of a probe waits for a turn of the event loop, which takes long on a busy node.
+    const onProgress = () => {
+      this.#probingForMs = 0;
+    };
+    this.#probe = new DiskProbe(disk, () => parts.log.currentSegmentName, onProgress);
     this.#lookedAtMs = clock.monotonicMs();
     this.#probeDueMs = this.#lookedAtMs + PROBE_INTERVAL_MS;
     this.#timer = clock.about(LOOK_INTERVAL_MS, this.#look);

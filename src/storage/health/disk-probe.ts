@@ -16,11 +16,14 @@ const CONTENT = Buffer.concat([Buffer.from('KVPR')], SECTOR_BYTES);
 export class DiskProbe {
   readonly #disk: Disk;
   readonly #currentSegmentName: () => string;
+  readonly #onProgress: () => void;
   #file: DiskFile | undefined;
 
-  constructor(disk: Disk, currentSegmentName: () => string) {
+  /** `onProgress` is called after each step that leads up to the write. */
+  constructor(disk: Disk, currentSegmentName: () => string, onProgress: () => void) {
     this.#disk = disk;
     this.#currentSegmentName = currentSegmentName;
+    this.#onProgress = onProgress;
   }
 
   /** Rejects with DISK_FULL or IO_ERROR. Only one call may run at a time. */
@@ -28,6 +31,7 @@ export class DiskProbe {
     await this.#find(IDENTITY_NAME);
     await this.#findSegment();
     this.#file ??= await this.#openFile();
+    this.#onProgress();
     try {
       await this.#file.writeThrough(CONTENT, 0);
     } catch (error) {
@@ -46,7 +50,9 @@ export class DiskProbe {
 
   async #find(name: string): Promise<void> {
     const file = await this.#disk.open(name);
+    this.#onProgress();
     await file.close();
+    this.#onProgress();
   }
 
   async #findSegment(): Promise<void> {
