@@ -370,7 +370,8 @@ export class NodeProcess implements LinkedNode {
     let openedMs = clock.monotonicMs();
     while (this.#stage === 'starting') {
       this.node?.startProgress.advance();
-      if (this.node?.foreignClusters.delaysStart) openedMs = clock.monotonicMs();
+      if (this.node?.foreignClusters.isClaimed) return;
+      if (this.node?.addressGuard.delaysStart) openedMs = clock.monotonicMs();
       else if (this.#mayServe(clock.monotonicMs() - openedMs)) break;
       await sleep(clock, POLL_MS);
     }

@@ -89,9 +89,9 @@ export class ForeignClusters {
     return this.#suspension ?? this.#dependencies.addressGuard.suspension;
   }
 
-  /** Whether this node must not announce that it has started. */
-  get delaysStart(): boolean {
-    return this.#suspension !== undefined || this.#dependencies.addressGuard.delaysStart;
+  /** Whether another cluster claims this node, which suspends it until its process ends. */
+  get isClaimed(): boolean {
+    return this.#suspension !== undefined;
   }
 
   /** Whether this node stores any keys, users or functions. */

@@ -47,7 +47,7 @@ test('copies with a new list do not replace an original that is down', async () 
     await s.world.runFor(25_000);
     match(s.refusals.get('y') ?? '', /copy of n2/);
     match(s.warningsOf('x'), /n1 serves no clients.*its member list has n. at .:9000, but/);
-    ok(s.node('x').foreignClusters.delaysStart);
+    ok(s.node('x').addressGuard.delaysStart);
     equal(s.node('x').served().writes, 'none');
     match(s.warningsOf('c'), /n1 was started at x:9000/);
   }
