@@ -2,6 +2,7 @@
 // n1, n2 and n3 on the machines a, b and c. A list such as `x y z` gives the machines of n1, n2 and
 // n3 in a node's configuration.
 
+import { formatCondition } from '../../src/node/conditions/condition.ts';
 import { deepEqual, equal } from 'node:assert/strict';
 import { messageOf } from '../../src/base/errors.ts';
 import type { Address, ClusterId } from '../../src/base/ids.ts';
@@ -211,8 +212,8 @@ export class AddressScenario {
 
   /** Returns the node's warnings about copies and other clusters, as one text. */
   warningsOf(machine: string): string {
-    const warnings = this.node(machine).foreignClusters.warnings();
-    return warnings.map(({ kind, message }) => `${kind}: ${message}`).join('\n');
+    const conditions = this.node(machine).foreignClusters.listConditions();
+    return conditions.map((each) => `${each.kind}: ${formatCondition(each)}`).join('\n');
   }
 
   /** Lets a node advertise the address of another machine, as the real network does. */

@@ -32,6 +32,7 @@ export interface ClusterInfoSources {
   readonly identity: { readonly uuid: ClusterUuid | undefined };
   /** Whether at least some reads succeed. */
   servesReads(): boolean;
+  yieldsClients(): boolean;
 }
 
 export class LiveClusterInfo implements ClusterInfo {
@@ -63,6 +64,7 @@ export class LiveClusterInfo implements ClusterInfo {
       members: map.present.map((index) => memberStatus(map, index)),
       owners,
       isServing: served === SLOT_COUNT && this.#sources.servesReads(),
+      yieldsClients: this.#sources.yieldsClients(),
     };
   }
 

@@ -45,6 +45,8 @@ export interface ClusterStatus {
   readonly owners: readonly OwnedRange[];
   /** Whether every slot has a live coordinator, and at least some reads succeed. */
   readonly isServing: boolean;
+  /** Whether clients should move to another machine, because the disk of this one is unusable. */
+  readonly yieldsClients?: boolean;
 }
 
 /** Member states: those of the topology, plus `joining` for a member that has no slots yet. */
@@ -138,10 +140,4 @@ export interface OwnedRange {
   /** The last slot of the range, inclusive. */
   readonly to: Slot;
   readonly owner: NodeId;
-}
-
-export interface ClusterWarning {
-  readonly kind: 'copied-disk' | 'other-cluster';
-  readonly name: string;
-  readonly message: string;
 }

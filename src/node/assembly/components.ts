@@ -223,7 +223,8 @@ export class Components {
     this.keyspaceEraser = this.#createKeyspaceEraser();
     this.swapper = this.#createSwapper();
     const servesReads = () => store.served().reads !== 'none';
-    this.cluster = new LiveClusterInfo({ map, identity, servesReads });
+    const yieldsClients = () => this.conditions.findReasonToYield() !== undefined;
+    this.cluster = new LiveClusterInfo({ map, identity, servesReads, yieldsClients });
     const sendRequest = requestWithin(PURGE_TIMEOUT_FACTOR * loaded.requestMs);
     this.keyspaceRequests = new KeyspaceRequests(context, { map, coordinator, sendRequest });
     this.backup = new Backup(context, sendRequest, {
@@ -307,10 +308,7 @@ export class Components {
       map: this.map,
       engine: this.context.engine,
       listOthers: () => [
-        ...this.foreignClusters.warnings().map(({ kind, name, message }) => {
-          const [problem = '', ...advice] = message.split(': ');
-          return { kind, name, problem, advice: advice.join(': ') };
-        }),
+        ...this.foreignClusters.listConditions(),
         ...(listProcessConditions?.() ?? []),
       ],
     });

@@ -69,7 +69,8 @@ export class ConditionList {
 
   /**
    * Returns the condition because of which clients should leave this machine. There is none if no
-   * other machine is ready to take them, because the clients would then lose what still works.
+   * other machine of its data center is ready for them, because the clients of a local load
+   * balancer would then lose what still works.
    */
   findReasonToYield(): HealthCondition | undefined {
     const { map } = this.#sources;
@@ -77,7 +78,8 @@ export class ConditionList {
       const kind = findReported(map.gossip.heartbeat(member).load, 'yieldsClients');
       return kind && describeReported(kind, map.nameOf(member));
     };
-    const live = map.present.filter((member) => map.isAlive(member));
+    const home = map.dataCenterOf(map.self);
+    const live = map.present.filter((each) => map.isAlive(each) && map.dataCenterOf(each) === home);
     const processes = map.processesOf(map.self).filter((member) => live.includes(member));
     const [reason] = processes.flatMap((member) => findOn(member) ?? []);
     if (reason === undefined) return undefined;

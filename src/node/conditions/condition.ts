@@ -19,7 +19,7 @@ export interface ConditionRule {
   readonly severity: Severity;
   /** The member does not count as a copy when an operator asks whether another member may stop. */
   readonly isNoCopy?: true;
-  /** The member is not ready, unless no other machine is in a better state. */
+  /** The member is not ready, unless no machine near it is in a better state. */
   readonly yieldsClients?: true;
 }
 

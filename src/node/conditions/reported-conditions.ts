@@ -18,11 +18,11 @@ function referTo(name: string): string {
 const TEXTS = {
   'disk-read-only': (name) => ({
     problem: `the disk of ${name} is read-only`,
-    advice: `repair its file system and restart ${name}, and keep the other nodes running`,
+    advice: 'keep the other nodes running, repair its file system, and restart it if this lasts',
   }),
   'disk-failing': (name) => ({
     problem: `the disk of ${name} fails`,
-    advice: `read its log, check the disk and restart ${name}, and keep the other nodes running`,
+    advice: 'keep the other nodes running, repair the disk, and restart the node if this lasts',
   }),
   'disk-frozen': (name) => ({
     problem: `the disk of ${name} does not finish its writes`,

@@ -32,7 +32,8 @@ import {
 } from '../../protocol/wire/wire.ts';
 import type { RollbackDetector } from '../../replication/replica/recovery/rollback-detector.ts';
 import type { ClusterMap } from '../cluster-map.ts';
-import type { ClusterWarning } from '../status.ts';
+import { type ConditionText, formatCondition } from '../conditions/condition.ts';
+import type { OwnCondition } from '../conditions/reported-conditions.ts';
 import type { ClusterIdentity } from './cluster-identity.ts';
 import {
   describeCopy,
@@ -127,7 +128,7 @@ export class AddressGuard {
   }
 
   /** Why this node serves no clients, and what to do; undefined if it serves them. */
-  get suspension(): string | undefined {
+  get suspension(): ConditionText | undefined {
     const name = this.#name;
     if (this.#move !== undefined) {
       const verdict = this.#verdict;
@@ -138,10 +139,11 @@ export class AddressGuard {
   }
 
   /** The suspension of this node, and the nodes that it has refused lately. */
-  warnings(): ClusterWarning[] {
-    const message = this.suspension;
-    const own = message === undefined ? [] : [{ kind: 'copied-disk', message } as const];
-    return [...own.map((each) => ({ ...each, name: this.#name })), ...this.#refused.list()];
+  listConditions(): OwnCondition[] {
+    const { suspension } = this;
+    const refused = this.#refused.list();
+    if (suspension === undefined) return refused;
+    return [{ kind: 'copied-disk', name: this.#name, ...suspension }, ...refused];
   }
 
   start(): void {
@@ -239,7 +241,8 @@ export class AddressGuard {
 
   #logSuspension(): void {
     const { clock, log, map } = this.#dependencies;
-    const why = this.suspension;
+    const { suspension } = this;
+    const why = suspension && formatCondition(suspension);
     if (why === this.#loggedSuspension || this.#isRefused) return;
     if (this.#standing === 'moving' && clock.monotonicMs() - map.startMs < USUAL_MOVE_MS) return;
     this.#loggedSuspension = why;
@@ -343,8 +346,8 @@ export class AddressGuard {
   }
 
   #refuseUnlisted(header: FrameHeader, { address }: Sender): void {
-    const message = describeUnlistedCluster(this.#name, address);
-    this.#refused.record({ kind: 'other-cluster', name: address, address, message });
+    const text = describeUnlistedCluster(this.#name, address);
+    this.#refused.record({ kind: 'other-cluster', name: address, address, ...text });
     this.notifyStranger(header, address);
   }
 
@@ -353,8 +356,8 @@ export class AddressGuard {
     const member = map.memberAt(address);
     if (member === undefined) return;
     const name = map.nameOf(member);
-    const message = describeLostAddress(name, address);
-    this.#refused.record({ kind: 'other-cluster', name, address, message });
+    const text = describeLostAddress(name, address);
+    this.#refused.record({ kind: 'other-cluster', name, address, ...text });
   }
 
   #reportCopy(number: number, address: string): void {
@@ -362,8 +365,8 @@ export class AddressGuard {
     const member = map.memberNumbered(number);
     if (member === undefined) return;
     const name = map.nameOf(member);
-    const message = describeCopy(name, address);
-    this.#refused.record({ kind: 'copied-disk', name, address, message });
+    const text = describeCopy(name, address);
+    this.#refused.record({ kind: 'copied-disk', name, address, ...text });
   }
 
   #understands({ release }: FrameHeader): boolean {

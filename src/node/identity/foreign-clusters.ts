@@ -17,7 +17,8 @@ import type { Engine } from '../../storage/engine.ts';
 import { type ClusterMember, isPresent } from '../../topology/topology.ts';
 import { decodeTopology } from '../../topology/topology-codec.ts';
 import type { ClusterMap } from '../cluster-map.ts';
-import type { ClusterWarning } from '../status.ts';
+import { type ConditionText, formatCondition } from '../conditions/condition.ts';
+import type { OwnCondition } from '../conditions/reported-conditions.ts';
 import type { AddressGuard } from './address-guard.ts';
 import { type ClusterIdentity, uuidAgeMs } from './cluster-identity.ts';
 import { describeBranch } from './copy-advice.ts';
@@ -70,7 +71,7 @@ export class ForeignClusters {
    * Why clients are rejected. This lasts until the process ends, because a silent caller may only
    * be partitioned.
    */
-  #suspension: string | undefined;
+  #suspension: ConditionText | undefined;
   #isRejoining = false;
 
   constructor(dependencies: ForeignClustersDependencies) {
@@ -86,7 +87,8 @@ export class ForeignClusters {
 
   /** Why this node rejects clients, and what to do. */
   get suspension(): string | undefined {
-    return this.#suspension ?? this.#dependencies.addressGuard.suspension;
+    const suspension = this.#suspension ?? this.#dependencies.addressGuard.suspension;
+    return suspension && formatCondition(suspension);
   }
 
   /** Whether another cluster claims this node, which suspends it until its process ends. */
@@ -114,17 +116,17 @@ export class ForeignClusters {
     return keys;
   }
 
-  warnings(): ClusterWarning[] {
+  listConditions(): OwnCondition[] {
     const { name } = this.#self;
     if (this.#suspension !== undefined) {
-      return [{ kind: 'other-cluster', name, message: this.#suspension }];
+      return [{ kind: 'other-cluster', name, ...this.#suspension }];
     }
     this.#forgetSilent();
     const reported = [...this.#callers].filter(([, { isReported }]) => isReported);
-    const callers = reported.map(([address, caller]): ClusterWarning => {
-      return { kind: 'other-cluster', name: address, message: this.#describe(caller, address) };
+    const callers = reported.map(([address, caller]): OwnCondition => {
+      return { kind: 'other-cluster', name: address, ...this.#describe(caller, address) };
     });
-    return [...this.#dependencies.addressGuard.warnings(), ...callers];
+    return [...this.#dependencies.addressGuard.listConditions(), ...callers];
   }
 
   /** Handles a foreign frame; `messages` is the rest of it. Throws BAD_BYTES. */
@@ -198,24 +200,25 @@ export class ForeignClusters {
     if (verdict === 'ignore') this.#report(caller, from);
     else if (verdict === 'rejoin' && onRejoin !== undefined) {
       this.#isRejoining = true;
-      this.#suspension = `${name} serves no clients: it is rejoining the cluster of ${from}`;
+      const problem = `${name} serves no clients, because it is rejoining the cluster of ${from}`;
+      this.#suspension = { problem, advice: 'wait until it has restarted' };
       log.warn('rejoining the cluster that lists this node', { peer: from, keys });
       const uuid = header.clusterUuid && uuidFromBytes(header.clusterUuid);
       onRejoin({ uuid, topology });
     } else if (this.#suspension === undefined) {
       this.#suspension = describeSuspension(from, name);
-      log.error('suspended', { peer: from, keys, why: this.#suspension });
+      log.error('suspended', { peer: from, keys, why: this.suspension });
     }
   }
 
   #report(caller: Caller, from: Address): void {
     if (caller.isReported || this.isSuspended) return;
     caller.isReported = true;
-    const why = this.#describe(caller, from);
+    const why = formatCondition(this.#describe(caller, from));
     this.#dependencies.log.warn('frame of a stranger refused', { peer: from, why });
   }
 
-  #describe({ isBranch }: Caller, address: Address): string {
+  #describe({ isBranch }: Caller, address: Address): ConditionText {
     const { name } = this.#self;
     return isBranch ? describeBranch(name, address) : describeCaller(address, name);
   }
@@ -244,18 +247,21 @@ export class ForeignClusters {
   }
 }
 
-function describeCaller(address: Address, name: string): string {
-  return (
-    `the node at ${address} belongs to another cluster with the same names, and ${name} refuses ` +
-    'it: check which of the two runs with the wrong --data or address, and keep both directories'
-  );
+function describeCaller(address: Address, name: string): ConditionText {
+  const stranger = `the node at ${address} belongs to another cluster with the same names`;
+  return {
+    problem: `${stranger}, and ${name} refuses it`,
+    advice: 'check which of the two runs with the wrong --data or address, and keep both directories',
+  };
 }
 
-function describeSuspension(address: Address, name: string): string {
-  return (
-    `${name} serves no clients, because an older cluster lists it as a member but it has its ` +
-    `own data: if ${name} lost its disk, stop it, rename its data directory (do not delete ` +
-    `it), and start ${name} again; if the node at ${address} is unrelated, stop that node and ` +
-    `restart ${name}`
-  );
+function describeSuspension(address: Address, name: string): ConditionText {
+  const cause = 'an older cluster lists it as a member but it has its own data';
+  return {
+    problem: `${name} serves no clients, because ${cause}`,
+    advice:
+      `if ${name} lost its disk, stop it, rename its data directory (do not delete it), and ` +
+      `start ${name} again; if the node at ${address} is unrelated, stop that node and ` +
+      `restart ${name}`,
+  };
 }

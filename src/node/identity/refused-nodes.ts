@@ -3,7 +3,8 @@
 import type { Address } from '../../base/ids.ts';
 import type { Log } from '../../host/host.ts';
 import type { ClusterMap } from '../cluster-map.ts';
-import type { ClusterWarning } from '../status.ts';
+import { formatCondition } from '../conditions/condition.ts';
+import type { OwnCondition } from '../conditions/reported-conditions.ts';
 
 /**
  * When a report begins, and how long it outlasts the last contact. A refused copy ends at once, so
@@ -16,7 +17,7 @@ const PERIODS = {
 } as const;
 const REPORTS_MAX = 64;
 
-export interface RefusedNode extends ClusterWarning {
+export interface RefusedNode extends OwnCondition {
   readonly kind: keyof typeof PERIODS;
   /** The peer address of the refused node; only its machine if it claims this node's address. */
   readonly address: string;
@@ -41,7 +42,7 @@ export class RefusedNodes {
 
   record(node: RefusedNode): void {
     this.#forgetEnded();
-    const { address, kind, message, name } = node;
+    const { address, kind, name } = node;
     const nowMs = this.#map.clock.monotonicMs();
     const key = `${kind} ${name} ${address}`;
     if (!this.#reports.has(key) && this.#reports.size >= REPORTS_MAX) return;
@@ -51,12 +52,13 @@ export class RefusedNodes {
     if (report.isDue || nowMs - report.firstMs < PERIODS[kind].afterMs) return;
     report.isDue = true;
     const event = kind === 'copied-disk' ? 'copy refused' : 'frame of a stranger refused';
-    this.#log.warn(event, { peer: address, why: message });
+    this.#log.warn(event, { peer: address, why: formatCondition(node) });
   }
 
-  list(): RefusedNode[] {
+  list(): OwnCondition[] {
     this.#forgetEnded();
-    return [...this.#reports.values()].flatMap(({ isDue, node }) => (isDue ? node : []));
+    const due = [...this.#reports.values()].filter(({ isDue }) => isDue);
+    return due.map(({ node: { address, ...condition } }) => condition);
   }
 
   /** A report also ends when a member works at its address. */

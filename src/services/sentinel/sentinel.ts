@@ -188,10 +188,12 @@ export class Sentinel {
   }
 
   #buildReport(): SentinelReport {
+    const { self, yieldsClients } = this.#readStatus();
+    // A process that was suspended rejects writes for a moment after it has resumed.
+    const hasResumed = this.#dependencies.store.gate.afterStop !== undefined;
     return {
-      sender: this.#readStatus().self,
-      // A process that was suspended rejects writes for a moment after it has resumed.
-      isReady: this.hasQuorum && this.#dependencies.store.gate.afterStop === undefined,
+      sender: self,
+      isReady: this.hasQuorum && !hasResumed && !yieldsClients,
       failoverEpoch: this.#failoverEpoch,
       ports: this.listPorts(),
       names: [...this.#learnedNames],

@@ -87,3 +87,11 @@ test('Lettuce gets the events of the nodes, and no message of an application', a
   ok(later?.includes('-sdown sentinel ID n3 10000 @ shop n1 7000'), `${later}`);
   ok(later?.includes(SWITCH), `${later}`);
 });
+
+test('the sentinels name another master while the disk of the master is unusable', async () => {
+  const s = await SentinelScenario.start();
+  equal(await s.findMaster('n3 10000'), 'n1 7000');
+  s.world.node('n1').directory.setFault('read-only');
+  await s.world.runFor(20_000);
+  for (const sentinel of SENTINELS) equal(await s.findMaster(sentinel), 'n2 7000');
+});

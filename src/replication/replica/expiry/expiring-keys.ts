@@ -52,7 +52,7 @@ interface ExpiryGroup {
   bucketsMax: number;
 }
 
-type Routing = Pick<ClusterView, 'primaries' | 'spans' | 'twinOf'>;
+type Routing = Pick<ClusterView, 'keyspaces' | 'primaries' | 'spans' | 'twinOf'>;
 
 /** The progress of counting a slot. Its keys up to `after` and their changes are counted. */
 interface SlotCount {
@@ -169,6 +169,11 @@ export class ExpiringKeys {
       const { number } = keyspace;
       const groups = this.#groups[number];
       if (groups === undefined) continue;
+      // The counts may be those of a dropped keyspace whose number is used again.
+      if (!before.keyspaces.some((each) => each.number === number)) {
+        this.recount(number);
+        continue;
+      }
       const twins = `${before.twinOf(number)} ${view.twinOf(number)}`;
       const isSame = isSameByTwins.get(twins) ?? haveSameGroups(keyspace, before, view);
       isSameByTwins.set(twins, isSame);
