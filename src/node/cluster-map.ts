@@ -379,7 +379,7 @@ export class ClusterMap implements ClusterView {
     return this.gossip.heartbeat(member).generation;
   }
 
-  isDiskFull(member: MemberIndex): boolean {
+  rejectsWrites(member: MemberIndex): boolean {
     return this.gossip.heartbeat(member).load.rejectsWrites;
   }
 

@@ -246,7 +246,7 @@ export class Node implements Store {
       home: map.dataCenterOf(map.self),
       dataCenterOf: (member) => map.dataCenterOf(member),
       isAlive: (member) => map.isAlive(member),
-      acceptsWrites: (member) => (member === map.self ? isDiskUsable : !map.isDiskFull(member)),
+      acceptsWrites: (member) => (member === map.self ? isDiskUsable : !map.rejectsWrites(member)),
     });
   }
 

@@ -121,7 +121,7 @@ export interface ClusterView {
   /** Identifies the run of the member's process. */
   generationOf(member: MemberIndex): number;
   /** Whether the member has announced that it accepts no writes. Writes prefer other members. */
-  isDiskFull(member: MemberIndex): boolean;
+  rejectsWrites(member: MemberIndex): boolean;
   /** Whether the member has announced that it is fetching slots. Batches prefer other members. */
   isRebuilding(member: MemberIndex): boolean;
   /** The first primary that seems alive; undefined if none does. */
@@ -170,7 +170,7 @@ export function* availableFallbacks(
     const isInDataCenter = dataCenter === undefined || view.dataCenterOf(member) === dataCenter;
     if (!isInDataCenter || member === view.self || !view.isAlive(member)) continue;
     if (holders.includes(member)) continue;
-    if (view.isDiskFull(member)) full.push(member);
+    if (view.rejectsWrites(member)) full.push(member);
     else yield member;
   }
   yield* full;

@@ -265,9 +265,9 @@ export function isReceptive(
 /** A follower with a full disk gets entries only if the group needs it, to spare its reserve. */
 function isWorthSending(raft: Raft, member: MemberIndex, view: View): boolean {
   if (!view.isAlive(member)) return false;
-  if (!view.isDiskFull(member)) return true;
+  if (!view.rejectsWrites(member)) return true;
   let roomyCount = 1;
-  for (const other of liveOthersOf(raft, view)) if (!view.isDiskFull(other)) roomyCount += 1;
+  for (const other of liveOthersOf(raft, view)) if (!view.rejectsWrites(other)) roomyCount += 1;
   return roomyCount < majorityOf(raft.id.members, view);
 }
 

@@ -16,7 +16,7 @@ import { markedIntentsOf } from './visibility.ts';
 const [A, B, C] = [0, 1, 2];
 const ID = { keyspace: 0 as KeyspaceNumber, members: [A, B, C] };
 const VIEW: View = {
-  ...{ isPresent: () => true, isAlive: () => true, isDiskFull: () => false },
+  ...{ isPresent: () => true, isAlive: () => true, rejectsWrites: () => false },
   ...{ epoch: 0, fence: 0, mayLead: true, leader: undefined, isLoyal: false },
   ...{ retainedAfter: () => undefined, expectsEntry: false },
 };

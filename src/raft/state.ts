@@ -121,7 +121,7 @@ export type Pace = 'fast' | 'slow';
 
 /** What a step may read about the world around the group. It does not change during the step. */
 export interface View extends Membership {
-  isDiskFull(member: MemberIndex): boolean;
+  rejectsWrites(member: MemberIndex): boolean;
   /** Whether this node leads, and has commands that are likely to give another entry soon. */
   readonly expectsEntry: boolean;
   /** The epoch of this node's topology. */

@@ -163,7 +163,7 @@ export function viewOf({ expectsEntries, retained, suspects }: Member): View {
   return {
     isPresent: () => true,
     isAlive: (member) => !suspects.includes(member),
-    isDiskFull: () => false,
+    rejectsWrites: () => false,
     expectsEntry: expectsEntries,
     epoch: 0,
     fence: 0,

@@ -7,7 +7,7 @@ import { planLeaders, type SlotBundle } from './leader-plan.ts';
 import { type Candidate, chooseLeader, type Situation } from './leader-policy.ts';
 import { TransferDamper } from './transfer-damper.ts';
 
-const USUAL = { dataCenter: 'east', isDiskFull: false, delayMs: 0, ownedSlots: 0, commands: 0 };
+const USUAL = { dataCenter: 'east', rejectsWrites: false, delayMs: 0, ownedSlots: 0, commands: 0 };
 const OWNER = { ownedSlots: 100 };
 const ALL_ALIVE = { isAlive: () => true, dataCenterOf: () => 'east' };
 
@@ -24,8 +24,8 @@ const ownersWith = (...counts: number[]) => counts.map((commands) => ({ ...OWNER
 
 const CHOICES: readonly [string, Partial<Candidate>[], number, string?][] = [
   ['the owner leads', [{ commands: 500 }, OWNER, {}], 1, 'ownership'],
-  ['a full owner yields', [{ ...OWNER, isDiskFull: true }, {}, {}], 2, 'disk-space'],
-  ['a full owner that is needed stays', [{ ...OWNER, isDiskFull: true }, {}], 0],
+  ['a full owner yields', [{ ...OWNER, rejectsWrites: true }, {}, {}], 2, 'disk-space'],
+  ['a full owner that is needed stays', [{ ...OWNER, rejectsWrites: true }, {}], 0],
   ['a remote owner yields', [{ ...OWNER, dataCenter: 'west' }, {}, {}], 2, 'data-center'],
   ['a slow owner yields', [{ ...OWNER, delayMs: 60 }, {}, {}], 2, 'speed'],
   ['a slightly slow owner stays', [{ ...OWNER, delayMs: 40 }, {}, {}], 0],
@@ -50,7 +50,7 @@ test('in an unchanging situation, the leadership never returns to a former leade
   for (let run = 0; run < 2_000; run++) {
     const members = [0, 1, 2].map(() => ({
       dataCenter: random.pick(['east', 'east', 'west', 'north']),
-      isDiskFull: random.chance(0.1),
+      rejectsWrites: random.chance(0.1),
       delayMs: random.pick([0, 5, 40, 200]),
       ownedSlots: random.pick([0, 30, 100]),
       commands: random.pick([0, 12, 60, 150, 300]),

@@ -10,7 +10,7 @@ import type { MemberIndex } from '../../protocol/addressing.ts';
 export interface Candidate {
   readonly member: MemberIndex;
   readonly dataCenter: string;
-  readonly isDiskFull: boolean;
+  readonly rejectsWrites: boolean;
   /** See ClusterView.delayMsOf(). */
   readonly delayMs: number;
   /** Number of the group's slots for which cluster clients are sent to the member. */
@@ -82,8 +82,8 @@ export function chooseLeader(
 }
 
 /** A full disk is no disadvantage if the group cannot commit without such a member anyway. */
-function hasDiskSpace({ isDiskFull }: Candidate, { live, majority }: Situation): boolean {
-  return !isDiskFull || live.filter((each) => !each.isDiskFull).length < majority;
+function hasDiskSpace({ rejectsWrites }: Candidate, { live, majority }: Situation): boolean {
+  return !rejectsWrites || live.filter((each) => !each.rejectsWrites).length < majority;
 }
 
 /** A leader in a data center that has a majority commits without crossing a slow link. */

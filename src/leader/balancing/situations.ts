@@ -28,7 +28,7 @@ export class Situations {
     const live = members.filter(group.view.isAlive).map((member) => ({
       member,
       dataCenter: view.dataCenterOf(member),
-      isDiskFull: member === self ? hasDiskFault : view.isDiskFull(member),
+      rejectsWrites: member === self ? hasDiskFault : view.rejectsWrites(member),
       delayMs: view.delayMsOf(member),
       ownedSlots: plan?.slotsByOwner.get(member) ?? 0,
       commands: commands?.get(member) ?? 0,

@@ -47,7 +47,7 @@ export function isHeldUpByDisks({ context, group }: LeaderState): boolean {
   let refusing = 0;
   for (const { isFailing, member } of leader.followers) {
     if (!group.view.isAlive(member)) continue;
-    if (isFailing && context.view.isDiskFull(member)) refusing += 1;
+    if (isFailing && context.view.rejectsWrites(member)) refusing += 1;
     else able += 1;
   }
   return refusing > 0 && able < group.majority;
@@ -60,7 +60,7 @@ function countOthers({ view }: Pick<ReplicationContext, 'view'>, group: Group) {
   for (const member of group.id.members) {
     if (member === view.self || !group.view.isAlive(member)) continue;
     live += 1;
-    if (!view.isDiskFull(member)) roomy += 1;
+    if (!view.rejectsWrites(member)) roomy += 1;
   }
   return { live, roomy };
 }

@@ -235,7 +235,7 @@ export class LoggedBatches {
     let matched = Number.POSITIVE_INFINITY;
     for (const { matched: own, member } of raft.leader.followers) {
       // A disk that has been full may have little room afterwards, so it is spared the backlog.
-      if (view.isPresent(member) && !view.isDiskFull(member)) matched = Math.min(matched, own);
+      if (view.isPresent(member) && !view.rejectsWrites(member)) matched = Math.min(matched, own);
     }
     const settled = Math.min(raft.settled, this.awaitedPosition - 1);
     this.#leader.log.retained.release({ matched, settled });
@@ -245,7 +245,7 @@ export class LoggedBatches {
   retainedAfter(position: number, follower: MemberIndex): Backlog | undefined {
     const { raft, view } = this.#leader.group;
     // A backlog could fill the reserve of a full disk, which then has no room to flush it.
-    const skipsBacklog = view.isDiskFull(follower) && this.awaitedPosition > raft.settled;
+    const skipsBacklog = view.rejectsWrites(follower) && this.awaitedPosition > raft.settled;
     return skipsBacklog ? undefined : this.#leader.log.retained.after(position);
   }
 

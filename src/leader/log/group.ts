@@ -161,7 +161,7 @@ function createView({ clock, logs, view }: LogContext, group: Group): View {
   return {
     isPresent: (member) => view.isPresent(member),
     isAlive: (member) => view.isAlive(member) && !view.isSilent(member),
-    isDiskFull: (member) => view.isDiskFull(member),
+    rejectsWrites: (member) => view.rejectsWrites(member),
     retainedAfter: (position, member) => group.leadership?.retainedAfter(position, member),
     get expectsEntry() {
       return group.leadership?.expectsEntry === true;

@@ -61,7 +61,7 @@ async function awaitCopy(
     const reply = await ask(dependencies, member, entries);
     if (reply === undefined || reply.skipped > entries.previous) return false;
     if (reply.applied >= entries.last) return true;
-    if (view.isDiskFull(member)) return false;
+    if (view.rejectsWrites(member)) return false;
     await sleep(clock, ms);
   }
   return false;

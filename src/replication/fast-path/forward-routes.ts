@@ -146,7 +146,7 @@ export class ForwardRoutes {
     if (isLate) sets.maybeProbe(hedger, keyspace, member);
     const rank = rankOf(view, member) + (isRemote ? REMOTE_PENALTY * memberCount : 0);
     const isRebuilding = view.isRebuilding(member);
-    const isUnfit = isRebuilding || view.isSlow(member) || view.isDiskFull(member);
+    const isUnfit = isRebuilding || view.isSlow(member) || view.rejectsWrites(member);
     const readRank = rank + (isLate || isRebuilding ? IMPAIRED_PENALTY * memberCount : 0);
     const writeRank = rank + (isUnfit ? IMPAIRED_PENALTY * memberCount : 0);
     // A forwarded put is dated by the clock of its coordinator.

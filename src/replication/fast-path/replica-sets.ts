@@ -257,7 +257,7 @@ export class ReplicaSets {
   /** Whether the member is known to accept no writes. */
   #isAbsent(member: MemberIndex): boolean {
     const { view } = this.#context;
-    return member !== view.self && (!view.isAlive(member) || view.isDiskFull(member));
+    return member !== view.self && (!view.isAlive(member) || view.rejectsWrites(member));
   }
 
   #fallbacksFor(keyspace: Keyspace, slot: Slot, member: MemberIndex) {

@@ -42,7 +42,7 @@ function forwarderOf(context: ReturnType<typeof testContext>): Forwarder {
 }
 
 function viewOf(parts: Partial<ClusterView> = {}): ClusterView {
-  const well = { isAlive: () => true, isSlow: () => false, isDiskFull: () => false };
+  const well = { isAlive: () => true, isSlow: () => false, rejectsWrites: () => false };
   const dataCenterOf = () => 'here';
   return { memberCount: 3, epoch: 1, dataCenterOf, ...well, ...parts } as unknown as ClusterView;
 }
@@ -206,12 +206,12 @@ const ORDERS: readonly (readonly [
   asked: readonly MemberIndex[],
 ])[] = [
   ['all nodes are healthy', {}, { change: PUT }, [0, 1, 2]],
-  ['one disk is full', { isDiskFull: (member) => member === 0 }, { change: PUT }, [1, 2, 0]],
+  ['one disk is full', { rejectsWrites: (member) => member === 0 }, { change: PUT }, [1, 2, 0]],
   ['two nodes are slow', { isSlow: (member) => member < 2 }, { change: PUT }, [2, 0, 1]],
   ['one node is down', { isAlive: (member) => member !== 1 }, { change: PUT }, [0, 2]],
   [
     'the first disk is full and the write is conditional',
-    { isDiskFull: (member) => member === 0 },
+    { rejectsWrites: (member) => member === 0 },
     { change: PUT, condition: 'absent' },
     [0, 1, 2],
   ],

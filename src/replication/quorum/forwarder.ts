@@ -165,7 +165,7 @@ export class Forwarder {
     const { view } = this.#context;
     const alive = primaries.filter((member) => view.isAlive(member));
     if (needsRead(request)) return alive;
-    const isUnfit = (member: MemberIndex) => view.isDiskFull(member) || view.isSlow(member);
+    const isUnfit = (member: MemberIndex) => view.rejectsWrites(member) || view.isSlow(member);
     return alive.toSorted((a, b) => Number(isUnfit(a)) - Number(isUnfit(b)));
   }
 

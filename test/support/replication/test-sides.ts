@@ -205,7 +205,7 @@ function viewOf(self: MemberIndex, clock: Clock): ClusterView {
     generationOf: () => 1,
     spans: [],
     isSilent: () => false,
-    isDiskFull: () => false,
+    rejectsWrites: () => false,
     isRebuilding: () => false,
     wallMs: () => clock.wallMs(),
     erasableMs: () => clock.wallMs(),
