@@ -68,11 +68,12 @@ export class DropMap {
    */
   hidesTable(table: TableExtent, isWritten = (_: KeyspaceNumber) => true): boolean {
     if (this.isEmpty) return false;
-    return splitByKeyspace(spanOf(table)).every((part) => {
-      return (
-        !isWritten(keyspaceOf(part.from)) || this.firstKept(part, table.sequenceMax) === part.to
-      );
-    });
+    const span = spanOf(table);
+    for (let keyspace = keyspaceOf(span.from); keyspace * SLOT_COUNT < span.to; keyspace++) {
+      const part = partIn(span, keyspace);
+      if (this.firstKept(part, table.sequenceMax) < part.to && isWritten(keyspace)) return false;
+    }
+    return true;
   }
 
   /** Returns the slots of the keyspace in which the table may have visible entries. */
@@ -92,12 +93,18 @@ export class DropMap {
    */
   hiddenShare(table: TableInfo): number {
     const span = spanOf(table);
-    const counted = splitByKeyspace(span).filter(({ from, to }) => {
-      const next = this.#runs[firstEndingAfter(this.#runs, from - slotAt(from))];
-      const hasDrops = next !== undefined && keyspaceOf(next.from) === keyspaceOf(from);
-      return hasDrops || from === span.from || to === span.to;
+    let hidden = 0;
+    this.#visitWithin(span, table.droppedUpTo, (_, from, to) => {
+      hidden += to - from;
     });
-    return countSlots(this.#within(span, table.droppedUpTo)) / countSlots(counted);
+    if (hidden === 0) return 0;
+    let counted = 0;
+    for (let keyspace = keyspaceOf(span.from); keyspace * SLOT_COUNT < span.to; keyspace++) {
+      const { from, to } = partIn(span, keyspace);
+      const isAtEnd = from === span.from || to === span.to;
+      if (isAtEnd || this.#hasDropsIn(keyspace)) counted += to - from;
+    }
+    return hidden / counted;
   }
 
   /**
@@ -116,8 +123,17 @@ export class DropMap {
   /** Returns the drops that still hide entries in at least one of the tables. */
   neededBy(tables: readonly TableInfo[]): DropMap {
     if (this.isEmpty) return this;
-    const needed = tables.flatMap((table) => this.#within(spanOf(table), table.droppedUpTo));
-    return NO_DROPS.#coveredBy(needed);
+    // Tables are visited by their first slot, so the needed parts of each run are found in order.
+    const parts = this.#runs.map((): { from: number; to: number; sequence: number }[] => []);
+    const extents = tables.map((table) => ({ span: spanOf(table), after: table.droppedUpTo }));
+    for (const { span, after } of extents.sort((one, other) => one.span.from - other.span.from)) {
+      this.#visitWithin(span, after, (index, from, to) => {
+        const last = parts[index]!.at(-1);
+        if (last !== undefined && from <= last.to) last.to = Math.max(last.to, to);
+        else parts[index]!.push({ from, to, sequence: this.#runs[index]!.sequence });
+      });
+    }
+    return new DropMap(parts.flat());
   }
 
   /**
@@ -145,16 +161,25 @@ export class DropMap {
     return run !== undefined && run.from <= slotIndex ? run.sequence : 0;
   }
 
-  /** Returns the parts of the span that have drops after the sequence `after`. */
-  #within(span: Span, after: number): DroppedRange[] {
-    const parts: DroppedRange[] = [];
+  #hasDropsIn(keyspace: KeyspaceNumber): boolean {
+    const next = this.#runs[firstEndingAfter(this.#runs, keyspace * SLOT_COUNT)];
+    return next !== undefined && keyspaceOf(next.from) === keyspace;
+  }
+
+  /**
+   * Calls `visit` for each part of the span that has a drop after the sequence `after`, with the
+   * index of its run.
+   */
+  #visitWithin(
+    span: Span,
+    after: number,
+    visit: (index: number, from: number, to: number) => void,
+  ): void {
     for (let at = firstEndingAfter(this.#runs, span.from); at < this.#runs.length; at++) {
       const { from, to, sequence } = this.#runs[at] as DroppedRange;
       if (from >= span.to) break;
-      if (sequence <= after) continue;
-      parts.push({ from: Math.max(from, span.from), to: Math.min(to, span.to), sequence });
+      if (sequence > after) visit(at, Math.max(from, span.from), Math.min(to, span.to));
     }
-    return parts;
   }
 
   /** Returns a copy of this map with the runs overlaid in order. */
@@ -209,20 +234,9 @@ function slotAt(slotIndex: number): Slot {
   return (slotIndex % SLOT_COUNT) as Slot;
 }
 
-function countSlots(spans: readonly Span[]): number {
-  return spans.reduce((sum, { from, to }) => sum + to - from, 0);
-}
-
 function partIn({ from, to }: Span, keyspace: number): Span {
   const first = keyspace * SLOT_COUNT;
   return { from: Math.max(from, first), to: Math.min(to, first + SLOT_COUNT) };
-}
-
-/** Splits the span at keyspace boundaries. */
-function splitByKeyspace(span: Span): Span[] {
-  const first = keyspaceOf(span.from);
-  const last = keyspaceOf(span.to - 1);
-  return Array.from({ length: last + 1 - first }, (_, at) => partIn(span, first + at));
 }
 
 export const NO_DROPS = new DropMap();
