@@ -158,8 +158,10 @@ export function bytesOfUses(uses: readonly ValueUse[]): number {
 }
 
 /** Sums up the bytes in use for each value file. */
-export function liveBytesByFile(uses: readonly ValueUse[]): Map<number, number> {
-  const live = new Map<number, number>();
+export function liveBytesByFile(
+  uses: readonly ValueUse[],
+  live = new Map<number, number>(),
+): Map<number, number> {
   for (const { file, bytes } of uses) live.set(file, (live.get(file) ?? 0) + bytes);
   return live;
 }
