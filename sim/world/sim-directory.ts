@@ -204,6 +204,11 @@ export class SimDirectory {
     return Math.max(0, this.#capacityBytes - this.usedBytes());
   }
 
+  /** Unlike freeBytes(), this looks at no file unless the capacity is limited. */
+  hasRoomFor(bytes: number): boolean {
+    return this.#capacityBytes === DEFAULT_CAPACITY_BYTES || bytes <= this.freeBytes();
+  }
+
   sizeOf(name: string): number {
     return this.#live.get(name)?.length ?? 0;
   }

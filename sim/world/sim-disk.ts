@@ -26,7 +26,7 @@ export class SimDisk implements Disk {
     return this.#perform(`creates ${name}`, () => {
       assertPlainName(name);
       if (this.#directory.find(name) !== undefined) throw failure(name, 'EEXIST');
-      if (this.#directory.freeBytes() === 0) throw failure(name, 'ENOSPC');
+      if (!this.#directory.hasRoomFor(1)) throw failure(name, 'ENOSPC');
       const file = new SimFile();
       this.#directory.change({ kind: 'create', name, file });
       return new SimDiskFile(name, file, this.#directory, this.#process);
@@ -127,7 +127,7 @@ class SimDiskFile implements DiskFile {
     if (!this.#process.isAlive) return this.#never();
     const append = this.#file.beginAppend(bytes);
     return this.#performInOrder(`appended ${bytes.length} to ${this.name}`, () => {
-      if (bytes.length <= this.#directory.freeBytes()) return this.#file.finishAppend(append);
+      if (this.#directory.hasRoomFor(bytes.length)) return this.#file.finishAppend(append);
       this.#file.finishAppend(append, this.#directory.randomShortWriteBytes());
       throw failure(this.name, 'ENOSPC');
     });
