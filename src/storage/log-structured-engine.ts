@@ -24,6 +24,7 @@ import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
 import { type DiskLock, type Host, sleep, type Timer } from '../host/host.ts';
 import { ChangeTail } from './change-tail.ts';
 import { ChangeView } from './change-view.ts';
+import { valueBytesOf } from './compaction/compaction-plan.ts';
 import { Compactor, type CompactorOptions } from './compaction/compactor.ts';
 import { Reclaimer } from './compaction/reclaimer.ts';
 import type {
@@ -60,7 +61,6 @@ import type { BlockCache } from './sstable/block-cache.ts';
 import { diskFull, fileOf, isCorruption, overloaded } from './storage-errors.ts';
 import type { TableSet } from './tables/table-set.ts';
 import type { TableStore } from './tables/table-store.ts';
-import { bytesOfUses } from './values/value-pointer.ts';
 
 export type EngineHost = Pick<Host, 'disk' | 'clock' | 'log' | 'random' | 'jobs'>;
 
@@ -423,7 +423,7 @@ export class LogStructuredEngine implements Engine {
       ...tableStats(set),
       valueFiles: tables.values.count,
       valueFileBytes: tables.values.bytes,
-      valueLiveBytes: set.all.reduce((sum, { info }) => sum + bytesOfUses(info.values), 0),
+      valueLiveBytes: valueBytesOf(set.infos.sound) + valueBytesOf(set.infos.suspects),
       ...flusher.counts,
       ...compactor.counts,
       expiredBytesStripped:

@@ -40,10 +40,12 @@
 import { assert } from '../../base/assert.ts';
 import type { DropMap } from '../drop-map.ts';
 import type { TableInfo, TableKey } from '../table-entry.ts';
+import { type Level, TableLevels } from '../tables/table-levels.ts';
 import { bytesOfUses } from '../values/value-pointer.ts';
 import {
   bytesWithin,
   contains,
+  distinctRegionsOf,
   halvesOf,
   intersects,
   keyAt,
@@ -51,7 +53,7 @@ import {
   regionOf,
   type Span,
   spanOf,
-  spanWithin,
+  spansWithin,
   splitIntoRegions,
 } from './key-region.ts';
 
@@ -134,21 +136,23 @@ export interface TablesToPlan {
   /** Corrupt tables. They are not compacted and may have older entries at any level. */
   readonly suspects: readonly TableInfo[];
   readonly drops: DropMap;
+  /** The index of `sound`, if the caller has one. */
+  readonly levels?: TableLevels;
 }
 
 /**
  * Plans the most urgent compaction step for the intact tables. Returns undefined if no step is due.
  */
 export function planCompaction(
-  { sound, suspects, drops }: TablesToPlan,
+  tables: TablesToPlan,
   options: PlanOptions = PLAN_DEFAULTS,
 ): CompactionPlan | undefined {
-  const stacks = new TableStacks(sound, suspects, options.lastLevel);
+  const stacks = new TableStacks(tables, options.lastLevel);
   const steps = [
     flushedStep(stacks, options),
     tierStep(stacks, options),
     bottomStep(stacks, options),
-    droppedStep(stacks, drops, options),
+    droppedStep(stacks, tables.drops, options),
   ];
   let maximum: Step | undefined;
   for (const step of steps) {
@@ -159,8 +163,7 @@ export function planCompaction(
   if (plan.outputs.every(({ level }) => level > 0)) return plan;
   // No level is free for the output. Merging everything above the last level into one run frees
   // levels.
-  const inputs = sound.filter(({ level }) => level < options.lastLevel);
-  return planOutputs({ ...maximum, inputs }, stacks, options);
+  return planOutputs({ ...maximum, inputs: stacks.above }, stacks, options);
 }
 
 function flushedStep({ flushed }: TableStacks, { fanOut }: PlanOptions): Step | undefined {
@@ -176,9 +179,11 @@ function flushedStep({ flushed }: TableStacks, { fanOut }: PlanOptions): Step | 
  */
 function tierStep(stacks: TableStacks, { fanOut }: PlanOptions): Step | undefined {
   let best: Step | undefined;
-  for (const region of stacks.upperRegions) {
-    for (const runs of groupSimilarRuns(stacks.columnOf(region), region, fanOut)) {
-      const inputs = runs.flat();
+  for (const { region, column } of stacks.upperColumns) {
+    if (column.length < fanOut) continue;
+    for (const runs of groupSimilarRuns(column, region, fanOut)) {
+      if (runs.length < fanOut) continue;
+      const inputs = tablesOf(runs);
       const urgency = stacks.heightOf(runs) / fanOut;
       const step: Step = { kind: 'tier', inputs, urgency, region };
       if (step.urgency >= 1 && isBetter(step, best)) best = step;
@@ -197,7 +202,7 @@ function isBetter(step: Step, other: Step | undefined): boolean {
  * runs forms one group regardless of their sizes.
  */
 function groupSimilarRuns(
-  column: readonly (readonly TableInfo[])[],
+  column: Column,
   region: Region,
   fanOut: number,
 ): (readonly TableInfo[])[][] {
@@ -223,8 +228,8 @@ function bottomStep(stacks: TableStacks, options: PlanOptions): Step | undefined
   const small = STEP_TABLES_PREFERRED * tableBytesTarget;
   if (aboveBytes + lastBytes <= small) return { kind: 'bottom', inputs: stacks.all, urgency };
   let best: { readonly step: Step; readonly share: number } | undefined;
-  for (const region of stacks.upperRegions) {
-    const above = stacks.columnOf(region).flat();
+  for (const { region, column } of stacks.upperColumns) {
+    const above = tablesOf(column);
     if (above.length === 0) continue;
     const inputs = [...above, ...stacks.lastIn(region)];
     // Prefer regions with much data above the last level and little data in it.
@@ -300,9 +305,10 @@ export function planOutputs(
   regions = splitIntoRegions(inputs, tableBytesTarget),
 ): CompactionPlan {
   // A table that is not an input is newer than all inputs, or at a deeper level.
-  const deepest = Math.max(...inputs.map(({ level }) => level));
-  const outputs = regions.map((region) => {
-    const span = spanWithin(inputs, region);
+  const deepest = inputs.reduce((most, { level }) => Math.max(most, level), 0);
+  const spans = spansWithin(inputs, regions);
+  const outputs = regions.map((region, index) => {
+    const span = spans[index] as Span;
     const level = stacks.deepestOver(span, deepest);
     const isBottom = level === lastLevel && !stacks.hasSuspectOver(span);
     return { from: keyAt(region.from), level, isBottom };
@@ -326,17 +332,15 @@ export function planRewrite(kind: CompactionPlan['kind'], table: TableInfo): Com
   return { kind, inputs: [table], outputs, numbersCount: 1, tableBytesMax, urgency: 1 };
 }
 
-interface Level {
-  readonly level: number;
-  /** The level's non-overlapping tables, in key order. */
-  readonly tables: readonly TableInfo[];
+/** The runs above the last level that lie within a region, newest first; see columnOf(). */
+export type Column = readonly (readonly TableInfo[])[];
+
+export interface RegionColumn {
+  readonly region: Region;
+  readonly column: Column;
 }
 
-/**
- * An index of the current tables by level that shows how they overlap in a region. The tables of
- * each level are sorted by key so that a binary search finds the tables within a region, because
- * planning with 100 GB of tables must not delay requests.
- */
+/** Shows how the current tables overlap in a region. */
 export class TableStacks {
   readonly all: readonly TableInfo[];
   readonly flushed: readonly TableInfo[];
@@ -346,44 +350,41 @@ export class TableStacks {
   /** Tables above the last level. */
   readonly above: readonly TableInfo[];
   readonly aboveBytes: number;
-  /** The distinct regions of all tables between level 0 and the last level. */
-  readonly upperRegions: readonly Region[];
+  /** The columns of the distinct regions of all tables between level 0 and the last level. */
+  readonly upperColumns: readonly RegionColumn[];
   /** The non-empty levels from 1 on, in ascending order. */
   readonly #levels: readonly Level[];
+  /** Those of them that are above the last level, oldest first. */
+  readonly #upperLevels: readonly Level[];
+  readonly #last: Level | undefined;
   readonly #lastLevel: number;
   /** Average size of an entry of the last level, large values included. */
   readonly #lastEntryBytes: number;
   readonly #suspectSpans: readonly Span[];
-  readonly #spans: ReadonlyMap<TableInfo, Span>;
 
-  /** Indexes the tables by level. The corrupt tables in `suspects` are not part of any level. */
-  constructor(tables: readonly TableInfo[], suspects: readonly TableInfo[], lastLevel: number) {
-    this.all = tables;
+  /** The corrupt tables in `suspects` are not part of any level. */
+  constructor(tables: Omit<TablesToPlan, 'drops'>, lastLevel: number) {
+    const { sound, suspects, levels = new TableLevels(sound) } = tables;
+    this.all = sound;
     this.#suspectSpans = suspects.map(spanOf);
-    this.flushed = tables.filter(({ level }) => level === 0);
+    this.flushed = levels.flushed;
     this.#lastLevel = lastLevel;
-    this.#spans = new Map(tables.map((table) => [table, spanOf(table)]));
-    const deeper = tables.filter(({ level }) => level > 0);
-    this.#levels = [...Map.groupBy(deeper, ({ level }) => level)]
-      .map(([level, each]) => ({
-        level,
-        tables: each.sort((a, b) => a.firstKey.compare(b.firstKey)),
-      }))
-      .sort((one, other) => one.level - other.level);
-    this.last = this.#levels.find(({ level }) => level === lastLevel)?.tables ?? [];
+    this.#levels = levels.levels;
+    this.#upperLevels = this.#levels.filter(({ level }) => level < lastLevel).reverse();
+    this.#last = this.#levels.find(({ level }) => level === lastLevel);
+    this.last = this.#last?.tables ?? [];
     this.lastBytes = bytesOf(this.last);
     const lastEntries = this.last.reduce((sum, { entries }) => sum + entries, 0);
     this.#lastEntryBytes = bytesWithValuesOf(this.last) / Math.max(1, lastEntries);
-    this.above = tables.filter(({ level }) => level < lastLevel);
+    this.above = sound.filter(({ level }) => level < lastLevel);
     this.aboveBytes = bytesOf(this.above);
-    const upper = deeper.filter(({ level }) => level < lastLevel).map(regionOf);
-    const key = ({ from, to }: Region) => from * 2 ** 24 + to;
-    this.upperRegions = [...new Map(upper.map((region) => [key(region), region])).values()];
+    const upperRegions = distinctRegionsOf(this.above.filter(({ level }) => level > 0));
+    this.upperColumns = upperRegions.map((region) => ({ region, column: this.columnOf(region) }));
   }
 
   /** Returns the last-level tables that overlap the region. */
   lastIn(region: Region): readonly TableInfo[] {
-    return this.#within(this.last, region);
+    return this.#last?.within(region) ?? [];
   }
 
   /**
@@ -391,23 +392,24 @@ export class TableStacks {
    * are collected from the oldest upwards, stopping at the first run that extends beyond the
    * region. The returned runs can be merged with each other, or with the last level below them.
    */
-  columnOf(region: Region): (readonly TableInfo[])[] {
+  columnOf(region: Region): Column {
     const column: (readonly TableInfo[])[] = [];
-    for (const { level, tables } of this.#levels.toReversed()) {
-      if (level === this.#lastLevel) continue;
-      const run = this.#within(tables, region);
+    for (const level of this.#upperLevels) {
+      const run = level.within(region);
       if (run.length === 0) continue;
-      if (!run.every((table) => contains(region, this.#spanOf(table)))) break;
+      const { firstKey } = run[0] as TableInfo;
+      const { lastKey } = run.at(-1) as TableInfo;
+      if (!contains(region, spanOf({ firstKey, lastKey }))) break;
       column.unshift(run);
     }
     return column;
   }
 
-  /** Returns the deepest table above the last level whose region is this one of `upperRegions`. */
+  /** Returns the deepest table above the last level whose region is this one of `upperColumns`. */
   oldestAcross(region: Region): TableInfo {
     const table = this.#levels
       .filter(({ level }) => level < this.#lastLevel)
-      .flatMap(({ tables }) => this.#within(tables, region))
+      .flatMap((level) => level.within(region))
       .findLast((each) => contains(region, regionOf(each)) && contains(regionOf(each), region));
     assert(table !== undefined, 'an upper region is the region of a table');
     return table;
@@ -418,9 +420,7 @@ export class TableStacks {
    * tables that are deeper than `level`.
    */
   deepestOver(span: Span, level: number): number {
-    const below = this.#levels.find(
-      (each) => each.level > level && this.#within(each.tables, span).length > 0,
-    );
+    const below = this.#levels.find((each) => each.level > level && each.intersects(span));
     return below === undefined ? this.#lastLevel : below.level - 1;
   }
 
@@ -442,15 +442,21 @@ export class TableStacks {
    * wrong, because levels have gaps. A large slot may have many tables of one run. They count once,
    * or the run would be merged with itself forever.
    */
-  heightOf(runs: readonly (readonly TableInfo[])[]): number {
-    const spans = runs.flatMap((run) => {
-      const own = run.map((table) => this.#spanOf(table));
-      return own
-        .map(({ from, to }, index) => ({ from: Math.max(from, own[index - 1]?.to ?? 0), to }))
-        .filter(({ from, to }) => from < to);
-    });
-    const starts = spans.map(({ from }) => from).sort((a, b) => a - b);
-    const ends = spans.map(({ to }) => to).sort((a, b) => a - b);
+  heightOf(runs: Column): number {
+    const starts: number[] = [];
+    const ends: number[] = [];
+    for (const run of runs) {
+      let reached = 0;
+      for (const table of run) {
+        const { from, to } = spanOf(table);
+        if (to === reached) continue;
+        starts.push(Math.max(from, reached));
+        ends.push(to);
+        reached = to;
+      }
+    }
+    starts.sort((a, b) => a - b);
+    ends.sort((a, b) => a - b);
     let maximum = 0;
     let ended = 0;
     starts.forEach((start, begun) => {
@@ -459,31 +465,11 @@ export class TableStacks {
     });
     return maximum;
   }
+}
 
-  #within(tables: readonly TableInfo[], { from, to }: Span): readonly TableInfo[] {
-    const first = this.#firstWhere(tables, (span) => span.to > from);
-    const end = this.#firstWhere(tables, (span) => span.from >= to);
-    return tables.slice(first, Math.max(first, end));
-  }
-
-  /**
-   * Binary-searches for the first table that satisfies `predicate`, which must be false for all
-   * earlier tables and true for all later tables.
-   */
-  #firstWhere(tables: readonly TableInfo[], predicate: (span: Span) => boolean): number {
-    let low = 0;
-    let high = tables.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (predicate(this.#spanOf(tables[middle] as TableInfo))) high = middle;
-      else low = middle + 1;
-    }
-    return low;
-  }
-
-  #spanOf(table: TableInfo): Span {
-    return this.#spans.get(table) as Span;
-  }
+export function tablesOf(runs: Column): TableInfo[] {
+  // This is several times faster than flat().
+  return ([] as TableInfo[]).concat(...runs);
 }
 
 export function bytesOf(tables: readonly TableInfo[]): number {
@@ -492,5 +478,19 @@ export function bytesOf(tables: readonly TableInfo[]): number {
 
 /** Returns the size of the tables plus the large values that they refer to. */
 export function bytesWithValuesOf(tables: readonly TableInfo[]): number {
-  return tables.reduce((sum, { values }) => sum + bytesOfUses(values), bytesOf(tables));
+  return bytesOf(tables) + valueBytesOf(tables);
+}
+
+/** A table may refer to thousands of value files, so its sum is computed once. */
+const valueBytesByTable = new WeakMap<TableInfo, number>();
+
+/** Returns the size of the large values that the tables refer to. */
+export function valueBytesOf(tables: readonly TableInfo[]): number {
+  let sum = 0;
+  for (const table of tables) {
+    if (table.values.length === 0) continue;
+    if (!valueBytesByTable.has(table)) valueBytesByTable.set(table, bytesOfUses(table.values));
+    sum += valueBytesByTable.get(table) as number;
+  }
+  return sum;
 }

@@ -36,6 +36,7 @@ import type { Reclaimer } from './reclaimer.ts';
 import {
   bytesToMove,
   type CompactionStep,
+  hasMuchGarbage,
   movesOf,
   planRelocation,
   stepsOf,
@@ -68,6 +69,8 @@ export interface CompactorOptions extends PlanOptions {
 }
 
 const SPACE_RETRY_MS = 1_000;
+/** Number of dropped tables that one step deletes, because it closes all of them in one tick. */
+const DROPPED_TABLES_MAX = 256;
 
 interface FinishedCompaction {
   readonly plan: CompactionPlan;
@@ -156,7 +159,7 @@ export class Compactor {
       return settled.hidesTable(info, (keyspace) => summary.keyspaces.includes(keyspace));
     });
     if (hidden.length === 0) return false;
-    const removed = hidden.map(({ info }) => info.number);
+    const removed = hidden.slice(0, DROPPED_TABLES_MAX).map(({ info }) => info.number);
     await tables.install({ added: [], removed }, onCompacted);
     host.log.info('dropped', { tables: removed.length });
     return true;
@@ -170,10 +173,12 @@ export class Compactor {
     const { isSpaceLow, options, reclaimer, retention, tables } = this.#dependencies;
     // Intact tables and suspects must come from the same table set. A removal is omitted where no
     // suspect overlaps it, so no suspect may be missing from the list.
-    const sound = tables.set.sound.map(({ info }) => info);
-    const suspects = tables.set.suspects.map(({ info }) => info);
-    const plan = planCompaction({ sound, suspects, drops: tables.drops.settled }, options);
-    const relocation = planRelocation(sound, suspects, tables.values.readable);
+    const { infos } = tables.set;
+    const { sound, suspects } = infos;
+    const plan = planCompaction({ ...infos, drops: tables.drops.settled }, options);
+    const files = tables.values.readable;
+    const mayRelocate = tables.isDamaged || hasMuchGarbage(sound, files);
+    const relocation = mayRelocate ? planRelocation(sound, suspects, files) : undefined;
     const usual = [...stepsOf(reclaimer.planBefore(plan), undefined), ...stepsOf(plan, relocation)];
     const release = planRelease({ sound, suspects }, retention(), options.lastLevel);
     const reclaim = stepsOf(reclaimer.plan() ?? release, undefined);
@@ -189,9 +194,7 @@ export class Compactor {
     const usual = steps.find((each) => this.#hasRoomFor(each));
     if (!isSpaceLow() && (usual !== undefined || steps.length === 0)) return usual;
     if (usual?.plan.kind === 'reclaim') return usual;
-    const sound = tables.set.sound.map(({ info }) => info);
-    const suspects = tables.set.suspects.map(({ info }) => info);
-    const plan = planFreeing({ sound, suspects }, options, bytesMax());
+    const plan = planFreeing(tables.set.infos, options, bytesMax());
     return plan === undefined ? usual : { plan, filesToEvacuate: new Set() };
   }
 

@@ -15,9 +15,9 @@ import { hashOfTableKey } from '../sstable/filter.ts';
 import type { Table } from '../sstable/table-reader.ts';
 import { decodeSample } from '../sstable/table-sample.ts';
 import { engineKeyOf, StoredSpan, type TableInfo } from '../table-entry.ts';
-import type { LiveTable } from '../tables/table-set.ts';
+import type { LiveTable, TableSet } from '../tables/table-set.ts';
 import type { TableStore } from '../tables/table-store.ts';
-import { type DeadBytes, findNewerOverlapping } from './reclaim-plan.ts';
+import type { DeadBytes } from './reclaim-plan.ts';
 
 interface Estimate extends DeadBytes {
   readonly unflushed: number;
@@ -42,6 +42,8 @@ export class DeadBytesEstimator {
    * rewritten endlessly.
    */
   readonly #maskedUpTo = new Map<number, number>();
+  /** The table set for which deleted tables were last removed from the maps. */
+  #prunedFor: TableSet | undefined;
 
   constructor(tables: TableStore, memtables: MemtableStack) {
     this.#tables = tables;
@@ -73,11 +75,17 @@ export class DeadBytesEstimator {
 
   /** Forgets deleted tables. Returns the numbers of the tables that need a new estimate. */
   outdated(horizonMs: number): number[] {
-    const numbers = new Set(this.#tables.set.sound.map(({ info }) => info.number));
-    for (const known of [this.#estimates, this.#maskedUpTo]) {
-      for (const number of known.keys()) if (!numbers.has(number)) known.delete(number);
+    const { set } = this.#tables;
+    if (set !== this.#prunedFor) {
+      for (const known of [this.#estimates, this.#maskedUpTo]) {
+        for (const number of known.keys()) {
+          if (set.find(number)?.isSuspect !== false) known.delete(number);
+        }
+      }
+      this.#prunedFor = set;
     }
-    return [...numbers].filter((number) => {
+    const numbers = set.infos.sound.map(({ number }) => number);
+    return numbers.filter((number) => {
       const estimate = this.#estimates.get(number);
       if (estimate === undefined) return true;
       if (estimate === 'unsampled') return false;
@@ -91,14 +99,16 @@ export class DeadBytesEstimator {
 
   /** Updates the estimates of the given tables, skipping tables that have been deleted. */
   update(numbers: readonly number[], horizonMs: number): void {
-    const sound = new Map(this.#tables.set.sound.map((table) => [table.info, table]));
-    const infos = [...sound.keys()];
-    for (const [info, table] of sound) {
-      if (!numbers.includes(info.number)) continue;
+    const { set } = this.#tables;
+    for (const number of numbers) {
+      const table = set.find(number);
+      if (table === undefined || table.isSuspect) continue;
+      const { info } = table;
       const maskedUpTo = this.#maskedUpTo.get(info.number) ?? 0;
-      const newer = findNewerOverlapping(info, infos)
+      const newer = set.infos.levels
+        .newerOverlapping(info)
         .filter(({ sequenceMax }) => sequenceMax > maskedUpTo)
-        .map((each) => sound.get(each) as LiveTable);
+        .map((each) => set.tableOf(each));
       const { sample } = table.content as Table;
       this.#estimates.set(
         info.number,

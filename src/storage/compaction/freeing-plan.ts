@@ -23,8 +23,16 @@ import {
   type Step,
   TableStacks,
   type TablesToPlan,
+  tablesOf,
 } from './compaction-plan.ts';
-import { intersects, type Region, regionOf, spanOf, splitIntoRegions } from './key-region.ts';
+import {
+  distinctRegionsOf,
+  indexesOverlapping,
+  type Region,
+  spanOf,
+  spansWithin,
+  splitIntoRegions,
+} from './key-region.ts';
 
 /**
  * Maximum ratio of last-level entries to entries above them at which a merge is due. At this ratio,
@@ -44,14 +52,14 @@ const TABLES_PER_GRID_REGION = 2;
  * enabling later steps. Returns undefined if there is no such step.
  */
 export function planFreeing(
-  { sound, suspects }: Pick<TablesToPlan, 'sound' | 'suspects'>,
+  tables: Omit<TablesToPlan, 'drops'>,
   options: PlanOptions,
   roomBytes: number,
 ): CompactionPlan | undefined {
-  const stacks = new TableStacks(sound, suspects, options.lastLevel);
+  const stacks = new TableStacks(tables, options.lastLevel);
   const merge = mergeStep(stacks, roomBytes);
   if (merge !== undefined) return planOutputs(merge, stacks, options);
-  const grid = splitIntoRegions(sound, TABLES_PER_GRID_REGION * options.tableBytesTarget);
+  const grid = splitIntoRegions(stacks.all, TABLES_PER_GRID_REGION * options.tableBytesTarget);
   for (const step of [flushedStep(stacks, roomBytes), splitStep(stacks, roomBytes, grid)]) {
     if (step === undefined) continue;
     const plan = planOutputs(step, stacks, options, overlappedRegions(grid, step.inputs));
@@ -64,9 +72,12 @@ export function planFreeing(
 function mergeStep(stacks: TableStacks, roomBytes: number): Step | undefined {
   let best: { readonly inputs: readonly TableInfo[]; readonly share: number } | undefined;
   // A last-level table may cover a larger region than the tables above it.
-  for (const region of [...stacks.upperRegions, ...stacks.last.map(regionOf)]) {
-    const column = stacks.columnOf(region);
-    const above = column.flat();
+  const lastColumns = distinctRegionsOf(stacks.last).map((region) => {
+    return { region, column: stacks.columnOf(region) };
+  });
+  for (const { region, column } of [...stacks.upperColumns, ...lastColumns]) {
+    if (column.length === 0) continue;
+    const above = tablesOf(column);
     const below = stacks.lastIn(region);
     const isDue = column.length >= RUNS_MAX || mayFree(above, below);
     if (!isDue) continue;
@@ -99,17 +110,17 @@ function splitStep(
   grid: readonly Region[],
 ): Step | undefined {
   const coarse = above.find((table) => {
-    return (
-      table.level > 0 && table.bytes <= roomBytes && overlappedRegions(grid, [table]).length > 1
-    );
+    if (table.level === 0 || table.bytes > roomBytes) return false;
+    const { first, end } = indexesOverlapping(grid, spanOf(table));
+    return end - first > 1;
   });
   return coarse && { kind: 'tier', inputs: [coarse], urgency: 1 };
 }
 
 /** Returns the grid regions that any of the tables overlaps. */
 function overlappedRegions(grid: readonly Region[], tables: readonly TableInfo[]): Region[] {
-  const spans = tables.map(spanOf);
-  return grid.filter((region) => spans.some((span) => intersects(span, region)));
+  const spans = spansWithin(tables, grid);
+  return grid.filter((_, index) => spans[index]!.from < spans[index]!.to);
 }
 
 function mayFree(above: readonly TableInfo[], below: readonly TableInfo[]): boolean {

@@ -32,7 +32,7 @@ export type Region = Span;
 const EVERYWHERE: Region = { from: 0, to: 2 ** SLOT_INDEX_BITS };
 
 export function slotIndexOf(key: TableKey): number {
-  return (((key[0] as number) << SLOT_BITS) | key.readUInt16BE(1)) >>> 0;
+  return ((key[0] as number) << SLOT_BITS) | ((key[1] as number) << 8) | (key[2] as number);
 }
 
 /** Returns the smallest table key in the slot with this global index. */
@@ -61,18 +61,60 @@ export function intersects(one: Span, other: Span): boolean {
 
 /** Returns the estimated size of the part of the table that lies in the span. */
 export function bytesWithin(table: TableInfo, { from, to }: Span): number {
-  const own = spanOf(table);
-  const both = intersection(own, { from, to });
-  const shared = both.to - both.from;
-  return shared <= 0 ? 0 : (table.bytes * shared) / (own.to - own.from);
+  const ownFrom = slotIndexOf(table.firstKey);
+  const ownTo = slotIndexOf(table.lastKey) + 1;
+  const shared = Math.min(ownTo, to) - Math.max(ownFrom, from);
+  return shared <= 0 ? 0 : (table.bytes * shared) / (ownTo - ownFrom);
 }
 
-/** Returns the smallest span that contains the parts of these tables within the region. */
-export function spanWithin(tables: readonly TableInfo[], region: Region): Span {
-  const spans = tables.map(spanOf).filter((span) => intersects(span, region));
-  const from = Math.min(...spans.map((span) => span.from));
-  const to = Math.max(...spans.map((span) => span.to));
-  return { from: Math.max(from, region.from), to: Math.min(to, region.to) };
+/**
+ * Returns, for each region, the smallest span that contains the parts of the tables within it. The
+ * regions are disjoint and in ascending order.
+ */
+export function spansWithin(tables: readonly TableInfo[], regions: readonly Region[]): Span[] {
+  const spans = regions.map(({ from, to }) => ({ from: to, to: from }));
+  for (const table of tables) {
+    const own = spanOf(table);
+    const { first, end } = indexesOverlapping(regions, own);
+    for (let at = first; at < end; at++) {
+      const part = intersection(own, regions[at] as Region);
+      const span = spans[at] as (typeof spans)[number];
+      span.from = Math.min(span.from, part.from);
+      span.to = Math.max(span.to, part.to);
+    }
+  }
+  return spans;
+}
+
+/** Finds the regions that overlap the span. They are disjoint and in ascending order. */
+export function indexesOverlapping(
+  regions: readonly Region[],
+  { from, to }: Span,
+): { readonly first: number; readonly end: number } {
+  const firstWhere = (isReached: (region: Region) => boolean) => {
+    let low = 0;
+    for (let high = regions.length; low < high; ) {
+      const middle = (low + high) >>> 1;
+      if (isReached(regions[middle] as Region)) high = middle;
+      else low = middle + 1;
+    }
+    return low;
+  };
+  return {
+    first: firstWhere((each) => each.to > from),
+    end: firstWhere((each) => each.from >= to),
+  };
+}
+
+/** Returns the regions of the tables, each once. */
+export function distinctRegionsOf(tables: readonly TableInfo[]): Region[] {
+  // Regions are nested or disjoint, so no two of them have the same middle.
+  const byMiddle = new Map<number, Region>();
+  for (const table of tables) {
+    const region = regionOf(table);
+    byMiddle.set(region.from + region.to, region);
+  }
+  return [...byMiddle.values()];
 }
 
 export function spanOf({ firstKey, lastKey }: Pick<TableInfo, 'firstKey' | 'lastKey'>): Span {
@@ -110,11 +152,31 @@ export function splitIntoRegions(
   // A region of up to 1.5 times the target size is not split, because its halves would be further
   // from the target.
   const bytesMax = 1.5 * bytesTarget;
-  const splitRegion = (region: Region): Region[] => {
-    const bytes = tables.reduce((sum, table) => sum + bytesWithin(table, region), 0);
-    if (bytes === 0) return [];
-    if (bytes <= bytesMax || region.to - region.from === 1) return [region];
-    return halvesOf(region).flatMap(splitRegion);
+  const regions: Region[] = [];
+  // Each half looks only at the tables that reach its parent, so a table is visited once for each
+  // region that it overlaps.
+  const splitRegion = (region: Region, candidates: readonly Extent[]): void => {
+    const reaching: Extent[] = [];
+    let bytes = 0;
+    for (const extent of candidates) {
+      const shared = Math.min(extent.to, region.to) - Math.max(extent.from, region.from);
+      if (shared <= 0) continue;
+      bytes += (extent.bytes * shared) / (extent.to - extent.from);
+      reaching.push(extent);
+    }
+    if (bytes === 0) return;
+    if (bytes <= bytesMax || region.to - region.from === 1) regions.push(region);
+    else for (const half of halvesOf(region)) splitRegion(half, reaching);
   };
-  return splitRegion(within);
+  splitRegion(within, tables.map(extentOf));
+  return regions;
+}
+
+interface Extent extends Span {
+  readonly bytes: number;
+}
+
+function extentOf(table: TableInfo): Extent {
+  const { from, to } = spanOf(table);
+  return { from, to, bytes: table.bytes };
 }

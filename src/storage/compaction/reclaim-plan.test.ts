@@ -1,8 +1,9 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { TableInfo } from '../table-entry.ts';
+import { TableLevels } from '../tables/table-levels.ts';
 import { keyAt } from './key-region.ts';
-import { type DeadBytes, findNewerOverlapping, planReclaim } from './reclaim-plan.ts';
+import { type DeadBytes, planReclaim } from './reclaim-plan.ts';
 
 const OPTIONS = { tableBytesTarget: 6_400 };
 
@@ -45,7 +46,7 @@ test('the masks of a table are the newer tables that overlap it', () => {
   const beside = tableOf(3, 19, { firstKey: keyAt(100), lastKey: keyAt(199) });
   const sound = [tableOf(1, 20), tableOf(2, 19), beside, tableOf(4, 0), tableOf(5, 0)];
   const masks = sound.map((table) =>
-    findNewerOverlapping(table, sound).map(({ number }) => number),
+    new TableLevels(sound).newerOverlapping(table).map(({ number }) => number),
   );
-  deepEqual(masks, [[2, 4, 5], [4, 5], [], [5], []]);
+  deepEqual(masks, [[4, 5, 2], [4, 5], [], [5], []]);
 });

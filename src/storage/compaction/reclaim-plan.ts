@@ -14,6 +14,7 @@
 // a table is rewritten once, when no other step is due.
 
 import type { TableInfo } from '../table-entry.ts';
+import { TableLevels } from '../tables/table-levels.ts';
 import {
   bytesWithValuesOf,
   type CompactionPlan,
@@ -31,6 +32,8 @@ export interface DeadBytes {
 
 export interface TablesToReclaim {
   readonly sound: readonly TableInfo[];
+  /** The index of `sound`, if the caller has one. */
+  readonly levels?: TableLevels;
   /**
    * Maps a table number to the table's dead bytes. Tables missing from the map have not been
    * examined yet.
@@ -65,20 +68,21 @@ const ERROR_SHARE = 1 / 8;
 
 /** Returns the step that frees the most bytes for its cost, or undefined if no step is due. */
 export function planReclaim(
-  { sound, dead, isIdle }: TablesToReclaim,
+  { sound, levels = new TableLevels(sound), dead, isIdle }: TablesToReclaim,
   { tableBytesTarget }: Pick<PlanOptions, 'tableBytesTarget'>,
 ): CompactionPlan | undefined {
   const costMax = isIdle ? IDLE_COST_MAX : COST_MAX;
   const freedMin = Math.max(1, FREED_SHARE_MIN * tableBytesTarget);
   let best: CompactionPlan | undefined;
   const consider = (table: TableInfo, freed: number, masksOf: () => readonly TableInfo[]) => {
+    if (freed < freedMin) return;
     const written = Math.min(table.bytes, Math.max(1, bytesWithValuesOf([table]) - freed));
     const urgencyAt = (cost: number) => (costMax * freed) / cost;
-    // Checks the cheap conditions first, because finding the masks takes time proportional to the
-    // number of tables.
-    if (freed < freedMin || urgencyAt(written) < (best?.urgency ?? 1)) return;
+    // Finding the masks takes a search in every level, so the step must be the best without them.
+    if (urgencyAt(written) < (best?.urgency ?? 1)) return;
     const masks = masksOf();
-    const read = masks.reduce((sum, mask) => sum + bytesWithin(mask, spanOf(table)), 0);
+    const span = spanOf(table);
+    const read = masks.reduce((sum, mask) => sum + bytesWithin(mask, span), 0);
     const urgency = urgencyAt(written + READ_COST * read);
     if (urgency < (best?.urgency ?? 1)) return;
     const neededBytes = Math.min(table.bytes, written + ERROR_SHARE * table.bytes);
@@ -89,19 +93,10 @@ export function planReclaim(
     if (bytes === undefined || bytes === 'unsampled') continue;
     const { expired, obsolete } = bytes;
     consider(table, expired, () => []);
-    if (obsolete > 0) consider(table, expired + obsolete, () => findNewerOverlapping(table, sound));
+    if (obsolete > 0) consider(table, expired + obsolete, () => levels.newerOverlapping(table));
   }
   if (best !== undefined) return best;
   const unsampled = sound.find(({ number }) => dead.get(number) === 'unsampled');
   if (unsampled === undefined) return undefined;
-  return { ...planRewrite('reclaim', unsampled), masks: findNewerOverlapping(unsampled, sound) };
-}
-
-/** Returns the intact tables that overlap `table` and have the newer entry for every shared key. */
-export function findNewerOverlapping(table: TableInfo, sound: readonly TableInfo[]): TableInfo[] {
-  return sound.filter(({ level, sequenceMax, firstKey, lastKey }) => {
-    const isNewer =
-      table.level === 0 ? level === 0 && sequenceMax > table.sequenceMax : level < table.level;
-    return isNewer && firstKey.compare(table.lastKey) <= 0 && lastKey.compare(table.firstKey) >= 0;
-  });
+  return { ...planRewrite('reclaim', unsampled), masks: levels.newerOverlapping(unsampled) };
 }

@@ -93,8 +93,11 @@ export class Reclaimer {
   /** Returns the step that is due according to the latest estimates. */
   plan(): CompactionPlan | undefined {
     const { options, tables } = this.#dependencies;
-    const sound = tables.set.sound.map(({ info }) => info);
-    return planReclaim({ sound, dead: this.estimator.estimates, isIdle: this.#isIdle }, options);
+    const { sound, levels } = tables.set.infos;
+    return planReclaim(
+      { sound, levels, dead: this.estimator.estimates, isIdle: this.#isIdle },
+      options,
+    );
   }
 
   /**

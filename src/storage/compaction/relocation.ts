@@ -18,10 +18,10 @@
 // u'), about half a byte, is moved per byte written. For u = 0.5 the cost is a quarter of a byte,
 // but the files use more space.
 
-import type { TableInfo, ValueUse } from '../table-entry.ts';
+import type { TableInfo } from '../table-entry.ts';
 import type { ValueMoves } from '../values/value-mover.ts';
-import { bytesOfUses, liveBytesByFile } from '../values/value-pointer.ts';
-import { bytesOf, type CompactionPlan, planRewrite } from './compaction-plan.ts';
+import { liveBytesByFile } from '../values/value-pointer.ts';
+import { bytesOf, type CompactionPlan, planRewrite, valueBytesOf } from './compaction-plan.ts';
 
 /** A value file that tables refer to. */
 export interface ValueFileInfo {
@@ -58,6 +58,18 @@ const GARBAGE_SHARE_MAX = 0.4;
 const ROOM_SHARE = 1 / 8;
 
 /**
+ * Whether relocation may be due in a store without corruption. Unlike planRelocation(), this does
+ * not look at each reference of a table to a value file.
+ */
+export function hasMuchGarbage(
+  tables: readonly TableInfo[],
+  files: readonly ValueFileInfo[],
+): boolean {
+  const bytes = files.reduce((sum, file) => sum + file.bytes, 0);
+  return bytes - valueBytesOf(tables) > GARBAGE_SHARE_MAX * bytes;
+}
+
+/**
  * Plans a relocation of large values. Returns undefined if relocation is not due. `files` are the
  * readable value files. Files that a suspect table refers to are kept, because suspect tables are
  * never rewritten.
@@ -67,8 +79,8 @@ export function planRelocation(
   suspects: readonly TableInfo[],
   files: readonly ValueFileInfo[],
 ): Relocation | undefined {
-  const held = liveBytesByFile(usesOf(suspects));
-  const live = liveBytesByFile(usesOf(sound));
+  const held = liveBytesIn(suspects);
+  const live = liveBytesIn(sound);
   const candidates = files
     .filter(({ number }) => live.has(number) && !held.has(number))
     .map((file) => ({ ...file, liveBytes: live.get(file.number) as number }));
@@ -77,7 +89,7 @@ export function planRelocation(
   if (garbageBytes <= GARBAGE_SHARE_MAX * (liveBytes + garbageBytes)) return undefined;
   const filesToEvacuate = smallestLiveShare(candidates, ROOM_SHARE * (liveBytes + bytesOf(sound)));
   const numbers = new Set(filesToEvacuate.map(({ number }) => number));
-  const users = sound.filter((table) => bytesToMove([table], numbers) > 0);
+  const users = sound.filter(({ values }) => values.some(({ file }) => numbers.has(file)));
   const isWorthIt =
     garbageBytesOf(filesToEvacuate) >= liveBytesOf(filesToEvacuate) + bytesOf(users);
   const urgency = garbageBytes / liveBytes / (GARBAGE_SHARE_MAX / (1 - GARBAGE_SHARE_MAX));
@@ -112,7 +124,11 @@ export function movesOf(
 
 /** Returns the total size of the values in `files` that the tables refer to. */
 export function bytesToMove(tables: readonly TableInfo[], files: ReadonlySet<number>): number {
-  return bytesOfUses(usesOf(tables).filter(({ file }) => files.has(file)));
+  let sum = 0;
+  for (const { values } of tables) {
+    for (const { file, bytes } of values) if (files.has(file)) sum += bytes;
+  }
+  return sum;
 }
 
 /**
@@ -141,13 +157,17 @@ function planOf(
   files: ReadonlySet<number>,
   urgency: number,
 ): CompactionPlan {
-  const gain = (table: TableInfo) => bytesToMove([table], files) / table.bytes;
-  const table = users.reduce((best, each) => (gain(each) > gain(best) ? each : best));
+  const { table } = users
+    .map((each) => ({ table: each, gain: bytesToMove([each], files) / each.bytes }))
+    .reduce((best, each) => (each.gain > best.gain ? each : best));
   return { ...planRewrite('relocation', table), urgency };
 }
 
-function usesOf(tables: readonly TableInfo[]): ValueUse[] {
-  return tables.flatMap(({ values }) => values);
+/** Maps each value file to the size of its values that the tables refer to. */
+function liveBytesIn(tables: readonly TableInfo[]): Map<number, number> {
+  const live = new Map<number, number>();
+  for (const { values } of tables) liveBytesByFile(values, live);
+  return live;
 }
 
 function liveBytesOf(files: readonly Candidate[]): number {

@@ -17,6 +17,7 @@ import type { StoredSpan } from '../engine.ts';
 import type { Table } from '../sstable/table-reader.ts';
 import type { EntryKind, TableEntry, TableInfo, TableKey } from '../table-entry.ts';
 import type { ValueFiles } from '../values/value-files.ts';
+import { sortsAtOrBefore, TableLevels } from './table-levels.ts';
 
 type FoundEntry = TableEntry | undefined;
 
@@ -76,6 +77,13 @@ export class LiveTable {
   }
 }
 
+export interface TableInfos {
+  readonly sound: readonly TableInfo[];
+  readonly suspects: readonly TableInfo[];
+  /** The index of `sound`. */
+  readonly levels: TableLevels;
+}
+
 export class TableSet {
   /** All tables, both intact and suspect. */
   readonly all: readonly LiveTable[];
@@ -88,10 +96,16 @@ export class TableSet {
   readonly suspects: readonly LiveTable[];
   /** Size of all tables. */
   readonly bytes: number;
+  /** What the planners of compactions need to know of the tables. */
+  readonly infos: TableInfos;
+  readonly #byNumber = new Map<number, LiveTable>();
   #pins = 1;
 
-  /** The creator of the set holds the first pin. */
-  constructor(tables: readonly LiveTable[], values: ValueFiles) {
+  /**
+   * The creator of the set holds the first pin. The tables that it shares with `previous` need not
+   * be sorted again.
+   */
+  constructor(tables: readonly LiveTable[], values: ValueFiles, previous?: TableSet) {
     this.all = tables;
     this.values = values;
     this.sound = tables.filter(({ isSuspect }) => !isSuspect);
@@ -99,12 +113,26 @@ export class TableSet {
     this.level0 = this.sound
       .filter(({ info }) => info.level === 0)
       .sort((a, b) => b.info.sequenceMax - a.info.sequenceMax);
-    const deeper = this.sound.filter(({ info }) => info.level > 0);
-    this.levels = [...Map.groupBy(deeper, ({ info }) => info.level)]
-      .sort(([one], [other]) => one - other)
-      .map(([, level]) => level.sort((a, b) => Buffer.compare(a.info.firstKey, b.info.firstKey)));
+    for (const table of tables) this.#byNumber.set(table.info.number, table);
+    const levels = new TableLevels(this.#soundInOrderOf(previous).map(({ info }) => info));
+    this.levels = levels.levels.map((level) => level.tables.map((info) => this.tableOf(info)));
+    this.infos = {
+      sound: this.sound.map(({ info }) => info),
+      suspects: this.suspects.map(({ info }) => info),
+      levels,
+    };
     this.bytes = tables.reduce((sum, { info }) => sum + info.bytes, 0);
     for (const table of tables) table.enterSet();
+  }
+
+  /** Returns the table with this number, unless the set lacks it. */
+  find(number: number): LiveTable | undefined {
+    return this.#byNumber.get(number);
+  }
+
+  /** Returns the table for an element of `infos`. */
+  tableOf({ number }: TableInfo): LiveTable {
+    return this.#byNumber.get(number) as LiveTable;
   }
 
   pin(): void {
@@ -162,6 +190,18 @@ export class TableSet {
       if (isAbsent !== true) return isAbsent === 'loading';
     }
     return false;
+  }
+
+  /** Returns the intact tables: first those of `previous`, in the order of its levels. */
+  #soundInOrderOf(previous: TableSet | undefined): readonly LiveTable[] {
+    if (previous === undefined) return this.sound;
+    const kept = previous.levels.map((level) => {
+      return level.filter(({ info, isSuspect }) => !isSuspect && this.#byNumber.has(info.number));
+    });
+    const others = this.sound.filter(({ info }) => {
+      return info.level === 0 || !previous.#byNumber.has(info.number);
+    });
+    return ([] as LiveTable[]).concat(...kept, others);
   }
 
   /**
@@ -227,18 +267,6 @@ function lastTableFrom(level: readonly LiveTable[], key: TableKey): LiveTable | 
     else high = middle;
   }
   return level[low - 1];
-}
-
-/**
- * Returns whether `one` sorts at or before `other`. Keys usually differ in their slot bytes, so
- * this loop is much faster than a call to Buffer.compare().
- */
-function sortsAtOrBefore(one: TableKey, other: TableKey): boolean {
-  const common = Math.min(one.length, other.length);
-  for (let at = 0; at < common; at++) {
-    if (one[at] !== other[at]) return (one[at] as number) < (other[at] as number);
-  }
-  return one.length <= other.length;
 }
 
 function newer(one: FoundEntry, other: FoundEntry): FoundEntry {
