@@ -175,6 +175,7 @@ export class TableStore {
   }
 
   get damaged(): CorruptRange[] {
+    if (!this.isDamaged) return [];
     const tables = this.#set.suspects.map(({ content, info }) => {
       const extent = content instanceof Error ? 'whole' : 'part';
       return corruptRange({ file: tableName(info.number), extent }, info);
@@ -190,6 +191,7 @@ export class TableStore {
    * dropped since.
    */
   damagedSlots(keyspace: KeyspaceNumber): Set<Slot> {
+    if (!this.isDamaged) return new Set();
     const tables = this.#set.all.filter(({ info, isSuspect }) => {
       return isSuspect || this.values.damagedOf(info.values).length > 0;
     });
@@ -214,7 +216,7 @@ export class TableStore {
     for (const table of kept) {
       if (change.suspects?.includes(table.info.number)) table.isSuspect = true;
     }
-    const set = new TableSet([...kept, ...added], this.values);
+    const set = new TableSet([...kept, ...added], this.values, before);
     const manifest = this.#manifestOf(set, change);
     try {
       await writeManifest(this.#host.disk, manifest);
