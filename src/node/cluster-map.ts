@@ -28,6 +28,7 @@ import { findChoice } from '../topology/partitions.ts';
 import type { PlacedTopology } from '../topology/placed-topology.ts';
 import { type Addresses, type ClusterMember, isPresent, numberOf } from '../topology/topology.ts';
 import { ClusterTime } from './cluster-time.ts';
+import { rejectsWrites } from './conditions/reported-conditions.ts';
 import { KeyspaceFingerprints } from './keyspace-fingerprints.ts';
 
 export interface ClusterMapOptions {
@@ -146,7 +147,7 @@ export class ClusterMap implements ClusterView {
    */
   recordAddresses(member: MemberIndex, to: Partial<Addresses>): void {
     const known = this.topology.members[member];
-    if (known === undefined || (member !== this.self && this.isAlive(member))) return;
+    if (known === undefined || (member !== this.self && this.isRunning(member))) return;
     this.#addressChanges.set(member, { from: known.peerAddress, to });
     this.#rebuildIndexes();
   }
@@ -319,8 +320,19 @@ export class ClusterMap implements ClusterView {
     return epoch < (this.members[member]?.awayIn ?? 0);
   }
 
+  /** Whether requests may go to the member: it is running, and its link is not stalled. */
   isAlive(member: MemberIndex): boolean {
+    return this.isRunning(member) && !this.gossip.detector.isStalled(member);
+  }
+
+  /** Whether gossip shows that the member is running. Its heartbeat is then current. */
+  isRunning(member: MemberIndex): boolean {
     return member === this.self || (this.gossip.detector.isAlive(member) && !this.isLost(member));
+  }
+
+  /** Whether the member is running, but its link with this node loses large frames. */
+  isStalled(member: MemberIndex): boolean {
+    return this.gossip.detector.isStalled(member) && this.isRunning(member);
   }
 
   isUnknown(member: MemberIndex): boolean {
@@ -369,7 +381,7 @@ export class ClusterMap implements ClusterView {
   }
 
   isDiskFull(member: MemberIndex): boolean {
-    return this.gossip.heartbeat(member).load.isDiskFull;
+    return rejectsWrites(this.gossip.heartbeat(member).load);
   }
 
   isRebuilding(member: MemberIndex): boolean {
