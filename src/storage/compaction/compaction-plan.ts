@@ -364,7 +364,7 @@ export class TableStacks {
 
   /** The corrupt tables in `suspects` are not part of any level. */
   constructor(tables: Omit<TablesToPlan, 'drops'>, lastLevel: number) {
-    const { sound, suspects, levels = new TableLevels(sound) } = tables;
+    const { sound, suspects, levels = TableLevels.of(sound) } = tables;
     this.all = sound;
     this.#suspectSpans = suspects.map(spanOf);
     this.flushed = levels.flushed;

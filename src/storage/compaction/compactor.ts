@@ -71,6 +71,11 @@ export interface CompactorOptions extends PlanOptions {
 const SPACE_RETRY_MS = 1_000;
 /** Number of dropped tables that one step deletes, because it closes all of them in one tick. */
 const DROPPED_TABLES_MAX = 256;
+/**
+ * Installing a step, finding dropped tables and planning each look at every table. With more tables
+ * than this, they run in separate ticks.
+ */
+const TABLES_WITHOUT_PAUSE_MAX = 1_000;
 
 interface FinishedCompaction {
   readonly plan: CompactionPlan;
@@ -131,7 +136,9 @@ export class Compactor {
 
   async #compactOnce(): Promise<boolean> {
     if (this.#finished === undefined) {
+      if (this.#hasManyTables) await this.#yieldToRequests();
       if (await this.#removeDropped()) return true;
+      if (this.#hasManyTables) await this.#yieldToRequests();
       const steps = this.#dueSteps();
       const step = this.#stepWithRoom(steps);
       if (step === undefined && steps.length === 0 && !this.#dependencies.isSpaceLow())
@@ -145,6 +152,15 @@ export class Compactor {
     }
     if (this.#finished !== undefined) await this.#install(this.#finished);
     return true;
+  }
+
+  get #hasManyTables(): boolean {
+    return this.#dependencies.tables.set.all.length > TABLES_WITHOUT_PAUSE_MAX;
+  }
+
+  async #yieldToRequests(): Promise<void> {
+    await this.loop.sleep(1);
+    this.loop.throwIfStopped();
   }
 
   /**

@@ -46,6 +46,11 @@ const ENTRIES_BELOW_MAX = 32;
 const RUNS_MAX = 4;
 /** Size of a grid region, as a multiple of the target table size. */
 const TABLES_PER_GRID_REGION = 2;
+/**
+ * Maximum number of outputs of a step. The grid of a terabyte has 8,000 regions, and installing so
+ * many tables at once would delay requests. Later steps split the outputs further.
+ */
+const OUTPUTS_MAX = 128;
 
 /**
  * Plans the next step that needs at most `roomBytes` and frees space, either directly or by
@@ -62,7 +67,7 @@ export function planFreeing(
   const grid = splitIntoRegions(stacks.all, TABLES_PER_GRID_REGION * options.tableBytesTarget);
   for (const step of [flushedStep(stacks, roomBytes), splitStep(stacks, roomBytes, grid)]) {
     if (step === undefined) continue;
-    const plan = planOutputs(step, stacks, options, overlappedRegions(grid, step.inputs));
+    const plan = planOutputs(step, stacks, options, coarsen(overlappedRegions(grid, step.inputs)));
     // An output at level 0 means that no level is free, so other tables must be merged first.
     if (plan.outputs.every(({ level }) => level > 0)) return plan;
   }
@@ -121,6 +126,19 @@ function splitStep(
 function overlappedRegions(grid: readonly Region[], tables: readonly TableInfo[]): Region[] {
   const spans = spansWithin(tables, grid);
   return grid.filter((_, index) => spans[index]!.from < spans[index]!.to);
+}
+
+/** Replaces the narrowest regions with the regions around them, until few enough are left. */
+function coarsen(regions: readonly Region[]): readonly Region[] {
+  let left = regions;
+  for (let width = 2; left.length > OUTPUTS_MAX; width *= 2) {
+    const widened = left.map((region) => {
+      const from = region.from - (region.from % width);
+      return region.to - region.from < width ? { from, to: from + width } : region;
+    });
+    left = widened.filter(({ from }, index) => from !== widened[index - 1]?.from);
+  }
+  return left;
 }
 
 function mayFree(above: readonly TableInfo[], below: readonly TableInfo[]): boolean {

@@ -46,7 +46,9 @@ test('the masks of a table are the newer tables that overlap it', () => {
   const beside = tableOf(3, 19, { firstKey: keyAt(100), lastKey: keyAt(199) });
   const sound = [tableOf(1, 20), tableOf(2, 19), beside, tableOf(4, 0), tableOf(5, 0)];
   const masks = sound.map((table) =>
-    new TableLevels(sound).newerOverlapping(table).map(({ number }) => number),
+    TableLevels.of(sound)
+      .newerOverlapping(table)
+      .map(({ number }) => number),
   );
   deepEqual(masks, [[4, 5, 2], [4, 5], [], [5], []]);
 });

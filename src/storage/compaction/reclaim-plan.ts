@@ -68,7 +68,7 @@ const ERROR_SHARE = 1 / 8;
 
 /** Returns the step that frees the most bytes for its cost, or undefined if no step is due. */
 export function planReclaim(
-  { sound, levels = new TableLevels(sound), dead, isIdle }: TablesToReclaim,
+  { sound, levels = TableLevels.of(sound), dead, isIdle }: TablesToReclaim,
   { tableBytesTarget }: Pick<PlanOptions, 'tableBytesTarget'>,
 ): CompactionPlan | undefined {
   const costMax = isIdle ? IDLE_COST_MAX : COST_MAX;

@@ -10,14 +10,31 @@ export class TableLevels {
   /** The non-empty levels from 1 on, in ascending order. */
   readonly levels: readonly Level[];
 
-  /** Takes linear time if most tables of each level are in key order already. */
-  constructor(tables: readonly TableInfo[]) {
-    const byLevel = Map.groupBy(tables, ({ level }) => level);
-    this.flushed = byLevel.get(0) ?? [];
-    this.levels = [...byLevel]
-      .filter(([level]) => level > 0)
-      .sort(([one], [other]) => one - other)
-      .map(([level, each]) => new Level(level, each.sort(byFirstKey)));
+  static of(tables: readonly TableInfo[]): TableLevels {
+    return new TableLevels([], []).with(tables, []);
+  }
+
+  private constructor(flushed: readonly TableInfo[], levels: readonly Level[]) {
+    this.flushed = flushed;
+    this.levels = levels;
+  }
+
+  /** Returns the index after a change. It reads the keys only of the added tables. */
+  with(added: readonly TableInfo[], removed: readonly TableInfo[]): TableLevels {
+    const gone = new Set(removed);
+    const addedByLevel = Map.groupBy(added, ({ level }) => level);
+    const levels = new Map(this.levels.map((each) => [each.level, each]));
+    for (const level of new Set([...added, ...removed].map((table) => table.level))) {
+      if (level === 0) continue;
+      const before = levels.get(level) ?? new Level(level);
+      levels.set(level, before.with(addedByLevel.get(level) ?? [], gone));
+    }
+    return new TableLevels(
+      [...this.flushed.filter((table) => !gone.has(table)), ...(addedByLevel.get(0) ?? [])],
+      [...levels.values()]
+        .filter(({ tables }) => tables.length > 0)
+        .sort((one, other) => one.level - other.level),
+    );
   }
 
   /** Returns the tables that overlap `table` and have the newer entry for every shared key. */
@@ -36,21 +53,36 @@ export class TableLevels {
 
 export class Level {
   readonly level: number;
-  /** The tables do not overlap, and are in key order. */
-  readonly tables: readonly TableInfo[];
+  readonly #tables: TableInfo[] = [];
   /** The slot indexes of the first and the last key of each table. */
-  readonly #firstSlots: Int32Array;
-  readonly #lastSlots: Int32Array;
+  readonly #firstSlots: number[] = [];
+  readonly #lastSlots: number[] = [];
 
-  constructor(level: number, tables: readonly TableInfo[]) {
+  constructor(level: number) {
     this.level = level;
-    this.tables = tables;
-    this.#firstSlots = new Int32Array(tables.length);
-    this.#lastSlots = new Int32Array(tables.length);
-    tables.forEach(({ firstKey, lastKey }, index) => {
-      this.#firstSlots[index] = slotIndexOf(firstKey);
-      this.#lastSlots[index] = slotIndexOf(lastKey);
-    });
+  }
+
+  /** The tables do not overlap, and are in key order. */
+  get tables(): readonly TableInfo[] {
+    return this.#tables;
+  }
+
+  /** Returns a copy of the level after a change. */
+  with(added: readonly TableInfo[], removed: ReadonlySet<TableInfo>): Level {
+    const next = new Level(this.level);
+    let at = 0;
+    const keepUntil = (end: number) => {
+      for (; at < end; at++) {
+        const table = this.#tables[at] as TableInfo;
+        if (!removed.has(table)) next.#push(table, this.#firstSlots[at]!, this.#lastSlots[at]!);
+      }
+    };
+    for (const table of added.toSorted((one, other) => one.firstKey.compare(other.firstKey))) {
+      keepUntil(this.#countEndingBefore(table.firstKey));
+      next.#push(table, slotIndexOf(table.firstKey), slotIndexOf(table.lastKey));
+    }
+    keepUntil(this.#tables.length);
+    return next;
   }
 
   /** Returns the tables that have a slot in common with the span. */
@@ -65,30 +97,36 @@ export class Level {
 
   /** Appends the tables whose key range overlaps that of the given table to `found`. */
   collectOverlapping({ firstKey, lastKey }: TableInfo, found: TableInfo[]): void {
-    const { tables } = this;
-    const slotIndex = slotIndexOf(firstKey);
-    // A large slot may have many tables, so the search continues among them by key.
-    let low = countBelow(this.#lastSlots, slotIndex);
-    let high = this.#lastSlots[low] === slotIndex ? tables.length : low;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      const endsLater = (this.#lastSlots[middle] as number) > slotIndex;
-      if (endsLater || sortsAtOrBefore(firstKey, (tables[middle] as TableInfo).lastKey)) {
-        high = middle;
-      } else {
-        low = middle + 1;
-      }
-    }
-    for (let at = low; at < tables.length; at++) {
-      const table = tables[at] as TableInfo;
+    for (let at = this.#countEndingBefore(firstKey); at < this.#tables.length; at++) {
+      const table = this.#tables[at] as TableInfo;
       if (!sortsAtOrBefore(table.firstKey, lastKey)) return;
       found.push(table);
     }
   }
+
+  #countEndingBefore(key: TableKey): number {
+    const slotIndex = slotIndexOf(key);
+    // A large slot may have many tables, so the search continues among them by key.
+    let low = countBelow(this.#lastSlots, slotIndex);
+    let high =
+      this.#lastSlots[low] === slotIndex ? countBelow(this.#lastSlots, slotIndex + 1) : low;
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      if (sortsAtOrBefore(key, (this.#tables[middle] as TableInfo).lastKey)) high = middle;
+      else low = middle + 1;
+    }
+    return low;
+  }
+
+  #push(table: TableInfo, firstSlot: number, lastSlot: number): void {
+    this.#tables.push(table);
+    this.#firstSlots.push(firstSlot);
+    this.#lastSlots.push(lastSlot);
+  }
 }
 
 /** Returns how many of the ascending numbers are less than `limit`. */
-function countBelow(ascending: Int32Array, limit: number): number {
+function countBelow(ascending: readonly number[], limit: number): number {
   let low = 0;
   let high = ascending.length;
   while (low < high) {
@@ -97,10 +135,6 @@ function countBelow(ascending: Int32Array, limit: number): number {
     else high = middle;
   }
   return low;
-}
-
-function byFirstKey(one: TableInfo, other: TableInfo): number {
-  return sortsAtOrBefore(one.firstKey, other.firstKey) ? -1 : 1;
 }
 
 /**

@@ -114,13 +114,13 @@ export class TableSet {
       .filter(({ info }) => info.level === 0)
       .sort((a, b) => b.info.sequenceMax - a.info.sequenceMax);
     for (const table of tables) this.#byNumber.set(table.info.number, table);
-    const levels = new TableLevels(this.#soundInOrderOf(previous).map(({ info }) => info));
-    this.levels = levels.levels.map((level) => level.tables.map((info) => this.tableOf(info)));
-    this.infos = {
-      sound: this.sound.map(({ info }) => info),
-      suspects: this.suspects.map(({ info }) => info),
-      levels,
-    };
+    const sound = this.sound.map(({ info }) => info);
+    const levels = previous === undefined ? TableLevels.of(sound) : this.#levelsAfter(previous);
+    this.infos = { sound, suspects: this.suspects.map(({ info }) => info), levels };
+    this.levels = levels.levels.map((level) => {
+      const unchanged = previous?.levels[previous.infos.levels.levels.indexOf(level)];
+      return unchanged ?? level.tables.map((info) => this.tableOf(info));
+    });
     this.bytes = tables.reduce((sum, { info }) => sum + info.bytes, 0);
     for (const table of tables) table.enterSet();
   }
@@ -192,16 +192,15 @@ export class TableSet {
     return false;
   }
 
-  /** Returns the intact tables: first those of `previous`, in the order of its levels. */
-  #soundInOrderOf(previous: TableSet | undefined): readonly LiveTable[] {
-    if (previous === undefined) return this.sound;
-    const kept = previous.levels.map((level) => {
-      return level.filter(({ info, isSuspect }) => !isSuspect && this.#byNumber.has(info.number));
+  #levelsAfter(previous: TableSet): TableLevels {
+    const added = this.sound.filter(({ info }) => previous.find(info.number) === undefined);
+    const removed = previous.infos.sound.filter(({ number }) => {
+      return this.find(number)?.isSuspect !== false;
     });
-    const others = this.sound.filter(({ info }) => {
-      return info.level === 0 || !previous.#byNumber.has(info.number);
-    });
-    return ([] as LiveTable[]).concat(...kept, others);
+    return previous.infos.levels.with(
+      added.map(({ info }) => info),
+      removed,
+    );
   }
 
   /**
