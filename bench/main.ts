@@ -30,6 +30,7 @@ import { run as filters } from './filters.ts';
 import { run as follow } from './follow.ts';
 import { run as gossip } from './gossip.ts';
 import { run as idle } from './idle.ts';
+import { largeNode } from './large-node/large-node.ts';
 import { describeMachine } from './machine.ts';
 import { args } from './measured-program.ts';
 import { run as overload } from './overload.ts';
@@ -56,7 +57,17 @@ const STANDARD: Readonly<Record<string, Benchmark>> = Object.fromEntries(
   ]),
 );
 
-const ON_CLUSTER = [keyCount, applications, collections, aging, nodeDown, expiry, growth, soak];
+const ON_CLUSTER = [
+  keyCount,
+  applications,
+  collections,
+  aging,
+  nodeDown,
+  expiry,
+  growth,
+  largeNode,
+  soak,
+];
 
 const OTHERS: Readonly<Record<string, Benchmark>> = {
   ...Object.fromEntries(ON_CLUSTER.map((each) => [each.name, onCluster(each)])),

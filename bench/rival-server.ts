@@ -106,8 +106,8 @@ export class RivalServer {
   }
 
   /** Resolves when the server has loaded its data and accepts connections. */
-  async start(): Promise<void> {
-    const [path = '', ...flags] = this.#command;
+  async start(moreFlags: readonly string[] = []): Promise<void> {
+    const [path = '', ...flags] = [...this.#command, ...moreFlags];
     const location = ['--port', `${this.port}`, '--bind', '127.0.0.1', '--dir', this.directory];
     const server = spawn(path, [...location, ...flags], { stdio: ['ignore', 'pipe', 'inherit'] });
     this.#process = server;
@@ -123,11 +123,11 @@ export class RivalServer {
     server.stdout.resume();
   }
 
-  async kill(): Promise<void> {
+  async kill(signal: NodeJS.Signals = 'SIGKILL'): Promise<void> {
     const server = this.#process;
     if (server === undefined || !running.has(server)) return;
     const exited = once(server, 'exit');
-    server.kill('SIGKILL');
+    server.kill(signal);
     await exited;
   }
 

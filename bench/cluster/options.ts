@@ -21,6 +21,7 @@ const DESCRIPTIONS = {
   memory: 'the --memory of each node, or "default"',
   maxmemory: 'the size limit of the cache; "half" is half the size of the values',
   data: 'the total size of the values',
+  sizes: 'the total sizes of the values, one for each measurement',
   connections: 'the number of client connections',
   'node-connections': 'the number of client connections to each node or process',
   'connect-to': 'the nodes that clients connect to: all or one',
