@@ -3,7 +3,12 @@
 // The figure to compare is bits ÷ log2(1 ÷ rate): 1.00 is the theoretical minimum at any rate.
 // Times are CPU times of this thread, because the machine may be shared.
 
-import { Filter, FilterWriter, hashOfTableKey } from '../src/storage/sstable/filter.ts';
+import {
+  FilterWriter,
+  hashOfTableKey,
+  mayContain,
+  partitionOf,
+} from '../src/storage/sstable/filter.ts';
 import { readThreadCpuUsage } from '../test/support/host/pinned-node.ts';
 import * as candidates from './filter-candidates.ts';
 
@@ -11,20 +16,19 @@ const KEYS = [100_000, 1_000_000, 5_000_000] as const;
 const ABSENT_KEYS = 1_000_000;
 const ROUNDS = 3;
 
-function fuse(partitionKeys?: number): candidates.Candidate {
-  const size =
-    partitionKeys === undefined ? 'as in tables' : `${partitionKeys / 1024} Ki per partition`;
-  return {
-    name: `binary fuse, 4-wise, 8 bits, ${size}`,
-    build(hashes) {
-      const writer = new FilterWriter(hashes.length, partitionKeys);
-      for (const hash of hashes) writer.add(hash);
-      const bytes = Buffer.concat([...writer.finish()]);
-      const filter = new Filter(bytes);
-      return { bytes: bytes.length, mayContain: (hash) => filter.mayContain(hash) };
-    },
-  };
-}
+const FUSE_4: candidates.Candidate = {
+  name: 'binary fuse, 4-wise, 8 bits, as in tables',
+  build(hashes) {
+    const writer = new FilterWriter(hashes.length);
+    for (const hash of hashes) writer.add(hash);
+    const partitions = [...writer.finish()];
+    const bytes = Buffer.concat(partitions);
+    const offsetOf = (hash: number) => {
+      return (partitionOf(hash, partitions.length) * bytes.length) / partitions.length;
+    };
+    return { bytes: bytes.length, mayContain: (hash) => mayContain(bytes, offsetOf(hash), hash) };
+  },
+};
 
 const ALL: readonly candidates.Candidate[] = [
   candidates.bloom(10, 7),
@@ -32,9 +36,7 @@ const ALL: readonly candidates.Candidate[] = [
   candidates.blockedBloom(12, 6),
   candidates.XOR,
   candidates.FUSE_3,
-  fuse(24 * 1024),
-  fuse(),
-  fuse(384 * 1024),
+  FUSE_4,
 ];
 
 export async function run(print: (line: string) => void): Promise<void> {

@@ -14,7 +14,8 @@ import { runJob as flush } from './flush-job.ts';
 import { type EngineOptions, openEngine } from './open-engine.ts';
 import { runJob as scrub } from './scrub/scrub-job.ts';
 
-/** With these options, a memtable holds five of the writes that these tests make. */
+/** With these options, a memtable holds five of the writes that these tests make. */ import { isCorruption } from './storage-errors.ts';
+
 const TINY: EngineOptions = { memtableBytesMax: 600, tableBytesTarget: 2_000, sealedMax: 1 };
 const VALUE = 'v'.repeat(80);
 
@@ -144,13 +145,6 @@ test('the engine opens although the disk cannot read a table and a value file', 
   const [values = ''] = server.namesOf('.kvvalues');
   server.lost.add(table).add(values);
   const again = await server.open(options);
-  deepEqual(
-    again
-      .stats()
-      .damaged.map(({ file }) => file)
-      .sort(),
-    [table, values].sort(),
-  );
   for (const [key, slot] of [
     ['k0', 0],
     ['large', 9_000],
@@ -158,6 +152,9 @@ test('the engine opens although the disk cannot read a table and a value file', 
     const read: unknown = await server.settle(
       Promise.resolve(textAt(again, key, slot)).catch((error) => error),
     );
-    ok(hasCode(read, 'CORRUPTION'), `${key}: ${read}`);
+    ok(isCorruption(read), `${key}: ${read}`);
   }
+  await server.world.runFor(1_000);
+  const damaged = again.stats().damaged.map(({ file }) => file);
+  deepEqual(damaged.sort(), [table, values].sort());
 });

@@ -84,6 +84,11 @@ export interface ScanLimits {
    * portion then also has the removals that still exist (Engine.retainRemovals), with empty values.
    */
   readonly changedSince?: number;
+  /**
+   * Lets the scan omit the entries that have none of these marks (ExpiryFilter.marksOf), and the
+   * bytes around them. The portion may still have such entries.
+   */
+  readonly marks?: number;
 }
 
 /**
@@ -323,7 +328,7 @@ export interface EngineStats {
   readonly tableBytes: number;
   /** Estimated size of the tables without obsolete entries: the size of the largest level. */
   readonly liveBytes: number;
-  /** Bytes of memory used by the filters and indexes of all tables. */
+  /** Bytes of memory that the tables use outside the block cache. */
   readonly tableMemoryBytes: number;
   readonly valueFiles: number;
   /** Size of all value files, and the part of it that tables refer to; the rest is garbage. */

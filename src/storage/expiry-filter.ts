@@ -1,10 +1,10 @@
 // Lets flushes and compactions remove the expired parts of values even though the storage engine
 // does not know their format (like a compaction filter in RocksDB). The engine's owner passes the
 // filter to the background jobs and the expiry horizon to the engine. The filter also chooses the
-// prefix of a large value that stays in the table.
+// prefix of a large value that stays in the table, and marks the entries that scans must find.
 
 import type { KeyspaceNumber } from '../base/ids.ts';
-import { NEVER, type TableEntry, VALUE } from './table-entry.ts';
+import { ALL_MARKS, NEVER, type TableEntry, type TableKey, VALUE } from './table-entry.ts';
 import type { ValueMetadata } from './values/value-pointer.ts';
 
 export { NEVER };
@@ -24,12 +24,18 @@ export interface ExpiryFilter {
   strip(keyspace: KeyspaceNumber, value: Buffer, horizonMs: number): Buffer;
   /** Returns how many of the first bytes Engine.peekPrefix() needs, or 0 if it needs all. */
   prefixLengthOf(keyspace: KeyspaceNumber, value: Buffer): number;
+  /**
+   * Returns eight bits for ScanLimits.marks. Of a large value, `value` is the prefix, which may be
+   * empty. An entry may have more marks than it needs, but never fewer.
+   */
+  marksOf(key: TableKey, value: Buffer, isPrefix: boolean): number;
 }
 
 export const NO_EXPIRY: ExpiryFilter = {
   expiryOf: () => NEVER,
   strip: (_, value) => value,
   prefixLengthOf: () => 0,
+  marksOf: () => ALL_MARKS,
 };
 
 /** Applies a filter to the entries of one job, and counts the bytes that it removes. */

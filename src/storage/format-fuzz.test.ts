@@ -12,6 +12,11 @@ import {
   withFixedChecksum,
 } from '../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../test/support/inputs/test-repeats.ts';
+import {
+  encodeEarlierFilter,
+  encodeEarlierIndex,
+  encodeEarlierProperties,
+} from '../../test/support/storage/earlier-table.ts';
 import { EVERYTHING, OWNER, put, removal } from '../../test/support/storage/test-engine.ts';
 import { entriesUpTo, entry, removal as removed } from '../../test/support/storage/test-table.ts';
 import { ByteWriter } from '../base/bytes.ts';
@@ -27,8 +32,9 @@ import { decodeIdentity, encodeIdentity } from './files/identity-file.ts';
 import { BATCH_HEADER_BYTES, LogBatch, replayBatch } from './log/log-format.ts';
 import { Summary } from './slot-summary.ts';
 import { BlockWriter, entriesOf, findInBlock } from './sstable/block.ts';
-import { BlockIndex, IndexWriter } from './sstable/block-index.ts';
-import { Filter, FilterWriter, hashOfTableKey } from './sstable/filter.ts';
+import { BlockIndex, checkIndex, DirectoryWriter } from './sstable/block-index.ts';
+import { convertIndex, splitFilter } from './sstable/earlier-table.ts';
+import { checkPartition, FilterWriter, hashOfTableKey, mayContain } from './sstable/filter.ts';
 import { decodeProperties, encodeProperties } from './sstable/sstable-format.ts';
 import type { TableEntry } from './table-entry.ts';
 import { decodeManifest, encodeManifest } from './tables/manifest.ts';
@@ -102,16 +108,36 @@ function blockOf(entries: readonly TableEntry[]): Buffer {
 }
 
 function indexOf(entries: readonly TableEntry[]): Buffer {
-  const writer = new IndexWriter();
-  for (const { key } of entries) {
-    writer.begin(key);
-    writer.end(BLOCKS_BYTES / entries.length);
+  const length = BLOCKS_BYTES / entries.length;
+  const stored: Buffer[] = [];
+  const writer = new DirectoryWriter((payload) => ({ offset: stored.push(payload), length: 1 }));
+  for (const [at, { key }] of entries.entries()) {
+    writer.addBlock(key, { offset: at * length, length }, at);
   }
-  return writer.encode();
+  writer.endIndex();
+  return stored[0] as Buffer;
+}
+
+function earlierIndexOf(entries: readonly TableEntry[]): Buffer {
+  return encodeEarlierIndex(
+    entries.map(({ key }) => ({ key, length: BLOCKS_BYTES / entries.length })),
+  );
+}
+
+function searchIndex(bytes: Buffer): void {
+  const index = new BlockIndex().pointAt(bytes);
+  for (const { key } of MANY) {
+    const { offset, length } = index.extent(index.find(key));
+    ok(index.find(key) < index.count && offset + length <= BLOCKS_BYTES);
+  }
+}
+
+function searchFilter(bytes: Buffer): void {
+  for (const { key } of MANY) equal(typeof mayContain(bytes, 0, hashOfTableKey(key)), 'boolean');
 }
 
 function filterOf(entries: readonly TableEntry[]): Buffer {
-  const writer = new FilterWriter(entries.length, 20);
+  const writer = new FilterWriter(entries.length);
   for (const { key } of entries) writer.add(hashOfTableKey(key));
   return Buffer.concat([...writer.finish()]);
 }
@@ -127,6 +153,7 @@ const PROPERTIES = {
   values: [5, 700].map((file) => ({ file, values: 3, bytes: 2 ** 30 })),
   // Two sample points; the second has an expiry.
   sample: Buffer.from('02' + '04000007618002' + '00' + '040000087a8002' + '7f' + 'a08d06', 'hex'),
+  ...{ marks: 5, firstExpiryMs: 100_000, filters: 1, copiesBytes: 40 },
 };
 const POINTER = { file: 700, offset: 2 ** 30, pieceBytes: 9_005, valueBytes: 20_000 };
 const IDENTITY = { ...OWNER, incarnation: 28_000_000, closedAt: 2 ** 41 };
@@ -204,8 +231,8 @@ const PARSERS: readonly Parser[] = [
     samples: [indexOf(FEW), indexOf(MANY)],
     codes: ['BAD_BYTES'],
     read(bytes) {
-      const index = new BlockIndex(bytes, BLOCKS_BYTES);
-      for (const { key } of MANY) ok(index.find(key) < index.blocks);
+      checkIndex(bytes, BLOCKS_BYTES);
+      searchIndex(bytes);
     },
   },
   {
@@ -213,13 +240,35 @@ const PARSERS: readonly Parser[] = [
     samples: [filterOf(FEW), filterOf(MANY)],
     codes: ['BAD_BYTES'],
     read(bytes) {
-      const filter = new Filter(bytes);
-      for (const { key } of MANY) equal(typeof filter.mayContain(hashOfTableKey(key)), 'boolean');
+      checkPartition(bytes);
+      searchFilter(bytes);
     },
   },
   {
+    name: 'index of an earlier format',
+    samples: [earlierIndexOf(FEW), earlierIndexOf(MANY)],
+    codes: ['BAD_BYTES'],
+    read(bytes) {
+      const stored: Buffer[] = [];
+      convertIndex(bytes, BLOCKS_BYTES, (piece) => ({ offset: stored.push(piece), length: 1 }));
+      for (const piece of stored) searchIndex(piece);
+    },
+  },
+  {
+    name: 'filter of an earlier format',
+    samples: [encodeEarlierFilter(FEW), encodeEarlierFilter(MANY)],
+    codes: ['BAD_BYTES'],
+    read: (bytes) => splitFilter(bytes).map(searchFilter),
+  },
+  {
+    name: 'properties of an earlier format',
+    samples: [encodeEarlierProperties(FEW, 3), encodeEarlierProperties(MANY, 5)],
+    codes: ['BAD_BYTES'],
+    read: (bytes) => equal(decodeProperties(bytes, 5).marks, undefined),
+  },
+  {
     name: 'properties',
-    samples: [encodeProperties(PROPERTIES), encodeProperties({ ...PROPERTIES, sample: undefined })],
+    samples: [encodeProperties(PROPERTIES)],
     codes: ['BAD_BYTES'],
     read(bytes) {
       const properties = decodeProperties(bytes);

@@ -70,7 +70,7 @@ test('the manifest has the bytes of its example', () => {
   const info = {
     ...{ number: 1, level: 0, bytes: 195, entries: 3, removals: 1 },
     ...{ firstKey: tableKeyOf(at('a')), lastKey: tableKeyOf(at('c')) },
-    ...{ sequenceMin: 1, sequenceMax: 3, droppedUpTo: 0 },
+    ...{ sequenceMin: 1, sequenceMax: 3, droppedUpTo: 0, marks: 5, firstExpiryMs: 300 },
     ...{ values: [{ file: 2, values: 1, bytes: 16_393 }] },
   };
   const tables = [{ info, isSuspect: false }];
@@ -81,17 +81,21 @@ test('the manifest has the bytes of its example', () => {
   summary.apply(new ChangeView().of({ ...put('d', '', 9, 1), digest }));
   const drops = [{ ...EVERYTHING, sequence: 4 }];
   const reach = { flushedSequence: 5, firstSegment: 2, summary: summary.sealed() };
-  const manifest = encodeManifest({ ...reach, nextTable: 2, tables, drops });
+  const valueFileSizes = new Map([[2, 16_421]]);
+  const manifest = encodeManifest({ ...reach, nextTable: 2, tables, valueFileSizes, drops });
   // One table at level 0 has 195 bytes and 3 entries, `a` to `c` of slot 7, from writes 1 to 3. One
   // entry is a removal, and one points into value file 2. Sequence 4 dropped all slots of keyspace
   // 0. Since then, slot 7 has two live keys, and slot 9 has one key and a digest. The newest time
-  // is 2^40, and the log continues in segment 2 with write 6.
+  // is 2^40, and the log continues in segment 2 with write 6. The table has the marks 5 and the
+  // first expiry 300, and the value file has 16,421 bytes.
   const expected = `
-    4b564d46 00000004  05 02 02 01
-                       01 00 00 c301 03 01  04 00000761  04 00000763  01 03  01 02 01 898001  00
+    4b564d46 00000005  05 02 02 01
+                       01 00 02 c301 03 01  04 00000761  04 00000763  01 03  01 02 01 898001  00
+                       05 ac02
+                       01  02 a58001
                        01  00 0000 3fff 04
                        808080808020  01  00 02  07 02  01 01  01  00 01  09 00000102ffffffff
-                       a54ea08d`;
+                       2159e14c`;
   equal(manifest.toString('hex'), toHex(expected));
 });
 
@@ -120,11 +124,12 @@ test('a table has the bytes of its example', async () => {
     block       00 0001 00000018 0000 0000  00 09 04 002a07757365723a31  09 01 06 37  08 01 01 32
                 08 01 06 33
                 24 616461  b009 616c616e  21  1e 02 04 12 0d 00  0bd1b5f9
-    filter      00 0001 514e28b7 01 0000000a 000000f100008600002b000000d40000 bd77ddb9
-    index       00 00000001 00 01 00 38 10354ecf
+    index       00 00000001  0000000000 00000038 ff 00000001  00  4be852e2
+    filter      00 514e28b7 01 0000000a 000000f100008600002b000000d40000 66328957
+    directory   00 00000001  0000000038 00000018 ff 00000001  00  5fc49bfc
     properties  00 04 01 07 ac02 09 002a07757365723a31 09 002a07757365723a33 31  01 02 01 16  01
-                00  9cd15af8
-    footer      0000000000000038 00000020 0000000d 00000025 00000001 00000005 954d01fc 4b565442`;
+                00  ff 00 01 00  4e5df997
+    footer      0000000000000050 0000001e 00000018 00000029 00000001 00000006 7d5584d5 4b565442`;
   equal(tests.bytesOf(1).toString('hex'), toHex(expected));
 });
 

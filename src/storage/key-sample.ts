@@ -24,10 +24,10 @@ export async function sampleKeys(
   memtables: readonly Memtable[],
   tables: readonly Table[],
 ): Promise<SampledKey[]> {
-  const sources = [
-    ...memtables.flatMap((memtable) => runsOfMemtable(memtable, request)),
-    ...boundsOfSample(request).flatMap((bounds) => tables.map((each) => runsOfTable(each, bounds))),
-  ];
+  const sources = memtables.flatMap((memtable) => runsOfMemtable(memtable, request));
+  for (const bounds of boundsOfSample(request)) {
+    for (const table of tables) sources.push(await runsOfTable(table, bounds));
+  }
   const total = sources.reduce((sum, { count }) => sum + count, 0);
   const chosen = new Set<number>();
   while (chosen.size < Math.min(total, request.runs)) chosen.add(request.random.u32() % total);
@@ -60,12 +60,12 @@ function runsOfMemtable(memtable: Memtable, request: SampleRequest): Runs[] {
   }));
 }
 
-function runsOfTable(table: Table, { from, to }: KeyBounds): Runs {
+async function runsOfTable(table: Table, { from, to }: KeyBounds): Promise<Runs> {
   const { firstKey, lastKey } = table.info;
   const overlaps = lastKey.compare(from) >= 0 && firstKey.compare(to) < 0;
-  const first = table.findBlock(from);
+  const first = overlaps ? await table.findBlock(from) : 0;
   return {
-    count: overlaps ? table.findBlock(to) - first + 1 : 0,
+    count: overlaps ? (await table.findBlock(to)) - first + 1 : 0,
     async read(run) {
       const entries = await table.readBlock(first + run);
       return entries

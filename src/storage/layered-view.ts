@@ -22,14 +22,12 @@ import {
   boundsOf,
   type EntrySource,
   type Gap,
-  type KeyBounds,
   LargeValueReads,
   MemtableSource,
   ScanMerge,
-  TableSource,
 } from './scan-merge.ts';
 import { hashOfTableKey } from './sstable/filter.ts';
-import type { Table } from './sstable/table-reader.ts';
+import { damageOf, type Table } from './sstable/table-reader.ts';
 import {
   isVisible,
   type KeyState,
@@ -40,6 +38,7 @@ import {
   tableKeyOf,
   temporaryTableKeyOf,
 } from './table-entry.ts';
+import { sourcesOfTables, tablesWithin } from './table-sources.ts';
 import type { LiveTable, TableSet } from './tables/table-set.ts';
 import { pointAtPrefix } from './values/value-pointer.ts';
 
@@ -149,10 +148,12 @@ export class LayeredView implements Reader {
   /** Samples the keys of a slot; see Engine.sample. */
   async sample(request: SampleRequest): Promise<SampledKey[]> {
     const range = { keyspace: request.keyspace, fromSlot: request.slot, toSlot: request.slot };
-    const tables = this.tables.all.flatMap((table) => {
-      const hasSlot = this.#firstVisible(table, range) !== undefined;
-      return hasSlot && !(table.content instanceof Error) ? [table.content] : [];
-    });
+    const { level0, levels, suspects } = this.tables;
+    const runs = [...[...level0, ...suspects].map((table) => [table]), ...levels];
+    const tables = runs
+      .flatMap((run) => [...tablesWithin(run, boundsOf(range))])
+      .filter((table) => this.#firstVisible(table, range) !== undefined)
+      .flatMap(({ content }) => (damageOf(content) === undefined ? [content as Table] : []));
     return await this.#runRead(() => sampleKeys(request, this.#memtables, tables));
   }
 
@@ -199,20 +200,17 @@ export class LayeredView implements Reader {
     const sources: EntrySource[] = memtables.map((memtable) => {
       return new MemtableSource(memtable, range, limits);
     });
-    const { level0, levels } = this.tables;
-    const suspects = limits.skipsCorrupt ? [] : this.tables.suspects;
+    const { marks } = limits;
     const reaches = (table: LiveTable) => {
-      if (table.info.sequenceMax <= changedSince) return false;
-      return overlaps(table, bounds) && this.#firstVisible(table, range) !== undefined;
+      return (
+        table.info.sequenceMax > changedSince && this.#firstVisible(table, range) !== undefined
+      );
     };
-    for (const table of [...level0, ...suspects].filter(reaches)) {
-      if (!(table.content instanceof Error)) sources.push(new TableSource([table.content], bounds));
-    }
-    for (const level of levels) {
-      const tables = level.filter(reaches).map(({ content }) => content as Table);
-      if (tables.length > 0) sources.push(new TableSource(tables, bounds));
-    }
-    const gaps = suspects.filter(reaches).flatMap((table) => this.#gapsOf(table, range));
+    const suspects = (limits.skipsCorrupt ? [] : this.tables.suspects)
+      .flatMap((table) => [...tablesWithin([table], bounds)])
+      .filter(reaches);
+    sources.push(...sourcesOfTables(this.tables, { bounds, marks, suspects, reaches }));
+    const gaps = suspects.flatMap((table) => this.#gapsOf(table, range));
     return new ScanMerge({ range, limits, drops: this.#drops }, sources, gaps, largeValues);
   }
 
@@ -228,9 +226,10 @@ export class LayeredView implements Reader {
 
   #gapsOf(table: LiveTable, range: ScanRange): Gap[] {
     const slotIndex = this.#firstVisible(table, range);
-    if (!(table.content instanceof Error) || slotIndex === undefined) return [];
+    const error = damageOf(table.content);
+    if (error === undefined || slotIndex === undefined) return [];
     const keys = [table.info.firstKey, keyAt(slotIndex)].sort(Buffer.compare);
-    return [{ firstKey: keys[1] as TableKey, error: table.content }];
+    return [{ firstKey: keys[1] as TableKey, error }];
   }
 
   /** Runs `read`, and pins the view if it has to wait. */
@@ -256,8 +255,4 @@ export class LayeredView implements Reader {
       this.unpin();
     }
   }
-}
-
-function overlaps({ info }: LiveTable, { from, to }: KeyBounds): boolean {
-  return Buffer.compare(info.lastKey, from) >= 0 && Buffer.compare(info.firstKey, to) < 0;
 }

@@ -199,6 +199,7 @@ export class LogStructuredEngine implements Engine {
       periodMs: limits.scrubPeriodMs,
       progress: recovered.scrubProgress,
     });
+    this.#tables.onDamage = (file, why) => this.#scrubber.suspect(file, why);
     if (this.#memtables.sealedCount > 0) this.#flusher.loop.poke();
     recovered.space.onLow = () => {
       this.#compactor.poke();

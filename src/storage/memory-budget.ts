@@ -4,9 +4,9 @@
 //   ┌─────── memtables ───────┬ heap ┬ jobs ┬ tables ┬ other indexes ┬ hot pages ┬ block cache ┐
 //   └─────────────────────────┴──────┴──────┴────────┴───────────────┴───────────┴─◄ shrinks ──┘
 //
-// The budget never rejects an allocation, because each component limits its own size. Only the
-// filters and indexes of tables cannot, so the budget logs a warning when they leave no room for
-// the cache.
+// The budget never rejects an allocation, because each component limits its own size. Only the list
+// of tables cannot, with the filters and indexes of those that have an earlier format. So the budget
+// logs a warning when they leave no room for the cache.
 
 import type { Log } from '../host/host.ts';
 import type { BlockCache } from './sstable/block-cache.ts';
@@ -15,9 +15,11 @@ const MIB = 1024 * 1024;
 
 /**
  * Fraction of the budget that each index outside the engine may use. Four such indexes leave a
- * twelfth of the budget for table filters and the block cache.
+ * twelfth of the budget for the list of tables and the block cache.
  */
 const INDEX_SHARE = 1 / 16;
+/** The cache always gets this fraction, because every lookup needs filters and indexes. */
+const CACHE_SHARE_MIN = 1 / 32;
 
 /**
  * Jobs are charged at most this fraction of the budget beyond SMALL_BUDGET_BYTES. Otherwise a small
@@ -50,7 +52,7 @@ export class MemoryBudget {
     return Math.floor(this.totalBytes * INDEX_SHARE);
   }
 
-  /** The maximum size of the part `page-cache`. It shrinks when filters and indexes grow. */
+  /** The maximum size of the part `page-cache`. It shrinks when other parts grow. */
   get hotPagesBytesMax(): number {
     const freeBytes = this.totalBytes - this.#usedBytes + (this.#usage.get('page-cache') ?? 0);
     const sharedBytes = Math.min((freeBytes - SMALL_CACHE_BYTES) / 2, HOT_PAGES_BYTES_MAX);
@@ -63,7 +65,8 @@ export class MemoryBudget {
   setUsage(part: string, bytes: number): void {
     this.#usedBytes += bytes - (this.#usage.get(part) ?? 0);
     this.#usage.set(part, bytes);
-    this.#cache.limitTo(this.totalBytes - this.#usedBytes);
+    const freeBytes = this.totalBytes - this.#usedBytes;
+    this.#cache.limitTo(Math.max(freeBytes, CACHE_SHARE_MIN * this.totalBytes));
   }
 
   /** Counts the heap and the buffers of the job thread against the budget. */

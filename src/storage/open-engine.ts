@@ -1,4 +1,4 @@
-// Opens a data directory: locks it, checks its identity, opens its tables, replays the log entries
+// Opens a data directory: locks it, checks its identity, reads its manifest, replays the log entries
 // that are not yet in tables, and only then durably records that the directory is in use. Until
 // that last step the directory still records how the previous run shut down, so a failed start does
 // not affect the next start.
@@ -98,6 +98,8 @@ export interface EngineOptions {
   readonly sealedMax?: number;
   /** Size of the block cache; derived from `memoryBytes` by default. */
   readonly blockCacheBytes?: number;
+  /** Maximum number of tables and value files that are open for reads. Defaults to 512. */
+  readonly openFilesMax?: number;
   /** Approximate size of the tables that compaction writes. Defaults to 64 MiB. */
   readonly tableBytesTarget?: number;
   /**
@@ -151,7 +153,7 @@ export async function openEngine(
     await space.start();
     const limits = limitsOf(options, space.stats.disk?.totalBytes);
     const cache = new BlockCache(limits.blockCacheBytes);
-    const recovered = await recoverTables(host, cache);
+    const recovered = await recoverTables(host, cache, options.openFilesMax);
     const tables = recovered.store;
     try {
       const memtables = new MemtableStack(host.random, limits, {

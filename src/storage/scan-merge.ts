@@ -17,7 +17,7 @@ import type { DropMap } from './drop-map.ts';
 import type { Entry, ScanLimits, ScanPortion, ScanRange } from './engine.ts';
 import type { EngineKey } from './engine-key.ts';
 import type { Memtable, MemtablePortion } from './memtable/memtable.ts';
-import type { Table, TableCursor } from './sstable/table-reader.ts';
+import type { EntryBlocks } from './sstable/table-cursor.ts';
 import { isCorruption } from './storage-errors.ts';
 import {
   engineKeyOf,
@@ -273,22 +273,19 @@ export class MemtableSource implements EntrySource {
 
 /** Yields the entries of one table, or of several non-overlapping tables, in key order. */
 export class TableSource implements EntrySource {
-  readonly #tables: readonly Table[];
-  readonly #bounds: KeyBounds;
-  #nextTable = 0;
-  #cursor: TableCursor | undefined;
+  readonly #cursors: Iterator<EntryBlocks, void>;
+  #cursor: EntryBlocks | undefined;
   #block: readonly TableEntry[] = [];
   #at = 0;
 
-  constructor(tables: readonly Table[], bounds: KeyBounds) {
-    this.#tables = tables;
-    this.#bounds = bounds;
+  /** Takes each cursor only when the one before has ended. */
+  constructor(cursors: Iterator<EntryBlocks, void>) {
+    this.#cursors = cursors;
   }
 
   next(): TableEntry | undefined | Promise<TableEntry | undefined> {
     while (this.#at >= this.#block.length) {
-      const { from, to } = this.#bounds;
-      this.#cursor ??= this.#tables[this.#nextTable++]?.cursor(from, to);
+      this.#cursor ??= this.#cursors.next().value ?? undefined;
       if (this.#cursor === undefined) return undefined;
       const block = this.#cursor.nextBlock();
       if (block instanceof Promise) return block.then((each) => this.#nextOf(each));

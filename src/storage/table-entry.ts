@@ -123,6 +123,17 @@ export interface TableFile {
   readonly lastKey: TableKey;
   readonly sequenceMin: number;
   readonly sequenceMax: number;
+  /** The union of the marks of all entries. A table of an earlier format lacks it. */
+  readonly marks?: number;
+  /** The earliest expiry in the table's sample, or NEVER. A table of an earlier format lacks it. */
+  readonly firstExpiryMs?: number;
+}
+
+/** The marks of an entry of which nothing is known (ExpiryFilter.marksOf). */
+export const ALL_MARKS = 0xff;
+
+export function hasEarlierFormat({ marks }: TableFile): boolean {
+  return marks === undefined;
 }
 
 /** The metadata that the manifest records for a table and that compaction planning uses. */

@@ -41,6 +41,7 @@ import {
 } from '../../protocol/page-keys.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
 import type { PageListener } from '../../replication/replica/copy-writer.ts';
+import { PAGE_MARK } from '../../replication/replica/entry-marks.ts';
 import type { ScanLimits } from '../../storage/engine.ts';
 import { bytesOfPage, decodeAnchor, headOf, idOf } from '../pages/anchor.ts';
 
@@ -251,7 +252,10 @@ export class Sweeper implements PageListener {
     const pages: (PageAt & { readonly key: Buffer; readonly isFreed: boolean })[] = [];
     if (this.#isClosed) return { pages, next: undefined };
     const range = { keyspace, fromSlot: slot, toSlot: slot, after };
-    const { entries, next } = await this.#context.engine.scan(range, limits);
+    const { entries, next } = await this.#context.engine.scan(range, {
+      ...limits,
+      marks: PAGE_MARK,
+    });
     for (const entry of entries) {
       const at = pageAt(entry);
       if (at === undefined) return { pages, next: undefined };

@@ -1,8 +1,9 @@
 // The expiry filter of a node: for flushes and compactions, it finds the expired values in an
-// object and replaces them with stubs (causality/expired-values.ts).
+// object and replaces them with stubs (causality/expired-values.ts), and marks the entries that
+// background work looks for.
 
 import { hasCode } from '../../base/errors.ts';
-import type { KeyspaceNumber } from '../../base/ids.ts';
+import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { INTEGER_BYTES_MAX } from '../../causality/counter.ts';
 import {
   encodePlainStub,
@@ -12,8 +13,10 @@ import {
 import { decodeObject, encodeObject } from '../../causality/object-format.ts';
 import { PlainObject } from '../../causality/plain-object.ts';
 import { STUB_EXPIRY } from '../../causality/stub.ts';
+import { marksOfKey, marksOfObject } from '../../replication/replica/entry-marks.ts';
 import { HINTS_KEYSPACE } from '../../replication/replica/hint-store.ts';
 import { type ExpiryFilter, NEVER } from '../../storage/expiry-filter.ts';
+import { TABLE_KEY_PREFIX_BYTES } from '../../storage/table-entry.ts';
 
 const plain = new PlainObject();
 
@@ -48,5 +51,11 @@ export const OBJECT_FILTER: ExpiryFilter = {
     if (keyspace >= HINTS_KEYSPACE || !plain.read(value, 0, value.length)) return 0;
     // The table of a counter follows the value.
     return plain.isCounted ? 0 : plain.valueFrom;
+  },
+
+  marksOf(key: Buffer, value: Buffer, isPrefix: boolean): number {
+    if ((key[0] as number) >= HINTS_KEYSPACE) return 0;
+    const slot = key.readUInt16BE(1) as Slot;
+    return marksOfKey(slot, key, TABLE_KEY_PREFIX_BYTES) | marksOfObject(value, isPrefix);
   },
 };

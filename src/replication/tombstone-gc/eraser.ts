@@ -14,6 +14,7 @@ import { sleep } from '../../host/host.ts';
 import type { SlotAt } from '../../protocol/addressing.ts';
 import type { ScanRange } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
+import { DYING_SCAN_LIMITS } from '../replica/entry-marks.ts';
 import type { DeadSlot, SlotIndex } from '../replica/expiry/dead-slots.ts';
 import { deadFrom } from '../replica/purge-watermarks.ts';
 import type { SweepPace } from './sweep-pace.ts';
@@ -28,7 +29,6 @@ export interface PurgeCounters {
 }
 
 const NEVER = Number.POSITIVE_INFINITY;
-const SCAN_LIMITS = { entriesMax: 500, bytesMax: 1024 * 1024 };
 /** Number of keys to process (about two milliseconds of work) before yielding to the event loop. */
 const STEP_KEYS = 500;
 const DISK_READ_CONCURRENCY = 32;
@@ -126,7 +126,7 @@ export class Eraser {
     const { keyspace } = slot;
     let range: ScanRange | undefined = { keyspace, fromSlot: slot.slot, toSlot: slot.slot };
     while (range !== undefined) {
-      const portion = await engine.scan(range, SCAN_LIMITS);
+      const portion = await engine.scan(range, DYING_SCAN_LIMITS);
       for (const { key, value } of portion.entries) {
         const fromMs = deadFrom(readVersion(new ByteReader(value)));
         if (fromMs <= pass.nowMs) {

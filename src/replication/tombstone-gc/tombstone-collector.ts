@@ -174,10 +174,15 @@ export class TombstoneCollector {
   }
 
   async #updateLiveIndex(): Promise<void> {
-    const { clock, liveIndex } = this.#context;
+    const { clock, dead, liveIndex } = this.#context;
     this.#indexingDueMs = Number.POSITIVE_INFINITY;
     try {
-      await liveIndex.update(this.#listUnpurgedSlots());
+      // The index reads all keys of a slot, so it must not rely on the assumption of a start.
+      for (const slot of this.#listUnpurgedSlots()) {
+        if (slot.index.assumedCount > 0 && !this.#isClosed) await dead.checkAssumedCount(slot);
+      }
+      const checked = this.#listUnpurgedSlots().filter(({ index }) => index.assumedCount === 0);
+      await liveIndex.update(checked);
     } catch (error) {
       this.#warn(error);
     }

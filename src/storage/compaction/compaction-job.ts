@@ -16,9 +16,11 @@ import { asBuffer } from '../../base/bytes.ts';
 import { thenOrNow } from '../../base/maybe-promise.ts';
 import type { Disk, JobPace } from '../../host/host.ts';
 import { type ExpiryFilter, ExpiryStripper, NO_EXPIRY } from '../expiry-filter.ts';
+import { JOB_OPEN_FILES_MAX, OpenFiles } from '../files/open-files.ts';
 import { BYTES_PER_PACE_CHECK } from '../paced-job.ts';
 import { BlockCache } from '../sstable/block-cache.ts';
-import { openTable, type Table } from '../sstable/table-reader.ts';
+import type { EntryBlocks } from '../sstable/table-cursor.ts';
+import { openTable, Table } from '../sstable/table-reader.ts';
 import { corruption } from '../storage-errors.ts';
 import {
   REMOVAL,
@@ -73,13 +75,13 @@ export async function runCompaction(
   pace: JobPace,
   filter: ExpiryFilter = NO_EXPIRY,
 ): Promise<CompactionResult> {
-  const inputs: Table[] = [];
-  const masks: Table[] = [];
+  // A compaction reads each block once, so caching them is useless.
+  const resources = { files: new OpenFiles(disk, JOB_OPEN_FILES_MAX), cache: NO_CACHE() };
+  const inputs = job.inputs.map((info) => new Table(info, resources));
+  const masks = job.masks.map((info) => new Table(info, resources));
   const stripper = new ExpiryStripper(filter, job.horizonMs);
   const outputs = new OutputTables(disk, job, stripper);
   try {
-    for (const { number } of job.inputs) inputs.push(await openTable(disk, number, NO_CACHE()));
-    for (const { number } of job.masks) masks.push(await openTable(disk, number, NO_CACHE()));
     const maskSources = masks.map((mask) => maskSourceOf(mask, job.inputs));
     const merged = new MergeCursor([...sourcesOf(job.inputs, inputs), ...maskSources]);
     await writeMerged(merged, outputs, pace);
@@ -102,7 +104,6 @@ export async function runCompaction(
   }
 }
 
-/** A compaction reads each block once, so caching them is useless. */
 const NO_CACHE = () => new BlockCache(0);
 
 async function writeMerged(
@@ -250,15 +251,15 @@ export async function runJob(
   const outputs = job.outputs.map((each) => ({ ...each, from: asBuffer(each.from) }));
   return runCompaction(
     disk,
-    { ...job, inputs: job.inputs.map(restoreTableInfo), outputs },
+    {
+      ...job,
+      inputs: job.inputs.map(restoreTableInfo),
+      masks: job.masks.map(restoreTableInfo),
+      outputs,
+    },
     pace,
     filter,
   );
-}
-
-/** A source of entry blocks in ascending key order. nextBlock() returns undefined at the end. */
-export interface EntryBlocks {
-  nextBlock(): readonly TableEntry[] | undefined | Promise<readonly TableEntry[] | undefined>;
 }
 
 /** Maximum number of entries that one nextBlock() call returns: about 30 KiB if they are small. */

@@ -128,6 +128,7 @@ export class Compactor {
 
   async #compactOnce(): Promise<boolean> {
     if (this.#finished === undefined) {
+      await this.#dependencies.reclaimer.prepare();
       if (await this.#removeDropped()) return true;
       const steps = this.#dueSteps();
       const step = this.#stepWithRoom(steps);

@@ -1,5 +1,5 @@
 // Estimates the dead bytes of each table from its sample (sstable/table-sample.ts), without reading
-// from the disk and without any work on the path of a write. A sampled entry is
+// its entries and without any work on the path of a write. A sampled entry is
 //
 //   expired    if its expiry is not after the horizon,
 //   obsolete   if the filter of a newer table contains its key,
@@ -8,13 +8,16 @@
 // Estimates are derived only from the current tables, so errors do not accumulate and nothing has
 // to be persisted across restarts.
 
+import { KvorumError } from '../../base/errors.ts';
+import { type MaybePromise, mapInTurn, someInTurn, thenOrNow } from '../../base/maybe-promise.ts';
 import { KeySpan } from '../engine-key.ts';
 import { NEVER } from '../expiry-filter.ts';
 import type { MemtableStack } from '../memtable/memtable-stack.ts';
 import { hashOfTableKey } from '../sstable/filter.ts';
 import type { Table } from '../sstable/table-reader.ts';
-import { decodeSample } from '../sstable/table-sample.ts';
-import { engineKeyOf, StoredSpan, type TableInfo } from '../table-entry.ts';
+import { decodeSample, type SamplePoint } from '../sstable/table-sample.ts';
+import { fileOf, isCorruption } from '../storage-errors.ts';
+import { engineKeyOf, hasEarlierFormat, StoredSpan, type TableInfo } from '../table-entry.ts';
 import type { LiveTable } from '../tables/table-set.ts';
 import type { TableStore } from '../tables/table-store.ts';
 import { type DeadBytes, findNewerOverlapping } from './reclaim-plan.ts';
@@ -29,6 +32,10 @@ interface Estimate extends DeadBytes {
   readonly flushedSequence: number;
   readonly nextExpiryMs: number;
 }
+
+type Sums = Omit<Estimate, 'lastSequence' | 'flushedSequence'>;
+
+const NOTHING_DEAD: Sums = { expired: 0, obsolete: 0, unflushed: 0, nextExpiryMs: NEVER };
 
 export class DeadBytesEstimator {
   readonly #tables: TableStore;
@@ -89,21 +96,42 @@ export class DeadBytesEstimator {
     });
   }
 
-  /** Updates the estimates of the given tables, skipping tables that have been deleted. */
-  update(numbers: readonly number[], horizonMs: number): void {
-    const sound = new Map(this.#tables.set.sound.map((table) => [table.info, table]));
-    const infos = [...sound.keys()];
-    for (const [info, table] of sound) {
-      if (!numbers.includes(info.number)) continue;
-      const maskedUpTo = this.#maskedUpTo.get(info.number) ?? 0;
-      const newer = findNewerOverlapping(info, infos)
-        .filter(({ sequenceMax }) => sequenceMax > maskedUpTo)
-        .map((each) => sound.get(each) as LiveTable);
-      const { sample } = table.content as Table;
-      this.#estimates.set(
-        info.number,
-        sample === undefined ? 'unsampled' : this.#estimate(sample, newer, horizonMs),
-      );
+  /**
+   * Updates the estimates of the given tables, skipping tables that have been deleted. Returns a
+   * promise if samples or filters must be read from the disk. It never rejects.
+   */
+  update(numbers: readonly number[], horizonMs: number): MaybePromise<unknown> {
+    return mapInTurn(numbers, (number) => this.#update(number, horizonMs));
+  }
+
+  #update(number: number, horizonMs: number): MaybePromise<void> {
+    const { set } = this.#tables;
+    const table = set.sound.find(({ info }) => info.number === number);
+    if (table === undefined) return;
+    if (hasEarlierFormat(table.info)) {
+      this.#estimates.set(number, 'unsampled');
+      return;
+    }
+    const sound = new Map(set.sound.map((each) => [each.info, each]));
+    const maskedUpTo = this.#maskedUpTo.get(number) ?? 0;
+    const newer = findNewerOverlapping(table.info, [...sound.keys()])
+      .filter(({ sequenceMax }) => sequenceMax > maskedUpTo)
+      .map((each) => sound.get(each) as LiveTable);
+    const { lastSequence } = this.#memtables.active;
+    const asOf = { lastSequence, flushedSequence: this.#flushedSequence };
+    const record = (sums: Sums) => void this.#estimates.set(number, { ...sums, ...asOf });
+    const fail = (error: unknown) => {
+      if (!(error instanceof KvorumError)) throw error;
+      if (isCorruption(error)) this.#tables.onDamage?.(fileOf(error));
+      record(NOTHING_DEAD);
+    };
+    try {
+      const sums = this.#estimate(table, newer, horizonMs);
+      if (!(sums instanceof Promise)) return record(sums);
+      set.pin();
+      return sums.then(record, fail).finally(() => set.unpin());
+    } catch (error) {
+      fail(error);
     }
   }
 
@@ -111,22 +139,42 @@ export class DeadBytesEstimator {
     return this.#tables.manifest.flushedSequence;
   }
 
-  #estimate(sample: Buffer, newer: readonly LiveTable[], horizonMs: number): Estimate {
+  #estimate(
+    { content, info }: LiveTable,
+    newer: readonly LiveTable[],
+    horizonMs: number,
+  ): MaybePromise<Sums> {
+    const nextExpiryMs = info.firstExpiryMs as number;
+    const isUnchanged =
+      newer.length === 0 && this.#memtables.newestFirst().every(({ isEmpty }) => isEmpty);
+    if (isUnchanged && nextExpiryMs > horizonMs) return { ...NOTHING_DEAD, nextExpiryMs };
+    return thenOrNow((content as Table).readSample(), (sample) => {
+      const points = decodeSample(sample);
+      const obsolete = mapInTurn(points, ({ key }) => {
+        const hash = hashOfTableKey(key);
+        return someInTurn(
+          newer,
+          (each) => each.covers(key) && (each.content as Table).mayHave(hash),
+        );
+      });
+      return thenOrNow(obsolete, (isObsolete) => this.#sum(points, isObsolete, horizonMs));
+    });
+  }
+
+  #sum(points: readonly SamplePoint[], isObsolete: readonly boolean[], horizonMs: number): Sums {
     const memtables = this.#memtables.newestFirst();
-    const sums = { expired: 0, obsolete: 0, unflushed: 0, nextExpiryMs: NEVER };
-    for (const { key, bytes, expiringBytes, expiresAt } of decodeSample(sample)) {
+    const sums = { ...NOTHING_DEAD };
+    for (const [index, { key, bytes, expiringBytes, expiresAt }] of points.entries()) {
       const expired = expiresAt <= horizonMs ? expiringBytes : 0;
       if (expiresAt > horizonMs) sums.nextExpiryMs = Math.min(sums.nextExpiryMs, expiresAt);
       sums.expired += expired;
-      const hash = hashOfTableKey(key);
       const span = this.#key.of(engineKeyOf(key));
-      if (newer.some((table) => (table.content as Table).mayHave(hash) && table.covers(key))) {
+      if (isObsolete[index]) {
         sums.obsolete += bytes - expired;
       } else if (memtables.some((memtable) => memtable.peek(span, this.#found) !== undefined)) {
         sums.unflushed += bytes - expired;
       }
     }
-    const { lastSequence } = this.#memtables.active;
-    return { ...sums, lastSequence, flushedSequence: this.#flushedSequence };
+    return sums;
   }
 }

@@ -1,8 +1,9 @@
 import { deepEqual, equal, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import { SimRandom } from '../../../sim/world/sim-random.ts';
+import type { EntryBlocks } from '../sstable/table-cursor.ts';
 import { type TableEntry, VALUE } from '../table-entry.ts';
-import { type EntryBlocks, MergeCursor } from './compaction-job.ts';
+import { MergeCursor } from './compaction-job.ts';
 
 /**
  * `a3 b4` are entries by key and sequence; `|` ends a block, and `~` marks a block that is

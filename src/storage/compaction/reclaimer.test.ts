@@ -3,25 +3,18 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { encodeEarlierTable } from '../../../test/support/storage/earlier-table.ts';
 import { at, OWNER, TestServer } from '../../../test/support/storage/test-engine.ts';
-import { ByteWriter } from '../../base/bytes.ts';
-import { crc32 } from '../../base/checksum.ts';
+import { drain, START } from '../../../test/support/storage/test-table.ts';
 import { actorOf } from '../../causality/dot.ts';
 import { decodeObject, encodeObject } from '../../causality/object-format.ts';
 import { EMPTY_OBJECT, writeSibling } from '../../causality/siblings.ts';
 import type { Engine, Reader } from '../engine.ts';
-import { writePiece } from '../files/piece.ts';
 import { runJob as flush } from '../flush-job.ts';
 import { type EngineOptions, openEngine } from '../open-engine.ts';
-import {
-  decodeFooter,
-  decodeProperties,
-  encodeFooter,
-  encodeProperties,
-  FOOTER_BYTES,
-  payloadOf,
-} from '../sstable/sstable-format.ts';
-import { tableName } from '../table-entry.ts';
+import { BlockCache } from '../sstable/block-cache.ts';
+import { openTable } from '../sstable/table-reader.ts';
+import { hasEarlierFormat, tableName } from '../table-entry.ts';
 import { decodeManifest, encodeManifest, MANIFEST_NAME } from '../tables/manifest.ts';
 import { runJob as compaction } from './compaction-job.ts';
 
@@ -253,47 +246,34 @@ test('a small disk accepts many times its capacity in expiring values', async ()
   }
 });
 
-test('format 3 tables are readable, and their dead bytes are reclaimed', async () => {
-  const store = new Store();
-  const { server } = store;
-  // Without the node's filter, samples and pointers contain no expiry times.
-  const jobs = { flush, compaction };
-  store.engine = await server.settle(openEngine(server.machine.boot(jobs), OWNER, OPTIONS));
-  const keys = await store.fill(SMALL, store.nowMs + 1_000);
-  await store.runFor(40_000);
-  await server.settle(store.engine.close());
-  const manifest = decodeManifest(server.bytesOf(MANIFEST_NAME));
-  const tables = [];
-  for (const { info } of manifest.tables) {
-    const bytes = asFormat3(server.bytesOf(tableName(info.number)), info.number);
-    await server.replace(tableName(info.number), bytes);
-    tables.push({ info: { ...info, bytes: bytes.length }, isSuspect: false });
-  }
-  await server.replace(MANIFEST_NAME, encodeManifest({ ...manifest, tables }));
-  await store.restart();
-  deepEqual(await store.valuesOf(1), [noise(1, SMALL)]);
-  await store.runFor(10_000);
-  await store.expectOnlyKept(keys, SMALL);
-});
-
-/**
- * Returns the table re-encoded in format 3, without its sample. The table must contain no pointers.
- */
-function asFormat3(table: Buffer, number: number): Buffer {
-  const layout = decodeFooter(table.subarray(-FOOTER_BYTES), number, table.length);
-  const offset = table.length - FOOTER_BYTES - layout.propertiesBytes;
-  const properties = decodeProperties(
-    payloadOf(table.subarray(offset, -FOOTER_BYTES), number, offset),
-  );
-  const piece = new ByteWriter();
-  writePiece(
-    piece,
-    encodeProperties({ ...properties, sample: undefined }),
-    { number, offset },
-    false,
-  );
-  const footer = encodeFooter({ ...layout, propertiesBytes: piece.length }, number);
-  footer.writeUInt32BE(3, 24);
-  footer.writeUInt32BE(crc32(footer.subarray(0, 28)), 28);
-  return Buffer.concat([table.subarray(0, offset), piece.view(), footer]);
+for (const format of [3, 4, 5] as const) {
+  test(`format ${format} tables are readable, and are replaced without their dead bytes`, async () => {
+    const store = new Store();
+    const { server } = store;
+    // Without the node's filter, samples and pointers contain no expiry times.
+    const jobs = { flush, compaction };
+    store.engine = await server.settle(openEngine(server.machine.boot(jobs), OWNER, OPTIONS));
+    const keys = await store.fill(SMALL, store.nowMs + 1_000);
+    await store.runFor(40_000);
+    await server.settle(store.engine.close());
+    const manifest = decodeManifest(server.bytesOf(MANIFEST_NAME));
+    const tables = [];
+    for (const { info } of manifest.tables) {
+      server.machine.crash();
+      const opening = openTable(server.machine.boot().disk, info.number, new BlockCache(0));
+      const entries = await server.settle(
+        opening.then((each) => drain(each.cursor(START, undefined))),
+      );
+      const bytes = encodeEarlierTable(entries, info.number, format);
+      await server.replace(tableName(info.number), bytes);
+      tables.push({ info: { ...info, bytes: bytes.length, marks: undefined }, isSuspect: false });
+    }
+    await server.replace(MANIFEST_NAME, encodeManifest({ ...manifest, tables }));
+    await store.restart();
+    deepEqual(await store.valuesOf(1), [noise(1, SMALL)]);
+    await store.runFor(10_000);
+    await store.expectOnlyKept(keys, SMALL);
+    const after = decodeManifest(server.bytesOf(MANIFEST_NAME)).tables;
+    ok(after.length > 0 && !after.some(({ info }) => hasEarlierFormat(info)));
+  });
 }

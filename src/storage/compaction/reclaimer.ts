@@ -35,6 +35,8 @@ const PASS_INTERVAL_MS = 1_000;
  */
 const TABLES_PER_SLICE = 8;
 const SLICE_PAUSE_MS = 2;
+/** The pause after a slice that had to wait for the disk. */
+const DISK_PAUSE_MS = 50;
 const PAUSE_MS_PER_TABLE = 10;
 /**
  * Length of the window over which the write rate is measured. At most one early flush happens per
@@ -76,6 +78,7 @@ export class Reclaimer {
   #timer: Timer;
   #window: { readonly startMs: number; readonly logBytesWritten: number };
   #isIdle = false;
+  #isStopped = false;
   #leastPace = 0;
 
   constructor(parts: ReclaimerDependencies) {
@@ -103,15 +106,20 @@ export class Reclaimer {
    * inputs first lowers that peak from three times the live data to about twice.
    */
   planBefore(merge: CompactionPlan | undefined): CompactionPlan | undefined {
-    const { horizonMs, options, tables } = this.#dependencies;
+    const { options, tables } = this.#dependencies;
     if (merge?.kind !== 'bottom' || tables.set.level0.length >= options.fanOut) return undefined;
-    if (tables.set.sound.length > TABLES_PER_SLICE) return undefined;
-    // A merge becomes due with a flush, which has just outdated the estimates.
-    this.estimator.update(this.estimator.outdated(horizonMs()), horizonMs());
-    return this.plan();
+    return tables.set.sound.length > TABLES_PER_SLICE ? undefined : this.plan();
+  }
+
+  /** Updates the estimates for planBefore(), because a merge becomes due with a flush. */
+  async prepare(): Promise<void> {
+    const { horizonMs, tables } = this.#dependencies;
+    if (tables.set.sound.length > TABLES_PER_SLICE) return;
+    await this.estimator.update(this.estimator.outdated(horizonMs()), horizonMs());
   }
 
   stop(): void {
+    this.#isStopped = true;
     this.#timer.cancel();
   }
 
@@ -123,7 +131,14 @@ export class Reclaimer {
   #continuePass(outdated: number[], pauseMs: number): void {
     const { clock, horizonMs, onDue } = this.#dependencies;
     const slice = outdated.splice(0, TABLES_PER_SLICE);
-    if (slice.length > 0) this.estimator.update(slice, horizonMs());
+    const reading = this.estimator.update(slice, horizonMs());
+    if (reading instanceof Promise) {
+      void reading.then(() => {
+        if (this.#isStopped) return;
+        this.#timer = clock.after(DISK_PAUSE_MS, () => this.#continuePass(outdated, pauseMs));
+      });
+      return;
+    }
     if (outdated.length > 0) {
       this.#timer = clock.after(SLICE_PAUSE_MS, () => this.#continuePass(outdated, pauseMs));
       return;

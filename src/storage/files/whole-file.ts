@@ -36,6 +36,27 @@ export function encodeFramed(
   return writer.copy();
 }
 
+/**
+ * Like encodeFramed(), for content that takes long to encode. A part ends wherever `writeContent`
+ * yields, and is valid until the next part is requested.
+ */
+export function* encodeFramedParts(
+  { magic, format }: Frame,
+  writeContent: (writer: ByteWriter) => Iterable<void>,
+): Generator<Buffer, void> {
+  const writer = new ByteWriter();
+  let sum = 0;
+  writer.raw(Buffer.from(magic));
+  writer.u32(format);
+  for (const _ of writeContent(writer)) {
+    sum = crc32(writer.view(), sum);
+    yield writer.view();
+    writer.clear();
+  }
+  writer.u32(crc32(writer.view(), sum));
+  yield writer.view();
+}
+
 /** `readContent` must read all of the content. Throws CORRUPTION, NEWER_FORMAT or OLDER_FORMAT. */
 export function decodeFramed<Content>(
   { name, magic, format, earlierFormats }: Frame,
@@ -78,8 +99,13 @@ export async function readWhole(disk: Disk, name: string): Promise<Buffer | unde
  * rejection the file may have either the old or the new content, and a power cut may still change
  * which, so the caller must replace the file again.
  */
-export async function replaceWhole(disk: Disk, name: string, bytes: Buffer): Promise<void> {
-  await disk.rename(await writeNew(disk, name, bytes), name);
+export async function replaceWhole(
+  disk: Disk,
+  name: string,
+  content: Buffer | Generator<Buffer, void>,
+): Promise<void> {
+  const parts = Buffer.isBuffer(content) ? [content] : content;
+  await disk.rename(await writeNew(disk, name, parts), name);
   await disk.syncDirectory();
 }
 
@@ -88,12 +114,16 @@ export function temporaryNameOf(name: string): string {
   return `${name}.new`;
 }
 
-async function writeNew(disk: Disk, name: string, bytes: Buffer): Promise<string> {
+async function writeNew(disk: Disk, name: string, parts: Iterable<Buffer>): Promise<string> {
   const newName = temporaryNameOf(name);
-  if ((await disk.list()).includes(newName)) await disk.remove(newName);
-  const file = await disk.create(newName);
+  const file = await disk.create(newName).catch(async (error) => {
+    // Listing a large directory takes long, so a leftover is looked for only after a failure.
+    if (!hasCode(error, 'IO_ERROR') || !(await disk.list()).includes(newName)) throw error;
+    await disk.remove(newName);
+    return disk.create(newName);
+  });
   try {
-    await file.append(bytes);
+    for (const part of parts) await file.append(part);
     await file.sync();
   } finally {
     await file.close();

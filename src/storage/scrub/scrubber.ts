@@ -67,8 +67,8 @@ export class Scrubber {
   #bytesRead = 0;
   #passes = 0;
   #corruptionCount = 0;
-  /** Names of the files in which a read detected corruption. They are verified next. */
-  readonly #suspected = new Set<string>();
+  /** The files in which a read detected corruption, with the cause if it needs no verification. */
+  readonly #suspected = new Map<string, string | undefined>();
 
   constructor(parts: ScrubberDependencies) {
     this.#dependencies = parts;
@@ -92,11 +92,14 @@ export class Scrubber {
     };
   }
 
-  /** Schedules a file for immediate verification after a read detected corruption in it. */
-  suspect(name: string): void {
-    const isKnown = this.#suspected.has(name);
+  /**
+   * Schedules a file for immediate verification after a read detected corruption in it. With `why`,
+   * the file counts as corrupt without a verification.
+   */
+  suspect(name: string, why?: string): void {
+    const isKnown = this.#suspected.has(name) && why === undefined;
     if (isKnown || !this.#files().some((file) => scrubbedName(file) === name)) return;
-    this.#suspected.add(name);
+    this.#suspected.set(name, why);
     this.#loop.wake();
     this.#loop.poke();
   }
@@ -131,8 +134,10 @@ export class Scrubber {
       this.#suspected.clear();
       return false;
     }
+    const why = this.#suspected.get(scrubbedName(file));
     this.#suspected.delete(scrubbedName(file));
-    const verdict = await this.#check(file);
+    const verdict: ScrubVerdict =
+      why === undefined ? await this.#check(file) : { kind: 'bad', why, bytesRead: 0 };
     if (verdict.kind !== 'sound') await this.#quarantine(file, reasonOf(verdict));
     return true;
   }

@@ -1,22 +1,25 @@
-// The block cache holds verified, decompressed blocks of all tables, up to a total size. Blocks are
-// copied into a few large, reused segments, so a block needs no JavaScript object and eviction
-// creates no work for the garbage collector or malloc.
+// The block cache holds verified, decompressed blocks of all tables, with their filters and
+// indexes, up to a total size. Blocks are copied into a few large, reused segments, so a block
+// needs no JavaScript object and eviction creates no work for the garbage collector or malloc.
 //
 //   segment   record*, each at a multiple of 16 bytes
-//   record    table u32 · block u32 · length u32 · hit u32 · bytes of the block
+//   record    table u32 · block u32 · length u32 · turns left u32 · bytes of the block
 //
-// Eviction is FIFO with reinsertion (CLOCK), one segment at a time. Blocks are appended to the
-// newest segment, and a hit only sets a flag. When no segment can be added, the oldest segment is
-// compacted: flagged blocks move to its start and have their flag cleared, and the other blocks are
-// evicted. That segment then becomes the newest.
-//
-// Each open table has an array with the addresses of its blocks, so a hit needs no hashing.
+// Eviction is FIFO with reinsertion (generalized CLOCK), one segment at a time. Blocks are appended
+// to the newest segment, and a hit only sets the number of turns that the block survives. When no
+// segment can be added, the oldest segment is compacted: blocks with turns left move to its start
+// and lose a turn, and the other blocks are evicted. That segment then becomes the newest.
+
+import type { ByteSpan } from '../../base/bytes.ts';
+import { BlockAddresses } from './block-addresses.ts';
 
 const HEADER_BYTES = 16;
 const TABLE = 0;
 const BLOCK = 1;
 const LENGTH = 2;
-const HIT = 3;
+const TURNS = 3;
+/** After compacting this many segments in vain, the cache empties the next, to bound the delay. */
+const COMPACTIONS_MAX = 32;
 /** Maximum size of a cache segment. Compacting a segment of this size takes about 0.1 ms. */
 const SEGMENT_BYTES_MAX = 1024 * 1024;
 /** Minimum segment size: twice the size of the largest typical block. */
@@ -63,16 +66,19 @@ export interface CacheStats {
 export class BlockCache {
   readonly #bytesMax: number;
   readonly #segmentBytes: number;
+  /** The tables that have not been dropped, by their ids. */
   readonly #tables = new Map<number, TableCache>();
+  readonly #addresses = new BlockAddresses();
+  #nextId = 1;
   readonly #segmentsById: (Segment | undefined)[] = [undefined];
   /** The segments in eviction order, oldest first. */
   readonly #queue: Segment[] = [];
   #segmentsMax = 0;
   #bytes = 0;
   #blocks = 0;
-  /** Hits and misses of tables that were dropped. */
-  #droppedTableHits = 0;
-  #droppedTableMisses = 0;
+  /** Hits and misses of the lookups of entries. Filters and indexes are not counted. */
+  hits = 0;
+  misses = 0;
 
   constructor(bytesMax: number) {
     const wanted = Math.max(SEGMENT_BYTES_MIN, bytesMax * SEGMENT_SHARE);
@@ -101,75 +107,67 @@ export class BlockCache {
     }
   }
 
-  /**
-   * Returns the cache of table `number`, which has `blocks` blocks. The same object is returned
-   * until drop() is called.
-   */
-  forTable(number: number, blocks: number): TableCache {
-    const table = this.#tables.get(number) ?? new TableCache(this, number, blocks);
-    this.#tables.set(number, table);
+  /** Returns a new, empty part of the cache for a table. */
+  addTable(): TableCache {
+    const table = new TableCache(this, this.#nextId++);
+    this.#tables.set(table.id, table);
     return table;
   }
 
-  /** Removes all blocks of table `number`. A compaction of their segment reuses the space. */
-  drop(number: number): void {
-    const table = this.#tables.get(number);
-    if (table === undefined) return;
-    this.#tables.delete(number);
-    this.#droppedTableHits += table.hits;
-    this.#droppedTableMisses += table.misses;
-    this.#blocks -= table.blocks;
-    this.#bytes -= table.bytes;
-    table.addresses.fill(0);
+  /** Removes all blocks of the table. A compaction of their segment reuses the space. */
+  drop(table: TableCache): void {
+    if (!this.#tables.delete(table.id)) return;
+    this.#count(table, -table.blocks, -table.bytes);
     table.isDropped = true;
   }
 
-  /** Returns a view of the block at `address`, which is valid until the next put(). */
-  read(address: number, isHit: boolean): Buffer {
+  /** Returns 0 if the block is not cached. */
+  addressOf(table: TableCache, block: number): number {
+    return table.isDropped ? 0 : this.#addresses.get(table.id, block);
+  }
+
+  /**
+   * Points `span` at the block at `address`, where it stays until the next put(). The block then
+   * survives at least `turns` compactions.
+   */
+  read(address: number, turns: number, span: ByteSpan): void {
     const { bytes, words } = this.#segmentsById[address >>> OFFSET_BITS] as Segment;
     const offset = (address & OFFSET_MASK) * HEADER_BYTES;
     const header = offset / 4;
-    if (isHit) words[header + HIT] = 1;
-    const from = offset + HEADER_BYTES;
-    return bytes.subarray(from, from + (words[header + LENGTH] as number));
+    if ((words[header + TURNS] as number) < turns) words[header + TURNS] = turns;
+    span.pointAt(bytes, offset + HEADER_BYTES, words[header + LENGTH] as number);
   }
 
   /** Copies a block into the cache, unless it is larger than a segment. */
-  put(table: TableCache, block: number, bytes: Buffer): void {
+  put(table: TableCache, block: number, bytes: Buffer, turns: number): void {
     const recordBytes = recordBytesOf(bytes.length);
     if (table.isDropped || table.has(block)) return;
     if (recordBytes > this.#segmentBytes || this.#segmentsMax === 0) return;
     const segment = this.#segmentWithRoom(recordBytes);
     const { end, words } = segment;
     const header = end / 4;
-    words[header + TABLE] = table.number;
+    words[header + TABLE] = table.id;
     words[header + BLOCK] = block;
     words[header + LENGTH] = bytes.length;
-    words[header + HIT] = 0;
+    words[header + TURNS] = turns;
     segment.bytes.set(bytes, end + HEADER_BYTES);
     segment.end += recordBytes;
-    table.addresses[block] = segment.addressOf(end);
+    this.#addresses.set(table.id, block, segment.addressOf(end));
     this.#count(table, 1, recordBytes);
   }
 
   stats(): CacheStats {
-    let hits = this.#droppedTableHits;
-    let misses = this.#droppedTableMisses;
-    for (const table of this.#tables.values()) {
-      hits += table.hits;
-      misses += table.misses;
-    }
-    return { hits, misses, blocks: this.#blocks, bytes: this.#bytes };
+    return { hits: this.hits, misses: this.misses, blocks: this.#blocks, bytes: this.#bytes };
   }
 
   #segmentWithRoom(recordBytes: number): Segment {
     let newest = this.#queue.at(-1);
-    // This loop ends within two passes, because the first pass clears all hit flags.
+    let compactions = 0;
     while (newest === undefined || newest.end + recordBytes > this.#segmentBytes) {
       if (this.#queue.length < this.#segmentsMax) newest = this.#allocateSegment();
       else {
         newest = this.#queue.shift() as Segment;
-        this.#compact(newest, true);
+        this.#compact(newest, compactions++ < COMPACTIONS_MAX);
       }
       this.#queue.push(newest);
     }
@@ -184,7 +182,7 @@ export class BlockCache {
     return segment;
   }
 
-  /** Evicts the blocks of a segment. With `keepsHits`, blocks that were hit move to its start. */
+  /** Evicts the blocks of a segment. With `keepsHits`, those with turns left move to its start. */
   #compact(segment: Segment, keepsHits: boolean): void {
     const { bytes, words } = segment;
     let end = 0;
@@ -193,16 +191,19 @@ export class BlockCache {
       const block = words[header + BLOCK] as number;
       const recordBytes = recordBytesOf(words[header + LENGTH] as number);
       next = offset + recordBytes;
-      const table = this.#tables.get(words[header + TABLE] as number);
-      if (table?.addresses[block] !== segment.addressOf(offset)) continue;
-      if (keepsHits && words[header + HIT] === 1) {
-        words[header + HIT] = 0;
-        if (end !== offset) bytes.copyWithin(end, offset, next);
-        table.addresses[block] = segment.addressOf(end);
+      const id = words[header + TABLE] as number;
+      const table = this.#tables.get(id);
+      const turns = words[header + TURNS] as number;
+      if (table !== undefined && keepsHits && turns > 0) {
+        words[header + TURNS] = turns - 1;
+        if (end !== offset) {
+          bytes.copyWithin(end, offset, next);
+          this.#addresses.set(id, block, segment.addressOf(end));
+        }
         end += recordBytes;
       } else {
-        table.addresses[block] = 0;
-        this.#count(table, -1, -recordBytes);
+        this.#addresses.delete(id, block);
+        if (table !== undefined) this.#count(table, -1, -recordBytes);
       }
     }
     segment.end = end;
@@ -216,56 +217,53 @@ export class BlockCache {
   }
 }
 
-/** The cached blocks of one table. A view of a block is valid until any table adds a block. */
+/** The cached blocks of one table. A span of a block is valid until any table adds a block. */
 export class TableCache {
   readonly #cache: BlockCache;
-  readonly number: number;
-  /** Maps each block of the table to its address in the cache, or to 0 if it is not cached. */
-  readonly addresses: Uint32Array;
-  hits = 0;
-  misses = 0;
+  readonly id: number;
   blocks = 0;
   bytes = 0;
   isDropped = false;
   /** Number of coming lookups that have already been counted as misses. */
   #missesAhead = 0;
 
-  constructor(cache: BlockCache, number: number, blocks: number) {
+  constructor(cache: BlockCache, id: number) {
     this.#cache = cache;
-    this.number = number;
-    this.addresses = new Uint32Array(blocks);
+    this.id = id;
   }
 
   has(block: number): boolean {
-    return this.addresses[block] !== 0;
+    return this.#cache.addressOf(this, block) !== 0;
   }
 
-  /**
-   * Returns a block for a lookup: counts the hit or miss, and protects the block from the next
-   * eviction.
-   */
-  get(block: number): Buffer | undefined {
-    if (!this.has(block)) {
-      this.misses += 1;
-      return undefined;
-    }
+  /** Points `span` at a block, and protects it from `turns` evictions. Returns false on a miss. */
+  find(block: number, turns: number, span: ByteSpan): boolean {
+    const address = this.#cache.addressOf(this, block);
+    if (address === 0) return false;
+    this.#cache.read(address, turns, span);
+    return true;
+  }
+
+  put(block: number, bytes: Buffer, turns = 0): void {
+    this.#cache.put(this, block, bytes, turns);
+  }
+
+  countHit(): void {
     if (this.#missesAhead > 0) this.#missesAhead -= 1;
-    else this.hits += 1;
-    return this.#cache.read(this.addresses[block] as number, true);
+    else this.#cache.hits += 1;
+  }
+
+  countMiss(): void {
+    this.#cache.misses += 1;
   }
 
   /** Counts a lookup that is repeated when its block has arrived, and must not be a hit then. */
   countMissAhead(): void {
-    this.misses += 1;
+    this.countMiss();
     this.#missesAhead += 1;
   }
 
-  /** Returns a block for a scan, without counting a hit or protecting the block from eviction. */
-  peek(block: number): Buffer | undefined {
-    return this.has(block) ? this.#cache.read(this.addresses[block] as number, false) : undefined;
-  }
-
-  put(block: number, bytes: Buffer): void {
-    this.#cache.put(this, block, bytes);
+  drop(): void {
+    this.#cache.drop(this);
   }
 }

@@ -1,153 +1,192 @@
-// The block index of a table determines which block may contain a key, and where that block is in
-// the file. The layout is documented in sstable-format.ts. In memory the index consists of three
-// flat arrays and one buffer, about 30 bytes per block.
+// An index determines which of its pieces may contain a key, and where that piece is in the file.
+// A table has two levels of them: its directory lists indexes, and each of those lists up to
+// INDEX_BLOCKS blocks. An index is searched where it lies in the block cache, without decoding it.
+// The layout is documented in sstable-format.ts.
 //
-// A block's separator is the shortest key that is greater than the last key of the previous block
-// and not greater than the block's own first key. The first six bytes of each separator (keyspace,
-// slot and three key bytes) are also stored as a number in a Float64Array, so that most steps of
-// the binary search compare two numbers, and bytes are compared only on a tie. Interpolation search
-// by slot would not help, because the cache misses for the block itself take far longer than these
-// steps.
+// A piece's separator is the shortest key that is greater than the last key of the previous piece
+// and not greater than the piece's own first key.
 
-import { ByteReader, ByteWriter, badBytes } from '../../base/bytes.ts';
+import { ByteWriter, badBytes } from '../../base/bytes.ts';
 import type { TableKey } from '../table-entry.ts';
 
-const HEAD_BYTES = 6;
+/**
+ * Number of blocks in each index but the last. An index and the directory of a table of 64 MiB then
+ * take about 2.5 KiB each.
+ */
+export const INDEX_BLOCKS = 128;
 
-export class IndexWriter {
-  readonly #entries = new ByteWriter(4096);
-  #last: Buffer = Buffer.alloc(0);
-  #blocks = 0;
+const COUNT_BYTES = 4;
+const RECORD_BYTES = 14;
+const LENGTH_AT = 5;
+const MARKS_AT = 9;
+const END_AT = 10;
+
+/** The place of a piece in a table, including its flag and checksum. */
+export interface Extent {
+  readonly offset: number;
+  readonly length: number;
+}
+
+class IndexWriter {
+  readonly #records = new ByteWriter(INDEX_BLOCKS * RECORD_BYTES);
+  readonly #separators = new ByteWriter(1024);
+  firstSeparator: Buffer = Buffer.alloc(0);
+  /** The union of the marks of all pieces. */
+  marks = 0;
+
+  get count(): number {
+    return this.#records.length / RECORD_BYTES;
+  }
 
   /** Length of the result of encode(). */
   get length(): number {
-    return 4 + this.#entries.length;
+    return COUNT_BYTES + this.#records.length + this.#separators.length;
   }
 
-  get blocks(): number {
-    return this.#blocks;
+  add(separator: Buffer, { offset, length }: Extent, marks: number): void {
+    if (this.count === 0) this.firstSeparator = Buffer.from(separator);
+    this.marks |= marks;
+    this.#separators.raw(separator);
+    this.#records.u8(Math.floor(offset / 2 ** 32));
+    this.#records.u32(offset % 2 ** 32);
+    this.#records.u32(length);
+    this.#records.u8(marks);
+    this.#records.u32(this.#separators.length);
   }
 
-  /** Begins a block. Copies `separator`. */
-  begin(separator: Buffer): void {
-    let shared = 0;
-    const lengthMax = Math.min(separator.length, this.#last.length);
-    while (shared < lengthMax && separator[shared] === this.#last[shared]) shared += 1;
-    this.#entries.varint(shared);
-    this.#entries.bytes(separator.subarray(shared));
-    this.#last = Buffer.from(separator);
-    this.#blocks += 1;
-  }
-
-  /** Ends the block. `pieceBytes` is the size of the block as stored in the file. */
-  end(pieceBytes: number): void {
-    this.#entries.varint(pieceBytes);
+  /** Whether the separators are so long that compressing the index is worth the time. */
+  get hasLongKeys(): boolean {
+    return this.#separators.length > this.#records.length;
   }
 
   encode(): Buffer {
     const writer = new ByteWriter(this.length);
-    writer.u32(this.#blocks);
-    writer.raw(this.#entries.view());
+    writer.u32(this.count);
+    writer.raw(this.#records.view());
+    writer.raw(this.#separators.view());
     return writer.view();
   }
 }
 
+/** Stores a piece and returns its place. */
+export type StorePiece = (payload: Buffer, compression: boolean) => Extent;
+
+/** Builds both levels. It stores each index as soon as it is full. */
+export class DirectoryWriter {
+  readonly #store: StorePiece;
+  readonly #directory = new IndexWriter();
+  #index = new IndexWriter();
+
+  constructor(store: StorePiece) {
+    this.#store = store;
+  }
+
+  /** Number of bytes that are not stored yet. */
+  get length(): number {
+    return this.#directory.length + this.#index.length;
+  }
+
+  addBlock(separator: Buffer, block: Extent, marks: number): void {
+    this.#index.add(separator, block, marks);
+    if (this.#index.count === INDEX_BLOCKS) this.endIndex();
+  }
+
+  /** Stores the last index. No block may follow. */
+  endIndex(): void {
+    const index = this.#index;
+    if (index.count === 0) return;
+    const extent = this.#store(index.encode(), index.hasLongKeys);
+    this.#directory.add(index.firstSeparator, extent, index.marks);
+    this.#index = new IndexWriter();
+  }
+
+  /** Stores the directory, after endIndex(). Returns undefined if there are no blocks. */
+  finish(): Extent | undefined {
+    const directory = this.#directory;
+    if (directory.count === 0) return undefined;
+    return this.#store(directory.encode(), directory.hasLongKeys);
+  }
+}
+
+/** A view of an index that checkIndex() has accepted. One instance can be reused for many. */
 export class BlockIndex {
-  readonly blocks: number;
-  readonly #heads: Float64Array;
-  /** All separators in sequence; separator i ends at #ends[i]. */
-  readonly #keys: Buffer;
-  readonly #ends: Uint32Array;
-  /** File offset of each stored block, followed by the end offset of the last block. */
-  readonly #offsets: Float64Array;
+  count = 0;
+  #bytes: Buffer = Buffer.alloc(0);
+  #recordsAt = 0;
 
-  /**
-   * Decodes a block index. Throws BAD_BYTES if the index is malformed or the block lengths do not
-   * add up to `blocksBytes`.
-   */
-  constructor(payload: Buffer, blocksBytes: number) {
-    const reader = new ByteReader(payload);
-    this.blocks = reader.u32();
-    // An entry has at least three bytes. This check prevents a corrupt count from causing a huge
-    // allocation.
-    if (this.blocks === 0 || this.blocks * 3 > reader.left) throw badBytes('invalid block count');
-    this.#heads = new Float64Array(this.blocks);
-    this.#ends = new Uint32Array(this.blocks);
-    this.#offsets = new Float64Array(this.blocks + 1);
-    let keys = Buffer.allocUnsafe(this.blocks * 16);
-    let end = 0;
-    let lastLength = 0;
-    for (let block = 0; block < this.blocks; block++) {
-      const shared = reader.varint();
-      if (shared > lastLength) throw badBytes('invalid shared prefix length of a separator');
-      const length = shared + reader.varint();
-      if (length - shared > reader.left)
-        throw badBytes('a separator extends past the end of the index');
-      const start = end;
-      end += length;
-      if (end > keys.length) keys = Buffer.concat([keys], 2 * end);
-      // Most separators are short, so copying byte by byte costs less than making a view of each.
-      for (let at = start; at < start + shared; at++) keys[at] = keys[at - lastLength] as number;
-      for (let at = start + shared; at < end; at++) keys[at] = reader.u8();
-      this.#ends[block] = end;
-      this.#heads[block] = headAt(keys, start, length);
-      this.#offsets[block + 1] = this.offset(block) + reader.varint();
-      lastLength = length;
-    }
-    reader.end();
-    if (this.offset(this.blocks) !== blocksBytes) throw badBytes('the block lengths do not add up');
-    this.#keys = Buffer.from(keys.subarray(0, end));
+  pointAt(bytes: Buffer, from = 0): this {
+    this.#bytes = bytes;
+    this.#recordsAt = from + COUNT_BYTES;
+    this.count = u32At(bytes, from);
+    return this;
   }
 
-  /** Memory used by the index. */
-  get bytes(): number {
-    return this.#keys.length + this.blocks * 20;
+  offset(piece: number): number {
+    const at = this.#recordsAt + piece * RECORD_BYTES;
+    return (this.#bytes[at] as number) * 2 ** 32 + u32At(this.#bytes, at + 1);
   }
 
-  /**
-   * Returns the file offset of `block`, or the end of the last block if `block` equals `blocks`.
-   */
-  offset(block: number): number {
-    return this.#offsets[block] as number;
+  length(piece: number): number {
+    return u32At(this.#bytes, this.#recordsAt + piece * RECORD_BYTES + LENGTH_AT);
   }
 
-  /** Returns the size of `block` as stored in the file. */
-  length(block: number): number {
-    return this.offset(block + 1) - this.offset(block);
+  marks(piece: number): number {
+    return this.#bytes[this.#recordsAt + piece * RECORD_BYTES + MARKS_AT] as number;
   }
 
-  /** Returns the only block that may contain `key`. */
+  extent(piece: number): Extent {
+    return { offset: this.offset(piece), length: this.length(piece) };
+  }
+
+  /** Returns the only piece that may contain `key`. */
   find(key: TableKey): number {
-    const head = headAt(key, 0, key.length);
     let low = 0;
-    for (let high = this.blocks - 1; low < high; ) {
+    for (let high = this.count - 1; low < high; ) {
       const middle = (low + high + 1) >>> 1;
-      const other = this.#heads[middle] as number;
-      if (other < head || (other === head && this.#isNotAbove(middle, key))) low = middle;
+      if (this.#isNotAbove(middle, key)) low = middle;
       else high = middle - 1;
     }
     return low;
   }
 
-  #isNotAbove(block: number, key: TableKey): boolean {
-    const start = block === 0 ? 0 : (this.#ends[block - 1] as number);
-    const length = (this.#ends[block] as number) - start;
+  /** `piece` must not be the first. */
+  #isNotAbove(piece: number, key: TableKey): boolean {
+    const bytes = this.#bytes;
+    const endAt = this.#recordsAt + piece * RECORD_BYTES + END_AT;
+    const start = u32At(bytes, endAt - RECORD_BYTES);
+    const length = u32At(bytes, endAt) - start;
+    const from = this.#recordsAt + this.count * RECORD_BYTES + start;
     const common = Math.min(length, key.length);
     for (let index = 0; index < common; index++) {
-      const difference = (this.#keys[start + index] as number) - (key[index] as number);
+      const difference = (bytes[from + index] as number) - (key[index] as number);
       if (difference !== 0) return difference < 0;
     }
     return length <= key.length;
   }
 }
 
-/**
- * Packs the first six bytes of a key into a number that sorts in the same order. A shorter key is
- * padded with zeros.
- */
-function headAt(bytes: Buffer, at: number, length: number): number {
-  const byte = (index: number) => (index < length ? (bytes[at + index] as number) : 0);
-  const high = (byte(0) << 16) | (byte(1) << 8) | byte(2);
-  const low = (byte(3) << 16) | (byte(4) << 8) | byte(HEAD_BYTES - 1);
-  return high * 2 ** 24 + low;
+const checked = new BlockIndex();
+
+/** Throws BAD_BYTES unless the index is well-formed and its pieces ascend up to `endMax`. */
+export function checkIndex(payload: Buffer, endMax: number): void {
+  const count = payload.length < COUNT_BYTES ? 0 : checked.pointAt(payload).count;
+  const separatorBytes = payload.length - COUNT_BYTES - count * RECORD_BYTES;
+  if (count === 0 || separatorBytes < 0) throw badBytes('an index has an invalid count');
+  let separatorEnd = 0;
+  let pieceEnd = 0;
+  for (let piece = 0; piece < count; piece++) {
+    const end = u32At(payload, COUNT_BYTES + piece * RECORD_BYTES + END_AT);
+    const offset = checked.offset(piece);
+    if (end < separatorEnd || offset < pieceEnd) throw badBytes('an index is not in order');
+    separatorEnd = end;
+    pieceEnd = offset + checked.length(piece);
+  }
+  if (separatorEnd !== separatorBytes || pieceEnd > endMax) {
+    throw badBytes('the lengths in an index do not add up');
+  }
+}
+
+function u32At(bytes: Buffer, at: number): number {
+  const high = ((bytes[at] as number) << 24) | ((bytes[at + 1] as number) << 16);
+  return (high | ((bytes[at + 2] as number) << 8) | (bytes[at + 3] as number)) >>> 0;
 }

@@ -1,11 +1,15 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { Filter, FilterWriter, hashOfTableKey } from './filter.ts';
+import { FilterWriter, hashOfTableKey, mayContain, partitionOf } from './filter.ts';
 
-function filterOf(hashes: Iterable<number>, expectedKeys: number): Buffer {
+function filterOf(hashes: Iterable<number>, expectedKeys: number): Buffer[] {
   const writer = new FilterWriter(expectedKeys);
   for (const hash of hashes) writer.add(hash);
-  return Buffer.concat([...writer.finish()]);
+  return [...writer.finish()];
+}
+
+function mayHave(partitions: readonly Buffer[], hash: number): boolean {
+  return mayContain(partitions[partitionOf(hash, partitions.length)] as Buffer, 0, hash);
 }
 
 function hashesFrom(start: number, count: number): number[] {
@@ -21,33 +25,36 @@ test('filters of any size have no false negatives and few false positives', () =
   for (const size of sizes) {
     for (const expected of new Set([0, size, 3 * size + 1])) {
       const hashes = hashesFrom(0, size);
-      const filter = new Filter(filterOf(hashes, expected));
-      for (const hash of hashes) ok(filter.mayContain(hash), `${size} keys, ${expected} expected`);
-      const absent = hashesFrom(1_000_000, 20_000).filter((hash) => filter.mayContain(hash));
+      const filter = filterOf(hashes, expected);
+      for (const hash of hashes) ok(mayHave(filter, hash), `${size} keys, ${expected} expected`);
+      const absent = hashesFrom(1_000_000, 20_000).filter((hash) => mayHave(filter, hash));
       ok(absent.length < 140, `${absent.length} of 20000 for ${size} keys`);
     }
   }
 });
 
-test('a large filter uses about 9 bits per key', () => {
-  const bytes = filterOf(hashesFrom(0, 200_000), 200_000).length;
-  ok((8 * bytes) / 200_000 < 9.2, `${(8 * bytes) / 200_000} bits`);
+test('a large filter has equal partitions of about 4 KiB, with less than 11.5 bits per key', () => {
+  const partitions = filterOf(hashesFrom(0, 200_000), 200_000);
+  const [length = 0, ...others] = new Set(partitions.map((each) => each.length));
+  deepEqual(others, []);
+  ok(length < 4608, `${length} bytes`);
+  ok((8 * length * partitions.length) / 200_000 < 11.5, `${partitions.length} × ${length} bytes`);
 });
 
 test('duplicate hashes cause no false negatives', () => {
   const hashes = [...hashesFrom(0, 5000), ...hashesFrom(0, 5000), ...hashesFrom(7, 3)];
-  const filter = new Filter(filterOf(hashes, 10_000));
-  for (const hash of hashes) ok(filter.mayContain(hash));
-  const one = new Filter(filterOf(Array(1000).fill(12_345), 1000));
-  ok(one.mayContain(12_345));
+  const filter = filterOf(hashes, 10_000);
+  for (const hash of hashes) ok(mayHave(filter, hash));
+  const one = filterOf(Array(1000).fill(12_345), 1000);
+  ok(mayHave(one, 12_345));
 });
 
 test('hashes that differ in only a few bits cause no false negatives', () => {
   const patterns = [(n: number) => n, (n: number) => n * 2 ** 32, (n: number) => n * 2 ** 20];
   for (const pattern of patterns) {
     const hashes = Array.from({ length: 30_000 }, (_, n) => pattern(n));
-    const filter = new Filter(filterOf(hashes, 30_000));
-    for (const hash of hashes) ok(filter.mayContain(hash));
+    const filter = filterOf(hashes, 30_000);
+    for (const hash of hashes) ok(mayHave(filter, hash));
   }
 });
 

@@ -1,22 +1,17 @@
 // The membership filter of an SSTable, used like a Bloom filter. It rules out most keys that are
 // not in the table, and has no false negatives.
 //
-//   filter      number of partitions u16 · partition*
 //   partition   seed u32 · bits of a segment u8 · starts u32 · fingerprints, one byte per cell
 //
-// The hash of a key determines its partition. With partitions, building a filter stays within the
-// CPU caches, needs scratch memory for only one partition, and can pause after each of them.
+// The hash of a key determines its partition. Each partition is read and cached by itself. All
+// partitions of a table have the same length, so finding one needs no index.
 
 import { assert } from '../../base/assert.ts';
 import { ByteReader, ByteWriter, badBytes } from '../../base/bytes.ts';
 import type { TableKey } from '../table-entry.ts';
 
-/**
- * Target number of keys per partition. With four times as many, the filter would be 3.5 % smaller
- * but take two to four times as long to build.
- */
-const PARTITION_KEYS = 96 * 1024;
-const PARTITIONS_MAX = 1024;
+/** Maximum mean number of keys in a partition, which then takes about 4 KiB, or 10.5 bits a key. */
+const PARTITION_KEYS = 3072;
 const HEADER_BYTES = 9;
 /**
  * Maximum number of seeds to try for a partition. Each attempt succeeds with a probability far
@@ -25,107 +20,113 @@ const HEADER_BYTES = 9;
 const ATTEMPTS_MAX = 100;
 
 /** Returns the partition for a hash in the range 0 <= hash < 2^53. */
-function partitionOf(hash: number, partitions: number): number {
+export function partitionOf(hash: number, partitions: number): number {
   return Math.floor(hash * 2 ** -53 * partitions);
 }
 
-export class Filter {
-  readonly #bytes: Buffer;
-  readonly #partitions: number;
-  /**
-   * Four numbers per partition: the offset of its fingerprints, then `seed`, `segmentBits` and
-   * `starts` (see FuseShape).
-   */
-  readonly #shapes: Float64Array;
-
-  /** Decodes a filter and keeps a reference to `payload`. Throws BAD_BYTES if it is malformed. */
-  constructor(payload: Buffer) {
-    const reader = new ByteReader(payload);
-    this.#bytes = payload;
-    this.#partitions = reader.u16();
-    if (this.#partitions === 0 || this.#partitions * HEADER_BYTES > reader.left) {
-      throw badBytes('invalid number of filter partitions');
-    }
-    this.#shapes = new Float64Array(4 * this.#partitions);
-    for (let at = 0; at < this.#shapes.length; at += 4) {
-      const seed = reader.u32();
-      const segmentBits = reader.u8();
-      const starts = reader.u32();
-      if (segmentBits > SEGMENT_BITS_MAX || starts === 0) throw badBytes('a shape');
-      this.#shapes.set([reader.at, seed, segmentBits, starts], at);
-      reader.raw(cellCountOf({ seed, segmentBits, starts }));
-    }
-    reader.end();
-  }
-
-  /** Memory size of the filter in bytes. */
-  get bytes(): number {
-    return this.#bytes.length + 32 * this.#partitions;
-  }
-
-  /** Returns false only if no key with this hash is in the table. */
-  mayContain(hash: number): boolean {
-    const shape = 4 * partitionOf(hash, this.#partitions);
-    const at = this.#shapes[shape] as number;
-    const segmentBits = this.#shapes[shape + 2] as number;
-    const first = firstMix(hash, this.#shapes[shape + 1] as number);
-    const second = secondMix(hash, first);
-    const start = startOf(first, this.#shapes[shape + 3] as number);
-    const bytes = this.#bytes;
-    const found =
-      (bytes[at + start] as number) ^
-      (bytes[at + cellOf(start, second, 1, segmentBits)] as number) ^
-      (bytes[at + cellOf(start, second, 2, segmentBits)] as number) ^
-      (bytes[at + cellOf(start, second, 3, segmentBits)] as number);
-    return found === (first & 0xff);
-  }
+/**
+ * Returns false only if the table has no key with this hash. The hash's partition begins at `from`
+ * in `bytes`, and must have been checked.
+ */
+export function mayContain(bytes: Buffer, from: number, hash: number): boolean {
+  const segmentBits = bytes[from + 4] as number;
+  const first = firstMix(hash, i32At(bytes, from));
+  const second = secondMix(hash, first);
+  const start = startOf(first, i32At(bytes, from + 5));
+  const at = from + HEADER_BYTES;
+  const found =
+    (bytes[at + start] as number) ^
+    (bytes[at + cellOf(start, second, 1, segmentBits)] as number) ^
+    (bytes[at + cellOf(start, second, 2, segmentBits)] as number) ^
+    (bytes[at + cellOf(start, second, 3, segmentBits)] as number);
+  return found === (first & 0xff);
 }
 
-/**
- * Collects the hashes of all keys, 8 bytes each, and builds the filter. If `expectedKeys` is wrong,
- * the filter is still correct, but takes more memory or bits.
- */
-export class FilterWriter {
-  readonly #hashes: Float64Array[];
-  readonly #counts: Uint32Array;
+function i32At(bytes: Buffer, at: number): number {
+  const high = ((bytes[at] as number) << 24) | ((bytes[at + 1] as number) << 16);
+  return high | ((bytes[at + 2] as number) << 8) | (bytes[at + 3] as number);
+}
 
-  constructor(expectedKeys: number, partitionKeys = PARTITION_KEYS) {
-    const wanted = Math.ceil(expectedKeys / partitionKeys);
-    const partitions = Math.max(1, Math.min(PARTITIONS_MAX, wanted));
-    const capacity = Math.ceil((1.02 * expectedKeys) / partitions) + 64;
-    this.#hashes = Array.from({ length: partitions }, () => new Float64Array(capacity));
-    this.#counts = new Uint32Array(partitions);
+/** Passes over a partition. Throws BAD_BYTES if it is malformed. */
+export function skipPartition(reader: ByteReader): void {
+  const shape = { seed: reader.u32(), segmentBits: reader.u8(), starts: reader.u32() };
+  if (shape.segmentBits > SEGMENT_BITS_MAX || shape.starts === 0) {
+    throw badBytes('a filter has an invalid shape');
+  }
+  reader.raw(cellCountOf(shape));
+}
+
+/** Throws BAD_BYTES unless the payload is one partition. */
+export function checkPartition(payload: Buffer): void {
+  const reader = new ByteReader(payload);
+  skipPartition(reader);
+  reader.end();
+}
+
+/** Collects the hashes of all keys, 8 bytes each, and builds the filter. */
+export class FilterWriter {
+  #hashes: Float64Array;
+  #count = 0;
+
+  /** `expectedKeys` determines only how much memory is allocated in advance. */
+  constructor(expectedKeys: number) {
+    this.#hashes = new Float64Array(Math.ceil(1.02 * expectedKeys) + 64);
   }
 
   add(hash: number): void {
-    const partition = partitionOf(hash, this.#counts.length);
-    const count = this.#counts[partition] as number;
-    let hashes = this.#hashes[partition] as Float64Array;
-    if (count === hashes.length) {
-      hashes = new Float64Array(2 * count);
-      hashes.set(this.#hashes[partition] as Float64Array);
-      this.#hashes[partition] = hashes;
+    if (this.#count === this.#hashes.length) {
+      const hashes = new Float64Array(2 * this.#count);
+      hashes.set(this.#hashes);
+      this.#hashes = hashes;
     }
-    hashes[count] = hash;
-    this.#counts[partition] = count + 1;
+    this.#hashes[this.#count++] = hash;
   }
 
-  /** Returns the filter in parts, which must be written one after the other. */
+  /** Yields the partitions in order. */
   *finish(): Generator<Buffer, void> {
-    const head = new ByteWriter(2);
-    head.u16(this.#counts.length);
-    yield head.view();
-    for (const [partition, hashes] of this.#hashes.entries()) {
-      yield encodePartition(hashes.subarray(0, this.#counts[partition]));
+    const hashes = this.#hashes.subarray(0, this.#count);
+    const partitions = Math.max(1, Math.ceil(hashes.length / PARTITION_KEYS));
+    const counts = groupByPartition(hashes, partitions);
+    const keysMax = counts.reduce((most, count) => Math.max(most, count));
+    let from = 0;
+    for (const count of counts) {
+      yield encodePartition(hashes.subarray(from, from + count), keysMax);
+      from += count;
     }
   }
 }
 
-function encodePartition(all: Float64Array): Buffer {
+/** Orders the hashes by partition, in place, and returns the number of hashes in each partition. */
+function groupByPartition(hashes: Float64Array, partitions: number): Uint32Array {
+  const counts = new Uint32Array(partitions);
+  for (let at = 0; at < hashes.length; at++) {
+    const partition = partitionOf(hashes[at] as number, partitions);
+    counts[partition] = (counts[partition] as number) + 1;
+  }
+  let end = 0;
+  const ends = counts.map((count) => (end += count));
+  // The first place in each partition whose hash may belong elsewhere.
+  const next = ends.map((each, partition) => each - (counts[partition] as number));
+  for (let partition = 0; partition < partitions; partition++) {
+    while ((next[partition] as number) < (ends[partition] as number)) {
+      const from = next[partition] as number;
+      const hash = hashes[from] as number;
+      const home = partitionOf(hash, partitions);
+      const to = next[home] as number;
+      hashes[from] = hashes[to] as number;
+      hashes[to] = hash;
+      next[home] = to + 1;
+    }
+  }
+  return counts;
+}
+
+/** The partition has room for `keysMax` keys. */
+function encodePartition(all: Float64Array, keysMax: number): Buffer {
   let hashes = all;
   for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
     if (attempt === 2) hashes = withoutDuplicates(hashes);
-    const shape = fuseShapeOf(hashes.length, finalMix(attempt + 1) >>> 0);
+    const shape = fuseShapeOf(keysMax, finalMix(attempt + 1) >>> 0);
     const fingerprints = buildFuse(hashes, shape);
     if (fingerprints === undefined) continue;
     const writer = new ByteWriter(HEADER_BYTES + fingerprints.length);
@@ -144,8 +145,7 @@ function withoutDuplicates(hashes: Float64Array): Float64Array {
 }
 
 // A binary fuse filter with four cells per key and 8-bit fingerprints (Graf and Lemire: "Binary
-// Fuse Filters: Fast and Smaller Than Xor Filters", 2022). It uses 9 bits per key and has a
-// false-positive rate of 1 in 256.
+// Fuse Filters: Fast and Smaller Than Xor Filters", 2022). Its false-positive rate is 1 in 256.
 //
 // The hash of a key determines a fingerprint and four cells in four consecutive segments. A key may
 // be present if the XOR of the bytes in its cells equals its fingerprint:

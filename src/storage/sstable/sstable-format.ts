@@ -1,9 +1,8 @@
 // The on-disk format of an SSTable. A table is one immutable file sorted by key, for example
 // table-0000000001.kvtable.
 //
-//   table       block* · filter · index · properties · footer       without gaps
-//   piece       flag u8 · payload · crc32 u32      Each block, the filter, the index and the
-//               properties are one piece (piece.ts). Only blocks are compressed, with LZ4.
+//   table       (block | index)* · filter* · directory · directory of copies? · properties · footer
+//   piece       flag u8 · payload · crc32 u32      Everything but the footer is a piece (piece.ts).
 //
 //   block       number of restarts u16 · length of the keys u32 · restart* · keyed* · record*
 //   restart     u16 · u16: offsets of a keyed and its record, for entries 0, 16, 32 …
@@ -12,33 +11,39 @@
 //   record      sequence × 4 + kind varint · value
 //               kind 0: a value; 1: a removal, without value; 2: a pointer (value-pointer.ts)
 //
-//   filter      number of partitions u16 · partition*                             (filter.ts)
-//   index       number of blocks u32 · (shared varint · suffix bytes · length varint)*
-//               The separator of each block is greater than all keys before the block and not
-//               greater than its first key. length: of the piece. The first block is at offset 0.
+//   index       count u32 · (offset u40 · length u32 · marks u8 · end of the separator u32)* ·
+//               separator*                                                    (block-index.ts)
+//   directory   an index of indexes. The marks of an index are the union of those that it lists.
+//   filter      one partition; all have the same length                       (filter.ts)
 //   properties  entries varint · removals among them varint · sequence min, max varint ·
 //               first key bytes · last key bytes · bytes of keys and values varint ·
-//               uses of value files (values/value-pointer.ts) · sample bytes (table-sample.ts)
-//   footer      length of the blocks u64 · filter u32 · index u32 · properties u32 ·
+//               uses of value files (values/value-pointer.ts) · sample bytes (table-sample.ts) ·
+//               marks u8 · first expiry varint, 0 for none · number of filters varint ·
+//               length of the directory of copies varint, 0 for none
+//   footer      length of blocks and indexes u64 · filters u32 · directories u32 · properties u32 ·
 //               table number u32 · format u32 · crc32 u32 · magic u32                  36 bytes
 //
-// Every later format must keep the length of the footer and the meaning of its last 16 bytes, so
-// that a damaged format number is not mistaken for a newer format. The checksum of the footer
-// covers the 28 bytes before it.
+// A scan for marked entries (ScanLimits.marks) reads only the blocks whose record has the mark. If
+// such entries are a small part of a block, its record has no marks. The entries are then repeated
+// in the blocks that the directory of copies leads to.
+//
+// earlier-table.ts describes the formats before 6. Every later format must keep the length of the
+// footer and the meaning of its last 16 bytes, so that a damaged format number is not mistaken for
+// a newer format. The checksum of the footer covers the 28 bytes before it.
 //
 // storage/formats.test.ts has an example.
 
+import { assert } from '../../base/assert.ts';
 import { ByteReader, ByteWriter, badBytes, copyUnpooled } from '../../base/bytes.ts';
 import { crc32 } from '../../base/checksum.ts';
 import { openPiece } from '../files/piece.ts';
 import { checkFormat, corruptionAt, decodingAt } from '../storage-errors.ts';
-import { type TableFile, tableName } from '../table-entry.ts';
+import { NEVER, type TableFile, tableName } from '../table-entry.ts';
 import { decodeUses, encodeUses } from '../values/value-pointer.ts';
 import { decodeSample } from './table-sample.ts';
 
-export const TABLE_FORMAT = 5;
-/** Format 4 has no prefixes in pointers. Format 3 also has no expiry there, and no sample. */
-const EARLIER_FORMATS = [3, 4];
+export const TABLE_FORMAT = 6;
+const EARLIER_FORMATS = [3, 4, 5];
 export const FOOTER_BYTES = 36;
 /** The magic number: "KVTB" in ASCII. */
 const MAGIC = 0x4b565442;
@@ -82,7 +87,11 @@ export function encodeFooter(layout: Layout, number: number): Buffer {
 }
 
 /** Checks and decodes the footer of a file of `fileBytes`. */
-export function decodeFooter(footer: Buffer, number: number, fileBytes: number): Layout {
+export function decodeFooter(
+  footer: Buffer,
+  number: number,
+  fileBytes: number,
+): Layout & { readonly format: number } {
   const offset = fileBytes - FOOTER_BYTES;
   if (offset < 0 || footer.length !== FOOTER_BYTES) {
     throw tableCorruption(number, 0, `the file has only ${fileBytes} bytes, too few for a table`);
@@ -107,7 +116,7 @@ export function decodeFooter(footer: Buffer, number: number, fileBytes: number):
   if (blocksBytes + filterBytes + indexBytes + propertiesBytes !== offset) {
     throw tableCorruption(number, offset, 'the lengths in the footer do not match the file size');
   }
-  return layout;
+  return { ...layout, format };
 }
 
 /** The properties that a table stores about itself. */
@@ -116,6 +125,10 @@ export interface TableProperties extends Omit<TableFile, 'number' | 'bytes'> {
   readonly rawBytes: number;
   /** The encoded sample; undefined in a table of format 3. */
   readonly sample: Buffer | undefined;
+  /** Number of partitions of the filter; 0 in a table of an earlier format. */
+  readonly filters: number;
+  /** Length of the directory of copies; 0 if there is none. */
+  readonly copiesBytes: number;
 }
 
 export function encodeProperties(properties: TableProperties): Buffer {
@@ -128,12 +141,29 @@ export function encodeProperties(properties: TableProperties): Buffer {
   writer.bytes(properties.lastKey);
   writer.varint(properties.rawBytes);
   encodeUses(writer, properties.values);
-  if (properties.sample !== undefined) writer.bytes(properties.sample);
+  assert(properties.sample !== undefined, 'a new table has a sample');
+  writer.bytes(properties.sample);
+  writeFacts(writer, properties);
+  writer.varint(properties.filters);
+  writer.varint(properties.copiesBytes);
   return writer.view();
 }
 
+type Facts = Pick<TableFile, 'marks' | 'firstExpiryMs'>;
+
+/** Writes the facts that tables of earlier formats lack. The manifest repeats them. */
+export function writeFacts(writer: ByteWriter, { marks, firstExpiryMs }: Facts): void {
+  assert(marks !== undefined && firstExpiryMs !== undefined, 'the table has the current format');
+  writer.u8(marks);
+  writer.varint(firstExpiryMs === NEVER ? 0 : firstExpiryMs);
+}
+
+export function readFacts(reader: ByteReader): Facts {
+  return { marks: reader.u8(), firstExpiryMs: reader.varint() || NEVER };
+}
+
 /** Decodes the properties section. Throws BAD_BYTES. */
-export function decodeProperties(payload: Buffer): TableProperties {
+export function decodeProperties(payload: Buffer, format = TABLE_FORMAT): TableProperties {
   const reader = new ByteReader(payload);
   const properties = {
     entries: reader.varint(),
@@ -145,6 +175,9 @@ export function decodeProperties(payload: Buffer): TableProperties {
     rawBytes: reader.varint(),
     values: decodeUses(reader),
     sample: reader.left === 0 ? undefined : reader.bytes(),
+    ...(format === TABLE_FORMAT
+      ? { ...readFacts(reader), filters: reader.varint(), copiesBytes: reader.varint() }
+      : { filters: 0, copiesBytes: 0 }),
   };
   reader.end();
   if (properties.sample !== undefined) decodeSample(properties.sample);

@@ -16,8 +16,8 @@ import type { EntryKind, TableEntry } from '../table-entry.ts';
 import { tableName } from '../table-entry.ts';
 import { BlockWriter, entriesOf, findInBlock } from './block.ts';
 import { BlockCache } from './block-cache.ts';
-import { BlockIndex } from './block-index.ts';
-import { Filter } from './filter.ts';
+import { checkIndex } from './block-index.ts';
+import { checkPartition } from './filter.ts';
 import { decodeProperties, FOOTER_BYTES, TABLE_FORMAT } from './sstable-format.ts';
 
 const isCorruption = (error: unknown) => hasCode(error, 'CORRUPTION');
@@ -97,6 +97,7 @@ test('a table that is truncated while open is reported as corrupt, not empty', a
   await tests.run(async () => {
     await tests.write(1, entriesUpTo(1000, 100));
     const table = await tests.open(1);
+    await lookUp(table, Buffer.from('k00050'));
     const file = await tests.disk.open(tableName(1));
     await file.truncate(10_000);
     await rejects(async () => lookUp(table, Buffer.from('k00999')), isCorruption);
@@ -214,8 +215,8 @@ test('a record must be a value, a removal without a value, or a pointer', () => 
 
 test('parsers terminate on arbitrary bytes and throw only BAD_BYTES', () => {
   const parsers: Record<string, (bytes: Buffer) => unknown> = {
-    index: (bytes) => new BlockIndex(bytes, 100),
-    filter: (bytes) => new Filter(bytes).mayContain(2 ** 52 + 1),
+    index: (bytes) => checkIndex(bytes, 100),
+    filter: checkPartition,
     properties: decodeProperties,
     entries: entriesOf,
     find: (bytes) => findInBlock(bytes, Buffer.from('key')),

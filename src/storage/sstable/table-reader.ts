@@ -1,39 +1,36 @@
-// An open table. Its filter and index are in memory, its blocks in the cache or on the disk. A
-// lookup checks the filter and then searches one block. It returns at once if that block is in
-// memory. If the disk is needed, get() returns a promise, and load() calls a listener.
-//
-//   Table         lookups, and the check of the whole file
-//   TableCursor   entries in the order of their keys, for scans and compactions
-//   BlockFile     the blocks that both of them read
+// A table that can be read. It costs no read and no descriptor until it is used. A lookup reads a
+// partition of the filter and, unless that rules out the key, the directory, an index and a block
+// (key-search.ts). It returns at once if these are in memory. If the disk is needed, get() returns a
+// promise, and load() calls a listener.
 
+import { ByteSpan } from '../../base/bytes.ts';
 import { hasCode } from '../../base/errors.ts';
-import type { Disk, DiskFile, ReadListener } from '../../host/host.ts';
-import { openPiece } from '../files/piece.ts';
-import { decodingAt } from '../storage-errors.ts';
+import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
+import type { Disk } from '../../host/host.ts';
+import { type ImmutableFile, OpenFiles } from '../files/open-files.ts';
+import { corruption, openOrCorruption } from '../storage-errors.ts';
 import {
   type EntryKind,
-  POINTER,
+  hasEarlierFormat,
   StoredSpan,
   type TableEntry,
   type TableFile,
   type TableKey,
   tableName,
 } from '../table-entry.ts';
-import { areSameUses, decodePointer, UseCounter } from '../values/value-pointer.ts';
+import { areSameUses } from '../values/value-pointer.ts';
 import { entriesOf, findInBlock, peekInBlock } from './block.ts';
-import type { BlockCache, TableCache } from './block-cache.ts';
-import { BlockIndex } from './block-index.ts';
-import { Filter } from './filter.ts';
-import {
-  decodeFooter,
-  decodeOrThrowCorruption,
-  decodeProperties,
-  FOOTER_BYTES,
-  type Layout,
-  payloadOf,
-  type TableProperties,
-  tableCorruption,
-} from './sstable-format.ts';
+import type { BlockCache } from './block-cache.ts';
+import { BlockIndex, INDEX_BLOCKS } from './block-index.ts';
+import { mayContain } from './filter.ts';
+import { filterOffsetOf, KeySearch } from './key-search.ts';
+import { decodeProperties } from './sstable-format.ts';
+import { checkPieces, type OnRead } from './table-check.ts';
+import { type CursorOptions, TableCursor } from './table-cursor.ts';
+import { readTableEnd, type TableOutline } from './table-outline.ts';
+import { BLOCK, DIRECTORY, FILTER, INDEX, PROPERTIES, TablePieces } from './table-pieces.ts';
+
+export type { TableCursor };
 
 export interface TableStats {
   readonly filterChecks: number;
@@ -41,149 +38,152 @@ export interface TableStats {
   readonly filterNegatives: number;
   /** Number of lookups that searched a block although the key is absent. */
   readonly filterFalsePositives: number;
-  /** Number of disk reads for lookups, cursors and verify(). */
+  /** Number of disk reads for the blocks of lookups and cursors, and for verify(). */
   readonly reads: number;
   readonly bytesRead: number;
 }
 
-const VERIFY_BYTES = 256 * 1024;
-
-interface Parts {
-  readonly layout: Layout;
-  readonly filter: Filter;
-  readonly index: BlockIndex;
-  readonly properties: TableProperties;
+/** What the tables of an engine or a job share. */
+export interface TableResources {
+  readonly files: OpenFiles;
+  readonly cache: BlockCache;
+  /** Called once for a table whose file turns out to be missing, or to have a damaged end. */
+  readonly onDamage?: (table: Table, damage: Error) => void;
 }
 
-/** Opens a table. Rejects with CORRUPTION, NEWER_FORMAT, OLDER_FORMAT or IO_ERROR. */
+/**
+ * Opens a table that no manifest describes, with a descriptor of its own. Rejects with CORRUPTION,
+ * NEWER_FORMAT, OLDER_FORMAT or IO_ERROR.
+ */
 export async function openTable(disk: Disk, number: number, cache: BlockCache): Promise<Table> {
-  const file = await disk.open(tableName(number));
+  const files = new OpenFiles(disk, 1);
+  const file = files.file(tableName(number));
   try {
-    return new Table(file, number, await readParts(file, number), cache);
+    const { info, outline } = await file.use((each) => readTableEnd(each, number));
+    return new Table(info, { files, cache }, { file, outline });
   } catch (error) {
     await file.close();
     throw error;
   }
 }
 
-async function readParts(file: DiskFile, number: number): Promise<Parts> {
-  const size = file.size();
-  const footer = await file.read(Math.max(0, size - FOOTER_BYTES), FOOTER_BYTES);
-  const layout = decodeFooter(footer, number, size);
-  const [filterPart, indexPart, propertiesPart] = partsOf(layout);
-  // Each part is read into its own buffer, because the filter keeps using that buffer.
-  const filter = await readPart(file, number, filterPart);
-  const index = await readPart(file, number, indexPart);
-  const properties = await readPart(file, number, propertiesPart);
-  return {
-    layout,
-    filter: decodeOrThrowCorruption(number, filterPart.offset, () => new Filter(filter)),
-    index: decodeOrThrowCorruption(
-      number,
-      indexPart.offset,
-      () => new BlockIndex(index, layout.blocksBytes),
-    ),
-    properties: decodeOrThrowCorruption(number, propertiesPart.offset, () =>
-      decodeProperties(properties),
-    ),
-  };
-}
+/** Heap that the objects of a table take, in the table set and here, apart from its keys. */
+const OBJECT_BYTES = 1200;
+const VALUE_USE_BYTES = 56;
 
-interface Part {
-  readonly offset: number;
-  readonly length: number;
-}
+const piece = new ByteSpan();
+const peekSearch = new KeySearch(Buffer.alloc(0), 0);
+const unusedSpan = new StoredSpan();
 
-function partsOf(layout: Layout): readonly [Part, Part, Part] {
-  const { blocksBytes, filterBytes, indexBytes, propertiesBytes } = layout;
-  return [
-    { offset: blocksBytes, length: filterBytes },
-    { offset: blocksBytes + filterBytes, length: indexBytes },
-    { offset: blocksBytes + filterBytes + indexBytes, length: propertiesBytes },
-  ];
-}
-
-async function readPart(file: DiskFile, number: number, part: Part): Promise<Buffer> {
-  return payloadOf(await file.read(part.offset, part.length), number, part.offset);
-}
+type FoundEntry = TableEntry | undefined;
 
 export class Table {
-  readonly number: number;
   readonly info: TableFile;
-  /** The encoded sample (table-sample.ts); undefined in a table of format 3. */
-  readonly sample: Buffer | undefined;
-  readonly #file: DiskFile;
-  readonly #blocks: BlockFile;
-  readonly #filter: Filter;
-  readonly #cache: BlockCache;
+  /** The CORRUPTION that has prevented opening the table. Every read fails with it. */
+  damage: Error | undefined;
+  readonly #resources: TableResources;
+  #file: ImmutableFile | undefined;
+  #pieces: TablePieces | undefined;
+  #opening: Promise<TablePieces> | undefined;
   #filterChecks = 0;
   #filterNegatives = 0;
   #filterFalsePositives = 0;
 
-  /** This constructor is internal: open a table with openTable(). */
-  constructor(file: DiskFile, number: number, parts: Parts, cache: BlockCache) {
-    const { rawBytes: _, sample, ...about } = parts.properties;
-    this.sample = sample;
-    this.number = number;
-    this.info = { number, bytes: file.size(), ...about };
-    this.#file = file;
-    this.#cache = cache;
-    this.#filter = parts.filter;
-    this.#blocks = new BlockFile(
-      file,
-      number,
-      parts.index,
-      cache.forTable(number, parts.index.blocks),
-    );
+  /** The first read checks that the file matches `info`. */
+  constructor(
+    info: TableFile,
+    resources: TableResources,
+    opened?: { readonly file: ImmutableFile; readonly outline: TableOutline },
+  ) {
+    this.info = info;
+    this.#resources = resources;
+    this.#file = opened?.file;
+    if (opened !== undefined) this.#setOutline(opened.outline);
+  }
+
+  get number(): number {
+    return this.info.number;
   }
 
   /**
-   * Returns the entry of `key`; `hash` is hashOfTableKey(key). Returns a promise only if a block
-   * must be read. Rejects (or throws) with CORRUPTION or IO_ERROR. The key of the entry is `key`
+   * Reads the end of the file, unless that has been done. Rejects with CORRUPTION, NEWER_FORMAT,
+   * OLDER_FORMAT or IO_ERROR.
+   */
+  open(): MaybePromise<TablePieces> {
+    if (this.#pieces !== undefined) return this.#pieces;
+    if (this.damage !== undefined) return Promise.reject(this.damage);
+    this.#opening ??= this.#open().finally(() => {
+      this.#opening = undefined;
+    });
+    return this.#opening;
+  }
+
+  /**
+   * Returns the entry of `key`; `hash` is hashOfTableKey(key). Returns a promise only if the disk
+   * is needed. Rejects (or throws) with CORRUPTION or IO_ERROR. The key of the entry is `key`
    * itself, and its value is a copy.
    */
-  get(key: TableKey, hash: number): TableEntry | undefined | Promise<TableEntry | undefined> {
-    if (!this.#mayContain(hash)) return undefined;
-    const block = this.#blocks.index.find(key);
-    const payload = this.#blocks.get(block);
-    if (!(payload instanceof Promise)) return this.#findIn(payload, block, key);
-    return payload.then((loaded) => this.#findIn(loaded, block, key));
+  get(key: TableKey, hash: number): MaybePromise<FoundEntry> {
+    const pieces = this.open();
+    if (pieces instanceof Promise) return pieces.then(() => this.get(key, hash));
+    return this.#get(pieces, new KeySearch(key, hash).begin(pieces.outline));
   }
 
   /**
    * Like get(), but never waits and starts no asynchronous read; see TableSet.peek. `found` is
-   * valid until the next read of any table. Throws if the block is unreadable.
+   * valid until the next read of any table. Throws if a piece is unreadable.
    */
   peek(key: TableKey, hash: number, found: StoredSpan): EntryKind | 'on-disk' | undefined {
-    if (!this.#mayContain(hash)) return undefined;
-    const block = this.#blocks.index.find(key);
-    const payload = this.#blocks.getNow(block);
-    if (payload === undefined) return 'on-disk';
-    const kind = peekInBlock(payload, key, found);
-    if (kind === undefined) this.#filterFalsePositives += 1;
-    return kind;
+    const pieces = this.#pieces;
+    if (pieces === undefined) return 'on-disk';
+    const search = peekSearch.of(key, hash).begin(pieces.outline);
+    while (pieces.findNow(search.kind, search, piece)) {
+      if (search.kind === BLOCK) {
+        const kind = peekInBlock(piece.view(), key, found);
+        if (kind === undefined) this.#filterFalsePositives += 1;
+        return kind;
+      }
+      if (!this.#advance(pieces, search)) return undefined;
+    }
+    return 'on-disk';
   }
 
   /**
-   * Starts to read the block of the key into the cache, and returns `loading`. It then calls
+   * Starts to read the pieces of the key into the cache, and returns `loading`. It then calls
    * `onLoaded` with whether the table certainly lacks the key. If no read is needed, it returns
-   * that answer itself. An unreadable block is not reported, because get() will report it.
+   * that answer itself. An unreadable piece is not reported, because get() will report it.
    */
   load(key: TableKey, hash: number, onLoaded: (isAbsent: boolean) => void): 'loading' | boolean {
-    if (!this.mayHave(hash)) return true;
-    const block = this.#blocks.index.find(key);
-    const cached = this.#blocks.cache.peek(block);
-    if (cached !== undefined) return isAbsentFrom(cached, key);
-    this.#blocks.cache.countMissAhead();
-    this.#blocks.load(block, (read) =>
-      onLoaded(!(read instanceof Error) && isAbsentFrom(read, key)),
-    );
+    const pieces = this.open();
+    if (!(pieces instanceof Promise)) {
+      return this.#load(pieces, new KeySearch(key, hash).begin(pieces.outline), onLoaded);
+    }
+    const resume = () => {
+      const isAbsent = this.load(key, hash, onLoaded);
+      if (isAbsent !== 'loading') onLoaded(isAbsent);
+    };
+    pieces.then(resume, () => onLoaded(false));
     return 'loading';
   }
 
-  /** Checks only the filter, without counting a lookup. `hash` is hashOfTableKey(key). */
-  mayHave(hash: number): boolean {
-    return this.#filter.mayContain(hash);
+  /** Checks only the filter, without counting a lookup. Fails like get(). */
+  mayHave(hash: number): MaybePromise<boolean> {
+    const pieces = this.open();
+    if (pieces instanceof Promise) return pieces.then(() => this.mayHave(hash));
+    const { outline } = pieces;
+    const extent = { offset: filterOffsetOf(outline, hash), length: outline.filterBytes };
+    if (pieces.findNow(FILTER, extent, piece)) return mayContain(piece.bytes, piece.from, hash);
+    return pieces.read(FILTER, extent).then((payload) => mayContain(payload, 0, hash));
+  }
+
+  /** Returns the encoded sample (table-sample.ts) of a table of this format. Fails like get(). */
+  readSample(): MaybePromise<Buffer> {
+    return thenOrNow(this.open(), (pieces) => {
+      const { properties } = pieces.outline;
+      return thenOrNow(pieces.copyOf(PROPERTIES, properties), (payload) => {
+        return pieces.decoding(properties.offset, () => decodeProperties(payload).sample as Buffer);
+      });
+    });
   }
 
   /**
@@ -191,100 +191,155 @@ export class Table {
    * has no end.
    */
   cursor(from: TableKey, to: TableKey | undefined, options: CursorOptions = {}): TableCursor {
-    return new TableCursor(this.#blocks, { from, to }, options);
+    return new TableCursor(() => this.open(), { from, to }, options);
   }
 
-  /** Returns the number of the only block that may contain the key. */
-  findBlock(key: TableKey): number {
-    return this.#blocks.index.find(key);
+  /** Returns the number of the only block that may contain the key. Rejects like get(). */
+  async findBlock(key: TableKey): Promise<number> {
+    const pieces = await this.open();
+    const directory = await readDirectory(pieces);
+    const at = directory.find(key);
+    return at * INDEX_BLOCKS + (await readIndex(pieces, directory, at)).find(key);
   }
 
-  /** Returns the entries of a block. Rejects with CORRUPTION or IO_ERROR. */
+  /** Returns the entries of a block that findBlock() can return. Rejects like get(). */
   async readBlock(block: number): Promise<TableEntry[]> {
-    const read = this.#blocks.get(block);
-    const payload = read instanceof Promise ? await read : Buffer.from(read);
-    return this.#decoding(block, () => entriesOf(payload));
+    const pieces = await this.open();
+    const directory = await readDirectory(pieces);
+    const index = await readIndex(pieces, directory, Math.floor(block / INDEX_BLOCKS));
+    const extent = index.extent(block % INDEX_BLOCKS);
+    const payload = await pieces.copyOf(BLOCK, extent);
+    return pieces.decoding(extent.offset, () => entriesOf(payload));
   }
 
-  /**
-   * Reads and verifies the whole file, bypassing the cache. Rejects with CORRUPTION or IO_ERROR.
-   * `onRead` is called with the length of each read, and may delay the next read to limit the rate.
-   */
-  async verify(onRead: (bytes: number) => void | Promise<void> = () => undefined): Promise<void> {
-    const { index } = this.#blocks;
-    const uses = new UseCounter();
-    let entries = 0;
-    for (let block = 0; block < index.blocks; ) {
-      const run = await this.#blocks.readRun(block, index.blocks - 1, VERIFY_BYTES);
-      for (; block <= run.last; block++) {
-        const payload = this.#blocks.blockOf(run, block);
-        entries += this.#decoding(block, () => countEntries(entriesOf(payload), uses));
-      }
-      await onRead(run.bytes.length);
-    }
-    const { layout, properties } = await readParts(this.#file, this.number);
-    await onRead(this.info.bytes - layout.blocksBytes);
-    if (entries !== properties.entries) {
-      throw tableCorruption(
-        this.number,
-        0,
-        `found ${entries} entries, but the table's properties list ${properties.entries}`,
-      );
-    }
-    if (!areSameUses(uses.uses(), properties.values)) {
-      throw tableCorruption(
-        this.number,
-        0,
-        "the value pointers do not match the table's properties",
-      );
-    }
+  /** Reads and verifies the whole file, bypassing the cache. Rejects like get(). */
+  async verify(onRead: OnRead = () => undefined): Promise<void> {
+    let bytesLeft = this.info.bytes;
+    await checkPieces(await this.open(), this.info, (bytes) => {
+      bytesLeft -= bytes;
+      return onRead(bytes);
+    });
+    await this.#readEnd();
+    await onRead(bytesLeft);
   }
 
   stats(): TableStats {
-    const { count, bytes } = this.#blocks.reads;
     return {
       filterChecks: this.#filterChecks,
       filterNegatives: this.#filterNegatives,
       filterFalsePositives: this.#filterFalsePositives,
-      reads: count,
-      bytesRead: bytes,
+      reads: this.#pieces?.blockReads ?? 0,
+      bytesRead: this.#pieces?.blockBytesRead ?? 0,
     };
   }
 
-  /** Memory size of the filter, the index and the addresses of cached blocks. */
+  /** Estimated memory that the table takes outside the cache. */
   get memoryBytes(): number {
-    const { index, cache } = this.#blocks;
-    return this.#filter.bytes + index.bytes + cache.addresses.byteLength;
+    const { firstKey, lastKey, values } = this.info;
+    const converted = this.#pieces?.outline.converted;
+    const convertedBytes = converted?.reduce((sum, { length }) => sum + length, 0) ?? 0;
+    const infoBytes = firstKey.length + lastKey.length + VALUE_USE_BYTES * values.length;
+    return OBJECT_BYTES + infoBytes + convertedBytes;
   }
 
-  /**
-   * Waits for lookups that are in flight, closes the file and removes its blocks from the cache.
-   */
+  /** Waits for reads that are in flight, closes the file and removes its pieces from the cache. */
   async close(): Promise<void> {
-    this.#cache.drop(this.number);
-    await this.#blocks.close();
+    await this.#ownFile.close();
+    await this.#opening?.catch(() => undefined);
+    this.#pieces?.cache.drop();
   }
 
-  #mayContain(hash: number): boolean {
-    this.#filterChecks += 1;
-    if (this.#filter.mayContain(hash)) return true;
+  get #ownFile(): ImmutableFile {
+    this.#file ??= this.#resources.files.file(tableName(this.number));
+    return this.#file;
+  }
+
+  async #open(): Promise<TablePieces> {
+    const outline = await openOrCorruption(tableName(this.number), () => this.#readEnd());
+    if (!(outline instanceof Error)) return this.#setOutline(outline);
+    this.damage = outline;
+    this.#resources.onDamage?.(this, outline);
+    throw outline;
+  }
+
+  async #readEnd(): Promise<TableOutline> {
+    const { info, outline } = await this.#ownFile
+      .use((file) => readTableEnd(file, this.number))
+      .catch((error) => {
+        const hasOtherFormat = hasCode(error, 'NEWER_FORMAT') || hasCode(error, 'OLDER_FORMAT');
+        throw hasOtherFormat && !hasEarlierFormat(this.info) ? otherTable(this.info) : error;
+      });
+    if (isSameTable(info, this.info)) return outline;
+    throw otherTable(this.info);
+  }
+
+  #setOutline(outline: TableOutline): TablePieces {
+    const cache = this.#resources.cache.addTable();
+    this.#pieces = new TablePieces(this.#ownFile, this.number, outline, cache);
+    return this.#pieces;
+  }
+
+  /** Passes `piece` to the search, and counts the result of a filter. */
+  #advance({ outline }: TablePieces, search: KeySearch): boolean {
+    if (search.kind === FILTER) this.#filterChecks += 1;
+    if (search.advance(outline, piece)) return true;
     this.#filterNegatives += 1;
     return false;
   }
 
-  #findIn(payload: Buffer, block: number, key: TableKey): TableEntry | undefined {
-    const entry = this.#decoding(block, () => findInBlock(payload, key));
+  /** `arrived` is the piece that the search needs, if the caller has it. */
+  #get(pieces: TablePieces, search: KeySearch, arrived?: Buffer): MaybePromise<FoundEntry> {
+    if (arrived !== undefined) piece.pointAt(arrived);
+    let hasPiece = arrived !== undefined;
+    while (hasPiece || pieces.findNow(search.kind, search, piece)) {
+      if (search.kind === BLOCK) return this.#findIn(pieces, search, piece.view());
+      if (!this.#advance(pieces, search)) return undefined;
+      hasPiece = false;
+    }
+    return pieces.read(search.kind, search).then((read) => this.#get(pieces, search, read));
+  }
+
+  #findIn(pieces: TablePieces, { key, offset }: KeySearch, payload: Buffer): FoundEntry {
+    const entry = pieces.decoding(offset, () => findInBlock(payload, key));
     if (entry !== undefined) return { ...entry, value: Buffer.from(entry.value) };
     this.#filterFalsePositives += 1;
     return undefined;
   }
 
-  #decoding<T>(block: number, decode: () => T): T {
-    return decodingAt(this.#blocks.name, this.#blocks.index.offset(block), decode);
+  #load(
+    pieces: TablePieces,
+    search: KeySearch,
+    onLoaded: (isAbsent: boolean) => void,
+    arrived?: Buffer,
+  ): 'loading' | boolean {
+    if (arrived !== undefined) piece.pointAt(arrived);
+    let hasPiece = arrived !== undefined;
+    while (hasPiece || pieces.peek(search.offset, piece)) {
+      if (search.kind === BLOCK) return isAbsentFrom(piece.view(), search.key);
+      if (!search.advance(pieces.outline, piece)) return true;
+      hasPiece = false;
+    }
+    if (search.kind === BLOCK) pieces.cache.countMissAhead();
+    pieces.load(search.kind, search, (read) => {
+      const isAbsent = !(read instanceof Error) && this.#load(pieces, search, onLoaded, read);
+      if (isAbsent !== 'loading') onLoaded(isAbsent);
+    });
+    return 'loading';
   }
 }
 
-const unusedSpan = new StoredSpan();
+/** Returns the error that has prevented opening a table, at the start or later. */
+export function damageOf(content: Table | Error): Error | undefined {
+  return content instanceof Error ? content : content.damage;
+}
+
+async function readDirectory(pieces: TablePieces): Promise<BlockIndex> {
+  return new BlockIndex().pointAt(await pieces.copyOf(DIRECTORY, pieces.outline.directory));
+}
+
+async function readIndex(pieces: TablePieces, directory: BlockIndex, at: number) {
+  return new BlockIndex().pointAt(await pieces.copyOf(INDEX, directory.extent(at)));
+}
 
 /** Whether the block lacks the key. A malformed block may have any key. */
 function isAbsentFrom(payload: Buffer, key: TableKey): boolean {
@@ -296,279 +351,20 @@ function isAbsentFrom(payload: Buffer, key: TableKey): boolean {
   }
 }
 
-/** Returns the number of entries and adds their pointers to `uses`. */
-function countEntries(entries: readonly TableEntry[], uses: UseCounter): number {
-  for (const { kind, value } of entries) {
-    if (kind === POINTER) uses.add(decodePointer(value));
-  }
-  return entries.length;
+function otherTable({ number }: TableFile): Error {
+  return corruption(tableName(number), 'it is not the table that the manifest names');
 }
 
-export interface CursorOptions {
-  /**
-   * Whether blocks that were read are added to the cache; false for a single pass (default: true).
-   */
-  readonly fillCache?: boolean;
-}
-
-const READ_BYTES_MIN = 16 * 1024;
-const READ_BYTES_MAX = 256 * 1024;
-
-/**
- * Iterates over the entries of one table in key order. It returns a block of entries at a time, so
- * that the caller does not wait for each entry. Consecutive blocks are read together. A scan may
- * end soon, so each of its reads is twice as large as the one before; a compaction reads
- * everything, so it starts with the largest reads.
- */
-export class TableCursor {
-  readonly #file: BlockFile;
-  readonly #from: TableKey;
-  readonly #to: TableKey | undefined;
-  readonly #fillCache: boolean;
-  readonly #firstBlock: number;
-  readonly #lastBlock: number;
-  #block: number;
-  #run: BlockRun | undefined;
-  #readBytes: number;
-
-  constructor(
-    file: BlockFile,
-    range: { readonly from: TableKey; readonly to: TableKey | undefined },
-    options: CursorOptions,
-  ) {
-    this.#file = file;
-    this.#from = range.from;
-    this.#to = range.to;
-    this.#fillCache = options.fillCache ?? true;
-    this.#readBytes = this.#fillCache ? READ_BYTES_MIN : READ_BYTES_MAX;
-    this.#firstBlock = file.index.find(range.from);
-    this.#block = this.#firstBlock;
-    this.#lastBlock = range.to === undefined ? file.index.blocks - 1 : file.index.find(range.to);
-  }
-
-  /**
-   * Returns the next entries, at least one, or undefined at the end; without a promise if the block
-   * is in memory. Do not call it again before the promise has settled. Rejects (or throws) with
-   * CORRUPTION or IO_ERROR; the next call then tries the same block again.
-   */
-  nextBlock(): readonly TableEntry[] | undefined | Promise<readonly TableEntry[] | undefined> {
-    while (this.#block <= this.#lastBlock) {
-      const payload = this.#inMemory(this.#block);
-      if (payload === undefined) {
-        const run = this.#readAhead();
-        if (run instanceof Promise) return run.then((each) => this.#startRun(each).nextBlock());
-        this.#startRun(run);
-        continue;
-      }
-      const offset = this.#file.index.offset(this.#block);
-      const bounds = {
-        lowest: this.#block === this.#firstBlock ? this.#from : undefined,
-        highest: this.#block === this.#lastBlock ? this.#to : undefined,
-      };
-      const entries = decodingAt(this.#file.name, offset, () => entriesOf(payload, bounds));
-      this.#block += 1;
-      if (entries.length > 0) return entries;
-    }
-    return undefined;
-  }
-
-  #inMemory(block: number): Buffer | undefined {
-    const run = this.#run;
-    if (run === undefined || block < run.first || block > run.last) {
-      // Entries are views of their block, and the cache reuses its memory.
-      const cached = this.#file.cache.peek(block);
-      return cached && Buffer.from(cached);
-    }
-    const payload = this.#file.blockOf(run, block);
-    if (this.#fillCache) this.#file.cache.put(block, payload);
-    return payload;
-  }
-
-  #readAhead(): BlockRun | Promise<BlockRun> {
-    const first = this.#block;
-    let last = first;
-    const { cache, index } = this.#file;
-    const end = index.offset(first) + this.#readBytes;
-    while (last < this.#lastBlock && index.offset(last + 1) < end && !cache.has(last + 1)) {
-      last += 1;
-    }
-    return this.#file.readRun(first, last, this.#readBytes);
-  }
-
-  #startRun(run: BlockRun): this {
-    this.#run = run;
-    this.#readBytes = Math.min(READ_BYTES_MAX, 2 * this.#readBytes);
-    return this;
-  }
-}
-
-/** Consecutive blocks that were fetched with a single read. */
-interface BlockRun {
-  readonly first: number;
-  readonly last: number;
-  readonly bytes: Buffer;
-}
-
-/** Returns a function that provides buffers, each of which overwrites the previous buffer. */
-function createScratch(): (length: number) => Buffer {
-  let memory = Buffer.alloc(0);
-  return (length) => {
-    if (memory.length < length) memory = Buffer.allocUnsafeSlow(2 * length);
-    return memory.subarray(0, length);
-  };
-}
-
-/** Synchronous lookups allocate nothing: all of them read and decompress into the same memory. */
-const pieceScratch = createScratch();
-const payloadScratch = createScratch();
-/** The listeners of a block may do lookups, so that block needs memory of its own. */
-const arrivedScratch = createScratch();
-
-/**
- * The blocks of an open table. A block is returned at once if it is in the cache or the page cache,
- * and as a promise if it must be read from the disk. Every block that was read is checked before it
- * is used. A failed check is CORRUPTION, never "not found".
- */
-class BlockFile {
-  readonly number: number;
-  readonly name: string;
-  readonly index: BlockIndex;
-  readonly cache: TableCache;
-  readonly #file: DiskFile;
-  /** The listeners of each block that is being read. */
-  readonly #loading = new Map<number, ReadListener[]>();
-  /** The block whose listeners are being called. They find it even if the cache has no room. */
-  #arrived: { readonly block: number; readonly payload: Buffer } | undefined;
-  #reads = 0;
-  #bytesRead = 0;
-
-  constructor(file: DiskFile, number: number, index: BlockIndex, cache: TableCache) {
-    this.#file = file;
-    this.number = number;
-    this.name = tableName(number);
-    this.index = index;
-    this.cache = cache;
-  }
-
-  /** Number of reads from the disk, and their bytes. */
-  get reads(): { readonly count: number; readonly bytes: number } {
-    return { count: this.#reads, bytes: this.#bytesRead };
-  }
-
-  /**
-   * Returns a block for a lookup. A block that is read from the disk is added to the cache. A block
-   * that is returned without a promise is valid until the next read of any table.
-   */
-  get(block: number): Buffer | Promise<Buffer> {
-    const cached = this.cache.get(block);
-    if (cached !== undefined) return cached;
-    const payload = this.#loading.has(block) ? undefined : this.#readNow(block);
-    if (payload !== undefined) return payload;
-    return new Promise((resolve, reject) => {
-      this.load(block, (read) =>
-        read instanceof Error ? reject(read) : resolve(Buffer.from(read)),
-      );
-    });
-  }
-
-  /**
-   * Like get(), but returns undefined if the disk may be needed. No cache miss is counted in that
-   * case, because the caller then calls get() or load().
-   */
-  getNow(block: number): Buffer | undefined {
-    if (this.cache.has(block)) return this.cache.get(block);
-    if (this.#arrived?.block === block) return this.#arrived.payload;
-    const payload = this.#loading.has(block) ? undefined : this.#readNow(block);
-    if (payload !== undefined) this.cache.misses += 1;
-    return payload;
-  }
-
-  /**
-   * Reads a block from the disk into the cache, and calls `listener` with its payload. Concurrent
-   * loads of a block share one read.
-   */
-  load(block: number, listener: ReadListener): void {
-    const listeners = this.#loading.get(block);
-    if (listeners !== undefined) {
-      listeners.push(listener);
-      return;
-    }
-    const length = this.index.length(block);
-    this.#count(length);
-    this.#loading.set(block, [listener]);
-    this.#file.readLater(this.index.offset(block), length, (piece) => this.#deliver(block, piece));
-  }
-
-  /** Reads as many of the blocks `first` to `last` as fit into `bytesMax`, but at least one. */
-  readRun(first: number, last: number, bytesMax: number): BlockRun | Promise<BlockRun> {
-    const start = this.index.offset(first);
-    let end = first;
-    while (end < last && this.index.offset(end + 2) - start <= bytesMax) end += 1;
-    const length = this.index.offset(end + 1) - start;
-    this.#count(length);
-    const bytes = Buffer.allocUnsafeSlow(length);
-    const read = this.#file.readNow(bytes, start);
-    if (read !== undefined) return { first, last: end, bytes: bytes.subarray(0, read) };
-    return this.#file.read(start, length).then((later) => ({ first, last: end, bytes: later }));
-  }
-
-  /** Returns a checked block of `run`. It is a view of the run unless the block was compressed. */
-  blockOf(run: BlockRun, block: number): Buffer {
-    const offset = this.index.offset(block);
-    const from = offset - this.index.offset(run.first);
-    const piece = run.bytes.subarray(from, from + this.index.length(block));
-    return openPiece(piece, this.name, { number: this.number, offset });
-  }
-
-  /** Waits for reads that are in flight, then closes the file. */
-  async close(): Promise<void> {
-    const loads = [...this.#loading.values()];
-    await Promise.all(loads.map((listeners) => new Promise((resolve) => listeners.push(resolve))));
-    await this.#file.close();
-  }
-
-  /** Reads a block synchronously. Returns undefined if the block cannot be read without waiting. */
-  #readNow(block: number): Buffer | undefined {
-    const length = this.index.length(block);
-    const offset = this.index.offset(block);
-    const room = pieceScratch(length);
-    const read = this.#file.readNow(room, offset);
-    if (read === undefined) return undefined;
-    this.#count(length);
-    const piece = read === length ? room : room.subarray(0, read);
-    const position = { number: this.number, offset };
-    return this.#addToCache(block, openPiece(piece, this.name, position, payloadScratch));
-  }
-
-  #deliver(block: number, piece: Buffer | Error): void {
-    const listeners = this.#loading.get(block) as ReadListener[];
-    this.#loading.delete(block);
-    const payload = piece instanceof Error ? piece : this.#verify(block, piece);
-    if (!(payload instanceof Error)) this.#arrived = { block, payload };
-    try {
-      for (const listener of listeners) listener(payload);
-    } finally {
-      this.#arrived = undefined;
-    }
-  }
-
-  /** Checks a block that was read, and adds it to the cache. Returns its payload or CORRUPTION. */
-  #verify(block: number, piece: Buffer): Buffer | Error {
-    const position = { number: this.number, offset: this.index.offset(block) };
-    try {
-      return this.#addToCache(block, openPiece(piece, this.name, position, arrivedScratch));
-    } catch (error) {
-      return error as Error;
-    }
-  }
-
-  #addToCache(block: number, payload: Buffer): Buffer {
-    this.cache.put(block, payload);
-    return payload;
-  }
-
-  #count(bytes: number): void {
-    this.#reads += 1;
-    this.#bytesRead += bytes;
-  }
+function isSameTable(found: TableFile, named: TableFile): boolean {
+  return (
+    found.bytes === named.bytes &&
+    found.entries === named.entries &&
+    found.removals === named.removals &&
+    (hasEarlierFormat(named) || found.marks === named.marks) &&
+    areSameUses(found.values, named.values) &&
+    found.sequenceMin === named.sequenceMin &&
+    found.sequenceMax === named.sequenceMax &&
+    found.firstKey.equals(named.firstKey) &&
+    found.lastKey.equals(named.lastKey)
+  );
 }

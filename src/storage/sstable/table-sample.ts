@@ -37,7 +37,7 @@ const POINTS_MAX = 128;
  */
 const STRIDE_MIN = 256;
 /**
- * Maximum total size of the keys in a sample, because samples stay in memory. A table with very
+ * Maximum total size of the keys in a sample, because a sample is read as a whole. A table with very
  * long keys gets fewer points, but at least 8.
  */
 const KEY_BYTES_MAX = 32 * 1024;
@@ -96,6 +96,11 @@ export class TableSampler {
       if (expiringBytes > 0) writer.varint(expiresAt);
     }
     return writer.view();
+  }
+
+  /** The earliest expiry in the sample that encode() has returned. */
+  get firstExpiryMs(): number {
+    return Math.min(...this.#chosen.map(({ expiresAt }) => expiresAt));
   }
 
   get #keyBytes(): number {

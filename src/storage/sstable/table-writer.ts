@@ -2,11 +2,11 @@
 // block of entries. The index names the only block that can contain a key. The filter rules out
 // most absent keys, so that no block is read for them:
 //
-//   block 0        block 1        filter           index
-//   ant bee cat    dog eel fox    hashes of keys   "a" → block 0, "d" → block 1
+//   block 0        block 1        index                          filter
+//   ant bee cat    dog eel fox    "a" → block 0, "d" → block 1   hashes of keys
 //
 // Flushes and compactions write a table sequentially, in one pass. The writer holds one block, the
-// buffer for the next write, and, per key, 8 bytes for the filter and half a byte of index.
+// buffer for the next write, and, per key, 8 bytes for the filter.
 // sstable-format.ts describes the bytes, and table-reader.ts reads them.
 //
 // A table is valid only after finish() has resolved and the caller has synced the directory. If any
@@ -14,10 +14,9 @@
 
 import { assert } from '../../base/assert.ts';
 import { ByteWriter, copyUnpooled } from '../../base/bytes.ts';
-import { crc32 } from '../../base/checksum.ts';
 import type { DiskFile } from '../../host/host.ts';
 import { type ExpiryFilter, NO_EXPIRY } from '../expiry-filter.ts';
-import { PLAIN, seedOf, writePiece } from '../files/piece.ts';
+import { writePiece } from '../files/piece.ts';
 import { appendInSteps } from '../files/whole-file.ts';
 import {
   POINTER,
@@ -26,10 +25,11 @@ import {
   type TableFile,
   type TableKey,
 } from '../table-entry.ts';
-import { decodePointer, UseCounter } from '../values/value-pointer.ts';
-import { BlockWriter } from './block.ts';
-import { IndexWriter } from './block-index.ts';
+import { decodePointer, prefixOfValue, UseCounter } from '../values/value-pointer.ts';
+import { entriesOf } from './block.ts';
+import type { Extent } from './block-index.ts';
 import { FilterWriter, hashOfTableKey } from './filter.ts';
+import { IndexedBlocksWriter } from './indexed-blocks-writer.ts';
 import { encodeFooter, encodeProperties, type Layout } from './sstable-format.ts';
 import { TableSampler } from './table-sample.ts';
 
@@ -39,23 +39,33 @@ export interface TableWriterOptions {
    * eighth.
    */
   readonly compression: boolean;
-  /** Approximate number of entries, which determines the shape of the filter. */
+  /** Approximate number of entries, for which memory is allocated in advance. */
   readonly expectedEntries: number;
-  /** Determines which bytes expire, for the table's sample. By default nothing expires. */
+  /** Determines expiries and marks. By default nothing expires, and entries have all marks. */
   readonly expiry?: ExpiryFilter;
 }
 
 /** Size of one write, large enough that writing costs little compared with encoding the bytes. */
 const WRITE_BYTES = 256 * 1024;
 /** Approximate filter size per entry, in bytes. */
-const FILTER_BYTES_PER_ENTRY = 1.14;
+const FILTER_BYTES_PER_ENTRY = 1.32;
+/**
+ * Marked entries are copied if they take less than this share of their block. So copies add at most
+ * this share to a table, and a scan for marks reads at most eight times the marked bytes.
+ */
+const COPIED_SHARE_MAX = 1 / 8;
+const NO_BYTES = Buffer.alloc(0);
 
 export class TableWriter {
   readonly #file: DiskFile;
   readonly #number: number;
-  readonly #compression: boolean;
-  readonly #block = new BlockWriter();
-  readonly #index = new IndexWriter();
+  readonly #expiry: ExpiryFilter;
+  readonly #blocks: IndexedBlocksWriter;
+  readonly #copies: IndexedBlocksWriter;
+  /** The marks of each entry of the current block, and the size of the entries that have any. */
+  readonly #blockMarks: number[] = [];
+  #markedBytes = 0;
+  #marks = 0;
   readonly #filter: FilterWriter;
   readonly #sampler: TableSampler;
   /** Bytes that are built but not yet written to the file. */
@@ -63,9 +73,6 @@ export class TableWriter {
   #written = 0;
   #isWriting = false;
   #firstKey: TableKey = Buffer.alloc(0);
-  /** The last key that was added, in the first #lastLength bytes. */
-  #last: TableKey = Buffer.alloc(64);
-  #lastLength = 0;
   #entries = 0;
   #removals = 0;
   readonly #uses = new UseCounter();
@@ -77,9 +84,12 @@ export class TableWriter {
   constructor(file: DiskFile, number: number, options: TableWriterOptions) {
     this.#file = file;
     this.#number = number;
-    this.#compression = options.compression;
+    this.#expiry = options.expiry ?? NO_EXPIRY;
+    const store = (payload: Buffer, compression: boolean) => this.#writePiece(payload, compression);
+    this.#blocks = new IndexedBlocksWriter(store, options.compression);
+    this.#copies = new IndexedBlocksWriter(store, options.compression);
     this.#filter = new FilterWriter(options.expectedEntries);
-    this.#sampler = new TableSampler(options.expiry ?? NO_EXPIRY);
+    this.#sampler = new TableSampler(this.#expiry);
   }
 
   /**
@@ -88,17 +98,16 @@ export class TableWriter {
    */
   add(entry: TableEntry): void | Promise<void> {
     assert(!this.#isWriting, "add() is only called after the previous call's promise has settled");
-    const shared = this.#sharedWithLast(entry.key);
-    if (this.#block.isEmpty) {
-      if (this.#entries === 0) this.#firstKey = copyUnpooled(entry.key);
-      // The index needs only the shortest prefix that is greater than the previous key.
-      this.#index.begin(entry.key.subarray(0, Math.min(shared + 1, entry.key.length)));
-    }
-    this.#block.add(entry, shared);
+    if (this.#entries === 0) this.#firstKey = copyUnpooled(entry.key);
+    const lengthBefore = this.#blocks.blockBytes;
+    const marks = this.#marksOf(entry);
+    this.#blocks.add(entry);
+    this.#blockMarks.push(marks);
+    if (marks !== 0) this.#markedBytes += this.#blocks.blockBytes - lengthBefore;
     this.#filter.add(hashOfTableKey(entry.key));
-    this.#recordEntry(entry, shared);
+    this.#recordEntry(entry);
     this.#sampler.add(entry);
-    if (!this.#block.isFull) return;
+    if (!this.#blocks.isBlockFull) return;
     this.#endBlock();
     if (this.#out.length >= WRITE_BYTES) return this.#write();
   }
@@ -106,14 +115,20 @@ export class TableWriter {
   /** Ends the table and syncs the file. Rejects with DISK_FULL or IO_ERROR. */
   async finish(): Promise<TableFile> {
     assert(this.#entries > 0, 'a table has entries');
-    if (!this.#block.isEmpty) this.#endBlock();
+    if (this.#blocks.blockBytes > 0) this.#endBlock();
+    this.#blocks.end();
+    this.#copies.end();
     const blocksBytes = this.#offset;
-    const filterBytes = await this.#writeFilter();
-    const indexBytes = this.#writePiece(this.#index.encode(), false);
-    const description = this.#describe();
+    const filters = await this.#writeFilter();
+    const filterBytes = this.#offset - blocksBytes;
+    const directoryBytes = this.#blocks.writeDirectory();
+    const copiesBytes = this.#copies.writeDirectory();
+    const indexBytes = directoryBytes + copiesBytes;
     const sample = this.#sampler.encode(this.#offset);
-    const properties = encodeProperties({ ...description, rawBytes: this.#rawBytes, sample });
-    const propertiesBytes = this.#writePiece(properties, false);
+    const description = this.#describe();
+    const rawBytes = this.#rawBytes;
+    const properties = encodeProperties({ ...description, rawBytes, sample, filters, copiesBytes });
+    const propertiesBytes = this.#writePiece(properties, false).length;
     const layout: Layout = { blocksBytes, filterBytes, indexBytes, propertiesBytes };
     this.#out.raw(encodeFooter(layout, this.#number));
     await this.#write();
@@ -123,34 +138,21 @@ export class TableWriter {
 
   /** Approximate size of the file if the table ended here. */
   get estimatedBytes(): number {
-    const parts = this.#index.length + Math.ceil(this.#entries * FILTER_BYTES_PER_ENTRY);
-    return this.#offset + this.#block.length + parts;
+    const unwritten = this.#blocks.unwrittenBytes + this.#copies.unwrittenBytes;
+    return this.#offset + unwritten + Math.ceil(this.#entries * FILTER_BYTES_PER_ENTRY);
   }
 
   get #offset(): number {
     return this.#written + this.#out.length;
   }
 
-  /** Returns the length of the common prefix of `key` and the previous key. */
-  #sharedWithLast(key: TableKey): number {
-    const last = this.#last;
-    const sharedMax = Math.min(key.length, this.#lastLength);
-    let shared = 0;
-    while (shared < sharedMax && key[shared] === last[shared]) shared += 1;
-    const isAbove =
-      shared < sharedMax
-        ? (key[shared] as number) > (last[shared] as number)
-        : key.length > this.#lastLength || this.#entries === 0;
-    assert(isAbove, 'the keys of a table ascend');
-    return shared;
+  #marksOf({ key, kind, value }: TableEntry): number {
+    if (kind === REMOVAL) return 0;
+    if (kind === POINTER) return this.#expiry.marksOf(key, prefixOfValue(value) ?? NO_BYTES, true);
+    return this.#expiry.marksOf(key, value, false);
   }
 
-  #recordEntry({ key, kind, sequence, value }: TableEntry, shared: number): void {
-    if (key.length > this.#last.length) {
-      this.#last = Buffer.concat([this.#last.subarray(0, shared)], 2 * key.length);
-    }
-    for (let at = shared; at < key.length; at++) this.#last[at] = key[at] as number;
-    this.#lastLength = key.length;
+  #recordEntry({ key, kind, sequence, value }: TableEntry): void {
     this.#entries += 1;
     if (kind === REMOVAL) this.#removals += 1;
     if (kind === POINTER) this.#uses.add(decodePointer(value));
@@ -160,34 +162,41 @@ export class TableWriter {
   }
 
   #endBlock(): void {
-    const payload = this.#block.finish();
-    this.#index.end(this.#writePiece(payload, this.#compression));
+    const marks = this.#blockMarks.reduce((union, each) => union | each);
+    const isCopied = marks !== 0 && this.#markedBytes < COPIED_SHARE_MAX * this.#blocks.blockBytes;
+    if (!isCopied) this.#blocks.mark(marks);
+    const payload = this.#blocks.endBlock();
+    if (isCopied) this.#copyMarked(payload);
+    this.#marks |= marks;
+    this.#blockMarks.length = 0;
+    this.#markedBytes = 0;
   }
 
-  /**
-   * Writes the filter as one piece, each of its parts with a separate write. Resolves with its
-   * length.
-   */
-  async #writeFilter(): Promise<number> {
-    const offset = this.#offset;
-    let sum = seedOf(this.#number, offset);
-    const flag = Buffer.from([PLAIN]);
-    this.#out.raw(flag);
-    sum = crc32(flag, sum);
-    for (const part of this.#filter.finish()) {
-      this.#out.raw(part);
-      sum = crc32(part, sum);
-      await this.#write();
+  #copyMarked(payload: Buffer): void {
+    for (const [index, entry] of entriesOf(payload).entries()) {
+      const marks = this.#blockMarks[index] as number;
+      if (marks === 0) continue;
+      this.#copies.add(entry);
+      this.#copies.mark(marks);
+      if (this.#copies.isBlockFull) this.#copies.endBlock();
     }
-    this.#out.u32(sum);
-    return this.#offset - offset;
   }
 
-  /** Appends a piece and returns its length. */
-  #writePiece(payload: Buffer, compression: boolean): number {
-    const location = { number: this.#number, offset: this.#offset };
-    writePiece(this.#out, payload, location, compression);
-    return this.#offset - location.offset;
+  /** Resolves with the number of partitions. */
+  async #writeFilter(): Promise<number> {
+    let partitions = 0;
+    for (const partition of this.#filter.finish()) {
+      this.#writePiece(partition, false);
+      partitions += 1;
+      if (this.#out.length >= WRITE_BYTES) await this.#write();
+    }
+    return partitions;
+  }
+
+  #writePiece(payload: Buffer, compression: boolean): Extent {
+    const offset = this.#offset;
+    writePiece(this.#out, payload, { number: this.#number, offset }, compression);
+    return { offset, length: this.#offset - offset };
   }
 
   async #write(): Promise<void> {
@@ -204,9 +213,11 @@ export class TableWriter {
       removals: this.#removals,
       values: this.#uses.uses(),
       firstKey: this.#firstKey,
-      lastKey: copyUnpooled(this.#last.subarray(0, this.#lastLength)),
+      lastKey: copyUnpooled(this.#blocks.lastKey),
       sequenceMin: this.#sequenceMin,
       sequenceMax: this.#sequenceMax,
+      marks: this.#marks,
+      firstExpiryMs: this.#sampler.firstExpiryMs,
     };
   }
 }

@@ -20,6 +20,7 @@ import {
   VALUE,
 } from '../table-entry.ts';
 import { BlockCache } from './block-cache.ts';
+import { INDEX_BLOCKS } from './block-index.ts';
 import { hashOfTableKey } from './filter.ts';
 import { TableWriter } from './table-writer.ts';
 
@@ -221,7 +222,8 @@ test('a lookup is synchronous when the block is cached, and shares a read otherw
   deepEqual(lookUp(table, second.key), second);
   equal(lookUp(table, Buffer.from('j')), undefined);
   const { hits, misses, blocks } = cache.stats();
-  deepEqual({ hits, misses, blocks }, { hits: 1, misses: 3, blocks: 2 });
+  // The cache also has the filter, the directory and the index.
+  deepEqual({ hits, misses, blocks }, { hits: 1, misses: 3, blocks: 2 + 3 });
 });
 
 test('a lookup that waits for load() counts as one miss, and as no hit', async () => {
@@ -252,11 +254,13 @@ test('cursors read ahead, use the cache, and fill it only if allowed', async () 
     const { bytes } = await tests.write(1, entries);
     const table = await tests.open(1, cache);
     equal((await drain(table.cursor(START, undefined, { fillCache: false }))).length, 20_000);
-    ok(table.stats().reads <= bytes / (256 * 1024 - 8192) + 1, `${table.stats().reads} reads`);
-    equal(cache.stats().blocks, 0);
+    // The blocks of each index take two reads. Only the directory and the indexes are cached.
+    const indexes = Math.ceil(bytes / (INDEX_BLOCKS * 4096));
+    ok(table.stats().reads <= 2 * indexes, `${table.stats().reads} reads`);
+    equal(cache.stats().blocks, 1 + indexes);
     const portion = table.cursor(START, undefined);
     equal((await portion.nextBlock())?.[0]?.key.toString(), 'k00000');
-    ok(cache.stats().blocks <= 2);
+    ok(cache.stats().blocks <= 1 + indexes + 2);
     await drain(portion);
     const { reads } = table.stats();
     const again = table.cursor(START, undefined);

@@ -4,19 +4,21 @@
 //
 //   file     magic "KVMF" u32 · format u32 · flushed sequence varint · first segment varint ·
 //            next table varint · number of tables varint · table* ·
+//            number of value files varint · (number varint · bytes varint)* ·
 //            number of drops varint · drop* · summary · crc32 u32 of everything before
 //   table    number varint · level varint · flags u8 · bytes varint · entries varint ·
 //            removals varint · first key bytes · last key bytes · lowest sequence varint ·
 //            highest sequence varint · uses of value files (values/value-pointer.ts) ·
-//            drops applied up to sequence varint
+//            drops applied up to sequence varint · (marks u8 · first expiry varint)?
 //   flags    1: suspect, a part of the table could not be read (table-set.ts)
+//            2: the table has format 6 or later, and the last two fields are present
 //   drop     keyspace u8 · first slot u16 · last slot u16 · sequence varint   (drop-map.ts)
 //   summary  newest time varint · counts · digests                            (slot-summary.ts)
 //            A count is a varint, and a digest a u64.
 //
-// Every future format must keep the checksum at the end. The file is replaced as a whole after each
-// flush and compaction. It takes about 20 KB for a few hundred tables, plus up to 192 KB for the
-// counts and digests of each keyspace.
+// Format 4 lacks the value files and the flag 2. Every future format must keep the checksum at the
+// end. The file is replaced as a whole after each flush and compaction. It takes about 80 bytes for
+// each table, plus up to 192 KB for the counts and digests of each keyspace.
 //
 // These invariants make a crash at any time harmless:
 //
@@ -26,17 +28,22 @@
 // - The summary covers exactly the writes with a sequence up to `flushedSequence`.
 // - Inputs of a compaction are removed only after the manifest that names its outputs is durable.
 
-import { type ByteReader, badBytes } from '../../base/bytes.ts';
+import { type ByteReader, type ByteWriter, badBytes } from '../../base/bytes.ts';
 import type { Disk } from '../../host/host.ts';
 import { type Drop, readSlotRange, writeSlotRange } from '../drop-map.ts';
-import { decodeFramed, encodeFramed, readWhole, replaceWhole } from '../files/whole-file.ts';
+import { decodeFramed, encodeFramedParts, readWhole, replaceWhole } from '../files/whole-file.ts';
 import { type SealedSummary, Summary } from '../slot-summary.ts';
-import type { TableInfo } from '../table-entry.ts';
+import { readFacts, writeFacts } from '../sstable/sstable-format.ts';
+import { hasEarlierFormat, type TableInfo } from '../table-entry.ts';
+import { FOOTER_BYTES } from '../values/value-file.ts';
 import { decodeUses, encodeUses } from '../values/value-pointer.ts';
 
 export const MANIFEST_NAME = 'manifest';
-const FRAME = { name: MANIFEST_NAME, magic: 'KVMF', format: 4 };
+const FRAME = { name: MANIFEST_NAME, magic: 'KVMF', format: 5, earlierFormats: [4] };
 const SUSPECT = 1;
+const HAS_FACTS = 2;
+/** The file is encoded and written in parts of this size, which take about a millisecond. */
+const PART_BYTES = 64 * 1024;
 /**
  * Maximum valid level, so that loops over levels terminate even if the manifest is corrupt. Real
  * levels are far lower.
@@ -52,6 +59,8 @@ export interface Manifest {
   readonly nextTable: number;
   /** The live tables, in no particular order. */
   readonly tables: readonly ManifestTable[];
+  /** The sizes of value files, by number. A start opens the files that are missing here. */
+  readonly valueFileSizes?: ReadonlyMap<number, number>;
   /**
    * The slot-range drops up to `flushedSequence` that still apply to some table. They do not
    * overlap.
@@ -86,36 +95,55 @@ export async function readManifest(disk: Disk): Promise<Manifest | undefined> {
 
 /** Resolves when the manifest is durable. See replaceWhole() for the state after a failure. */
 export function writeManifest(disk: Disk, manifest: Manifest): Promise<void> {
-  return replaceWhole(disk, MANIFEST_NAME, encodeManifest(manifest));
+  return replaceWhole(disk, MANIFEST_NAME, partsOf(manifest));
 }
 
 export function encodeManifest(manifest: Manifest): Buffer {
-  return encodeFramed(FRAME, (writer) => {
-    writer.varint(manifest.flushedSequence);
-    writer.varint(manifest.firstSegment);
-    writer.varint(manifest.nextTable);
-    writer.varint(manifest.tables.length);
-    for (const { info, isSuspect } of manifest.tables) {
-      writer.varint(info.number);
-      writer.varint(info.level);
-      writer.u8(isSuspect ? SUSPECT : 0);
-      writer.varint(info.bytes);
-      writer.varint(info.entries);
-      writer.varint(info.removals);
-      writer.bytes(info.firstKey);
-      writer.bytes(info.lastKey);
-      writer.varint(info.sequenceMin);
-      writer.varint(info.sequenceMax);
-      encodeUses(writer, info.values);
-      writer.varint(info.droppedUpTo);
-    }
-    writer.varint(manifest.drops.length);
-    for (const drop of manifest.drops) {
-      writeSlotRange(writer, drop);
-      writer.varint(drop.sequence);
-    }
-    writer.raw(manifest.summary.bytes);
-  });
+  return Buffer.concat(Array.from(partsOf(manifest), (part) => Buffer.from(part)));
+}
+
+function partsOf(manifest: Manifest): Generator<Buffer, void> {
+  return encodeFramedParts(FRAME, (writer) => encodeBody(writer, manifest));
+}
+
+function* encodeBody(writer: ByteWriter, manifest: Manifest): Generator<void, void> {
+  writer.varint(manifest.flushedSequence);
+  writer.varint(manifest.firstSegment);
+  writer.varint(manifest.nextTable);
+  writer.varint(manifest.tables.length);
+  for (const table of manifest.tables) {
+    encodeTable(writer, table);
+    if (writer.length >= PART_BYTES) yield;
+  }
+  writer.varint(manifest.valueFileSizes?.size ?? 0);
+  for (const [number, bytes] of manifest.valueFileSizes ?? []) {
+    writer.varint(number);
+    writer.varint(bytes);
+    if (writer.length >= PART_BYTES) yield;
+  }
+  writer.varint(manifest.drops.length);
+  for (const drop of manifest.drops) {
+    writeSlotRange(writer, drop);
+    writer.varint(drop.sequence);
+  }
+  writer.raw(manifest.summary.bytes);
+}
+
+function encodeTable(writer: ByteWriter, { info, isSuspect }: ManifestTable): void {
+  const hasFacts = !hasEarlierFormat(info);
+  writer.varint(info.number);
+  writer.varint(info.level);
+  writer.u8((isSuspect ? SUSPECT : 0) | (hasFacts ? HAS_FACTS : 0));
+  writer.varint(info.bytes);
+  writer.varint(info.entries);
+  writer.varint(info.removals);
+  writer.bytes(info.firstKey);
+  writer.bytes(info.lastKey);
+  writer.varint(info.sequenceMin);
+  writer.varint(info.sequenceMax);
+  encodeUses(writer, info.values);
+  writer.varint(info.droppedUpTo);
+  if (hasFacts) writeFacts(writer, info);
 }
 
 /** Decodes the contents of a manifest file. Throws CORRUPTION, NEWER_FORMAT or OLDER_FORMAT. */
@@ -123,7 +151,7 @@ export function decodeManifest(bytes: Buffer): Manifest {
   return decodeFramed(FRAME, bytes, decodeBody);
 }
 
-function decodeBody(reader: ByteReader): Manifest {
+function decodeBody(reader: ByteReader, format: number): Manifest {
   const flushedSequence = reader.varint();
   const firstSegment = reader.varint();
   const nextTable = reader.varint();
@@ -137,12 +165,19 @@ function decodeBody(reader: ByteReader): Manifest {
     numbers.add(number);
     tables.push(table);
   }
+  const valueFileSizes = new Map<number, number>();
+  for (let left = format === FRAME.format ? reader.varint() : 0; left > 0; left--) {
+    const number = reader.varint();
+    const bytes = reader.varint();
+    if (bytes < FOOTER_BYTES) throw badBytes(`value file ${number} has an invalid size`);
+    valueFileSizes.set(number, bytes);
+  }
   const drops: Drop[] = [];
   for (let left = reader.varint(); left > 0; left--) {
     drops.push(decodeDrop(reader, flushedSequence));
   }
   const summary = Summary.readFrom(reader).sealed();
-  return { flushedSequence, firstSegment, nextTable, tables, drops, summary };
+  return { flushedSequence, firstSegment, nextTable, tables, valueFileSizes, drops, summary };
 }
 
 function decodeTable(reader: ByteReader): ManifestTable {
@@ -161,6 +196,7 @@ function decodeTable(reader: ByteReader): ManifestTable {
     sequenceMax: reader.varint(),
     values: decodeUses(reader),
     droppedUpTo: reader.varint(),
+    ...((flags & HAS_FACTS) === 0 ? undefined : readFacts(reader)),
   };
   checkTable(info);
   return { info, isSuspect: (flags & SUSPECT) !== 0 };

@@ -45,6 +45,8 @@ interface Row {
   readonly file: string;
   /** Returns the new content of the file; undefined removes the file. */
   readonly spoil: (bytes: Buffer | undefined) => Buffer | undefined;
+  /** Whether the manifest has only what format 4 had, so that the start opens every file. */
+  readonly hasEarlierManifest?: boolean;
   /** The keys whose reads succeed and fail, or the error that prevents the engine from opening. */
   readonly expect: Readonly<Record<'answers' | 'refuses', string>> | RegExp;
 }
@@ -115,8 +117,8 @@ const ROWS: readonly Row[] = [
   {
     name: 'a manifest of a newer format',
     file: MANIFEST_NAME,
-    spoil: (b) => withFormat(b, 5),
-    expect: /NEWER_FORMAT manifest has format 5/,
+    spoil: (b) => withFormat(b, 6),
+    expect: /NEWER_FORMAT manifest has format 6/,
   },
   {
     name: 'a manifest of an older format',
@@ -128,7 +130,14 @@ const ROWS: readonly Row[] = [
     name: 'a table of an older format',
     file: FIRST_TABLE,
     spoil: (b) => withFileFormat(b, 1, FOOTER_BYTES),
+    hasEarlierManifest: true,
     expect: /OLDER_FORMAT table-0000000001.kvtable has format 1/,
+  },
+  {
+    name: 'a table of another format than the manifest says',
+    file: FIRST_TABLE,
+    spoil: (b) => withFileFormat(b, 1, FOOTER_BYTES),
+    expect: { answers: 'de', refuses: 'abc' },
   },
   {
     name: 'a missing segment that the manifest names',
@@ -176,6 +185,7 @@ const ROWS: readonly Row[] = [
     name: 'a value file of a newer format',
     file: FIRST_VALUES,
     spoil: (b) => withFileFormat(b, 2, VALUES_FOOTER_BYTES),
+    hasEarlierManifest: true,
     expect: /NEWER_FORMAT values-0000000002.kvvalues has format 2/,
   },
   {
@@ -185,9 +195,16 @@ const ROWS: readonly Row[] = [
     expect: { answers: 'abde', refuses: 'c' },
   },
   {
+    name: 'a corrupt value file footer, which no read needs',
+    file: FIRST_VALUES,
+    spoil: (b) => flipped(b, -10),
+    expect: { answers: 'abcde', refuses: '' },
+  },
+  {
     name: 'a corrupt value file footer',
     file: FIRST_VALUES,
     spoil: (b) => flipped(b, -10),
+    hasEarlierManifest: true,
     expect: { answers: 'abde', refuses: 'c' },
   },
   {
@@ -204,9 +221,20 @@ const ROWS: readonly Row[] = [
   },
 ];
 
-for (const { name, file, spoil, expect } of ROWS) {
+function withoutFacts(bytes: Buffer): Buffer {
+  const manifest = decodeManifest(bytes);
+  const tables = manifest.tables.map((each) => ({
+    ...each,
+    info: { ...each.info, marks: undefined },
+  }));
+  return encodeManifest({ ...manifest, tables, valueFileSizes: undefined });
+}
+
+for (const { name, file, spoil, expect, hasEarlierManifest } of ROWS) {
   test(`recovery of tables: ${name}`, async () => {
     const server = await filledServer();
+    if (hasEarlierManifest)
+      await server.replace(MANIFEST_NAME, withoutFacts(server.bytesOf(MANIFEST_NAME)));
     const spoiled = spoil(server.machine.directory.bytesOf(file));
     if (spoiled === undefined) await server.remove(file);
     else await server.replace(file, Buffer.from(spoiled));
@@ -250,6 +278,19 @@ test('a corrupt table is reported, and its keys are readable once rewritten', as
   const again = await server.restart(TINY);
   equal(again.stats().damaged.length, 1, 'the corruption is still reported');
   equal(await server.settle(textAt(again, 'b')), 'value of b');
+});
+
+test('a table that cannot be opened is reported by its first read, and at the next start', async () => {
+  const server = await filledServer();
+  await server.replace(FIRST_TABLE, flipped(server.bytesOf(FIRST_TABLE), -10));
+  const engine = await server.restart(TINY);
+  await server.settle(textAt(engine, 'a')).catch((error) => error);
+  await server.world.runFor(200);
+  const expected = [
+    { file: FIRST_TABLE, extent: 'whole', fromKeyspace: 0, fromSlot: 7, toKeyspace: 0, toSlot: 7 },
+  ];
+  deepEqual(engine.stats().damaged, expected);
+  deepEqual((await server.restart(TINY)).stats().damaged, expected);
 });
 
 test('compaction skips a table with a corrupt block, and its reads still fail', async () => {

@@ -6,11 +6,12 @@
 //   manifest that is damaged or of another format       refused
 //   manifest.new                                        unfinished: removed
 //   table that the manifest does not name               unfinished or obsolete: removed
-//   table that it names, undamaged                      opened
-//   table that it names, but missing, with a damaged
-//     end, or not the named one                         damaged: the engine opens, and reads in its
+//   table that it names                                 opened by its first read; at once if it is a
+//                                                       suspect or has an earlier format
+//   table that it names, but missing                    damaged: the engine opens, and reads in its
 //                                                       key range fail with CORRUPTION, never with
 //                                                       "not found"
+//   table with a damaged end, or not the named one      damaged likewise, when it is opened
 //   damaged block in a table                            noticed by a read, which fails likewise
 //   value file that no table refers to                  unfinished or obsolete: removed
 //   value file that a table refers to, but missing
@@ -31,7 +32,6 @@ import { EMPTY_MANIFEST, MANIFEST_NAME, type Manifest, readManifest } from './ma
 import { TableStore } from './table-store.ts';
 
 export interface RecoveredTables {
-  /** The store, with its tables open. */
   readonly store: TableStore;
   readonly manifest: Manifest;
   /**
@@ -41,20 +41,24 @@ export interface RecoveredTables {
 }
 
 /**
- * Reads the manifest and opens the tables without changing the directory. Rejects with CORRUPTION,
+ * Reads the manifest and lists the files without changing the directory. Rejects with CORRUPTION,
  * NEWER_FORMAT, OLDER_FORMAT or IO_ERROR.
  */
 export async function recoverTables(
   host: Pick<Host, 'disk' | 'log'>,
   cache: BlockCache,
+  openFilesMax?: number,
 ): Promise<RecoveredTables> {
   const names = await host.disk.list();
   const found = await readManifest(host.disk);
   const numbers = names.map(fileNumberOf).filter((number) => number !== undefined);
   if (found === undefined && numbers.length > 0) throw lostManifest(names);
   const manifest = found ?? EMPTY_MANIFEST;
-  const nextTable = Math.max(manifest.nextTable, ...numbers.map((number) => number + 1));
-  const store = new TableStore(host, cache, manifest, nextTable);
+  const nextTable = numbers.reduce(
+    (next, number) => Math.max(next, number + 1),
+    manifest.nextTable,
+  );
+  const store = new TableStore(host, cache, manifest, nextTable, openFilesMax);
   await store.open();
   return { store, manifest, hasManifest: found !== undefined };
 }

@@ -15,13 +15,13 @@ import { SerialQueue } from '../../base/serial-queue.ts';
 import type { Host } from '../../host/host.ts';
 import { LiveDrops } from '../drop-map.ts';
 import type { CorruptRange } from '../engine.ts';
+import { OPEN_FILES_MAX, OpenFiles } from '../files/open-files.ts';
 import type { BlockCache } from '../sstable/block-cache.ts';
-import { openTable, type Table } from '../sstable/table-reader.ts';
-import { corruption, isCorruption, openOrCorruption } from '../storage-errors.ts';
-import { engineKeyOf, type TableFile, type TableInfo, tableName } from '../table-entry.ts';
+import { damageOf, Table, type TableResources } from '../sstable/table-reader.ts';
+import { corruption, isCorruption } from '../storage-errors.ts';
+import { engineKeyOf, hasEarlierFormat, type TableInfo, tableName } from '../table-entry.ts';
 import { valuesName } from '../values/value-file.ts';
-import { type Damage, ValueFiles } from '../values/value-files.ts';
-import { areSameUses } from '../values/value-pointer.ts';
+import { type Damage, type KnownFiles, ValueFiles } from '../values/value-files.ts';
 import { type Manifest, type ManifestTable, readManifest, writeManifest } from './manifest.ts';
 import { LiveTable, TableSet } from './table-set.ts';
 
@@ -51,7 +51,9 @@ type StoreHost = Pick<Host, 'disk' | 'log'>;
 
 export class TableStore {
   readonly #host: StoreHost;
-  readonly #cache: BlockCache;
+  readonly #resources: TableResources;
+  /** Called when a read finds corruption in a file. `why` is given if it cannot be opened. */
+  onDamage: ((file: string, why?: string) => void) | undefined;
   readonly drops: LiveDrops;
   /** The value files to which the tables refer. */
   readonly values: ValueFiles;
@@ -60,7 +62,7 @@ export class TableStore {
   #set: TableSet;
   /** Serializes the changes of the tables. */
   readonly #changes = new SerialQueue();
-  /** Tables whose files are open. */
+  /** Tables that have not been closed. */
   readonly #open = new Set<LiveTable>();
   /** Tables that are being closed, and removed if they are obsolete. */
   readonly #disposals = new Set<Promise<void>>();
@@ -69,25 +71,38 @@ export class TableStore {
   readonly #closedFilterStats = { checks: 0, falsePositives: 0 };
 
   /** `nextTable` must be greater than the number of every table and value file. */
-  constructor(host: StoreHost, cache: BlockCache, manifest: Manifest, nextTable: number) {
+  constructor(
+    host: StoreHost,
+    cache: BlockCache,
+    manifest: Manifest,
+    nextTable: number,
+    openFilesMax = OPEN_FILES_MAX,
+  ) {
     this.#host = host;
-    this.#cache = cache;
+    const files = new OpenFiles(host.disk, openFilesMax);
+    const onDamage = ({ number }: Table, damage: Error) => this.#reportDamage(number, damage);
+    this.#resources = { files, cache, onDamage };
     this.drops = new LiveDrops(manifest.drops, manifest.flushedSequence);
     this.#manifest = manifest;
     this.#nextTable = nextTable;
-    this.values = new ValueFiles(host);
+    this.values = new ValueFiles(host, files);
     this.#set = new TableSet([], this.values);
   }
 
   /**
-   * Opens the tables that the manifest lists. A table that cannot be opened becomes a suspect.
-   * Rejects with IO_ERROR.
+   * Takes over the tables that the manifest lists, and opens only suspects and tables of earlier
+   * formats. A table that is missing or cannot be opened becomes a suspect. Rejects with IO_ERROR.
    */
   async open(): Promise<void> {
     const names = new Set(await this.#host.disk.list());
     const tables: LiveTable[] = [];
-    for (const { info, isSuspect } of this.#manifest.tables) {
-      const { table } = await this.#openTable(info, isSuspect, (name) => names.has(name));
+    const known = {
+      isThere: (name: string) => names.has(name),
+      sizes: this.#manifest.valueFileSizes,
+    };
+    for (const listed of this.#manifest.tables) {
+      const opens = listed.isSuspect || hasEarlierFormat(listed.info);
+      const { table } = await this.#addTable(listed, known, opens);
       tables.push(table);
     }
     this.#set = new TableSet(tables, this.values);
@@ -176,7 +191,7 @@ export class TableStore {
 
   get damaged(): CorruptRange[] {
     const tables = this.#set.suspects.map(({ content, info }) => {
-      const extent = content instanceof Error ? 'whole' : 'part';
+      const extent = damageOf(content) === undefined ? 'part' : 'whole';
       return corruptRange({ file: tableName(info.number), extent }, info);
     });
     const values = this.#set.all.flatMap(({ info }) => {
@@ -236,7 +251,8 @@ export class TableStore {
     const tables: ManifestTable[] = set.all.map(({ info, isSuspect }) => ({ info, isSuspect }));
     const reached = { ...this.#manifest, ...flushedState };
     const drops = this.drops.upTo(reached.flushedSequence).neededBy(infosOf(set)).drops();
-    return { ...reached, nextTable: this.#nextTable, tables, drops };
+    const valueFileSizes = this.values.sizes();
+    return { ...reached, nextTable: this.#nextTable, tables, valueFileSizes, drops };
   }
 
   /** Opens the new tables. Rejects with CORRUPTION if a table differs from what was written. */
@@ -244,7 +260,11 @@ export class TableStore {
     const opened: LiveTable[] = [];
     try {
       for (const info of added) {
-        const { table, damage } = await this.#openTable(info, false, () => true);
+        const { table, damage } = await this.#addTable(
+          { info, isSuspect: false },
+          { isThere: () => true },
+          true,
+        );
         opened.push(table);
         if (damage !== undefined) throw damage;
       }
@@ -255,34 +275,29 @@ export class TableStore {
     }
   }
 
-  async #openTable(
-    info: TableInfo,
-    isSuspect: boolean,
-    isThere: (name: string) => boolean,
+  async #addTable(
+    { info, isSuspect }: ManifestTable,
+    known: KnownFiles,
+    opens: boolean,
   ): Promise<OpenedTable> {
-    const corruptValues = await this.values.hold(info.values, isThere);
+    const corruptValues = await this.values.hold(info.values, known);
     try {
-      const content = isThere(tableName(info.number)) ? await this.#readTable(info) : missing(info);
+      const isThere = known.isThere(tableName(info.number));
+      let content = isThere ? new Table(info, this.#resources) : missing(info);
+      if (content instanceof Error) this.#reportDamage(info.number, content);
+      else if (opens) content = await openOrDamage(content);
       const table = new LiveTable(info, content, isSuspect, (each) => this.#dispose(each));
       this.#open.add(table);
-      if (!(content instanceof Error)) return { table, damage: corruptValues };
-      const fields = { file: tableName(info.number), why: content.message };
-      this.#host.log.error('table-damaged', fields);
-      return { table, damage: content };
+      return { table, damage: content instanceof Error ? content : corruptValues };
     } catch (error) {
       await this.values.release(info.values, false);
       throw error;
     }
   }
 
-  async #readTable(info: TableInfo): Promise<Table | Error> {
-    const name = tableName(info.number);
-    const table = await openOrCorruption(name, () => {
-      return openTable(this.#host.disk, info.number, this.#cache);
-    });
-    if (table instanceof Error || matchesManifest(table.info, info)) return table;
-    await table.close();
-    return corruption(name, 'it is not the table that the manifest names');
+  #reportDamage(number: number, { message }: Error): void {
+    this.#host.log.error('table-damaged', { file: tableName(number), why: message });
+    this.onDamage?.(tableName(number), message);
   }
 
   #dispose(table: LiveTable): void {
@@ -303,7 +318,8 @@ export class TableStore {
       await content.close();
     }
     const name = tableName(info.number);
-    const isThere = !(content instanceof Error) || (await this.#host.disk.list()).includes(name);
+    const isThere =
+      damageOf(content) === undefined || (await this.#host.disk.list()).includes(name);
     if (isObsolete && isThere) await this.#host.disk.remove(name);
     await this.values.release(info.values, isObsolete && !this.#isClosed);
   }
@@ -329,15 +345,14 @@ function missing({ number }: TableInfo): Error {
   return corruption(tableName(number), 'missing, though the manifest names it');
 }
 
-function matchesManifest(found: TableFile, named: TableInfo): boolean {
-  return (
-    found.bytes === named.bytes &&
-    found.entries === named.entries &&
-    found.removals === named.removals &&
-    areSameUses(found.values, named.values) &&
-    found.sequenceMin === named.sequenceMin &&
-    found.sequenceMax === named.sequenceMax &&
-    found.firstKey.equals(named.firstKey) &&
-    found.lastKey.equals(named.lastKey)
-  );
+/** Resolves with the open table, or with its damage. Rejects with any other error. */
+async function openOrDamage(table: Table): Promise<Table | Error> {
+  try {
+    await table.open();
+    return table;
+  } catch (error) {
+    await table.close();
+    if (table.damage === undefined) throw error;
+    return table.damage;
+  }
 }

@@ -6,6 +6,7 @@
 
 import { crc32 } from '../../base/checksum.ts';
 import type { Disk, DiskFile } from '../../host/host.ts';
+import { type ImmutableFile, OpenFiles } from '../files/open-files.ts';
 import { contentOf, openPiece } from '../files/piece.ts';
 import { checkFormat, corruptionAt } from '../storage-errors.ts';
 import type { LargeReadQueue } from './large-read-queue.ts';
@@ -20,11 +21,16 @@ const SYNC_READ_BYTES_MAX = 64 * 1024;
 /** A larger value is read asynchronously even if its piece is short, so that readers share it. */
 const LARGE_VALUE_BYTES = 256 * 1024;
 
-/** Opens a value file. Rejects with CORRUPTION, NEWER_FORMAT or IO_ERROR. */
-export async function openValueFile(disk: Disk, number: number): Promise<ValueFile> {
-  const file = await disk.open(valuesName(number));
+/**
+ * Opens a value file and checks its footer. Rejects with CORRUPTION, NEWER_FORMAT or IO_ERROR.
+ * Given a disk, the file has a descriptor of its own.
+ */
+export async function openValueFile(source: Disk | OpenFiles, number: number): Promise<ValueFile> {
+  const files = source instanceof OpenFiles ? source : new OpenFiles(source, 1);
+  const file = files.file(valuesName(number));
   try {
-    return new ValueFile(file, number, await readFooter(file, number));
+    const { recordsBytes } = await file.use((each) => readFooter(each, number));
+    return new ValueFile(file, number, recordsBytes + FOOTER_BYTES);
   } catch (error) {
     await file.close();
     throw error;
@@ -41,22 +47,20 @@ export class ValueFile {
   readonly number: number;
   /** Size of the file. */
   readonly bytes: number;
-  readonly #file: DiskFile;
-  readonly #footer: ValueFooter;
+  readonly #file: ImmutableFile;
   /** Reads in flight, by offset of the piece. */
   readonly #loading = new Map<number, Promise<Buffer>>();
 
-  /** This constructor is internal: open a value file with openValueFile(). */
-  constructor(file: DiskFile, number: number, footer: ValueFooter) {
+  /** Reads nothing. A value has a checksum of its own, so reading it does not need the footer. */
+  constructor(file: ImmutableFile, number: number, bytes: number) {
     this.number = number;
-    this.bytes = file.size();
+    this.bytes = bytes;
     this.#file = file;
-    this.#footer = footer;
   }
 
   /** Total length of all records, without the footer. */
   get recordsBytes(): number {
-    return this.#footer.recordsBytes;
+    return this.bytes - FOOTER_BYTES;
   }
 
   /**
@@ -84,7 +88,7 @@ export class ValueFile {
    * length of each read and may delay the next read to limit the rate.
    */
   async verify(onRead: (bytes: number) => void | Promise<void> = () => undefined): Promise<void> {
-    const { recordsBytes, records } = this.#footer;
+    const { recordsBytes, records } = await this.#file.use((file) => readFooter(file, this.number));
     let found = 0;
     for (let at = 0, wanted = VERIFY_BYTES; at < recordsBytes; ) {
       const length = Math.min(wanted, recordsBytes - at);
@@ -96,7 +100,6 @@ export class ValueFile {
       at += whole.bytes;
       wanted = whole.bytes > 0 ? VERIFY_BYTES : this.#lengthAt(bytes, at);
     }
-    await readFooter(this.#file, this.number);
     await onRead(FOOTER_BYTES);
     if (found !== records)
       throw this.#corruptionAt(0, `found ${found} values instead of ${records}`);
@@ -169,7 +172,7 @@ export class ValueFile {
   /** Returns the length of the record at `at`. `bytes` holds only the beginning of that record. */
   #lengthAt(bytes: Buffer, at: number): number {
     const length = bytes.length < LENGTH_BYTES ? 0 : LENGTH_BYTES + bytes.readUInt32BE(0);
-    if (length > bytes.length && at + length <= this.#footer.recordsBytes) return length;
+    if (length > bytes.length && at + length <= this.recordsBytes) return length;
     throw this.#corruptionAt(at, 'a value extends past the end of the file');
   }
 

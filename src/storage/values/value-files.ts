@@ -1,5 +1,5 @@
-// The value files of an open engine, with reference counts. A value file stays open as long as any
-// open table refers to it, including old tables that a reader still uses. When the last such table
+// The value files of an open engine, with reference counts. A value file is kept as long as any
+// table refers to it, including old tables that a reader still uses. When the last such table
 // is gone, the file is deleted.
 //
 // If a value file cannot be opened, or some of its values could not be moved, only that file's
@@ -10,16 +10,23 @@ import { messageOf } from '../../base/errors.ts';
 import type { Host } from '../../host/host.ts';
 import type { CorruptRange } from '../engine.ts';
 import type { Stored } from '../engine-key.ts';
+import type { OpenFiles } from '../files/open-files.ts';
 import { corruption, openOrCorruption } from '../storage-errors.ts';
 import type { KeyState, ValueUse } from '../table-entry.ts';
 import { LargeReadQueue } from './large-read-queue.ts';
-import { openValueFile, type ValueFile, valuesName } from './value-file.ts';
+import { openValueFile, ValueFile, valuesName } from './value-file.ts';
 import { decodePointer, type ValuePointer } from './value-pointer.ts';
 
 export type Damage = Pick<CorruptRange, 'file' | 'extent'>;
 
+/** What the directory and the manifest say about the files. */
+export interface KnownFiles {
+  readonly isThere: (name: string) => boolean;
+  readonly sizes?: ReadonlyMap<number, number> | undefined;
+}
+
 interface HeldFile {
-  /** The open file, or the error that prevented opening it. */
+  /** The file, or the error that prevented opening it. */
   readonly content: ValueFile | Error;
   /** Number of open tables that refer to the file. */
   tables: number;
@@ -29,11 +36,22 @@ interface HeldFile {
 
 export class ValueFiles {
   readonly #host: Pick<Host, 'disk' | 'log'>;
+  readonly #openFiles: OpenFiles;
   readonly #files = new Map<number, HeldFile>();
   readonly #largeReads = new LargeReadQueue();
 
-  constructor(host: Pick<Host, 'disk' | 'log'>) {
+  constructor(host: Pick<Host, 'disk' | 'log'>, openFiles: OpenFiles) {
     this.#host = host;
+    this.#openFiles = openFiles;
+  }
+
+  /** The sizes of the files that could be opened, for the manifest. */
+  sizes(): Map<number, number> {
+    const sizes = new Map<number, number>();
+    for (const [number, { content }] of this.#files) {
+      if (!(content instanceof Error)) sizes.set(number, content.bytes);
+    }
+    return sizes;
   }
 
   /** The files from which values may be moved. `bytes` counts all records, including garbage. */
@@ -76,19 +94,16 @@ export class ValueFiles {
   }
 
   /**
-   * Opens the files that a table refers to and increments their reference counts. Resolves to an
-   * error if a newly opened file is corrupt. Rejects with IO_ERROR, NEWER_FORMAT or OLDER_FORMAT
-   * after releasing the files that it has opened.
+   * Increments the reference counts of the files that a table refers to, and opens those whose size
+   * is unknown. Resolves to an error if a new file is corrupt. Rejects with IO_ERROR, NEWER_FORMAT
+   * or OLDER_FORMAT after releasing the files.
    */
-  async hold(
-    uses: readonly ValueUse[],
-    isThere: (name: string) => boolean,
-  ): Promise<Error | undefined> {
+  async hold(uses: readonly ValueUse[], known: KnownFiles): Promise<Error | undefined> {
     const held: ValueUse[] = [];
     let damage: Error | undefined;
     try {
       for (const use of uses) {
-        damage = (await this.#hold(use.file, isThere)) ?? damage;
+        damage = (await this.#hold(use.file, known)) ?? damage;
         held.push(use);
       }
       return damage;
@@ -141,21 +156,25 @@ export class ValueFiles {
     return content.read(pointer, this.#largeReads);
   }
 
-  async #hold(number: number, isThere: (name: string) => boolean): Promise<Error | undefined> {
+  async #hold(number: number, { isThere, sizes }: KnownFiles): Promise<Error | undefined> {
     const known = this.#files.get(number);
     if (known !== undefined) {
       known.tables += 1;
       return undefined;
     }
-    const content = isThere(valuesName(number)) ? await this.#open(number) : missing(number);
+    const content = isThere(valuesName(number))
+      ? await this.#open(number, sizes?.get(number))
+      : missing(number);
     this.#files.set(number, { content, tables: 1, isQuarantined: false });
     if (!(content instanceof Error)) return undefined;
     this.#host.log.error('values-damaged', { file: valuesName(number), why: content.message });
     return content;
   }
 
-  #open(number: number): Promise<ValueFile | Error> {
-    return openOrCorruption(valuesName(number), () => openValueFile(this.#host.disk, number));
+  #open(number: number, bytes: number | undefined): ValueFile | Promise<ValueFile | Error> {
+    const name = valuesName(number);
+    if (bytes !== undefined) return new ValueFile(this.#openFiles.file(name), number, bytes);
+    return openOrCorruption(name, () => openValueFile(this.#openFiles, number));
   }
 
   async #close(number: number, content: ValueFile | Error, removes: boolean): Promise<void> {

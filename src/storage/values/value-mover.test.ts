@@ -123,7 +123,12 @@ test('a format 3 pointer is examined once and gains its expiry and prefix', asyn
   await tests.run(async () => {
     const { others } = await setUp(tests);
     const expiryOf = (_: unknown, value: Buffer) => (value.equals(VALUES[0]!) ? 10 : 30);
-    const filter = { expiryOf, strip: () => Buffer.from('stub'), prefixLengthOf: () => 4 };
+    const filter = {
+      ...NO_EXPIRY,
+      expiryOf,
+      strip: () => Buffer.from('stub'),
+      prefixLengthOf: () => 4,
+    };
     const stripper = new ExpiryStripper(filter, 20);
     const moves = { from: [], numbersFrom: 10, numbersCount: 1, fileBytesMax: 1e9 };
     const mover = new ValueMover(tests.disk, { ...moves, largeValueBytes: 100 }, stripper);

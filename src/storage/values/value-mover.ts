@@ -7,6 +7,7 @@
 import { assert } from '../../base/assert.ts';
 import type { Disk } from '../../host/host.ts';
 import { ExpiryStripper, NO_EXPIRY } from '../expiry-filter.ts';
+import { JOB_OPEN_FILES_MAX, OpenFiles } from '../files/open-files.ts';
 import { isCorruption } from '../storage-errors.ts';
 import { POINTER, type TableEntry, VALUE } from '../table-entry.ts';
 import { openValueFile, type ValueFile } from './value-file.ts';
@@ -54,7 +55,7 @@ export interface MovedValues {
 }
 
 export class ValueMover {
-  readonly #disk: Disk;
+  readonly #files: OpenFiles;
   readonly #from: ReadonlySet<number>;
   readonly #writer: ValueFileWriter;
   readonly #stripper: ExpiryStripper;
@@ -71,7 +72,7 @@ export class ValueMover {
   ) {
     this.#stripper = stripper;
     this.#largeValueBytes = largeValueBytes;
-    this.#disk = disk;
+    this.#files = new OpenFiles(disk, JOB_OPEN_FILES_MAX);
     this.#from = new Set(from);
     let number = numbersFrom;
     const takeNumber = () => {
@@ -192,7 +193,7 @@ export class ValueMover {
   }
 
   async #openFile(number: number): Promise<ValueFile> {
-    const file = await openValueFile(this.#disk, number);
+    const file = await openValueFile(this.#files, number);
     this.#sources.set(number, file);
     return file;
   }

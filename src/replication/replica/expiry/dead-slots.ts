@@ -4,27 +4,29 @@
 //
 // The index is bounded, and empty after startup. For keys that are missing from the index, a slot
 // records only the earliest time at which one dies. After that time the slot needs a sweep: a scan
-// that finds its dead keys and rebuilds its index.
+// that finds its dead keys and rebuilds its index. It reads only marked entries (entry-marks.ts).
 //
 // Invariant: for each dead or expiring key, either the index lists it with a time no later than its
 // death, or `unindexedFromMs` is no later than its death. The index may also list keys that have
 // been overwritten.
 
-import { ByteSpan } from '../../../base/bytes.ts';
+import { ByteReader, ByteSpan } from '../../../base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
+import { readVersion } from '../../../causality/object-format.ts';
 import { EMPTY_VECTOR, type VersionVector } from '../../../causality/version-vector.ts';
-import type { Clock } from '../../../host/host.ts';
+import { type Clock, sleep } from '../../../host/host.ts';
 import type { KeyAt, SlotAt } from '../../../protocol/addressing.ts';
 import type { ClusterView } from '../../../protocol/cluster-view.ts';
-import { type Engine, KeySpan } from '../../../storage/engine.ts';
+import { type Engine, KeySpan, type ScanPortion, type ScanRange } from '../../../storage/engine.ts';
 import type { Put } from '../../../storage/engine-key.ts';
 import type { BaseContext } from '../base-context.ts';
-import { flagPut, flagRemoval } from '../purge-watermarks.ts';
+import { DYING_SCAN_LIMITS } from '../entry-marks.ts';
+import { deadFrom, flagPut, flagRemoval } from '../purge-watermarks.ts';
 import { DyingKeys, type IndexMemory } from './dying-keys.ts';
 
 const NEVER = Number.POSITIVE_INFINITY;
 const BLOCK_SLOTS = 128;
-/** After a start, all keys of a flagged slot count as dying, and this many tombstones too. */
+/** Until they are counted, all keys of a loaded slot count as dying, and this many tombstones. */
 const ASSUMED_TOMBSTONES = 8;
 
 /** The keys of a slot that are dead or will die. All times are wall-clock times. */
@@ -34,6 +36,8 @@ export class SlotIndex {
   unindexedFromMs = NEVER;
   /** The estimated number of such keys. */
   unindexedCount = 0;
+  /** The part of `unindexedCount` that was assumed at the start, and that no scan has checked. */
+  assumedCount = 0;
 
   constructor(memory: IndexMemory) {
     this.keys = new DyingKeys(memory);
@@ -202,7 +206,24 @@ export class DeadSlots {
   load(at: SlotAt, sinceMs: number): void {
     const { index } = this.#add(at, sinceMs);
     index.unindexedFromMs = 0;
-    index.unindexedCount = this.#engine.countOf(at.keyspace, at.slot) + ASSUMED_TOMBSTONES;
+    index.assumedCount = this.#engine.countOf(at.keyspace, at.slot) + ASSUMED_TOMBSTONES;
+    index.unindexedCount = index.assumedCount;
+  }
+
+  /** Lowers the number of dying keys that load() has assumed. Rejects if Engine.scan does. */
+  async checkAssumedCount({ index, keyspace, slot }: DeadSlot): Promise<void> {
+    let count = 0;
+    let range: ScanRange | undefined = { keyspace, fromSlot: slot, toSlot: slot };
+    while (range !== undefined && count < index.assumedCount) {
+      const { entries, next }: ScanPortion = await this.#engine.scan(range, DYING_SCAN_LIMITS);
+      count += entries.filter(
+        ({ value }) => deadFrom(readVersion(new ByteReader(value))) < NEVER,
+      ).length;
+      range = next;
+      await sleep(this.#clock, 0);
+    }
+    index.unindexedCount -= Math.max(0, index.assumedCount - count);
+    index.assumedCount = 0;
   }
 
   /**
@@ -257,6 +278,7 @@ export class DeadSlots {
     slot.index.keys.clear();
     slot.index.unindexedFromMs = NEVER;
     slot.index.unindexedCount = 0;
+    slot.index.assumedCount = 0;
     return new SlotIndex(this.#memory);
   }
 

@@ -26,6 +26,7 @@ import type { KeyAt, MemberIndex, SlotAt } from '../../../protocol/addressing.ts
 import { KeySpan } from '../../../storage/engine.ts';
 import type { BaseContext } from '../base-context.ts';
 import { scanClientKeys } from '../client-keys.ts';
+import { DYING_SCAN_LIMITS } from '../entry-marks.ts';
 import { deadFrom } from '../purge-watermarks.ts';
 import type { DeadSlots } from './dead-slots.ts';
 import { ExpiryNotifier } from './expiry-notifier.ts';
@@ -66,7 +67,6 @@ const BUCKETS_MAX = 4 * BUCKETS_PER_TTL;
  */
 const STEP_MS = 5;
 const PAUSE_FACTOR = 5;
-const SCAN_LIMITS = { entriesMax: 500, bytesMax: 1024 * 1024 };
 const NEVER = 0;
 
 export class ExpiringKeys {
@@ -264,7 +264,7 @@ export class ExpiringKeys {
     assert(counting.number === number, 'slots are counted one at a time');
     const concurrent = (counting.concurrent = new Map<string, number>());
     const range = { keyspace, fromSlot: slot, toSlot: slot, after: counting.after };
-    const { entries, next } = await scanClientKeys(this.#context.engine, range, SCAN_LIMITS);
+    const { entries, next } = await scanClientKeys(this.#context.engine, range, DYING_SCAN_LIMITS);
     // A recount has begun meanwhile.
     if (this.#counting !== counting) return;
     const last = next?.after;

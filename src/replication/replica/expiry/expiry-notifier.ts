@@ -22,6 +22,7 @@ import { sleep, type Timer } from '../../../host/host.ts';
 import type { KeyAt, SlotAt } from '../../../protocol/addressing.ts';
 import { KeySpan } from '../../../storage/engine.ts';
 import type { BaseContext } from '../base-context.ts';
+import { DYING_MARK } from '../entry-marks.ts';
 import { deadFrom } from '../purge-watermarks.ts';
 import type { DeadSlots, SlotIndex } from './dead-slots.ts';
 import { ExpirySchedule } from './expiry-schedule.ts';
@@ -211,7 +212,8 @@ export class ExpiryNotifier {
   }
 
   async #scan(slot: WatchedSlot, untilMs: number): Promise<void> {
-    const schedule = (slot.schedule ??= new ExpirySchedule(this.#context, slot));
+    const wanted = { marks: DYING_MARK, isPrefixEnough: true };
+    const schedule = (slot.schedule ??= new ExpirySchedule(this.#context, slot, wanted));
     await schedule.readDue(untilMs, (entries) => {
       for (const { key, value } of entries) {
         const endMs = deadFrom(readVersion(new ByteReader(value)));

@@ -6,7 +6,12 @@
 
 import { sleep } from '../../../host/host.ts';
 import type { SlotAt } from '../../../protocol/addressing.ts';
-import { type Entry, isCorruption, type ScanPortion } from '../../../storage/engine.ts';
+import {
+  type Entry,
+  isCorruption,
+  type ScanLimits,
+  type ScanPortion,
+} from '../../../storage/engine.ts';
 import type { BaseContext } from '../base-context.ts';
 import { scanClientKeys } from '../client-keys.ts';
 import { replaceSegments, type Segment, segmentLimits, segmentOf } from '../slot-segments.ts';
@@ -15,6 +20,8 @@ interface TimedSegment extends Segment {
   dueMs: number;
 }
 
+type WantedEntries = Pick<ScanLimits, 'marks' | 'isPrefixEnough'>;
+
 const NEVER = Number.POSITIVE_INFINITY;
 /** Number of portions between two pauses, which take about a millisecond. */
 const STEP_PORTIONS = 4;
@@ -22,6 +29,7 @@ const STEP_PORTIONS = 4;
 export class ExpirySchedule {
   readonly #context: BaseContext;
   readonly #at: SlotAt;
+  readonly #wanted: WantedEntries;
   readonly #pauseFactor: number;
   #segments: TimedSegment[] = [{ after: undefined, dueMs: 0 }];
   /** Segments whose keys are gone are never due. At this number, a new pass removes them. */
@@ -30,9 +38,10 @@ export class ExpirySchedule {
   #concurrent: { readonly key: Buffer; readonly dueMs: number }[] | undefined;
 
   /** Reading pauses for `pauseFactor` times the time that it has taken. */
-  constructor(context: BaseContext, at: SlotAt, pauseFactor = 0) {
+  constructor(context: BaseContext, at: SlotAt, wanted: WantedEntries, pauseFactor = 0) {
     this.#context = context;
     this.#at = at;
+    this.#wanted = wanted;
     this.#pauseFactor = pauseFactor;
   }
 
@@ -87,7 +96,7 @@ export class ExpirySchedule {
     const { engine } = this.#context;
     const { keyspace, slot } = this.#at;
     const range = { keyspace, fromSlot: slot, toSlot: slot, after };
-    const limits = segmentLimits(engine, this.#at);
+    const limits = { ...segmentLimits(engine, this.#at), ...this.#wanted };
     try {
       return await scanClientKeys(engine, range, limits);
     } catch (error) {

@@ -26,6 +26,7 @@ import { FIELD_EXPIRIES, type RunOnPages } from '../../../protocol/messages/page
 import type { Entry } from '../../../storage/engine.ts';
 import type { EngineKey, Put } from '../../../storage/engine-key.ts';
 import type { BaseContext } from '../base-context.ts';
+import { EXPIRING_FIELDS_MARK } from '../entry-marks.ts';
 import { SlotIndex } from './dead-slots.ts';
 import type { IndexMemory } from './dying-keys.ts';
 import { expiringHeadOf, hasExpiringHead } from './expiring-head.ts';
@@ -232,7 +233,9 @@ export class FieldExpirer {
 
   async #scan(slot: FlaggedSlot): Promise<void> {
     const nowMs = this.#context.view.wallMs();
-    const schedule = (slot.schedule ??= new ExpirySchedule(this.#context, slot, PAUSE_FACTOR));
+    const wanted = { marks: EXPIRING_FIELDS_MARK };
+    slot.schedule ??= new ExpirySchedule(this.#context, slot, wanted, PAUSE_FACTOR);
+    const { schedule } = slot;
     let { writes } = slot;
     await schedule.readDue(nowMs, (entries) => {
       for (const { key, value } of entries) {
