@@ -18,9 +18,9 @@ import type { Table } from '../sstable/table-reader.ts';
 import { decodeSample, type SamplePoint } from '../sstable/table-sample.ts';
 import { fileOf, isCorruption } from '../storage-errors.ts';
 import { engineKeyOf, hasEarlierFormat, StoredSpan, type TableInfo } from '../table-entry.ts';
-import type { LiveTable } from '../tables/table-set.ts';
+import type { LiveTable, TableSet } from '../tables/table-set.ts';
 import type { TableStore } from '../tables/table-store.ts';
-import { type DeadBytes, findNewerOverlapping } from './reclaim-plan.ts';
+import type { DeadBytes } from './reclaim-plan.ts';
 
 interface Estimate extends DeadBytes {
   readonly unflushed: number;
@@ -49,6 +49,8 @@ export class DeadBytesEstimator {
    * rewritten endlessly.
    */
   readonly #maskedUpTo = new Map<number, number>();
+  /** The table set for which deleted tables were last removed from the maps. */
+  #prunedFor: TableSet | undefined;
 
   constructor(tables: TableStore, memtables: MemtableStack) {
     this.#tables = tables;
@@ -80,11 +82,17 @@ export class DeadBytesEstimator {
 
   /** Forgets deleted tables. Returns the numbers of the tables that need a new estimate. */
   outdated(horizonMs: number): number[] {
-    const numbers = new Set(this.#tables.set.sound.map(({ info }) => info.number));
-    for (const known of [this.#estimates, this.#maskedUpTo]) {
-      for (const number of known.keys()) if (!numbers.has(number)) known.delete(number);
+    const { set } = this.#tables;
+    if (set !== this.#prunedFor) {
+      for (const known of [this.#estimates, this.#maskedUpTo]) {
+        for (const number of known.keys()) {
+          if (set.find(number)?.isSuspect !== false) known.delete(number);
+        }
+      }
+      this.#prunedFor = set;
     }
-    return [...numbers].filter((number) => {
+    const numbers = set.infos.sound.map(({ number }) => number);
+    return numbers.filter((number) => {
       const estimate = this.#estimates.get(number);
       if (estimate === undefined) return true;
       if (estimate === 'unsampled') return false;
@@ -106,17 +114,17 @@ export class DeadBytesEstimator {
 
   #update(number: number, horizonMs: number): MaybePromise<void> {
     const { set } = this.#tables;
-    const table = set.sound.find(({ info }) => info.number === number);
-    if (table === undefined) return;
+    const table = set.find(number);
+    if (table === undefined || table.isSuspect) return;
     if (hasEarlierFormat(table.info)) {
       this.#estimates.set(number, 'unsampled');
       return;
     }
-    const sound = new Map(set.sound.map((each) => [each.info, each]));
     const maskedUpTo = this.#maskedUpTo.get(number) ?? 0;
-    const newer = findNewerOverlapping(table.info, [...sound.keys()])
+    const newer = set.infos.levels
+      .newerOverlapping(table.info)
       .filter(({ sequenceMax }) => sequenceMax > maskedUpTo)
-      .map((each) => sound.get(each) as LiveTable);
+      .map((each) => set.tableOf(each));
     const { lastSequence } = this.#memtables.active;
     const asOf = { lastSequence, flushedSequence: this.#flushedSequence };
     const record = (sums: Sums) => void this.#estimates.set(number, { ...sums, ...asOf });
