@@ -137,6 +137,7 @@ export class Compactor {
   async #compactOnce(): Promise<boolean> {
     if (this.#finished === undefined) {
       if (this.#hasManyTables) await this.#yieldToRequests();
+      await this.#dependencies.reclaimer.prepare();
       if (await this.#removeDropped()) return true;
       if (this.#hasManyTables) await this.#yieldToRequests();
       const steps = this.#dueSteps();
