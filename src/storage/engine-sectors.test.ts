@@ -13,9 +13,9 @@ import type { Engine } from './engine.ts';
 import { runJob as flush } from './flush-job.ts';
 import { type EngineOptions, openEngine } from './open-engine.ts';
 import { runJob as scrub } from './scrub/scrub-job.ts';
+import { isCorruption } from './storage-errors.ts';
 
-/** With these options, a memtable holds five of the writes that these tests make. */ import { isCorruption } from './storage-errors.ts';
-
+/** With these options, a memtable holds five of the writes that these tests make. */
 const TINY: EngineOptions = { memtableBytesMax: 600, tableBytesTarget: 2_000, sealedMax: 1 };
 const VALUE = 'v'.repeat(80);
 

@@ -167,7 +167,7 @@ async function churn(server: TestServer, engine: Engine, writes: number): Promis
 }
 
 for (const blockCacheBytes of [0, 64 * KIB]) {
-  test(`with a cache of ${blockCacheBytes} bytes and two descriptors, scans find every dying key`, async () => {
+  test(`scans find every dying key with ${blockCacheBytes} bytes of cache`, async () => {
     const server = new TestServer();
     const sizes = { memtableBytesMax: 32 * KIB, tableBytesTarget: 32 * KIB, largeValueBytes: 4000 };
     const { counts, engine } = await openCounted(server, {

@@ -4,10 +4,17 @@
 // prefix of a large value that stays in the table, and marks the entries that scans must find.
 
 import type { KeyspaceNumber } from '../base/ids.ts';
-import { ALL_MARKS, NEVER, type TableEntry, type TableKey, VALUE } from './table-entry.ts';
+import {
+  ALL_MARKS,
+  NEVER,
+  TABLE_KEY_PREFIX_BYTES,
+  type TableEntry,
+  type TableKey,
+  VALUE,
+} from './table-entry.ts';
 import type { ValueMetadata } from './values/value-pointer.ts';
 
-export { NEVER };
+export { NEVER, TABLE_KEY_PREFIX_BYTES };
 
 /**
  * Finds and strips the expired parts of values. All methods are pure and accept any bytes. Times

@@ -5,8 +5,8 @@
 //   └─────────────────────────┴──────┴──────┴────────┴───────────────┴───────────┴─◄ shrinks ──┘
 //
 // The budget never rejects an allocation, because each component limits its own size. Only the list
-// of tables cannot, with the filters and indexes of those that have an earlier format. So the budget
-// logs a warning when they leave no room for the cache.
+// of tables cannot, with the filters and indexes of those that have an earlier format. So the
+// budget logs a warning when they leave no room for the cache.
 
 import type { Log } from '../host/host.ts';
 import type { BlockCache } from './sstable/block-cache.ts';
@@ -80,7 +80,7 @@ export class MemoryBudget {
     if (this.#hasWarned || this.#usedBytes <= this.totalBytes) return;
     this.#hasWarned = true;
     log.warn('memory-too-small', {
-      why: `memtables, filters and indexes need ${this.#usedBytes} bytes, leaving no block cache`,
+      why: `memtables, tables and indexes need ${this.#usedBytes} bytes, leaving no block cache`,
       fix: `Raise --memory (currently ${this.totalBytes} bytes) or add nodes.`,
     });
   }

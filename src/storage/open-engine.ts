@@ -1,7 +1,7 @@
-// Opens a data directory: locks it, checks its identity, reads its manifest, replays the log entries
-// that are not yet in tables, and only then durably records that the directory is in use. Until
-// that last step the directory still records how the previous run shut down, so a failed start does
-// not affect the next start.
+// Opens a data directory: locks it, checks its identity, reads its manifest, replays the log
+// entries that are not yet in tables, and only then durably records that the directory is in use.
+// Until that last step the directory still records how the previous run shut down, so a failed
+// start does not affect the next start.
 
 import type { Host } from '../host/host.ts';
 import { PLAN_DEFAULTS } from './compaction/compaction-plan.ts';

@@ -64,6 +64,7 @@ const PURE: readonly string[] = [
   'src/storage/compaction/relocation.ts',
   'src/storage/drop-map.ts',
   'src/storage/expiry-filter.ts',
+  'src/storage/sstable/block-addresses.ts',
   'src/storage/sstable/block-cache.ts',
   'src/storage/sstable/block-index.ts',
   'src/storage/sstable/block.ts',

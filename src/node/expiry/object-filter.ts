@@ -15,8 +15,7 @@ import { PlainObject } from '../../causality/plain-object.ts';
 import { STUB_EXPIRY } from '../../causality/stub.ts';
 import { marksOfKey, marksOfObject } from '../../replication/replica/entry-marks.ts';
 import { HINTS_KEYSPACE } from '../../replication/replica/hint-store.ts';
-import { type ExpiryFilter, NEVER } from '../../storage/expiry-filter.ts';
-import { TABLE_KEY_PREFIX_BYTES } from '../../storage/table-entry.ts';
+import { type ExpiryFilter, NEVER, TABLE_KEY_PREFIX_BYTES } from '../../storage/expiry-filter.ts';
 
 const plain = new PlainObject();
 

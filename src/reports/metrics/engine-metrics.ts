@@ -42,7 +42,7 @@ export const ENGINE_ROWS = defineMetrics((_, node) => node?.engine, {
   'kvorum_memory_bytes{part}': ['How --memory is divided among its parts.', 'memoryByPart'],
   kvorum_engine_memory_bytes: ['Memory used by memtables.', 'memoryBytes'],
   kvorum_engine_table_memory_bytes: [
-    'Memory used by table filters and indexes.',
+    'Memory used by tables outside the block cache.',
     'tableMemoryBytes',
   ],
   kvorum_engine_sealed_memtables: [

@@ -247,7 +247,7 @@ test('a small disk accepts many times its capacity in expiring values', async ()
 });
 
 for (const format of [3, 4, 5] as const) {
-  test(`format ${format} tables are readable, and are replaced without their dead bytes`, async () => {
+  test(`format ${format} tables are read, and replaced without their dead bytes`, async () => {
     const store = new Store();
     const { server } = store;
     // Without the node's filter, samples and pointers contain no expiry times.

@@ -201,7 +201,7 @@ export class TablePieces {
     }
   }
 
-  /** Returns the payload. Indexes and filters are searched without checks, so they get them here. */
+  /** Returns the payload. Indexes and filters are validated here, and not by each search. */
   #check(kind: PieceKind, offset: number, piece: Buffer, allocate?: (length: number) => Buffer) {
     const { name } = this.#file;
     if (piece.length < OFFSET_UNIT) throw corruptionAt(name, offset, 'a piece is too short');

@@ -1,7 +1,7 @@
 // A table that can be read. It costs no read and no descriptor until it is used. A lookup reads a
 // partition of the filter and, unless that rules out the key, the directory, an index and a block
-// (key-search.ts). It returns at once if these are in memory. If the disk is needed, get() returns a
-// promise, and load() calls a listener.
+// (key-search.ts). It returns at once if these are in memory. If the disk is needed, get() returns
+// a promise, and load() calls a listener.
 
 import { ByteSpan } from '../../base/bytes.ts';
 import { hasCode } from '../../base/errors.ts';

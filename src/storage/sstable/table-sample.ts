@@ -37,8 +37,8 @@ const POINTS_MAX = 128;
  */
 const STRIDE_MIN = 256;
 /**
- * Maximum total size of the keys in a sample, because a sample is read as a whole. A table with very
- * long keys gets fewer points, but at least 8.
+ * Maximum total size of the keys in a sample, because a sample is read as a whole. A table with
+ * very long keys gets fewer points, but at least 8.
  */
 const KEY_BYTES_MAX = 32 * 1024;
 const POINTS_MIN = 8;

@@ -280,7 +280,7 @@ test('a corrupt table is reported, and its keys are readable once rewritten', as
   equal(await server.settle(textAt(again, 'b')), 'value of b');
 });
 
-test('a table that cannot be opened is reported by its first read, and at the next start', async () => {
+test('a table that cannot be opened is reported by its first read, and after a start', async () => {
   const server = await filledServer();
   await server.replace(FIRST_TABLE, flipped(server.bytesOf(FIRST_TABLE), -10));
   const engine = await server.restart(TINY);

@@ -6,8 +6,8 @@
 //   manifest that is damaged or of another format       refused
 //   manifest.new                                        unfinished: removed
 //   table that the manifest does not name               unfinished or obsolete: removed
-//   table that it names                                 opened by its first read; at once if it is a
-//                                                       suspect or has an earlier format
+//   table that it names                                 opened by its first read; at once if it is
+//                                                       a suspect or has an earlier format
 //   table that it names, but missing                    damaged: the engine opens, and reads in its
 //                                                       key range fail with CORRUPTION, never with
 //                                                       "not found"
