@@ -29,3 +29,9 @@ test('unknown options, invalid values and a missing rival are explained', () => 
   match(stderr, /--minutes must be a positive number, not "ten"/);
   match(run('large-data').stderr, /^Kvrocks was not found\. Install/m);
 });
+
+test('a large node is refused before any server starts if the disk has no room for it', () => {
+  const { status, stderr } = run('large-node', '--systems', '1', '--sizes', '1mb,1000000gb');
+  equal(status, 2);
+  match(stderr, /^The largest size needs 1,150,006\.0 GB of disk space, but .* has .* GB free/m);
+});

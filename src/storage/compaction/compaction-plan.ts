@@ -395,12 +395,9 @@ export class TableStacks {
   columnOf(region: Region): Column {
     const column: (readonly TableInfo[])[] = [];
     for (const level of this.#upperLevels) {
+      if (level.crosses(region)) break;
       const run = level.within(region);
-      if (run.length === 0) continue;
-      const { firstKey } = run[0] as TableInfo;
-      const { lastKey } = run.at(-1) as TableInfo;
-      if (!contains(region, spanOf({ firstKey, lastKey }))) break;
-      column.unshift(run);
+      if (run.length > 0) column.unshift(run);
     }
     return column;
   }

@@ -156,17 +156,18 @@ export function splitIntoRegions(
   // Each half looks only at the tables that reach its parent, so a table is visited once for each
   // region that it overlaps.
   const splitRegion = (region: Region, candidates: readonly Extent[]): void => {
-    const reaching: Extent[] = [];
     let bytes = 0;
     for (const extent of candidates) {
       const shared = Math.min(extent.to, region.to) - Math.max(extent.from, region.from);
-      if (shared <= 0) continue;
-      bytes += (extent.bytes * shared) / (extent.to - extent.from);
-      reaching.push(extent);
+      if (shared > 0) bytes += (extent.bytes * shared) / (extent.to - extent.from);
     }
     if (bytes === 0) return;
-    if (bytes <= bytesMax || region.to - region.from === 1) regions.push(region);
-    else for (const half of halvesOf(region)) splitRegion(half, reaching);
+    if (bytes <= bytesMax || region.to - region.from === 1) {
+      regions.push(region);
+      return;
+    }
+    const reaching = candidates.filter((extent) => intersects(extent, region));
+    for (const half of halvesOf(region)) splitRegion(half, reaching);
   };
   splitRegion(within, tables.map(extentOf));
   return regions;

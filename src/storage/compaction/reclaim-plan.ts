@@ -65,6 +65,8 @@ const READ_COST = 1 / 4;
 export const FREED_SHARE_MIN = 1 / 64;
 /** Margin for estimation error, as a fraction of the table size. */
 const ERROR_SHARE = 1 / 8;
+/** Once a step is due, the masks of at most this many tables are searched for a better one. */
+const SEARCHES_MAX = 1_000;
 
 /** Returns the step that frees the most bytes for its cost, or undefined if no step is due. */
 export function planReclaim(
@@ -88,12 +90,17 @@ export function planReclaim(
     const neededBytes = Math.min(table.bytes, written + ERROR_SHARE * table.bytes);
     best = { ...planRewrite('reclaim', table), masks, urgency, neededBytes };
   };
+  let searches = 0;
   for (const table of sound) {
     const bytes = dead.get(table.number);
     if (bytes === undefined || bytes === 'unsampled') continue;
     const { expired, obsolete } = bytes;
     consider(table, expired, () => []);
-    if (obsolete > 0) consider(table, expired + obsolete, () => levels.newerOverlapping(table));
+    if (obsolete === 0 || (best !== undefined && searches >= SEARCHES_MAX)) continue;
+    consider(table, expired + obsolete, () => {
+      searches += 1;
+      return levels.newerOverlapping(table);
+    });
   }
   if (best !== undefined) return best;
   const unsampled = sound.find(({ number }) => dead.get(number) === 'unsampled');

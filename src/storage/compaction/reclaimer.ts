@@ -30,9 +30,13 @@ export interface ReclaimerDependencies {
 
 const PASS_INTERVAL_MS = 1_000;
 /**
- * Estimating one table takes about 0.1 ms. These limits keep an event-loop stall under 1 ms, and
- * estimation under 1 % of the total time.
+ * Estimating a table takes 0.1 ms if its sample and the filters are cached, and several
+ * milliseconds otherwise. So a slice has as many tables as fit into SLICE_MS, and is followed by a
+ * pause in proportion to its duration, which keeps estimation at about 2 % of the time.
  */
+const SLICE_MS = 1;
+const PAUSE_PER_SLICE_MS = 50;
+const SLICE_PAUSE_MS_MAX = 500;
 const TABLES_PER_SLICE = 8;
 const SLICE_PAUSE_MS = 2;
 /** The pause after a slice that had to wait for the disk. */
@@ -80,6 +84,7 @@ export class Reclaimer {
   #isIdle = false;
   #isStopped = false;
   #leastPace = 0;
+  #sliceTables = TABLES_PER_SLICE;
 
   constructor(parts: ReclaimerDependencies) {
     this.#dependencies = parts;
@@ -133,17 +138,23 @@ export class Reclaimer {
 
   #continuePass(outdated: number[], pauseMs: number): void {
     const { clock, horizonMs, onDue } = this.#dependencies;
-    const slice = outdated.splice(0, TABLES_PER_SLICE);
+    const slice = outdated.splice(0, this.#sliceTables);
+    const startMs = clock.monotonicMs();
     const reading = this.estimator.update(slice, horizonMs());
+    const heldMs = clock.monotonicMs() - startMs;
+    const fitting = heldMs > 0 ? Math.floor((SLICE_MS * slice.length) / heldMs) : TABLES_PER_SLICE;
+    if (slice.length > 0) this.#sliceTables = Math.max(1, Math.min(TABLES_PER_SLICE, fitting));
+    const continueAfter = (leastMs: number) => {
+      const sliceMs = Math.min(SLICE_PAUSE_MS_MAX, PAUSE_PER_SLICE_MS * heldMs);
+      const next = () => this.#continuePass(outdated, pauseMs);
+      if (!this.#isStopped) this.#timer = clock.after(Math.max(leastMs, sliceMs), next);
+    };
     if (reading instanceof Promise) {
-      void reading.then(() => {
-        if (this.#isStopped) return;
-        this.#timer = clock.after(DISK_PAUSE_MS, () => this.#continuePass(outdated, pauseMs));
-      });
+      void reading.then(() => continueAfter(DISK_PAUSE_MS));
       return;
     }
     if (outdated.length > 0) {
-      this.#timer = clock.after(SLICE_PAUSE_MS, () => this.#continuePass(outdated, pauseMs));
+      continueAfter(SLICE_PAUSE_MS);
       return;
     }
     this.#timer = clock.about(pauseMs, () => this.#beginPass());

@@ -95,6 +95,14 @@ export class Level {
     return countBelow(this.#lastSlots, from) < countBelow(this.#firstSlots, to);
   }
 
+  /** Whether a table has slots both inside and outside the span. */
+  crosses({ from, to }: Span): boolean {
+    const crossesBefore = (slotIndex: number) => {
+      return (this.#firstSlots[countBelow(this.#lastSlots, slotIndex)] ?? slotIndex) < slotIndex;
+    };
+    return crossesBefore(from) || crossesBefore(to);
+  }
+
   /** Appends the tables whose key range overlaps that of the given table to `found`. */
   collectOverlapping({ firstKey, lastKey }: TableInfo, found: TableInfo[]): void {
     for (let at = this.#countEndingBefore(firstKey); at < this.#tables.length; at++) {

@@ -4,6 +4,7 @@
 
 import { ok } from 'node:assert/strict';
 import type { Disk } from '../../../src/host/host.ts';
+import { OBJECT_FILTER } from '../../../src/node/expiry/object-filter.ts';
 import { ChangeView } from '../../../src/storage/change-view.ts';
 import type { Put } from '../../../src/storage/engine-key.ts';
 import { readIdentity, writeIdentity } from '../../../src/storage/files/identity-file.ts';
@@ -32,7 +33,8 @@ export class DirectTables {
     const number = this.#tables.length + 1;
     const file = await this.#disk.create(tableName(number));
     try {
-      const writer = new TableWriter(file, number, { compression: false, expectedEntries });
+      const options = { compression: false, expectedEntries, expiry: OBJECT_FILTER };
+      const writer = new TableWriter(file, number, options);
       const change = new ChangeView();
       for (const put of puts) {
         this.#sequence += 1;
