@@ -10,7 +10,7 @@ import { ItemReader } from '../../../src/protocol/messages/batch-items.ts';
 import { isPage, isPageSpan } from '../../../src/protocol/page-keys.ts';
 import { KeyLoads } from '../../../src/replication/fast-path/key-loads.ts';
 import { Replica } from '../../../src/replication/replica/replica.ts';
-import { BlockCache } from '../../../src/storage/sstable/block-cache.ts';
+import { BLOCK, TablePieces } from '../../../src/storage/sstable/table-pieces.ts';
 import { PageScenario } from '../../scenarios/test-page-scenario.ts';
 
 const KIB = 1024;
@@ -45,11 +45,17 @@ function mockUnbatched(t: TestContext) {
   return { writes, merges };
 }
 
+/** Returns a function that counts the blocks that were read, without filters and indexes. */
+function mockCachedBlocks(t: TestContext): () => number {
+  const { mock } = t.mock.method(TablePieces.prototype, 'addToCache');
+  return () => mock.calls.filter(({ arguments: [kind] }) => kind === BLOCK).length;
+}
+
 test('a pipeline of SETs loads its keys together, and stays in order and in batches', async (t) => {
   const { cluster, world } = await beginColdKeys();
   const { merges, writes } = mockUnbatched(t);
   const waits = t.mock.method(KeyLoads.prototype, 'whenLoaded').mock;
-  const cachedBlocks = t.mock.method(BlockCache.prototype, 'put').mock;
+  const countBlocks = mockCachedBlocks(t);
   const commands = KEYS.flatMap((key) => [
     ['SET', key, 'first'],
     ['SET', key, key],
@@ -63,7 +69,7 @@ test('a pipeline of SETs loads its keys together, and stays in order and in batc
   await world.runFor(10);
   deepEqual([writes.callCount(), merges.callCount()], [0, 0]);
   equal(cluster.node('n1')?.plain.counters.unbatched.key, 0);
-  equal(cachedBlocks.callCount(), 3 * KEYS.length, 'each replica reads one block for each key');
+  equal(countBlocks(), 3 * KEYS.length, 'each replica reads one block for each key');
   // The coordinator waits again only for a read that is slower than all earlier reads.
   ok(waits.callCount() >= 3 && waits.callCount() <= KEYS.length, `${waits.callCount()} waits`);
 });
@@ -71,12 +77,12 @@ test('a pipeline of SETs loads its keys together, and stays in order and in batc
 test('an MSET stays in batches, and reads one block for each key and replica', async (t) => {
   const scenario = await beginColdKeys();
   const { merges, writes } = mockUnbatched(t);
-  const cachedBlocks = t.mock.method(BlockCache.prototype, 'put').mock;
+  const countBlocks = mockCachedBlocks(t);
   equal(await scenario.send('n1', 'MSET', ...KEYS.flatMap((key) => [key, key])), 'OK');
   await scenario.world.runFor(10);
   deepEqual([writes.callCount(), merges.callCount()], [0, 0]);
   equal(scenario.cluster.node('n1')?.plain.counters.unbatched.key, 0);
-  equal(cachedBlocks.callCount(), 3 * KEYS.length);
+  equal(countBlocks(), 3 * KEYS.length);
   deepEqual(await scenario.send('n1', 'MGET', ...KEYS), KEYS);
 });
 

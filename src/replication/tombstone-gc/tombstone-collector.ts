@@ -179,7 +179,7 @@ export class TombstoneCollector {
     try {
       // The index reads all keys of a slot, so it must not rely on the assumption of a start.
       for (const slot of this.#listUnpurgedSlots()) {
-        if (slot.index.assumedCount > 0 && !this.#isClosed) await dead.checkAssumedCount(slot);
+        if (slot.index.assumedCount > 0 && !this.#isClosed) await dead.checkAssumptions(slot);
       }
       const checked = this.#listUnpurgedSlots().filter(({ index }) => index.assumedCount === 0);
       await liveIndex.update(checked);

@@ -54,6 +54,8 @@ const FILTER_BYTES_PER_ENTRY = 1.32;
  * this share to a table, and a scan for marks reads at most eight times the marked bytes.
  */
 const COPIED_SHARE_MAX = 1 / 8;
+/** An unmarked value of this length begins a new block if scans for marks read the current one. */
+const SEPARATED_BYTES_MIN = 2048;
 const NO_BYTES = Buffer.alloc(0);
 
 export class TableWriter {
@@ -99,8 +101,9 @@ export class TableWriter {
   add(entry: TableEntry): void | Promise<void> {
     assert(!this.#isWriting, "add() is only called after the previous call's promise has settled");
     if (this.#entries === 0) this.#firstKey = copyUnpooled(entry.key);
-    const lengthBefore = this.#blocks.blockBytes;
     const marks = this.#marksOf(entry);
+    if (marks === 0 && this.#wouldBurdenScans(entry)) this.#endBlock();
+    const lengthBefore = this.#blocks.blockBytes;
     this.#blocks.add(entry);
     this.#blockMarks.push(marks);
     if (marks !== 0) this.#markedBytes += this.#blocks.blockBytes - lengthBefore;
@@ -150,6 +153,11 @@ export class TableWriter {
     if (kind === REMOVAL) return 0;
     if (kind === POINTER) return this.#expiry.marksOf(key, prefixOfValue(value) ?? NO_BYTES, true);
     return this.#expiry.marksOf(key, value, false);
+  }
+
+  #wouldBurdenScans({ value: { length } }: TableEntry): boolean {
+    const bytes = this.#blocks.blockBytes + length;
+    return length >= SEPARATED_BYTES_MIN && this.#markedBytes >= COPIED_SHARE_MAX * bytes;
   }
 
   #recordEntry({ key, kind, sequence, value }: TableEntry): void {

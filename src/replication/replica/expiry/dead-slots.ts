@@ -210,18 +210,30 @@ export class DeadSlots {
     index.unindexedCount = index.assumedCount;
   }
 
-  /** Lowers the number of dying keys that load() has assumed. Rejects if Engine.scan does. */
-  async checkAssumedCount({ index, keyspace, slot }: DeadSlot): Promise<void> {
+  /**
+   * Replaces what load() has assumed with the number and the first time of the slot's dying keys.
+   * Rejects if Engine.scan does.
+   */
+  async checkAssumptions({ index, keyspace, slot }: DeadSlot): Promise<void> {
+    const countBefore = index.unindexedCount;
     let count = 0;
+    let firstMs = NEVER;
     let range: ScanRange | undefined = { keyspace, fromSlot: slot, toSlot: slot };
     while (range !== undefined && count < index.assumedCount) {
       const { entries, next }: ScanPortion = await this.#engine.scan(range, DYING_SCAN_LIMITS);
-      count += entries.filter(
-        ({ value }) => deadFrom(readVersion(new ByteReader(value))) < NEVER,
-      ).length;
+      for (const { value } of entries) {
+        const fromMs = deadFrom(readVersion(new ByteReader(value)));
+        if (fromMs !== NEVER) count += 1;
+        firstMs = Math.min(firstMs, fromMs);
+      }
       range = next;
       await sleep(this.#clock, 0);
     }
+    // A sweep has begun meanwhile.
+    if (index.assumedCount === 0) return;
+    // The scan may have missed a key that was written meanwhile.
+    const isComplete = range === undefined && index.unindexedCount === countBefore;
+    if (isComplete) index.unindexedFromMs = firstMs;
     index.unindexedCount -= Math.max(0, index.assumedCount - count);
     index.assumedCount = 0;
   }
