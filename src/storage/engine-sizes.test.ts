@@ -110,7 +110,7 @@ for (const tables of [10, 100]) {
     const { memoryByPart, tableMemoryBytes } = engine.stats();
     equal(counts.openMax, 4);
     equal(memoryByPart['block-cache'], 128 * KIB);
-    ok(tableMemoryBytes < 1300 * tables, `${tableMemoryBytes} bytes`);
+    ok(tableMemoryBytes < 1700 * tables, `${tableMemoryBytes} bytes`);
     await server.settle(engine.close());
     equal(counts.open, 0);
   });

@@ -1,4 +1,4 @@
-import { deepEqual, equal, ok } from 'node:assert/strict';
+import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import { testContext } from '../../../test/support/replication/test-context.ts';
 import { OWNER, put, TestServer } from '../../../test/support/storage/test-engine.ts';
@@ -8,7 +8,7 @@ import { LOG_SLOT, LogStore } from '../../leader/log/log-store.ts';
 import { loadPurgeState } from '../../node/purge-state.ts';
 import { DEFAULT_KEYSPACE, PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
 import { EMPTY_LOG } from '../../raft/log-state.ts';
-import type { Engine, Entry } from '../../storage/engine.ts';
+import { type Engine, type Entry, isCorruption } from '../../storage/engine.ts';
 import { openEngine } from '../../storage/open-engine.ts';
 import type { PurgeMember } from '../tombstone-gc/purge-member.ts';
 import { CorruptionRepairer, dropSlots } from './corruption-repair.ts';
@@ -52,7 +52,9 @@ test('a node with a nearly full disk keeps its term promises during a repair', a
   const host = server.machine.boot();
   const reserve = { kind: 'bytes', bytes: 1e15 } as const;
   const engine = await server.settle(openEngine(host, OWNER, { ...SMALL, reserve }));
-  ok(engine.damagedSlots(PURGE_KEYSPACE).has(LOG_SLOT));
+  // A node reads its records when it starts.
+  await rejects(server.settle(recordsOf(engine)), isCorruption);
+  await server.world.runUntil(() => engine.damagedSlots(PURGE_KEYSPACE).has(LOG_SLOT));
   const logs = new LogStore(engine);
   logs.load(record);
   const none = { records: () => [] };

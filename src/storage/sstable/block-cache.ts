@@ -88,6 +88,10 @@ export class BlockCache {
     this.limitTo(bytesMax);
   }
 
+  get bytesMax(): number {
+    return this.#segmentsMax * this.#segmentBytes;
+  }
+
   /** Memory of all segments, including their free space. */
   get allocatedBytes(): number {
     return this.#queue.length * this.#segmentBytes;

@@ -117,6 +117,11 @@ export class TablePieces {
     });
   }
 
+  /** Reads a piece into the cache. */
+  preload(kind: PieceKind, extent: Extent): MaybePromise<unknown> {
+    return this.findNow(kind, extent, ownSpan) || this.read(kind, extent);
+  }
+
   /** Returns a copy of a piece. */
   copyOf(kind: PieceKind, extent: Extent): MaybePromise<Buffer> {
     if (!this.findNow(kind, extent, ownSpan)) return this.read(kind, extent);

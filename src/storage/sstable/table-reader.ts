@@ -68,8 +68,10 @@ export async function openTable(disk: Disk, number: number, cache: BlockCache): 
 }
 
 /** Heap that the objects of a table take, in the table set and here, apart from its keys. */
-const OBJECT_BYTES = 1200;
+const OBJECT_BYTES = 1600;
 const VALUE_USE_BYTES = 56;
+/** A larger filter, as a share of the cache, is read only as lookups need it. */
+const PRELOADED_SHARE_MAX = 1 / 8;
 
 const piece = new ByteSpan();
 const peekSearch = new KeySearch(Buffer.alloc(0), 0);
@@ -116,6 +118,29 @@ export class Table {
       this.#opening = undefined;
     });
     return this.#opening;
+  }
+
+  /**
+   * Caches the filter and the directory of a new table, which the next lookups need, unless they
+   * would displace much else. The indexes follow while the cache has room. Rejects like open().
+   */
+  async preload(): Promise<void> {
+    const pieces = await this.open();
+    const { cache } = this.#resources;
+    const { filterBytes, filters, filtersOffset } = pieces.outline;
+    if (filters * filterBytes > PRELOADED_SHARE_MAX * cache.bytesMax) return;
+    const directory = await readDirectory(pieces);
+    const hasRoom = cache.allocatedBytes < cache.bytesMax;
+    const indexes = Array.from({ length: hasRoom ? directory.count : 0 }, async (_, at) => {
+      await pieces.preload(INDEX, directory.extent(at));
+    });
+    const partitions = Array.from({ length: filters }, async (_, at) => {
+      await pieces.preload(FILTER, {
+        offset: filtersOffset + at * filterBytes,
+        length: filterBytes,
+      });
+    });
+    await Promise.all([...indexes, ...partitions]);
   }
 
   /**

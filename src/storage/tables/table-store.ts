@@ -269,6 +269,7 @@ export class TableStore {
         );
         opened.push(table);
         if (damage !== undefined) throw damage;
+        await (table.content as Table).preload();
       }
       return opened;
     } catch (error) {
