@@ -472,7 +472,7 @@ test('a read that leaves its batch does not wait for the writes of other keys', 
   await cold.evict('n1', 1);
   world.network.partition(['n1'], ['n2']);
   await cold.write('n2', ['missed'], 10);
-  cold.disk('n3').setPace({ memoryShare: 0, readMs: 1_000 });
+  cold.disk('n3').setPace({ memoryShare: 0, readMs: 400 });
   const get = t.mock.method(Coordinator.prototype, 'get').mock;
   const commands = ['SET written x', 'GET written', 'GET missed'].map((each) => each.split(' '));
   const replies = cluster.connect('n1').sendTogether(commands);
