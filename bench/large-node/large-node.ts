@@ -192,7 +192,7 @@ function describeConditions({ options, roundConditions, valueBytes }: BenchmarkR
   ];
   return [
     `Values of ${fixed(valueBytes)} bytes, ${memory}, ${load}, ${roundConditions}.`,
-    `Keys are uniform, and writes are synced. The page cache has up to ${megabytes(totalmem())} MB.`,
+    `Keys are uniform, and writes are synced. The machine has ${megabytes(totalmem())} MB.`,
     `A start is the median of ${STARTS} after a clean stop. Memory (the median) and open files`,
     '(the maximum, with sockets) are sampled under equal shares of reads and writes.',
     "Kvorum's tables are written directly, in the levels that compaction would leave.",

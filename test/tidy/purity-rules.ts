@@ -71,7 +71,7 @@ const PURE: readonly string[] = [
   'src/storage/sstable/filter.ts',
   'src/storage/sstable/table-sample.ts',
   'src/storage/table-entry.ts',
-  'src/storage/tables/table-levels.ts',
+  'src/storage/table-levels.ts',
   'src/storage/values/value-pointer.ts',
 ];
 /** The folders that may read the real clock and the figures of the process. */

@@ -40,7 +40,7 @@
 import { assert } from '../../base/assert.ts';
 import type { DropMap } from '../drop-map.ts';
 import type { TableInfo, TableKey } from '../table-entry.ts';
-import { type Level, TableLevels } from '../tables/table-levels.ts';
+import { type Level, TableLevels } from '../table-levels.ts';
 import { bytesOfUses } from '../values/value-pointer.ts';
 import {
   bytesWithin,
@@ -302,7 +302,7 @@ export function planOutputs(
   { kind, inputs, urgency }: Step,
   stacks: TableStacks,
   { tableBytesTarget, lastLevel }: PlanOptions,
-  regions = splitIntoRegions(inputs, tableBytesTarget),
+  regions: readonly Region[] = splitIntoRegions(inputs, tableBytesTarget),
 ): CompactionPlan {
   // A table that is not an input is newer than all inputs, or at a deeper level.
   const deepest = inputs.reduce((most, { level }) => Math.max(most, level), 0);

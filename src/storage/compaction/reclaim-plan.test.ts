@@ -1,7 +1,7 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { TableInfo } from '../table-entry.ts';
-import { TableLevels } from '../tables/table-levels.ts';
+import { TableLevels } from '../table-levels.ts';
 import { keyAt } from './key-region.ts';
 import { type DeadBytes, planReclaim } from './reclaim-plan.ts';
 

@@ -14,7 +14,7 @@
 // a table is rewritten once, when no other step is due.
 
 import type { TableInfo } from '../table-entry.ts';
-import { TableLevels } from '../tables/table-levels.ts';
+import { TableLevels } from '../table-levels.ts';
 import {
   bytesWithValuesOf,
   type CompactionPlan,

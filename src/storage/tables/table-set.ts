@@ -16,8 +16,8 @@
 import type { StoredSpan } from '../engine.ts';
 import type { Table } from '../sstable/table-reader.ts';
 import type { EntryKind, TableEntry, TableInfo, TableKey } from '../table-entry.ts';
+import { sortsAtOrBefore, TableLevels } from '../table-levels.ts';
 import type { ValueFiles } from '../values/value-files.ts';
-import { sortsAtOrBefore, TableLevels } from './table-levels.ts';
 
 type FoundEntry = TableEntry | undefined;
 
