@@ -125,7 +125,8 @@ test('a pass reads all files, spread evenly over its period', async () => {
 test('corruption in an unread table is found, and the table becomes suspect', async () => {
   const scrubbed = await Scrubbed.filled();
   const [table = ''] = scrubbed.files('.kvtable');
-  scrubbed.rot(table);
+  // The byte is in the first block. Reads would take the filter and the index from the cache.
+  scrubbed.server.machine.directory.flipBit(table, 20);
   await scrubbed.periods(2.01);
   const { damaged, scrub, corruptReads } = scrubbed.engine.stats();
   equal(corruptReads, 0);
