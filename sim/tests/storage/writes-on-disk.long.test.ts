@@ -24,7 +24,7 @@ async function beginCold(fill: (scenario: PageScenario) => Promise<unknown>) {
   const scenario = await PageScenario.begin(3, { storage });
   const { cluster, world } = scenario;
   await fill(scenario);
-  for (let round = 0; round < 6; round++) {
+  for (let round = 0; round < 7; round++) {
     await world.runFor(50);
     await scenario.send('n1', 'SET', 'filler', '.'.repeat(32 * KIB));
   }

@@ -128,10 +128,10 @@ export class DeadBytesEstimator {
     const { lastSequence } = this.#memtables.active;
     const asOf = { lastSequence, flushedSequence: this.#flushedSequence };
     const record = (sums: Sums) => void this.#estimates.set(number, { ...sums, ...asOf });
+    // The estimate stays outdated after a failure, so the next pass tries again.
     const fail = (error: unknown) => {
       if (!(error instanceof KvorumError)) throw error;
       if (isCorruption(error)) this.#tables.onDamage?.(fileOf(error));
-      record(NOTHING_DEAD);
     };
     try {
       const sums = this.#estimate(table, newer, horizonMs);

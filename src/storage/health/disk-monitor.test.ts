@@ -110,6 +110,9 @@ test('repeated failures of reads are a fault, which ends with them', async () =>
   await server.fill(await server.restart(TINY), keys);
   await world.runFor(5_000);
   const engine = await server.restart({ ...TINY, blockCacheBytes: 0 });
+  // The failures must hit neither the opening of a table nor the first estimate of dead bytes.
+  await server.settle(textAt(engine, 'k0'));
+  await world.runFor(5_000);
   for (let count = 0; count < 3; count++) {
     equal(engine.condition().diskFault, undefined);
     directory.failNextRead();
