@@ -19,7 +19,7 @@ import type { NodeOptions } from '../node/node-options.ts';
 import type { SizeLimit } from '../protocol/size-limit.ts';
 import type { Redirect } from '../server-state/server-state.ts';
 import type { ClusterMember, Topology } from '../topology/topology.ts';
-import { bindAddress } from './bind-address.ts';
+import { bindAddress, choosePeerBind } from './bind-address.ts';
 import {
   allOf,
   combineInFileOrder,
@@ -69,6 +69,7 @@ import {
   authenticatesPeers,
   parseSecuritySettings,
   rejectUnauthenticatedTls,
+  withClientHost,
   withPeerDemands,
 } from './security-config.ts';
 import {
@@ -203,6 +204,9 @@ export async function readConfiguration(
   ];
   // Earlier sources override later sources.
   const settings = new Map(sources.toReversed().flatMap((source) => [...source]));
+  const peer = settings.get('peer');
+  if (peer?.value === 'auto')
+    settings.set('peer', { ...peer, value: choosePeerBind(settings, config) });
   const password = environment.KVORUM_PASSWORD;
   return { settings, file: config, path, at, password, faults };
 }
@@ -306,9 +310,8 @@ function ownConfig(
   const isJoining = shared.join.length > 0 && !shared.isListed;
   const member = isJoining ? advertisedMember(own, advertised) : own;
   const hasPeers = shared.topology.members.length > 1 || isJoining;
-  const security = hasPeers
-    ? withPeerDemands(shared.security, member.peerAddress)
-    : shared.security;
+  const forClients = withClientHost(shared.security, member.clientAddress);
+  const security = hasPeers ? withPeerDemands(forClients, member.peerAddress) : forClients;
   const config = {
     ...shared,
     topology: isJoining ? { ...shared.topology, members: [member] } : shared.topology,

@@ -37,6 +37,7 @@ import { Replica } from '../../replication/replica/replica.ts';
 import type { SendRequest } from '../../replication/tombstone-gc/purge.ts';
 import { PurgeMember } from '../../replication/tombstone-gc/purge-member.ts';
 import { TombstoneCollector } from '../../replication/tombstone-gc/tombstone-collector.ts';
+import type { PlacedTopology } from '../../topology/placed-topology.ts';
 import type { AgreedTopology } from '../../topology/topology.ts';
 import { Backup } from '../backup.ts';
 import { LiveClusterInfo } from '../cluster-info.ts';
@@ -56,8 +57,10 @@ import { StopReservations } from '../control/members/stop-reservations.ts';
 import { startExpiryHorizon } from '../expiry/expiry-horizon.ts';
 import { ChangeFeed } from '../feed/change-feed.ts';
 import { GossipAgent, type LoadFigures } from '../gossip-agent.ts';
+import { AddressGuard } from '../identity/address-guard.ts';
 import type { ClusterIdentity } from '../identity/cluster-identity.ts';
 import { ForeignClusters } from '../identity/foreign-clusters.ts';
+import type { LastAddress } from '../identity/last-address.ts';
 import { IntentUpgrade } from '../intent-upgrade.ts';
 import { KeyRequests } from '../key-requests.ts';
 import { KeyspaceRequests } from '../keyspace-requests.ts';
@@ -82,6 +85,7 @@ const ANTI_ENTROPY_INTERVAL_MS = 10_000;
 export interface LoadedState {
   readonly map: ClusterMap;
   readonly identity: ClusterIdentity;
+  readonly lastAddress: LastAddress;
   readonly loaded: LoadedContext;
   readonly settings: LimitSettings;
 }
@@ -92,6 +96,7 @@ interface OwnStore extends Pick<Store, 'write' | 'countKeys'> {
 }
 
 export class Components {
+  readonly addressGuard: AddressGuard;
   readonly foreignClusters: ForeignClusters;
   readonly cluster: ClusterInfo;
   readonly repairScheduler: RepairScheduler;
@@ -162,6 +167,7 @@ export class Components {
     const context: LogContext = { ...loaded, ...services, partitioning: this.partitioning };
     this.context = context;
     this.peers = peers;
+    this.addressGuard = this.#createAddressGuard(state, options);
     this.foreignClusters = this.#createForeignClusters(options);
     this.merger = new Merger(host);
     const clocks = new LeaderClocks(context);
@@ -240,11 +246,17 @@ export class Components {
     this.startProgress = new StartProgress({ map, context, gossip: this.gossip, node: this });
   }
 
+  #createAddressGuard({ loaded, ...state }: LoadedState, { onRefused }: NodeOptions): AddressGuard {
+    const send = this.peers.sendIntroduction.bind(this.peers);
+    return new AddressGuard({ ...loaded, ...state, send, onRefused });
+  }
+
   #createForeignClusters({ onRejoin }: NodeOptions): ForeignClusters {
     const { clock, engine, log } = this.context;
     return new ForeignClusters({
       map: this.map,
       identity: this.identity,
+      addressGuard: this.addressGuard,
       clock,
       log,
       engine,
@@ -260,7 +272,7 @@ export class Components {
       host: this.host,
       context: this.context,
       purges: this.purges,
-      onSwap: { before: () => this.plain.renew(), after: () => this.#followTopology() },
+      onSwap: { before: () => this.plain.renew(), after: (old) => this.#followTopology(old) },
       handedOver: () => comparison.handOver.handedOver(),
       onSettled: () => comparison.handOver.settle(),
       passBarriers: async () => this.intents.isFinished && this.log.passBarriers(),
@@ -410,13 +422,12 @@ export class Components {
   }
 
   /** Updates the components after routing has switched to a new topology. */
-  #followTopology(): void {
-    const { expiring, view } = this.context;
+  #followTopology(before: PlacedTopology): void {
     this.feed.retention.follow();
     this.repairScheduler.comparison.follow();
     this.coordinator.extend();
     this.log.followTopology();
-    for (const { number } of view.keyspaces) expiring.recount(number);
+    this.context.expiring.followTopology(before);
     this.limits.followTopology();
     this.keyspaceEraser.follow();
     this.swapper.follow();

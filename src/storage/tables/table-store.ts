@@ -16,13 +16,20 @@ import type { Host } from '../../host/host.ts';
 import { LiveDrops } from '../drop-map.ts';
 import type { CorruptRange } from '../engine.ts';
 import { OPEN_FILES_MAX, OpenFiles } from '../files/open-files.ts';
+import { type DamageFinding, DamageFindings } from '../health/damage-findings.ts';
 import type { BlockCache } from '../sstable/block-cache.ts';
 import { damageOf, Table, type TableResources } from '../sstable/table-reader.ts';
 import { corruption, isCorruption } from '../storage-errors.ts';
 import { engineKeyOf, hasEarlierFormat, type TableInfo, tableName } from '../table-entry.ts';
 import { valuesName } from '../values/value-file.ts';
 import { type Damage, type KnownFiles, ValueFiles } from '../values/value-files.ts';
-import { type Manifest, type ManifestTable, readManifest, writeManifest } from './manifest.ts';
+import {
+  MANIFEST_NAME,
+  type Manifest,
+  type ManifestTable,
+  readManifest,
+  writeManifest,
+} from './manifest.ts';
 import { LiveTable, TableSet } from './table-set.ts';
 
 /**
@@ -35,8 +42,8 @@ export interface TableChange {
   readonly added: readonly TableInfo[];
   /** Numbers of the tables that the added tables replace. */
   readonly removed: readonly number[];
-  /** Numbers of the tables that were found to be partly unreadable. */
-  readonly suspects?: readonly number[];
+  /** The tables that were found to be partly unreadable. */
+  readonly suspects?: readonly DamageFinding[];
   /** The new flushed state, if the change flushes writes. */
   readonly flushedState?: FlushedState;
 }
@@ -55,6 +62,7 @@ export class TableStore {
   /** Called when a read finds corruption in a file. `why` is given if it cannot be opened. */
   onDamage: ((file: string, why?: string) => void) | undefined;
   readonly drops: LiveDrops;
+  readonly findings: DamageFindings;
   /** The value files to which the tables refer. */
   readonly values: ValueFiles;
   #manifest: Manifest;
@@ -85,7 +93,8 @@ export class TableStore {
     this.drops = new LiveDrops(manifest.drops, manifest.flushedSequence);
     this.#manifest = manifest;
     this.#nextTable = nextTable;
-    this.values = new ValueFiles(host, files);
+    this.findings = new DamageFindings(host.log);
+    this.values = new ValueFiles(host, this.findings, files);
     this.#set = new TableSet([], this.values);
   }
 
@@ -104,6 +113,9 @@ export class TableStore {
       const opens = listed.isSuspect || hasEarlierFormat(listed.info);
       const { table } = await this.#addTable(listed, known, opens);
       tables.push(table);
+      if (!listed.isSuspect) continue;
+      const why = 'it was found to be damaged before the start';
+      this.findings.record({ file: tableName(listed.info.number), why, foundBy: 'open' });
     }
     this.#set = new TableSet(tables, this.values);
   }
@@ -160,16 +172,18 @@ export class TableStore {
     return this.#changes.run(() => this.#install(change, inSameTick));
   }
 
-  /** Rewrites the manifest if the file cannot be read. Resolves to whether it was rewritten. */
-  repairManifest(): Promise<boolean> {
+  /** Rewrites the manifest if the file cannot be read. */
+  repairManifest(): Promise<void> {
     return this.#changes.run(async () => {
       const { disk } = this.#host;
       const found = await readManifest(disk).catch((error) => {
         if (!isCorruption(error)) throw error;
         return undefined;
       });
-      if (found === undefined) await writeManifest(disk, this.#manifest);
-      return found === undefined;
+      if (found !== undefined) return;
+      this.findings.record({ file: MANIFEST_NAME, why: 'it could not be read', foundBy: 'scrub' });
+      await writeManifest(disk, this.#manifest);
+      this.findings.noteRewritten(MANIFEST_NAME);
     });
   }
 
@@ -229,7 +243,8 @@ export class TableStore {
     const removed = new Set(change.removed);
     const kept = before.all.filter(({ info }) => !removed.has(info.number));
     for (const table of kept) {
-      if (change.suspects?.includes(table.info.number)) table.isSuspect = true;
+      const name = tableName(table.info.number);
+      if (change.suspects?.some(({ file }) => file === name)) table.isSuspect = true;
     }
     const set = new TableSet([...kept, ...added], this.values, before);
     const manifest = this.#manifestOf(set, change);
@@ -238,6 +253,9 @@ export class TableStore {
     } catch (error) {
       set.unpin();
       throw error;
+    } finally {
+      // A damaged disk may be unable to write the manifest, which must not hide the damage.
+      for (const finding of change.suspects ?? []) this.findings.record(finding);
     }
     this.#manifest = manifest;
     this.#set = set;
@@ -299,7 +317,7 @@ export class TableStore {
   }
 
   #reportDamage(number: number, { message }: Error): void {
-    this.#host.log.error('table-damaged', { file: tableName(number), why: message });
+    this.findings.record({ file: tableName(number), why: message, foundBy: 'open' });
     this.onDamage?.(tableName(number), message);
   }
 

@@ -11,6 +11,7 @@ import type { Host } from '../../host/host.ts';
 import type { CorruptRange } from '../engine.ts';
 import type { Stored } from '../engine-key.ts';
 import type { OpenFiles } from '../files/open-files.ts';
+import type { DamageFinding, DamageFindings } from '../health/damage-findings.ts';
 import { corruption, openOrCorruption } from '../storage-errors.ts';
 import type { KeyState, ValueUse } from '../table-entry.ts';
 import { LargeReadQueue } from './large-read-queue.ts';
@@ -36,12 +37,14 @@ interface HeldFile {
 
 export class ValueFiles {
   readonly #host: Pick<Host, 'disk' | 'log'>;
+  readonly #findings: DamageFindings;
   readonly #openFiles: OpenFiles;
   readonly #files = new Map<number, HeldFile>();
   readonly #largeReads = new LargeReadQueue();
 
-  constructor(host: Pick<Host, 'disk' | 'log'>, openFiles: OpenFiles) {
+  constructor(host: Pick<Host, 'disk' | 'log'>, findings: DamageFindings, openFiles: OpenFiles) {
     this.#host = host;
+    this.#findings = findings;
     this.#openFiles = openFiles;
   }
 
@@ -131,14 +134,11 @@ export class ValueFiles {
     for (const { file, content } of unreferenced) await this.#close(file, content, removes);
   }
 
-  /** Quarantines these files, so that compaction does not move their values. */
-  quarantine(numbers: readonly number[]): void {
-    for (const number of numbers) {
-      const held = this.#files.get(number);
-      if (held === undefined || held.isQuarantined) continue;
-      held.isQuarantined = true;
-      this.#host.log.error('values-set-aside', { file: valuesName(number) });
-    }
+  /** Quarantines a damaged file, so that compaction does not move its values. */
+  quarantine(number: number, finding: Omit<DamageFinding, 'file'>): void {
+    const held = this.#files.get(number);
+    if (held !== undefined) held.isQuarantined = true;
+    this.#findings.record({ file: valuesName(number), ...finding });
   }
 
   /** Returns the value to which `state` points. Throws or rejects with CORRUPTION or IO_ERROR. */
@@ -167,7 +167,7 @@ export class ValueFiles {
       : missing(number);
     this.#files.set(number, { content, tables: 1, isQuarantined: false });
     if (!(content instanceof Error)) return undefined;
-    this.#host.log.error('values-damaged', { file: valuesName(number), why: content.message });
+    this.#findings.record({ file: valuesName(number), why: content.message, foundBy: 'open' });
     return content;
   }
 
