@@ -49,6 +49,8 @@ for (const ending of ['.kvtable', '.kvvalues']) {
 
   test(`reads report a damaged ${ending} file once, also after a shortage`, async () => {
     const { server, engine, directory, file } = await start(ending);
+    // This read opens the files, which the shortage would prevent.
+    await server.settle(scanAll(engine));
     directory.flipBit(file, 10);
     directory.setFault('no-descriptors');
     await rejects(server.settle(scanAll(engine)), { code: 'CORRUPTION' });
