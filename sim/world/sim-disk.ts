@@ -36,7 +36,7 @@ export class SimDisk implements Disk {
       assertPlainName(name);
       checkFault(this.#directory, name, OPENING);
       if (this.#directory.find(name) !== undefined) throw failure(name, 'EEXIST');
-      if (this.#directory.freeBytes() === 0) throw failure(name, 'ENOSPC');
+      if (!this.#directory.hasRoomFor(1)) throw failure(name, 'ENOSPC');
       const file = new SimFile();
       this.#directory.change({ kind: 'create', name, file });
       return new SimDiskFile(name, file, this.#directory, this.#process);
@@ -151,7 +151,7 @@ class SimDiskFile implements DiskFile {
     const append = this.#file.beginAppend(bytes);
     return this.#performInOrder(`appended ${bytes.length} to ${this.name}`, () => {
       this.#checkChange(() => this.#file.abandon(append));
-      if (bytes.length <= this.#directory.freeBytes()) return this.#file.finishAppend(append);
+      if (this.#directory.hasRoomFor(bytes.length)) return this.#file.finishAppend(append);
       this.#file.finishAppend(append, this.#directory.randomShortWriteBytes());
       throw failure(this.name, 'ENOSPC');
     });

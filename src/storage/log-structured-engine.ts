@@ -24,6 +24,7 @@ import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
 import { type DiskLock, type Host, sleep, type Timer } from '../host/host.ts';
 import { ChangeTail } from './change-tail.ts';
 import { ChangeView } from './change-view.ts';
+import { valueBytesOf } from './compaction/compaction-plan.ts';
 import { Compactor, type CompactorOptions } from './compaction/compactor.ts';
 import { Reclaimer } from './compaction/reclaimer.ts';
 import type {
@@ -62,7 +63,6 @@ import type { BlockCache } from './sstable/block-cache.ts';
 import { diskFull, fileOf, isCorruption, overloaded } from './storage-errors.ts';
 import type { TableSet } from './tables/table-set.ts';
 import type { TableStore } from './tables/table-store.ts';
-import { bytesOfUses } from './values/value-pointer.ts';
 
 export type EngineHost = Pick<Host, 'disk' | 'clock' | 'log' | 'random' | 'jobs'>;
 
@@ -203,6 +203,7 @@ export class LogStructuredEngine implements Engine {
       periodMs: limits.scrubPeriodMs,
       progress: recovered.scrubProgress,
     });
+    this.#tables.onDamage = (file, why) => this.#scrubber.suspect(file, why);
     if (this.#memtables.sealedCount > 0) this.#flusher.loop.poke();
     recovered.space.onLow = () => {
       this.#compactor.poke();
@@ -443,7 +444,7 @@ export class LogStructuredEngine implements Engine {
       ...tableStats(set),
       valueFiles: tables.values.count,
       valueFileBytes: tables.values.bytes,
-      valueLiveBytes: set.all.reduce((sum, { info }) => sum + bytesOfUses(info.values), 0),
+      valueLiveBytes: valueBytesOf(set.infos.sound) + valueBytesOf(set.infos.suspects),
       ...flusher.counts,
       ...compactor.counts,
       expiredBytesStripped:

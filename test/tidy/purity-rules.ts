@@ -64,12 +64,14 @@ const PURE: readonly string[] = [
   'src/storage/compaction/relocation.ts',
   'src/storage/drop-map.ts',
   'src/storage/expiry-filter.ts',
+  'src/storage/sstable/block-addresses.ts',
   'src/storage/sstable/block-cache.ts',
   'src/storage/sstable/block-index.ts',
   'src/storage/sstable/block.ts',
   'src/storage/sstable/filter.ts',
   'src/storage/sstable/table-sample.ts',
   'src/storage/table-entry.ts',
+  'src/storage/table-levels.ts',
   'src/storage/values/value-pointer.ts',
 ];
 /** The folders that may read the real clock and the figures of the process. */

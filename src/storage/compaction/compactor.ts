@@ -38,6 +38,7 @@ import type { Reclaimer } from './reclaimer.ts';
 import {
   bytesToMove,
   type CompactionStep,
+  hasMuchGarbage,
   movesOf,
   planRelocation,
   stepsOf,
@@ -70,6 +71,13 @@ export interface CompactorOptions extends PlanOptions {
 }
 
 const SPACE_RETRY_MS = 1_000;
+/** Number of dropped tables that one step deletes, because it closes all of them in one tick. */
+const DROPPED_TABLES_MAX = 256;
+/**
+ * Installing a step, finding dropped tables and planning each look at every table. With more tables
+ * than this, they run in separate ticks.
+ */
+const TABLES_WITHOUT_PAUSE_MAX = 1_000;
 
 interface FinishedCompaction {
   readonly plan: CompactionPlan;
@@ -130,7 +138,10 @@ export class Compactor {
 
   async #compactOnce(): Promise<boolean> {
     if (this.#finished === undefined) {
+      if (this.#hasManyTables) await this.#yieldToRequests();
+      await this.#dependencies.reclaimer.prepare();
       if (await this.#removeDropped()) return true;
+      if (this.#hasManyTables) await this.#yieldToRequests();
       const steps = this.#dueSteps();
       const step = this.#stepWithRoom(steps);
       if (step === undefined && steps.length === 0 && !this.#dependencies.isSpaceLow())
@@ -146,6 +157,15 @@ export class Compactor {
     return true;
   }
 
+  get #hasManyTables(): boolean {
+    return this.#dependencies.tables.set.all.length > TABLES_WITHOUT_PAUSE_MAX;
+  }
+
+  async #yieldToRequests(): Promise<void> {
+    await this.loop.sleep(1);
+    this.loop.throwIfStopped();
+  }
+
   /**
    * Deletes tables whose entries are all dropped, including corrupt tables, without reading them.
    * Returns whether any table was deleted.
@@ -158,7 +178,7 @@ export class Compactor {
       return settled.hidesTable(info, (keyspace) => summary.keyspaces.includes(keyspace));
     });
     if (hidden.length === 0) return false;
-    const removed = hidden.map(({ info }) => info.number);
+    const removed = hidden.slice(0, DROPPED_TABLES_MAX).map(({ info }) => info.number);
     await tables.install({ added: [], removed }, onCompacted);
     host.log.info('dropped', { tables: removed.length });
     return true;
@@ -172,10 +192,12 @@ export class Compactor {
     const { isSpaceLow, options, reclaimer, retention, tables } = this.#dependencies;
     // Intact tables and suspects must come from the same table set. A removal is omitted where no
     // suspect overlaps it, so no suspect may be missing from the list.
-    const sound = tables.set.sound.map(({ info }) => info);
-    const suspects = tables.set.suspects.map(({ info }) => info);
-    const plan = planCompaction({ sound, suspects, drops: tables.drops.settled }, options);
-    const relocation = planRelocation(sound, suspects, tables.values.readable);
+    const { infos } = tables.set;
+    const { sound, suspects } = infos;
+    const plan = planCompaction({ ...infos, drops: tables.drops.settled }, options);
+    const files = tables.values.readable;
+    const mayRelocate = tables.isDamaged || hasMuchGarbage(sound, files);
+    const relocation = mayRelocate ? planRelocation(sound, suspects, files) : undefined;
     const usual = [...stepsOf(reclaimer.planBefore(plan), undefined), ...stepsOf(plan, relocation)];
     const release = planRelease({ sound, suspects }, retention(), options.lastLevel);
     const reclaim = stepsOf(reclaimer.plan() ?? release, undefined);
@@ -191,9 +213,7 @@ export class Compactor {
     const usual = steps.find((each) => this.#hasRoomFor(each));
     if (!isSpaceLow() && (usual !== undefined || steps.length === 0)) return usual;
     if (usual?.plan.kind === 'reclaim') return usual;
-    const sound = tables.set.sound.map(({ info }) => info);
-    const suspects = tables.set.suspects.map(({ info }) => info);
-    const plan = planFreeing({ sound, suspects }, options, bytesMax());
+    const plan = planFreeing(tables.set.infos, options, bytesMax());
     return plan === undefined ? usual : { plan, filesToEvacuate: new Set() };
   }
 

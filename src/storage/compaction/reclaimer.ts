@@ -30,11 +30,17 @@ export interface ReclaimerDependencies {
 
 const PASS_INTERVAL_MS = 1_000;
 /**
- * Estimating one table takes about 0.1 ms. These limits keep an event-loop stall under 1 ms, and
- * estimation under 1 % of the total time.
+ * Estimating a table takes 0.1 ms if its sample and the filters are cached, and several
+ * milliseconds otherwise. So a slice has as many tables as fit into SLICE_MS, and is followed by a
+ * pause in proportion to its duration, which keeps estimation at about 2 % of the time.
  */
+const SLICE_MS = 1;
+const PAUSE_PER_SLICE_MS = 50;
+const SLICE_PAUSE_MS_MAX = 500;
 const TABLES_PER_SLICE = 8;
 const SLICE_PAUSE_MS = 2;
+/** The pause after a slice that had to wait for the disk. */
+const DISK_PAUSE_MS = 50;
 const PAUSE_MS_PER_TABLE = 10;
 /**
  * Length of the window over which the write rate is measured. At most one early flush happens per
@@ -76,7 +82,9 @@ export class Reclaimer {
   #timer: Timer;
   #window: { readonly startMs: number; readonly logBytesWritten: number };
   #isIdle = false;
+  #isStopped = false;
   #leastPace = 0;
+  #sliceTables = TABLES_PER_SLICE;
 
   constructor(parts: ReclaimerDependencies) {
     this.#dependencies = parts;
@@ -93,8 +101,11 @@ export class Reclaimer {
   /** Returns the step that is due according to the latest estimates. */
   plan(): CompactionPlan | undefined {
     const { options, tables } = this.#dependencies;
-    const sound = tables.set.sound.map(({ info }) => info);
-    return planReclaim({ sound, dead: this.estimator.estimates, isIdle: this.#isIdle }, options);
+    const { sound, levels } = tables.set.infos;
+    return planReclaim(
+      { sound, levels, dead: this.estimator.estimates, isIdle: this.#isIdle },
+      options,
+    );
   }
 
   /**
@@ -103,15 +114,20 @@ export class Reclaimer {
    * inputs first lowers that peak from three times the live data to about twice.
    */
   planBefore(merge: CompactionPlan | undefined): CompactionPlan | undefined {
-    const { horizonMs, options, tables } = this.#dependencies;
+    const { options, tables } = this.#dependencies;
     if (merge?.kind !== 'bottom' || tables.set.level0.length >= options.fanOut) return undefined;
-    if (tables.set.sound.length > TABLES_PER_SLICE) return undefined;
-    // A merge becomes due with a flush, which has just outdated the estimates.
-    this.estimator.update(this.estimator.outdated(horizonMs()), horizonMs());
-    return this.plan();
+    return tables.set.sound.length > TABLES_PER_SLICE ? undefined : this.plan();
+  }
+
+  /** Updates the estimates for planBefore(), because a merge becomes due with a flush. */
+  async prepare(): Promise<void> {
+    const { horizonMs, tables } = this.#dependencies;
+    if (tables.set.sound.length > TABLES_PER_SLICE) return;
+    await this.estimator.update(this.estimator.outdated(horizonMs()), horizonMs());
   }
 
   stop(): void {
+    this.#isStopped = true;
     this.#timer.cancel();
   }
 
@@ -122,10 +138,23 @@ export class Reclaimer {
 
   #continuePass(outdated: number[], pauseMs: number): void {
     const { clock, horizonMs, onDue } = this.#dependencies;
-    const slice = outdated.splice(0, TABLES_PER_SLICE);
-    if (slice.length > 0) this.estimator.update(slice, horizonMs());
+    const slice = outdated.splice(0, this.#sliceTables);
+    const startMs = clock.monotonicMs();
+    const reading = this.estimator.update(slice, horizonMs());
+    const heldMs = clock.monotonicMs() - startMs;
+    const fitting = heldMs > 0 ? Math.floor((SLICE_MS * slice.length) / heldMs) : TABLES_PER_SLICE;
+    if (slice.length > 0) this.#sliceTables = Math.max(1, Math.min(TABLES_PER_SLICE, fitting));
+    const continueAfter = (leastMs: number) => {
+      const sliceMs = Math.min(SLICE_PAUSE_MS_MAX, PAUSE_PER_SLICE_MS * heldMs);
+      const next = () => this.#continuePass(outdated, pauseMs);
+      if (!this.#isStopped) this.#timer = clock.after(Math.max(leastMs, sliceMs), next);
+    };
+    if (reading instanceof Promise) {
+      void reading.then(() => continueAfter(DISK_PAUSE_MS));
+      return;
+    }
     if (outdated.length > 0) {
-      this.#timer = clock.after(SLICE_PAUSE_MS, () => this.#continuePass(outdated, pauseMs));
+      continueAfter(SLICE_PAUSE_MS);
       return;
     }
     this.#timer = clock.about(pauseMs, () => this.#beginPass());

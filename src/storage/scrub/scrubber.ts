@@ -67,8 +67,8 @@ export class Scrubber {
   #filesChecked = 0;
   #bytesRead = 0;
   #passes = 0;
-  /** Names of the files in which a read detected corruption. They are verified next. */
-  readonly #suspected = new Set<string>();
+  /** The files in which a read detected corruption, with the cause if it needs no verification. */
+  readonly #suspected = new Map<string, string | undefined>();
 
   constructor(parts: ScrubberDependencies) {
     this.#dependencies = parts;
@@ -92,11 +92,14 @@ export class Scrubber {
     };
   }
 
-  /** Schedules a file for immediate verification after a read detected corruption in it. */
-  suspect(name: string): void {
-    const isKnown = this.#suspected.has(name);
+  /**
+   * Schedules a file for immediate verification after a read detected corruption in it. With `why`,
+   * the file counts as corrupt without a verification.
+   */
+  suspect(name: string, why?: string): void {
+    const isKnown = this.#suspected.has(name) && why === undefined;
     if (isKnown || !this.#files().some((file) => scrubbedName(file) === name)) return;
-    this.#suspected.add(name);
+    this.#suspected.set(name, why);
     this.#loop.wake();
     this.#loop.poke();
   }
@@ -132,7 +135,7 @@ export class Scrubber {
       return false;
     }
     // The file stays suspected if its verification fails, as it does without descriptors.
-    await this.#verify(file, 'read');
+    await this.#verify(file, 'read', this.#suspected.get(scrubbedName(file)));
     this.#suspected.delete(scrubbedName(file));
     return true;
   }
@@ -154,10 +157,14 @@ export class Scrubber {
     await this.#saveProgress();
   }
 
-  /** Verifies a file, and sets it aside if it is damaged. */
-  async #verify(file: NumberedFile, foundBy: DamageFinding['foundBy']): Promise<void> {
+  /** Verifies a file unless `knownDamage` is given, and sets it aside if it is damaged. */
+  async #verify(
+    file: NumberedFile,
+    foundBy: DamageFinding['foundBy'],
+    knownDamage?: string,
+  ): Promise<void> {
     const { onSuspects, tables } = this.#dependencies;
-    const why = damageOf(await this.#check(file));
+    const why = knownDamage ?? damageOf(await this.#check(file));
     // A compaction may have removed the file meanwhile.
     if (why === undefined || !this.#files().some(({ number }) => number === file.number)) return;
     if (file.kind === 'values') return tables.values.quarantine(file.number, { why, foundBy });
