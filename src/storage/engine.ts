@@ -5,17 +5,18 @@
 // not see writes that a power cut could lose compares their sequences with durableSequence().
 // Methods return their result synchronously if it is in memory, and otherwise return a promise.
 
+import type { KvorumError } from '../base/errors.ts';
 import type { ClusterId, KeyspaceNumber, NodeId, Slot } from '../base/ids.ts';
 import type { DiskSpace, Random } from '../host/host.ts';
 import type { ChangeView } from './change-view.ts';
+import type { DiskFault } from './disk-fault.ts';
 import type { Change, EngineKey, KeySpan, SpaceUse, Stored } from './engine-key.ts';
-import type { DiskFault } from './health/disk-fault.ts';
 import type { MemoryBudget } from './memory-budget.ts';
 import type { StoredSpan } from './table-entry.ts';
 
 export { ChangeView } from './change-view.ts';
+export type { DiskFault } from './disk-fault.ts';
 export { KeySpan } from './engine-key.ts';
-export type { DiskFault } from './health/disk-fault.ts';
 export type { MemoryBudget } from './memory-budget.ts';
 export { isCorruption } from './storage-errors.ts';
 export { REMOVAL, StoredSpan, VALUE } from './table-entry.ts';
@@ -172,6 +173,8 @@ export interface Engine extends Reader {
    * DISK_FULL, IO_ERROR, OVERLOADED or CLOSED, in which case nothing has changed.
    */
   write(changes: readonly Change[], time?: number, use?: SpaceUse): Written;
+  /** Returns the error that write() would throw because of the disk, if any. */
+  refusalFor(use: SpaceUse): KvorumError | undefined;
   /** Whether flushes are so far behind that the last memtable is in use. */
   readonly isBacklogged: boolean;
   /** Whether megabytes of writes wait for the commit log, and take memory until they are synced. */
@@ -399,6 +402,7 @@ export interface ScrubStats {
   readonly bytesRead: number;
   /** Number of complete scrub passes over all files. */
   readonly passes: number;
+  /** See EngineCondition.damageFound: it includes the findings of all other work. */
   readonly damageFound: number;
   /**
    * Start time of the last complete scrub pass, in milliseconds since 1970; 0 if no pass has
