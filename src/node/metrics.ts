@@ -47,7 +47,7 @@ export interface NodeMetrics {
   /** Number of snapshots that this node holds for backups and exports. */
   readonly snapshots: number;
   /**
-   * Number of slots, over all keyspaces, that were dropped because of corruption, to be rebuilt.
+   * Number of slots, over all keyspaces, that lost entries to corruption and were to be rebuilt.
    */
   readonly damagedSlotsDropped: number;
   /** Number of times that a peer has shown the data directory to be an earlier copy. */

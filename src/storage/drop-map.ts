@@ -144,6 +144,11 @@ export class DropMap {
     return this.#coveredBy(later.#runs.filter((run) => run.sequence > sequence));
   }
 
+  /** Returns a map in which the drops of `later` replace the drops of the same slots. */
+  overlaidWith(later: DropMap): DropMap {
+    return this.#coveredBy(later.#runs);
+  }
+
   /** Returns the map as a minimal list of drops, ordered by keyspace and slot. */
   drops(): Drop[] {
     return this.#runs.map(({ from, to, sequence }) => {

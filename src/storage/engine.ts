@@ -74,6 +74,11 @@ export interface ScanLimits {
    * entries that such a file had replaced or removed become visible again.
    */
   readonly skipsCorrupt?: boolean;
+  /**
+   * Whether the entries whose values are in a damaged value file are returned with `isLost`. Any
+   * other unreadable value then fails the scan.
+   */
+  readonly listsLostValues?: boolean;
   /** Whether an entry may have only the prefix of a large value, as in Engine.peekPrefix(). */
   readonly isPrefixEnough?: boolean;
   /**
@@ -115,7 +120,10 @@ export interface SampledKey {
   readonly sequence: number;
 }
 
-export interface Entry extends EngineKey, Stored {}
+export interface Entry extends EngineKey, Stored {
+  /** See ScanLimits.listsLostValues. The value of such an entry has no meaning. */
+  readonly isLost?: true;
+}
 
 export interface ScanPortion {
   /**
@@ -215,10 +223,11 @@ export interface Engine extends Reader {
    */
   digests(keyspace: KeyspaceNumber): DigestTable | undefined;
   /**
-   * Returns the slots that may have lost keys to corrupt files. Dropping a slot removes it from
-   * this set, and a corrupt file is deleted once all of its slots have been dropped.
+   * Returns the slots that may have lost keys to corrupt files. A slot leaves this set when it is
+   * dropped or abandons the files, and a corrupt file is deleted once all of its slots have left.
    */
   damagedSlots(keyspace: KeyspaceNumber): ReadonlySet<Slot>;
+  readonly damage: DamageControl;
   /**
    * Returns the greatest `time` of any write since the directory was created, or 0 if there is
    * none.
@@ -269,6 +278,45 @@ export interface Engine extends Reader {
   stats(): EngineStats;
   /** Makes all writes durable and records a clean shutdown. */
   close(): Promise<void>;
+}
+
+/** The damaged files at one time. */
+export interface KnownDamage {
+  /** The numbers of the tables and value files. */
+  readonly files: ReadonlySet<number>;
+  readonly hasValueFiles: boolean;
+  /** No entry of a damaged table is newer than this sequence. 0 if no table is damaged. */
+  readonly sequenceMax: number;
+  /**
+   * Whether slots may have abandoned one of the tables before a restart. The table is then read
+   * again, although the counts and digests of these slots exclude it.
+   */
+  readonly mayBeHalfRepaired: boolean;
+  /** The number of drops since the start. */
+  readonly dropCount: number;
+}
+
+export interface DamageControl {
+  /** Rejects if the manifest must be written, and that fails. */
+  list(): Promise<KnownDamage>;
+  /** Whether no further file has been found damaged, and no slot has been dropped. */
+  isCurrent(damage: KnownDamage): boolean;
+  /**
+   * Writes the entries that damaged tables hold for the slot again, which changes no read. Resolves
+   * with whether they were all readable. Rejects like write().
+   */
+  salvage(at: Omit<EngineKey, 'key'>): Promise<boolean>;
+  /**
+   * Writes the changes, and makes the slots ignore the files until the next start. Older entries
+   * that the files had replaced become visible, unless the caller has replaced or dropped them.
+   * Throws like write(), in which case nothing has changed.
+   */
+  abandon(
+    damage: KnownDamage,
+    keyspace: KeyspaceNumber,
+    slots: readonly Slot[],
+    changes?: readonly Change[],
+  ): void;
 }
 
 export interface EngineCondition extends Pick<EngineStats, 'state' | 'disk' | 'diskReservedBytes'> {

@@ -29,16 +29,19 @@ import {
 import { hashOfTableKey } from './sstable/filter.ts';
 import { damageOf, type Table } from './sstable/table-reader.ts';
 import {
+  engineKeyOf,
   isVisible,
   type KeyState,
   POINTER,
   StoredSpan,
   storedOf,
+  type TableEntry,
   type TableKey,
   tableKeyOf,
   temporaryTableKeyOf,
 } from './table-entry.ts';
 import { sourcesOfTables, tablesWithin } from './table-sources.ts';
+import { AbandonedSlots } from './tables/abandoned-slots.ts';
 import type { LiveTable, TableSet } from './tables/table-set.ts';
 import { pointAtPrefix } from './values/value-pointer.ts';
 
@@ -54,8 +57,10 @@ export interface Layers {
   readonly flushed?: readonly Memtable[];
   readonly tables: TableSet;
   readonly drops: DropMap;
+  readonly abandoned?: AbandonedSlots;
 }
 
+const NONE_ABANDONED = new AbandonedSlots();
 const lookupKey = new KeySpan();
 const unusedSpan = new StoredSpan();
 
@@ -65,6 +70,7 @@ export class LayeredView implements Reader {
   readonly #inMemory: readonly Memtable[];
   readonly tables: TableSet;
   readonly #drops: DropMap;
+  readonly #abandoned: AbandonedSlots;
   readonly #onError: (error: unknown) => void;
 
   /** `onError` is called with every error that a read throws, rejects with or skips. */
@@ -73,6 +79,7 @@ export class LayeredView implements Reader {
     this.#inMemory = [...layers.memtables, ...(layers.flushed ?? [])];
     this.tables = layers.tables;
     this.#drops = layers.drops;
+    this.#abandoned = layers.abandoned ?? NONE_ABANDONED;
     this.#onError = onError;
   }
 
@@ -136,7 +143,7 @@ export class LayeredView implements Reader {
       const largeValues = new LargeValueReads(
         this.tables.values,
         range,
-        limits.skipsCorrupt ? this.#onError : undefined,
+        limits.skipsCorrupt && !limits.listsLostValues ? this.#onError : undefined,
       );
       const portion = this.#merge(range, limits, largeValues).run();
       return portion instanceof Promise
@@ -155,6 +162,33 @@ export class LayeredView implements Reader {
       .filter((table) => this.#firstVisible(table, range) !== undefined)
       .flatMap(({ content }) => (damageOf(content) === undefined ? [content as Table] : []));
     return await this.#runRead(() => sampleKeys(request, this.#memtables, tables));
+  }
+
+  /** Returns the suspects that may have visible entries in the slot. */
+  suspectsIn({ keyspace, slot }: Omit<EngineKey, 'key'>): LiveTable[] {
+    const range = { keyspace, fromSlot: slot, toSlot: slot };
+    return this.tables.suspects
+      .flatMap((table) => [...tablesWithin([table], boundsOf(range))])
+      .filter((table) => this.#firstVisible(table, range) !== undefined);
+  }
+
+  /** Whether a memtable has a newer entry of the key, or a drop hides the entry. */
+  isReplacedInMemory({ key, sequence }: TableEntry): boolean {
+    const span = lookupKey.of(engineKeyOf(key));
+    const hash = this.#inMemory[0]?.hashOf(span);
+    const isNewerIn = (memtable: Memtable) => {
+      return memtable.peek(span, unusedSpan, hash) !== undefined && unusedSpan.sequence > sequence;
+    };
+    return this.#drops.hides(key, sequence) || this.#memtables.some(isNewerIn);
+  }
+
+  /** Whether a table other than the suspect has a newer entry of the key. Fails like get(). */
+  async isReplacedInTables({ key, sequence }: TableEntry, suspect: number): Promise<boolean> {
+    const at = engineKeyOf(key);
+    const ignores = (table: number) => table === suspect || this.#abandoned.has(table, at);
+    const lookup = { key, hash: hashOfTableKey(key), after: sequence, ignores };
+    const found = await this.#runRead(() => this.tables.get(lookup));
+    return found !== undefined && found.sequence > sequence;
   }
 
   #peekTables(
@@ -178,9 +212,14 @@ export class LayeredView implements Reader {
 
   #getFromTables(at: EngineKey, after: number): Stored | undefined | Promise<Stored | undefined> {
     const key = tableKeyOf(at);
-    const found = this.tables.get({ key, hash: hashOfTableKey(key), after });
+    const ignores = this.tables.suspects.length === 0 ? undefined : this.#abandonedAt(at);
+    const found = this.tables.get({ key, hash: hashOfTableKey(key), after, ignores });
     if (found instanceof Promise) return found.then((each) => this.#withLargeValue(each, after));
     return this.#withLargeValue(found, after);
+  }
+
+  #abandonedAt({ keyspace, slot }: EngineKey): (table: number) => boolean {
+    return (table) => this.#abandoned.has(table, { keyspace, slot });
   }
 
   /** Reads a large value from its value file. */
@@ -209,7 +248,11 @@ export class LayeredView implements Reader {
     const suspects = (limits.skipsCorrupt ? [] : this.tables.suspects)
       .flatMap((table) => [...tablesWithin([table], bounds)])
       .filter(reaches);
-    sources.push(...sourcesOfTables(this.tables, { bounds, marks, suspects, reaches }));
+    const isAbandoned = ({ info }: LiveTable, { key }: TableEntry) => {
+      return this.#abandoned.has(info.number, engineKeyOf(key));
+    };
+    const scan = { bounds, marks, suspects, reaches, isAbandoned };
+    sources.push(...sourcesOfTables(this.tables, scan));
     const gaps = suspects.flatMap((table) => this.#gapsOf(table, range));
     return new ScanMerge({ range, limits, drops: this.#drops }, sources, gaps, largeValues);
   }
@@ -220,7 +263,9 @@ export class LayeredView implements Reader {
    */
   #firstVisible({ info }: LiveTable, range: ScanRange): number | undefined {
     const span = intersection(spanOf(info), spanOfSlots(range));
-    const slotIndex = this.#drops.firstKept(span, info.sequenceMax);
+    const slotIndex = this.#abandoned
+      .hiding(info.number, this.#drops)
+      .firstKept(span, info.sequenceMax);
     return slotIndex < span.to ? slotIndex : undefined;
   }
 

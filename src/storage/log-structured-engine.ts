@@ -49,6 +49,7 @@ import type {
 import type { Change, EngineKey, KeySpan, SpaceUse, Stored } from './engine-key.ts';
 import { type OpenIdentity, OwnIdentity } from './files/identity-file.ts';
 import { Flusher } from './flusher.ts';
+import { DamagedFiles } from './health/damaged-files.ts';
 import { DiskMonitor } from './health/disk-monitor.ts';
 import { LayeredView } from './layered-view.ts';
 import { CommitLog, type CommitLogOptions } from './log/commit-log.ts';
@@ -102,6 +103,7 @@ const FREEING_FLUSH_MS = 2_000;
 export class LogStructuredEngine implements Engine {
   onChange: Engine['onChange'];
   isStalled = false;
+  readonly damage: DamagedFiles;
   readonly #host: EngineHost;
   readonly #recovered: RecoveredState;
   readonly #limits: EngineLimits;
@@ -122,6 +124,8 @@ export class LogStructuredEngine implements Engine {
    */
   readonly #rejections: Readonly<Record<'diskFull' | 'overloaded', KvorumError>>;
   #view: LayeredView;
+  /** Flushed memtables up to this sequence are not read: they may repeat an abandoned table. */
+  #ignoredUpTo = 0;
   #horizonMs = () => 0;
   #retention: RemovalRetention;
   #closing: Promise<void> | undefined;
@@ -203,6 +207,16 @@ export class LogStructuredEngine implements Engine {
       periodMs: limits.scrubPeriodMs,
       progress: recovered.scrubProgress,
     });
+    this.damage = new DamagedFiles({
+      clock: host.clock,
+      tables: this.#tables,
+      view: () => this.#view,
+      lastSequence: () => this.#log.lastSequence,
+      write: (changes, use) => this.#write(changes, 0, use, undefined),
+      isSyncBehind: () => this.#log.isBehind,
+      onTables: () => this.#renewView(),
+      onAbandoned: () => this.#followAbandoned(),
+    });
     this.#tables.onDamage = (file, why) => this.#scrubber.suspect(file, why);
     if (this.#memtables.sealedCount > 0) this.#flusher.loop.poke();
     recovered.space.onLow = () => {
@@ -215,6 +229,15 @@ export class LogStructuredEngine implements Engine {
 
   /** The changes are readable at once, and durable when the log has synced their batch. */
   write(changes: readonly Change[], time = 0, use: SpaceUse = 'data'): Written {
+    return this.#write(changes, time, use, this.onChange);
+  }
+
+  #write(
+    changes: readonly Change[],
+    time: number,
+    use: SpaceUse,
+    onChange: Engine['onChange'],
+  ): Written {
     const delayMs = this.#admit(changes, use);
     const written = this.#log.append(changes, time);
     this.#memtables.noteTime(time);
@@ -223,7 +246,7 @@ export class LogStructuredEngine implements Engine {
       const change = changes[index] as Change;
       this.#memtables.apply(this.#change.of(change), written.sequence);
       this.#tail.note(this.#change.key, written.sequence);
-      this.onChange?.(this.#change);
+      onChange?.(this.#change);
     }
     if (use !== 'data' && this.#recovered.space.isLow) this.#flushSoon();
     return delayMs === 0 ? written : this.#delayAcknowledgement(written, delayMs);
@@ -292,6 +315,7 @@ export class LogStructuredEngine implements Engine {
     assert(ranges.length > 0, 'a drop has at least one range');
     const refusal = this.refusalFor('drop');
     if (refusal !== undefined) throw refusal;
+    this.damage.noteDrop();
     const dropped = ranges.map((range) => {
       const { fromSlot, toSlot } = range;
       assert(
@@ -310,6 +334,7 @@ export class LogStructuredEngine implements Engine {
   replace(range: SlotRange, changes: readonly Change[]): Written {
     const delayMs = this.#admit(changes, 'drop');
     const written = this.#log.appendReplacement(range, changes);
+    this.damage.noteDrop();
     this.#memtables.drop(range, written.sequence - 1);
     for (const change of changes) {
       this.#memtables.apply(this.#change.of(change), written.sequence);
@@ -360,8 +385,8 @@ export class LogStructuredEngine implements Engine {
   snapshot(): Snapshot {
     if (!this.#memtables.active.isEmpty) this.#seal();
     const [, ...sealed] = this.#memtables.newestFirst();
-    const { set, drops } = this.#tables;
-    const layers = { memtables: sealed, tables: set, drops: drops.visible };
+    const { abandoned, set, drops } = this.#tables;
+    const layers = { memtables: sealed, tables: set, drops: drops.visible, abandoned };
     return new PinnedSnapshot(new LayeredView(layers, this.#reportError));
   }
 
@@ -580,6 +605,14 @@ export class LogStructuredEngine implements Engine {
     if (!this.#tables.drops.areSettled) this.#flushSoon(waitMs);
   }
 
+  /** Shows readers the abandoned slots, and schedules the flush that lets their files go. */
+  #followAbandoned(): void {
+    this.#ignoredUpTo = this.#tables.manifest.flushedSequence;
+    this.#renewView();
+    this.#memtables.active.noteDrop(this.#log.lastSequence);
+    this.#flushSoon();
+  }
+
   /**
    * Delays a write's acknowledgement. Writes that become durable together share one timer and are
    * acknowledged together.
@@ -597,10 +630,10 @@ export class LogStructuredEngine implements Engine {
   }
 
   #currentView(): LayeredView {
-    const { set, drops } = this.#tables;
-    const { flushed } = this.#memtables;
+    const { abandoned, set, drops } = this.#tables;
+    const flushed = this.#memtables.flushed.filter((each) => each.lastSequence > this.#ignoredUpTo);
     const memtables = this.#memtables.newestFirst();
-    const layers = { memtables, flushed, tables: set, drops: drops.visible };
+    const layers = { memtables, flushed, tables: set, drops: drops.visible, abandoned };
     return new LayeredView(layers, this.#reportError);
   }
 

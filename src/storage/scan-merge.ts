@@ -200,16 +200,19 @@ export class ScanMerge {
    * belongs to the next portion.
    */
   #add({ key, kind, value: stored, sequence }: TableEntry): boolean {
-    const { entriesMax, bytesMax, isPrefixEnough } = this.#limits;
+    const { entriesMax, bytesMax, isPrefixEnough, listsLostValues } = this.#limits;
+    const isLost = listsLostValues && kind === POINTER && this.#largeValues.isLost(stored);
     const prefix = kind === POINTER && isPrefixEnough ? prefixOfValue(stored) : undefined;
-    const pointer = kind === POINTER && prefix === undefined ? decodePointer(stored) : undefined;
+    const needsValue = kind === POINTER && prefix === undefined && !isLost;
+    const pointer = needsValue ? decodePointer(stored) : undefined;
     const value = prefix ?? stored;
     const bytes = key.length - TABLE_KEY_PREFIX_BYTES + (pointer?.valueBytes ?? value.length);
     const isFull = this.#entries.length >= entriesMax || this.#bytes + bytes > bytesMax;
     if (isFull && this.#entries.length > 0) return false;
     if (pointer !== undefined) this.#largeValues.add(this.#entries.length, pointer);
     const at = engineKeyOf(key);
-    this.#entries.push({ keyspace: at.keyspace, slot: at.slot, key: at.key, value, sequence });
+    const entry = { keyspace: at.keyspace, slot: at.slot, key: at.key, value, sequence };
+    this.#entries.push(isLost ? { ...entry, isLost } : entry);
     this.#bytes += bytes;
     return true;
   }
@@ -329,6 +332,11 @@ export class LargeValueReads {
     this.#files = files;
     this.#range = range;
     this.#onSkipped = onSkipped;
+  }
+
+  /** Whether the encoded pointer leads into a damaged file. */
+  isLost(pointer: Buffer): boolean {
+    return this.#files.isDamagedFile(decodePointer(pointer).file);
   }
 
   /**

@@ -24,6 +24,8 @@ export interface TableScan {
   readonly marks: number | undefined;
   /** The suspects that the scan reaches. */
   readonly suspects: readonly LiveTable[];
+  /** Whether the entry's slot has abandoned the suspect. */
+  readonly isAbandoned: (suspect: LiveTable, entry: TableEntry) => boolean;
   /** Whether a table within the bounds may have an entry for the scan. */
   readonly reaches: (table: LiveTable) => boolean;
 }
@@ -33,8 +35,10 @@ export function sourcesOfTables(set: TableSet, scan: TableScan): EntrySource[] {
   const runs = [...set.level0.map((table) => [table]), ...set.levels];
   if (marks === undefined || suspects.length > 0) {
     const readable = suspects.filter(({ content }) => damageOf(content) === undefined);
-    const all = [...runs, ...readable.map((table) => [table])];
-    return all.map((run) => new TableSource(cursorsOf(run, scan, {})));
+    return [
+      ...runs.map((run) => new TableSource(cursorsOf(run, scan, {}))),
+      ...readable.map((table) => new TableSource(cursorsOfSuspect(table, scan))),
+    ];
   }
   const sources: EntrySource[] = [];
   for (const [index, run] of runs.entries()) {
@@ -83,6 +87,15 @@ function* cursorsOf(
         nextBlock: () =>
           thenOrNow(cursor.nextBlock(), (block) => block && hideReplaced(block, newer)),
       };
+  }
+}
+
+function* cursorsOfSuspect(suspect: LiveTable, scan: TableScan): Generator<EntryBlocks, void> {
+  const withoutAbandoned = (block: readonly TableEntry[] | undefined) => {
+    return block?.filter((entry) => !scan.isAbandoned(suspect, entry));
+  };
+  for (const cursor of cursorsOf([suspect], scan, {})) {
+    yield { nextBlock: () => thenOrNow(cursor.nextBlock(), withoutAbandoned) };
   }
 }
 

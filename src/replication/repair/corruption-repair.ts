@@ -1,46 +1,63 @@
-// Repairs corruption on the disk of this node: a slot with unreadable data is dropped and rebuilt
-// from the other replicas. The whole slot is dropped, because it is unknown which keys the
-// unreadable part held, and because the digest of the slot still includes them.
+// Repairs corruption on the disk of this node. Each slot that a damaged file spans takes the first
+// of these ways that applies. It then abandons the file, which is deleted with its last slot.
 //
-// A slot is dropped only if no readable data is lost as a result. One of these conditions must
-// hold (restorable-slot.ts):
+//   1. An empty or unneeded slot is dropped.
+//   2. If the damaged tables are readable in the slot, their entries are written again.
+//   3. If the intact files add up to the slot's digest, the damaged files held nothing of it.
+//   4. The slot keeps the entries that are certain or that another replica confirms
+//      (slot-survey.ts), and is rebuilt. The result is that of a drop after which these entries have
+//      already been fetched, so no older version or purged key shows through.
+//   5. If nothing would stay, or step 4 cannot finish, the slot is dropped and rebuilt.
 //
-//   1. Another primary can list exactly what was ever written to this copy. Its digest proves
-//      this, because corruption does not change the digest that this node keeps in memory.
-//   2. All other primaries that serve reads can list the slot, none of them is rebuilding it, and
-//      they have received everything that is readable here. This covers slots whose digests never
-//      match: the other primaries have newer versions, or this node holds only hinted copies. If
-//      an acknowledged write is unreadable here, another of its W copies exists elsewhere. Pending
-//      replicas of a migration are ignored, because they are themselves waiting for this copy.
+// Steps 2 and 3 lose nothing and need no other replica. Steps 4 and 5 are taken only if no readable
+// data is lost as a result. One of these conditions must hold (restorable-slot.ts):
 //
-// In both cases this node first switches to a new actor, because the slot that it is about to drop
-// contains writes of the current actor (own-actor.ts). Then, in one event-loop tick:
+//   - Another primary can list exactly what was ever written to this copy. Its digest proves
+//     this, because corruption does not change the digest that this node keeps in memory.
+//   - All other primaries that serve reads can list the slot, none of them is rebuilding it, and
+//     they have received everything that is readable here. This covers slots whose digests never
+//     match: the other primaries have newer versions, or this node holds only hinted copies. If
+//     an acknowledged write is unreadable here, another of its W copies exists elsewhere. Pending
+//     replicas of a migration are ignored, because they are themselves waiting for this copy.
 //
-//   - the purge watermark of the slot is withdrawn, since it covers data that is about to go, and
-//     purges on the slot fail
+// In both cases this node first switches to a new actor, because it is about to forget writes of
+// the current actor (own-actor.ts). Then, in one event-loop tick:
+//
 //   - the slot is durably marked as rebuilding, so this copy has no vote until it has been in sync
 //     with all other replicas (rebuild-state.ts)
-//   - the slot is dropped; the damaged file is deleted with the last slot that it contains
+//   - the purge watermark of the slot is withdrawn, since it covers data that is about to go, and
+//     purges on the slot fail
+//   - the entries are removed, and the count and the digest of the slot are corrected
 //
-// Anti-entropy then fetches the data. The node's metadata records (hints, watermarks) need no
-// replica, because they are rewritten from memory.
+// Anti-entropy then fetches what is missing. The node's metadata records (hints, watermarks) need
+// no replica, because they are rewritten from memory.
 //
-// Intact entries are fetched again too: the whole keyspace for a newly flushed table. If a second
-// replica loses its disk while the corrupt copy differs from the third, neither condition holds,
-// the two repairs block each other, and both nodes keep reporting the fault.
+// After a restart, a table that has not been deleted is read again in all its slots, although their
+// digests may exclude it. Steps 2 and 3 then count only if both succeed.
+//
+// If a second replica loses its disk while the corrupt copy differs from the third, neither
+// condition holds, the two repairs block each other, and both nodes keep reporting the fault.
 
-import { KvorumError, messageOf } from '../../base/errors.ts';
+import { hasCode, KvorumError, messageOf } from '../../base/errors.ts';
 import { fanOut } from '../../base/fan-out.ts';
 import { ALL_SLOTS, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { SlotSet } from '../../base/slot-set.ts';
-import type { Timer } from '../../host/host.ts';
+import { sleep, type Timer } from '../../host/host.ts';
 import type { SlotAt } from '../../protocol/addressing.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import { PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
-import type { Digest } from '../../storage/engine-key.ts';
+import { isCorruption, type KnownDamage } from '../../storage/engine.ts';
+import type { Change, Digest } from '../../storage/engine-key.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { HINTS_KEYSPACE } from '../replica/hint-store.ts';
-import { digestOfCopy, EMPTY_DIGEST, isSame, restorableDigest } from './restorable-slot.ts';
+import {
+  digestOfCopy,
+  EMPTY_DIGEST,
+  isSame,
+  RemoteCopy,
+  restorableDigest,
+} from './restorable-slot.ts';
+import { SlotSurvey } from './slot-survey.ts';
 
 /** This node's part in the purges (tombstone-gc/purge-member.ts). */
 export interface OpenPurges {
@@ -54,23 +71,24 @@ const CHECK_INTERVAL_MS = 1_000;
  * Number of slots checked concurrently. Each check makes another node read its copy of the slot.
  */
 const CHECK_CONCURRENCY = 8;
-/** Number of slots dropped together, so that one record marks them all as rebuilding. */
-const DROP_BATCH_SLOTS = 256;
-const NO_FILES: ReadonlySet<string> = new Set();
+/** Number of slots for which the actor is renewed once. */
+const BATCH_SLOTS = 256;
+/** The surveys of slots with this many keys end together, so that one record marks them all. */
+const GROUP_KEYS = 4_096;
+/** Each pass reads the ranges that were written during the previous pass. */
+const CATCH_UP_PASSES_MAX = 16;
 
 export class CorruptionRepairer {
   /** Whether a consumer of changes needs the removals of the keyspace. */
   retainsRemovals: (keyspace: Keyspace) => boolean = () => false;
-  /** Number of slots dropped in order to be rebuilt. */
+  /** Number of slots that were dropped, wholly or in part, in order to be rebuilt. */
   readonly counters = { slotsDropped: 0 };
   readonly #context: ReplicationContext;
   readonly #purges: OpenPurges;
-  /**
-   * Maps each dropped slot to the files that were corrupt when it was dropped. New data of the slot
-   * is never written to these files, but a table with new data may still refer to them because of
-   * another slot. Without this record such a slot would be dropped repeatedly.
-   */
-  readonly #dropped = new Map<string, ReadonlySet<string>>();
+  /** The slots that steps 2 and 3 could not repair. */
+  readonly #incomplete = new Set<string>();
+  /** The slots that step 4 could not repair. */
+  readonly #toDrop = new Set<string>();
   #timer: Timer | undefined;
   #isClosed = false;
 
@@ -90,7 +108,7 @@ export class CorruptionRepairer {
 
   async #run(): Promise<void> {
     if (this.#context.engine.condition().isDamaged) await this.#repair();
-    else this.#dropped.clear();
+    else for (const slots of [this.#incomplete, this.#toDrop]) slots.clear();
     if (!this.#isClosed) this.start();
   }
 
@@ -112,70 +130,203 @@ export class CorruptionRepairer {
   /** Repairs a keyspace. Returns whether it is free of corruption afterwards. */
   async #repairKeyspace(keyspace: Keyspace): Promise<boolean> {
     const { actor, engine, log } = this.#context;
-    const files = new Set(engine.stats().damaged.map(({ file }) => file));
-    if (this.#unneededSlots(keyspace, files).length > 0) {
+    if (this.#unneededSlots(keyspace).length > 0) {
+      const damage = await engine.damage.list();
       await actor.renewed();
-      const unneeded = this.#unneededSlots(keyspace, files);
+      const unneeded = this.#unneededSlots(keyspace);
       this.#recordLostRemovals(keyspace, unneeded);
       dropSlots(this.#context, this.#purges, keyspace, unneeded);
-      this.#recordDropped(keyspace, unneeded, files);
+      this.#abandon(damage, keyspace, unneeded);
     }
-    const damaged = this.#corruptSlots(keyspace, files);
-    const dropped = await this.#dropRestorable(keyspace, damaged, files);
+    const unexamined = this.#corruptSlots(keyspace).filter((slot) => {
+      return !this.#incomplete.has(nameOf(keyspace, slot));
+    });
+    for (const slots of this.#groupsOf(keyspace, unexamined)) {
+      await this.#repairLocally(keyspace, slots);
+    }
+    const incomplete = this.#corruptSlots(keyspace).filter((slot) => {
+      return this.#incomplete.has(nameOf(keyspace, slot));
+    });
+    const dropped = await this.#rebuildRestorable(keyspace, incomplete);
     if (dropped > 0) log.info('damaged slots dropped', { keyspace: keyspace.name, dropped });
-    return damaged.length === dropped;
+    return this.#corruptSlots(keyspace).length === 0;
   }
 
-  /** An empty slot is not rebuilt, so its retained removals do not come back after its drop. */
+  /** Takes steps 2 and 3. */
+  async #repairLocally(keyspace: Keyspace, slots: readonly Slot[]): Promise<void> {
+    const { clock, engine } = this.#context;
+    await sleep(clock, 0);
+    const damage = await engine.damage.list();
+    const isSalvageEnough = !damage.hasValueFiles && !damage.mayBeHalfRepaired;
+    const salvaged: Slot[] = [];
+    const surveys: SlotSurvey[] = [];
+    await fanOut(slots, CHECK_CONCURRENCY, async (slot) => {
+      const at = { keyspace: keyspace.number, slot };
+      const isSalvaged = await this.#salvage(at);
+      if (isSalvaged && isSalvageEnough) salvaged.push(slot);
+      else if (isSalvaged || !damage.mayBeHalfRepaired) {
+        const survey = new SlotSurvey(this.#context, damage, at);
+        if (await unlessCorrupt(survey.read())) surveys.push(survey);
+      }
+    });
+    await this.#whenCurrent(keyspace, surveys, (current) => {
+      if (!engine.damage.isCurrent(damage)) return;
+      const intact = current.filter(({ isIntact }) => isIntact).map(({ at }) => at.slot);
+      this.#recordLostRemovals(keyspace, intact);
+      for (const slot of slots) this.#incomplete.add(nameOf(keyspace, slot));
+      this.#abandon(damage, keyspace, [...salvaged, ...intact]);
+    });
+  }
+
+  /** On a full disk, the later steps still work, because they write no values. */
+  async #salvage(at: SlotAt): Promise<boolean> {
+    try {
+      return !this.#isClosed && (await this.#context.engine.damage.salvage(at));
+    } catch (error) {
+      if (!hasCode(error, 'DISK_FULL')) throw error;
+      return false;
+    }
+  }
+
+  /** Takes step 4 for slots that the other replicas can restore. Returns how many it repaired. */
+  async #keepConfirmed(keyspace: Keyspace, slots: readonly Slot[], checked: KnownDamage) {
+    const { engine, expiring, rebuild, view, watermarks } = this.#context;
+    // Entries of a file that was found later may be newer than the renewal of the actor.
+    const damage = await engine.damage.list();
+    if (!damage.files.isSubsetOf(checked.files)) return 0;
+    const surveys: SlotSurvey[] = [];
+    await fanOut(slots, CHECK_CONCURRENCY, async (slot) => {
+      const at = { keyspace: keyspace.number, slot };
+      const witness = view.primaries(keyspace, slot).find((member) => {
+        return member !== view.self && view.isAlive(member);
+      });
+      if (witness === undefined) return;
+      const survey = new SlotSurvey(this.#context, damage, at);
+      const copy = new RemoteCopy(this.#context, witness, at);
+      if (await unlessCorrupt(survey.read(copy))) surveys.push(survey);
+    });
+    let repaired = 0;
+    await this.#whenCurrent(keyspace, surveys, (current) => {
+      if (!engine.damage.isCurrent(damage)) return;
+      const kept = current.filter(({ isWorthKeeping }) => isWorthKeeping);
+      const keptSlots = kept.map(({ at }) => at.slot);
+      for (const slot of slots) {
+        if (!keptSlots.includes(slot)) this.#toDrop.add(nameOf(keyspace, slot));
+      }
+      if (kept.length === 0) return;
+      rebuild.begin(keyspace, keptSlots);
+      this.#recordLostRemovals(keyspace, keptSlots);
+      for (const { at } of kept) {
+        this.#purges.leave(at);
+        watermarks.lower(at);
+      }
+      const corrections = kept.flatMap((survey) => survey.corrections());
+      this.#abandon(damage, keyspace, keptSlots, corrections);
+      expiring.recount(keyspace.number);
+      repaired = kept.length;
+      this.counters.slotsDropped += repaired;
+    });
+    return repaired;
+  }
+
+  /** Calls `act` with the surveys that are current, and in whose slots no write is running. */
+  async #whenCurrent(
+    { number }: Keyspace,
+    surveys: readonly SlotSurvey[],
+    act: (current: readonly SlotSurvey[]) => void,
+  ): Promise<void> {
+    const { clock, replica } = this.#context;
+    const readable = new Set(surveys);
+    for (let pass = 0; !this.#isClosed; pass++) {
+      const locked = replica.writtenSlots.lockedSlots(number);
+      const current = [...readable].filter((each) => each.isCurrent() && !locked.has(each.at.slot));
+      if (current.length === readable.size || pass === CATCH_UP_PASSES_MAX) return act(current);
+      await sleep(clock, 1);
+      for (const survey of readable) {
+        if (survey.isCurrent()) continue;
+        if (!(await unlessCorrupt(survey.catchUp().then(() => true)))) readable.delete(survey);
+      }
+    }
+  }
+
+  /** Divides the slots into groups of one slot, or of about GROUP_KEYS keys. */
+  *#groupsOf({ number }: Keyspace, slots: readonly Slot[]): Generator<Slot[], void> {
+    let group: Slot[] = [];
+    let keys = 0;
+    for (const [index, slot] of slots.entries()) {
+      group.push(slot);
+      keys += this.#context.engine.countOf(number, slot);
+      if (keys < GROUP_KEYS && group.length < BATCH_SLOTS && index < slots.length - 1) continue;
+      if (this.#isClosed) return;
+      yield group;
+      group = [];
+      keys = 0;
+    }
+  }
+
+  #abandon(
+    damage: KnownDamage,
+    keyspace: Keyspace,
+    slots: readonly Slot[],
+    changes?: readonly Change[],
+  ): void {
+    if (slots.length === 0 || this.#isClosed) return;
+    this.#context.engine.damage.abandon(damage, keyspace.number, slots, changes);
+    for (const slot of slots) {
+      this.#incomplete.delete(nameOf(keyspace, slot));
+      this.#toDrop.delete(nameOf(keyspace, slot));
+    }
+  }
+
+  /** The removals that a damaged table has retained do not come back from other replicas. */
   #recordLostRemovals(keyspace: Keyspace, slots: readonly Slot[]): void {
     const { rollback, view } = this.#context;
     const isHeld = (slot: Slot) => view.holders(keyspace, slot).includes(view.self);
     if (this.retainsRemovals(keyspace) && slots.some(isHeld)) rollback.invalidatePositions();
   }
 
-  /** Returns the corrupt slots, except for slots already dropped since `files` became corrupt. */
-  #corruptSlots(keyspace: Keyspace, files: ReadonlySet<string>): Slot[] {
-    return [...this.#context.engine.damagedSlots(keyspace.number)].filter((slot) => {
-      return !this.#dropped.get(nameOf(keyspace, slot))?.isSupersetOf(files);
-    });
+  #corruptSlots({ number }: Keyspace): Slot[] {
+    return [...this.#context.engine.damagedSlots(number)];
   }
 
-  #recordDropped(keyspace: Keyspace, slots: readonly Slot[], files: ReadonlySet<string>): void {
-    for (const slot of slots) this.#dropped.set(nameOf(keyspace, slot), files);
-  }
-
-  /** Drops the slots that the other replicas can restore, and returns their number. */
-  async #dropRestorable(
-    keyspace: Keyspace,
-    all: readonly Slot[],
-    files: ReadonlySet<string>,
-  ): Promise<number> {
-    let dropped = 0;
-    for (let i = 0; i < all.length && !this.#isClosed; i += DROP_BATCH_SLOTS) {
-      const some = all.slice(i, i + DROP_BATCH_SLOTS);
+  /** Takes steps 4 and 5 for the slots that the other replicas can restore. Returns their number. */
+  async #rebuildRestorable(keyspace: Keyspace, all: readonly Slot[]): Promise<number> {
+    const { actor, engine, view } = this.#context;
+    let rebuilt = 0;
+    for (let i = 0; i < all.length && !this.#isClosed; i += BATCH_SLOTS) {
+      const some = all.slice(i, i + BATCH_SLOTS);
+      const damage = await engine.damage.list();
       const restorable = await fanOut(some, CHECK_CONCURRENCY, (slot) => {
         return restorableDigest(this.#context, { keyspace: keyspace.number, slot });
       });
       if (restorable.every((digest) => digest === undefined)) continue;
-      await this.#context.actor.renewed();
-      const slots = some.filter((slot, index) =>
-        this.#isUnchanged(keyspace, slot, restorable[index]),
-      );
+      await actor.renewed();
+      const mustDrop = (slot: Slot) => {
+        const isHeld = view.holders(keyspace, slot).includes(view.self);
+        return !isHeld || this.#toDrop.has(nameOf(keyspace, slot));
+      };
+      const toKeep = some.filter((slot, index) => restorable[index] && !mustDrop(slot));
+      for (const slots of this.#groupsOf(keyspace, toKeep)) {
+        rebuilt += await this.#keepConfirmed(keyspace, slots, damage);
+      }
+      const slots = some.filter((slot, index) => {
+        return mustDrop(slot) && this.#isUnchanged(keyspace, slot, restorable[index]);
+      });
       this.#dropToRebuild(keyspace, slots);
-      this.#recordDropped(keyspace, slots, files);
-      dropped += slots.length;
+      this.#abandon(damage, keyspace, slots);
+      rebuilt += slots.length;
     }
-    return dropped;
+    return rebuilt;
   }
 
   /**
    * Returns the corrupt slots that are empty, or that this node neither replicates nor keeps for
    * hints.
    */
-  #unneededSlots(keyspace: Keyspace, files: ReadonlySet<string>): Slot[] {
+  #unneededSlots(keyspace: Keyspace): Slot[] {
     const { hints, replica, view } = this.#context;
     const lockedSlots = replica.writtenSlots.lockedSlots(keyspace.number);
-    return this.#corruptSlots(keyspace, files).filter((slot) => {
+    return this.#corruptSlots(keyspace).filter((slot) => {
       if (lockedSlots.has(slot)) return false;
       if (isSame(this.#digestOf({ keyspace: keyspace.number, slot }), EMPTY_DIGEST)) return true;
       return hints.isEmpty && !view.holders(keyspace, slot).includes(view.self);
@@ -222,7 +373,7 @@ export class CorruptionRepairer {
     const { keyspaces } = view;
     if (engine.damagedSlots(HINTS_KEYSPACE).size === 0) return;
     for (const each of keyspaces) {
-      await this.#dropRestorable(each, this.#slotsHeldForOtherNodes(each), NO_FILES);
+      await this.#rebuildRestorable(each, this.#slotsHeldForOtherNodes(each));
     }
     const isKept = keyspaces.some((keyspace) => this.#slotsHeldForOtherNodes(keyspace).length > 0);
     const targets = [...hints.pending.keys()].map((number) => view.memberNumbered(number));
@@ -272,6 +423,16 @@ export function dropSlots(
   const spans = SlotSet.of(slots).spans();
   engine[how](...spans.map((span) => ({ keyspace, ...span })));
   expiring.recount(keyspace);
+}
+
+/** Resolves with false if the read finds further damage. */
+async function unlessCorrupt(reading: Promise<boolean>): Promise<boolean> {
+  try {
+    return await reading;
+  } catch (error) {
+    if (!isCorruption(error)) throw error;
+    return false;
+  }
 }
 
 function nameOf({ number }: Keyspace, slot: Slot): string {

@@ -114,7 +114,7 @@ async function pushObject(
 }
 
 /** A cursor over the copy of a slot on another node, which can list only what it can read. */
-class RemoteCopy {
+export class RemoteCopy {
   /** XOR of the digests of all keys that have been listed. */
   digest = EMPTY_DIGEST;
   /** Whether the node may be missing writes that it once acknowledged. */

@@ -220,7 +220,7 @@ const NODE_ROWS = defineMetrics((_, node) => node, {
     'slotsRebuilding',
   ],
   kvorum_damaged_slots_dropped_total: [
-    'Slots dropped because of unreadable data, to be rebuilt from other nodes.',
+    'Slots dropped wholly or in part because of unreadable data, to be rebuilt from other nodes.',
     'damagedSlotsDropped',
   ],
   kvorum_rollbacks_detected_total: [

@@ -32,6 +32,7 @@ import {
   type CompactionPlan,
   type PlanOptions,
   planCompaction,
+  planRewrite,
 } from './compaction-plan.ts';
 import { planFreeing } from './freeing-plan.ts';
 import type { Reclaimer } from './reclaimer.ts';
@@ -167,18 +168,16 @@ export class Compactor {
   }
 
   /**
-   * Deletes tables whose entries are all dropped, including corrupt tables, without reading them.
-   * Returns whether any table was deleted.
+   * Deletes tables whose entries are all dropped or abandoned, without reading them. Returns
+   * whether any table was deleted.
    */
   async #removeDropped(): Promise<boolean> {
     const { host, onCompacted, tables } = this.#dependencies;
-    const { settled } = tables.drops;
-    const { summary } = tables.manifest;
-    const hidden = tables.set.all.filter(({ info }) => {
-      return settled.hidesTable(info, (keyspace) => summary.keyspaces.includes(keyspace));
-    });
-    if (hidden.length === 0) return false;
-    const removed = hidden.slice(0, DROPPED_TABLES_MAX).map(({ info }) => info.number);
+    const dropped = tables.droppedTables.slice(0, DROPPED_TABLES_MAX);
+    const removed = (dropped.length > 0 ? dropped : tables.abandonedTables).map(
+      ({ number }) => number,
+    );
+    if (removed.length === 0) return false;
     await tables.install({ added: [], removed }, onCompacted);
     host.log.info('dropped', { tables: removed.length });
     return true;
@@ -201,7 +200,17 @@ export class Compactor {
     const usual = [...stepsOf(reclaimer.planBefore(plan), undefined), ...stepsOf(plan, relocation)];
     const release = planRelease({ sound, suspects }, retention(), options.lastLevel);
     const reclaim = stepsOf(reclaimer.plan() ?? release, undefined);
-    return isSpaceLow() ? [...reclaim, ...usual] : [...usual, ...reclaim];
+    const repair = stepsOf(this.#planRepair(), undefined);
+    return isSpaceLow() ? [...reclaim, ...usual, ...repair] : [...usual, ...repair, ...reclaim];
+  }
+
+  /** Plans to remove references to a damaged value file, which is deleted with the last of them. */
+  #planRepair(): CompactionPlan | undefined {
+    const { tables } = this.#dependencies;
+    const table = tables.findTableWithLostValues();
+    if (table === undefined) return undefined;
+    const masks = tables.set.infos.levels.newerOverlapping(table);
+    return { ...planRewrite('reclaim', table), masks };
   }
 
   /**

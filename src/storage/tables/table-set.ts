@@ -29,6 +29,8 @@ export interface Lookup {
    * Entries up to this sequence number are ignored, and tables without newer entries are skipped.
    */
   readonly after: number;
+  /** Whether get() skips the suspect with this number. */
+  readonly ignores?: ((table: number) => boolean) | undefined;
 }
 
 /** A table of the manifest, shared by all sets that contain it. */
@@ -240,12 +242,12 @@ export class TableSet {
    * are any.
    */
   #searchSuspects(
-    { key, hash, after }: Lookup,
+    { key, hash, after, ignores }: Lookup,
     found: FoundEntry,
   ): FoundEntry | Promise<FoundEntry> {
     const known = Math.max(after, found?.sequence ?? 0);
     const candidates = this.suspects.filter((table) => {
-      return table.covers(key) && table.info.sequenceMax > known;
+      return table.covers(key) && table.info.sequenceMax > known && !ignores?.(table.info.number);
     });
     const damaged = candidates.find(({ content }) => content instanceof Error);
     if (damaged !== undefined) throw damaged.content;

@@ -13,7 +13,7 @@ import { messageOf } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { SerialQueue } from '../../base/serial-queue.ts';
 import type { Host } from '../../host/host.ts';
-import { LiveDrops } from '../drop-map.ts';
+import { type DropMap, LiveDrops } from '../drop-map.ts';
 import type { CorruptRange } from '../engine.ts';
 import { OPEN_FILES_MAX, OpenFiles } from '../files/open-files.ts';
 import { type DamageFinding, DamageFindings } from '../health/damage-findings.ts';
@@ -23,6 +23,7 @@ import { corruption, isCorruption } from '../storage-errors.ts';
 import { engineKeyOf, hasEarlierFormat, type TableInfo, tableName } from '../table-entry.ts';
 import { valuesName } from '../values/value-file.ts';
 import { type Damage, type KnownFiles, ValueFiles } from '../values/value-files.ts';
+import { AbandonedSlots } from './abandoned-slots.ts';
 import {
   MANIFEST_NAME,
   type Manifest,
@@ -65,6 +66,9 @@ export class TableStore {
   readonly findings: DamageFindings;
   /** The value files to which the tables refer. */
   readonly values: ValueFiles;
+  abandoned = new AbandonedSlots();
+  /** The numbers of the tables that were already suspects before the start. */
+  readonly suspectsAtStart = new Set<number>();
   #manifest: Manifest;
   #nextTable: number;
   #set: TableSet;
@@ -114,6 +118,7 @@ export class TableStore {
       const { table } = await this.#addTable(listed, known, opens);
       tables.push(table);
       if (!listed.isSuspect) continue;
+      this.suspectsAtStart.add(listed.info.number);
       const why = 'it was found to be damaged before the start';
       this.findings.record({ file: tableName(listed.info.number), why, foundBy: 'open' });
     }
@@ -215,18 +220,75 @@ export class TableStore {
     return [...tables, ...values];
   }
 
+  /** The numbers of the damaged tables and value files. */
+  get damagedFiles(): Set<number> {
+    const tables = this.#set.suspects.map(({ info }) => info.number);
+    return new Set([...tables, ...this.values.damagedNumbers]);
+  }
+
+  /** Whether the manifest lacks a suspect, as it does for a table that the start has missed. */
+  get hasUnrecordedSuspects(): boolean {
+    const recorded = this.#manifest.tables.filter(({ isSuspect }) => isSuspect);
+    return recorded.length < this.#set.suspects.length;
+  }
+
   /**
-   * Returns, in ascending order, the slots that may contain unreadable entries and have not been
-   * dropped since.
+   * Returns, in ascending order, the slots that may contain unreadable entries, and have neither
+   * been dropped since nor abandoned the damaged files.
    */
   damagedSlots(keyspace: KeyspaceNumber): Set<Slot> {
     if (!this.isDamaged) return new Set();
-    const tables = this.#set.all.filter(({ info, isSuspect }) => {
-      return isSuspect || this.values.damagedOf(info.values).length > 0;
-    });
     const { visible } = this.drops;
-    const slots = tables.flatMap(({ info }) => visible.visibleSlots(info, keyspace));
+    const slots = this.#set.all.flatMap(({ info, isSuspect }) => {
+      const files = [...(isSuspect ? [info.number] : []), ...this.#damagedValuesOf(info)];
+      return files.flatMap((file) => {
+        return this.abandoned.hiding(file, visible).visibleSlots(info, keyspace);
+      });
+    });
     return new Set(slots.sort((one, other) => one - other));
+  }
+
+  /** Returns the tables whose entries are all dropped. */
+  get droppedTables(): TableInfo[] {
+    return infosOf(this.#set).filter((info) => this.#hidesTable(this.drops.settled, info));
+  }
+
+  /**
+   * Returns all suspects if no slot needs any of them. They must be deleted together, because after
+   * a restart one of them could show entries that another had removed.
+   */
+  get abandonedTables(): readonly TableInfo[] {
+    const { suspects } = this.#set.infos;
+    const isAbandoned = (info: TableInfo) => this.#hidesTable(this.#settledFor(info.number), info);
+    return suspects.every(isAbandoned) ? suspects : [];
+  }
+
+  /**
+   * Returns a table that refers to a damaged value file only in replaced entries. Rewriting it
+   * removes these entries, unless a suspect holds the newer ones.
+   */
+  findTableWithLostValues(): TableInfo | undefined {
+    if (this.#set.suspects.length > 0 || !this.values.isDamaged) return undefined;
+    return this.#set.infos.sound.find((info) => {
+      const files = this.#damagedValuesOf(info);
+      return files.some((file) => this.#hidesTable(this.#settledFor(file), info));
+    });
+  }
+
+  #damagedValuesOf({ values }: TableInfo): number[] {
+    return values.map(({ file }) => file).filter((file) => this.values.isDamagedFile(file));
+  }
+
+  /** Returns the settled drops, and the file's abandoned slots once their writes are flushed. */
+  #settledFor(file: number): DropMap {
+    const { settled } = this.drops;
+    const isFlushed = this.abandoned.sequence <= this.#manifest.flushedSequence;
+    return isFlushed ? this.abandoned.hiding(file, settled) : settled;
+  }
+
+  #hidesTable(drops: DropMap, info: TableInfo): boolean {
+    const { keyspaces } = this.#manifest.summary;
+    return drops.hidesTable(info, (keyspace) => keyspaces.includes(keyspace));
   }
 
   /** Closes all files, even if their tables are pinned. No change may be installed afterwards. */
@@ -259,6 +321,7 @@ export class TableStore {
     }
     this.#manifest = manifest;
     this.#set = set;
+    this.abandoned = this.abandoned.only(this.damagedFiles);
     this.drops.settle(manifest.flushedSequence, infosOf(set));
     for (const table of before.all) {
       if (removed.has(table.info.number)) table.isObsolete = true;

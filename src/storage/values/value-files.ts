@@ -86,6 +86,17 @@ export class ValueFiles {
     return false;
   }
 
+  /** Whether the file could not be opened or is quarantined. */
+  isDamagedFile(number: number): boolean {
+    const held = this.#files.get(number);
+    return held !== undefined && (held.isQuarantined || held.content instanceof Error);
+  }
+
+  /** The numbers of the files that could not be opened or are quarantined. */
+  get damagedNumbers(): number[] {
+    return [...this.#files.keys()].filter((number) => this.isDamagedFile(number));
+  }
+
   /** Returns the files in `uses` that could not be opened or are quarantined. */
   damagedOf(uses: readonly ValueUse[]): Damage[] {
     return uses.flatMap(({ file: number }): Damage[] => {

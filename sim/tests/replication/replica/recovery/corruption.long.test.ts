@@ -1,6 +1,5 @@
-// Corruption on one disk is repaired automatically: slots that cannot be read are dropped and
-// rebuilt from other nodes, and the corrupt file is removed
-// (replication/repair/corruption-repair.ts).
+// Corruption on one disk is repaired automatically: what cannot be read is fetched from other
+// nodes, and the corrupt file is removed (replication/repair/corruption-repair.ts).
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -50,7 +49,7 @@ class Scenario {
 
   async waitForRepair(): Promise<void> {
     const isIntact = () => this.victim.metrics().engine.damaged.length === 0;
-    await this.world.runUntil(() => this.victim.metrics().damagedSlotsDropped > 0, 60_000);
+    await this.world.runUntil(() => this.victim.metrics().engine.scrub.damageFound > 0, 60_000);
     await this.world.runUntil(isIntact, 60_000);
     await this.waitForRebuild();
   }
