@@ -48,9 +48,16 @@ import { keepSettings } from './cluster-settings.ts';
 import { type DefaultPorts, decideDefaultPorts } from './default-ports-file.ts';
 import { refuseForeignFiles } from './directory-entries.ts';
 import { refuseLoopback, requireLink } from './join-checks.ts';
-import { findMembers, type JoinedCluster, joinCluster } from './join-cluster.ts';
+import {
+  findMembers,
+  type JoinedCluster,
+  joinCluster,
+  joinWhenAdmitted,
+  listContacts,
+} from './join-cluster.ts';
 import { checkMergeFunctions, createUserModuleJobs } from './merge-candidates.ts';
 import { applyUserSettings, openAccessControl } from './node-access.ts';
+import { OpenFiles } from './open-files.ts';
 import { makePrivate } from './private-directory.ts';
 import { findProcessConditions } from './process-conditions.ts';
 import { joinMachine, refuseUnreachableMachine } from './processes/join-machine.ts';
@@ -105,6 +112,7 @@ export class NodeProcess implements LinkedNode {
   readonly #store: StartingStore;
   readonly #events: EventLog;
   readonly #backups: BackupHistoryFile;
+  readonly #openFiles: OpenFiles;
   #resp: RespServer | undefined;
   #http: HttpServer | undefined;
   readonly #dev: DevHooks | undefined;
@@ -126,7 +134,10 @@ export class NodeProcess implements LinkedNode {
     this.#security = security;
     const jobs = nodeJobs({ directory: config.dataDirectory, modules: FILTERED_JOBS });
     const guests = createUserModuleJobs();
-    const tcp = tcpNetwork({ log, security });
+    const countMembers = () => (this.node ?? config).topology.members.filter(isPresent).length;
+    const { dataDirectory } = config;
+    this.#openFiles = new OpenFiles({ dataDirectory, clock, log, countMembers });
+    const tcp = tcpNetwork({ log, security, budget: this.#openFiles.budget });
     const network = dev?.wrapNetwork(tcp) ?? tcp;
     this.#dev = dev;
     this.#host = { clock, log, random: nodeRandom(), network, jobs, guests };
@@ -163,7 +174,15 @@ export class NodeProcess implements LinkedNode {
     return this.#store.node?.foreignClusters.isSuspended ? 'suspended' : this.#stage;
   }
 
-  /** Resolves if the node must be closed, to rejoin its cluster with an empty directory. */
+  /** Whether the node has finished its start, although it may be suspended. */
+  get hasStarted(): boolean {
+    return this.#stage === 'serving';
+  }
+
+  /**
+   * Resolves if the node must be closed, to rejoin its cluster with an empty directory. Rejects if
+   * its directory is a copy.
+   */
   get rejoinDue(): Promise<Rejoin> {
     return this.#rejoinDue.promise;
   }
@@ -193,6 +212,7 @@ export class NodeProcess implements LinkedNode {
       servers: this.#store.servers,
       running: () => this.#store.node,
     });
+    await this.#openFiles.start();
     await this.#startServers(access);
     const disk = await openNodeDisk(dataDirectory);
     await refuseForeignFiles(dataDirectory, disk);
@@ -213,7 +233,17 @@ export class NodeProcess implements LinkedNode {
         : undefined;
       const parts = { topology: placed, self, addresses, peerBind, storage, gossip, sizeLimit };
       const onRejoin = this.#rejoinDue.resolve;
-      const options = { ...parts, hostName, clusterUuid, servers, onUsers, onRejoin, ...pace };
+      const guard = { contacts: listContacts(this.#config), onRefused: this.#rejoinDue.reject };
+      const options = {
+        ...parts,
+        ...guard,
+        hostName,
+        clusterUuid,
+        servers,
+        onUsers,
+        onRejoin,
+        ...pace,
+      };
       const onDirectoryOpen = (opened: OpenedDirectory) => this.#decideDefaultPorts(disk, opened);
       const hooks = { onDirectoryOpen, listProcessConditions: () => this.#listConditions() };
       const node = await startNode({ ...this.#host, disk }, { ...options, ...hooks });
@@ -231,6 +261,10 @@ export class NodeProcess implements LinkedNode {
       node.partitionPolicy.start();
       // The first decision changes no member, so the list may have newer addresses than it.
       if (isListed && node.topology.epoch === 2) node.members.learnAddresses(placed);
+      const joining = { disk, log: this.#log, security: this.#security };
+      joinWhenAdmitted(this.#config, node, joining).catch((error) => {
+        this.#log.warn('started without news of the cluster', { why: messageOf(error) });
+      });
       findMembers(this.#config, node, () => this.#stage === 'stopping').catch((error) => {
         this.#log.warn('members not searched for', { why: messageOf(error) });
       });
@@ -260,7 +294,8 @@ export class NodeProcess implements LinkedNode {
   }
 
   #listConditions(): OwnCondition[] {
-    const facts = { isStarting: this.stage === 'starting', security: this.#security };
+    const isStarting = this.stage === 'starting';
+    const facts = { isStarting, openFiles: this.#openFiles, security: this.#security };
     return [...findProcessConditions(this.#config.member.name, facts), ...this.#listSetAside()];
   }
 
@@ -283,7 +318,8 @@ export class NodeProcess implements LinkedNode {
     const log = this.#log;
     if (link !== undefined && link.place.number > 1)
       return joinMachine(config, { disk, link, log });
-    if (config.join.length > 0) return joinCluster(config, { disk, log, security: this.#security });
+    const ports = { security: this.#security, budget: this.#openFiles.budget };
+    if (config.join.length > 0) return joinCluster(config, { disk, log, ...ports });
     if (link !== undefined && !config.isListed) await refuseUnreachableMachine(config, disk);
     return { topology: await firstTopology(config, disk) };
   }
@@ -331,17 +367,19 @@ export class NodeProcess implements LinkedNode {
 
   async untilServing(): Promise<void> {
     const { clock } = this.#host;
-    const openedMs = clock.monotonicMs();
-    while (this.stage === 'starting') {
+    let openedMs = clock.monotonicMs();
+    while (this.#stage === 'starting') {
       this.node?.startProgress.advance();
-      if (this.#mayServe(clock.monotonicMs() - openedMs)) break;
+      if (this.node?.foreignClusters.delaysStart) openedMs = clock.monotonicMs();
+      else if (this.#mayServe(clock.monotonicMs() - openedMs)) break;
       await sleep(clock, POLL_MS);
     }
     if (this.stage === 'starting') await this.#store.servers.untilSeenAlive();
     if (this.stage === 'starting') await this.#resp?.info.subscriptionLeases.whenAnnounced();
     if (this.stage === 'starting') await this.#resp?.info.settings.sync();
     if (this.stage === 'starting') await this.#resp?.info.machine.catchUp();
-    if (this.stage !== 'starting') return;
+    if (this.stage === 'starting') await this.#openFiles.measure();
+    if (this.#stage !== 'starting') return;
     this.#stage = 'serving';
     this.node?.announceConditions();
     this.#link?.reportStatus();
@@ -353,6 +391,7 @@ export class NodeProcess implements LinkedNode {
     this.#link?.reportStatus();
     this.#sharedServer?.close();
     this.#sentinelListeners.close();
+    this.#openFiles.close();
     // The node's timers do not keep the process alive, so this timer does until everything is
     // closed.
     const awake = setInterval(() => undefined, 1_000);
@@ -398,8 +437,10 @@ export class NodeProcess implements LinkedNode {
     const isReady = () => this.stage !== 'starting';
     const store = this.#store;
     const port = this.#link && findSharedPort(this.#config, this.#link.place);
+    const { budget } = this.#openFiles;
     const resp = await startRespServer({
       address: clientBind,
+      budget,
       store,
       access,
       clock,
@@ -413,7 +454,7 @@ export class NodeProcess implements LinkedNode {
       },
       machine: port === undefined ? undefined : { port, processId: process.ppid },
       isReady,
-      guard: (server) => this.#security.guardClients(server, REDIS_PORT),
+      guard: (server) => this.#security.guardClients(server, REDIS_PORT, budget),
       acceptHttp: (socket) => (this.#http ? this.#http.accept(socket) : socket.destroy()),
     });
     this.#resp = resp;
@@ -441,9 +482,10 @@ export class NodeProcess implements LinkedNode {
       names,
       view,
       log,
+      budget,
       acceptRedis: (socket) => resp.accept(socket),
       guard: (server) => {
-        security.guardClients(server, HTTP_PORT);
+        security.guardClients(server, HTTP_PORT, budget);
         if (!security.requiresClientCertificates) return;
         requireClientCertificates(server, (socket) => security.refuseClient(socket));
       },
@@ -459,7 +501,7 @@ export class NodeProcess implements LinkedNode {
   #createRedisServer(): Server {
     const resp = this.#resp as RespServer;
     const server = createServer(SOCKET_OPTIONS, (socket) => resp.accept(withCheapReads(socket)));
-    this.#security.guardClients(server, REDIS_PORT);
+    this.#security.guardClients(server, REDIS_PORT, this.#openFiles.budget);
     return server;
   }
 }

@@ -41,7 +41,7 @@ function findStalledLeader({ health, isAlive, name }: MemberStatus): HealthCondi
   const groups = count === 1 ? 'a replica group' : `${count} replica groups`;
   const cause = `${name} leads ${groups} but makes no progress`;
   const problem = `${cause}, so counters and collections wait`;
-  const advice = `if no other node takes over within seconds, check the disk and the log of ${name}`;
+  const advice = `if no other node takes over in seconds, check the disk and the log of ${name}`;
   return [{ kind: 'stalled-leader', name, problem, advice }];
 }
 

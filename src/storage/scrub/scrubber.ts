@@ -157,6 +157,7 @@ export class Scrubber {
     await this.#saveProgress();
   }
 
+<<<<<<< HEAD
   /** Verifies a file, unless its damage is `known`, and sets it aside if it is damaged. */
   async #verify(
     file: NumberedFile,
@@ -165,6 +166,16 @@ export class Scrubber {
   ): Promise<void> {
     const { onSuspects, tables } = this.#dependencies;
     const why = known ?? damageOf(await this.#check(file));
+=======
+  /** Verifies a file unless `knownDamage` is given, and sets it aside if it is damaged. */
+  async #verify(
+    file: NumberedFile,
+    foundBy: DamageFinding['foundBy'],
+    knownDamage?: string,
+  ): Promise<void> {
+    const { onSuspects, tables } = this.#dependencies;
+    const why = knownDamage ?? damageOf(await this.#check(file));
+>>>>>>> tables
     // A compaction may have removed the file meanwhile.
     if (why === undefined || !this.#files().some(({ number }) => number === file.number)) return;
     if (file.kind === 'values') return tables.values.quarantine(file.number, { why, foundBy });

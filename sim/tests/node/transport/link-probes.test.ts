@@ -18,7 +18,8 @@ async function startIdle(size: number, options: ClusterOptions = {}) {
   const verdicts: string[] = [];
   const world = new SimWorld(1, {
     hear: ({ node, event, fields }) => {
-      if (event.startsWith('link ')) verdicts.push(`${node}: ${fields.member} ${event.slice(5)}`);
+      const verdict = /^link (stalled|recovered)$/.exec(event)?.[1];
+      if (verdict !== undefined) verdicts.push(`${node}: ${fields.member} ${verdict}`);
     },
   });
   const rare = { antiEntropyMs: 3_600_000, purgePauseMs: 3_600_000 };
@@ -58,6 +59,25 @@ test('a restart does not hide a stalled link', async () => {
   const { members } = (cluster.node('n1') as Node).cluster.status();
   const { isAlive, health } = members.find(({ name }) => name === 'n3') ?? {};
   deepEqual([isAlive, health?.state], [false, 'alive']);
+});
+
+test('a member stays unavailable although its gossip is lost too, and comes and goes', async () => {
+  const { world, cluster } = await startIdle(7);
+  // This size is to a cluster of seven nodes what a packet is to a cluster of fifty.
+  for (const name of cluster.names) {
+    world.network.loseLargeFrames(name, 'n7', 170);
+    world.network.loseLargeFrames('n7', name, 170);
+  }
+  await world.runFor(2 * NOTICED_MS);
+  const states = new Set<string>();
+  for (let second = 0; second < 40; second++) {
+    const { members } = (cluster.node('n1') as Node).cluster.status();
+    const { isAlive, health } = members.find(({ name }) => name === 'n7') ?? {};
+    equal(isAlive, false, `after ${second} s`);
+    states.add(String(health?.state));
+    await world.runFor(1_000);
+  }
+  ok(states.has('alive') && states.has('down'), [...states].join());
 });
 
 test('pauses, crashes, partitions and delays stall no link', async () => {
