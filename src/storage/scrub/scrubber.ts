@@ -157,16 +157,6 @@ export class Scrubber {
     await this.#saveProgress();
   }
 
-<<<<<<< HEAD
-  /** Verifies a file, unless its damage is `known`, and sets it aside if it is damaged. */
-  async #verify(
-    file: NumberedFile,
-    foundBy: DamageFinding['foundBy'],
-    known?: string,
-  ): Promise<void> {
-    const { onSuspects, tables } = this.#dependencies;
-    const why = known ?? damageOf(await this.#check(file));
-=======
   /** Verifies a file unless `knownDamage` is given, and sets it aside if it is damaged. */
   async #verify(
     file: NumberedFile,
@@ -175,7 +165,6 @@ export class Scrubber {
   ): Promise<void> {
     const { onSuspects, tables } = this.#dependencies;
     const why = knownDamage ?? damageOf(await this.#check(file));
->>>>>>> tables
     // A compaction may have removed the file meanwhile.
     if (why === undefined || !this.#files().some(({ number }) => number === file.number)) return;
     if (file.kind === 'values') return tables.values.quarantine(file.number, { why, foundBy });

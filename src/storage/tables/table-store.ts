@@ -23,10 +23,7 @@ import { corruption, isCorruption } from '../storage-errors.ts';
 import { engineKeyOf, hasEarlierFormat, type TableInfo, tableName } from '../table-entry.ts';
 import { valuesName } from '../values/value-file.ts';
 import { type Damage, type KnownFiles, ValueFiles } from '../values/value-files.ts';
-<<<<<<< HEAD
 import { AbandonedSlots } from './abandoned-slots.ts';
-=======
->>>>>>> tables
 import {
   MANIFEST_NAME,
   type Manifest,
@@ -101,11 +98,7 @@ export class TableStore {
     this.#manifest = manifest;
     this.#nextTable = nextTable;
     this.findings = new DamageFindings(host.log);
-<<<<<<< HEAD
-    this.values = new ValueFiles(host, files, this.findings);
-=======
     this.values = new ValueFiles(host, this.findings, files);
->>>>>>> tables
     this.#set = new TableSet([], this.values);
   }
 
@@ -125,10 +118,7 @@ export class TableStore {
       const { table } = await this.#addTable(listed, known, opens);
       tables.push(table);
       if (!listed.isSuspect) continue;
-<<<<<<< HEAD
       this.suspectsAtStart.add(listed.info.number);
-=======
->>>>>>> tables
       const why = 'it was found to be damaged before the start';
       this.findings.record({ file: tableName(listed.info.number), why, foundBy: 'open' });
     }

@@ -37,20 +37,12 @@ interface HeldFile {
 
 export class ValueFiles {
   readonly #host: Pick<Host, 'disk' | 'log'>;
-<<<<<<< HEAD
-=======
-  readonly #findings: DamageFindings;
->>>>>>> tables
   readonly #openFiles: OpenFiles;
   readonly #findings: DamageFindings;
   readonly #files = new Map<number, HeldFile>();
   readonly #largeReads = new LargeReadQueue();
 
-<<<<<<< HEAD
-  constructor(host: Pick<Host, 'disk' | 'log'>, openFiles: OpenFiles, findings: DamageFindings) {
-=======
   constructor(host: Pick<Host, 'disk' | 'log'>, findings: DamageFindings, openFiles: OpenFiles) {
->>>>>>> tables
     this.#host = host;
     this.#openFiles = openFiles;
     this.#findings = findings;
