@@ -37,15 +37,15 @@ interface HeldFile {
 
 export class ValueFiles {
   readonly #host: Pick<Host, 'disk' | 'log'>;
-  readonly #findings: DamageFindings;
   readonly #openFiles: OpenFiles;
+  readonly #findings: DamageFindings;
   readonly #files = new Map<number, HeldFile>();
   readonly #largeReads = new LargeReadQueue();
 
   constructor(host: Pick<Host, 'disk' | 'log'>, findings: DamageFindings, openFiles: OpenFiles) {
     this.#host = host;
-    this.#findings = findings;
     this.#openFiles = openFiles;
+    this.#findings = findings;
   }
 
   /** The sizes of the files that could be opened, for the manifest. */
@@ -84,6 +84,17 @@ export class ValueFiles {
       if (isQuarantined || content instanceof Error) return true;
     }
     return false;
+  }
+
+  /** Whether the file could not be opened or is quarantined. */
+  isDamagedFile(number: number): boolean {
+    const held = this.#files.get(number);
+    return held !== undefined && (held.isQuarantined || held.content instanceof Error);
+  }
+
+  /** The numbers of the files that could not be opened or are quarantined. */
+  get damagedNumbers(): number[] {
+    return [...this.#files.keys()].filter((number) => this.isDamagedFile(number));
   }
 
   /** Returns the files in `uses` that could not be opened or are quarantined. */
