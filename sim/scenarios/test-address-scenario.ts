@@ -2,11 +2,11 @@
 // n1, n2 and n3 on the machines a, b and c. A list such as `x y z` gives the machines of n1, n2 and
 // n3 in a node's configuration.
 
-import { formatCondition } from '../../src/node/conditions/condition.ts';
 import { deepEqual, equal } from 'node:assert/strict';
 import { messageOf } from '../../src/base/errors.ts';
 import type { Address, ClusterId } from '../../src/base/ids.ts';
 import type { Network } from '../../src/host/host.ts';
+import { formatCondition } from '../../src/node/conditions/condition.ts';
 import { planClone } from '../../src/node/identity/clone.ts';
 import type { Node } from '../../src/node/node.ts';
 import type { NodeOptions } from '../../src/node/node-options.ts';

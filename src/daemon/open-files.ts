@@ -9,10 +9,13 @@ import type { Clock, Log, Timer } from '../host/host.ts';
 import { ConnectionBudget } from '../host/network/connection-budget.ts';
 import { RAISE_LIMIT_FIX, readOpenFileLimit } from '../host/open-file-limit.ts';
 import { DEFAULT_RESP_LIMITS } from '../sessions/limits.ts';
+import { OPEN_FILES_MAX } from '../storage/open-engine.ts';
 
 /** Node.js, the listeners and the log take about 30 files, and up to six threads take 4 each. */
 const PROCESS_FILES = 64;
-/** Two channels in each direction, and one connection that is being replaced. */
+/** The engine keeps only so many files open for reads. Its log and its jobs need the others. */
+const STORAGE_FILES_MAX = OPEN_FILES_MAX + 128;
+/** Two channels in each direction, and one connection that is being replaced or probed. */
 const FILES_PER_MEMBER = 5;
 /** The reserve grows in steps, so that `maxclients` does not change with every table. */
 const STEP = { min: 16, max: 256, shareOfLimit: 1 / 32 };
@@ -27,7 +30,7 @@ const RECENT_MS = 60_000;
 
 export interface FileUse {
   readonly limit: number;
-  /** The entries of the data directory, each of which the storage engine may keep open. */
+  /** The entries of the data directory, which the storage engine may keep open. */
   readonly dataFiles: number;
   readonly members: number;
 }
@@ -35,7 +38,8 @@ export interface FileUse {
 /** Returns the number of files that are left for connections. */
 export function countConnectionFiles({ limit, dataFiles, members }: FileUse): number {
   const step = Math.min(Math.max(Math.floor(limit * STEP.shareOfLimit), STEP.min), STEP.max);
-  const steps = Math.ceil((dataFiles + members * FILES_PER_MEMBER) / step) + SPARE_STEPS;
+  const stored = Math.min(dataFiles, STORAGE_FILES_MAX);
+  const steps = Math.ceil((stored + members * FILES_PER_MEMBER) / step) + SPARE_STEPS;
   const left = limit - PROCESS_FILES - steps * step;
   return Math.min(Math.max(left, CAPACITY_MIN), Number.MAX_SAFE_INTEGER);
 }

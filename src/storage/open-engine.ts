@@ -55,6 +55,7 @@ export {
 } from './files/address-file.ts';
 export { type ClusterRecord, readClusterRecord, writeClusterRecord } from './files/cluster-file.ts';
 export { readIdentity, writeIdentity } from './files/identity-file.ts';
+export { OPEN_FILES_MAX } from './files/open-files.ts';
 /** Exported for callers that need a directory's owner or topology before they open it. */
 export {
   LIMIT_NAME,

@@ -251,7 +251,8 @@ function describeCaller(address: Address, name: string): ConditionText {
   const stranger = `the node at ${address} belongs to another cluster with the same names`;
   return {
     problem: `${stranger}, and ${name} refuses it`,
-    advice: 'check which of the two runs with the wrong --data or address, and keep both directories',
+    advice:
+      'check which of the two runs with the wrong --data or address, and keep both directories',
   };
 }
 

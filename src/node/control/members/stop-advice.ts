@@ -113,7 +113,9 @@ function isUnusableNode(map: ClusterMap, member: MemberIndex): boolean {
   if (!map.isRunning(member)) return false;
   const isDiskUnusable = findReported(map.gossip.heartbeat(member).load, 'yieldsClients');
   return (
-    isDiskUnusable !== undefined || map.rejectsWrites(member) || brokenLinksOf(map, member).length > 0
+    isDiskUnusable !== undefined ||
+    map.rejectsWrites(member) ||
+    brokenLinksOf(map, member).length > 0
   );
 }
 
