@@ -49,7 +49,8 @@ export function withPeerDemands(settings: TlsSettings, peerAddress: Address): Tl
   if (tls?.ca === undefined) return settings;
   const isMutual = secret === undefined && isTlsRequired;
   const usages: KeyUsage[] = isMutual ? ['serverAuth', 'clientAuth'] : ['serverAuth'];
-  return { ...settings, tls: { ...tls, usages, peerHost: splitAddress(peerAddress).host } };
+  const peerHost = splitAddress(peerAddress).host;
+  return { ...settings, tls: { ...tls, usages, peerAddress, peerHost } };
 }
 
 /** Returns the settings with the host for which clients verify the certificate. */

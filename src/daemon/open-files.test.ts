@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { silentLog } from '../host/node-log.ts';
+import { JOB_OPEN_FILES_MAX, OPEN_FILES_MAX } from '../storage/files/open-files.ts';
 import { countConnectionFiles, OpenFiles } from './open-files.ts';
 
 async function startOpenFiles(t: TestContext, limit: number) {
@@ -32,7 +33,8 @@ test('connections leave files for the data, the peers and the process', () => {
   for (const limit of [1_024, 4_096, 65_536, 1_048_576]) {
     for (const dataFiles of [0, 10, limit / 2]) {
       const left = limit - countConnectionFiles({ limit, dataFiles, members: 50 });
-      ok(left > dataFiles + 4 * 50 + 64 && left < dataFiles + 1_200, `${limit}: ${left}`);
+      const open = Math.min(dataFiles, OPEN_FILES_MAX + 8 * JOB_OPEN_FILES_MAX);
+      ok(left > open + 4 * 50 + 64 && left < open + 1_200, `${limit}: ${left}`);
     }
   }
 });

@@ -49,6 +49,8 @@ test('an abandoned rotation and a wrong file retire nothing', async (t) => {
   await restart(OLD);
   await renew(OLD, NEW);
   await renew(OLD);
+  await renew(NEW, OLD);
+  await renew(OLD);
   await renew(NEW);
   await restart(OLD);
 });

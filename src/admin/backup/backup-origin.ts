@@ -5,6 +5,9 @@
 // UUID yet, have only the cluster id, which all clusters with the same configuration share. Such a
 // backup belongs to the cluster if the cluster still has one of its objects byte for byte, because
 // an object records the node, incarnation and millisecond of its write.
+//
+// Nodes that all get new addresses keep only the origin of their UUID, and may be copies. They may
+// add backups to the location, but neither delete nor build on those from before the move.
 
 import { KvorumError } from '../../base/errors.ts';
 import { haveSameOrigin } from '../../base/ids.ts';
@@ -24,7 +27,7 @@ const SLOTS_SAMPLED = 16;
 export type ClusterIdentity = Pick<Manifest, 'clusterId' | 'clusterUuid'>;
 
 export function hasSameUuid({ clusterUuid }: ClusterIdentity, cluster: ClusterCopies): boolean {
-  return haveSameOrigin(clusterUuid, cluster.clusterUuid);
+  return clusterUuid !== undefined && clusterUuid === cluster.clusterUuid;
 }
 
 /** Throws FOREIGN_DIRECTORY if any backup certainly belongs to another cluster. */
@@ -34,7 +37,8 @@ export function refuseOtherCluster(
   cluster: ClusterCopies,
 ): void {
   const other = manifests.find((each) => {
-    if (each.clusterUuid !== undefined) return !hasSameUuid(each, cluster);
+    if (each.clusterUuid !== undefined)
+      return !haveSameOrigin(each.clusterUuid, cluster.clusterUuid);
     return each.clusterId !== cluster.clusterId;
   });
   if (other === undefined) return;
@@ -55,6 +59,7 @@ export async function isOwnBackup(
   cluster: ClusterCopies,
 ): Promise<boolean> {
   if (hasSameUuid(manifest, cluster)) return true;
+  if (haveSameOrigin(manifest.clusterUuid, cluster.clusterUuid)) return false;
   try {
     const names = manifest.files.map(({ name }) => name);
     const saved = await SavedSlots.read(store, names);

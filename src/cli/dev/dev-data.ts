@@ -12,7 +12,13 @@ import { existsSync } from 'node:fs';
 import { badOption, hasCode } from '../../base/errors.ts';
 import type { ClusterId } from '../../base/ids.ts';
 import { openNodeDisk } from '../../host/disk/node-disk.ts';
-import { readIdentity, writeIdentity } from '../../storage/open-engine.ts';
+import { silentLog } from '../../host/node-log.ts';
+import {
+  readAddressRecord,
+  readIdentity,
+  writeAddressRecord,
+  writeIdentity,
+} from '../../storage/open-engine.ts';
 import { type AgreedTopology, type ClusterMember, isPresent } from '../../topology/topology.ts';
 import { decodeTopology, encodeTopology } from '../../topology/topology-codec.ts';
 import {
@@ -130,6 +136,18 @@ async function replaceAddresses(
     const moved = encodeTopology({ ...topology, members });
     if (!moved.equals(identity.topology))
       await writeIdentity(disk, { ...identity, topology: moved });
+    // The node knows no address of another cluster, so it need not prove that it is no copy.
+    const record = await readAddressRecord({ disk, log: silentLog });
+    const own = members.find(({ id }) => id === identity.nodeId);
+    if (record !== undefined && own !== undefined && record.peerAddress !== own.peerAddress) {
+      const { peerAddress } = own;
+      await writeAddressRecord(disk, {
+        ...record,
+        peerAddress,
+        configured: [],
+        refusal: undefined,
+      });
+    }
   } finally {
     await lock.release();
   }

@@ -37,7 +37,8 @@ export class CertificateRenewal {
   }
 
   addPeer(address: Address): void {
-    this.#peers.add(address);
+    // A starting node also dials its own address.
+    if (address !== this.#paths.peerAddress) this.#peers.add(address);
   }
 
   /** Returns what the peer port presents for a server name; undefined for the usual certificate. */

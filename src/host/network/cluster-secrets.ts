@@ -47,8 +47,8 @@ export async function readSecrets(
     throw tlsFileError(file, 'has a secret that a rotation has retired', RETIRED_FIX);
   }
   const previous = known?.all.map(computeFingerprint) ?? [];
-  // A file that is replaced as a whole may be a mistake, which restoring the file must undo.
-  const isRotation = previous.some((fingerprint) => listed.includes(fingerprint));
+  // A first secret that is entirely new may be a mistake, which restoring the file must undo.
+  const isRotation = previous.includes(listed[0] as string);
   const demoted = isRotation ? previous.slice(0, 1) : [];
   const retired = [...new Set([...before, ...demoted])].filter((each) => each !== listed[0]);
   if (retired.join() !== before.join()) await store?.save(retired);

@@ -29,6 +29,8 @@ export interface TlsPaths {
   readonly usages?: readonly KeyUsage[];
   /** The host at which other nodes connect, and for which they verify the certificate. */
   readonly peerHost?: string;
+  /** The address at which other nodes connect. */
+  readonly peerAddress?: string;
   /** The host that the node advertises to clients. */
   readonly clientHost?: string;
 }

@@ -18,7 +18,9 @@ export function refusedCopyError(name: string, why: string): KvorumError {
 }
 
 export function describeMove(name: string, why: string): ConditionText {
-  const remedy = 'start the other members and give it their current addresses';
+  const remedy =
+    'start the other members and give it their current addresses, or run kvorum clone with the ' +
+    'survivors if most members are lost';
   return {
     problem: `${name} serves no clients, because it has a new address and may be a copy (${why})`,
     advice: `if it has moved, ${remedy}; ${CLONE}`,

@@ -174,7 +174,9 @@ export const MEMBER_ROUTES = [
     }),
     returns: ['The cluster has new voters, and the named members are lost.', TopologyResponse],
     ...MIGRATES,
-    async run({ node, query }) {
+    async run({ node, query, view }) {
+      // A node that is not admitted hears no member, so it would take them all for dead.
+      if (view.stage() === 'suspended') throw notReady('suspended');
       const names = query.lost?.split(',').map((name) => name.trim()) ?? [];
       requireMembers(node, names);
       await node.members.recover(names, { isConfirmed: query.force === true });
