@@ -49,7 +49,6 @@ import type {
 import type { Change, EngineKey, KeySpan, SpaceUse, Stored } from './engine-key.ts';
 import { type OpenIdentity, OwnIdentity } from './files/identity-file.ts';
 import { Flusher } from './flusher.ts';
-import { DamagedFiles } from './health/damaged-files.ts';
 import { DiskMonitor } from './health/disk-monitor.ts';
 import { LayeredView } from './layered-view.ts';
 import { CommitLog, type CommitLogOptions } from './log/commit-log.ts';
@@ -57,6 +56,7 @@ import type { RecoveredLog } from './log/log-recovery.ts';
 import type { MemoryBudget } from './memory-budget.ts';
 import { bytesOfAll, type MemtableStack } from './memtable/memtable-stack.ts';
 import { paceOfWrites } from './paced-job.ts';
+import { DamagedFiles } from './scrub/damaged-files.ts';
 import type { ScrubProgress } from './scrub/scrub-job.ts';
 import { Scrubber } from './scrub/scrubber.ts';
 import type { SpaceWatch } from './space-watch.ts';

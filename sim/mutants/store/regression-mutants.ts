@@ -44,6 +44,18 @@ export const REGRESSION_MUTANTS: readonly Mutant[] = [
     becomes: 'return undefined;',
   },
   {
+    name: 'an older version or a purged key shows through a lost table',
+    file: 'src/replication/repair/slot-survey.ts',
+    text: 'if (!this.#confirm(entry, witness)) rejected.add(nameOf(entry));',
+    becomes: '',
+  },
+  {
+    name: 'a repair after a crash trusts the digests of a half repaired table',
+    file: 'src/storage/scrub/damaged-files.ts',
+    text: 'tables.suspectsAtStart.has(number)',
+    becomes: 'false',
+  },
+  {
     name: 'a slot counts as rebuilt although its record was refused',
     file: 'src/replication/replica/recovery/rebuild-state.ts',
     text: '      progress.byMember.set(member, missing);\n      progress.slots = before;\n',

@@ -20,11 +20,11 @@ async function startWithCorruptTables(keys: readonly Buffer[]) {
   await world.settle(Promise.all(keys.map((key) => node('n1').write(put(key, 'x')))));
   await world.runFor(500);
   await world.settle(cluster.stop('n1'));
-  await world.settle(cluster.start('n1'));
   const { directory } = world.node('n1');
   for (const name of directory.names().filter((each) => each.startsWith('table-'))) {
     directory.flipBit(name, 30);
   }
+  await world.settle(cluster.start('n1'));
   return setting;
 }
 

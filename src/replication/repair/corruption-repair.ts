@@ -5,8 +5,8 @@
 //   2. If the damaged tables are readable in the slot, their entries are written again.
 //   3. If the intact files add up to the slot's digest, the damaged files held nothing of it.
 //   4. The slot keeps the entries that are certain or that another replica confirms
-//      (slot-survey.ts), and is rebuilt. The result is that of a drop after which these entries have
-//      already been fetched, so no older version or purged key shows through.
+//      (slot-survey.ts), and is rebuilt. The result is that of a drop after which these entries
+//      have already been fetched, so no older version or purged key shows through.
 //   5. If nothing would stay, or step 4 cannot finish, the slot is dropped and rebuilt.
 //
 // Steps 2 and 3 lose nothing and need no other replica. Steps 4 and 5 are taken only if no readable
@@ -289,7 +289,7 @@ export class CorruptionRepairer {
     return [...this.#context.engine.damagedSlots(number)];
   }
 
-  /** Takes steps 4 and 5 for the slots that the other replicas can restore. Returns their number. */
+  /** Takes steps 4 and 5 for the slots that other replicas can restore. Returns their number. */
   async #rebuildRestorable(keyspace: Keyspace, all: readonly Slot[]): Promise<number> {
     const { actor, engine, view } = this.#context;
     let rebuilt = 0;

@@ -62,8 +62,8 @@ export class SlotSurvey {
   }
 
   /**
-   * Reads the slot. Without `witness`, only the entries with lost values are rejected. Returns false
-   * if the witness does not respond, or too many entries are rejected. Rejects like Engine.scan().
+   * Reads the slot. Without `witness`, only the entries with lost values are rejected. Returns
+   * false if the witness does not respond, or too many are rejected. Rejects like Engine.scan().
    */
   async read(witness?: RemoteCopy): Promise<boolean> {
     const { clock, engine, scans } = this.#context;

@@ -88,10 +88,10 @@ for (const [what, prefix, offset] of CORRUPTIONS) {
     const names = scenario.flipBits(prefix, offset);
     assert.ok(names.length > 0);
     await scenario.assertAllReadable(2);
+    const { directory } = scenario.world.node(VICTIM);
+    const areGone = () => names.every((name) => !directory.names().includes(name));
+    await scenario.world.runUntil(areGone, 60_000);
     await scenario.waitForRepair();
-    for (const name of names) {
-      assert.ok(!scenario.world.node(VICTIM).directory.names().includes(name), `${name} is gone`);
-    }
     scenario.cluster.crash('n1');
     scenario.cluster.crash('n3');
     await scenario.assertAllReadable(1);
