@@ -214,6 +214,7 @@ export class LogStructuredEngine implements Engine {
       lastSequence: () => this.#log.lastSequence,
       write: (changes, use) => this.#write(changes, 0, use, undefined),
       isSyncBehind: () => this.#log.isBehind,
+      isClosing: () => this.#closing !== undefined,
       onTables: () => this.#renewView(),
       onAbandoned: () => this.#followAbandoned(),
     });

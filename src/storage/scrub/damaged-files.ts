@@ -23,6 +23,7 @@ export interface DamagedFilesDependencies {
   /** Like Engine.write(), but does not call Engine.onChange. */
   readonly write: (changes: readonly Change[], use: SpaceUse) => Written;
   readonly isSyncBehind: () => boolean;
+  readonly isClosing: () => boolean;
   /** Called in the tick in which the tables that readers must use have changed. */
   readonly onTables: () => void;
   /** Called in the tick in which slots are abandoned. */
@@ -42,9 +43,11 @@ export class DamagedFiles implements DamageControl {
   }
 
   async list(): Promise<KnownDamage> {
-    const { onTables, tables } = this.#dependencies;
+    const { isClosing, onTables, tables } = this.#dependencies;
     // A table that a slot has abandoned must not count as intact after a restart.
-    while (tables.hasUnrecordedSuspects) await tables.install({ added: [], removed: [] }, onTables);
+    while (tables.hasUnrecordedSuspects && !isClosing()) {
+      await tables.install({ added: [], removed: [] }, onTables);
+    }
     const suspects = tables.set.infos.suspects;
     return {
       files: tables.damagedFiles,

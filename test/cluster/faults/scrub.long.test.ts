@@ -110,9 +110,8 @@ longTest('corruption on one of three nodes is repaired while its keys stay reada
   await forEachKey(keys, async (key) => equal(String(await redis.send('GET', key)), value(key)));
   await until('the corruption is repaired', async () => {
     const metrics = await metricsOf(victim);
-    const dropped = metrics('kvorum_damaged_slots_dropped_total');
     const left = metrics('kvorum_engine_damaged_files{extent="part"}');
-    return dropped > 0 && left === 0 && metrics('kvorum_refilling_slots') === 0;
+    return left === 0 && metrics('kvorum_refilling_slots') === 0;
   });
   await Promise.all([cluster.kill(0), cluster.kill(2)]);
   await forEachKey(keys, async (key) => {

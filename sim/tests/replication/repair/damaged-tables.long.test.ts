@@ -6,7 +6,7 @@ import { createHash } from 'node:crypto';
 import { type TestContext, test } from 'node:test';
 import { ALL_SLOTS, type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../../src/base/ids.ts';
 import type { Node } from '../../../../src/node/node.ts';
-import type { Engine, ScanRange } from '../../../../src/storage/engine.ts';
+import type { Engine, ScanPortion, ScanRange } from '../../../../src/storage/engine.ts';
 import { LogStructuredEngine } from '../../../../src/storage/log-structured-engine.ts';
 import { member } from '../../../cluster/cluster.ts';
 import type { Word } from '../../../cluster/redis-client.ts';
@@ -118,7 +118,7 @@ class Scenario {
     while (rest !== undefined) {
       const scan = async (range: ScanRange) =>
         engine.scan(range, { entriesMax: 1e4, bytesMax: 1e7 });
-      const portion = await this.redis.world.settle(scan(rest));
+      const portion: ScanPortion = await this.redis.world.settle(scan(rest));
       entries.push(...portion.entries.map(({ key, value }) => `${key} ${value.subarray(-8)}`));
       rest = portion.next;
     }
@@ -139,11 +139,12 @@ function flipAt(offsetOf: (size: number) => number): Damage {
 }
 
 const flipMiddle = flipAt((size) => size >> 1);
+const flipFooter = flipAt((size) => size - 5);
 const remove: Damage = (directory, name) => directory.change({ kind: 'remove', name });
 
 const DAMAGES: [what: string, prefix: string, damage: Damage][] = [
   ['a bad block', 'table-', flipMiddle],
-  ['a bad footer', 'table-', flipAt((size) => size - 5)],
+  ['a bad footer', 'table-', flipFooter],
   ['a missing table', 'table-', remove],
   ['a bad value file', 'values-', flipMiddle],
 ];
@@ -174,18 +175,23 @@ for (const [what, prefix, damage] of DAMAGES) {
   });
 }
 
-test('a repair that a crash interrupts ends with the right keys, counts and digests', async (t) => {
-  const scenario = await Scenario.begin(t, 600);
-  const file = scenario.newestFile('table-');
-  const expected = await scenario.contentOf('n1');
-  await scenario.restart(() => flipMiddle(scenario.directory, file));
-  await scenario.redis.world.runUntil(() => scenario.metrics.damagedSlotsDropped > 0, 60_000);
-  await scenario.redis.world.runFor(50);
-  await scenario.restart();
-  ok(scenario.directory.names().includes(file));
-  await scenario.waitForRepair(file);
-  deepEqual(await scenario.contentOf('n1'), expected);
-});
+for (const [what, first, second] of [
+  ['ends with the right keys, counts and digests', flipMiddle, undefined],
+  ['ends right although the table has become readable', flipFooter, flipFooter],
+] as const) {
+  test(`a repair that a crash interrupts ${what}`, async (t) => {
+    const scenario = await Scenario.begin(t, 600);
+    const file = scenario.newestFile('table-');
+    const expected = await scenario.contentOf('n1');
+    await scenario.restart(() => first(scenario.directory, file));
+    await scenario.redis.world.runUntil(() => scenario.metrics.damagedSlotsDropped > 0, 60_000);
+    await scenario.redis.world.runFor(20);
+    await scenario.restart(() => second?.(scenario.directory, file));
+    ok(scenario.directory.names().includes(file));
+    await scenario.waitForRepair(file);
+    deepEqual(await scenario.contentOf('n1'), expected);
+  });
+}
 
 test('slots that are written during the repair keep their other keys', async (t) => {
   const scenario = await Scenario.begin(t, 1_000);
@@ -207,7 +213,7 @@ test('a single node replaces a table whose entries are all readable', async (t) 
   const scenario = await Scenario.begin(t, 600, NEW, 1);
   const file = scenario.newestFile('table-');
   const expected = await scenario.contentOf('n1');
-  flipAt((size) => size - 5)(scenario.directory, file);
+  flipFooter(scenario.directory, file);
   await scenario.waitForRepair(file);
   await scenario.restart();
   deepEqual(await scenario.contentOf('n1'), expected);
