@@ -138,7 +138,7 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
     await cluster.kill(2, 'SIGTERM');
     downgraded.program = program;
     await rejects(cluster.restart(2));
-    match(downgraded.log, /NEWER_FORMAT: the cluster has been upgraded to release 0.5.0/);
+    match(downgraded.log, /NEWER_FORMAT: manifest has format 5/);
   });
 });
 
