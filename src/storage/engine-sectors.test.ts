@@ -158,3 +158,21 @@ test('the engine opens although the disk cannot read a table and a value file', 
   const damaged = again.stats().damaged.map(({ file }) => file);
   deepEqual(damaged.sort(), [table, values].sort());
 });
+
+test('a table is readable again after the disk has failed to open it for a while', async () => {
+  const server = new Sectors();
+  const engine = await server.open(TINY);
+  await server.write(engine, 0, 20);
+  await server.world.runFor(5_000);
+  await server.settle(engine.close());
+  server.machine.crash();
+  for (const name of server.namesOf('.kvtable')) server.lost.add(name);
+  const again = await server.open(TINY);
+  const read = () => server.settle(textAt(again, 'k0', 0).catch((error) => error));
+  for (let n = 0; n < 3; n++) ok(hasCode(await read(), 'IO_ERROR'));
+  await server.world.runFor(2_000);
+  equal(again.condition().diskFault, 'failing');
+  ok(again.condition().isDamaged);
+  server.lost.clear();
+  equal(await read(), `0 ${VALUE}`);
+});

@@ -8,7 +8,7 @@ import { hasCode } from '../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import type { Disk } from '../../host/host.ts';
 import { type ImmutableFile, OpenFiles } from '../files/open-files.ts';
-import { corruption, openOrCorruption } from '../storage-errors.ts';
+import { corruption } from '../storage-errors.ts';
 import {
   type EntryKind,
   hasEarlierFormat,
@@ -279,12 +279,17 @@ export class Table {
     return this.#file;
   }
 
+  /** An error of the disk may pass, so the next read tries again. */
   async #open(): Promise<TablePieces> {
-    const outline = await openOrCorruption(tableName(this.number), () => this.#readEnd());
-    if (!(outline instanceof Error)) return this.#setOutline(outline);
-    this.damage = outline;
-    this.#resources.onDamage?.(this, outline);
-    throw outline;
+    try {
+      return this.#setOutline(await this.#readEnd());
+    } catch (error) {
+      if (hasCode(error, 'CORRUPTION')) {
+        this.damage = error as Error;
+        this.#resources.onDamage?.(this, this.damage);
+      }
+      throw error;
+    }
   }
 
   async #readEnd(): Promise<TableOutline> {

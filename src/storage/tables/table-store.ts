@@ -19,7 +19,7 @@ import { OPEN_FILES_MAX, OpenFiles } from '../files/open-files.ts';
 import { type DamageFinding, DamageFindings } from '../health/damage-findings.ts';
 import type { BlockCache } from '../sstable/block-cache.ts';
 import { damageOf, Table, type TableResources } from '../sstable/table-reader.ts';
-import { corruption, isCorruption } from '../storage-errors.ts';
+import { corruption, isCorruption, openOrCorruption } from '../storage-errors.ts';
 import { engineKeyOf, hasEarlierFormat, type TableInfo, tableName } from '../table-entry.ts';
 import { valuesName } from '../values/value-file.ts';
 import { type Damage, type KnownFiles, ValueFiles } from '../values/value-files.ts';
@@ -369,12 +369,29 @@ export class TableStore {
       const isThere = known.isThere(tableName(info.number));
       let content = isThere ? new Table(info, this.#resources) : missing(info);
       if (content instanceof Error) this.#reportDamage(info.number, content);
-      else if (opens) content = await openOrDamage(content);
+      else if (opens) content = await this.#openOrDamage(content);
       const table = new LiveTable(info, content, isSuspect, (each) => this.#dispose(each));
       this.#open.add(table);
       return { table, damage: content instanceof Error ? content : corruptValues };
     } catch (error) {
       await this.values.release(info.values, false);
+      throw error;
+    }
+  }
+
+  /**
+   * Resolves with the open table, or with its damage, which includes an end that the disk fails to
+   * read twice. Rejects with any other error.
+   */
+  async #openOrDamage(table: Table): Promise<Table | Error> {
+    try {
+      const opened = await openOrCorruption(tableName(table.number), async () => table.open());
+      if (!(opened instanceof Error)) return table;
+      if (table.damage === undefined) this.#reportDamage(table.number, opened);
+      await table.close();
+      return opened;
+    } catch (error) {
+      await table.close();
       throw error;
     }
   }
@@ -427,16 +444,4 @@ function corruptRange(damage: Damage, { firstKey, lastKey }: TableInfo): Corrupt
 
 function missing({ number }: TableInfo): Error {
   return corruption(tableName(number), 'missing, though the manifest names it');
-}
-
-/** Resolves with the open table, or with its damage. Rejects with any other error. */
-async function openOrDamage(table: Table): Promise<Table | Error> {
-  try {
-    await table.open();
-    return table;
-  } catch (error) {
-    await table.close();
-    if (table.damage === undefined) throw error;
-    return table.damage;
-  }
 }
