@@ -301,9 +301,12 @@ export interface DamageControl {
   list(): Promise<KnownDamage>;
   /** Whether no further file has been found damaged, and no slot has been dropped. */
   isCurrent(damage: KnownDamage): boolean;
+  /** Whether the disk can spare the space for salvaging the remaining large values. */
+  readonly hasRoomForValues: boolean;
   /**
    * Writes the entries that damaged tables hold for the slot again, which changes no read. Resolves
-   * with whether they were all readable. Rejects like write().
+   * with whether they were all readable. Rejects like write(), and with DISK_FULL at a large value
+   * unless `hasRoomForValues` is true.
    */
   salvage(at: Omit<EngineKey, 'key'>): Promise<boolean>;
   /**

@@ -213,6 +213,7 @@ export class LogStructuredEngine implements Engine {
       view: () => this.#view,
       lastSequence: () => this.#log.lastSequence,
       write: (changes, use) => this.#write(changes, 0, use, undefined),
+      bytesMax: () => recovered.space.compactionBytesMax,
       isSyncBehind: () => this.#log.isBehind,
       isClosing: () => this.#closing !== undefined,
       onTables: () => this.#renewView(),

@@ -9,9 +9,10 @@ import type { Change, EngineKey, SpaceUse } from '../engine-key.ts';
 import type { LayeredView } from '../layered-view.ts';
 import { boundsOf } from '../scan-merge.ts';
 import { damageOf, type Table } from '../sstable/table-reader.ts';
-import { isCorruption } from '../storage-errors.ts';
-import { engineKeyOf, POINTER, REMOVAL, type TableEntry } from '../table-entry.ts';
+import { diskFull, isCorruption } from '../storage-errors.ts';
+import { engineKeyOf, POINTER, REMOVAL, type TableEntry, type TableFile } from '../table-entry.ts';
 import type { TableStore } from '../tables/table-store.ts';
+import { bytesOfUses, decodePointer, recordBytesOf } from '../values/value-pointer.ts';
 
 type SlotAt = Omit<EngineKey, 'key'>;
 
@@ -22,6 +23,8 @@ export interface DamagedFilesDependencies {
   readonly lastSequence: () => number;
   /** Like Engine.write(), but does not call Engine.onChange. */
   readonly write: (changes: readonly Change[], use: SpaceUse) => Written;
+  /** Disk space that the copies may use, in bytes. */
+  readonly bytesMax: () => number;
   readonly isSyncBehind: () => boolean;
   readonly isClosing: () => boolean;
   /** Called in the tick in which the tables that readers must use have changed. */
@@ -32,6 +35,8 @@ export interface DamagedFilesDependencies {
 
 export class DamagedFiles implements DamageControl {
   readonly #dependencies: DamagedFilesDependencies;
+  /** The bytes of large values that have been written again, by suspect. */
+  readonly #copiedValueBytes = new WeakMap<TableFile, number>();
   #dropCount = 0;
 
   constructor(parts: DamagedFilesDependencies) {
@@ -61,6 +66,15 @@ export class DamagedFiles implements DamageControl {
   isCurrent({ dropCount, files }: KnownDamage): boolean {
     const { damagedFiles } = this.#dependencies.tables;
     return dropCount === this.#dropCount && damagedFiles.isSubsetOf(files);
+  }
+
+  /** A large value is copied to the log and to a value file, and the suspect keeps the original. */
+  get hasRoomForValues(): boolean {
+    const { bytesMax, tables } = this.#dependencies;
+    const bytesLeft = tables.set.infos.suspects.reduce((sum, info) => {
+      return sum + bytesOfUses(info.values) - (this.#copiedValueBytes.get(info) ?? 0);
+    }, 0);
+    return bytesLeft <= 0 || 2 * bytesLeft <= bytesMax();
   }
 
   async salvage(at: SlotAt): Promise<boolean> {
@@ -104,7 +118,7 @@ export class DamagedFiles implements DamageControl {
   }
 
   /** Writes the entry again, unless its key has a newer entry. */
-  async #copyEntry({ number }: Table, entry: TableEntry): Promise<void> {
+  async #copyEntry({ info, number }: Table, entry: TableEntry): Promise<void> {
     const { isSyncBehind, tables, view: currentView, write } = this.#dependencies;
     const at = engineKeyOf(entry.key);
     for (;;) {
@@ -113,6 +127,7 @@ export class DamagedFiles implements DamageControl {
       if (view.tables.find(number) === undefined) return;
       if (await view.isReplacedInTables(entry, number)) return;
       if (view.isReplacedInMemory(entry)) return;
+      if (entry.kind === POINTER && !this.hasRoomForValues) throw diskFull();
       const { value } = entry.kind === POINTER ? await tables.values.stored(entry) : entry;
       // A flush may have moved a newer entry to a table that was not searched.
       if (view !== currentView() || view.isReplacedInMemory(entry)) continue;
@@ -121,6 +136,10 @@ export class DamagedFiles implements DamageControl {
           ? { ...at, kind: 'removal', growth: 0 }
           : { ...at, kind: 'put', value, growth: 0 };
       const { durable } = write([change], 'upkeep');
+      if (entry.kind === POINTER) {
+        const copied = this.#copiedValueBytes.get(info) ?? 0;
+        this.#copiedValueBytes.set(info, copied + recordBytesOf(decodePointer(entry.value)));
+      }
       if (isSyncBehind()) await durable;
       return;
     }
