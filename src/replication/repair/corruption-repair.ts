@@ -87,6 +87,8 @@ export class CorruptionRepairer {
   readonly #purges: OpenPurges;
   /** The slots that steps 2 and 3 could not repair. */
   readonly #incomplete = new Set<string>();
+  /** The slots for which step 2 lacked disk space. */
+  readonly #withoutRoom = new Set<string>();
   /** The slots that step 4 could not repair. */
   readonly #toDrop = new Set<string>();
   #timer: Timer | undefined;
@@ -108,11 +110,12 @@ export class CorruptionRepairer {
 
   async #run(): Promise<void> {
     if (this.#context.engine.condition().isDamaged) await this.#repair();
-    else for (const slots of [this.#incomplete, this.#toDrop]) slots.clear();
+    else for (const slots of [this.#incomplete, this.#withoutRoom, this.#toDrop]) slots.clear();
     if (!this.#isClosed) this.start();
   }
 
   async #repair(): Promise<void> {
+    this.#retryIfRoom();
     try {
       let isRepaired = true;
       for (const keyspace of this.#context.view.keyspaces) {
@@ -125,6 +128,14 @@ export class CorruptionRepairer {
       if (!(error instanceof KvorumError)) throw error;
       this.#context.log.warn('damage not healed', { why: messageOf(error) });
     }
+  }
+
+  /** Lets the slots that lacked disk space begin again, once there is enough. */
+  #retryIfRoom(): void {
+    const { engine } = this.#context;
+    if (engine.condition().state !== 'open' || !engine.damage.hasRoomForValues) return;
+    for (const name of this.#withoutRoom) this.#incomplete.delete(name);
+    this.#withoutRoom.clear();
   }
 
   /** Repairs a keyspace. Returns whether it is free of corruption afterwards. */
@@ -162,7 +173,7 @@ export class CorruptionRepairer {
     const surveys: SlotSurvey[] = [];
     await fanOut(slots, CHECK_CONCURRENCY, async (slot) => {
       const at = { keyspace: keyspace.number, slot };
-      const isSalvaged = await this.#salvage(at);
+      const isSalvaged = await this.#salvage(keyspace, slot);
       if (isSalvaged && isSalvageEnough) salvaged.push(slot);
       else if (isSalvaged || !damage.mayBeHalfRepaired) {
         const survey = new SlotSurvey(this.#context, damage, at);
@@ -179,11 +190,13 @@ export class CorruptionRepairer {
   }
 
   /** On a full disk, the later steps still work, because they write no values. */
-  async #salvage(at: SlotAt): Promise<boolean> {
+  async #salvage(keyspace: Keyspace, slot: Slot): Promise<boolean> {
+    const at = { keyspace: keyspace.number, slot };
     try {
       return !this.#isClosed && (await this.#context.engine.damage.salvage(at));
     } catch (error) {
       if (!hasCode(error, 'DISK_FULL')) throw error;
+      this.#withoutRoom.add(nameOf(keyspace, slot));
       return false;
     }
   }

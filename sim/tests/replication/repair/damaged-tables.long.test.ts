@@ -230,3 +230,18 @@ test('a single node keeps a table with a bad block, and serves no older version'
   ok(replies.some((reply) => String(reply) === NEW));
   ok(scenario.directory.names().includes(file));
 });
+
+test('a single node replaces a readable table once its full disk has room again', async (t) => {
+  const scenario = await Scenario.begin(t, 600, NEW, 1);
+  const { directory, redis } = scenario;
+  const file = scenario.newestFile('table-');
+  const expected = await scenario.contentOf('n1');
+  directory.setCapacity(Math.ceil(1.02 * directory.usedBytes()));
+  await redis.world.runUntil(() => scenario.engineOf('n1').condition().state === 'disk-full');
+  flipFooter(directory, file);
+  await redis.world.runFor(15_000);
+  ok(scenario.engineOf('n1').condition().isDamaged && directory.names().includes(file));
+  directory.setCapacity(undefined);
+  await scenario.waitForRepair(file);
+  deepEqual(await scenario.contentOf('n1'), expected);
+});
