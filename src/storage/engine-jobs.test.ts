@@ -1,12 +1,14 @@
 // The worker thread for background jobs may die at any moment, usually because it runs out of
-// memory.
+// memory. The result of a job may also be outdated when it arrives.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { OWNER, put, scanAll, TestServer } from '../../test/support/storage/test-engine.ts';
 import { KvorumError } from '../base/errors.ts';
 import type { Jobs } from '../host/host.ts';
+import type { CompactionJob } from './compaction/compaction-job.ts';
 import { type EngineOptions, openEngine } from './open-engine.ts';
+import { tableName } from './table-entry.ts';
 
 /** A memtable holds five writes. Every value is large. */
 const TINY: EngineOptions = {
@@ -60,4 +62,41 @@ test('a thread that dies leaves no files behind', async () => {
   );
   equal(countOf('.kvvalues'), valueFiles);
   equal((await server.settle(scanAll(engine))).length, 40);
+});
+
+test('a compaction is discarded if an input becomes a suspect before it is installed', async () => {
+  const server = new TestServer();
+  const host = server.machine.boot();
+  const { directory } = server.machine;
+  const tableNames = () => directory.names().filter((name) => name.endsWith('.kvtable'));
+  const release = Promise.withResolvers<void>();
+  let finished: CompactionJob | undefined;
+  const jobs: Jobs = {
+    start(name, order) {
+      const job = host.jobs.start(name, order);
+      if (name !== 'compaction') return job;
+      const done = job.done.then(async (result) => {
+        finished ??= order as CompactionJob;
+        await release.promise;
+        return result;
+      });
+      return { ...job, done };
+    },
+    close: () => host.jobs.close(),
+  };
+  const options = { ...TINY, scrubPeriodMs: 2_000 };
+  const engine = await server.settle(openEngine({ ...host, jobs }, OWNER, options));
+  for (let n = 0; finished === undefined; n++) {
+    await server.settle(engine.write([put(`k${n}`, `${n} `.repeat(40), n)]).durable);
+    await server.world.runFor(100);
+  }
+  const input = tableName(finished.inputs[0]!.number);
+  const output = tableName(finished.numbersFrom);
+  ok(tableNames().includes(output));
+  directory.flipBit(input, 30);
+  await server.world.runUntil(() => engine.condition().isDamaged, 60_000);
+  release.resolve();
+  await server.world.runFor(5_000);
+  deepEqual([tableNames().includes(input), tableNames().includes(output)], [true, false]);
+  deepEqual([engine.stats().damaged[0]?.file, engine.stats().backgroundFailures], [input, 0]);
 });

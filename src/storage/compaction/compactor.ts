@@ -5,7 +5,9 @@
 //
 // If an input cannot be read, the job fails with CORRUPTION, or with IO_ERROR for an unreadable
 // sector. The compactor then verifies the inputs one by one, marks the corrupt tables as suspects
-// and continues without them, so that intact tables need not wait for a repair.
+// and continues without them, so that intact tables need not wait for a repair. A result is
+// discarded if the job has read a table that has become a suspect since, because the repair may
+// have corrected the digests of slots to exclude that table.
 //
 // A compaction that may not fit on the disk is not started, because it would take the remaining
 // space from the log and flushes, and then fail anyway. While space is low, or if no planned step
@@ -82,6 +84,7 @@ const TABLES_WITHOUT_PAUSE_MAX = 1_000;
 
 interface FinishedCompaction {
   readonly plan: CompactionPlan;
+  readonly job: CompactionJob;
   readonly result: CompactionDone;
   /** The sequence up to which all writes were in tables when the step was planned. */
   readonly flushedSequence: number;
@@ -257,17 +260,19 @@ export class Compactor {
     try {
       const result = await compaction.done;
       this.loop.throwIfStopped();
-      return result.kind === 'done' ? { plan, result, flushedSequence } : undefined;
+      return result.kind === 'done' ? { plan, job, result, flushedSequence } : undefined;
     } catch (error) {
-      if (hasCode(error, 'JOB_FAILED')) {
-        const { numbersFrom, moves } = job;
-        await tables.removeUnfinished(numbersFrom, moves.numbersFrom + moves.numbersCount);
-      }
+      if (hasCode(error, 'JOB_FAILED')) await this.#removeOutputs(job);
       if (!isInputError(error, plan) || !(await this.#markSuspects(plan))) throw error;
       return undefined;
     } finally {
       this.#current = undefined;
     }
+  }
+
+  #removeOutputs({ numbersFrom, moves }: CompactionJob): Promise<void> {
+    const { tables } = this.#dependencies;
+    return tables.removeUnfinished(numbersFrom, moves.numbersFrom + moves.numbersCount);
   }
 
   #jobOf(plan: CompactionPlan, givenUp: ReadonlySet<number>): CompactionJob {
@@ -291,16 +296,20 @@ export class Compactor {
     };
   }
 
-  async #install({ plan, result, flushedSequence }: FinishedCompaction): Promise<void> {
+  async #install({ plan, job, result, flushedSequence }: FinishedCompaction): Promise<void> {
     const { host, onCompacted, reclaimer, tables } = this.#dependencies;
     const removed = plan.inputs.map(({ number }) => number);
-    const installed = () => {
+    const change = { added: result.tables, removed };
+    const installed = (isInstalled: boolean) => {
       this.#finished = undefined;
-      if (plan.masks?.length) reclaimer.estimator.recordMasked(result.tables, flushedSequence);
+      if (isInstalled && plan.masks?.length) {
+        reclaimer.estimator.recordMasked(result.tables, flushedSequence);
+      }
       onCompacted();
     };
     try {
-      await tables.install({ added: result.tables, removed }, installed);
+      const isInstalled = await tables.installIfSound(tablesReadBy(plan), change, installed);
+      if (!isInstalled) return await this.#removeOutputs(job);
     } catch (error) {
       // The outputs do not read back as they were written. The inputs still exist, so the step is
       // planned again.

@@ -150,9 +150,9 @@ export class TableStore {
   }
 
   /**
-   * Removes the unfinished files of a job whose thread died. The job had reserved the numbers from
-   * `from` (inclusive) to `to` (exclusive). Files that cannot be removed are removed at the next
-   * startup.
+   * Removes the files of a job whose thread died, or whose result is discarded. The job had
+   * reserved the numbers from `from` (inclusive) to `to` (exclusive). Files that cannot be removed
+   * are removed at the next startup.
    */
   async removeUnfinished(from: number, to: number): Promise<void> {
     const { disk, log } = this.#host;
@@ -175,6 +175,23 @@ export class TableStore {
    */
   install(change: TableChange, inSameTick: () => void = () => undefined): Promise<void> {
     return this.#changes.run(() => this.#install(change, inSameTick));
+  }
+
+  /**
+   * Like install(), for a change that was computed from the tables `sources`. If one of them has
+   * become a suspect, it resolves with false, and no manifest on the disk names the added tables.
+   */
+  installIfSound(
+    sources: readonly TableInfo[],
+    change: TableChange,
+    inSameTick: (isInstalled: boolean) => void,
+  ): Promise<boolean> {
+    return this.#changes.run(async () => {
+      const isSound = sources.every(({ number }) => this.#set.find(number)?.isSuspect === false);
+      // An earlier attempt may have left a manifest with the change, which must be replaced.
+      await this.#install(isSound ? change : { added: [], removed: [] }, () => inSameTick(isSound));
+      return isSound;
+    });
   }
 
   /** Rewrites the manifest if the file cannot be read. */
