@@ -24,7 +24,7 @@ import type { DamageFinding } from '../health/damage-findings.ts';
 import { startPacedJob } from '../paced-job.ts';
 import { damageOf, type ScrubRequest, type ScrubVerdict } from '../scrub/scrub-job.ts';
 import { fileOf } from '../storage-errors.ts';
-import { restoreTableInfo, type TableInfo, tableName } from '../table-entry.ts';
+import { hasEarlierFormat, restoreTableInfo, type TableInfo, tableName } from '../table-entry.ts';
 import type { LiveTable } from '../tables/table-set.ts';
 import type { TableStore } from '../tables/table-store.ts';
 import type { CompactionDone, CompactionJob, CompactionResult } from './compaction-job.ts';
@@ -74,6 +74,8 @@ export interface CompactorOptions extends PlanOptions {
 }
 
 const SPACE_RETRY_MS = 1_000;
+/** While space is low, conversions may use up this share of the room of one compaction in total. */
+const CONVERSION_GROWTH_SHARE = 1 / 8;
 /** Number of dropped tables that one step deletes, because it closes all of them in one tick. */
 const DROPPED_TABLES_MAX = 256;
 /**
@@ -102,6 +104,8 @@ export class Compactor {
   /** A compaction whose outputs are durable but not installed yet. */
   #finished: FinishedCompaction | undefined;
   #isWaitingForSpace = false;
+  /** The bytes by which conversions have enlarged the data since space has been low. */
+  #conversionGrowth = 0;
   readonly #counts = {
     compactions: 0,
     compactionBytesRead: 0,
@@ -218,18 +222,26 @@ export class Compactor {
 
   /**
    * Selects the first step that fits on the disk. While space is low, a step that frees space is
-   * preferred; otherwise it is used only if none of `steps` fits.
+   * preferred; otherwise it is used only if none of `steps` fits. A conversion may free dead bytes
+   * or enlarge its table, so conversions continue on a full disk only while they cost little space.
    */
   #stepWithRoom(steps: readonly CompactionStep[]): CompactionStep | undefined {
     const { bytesMax, isSpaceLow, options, tables } = this.#dependencies;
-    const usual = steps.find((each) => this.#hasRoomFor(each));
+    if (!isSpaceLow()) this.#conversionGrowth = 0;
+    const mayConvert = this.#conversionGrowth <= CONVERSION_GROWTH_SHARE * bytesMax();
+    const usual = steps.find((each) => {
+      return this.#hasRoomFor(each) && (mayConvert || !isConversion(each.plan));
+    });
     if (!isSpaceLow() && (usual !== undefined || steps.length === 0)) return usual;
-    if (usual?.plan.kind === 'reclaim') return usual;
+    if (usual?.plan.kind === 'reclaim' && !isConversion(usual.plan)) return usual;
     const plan = planFreeing(tables.set.infos, options, bytesMax());
     return plan === undefined ? usual : { plan, filesToEvacuate: new Set() };
   }
 
-  /** Whether the step fits on the disk. Its outputs are never larger than its inputs. */
+  /**
+   * Whether the step fits on the disk. Tables of earlier formats can grow by about 15 %, for which
+   * `bytesMax` leaves enough room.
+   */
   #hasRoomFor({ plan, filesToEvacuate }: CompactionStep): boolean {
     const { inputs, neededBytes = bytesOf(inputs) } = plan;
     return neededBytes + bytesToMove(inputs, filesToEvacuate) <= this.#dependencies.bytesMax();
@@ -326,10 +338,9 @@ export class Compactor {
     this.#counts.compactionBytesWritten += bytesWritten;
     const { kind, inputs } = plan;
     this.#counts.expiredBytesStripped += bytesStripped;
-    this.#counts.compactionBytesFreed += Math.max(
-      0,
-      bytesWithValuesOf(inputs) - bytesWithValuesOf(result.tables),
-    );
+    const bytesFreed = bytesWithValuesOf(inputs) - bytesWithValuesOf(result.tables);
+    this.#counts.compactionBytesFreed += Math.max(0, bytesFreed);
+    if (isConversion(plan)) this.#conversionGrowth -= bytesFreed;
     const counts = { inputs: inputs.length, outputs: result.tables.length, entriesDropped };
     const bytes = { bytesRead, bytesWritten, bytesStripped, valueBytesMoved: moved.bytesMoved };
     host.log.info('compacted', { kind, ...counts, ...bytes });
@@ -370,6 +381,11 @@ function isInputError(error: unknown, plan: CompactionPlan): boolean {
   if (hasCode(error, 'CORRUPTION')) return true;
   if (!hasCode(error, 'IO_ERROR') || faultOf(error) !== 'failing') return false;
   return tablesReadBy(plan).some(({ number }) => tableName(number) === fileOf(error));
+}
+
+/** Whether the step rewrites a table of an earlier format, whose dead bytes are unknown. */
+function isConversion({ kind, inputs }: CompactionPlan): boolean {
+  return kind === 'reclaim' && inputs.some(hasEarlierFormat);
 }
 
 function tablesReadBy({ inputs, masks = [] }: CompactionPlan): TableInfo[] {
