@@ -7,8 +7,13 @@
 //
 // Estimates are derived only from the current tables, so errors do not accumulate and nothing has
 // to be persisted across restarts.
+//
+// An estimate reads the table's sample and the filters of newer tables. A large store therefore
+// renews it only when values expire, or when enough newer entries have arrived in the table's range
+// to replace a noticeable share of it.
 
 import { KvorumError } from '../../base/errors.ts';
+import { SLOT_COUNT } from '../../base/ids.ts';
 import { type MaybePromise, mapInTurn, someInTurn, thenOrNow } from '../../base/maybe-promise.ts';
 import { KeySpan } from '../engine-key.ts';
 import { NEVER } from '../expiry-filter.ts';
@@ -20,6 +25,8 @@ import { fileOf, isCorruption } from '../storage-errors.ts';
 import { engineKeyOf, hasEarlierFormat, StoredSpan, type TableInfo } from '../table-entry.ts';
 import type { LiveTable, TableSet } from '../tables/table-set.ts';
 import type { TableStore } from '../tables/table-store.ts';
+import { valueBytesOf } from './compaction-plan.ts';
+import { bytesWithin, spanOf } from './key-region.ts';
 import type { DeadBytes } from './reclaim-plan.ts';
 
 interface Estimate extends DeadBytes {
@@ -31,11 +38,18 @@ interface Estimate extends DeadBytes {
   readonly lastSequence: number;
   readonly flushedSequence: number;
   readonly nextExpiryMs: number;
+  /** The lowest number of newer entries in the table's range since the sums were computed. */
+  readonly newerEntries: number;
 }
 
-type Sums = Omit<Estimate, 'lastSequence' | 'flushedSequence'>;
+type Sums = Omit<Estimate, 'lastSequence' | 'flushedSequence' | 'newerEntries'>;
 
 const NOTHING_DEAD: Sums = { expired: 0, obsolete: 0, unflushed: 0, nextExpiryMs: NEVER };
+
+/** With at most this many tables, every change renews the estimates. */
+const SMALL_STORE_TABLES_MAX = 16;
+/** The share of a table that may be replaced unnoticed. It is below the error of a sample. */
+const UNNOTICED_SHARE = 1 / 32;
 
 export class DeadBytesEstimator {
   readonly #tables: TableStore;
@@ -80,7 +94,7 @@ export class DeadBytesEstimator {
     for (const { number } of tables) this.#maskedUpTo.set(number, sequence);
   }
 
-  /** Forgets deleted tables. Returns the numbers of the tables that need a new estimate. */
+  /** Forgets deleted tables. Returns the numbers of the tables that update() must look at. */
   outdated(horizonMs: number): number[] {
     const { set } = this.#tables;
     if (set !== this.#prunedFor) {
@@ -127,7 +141,16 @@ export class DeadBytesEstimator {
       .map((each) => set.tableOf(each));
     const { lastSequence } = this.#memtables.active;
     const asOf = { lastSequence, flushedSequence: this.#flushedSequence };
-    const record = (sums: Sums) => void this.#estimates.set(number, { ...sums, ...asOf });
+    const newerEntries = this.#entriesAbove(table.info, newer);
+    const known = this.#knownEstimate(table.info);
+    if (this.#isStillValid(table.info, known, newerEntries) && known.nextExpiryMs > horizonMs) {
+      const lowest = Math.min(known.newerEntries, newerEntries);
+      this.#estimates.set(number, { ...known, ...asOf, newerEntries: lowest });
+      return;
+    }
+    const record = (sums: Sums) => {
+      this.#estimates.set(number, { ...sums, ...asOf, newerEntries });
+    };
     // The estimate stays outdated after a failure, so the next pass tries again.
     const fail = (error: unknown) => {
       if (!(error instanceof KvorumError)) throw error;
@@ -141,6 +164,33 @@ export class DeadBytesEstimator {
     } catch (error) {
       fail(error);
     }
+  }
+
+  /** Returns the last estimate, or that of a table without newer entries. */
+  #knownEstimate({ number, firstExpiryMs }: TableInfo): Estimate {
+    const known = this.#estimates.get(number);
+    if (known !== undefined && known !== 'unsampled') return known;
+    const asOf = { lastSequence: 0, flushedSequence: 0, newerEntries: 0 };
+    return { ...NOTHING_DEAD, ...asOf, nextExpiryMs: firstExpiryMs as number };
+  }
+
+  /** Whether the writes since the estimate cannot have changed it much. */
+  #isStillValid(info: TableInfo, known: Estimate, newerEntries: number): boolean {
+    if (this.#tables.set.sound.length <= SMALL_STORE_TABLES_MAX) return false;
+    if (known.unflushed > 0 && known.flushedSequence !== this.#flushedSequence) return false;
+    return replaceableShareOf(info, newerEntries - known.newerEntries) < UNNOTICED_SHARE;
+  }
+
+  /** Estimates the entries in the table's range, assuming an even spread over the slots. */
+  #entriesAbove(info: TableInfo, newer: readonly LiveTable[]): number {
+    const span = spanOf(info);
+    const slotsShare = Math.min(1, (span.to - span.from) / SLOT_COUNT);
+    let entries = 0;
+    for (const memtable of this.#memtables.newestFirst()) entries += slotsShare * memtable.entries;
+    for (const { info: each } of newer) {
+      entries += (each.entries * bytesWithin(each, span)) / each.bytes;
+    }
+    return entries;
   }
 
   get #flushedSequence(): number {
@@ -185,4 +235,12 @@ export class DeadBytesEstimator {
     }
     return sums;
   }
+}
+
+/** Returns the share of a table's bytes that so many entries replace if they hit large values. */
+function replaceableShareOf(info: TableInfo, entries: number): number {
+  const values = info.values.reduce((sum, use) => sum + use.values, 0);
+  const valueBytes = valueBytesOf([info]);
+  const ofValues = values === 0 ? 0 : valueBytes * Math.min(1, entries / values);
+  return (ofValues + (info.bytes * entries) / info.entries) / (info.bytes + valueBytes);
 }

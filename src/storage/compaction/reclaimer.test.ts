@@ -221,6 +221,28 @@ test('an idle engine frees the last few deleted values', async () => {
   equal(flushes, 3);
 });
 
+test('a store of many tables reads them for estimates only after many writes', async () => {
+  const store = new Store();
+  await store.restart({ ...OPTIONS, blockCacheBytes: 0 });
+  const { directory } = store.server.machine;
+  const keys = Array.from({ length: 2_000 }, (_, key) => key);
+  for (const key of keys) await store.write(key, SMALL, NEVER);
+  await store.runFor(120_000);
+  const { tableBytes, tablesPerLevel } = store.engine.stats();
+  ok(tablesPerLevel.reduce((sum, count) => sum + count) > 16, String(tablesPerLevel));
+  const readsBefore = directory.readsOf('table');
+  for (let write = 0; write < 30; write++) {
+    await store.write(keys.length, 4, NEVER);
+    await store.runFor(2_000);
+  }
+  const reads = directory.readsOf('table') - readsBefore;
+  ok(reads < 100, `${reads} reads`);
+  for (const key of keys) if (key % 2 === 0) await store.write(key, 0, NEVER);
+  await store.runFor(300_000);
+  const { tableBytes: bytesLeft } = store.engine.stats();
+  ok(bytesLeft < 0.7 * tableBytes, `${bytesLeft} of ${tableBytes} bytes remain in tables`);
+});
+
 test('the siblings of a large object expire one at a time', async () => {
   const store = await Store.opened();
   const startMs = store.nowMs;
