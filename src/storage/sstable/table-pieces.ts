@@ -4,6 +4,7 @@
 // "not found". No caller relies on the cache to keep a piece, so a cache of any size works.
 
 import { ByteSpan } from '../../base/bytes.ts';
+import { KvorumError } from '../../base/errors.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { ReadListener } from '../../host/host.ts';
 import type { ImmutableFile } from '../files/open-files.ts';
@@ -100,11 +101,29 @@ export class TablePieces {
       if (kind === BLOCK) this.cache.countHit();
       return true;
     }
-    const payload =
-      this.#arrived?.offset === offset ? this.#arrived.payload : this.#readNow(kind, extent);
+    const hasArrived = this.#arrived?.offset === offset;
+    const payload = hasArrived ? this.#arrived?.payload : this.#readNow(kind, extent);
     if (payload === undefined) return false;
+    if (kind === BLOCK && !hasArrived) this.cache.countMiss();
     span.pointAt(payload);
     return true;
+  }
+
+  /**
+   * Like findNow(), for a lookup that will be repeated, and without looking in the cache. Returns
+   * false for an unreadable piece too, because load() reports its error.
+   */
+  readAhead(kind: PieceKind, extent: Extent, span: ByteSpan): boolean {
+    try {
+      const payload = this.#readNow(kind, extent);
+      if (payload === undefined) return false;
+      if (kind === BLOCK) this.cache.countMissAhead();
+      span.pointAt(payload);
+      return true;
+    } catch (error) {
+      if (!(error instanceof KvorumError)) throw error;
+      return false;
+    }
   }
 
   /** Reads a piece for which findNow() has returned false. Resolves with a copy. */
@@ -175,10 +194,7 @@ export class TablePieces {
     const room = pieceScratch(length);
     const read = this.#file.readNow(room, offset);
     if (read === undefined) return undefined;
-    if (kind === BLOCK) {
-      this.#count(length);
-      this.cache.countMiss();
-    }
+    if (kind === BLOCK) this.#count(length);
     const piece = read === length ? room : room.subarray(0, read);
     return this.addToCache(kind, offset, this.#check(kind, offset, piece, payloadScratch));
   }

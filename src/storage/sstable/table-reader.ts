@@ -344,7 +344,12 @@ export class Table {
   ): 'loading' | boolean {
     if (arrived !== undefined) piece.pointAt(arrived);
     let hasPiece = arrived !== undefined;
-    while (hasPiece || pieces.peek(search.offset, piece)) {
+    // The caller has just tried the page cache for the first missing piece, but not for the others.
+    while (
+      hasPiece ||
+      pieces.peek(search.offset, piece) ||
+      (arrived !== undefined && pieces.readAhead(search.kind, search, piece))
+    ) {
       if (search.kind === BLOCK) return isAbsentFrom(piece.view(), search.key);
       if (!search.advance(pieces.outline, piece)) return true;
       hasPiece = false;

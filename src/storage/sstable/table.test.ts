@@ -246,6 +246,22 @@ test('a lookup that waits for load() counts as one miss, and as no hit', async (
   ]);
 });
 
+test('load() waits only for the first piece if the others are in the page cache', async (t) => {
+  const tests = new TestTables();
+  const entries = entriesUpTo(1000, 100);
+  const cache = new BlockCache(1e6);
+  const table = await tests.run(async () => {
+    await tests.write(1, entries);
+    return tests.open(1, cache);
+  });
+  tests.machine.directory.setPace({ memoryShare: 1 });
+  const { mock } = t.mock.method(await table.open(), 'load');
+  const { key } = entries[0] as TableEntry;
+  await tests.run(() => new Promise((resolve) => table.load(key, hashOfTableKey(key), resolve)));
+  deepEqual(lookUp(table, key), entries[0]);
+  deepEqual([mock.callCount(), cache.stats().hits, cache.stats().misses], [1, 0, 1]);
+});
+
 test('cursors read ahead, use the cache, and fill it only if allowed', async () => {
   const tests = new TestTables();
   const entries = entriesUpTo(20_000, 100);
