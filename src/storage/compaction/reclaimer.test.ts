@@ -268,6 +268,23 @@ test('a small disk accepts many times its capacity in expiring values', async ()
   }
 });
 
+/** Gives all tables of a closed engine an earlier format. */
+async function convertTables(server: TestServer, format: 3 | 4 | 5): Promise<void> {
+  const manifest = decodeManifest(server.bytesOf(MANIFEST_NAME));
+  const tables = [];
+  for (const { info } of manifest.tables) {
+    server.machine.crash();
+    const opening = openTable(server.machine.boot().disk, info.number, new BlockCache(0));
+    const entries = await server.settle(
+      opening.then((each) => drain(each.cursor(START, undefined))),
+    );
+    const bytes = encodeEarlierTable(entries, info.number, format);
+    await server.replace(tableName(info.number), bytes);
+    tables.push({ info: { ...info, bytes: bytes.length, marks: undefined }, isSuspect: false });
+  }
+  await server.replace(MANIFEST_NAME, encodeManifest({ ...manifest, tables }));
+}
+
 for (const format of [3, 4, 5] as const) {
   test(`format ${format} tables are read, and replaced without their dead bytes`, async () => {
     const store = new Store();
@@ -278,19 +295,7 @@ for (const format of [3, 4, 5] as const) {
     const keys = await store.fill(SMALL, store.nowMs + 1_000);
     await store.runFor(40_000);
     await server.settle(store.engine.close());
-    const manifest = decodeManifest(server.bytesOf(MANIFEST_NAME));
-    const tables = [];
-    for (const { info } of manifest.tables) {
-      server.machine.crash();
-      const opening = openTable(server.machine.boot().disk, info.number, new BlockCache(0));
-      const entries = await server.settle(
-        opening.then((each) => drain(each.cursor(START, undefined))),
-      );
-      const bytes = encodeEarlierTable(entries, info.number, format);
-      await server.replace(tableName(info.number), bytes);
-      tables.push({ info: { ...info, bytes: bytes.length, marks: undefined }, isSuspect: false });
-    }
-    await server.replace(MANIFEST_NAME, encodeManifest({ ...manifest, tables }));
+    await convertTables(server, format);
     await store.restart();
     deepEqual(await store.valuesOf(1), [noise(1, SMALL)]);
     await store.runFor(10_000);
@@ -299,3 +304,24 @@ for (const format of [3, 4, 5] as const) {
     ok(after.length > 0 && !after.some(({ info }) => hasEarlierFormat(info)));
   });
 }
+
+test('a nearly full disk converts earlier tables only while that costs little space', async () => {
+  const store = await Store.opened();
+  const { server } = store;
+  const earlierTables = () => {
+    const { tables } = decodeManifest(server.bytesOf(MANIFEST_NAME));
+    return tables.filter(({ info }) => hasEarlierFormat(info)).length;
+  };
+  for (let key = 0; key < 3_000; key++) await store.write(key, SMALL, NEVER);
+  await store.runFor(40_000);
+  await server.settle(store.engine.close());
+  await convertTables(server, 3);
+  const bytesBefore = store.diskBytes;
+  server.machine.directory.setCapacity(bytesBefore + 380 * KIB);
+  await store.restart({ ...OPTIONS, reserve: { kind: 'bytes', bytes: 400 * KIB } });
+  await store.runFor(120_000);
+  ok(earlierTables() > 0, `${store.diskBytes - bytesBefore} more bytes are used`);
+  server.machine.directory.setCapacity(undefined);
+  await store.runFor(120_000);
+  equal(earlierTables(), 0);
+});
