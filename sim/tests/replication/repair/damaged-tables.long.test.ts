@@ -8,6 +8,7 @@ import { ALL_SLOTS, type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../
 import type { Node } from '../../../../src/node/node.ts';
 import type { Engine, ScanPortion, ScanRange } from '../../../../src/storage/engine.ts';
 import { LogStructuredEngine } from '../../../../src/storage/log-structured-engine.ts';
+import { decodeFooter, FOOTER_BYTES } from '../../../../src/storage/sstable/sstable-format.ts';
 import { member } from '../../../cluster/cluster.ts';
 import type { Word } from '../../../cluster/redis-client.ts';
 import { CacheScenario } from '../../../scenarios/test-cache-scenario.ts';
@@ -172,6 +173,27 @@ for (const [what, prefix, damage] of DAMAGES) {
       equal(scenario.metrics.engine.damaged.length, 0);
     }
     ok((written[1] as number) < 1.5 * (written[0] as number), String(written));
+  });
+}
+
+for (const piece of ['index', 'filter', 'directory'] as const) {
+  test(`a table with a bad ${piece} is replaced, and nothing old returns`, async (t) => {
+    const scenario = await Scenario.begin(t, 400);
+    const file = scenario.newestFile('table-');
+    const expected = await scenario.contentOf('n1');
+    const bytes = scenario.directory.bytesOf(file) as Buffer;
+    const number = Number.parseInt(file.slice('table-'.length), 10);
+    const layout = decodeFooter(bytes.subarray(-FOOTER_BYTES), number, bytes.length);
+    const offset =
+      layout.blocksBytes + { index: -1, filter: 0, directory: layout.filterBytes }[piece];
+    await scenario.restart(() => scenario.directory.flipBit(file, offset));
+    await scenario.waitForRepair(file);
+    // The entries can be copied without the filter.
+    const { keysFetched } = scenario.metrics.antiEntropy;
+    ok(keysFetched <= (piece === 'filter' ? 0 : 2 * CHANGED), `${keysFetched} keys fetched`);
+    await scenario.restart();
+    deepEqual(await scenario.contentOf('n1'), expected);
+    await scenario.assertEqualCopies();
   });
 }
 
