@@ -5,7 +5,9 @@
 //
 // If an input cannot be read, the job fails with CORRUPTION, or with IO_ERROR for an unreadable
 // sector. The compactor then verifies the inputs one by one, marks the corrupt tables as suspects
-// and continues without them, so that intact tables need not wait for a repair.
+// and continues without them, so that intact tables need not wait for a repair. A result is
+// discarded if the job has read a table that has become a suspect since, because the repair may
+// have corrected the digests of slots to exclude that table.
 //
 // A compaction that may not fit on the disk is not started, because it would take the remaining
 // space from the log and flushes, and then fail anyway. While space is low, or if no planned step
@@ -22,7 +24,7 @@ import type { DamageFinding } from '../health/damage-findings.ts';
 import { startPacedJob } from '../paced-job.ts';
 import { damageOf, type ScrubRequest, type ScrubVerdict } from '../scrub/scrub-job.ts';
 import { fileOf } from '../storage-errors.ts';
-import { restoreTableInfo, type TableInfo, tableName } from '../table-entry.ts';
+import { hasEarlierFormat, restoreTableInfo, type TableInfo, tableName } from '../table-entry.ts';
 import type { LiveTable } from '../tables/table-set.ts';
 import type { TableStore } from '../tables/table-store.ts';
 import type { CompactionDone, CompactionJob, CompactionResult } from './compaction-job.ts';
@@ -72,6 +74,8 @@ export interface CompactorOptions extends PlanOptions {
 }
 
 const SPACE_RETRY_MS = 1_000;
+/** While space is low, conversions may use up this share of the room of one compaction in total. */
+const CONVERSION_GROWTH_SHARE = 1 / 8;
 /** Number of dropped tables that one step deletes, because it closes all of them in one tick. */
 const DROPPED_TABLES_MAX = 256;
 /**
@@ -82,6 +86,7 @@ const TABLES_WITHOUT_PAUSE_MAX = 1_000;
 
 interface FinishedCompaction {
   readonly plan: CompactionPlan;
+  readonly job: CompactionJob;
   readonly result: CompactionDone;
   /** The sequence up to which all writes were in tables when the step was planned. */
   readonly flushedSequence: number;
@@ -99,6 +104,8 @@ export class Compactor {
   /** A compaction whose outputs are durable but not installed yet. */
   #finished: FinishedCompaction | undefined;
   #isWaitingForSpace = false;
+  /** The bytes by which conversions have enlarged the data since space has been low. */
+  #conversionGrowth = 0;
   readonly #counts = {
     compactions: 0,
     compactionBytesRead: 0,
@@ -215,18 +222,26 @@ export class Compactor {
 
   /**
    * Selects the first step that fits on the disk. While space is low, a step that frees space is
-   * preferred; otherwise it is used only if none of `steps` fits.
+   * preferred; otherwise it is used only if none of `steps` fits. A conversion may free dead bytes
+   * or enlarge its table, so conversions continue on a full disk only while they cost little space.
    */
   #stepWithRoom(steps: readonly CompactionStep[]): CompactionStep | undefined {
     const { bytesMax, isSpaceLow, options, tables } = this.#dependencies;
-    const usual = steps.find((each) => this.#hasRoomFor(each));
+    if (!isSpaceLow()) this.#conversionGrowth = 0;
+    const mayConvert = this.#conversionGrowth <= CONVERSION_GROWTH_SHARE * bytesMax();
+    const usual = steps.find((each) => {
+      return this.#hasRoomFor(each) && (mayConvert || !isConversion(each.plan));
+    });
     if (!isSpaceLow() && (usual !== undefined || steps.length === 0)) return usual;
-    if (usual?.plan.kind === 'reclaim') return usual;
+    if (usual?.plan.kind === 'reclaim' && !isConversion(usual.plan)) return usual;
     const plan = planFreeing(tables.set.infos, options, bytesMax());
     return plan === undefined ? usual : { plan, filesToEvacuate: new Set() };
   }
 
-  /** Whether the step fits on the disk. Its outputs are never larger than its inputs. */
+  /**
+   * Whether the step fits on the disk. Tables of earlier formats can grow by about 15 %, for which
+   * `bytesMax` leaves enough room.
+   */
   #hasRoomFor({ plan, filesToEvacuate }: CompactionStep): boolean {
     const { inputs, neededBytes = bytesOf(inputs) } = plan;
     return neededBytes + bytesToMove(inputs, filesToEvacuate) <= this.#dependencies.bytesMax();
@@ -257,17 +272,19 @@ export class Compactor {
     try {
       const result = await compaction.done;
       this.loop.throwIfStopped();
-      return result.kind === 'done' ? { plan, result, flushedSequence } : undefined;
+      return result.kind === 'done' ? { plan, job, result, flushedSequence } : undefined;
     } catch (error) {
-      if (hasCode(error, 'JOB_FAILED')) {
-        const { numbersFrom, moves } = job;
-        await tables.removeUnfinished(numbersFrom, moves.numbersFrom + moves.numbersCount);
-      }
+      if (hasCode(error, 'JOB_FAILED')) await this.#removeOutputs(job);
       if (!isInputError(error, plan) || !(await this.#markSuspects(plan))) throw error;
       return undefined;
     } finally {
       this.#current = undefined;
     }
+  }
+
+  #removeOutputs({ numbersFrom, moves }: CompactionJob): Promise<void> {
+    const { tables } = this.#dependencies;
+    return tables.removeUnfinished(numbersFrom, moves.numbersFrom + moves.numbersCount);
   }
 
   #jobOf(plan: CompactionPlan, givenUp: ReadonlySet<number>): CompactionJob {
@@ -291,16 +308,20 @@ export class Compactor {
     };
   }
 
-  async #install({ plan, result, flushedSequence }: FinishedCompaction): Promise<void> {
+  async #install({ plan, job, result, flushedSequence }: FinishedCompaction): Promise<void> {
     const { host, onCompacted, reclaimer, tables } = this.#dependencies;
     const removed = plan.inputs.map(({ number }) => number);
-    const installed = () => {
+    const change = { added: result.tables, removed };
+    const installed = (isInstalled: boolean) => {
       this.#finished = undefined;
-      if (plan.masks?.length) reclaimer.estimator.recordMasked(result.tables, flushedSequence);
+      if (isInstalled && plan.masks?.length) {
+        reclaimer.estimator.recordMasked(result.tables, flushedSequence);
+      }
       onCompacted();
     };
     try {
-      await tables.install({ added: result.tables, removed }, installed);
+      const isInstalled = await tables.installIfSound(tablesReadBy(plan), change, installed);
+      if (!isInstalled) return await this.#removeOutputs(job);
     } catch (error) {
       // The outputs do not read back as they were written. The inputs still exist, so the step is
       // planned again.
@@ -317,10 +338,9 @@ export class Compactor {
     this.#counts.compactionBytesWritten += bytesWritten;
     const { kind, inputs } = plan;
     this.#counts.expiredBytesStripped += bytesStripped;
-    this.#counts.compactionBytesFreed += Math.max(
-      0,
-      bytesWithValuesOf(inputs) - bytesWithValuesOf(result.tables),
-    );
+    const bytesFreed = bytesWithValuesOf(inputs) - bytesWithValuesOf(result.tables);
+    this.#counts.compactionBytesFreed += Math.max(0, bytesFreed);
+    if (isConversion(plan)) this.#conversionGrowth -= bytesFreed;
     const counts = { inputs: inputs.length, outputs: result.tables.length, entriesDropped };
     const bytes = { bytesRead, bytesWritten, bytesStripped, valueBytesMoved: moved.bytesMoved };
     host.log.info('compacted', { kind, ...counts, ...bytes });
@@ -361,6 +381,11 @@ function isInputError(error: unknown, plan: CompactionPlan): boolean {
   if (hasCode(error, 'CORRUPTION')) return true;
   if (!hasCode(error, 'IO_ERROR') || faultOf(error) !== 'failing') return false;
   return tablesReadBy(plan).some(({ number }) => tableName(number) === fileOf(error));
+}
+
+/** Whether the step rewrites a table of an earlier format, whose dead bytes are unknown. */
+function isConversion({ kind, inputs }: CompactionPlan): boolean {
+  return kind === 'reclaim' && inputs.some(hasEarlierFormat);
 }
 
 function tablesReadBy({ inputs, masks = [] }: CompactionPlan): TableInfo[] {
