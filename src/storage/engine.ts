@@ -212,6 +212,8 @@ export interface Engine extends Reader {
    * changes.
    */
   countOf(keyspace: KeyspaceNumber, slot: Slot): number;
+  /** Returns the sum of countOf() over a range of slots. */
+  countIn(range: SlotRange): number;
   /**
    * Returns the keys of random entries of a slot. An entry is obsolete unless a lookup of its key
    * finds the same sequence. Rejects like scan().

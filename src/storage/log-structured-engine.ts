@@ -372,6 +372,10 @@ export class LogStructuredEngine implements Engine {
     return this.#memtables.summary.counts.of(keyspace, slot);
   }
 
+  countIn(range: SlotRange): number {
+    return this.#memtables.summary.counts.sumOf(range);
+  }
+
   digests(keyspace: KeyspaceNumber): DigestTable | undefined {
     return this.#memtables.summary.digests.of(keyspace);
   }

@@ -97,6 +97,14 @@ export class SlotCounts {
     return this.#table.words(keyspace)?.[slot] ?? 0;
   }
 
+  sumOf({ keyspace, fromSlot, toSlot }: SlotRange): number {
+    const counts = this.#table.words(keyspace);
+    if (counts === undefined) return 0;
+    let sum = 0;
+    for (let slot: number = fromSlot; slot <= toSlot; slot++) sum += counts[slot] as number;
+    return sum;
+  }
+
   keyspaces(): number[] {
     return this.#table.keyspaces();
   }

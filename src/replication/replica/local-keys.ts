@@ -13,8 +13,8 @@ export function countLocalKeys(
 ): number {
   if (engine.digests(keyspace) === undefined) return 0;
   let sum = -expiring.expiredIn(keyspace, slots);
-  for (const span of slots.spans()) {
-    for (const slot of listUsedSlots(engine, keyspace, span)) sum += engine.countOf(keyspace, slot);
+  for (const { fromSlot, toSlot } of slots.spans()) {
+    sum += engine.countIn({ keyspace, fromSlot, toSlot });
   }
   return Math.max(0, sum);
 }

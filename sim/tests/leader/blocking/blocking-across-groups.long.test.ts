@@ -152,7 +152,10 @@ test('the readers of all nodes get an entry that is removed at once', async () =
   }
 });
 
-test('pushes do not wait for the workers that they wake', async () => {
+test('pushes do not wait for the workers that they wake', async (t) => {
+  // A random delay may split the wake-ups of one node.
+  world.network.setQuality({ delayMsMean: 0 });
+  t.after(() => world.network.setQuality({}));
   const workers = await blockAll(18, 'BRPOP a b 0');
   const { commits } = countWork();
   await s.pipeline('n1', ...workers.map((_, job) => `LPUSH b ${job}`));

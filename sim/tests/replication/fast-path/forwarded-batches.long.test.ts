@@ -249,7 +249,10 @@ test('a non-replica reads what is durable on a quorum', async (t) => {
 
   await t.test('it does not return a value before the value is durable', async () => {
     const disks = fixture.replicasOf(key).map((name) => world.node(name).directory);
-    for (const disk of disks) disk.setPace({ syncMs: 500 });
+    for (const disk of disks) disk.setFault('frozen');
+    world.after(300, 'thaw', () => {
+      for (const disk of disks) disk.setFault(undefined);
+    });
     const fromMs = world.nowMs;
     const writing = put('third');
     await world.runFor(10);
@@ -259,7 +262,6 @@ test('a non-replica reads what is durable on a quorum', async (t) => {
     assert.ok(world.nowMs - fromMs > 100, `${world.nowMs - fromMs} ms`);
     assert.ok((await world.settle(localMs)) > 100, 'a read of a single replica waits too');
     await world.settle(writing);
-    for (const disk of disks) disk.setPace({ syncMs: 1 });
     await world.runFor(5_000);
   });
 

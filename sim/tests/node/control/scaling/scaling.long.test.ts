@@ -51,6 +51,7 @@ test('an isolated node cannot confirm which machines should exist', async () => 
   deepEqual(orders(true), ['n1 n2 n3 n4']);
   deepEqual(orders(false), ['n1 n2 n3'], 'n3 considers itself the controller');
   world.network.rejoin('n3');
+  await world.runUntil(() => cluster.wouldSendTo('n3', 'n1') && cluster.wouldSendTo('n3', 'n2'));
   machines.requests = [];
   await world.runFor(30_000);
   ok(machines.requests.length > 0);
