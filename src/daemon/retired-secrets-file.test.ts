@@ -49,8 +49,17 @@ test('an abandoned rotation and a wrong file retire nothing', async (t) => {
   await restart(OLD);
   await renew(OLD, NEW);
   await renew(OLD);
-  await renew(NEW, OLD);
-  await renew(OLD);
   await renew(NEW);
   await restart(OLD);
+});
+
+test('a new secret in the wrong line can be taken back, and then be rotated to', async (t) => {
+  const { renew, restart } = setUp(t);
+  await restart(OLD);
+  await renew(NEW, OLD);
+  await renew(OLD);
+  await restart(OLD);
+  await renew(OLD, NEW);
+  await renew(NEW, OLD);
+  await restart(NEW);
 });

@@ -64,7 +64,7 @@ export async function openNodeDisk(directory: string): Promise<Disk> {
   return openExistingNodeDisk(path);
 }
 
-/** Opens the disk of a running node, whose directory must not be created anew if it is gone. */
+/** Opens the disk of a running node, whose directory must not be created again if it is gone. */
 export async function openExistingNodeDisk(directory: string): Promise<Disk> {
   const path = resolve(directory);
   return new NodeDisk(path, await readFileMode(path));

@@ -34,7 +34,7 @@ export class DamageFindings {
     this.#log.error('damage-found', { ...finding });
   }
 
-  /** Lets further damage of a file count, because the file has been written anew. */
+  /** Lets further damage of a file count, because the file has been written again. */
   noteRewritten(file: string): void {
     this.#files.delete(file);
   }
