@@ -84,6 +84,8 @@ export class RollbackDetector {
   readonly #compared = new Set<MemberIndex>();
   /** The last write of peer records, and the last write of any other kind before it. */
   #peerWrite = { sequence: 0, precededBy: 0 };
+  /** Whether the peer records have shared the sync of another write since the last save(). */
+  #hasSharedSync = false;
   /** Holds the values of one write of peer records. */
   readonly #values = new ByteWriter();
 
@@ -209,10 +211,22 @@ export class RollbackDetector {
     this.#peerWrite = { sequence, precededBy };
   }
 
-  /** Stores everything that is not stored yet. Call it regularly, and before the engine closes. */
+  /** Call it after a write. The first such write after each save() takes the peer records along. */
+  shareSync(): void {
+    if (this.#hasSharedSync) return;
+    this.#hasSharedSync = true;
+    this.#saveAllPeers();
+  }
+
+  /** Stores what is not stored yet, unless the node's writes do that. Call it regularly. */
   save(): void {
     if (this.#lostRun > 0) void this.#recordRollback();
     else if (this.#runSequence === Number.POSITIVE_INFINITY) this.#recordRun();
+    if (!this.#hasSharedSync) this.#saveAllPeers();
+    this.#hasSharedSync = false;
+  }
+
+  #saveAllPeers(): void {
     this.savePeers(Array.from({ length: this.#context.view.memberCount }, (_, member) => member));
   }
 
