@@ -92,7 +92,6 @@ export class Executor implements Leadership, PacedLeader, BatchScheduler, Watche
   readonly ended: Promise<void>;
   /** Whether the leadership ends for lack of progress, so that another member should lead. */
   isHung = false;
-  isAppending = false;
   readonly leader: LeaderState;
   /** The recent commands, by the node that has sent them. The balancer scales them down. */
   readonly commandCounts = new Map<MemberIndex, number>();
@@ -226,6 +225,10 @@ export class Executor implements Leadership, PacedLeader, BatchScheduler, Watche
     return this.#retirement === undefined && mayExecute(this.#group.raft);
   }
 
+  get isAppending(): boolean {
+    return this.#heldCommit.isSeriesActive && this.expectsEntry;
+  }
+
   get awaitsOnlyRecords(): boolean {
     return this.leader.log.awaitsOnlyRecords;
   }
@@ -355,7 +358,6 @@ export class Executor implements Leadership, PacedLeader, BatchScheduler, Watche
   }
 
   onTick(): void {
-    this.isAppending = false;
     this.#failCommandsIfHeldUp();
     if (this.leader.log.isStalled) this.resign('no majority applies its entries');
     else this.leader.log.copies.retry();
@@ -503,7 +505,6 @@ export class Executor implements Leadership, PacedLeader, BatchScheduler, Watche
   onOfferDecided(entry: LogEntry, acceptor: MemberIndex | undefined): void {
     this.#offers.noteDecided(entry, acceptor);
     if (acceptor === undefined) return;
-    this.isAppending = this.#heldCommit.isInSeries;
     this.#endBatch(this.#batch as Batch, 'checked');
   }
 
@@ -559,12 +560,11 @@ export class Executor implements Leadership, PacedLeader, BatchScheduler, Watche
 
   logBatch(batch: Batch, writes: EncodedWrites, records?: readonly CommitRecord[]): void {
     assert(this.isLeading && this.#batch === batch, 'a batch is logged during its turn');
-    const outcome = this.#logged.add(batch, writes, records);
-    if (outcome === 'read-only') return;
-    if (outcome === 'appended') this.isAppending = this.#heldCommit.isInSeries;
+    const error = this.#logged.add(batch, writes, records);
+    if (error === undefined) return;
     // The participant has counted on the entry. The next term begins with what the log has.
-    else if (records !== undefined) this.resign(outcome.message);
-    else if (outcome.code !== 'OVERLOADED') void this.retire(outcome.message);
+    if (records !== undefined) this.resign(error.message);
+    else if (error.code !== 'OVERLOADED') void this.retire(error.message);
   }
 
   noteFailure({ proposals, requiredPosition }: Batch, end: BatchFailure): void {

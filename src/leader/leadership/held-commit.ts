@@ -2,19 +2,27 @@
 // to apply an entry, so the next append can carry the commit. That saves an append to each follower
 // and a sync on each member, which is half the cost of a lone command.
 //
-// Plain requests for the entry's keys do wait (replication/replica/key-marks.ts). Their member
-// therefore asks for the commit, and the timer only ends a series for which nobody waits.
+// Plain requests for the entry's keys do wait (replication/replica/key-marks.ts), and so does the
+// change feed. Their member therefore asks for the commit, and the timer only ends a series for
+// which nobody waits. The caches of clients cannot ask, so a commit is held only briefly while any
+// client tracks keys.
 
 import type { Timer } from '../../host/host.ts';
 import { lastOf } from '../../raft/log-state.ts';
 import type { LeaderState } from '../execution/leader-state.ts';
 import { LINGER_MS_MAX, WAVE_MS_MAX } from '../pacing/pacer.ts';
 
-/**
- * How long a commit waits for a further command, and for the batch of a command that has arrived.
- * The change feed and the caches of clients learn of a write that much later.
- */
-export const HELD_MS_MAX = { idle: 5, working: WAVE_MS_MAX + LINGER_MS_MAX };
+export const HELD_MS_MAX = {
+  /**
+   * The wait for the next command of a series, which thus begins at about ten commands a second.
+   * It stays well below the time after which a follower doubts its leader (LOYALTY_MS).
+   */
+  series: 100,
+  /** The same while clients track keys. Their caches learn of a write that much later. */
+  tracked: 5,
+  /** The wait for the batch of a command that has arrived. */
+  working: WAVE_MS_MAX + LINGER_MS_MAX,
+};
 /**
  * Each batch that comes in time to carry a commit scores a point, and any other batch loses one.
  * From `series` on, the leader expects a further entry although its queue is empty. A request for a
@@ -43,6 +51,21 @@ export class HeldCommit {
     return this.#score >= SCORE.series;
   }
 
+  /** Whether the next entry of a series is not overdue. */
+  get isSeriesActive(): boolean {
+    return this.isInSeries && this.#sinceCommitMs < HELD_MS_MAX.series;
+  }
+
+  get #sinceCommitMs(): number {
+    return this.#leader.context.clock.monotonicMs() - this.#committedMs;
+  }
+
+  /** The longest gap between the commands of a series. */
+  get #gapMsMax(): number {
+    const isTracked = this.#leader.context.replica.observers.onChange !== undefined;
+    return isTracked ? HELD_MS_MAX.tracked : HELD_MS_MAX.series;
+  }
+
   get isRequested(): boolean {
     const { leader } = this.#leader.group.raft;
     return leader !== undefined && this.#requested > leader.announced;
@@ -50,10 +73,9 @@ export class HeldCommit {
 
   /** Call this before the first command of a batch is queued. */
   noteArrival(): void {
-    const { context, group } = this.#leader;
+    const { group } = this.#leader;
     const isWorking = this.#isEntryDue() || group.raft.committed < lastOf(group.log);
-    const isInTime =
-      isWorking || context.clock.monotonicMs() - this.#committedMs <= HELD_MS_MAX.idle;
+    const isInTime = isWorking || this.#sinceCommitMs <= this.#gapMsMax;
     this.#addScore(isInTime ? 1 : -1);
   }
 
@@ -72,9 +94,8 @@ export class HeldCommit {
     if (committed > this.#committed) this.#committedMs = context.clock.monotonicMs();
     this.#committed = committed;
     if (leader === undefined || leader.announced === committed) return;
-    if (group.view.expectsEntry)
-      this.#timer ??= context.clock.after(HELD_MS_MAX.idle, this.#onTimer);
-    else driver.step(group, { kind: 'announce' });
+    if (!group.view.expectsEntry) driver.step(group, { kind: 'announce' });
+    else if (this.#timer === undefined) this.#wait();
   }
 
   close(): void {
@@ -82,13 +103,15 @@ export class HeldCommit {
   }
 
   /** One timer serves many commits, so it may be early. */
-  readonly #onTimer = (): void => {
+  readonly #wait = (): void => {
     const { context, driver, group } = this.#leader;
-    const limitMs = this.#isEntryDue() ? HELD_MS_MAX.working : HELD_MS_MAX.idle;
-    const leftMs = this.#committedMs + limitMs - context.clock.monotonicMs();
+    const gapMsMax = this.#gapMsMax;
+    const commandMs = this.isInSeries ? gapMsMax : 0;
+    const batchMs = this.#isEntryDue() ? HELD_MS_MAX.working : 0;
+    const leftMs = Math.max(commandMs, batchMs) - this.#sinceCommitMs;
     this.#timer = undefined;
     if (leftMs < 1) driver.step(group, { kind: 'announce' });
-    else this.#timer = context.clock.after(Math.min(leftMs, HELD_MS_MAX.idle), this.#onTimer);
+    else this.#timer = context.clock.after(Math.min(leftMs, gapMsMax), this.#wait);
   };
 
   #addScore(points: number): void {

@@ -58,14 +58,14 @@ export class LoggedBatches {
   }
 
   /**
-   * Logs a valid batch, and returns whether it has needed an entry. If the disk rejects the entry,
-   * this refuses or fails the proposals, and returns the error.
+   * Logs a valid batch. If the disk rejects its entry, this refuses or fails the proposals, and
+   * returns the error.
    */
   add(
     batch: Batch,
     writes: EncodedWrites,
     records: readonly CommitRecord[] | undefined,
-  ): 'appended' | 'read-only' | KvorumError {
+  ): KvorumError | undefined {
     const { group, replies, waiters } = this.#leader;
     const { run } = batch;
     const { executed, writeSet } = run;
@@ -85,7 +85,7 @@ export class LoggedBatches {
     if (error !== undefined) return error;
     for (const proposal of executed) proposal.markLogged(proposal.hasWritten);
     this.noteLogged(batch, writes, marker);
-    return hasEntry ? 'appended' : 'read-only';
+    return undefined;
   }
 
   /** Shows the batch to later batches. Its entry, if it has a marker, is the last of the log. */

@@ -365,6 +365,7 @@ export class Driver {
     // The entry was committed on the disks of other members. The evidence of that becomes durable
     // together with the entry's objects, and thus before the entry is settled.
     rollback.savePeers(group.id.members);
+    rollback.shareSync();
   }
 
   #noteApplyFailure(error: unknown): void {
@@ -412,11 +413,14 @@ export class Driver {
   }
 
   #tick(group: Group, pace: Pace): void {
-    // The next entry tells the followers what is settled. Otherwise the next tick does.
-    const isNeedless =
-      group.leadership?.isAppending && !group.raft.leader?.followers.some((each) => each.isFailing);
     group.leadership?.onTick();
-    if (group.leadership !== undefined && !isNeedless) this.#tickLeader(group, pace);
+    const isRetrying = group.raft.leader?.followers.some((each) => each.isFailing);
+    // The next entry tells the followers what is settled, and trims the log with its own sync.
+    if (group.leadership?.isAppending && !isRetrying) {
+      this.#schedule(group);
+      return;
+    }
+    if (group.leadership !== undefined) this.#tickLeader(group, pace);
     try {
       this.step(group, { kind: 'trim' });
     } catch (error) {

@@ -24,7 +24,7 @@ export const ORPHAN_MS = 2 * LOYALTY_MS;
 /** The role of this node while it leads the group. The driver calls it. */
 export interface Leadership extends Pick<View, 'retainedAfter' | 'expectsEntry'> {
   readonly term: number;
-  /** Whether a series of entries has gone on since the last tick. */
+  /** Whether a series of entries is going on, so that the next entry does the work of a tick. */
   readonly isAppending: boolean;
   /** Whether nothing but open records keeps the whole log from being settled. */
   readonly awaitsOnlyRecords: boolean;

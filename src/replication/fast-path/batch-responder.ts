@@ -60,6 +60,7 @@ export class BatchResponder {
       if (!isKnown && (checks ??= new RebuildChecks(this.#context, keyspace)).add(reader)) continue;
       this.#storeItem(storing, reader, isKnown, true);
     }
+    if (storing.lastSequence > 0) this.#context.rollback.shareSync();
     if (storing.deferred?.count) this.#storeDeferred(storing, storing.deferred);
     if (checks === undefined) return this.#replyWhenStored(storing);
     // Copy the items, because the frame buffer is reused during the check.

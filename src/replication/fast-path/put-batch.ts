@@ -293,6 +293,7 @@ export class PutBatch implements RelayableCall, PendingWrite {
     if (others.length === 0) coordinator.ownDisk.add(this);
     else if (areLocal(view, others)) via.sendRequest(others, this);
     else sendAcrossDataCenters(context, others, this);
+    context.rollback.shareSync();
     this.#durable = this.#whenDurable();
     this.#durable.then(
       () => this.#recordLocalResult(true),
