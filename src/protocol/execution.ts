@@ -281,6 +281,8 @@ export interface Execution extends KeyView {
    * calls this after each pause, so that it also stops if it uses no key or catches the errors.
    */
   checkActive?(): void;
+  /** Called before each command with keys. A run gets more time for each command that it reaches. */
+  noteCommand?(): void;
   /**
    * Announces a long run. Unless the transaction already runs beside the other commands, this
    * throws a KvorumError, and the transaction begins again there.
