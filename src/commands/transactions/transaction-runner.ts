@@ -68,6 +68,8 @@ export interface RunnerDependencies {
 
 /** A larger transaction loads its keys first, because it would take too long to repeat. */
 const REPEATED_WORDS_MAX = 1_000;
+/** A larger EXEC would hardly end within the time of a batch, so it does not begin there. */
+const BATCHED_WORDS_MAX = 10_000;
 /** Number of keys that are loaded between two checks of the time slice. */
 const LOAD_BATCH_SIZE = 1_000;
 /** With a lower threshold, the slow log takes the whole duration of every command. */
@@ -158,11 +160,12 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
   #admit(): void {
     const execution = this.#execution;
     if (execution === undefined) return;
-    const { otherSlot } = this.#message;
+    const { otherSlot, queued, wordCount } = this.#message;
     if (otherSlot !== undefined) execution.isAdmitted = this.#isSeparable;
     const refusal = otherSlot === undefined ? undefined : execution.refusalOf(otherSlot);
     if (refusal !== undefined) throw refusal;
-    if (this.mayWait) execution.requireLargeTransaction();
+    const isLong = queued !== undefined && wordCount > BATCHED_WORDS_MAX;
+    if (this.mayWait || isLong) execution.requireLargeTransaction();
   }
 
   #readKeysAndRun(): MaybePromise<Reply> {
@@ -339,7 +342,9 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
   }
 
   beginCommand(call: Call): void {
-    if (this.#execution !== undefined) this.#execution.waiterRule = waiterRuleOf(call);
+    if (this.#execution === undefined) return;
+    this.#execution.waiterRule = waiterRuleOf(call);
+    this.#execution.noteCommand?.();
   }
 
   runServerCommand(call: Call): MaybePromise<Reply> {

@@ -47,6 +47,11 @@ const BATCH_MS = 20;
  * batch. Its work so far is lost. A proposal that has been refused as large gets lower limits.
  */
 const LARGE_AFTER = { first: { ms: 50, runs: 16 }, again: { ms: 5, runs: 1 } };
+/**
+ * Each small command adds to that time, up to a limit. A thousand of them take 10 ms, but ten times
+ * as long on a node that is busy or has just started, which can least afford to repeat them.
+ */
+const EARNED_MS = { perCommand: 0.25, max: 150 };
 /** The reply to a barrier gets the position of its entry later. */
 const PASSED: Result = { kind: 'passed', position: 0 };
 /** A request of a transaction across groups gets its answer when the batch is logged. */
@@ -149,10 +154,19 @@ export class BatchRun implements Reservations {
     const ending = running.catch((error) => this.#fail(error));
     if (this.writeSet.isLarge || isWaiter(proposal)) return ending;
     const { promise, reject, resolve } = Promise.withResolvers<Result | undefined>();
-    const timer = this.#batch.leader.context.clock.after(limitsOf(proposal).ms, () => {
-      this.#interrupt();
-      resolve(undefined);
-    });
+    const { clock } = this.#batch.leader.context;
+    const earnedMsMax = proposal.isLarge ? 0 : EARNED_MS.max;
+    const fromMs = clock.monotonicMs();
+    const review = () => {
+      const earnedMs = Math.min(this.#execution.commandCount * EARNED_MS.perCommand, earnedMsMax);
+      const leftMs = fromMs + limitsOf(proposal).ms + earnedMs - clock.monotonicMs();
+      if (leftMs >= 1) timer = clock.after(leftMs, review);
+      else {
+        this.#interrupt();
+        resolve(undefined);
+      }
+    };
+    let timer = clock.after(limitsOf(proposal).ms, review);
     void ending.finally(() => timer.cancel()).then(resolve, reject);
     return promise;
   }

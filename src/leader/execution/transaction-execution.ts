@@ -93,6 +93,8 @@ export class TransactionExecution implements Execution {
 
   /** This and the following fields belong to the current command. */
   laterCommandCount = 0;
+  /** The number of commands of an EXEC or a script that have begun. */
+  commandCount = 0;
   hasRefusedSlot = false;
   isAdmitted = false;
   waiterRule = DEFAULT_WAITER_RULE;
@@ -118,6 +120,7 @@ export class TransactionExecution implements Execution {
   begin(proposal: Proposal, home: Slot): void {
     if (home !== this.#home) this.slots = appendTo(this.slots, home);
     this.laterCommandCount = proposal.queue.countOpenAfter(proposal);
+    this.commandCount = 0;
     this.hasRefusedSlot = false;
     this.isAdmitted = false;
     this.waiterRule = DEFAULT_WAITER_RULE;
@@ -208,6 +211,10 @@ export class TransactionExecution implements Execution {
 
   checkActive(): void {
     this.#writeSet.checkActive();
+  }
+
+  noteCommand(): void {
+    this.commandCount += 1;
   }
 
   requireLargeTransaction(): void {
