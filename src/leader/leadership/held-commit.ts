@@ -10,19 +10,24 @@
 import type { Timer } from '../../host/host.ts';
 import { lastOf } from '../../raft/log-state.ts';
 import type { LeaderState } from '../execution/leader-state.ts';
+import { TICK_MS } from '../log/driver.ts';
 import { LINGER_MS_MAX, WAVE_MS_MAX } from '../pacing/pacer.ts';
 
 export const HELD_MS_MAX = {
+  /** The wait for the next command of a dense series, and of any while clients track keys. */
+  dense: 5,
   /**
-   * The wait for the next command of a series, which thus begins at about ten commands a second.
-   * It stays well below the time after which a follower doubts its leader (LOYALTY_MS).
+   * The longest wait for the next command, so a series begins at about ten commands a second. It is
+   * well below the time after which a follower doubts its leader (LOYALTY_MS).
    */
-  series: 100,
-  /** The same while clients track keys. Their caches learn of a write that much later. */
-  tracked: 5,
+  sparse: 100,
   /** The wait for the batch of a command that has arrived. */
   working: WAVE_MS_MAX + LINGER_MS_MAX,
 };
+/** Of commands that arrive at random, 99 % come within this multiple of their mean gap. */
+const HELD_GAPS = 5;
+/** The weight of the latest gap in the mean. */
+const GAP_WEIGHT = 1 / 16;
 /**
  * Each batch that comes in time to carry a commit scores a point, and any other batch loses one.
  * From `series` on, the leader expects a further entry although its queue is empty. A request for a
@@ -34,6 +39,8 @@ export class HeldCommit {
   readonly #leader: LeaderState;
   readonly #isEntryDue: () => boolean;
   #score = 0;
+  /** The mean time from a commit to the next command of a series. */
+  #meanGapMs = 0;
   /** Somebody waits until the entries up to here are applied. */
   #requested = 0;
   /** The last commit, and its monotonic time. */
@@ -51,19 +58,9 @@ export class HeldCommit {
     return this.#score >= SCORE.series;
   }
 
-  /** Whether the next entry of a series is not overdue. */
+  /** Whether a series has had a commit since the last tick, or still waits for its next command. */
   get isSeriesActive(): boolean {
-    return this.isInSeries && this.#sinceCommitMs < HELD_MS_MAX.series;
-  }
-
-  get #sinceCommitMs(): number {
-    return this.#leader.context.clock.monotonicMs() - this.#committedMs;
-  }
-
-  /** The longest gap between the commands of a series. */
-  get #gapMsMax(): number {
-    const isTracked = this.#leader.context.replica.observers.onChange !== undefined;
-    return isTracked ? HELD_MS_MAX.tracked : HELD_MS_MAX.series;
+    return this.isInSeries && this.#sinceCommitMs() < Math.max(TICK_MS.fast, this.#commandWaitMs());
   }
 
   get isRequested(): boolean {
@@ -75,7 +72,9 @@ export class HeldCommit {
   noteArrival(): void {
     const { group } = this.#leader;
     const isWorking = this.#isEntryDue() || group.raft.committed < lastOf(group.log);
-    const isInTime = isWorking || this.#sinceCommitMs <= this.#gapMsMax;
+    const gapMs = isWorking ? 0 : this.#sinceCommitMs();
+    const isInTime = gapMs <= this.#gapMsMax();
+    if (isInTime) this.#meanGapMs += (gapMs - this.#meanGapMs) * GAP_WEIGHT;
     this.#addScore(isInTime ? 1 : -1);
   }
 
@@ -105,14 +104,28 @@ export class HeldCommit {
   /** One timer serves many commits, so it may be early. */
   readonly #wait = (): void => {
     const { context, driver, group } = this.#leader;
-    const gapMsMax = this.#gapMsMax;
-    const commandMs = this.isInSeries ? gapMsMax : 0;
+    const commandMs = this.#commandWaitMs();
     const batchMs = this.#isEntryDue() ? HELD_MS_MAX.working : 0;
-    const leftMs = Math.max(commandMs, batchMs) - this.#sinceCommitMs;
+    const leftMs = Math.max(commandMs, batchMs) - this.#sinceCommitMs();
     this.#timer = undefined;
     if (leftMs < 1) driver.step(group, { kind: 'announce' });
-    else this.#timer = context.clock.after(Math.min(leftMs, gapMsMax), this.#wait);
+    else this.#timer = context.clock.after(Math.min(leftMs, commandMs), this.#wait);
   };
+
+  /** Returns how long a commit waits for the next command. */
+  #commandWaitMs(): number {
+    const ms = this.isInSeries ? HELD_GAPS * this.#meanGapMs : 0;
+    return Math.min(Math.max(ms, HELD_MS_MAX.dense), this.#gapMsMax());
+  }
+
+  #gapMsMax(): number {
+    const isTracked = this.#leader.context.replica.observers.onChange !== undefined;
+    return isTracked ? HELD_MS_MAX.dense : HELD_MS_MAX.sparse;
+  }
+
+  #sinceCommitMs(): number {
+    return this.#leader.context.clock.monotonicMs() - this.#committedMs;
+  }
 
   #addScore(points: number): void {
     this.#score = Math.min(Math.max(this.#score + points, 0), SCORE.max);

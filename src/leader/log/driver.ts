@@ -41,7 +41,7 @@ import type { RememberedReplies } from './remembered-replies.ts';
  * A fast tick retries, and tells the followers that the last entry is settled. Slow ticks suffice
  * while only a follower that is down or failing is behind.
  */
-const TICK_MS: Readonly<Record<Pace, number>> = { fast: 50, slow: 500 };
+export const TICK_MS: Readonly<Record<Pace, number>> = { fast: 50, slow: 500 };
 /**
  * Interval of the requests that show an idle leader to be alive while its log has open records.
  * Only a leader ends these records, so its followers must notice its absence (Leaders.watch).

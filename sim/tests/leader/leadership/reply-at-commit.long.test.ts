@@ -173,7 +173,7 @@ test('a series of commands shares its commits, but no request waits for their ti
     for (let count = 0; count < 40; count++) await send('n1', ['INCR', 'k']);
     const fromMs = world.nowMs;
     ok(!((await send(name, ...commands)) instanceof ReplyError));
-    ok(world.nowMs - fromMs < HELD_MS_MAX.tracked - 1, `${commands} through ${name} has waited`);
+    ok(world.nowMs - fromMs < HELD_MS_MAX.dense - 1, `${commands} through ${name} has waited`);
   };
   for (const name of ['n1', 'n2']) {
     for (const commands of requests) await world.settle(requestAfterSeries(name, commands));

@@ -8,7 +8,7 @@ import { type RedisClient, ReplyError, type Word } from '../../../cluster/redis-
 import { CostScenario } from '../../../scenarios/test-cost-scenario.ts';
 import { FeedConsumer } from '../../../workloads/feed-consumer.ts';
 
-/** A tenth of the time for which a commit is held. Any wait for a timer is longer. */
+/** The series before each observation has its last commit held for about five times as long. */
 const PROMPT_MS = 10;
 
 const s = await CostScenario.start(3);
@@ -35,7 +35,7 @@ async function sendSteadily(command: (key: string) => Word[], count: number, per
 
 /** Ends a series with the command, and returns how long `observe` then takes. */
 async function timeAfterSeries(words: readonly Word[], observe: () => Promise<unknown>) {
-  await sendSteadily(incr, 40, 200);
+  await sendSteadily(incr, 32, 100);
   await clients[0]?.send(...words);
   const fromMs = world.nowMs;
   await observe();
