@@ -31,9 +31,10 @@ const GAP_WEIGHT = 1 / 16;
 /**
  * Each batch that comes in time to carry a commit scores a point, and any other batch loses one.
  * From `series` on, the leader expects a further entry although its queue is empty. A request for a
- * commit has cost a client a round trip, and loses more.
+ * commit has cost a client a round trip, and loses more. If it ends the series, the score falls to
+ * `backoff`, so that clients which read all their writes pay for few of them.
  */
-const SCORE = { series: 16, max: 32, request: -8 };
+const SCORE = { series: 16, max: 32, request: -8, backoff: -16 };
 
 export class HeldCommit {
   readonly #leader: LeaderState;
@@ -82,7 +83,9 @@ export class HeldCommit {
   noteRequest(): void {
     const { leader, log } = this.#leader.group.raft;
     const last = leader?.offered?.position ?? lastOf(log);
+    const wasInSeries = this.isInSeries;
     if (last > this.#requested) this.#addScore(SCORE.request);
+    if (wasInSeries && !this.isInSeries) this.#score = SCORE.backoff;
     this.#requested = last;
   }
 
@@ -128,6 +131,7 @@ export class HeldCommit {
   }
 
   #addScore(points: number): void {
-    this.#score = Math.min(Math.max(this.#score + points, 0), SCORE.max);
+    const min = Math.min(this.#score, 0);
+    this.#score = Math.min(Math.max(this.#score + points, min), SCORE.max);
   }
 }

@@ -4,6 +4,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { requestsIn } from '../../../cluster/led-group.ts';
 import { type RedisClient, ReplyError, type Word } from '../../../cluster/redis-client.ts';
 import { CostScenario } from '../../../scenarios/test-cost-scenario.ts';
 import { FeedConsumer } from '../../../workloads/feed-consumer.ts';
@@ -21,6 +22,8 @@ for (const name of cluster.names) {
 }
 const clients = cluster.names.map((name) => cluster.connect(name));
 let keyCount = 0;
+// n1 leads.
+await s.send('n1', 'INCR', 'first');
 
 const incr = (key: string) => ['INCR', key];
 
@@ -35,7 +38,7 @@ async function sendSteadily(command: (key: string) => Word[], count: number, per
 
 /** Ends a series with the command, and returns how long `observe` then takes. */
 async function timeAfterSeries(words: readonly Word[], observe: () => Promise<unknown>) {
-  await sendSteadily(incr, 32, 100);
+  await sendSteadily(incr, 40, 100);
   await clients[0]?.send(...words);
   const fromMs = world.nowMs;
   await observe();
@@ -80,6 +83,23 @@ test('a request for a key that was just written does not wait for the next entry
     t.diagnostic(`${request[0]}: ${times.map((ms) => ms.toFixed(1)).join(', ')} ms`);
     ok(Math.max(...times) < PROMPT_MS, `${request[0]} has taken ${times} ms`);
   }
+});
+
+test('a client that reads each of its writes rarely has to ask for the commit', async () => {
+  const client = clients[1] as RedisClient;
+  const COUNT = 100;
+  let requests = 0;
+  world.network.onFrame = (from, _to, frame) => {
+    const isRequest = requestsIn(frame).some(({ kind }) => kind === 'log-progress');
+    if (isRequest && from === 'n2') requests += 1;
+  };
+  for (let count = 0; count < COUNT; count++) {
+    const counted = await s.send(client, 'INCR', 'read');
+    await world.runFor(10);
+    equal(await s.send(client, 'GET', 'read'), `${counted}`);
+  }
+  world.network.onFrame = undefined;
+  ok(requests > 0 && requests <= 6, `${requests} of ${COUNT} reads have asked`);
 });
 
 test('a blocked client does not wait for the next entry', async (t) => {

@@ -2,6 +2,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
+import { HELD_MS_MAX } from '../../../../src/leader/leadership/held-commit.ts';
 import { DEFAULT_KEYSPACE } from '../../../../src/protocol/keyspace.ts';
 import { ReplyError } from '../../../cluster/redis-client.ts';
 import { type Cost, CostScenario } from '../../../scenarios/test-cost-scenario.ts';
@@ -110,7 +111,8 @@ describe('in clusters of 3 to 48 nodes', () => {
         return s.world.settle(client.sendTogether(words));
       };
       await send('SET # 1;HSET #h f 1;RPUSH #l a');
-      await s.world.runFor(3 * STEP_MS);
+      // The members apply these writes, even if the leader holds their commit.
+      await s.world.runFor(3 * STEP_MS + HELD_MS_MAX.sparse);
       const fromMs = s.world.nowMs;
       for (const reply of await send(command)) ok(!(reply instanceof ReplyError), command);
       return Math.round((s.world.nowMs - fromMs) / STEP_MS);
