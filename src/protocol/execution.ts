@@ -281,7 +281,7 @@ export interface Execution extends KeyView {
    * calls this after each pause, so that it also stops if it uses no key or catches the errors.
    */
   checkActive?(): void;
-  /** Called before each command with keys. A run gets more time for each command that it reaches. */
+  /** Called before each command with keys, for which the run gets more time. */
   noteCommand?(): void;
   /**
    * Announces a long run. Unless the transaction already runs beside the other commands, this
