@@ -99,6 +99,7 @@ export class Driver {
       if (first?.kind === 'persist') this.#context.logs.save(group.stored, first.log, use);
       const hasOtherMarks = raft.log !== log || raft.applied !== applied;
       group.raft = raft;
+      if (first?.kind === 'persist') this.#context.rollback.shareSync();
       if (isSkipping) group.skipped = raft.applied;
       if (hasOtherMarks) this.#updateMarks(group, isSkipping);
       this.#schedule(group);
@@ -365,7 +366,6 @@ export class Driver {
     // The entry was committed on the disks of other members. The evidence of that becomes durable
     // together with the entry's objects, and thus before the entry is settled.
     rollback.savePeers(group.id.members);
-    rollback.shareSync();
   }
 
   #noteApplyFailure(error: unknown): void {
