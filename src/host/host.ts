@@ -47,6 +47,12 @@ export interface Clock {
    * Unlike busy time, it leaves out the time that other processes took. A call is a system call.
    */
   cpuMs(): number;
+  /**
+   * Returns the milliseconds that this thread has run or waited for a processor, as under a CPU
+   * quota, since an arbitrary start. Busy time misses the wait after each wake-up. It is absent or
+   * constant if the system does not tell. A call is a system call.
+   */
+  runnableMs?(): number;
   /** Calls `run` once, after at least `ms` milliseconds, and never synchronously. */
   after(ms: number, run: () => void): Timer;
   /**
