@@ -30,6 +30,7 @@ test('stalled writes succeed in order, across several flushes', async () => {
     sequences.toSorted((one, other) => one - other),
   );
   equal(new Set(sequences).size, 30);
+  equal(stalls.refused, 0);
 });
 
 test('the wait for a hung disk is bounded in bytes and in time', async () => {
@@ -37,6 +38,7 @@ test('the wait for a hung disk is bounded in bytes and in time', async () => {
   const stalled = Promise.resolve(stalls.run(STALLED_BYTES_MAX, () => write('large')));
   throws(() => stalls.run(1, () => write('small')), OVERLOADED);
   await server.world.settle(rejects(stalled, OVERLOADED), 3_000);
+  equal(stalls.refused, 2);
 });
 
 test('a batch waits as a whole, behind stalled writes and many items in progress', async () => {
@@ -58,4 +60,5 @@ test('a batch that finds no room in time is rejected without an attempt', async 
   stalls.countItems(ITEMS_IN_PROGRESS_MAX, new Promise(() => undefined));
   const batch = stalls.stallBatch(80, () => 'written');
   await server.world.settle(rejects(batch, OVERLOADED), 3_000);
+  equal(stalls.refused, 1);
 });

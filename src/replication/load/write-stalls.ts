@@ -56,6 +56,8 @@ interface StalledWrite extends PromiseWithResolvers<unknown> {
 }
 
 export class WriteStalls {
+  /** Number of writes and batches that were rejected because no room became free. */
+  refused = 0;
   readonly #dependencies: WriteStallsDependencies;
   /** The stalled writes, oldest first. */
   readonly #queue: StalledWrite[] = [];
@@ -115,7 +117,7 @@ export class WriteStalls {
     write: () => MaybePromise<T>,
     queue = this.#queue,
   ): Promise<T> {
-    if (!this.#mayRetry(error) || this.#bytes >= STALLED_BYTES_MAX) throw error;
+    if (!this.#mayRetry(error) || this.#bytes >= STALLED_BYTES_MAX) throw this.#count(error);
     const { clock, requestMs } = this.#dependencies;
     const bytes = REQUEST_BYTES + carriedBytes;
     const untilMs = clock.monotonicMs() + WAIT_SHARE * requestMs;
@@ -129,6 +131,11 @@ export class WriteStalls {
   /** Waiting is useless if the disk is full or has failed, because no flush will finish. */
   #mayRetry(error: unknown): boolean {
     return hasCode(error, 'OVERLOADED') && this.#dependencies.engine.condition().state === 'open';
+  }
+
+  #count(error: unknown): unknown {
+    if (this.#mayRetry(error)) this.refused += 1;
+    return error;
   }
 
   #pollLater(): void {
@@ -161,7 +168,7 @@ export class WriteStalls {
       this.#batches.shift();
       this.#bytes -= first.bytes;
       if (this.#hasRoomForBatch) void this.#retry(first, true);
-      else first.reject(NO_ROOM);
+      else first.reject(this.#count(NO_ROOM));
     }
   }
 
@@ -169,7 +176,7 @@ export class WriteStalls {
     try {
       stalled.resolve(await stalled.write());
     } catch (error) {
-      if (isLast || !this.#mayRetry(error)) return stalled.reject(error);
+      if (isLast || !this.#mayRetry(error)) return stalled.reject(this.#count(error));
       this.#queue.unshift(stalled);
       this.#bytes += stalled.bytes;
       this.#pollLater();
