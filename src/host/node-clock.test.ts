@@ -1,4 +1,5 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
+import { existsSync } from 'node:fs';
 import { test } from 'node:test';
 import { clockContract } from '../../test/support/host/clock.contract.ts';
 import { nodeClock } from './node-clock.ts';
@@ -19,6 +20,20 @@ test('computing counts as busy time, and waiting does not', async () => {
   await keepProcessAlive(new Promise((resolve) => clock.after(50, resolve)));
   const [passedMs, busyMs] = [clock.monotonicMs() - fromMs, clock.busyMs() - busyFromMs];
   ok(busyMs < passedMs - 10, `${busyMs} ms of ${passedMs}`);
+});
+
+test('runnable time advances while the thread computes, if the system tells it', () => {
+  const clock = nodeClock();
+  const readMs = () => clock.runnableMs?.() ?? Number.NaN;
+  const fromMs = clock.monotonicMs();
+  const runnableFromMs = readMs();
+  const isTold = existsSync('/proc/thread-self/schedstat');
+  while (isTold && readMs() - runnableFromMs < 100) {
+    ok(clock.monotonicMs() - fromMs < 60_000, 'the runnable time does not advance');
+  }
+  // The kernel updates the figure at each of its ticks, which are at most 10 ms apart.
+  if (isTold) ok(clock.monotonicMs() - fromMs >= 80);
+  else equal(readMs(), 0);
 });
 
 test('the time in microseconds follows a step of the wall clock in both directions', (t) => {

@@ -8,6 +8,7 @@
 // `about` rounds to a time at which other such work is due too, and all of it shares one timer.
 // These are round times of the wall clock, at which idle nodes also gossip.
 
+import { openSync, readSync } from 'node:fs';
 // The global of this name is a getter, which would run for each reading of the clock.
 import { performance } from 'node:perf_hooks';
 import { WorkList } from '../base/tick-end-queue.ts';
@@ -34,11 +35,35 @@ export function nodeClock(): Clock {
       const { user, system } = process.threadCpuUsage?.() ?? process.cpuUsage();
       return (user + system) / 1_000;
     },
+    runnableMs: readRunnableMs,
     after: (ms, run) => new NodeTimer(ms, run),
     about: (ms, run) =>
       ms < ROUNDING_STEP_MS ? new NodeTimer(ms, run) : joinTimer(timers, ms, run),
     atTickEnd,
   };
+}
+
+/**
+ * Linux tells the nanoseconds that a thread has run, and that it has waited to run. The wait covers
+ * the quotas of all cgroups above the thread, of either version and even outside its container, and
+ * the processes with which it competes.
+ */
+const SCHEDULER_STATISTICS = '/proc/thread-self/schedstat';
+const statisticsBuffer = Buffer.alloc(64);
+/** The file stays open. It is null on systems without it. */
+let statisticsFile: number | null | undefined;
+
+function readRunnableMs(): number {
+  if (statisticsFile === null) return 0;
+  try {
+    statisticsFile ??= openSync(SCHEDULER_STATISTICS, 'r');
+    const length = readSync(statisticsFile, statisticsBuffer, { position: 0 });
+    const [runNs, waitNs] = statisticsBuffer.toString('latin1', 0, length).split(' ');
+    return (Number(runNs) + Number(waitNs)) / 1e6 || 0;
+  } catch {
+    statisticsFile = null;
+    return 0;
+  }
 }
 
 /**

@@ -90,13 +90,16 @@ export interface Load {
   readonly roundTripMs: number;
   /** Rate of reads and writes that the member has coordinated since its previous round. */
   readonly requestsPerSecond: number;
-  /** Event-loop utilization in per cent. Undefined if no heartbeat was received yet. */
+  /**
+   * Event-loop utilization in per cent, including the wait for a processor, which release 0.4.0
+   * leaves out. Undefined if no heartbeat was received yet.
+   */
   readonly busyPercent: number | undefined;
   /**
    * Percentage of the member's disk that its data uses. The rest is free or used by other files.
    */
   readonly dataPercent: number;
-  /** Rate of reads and writes that the member has rejected since its previous round. */
+  /** Rate of reads and writes that the member has rejected for load in the last seconds. */
   readonly refusedPerSecond: number;
   /** Whether the member is rebuilding its replicas after data loss. */
   readonly isRebuilding: boolean;

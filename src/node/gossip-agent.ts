@@ -7,6 +7,7 @@ import type { GossipMessage, Load, SelfReport } from '../membership/gossip-messa
 import type { MemberIndex } from '../protocol/addressing.ts';
 import { memberHealth } from './cluster-info.ts';
 import type { ClusterMap } from './cluster-map.ts';
+import { LoadMeter } from './load-meter.ts';
 import { findOutage } from './reachability.ts';
 import type { MemberHealth } from './status.ts';
 
@@ -18,11 +19,6 @@ const LATENESS_WEIGHT = 1 / 16;
 
 /** Tick interval of a single-node cluster, which has no peers and measures load only for itself. */
 const SINGLE_NODE_TICK_MS = 1_000;
-
-/**
- * Time constant for smoothing event loop utilization: short pauses vanish, sustained load shows.
- */
-const UTILIZATION_SMOOTHING_MS = 5_000;
 
 export interface GossipAgentDependencies {
   readonly map: ClusterMap;
@@ -44,7 +40,7 @@ export interface LoadFigures
   > {
   /** Number of reads and writes coordinated since startup. */
   readonly requests: number;
-  /** Number of reads and writes rejected since startup. */
+  /** Number of reads and writes rejected for load since startup. */
   readonly refused: number;
   readonly report: SelfReport;
 }
@@ -53,16 +49,13 @@ export class GossipAgent {
   readonly #dependencies: GossipAgentDependencies;
   /** The health that was last logged, by member. */
   readonly #loggedHealth: MemberHealth[] = [];
+  readonly #meter: LoadMeter;
   #timer: Timer | undefined;
   #lateMs = 0;
-  #busyShare = 0;
-  #measured = { atMs: 0, busyMs: 0, requests: 0, refused: 0 };
 
   constructor(dependencies: GossipAgentDependencies) {
     this.#dependencies = dependencies;
-    const { clock } = dependencies;
-    this.#measured.atMs = clock.monotonicMs();
-    this.#measured.busyMs = clock.busyMs();
+    this.#meter = new LoadMeter(dependencies.clock);
   }
 
   start(): void {
@@ -112,25 +105,11 @@ export class GossipAgent {
 
   #load(nowMs: number): Load {
     const { requests, refused, ...copies } = this.#dependencies.loadFigures();
-    const previous = this.#measured;
-    const now = { atMs: nowMs, busyMs: this.#dependencies.clock.busyMs(), requests, refused };
-    const passedMs = now.atMs - previous.atMs;
-    this.#measured = now;
-    const perSecond = (count: number) => {
-      return passedMs > 0 ? Math.round((1_000 * count) / passedMs) : 0;
-    };
-    if (passedMs > 0) {
-      const share = Math.min(1, (now.busyMs - previous.busyMs) / passedMs);
-      this.#busyShare +=
-        (share - this.#busyShare) * (1 - Math.exp(-passedMs / UTILIZATION_SMOOTHING_MS));
-    }
     return {
       ...copies,
       lateMs: Math.round(this.#lateMs),
       roundTripMs: this.#measureRoundTripMs(),
-      requestsPerSecond: perSecond(requests - previous.requests),
-      busyPercent: Math.round(100 * this.#busyShare),
-      refusedPerSecond: perSecond(refused - previous.refused),
+      ...this.#meter.measure(nowMs, { requests, refused }),
     };
   }
 

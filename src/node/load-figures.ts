@@ -6,12 +6,11 @@ import type { LoadFigures } from './gossip-agent.ts';
 
 /** `outcomes` counts the finished requests of clients, and `hints` the deliverable hints. */
 export function collectLoadFigures(
-  { engine, admission, rebuild }: ReplicationContext,
+  { engine, admission, rebuild, stalls }: ReplicationContext,
   outcomes: readonly Readonly<Record<string, number>>[],
   { hints, report, stalledGroups }: Pick<LoadFigures, 'hints' | 'report' | 'stalledGroups'>,
 ): LoadFigures {
   const { state, disk, dataBytes } = engine.condition();
-  const { read, write } = admission.refused;
   return {
     rejectsWrites: state !== 'open',
     freePercent: disk === undefined ? 255 : percentOf(disk.freeBytes, disk),
@@ -21,7 +20,7 @@ export function collectLoadFigures(
     stalledGroups,
     report,
     requests: outcomes.reduce((sum, counts) => sum + totalOf(counts), 0),
-    refused: read + write,
+    refused: admission.refusedForLoad + stalls.refused,
   };
 }
 

@@ -157,6 +157,8 @@ type WatchedEngine = Pick<
 export class Admission implements Gate {
   /** Number of rejected requests per class. */
   readonly refused: Record<RequestClass, number> = { write: 0, read: 0, comparison: 0, scan: 0 };
+  /** Number of reads and writes that were rejected with OVERLOADED. */
+  refusedForLoad = 0;
   resumedMs = Number.NEGATIVE_INFINITY;
   #writePause: PromiseWithResolvers<void> | undefined;
   readonly #clock: Clock;
@@ -441,6 +443,7 @@ export class Admission implements Gate {
 
   #recordRejection(kind: RequestClass, why = OVERLOADED): KvorumError {
     this.refused[kind] += 1;
+    if (why === OVERLOADED && (kind === 'read' || kind === 'write')) this.refusedForLoad += 1;
     const nowMs = this.#clock.monotonicMs();
     if (nowMs - this.#refusedMs >= COOLDOWN_MS) this.#refusingSinceMs = nowMs;
     this.#refusedMs = nowMs;
