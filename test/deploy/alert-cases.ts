@@ -64,7 +64,11 @@ export const CONDITION_CASES: readonly AlertCase[] = [
   caseOf('clock', 'KvorumClockWrong', warning),
   caseOf('keyspace', 'KvorumSettingsDiffer', warning),
   ...casesOf(['other-cluster', 'copied-disk', 'lost-node'], 'KvorumForeignNode', warning),
-  ...casesOf(['security', 'set-aside', 'starting', 'unreported'], 'KvorumNeedsAttention', warning),
+  ...casesOf(
+    ['overloaded', 'security', 'set-aside', 'starting', 'unreported'],
+    'KvorumNeedsAttention',
+    warning,
+  ),
   {
     name: 'requests-refused',
     after: '3h',

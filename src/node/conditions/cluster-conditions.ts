@@ -1,5 +1,5 @@
 // Finds the conditions that any node can tell from the topology and from gossip: wrong clocks,
-// keyspaces that differ between nodes, missing replicas or processes, and stalled leaders.
+// differing keyspaces, missing replicas or processes, overloaded nodes, and stalled leaders.
 
 import { isFirstProcess, machineOf, processNumberOf } from '../../base/process-names.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
@@ -27,6 +27,7 @@ export function findClusterConditions(map: ClusterMap): HealthCondition[] {
   const runningLost = [...map.lostContactMs].filter(([, contactMs]) => contactMs >= sinceMs);
   return [
     ...members.flatMap(findStalledLeader),
+    ...members.flatMap(findOverload),
     ...runningLost.map(([index]) => describeLostNode(map.nameOf(index))),
     ...findDisagreements({ self: map.self, members, keyspaces: map.topology.keyspaces }),
     ...findMissingCopies(map),
@@ -43,6 +44,16 @@ function findStalledLeader({ health, isAlive, name }: MemberStatus): HealthCondi
   const problem = `${cause}, so counters and collections wait`;
   const advice = `if no other node takes over in seconds, check the disk and the log of ${name}`;
   return [{ kind: 'stalled-leader', name, problem, advice }];
+}
+
+function findOverload({ health, isAlive, name }: MemberStatus): HealthCondition[] {
+  const { busyPercent = 0, refusedPerSecond } = health.load;
+  if (!isAlive || refusedPerSecond === 0) return [];
+  const rate = `${refusedPerSecond} ${refusedPerSecond === 1 ? 'request' : 'requests'} a second`;
+  const problem = `${name} is overloaded, and rejects ${rate} while it is ${busyPercent} % busy`;
+  const advice =
+    'if it is busy, spread the clients, or add nodes or CPU; otherwise check its disk and network';
+  return [{ kind: 'overloaded', name, problem, advice }];
 }
 
 function findMissingCopies(map: ClusterMap): HealthCondition[] {

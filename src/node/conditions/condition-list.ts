@@ -32,6 +32,7 @@ const LOG_EVENTS: Partial<Record<ConditionKind, string>> = {
   'lost-node': 'lost node runs',
   'missing-process': 'process missing',
   'no-descriptors': 'disk unusable',
+  overloaded: 'node overloaded',
   rebuilding: 'node rebuilding',
   'stalled-leader': 'leader stalled',
 };

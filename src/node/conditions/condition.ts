@@ -32,6 +32,7 @@ const UNUSABLE_DISK = {
 const RULES = {
   'requests-refused': { severity: 'critical' },
   'stalled-leader': { severity: 'critical' },
+  overloaded: { severity: 'critical' },
   minority: { severity: 'warning' },
   down: { severity: 'warning' },
   unreachable: { severity: 'warning' },

@@ -150,7 +150,7 @@ groups:
       - alert: KvorumNeedsAttention
         expr: >-
           max by (job, name, kind)
-          (kvorum_condition{kind=~"security|set-aside|starting|unreported"})
+          (kvorum_condition{kind=~"overloaded|security|set-aside|starting|unreported"})
         for: 15m
         labels: { severity: warning }
         annotations:

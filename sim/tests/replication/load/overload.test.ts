@@ -1,9 +1,10 @@
 // Tests an overloaded coordinator: which requests it rejects first, which it still serves, and that
 // it recovers afterwards.
 
-import { equal, ok } from 'node:assert/strict';
+import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { hasCode } from '../../../../src/base/errors.ts';
+import { judgeHealth } from '../../../../src/node/conditions/condition.ts';
 import type { Node } from '../../../../src/node/node.ts';
 import { longTest } from '../../../../test/support/inputs/test-repeats.ts';
 import { LATEST, SimCluster } from '../../../cluster/cluster.ts';
@@ -104,6 +105,22 @@ test('excess writes reject scans and then writes, but reads and gossip continue'
   equal(node.metrics().admission.inFlight, 0, 'every permit is released');
   for (const each of cluster.running()) equal(each.metrics().memberDowns, 0);
   equal(await isRefused(world, client.scan()), false);
+  await world.settle(cluster.closeAll());
+});
+
+test('no node is healthy while one rejects requests, and all are soon afterwards', async () => {
+  const { world, cluster, answerAfter: setResponseDelay, node } = await started();
+  const healthOf = (each: Node) => {
+    const conditions = each.conditions();
+    const listed = conditions.map(({ kind, name }) => `${kind} ${name}`);
+    return [judgeHealth(conditions, each.served()), ...listed].join(': ');
+  };
+  setResponseDelay(100);
+  new Client(node).begin(1_100);
+  await world.runFor(2_000);
+  deepEqual(cluster.running().map(healthOf), Array(3).fill('degraded: overloaded n1'));
+  await world.runFor(6_000);
+  deepEqual(cluster.running().map(healthOf), Array(3).fill('healthy'));
   await world.settle(cluster.closeAll());
 });
 
