@@ -4,14 +4,13 @@ import { memberOf } from '../../test/support/replication/test-members.ts';
 import { IDLE, type Load } from '../membership/gossip-message.ts';
 import { DEFAULT_KEYSPACE, type Keyspace } from '../protocol/keyspace.ts';
 import type { Member } from '../ring/ring.ts';
+import type { Hotspot, ScaledMember } from './load-trend.ts';
 import {
   DEFAULT_SCALE_DELAYS,
   decideScale,
-  type Hotspot,
   nodesNeeded,
   type ScaleDecision,
   type ScaledCluster,
-  type ScaledMember,
   type ScaleRules,
   type ScaleState,
 } from './scaling.ts';
@@ -175,7 +174,7 @@ test('a cluster at most doubles, and respects its range and replication factors'
 });
 
 test('rejections on all nodes speed up growth only if the nodes are busy', () => {
-  const refusing = { busyPercent: 65, refusedPerSecond: 500 };
+  const refusing = { busyPercent: 65, refusedPerSecond: 5, requestsPerSecond: 500 };
   equal(decisionIn({ nodes: 3, load: refusing, forMs: 25 * SECOND }).wanted, 3);
   const soon = decisionIn({ nodes: 3, load: refusing, forMs: 35 * SECOND });
   equal(soon.wanted, 4);
@@ -260,15 +259,14 @@ test('nothing is decided during a migration, outage, rebuild or missing load dat
   const memory = {
     changedMs: 0,
     trend: {
-      ...{ sinceMs: HOUR, requests: 0, hotShare: 0, hotBusy: 0 },
+      ...{ sinceMs: HOUR, requests: 0, hotShare: 0, members: [] },
       atMs: 2 * HOUR - SECOND,
       busy: 1,
       full: 0,
-      refusing: 1,
       peak: 1,
       highSinceMs: HOUR,
       highBusy: 1,
-      lowSinceMs: undefined,
+      overload: undefined,
     },
   };
   const decide = (changed: Partial<ScaledCluster>) => {
@@ -403,7 +401,9 @@ function hotspotWith(share: number): Hotspot {
 test('a hotspot with most of the requests adds no nodes, unless the disks are full', () => {
   const run = (share: number, load: Partial<Load> = {}) => {
     const members = (nodes: number) => {
-      return membersWith(nodes, { busyPercent: 300 / nodes, refusedPerSecond: 1, ...load });
+      const busyPercent = load.busyPercent ?? 300 / nodes;
+      const refusedPerSecond = busyPercent === 100 ? 1 : 0;
+      return membersWith(nodes, { busyPercent, refusedPerSecond, ...load });
     };
     return follow((nodes) => ({ members: members(nodes), hotspot: hotspotWith(share) }));
   };
@@ -423,7 +423,8 @@ test('a hotspot that overloads a few nodes of a large cluster is reported', () =
     return follow(() => ({ members, hotspot: { ...hotspotWith(share), slot: 7 } }), 12);
   };
   match(run(0.3).problem, /30 % of the requests go to one key or hash tag, in slot 7 of/);
-  equal(run(0.1).problem, 'none', 'most of the load of these nodes has another cause');
+  const { problem } = run(0.1);
+  equal(problem, 'n1 is 95 % busy, but the other nodes only 50 %', 'the load has another cause');
 });
 
 test('growth stops after a step that has not lowered the load, until the load has fallen', () => {

@@ -1,10 +1,11 @@
 // Autoscaling: decides how many nodes a cluster should have, based on the load that its members
-// report. The controller calls it once per tick; a machine provider starts and stops the machines.
+// report (load-trend.ts). The controller calls it once per tick; a machine provider starts and
+// stops the machines.
 //
-//   grow     for `upAfterMs`, event-loop utilization is above 70 % or data fills more than 75 % of
-//            its disk space; or all nodes reject requests for a quarter of that time
+//   grow     for `upAfterMs`, utilization is above 70 % or data fills more than 75 % of its disk
+//            space; or busy nodes reject requests for a quarter of that time
 //   shrink   by one node, if for `downAfterMs` the two figures would be below 50 % and 60 % without
-//            it, and no single member would be above 70 % and 75 %
+//            it, no single member would be above 70 % and 75 %, and no request is rejected
 //   wait     while slots migrate or a member is down or rebuilding, because the load will differ
 //            afterwards; and during the cooldown after each change
 //
@@ -15,34 +16,42 @@
 // - More nodes do not relieve an unpartitioned keyspace. So the two figures are those of the
 //   members that hold none. If every member holds one, the cluster grows by a single node. A
 //   keyspace that is about to spread (partition-decision.ts) counts as partitioned.
-// - Utilization adds no nodes while most requests go to one slot, one unpartitioned keyspace, or
-//   one keyspace whose clients lose by spreading (spreading-cost.ts).
-// - After a step, utilization adds no further nodes until it has fallen, relative to the requests
+// - Utilization and rejections add no nodes while a bottleneck dominates (bottlenecks.ts).
+// - After a step, they add no further nodes until one of them has fallen, relative to the requests
 //   that the cluster serves. So a rising load does not hide that a step has helped.
 //
-// A growing cluster gets enough nodes to bring the two figures to 55 % and 60 %, but at most
-// doubles. With one node less it would be above these goals, so growing never triggers shrinking,
-// nor vice versa: the direction reverses only when the load does.
+// A growing cluster gets enough nodes to bring the two figures to 55 % and 60 %, with the rejected
+// requests included, but at most doubles. If utilization is proportional to the load, one node less
+// would be above these goals, so the direction reverses only when the load does. Under a CPU quota
+// it is not proportional, and two more rules apply:
+//
+// - Small batches keep nodes 40 % busy at a tenth of the rate that they can serve. So far below the
+//   rate that has overloaded its nodes, a cluster shrinks if no member would be above 70 %.
+// - Utilization can jump when a node leaves. If the same load overloads a cluster that has just
+//   shrunk, the cluster takes the node back, and keeps it until the load falls.
 
-import { assert } from '../base/assert.ts';
 import { countMachines } from '../base/process-names.ts';
-import type { Load } from '../membership/gossip-message.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
 import type { Member } from '../ring/ring.ts';
+import { findBottleneck, percent, type ScaleAdvice } from './bottlenecks.ts';
+import {
+  type ClusterLoad,
+  DISK_USAGE_THRESHOLDS,
+  rejectedShareOf,
+  rejectsForProcessorTime,
+  type Trend,
+  type TrendRules,
+  timeUntilLasting,
+  UTILIZATION_THRESHOLDS,
+  updateTrend,
+} from './load-trend.ts';
 
-export interface ScaleRules {
+export interface ScaleRules extends TrendRules {
   /** Minimum and maximum node count. */
   readonly min: number;
   readonly max: number;
-  /** How long the load must be high before the cluster grows. */
-  readonly upAfterMs: number;
   /** How long the load must be low before the cluster shrinks by one node. */
   readonly downAfterMs: number;
-  /**
-   * Requests per second at which a node counts as fully utilized, regardless of its event loop.
-   * Meant for trials with nodes that share a processor.
-   */
-  readonly requestsMax?: number | undefined;
 }
 
 /**
@@ -50,57 +59,39 @@ export interface ScaleRules {
  */
 export const DEFAULT_SCALE_DELAYS = { upAfterMs: 2 * 60_000, downAfterMs: 30 * 60_000 } as const;
 
-export interface ScaledMember {
-  readonly name: string;
-  readonly isAlive: boolean;
-  /** Whether the member holds unpartitioned keyspaces with many of the requests or bytes. */
-  readonly holdsUnpartitioned?: boolean;
-  readonly load: Load;
-}
+/** The end of the explanation for a cluster whose size fits its load. */
+export const NO_CHANGE = 'which calls for no change';
 
-/** The slot or keyspace that gets the most requests, and that more nodes do not relieve. */
-export interface Hotspot {
-  readonly keyspace: string;
-  /** Undefined for a whole keyspace. */
-  readonly slot: number | undefined;
-  /** Whether it is a whole keyspace that is spread. */
-  readonly isSpread?: boolean;
-  /** Its fraction of all requests. */
-  readonly share: number;
-  /** The names of its replicas. */
-  readonly nodes: readonly string[];
-}
-
-/** Why more nodes do not help. */
-export interface ScaleAdvice {
-  /** The keyspace concerned, or `cluster`. */
-  readonly name: string;
-  readonly problem: string;
-  readonly remedy: string;
-}
-
-/** The cluster before it last grew because of its utilization. */
+/** The cluster before it last grew for lack of processor time. */
 export interface GrowthStep {
   readonly nodes: number;
   readonly busy: number;
   /** Requests per second of the whole cluster. */
   readonly requests: number;
-  /** Whether the new nodes have not lowered the utilization. */
+  /** The fraction of the requests that were rejected. Release 0.4.0 leaves it out. */
+  readonly rejectedShare?: number;
+  /** Whether the new nodes have not lowered the load. */
   readonly hasFailed?: boolean;
 }
 
-export interface ScaledCluster {
-  /** The current time on the monotonic clock. */
-  readonly nowMs: number;
-  /** Members that hold slots and are not leaving. */
-  readonly members: readonly ScaledMember[];
+/** The last step of shrinking. */
+interface ShrinkStep {
+  readonly atMs: number;
+  /** The node count after the step. */
+  readonly nodes: number;
+  /** Requests per second of the whole cluster before the step. */
+  readonly requests: number;
+  /** Whether these requests have overloaded the remaining nodes. */
+  readonly hasFailed?: boolean;
+}
+
+export interface ScaledCluster extends ClusterLoad {
   /** The wanted node count in the latest topology. */
   readonly wanted: number;
   /** Minimum node count at which every keyspace can have all its replicas. */
   readonly needed: number;
   /** Whether a slot migration is running or pending. */
   readonly isMoving: boolean;
-  readonly hotspot?: Hotspot | undefined;
 }
 
 export interface ScaleDecision {
@@ -115,6 +106,8 @@ export interface ScaleDecision {
    */
   readonly isCalm: boolean;
   readonly advice?: ScaleAdvice | undefined;
+  /** Whether the advice is to raise the maximum. Any other advice means that nodes do not help. */
+  readonly isAtMaximum?: boolean;
   /** The state to pass to the next decision. */
   readonly memory: ScaleState;
 }
@@ -127,64 +120,41 @@ export interface ScaleState {
    * load measured then does not predict later load.
    */
   readonly trend?: Trend | undefined;
+  /** Since when the trend would allow one node less. */
+  readonly lowSinceMs?: number | undefined;
   /** The last step of growth, until it is known to have helped. */
   readonly step?: GrowthStep | undefined;
+  readonly shrink?: ShrinkStep | undefined;
+  /** The most requests per second that a node has served on average in an overloaded cluster. */
+  readonly nodeRateMax?: number | undefined;
 }
 
-/** The smoothed load of the members that more nodes would relieve, as fractions from 0 to 1. */
-interface Trend {
-  /** The times of the first and of the latest sample. */
-  readonly sinceMs: number;
-  readonly atMs: number;
-  readonly busy: number;
-  readonly full: number;
-  /** Fraction of the members that reject requests. */
-  readonly refusing: number;
-  /** Load of the fullest or busiest member, relative to the threshold for growth, which is 1. */
-  readonly peak: number;
-  /** Requests per second of all members. */
-  readonly requests: number;
-  /** The hotspot's fraction of the requests, and the utilization of its busiest replica. */
-  readonly hotShare: number;
-  readonly hotBusy: number;
-  readonly highSinceMs: number | undefined;
-  /**
-   * The mean utilization since `highSinceMs`. It decides the size of a step, because `busy` still
-   * reflects the time before a sudden rise.
-   */
-  readonly highBusy: number;
-  readonly lowSinceMs: number | undefined;
+/** The state of a calm cluster. */
+interface CalmState extends ScaleState {
+  readonly trend: Trend;
 }
 
-/**
- * Utilization thresholds. Above `high` a cluster grows until it is at `goal`; it shrinks if it
- * would stay below `low`.
- */
-const UTILIZATION_THRESHOLDS = { high: 0.7, goal: 0.55, low: 0.5 } as const;
-/** Disk usage thresholds. They leave compaction room for the files that it rewrites. */
-const DISK_USAGE_THRESHOLDS = { high: 0.75, goal: 0.6, low: 0.6 } as const;
-/**
- * Threshold for the smoothed fraction of rejecting members. It is reached after half the smoothing
- * time if all members reject, and never if only a third do.
- */
-const REJECTION_THRESHOLD = 0.4;
 /**
  * Cooldown after a change, in units of `upAfterMs`. It lets the load spread over the new members.
  */
 const COOLDOWN_FACTOR = 2.5;
+/** The limit also bounds the effect of clients that repeat their rejected requests at once. */
 export const GROWTH_MAX = 2;
-/**
- * The cluster does not grow for a hotspot with this fraction of the requests. Twice the nodes would
- * relieve its replicas of an eighth of their load at most.
- */
-const HOT_SHARE_MAX = 0.75;
 /**
  * A step has helped if it has brought this fraction of the ideal relief. It is small, because each
  * step also makes more requests take a second hop.
  */
 const RELIEF_MIN = 0.2;
-/** Maximum time that one sample counts for, however late it is, in units of `upAfterMs`. */
-const SAMPLE_WEIGHT_MAX = 1 / 12;
+/** A step has also helped if at most this fraction of the rejections remains. */
+const REJECTIONS_LEFT_MAX = 0.5;
+/** Below this fraction of `nodeRateMax`, a node has room for more requests. */
+const LOW_RATE_SHARE = 1 / 3;
+/** Request rates that differ by less than this factor count as the same load. */
+const SAME_LOAD_FACTOR = 1.25;
+/** An overload is blamed on a shrink for this long after its migration, in units of `upAfterMs`. */
+const SHRINK_TRIAL_FACTOR = 5;
+/** A failed shrink is tried again after a day, because the requests may have become cheaper. */
+const SHRINK_RETRY_MS = 86_400_000;
 /**
  * The controller samples once a second. After a gap this long, such as a process pause, the trend
  * starts over.
@@ -226,56 +196,63 @@ export function decideScale(
 ): ScaleDecision {
   const { nowMs, wanted } = cluster;
   const { minNodes, maxNodes } = limitsOf(cluster, rules);
-  const changedMs = memory?.changedMs ?? nowMs;
+  const { trend: known, lowSinceMs, ...lasting } = memory ?? { changedMs: nowMs };
   const allowed = Math.min(maxNodes, Math.max(minNodes, wanted));
-  const isCooledDown = nowMs - changedMs >= COOLDOWN_FACTOR * rules.upAfterMs;
+  const isCooledDown = cooldownLeftMs(lasting, nowMs, rules) <= 0;
   const obstacle = findObstacle(cluster);
   const isCalm = obstacle === undefined;
-  const unchecked = memory?.step && { step: memory.step };
   // A lower maximum waits for a calm cluster and the cooldown, because the operator who lowered it
   // is doing a rolling restart, which a migration would block.
   if (allowed > wanted || (allowed < wanted && isCalm && isCooledDown)) {
     const why = `the cluster size is limited to between ${minNodes} and ${maxNodes} nodes`;
-    return { wanted: allowed, why, isCalm, memory: { changedMs: nowMs, ...unchecked } };
+    return { wanted: allowed, why, isCalm, memory: { ...lasting, changedMs: nowMs } };
   }
-  if (!isCalm) {
-    const why = `it waits while ${obstacle}`;
-    return { wanted, why, isCalm, memory: { changedMs, ...unchecked } };
-  }
-  const known = memory?.trend;
+  if (!isCalm) return { wanted, why: `it waits while ${obstacle}`, isCalm, memory: lasting };
   const isFresh = known !== undefined && nowMs - known.atMs < PAUSE_MS;
   const trend = updateTrend(isFresh ? known : undefined, cluster, rules);
   const count = countMachines(cluster.members);
   const isSettled = isCooledDown && nowMs - trend.sinceMs >= rules.upAfterMs;
-  const step = isSettled ? checkStep(memory?.step, trend, count) : memory?.step;
-  const load = describeLoad(trend, rules);
+  const step = isSettled ? checkStep(lasting.step, trend, count) : lasting.step;
   // A step that passes late does so because the load is changing, which a new cooldown waits out.
-  if (memory?.step?.hasFailed && step === undefined) {
-    return { wanted, why: load, isCalm, memory: { changedMs: nowMs, trend } };
+  const changedMs = lasting.step?.hasFailed && step === undefined ? nowMs : lasting.changedMs;
+  const nodeRate = isOverloaded(trend, rules) ? measureStep(trend, count).requests / count : 0;
+  const nodeRateMax = Math.max(nodeRate, lasting.nodeRateMax ?? 0);
+  const state = { ...lasting, changedMs, trend, step, nodeRateMax };
+  if (!canSpareNode(state, count)) return decideFromTrend(state, cluster, rules);
+  const sinceMs = (isFresh ? lowSinceMs : undefined) ?? nowMs;
+  return decideFromTrend({ ...state, lowSinceMs: sinceMs }, cluster, rules);
+}
+
+function decideFromTrend(
+  state: CalmState,
+  cluster: ScaledCluster,
+  rules: ScaleRules,
+): ScaleDecision {
+  const { nodeRateMax, step, trend } = state;
+  const { nowMs, wanted } = cluster;
+  const { minNodes, maxNodes } = limitsOf(cluster, rules);
+  const count = countMachines(cluster.members);
+  const load = describeLoad(trend, rules);
+  const bottleneck = findBottleneck(trend, cluster, rules);
+  const isUnproven = step !== undefined && count > step.nodes;
+  const change = proposeChange(state, cluster, {
+    ...rules,
+    mayAddProcessors: !bottleneck?.isDominant && !isUnproven,
+  });
+  const within = Math.min(maxNodes, Math.max(minNodes, change?.nodes ?? wanted));
+  if (change !== undefined && within !== wanted && cooldownLeftMs(state, nowMs, rules) <= 0) {
+    const memory = { changedMs: nowMs, nodeRateMax, step: change.step, shrink: change.shrink };
+    return { wanted: within, why: load, isCalm: true, memory };
   }
-  const bottleneck = findBottleneck(trend, cluster);
-  if (isCooledDown) {
-    // The smoothed share lags behind a new hotspot, and the latest share fluctuates.
-    const isHot = bottleneck && Math.max(bottleneck.share, trend.hotShare) >= HOT_SHARE_MAX;
-    const isUnproven = step !== undefined && count > step.nodes;
-    const busy = isHot || isUnproven ? 0 : trend.busy;
-    const next = nextCount(
-      { ...trend, busy, highBusy: busy === 0 ? 0 : trend.highBusy },
-      cluster,
-      rules,
-    );
-    const within = Math.min(maxNodes, Math.max(minNodes, next ?? wanted));
-    if (within !== wanted) {
-      const isForBusy = within > wanted && busy > UTILIZATION_THRESHOLDS.goal;
-      const taken = isForBusy ? { nodes: count, busy, requests: trend.requests } : step;
-      return { wanted: within, why: load, isCalm, memory: { changedMs: nowMs, step: taken } };
-    }
-  }
+  const unchanged = { wanted, isCalm: true, memory: state };
   const stepAdvice = step?.hasFailed ? adviseOnStep(step, trend, count) : undefined;
-  const advice = bottleneck === undefined ? stepAdvice : adviseOnHotspot(bottleneck);
-  const state = { changedMs, trend, step };
-  const reason = advice ? 'but more nodes would not help' : explainInaction(state, cluster, rules);
-  return { wanted, why: `${load}, ${reason}`, isCalm, advice, memory: state };
+  const advice = bottleneck?.advice ?? stepAdvice;
+  if (advice) return { ...unchanged, why: `${load}, but more nodes would not help`, advice };
+  const why = `${load}, ${explainInaction(state, cluster, rules)}`;
+  if (change === undefined || change.nodes <= count || count < maxNodes) {
+    return { ...unchanged, why };
+  }
+  return { ...unchanged, why, advice: adviseOnMaximum(maxNodes), isAtMaximum: true };
 }
 
 function limitsOf({ needed }: ScaledCluster, { min, max }: ScaleRules) {
@@ -283,105 +260,8 @@ function limitsOf({ needed }: ScaledCluster, { min, max }: ScaleRules) {
   return { minNodes, maxNodes: Math.max(max, minNodes) };
 }
 
-/** Says why a calm cluster keeps its wanted count, in a clause that follows describeLoad(). */
-function explainInaction(
-  { changedMs, step, trend }: ScaleState & { readonly trend: Trend },
-  cluster: ScaledCluster,
-  rules: ScaleRules,
-): string {
-  const { nowMs, wanted } = cluster;
-  const { minNodes, maxNodes } = limitsOf(cluster, rules);
-  const count = countMachines(cluster.members);
-  if (count < wanted) return `and only ${count} of ${wanted} nodes have joined`;
-  if (count > wanted) return 'and a node has yet to leave';
-  const isHigh = trend.highSinceMs !== undefined;
-  const sinceMs = trend.highSinceMs ?? trend.lowSinceMs;
-  const cooldownMs = changedMs + COOLDOWN_FACTOR * rules.upAfterMs - nowMs;
-  const cooldown = `but it waits ${formatWait(cooldownMs)} more after its start or its last change`;
-  if (wanted > maxNodes) return cooldown;
-  if (sinceMs === undefined) return 'which calls for no change';
-  if (isHigh && wanted >= maxNodes) return `but the maximum of ${maxNodes} nodes is reached`;
-  if (!isHigh && wanted <= rules.min) return `but the minimum of ${rules.min} nodes is reached`;
-  if (!isHigh && wanted <= minNodes) return `but the replicas need ${minNodes} nodes`;
-  const leftMs = sinceMs + (isHigh ? rules.upAfterMs : rules.downAfterMs) - nowMs;
-  if (cooldownMs > Math.max(0, leftMs)) return cooldown;
-  const action = isHigh ? 'grows' : 'shrinks';
-  if (leftMs > 0) return `and the cluster ${action} if that lasts ${formatWait(leftMs)} more`;
-  return step ? 'but it still checks its last step' : 'but more nodes would not help';
-}
-
-function formatWait(ms: number): string {
-  const seconds = Math.ceil(ms / 1_000);
-  return seconds < 120 ? `${seconds} s` : `${Math.ceil(seconds / 60)} min`;
-}
-
-/**
- * Returns undefined if the step has helped: the utilization has reached its goal, or has fallen
- * relative to the requests served. Otherwise the step has failed, unless no node has joined yet.
- */
-function checkStep(
-  step: GrowthStep | undefined,
-  { busy, requests }: Trend,
-  count: number,
-): GrowthStep | undefined {
-  if (step === undefined || busy <= UTILIZATION_THRESHOLDS.goal) return undefined;
-  if (count <= step.nodes) return { ...step, hasFailed: false };
-  const share = 1 - RELIEF_MIN * (1 - step.nodes / count);
-  const growth = step.requests === 0 ? 1 : requests / step.requests;
-  return busy <= share * step.busy * growth ? undefined : { ...step, hasFailed: true };
-}
-
-/** Returns the hotspot if its replicas are overloaded, and mostly because of it. */
-function findBottleneck(trend: Trend, { hotspot, members }: ScaledCluster): Hotspot | undefined {
-  if (hotspot === undefined) return undefined;
-  const { goal, high } = UTILIZATION_THRESHOLDS;
-  const isOverloaded = trend.hotBusy > (trend.refusing > REJECTION_THRESHOLD ? goal : high);
-  const share = Math.max(hotspot.share, trend.hotShare);
-  const othersOnReplicas = ((1 - share) * hotspot.nodes.length) / members.length;
-  return isOverloaded && share > othersOnReplicas ? hotspot : undefined;
-}
-
-function adviseOnHotspot(hotspot: Hotspot): ScaleAdvice {
-  const { keyspace, nodes, share } = hotspot;
-  const { remedy, target } = describeHotspot(hotspot);
-  const cause = `${percent(share)} of the requests go to ${target}`;
-  const problem = `more nodes will not relieve ${nodes.join(', ')}, because ${cause}`;
-  return { name: keyspace, problem, remedy };
-}
-
-function describeHotspot({ isSpread, keyspace, slot }: Hotspot) {
-  if (slot !== undefined) {
-    return {
-      target: `one key or hash tag, in slot ${slot} of keyspace "${keyspace}"`,
-      remedy:
-        'split it into keys of different slots, or cache it in the clients; the Ring page of the ' +
-        'console and GET /v1/load list the hot keys',
-    };
-  }
-  if (isSpread) {
-    return {
-      target: `keyspace "${keyspace}", whose standalone clients get slower with more leaders`,
-      remedy: 'use a cluster client, or move the busiest keys to a second keyspace',
-    };
-  }
-  return {
-    target: `keyspace "${keyspace}", which is not partitioned`,
-    remedy:
-      'move some keys to a second keyspace, or use a cluster client, with one hash tag for each ' +
-      `transaction; if it then stays gathered, run kvorum keyspace spread ${keyspace}`,
-  };
-}
-
-function adviseOnStep(step: GrowthStep, { busy }: Trend, count: number): ScaleAdvice {
-  const loads = `${percent(step.busy)} before, ${percent(busy)} after`;
-  return {
-    name: 'cluster',
-    problem: `growing from ${step.nodes} to ${count} nodes did not lower their load (${loads})`,
-    remedy:
-      'autoscaling adds no more nodes for this load; look for nodes that share processors, and ' +
-      'for commands that involve every node, such as KEYS and PUBLISH, or raise the minimum of ' +
-      'the setting scale',
-  };
+function cooldownLeftMs({ changedMs }: ScaleState, nowMs: number, rules: ScaleRules): number {
+  return changedMs + COOLDOWN_FACTOR * rules.upAfterMs - nowMs;
 }
 
 function findObstacle({ members, isMoving }: ScaledCluster): string | undefined {
@@ -394,127 +274,188 @@ function findObstacle({ members, isMoving }: ScaledCluster): string | undefined 
   return silent && `${silent.name} has not reported its load yet`;
 }
 
-/**
- * Returns a higher node count, or one node less, or undefined if the load calls for neither. The
- * caller sets `busy` and `highBusy` to 0 if more nodes would not lower them.
- */
-function nextCount(
-  trend: Trend,
-  { nowMs, members, wanted }: ScaledCluster,
-  { upAfterMs, downAfterMs }: ScaleRules,
-): number | undefined {
-  const { busy, full, refusing, highSinceMs, lowSinceMs } = trend;
+function canSpareNode({ nodeRateMax = 0, trend }: CalmState, count: number): boolean {
+  const { busy, full, overload, peak, requests } = trend;
+  const withoutOne = count / (count - 1);
+  const hasLowRate = requests / (count - 1) < LOW_RATE_SHARE * nodeRateMax;
+  return (
+    overload === undefined &&
+    (hasLowRate || busy * withoutOne < UTILIZATION_THRESHOLDS.low) &&
+    full * withoutOne < DISK_USAGE_THRESHOLDS.low &&
+    peak * withoutOne < 1
+  );
+}
+
+/** Whether the cluster has lacked processor time for long enough to grow. */
+function isOverloaded(trend: Trend, rules: ScaleRules): boolean {
+  const { busy, overload } = trend;
+  if (busy > UTILIZATION_THRESHOLDS.high && hasBeenHigh(trend, rules)) return true;
+  const isLasting = overload !== undefined && timeUntilLasting(overload, rules) <= 0;
+  return isLasting && rejectsForProcessorTime(trend);
+}
+
+function hasBeenHigh({ atMs, highSinceMs }: Trend, { upAfterMs }: ScaleRules): boolean {
+  return highSinceMs !== undefined && atMs - highSinceMs >= upAfterMs;
+}
+
+/** A node count, and the steps to remember if the cluster changes to it. */
+interface Change extends Pick<ScaleState, 'step' | 'shrink'> {
+  readonly nodes: number;
+}
+
+/** Returns a higher node count, or one node less, or undefined if the load calls for neither. */
+function proposeChange(
+  state: CalmState,
+  { members, nowMs, wanted }: ScaledCluster,
+  rules: ScaleRules & { readonly mayAddProcessors: boolean },
+): Change | undefined {
+  const { lowSinceMs, shrink, step, trend } = state;
+  const { full, requests } = trend;
   const count = countMachines(members);
-  const isAbove = busy > UTILIZATION_THRESHOLDS.high || full > DISK_USAGE_THRESHOLDS.high;
-  const isHigh = isAbove && highSinceMs !== undefined && nowMs - highSinceMs >= upAfterMs;
-  // Rejections count only on busy nodes. Idle nodes that reject requests are waiting for a disk or
-  // are hit one at a time, so more nodes would not help.
-  if (isHigh || (refusing > REJECTION_THRESHOLD && busy > UTILIZATION_THRESHOLDS.goal)) {
-    const demand = Math.max(busy, trend.highBusy);
-    const enough = Math.ceil(
-      count * Math.max(demand / UTILIZATION_THRESHOLDS.goal, full / DISK_USAGE_THRESHOLDS.goal),
+  const isFull = full > DISK_USAGE_THRESHOLDS.high && hasBeenHigh(trend, rules);
+  if (isFull || (rules.mayAddProcessors && isOverloaded(trend, rules))) {
+    if (!isFull && shrink !== undefined && hasShrunkTooFar(shrink, trend, { ...rules, count })) {
+      return { nodes: Math.max(wanted, count + 1), shrink: { ...shrink, hasFailed: true } };
+    }
+    const demand = rules.mayAddProcessors ? estimateDemand(trend) : 0;
+    const factor = Math.max(
+      demand / UTILIZATION_THRESHOLDS.goal,
+      full / DISK_USAGE_THRESHOLDS.goal,
     );
     const most = members.every((each) => each.holdsUnpartitioned) ? count + 1 : GROWTH_MAX * count;
-    const grown = Math.min(most, Math.max(count + 1, enough));
-    return Math.max(wanted, grown);
+    const grown = Math.min(most, Math.max(count + 1, Math.ceil(count * factor)));
+    const taken = demand > UTILIZATION_THRESHOLDS.goal ? measureStep(trend, count) : step;
+    return { nodes: Math.max(wanted, grown), step: taken, shrink };
   }
-  const isLow = lowSinceMs !== undefined && nowMs - lowSinceMs >= downAfterMs;
-  return isLow ? Math.min(wanted, count - 1) : undefined;
+  const isLow = lowSinceMs !== undefined && nowMs - lowSinceMs >= rules.downAfterMs;
+  if (!isLow || isKnownTooFew(state, count - 1)) return undefined;
+  const next = { atMs: nowMs, nodes: count - 1, requests };
+  return { nodes: Math.min(wanted, count - 1), step, shrink: next };
 }
 
-function updateTrend(
-  before: Trend | undefined,
-  { hotspot, nowMs, members }: ScaledCluster,
-  { upAfterMs, requestsMax }: ScaleRules,
-): Trend {
-  assert(members.length > 0, 'a cluster must have at least one member');
-  const others = members.filter(({ holdsUnpartitioned }) => !holdsUnpartitioned);
-  const loads = (others.length > 0 ? others : members).map(({ load }) => load);
-  const busyShare = (load: Load) => utilizationOf(load, requestsMax);
-  const peaks = members.map(({ load }) => {
-    return Math.max(
-      busyShare(load) / UTILIZATION_THRESHOLDS.high,
-      diskUsageFraction([load]) / DISK_USAGE_THRESHOLDS.high,
-    );
-  });
-  const replicas = members.filter(({ name }) => hotspot?.nodes.includes(name));
-  const sample = {
-    requests: members.reduce((sum, { load }) => sum + load.requestsPerSecond, 0),
-    hotBusy: Math.max(0, ...replicas.map(({ load }) => busyShare(load))),
-    busy: meanOf(loads, busyShare),
-    full: diskUsageFraction(loads),
-    peak: Math.max(...peaks),
-    refusing: meanOf(loads, ({ refusedPerSecond }) => (refusedPerSecond > 0 ? 1 : 0)),
-  };
-  const passedMs = Math.min(SAMPLE_WEIGHT_MAX * upAfterMs, nowMs - (before?.atMs ?? nowMs));
-  const weight = 1 - Math.exp(-passedMs / (upAfterMs / 2));
-  const smoothed = (was: number | undefined, is: number) => {
-    return was === undefined ? is : was + (is - was) * weight;
-  };
-  const busy = smoothed(before?.busy, sample.busy);
-  const full = smoothed(before?.full, sample.full);
-  const peak = smoothed(before?.peak, sample.peak);
-  // The smoothed rejection fraction starts at 0, because a single rejection proves nothing.
-  const refusing = smoothed(before?.refusing ?? 0, sample.refusing);
-  const count = countMachines(members);
-  const withoutOne = count / (count - 1);
-  const isHigh = busy > UTILIZATION_THRESHOLDS.high || full > DISK_USAGE_THRESHOLDS.high;
-  const isLow =
-    busy * withoutOne < UTILIZATION_THRESHOLDS.low &&
-    full * withoutOne < DISK_USAGE_THRESHOLDS.low &&
-    peak * withoutOne < 1;
-  const highSinceMs = isHigh ? (before?.highSinceMs ?? nowMs) : undefined;
-  const highMs = nowMs - (highSinceMs ?? nowMs);
-  const highBusy =
-    before === undefined || highMs === 0
-      ? busy
-      : before.highBusy + ((sample.busy - before.highBusy) * passedMs) / highMs;
-  return {
-    sinceMs: before?.sinceMs ?? nowMs,
-    atMs: nowMs,
-    busy,
-    full,
-    refusing,
-    peak,
-    requests: smoothed(before?.requests, sample.requests),
-    hotShare: smoothed(before?.hotShare, hotspot?.share ?? 0),
-    hotBusy: smoothed(before?.hotBusy, sample.hotBusy),
-    highSinceMs,
-    highBusy,
-    lowSinceMs: isLow ? (before?.lowSinceMs ?? nowMs) : undefined,
-  };
+/** Returns the utilization that the offered load would cause, which may be above 1. */
+function estimateDemand(trend: Trend): number {
+  const busy = Math.max(trend.busy, trend.highBusy);
+  if (trend.overload === undefined || !rejectsForProcessorTime(trend)) return busy;
+  // Nodes that reject requests are at their limit, whatever utilization they report.
+  const served = Math.max(busy, trend.overload.busy, UTILIZATION_THRESHOLDS.high);
+  return served / (1 - rejectedShareOf(trend));
+}
+
+/** Whether the load at which the cluster has shrunk has overloaded it soon afterwards. */
+function hasShrunkTooFar(
+  shrink: ShrinkStep,
+  trend: Trend,
+  { count, upAfterMs }: ScaleRules & { readonly count: number },
+): boolean {
+  const isRecent = trend.atMs - trend.sinceMs <= SHRINK_TRIAL_FACTOR * upAfterMs;
+  const { requests } = trend.overload ?? trend;
+  const offered = requests + (trend.overload?.rejections ?? 0);
+  return isRecent && count === shrink.nodes && offered <= SAME_LOAD_FACTOR * shrink.requests;
+}
+
+function isKnownTooFew({ shrink, trend }: CalmState, nodes: number): boolean {
+  if (!shrink?.hasFailed || nodes > shrink.nodes) return false;
+  const hasFallen = SAME_LOAD_FACTOR * trend.requests < shrink.requests;
+  return !hasFallen && trend.atMs - shrink.atMs < SHRINK_RETRY_MS;
+}
+
+function measureStep(trend: Trend, nodes: number): GrowthStep {
+  const { busy, requests } = trend.overload ?? trend;
+  return { nodes, busy, requests, rejectedShare: rejectedShareOf(trend) };
 }
 
 /**
- * Returns the fraction of its available disk space that the data uses. Other files on the disks are
- * excluded, because more nodes would not remove them.
+ * Returns undefined if the step has helped: the utilization has reached its goal, or has fallen
+ * relative to the requests served, or most rejections have ended. Otherwise the step has failed,
+ * unless no node has joined yet.
  */
-export function diskUsageFraction(loads: readonly Load[]): number {
-  const known = loads.filter(({ freePercent }) => freePercent <= 100);
-  const data = meanOf(known, ({ dataPercent }) => dataPercent);
-  const free = meanOf(known, ({ freePercent }) => freePercent);
-  return data === 0 ? 0 : data / (data + free);
+function checkStep(
+  step: GrowthStep | undefined,
+  trend: Trend,
+  count: number,
+): GrowthStep | undefined {
+  if (step === undefined) return undefined;
+  const { busy, requests, rejectedShare = 0 } = measureStep(trend, count);
+  if (rejectedShare === 0 && busy <= UTILIZATION_THRESHOLDS.goal) return undefined;
+  if (count <= step.nodes) return { ...step, hasFailed: false };
+  if (rejectedShare < REJECTIONS_LEFT_MAX * (step.rejectedShare ?? 0)) return undefined;
+  const share = 1 - RELIEF_MIN * (1 - step.nodes / count);
+  const growth = step.requests === 0 ? 1 : requests / step.requests;
+  return busy <= share * step.busy * growth ? undefined : { ...step, hasFailed: true };
 }
 
-/** For `requestsMax`, see ScaleRules. */
-export function utilizationOf(load: Load, requestsMax: number | undefined): number {
-  const { busyPercent = 0, requestsPerSecond } = load;
-  return requestsMax === undefined ? busyPercent / 100 : requestsPerSecond / requestsMax;
+function adviseOnStep(step: GrowthStep, { busy }: Trend, count: number): ScaleAdvice {
+  const loads = `${percent(step.busy)} before, ${percent(busy)} after`;
+  return {
+    name: 'cluster',
+    problem: `growing from ${step.nodes} to ${count} nodes did not lower their load (${loads})`,
+    remedy:
+      'autoscaling adds no more nodes for this load; look for nodes that share processors or ' +
+      'disks, for a low CPU limit, and for commands that involve every node, such as KEYS and ' +
+      'PUBLISH, or raise the minimum of the setting scale',
+  };
 }
 
-function meanOf(loads: readonly Load[], value: (load: Load) => number): number {
-  return loads.reduce((sum, load) => sum + value(load), 0) / Math.max(1, loads.length);
+function adviseOnMaximum(maxNodes: number): ScaleAdvice {
+  return {
+    name: 'cluster',
+    problem: `the load needs more than the maximum of ${maxNodes} nodes`,
+    remedy: 'raise the maximum of the setting scale, or give the nodes more CPU or larger disks',
+  };
 }
 
-function describeLoad({ busy, full, refusing }: Trend, { requestsMax }: ScaleRules): string {
-  if (full > DISK_USAGE_THRESHOLDS.high) return `data uses ${percent(full)} of the disk space`;
+function describeLoad(trend: Trend, { requestsMax }: ScaleRules): string {
+  const { full, overload } = trend;
+  const { busy } = overload ?? trend;
   const work =
     requestsMax === undefined
       ? `event loops are busy ${percent(busy)} of the time`
       : `nodes handle ${percent(busy)} of their limit of ${requestsMax} requests per second`;
-  return refusing > REJECTION_THRESHOLD ? `${work}, and requests are being rejected` : work;
+  const isFull = full > DISK_USAGE_THRESHOLDS.high;
+  const load = isFull ? `data uses ${percent(full)} of the disk space` : work;
+  return overload === undefined ? load : `${load}, and requests are being rejected`;
 }
 
-function percent(share: number): string {
-  return `${Math.round(100 * share)} %`;
+/** Says why a calm cluster keeps its wanted count, in a clause that follows describeLoad(). */
+function explainInaction(state: CalmState, cluster: ScaledCluster, rules: ScaleRules): string {
+  const { lowSinceMs, step, trend } = state;
+  const { nowMs, wanted } = cluster;
+  const { minNodes, maxNodes } = limitsOf(cluster, rules);
+  const count = countMachines(cluster.members);
+  if (count < wanted) return `and only ${count} of ${wanted} nodes have joined`;
+  if (count > wanted) return 'and a node has yet to leave';
+  const cooldownMs = cooldownLeftMs(state, nowMs, rules);
+  const cooldown = `but it waits ${formatWait(cooldownMs)} more after its start or its last change`;
+  if (wanted > maxNodes) return cooldown;
+  const growthMs = timeUntilGrowth(trend, rules);
+  const isHigh = growthMs !== undefined;
+  const shrinkMs = lowSinceMs === undefined ? undefined : lowSinceMs + rules.downAfterMs - nowMs;
+  const leftMs = growthMs ?? shrinkMs;
+  if (leftMs === undefined) {
+    return trend.overload ? 'but not for lack of processor time' : NO_CHANGE;
+  }
+  if (isHigh && wanted >= maxNodes) return `but the maximum of ${maxNodes} nodes is reached`;
+  if (!isHigh && wanted <= rules.min) return `but the minimum of ${rules.min} nodes is reached`;
+  if (!isHigh && wanted <= minNodes) return `but the replicas need ${minNodes} nodes`;
+  if (!isHigh && isKnownTooFew(state, count - 1)) {
+    return `but this load has overloaded ${count - 1} nodes`;
+  }
+  if (cooldownMs > Math.max(0, leftMs)) return cooldown;
+  const action = isHigh ? 'grows' : 'shrinks';
+  if (leftMs > 0) return `and the cluster ${action} if that lasts ${formatWait(leftMs)} more`;
+  return step ? 'but it still checks its last step' : 'but more nodes would not help';
+}
+
+/** Returns undefined if the load is not high. */
+function timeUntilGrowth(trend: Trend, rules: ScaleRules): number | undefined {
+  const { atMs, highSinceMs, overload } = trend;
+  const times = highSinceMs === undefined ? [] : [highSinceMs + rules.upAfterMs - atMs];
+  if (overload && rejectsForProcessorTime(trend)) times.push(timeUntilLasting(overload, rules));
+  return times.length === 0 ? undefined : Math.min(...times);
+}
+
+function formatWait(ms: number): string {
+  const seconds = Math.ceil(ms / 1_000);
+  return seconds < 120 ? `${seconds} s` : `${Math.ceil(seconds / 60)} min`;
 }

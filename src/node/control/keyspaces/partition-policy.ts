@@ -7,6 +7,7 @@ import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { CLIENT_KINDS_RELEASE } from '../../../base/release.ts';
 import type { Clock, Log, Timer } from '../../../host/host.ts';
 import type { Keyspace } from '../../../protocol/keyspace.ts';
+import { diskUsageFraction, utilizationOf } from '../../../topology/load-trend.ts';
 import {
   decidePartition,
   estimateShare,
@@ -23,12 +24,7 @@ import {
   withPlannedChoice,
 } from '../../../topology/partitions.ts';
 import type { PlacedTopology } from '../../../topology/placed-topology.ts';
-import {
-  diskUsageFraction,
-  GROWTH_MAX,
-  type ScaleRules,
-  utilizationOf,
-} from '../../../topology/scaling.ts';
+import { GROWTH_MAX, type ScaleRules } from '../../../topology/scaling.ts';
 import { findBetterMode } from '../../../topology/spreading-cost.ts';
 import type { AgreedTopology, PartitionChoice } from '../../../topology/topology.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
@@ -99,6 +95,14 @@ export class PartitionPolicy {
   losesBySpreading(keyspace: KeyspaceNumber): boolean {
     const observed = this.#observed.get(keyspace);
     return observed !== undefined && findBetterMode(observed) === 'none';
+  }
+
+  /** Whether a keyspace keeps its only leader busy, and would get more leaders with more nodes. */
+  lacksLeaders(): boolean {
+    return [...this.#observed].some(([number, observed]) => {
+      const gains = !this.staysTogether(number) && !this.losesBySpreading(number);
+      return gains && observed.isOnAllNodes && hasBusyLeader(observed);
+    });
   }
 
   /** See estimateShare(). Before the first survey, any keyspace may have all the load. */

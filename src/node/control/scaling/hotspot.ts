@@ -5,8 +5,8 @@
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
 import type { KeyspaceTraffic } from '../../../replication/load/slot-traffic.ts';
+import type { Hotspot } from '../../../topology/load-trend.ts';
 import type { PlacedTopology } from '../../../topology/placed-topology.ts';
-import type { Hotspot } from '../../../topology/scaling.ts';
 
 /** With fewer requests, any slot may seem hot by chance. */
 const REQUESTS_MIN = 20;
@@ -23,6 +23,7 @@ export interface KeyspaceOutlook {
   staysTogether(keyspace: KeyspaceNumber): boolean;
   losesBySpreading(keyspace: KeyspaceNumber): boolean;
   shareOf(keyspace: KeyspaceNumber): number;
+  lacksLeaders(): boolean;
 }
 
 interface Candidate {

@@ -1,12 +1,13 @@
 // The exchange between the autoscaler and the other nodes, once a second. The controller learns
 // where the requests go. The other nodes learn what it has concluded, so that each can show it in
-// `kvorum status`, and so that the next controller still checks the last step.
+// `kvorum status`, and so that the next controller knows what the last steps have shown.
 
 import type { Clock } from '../../../host/host.ts';
 import { json } from '../../../protocol/calls/call-codecs.ts';
 import { PeerCall } from '../../../protocol/calls/peer-call.ts';
 import type { KeyspaceTraffic, SlotTraffic } from '../../../replication/load/slot-traffic.ts';
-import type { GrowthStep, ScaleAdvice } from '../../../topology/scaling.ts';
+import type { ScaleAdvice } from '../../../topology/bottlenecks.ts';
+import type { ScaleState } from '../../../topology/scaling.ts';
 import type { ServerLink } from '../../server-link.ts';
 
 export const EXCHANGE_SCALING = new PeerCall('exchange-scaling', {
@@ -16,9 +17,11 @@ export const EXCHANGE_SCALING = new PeerCall('exchange-scaling', {
 /** A notice is outdated if the controller has not repeated it for this long. */
 const NOTICE_MS = 10_000;
 
-interface ScaleNotice {
+/** What a controller passes on to its successor. */
+type ScaleFindings = Pick<ScaleState, 'step' | 'nodeRateMax'>;
+
+interface ScaleNotice extends ScaleFindings {
   readonly advice?: ScaleAdvice | undefined;
-  readonly step?: GrowthStep | undefined;
 }
 
 /** What the controller shows to operators. */
@@ -35,9 +38,8 @@ interface ScaleRequest {
   readonly summary: ScaleSummary;
 }
 
-interface ScaleResponse {
+interface ScaleResponse extends ScaleFindings {
   readonly traffic: readonly KeyspaceTraffic[];
-  readonly step?: GrowthStep | undefined;
 }
 
 interface ScaleExchangeDependencies {
@@ -58,7 +60,7 @@ export class ScaleExchange {
     dependencies.servers.handle(EXCHANGE_SCALING, ({ notice, summary }) => {
       if (notice !== undefined) this.setNotice(notice);
       if (summary.why !== undefined) this.setSummary(summary);
-      return { traffic: dependencies.traffic.takeReport(), step: this.step };
+      return { traffic: dependencies.traffic.takeReport(), ...this.findings };
     });
   }
 
@@ -77,9 +79,9 @@ export class ScaleExchange {
     this.#summaryEndMs = this.#dependencies.clock.monotonicMs() + NOTICE_MS;
   }
 
-  /** The last step of growth, until a controller has found that it has helped. */
-  get step(): GrowthStep | undefined {
-    return this.#notice.step;
+  get findings(): ScaleFindings {
+    const { step, nodeRateMax } = this.#notice;
+    return { step, nodeRateMax };
   }
 
   get #isCurrent(): boolean {
@@ -93,7 +95,7 @@ export class ScaleExchange {
 
   /**
    * Sends the notice to all live nodes, and resolves with the traffic of the nodes that respond. A
-   * node without a current notice, as after a restart, takes the step from them instead.
+   * node without a current notice, as after a restart, takes the findings from them instead.
    */
   async run(): Promise<KeyspaceTraffic[]> {
     const { servers, traffic } = this.#dependencies;
@@ -103,7 +105,10 @@ export class ScaleExchange {
     // A node without autoscaling refuses the request.
     const responses = (await servers.broadcast(request)) ?? [];
     if (!this.#isCurrent && responses.length > 0) {
-      this.#notice = { step: responses.find(({ step }) => step !== undefined)?.step };
+      this.#notice = {
+        step: responses.find(({ step }) => step !== undefined)?.step,
+        nodeRateMax: Math.max(...responses.map(({ nodeRateMax = 0 }) => nodeRateMax)),
+      };
     }
     return [...own, ...responses.flatMap((response) => response.traffic)];
   }

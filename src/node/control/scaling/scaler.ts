@@ -12,6 +12,7 @@ import type { Clock, Log, Timer } from '../../../host/host.ts';
 import type { Load } from '../../../membership/gossip-message.ts';
 import {
   decideScale,
+  NO_CHANGE,
   nodesNeeded,
   type ScaleDecision,
   type ScaleState,
@@ -79,7 +80,10 @@ export class Scaler {
   get report(): ScaleReport {
     const { exchange, map, options } = this.#dependencies;
     const { min, max } = this.range ?? options.rules;
-    return { ...scaleOf(map), ...exchange.summary, range: { min, max } };
+    const report = { ...scaleOf(map), ...exchange.summary, range: { min, max } };
+    // Gossip is faster than the controller's next decision.
+    const isOutdated = report.why?.endsWith(NO_CHANGE) && isAnyRejecting(map);
+    return isOutdated ? { ...report, why: 'requests are being rejected' } : report;
   }
 
   /** Says why more nodes do not help, as the controller has reported it. */
@@ -113,10 +117,11 @@ export class Scaler {
     const staying = listStayingMachines(map);
     const { wanted } = scaleOf(map);
     const decision = decideScale(
-      { changedMs: nowMs, ...this.#memory, step: exchange.step },
+      { changedMs: nowMs, ...this.#memory, ...exchange.findings },
       {
         nowMs,
         hotspot: findHotspot(topology, traffic, outlook),
+        lacksLeaders: outlook.lacksLeaders(),
         members: processes.map((member) => ({
           name: members[member]?.name ?? '',
           isAlive: map.isAlive(member),
@@ -150,13 +155,15 @@ export class Scaler {
     options.machines.reconcile(target, () => controller.isCurrentWithMajority());
   }
 
-  #announce({ advice, isCalm, memory: { step } }: ScaleDecision): void {
+  #announce({ advice, isAtMaximum, isCalm, memory }: ScaleDecision): void {
+    const { nodeRateMax, step } = memory;
     const { exchange, log } = this.#dependencies;
     if (advice !== undefined && advice.name !== exchange.advice?.name) {
-      log.warn('more nodes do not help', { why: advice.problem, fix: advice.remedy });
+      const event = isAtMaximum ? 'maximum of nodes reached' : 'more nodes do not help';
+      log.warn(event, { why: advice.problem, fix: advice.remedy });
     }
     // A node that has not reached all members may be missing a step, and must not erase it.
-    if (isCalm || step !== undefined) exchange.setNotice({ advice, step });
+    if (isCalm || step !== undefined) exchange.setNotice({ advice, step, nodeRateMax });
   }
 
   async #removeOneMember(staying: readonly number[]): Promise<void> {
@@ -188,6 +195,12 @@ export class Scaler {
 export function scaleOf(map: ClusterMap): ScaleReport {
   const nodes = listStayingMachines(map).length;
   return { nodes, wanted: map.topology.wanted ?? nodes };
+}
+
+function isAnyRejecting(map: ClusterMap): boolean {
+  return map.present.some((member) => {
+    return map.isAlive(member) && map.gossip.heartbeat(member).load.refusedPerSecond > 0;
+  });
 }
 
 /** Returns the first process of each machine that is not leaving. */

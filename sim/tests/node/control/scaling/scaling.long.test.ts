@@ -84,7 +84,7 @@ const QUICK_RULES = { min: 3, max: 9, upAfterMs: 2_000, downAfterMs: 600_000 };
 const alwaysBusy: Saboteur = (host) => {
   const { clock } = host;
   const get = (_: unknown, name: keyof typeof clock) => {
-    return clock[name === 'busyMs' ? 'monotonicMs' : name].bind(clock);
+    return clock[name === 'busyMs' ? 'monotonicMs' : name]?.bind(clock);
   };
   return { ...host, clock: new Proxy<typeof clock>(clock, { get }) };
 };
