@@ -37,7 +37,7 @@ const Health = Type.Object({
     freePercent: integer('Free disk space; 255 means unknown.'),
     lateMs: number('How late the timers of the node fire.'),
     requestsPerSecond: number(),
-    busyPercent: optional(integer('Share of time that the event loop is busy.')),
+    busyPercent: optional(integer('Share of time that the event loop works or waits for a CPU.')),
     dataPercent: integer('Share of the disk used by stored data.'),
     refusedPerSecond: number('Reads and writes rejected with OVERLOADED.'),
     isRebuilding: boolean('Whether the node is rebuilding lost data.'),

@@ -37,6 +37,7 @@ const PUBLIC_EVENTS: Readonly<Record<string, Describe>> = {
   'keyspace partitioned': ({ keyspace }) => `The keyspace ${keyspace} is being spread`,
   'keyspace unpartitioned': ({ keyspace }) => `The keyspace ${keyspace} is being gathered`,
   'nodes wanted': ({ nodes, why }) => `Autoscaling asks for ${nodes} nodes: ${why}`,
+  'maximum of nodes reached': ({ why }) => `Autoscaling has found that ${why}`,
   'more nodes do not help': ({ why }) => `Autoscaling has found that ${why}`,
   'hints delivered': ({ count }, node) => `${node} delivered missed writes (${count})`,
   repaired: ({ keys }, node) => `A repair on ${node} finished (keys that differed: ${keys})`,
