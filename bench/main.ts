@@ -13,7 +13,7 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { KvorumError, messageOf } from '../src/base/errors.ts';
 import { run as antiEntropy } from './anti-entropy.ts';
-import { USAGE as AUTOSCALE_USAGE, run as autoscale } from './autoscale.ts';
+import { USAGE as AUTOSCALE_USAGE, run as autoscale } from './autoscale/autoscale.ts';
 import { run as backup } from './backup.ts';
 import { aging } from './cluster/aging.ts';
 import { applications } from './cluster/applications.ts';
@@ -86,7 +86,7 @@ const OTHERS: Readonly<Record<string, Benchmark>> = {
   rebuild: { run: rebuild, summary: 'a node joins, or loses its disk, under load' },
   autoscale: {
     run: autoscale,
-    summary: 'an overloaded cluster grows, serves the load, and shrinks',
+    summary: 'a cluster under CPU quotas grows, serves the load, and shrinks',
     usage: AUTOSCALE_USAGE,
   },
   backup: {

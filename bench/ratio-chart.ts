@@ -11,7 +11,7 @@ const PLOT = { left: 320, right: 730, top: 44, bottomMargin: 32 };
 const LABEL_DOUBLINGS = 0.7;
 const TITLE = 'Operations per second, Kvorum ÷ rival';
 
-const STYLE = `
+export const CHART_STYLE = `
 text { fill: #1f2328; font: 13px system-ui, sans-serif } .title { font-weight: 600 }
 .page { fill: #ffffff } .note { fill: #59636e } .grid { stroke: #d1d9e0 } .even { stroke: #59636e }
 .win { fill: #2f81f7 } .loss { fill: #d9822b }
@@ -61,7 +61,7 @@ export function drawRatioChart(headlines: readonly Headline[]): string {
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" ${size}>`,
     `<title>${TITLE}</title>`,
-    `<style>${STYLE}\n</style>`,
+    `<style>${CHART_STYLE}\n</style>`,
     ...shapes,
     '</svg>\n',
   ].join('\n');
