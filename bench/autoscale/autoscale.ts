@@ -83,7 +83,6 @@ export async function run(print: Print, args: readonly string[]): Promise<void> 
   } finally {
     webhook.close();
     await cluster?.stop();
-    quotas.remove();
   }
 }
 

@@ -82,10 +82,23 @@ test('late timers reveal the overload of nodes that report little utilization', 
 test('nodes that are half busy at a low rate leave once an overload has shown their limit', () => {
   const node: NodeModel = (load) => {
     const figures = underQuota(load);
-    return { ...figures, busyPercent: Math.max(46, figures.busyPercent ?? 0) };
+    return { ...figures, busyPercent: Math.max(58, figures.busyPercent ?? 0) };
   };
   const load = (minute: number) => (minute < 7 ? 3.9 : 0.15);
   deepEqual(run({ node, load, minutes: 180 }).counts, [3, 6, 5, 4, 3]);
+});
+
+test('a low rate of costly requests removes a needed node at most once', () => {
+  const costly: NodeModel = (load) => {
+    return { ...withoutQuota(load), requestsPerSecond: (NODE_RATE * load) / 20 };
+  };
+  let isCostly = false;
+  const load = (minute: number) => {
+    isCostly = minute >= 7;
+    return isCostly ? 3.7 : 3.9;
+  };
+  const node: NodeModel = (share) => (isCostly ? costly : withoutQuota)(share);
+  deepEqual(run({ node, load, minutes: 26 * 60 }).counts, [3, 6, 5, 6]);
 });
 
 test('a cluster takes back a node that it needs, and keeps it until the load falls', () => {

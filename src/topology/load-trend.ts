@@ -61,8 +61,8 @@ export interface Trend {
   /** The utilization and the disk usage of the members that more nodes would relieve. */
   readonly busy: number;
   readonly full: number;
-  /** Load of the fullest or busiest member, relative to the threshold for growth, which is 1. */
-  readonly peak: number;
+  /** The highest disk usage of any member. */
+  readonly fullest: number;
   /** Requests per second that all members serve. */
   readonly requests: number;
   /** The hotspot's fraction of the requests. */
@@ -150,7 +150,7 @@ export function updateTrend(
     })),
     busy,
     full,
-    peak: smooth(before?.peak, sample.peak, weight),
+    fullest: smooth(before?.fullest, sample.fullest, weight),
     requests: smooth(before?.requests, sample.requests, weight),
     hotShare: smooth(before?.hotShare, cluster.hotspot?.share ?? 0, weight),
     highSinceMs,
@@ -169,13 +169,11 @@ function takeSample(
   const others = members.filter(({ holdsUnpartitioned }) => !holdsUnpartitioned);
   const relievable = others.length > 0 ? others : members;
   const rejecting = members.filter(({ load }) => load.refusedPerSecond > 0);
-  const busiest = Math.max(...members.map(busyOf));
-  const fullest = Math.max(...members.map(({ load }) => diskUsageFraction([load])));
   return {
     atMs: nowMs,
-    busy: lacksLeaders ? busiest : meanOf(relievable, busyOf),
+    busy: lacksLeaders ? Math.max(...members.map(busyOf)) : meanOf(relievable, busyOf),
     full: diskUsageFraction(relievable.map(({ load }) => load)),
-    peak: Math.max(busiest / UTILIZATION_THRESHOLDS.high, fullest / DISK_USAGE_THRESHOLDS.high),
+    fullest: Math.max(...members.map(({ load }) => diskUsageFraction([load]))),
     requests: sumOf(members, ({ load }) => load.requestsPerSecond),
     rejections: sumOf(rejecting, ({ load }) => load.refusedPerSecond),
     names: rejecting.map(({ name }) => name),

@@ -263,7 +263,7 @@ test('nothing is decided during a migration, outage, rebuild or missing load dat
       atMs: 2 * HOUR - SECOND,
       busy: 1,
       full: 0,
-      peak: 1,
+      fullest: 0,
       highSinceMs: HOUR,
       highBusy: 1,
       overload: undefined,

@@ -26,7 +26,7 @@
 // it is not proportional, and two more rules apply:
 //
 // - Small batches keep nodes 40 % busy at a tenth of the rate that they can serve. So far below the
-//   rate that has overloaded its nodes, a cluster shrinks if no member would be above 70 %.
+//   rate that has overloaded its nodes, a cluster shrinks while no member is above 70 %.
 // - Utilization can jump when a node leaves. If the same load overloads a cluster that has just
 //   shrunk, the cluster takes the node back, and keeps it until the load falls.
 
@@ -125,7 +125,10 @@ export interface ScaleState {
   /** The last step of growth, until it is known to have helped. */
   readonly step?: GrowthStep | undefined;
   readonly shrink?: ShrinkStep | undefined;
-  /** The most requests per second that a node has served on average in an overloaded cluster. */
+  /**
+   * The most requests per second that the average node has served in an overloaded cluster. Each
+   * growth for overload starts it anew, because the requests may have become more costly.
+   */
   readonly nodeRateMax?: number | undefined;
 }
 
@@ -215,7 +218,7 @@ export function decideScale(
   const step = isSettled ? checkStep(lasting.step, trend, count) : lasting.step;
   // A step that passes late does so because the load is changing, which a new cooldown waits out.
   const changedMs = lasting.step?.hasFailed && step === undefined ? nowMs : lasting.changedMs;
-  const nodeRate = isOverloaded(trend, rules) ? measureStep(trend, count).requests / count : 0;
+  const nodeRate = isOverloaded(trend, rules) ? measureNodeRate(trend, count) : 0;
   const nodeRateMax = Math.max(nodeRate, lasting.nodeRateMax ?? 0);
   const state = { ...lasting, changedMs, trend, step, nodeRateMax };
   if (!canSpareNode(state, count)) return decideFromTrend(state, cluster, rules);
@@ -228,7 +231,7 @@ function decideFromTrend(
   cluster: ScaledCluster,
   rules: ScaleRules,
 ): ScaleDecision {
-  const { nodeRateMax, step, trend } = state;
+  const { step, trend } = state;
   const { nowMs, wanted } = cluster;
   const { minNodes, maxNodes } = limitsOf(cluster, rules);
   const count = countMachines(cluster.members);
@@ -241,6 +244,8 @@ function decideFromTrend(
   });
   const within = Math.min(maxNodes, Math.max(minNodes, change?.nodes ?? wanted));
   if (change !== undefined && within !== wanted && cooldownLeftMs(state, nowMs, rules) <= 0) {
+    const isForOverload = within > wanted && isOverloaded(trend, rules);
+    const nodeRateMax = isForOverload ? measureNodeRate(trend, count) : state.nodeRateMax;
     const memory = { changedMs: nowMs, nodeRateMax, step: change.step, shrink: change.shrink };
     return { wanted: within, why: load, isCalm: true, memory };
   }
@@ -275,15 +280,16 @@ function findObstacle({ members, isMoving }: ScaledCluster): string | undefined 
 }
 
 function canSpareNode({ nodeRateMax = 0, trend }: CalmState, count: number): boolean {
-  const { busy, full, overload, peak, requests } = trend;
+  const { busy, full, fullest, members, overload, requests } = trend;
   const withoutOne = count / (count - 1);
-  const hasLowRate = requests / (count - 1) < LOW_RATE_SHARE * nodeRateMax;
-  return (
-    overload === undefined &&
-    (hasLowRate || busy * withoutOne < UTILIZATION_THRESHOLDS.low) &&
+  const hasRoom =
     full * withoutOne < DISK_USAGE_THRESHOLDS.low &&
-    peak * withoutOne < 1
-  );
+    fullest * withoutOne < DISK_USAGE_THRESHOLDS.high;
+  if (overload !== undefined || !hasRoom) return false;
+  const { high, low } = UTILIZATION_THRESHOLDS;
+  const busiest = Math.max(...members.map((member) => member.busy));
+  if (requests / (count - 1) < LOW_RATE_SHARE * nodeRateMax) return busiest < high;
+  return busy * withoutOne < low && busiest * withoutOne < high;
 }
 
 /** Whether the cluster has lacked processor time for long enough to grow. */
@@ -358,6 +364,10 @@ function isKnownTooFew({ shrink, trend }: CalmState, nodes: number): boolean {
   if (!shrink?.hasFailed || nodes > shrink.nodes) return false;
   const hasFallen = SAME_LOAD_FACTOR * trend.requests < shrink.requests;
   return !hasFallen && trend.atMs - shrink.atMs < SHRINK_RETRY_MS;
+}
+
+function measureNodeRate(trend: Trend, count: number): number {
+  return (trend.overload ?? trend).requests / count;
 }
 
 function measureStep(trend: Trend, nodes: number): GrowthStep {
