@@ -62,6 +62,15 @@ export class RepairScheduler {
     return { ...others, keysFetched: keysFetched + keys, slotsRepaired: slotsRepaired + slots };
   }
 
+  /**
+   * The bytes of the tables that this node has received since its start, and the senders' estimate
+   * of the bytes that are left in the slots that it is rebuilding.
+   */
+  get transfer(): { readonly bytesReceived: number; readonly bytesLeft: number } {
+    const { bytesLeft, counters } = this.#antiEntropy.copier;
+    return { bytesReceived: counters.bytes, bytesLeft };
+  }
+
   /** Maps the name of each other member to its synchronization state with this node. */
   get states(): Map<string, SyncState> {
     const states = [...this.#antiEntropy.states].filter(([member]) => this.#map.isPresent(member));

@@ -71,7 +71,8 @@ interface CopyTask {
 }
 
 export class SlotCopier {
-  readonly counters = { slots: 0, keys: 0 };
+  readonly counters = { slots: 0, keys: 0, bytes: 0 };
+  readonly bytesLeft = 0;
   readonly #context: ReplicationContext;
   readonly #bytesPerSecond: number;
   readonly #copies: FastPathCopies;
@@ -307,6 +308,7 @@ export class SlotCopier {
       return hasCode(error, 'OVERLOADED') ? 'later' : 'not';
     }
     this.counters.keys += reader.index + 1;
+    this.counters.bytes += items.length;
     return 'all';
   }
 
