@@ -18,6 +18,7 @@ import { baseContext } from '../../src/node/stored-state.ts';
 import type { DiskState } from '../../src/protocol/disk-state.ts';
 import { ItemReader } from '../../src/protocol/messages/batch-items.ts';
 import { type PageAt, pageAt } from '../../src/protocol/page-keys.ts';
+import { BackgroundBudget } from '../../src/replication/load/background-budget.ts';
 import { HintStore } from '../../src/replication/replica/hint-store.ts';
 import { slotOf } from '../../src/ring/slot.ts';
 import type { Engine, ScanPortion, ScanRange } from '../../src/storage/engine.ts';
@@ -78,7 +79,8 @@ export async function readImage(host: Host, owner: DiskOwner): Promise<DiskImage
   const topology = owner.topologyOf(engine.identity.topology);
   const { clock, random } = host;
   const view = new ClusterMap({ topology, self, preset: GOSSIP_PRESETS.lan, clock, random });
-  const { logs, rollback, watermarks } = await loadPurgeState(baseContext(host, view, engine, 0));
+  const context = baseContext({ ...host, budget: new BackgroundBudget(clock) }, view, engine, 0);
+  const { logs, rollback, watermarks } = await loadPurgeState(context);
   const objects = new Map<string, StoredObject>();
   const pages = new Map<string, StoredObject>();
   const counts = new Map<string, number>();

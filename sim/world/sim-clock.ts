@@ -132,6 +132,10 @@ export class SimClock implements Clock {
   atTickEnd(run: () => void): void {
     this.#process.after(0, 'turn end', run);
   }
+
+  afterPromiseJobs(run: () => void): void {
+    this.#process.next('promise jobs end', run);
+  }
 }
 
 class SimTimer implements Timer {

@@ -110,6 +110,12 @@ export class SimEvents {
     return this.#add(delayMs, label, 0).withCallback(run);
   }
 
+  /** Calls `run` before all events that have a delay, even overdue ones. No time passes. */
+  next(label: string, run: () => void): void {
+    const event = new SimEvent({ us: 0, tieBreak: 0, sequence: this.#sequence++ }, label);
+    push(this.#heap, event.withCallback(run));
+  }
+
   #add(delayMs: number, label: string, tieBreak: number): SimEvent {
     assert(delayMs >= 0 && Number.isFinite(delayMs), 'a delay is finite and not negative');
     const us = this.#nowUs + Math.max(1, Math.ceil(delayMs * 1000));

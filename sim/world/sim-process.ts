@@ -44,6 +44,11 @@ export class SimProcess {
     return this.#events.after(delayMs, `${this.node} ${label}`, () => this.deliver(run));
   }
 
+  /** Calls `run` before any other event, unless the process has ended by then. */
+  next(label: string, run: () => void): void {
+    if (this.#isAlive) this.#events.next(`${this.node} ${label}`, () => this.deliver(run));
+  }
+
   /**
    * Calls `act` after `delayMs`. The promise settles with its result or error, or stays pending if
    * the process ends first.

@@ -60,6 +60,11 @@ export interface Clock {
    * handled, and never synchronously. Use it for work that is cheaper in batches.
    */
   atTickEnd(run: () => void): void;
+  /**
+   * Calls `run` once when no promise job is left, before any further timer or input is handled. Use
+   * it to measure asynchronous code.
+   */
+  afterPromiseJobs(run: () => void): void;
 }
 
 /** Resolves after at least `ms` milliseconds of `clock`. */

@@ -38,6 +38,8 @@ export function nodeClock(): Clock {
     about: (ms, run) =>
       ms < ROUNDING_STEP_MS ? new NodeTimer(ms, run) : joinTimer(timers, ms, run),
     atTickEnd,
+    // Node.js runs all promise jobs before a callback that one of them has passed to nextTick().
+    afterPromiseJobs: (run) => queueMicrotask(() => process.nextTick(run)),
   };
 }
 

@@ -1,7 +1,9 @@
 // Collects the figures on disk space and load that a node tells the other members.
 
 import type { DiskSpace } from '../host/host.ts';
+import type { Demand } from '../replication/load/client-weight.ts';
 import type { ReplicationContext } from '../replication/replica/context.ts';
+import type { ClusterMap } from './cluster-map.ts';
 import type { LoadFigures } from './gossip-agent.ts';
 
 /** `outcomes` counts the finished requests of clients, and `hints` the deliverable hints. */
@@ -22,6 +24,21 @@ export function collectLoadFigures(
     report,
     requests: outcomes.reduce((sum, counts) => sum + totalOf(counts), 0),
     refused: read + write,
+  };
+}
+
+/** Describes the clients that the budget for background work protects. */
+export function describeDemand(
+  map: ClusterMap,
+  { admission, engine }: Pick<ReplicationContext, 'admission' | 'engine'>,
+): Demand {
+  const live = map.present.filter((member) => map.isAlive(member));
+  const rates = live.map((member) => map.gossip.heartbeat(member).load.requestsPerSecond);
+  const isGathering = map.keyspaces.some(({ number }) => map.isGatheringForClients(number));
+  return {
+    requestsPerSecond: Math.max(0, ...rates),
+    isRejecting: admission.isRejecting,
+    needsBackgroundWork: isGathering || engine.condition().state === 'disk-full',
   };
 }
 

@@ -2,6 +2,7 @@
 
 import type { Host } from '../host/host.ts';
 import { GOSSIP_PRESETS } from '../membership/gossip-preset.ts';
+import { BackgroundBudget } from '../replication/load/background-budget.ts';
 import { openEngine } from '../storage/open-engine.ts';
 import { ClusterMap, notAMember } from './cluster-map.ts';
 import { retentionAtStart } from './feed/retention.ts';
@@ -20,7 +21,8 @@ export async function startNode(host: Host, options: NodeOptions): Promise<Node>
   const preset = GOSSIP_PRESETS[options.gossip ?? 'lan'];
   const owner = { clusterId: configured.clusterId, nodeId: self };
   if (!configured.members.some(({ id }) => id === self)) throw notAMember(self);
-  const engine = await openEngine(host, owner, { ...options.storage, retentionAtStart });
+  const paced = { ...host, budget: new BackgroundBudget(host.clock, options.moveBytesPerSecond) };
+  const engine = await openEngine(paced, owner, { ...options.storage, retentionAtStart });
   try {
     const directory = { hasLastRunFirstRelease: () => hasLastRunFirstRelease(engine) };
     if (options.onDirectoryOpen !== undefined) await options.onDirectoryOpen(directory);
@@ -29,7 +31,7 @@ export async function startNode(host: Host, options: NodeOptions): Promise<Node>
     const { clock, random } = host;
     const map = new ClusterMap({ topology, self, clock, random, preset, release });
     const requestMs = options.requestMs ?? REQUEST_TIMEOUT_MS;
-    const context = baseContext(host, map, engine, requestMs);
+    const context = baseContext(paced, map, engine, requestMs);
     const loaded = await loadContext(context, options.hintLimits);
     const identity = await ClusterIdentity.load(host, map, known);
     const lastAddress = await LastAddress.load(host, { ...known, map, identity }, options);

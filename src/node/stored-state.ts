@@ -46,13 +46,13 @@ export async function loadTopology(
 }
 
 export function baseContext(
-  { clock, log, random }: Host,
+  { budget, clock, log, random }: Host & Pick<BaseContext, 'budget'>,
   map: ClusterMap,
   engine: Engine,
   requestMs: number,
 ): BaseContext {
   const digestSeed = map.clusterTag;
-  return { clock, log, random, engine, view: map, requestMs, digestSeed };
+  return { clock, log, random, engine, view: map, budget, requestMs, digestSeed };
 }
 
 /**

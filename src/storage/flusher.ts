@@ -18,7 +18,7 @@ import { BackgroundLoop } from './background-loop.ts';
 import type { FlushJob, FlushResult } from './flush-job.ts';
 import type { Memtable } from './memtable/memtable.ts';
 import type { MemtableStack, SealedMemtable } from './memtable/memtable-stack.ts';
-import { type PacedJob, startPacedJob } from './paced-job.ts';
+import { type JobHost, type PacedJob, startPacedJob } from './paced-job.ts';
 import { engineClosed } from './storage-errors.ts';
 import { restoreTableInfo, type TableInfo } from './table-entry.ts';
 import type { FlushedState, TableStore } from './tables/table-store.ts';
@@ -38,7 +38,7 @@ export interface FlushedLog {
 }
 
 export interface FlusherDependencies {
-  readonly host: Pick<Host, 'clock' | 'log' | 'jobs'>;
+  readonly host: Pick<Host, 'clock' | 'log'> & JobHost;
   readonly memtables: MemtableStack;
   readonly log: FlushedLog;
   readonly tables: TableStore;
@@ -142,7 +142,7 @@ export class Flusher {
    */
   async #run(job: FlushJob): Promise<readonly TableInfo[]> {
     const { host, leastPace } = this.#dependencies;
-    this.#current = startPacedJob(host, { name: 'flush', order: job, leastPace });
+    this.#current = startPacedJob(host, { name: 'flush', kind: 'flush', order: job, leastPace });
     try {
       const result = (await this.#current.done) as FlushResult;
       if (result.kind === 'cancelled') throw engineClosed();

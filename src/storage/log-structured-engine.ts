@@ -55,7 +55,7 @@ import { CommitLog, type CommitLogOptions } from './log/commit-log.ts';
 import type { RecoveredLog } from './log/log-recovery.ts';
 import type { MemoryBudget } from './memory-budget.ts';
 import { bytesOfAll, type MemtableStack } from './memtable/memtable-stack.ts';
-import { paceOfWrites } from './paced-job.ts';
+import { type JobHost, paceOfWrites } from './paced-job.ts';
 import { DamagedFiles } from './scrub/damaged-files.ts';
 import type { ScrubProgress } from './scrub/scrub-job.ts';
 import { Scrubber } from './scrub/scrubber.ts';
@@ -65,7 +65,7 @@ import { diskFull, fileOf, isCorruption, overloaded } from './storage-errors.ts'
 import type { TableSet } from './tables/table-set.ts';
 import type { TableStore } from './tables/table-store.ts';
 
-export type EngineHost = Pick<Host, 'disk' | 'clock' | 'log' | 'random' | 'jobs'>;
+export type EngineHost = Pick<Host, 'disk' | 'clock' | 'log' | 'random'> & JobHost;
 
 /** The components that openEngine() recovered from the directory. */
 export interface RecoveredState {

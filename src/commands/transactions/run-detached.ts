@@ -41,6 +41,7 @@ const ENVIRONMENT: Environment = {
     after: needsNode,
     about: needsNode,
     atTickEnd: needsNode,
+    afterPromiseJobs: needsNode,
   },
   random: { u32: needsNode, bytes: needsNode },
   commands: { find: needsNode, named: needsNode },

@@ -64,7 +64,7 @@ import type { LastAddress } from '../identity/last-address.ts';
 import { IntentUpgrade } from '../intent-upgrade.ts';
 import { KeyRequests } from '../key-requests.ts';
 import { KeyspaceRequests } from '../keyspace-requests.ts';
-import { collectLoadFigures } from '../load-figures.ts';
+import { collectLoadFigures, describeDemand } from '../load-figures.ts';
 import type { NodeOptions } from '../node-options.ts';
 import { RepairScheduler } from '../repair-scheduler.ts';
 import type { ServedRequests } from '../served-requests.ts';
@@ -149,6 +149,7 @@ export class Components {
     this.identity = identity;
     this.onUsers = options.onUsers;
     const admission = new Admission(clock, engine);
+    loaded.budget.protect(() => describeDemand(map, { admission, engine }));
     const stalls = new WriteStalls(loaded);
     const replica = new Replica(loaded);
     const peers = new RemotePeers({ ...loaded, map, identity, replica });

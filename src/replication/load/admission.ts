@@ -332,6 +332,10 @@ export class Admission implements Gate {
     return isWaking ? STOPPED : undefined;
   }
 
+  get isRejecting(): boolean {
+    return this.#clock.monotonicMs() - this.#refusedMs < COOLDOWN_MS;
+  }
+
   /** Whether background work should pause. */
   get isBusy(): boolean {
     const nowMs = this.#clock.monotonicMs();

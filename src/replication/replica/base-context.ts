@@ -3,6 +3,7 @@
 import type { Clock, Log, Random } from '../../host/host.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
 import type { Engine } from '../../storage/engine.ts';
+import type { BackgroundBudget } from '../load/background-budget.ts';
 
 /** Startup step 1: the clock, log, storage engine and cluster view. */
 export interface BaseContext {
@@ -11,6 +12,7 @@ export interface BaseContext {
   readonly random: Random;
   readonly engine: Engine;
   readonly view: ClusterView;
+  readonly budget: BackgroundBudget;
   /**
    * Request timeout in milliseconds. When it expires, the outcome is decided without the missing
    * responses.

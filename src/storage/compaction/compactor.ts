@@ -16,12 +16,12 @@
 // merged, or with top priority while space is low.
 
 import { hasCode } from '../../base/errors.ts';
-import type { Clock, Host, Job, Jobs } from '../../host/host.ts';
+import type { Host, Job } from '../../host/host.ts';
 import { BackgroundLoop } from '../background-loop.ts';
 import { faultOf } from '../disk-fault.ts';
 import type { RemovalRetention } from '../engine.ts';
 import type { DamageFinding } from '../health/damage-findings.ts';
-import { startPacedJob } from '../paced-job.ts';
+import { type JobHost, startPacedJob } from '../paced-job.ts';
 import { damageOf, type ScrubRequest, type ScrubVerdict } from '../scrub/scrub-job.ts';
 import { fileOf } from '../storage-errors.ts';
 import { hasEarlierFormat, restoreTableInfo, type TableInfo, tableName } from '../table-entry.ts';
@@ -49,7 +49,7 @@ import {
 import { planRelease } from './removal-retention.ts';
 
 export interface CompactorDependencies {
-  readonly host: Pick<Host, 'clock' | 'log' | 'jobs'>;
+  readonly host: Pick<Host, 'clock' | 'log'> & JobHost;
   readonly tables: TableStore;
   readonly options: CompactorOptions;
   readonly reclaimer: Reclaimer;
@@ -406,12 +406,12 @@ export interface Compaction {
 
 /** Starts the background job, at a pace that depends on the latency of requests (paced-job.ts). */
 export function startCompaction(
-  host: { readonly jobs: Jobs; readonly clock: Clock },
+  host: JobHost,
   order: CompactionJob,
   leastPace?: () => number,
 ): Compaction {
-  const { done, cancel } = startPacedJob(host, { name: 'compaction', order, leastPace });
-  return { done: done.then(resultOf), cancel };
+  const job = startPacedJob(host, { name: 'compaction', kind: 'compaction', order, leastPace });
+  return { done: job.done.then(resultOf), cancel: () => job.cancel() };
 }
 
 function resultOf(answer: unknown): CompactionResult {

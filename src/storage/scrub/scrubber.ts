@@ -22,7 +22,7 @@ import { BackgroundLoop } from '../background-loop.ts';
 import type { ScrubStats } from '../engine.ts';
 import type { DamageFinding } from '../health/damage-findings.ts';
 import type { ClosedSegment } from '../log/commit-log.ts';
-import { type PacedJob, startPacedJob } from '../paced-job.ts';
+import { type JobHost, type PacedJob, startPacedJob } from '../paced-job.ts';
 import type { TableStore } from '../tables/table-store.ts';
 import type { ScrubPass } from './scrub-job.ts';
 import {
@@ -35,7 +35,7 @@ import {
 } from './scrub-job.ts';
 
 export interface ScrubberDependencies {
-  readonly host: Pick<Host, 'clock' | 'disk' | 'log' | 'jobs'>;
+  readonly host: Pick<Host, 'clock' | 'disk' | 'log'> & JobHost;
   readonly tables: TableStore;
   /** The durable parts of the log segments. */
   readonly segments: () => readonly Pick<ClosedSegment, 'number' | 'bytes'>[];
@@ -202,7 +202,7 @@ export class Scrubber {
 
   async #check(order: ScrubRequest): Promise<ScrubVerdict> {
     this.#loop.throwIfStopped();
-    this.#current = startPacedJob(this.#dependencies.host, { name: 'scrub', order });
+    this.#current = startPacedJob(this.#dependencies.host, { name: 'scrub', kind: 'scrub', order });
     try {
       const verdict = (await this.#current.done) as ScrubVerdict;
       this.#filesChecked += 1;

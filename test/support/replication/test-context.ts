@@ -8,6 +8,7 @@ import { nodeRandom } from '../../../src/host/node-random.ts';
 import type { ClusterView } from '../../../src/protocol/cluster-view.ts';
 import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
 import { Admission } from '../../../src/replication/load/admission.ts';
+import { BackgroundBudget } from '../../../src/replication/load/background-budget.ts';
 import { ScanBudget } from '../../../src/replication/load/scan-budget.ts';
 import { SlotTraffic } from '../../../src/replication/load/slot-traffic.ts';
 import { WriteStalls } from '../../../src/replication/load/write-stalls.ts';
@@ -26,10 +27,11 @@ export function testContext(
   const clock = (overrides.clock ?? nodeClock()) as Clock;
   const counters = { admission: new Admission(clock), traffic: new SlotTraffic() };
   const machine = { clock, log: watchLog('n1'), random: nodeRandom(), ...counters };
+  const budget = new BackgroundBudget(clock);
   const settings = { requestMs: 1_000, digestSeed: 7 };
   const view = overrides.view ?? {};
   if (view.keyspaces === undefined) Object.assign(view, { keyspaces: [DEFAULT_KEYSPACE] });
-  const context = { ...machine, ...settings, ...overrides, view } as ReplicationContext;
+  const context = { ...machine, ...settings, budget, ...overrides, view } as ReplicationContext;
   return { ...context, stalls: new WriteStalls(context), scans: new ScanBudget(context) };
 }
 

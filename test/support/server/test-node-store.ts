@@ -214,5 +214,6 @@ function withWallTime(clock: Clock, wallMs: () => number): Clock {
     after: (ms, run) => clock.after(ms, run),
     about: (ms, run) => clock.about(ms, run),
     atTickEnd: (run) => clock.atTickEnd(run),
+    afterPromiseJobs: (run) => clock.afterPromiseJobs(run),
   };
 }
