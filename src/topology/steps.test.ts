@@ -80,8 +80,8 @@ function migrationSteps(progress: Partial<Progress>): AgreedTopology[] {
 }
 
 test('with little data all slots move at the same time, in four steps', () => {
-  equal(computeTrancheSize(0), SLOT_COUNT);
-  equal(computeTrancheSize((60 * MIB) / SLOT_COUNT), SLOT_COUNT);
+  equal(computeTrancheSize({ slots: SLOT_COUNT, slotBytes: 0 }), SLOT_COUNT);
+  equal(computeTrancheSize({ slots: 1_200, slotBytes: MIB }), SLOT_COUNT);
   const steps = migrationSteps({});
   deepEqual(
     steps.map((each) => [FILLING, SWITCHING, ARRIVED].map((stage) => slotsIn(stage, each))),
@@ -273,7 +273,8 @@ test('all slots of a span have the same stage and replicas as its first slot', (
 });
 
 test('with much data slots migrate in tranches, and the first ones arrive early', () => {
-  const tranche = computeTrancheSize((100 * 1024 * MIB) / SLOT_COUNT);
+  equal(computeTrancheSize({ slots: 3_000, slotBytes: MIB }), 1_000);
+  const tranche = computeTrancheSize({ slots: SLOT_COUNT, slotBytes: 6 * MIB });
   equal(tranche, SLOT_COUNT / 16);
   const steps = migrationSteps({ tranche });
   ok(steps.every((each) => slotsIn(FILLING, each) <= tranche));
@@ -285,8 +286,9 @@ test('with much data slots migrate in tranches, and the first ones arrive early'
 test('slots advance, and others start, when half of the filling slots are handed over', () => {
   const tranche = 1_000;
   let handedOver = 0;
-  const step = (topology: AgreedTopology) =>
+  const step = (topology: AgreedTopology, waitsForAll = false) =>
     nextMigrationStep(topology, {
+      waitsForAll,
       handedOver: SlotSet.ALL.first(handedOver),
       heldUp: SlotSet.NONE,
       lastOf: () => 1,
@@ -298,11 +300,27 @@ test('slots advance, and others start, when half of the filling slots are handed
   handedOver = 499;
   equal(step(filling), undefined);
   handedOver = 500;
+  equal(step(filling, true), undefined);
   const next = step(filling) as AgreedTopology;
   deepEqual([slotsIn(SWITCHING, next), slotsIn(FILLING, next)], [500, tranche]);
-  const later = step(next) as AgreedTopology;
-  deepEqual([slotsIn(ARRIVED, later), slotsIn(FILLING, later)], [500, tranche]);
+  equal(step(next), undefined, 'switching slots do not interrupt the filling slots');
+  handedOver = 1_500;
+  const later = step(next, true) as AgreedTopology;
+  const counts = [ARRIVED, SWITCHING, FILLING].map((stage) => slotsIn(stage, later));
+  deepEqual(counts, [500, tranche, tranche]);
   equal(step(later), undefined);
+});
+
+test('slots that keep their replicas fill no tranche, and cause no step', () => {
+  const unchanged = SlotSet.ALL.first(SLOT_COUNT - 2_000);
+  const steps = migrationSteps({ tranche: 1_000, unchanged });
+  deepEqual(
+    steps.map((each) => slotsIn(FILLING, each)),
+    [0, unchanged.size + 1_000, 1_000, 0, 0, 0],
+  );
+  const progress = { heldUp: SlotSet.NONE, lastOf: () => 1, tranche: 1_000, unchanged };
+  const filling = steps[1] as AgreedTopology;
+  equal(nextMigrationStep(filling, { ...progress, handedOver: unchanged }), undefined);
 });
 
 test('a leaving member keeps voting until enough others have reported disk ids', () => {

@@ -49,35 +49,39 @@ export interface Progress {
    * stores any data.
    */
   lastOf(member: MemberIndex): number | undefined;
-  /** Maximum number of slots that may be filling at the same time; see computeTrancheSize(). */
+  /** Maximum number of changing slots that may be filling at a time; see computeTrancheSize(). */
   readonly tranche: number;
+  /** Slots that keep their replicas and quorums, and so take their steps at no cost. */
+  readonly unchanged?: SlotSet;
+  /** Whether the next step waits for all slots, and not only for half of them. */
+  readonly waitsForAll?: boolean;
 }
 
+/** Maximum number of tranches. Each costs a topology and a comparison beside the copying. */
+const TRANCHES_MAX = 16;
 /**
- * Approximate number of tranches for a plan with much data. Each tranche costs 1.5 seconds in
- * addition to the copying.
+ * Size of a tranche, unless that would make too many. It takes about ten seconds to copy, and is so
+ * wide that most of its tables lie wholly within it, and are sent as they are.
  */
-const TRANCHES = 16;
-/**
- * Minimum size of a migration tranche. It takes a few seconds to copy, so small clusters need only
- * one tranche.
- */
-const TRANCHE_BYTES_MIN = 64 * 1024 * 1024;
+const TRANCHE_BYTES = 1024 * 1024 * 1024;
 
-/**
- * Returns how many slots should be copied at the same time; with little data, that is all slots.
- * `slotBytes` is the average size of a slot on one node.
- */
-export function computeTrancheSize(slotBytes: number): number {
-  const least = Math.floor(TRANCHE_BYTES_MIN / Math.max(1, slotBytes));
-  return Math.min(SLOT_COUNT, Math.max(SLOT_COUNT / TRANCHES, least));
+interface PlanSize {
+  /** The number of slots whose replicas or quorums change. */
+  readonly slots: number;
+  /** The average size of such a slot on one node. */
+  readonly slotBytes: number;
+}
+
+/** Returns how many slots should be copied at the same time; with little data, that is all. */
+export function computeTrancheSize({ slots, slotBytes }: PlanSize): number {
+  const count = Math.min(TRANCHES_MAX, Math.round((slots * slotBytes) / TRANCHE_BYTES));
+  return count > 1 ? Math.ceil(slots / count) : SLOT_COUNT;
 }
 
 /**
  * Returns the next topology of the current plan, or undefined if there is nothing to do yet. Called
- * once all nodes with slots have applied `topology`. Each topology interrupts anti-entropy and
- * takes seconds, so slots advance in groups: at least half of a stage's slots, and at least half a
- * tranche of new slots.
+ * once all nodes with slots have applied `topology`. Each topology interrupts the comparisons that
+ * hand slots over, so one step advances a tranche, finishes the one before, and starts the next.
  */
 export function nextMigrationStep(
   topology: AgreedTopology,
@@ -89,14 +93,29 @@ export function nextMigrationStep(
     return next(topology, { placement: finalPlacement(topology) });
   }
   const stages = moving.stages.slice();
-  for (const stage of [FILLING, SWITCHING]) {
-    const all = slotsAt(moving.stages, stage).without(progress.heldUp);
-    const ready = all.intersection(progress.handedOver);
-    if (ready.size >= all.size / 2) setStage(stages, ready, stage + 1);
+  if (isStepDue(stages, progress)) {
+    for (const stage of [FILLING, SWITCHING]) {
+      const all = slotsAt(moving.stages, stage).without(progress.heldUp);
+      setStage(stages, all.intersection(progress.handedOver), stage + 1);
+    }
   }
   beginToFill(stages, progress);
   if (Buffer.compare(stages, moving.stages) === 0) return undefined;
   return next(topology, { placement: { ...topology.placement, moving: { ...moving, stages } } });
+}
+
+/** Whether enough filling slots are handed over, or enough switching slots if none is filling. */
+function isStepDue(stages: Uint8Array, progress: Progress): boolean {
+  const filling = findActiveSlots(stages, FILLING, progress);
+  const awaited = filling.size > 0 ? filling : findActiveSlots(stages, SWITCHING, progress);
+  const open = awaited.without(progress.handedOver);
+  return open.size <= (progress.waitsForAll ? 0 : awaited.size / 2);
+}
+
+/** Returns the slots of a stage that change and are not blocked. */
+function findActiveSlots(stages: Uint8Array, stage: number, progress: Progress): SlotSet {
+  const { heldUp, unchanged = SlotSet.NONE } = progress;
+  return slotsAt(stages, stage).without(heldUp).without(unchanged);
 }
 
 /** Returns the placement that is in effect once the current migration, if any, has finished. */
@@ -110,11 +129,13 @@ export function finalPlacement({ placement }: AgreedTopology): Placement {
   };
 }
 
-/** Starts filling the next slots if there is room for half a tranche. */
-function beginToFill(stages: Uint8Array, { heldUp, tranche }: Progress): void {
-  const room = tranche - slotsAt(stages, FILLING).without(heldUp).size;
+/** Starts filling the next slots in the order of the ring, if there is room for half a tranche. */
+function beginToFill(stages: Uint8Array, progress: Progress): void {
+  const { heldUp, tranche, unchanged = SlotSet.NONE } = progress;
+  const room = tranche - findActiveSlots(stages, FILLING, progress).size;
   if (room < tranche / 2) return;
-  setStage(stages, slotsAt(stages, RESTING).without(heldUp).first(room), FILLING);
+  setStage(stages, findActiveSlots(stages, RESTING, progress).first(room), FILLING);
+  setStage(stages, slotsAt(stages, RESTING).without(heldUp).intersection(unchanged), FILLING);
 }
 
 function slotsAt(stages: Uint8Array, stage: number): SlotSet {

@@ -79,7 +79,7 @@ export class ControlPlane {
       proposer: this.proposer,
       sendRequest: requestWithin(requestMs),
       vote: () => voter.vote(),
-      slotBytes: () => this.#moves.slotBytes,
+      planTranches: () => this.#moves.planTranches(),
       checkPlan: (current, plan) => this.partitionPolicy.checkPlan(current, plan),
       isEmpty: createEmptyClusterCheck({ map, engine, servers: dependencies.servers }),
     });

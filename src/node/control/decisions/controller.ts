@@ -33,7 +33,6 @@ import {
 } from '../../../topology/partitions.ts';
 import type { PlacedTopology } from '../../../topology/placed-topology.ts';
 import {
-  computeTrancheSize,
   isBalanced,
   nextMigrationStep,
   type Progress,
@@ -54,6 +53,17 @@ import type { TopologyLearner } from './topology-learner.ts';
 
 /** Interval between two polls. */
 const POLL_INTERVAL_MS = 500;
+/**
+ * During a migration, the interval is a share of the topology's age, within these limits. So polls
+ * add little to a short step, and cost little during a long one. A new plan waits for the full
+ * interval, so that it covers changes that are requested together.
+ */
+const MIGRATION_POLL = { share: 1 / 4, minMs: 50 };
+/**
+ * A step waits this long for all its slots. Afterwards half of them are enough, so that one slow
+ * node does not leave the others idle.
+ */
+const WAIT_FOR_ALL_MS = 10_000;
 /** A migration proceeds without a member that has been down this long. Most restarts take less. */
 const UNREACHABLE_MS = 10_000;
 /** A member counts as silent after this long. No heartbeat takes as long, however it is relayed. */
@@ -73,8 +83,8 @@ export interface ControllerDependencies {
   readonly proposer: TopologyProposer;
   /** Returns what this node has promised and accepted as a voter. */
   readonly vote: () => Promise<Vote | undefined>;
-  /** Returns the average size of a slot on this node; undefined if it has no slots. */
-  readonly slotBytes: () => number | undefined;
+  /** Returns how the current plan is divided into tranches. */
+  readonly planTranches: () => Pick<Progress, 'tranche' | 'unchanged'>;
   /** Resolves with whether no member has any key. */
   readonly isEmpty: () => Promise<boolean>;
   /** Resolves with the plan, with a change that must precede it, or with undefined to wait. */
@@ -107,6 +117,8 @@ export class Controller {
   #diskId: number | undefined;
   /** Monotonic time of the next check for an accepted but undecided vote of this node. */
   #voteDueMs: number;
+  /** The current epoch, and the monotonic time at which this node learned of it. */
+  #followed = { epoch: 0, sinceMs: 0 };
 
   constructor(dependencies: ControllerDependencies) {
     this.#dependencies = dependencies;
@@ -141,7 +153,9 @@ export class Controller {
    */
   follow(): void {
     this.#timer?.cancel();
-    const { topology } = this.#dependencies.map;
+    const { clock, map } = this.#dependencies;
+    const { epoch, topology } = map;
+    if (epoch !== this.#followed.epoch) this.#followed = { epoch, sinceMs: clock.monotonicMs() };
     const hasChoices = findConfiguredChoices(topology, 0).length > 0;
     if (hasWork(topology) || hasChoices || this.#isVoteMissing()) this.#schedulePoll();
   }
@@ -153,8 +167,16 @@ export class Controller {
   }
 
   #schedulePoll(): void {
-    if (!this.#isClosed)
-      this.#timer = this.#dependencies.clock.about(POLL_INTERVAL_MS, () => this.#run());
+    if (this.#isClosed) return;
+    const { clock, map } = this.#dependencies;
+    const { minMs, share } = MIGRATION_POLL;
+    const isMigrating = map.topology.placement.moving !== undefined;
+    const wantedMs = isMigrating ? Math.max(minMs, share * this.#topologyAgeMs) : Infinity;
+    this.#timer = clock.about(Math.min(wantedMs, POLL_INTERVAL_MS), () => this.#run());
+  }
+
+  get #topologyAgeMs(): number {
+    return this.#dependencies.clock.monotonicMs() - this.#followed.sinceMs;
   }
 
   close(): void {
@@ -441,7 +463,8 @@ export class Controller {
         const { incarnation, keepsForOthers } = states.get(member) ?? {};
         return keepsForOthers === false ? incarnation : undefined;
       },
-      tranche: computeTrancheSize(this.#dependencies.slotBytes() ?? Number.POSITIVE_INFINITY),
+      ...this.#dependencies.planTranches(),
+      waitsForAll: this.#topologyAgeMs < WAIT_FOR_ALL_MS,
     };
   }
 

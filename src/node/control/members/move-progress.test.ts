@@ -11,11 +11,7 @@ import { SlotSet } from '../../../base/slot-set.ts';
 import { DEFAULT_KEYSPACE } from '../../../protocol/keyspace.ts';
 import { withChoice, withPlan } from '../../../topology/partitions.ts';
 import { PlacedTopology } from '../../../topology/placed-topology.ts';
-import {
-  computeTrancheSize,
-  nextMigrationStep,
-  withJoinedMember,
-} from '../../../topology/steps.ts';
+import { nextMigrationStep, withJoinedMember } from '../../../topology/steps.ts';
 import type { AgreedTopology, ClusterMember } from '../../../topology/topology.ts';
 import { MoveProgress } from './move-progress.ts';
 
@@ -97,7 +93,7 @@ test('the tranches of a gathering depend only on the size of the gathered keyspa
   const members = [1, 2, 3, 4, 5, 6].map(member);
   const spread = new PlacedTopology({ clusterId: CLUSTER, epoch: 1, members, keyspaces });
   const engine = {
-    stats: () => ({ liveBytes: 4096 * MIB, memoryBytes: 0, valueLiveBytes: 0 }),
+    stats: () => ({ liveBytes: 40_960 * MIB, memoryBytes: 0, valueLiveBytes: 0 }),
     countOf: (keyspace: KeyspaceNumber) => (keyspace === tiny.number ? 1 : 1_000),
     digests: () => ({}) as never,
   };
@@ -105,8 +101,9 @@ test('the tranches of a gathering depend only on the size of the gathered keyspa
     const choice = { keyspace: number, partition: 'none', by: 'operator', atMs: 0 } as const;
     const planned = withPlan(withChoice(spread, choice, keyspaces), keyspaces);
     const map = { self: 0, topology: new PlacedTopology({ ...planned, keyspaces }) };
-    const { slotBytes } = new MoveProgress(map, { monotonicMs: () => 0 }, engine);
-    return SLOT_COUNT / computeTrancheSize(slotBytes!);
+    const progress = new MoveProgress(map, { monotonicMs: () => 0 }, engine);
+    const { tranche, unchanged } = progress.planTranches();
+    return Math.ceil((SLOT_COUNT - unchanged!.size) / tranche);
   });
   deepEqual(tranches, [16, 1]);
 });

@@ -6,6 +6,7 @@
 // So do those of a keyspace whose quorums change.
 
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
+import { SlotSet, type SlotSpan } from '../../../base/slot-set.ts';
 import type { Clock } from '../../../host/host.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
 import { type Keyspace, quorumsOf } from '../../../protocol/keyspace.ts';
@@ -13,6 +14,7 @@ import { isSameAssignment, type SlotAssignment } from '../../../ring/ring.ts';
 import type { Engine, EngineStats } from '../../../storage/engine.ts';
 import { BASE_DURATION_MS, COPIED_BYTES_PER_SECOND } from '../../../topology/partition-decision.ts';
 import type { PlacedTopology } from '../../../topology/placed-topology.ts';
+import { computeTrancheSize, type Progress } from '../../../topology/steps.ts';
 import { ARRIVED, FILLING } from '../../../topology/topology.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import type { PartitionReport } from './partition-report.ts';
@@ -129,6 +131,20 @@ export class MoveProgress {
     return { slots: slotsIn(moves), bytes, durationMs, ...waiting };
   }
 
+  /** Returns how the current plan is divided into tranches. */
+  planTranches(): Pick<Progress, 'tranche' | 'unchanged'> {
+    const { topology } = this.#map;
+    const changing = movesIn(topology).reduce((all, { keyspace, span }) => {
+      const isOne = topology.movesAsOne(keyspace.number);
+      return all.union(isOne ? SlotSet.ALL.first(1) : SlotSet.ALL.within(span));
+    }, SlotSet.NONE);
+    const slotBytes = this.slotBytes ?? Number.POSITIVE_INFINITY;
+    return {
+      tranche: computeTrancheSize({ slots: changing.size, slotBytes }),
+      unchanged: SlotSet.ALL.without(changing),
+    };
+  }
+
   /**
    * Average size of a slot on this node, in the keyspaces that migrate in tranches; undefined if
    * the node has no slots.
@@ -181,6 +197,7 @@ type SlotSizes = ReadonlyMap<Keyspace, number>;
 /** A group of slots that migrate from the same nodes to the same nodes. */
 interface Move {
   readonly keyspace: Keyspace;
+  readonly span: SlotSpan;
   readonly slots: number;
   readonly stage: number;
   /** The nodes that will get a replica and have none yet. */
@@ -221,13 +238,14 @@ function movesIn(topology: PlacedTopology): Move[] {
     const [now, next] = topology.layouts.map((layout) => layout.tableOf(keyspace));
     if (now === undefined || next === undefined) return [];
     const isOne = topology.movesAsOne(keyspace.number);
-    for (const { fromSlot: slot, toSlot } of topology.spans) {
+    for (const span of topology.spans) {
+      const { fromSlot: slot, toSlot } = span;
       const before = now.primaries(slot);
       const after = next.primaries(slot);
       const newcomers = after.filter((member) => !before.includes(member));
       const stage = topology.stageOf(keyspace.number, slot);
       const holdingUp = stage < ARRIVED ? topology.blockingMembers(isOne ? (0 as Slot) : slot) : [];
-      const move = { keyspace, slots: toSlot + 1 - slot, stage, newcomers, holdingUp };
+      const move = { keyspace, span, slots: toSlot + 1 - slot, stage, newcomers, holdingUp };
       const isResized = newcomers.length > 0 || after.length < before.length;
       if (isResized || topology.changesLevels(keyspace.number)) moves.push(move);
     }
