@@ -51,6 +51,13 @@ export class RepairScheduler {
     return this.#antiEntropy.runPassEarly();
   }
 
+  /** Call this when all nodes that hold slots have adopted the topology. */
+  settle(): void {
+    this.comparison.handOver.settle();
+    this.#context.rebuild.settle();
+    if (this.#map.isMigrating) this.#antiEntropy.wake();
+  }
+
   close(): void {
     this.#antiEntropy.close();
   }

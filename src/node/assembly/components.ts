@@ -275,7 +275,8 @@ export class Components {
       purges: this.purges,
       onSwap: { before: () => this.plain.renew(), after: (old) => this.#followTopology(old) },
       handedOver: () => comparison.handOver.handedOver(),
-      onSettled: () => comparison.handOver.settle(),
+      onSettled: () => this.repairScheduler.settle(),
+      announce: () => this.gossip.announce(),
       passBarriers: async () => this.intents.isFinished && this.log.passBarriers(),
     });
   }

@@ -41,7 +41,7 @@ const CHECK_INTERVAL_MS = 1_000;
 const REBUILD_PAUSE_MS = 200;
 
 /** Under writes a comparison mostly waits between its two passes, so several can overlap. */
-const GATHERING_CONCURRENCY = 8;
+const HANDOVER_CONCURRENCY = 8;
 
 export class AntiEntropy {
   readonly copier: SlotCopier;
@@ -59,6 +59,8 @@ export class AntiEntropy {
   #slotsRecovered = 0;
   /** Undefined during a pass. */
   #timer: Timer | undefined;
+  /** Whether the next pass follows the running pass without a pause. */
+  #isWoken = false;
 
   constructor(context: ReplicationContext, comparison: Comparison, pace: AntiEntropyOptions) {
     this.#context = context;
@@ -95,18 +97,17 @@ export class AntiEntropy {
     return true;
   }
 
-  /** Clients wait for such a migration, so its comparisons begin promptly and run concurrently. */
-  get #isGathering(): boolean {
-    const { view } = this.#context;
-    return view.keyspaces.some(({ number }) => view.isGatheringForClients(number));
+  /** Begins a pass as soon as possible, because a migration waits for it. */
+  wake(): void {
+    this.#isWoken = !this.runPassEarly();
   }
 
   #scheduleNextPass(): void {
     const { clock, rebuild } = this.#context;
-    const isUrgent =
-      rebuild.slotsWaiting > 0 || this.#comparison.handOver.isWaiting || this.#isGathering;
+    const isUrgent = rebuild.slotsWaiting > 0 || this.#comparison.handOver.isWaiting;
     const pauseMs = isUrgent ? this.#rebuildPauseMs : CHECK_INTERVAL_MS;
     this.#timer = clock.about(Math.min(pauseMs, this.#periodMs), () => this.#run());
+    if (this.#isWoken) this.wake();
   }
 
   /**
@@ -125,13 +126,15 @@ export class AntiEntropy {
     await this.#copyMissingSlots();
     const running: Promise<void>[] = [];
     for (let member = 0; member < view.memberCount && !comparison.isClosed; member++) {
-      if (member === view.self || !view.isAlive(member) || admission.isBusy) continue;
-      const isNeeded = rebuild.needsMember(member) || comparison.handOver.needsMember(member);
-      if (!isDue && !isNeeded) continue;
+      if (member === view.self || !view.isAlive(member)) continue;
+      // A handover goes on during an overload, because its migration may be the relief.
+      const isHandover = comparison.handOver.needsMember(member);
+      const isNeeded = isHandover || rebuild.needsMember(member);
+      if ((!isDue && !isNeeded) || (admission.isBusy && !isHandover)) continue;
       wasIdle = false;
       await this.#copyMissingSlots();
       running.push(this.#tryToCompareWith(member));
-      const limit = isNeeded && this.#isGathering ? GATHERING_CONCURRENCY : 1;
+      const limit = isHandover ? HANDOVER_CONCURRENCY : 1;
       while (running.length >= limit) await running.shift();
     }
     for (const comparing of running) await comparing;

@@ -54,6 +54,8 @@ export interface LearnerDependencies {
   /** Returns the slots that were handed over to this node, as in TopologyReply. */
   readonly handedOver: () => Buffer;
   readonly onSettled: () => void;
+  /** Sends a heartbeat ahead of the next round of gossip. */
+  readonly announce: () => void;
   /** See HandOver.passBarriers() in leader/log/hand-over.ts. */
   readonly passBarriers: () => Promise<boolean>;
 }
@@ -241,6 +243,7 @@ export class TopologyLearner {
     if (!isCurrent()) return;
     this.#adoptedEpoch = epoch;
     map.gossip.setEpoch(epoch);
+    if (map.isMigrating) this.#dependencies.announce();
     this.#check();
   }
 

@@ -232,6 +232,20 @@ test('a comparison does not count if it began before the last old request ended'
   equal(isFilledBy(disk.nowMs), true);
 });
 
+test('a comparison of gained slots counts if it began after the topology had settled', async () => {
+  const disk = new Disk();
+  const rebuildState = await disk.rebuildState();
+  disk.holders = () => [0, 1];
+  rebuildState.follow({ epoch: 1, keyspaces: [DEFAULT_KEYSPACE], ...createSlotQueries(primaries) });
+  const countSynced = (fromMs: number) =>
+    rebuildState.noteInSync(DEFAULT_KEYSPACE, 1, { except: new Set(), fromMs });
+  disk.nowMs += 10;
+  equal(countSynced(disk.nowMs), 0);
+  rebuildState.settle();
+  equal(countSynced(disk.nowMs - 1), 0);
+  equal(countSynced(disk.nowMs), SLOT_COUNT);
+});
+
 const KEYSPACE = 1 as KeyspaceNumber;
 
 test('complete slots are stored in their documented format', () => {

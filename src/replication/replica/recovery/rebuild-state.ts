@@ -70,6 +70,8 @@ export class RebuildState {
   readonly #progress: (RebuildProgress | undefined)[] = [];
   /** Comparisons that began before this monotonic time do not count. */
   #countsFromMs: number;
+  /** Likewise after slots were gained, for which the wait ends when the topology settles. */
+  #gainCountsFromMs = Number.NEGATIVE_INFINITY;
   /** Sequence number of the last write of a record. */
   #savedSequence = 0;
   /** Whether data has been lost since this process started. */
@@ -134,6 +136,7 @@ export class RebuildState {
    * its copies count as soon as they have been compared.
    */
   #isTooEarly(fromMs: number): boolean {
+    if (fromMs < this.#gainCountsFromMs) return true;
     if (fromMs >= this.#countsFromMs) return false;
     return this.#hasLostSince || !this.#context.view.startedTogether();
   }
@@ -216,8 +219,13 @@ export class RebuildState {
       if (gained.size === 0) continue;
       progress.isSaved = false;
       this.#hasLostSince = true;
-      this.#countsFromMs = clock.monotonicMs() + requestMs;
+      this.#gainCountsFromMs = clock.monotonicMs() + requestMs;
     }
+  }
+
+  /** Call this when the nodes with slots have finished their requests of earlier topologies. */
+  settle(): void {
+    this.#gainCountsFromMs = Math.min(this.#gainCountsFromMs, this.#context.clock.monotonicMs());
   }
 
   /** Discards the progress of a new or dropped keyspace, in which `slots` must be rebuilt. */
