@@ -7,6 +7,7 @@ import type { Host, Log, LogFields } from '../../src/host/host.ts';
 import { runJob as merge } from '../../src/merge/merge-job.ts';
 import { runJob as compaction } from '../../src/node/expiry/filtered-compaction.ts';
 import { runJob as flush } from '../../src/node/expiry/filtered-flush.ts';
+import { runJob as transfer } from '../../src/node/expiry/filtered-transfer.ts';
 import { runJob as scrub } from '../../src/storage/scrub/scrub-job.ts';
 import { watchLog } from '../../test/support/internal-errors/internal-errors.ts';
 import { SimClock, SimQuartz } from './sim-clock.ts';
@@ -35,7 +36,7 @@ export interface LogLine {
 }
 
 /** The background jobs of a node. The real host uses `FILTERED_JOBS`. */
-const JOB_BODIES: JobBodies = { flush, scrub, compaction };
+const JOB_BODIES: JobBodies = { flush, scrub, compaction, send: transfer, receive: transfer };
 
 /**
  * Only the built-in merge functions are available, because user modules would be loaded from the

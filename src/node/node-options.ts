@@ -48,6 +48,8 @@ export interface NodeOptions {
   readonly antiEntropyMs?: number | undefined;
   /** Rate limit for copying whole slots from other nodes; by default there is none. */
   readonly moveBytesPerSecond?: number | undefined;
+  /** The simulator lowers this, so that its few keys move as tables. See TransferOptions. */
+  readonly transferEntriesMin?: number | undefined;
   /** The size up to which the cluster keeps a keyspace together; see GATHER_BYTES_MAX. */
   readonly gatherBytesMax?: number | undefined;
   /** Limits for the hints kept for one other node; see HINT_LIMITS. */

@@ -12,6 +12,7 @@ import { Comparison, type ComparisonCounters } from '../replication/repair/compa
 import { type Repair, Repairs } from '../replication/repair/repairs.ts';
 import type { SyncedSlots } from '../replication/repair/shared-slots.ts';
 import type { ReplicationContext } from '../replication/replica/context.ts';
+import { TableSender } from '../replication/transfer/table-sender.ts';
 import type { ClusterMap } from './cluster-map.ts';
 
 export type { Repair, SyncedSlots };
@@ -29,6 +30,7 @@ export type NamedRepair = Omit<Repair, 'missed'> & { readonly missed: readonly s
 
 export class RepairScheduler {
   readonly comparison: Comparison;
+  readonly tableSender: TableSender;
   readonly #context: ReplicationContext;
   readonly #map: ClusterMap;
   readonly #repairs: Repairs;
@@ -38,6 +40,7 @@ export class RepairScheduler {
     this.#context = context;
     this.#map = map;
     this.comparison = new Comparison(context);
+    this.tableSender = new TableSender(context);
     this.#repairs = new Repairs(context, this.comparison);
     this.#antiEntropy = new AntiEntropy(context, this.comparison, pace);
   }
@@ -60,12 +63,13 @@ export class RepairScheduler {
 
   close(): void {
     this.#antiEntropy.close();
+    this.tableSender.close();
   }
 
   /** Counters for everything that this node has compared, fetched and sent. */
   get counters(): ComparisonCounters {
     const { keysFetched, slotsRepaired, ...others } = this.comparison.counters;
-    const { keys, slots } = this.#antiEntropy.copier.counters;
+    const { keys, slots } = this.#antiEntropy.transfer.counters;
     return { ...others, keysFetched: keysFetched + keys, slotsRepaired: slotsRepaired + slots };
   }
 
@@ -74,7 +78,7 @@ export class RepairScheduler {
    * of the bytes that are left in the slots that it is rebuilding.
    */
   get transfer(): { readonly bytesReceived: number; readonly bytesLeft: number } {
-    const { bytesLeft, counters } = this.#antiEntropy.copier;
+    const { bytesLeft, counters } = this.#antiEntropy.transfer;
     return { bytesReceived: counters.bytes, bytesLeft };
   }
 

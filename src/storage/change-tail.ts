@@ -46,6 +46,12 @@ export class ChangeTail {
     this.#recordings.set(keyspace, { since, wasRead: true });
   }
 
+  /** Records that the keyspace has changes up to `sequence` that were not noted. */
+  noteGap(keyspace: KeyspaceNumber, sequence: number): void {
+    const recording = this.#recordings.get(keyspace);
+    if (recording !== undefined) recording.since = sequence;
+  }
+
   /** See Engine.recentKeys(). */
   list(range: ScanRange, since: number): Iterable<EngineKey> | undefined {
     const recording = this.#recordings.get(range.keyspace);
@@ -62,7 +68,8 @@ export class ChangeTail {
   #trim(): void {
     const half = this.#entries.length >> 1;
     for (const { keyspace, sequence } of this.#entries.slice(0, half)) {
-      (this.#recordings.get(keyspace) as Recording).since = sequence;
+      const recording = this.#recordings.get(keyspace) as Recording;
+      recording.since = Math.max(recording.since, sequence);
     }
     for (const [keyspace, recording] of this.#recordings) {
       if (!recording.wasRead) this.#recordings.delete(keyspace);

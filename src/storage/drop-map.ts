@@ -43,6 +43,15 @@ export class DropMap {
     return this.isEmpty ? 0 : this.#sequenceOf(keyspace * SLOT_COUNT + slot);
   }
 
+  /** Returns the sequence of the last drop in the span, or 0 if there is none. */
+  findLastIn(span: Span): number {
+    let last = 0;
+    this.#visitWithin(span, 0, (index) => {
+      last = Math.max(last, (this.#runs[index] as DroppedRange).sequence);
+    });
+    return last;
+  }
+
   /** Whether a drop hides the entry of `key` with this sequence. */
   hides(key: TableKey, sequence: number): boolean {
     return !this.isEmpty && this.#sequenceOf(slotIndexOf(key)) > sequence;

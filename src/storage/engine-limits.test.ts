@@ -5,9 +5,9 @@ import { hasCode } from '../base/errors.ts';
 import { chargedHeapBytes } from '../host/heap-governor.ts';
 import { ChangeView, type Engine, KeySpan, StoredSpan } from './engine.ts';
 import { segmentName } from './log/log-format.ts';
-import { DELAY_MS_MAX, pressureOf } from './log-structured-engine.ts';
 import type { EngineOptions } from './open-engine.ts';
 import { tableName } from './table-entry.ts';
+import { DELAY_MS_MAX, pressureOf } from './write-pressure.ts';
 
 /** With these options, a memtable holds five of the writes that these tests make. */
 const TINY: EngineOptions = { memtableBytesMax: 600, tableBytesTarget: 2_000, verifies: 'all' };

@@ -13,13 +13,14 @@ import type { DiskFault } from './disk-fault.ts';
 import type { Change, EngineKey, KeySpan, SpaceUse, Stored } from './engine-key.ts';
 import type { MemoryBudget } from './memory-budget.ts';
 import type { StoredSpan } from './table-entry.ts';
+import type { TableTransfers } from './table-transfer.ts';
 
 export { ChangeView } from './change-view.ts';
 export type { DiskFault } from './disk-fault.ts';
 export { KeySpan } from './engine-key.ts';
 export type { MemoryBudget } from './memory-budget.ts';
 export { isCorruption } from './storage-errors.ts';
-export { REMOVAL, StoredSpan, VALUE } from './table-entry.ts';
+export { REMOVAL, StoredSpan, TABLE_KEY_PREFIX_BYTES, VALUE } from './table-entry.ts';
 
 /**
  * The current digests of all slots of a keyspace. The engine updates them in place; callers only
@@ -230,6 +231,7 @@ export interface Engine extends Reader {
    */
   damagedSlots(keyspace: KeyspaceNumber): ReadonlySet<Slot>;
   readonly damage: DamageControl;
+  readonly transfers: TableTransfers;
   /**
    * Returns the greatest `time` of any write since the directory was created, or 0 if there is
    * none.

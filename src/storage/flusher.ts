@@ -85,7 +85,7 @@ export class Flusher {
     const { log, memtables } = this.#dependencies;
     const sealed = memtables.oldestSealed;
     if (sealed === undefined) return false;
-    const { memtable, summary } = sealed;
+    const { memtable } = sealed;
     const flushedSequence = memtable.lastSequence;
     await this.#waitUntilDurable(flushedSequence);
     this.#written ??= await this.#write(memtable);
@@ -94,7 +94,8 @@ export class Flusher {
     const settled = () => undefined;
     await log.whenDurable(log.lastSequence).then(settled, settled);
     const firstSegment = log.firstSegmentAfter(flushedSequence);
-    await this.#install(sealed, this.#written, { flushedSequence, firstSegment, summary });
+    const flushedState = () => ({ flushedSequence, firstSegment, summary: sealed.summary });
+    await this.#install(sealed, this.#written, flushedState);
     await this.#dropLog(firstSegment);
     return true;
   }
@@ -162,7 +163,7 @@ export class Flusher {
   async #install(
     sealed: SealedMemtable,
     added: readonly TableInfo[],
-    flushedState: FlushedState,
+    flushedState: () => FlushedState,
   ): Promise<void> {
     const { memtables, onFlushed, tables } = this.#dependencies;
     try {

@@ -64,6 +64,8 @@ import type { BlockCache } from './sstable/block-cache.ts';
 import { diskFull, fileOf, isCorruption, overloaded } from './storage-errors.ts';
 import type { TableSet } from './tables/table-set.ts';
 import type { TableStore } from './tables/table-store.ts';
+import { EngineTransfers } from './transfer/engine-transfers.ts';
+import { type Pressure, pressureOf } from './write-pressure.ts';
 
 export type EngineHost = Pick<Host, 'disk' | 'clock' | 'log' | 'random'> & JobHost;
 
@@ -104,6 +106,7 @@ export class LogStructuredEngine implements Engine {
   onChange: Engine['onChange'];
   isStalled = false;
   readonly damage: DamagedFiles;
+  readonly transfers: EngineTransfers;
   readonly #host: EngineHost;
   readonly #recovered: RecoveredState;
   readonly #limits: EngineLimits;
@@ -124,7 +127,10 @@ export class LogStructuredEngine implements Engine {
    */
   readonly #rejections: Readonly<Record<'diskFull' | 'overloaded', KvorumError>>;
   #view: LayeredView;
-  /** Flushed memtables up to this sequence are not read: they may repeat an abandoned table. */
+  /**
+   * Flushed memtables up to this sequence are not read. They may repeat an abandoned table, or hide
+   * a received table with removals that compaction has discarded.
+   */
   #ignoredUpTo = 0;
   #horizonMs = () => 0;
   #retention: RemovalRetention;
@@ -218,6 +224,19 @@ export class LogStructuredEngine implements Engine {
       isClosing: () => this.#closing !== undefined,
       onTables: () => this.#renewView(),
       onAbandoned: () => this.#followAbandoned(),
+    });
+    this.transfers = new EngineTransfers({
+      ...recovered,
+      host,
+      log: this.#log,
+      compactor: this.#compactor,
+      options: limits.compaction,
+      largeValueBytes: limits.largeValueBytes,
+      horizonMs,
+      writeNothing: () => this.write([]),
+      seal: () => this.#sealEvenIfEmpty(),
+      onReadError: this.#reportError,
+      onInstalled: (keyspace) => this.#followReceivedTable(keyspace),
     });
     this.#tables.onDamage = (file, why) => this.#scrubber.suspect(file, why);
     if (this.#memtables.sealedCount > 0) this.#flusher.loop.poke();
@@ -591,14 +610,18 @@ export class LogStructuredEngine implements Engine {
     if (!this.#memtables.active.isEmpty) this.#seal();
   }
 
+  #sealEvenIfEmpty(): void {
+    this.#memtables.active.noteDrop(this.#log.lastSequence);
+    this.#seal();
+  }
+
   /** Flushes all writes and releases the current log segment, even if no further write follows. */
   #freeLog(): void {
     if (this.#log.state !== 'open' || this.#identity.isProvisional) return;
     // Do not bring forward a flush that is waiting for further drops.
     if (this.#log.lastSequence === 0 || this.#pendingFlush !== undefined) return;
-    // Even an empty memtable is flushed, because only a flush removes segments.
-    this.#memtables.active.noteDrop(this.#log.lastSequence);
-    this.#seal();
+    // Only a flush removes segments.
+    this.#sealEvenIfEmpty();
     // Append an empty batch, because the log starts the next segment only with its next batch.
     this.#log.append([], 0);
   }
@@ -617,6 +640,13 @@ export class LogStructuredEngine implements Engine {
     this.#renewView();
     this.#memtables.active.noteDrop(this.#log.lastSequence);
     this.#flushSoon();
+  }
+
+  #followReceivedTable(keyspace: KeyspaceNumber): void {
+    this.#ignoredUpTo = this.#tables.manifest.flushedSequence;
+    this.#renewView();
+    this.#tail.noteGap(keyspace, this.#log.lastSequence);
+    this.damage.noteDrop();
   }
 
   /**
@@ -673,6 +703,7 @@ export class LogStructuredEngine implements Engine {
         logClosed,
         this.#identity.stop(),
         this.#monitor.stop(),
+        this.transfers.stop(),
         ...stopped,
       ]);
       await this.#tables.close();
@@ -733,44 +764,4 @@ function tableMemoryOf(set: TableSet): number {
   let bytes = 0;
   for (const { content } of set.all) if (!(content instanceof Error)) bytes += content.memoryBytes;
   return bytes;
-}
-
-export const DELAY_MS_MAX = 20;
-
-export interface Backlog {
-  /** Number of full memtables, including the memtable that is being flushed. */
-  readonly sealed: number;
-  readonly sealedMax: number;
-  /** Fill level of the active memtable, from 0 (empty) to 1 (full). */
-  readonly activeFill: number;
-}
-
-export type Pressure =
-  | { readonly kind: 'none' }
-  | { readonly kind: 'slow'; readonly delayMs: number }
-  | { readonly kind: 'refuse' };
-
-const NONE: Pressure = { kind: 'none' };
-const REFUSE: Pressure = { kind: 'refuse' };
-
-/**
- * Computes the backpressure that slows writes down when flushing cannot keep up. The delay is
- * enough for small values. Large values reach the limit, at which the engine rejects writes and the
- * node holds them until a flush has finished (replication/load/write-stalls.ts).
- *
- * The backlog is the memory of the memtables that are waiting for the disk. The limit is
- * `sealedMax` full memtables plus the active memtable. With b as the fraction of the limit in use,
- * the delay is
- *
- *   0 while b <= 1/2, then DELAY_MS_MAX * (2b - 1)²
- *
- * The delay starts small, because flushing one memtable is the normal state of a busy node. At the
- * maximum delay, 64 connections write 3,200 keys per second.
- */
-export function pressureOf({ sealed, sealedMax, activeFill }: Backlog): Pressure {
-  if (sealed === 0) return NONE;
-  if (sealed >= sealedMax && activeFill >= 1) return REFUSE;
-  const share = Math.min(1, (sealed + Math.min(1, activeFill)) / (sealedMax + 1));
-  if (share <= 0.5) return NONE;
-  return { kind: 'slow', delayMs: DELAY_MS_MAX * (2 * share - 1) ** 2 };
 }

@@ -12,7 +12,8 @@ import { ByteReader, ByteWriter, badBytes } from '../base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
 import type { ChangeView } from './change-view.ts';
 import { CHANGES_SLOTS, type DigestTable, type SlotRange } from './engine.ts';
-import type { EngineKey, Growth } from './engine-key.ts';
+import type { EngineKey } from './engine-key.ts';
+import type { TableTotals } from './table-transfer.ts';
 
 /** An immutable, encoded copy of a summary. */
 export interface SealedSummary {
@@ -41,6 +42,16 @@ export class Summary {
   apply({ key, growth, digestHigh, digestLow }: ChangeView): void {
     this.counts.grow(key, growth);
     this.digests.fold(key, digestHigh, digestLow);
+  }
+
+  /** Adds the keys of a table from another node. */
+  add({ keyspace, slots, time }: TableTotals): this {
+    for (const { slot, count, high, low } of slots) {
+      this.counts.grow({ keyspace, slot }, count);
+      this.digests.fold({ keyspace, slot }, high, low);
+    }
+    this.noteTime(time);
+    return this;
   }
 
   drop(range: SlotRange): void {
@@ -113,7 +124,7 @@ export class SlotCounts {
     return this.#total;
   }
 
-  grow({ keyspace, slot }: Omit<EngineKey, 'key'>, growth: Growth): void {
+  grow({ keyspace, slot }: Omit<EngineKey, 'key'>, growth: number): void {
     const counts = this.#table.wordsToChange(keyspace);
     if (growth === 0 || (growth < 0 && counts[slot] === 0)) return;
     counts[slot] = (counts[slot] as number) + growth;

@@ -37,6 +37,24 @@ export class TableLevels {
     );
   }
 
+  /**
+   * Returns the tables that must move up by one level, so that `table` fits into its level below
+   * them. Returns undefined if a table would have to leave level 1.
+   */
+  findTablesToLift(table: TableInfo): TableInfo[] | undefined {
+    const lifted: TableInfo[] = [];
+    let arriving = [table];
+    for (let number = table.level; arriving.length > 0; number--) {
+      if (number === 0) return undefined;
+      const level = this.levels.find((each) => each.level === number);
+      const displaced: TableInfo[] = [];
+      for (const each of arriving) level?.collectOverlapping(each, displaced);
+      arriving = [...new Set(displaced)];
+      lifted.push(...arriving);
+    }
+    return lifted;
+  }
+
   /** Returns the tables that overlap `table` and have the newer entry for every shared key. */
   newerOverlapping(table: TableInfo): TableInfo[] {
     const newer = this.flushed.filter(({ sequenceMax, firstKey, lastKey }) => {

@@ -106,13 +106,20 @@ function hideReplaced(
 ): MaybePromise<TableEntry[]> {
   return mapInTurn(entries, (entry) => {
     const hash = hashOfTableKey(entry.key);
-    const isReplaced = someInTurn(newer, (run) => hasKey(run, entry.key, hash));
+    const isReplaced = someInTurn(newer, (run) => hasLaterEntry(run, entry, hash));
     return thenOrNow(isReplaced, (is): TableEntry => (is ? { ...entry, kind: REMOVAL } : entry));
   });
 }
 
-function hasKey(run: Run, key: TableKey, hash: number): MaybePromise<boolean> {
+function hasLaterEntry(
+  run: Run,
+  { key, sequence }: TableEntry,
+  hash: number,
+): MaybePromise<boolean> {
   const table = run.length === 1 ? run[0] : run[firstEndingFrom(run, key)];
   if (!table?.covers(key)) return false;
-  return thenOrNow((table.content as Table).get(key, hash), (found) => found !== undefined);
+  return thenOrNow(
+    (table.content as Table).get(key, hash),
+    (found) => (found?.sequence ?? 0) > sequence,
+  );
 }

@@ -26,6 +26,7 @@ const FILTERED_JOBS = [
   'src/storage/expiry-filter.ts',
   'src/storage/flush-job.ts',
   'src/storage/compaction/compaction-job.ts',
+  'src/storage/transfer/transfer-job.ts',
 ];
 const BELOW_PROTOCOL = [
   'src/base/',
@@ -34,6 +35,7 @@ const BELOW_PROTOCOL = [
   'src/datatypes/',
   'src/storage/engine.ts',
   'src/storage/engine-key.ts',
+  'src/storage/table-transfer.ts',
   'src/merge/merge-function.ts',
 ];
 const BELOW_COMMANDS = [

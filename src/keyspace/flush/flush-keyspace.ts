@@ -130,6 +130,8 @@ export class FlushMember {
     this.#runningFlushes.add(begun);
     try {
       await watermarks.raiseKeyspace(keyspace, watermark, replica.time);
+      // Later tables are merged with the new watermark.
+      await replica.writtenSlots.whenNoTableIsAdded(keyspace);
       const touched = replica.writtenSlots.slotsOf(begun.record);
       const sequence = this.#dropAllBut(touched, keyspace);
       for (const slot of touched) await this.#flushSlot(begun.record, slot);

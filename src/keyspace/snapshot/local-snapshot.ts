@@ -24,7 +24,6 @@ import type {
   SnapshotId,
   SurveyReply,
 } from '../../protocol/messages/snapshot-messages.ts';
-import { handleCopySlots } from '../../replication/repair/slot-copier.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
 import {
   isCorruption,
@@ -33,6 +32,7 @@ import {
   type SlotRange,
   type Snapshot,
 } from '../../storage/engine.ts';
+import { listCopies } from '../slot-reads/local-copies.ts';
 import { encodeItems, type SlotItem } from '../slot-reads/slot-items.ts';
 import type { Placement } from '../slot-reads/slot-survey.ts';
 
@@ -157,7 +157,7 @@ export class LocalSnapshot {
   scan(request: ScanRequest): Promise<CopiesReply> {
     const { keyspace, from, toSlot } = request;
     return this.#noteCorruption({ keyspace, fromSlot: from.slot, toSlot }, () => {
-      return handleCopySlots(this.#context, request, this.#reader);
+      return listCopies(this.#context, request, this.#reader);
     });
   }
 

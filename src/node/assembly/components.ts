@@ -183,7 +183,7 @@ export class Components {
     this.delivery = new HintDelivery(context);
     this.repairScheduler = new RepairScheduler(context, map, {
       periodMs: options.antiEntropyMs ?? ANTI_ENTROPY_INTERVAL_MS,
-      moveBytesPerSecond: options.moveBytesPerSecond,
+      transferEntriesMin: options.transferEntriesMin,
     });
     this.purges = new PurgeMember(context, this.log);
     this.corruptionRepairer = new CorruptionRepairer(context, this.purges);
@@ -297,6 +297,7 @@ export class Components {
       log: this.log,
       forwarded: this.plain.forwarded,
       comparison: this.repairScheduler.comparison,
+      tables: this.repairScheduler.tableSender,
       purges: this.purges,
       flushes,
       snapshots: this.snapshotMember,

@@ -8,4 +8,6 @@ export const FILTERED_JOBS: Readonly<Record<string, string>> = {
   ...STORAGE_JOBS,
   flush: new URL('./filtered-flush.ts', import.meta.url).href,
   compaction: new URL('./filtered-compaction.ts', import.meta.url).href,
+  send: new URL('./filtered-transfer.ts', import.meta.url).href,
+  receive: new URL('./filtered-transfer.ts', import.meta.url).href,
 };

@@ -79,13 +79,17 @@ export class FeedMember {
   }
 
   async #list(request: ListChanges, sender: MemberIndex | undefined): Promise<FeedReply> {
-    const { rebuild, replica, rollback, watermarks } = this.#context;
+    const { engine, rebuild, replica, rollback, watermarks } = this.#context;
     const { keyspace } = request;
     await replica.marks.whenAllApplied(keyspace, { sender });
     const { state } = rollback;
     const rebuilding = rebuild.slotsIn(keyspace).spans();
     const since = request.since === undefined ? 0 : rollback.sequenceOf(request.since);
-    const listed = await listChangedKeys(this.#context, request, since ?? 0);
+    const listed = await listChangedKeys(
+      this.#context,
+      request,
+      engine.transfers.rewind(since ?? 0),
+    );
     return {
       kind: 'feed-listed',
       ...listed,

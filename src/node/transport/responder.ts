@@ -14,6 +14,7 @@ import { pickLocalKey } from '../../keyspace/listing/random-key.ts';
 import { scanReplica } from '../../keyspace/listing/replica-scan.ts';
 import type { SavedCursors } from '../../keyspace/listing/saved-cursors.ts';
 import { restoreMany } from '../../keyspace/restore/restore-batches.ts';
+import { listCopies } from '../../keyspace/slot-reads/local-copies.ts';
 import type { SnapshotMember } from '../../keyspace/snapshot/snapshot-member.ts';
 import type { ReplicatedLog } from '../../leader/replicated-log.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
@@ -38,6 +39,7 @@ import type {
   Watermarks,
   WatermarksRequest,
 } from '../../protocol/messages/messages.ts';
+import { isTransferRequest } from '../../protocol/messages/transfer-messages.ts';
 import type { UsageRequest } from '../../protocol/messages/usage-messages.ts';
 import type { GetOutcome, WriteOutcome } from '../../protocol/request.ts';
 import { UNDECIDED_TRANSACTION, UNDECIDED_WRITE } from '../../protocol/undecided.ts';
@@ -57,12 +59,12 @@ import { carriedBytesOf } from '../../replication/load/admission.ts';
 import { isFallbackWithPrimaries } from '../../replication/quorum/located-key.ts';
 import { combineVerdicts, judgePut } from '../../replication/register/put-rules.ts';
 import type { Comparison } from '../../replication/repair/comparison.ts';
-import { handleCopySlots } from '../../replication/repair/slot-copier.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
 import { countLocalKeys } from '../../replication/replica/local-keys.ts';
 import type { MergeResult } from '../../replication/replica/replica.ts';
 import { readStringPages } from '../../replication/strings/page-responder.ts';
 import type { PurgeMember } from '../../replication/tombstone-gc/purge-member.ts';
+import type { TableSender } from '../../replication/transfer/table-sender.ts';
 import { KeySpan } from '../../storage/engine.ts';
 
 const TOPOLOGY_CHANGED = new KvorumError(
@@ -78,6 +80,7 @@ export interface Services {
   readonly forwarded: LocalRequests;
   readonly log: ReplicatedLog;
   readonly comparison: Comparison;
+  readonly tables: TableSender;
   readonly purges: PurgeMember;
   readonly flushes: FlushMember;
   readonly snapshots: SnapshotMember;
@@ -255,7 +258,7 @@ export class Responder {
       case 'read-watermarks':
         return watermarksIn(this.#context, request);
       case 'copy-slots':
-        return admission.run('comparison', 0, () => handleCopySlots(this.#context, request));
+        return admission.run('comparison', 0, () => listCopies(this.#context, request));
       case 'exchange-topology':
         return topologies.exchange(request);
       case 'exchange-usage':
@@ -271,6 +274,7 @@ export class Responder {
       case 'count-keys':
         return admission.run('scan', 0, () => this.#countKeys(request));
       default:
+        if (isTransferRequest(request)) return this.#services.tables.respond(request, senderNode);
         if (isFeedRequest(request)) return this.#services.feed.respond(request, senderNode);
         return this.#services.snapshots.respond(request);
     }

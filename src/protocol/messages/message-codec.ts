@@ -97,6 +97,13 @@ import {
   TAKE_REQUEST,
 } from './snapshot-messages.ts';
 import { RANGES, STRING_PAGES_REPLY, STRING_PAGES_REQUEST } from './string-messages.ts';
+import {
+  TABLE_ORDER,
+  TRANSFER_RANGE,
+  TRANSFER_READ,
+  TRANSFER_SURVEYED,
+  TRANSFER_WRITTEN,
+} from './transfer-messages.ts';
 import { USAGE_REPLY, USAGE_REQUEST } from './usage-messages.ts';
 
 /** Maps each kind of message to its number and to the codec of its other fields. */
@@ -350,6 +357,14 @@ const REQUESTS: Formats<Request> = {
   'feed-store': [112, FEED_STORE],
   'feed-share': [113, FEED_SHARE],
   'feed-list-removals': [114, FEED_LIST_REMOVALS],
+  'transfer-survey': [130, record({ keyspace: KEYSPACE, slots: SLOT_BITS })],
+  'transfer-plan': [131, record({ range: TRANSFER_RANGE, sequence: VARINT })],
+  'transfer-write': [
+    132,
+    record({ id: VARINT, range: TRANSFER_RANGE, order: TABLE_ORDER, watermarks: SLOT_WATERMARKS }),
+  ],
+  'transfer-read': [133, TRANSFER_READ],
+  'transfer-end': [134, record({ id: VARINT })],
   'snapshot-pause': [70, PAUSE_REQUEST],
   'snapshot-take': [71, TAKE_REQUEST],
   'snapshot-resume': [72, RESUME_REQUEST],
@@ -466,6 +481,12 @@ const REPLIES: Formats<Reply> = {
   'feed-stored': [112, NOTHING],
   'feed-shared': [113, FEED_SHARED],
   'feed-removals': [114, FEED_REMOVALS],
+  'transfer-surveyed': [130, TRANSFER_SURVEYED],
+  'transfer-planned': [131, record({ range: TRANSFER_RANGE, entries: VARINT, bytes: VARINT })],
+  'transfer-written': [132, TRANSFER_WRITTEN],
+  'transfer-bytes': [133, record({ bytes: BYTES })],
+  'transfer-ended': [134, NOTHING],
+  'transfer-pending': [135, NOTHING],
   'snapshot-logs': [70, LOGS_REPLY],
   'snapshot-confirmed': [71, NOTHING],
   'snapshot-surveyed': [72, SURVEY_REPLY],

@@ -27,6 +27,7 @@ import type { PurgeReply, PurgeRequest, SlotWatermark } from './purge-messages.t
 import type { RangeBucketsRequest, RangesReply, RangesRequest } from './range-messages.ts';
 import type { SnapshotReply, SnapshotRequest } from './snapshot-messages.ts';
 import type { StringPagesReply, StringPagesRequest } from './string-messages.ts';
+import type { TransferReply, TransferRequest } from './transfer-messages.ts';
 import type { UsageReply, UsageRequest } from './usage-messages.ts';
 
 export type Request =
@@ -107,6 +108,7 @@ export type Request =
   | UsageRequest
   | LogRequest
   | FeedRequest
+  | TransferRequest
   | SnapshotRequest
   /** Reads the receiver's monotonic clock (quorum/leader-clocks.ts). Reply: `clock`. */
   | { readonly kind: 'read-clock' };
@@ -317,6 +319,7 @@ export type Reply =
   | { readonly kind: 'log-nominated' }
   | LogReply
   | FeedReply
+  | TransferReply
   | SnapshotReply
   | { readonly kind: 'clock'; readonly ms: number }
   | Refused;

@@ -1,7 +1,7 @@
 // Anti-entropy: periodically compares this node with every other replica of its slots and repairs
 // the differences. Members that are needed to rebuild lost slots (rebuild-state.ts) are compared
-// without waiting for the next period. Slots that are missing entirely on this node are bulk-copied
-// first.
+// without waiting for the next period. Such slots are first fetched as tables
+// (transfer/slot-transfer.ts).
 
 import { messageOf } from '../../base/errors.ts';
 import { ALL_SLOTS } from '../../base/ids.ts';
@@ -9,8 +9,8 @@ import type { Timer } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { isPlainDatabase, type Keyspace } from '../../protocol/keyspace.ts';
 import type { ReplicationContext } from '../replica/context.ts';
+import { SlotTransfer, type TransferOptions } from '../transfer/slot-transfer.ts';
 import type { Comparison } from './comparison.ts';
-import { SlotCopier } from './slot-copier.ts';
 
 /** The sync status between another member's replicas and this node's replicas. */
 export interface SyncState {
@@ -25,11 +25,9 @@ export interface SyncState {
   readonly oldestSlotMs: number;
 }
 
-export interface AntiEntropyOptions {
+export interface AntiEntropyOptions extends TransferOptions {
   /** Milliseconds between two comparisons with all members. */
   readonly periodMs: number;
-  /** Rate limit for copying whole slots from other members. Unlimited by default. */
-  readonly moveBytesPerSecond?: number | undefined;
 }
 
 /** Interval between checks for a due comparison. */
@@ -44,7 +42,7 @@ const REBUILD_PAUSE_MS = 200;
 const HANDOVER_CONCURRENCY = 8;
 
 export class AntiEntropy {
-  readonly copier: SlotCopier;
+  readonly transfer: SlotTransfer;
   readonly #context: ReplicationContext;
   readonly #comparison: Comparison;
   /** Milliseconds between two comparisons with all members. */
@@ -53,8 +51,6 @@ export class AntiEntropy {
   /** The monotonic time at which the next comparison with all members is due. */
   #dueMs = 0;
   #rebuildPauseMs = REBUILD_PAUSE_MS;
-  /** The latest epoch for which this node's missing slots have been copied. */
-  #copiedEpoch = -1;
   /** Number of slots rebuilt during this pass. */
   #slotsRecovered = 0;
   /** Undefined during a pass. */
@@ -66,7 +62,7 @@ export class AntiEntropy {
     this.#context = context;
     this.#comparison = comparison;
     this.#periodMs = pace.periodMs;
-    this.copier = new SlotCopier(context, pace.moveBytesPerSecond);
+    this.transfer = new SlotTransfer(context, pace);
   }
 
   /**
@@ -84,7 +80,7 @@ export class AntiEntropy {
 
   close(): void {
     this.#timer?.cancel();
-    this.copier.close();
+    this.transfer.close();
     this.#comparison.close();
   }
 
@@ -122,8 +118,7 @@ export class AntiEntropy {
     if (isDue) this.#dueMs = clock.monotonicMs() + this.#periodMs;
     this.#slotsRecovered = 0;
     let wasIdle = true;
-    this.#copiedEpoch = -1;
-    await this.#copyMissingSlots();
+    await this.transfer.run();
     const running: Promise<void>[] = [];
     for (let member = 0; member < view.memberCount && !comparison.isClosed; member++) {
       if (member === view.self || !view.isAlive(member)) continue;
@@ -132,7 +127,8 @@ export class AntiEntropy {
       const isNeeded = isHandover || rebuild.needsMember(member);
       if ((!isDue && !isNeeded) || (admission.isBusy && !isHandover)) continue;
       wasIdle = false;
-      await this.#copyMissingSlots();
+      // This node may have gained slots, and the comparison would fetch their keys one by one.
+      await this.transfer.run();
       running.push(this.#tryToCompareWith(member));
       const limit = isHandover ? HANDOVER_CONCURRENCY : 1;
       while (running.length >= limit) await running.shift();
@@ -149,18 +145,6 @@ export class AntiEntropy {
     } catch (error) {
       // The local disk failed. Client requests report the failure too, and the next pass retries.
       this.#context.log.warn('not compared', { member, why: messageOf(error) });
-    }
-  }
-
-  /**
-   * Bulk-copies the slots that are missing entirely, once per pass and whenever this node is
-   * assigned more slots. Otherwise the next comparison would fetch their keys one by one.
-   */
-  async #copyMissingSlots(): Promise<void> {
-    const { rebuild, view } = this.#context;
-    while (rebuild.slotsWaiting > 0 && this.#copiedEpoch !== view.epoch) {
-      this.#copiedEpoch = view.epoch;
-      await this.copier.run();
     }
   }
 

@@ -279,8 +279,8 @@ export class Comparison {
   }
 
   /**
-   * Returns the slots that the member is rebuilding and this node is not. The member bulk-copies
-   * these slots (slot-copier.ts) and then compares them itself. Sending them key by key would cost
+   * Returns the slots that the member is rebuilding and this node is not. The member fetches
+   * these slots as tables (transfer/) and then compares them itself. Sending them key by key would cost
    * both nodes several times as much.
    */
   async #slotsRebuiltBy(

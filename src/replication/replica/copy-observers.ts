@@ -5,7 +5,7 @@
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { PlainObject } from '../../causality/plain-object.ts';
 import type { Log } from '../../host/host.ts';
-import type { KeyAt } from '../../protocol/addressing.ts';
+import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import { anchoredIdAt, isPage, isPageSpan } from '../../protocol/page-keys.ts';
 import type { KeySpan } from '../../storage/engine.ts';
@@ -78,6 +78,12 @@ export class CopyObservers {
     this.#writer.sizes?.recordFastPathWrite(at, before, written);
     const { dotActor: actor, dotCounter: counter } = written;
     this.onChange?.({ keyspace: at.keyspace, key: at.view(), actor, counter });
+  }
+
+  /** Reports that a slot has received keys in a table. Their writes were reported elsewhere. */
+  noteUnknownKeys(at: SlotAt, hasPages: boolean): void {
+    this.#writtenSlots.noteAllKeys(at);
+    if (hasPages) this.#writer.pages?.notePage(at, undefined);
   }
 
   /** Reports a change that is about to be written. */

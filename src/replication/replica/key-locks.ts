@@ -1,13 +1,30 @@
 // Serializes the writers of each key on this node. If the old value is in memory, a
 // read-modify-write finishes synchronously and never waits. Only a writer that must read from disk
 // creates a queue for its key, which later writers join. Without a queue, a lock costs nothing.
+//
+// While a received table is added, its slots are held: all their keys count as locked.
 
+import { assert } from '../../base/assert.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
+import { SlotSet } from '../../base/slot-set.ts';
 import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
-import type { KeySpan } from '../../storage/engine.ts';
+import type { KeySpan, SlotRange } from '../../storage/engine.ts';
+
+export interface Hold {
+  /** Resolves when the operations that began before the hold have finished. */
+  readonly whenIdle: Promise<unknown>;
+  /** Makes the waiting operations reject with the error, and all further ones until release(). */
+  readonly fail: (error: unknown) => void;
+  release(): void;
+}
+
+interface HeldSlots extends SlotRange {
+  readonly released: Promise<void>;
+}
 
 export class KeyLocks {
+  #held: HeldSlots | undefined;
   readonly #queueTails = new Map<string, Promise<unknown>>();
   /**
    * The number of unfinished operations in each slot that has any. While data is read from disk,
@@ -17,6 +34,7 @@ export class KeyLocks {
 
   /** Whether the key has no running or queued operation. */
   isFree(key: KeySpan): boolean {
+    if (this.#held !== undefined && isWithin(this.#held, key)) return false;
     if (this.#queueTails.size === 0 || !this.#countBySlot.has(key.slot)) return true;
     return !this.#queueTails.has(
       nameOf({ keyspace: key.keyspace, slot: key.slot, key: key.view() }),
@@ -26,15 +44,39 @@ export class KeyLocks {
   /** Runs `operation` after all earlier operations on the same key have finished. */
   take<T>(at: KeyAt, operation: () => MaybePromise<T>): MaybePromise<T> {
     const before = this.#queueTails.size === 0 ? undefined : this.#queueTails.get(nameOf(at));
-    const result = before === undefined ? operation() : before.then(operation, operation);
+    const held = this.#held;
+    const run = held && isWithin(held, at) ? () => held.released.then(operation) : operation;
+    const result = before === undefined ? run() : before.then(run, run);
     if (result instanceof Promise) this.#queue(at, result);
     return result;
   }
 
-  /** Returns the slots of the keyspace that have unfinished operations. */
+  /** Makes new operations in the slots wait. Only one range is held at a time. */
+  hold({ keyspace, fromSlot, toSlot }: SlotRange): Hold {
+    assert(this.#held === undefined, 'tables are added one at a time');
+    const { promise: released, reject, resolve } = Promise.withResolvers<void>();
+    released.catch(() => undefined);
+    const held = { keyspace, fromSlot, toSlot, released };
+    this.#held = held;
+    const earlier = [...this.#queueTails].filter(([name]) => isWithin(held, slotOfName(name)));
+    const release = () => {
+      this.#held = undefined;
+      resolve();
+    };
+    return { whenIdle: Promise.all(earlier.map(([, tail]) => tail)), fail: reject, release };
+  }
+
+  /** Returns undefined if no slot of the keyspace is held. Rejects if the hold has failed. */
+  whenReleased(keyspace: KeyspaceNumber): Promise<void> | undefined {
+    return this.#held?.keyspace === keyspace ? this.#held.released : undefined;
+  }
+
+  /** Returns the slots of the keyspace that are held or have unfinished operations. */
   lockedSlots(keyspace: KeyspaceNumber): Set<Slot> {
-    const names = [...this.#queueTails.keys()].filter((name) => name.startsWith(`${keyspace}:`));
-    return new Set(names.map((name) => Number(name.split(':', 2)[1]) as Slot));
+    const locked = [...this.#queueTails.keys()].map(slotOfName);
+    const slots = locked.filter((at) => at.keyspace === keyspace).map(({ slot }) => slot);
+    const held = this.#held?.keyspace === keyspace ? SlotSet.ofSpans([this.#held]) : [];
+    return new Set([...slots, ...held]);
   }
 
   /** Returns the keys of the slot that have unfinished operations. */
@@ -65,4 +107,13 @@ export class KeyLocks {
 
 function nameOf({ keyspace, slot, key }: KeyAt): string {
   return `${keyspace}:${slot}:${key.toString('latin1')}`;
+}
+
+function slotOfName(name: string): SlotAt {
+  const [keyspace, slot] = name.split(':', 2).map(Number);
+  return { keyspace: keyspace as KeyspaceNumber, slot: slot as Slot };
+}
+
+function isWithin({ keyspace, fromSlot, toSlot }: SlotRange, at: SlotAt): boolean {
+  return at.keyspace === keyspace && at.slot >= fromSlot && at.slot <= toSlot;
 }

@@ -29,7 +29,7 @@ import type { ClusterView } from '../../protocol/cluster-view.ts';
 import { type Keyspace, mergeCopies } from '../../protocol/keyspace.ts';
 import type { StoreReport } from '../../protocol/messages/messages.ts';
 import type { LiveValue, WriteRequest } from '../../protocol/request.ts';
-import type { Engine, KeySpan, Written } from '../../storage/engine.ts';
+import type { Engine, KeySpan, SlotRange, Written } from '../../storage/engine.ts';
 import type { Stored } from '../../storage/engine-key.ts';
 import { judgePut } from '../register/put-rules.ts';
 import { CopyObservers } from './copy-observers.ts';
@@ -43,7 +43,7 @@ import {
 import { ExpiryMarks } from './expiry/expiry-marks.ts';
 import type { HintStore, NeededHint } from './hint-store.ts';
 import { HintedCopies } from './hinted-copies.ts';
-import { KeyLocks } from './key-locks.ts';
+import { type Hold, KeyLocks } from './key-locks.ts';
 import { KeyMarks } from './key-marks.ts';
 import type { OwnActor } from './own-actor.ts';
 import { isErasable, type PurgeWatermarks } from './purge-watermarks.ts';
@@ -162,6 +162,11 @@ export class Replica {
   /** Whether no writer holds the key's lock. */
   isFree(key: KeySpan): boolean {
     return this.#keyLocks.isFree(key);
+  }
+
+  /** See KeyLocks.hold(). */
+  holdWrites(range: SlotRange): Hold {
+    return this.#keyLocks.hold(range);
   }
 
   /** Whether a plain write of the key would have to wait for the log, or behind such a write. */
@@ -329,8 +334,19 @@ export class Replica {
    * of Engine.write.
    */
   recordRemoval(at: KeyAt): MaybePromise<void> {
+    return this.renew(at, 0);
+  }
+
+  /**
+   * Writes the state of a key again, unless it is a copy with a higher sequence. Throws or rejects
+   * with the errors of Engine.write.
+   */
+  renew(at: KeyAt, sequence: number): MaybePromise<void> {
     return this.#withKeyLock(at, (stored) => {
       if (stored === undefined) this.#engine.write([{ ...at, kind: 'removal', growth: 0 }]);
+      else if (stored.sequence <= sequence) {
+        this.#engine.write([{ ...at, kind: 'put', value: Buffer.from(stored.value), growth: 0 }]);
+      }
     });
   }
 

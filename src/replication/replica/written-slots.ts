@@ -3,7 +3,7 @@
 // second flush may begin while the first still waits for the disk, and the two keep different keys.
 
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
-import type { KeyAt } from '../../protocol/addressing.ts';
+import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
 import { KeySpan } from '../../storage/engine.ts';
 import type { KeyLocks } from './key-locks.ts';
 
@@ -39,6 +39,13 @@ export class SlotRecord {
     if (this.#bytes > RECORD_BYTES_MAX) this.#keys = undefined;
   }
 
+  /** Records that any key of the slot may have been written. */
+  noteAllKeys({ keyspace, slot }: SlotAt): void {
+    if (keyspace !== this.keyspace || slot !== (this.#onlySlot ?? slot)) return;
+    this.slots.add(slot);
+    this.#keys = undefined;
+  }
+
   /** Returns the written keys of a slot, or undefined if too many keys were written. */
   keysIn(slot: Slot): Buffer[] | undefined {
     if (this.#keys === undefined) return undefined;
@@ -70,6 +77,15 @@ export class WrittenSlots {
   note(at: KeyAt | KeySpan): void {
     if (this.#records.size === 0) return;
     for (const record of this.#records) record.note(at);
+  }
+
+  noteAllKeys(at: SlotAt): void {
+    for (const record of this.#records) record.noteAllKeys(at);
+  }
+
+  /** Resolves when no received table is being added to the keyspace. Rejects if one is stuck. */
+  async whenNoTableIsAdded(keyspace: KeyspaceNumber): Promise<void> {
+    await this.#keyLocks.whenReleased(keyspace);
   }
 
   noteDerivedWrite(keyspace: KeyspaceNumber): void {

@@ -18,6 +18,7 @@ import type { Disk, JobPace } from '../../host/host.ts';
 import { type ExpiryFilter, ExpiryStripper, NO_EXPIRY } from '../expiry-filter.ts';
 import { JOB_OPEN_FILES_MAX, OpenFiles } from '../files/open-files.ts';
 import { BYTES_PER_PACE_CHECK } from '../paced-job.ts';
+import type { KeyBounds } from '../scan-merge.ts';
 import { BlockCache } from '../sstable/block-cache.ts';
 import type { EntryBlocks } from '../sstable/table-cursor.ts';
 import { openTable, Table } from '../sstable/table-reader.ts';
@@ -132,17 +133,21 @@ async function writeMerged(
 
 /**
  * Returns the merge sources. The tables of each level from 1 on do not overlap and form one source.
- * Level-0 tables overlap, so each is a separate source.
+ * Level-0 tables overlap, so each is a separate source. Both bounds are inclusive.
  */
-function sourcesOf(infos: readonly TableInfo[], tables: readonly Table[]): EntryBlocks[] {
+export function sourcesOf(
+  infos: readonly TableInfo[],
+  tables: readonly Table[],
+  bounds?: KeyBounds,
+): EntryBlocks[] {
   const inputs = infos.map((info, index) => ({ info, table: tables[index] as Table }));
   const levels = Map.groupBy(inputs, ({ info }) => info.level);
   return [...levels].flatMap(([level, each]) => {
     each.sort((a, b) => a.info.firstKey.compare(b.info.firstKey));
     const inOrder = each.map(({ table }) => table);
     return level === 0
-      ? inOrder.map((table) => new ConcatenatedTables([table]))
-      : [new ConcatenatedTables(inOrder)];
+      ? inOrder.map((table) => new ConcatenatedTables([table], bounds))
+      : [new ConcatenatedTables(inOrder, bounds)];
   });
 }
 
@@ -166,11 +171,13 @@ function maskSourceOf(mask: Table, inputs: readonly TableInfo[]): EntryBlocks {
 /** Concatenates the entries of non-overlapping tables. */
 class ConcatenatedTables implements EntryBlocks {
   readonly #tables: readonly Table[];
+  readonly #bounds: KeyBounds | undefined;
   #next = 0;
   #current: EntryBlocks | undefined;
 
-  constructor(tables: readonly Table[]) {
+  constructor(tables: readonly Table[], bounds: KeyBounds | undefined) {
     this.#tables = tables;
+    this.#bounds = bounds;
   }
 
   nextBlock(): ReturnType<EntryBlocks['nextBlock']> {
@@ -190,7 +197,8 @@ class ConcatenatedTables implements EntryBlocks {
   }
 
   #open(table: Table | undefined): EntryBlocks | undefined {
-    return table?.cursor(table.info.firstKey, undefined, { fillCache: false });
+    const { from, to } = this.#bounds ?? {};
+    return table?.cursor(from ?? table.info.firstKey, to, { fillCache: false });
   }
 }
 

@@ -103,6 +103,8 @@ export class Compactor {
   #check: Job | undefined;
   /** A compaction whose outputs are durable but not installed yet. */
   #finished: FinishedCompaction | undefined;
+  /** The callers of runBetweenSteps() that wait for their turn. */
+  readonly #waitingWork: (() => Promise<unknown>)[] = [];
   #isWaitingForSpace = false;
   /** The bytes by which conversions have enlarged the data since space has been low. */
   #conversionGrowth = 0;
@@ -130,6 +132,25 @@ export class Compactor {
     this.#current?.compaction.cancel();
     this.#check?.cancel();
     await stopped;
+    await this.#runWaitingWork();
+  }
+
+  /** Runs `work` while no step is running or planned. Rejects as it does, or with CLOSED. */
+  runBetweenSteps<Result>(work: () => Promise<Result>): Promise<Result> {
+    return new Promise((resolve, reject) => {
+      const run = async () => {
+        this.loop.throwIfStopped();
+        return await work();
+      };
+      this.loop.throwIfStopped();
+      this.#waitingWork.push(() => run().then(resolve, reject));
+      this.loop.poke();
+    });
+  }
+
+  /** Later callers wait for the next step, so that compactions continue. */
+  async #runWaitingWork(): Promise<void> {
+    for (const run of this.#waitingWork.splice(0)) await run();
   }
 
   /**
@@ -146,6 +167,7 @@ export class Compactor {
 
   async #compactOnce(): Promise<boolean> {
     if (this.#finished === undefined) {
+      if (this.#waitingWork.length > 0) await this.#runWaitingWork();
       if (this.#hasManyTables) await this.#yieldToRequests();
       await this.#dependencies.reclaimer.prepare();
       if (await this.#removeDropped()) return true;

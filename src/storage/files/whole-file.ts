@@ -131,6 +131,8 @@ async function writeNew(disk: Disk, name: string, parts: Iterable<Buffer>): Prom
   return newName;
 }
 
+export type AppendedFile = Pick<DiskFile, 'append' | 'size' | 'sync'>;
+
 /** Number of bytes between syncs, which a disk writes in a few milliseconds. */
 const SYNC_BYTES = 2 * 1024 * 1024;
 
@@ -138,7 +140,7 @@ const SYNC_BYTES = 2 * 1024 * 1024;
  * Appends to a large file and syncs it every SYNC_BYTES. A single sync at the end would block the
  * commit log's disk access for its whole duration.
  */
-export async function appendInSteps(file: DiskFile, bytes: Buffer): Promise<void> {
+export async function appendInSteps(file: AppendedFile, bytes: Buffer): Promise<void> {
   const stepsBefore = Math.floor(file.size() / SYNC_BYTES);
   await file.append(bytes);
   if (Math.floor(file.size() / SYNC_BYTES) > stepsBefore) await file.sync();

@@ -19,7 +19,8 @@ import type { LiveDrops } from '../drop-map.ts';
 import type { SlotRange } from '../engine.ts';
 import { type Change, CommonSuffix, type EngineKey } from '../engine-key.ts';
 import type { ChangeTarget } from '../log/log-format.ts';
-import type { SealedSummary, Summary } from '../slot-summary.ts';
+import { type SealedSummary, Summary } from '../slot-summary.ts';
+import type { TableTotals } from '../table-transfer.ts';
 import { Memtable, MemtableMemory } from './memtable.ts';
 import { ARENA_BYTES_MAX } from './record-arena.ts';
 import { BLOCK_OVERHEAD_BYTES } from './suffix-blocks.ts';
@@ -46,7 +47,8 @@ export interface MemtableLimits {
 /** A memtable that accepts no more changes, with the summary of all writes up to its last write. */
 export interface SealedMemtable {
   readonly memtable: Memtable;
-  readonly summary: SealedSummary;
+  /** It is replaced when the engine receives a table. */
+  summary: SealedSummary;
 }
 
 export interface TablesBelow {
@@ -189,6 +191,15 @@ export class MemtableStack implements ChangeTarget {
     this.#drops.add({ ...range, sequence });
     this.#active.noteDrop(sequence);
     this.summary.drop(range);
+  }
+
+  /** Adds a received table to the summaries. `totalsAt` is called with the sequence of each. */
+  addTotals(totalsAt: (sequence: number) => TableTotals): void {
+    for (const sealed of this.#sealed) {
+      const totals = totalsAt(sealed.memtable.lastSequence);
+      sealed.summary = Summary.from(sealed.summary).add(totals).sealed();
+    }
+    this.summary.add(totalsAt(Number.POSITIVE_INFINITY));
   }
 
   noteTime(time: number): void {

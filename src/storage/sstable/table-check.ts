@@ -1,6 +1,6 @@
 // Reads and verifies all pieces of a table, bypassing the cache.
 
-import type { TableFile } from '../table-entry.ts';
+import type { TableEntry, TableFile } from '../table-entry.ts';
 import { POINTER } from '../table-entry.ts';
 import { areSameUses, decodePointer, UseCounter } from '../values/value-pointer.ts';
 import { entriesOf } from './block.ts';
@@ -25,14 +25,16 @@ export async function checkPieces(
   pieces: TablePieces,
   info: TableFile,
   onRead: OnRead,
+  onEntry?: (entry: TableEntry) => void,
 ): Promise<void> {
   const { copies, directory, filterBytes, filters, filtersOffset } = pieces.outline;
   const check = new PieceCheck(pieces, onRead);
   const uses = new UseCounter();
   let entries = 0;
   await check.eachBlock(directory, (payload) => {
-    for (const { kind, value } of entriesOf(payload)) {
-      if (kind === POINTER) uses.add(decodePointer(value));
+    for (const entry of entriesOf(payload)) {
+      if (entry.kind === POINTER) uses.add(decodePointer(entry.value));
+      onEntry?.(entry);
       entries += 1;
     }
   });

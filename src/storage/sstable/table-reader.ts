@@ -238,12 +238,16 @@ export class Table {
   }
 
   /** Reads and verifies the whole file, bypassing the cache. Rejects like get(). */
-  async verify(onRead: OnRead = () => undefined): Promise<void> {
+  async verify(
+    onRead: OnRead = () => undefined,
+    onEntry?: (entry: TableEntry) => void,
+  ): Promise<void> {
     let bytesLeft = this.info.bytes;
-    await checkPieces(await this.open(), this.info, (bytes) => {
+    const countRead = (bytes: number) => {
       bytesLeft -= bytes;
       return onRead(bytes);
-    });
+    };
+    await checkPieces(await this.open(), this.info, countRead, onEntry);
     await this.#readEnd();
     await onRead(bytesLeft);
   }

@@ -14,10 +14,9 @@
 
 import { assert } from '../../base/assert.ts';
 import { ByteWriter, copyUnpooled } from '../../base/bytes.ts';
-import type { DiskFile } from '../../host/host.ts';
 import { type ExpiryFilter, NO_EXPIRY } from '../expiry-filter.ts';
 import { writePiece } from '../files/piece.ts';
-import { appendInSteps } from '../files/whole-file.ts';
+import { type AppendedFile, appendInSteps } from '../files/whole-file.ts';
 import {
   POINTER,
   REMOVAL,
@@ -59,7 +58,7 @@ const SEPARATED_BYTES_MIN = 2048;
 const NO_BYTES = Buffer.alloc(0);
 
 export class TableWriter {
-  readonly #file: DiskFile;
+  readonly #file: AppendedFile;
   readonly #number: number;
   readonly #expiry: ExpiryFilter;
   readonly #blocks: IndexedBlocksWriter;
@@ -83,7 +82,7 @@ export class TableWriter {
   #sequenceMax = 0;
 
   /** `file` must be new and empty. The caller closes it. */
-  constructor(file: DiskFile, number: number, options: TableWriterOptions) {
+  constructor(file: AppendedFile, number: number, options: TableWriterOptions) {
     this.#file = file;
     this.#number = number;
     this.#expiry = options.expiry ?? NO_EXPIRY;

@@ -35,7 +35,8 @@ export interface Lookup {
 
 /** A table of the manifest, shared by all sets that contain it. */
 export class LiveTable {
-  readonly info: TableInfo;
+  /** It is replaced when the table moves to another level. Each set keeps its own `infos`. */
+  info: TableInfo;
   /**
    * Whether part of the table is unreadable. A change affects only sets created later, so users of
    * a set must rely on its `sound` and `suspects` lists.
@@ -171,7 +172,7 @@ export class TableSet {
       const table = this.#tableAt(at, key);
       if (table === undefined || table.info.sequenceMax <= after) continue;
       const kind = (table.content as Table).peek(key, hash, found);
-      if (kind !== undefined) return kind;
+      if (kind === 'on-disk' || (kind !== undefined && found.sequence > after)) return kind;
     }
     return undefined;
   }
@@ -195,14 +196,15 @@ export class TableSet {
   }
 
   #levelsAfter(previous: TableSet): TableLevels {
-    const added = this.sound.filter(({ info }) => previous.find(info.number) === undefined);
-    const removed = previous.infos.sound.filter(({ number }) => {
-      return this.find(number)?.isSuspect !== false;
+    const removed = previous.infos.sound.filter((info) => {
+      const table = this.find(info.number);
+      return table?.info !== info || table.isSuspect;
     });
-    return previous.infos.levels.with(
-      added.map(({ info }) => info),
-      removed,
-    );
+    const moved = new Set(removed.map(({ number }) => number));
+    const added = this.sound
+      .map(({ info }) => info)
+      .filter(({ number }) => previous.find(number) === undefined || moved.has(number));
+    return previous.infos.levels.with(added, removed);
   }
 
   /**
@@ -217,9 +219,11 @@ export class TableSet {
       if (table === undefined || table.info.sequenceMax <= after) continue;
       const found = (table.content as Table).get(key, hash);
       if (found instanceof Promise) {
-        return found.then((each) => each ?? this.#searchLevels(lookup, at + 1));
+        return found.then((each) => {
+          return isAfter(each, after) ? each : this.#searchLevels(lookup, at + 1);
+        });
       }
-      if (found !== undefined) return found;
+      if (isAfter(found, after)) return found;
     }
     return undefined;
   }
@@ -268,6 +272,11 @@ function lastTableFrom(level: readonly LiveTable[], key: TableKey): LiveTable | 
     else high = middle;
   }
   return level[low - 1];
+}
+
+/** A received table may have a later entry below an ignored one (transfer/engine-transfers.ts). */
+function isAfter(entry: FoundEntry, sequence: number): boolean {
+  return entry !== undefined && entry.sequence > sequence;
 }
 
 function newer(one: FoundEntry, other: FoundEntry): FoundEntry {

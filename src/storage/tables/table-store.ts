@@ -17,10 +17,12 @@ import { type DropMap, LiveDrops } from '../drop-map.ts';
 import type { CorruptRange } from '../engine.ts';
 import { OPEN_FILES_MAX, OpenFiles } from '../files/open-files.ts';
 import { type DamageFinding, DamageFindings } from '../health/damage-findings.ts';
+import { Summary } from '../slot-summary.ts';
 import type { BlockCache } from '../sstable/block-cache.ts';
 import { damageOf, Table, type TableResources } from '../sstable/table-reader.ts';
 import { corruption, isCorruption, openOrCorruption } from '../storage-errors.ts';
 import { engineKeyOf, hasEarlierFormat, type TableInfo, tableName } from '../table-entry.ts';
+import type { Installation } from '../table-transfer.ts';
 import { valuesName } from '../values/value-file.ts';
 import { type Damage, type KnownFiles, ValueFiles } from '../values/value-files.ts';
 import { AbandonedSlots } from './abandoned-slots.ts';
@@ -45,8 +47,10 @@ export interface TableChange {
   readonly removed: readonly number[];
   /** The tables that were found to be partly unreadable. */
   readonly suspects?: readonly DamageFinding[];
-  /** The new flushed state, if the change flushes writes. */
-  readonly flushedState?: FlushedState;
+  /** Returns the new flushed state, if the change flushes writes. Is called in the change's turn. */
+  readonly flushedState?: () => FlushedState;
+  /** The tables that move up by one level. */
+  readonly lifted?: readonly TableInfo[];
 }
 
 interface OpenedTable {
@@ -194,6 +198,27 @@ export class TableStore {
     });
   }
 
+  /**
+   * Like install(), for a table from another node, whose totals are added to the summary. Resolves
+   * with false if the table is not wanted when its turn has come, or if no level is free. No
+   * compaction may be running.
+   */
+  installBelow(
+    table: TableInfo,
+    { isWanted, totals }: Pick<Installation, 'isWanted' | 'totals'>,
+    inSameTick: () => void,
+  ): Promise<boolean> {
+    return this.#changes.run(async () => {
+      const lifted = this.#set.infos.levels.findTablesToLift(table);
+      if (lifted === undefined || !isWanted()) return false;
+      const manifest = this.#manifest;
+      const summary = Summary.from(manifest.summary).add(totals).sealed();
+      const flushedState = () => ({ ...manifest, summary });
+      await this.#install({ added: [table], removed: [], lifted, flushedState }, inSameTick);
+      return true;
+    });
+  }
+
   /** Rewrites the manifest if the file cannot be read. */
   repairManifest(): Promise<void> {
     return this.#changes.run(async () => {
@@ -325,11 +350,14 @@ export class TableStore {
       const name = tableName(table.info.number);
       if (change.suspects?.some(({ file }) => file === name)) table.isSuspect = true;
     }
+    const { lifted = [] } = change;
+    for (const info of lifted) before.tableOf(info).info = { ...info, level: info.level - 1 };
     const set = new TableSet([...kept, ...added], this.values, before);
     const manifest = this.#manifestOf(set, change);
     try {
       await writeManifest(this.#host.disk, manifest);
     } catch (error) {
+      for (const info of lifted) before.tableOf(info).info = info;
       set.unpin();
       throw error;
     } finally {
@@ -349,7 +377,7 @@ export class TableStore {
 
   #manifestOf(set: TableSet, { flushedState }: TableChange): Manifest {
     const tables: ManifestTable[] = set.all.map(({ info, isSuspect }) => ({ info, isSuspect }));
-    const reached = { ...this.#manifest, ...flushedState };
+    const reached = { ...this.#manifest, ...flushedState?.() };
     const drops = this.drops.upTo(reached.flushedSequence).neededBy(infosOf(set)).drops();
     const valueFileSizes = this.values.sizes();
     return { ...reached, nextTable: this.#nextTable, tables, valueFileSizes, drops };

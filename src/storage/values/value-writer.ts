@@ -7,7 +7,7 @@ import { assert } from '../../base/assert.ts';
 import { ByteWriter } from '../../base/bytes.ts';
 import type { Disk, DiskFile } from '../../host/host.ts';
 import { type PieceLocation, writeContent, writePiece } from '../files/piece.ts';
-import { appendInSteps } from '../files/whole-file.ts';
+import { type AppendedFile, appendInSteps } from '../files/whole-file.ts';
 import { encodeFooter, valuesName } from './value-file.ts';
 import { LENGTH_BYTES, type ValuePointer } from './value-pointer.ts';
 
@@ -113,7 +113,7 @@ const WRITE_BYTES = 256 * 1024;
  * job.
  */
 export class ValueWriter {
-  readonly #file: DiskFile;
+  readonly #file: AppendedFile;
   readonly #number: number;
   /** Bytes that are built but not yet written to the file. */
   readonly #out = new ByteWriter();
@@ -122,7 +122,7 @@ export class ValueWriter {
   #isWriting = false;
 
   /** `file` must be new and empty. The caller closes it. */
-  constructor(file: DiskFile, number: number) {
+  constructor(file: AppendedFile, number: number) {
     this.#file = file;
     this.#number = number;
   }

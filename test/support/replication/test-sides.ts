@@ -17,10 +17,10 @@ import {
   writeRequest,
 } from '../../../src/protocol/messages/message-codec.ts';
 import type { Reply, Request, StoreRequest } from '../../../src/protocol/messages/messages.ts';
+import { isTransferRequest } from '../../../src/protocol/messages/transfer-messages.ts';
 import { BatchResponder } from '../../../src/replication/fast-path/batch-responder.ts';
 import { compareVersions } from '../../../src/replication/fast-path/reads/read-responder.ts';
 import { Comparison } from '../../../src/replication/repair/comparison.ts';
-import { handleCopySlots } from '../../../src/replication/repair/slot-copier.ts';
 import type { ReplicationContext } from '../../../src/replication/replica/context.ts';
 import { DeadSlots } from '../../../src/replication/replica/expiry/dead-slots.ts';
 import { ExpiringKeys } from '../../../src/replication/replica/expiry/expiring-keys.ts';
@@ -32,6 +32,7 @@ import { OwnActor } from '../../../src/replication/replica/own-actor.ts';
 import { PurgeWatermarks } from '../../../src/replication/replica/purge-watermarks.ts';
 import { RebuildState } from '../../../src/replication/replica/recovery/rebuild-state.ts';
 import { Replica } from '../../../src/replication/replica/replica.ts';
+import { TableSender } from '../../../src/replication/transfer/table-sender.ts';
 import type { Engine } from '../../../src/storage/engine.ts';
 import { createSlotQueries, testContext } from './test-context.ts';
 
@@ -66,6 +67,7 @@ export class Side {
   /** Totals over all requests of this side. */
   traffic = new Traffic();
   readonly #batches: BatchResponder;
+  readonly #tables: TableSender;
   #other: Side | undefined;
   #comparison: Comparison | undefined;
 
@@ -91,6 +93,7 @@ export class Side {
     this.engine = engine;
     this.replica = new Replica(loaded);
     this.context = { ...loaded, replica: this.replica };
+    this.#tables = new TableSender(this.context);
     this.#batches = new BatchResponder(this.context, (request) => this.#store(request));
   }
 
@@ -148,8 +151,6 @@ export class Side {
         };
       case 'read-watermarks':
         return watermarksIn(this.context, request);
-      case 'copy-slots':
-        return handleCopySlots(this.context, request);
       case 'read-object':
         return objectReply(
           await replica.read(KEYSPACE, request),
@@ -162,6 +163,7 @@ export class Side {
       case 'compare-many':
         return compareVersions(this.context, request);
       default:
+        if (isTransferRequest(request)) return this.#tables.respond(request, 0);
         throw new Error(`unexpected request kind: ${request.kind}`);
     }
   }

@@ -263,16 +263,33 @@ export class DeadSlots {
    * slot's flag.
    */
   note(at: KeyAt | KeySpan, fromMs: number): void {
+    const { index } = this.#expect(at, fromMs);
+    // The key need not be indexed, because a sweep of the slot is due and will find it.
+    if (index.unindexedFromMs <= Math.min(fromMs, this.#nowMs)) index.unindexedCount += 1;
+    else this.addTo(index, at instanceof KeySpan ? at : at.key, fromMs);
+  }
+
+  /**
+   * Records that a slot gets `count` dying keys in a table, and writes its flag. Throws the errors
+   * of Engine.write. A repeated call changes nothing.
+   */
+  noteUnindexed(at: SlotAt, fromMs: number, count: number): void {
+    if (this.at(at) === undefined) this.#engine.write(this.missingFlag(at));
+    const { index } = this.#expect(at, fromMs);
+    index.unindexedFromMs = Math.min(index.unindexedFromMs, fromMs);
+    index.unindexedCount = Math.max(index.unindexedCount, count);
+  }
+
+  /** Prepares a slot for a key that dies at `fromMs`. */
+  #expect(at: SlotAt, fromMs: number): DeadSlot {
     const slot = this.at(at) ?? this.#add(at, this.#clock.wallMs());
-    const { deadFromMs, index } = slot;
+    const { deadFromMs } = slot;
     if (deadFromMs === NEVER) {
       slot.triedMs = this.#clock.monotonicMs();
       slot.purgedMs = slot.triedMs;
     }
     if (fromMs < deadFromMs) this.checkAt(slot, 0);
-    // The key need not be indexed, because a sweep of the slot is due and will find it.
-    if (index.unindexedFromMs <= Math.min(fromMs, this.#nowMs)) index.unindexedCount += 1;
-    else this.addTo(index, at instanceof KeySpan ? at : at.key, fromMs);
+    return slot;
   }
 
   /**

@@ -145,6 +145,13 @@ export class ExpiryNotifier {
     }
   }
 
+  /** Records that a slot has received keys in a table, of which the first dies at `fromMs`. */
+  noteUnindexed(at: SlotAt, fromMs: number): void {
+    if (!this.#isOn) return;
+    this.#watch(at, fromMs, this.#context.view.wallMs());
+    (this.#slots.get(numberOf(at)) as WatchedSlot).schedule = undefined;
+  }
+
   #watch({ keyspace, slot }: SlotAt, nextMs: number, reportedUntilMs: number): void {
     const number = numberOf({ keyspace, slot });
     const known = this.#slots.get(number);

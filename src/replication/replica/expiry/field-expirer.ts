@@ -111,6 +111,17 @@ export class FieldExpirer {
     this.#add(slot, at.key, dueMs === NEVER ? 0 : dueMs);
   }
 
+  /**
+   * Records that a slot gets such heads in a table, and writes its flag. Throws the errors of
+   * Engine.write.
+   */
+  noteUnindexed(at: SlotAt): void {
+    if (!this.#slots.has(numberOf(at))) this.#context.engine.write([flagPut(at)]);
+    const slot = this.#slots.get(numberOf(at)) ?? this.#flag(at);
+    slot.schedule = undefined;
+    slot.index.unindexedFromMs = 0;
+  }
+
   #flag({ keyspace, slot }: SlotAt): FlaggedSlot {
     const flagged = { keyspace, slot, index: new SlotIndex(this.#memory), writes: 0 };
     this.#slots.set(numberOf(flagged), flagged);
@@ -247,7 +258,7 @@ export class FieldExpirer {
       }
       writes = slot.writes;
     });
-    slot.index.unindexedFromMs = schedule.nextMs;
+    if (slot.schedule === schedule) slot.index.unindexedFromMs = schedule.nextMs;
   }
 }
 

@@ -85,6 +85,12 @@ export class LiveIndex implements IndexState {
     this.#bytes += spans.list.bytes - bytesBefore;
   }
 
+  /** Must be called for a slot that has received keys in a table. */
+  forget({ keyspace, slot }: SlotAt): void {
+    const indexed = this.#slots.get(numberOf({ keyspace, slot }));
+    if (indexed !== undefined) this.#remove(indexed);
+  }
+
   /**
    * Adds the unpurged slots, and brings all slots up to date. Only one call may be in progress.
    * Rejects if Engine.scan does.
@@ -119,7 +125,12 @@ export class LiveIndex implements IndexState {
     this.#bytes += SLOT_BYTES + spans.list.bytes;
   }
 
+  #isIndexed(indexed: IndexedSlot): boolean {
+    return this.#slots.get(numberOf(indexed)) === indexed;
+  }
+
   #remove(indexed: IndexedSlot): void {
+    if (!this.#isIndexed(indexed)) return;
     this.#slots.delete(numberOf(indexed));
     (this.#slotCounts[indexed.keyspace] as number) -= 1;
     this.#bytes -= SLOT_BYTES + indexed.spans.list.bytes;
@@ -132,7 +143,7 @@ export class LiveIndex implements IndexState {
     this.#bytes += spans.list.bytes - bytesBefore;
     for (const { last } of spans.listDueRanges(this.nowMs)) {
       let hasRest = true;
-      while (hasRest && !this.isFull && !this.#isClosed) {
+      while (hasRest && !this.isFull && !this.#isClosed && this.#isIndexed(indexed)) {
         hasRest = await this.#divide(indexed, last);
         await this.#pauseIfDue();
       }
@@ -146,6 +157,7 @@ export class LiveIndex implements IndexState {
     const range = spans.beginDivision(last);
     try {
       const portion = await this.#readPortion(indexed, range);
+      if (!this.#isIndexed(indexed)) return false;
       const bytesBefore = spans.list.bytes;
       const hasRest = spans.endDivision(range, portion, this);
       this.#bytes += spans.list.bytes - bytesBefore;
