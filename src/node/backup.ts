@@ -1,6 +1,5 @@
 // Restores backups, and reads the current contents of slots from a quorum. Backups read a snapshot
 // instead (keyspace/snapshot/), unless they are made with --no-snapshot.
-// Clients have priority: this work pauses while the node rejects requests.
 
 import { ByteReader } from '../base/bytes.ts';
 import type { KeyspaceNumber } from '../base/ids.ts';
@@ -68,11 +67,12 @@ export class Backup {
 
   /** Reads one portion of a backup. Rejects with the errors of QuorumCopies.readPortion(). */
   async copies(request: CopiesRequest): Promise<CopiesPortion> {
-    await this.#context.admission.waitUntilNotBusy();
-    return await this.#copies.readPortion({
-      ...request,
-      convert: (copies) => withAssembledStrings(this.#context, request.keyspace, copies),
-    });
+    return await this.#pace(() =>
+      this.#copies.readPortion({
+        ...request,
+        convert: (copies) => withAssembledStrings(this.#context, request.keyspace, copies),
+      }),
+    );
   }
 
   /**
@@ -81,9 +81,8 @@ export class Backup {
   async chunk(keyspace: KeyspaceNumber, encodedCursor: Buffer): Promise<ChunkPortion> {
     const cursor = withToken(decodeCursor(encodedCursor), this.#context.random);
     const slot = slotOf(cursor.key);
-    await this.#context.admission.waitUntilNotBusy();
     const command = { kind: 'pages', slot, task: { kind: 'copy', cursor } } as const;
-    const result = await this.#writers.runOnPages(keyspace, command);
+    const result = await this.#pace(() => this.#writers.runOnPages(keyspace, command));
     if (result.length === 0) return { parts: result, next: undefined };
     const r = new ByteReader(result);
     const next = r.bytes();
@@ -92,13 +91,15 @@ export class Backup {
 
   /** Restores one portion of a backup. Rejects with the errors of Restorer.restore(). */
   async restore(request: RestoreRequest): Promise<RestoreCounts> {
-    await this.#context.admission.waitUntilNotBusy();
-    return await this.#restorer.restore(request);
+    return await this.#pace(() => this.#restorer.restore(request));
   }
 
   /** Returns the counts that restore() would return, and changes nothing. */
   async previewRestore(request: RestoreRequest): Promise<RestoreCounts> {
-    await this.#context.admission.waitUntilNotBusy();
-    return await this.#dryRunRestorer.restore(request);
+    return await this.#pace(() => this.#dryRunRestorer.restore(request));
+  }
+
+  #pace<Result>(step: () => Promise<Result>): Promise<Result> {
+    return this.#context.budget.run('backup', step);
   }
 }

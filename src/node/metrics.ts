@@ -6,6 +6,7 @@ import type { OpenTransactionFigures } from '../leader/log/open-transactions.ts'
 import type { MergeCounters } from '../merge/merger.ts';
 import type { FastPathCounters } from '../protocol/fast-path-counters.ts';
 import type { Admission } from '../replication/load/admission.ts';
+import type { BackgroundBudget } from '../replication/load/background-budget.ts';
 import type { HedgeCounters } from '../replication/quorum/hedger.ts';
 import type { ReadCounters } from '../replication/quorum/quorum-reader.ts';
 import type { SyncState } from '../replication/repair/anti-entropy.ts';
@@ -35,6 +36,7 @@ export interface NodeMetrics {
   /** Number of slots of the first keyspace of which this node has a replica. */
   readonly slotsHeld: number;
   readonly admission: Pick<Admission, 'inFlight' | 'limit' | 'refused'>;
+  readonly background: Pick<BackgroundBudget, 'restraint' | 'times'>;
   readonly objects: ObjectCounters;
   readonly merges: MergeCounters;
   readonly antiEntropy: ComparisonCounters;

@@ -45,9 +45,8 @@ const BATCHES_IN_FLIGHT = 8;
  * been written since.
  */
 const CANDIDATE_AGE_MS_MAX = 1_000;
-/** Amount of work in one measuring step (SlotLedger.measure), and the pause after each step. */
+/** Amount of work in one measuring step (SlotLedger.measure). */
 const STEP_WORK = 16_384;
-const STEP_PAUSE_MS = 2;
 /**
  * Measuring continues, before any live key is evicted, as long as it finds at least this fraction
  * expired.
@@ -284,7 +283,7 @@ export class LimitedKeys {
    * never overlap.
    */
   async #runEvictionLoop(): Promise<void> {
-    const { clock, log } = this.#context;
+    const { budget, clock, log } = this.#context;
     this.#isWorking = true;
     try {
       const chosenMs = this.#candidates.at(-1)?.chosenMs ?? 0;
@@ -297,9 +296,9 @@ export class LimitedKeys {
         const isDue = clock.monotonicMs() >= this.#measureDueMs;
         const needsSample = needsRoom && this.#candidates.length === 0;
         const hasMoreToMeasure = (isDue || needsSample) && (await this.#measureStep());
-        if (hasMoreToMeasure && !needsRoom) await this.#pause(STEP_PAUSE_MS);
+        if (hasMoreToMeasure && !needsRoom) await budget.turn('expiry');
         else if (!needsRoom) return;
-        else if (hasMoreToMeasure === 'expired') await this.#pause(0);
+        else if (hasMoreToMeasure === 'expired') await sleep(this.#context.clock, 0);
         else if (await this.#evictBatch()) isEvicting = true;
         else return;
       }
@@ -375,7 +374,7 @@ export class LimitedKeys {
     this.#inFlight.push(Promise.allSettled(confirmed));
     const written = await Promise.all(evictions);
     if (this.#inFlight.length > BATCHES_IN_FLIGHT) await this.#inFlight.shift();
-    await this.#pause(0);
+    await sleep(this.#context.clock, 0);
     return written.some(({ minted }) => minted !== undefined) || this.#candidates.length > 0;
   }
 
@@ -392,9 +391,5 @@ export class LimitedKeys {
       left -= victim.bytes;
     }
     return victims;
-  }
-
-  #pause(ms: number): Promise<void> {
-    return sleep(this.#context.clock, ms);
   }
 }

@@ -70,7 +70,10 @@ export class LocalSnapshot {
   /** A request may be between two reads when the snapshot is released. */
   readonly #reader: Reader = {
     get: (at) => this.#requireEngine().get(at),
-    scan: (range, limits) => this.#requireEngine().scan(range, limits),
+    scan: async (range, limits) => {
+      await this.#context.budget.turn('backup');
+      return await this.#requireEngine().scan(range, limits);
+    },
   };
 
   constructor(context: ReplicationContext, description: SnapshotDescription) {

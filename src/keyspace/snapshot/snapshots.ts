@@ -88,14 +88,14 @@ export class Snapshots {
 
   /** See QuorumCopies.digests(). */
   async digests(target: SnapshotKeyspace): Promise<Buffer> {
-    const { copies, keyspace } = await this.#open(target);
+    const { copies, keyspace } = this.#open(target);
     return await copies.digests(keyspace.number);
   }
 
   /** See QuorumCopies.readPortion(). */
   async copies(target: SnapshotKeyspace, request: SnapshotPortionRequest): Promise<CopiesPortion> {
-    const { copies, keyspace, source } = await this.#open(target);
-    const portion = await source.withFailover(async () => {
+    const { copies, keyspace, source } = this.#open(target);
+    const portion = await this.#read(source, async () => {
       const stored = await copies.readPortion({ ...request, keyspace: keyspace.number });
       return request.isMerged ? await assembleStrings(source, keyspace.number, stored) : stored;
     });
@@ -110,7 +110,7 @@ export class Snapshots {
   }
 
   async outline(target: SnapshotKeyspace): Promise<KeyspaceOutline> {
-    const { copies, keyspace, source } = await this.#open(target);
+    const { copies, keyspace, source } = this.#open(target);
     return await outlineKeyspace({ copies, source, keyspace: keyspace.number });
   }
 
@@ -118,8 +118,8 @@ export class Snapshots {
     target: SnapshotKeyspace,
     request: BackupPortionRequest,
   ): Promise<BackupPortion> {
-    const { copies, keyspace, source } = await this.#open(target);
-    return await source.withFailover(() => {
+    const { copies, keyspace, source } = this.#open(target);
+    return await this.#read(source, () => {
       return readBackupPortion({ copies, source, keyspace: keyspace.number }, request);
     });
   }
@@ -127,8 +127,8 @@ export class Snapshots {
   /** Reads one chunk of a collection; see withCollections(). Also rejects with BAD_BYTES. */
   async chunk(target: SnapshotKeyspace, encodedCursor: Buffer): Promise<ChunkPortion> {
     const cursor = withToken(decodeCursor(encodedCursor), this.#dependencies.context.random);
-    const { keyspace, source } = await this.#open(target);
-    const { chunk, next } = await source.withFailover(() => {
+    const { keyspace, source } = this.#open(target);
+    const { chunk, next } = await this.#read(source, () => {
       return readSnapshotChunk(source, keyspace.number, cursor);
     });
     const w = new ByteWriter();
@@ -139,10 +139,13 @@ export class Snapshots {
     };
   }
 
-  /** Prepares a read, when the node has capacity for it. */
-  async #open({ id, name }: SnapshotKeyspace) {
+  /** Reads a portion at the pace of background work, and from other members if one fails. */
+  #read<Portion>(source: SnapshotSource, read: () => Promise<Portion>): Promise<Portion> {
+    return this.#dependencies.context.budget.run('backup', () => source.withFailover(read));
+  }
+
+  #open({ id, name }: SnapshotKeyspace) {
     const { context, member, requestWithin } = this.#dependencies;
-    await context.admission.waitUntilNotBusy();
     const local = member.use(id);
     let source = this.#sources.get(local);
     if (source === undefined) {

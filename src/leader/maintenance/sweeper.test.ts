@@ -15,6 +15,8 @@ import { encodeEnvelope } from '../../datatypes/envelope.ts';
 import { sleep } from '../../host/host.ts';
 import { type PageCommand, SWEEP_STATES } from '../../protocol/messages/page-commands.ts';
 import { ANCHOR, pageKey } from '../../protocol/page-keys.ts';
+import { BackgroundBudget } from '../../replication/load/background-budget.ts';
+import { NO_DEMAND } from '../../replication/load/client-weight.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
 import type { Engine, ScanLimits, ScanRange } from '../../storage/engine.ts';
 import { openEngine } from '../../storage/open-engine.ts';
@@ -44,6 +46,7 @@ const headOf = (expiresAt = 0) => {
 class Scenario {
   readonly server = new TestServer();
   readonly #host = this.server.machine.boot();
+  readonly budget = new BackgroundBudget(this.#host.clock);
   #engine!: Engine;
   #sweeper!: Sweeper;
   /** The pages of each slot that have not been freed. */
@@ -86,7 +89,9 @@ class Scenario {
       erasableMs,
       hasClients: () => this.hasClients,
     };
-    const context = { clock, engine, log, view } as unknown as ReplicationContext;
+    const { budget } = this;
+    budget.protect(() => ({ ...NO_DEMAND, isRejecting: this.hasClients }));
+    const context = { budget, clock, engine, log, view } as unknown as ReplicationContext;
     this.#sweeper = new Sweeper(context, (_, command) => this.#free(command));
   }
 
@@ -174,11 +179,12 @@ test('each page of a deleted collection is proposed once', async () => {
   equal(scenario.steps, 1 + Math.ceil(PAGES / 1_024));
 });
 
-test('beside clients, a large collection is freed in small steps with pauses', async () => {
+test('beside delayed clients, a large collection is freed in small steps with pauses', async () => {
   const scenario = await Scenario.walking(10);
-  scenario.hasClients = true;
-  scenario.replaceHead(LARGE_SLOT, objectOf(undefined));
   const { world } = scenario.server;
+  scenario.hasClients = true;
+  await world.runUntil(() => scenario.budget.restraint === 1, 60_000);
+  scenario.replaceHead(LARGE_SLOT, objectOf(undefined));
   // Without pauses, this is the time of 100 steps.
   await world.runFor(100 * 2 * SCAN_MS);
   ok(scenario.steps <= 25, `${scenario.steps} steps`);

@@ -10,7 +10,7 @@
 // may have failed halfway.
 //
 // Each step is an entry of the log, behind which the writes of clients wait. While the cluster has
-// clients, the steps of a large collection are therefore small, and have pauses between them.
+// clients, the steps of a large collection are therefore small.
 
 import { KvorumError } from '../../base/errors.ts';
 import { fanOut } from '../../base/fan-out.ts';
@@ -49,16 +49,12 @@ const TICK_MS = 1_000;
 /** Time from a change of pages, or from the node's start, to the next walk over a slot. */
 const WALK_AFTER_MS = 30_000;
 const WALKS_MAX = 8;
-/** A walk that frees nothing pauses for this multiple of the time that it has taken. */
-const PAUSE_FACTOR = 200;
-const PAUSE_MS_MAX = 250;
 /** Number of collections that are examined at once, and that may wait for it. */
 const WORKERS_MAX = 32;
 const SUSPECTS_MAX = 65_536;
 const FREEING_STEP: ScanLimits = { entriesMax: 1_024, bytesMax: 1024 * 1024 };
-/** The step beside clients, and its pause as a multiple of the time that it has taken. */
+/** The step beside clients. */
 const PACED_STEP: ScanLimits = { entriesMax: 32, bytesMax: 128 * 1024 };
-const FREEING_PAUSE_FACTOR = 4;
 const WALKING_STEP: ScanLimits = { entriesMax: 32, bytesMax: 64 * 1024 };
 
 interface Suspect extends SlotAt {
@@ -176,7 +172,7 @@ export class Sweeper implements PageListener {
 
   /** Frees what the collection does not need, as far as the local copy shows that. */
   async #freeUnused(suspect: Suspect): Promise<void> {
-    const { clock, view } = this.#context;
+    const { view } = this.#context;
     const { id, slot } = suspect;
     const bytes = bytesOfPage(await this.#copyOf(suspect, pageKey({ slot, id, page: ANCHOR })));
     if (bytes === undefined) return await this.#freeAll(suspect, false);
@@ -187,14 +183,12 @@ export class Sweeper implements PageListener {
       return await this.#freeAll(suspect, true);
     }
     if (head.expiresAt !== 0) this.#walkAt(suspect, head.expiresAt);
-    let isTrimming = detached.length > 0;
-    while (isTrimming) {
-      const fromMs = clock.monotonicMs();
-      isTrimming = (await this.#step(suspect, [])) === 'trimming';
-      if (!isTrimming) break;
+    let isPaced = false;
+    while (detached.length > 0) {
+      if ((await this.#pace(isPaced, () => this.#step(suspect, []))) !== 'trimming') break;
       // Clients that keep writing to the collection could detach pages faster than paced steps.
       const current = headOf(await this.#copyOf(suspect, key), id, view.erasableMs());
-      if (current?.time === head.time) await this.#pauseAfterStep(fromMs);
+      isPaced = this.#isPaced && current?.time === head.time;
     }
   }
 
@@ -202,20 +196,21 @@ export class Sweeper implements PageListener {
     const { id, slot } = suspect;
     let mustAsk = hasAnchor;
     const [firstHash, lastHash] = hashesOf(slot, id);
-    let after: Buffer | undefined = keyBeforePages(slot, firstHash);
-    // Most collections are small, and the pages of others follow them.
-    let limits = WALKING_STEP;
-    for (;;) {
-      const fromMs = this.#context.clock.monotonicMs();
-      const found = await this.#scan(suspect, after, limits);
+    const freeAfter = async (key: Buffer, limits: ScanLimits) => {
+      const found = await this.#scan(suspect, key, limits);
       const own = found.pages.filter((each) => each.id === id && each.page !== ANCHOR);
       const pages = own.filter(({ isFreed }) => !isFreed).map(({ page }) => page);
-      if ((mustAsk || pages.length > 0) && (await this.#step(suspect, pages)) !== 'freed') return;
+      const isNeeded = mustAsk || pages.length > 0;
+      if (isNeeded && (await this.#step(suspect, pages)) !== 'freed') return undefined;
       mustAsk = false;
-      after = found.next;
-      if (after === undefined || hashOfPage(after) > lastHash) return;
-      await this.#pauseAfterStep(fromMs);
-      limits = this.#isPaced ? PACED_STEP : FREEING_STEP;
+      return found.next;
+    };
+    // Most collections are small, and the pages of others follow them.
+    let after = await freeAfter(keyBeforePages(slot, firstHash), WALKING_STEP);
+    while (after !== undefined && hashOfPage(after) <= lastHash) {
+      const from = after;
+      const isPaced = this.#isPaced;
+      after = await this.#pace(isPaced, () => freeAfter(from, isPaced ? PACED_STEP : FREEING_STEP));
     }
   }
 
@@ -226,10 +221,12 @@ export class Sweeper implements PageListener {
     return view.hasClients() && !isBehind && engine.condition().state !== 'disk-full';
   }
 
-  #pauseAfterStep(fromMs: number): Promise<void> {
-    const { clock } = this.#context;
-    const pauseMs = this.#isPaced ? FREEING_PAUSE_FACTOR * (clock.monotonicMs() - fromMs) : 0;
-    return sleep(clock, Math.min(pauseMs, PAUSE_MS_MAX));
+  /** Even a step at full speed lets the sockets be read first. */
+  async #pace<Result>(isPaced: boolean, step: () => Promise<Result>): Promise<Result> {
+    const { budget, clock } = this.#context;
+    if (isPaced) return await budget.run('pages', step);
+    await sleep(clock, 0);
+    return await step();
   }
 
   async #step(suspect: Suspect, pages: readonly PageNumber[]): Promise<SweepState | undefined> {
@@ -313,21 +310,21 @@ export class Sweeper implements PageListener {
 
   /** Examines each collection that has a page in the slot, and skips most of its pages. */
   async #walk(at: SlotAt): Promise<void> {
-    const { clock } = this.#context;
+    const { budget, clock } = this.#context;
     let after: Buffer | undefined = keyBeforePages(at.slot);
     let limits = WALKING_STEP;
     while (after !== undefined) {
+      const from: Buffer = after;
+      const { next, pages } = await budget.run('page-search', () => this.#scan(at, from, limits));
       const fromMs = clock.monotonicMs();
       const steps = this.#steps;
-      const { next, pages } = await this.#scan(at, after, limits);
       const ids = new Set(pages.filter(({ isFreed }) => !isFreed).map(({ id }) => id));
       await fanOut([...ids], WORKERS_MAX, (id) => this.#examine({ ...at, id }));
       const last = pages.at(-1);
       after = next !== undefined && last && ids.has(last.id) ? keyAfterRun(last.key) : next;
       // Freed pages cannot be skipped, because any page among them may have been left behind.
       limits = ids.size === 0 ? FREEING_STEP : WALKING_STEP;
-      const pauseMs = steps === this.#steps ? (clock.monotonicMs() - fromMs) * PAUSE_FACTOR : 0;
-      await sleep(clock, Math.min(pauseMs, PAUSE_MS_MAX));
+      if (steps === this.#steps) budget.restAfter('page-search', clock.monotonicMs() - fromMs);
     }
   }
 }

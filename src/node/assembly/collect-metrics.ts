@@ -25,6 +25,7 @@ export function collectMetrics(node: Components): NodeMetrics {
     largeTransactions: node.log.listLargeTransactions(),
     slotsHeld: topology.heldBy(topology.keyspaces[0] as Keyspace, self).size,
     admission,
+    background: node.context.budget,
     objects: replica.observers.counters,
     merges: node.merger.counters,
     antiEntropy: node.repairScheduler.counters,

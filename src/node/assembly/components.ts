@@ -26,7 +26,6 @@ import type { RunOnPages } from '../../protocol/messages/page-commands.ts';
 import { Coordinator } from '../../replication/coordinator/coordinator.ts';
 import { FastPath } from '../../replication/fast-path/fast-path.ts';
 import { Admission } from '../../replication/load/admission.ts';
-import { ScanBudget } from '../../replication/load/scan-budget.ts';
 import { SlotTraffic } from '../../replication/load/slot-traffic.ts';
 import { WriteStalls } from '../../replication/load/write-stalls.ts';
 import { LeaderClocks } from '../../replication/quorum/leader-clocks.ts';
@@ -143,19 +142,19 @@ export class Components {
   /** Each component receives only fully constructed components. lifecycle.ts starts them. */
   constructor(host: Host, options: NodeOptions, state: LoadedState, store: OwnStore) {
     const { map, identity, loaded, settings } = state;
-    const { clock, engine, random, rollback } = loaded;
+    const { budget, clock, engine, random, rollback } = loaded;
     this.host = host;
     this.map = map;
     this.identity = identity;
     this.onUsers = options.onUsers;
     const admission = new Admission(clock, engine);
-    loaded.budget.protect(() => describeDemand(map, { admission, engine }));
+    budget.protect(() => describeDemand(map, { admission, engine }));
     const stalls = new WriteStalls(loaded);
     const replica = new Replica(loaded);
     const peers = new RemotePeers({ ...loaded, map, identity, replica });
     this.servers = options.servers ?? new ServerLink();
     const bytesMax = options.gatherBytesMax ?? GATHER_BYTES_MAX;
-    const sizes = new KeyspaceSizes({ map, clock, engine, bytesMax });
+    const sizes = new KeyspaceSizes({ map, budget, clock, engine, bytesMax });
     const change = this.changeTopology.bind(this);
     this.partitioning = new Partitioner({ ...loaded, map, change });
     const traffic = new SlotTraffic();
@@ -163,8 +162,7 @@ export class Components {
     const runOnPages: RunOnPages = (keyspace, task) => this.log.runOnPages(keyspace, task);
     const intents = new IntentUpgrade(loaded, this.servers, runOnPages);
     this.intents = intents;
-    const scans = new ScanBudget(loaded);
-    const services = { replica, peers, contacts, intents, admission, stalls, scans, traffic };
+    const services = { replica, peers, contacts, intents, admission, stalls, traffic };
     const context: LogContext = { ...loaded, ...services, partitioning: this.partitioning };
     this.context = context;
     this.peers = peers;

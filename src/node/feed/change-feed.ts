@@ -155,8 +155,8 @@ export class ChangeFeed {
 
   /** Runs a step. Until its first event, a step that has no majority is tried again. */
   async *#runStep(request: FeedRead, cursor: Cursor): AsyncGenerator<StepEvent, StepResult> {
-    const { admission, clock, requestMs, view } = this.#context;
-    await admission.waitUntilNotBusy();
+    const { budget, clock, requestMs, view } = this.#context;
+    await budget.turn('feed');
     const endMs = clock.monotonicMs() + requestMs;
     const isStart = request.cursor === undefined;
     for (let hasEvents = false; ; await sleep(clock, PASS_INTERVAL_MS)) {

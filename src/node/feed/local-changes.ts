@@ -1,7 +1,6 @@
 // Lists the keys that this node's engine has written or removed since a sequence. The work for one
 // listing is bounded, however large a slot is and however few of its keys have changed.
 
-import { sleep } from '../../host/host.ts';
 import type { ListChanges, ListedKeys, SlotKey } from '../../protocol/messages/feed-messages.ts';
 import { isPage } from '../../protocol/page-keys.ts';
 import type { BaseContext } from '../../replication/replica/base-context.ts';
@@ -60,7 +59,7 @@ type ReadKeys = (
 ) => Promise<{ readonly keys: Iterable<SlotKey>; readonly next: ScanRange | undefined }>;
 
 async function collect(
-  { clock }: BaseContext,
+  { budget }: BaseContext,
   { keyspace, from, toSlot }: ListedRange,
   count: number,
   read: ReadKeys,
@@ -78,7 +77,7 @@ async function collect(
     }
     if (portion.next === undefined) return { keys, next: undefined };
     range = portion.next;
-    await sleep(clock, 0);
+    await budget.turn('feed');
   }
   return { keys, next: { slot: range.fromSlot, after: range.after } };
 }

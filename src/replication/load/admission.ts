@@ -15,9 +15,8 @@
 // permits for long, so reads have a reserve that does not depend on other requests.
 //
 // Internal requests that another node sends for a client request that it has admitted are not
-// rejected here, and gossip needs no permit. Local background work (hints, comparisons, purging)
-// pauses while requests are being rejected, but for no more than a few seconds at a time, because
-// an overload may never end.
+// rejected here, and gossip needs no permit. Background work slows down while requests are being
+// rejected (background-budget.ts).
 //
 // A write can succeed through other replicas before the local commit log has synced it. It then
 // holds no permit, but still takes memory. So while that log is behind, only a small allowance of
@@ -35,7 +34,7 @@ import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { type EditName, evaluateEdit } from '../../datatypes/strings/edit.ts';
-import { type Clock, sleep } from '../../host/host.ts';
+import type { Clock } from '../../host/host.ts';
 import type { WriteRequest } from '../../protocol/request.ts';
 import type { Engine } from '../../storage/engine.ts';
 import { LatencyQuantile } from './latency-quantile.ts';
@@ -78,7 +77,6 @@ const COOLDOWN_MS = 1_000;
 /** While rejections go on, background work alternates between these two periods. */
 const BACKGROUND_PAUSE_MS = 4_000;
 const BACKGROUND_RUN_MS = 1_000;
-const BUSY_POLL_MS = 200;
 
 /** A longer gap between two calls of recordTick() means that the process was paused. */
 const PAUSE_THRESHOLD_MS = 3_000;
@@ -341,10 +339,6 @@ export class Admission implements Gate {
     const nowMs = this.#clock.monotonicMs();
     const phaseMs = (nowMs - this.#refusingSinceMs) % (BACKGROUND_PAUSE_MS + BACKGROUND_RUN_MS);
     return nowMs - this.#refusedMs < COOLDOWN_MS && phaseMs < BACKGROUND_PAUSE_MS;
-  }
-
-  async waitUntilNotBusy(): Promise<void> {
-    while (this.isBusy) await sleep(this.#clock, BUSY_POLL_MS);
   }
 
   /**

@@ -1,5 +1,5 @@
-// Paces all background work of a node. Work on the main thread awaits turn() before each step, and
-// a job on the job thread gets its rate from pace().
+// Paces all background work of a node. Work on the main thread awaits turn() before each step, work
+// that consists of requests to other nodes goes through run(), and a job gets its rate from pace().
 //
 //   no client is delayed   step step step │ step step step │ step step step │   │ sockets are read
 //   clients are delayed    step step step │ pause          │ step step step │ pause
@@ -17,22 +17,36 @@ import { CLIENT_WEIGHT_MAX, ClientWeight, type Demand } from './client-weight.ts
 const WEIGHTS = {
   /** Moves slots to their new replicas, which may be what ends the overload. */
   transfer: 8,
+  /** Erases dead keys, and must keep up with deletes. */
+  sweep: 8,
+  /** Lists changes for the change feed, and must keep up with writes. */
+  feed: 8,
   /** Compares and repairs replicas, and delivers hints. */
   repair: 4,
   /** Finds expired keys and fields, and measures keys for eviction. */
   expiry: 4,
-  /** Finds and frees dead keys and unused pages. */
-  sweep: 4,
-  /** Serves backups, restores and the change feed. */
-  backup: 2,
+  /** Frees the pages of deleted collections. */
+  pages: 4,
+  /** Reads and restores backups. */
+  backup: 4,
   /** Builds indexes and counts. */
   scan: 2,
+  'key-search': 2,
+  'page-search': 2,
   flush: 2,
   compaction: 2,
   scrub: 2,
 } as const;
 
 export type WorkKind = keyof typeof WEIGHTS;
+
+/**
+ * These kinds search among live data for dead keys and unused pages. They would never end, so they
+ * take at most a twentieth of the time, even on an idle node.
+ */
+const SEARCHES: readonly WorkKind[] = ['key-search', 'page-search'];
+const SEARCH_REST_FACTOR = 19;
+const REST_MS_MAX = 60_000;
 
 /** A request waits about this long for background work. */
 const SLICE_MS = 1;
@@ -46,7 +60,7 @@ const PAUSE_MS_MAX = 200;
 /** Timers count whole milliseconds, so a shorter pause only lets the sockets be read. */
 const PAUSE_MS_MIN = 0.5;
 /** Each step is charged this time for its messages and system calls, which run outside of it. */
-const UNMEASURED_MS = 0.05;
+const UNMEASURED_MS = 0.01;
 /** The rate of a job with the same weight as the clients. One thread merges 40 to 100 MiB/s. */
 const JOB_BYTES_PER_SECOND = 32 * 1024 * 1024;
 
@@ -66,7 +80,7 @@ class Account implements WorkTimes {
   jobMs = 0;
   /** The time charged, divided by the weight. The waiting kind with the least goes next. */
   virtualMs = 0;
-  /** The monotonic time at which the limit on bytes allows the next step. */
+  /** The monotonic time at which its bytes are paid for, or its rest ends. */
   allowedMs = 0;
   readonly waiting: (() => void)[] = [];
   readonly weight: number;
@@ -122,7 +136,7 @@ export class BackgroundBudget {
    * step lasts until the caller waits for a disk, a peer or a timer, or for its next turn.
    */
   async turn(kind: WorkKind, bytes = 0): Promise<void> {
-    const account = this.#accounts.get(kind) as Account;
+    const account = this.#accountOf(kind);
     if (bytes > 0 && Number.isFinite(this.#bytesPerSecond)) await this.#payFor(account, bytes);
     account.virtualMs = Math.max(account.virtualMs, this.#virtualMs);
     await new Promise<void>((resolve) => {
@@ -131,9 +145,38 @@ export class BackgroundBudget {
     });
   }
 
+  /**
+   * Runs a step that lasts over several ticks, or mostly on other nodes. Only its duration can be
+   * measured, so the pause that follows holds back only its own kind.
+   */
+  async run<Result>(kind: WorkKind, step: () => Promise<Result>): Promise<Result> {
+    await this.#wait(this.#accountOf(kind), Math.min(PAUSE_MS_MAX, this.restMs(kind)));
+    await this.turn(kind);
+    const fromMs = this.#clock.monotonicMs();
+    const result = await step();
+    this.restAfter(kind, this.#clock.monotonicMs() - fromMs);
+    return result;
+  }
+
+  /** Begins the rest that is due after work of this duration. turn() does not wait for it. */
+  restAfter(kind: WorkKind, workedMs: number): void {
+    const account = this.#accountOf(kind);
+    if (workedMs >= SLICE_MS) this.#clients.watch();
+    const isSearch = SEARCHES.includes(kind);
+    const factor = isSearch ? SEARCH_REST_FACTOR : this.#clients.current / account.weight;
+    const untilMs = this.#clock.monotonicMs() + Math.min(REST_MS_MAX, factor * workedMs);
+    account.allowedMs = Math.max(account.allowedMs, untilMs);
+  }
+
+  /** Returns the time that is left of the kind's rest. */
+  restMs(kind: WorkKind): number {
+    const leftMs = this.#accountOf(kind).allowedMs - this.#clock.monotonicMs();
+    return leftMs <= 0 || this.#clients.demand().needsBackgroundWork ? 0 : leftMs;
+  }
+
   /** Sets the rate of a job until it ends. `leastPace` returns the bytes per second it needs. */
   pace(kind: WorkKind, job: Job, leastPace = () => 0): void {
-    const account = this.#accounts.get(kind) as Account;
+    const account = this.#accountOf(kind);
     let countedMs = this.#clock.monotonicMs();
     const countTime = () => {
       const nowMs = this.#clock.monotonicMs();
@@ -155,13 +198,21 @@ export class BackgroundBudget {
     job.done.then(end, end);
   }
 
+  #accountOf(kind: WorkKind): Account {
+    return this.#accounts.get(kind) as Account;
+  }
+
   /** Waits until the bytes of the earlier steps are paid for. */
   async #payFor(account: Account, bytes: number): Promise<void> {
     const nowMs = this.#clock.monotonicMs();
     const waitMs = Math.max(0, account.allowedMs - nowMs);
     account.allowedMs = nowMs + waitMs + (1_000 * bytes) / this.#bytesPerSecond;
-    account.waitedMs += waitMs;
-    if (waitMs > 0) await sleep(this.#clock, waitMs);
+    await this.#wait(account, waitMs);
+  }
+
+  async #wait(account: Account, ms: number): Promise<void> {
+    account.waitedMs += ms;
+    if (ms > 0) await sleep(this.#clock, ms);
   }
 
   /** Runs the waiting steps one after the other, and measures each. */

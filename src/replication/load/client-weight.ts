@@ -18,6 +18,12 @@ export interface Demand {
   readonly needsBackgroundWork: boolean;
 }
 
+export const NO_DEMAND: Demand = {
+  requestsPerSecond: 0,
+  isRejecting: false,
+  needsBackgroundWork: false,
+};
+
 export const CLIENT_WEIGHT_MAX = 16;
 /** The weight after the first delay. */
 const WEIGHT_AT_FIRST = 2;
@@ -47,7 +53,7 @@ interface Window {
 
 export class ClientWeight {
   current = 0;
-  demand = (): Demand => ({ requestsPerSecond: 0, isRejecting: false, needsBackgroundWork: false });
+  demand = () => NO_DEMAND;
   readonly #clock: Clock;
   readonly #onWindowEnd: () => boolean;
   #isWatching = false;

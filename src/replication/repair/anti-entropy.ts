@@ -115,7 +115,7 @@ export class AntiEntropy {
    */
   async #run(): Promise<void> {
     this.#timer = undefined;
-    const { admission, clock, rebuild, view } = this.#context;
+    const { clock, rebuild, view } = this.#context;
     const comparison = this.#comparison;
     const isDue = clock.monotonicMs() >= this.#dueMs;
     if (isDue) this.#dueMs = clock.monotonicMs() + this.#periodMs;
@@ -125,7 +125,7 @@ export class AntiEntropy {
     await this.#copyMissingSlots();
     const running: Promise<void>[] = [];
     for (let member = 0; member < view.memberCount && !comparison.isClosed; member++) {
-      if (member === view.self || !view.isAlive(member) || admission.isBusy) continue;
+      if (member === view.self || !view.isAlive(member)) continue;
       const isNeeded = rebuild.needsMember(member) || comparison.handOver.needsMember(member);
       if (!isDue && !isNeeded) continue;
       wasIdle = false;

@@ -273,10 +273,11 @@ test('a repair leaves most of the time to clients, unless it gathers their keysp
   const measureMs = async (hasClients: boolean, isGathering: boolean) => {
     const pair = await Pair.open();
     for (let n = 0; n < 500; n++) await pair.put(pair.one, `key-${n}`);
-    Object.assign(pair.one.context.view, {
-      hasClients: () => hasClients,
-      isGatheringForClients: () => isGathering,
-    });
+    pair.one.context.budget.protect(() => ({
+      requestsPerSecond: hasClients ? 10_000 : 0,
+      isRejecting: false,
+      needsBackgroundWork: isGathering,
+    }));
     pair.world.node('n0').processor.stepMs = 0.5;
     const fromMs = pair.world.nowMs;
     equal((await pair.compare()).result.outOfSync.size, 0);

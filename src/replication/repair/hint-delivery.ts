@@ -60,10 +60,10 @@ export class HintDelivery {
   }
 
   async #run(): Promise<void> {
-    const { admission, hints, log } = this.#context;
+    const { hints, log } = this.#context;
     try {
       if (hints.mayLoadMore) await hints.load();
-      if (!admission.isBusy && this.#isAnyTargetBack()) await this.#runPass();
+      if (this.#isAnyTargetBack()) await this.#runPass();
     } catch (error) {
       // Client requests report a failing disk as well. The next pass tries again.
       log.warn('hints not delivered', { why: messageOf(error) });
@@ -124,8 +124,9 @@ export class HintDelivery {
 
   /** Delivers one hinted copy. Never rejects. */
   async #deliver(hint: Hint, members: readonly MemberIndex[]): Promise<void> {
-    const { hints, replica, view, log } = this.#context;
+    const { budget, hints, replica, view, log } = this.#context;
     const { at } = hint;
+    await budget.turn('repair');
     try {
       const keyspace = view.keyspace(at.keyspace, at.slot);
       await replica.hinted.beginHintDelivery(hint);

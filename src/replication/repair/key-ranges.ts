@@ -10,7 +10,6 @@ import { crc32 } from '../../base/checksum.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import { readVersion } from '../../causality/object-format.ts';
-import { sleep } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
 import { digestOf } from '../../protocol/key-digest.ts';
@@ -58,7 +57,7 @@ export function isUpTo(key: Buffer, last: Buffer | undefined): boolean {
 
 /** Reads the first local keys of a range, and pages of collections. Rejects if Engine.scan does. */
 export async function readRange(
-  { clock, digestSeed, engine, scans }: ReplicationContext,
+  { budget, digestSeed, engine }: ReplicationContext,
   range: RangeAt,
   portionsMax = RESPONDER_PORTIONS,
 ): Promise<RangeKeys> {
@@ -67,13 +66,13 @@ export async function readRange(
   let { after } = range;
   for (let portions = 1; ; portions++) {
     const rest = { keyspace, fromSlot: slot, toSlot: slot, after };
-    const { entries, next } = await scans.run(() => engine.scan(rest, SCAN_LIMITS));
+    await budget.turn('repair');
+    const { entries, next } = await engine.scan(rest, SCAN_LIMITS);
     for (const entry of entries) {
       if (isUpTo(entry.key, last)) keys.push(digestKey(digestSeed, range, entry));
     }
     after = ifBefore(next?.after, last);
     if (after === undefined || portions === portionsMax) return { keys, stoppedAt: after };
-    await sleep(clock, 0);
   }
 }
 

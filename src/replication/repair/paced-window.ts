@@ -1,7 +1,7 @@
 // Limits how much background work is in flight. The window grows by one after each task that
 // succeeds quickly and is halved after one that is slow or fails: additive increase, multiplicative
-// decrease (Chiu and Jain: "Analysis of the Increase and Decrease Algorithms", 1989). The same
-// nodes serve clients, so a slow task means that clients are being slowed down too.
+// decrease (Chiu and Jain: "Analysis of the Increase and Decrease Algorithms", 1989). That
+// protects slow links and peers. The node's own time is paced by load/background-budget.ts.
 
 export interface WindowSizes {
   readonly atStart: number;

@@ -8,7 +8,6 @@
 
 import type { Slot } from '../../base/ids.ts';
 import { SlotSet } from '../../base/slot-set.ts';
-import { sleep } from '../../host/host.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { listUsedSlots } from '../replica/local-keys.ts';
@@ -44,7 +43,7 @@ async function dropInKeyspace(
   keyspace: Keyspace,
   givenUp: readonly Slot[],
 ): Promise<number> {
-  const { actor, clock, hints, replica, view } = context;
+  const { actor, budget, hints, replica, view } = context;
   const record = replica.writtenSlots.begin(keyspace.number);
   try {
     await actor.renewed();
@@ -59,7 +58,7 @@ async function dropInKeyspace(
       });
       dropSlots(context, purges, keyspace, slots, 'giveUp');
       dropped += slots.length;
-      await sleep(clock, 0);
+      await budget.turn('transfer');
     }
     return dropped;
   } finally {

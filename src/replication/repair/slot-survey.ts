@@ -10,7 +10,6 @@ import { ByteReader } from '../../base/bytes.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import type { ObjectVersion } from '../../causality/siblings.ts';
 import { NO_PAGES } from '../../datatypes/envelope.ts';
-import { sleep } from '../../host/host.ts';
 import type { SlotAt } from '../../protocol/addressing.ts';
 import { digestOf } from '../../protocol/key-digest.ts';
 import { END_OF_PAGES, isPage, pageKey } from '../../protocol/page-keys.ts';
@@ -66,10 +65,11 @@ export class SlotSurvey {
    * false if the witness does not respond, or too many are rejected. Rejects like Engine.scan().
    */
   async read(witness?: RemoteCopy): Promise<boolean> {
-    const { clock, engine, scans } = this.#context;
+    const { budget, engine } = this.#context;
     for (let after: Buffer | undefined; ; ) {
       const rest = this.#rangeAfter(after);
-      const { entries, next } = await scans.run(() => engine.scan(rest, SCAN_LIMITS));
+      await budget.turn('repair');
+      const { entries, next } = await engine.scan(rest, SCAN_LIMITS);
       const rejected = new Set<string>();
       for (const entry of entries) {
         if (witness === undefined || !this.#isDoubtful(entry)) continue;
@@ -84,7 +84,6 @@ export class SlotSurvey {
       if (this.#rejectedCount > CORRECTIONS_MAX) return false;
       if (last === undefined) return true;
       after = last;
-      await sleep(clock, 0);
     }
   }
 

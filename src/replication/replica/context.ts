@@ -6,7 +6,6 @@ import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { Peers } from '../../protocol/cluster-view.ts';
 import type { Partitioning } from '../../protocol/partitioning.ts';
 import type { Admission } from '../load/admission.ts';
-import type { ScanBudget } from '../load/scan-budget.ts';
 import type { SlotTraffic } from '../load/slot-traffic.ts';
 import type { WriteStalls } from '../load/write-stalls.ts';
 import type { FirstContacts } from './recovery/first-contacts.ts';
@@ -22,7 +21,6 @@ export interface ReplicationContext extends ReplicaContext {
   readonly admission: Admission;
   readonly partitioning: Partitioning;
   readonly stalls: WriteStalls;
-  readonly scans: ScanBudget;
   readonly traffic: SlotTraffic;
 }
 

@@ -52,11 +52,12 @@ export async function isLargeSlot(engine: Engine, at: SlotAt, keysMax: number): 
 
 /** Yields the slots for which isLargeSlot() holds. After an outage, all slots may be examined. */
 export async function* findLargeSlots(
-  { engine, scans }: ReplicationContext,
+  { budget, engine }: ReplicationContext,
   { keyspace, slots, keysMax }: LargeSlotSearch,
 ): AsyncGenerator<Slot> {
   for (const slot of slots) {
-    if (await scans.run(() => isLargeSlot(engine, { keyspace, slot }, keysMax))) yield slot;
+    await budget.turn('repair');
+    if (await isLargeSlot(engine, { keyspace, slot }, keysMax)) yield slot;
   }
 }
 

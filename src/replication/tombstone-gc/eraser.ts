@@ -10,14 +10,12 @@ import { readVersion } from '../../causality/object-format.ts';
 import { LOG } from '../../causality/position.ts';
 import type { ObjectVersion } from '../../causality/siblings.ts';
 import { CUT_ACTOR, descends, EMPTY_VECTOR, mergeVectors } from '../../causality/version-vector.ts';
-import { sleep } from '../../host/host.ts';
 import type { SlotAt } from '../../protocol/addressing.ts';
 import type { ScanRange } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { DYING_SCAN_LIMITS } from '../replica/entry-marks.ts';
 import type { DeadSlot, SlotIndex } from '../replica/expiry/dead-slots.ts';
 import { deadFrom } from '../replica/purge-watermarks.ts';
-import type { SweepPace } from './sweep-pace.ts';
 
 export interface PurgeCounters {
   /** Number of watermarks raised, counted once per slot and purge. */
@@ -29,9 +27,14 @@ export interface PurgeCounters {
 }
 
 const NEVER = Number.POSITIVE_INFINITY;
-/** Number of keys to process (about two milliseconds of work) before yielding to the event loop. */
+/** Number of keys to process (about two milliseconds of work) in one turn of the budget. */
 const STEP_KEYS = 500;
 const DISK_READ_CONCURRENCY = 32;
+/**
+ * A sweep that reads at most this many keys for each dead key is followed by no rest. So sweeps
+ * speed up as dead keys accumulate, and keep up with any rate of deletes and expiries.
+ */
+const KEYS_PER_DEAD_KEY = 4;
 
 /** The state of erasing dead keys for one purge. */
 interface ErasePass {
@@ -50,12 +53,10 @@ interface ErasePass {
 export class Eraser {
   readonly #context: ReplicationContext;
   readonly #counters: PurgeCounters;
-  readonly #pace: SweepPace;
 
-  constructor(context: ReplicationContext, counters: PurgeCounters, pace: SweepPace) {
+  constructor(context: ReplicationContext, counters: PurgeCounters) {
     this.#context = context;
     this.#counters = counters;
-    this.#pace = pace;
   }
 
   /**
@@ -98,7 +99,7 @@ export class Eraser {
 
   async #sweepAll(pass: ErasePass, slots: readonly DeadSlot[]): Promise<void> {
     if (slots.length === 0) return;
-    const { clock, dead } = this.#context;
+    const { budget, clock, dead } = this.#context;
     const fromMs = clock.monotonicMs();
     const cost = { keys: 0, deadKeys: 0 };
     for (const slot of slots) {
@@ -113,7 +114,8 @@ export class Eraser {
       dead.endSweep(slot, found);
     }
     this.#counters.keysRead += cost.keys;
-    this.#pace.record({ ...cost, ms: clock.monotonicMs() - fromMs });
+    const fruitless = Math.max(0, 1 - (KEYS_PER_DEAD_KEY * cost.deadKeys) / Math.max(1, cost.keys));
+    budget.restAfter('key-search', fruitless * (clock.monotonicMs() - fromMs));
   }
 
   async #sweep(
@@ -195,6 +197,6 @@ export class Eraser {
     await Promise.all(pass.pending.splice(0));
     if (pass.keys < STEP_KEYS) return;
     pass.keys = 0;
-    await sleep(this.#context.clock, 0);
+    await this.#context.budget.turn('sweep');
   }
 }

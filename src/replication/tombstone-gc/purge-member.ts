@@ -26,7 +26,6 @@ import type {
 } from '../../protocol/messages/purge-messages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { Eraser, type PurgeCounters } from './eraser.ts';
-import { SweepPace } from './sweep-pace.ts';
 
 /** The fraction of the request timeout for which a purge waits until logged entries are applied. */
 const APPLY_WAIT_SHARE = 1 / 4;
@@ -64,10 +63,11 @@ interface OpenPurge {
  * request timeout.
  */
 const PURGE_TIMEOUT_FACTOR = 5;
+/** A purge adds no more slots to its sweep once the sweep has this many keys. */
+export const SWEEP_KEYS_MAX = 20_000;
 
 export class PurgeMember {
   readonly counters: PurgeCounters = { watermarksRaised: 0, erased: 0, keysRead: 0 };
-  readonly sweeps: SweepPace;
   readonly #context: ReplicationContext;
   readonly #eraser: Eraser;
   readonly #log: LogProgress;
@@ -80,8 +80,21 @@ export class PurgeMember {
   constructor(context: ReplicationContext, log: LogProgress) {
     this.#context = context;
     this.#log = log;
-    this.sweeps = new SweepPace(context);
-    this.#eraser = new Eraser(context, this.counters, this.sweeps);
+    this.#eraser = new Eraser(context, this.counters);
+  }
+
+  /** Returns the longest prefix of `slots` that one purge may currently sweep. */
+  chooseSwept(keyspace: KeyspaceNumber, slots: Iterable<Slot>): Set<Slot> {
+    const { budget, engine } = this.#context;
+    const chosen = new Set<Slot>();
+    if (budget.restMs('key-search') > 0) return chosen;
+    let keys = 0;
+    for (const slot of slots) {
+      if (keys >= SWEEP_KEYS_MAX) break;
+      chosen.add(slot);
+      keys += engine.countOf(keyspace, slot);
+    }
+    return chosen;
   }
 
   /**

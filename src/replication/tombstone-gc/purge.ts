@@ -115,7 +115,7 @@ export class Purge {
     const unindexed = new Set(opened.flatMap((each) => each.unindexed));
     const open = [...watermarks.keys()];
     const { number } = this.#task.keyspace;
-    const swept = member.sweeps.choose(number, unindexed.intersection(new Set(open)));
+    const swept = member.chooseSwept(number, unindexed.intersection(new Set(open)));
     const agreed = await this.#compare(open.filter((at) => swept.has(at) || !unindexed.has(at)));
     const outsiders = await this.#confirmOutsiders(opened, agreed, unionOf(watermarks.values()));
     const slots = [...agreed].map((slot): SlotWatermark => {
@@ -214,11 +214,12 @@ export class Purge {
 
   /** Removes the slots for one message from the queue, and omits the slots that are too large. */
   async #takeRepairable(queue: DeadSlot[]): Promise<Slot[]> {
-    const { engine, scans } = this.#dependencies.context;
+    const { budget, engine } = this.#dependencies.context;
     const slots: Slot[] = [];
     for (const state of queue.splice(0, SLOTS_PER_MESSAGE)) {
       const isOverdue = state.mismatches > LARGE_SLOT_MISMATCHES;
-      if (isOverdue || !(await scans.run(() => isLargeSlot(engine, state, SMALL_SLOT_KEYS_MAX)))) {
+      await budget.turn('sweep');
+      if (isOverdue || !(await isLargeSlot(engine, state, SMALL_SLOT_KEYS_MAX))) {
         slots.push(state.slot);
       }
     }

@@ -16,7 +16,7 @@ import type { ReplicationContext } from '../replica/context.ts';
 import type { DeadSlot } from '../replica/expiry/dead-slots.ts';
 import { Purge, type PurgeDependencies, type PurgeTask, type SendRequest } from './purge.ts';
 import type { PurgeMember } from './purge-member.ts';
-import { SWEEP_KEYS_MAX } from './sweep-pace.ts';
+import { SWEEP_KEYS_MAX } from './purge-member.ts';
 
 /** Number of checks for due slots per purge interval (`restMs`). */
 const CHECKS_PER_INTERVAL = 10;
@@ -240,7 +240,7 @@ export class TombstoneCollector {
   }
 
   get #maySweep(): boolean {
-    if (this.#options.member.sweeps.isPaused) return false;
+    if (this.#context.budget.restMs('key-search') > 0) return false;
     return ![...this.#running].some(({ isSweep }) => isSweep);
   }
 

@@ -172,6 +172,22 @@ const NODE_ROWS = defineMetrics((_, node) => node, {
     'Requests rejected with OVERLOADED because they waited too long or could not be queued.',
     (node) => node.admission.refused,
   ],
+  'kvorum_background_spent_seconds_total{kind}': [
+    'Time that background work has taken on the main thread.',
+    ({ background }) => mapValues(background.times, ({ spentMs }) => spentMs / 1_000),
+  ],
+  'kvorum_background_waited_seconds_total{kind}': [
+    'Time in which background work was held back, for clients or by --move-rate.',
+    ({ background }) => mapValues(background.times, ({ waitedMs }) => waitedMs / 1_000),
+  ],
+  'kvorum_background_job_seconds_total{kind}': [
+    'Time in which jobs ran on the job thread, including their pauses.',
+    ({ background }) => mapValues(background.times, ({ jobMs }) => jobMs / 1_000),
+  ],
+  kvorum_background_restraint: [
+    'How far background work gives way to delayed clients, from 0 to 1.',
+    ({ background }) => background.restraint,
+  ],
   'kvorum_batched_requests_total{route}': [
     'Fast-path reads and writes that joined a local batch or were forwarded in a batch.',
     (node) => node.fastPath.batched,

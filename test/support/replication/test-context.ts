@@ -9,7 +9,6 @@ import type { ClusterView } from '../../../src/protocol/cluster-view.ts';
 import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
 import { Admission } from '../../../src/replication/load/admission.ts';
 import { BackgroundBudget } from '../../../src/replication/load/background-budget.ts';
-import { ScanBudget } from '../../../src/replication/load/scan-budget.ts';
 import { SlotTraffic } from '../../../src/replication/load/slot-traffic.ts';
 import { WriteStalls } from '../../../src/replication/load/write-stalls.ts';
 import type { ReplicationContext } from '../../../src/replication/replica/context.ts';
@@ -32,7 +31,7 @@ export function testContext(
   const view = overrides.view ?? {};
   if (view.keyspaces === undefined) Object.assign(view, { keyspaces: [DEFAULT_KEYSPACE] });
   const context = { ...machine, ...settings, budget, ...overrides, view } as ReplicationContext;
-  return { ...context, stalls: new WriteStalls(context), scans: new ScanBudget(context) };
+  return { ...context, stalls: new WriteStalls(context) };
 }
 
 /** Builds the slot queries of a ClusterView from a function that returns the replicas of a slot. */

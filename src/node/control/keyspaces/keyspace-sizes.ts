@@ -3,7 +3,8 @@
 // collections. So every live node scans its copies, and stops when they alone exceed a limit.
 
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
-import { type Clock, sleep } from '../../../host/host.ts';
+import type { Clock } from '../../../host/host.ts';
+import type { BackgroundBudget } from '../../../replication/load/background-budget.ts';
 import type { Engine, ScanPortion, ScanRange } from '../../../storage/engine.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 
@@ -26,6 +27,7 @@ interface KeyspaceSizesDependencies {
   readonly map: ClusterMap;
   readonly clock: Clock;
   readonly engine: Engine;
+  readonly budget: BackgroundBudget;
   /** The size up to which a keyspace is small. */
   readonly bytesMax: number;
 }
@@ -104,7 +106,7 @@ export class KeyspaceSizes {
   }
 
   async #scan(keyspace: KeyspaceNumber): Promise<LocalSize> {
-    const { bytesMax, clock, engine, map } = this.#dependencies;
+    const { budget, bytesMax, clock, engine, map } = this.#dependencies;
     const slots = map.topology.heldBy(map.keyspace(keyspace), map.self).size;
     const toSlot = (SLOT_COUNT - 1) as Slot;
     let range: ScanRange | undefined = { keyspace, fromSlot: 0 as Slot, toSlot };
@@ -115,9 +117,7 @@ export class KeyspaceSizes {
       const portion: ScanPortion = await engine.scan(range, SCAN_LIMITS);
       for (const { key, value } of portion.entries) bytes += key.length + value.length;
       range = portion.next;
-      // A portion that is in memory needs no I/O, so the requests of clients would not get their
-      // turn.
-      if (range !== undefined) await sleep(clock, 0);
+      if (range !== undefined) await budget.turn('scan');
     }
     const size = { bytes, slots, isPartial: range !== undefined };
     this.#known.set(keyspace, { ...start, atMs: clock.monotonicMs(), size });

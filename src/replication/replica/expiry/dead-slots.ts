@@ -14,7 +14,7 @@ import { ByteReader, ByteSpan } from '../../../base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { readVersion } from '../../../causality/object-format.ts';
 import { EMPTY_VECTOR, type VersionVector } from '../../../causality/version-vector.ts';
-import { type Clock, sleep } from '../../../host/host.ts';
+import type { Clock } from '../../../host/host.ts';
 import type { KeyAt, SlotAt } from '../../../protocol/addressing.ts';
 import type { ClusterView } from '../../../protocol/cluster-view.ts';
 import { type Engine, KeySpan, type ScanPortion, type ScanRange } from '../../../storage/engine.ts';
@@ -133,6 +133,7 @@ const CROWDED_SHARE = 3 / 4;
 export class DeadSlots {
   readonly #engine: Engine;
   readonly #clock: Clock;
+  readonly #budget: BaseContext['budget'];
   readonly #view: ClusterView;
   /** The slot tables, indexed by keyspace number. */
   readonly #tables: (SlotTable | undefined)[] = [];
@@ -145,9 +146,10 @@ export class DeadSlots {
    */
   #nowMs = 0;
 
-  constructor({ engine, clock, view }: BaseContext) {
+  constructor({ budget, engine, clock, view }: BaseContext) {
     this.#engine = engine;
     this.#clock = clock;
+    this.#budget = budget;
     this.#view = view;
     this.#bytesMax = engine.memory.indexBytesMax;
     this.#memory = { bytes: 0, ampleBytes: this.#bytesMax / 4 };
@@ -234,7 +236,7 @@ export class DeadSlots {
         firstMs = Math.min(firstMs, fromMs);
       }
       range = next;
-      await sleep(this.#clock, 0);
+      await this.#budget.turn('scan');
     }
     // A sweep has begun meanwhile.
     if (index.assumedCount === 0) return;

@@ -65,12 +65,6 @@ interface SlotCount {
 
 const BUCKETS_PER_TTL = 512;
 const BUCKETS_MAX = 4 * BUCKETS_PER_TTL;
-/**
- * Duration of one time slice for counting keys written before startup. The pause after a slice is
- * PAUSE_FACTOR times its duration.
- */
-const STEP_MS = 5;
-const PAUSE_FACTOR = 5;
 const NEVER = 0;
 
 export class ExpiringKeys {
@@ -189,7 +183,7 @@ export class ExpiringKeys {
 
   /** Returns the number of keys in `slots` that have expired but are not yet erased. */
   expiredIn(keyspace: KeyspaceNumber, slots: SlotSet): number {
-    this.#countLater(0);
+    this.#countLater();
     const nowMs = this.#context.view.wallMs();
     let expired = 0;
     for (const { slot, byExpiry } of this.#groups[keyspace]?.values() ?? []) {
@@ -226,7 +220,7 @@ export class ExpiringKeys {
    * live primary. Keys written before startup are included once they have been counted.
    */
   expiringIn(keyspace: KeyspaceNumber): ExpiryStats {
-    this.#countLater(0);
+    this.#countLater();
     const nowMs = this.#context.view.wallMs();
     let keys = 0;
     let leftMs = 0;
@@ -264,27 +258,25 @@ export class ExpiringKeys {
     return group;
   }
 
-  #countLater(afterMs: number): void {
+  #countLater(): void {
     if (this.#uncounted.size === 0 || this.#timer !== undefined || this.#isClosed) return;
-    this.#timer = this.#context.clock.after(afterMs, () => this.#countNext());
+    this.#timer = this.#context.clock.after(0, () => this.#countAll());
   }
 
-  async #countNext(): Promise<void> {
-    const { clock } = this.#context;
-    const fromMs = clock.monotonicMs();
-    const hasTime = () => !this.#isClosed && clock.monotonicMs() - fromMs <= STEP_MS;
-    for (const number of this.#uncounted) {
+  async #countAll(): Promise<void> {
+    while (this.#uncounted.size > 0) {
+      await this.#context.budget.turn('scan');
+      const [number] = this.#uncounted;
+      if (number === undefined || this.#isClosed) break;
       try {
-        while (this.#uncounted.has(number) && hasTime()) await this.#countPortion(number);
+        await this.#countPortion(number);
       } catch (error) {
         // Unreadable keys are not counted now. They are counted when a repair rewrites them.
         if (!(error instanceof KvorumError)) throw error;
         this.#endCount(number);
       }
-      if (!hasTime()) break;
     }
     this.#timer = undefined;
-    this.#countLater((clock.monotonicMs() - fromMs) * PAUSE_FACTOR);
   }
 
   /** Counts the next portion of the first uncounted slot. */

@@ -18,7 +18,7 @@ import { type KeyspaceNumber, SLOT_COUNT } from '../../../base/ids.ts';
 import { readVersion } from '../../../causality/object-format.ts';
 import type { ObjectVersion } from '../../../causality/siblings.ts';
 import { STUB_EXPIRY } from '../../../causality/stub.ts';
-import { sleep, type Timer } from '../../../host/host.ts';
+import type { Timer } from '../../../host/host.ts';
 import type { KeyAt, SlotAt } from '../../../protocol/addressing.ts';
 import { KeySpan } from '../../../storage/engine.ts';
 import type { BaseContext } from '../base-context.ts';
@@ -54,11 +54,6 @@ interface WatchedSlot extends SlotAt {
 
 /** Interval between expiry checks, the same as in Redis. */
 const CHECK_INTERVAL_MS = 100;
-/**
- * The pause after a check is at least this multiple of the check's duration, so that other work has
- * priority.
- */
-const PAUSE_FACTOR = 4;
 /** Number of keys that are read before other work has its turn. */
 const STEP_KEYS = 500;
 /** Delay before a slot is read again after a read error. */
@@ -175,8 +170,7 @@ export class ExpiryNotifier {
   }
 
   async #check(): Promise<void> {
-    const { clock, view } = this.#context;
-    const fromMs = clock.monotonicMs();
+    const { view } = this.#context;
     for (const slot of this.#slots.values()) {
       if (slot.nextMs > view.wallMs()) continue;
       if (this.#copyListener !== undefined || this.#leads(slot)) await this.#read(slot);
@@ -184,7 +178,7 @@ export class ExpiryNotifier {
       else slot.reportedUntilMs = view.wallMs();
       if (!this.#isOn) return;
     }
-    this.#scheduleCheck(Math.max(CHECK_INTERVAL_MS, PAUSE_FACTOR * (clock.monotonicMs() - fromMs)));
+    this.#scheduleCheck(CHECK_INTERVAL_MS);
   }
 
   async #read(slot: WatchedSlot): Promise<void> {
@@ -209,6 +203,7 @@ export class ExpiryNotifier {
     slot.scanned = undefined;
     slot.dueMs = undefined;
     if (slot.nextMs === Number.POSITIVE_INFINITY) this.#slots.delete(numberOf(slot));
+    await this.#context.budget.turn('expiry');
   }
 
   async #scan(slot: WatchedSlot, untilMs: number): Promise<void> {
@@ -228,13 +223,13 @@ export class ExpiryNotifier {
   }
 
   async #readIndexed(slot: WatchedSlot, index: SlotIndex, untilMs: number): Promise<void> {
-    const { clock, engine } = this.#context;
+    const { budget, engine } = this.#context;
     const { keys, nextMs } = index.keys.between(slot.reportedUntilMs, untilMs);
     slot.nextMs = Math.min(slot.nextMs, nextMs, index.unindexedFromMs);
     let count = 0;
     for (const key of keys) {
       count += 1;
-      if (count % STEP_KEYS === 0) await sleep(clock, 0);
+      if (count % STEP_KEYS === 0) await budget.turn('expiry');
       const stored = await engine.get({ keyspace: slot.keyspace, slot: slot.slot, key });
       if (stored === undefined) continue;
       const endMs = deadFrom(readVersion(new ByteReader(stored.value)));

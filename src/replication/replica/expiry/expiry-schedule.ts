@@ -4,7 +4,6 @@
 //
 // Invariant: the time of a segment is no later than any time noted for its keys since it was read.
 
-import { sleep } from '../../../host/host.ts';
 import type { SlotAt } from '../../../protocol/addressing.ts';
 import {
   type Entry,
@@ -23,26 +22,21 @@ interface TimedSegment extends Segment {
 type WantedEntries = Pick<ScanLimits, 'marks' | 'isPrefixEnough'>;
 
 const NEVER = Number.POSITIVE_INFINITY;
-/** Number of portions between two pauses, which take about a millisecond. */
-const STEP_PORTIONS = 4;
 
 export class ExpirySchedule {
   readonly #context: BaseContext;
   readonly #at: SlotAt;
   readonly #wanted: WantedEntries;
-  readonly #pauseFactor: number;
   #segments: TimedSegment[] = [{ after: undefined, dueMs: 0 }];
   /** Segments whose keys are gone are never due. At this number, a new pass removes them. */
   #segmentsMax = NEVER;
   /** The notes since the current portion was requested, which the portion may not reflect. */
   #concurrent: { readonly key: Buffer; readonly dueMs: number }[] | undefined;
 
-  /** Reading pauses for `pauseFactor` times the time that it has taken. */
-  constructor(context: BaseContext, at: SlotAt, wanted: WantedEntries, pauseFactor = 0) {
+  constructor(context: BaseContext, at: SlotAt, wanted: WantedEntries) {
     this.#context = context;
     this.#at = at;
     this.#wanted = wanted;
-    this.#pauseFactor = pauseFactor;
   }
 
   /** A lower bound for the times of all keys. */
@@ -61,13 +55,11 @@ export class ExpirySchedule {
    * keys that it needs to see again. Only one call may be in progress. Rejects if Engine.scan does.
    */
   async readDue(nowMs: number, visit: (entries: readonly Entry[]) => void): Promise<void> {
-    const { clock } = this.#context;
+    const { budget } = this.#context;
     if (this.#segments.length > this.#segmentsMax)
       this.#segments = [{ after: undefined, dueMs: 0 }];
     const segments = this.#segments;
     const isFullPass = segments.length === 1;
-    let portions = 0;
-    let steppedMs = clock.monotonicMs();
     for (let index = 0; index < segments.length; index++) {
       const { after, dueMs } = segments[index] as TimedSegment;
       if (dueMs > nowMs) continue;
@@ -84,10 +76,7 @@ export class ExpirySchedule {
       });
       for (const { key, dueMs: notedMs } of concurrent) this.note(key, notedMs);
       visit(portion.entries);
-      portions += 1;
-      if (portions % STEP_PORTIONS !== 0) continue;
-      await sleep(clock, this.#pauseFactor * (clock.monotonicMs() - steppedMs));
-      steppedMs = clock.monotonicMs();
+      await budget.turn('expiry');
     }
     if (isFullPass) this.#segmentsMax = 4 * segments.length;
   }

@@ -18,7 +18,7 @@ import { fanOut } from '../../../base/fan-out.ts';
 import { type KeyspaceNumber, SLOT_COUNT } from '../../../base/ids.ts';
 import { decodeObject } from '../../../causality/object-format.ts';
 import type { StoredObject } from '../../../causality/stored-object.ts';
-import { sleep, type Timer } from '../../../host/host.ts';
+import type { Timer } from '../../../host/host.ts';
 import type { KeyAt, SlotAt } from '../../../protocol/addressing.ts';
 import type { FieldExpiry, FieldExpiryListener } from '../../../protocol/execution.ts';
 import { PURGE_KEYSPACE } from '../../../protocol/keyspace.ts';
@@ -40,8 +40,6 @@ const TICK_MS = 100;
 const RETRY_MS = 1_000;
 /** Number of hashes that are expired at once, and thus in one entry of the log. */
 const WORKERS_MAX = 64;
-/** A scan pauses for this multiple of the time that a step has taken. */
-const PAUSE_FACTOR = 4;
 const NO_BYTES = Buffer.alloc(0);
 
 interface FlaggedSlot extends SlotAt {
@@ -213,11 +211,10 @@ export class FieldExpirer {
   }
 
   async #scanAll(slots: readonly FlaggedSlot[]): Promise<void> {
-    const { clock, log, view } = this.#context;
+    const { log, view } = this.#context;
     this.#isScanning = true;
     for (const slot of slots) {
       if (this.#leader === undefined) break;
-      const fromMs = clock.monotonicMs();
       try {
         await this.#scan(slot);
       } catch (error) {
@@ -225,8 +222,6 @@ export class FieldExpirer {
         log.debug('fields not expired', { slot: slot.slot, why: error.message });
         slot.index.unindexedFromMs = view.wallMs() + RETRY_MS;
       }
-      // A long scan has made pauses of its own.
-      await sleep(clock, Math.min(TICK_MS, PAUSE_FACTOR * (clock.monotonicMs() - fromMs)));
     }
     this.#isScanning = false;
   }
@@ -234,7 +229,7 @@ export class FieldExpirer {
   async #scan(slot: FlaggedSlot): Promise<void> {
     const nowMs = this.#context.view.wallMs();
     const wanted = { marks: EXPIRING_FIELDS_MARK };
-    slot.schedule ??= new ExpirySchedule(this.#context, slot, wanted, PAUSE_FACTOR);
+    slot.schedule ??= new ExpirySchedule(this.#context, slot, wanted);
     const { schedule } = slot;
     let { writes } = slot;
     await schedule.readDue(nowMs, (entries) => {

@@ -5,7 +5,6 @@
 import { ByteReader } from '../../../base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { readVersion } from '../../../causality/object-format.ts';
-import { sleep } from '../../../host/host.ts';
 import type { KeyAt, SlotAt } from '../../../protocol/addressing.ts';
 import { isPage } from '../../../protocol/page-keys.ts';
 import { KeySpan, type ScanRange } from '../../../storage/engine.ts';
@@ -21,9 +20,6 @@ import {
 } from './live-spans.ts';
 
 const PORTION_LIMITS = { entriesMax: 512, bytesMax: 512 * 1024, isPrefixEnough: true };
-/** An update works in steps of this duration. Beside clients it takes a fifth of the time. */
-const STEP_MS = 2;
-const PAUSE_FACTOR = 4;
 /** A slot stays indexed after its purge, because scans pass erased keys until a compaction. */
 const KEPT_MS = 60_000;
 /** Slots are added up to this share of the memory, so that their ranges can still be divided. */
@@ -44,7 +40,6 @@ export class LiveIndex implements IndexState {
   readonly #slots = new Map<number, IndexedSlot>();
   readonly #slotCounts: number[] = [];
   #bytes = 0;
-  #steppedMs = 0;
   #isClosed = false;
 
   constructor(context: BaseContext) {
@@ -93,7 +88,6 @@ export class LiveIndex implements IndexState {
     const { clock, engine, view } = this.#context;
     if (unpurged.length + this.#slots.size === 0 || engine.condition().isDamaged) return;
     const startMs = clock.monotonicMs();
-    this.#steppedMs = startMs;
     if (this.#hasClockGoneBack) for (const indexed of this.#slots.values()) this.#remove(indexed);
     this.nowMs = Math.max(view.erasableMs(), this.#slots.size === 0 ? 0 : this.nowMs);
     for (const at of unpurged) {
@@ -126,6 +120,7 @@ export class LiveIndex implements IndexState {
   }
 
   async #updateSlot(indexed: IndexedSlot): Promise<void> {
+    const { budget } = this.#context;
     const { spans } = indexed;
     const bytesBefore = spans.list.bytes;
     spans.removeExpiredKeys(this.nowMs);
@@ -134,10 +129,10 @@ export class LiveIndex implements IndexState {
       let hasRest = true;
       while (hasRest && !this.isFull && !this.#isClosed) {
         hasRest = await this.#divide(indexed, last);
-        await this.#pauseIfDue();
+        await budget.turn('scan');
       }
     }
-    await this.#pauseIfDue();
+    await budget.turn('scan');
   }
 
   /** Divides the first portion of the range that ends with `last`. Returns whether more is left. */
@@ -169,14 +164,6 @@ export class LiveIndex implements IndexState {
       deadFromMs: deadFrom(readVersion(new ByteReader(value))),
     }));
     return { keys, next: portion.next && findFirstKeyOf(portion.next) };
-  }
-
-  async #pauseIfDue(): Promise<void> {
-    const { clock, view } = this.#context;
-    const workedMs = clock.monotonicMs() - this.#steppedMs;
-    if (workedMs < STEP_MS) return;
-    await sleep(clock, view.hasClients() ? PAUSE_FACTOR * STEP_MS : 0);
-    this.#steppedMs = clock.monotonicMs();
   }
 }
 
