@@ -112,7 +112,7 @@ export class AntiEntropy {
    */
   async #run(): Promise<void> {
     this.#timer = undefined;
-    const { admission, clock, rebuild, view } = this.#context;
+    const { clock, rebuild, view } = this.#context;
     const comparison = this.#comparison;
     const isDue = clock.monotonicMs() >= this.#dueMs;
     if (isDue) this.#dueMs = clock.monotonicMs() + this.#periodMs;
@@ -122,10 +122,8 @@ export class AntiEntropy {
     const running: Promise<void>[] = [];
     for (let member = 0; member < view.memberCount && !comparison.isClosed; member++) {
       if (member === view.self || !view.isAlive(member)) continue;
-      // A handover goes on during an overload, because its migration may be the relief.
       const isHandover = comparison.handOver.needsMember(member);
-      const isNeeded = isHandover || rebuild.needsMember(member);
-      if ((!isDue && !isNeeded) || (admission.isBusy && !isHandover)) continue;
+      if (!isDue && !isHandover && !rebuild.needsMember(member)) continue;
       wasIdle = false;
       // This node may have gained slots, and the comparison would fetch their keys one by one.
       await this.transfer.run();
