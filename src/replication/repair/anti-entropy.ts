@@ -1,7 +1,7 @@
 // Anti-entropy: periodically compares this node with every other replica of its slots and repairs
 // the differences. Members that are needed to rebuild lost slots (rebuild-state.ts) are compared
-// without waiting for the next period. Slots that are missing entirely on this node are bulk-copied
-// first.
+// without waiting for the next period. Such slots are first fetched as tables
+// (transfer/slot-transfer.ts).
 
 import { messageOf } from '../../base/errors.ts';
 import { ALL_SLOTS } from '../../base/ids.ts';
@@ -9,8 +9,8 @@ import type { Timer } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { isPlainDatabase, type Keyspace } from '../../protocol/keyspace.ts';
 import type { ReplicationContext } from '../replica/context.ts';
+import { SlotTransfer, type TransferOptions } from '../transfer/slot-transfer.ts';
 import type { Comparison } from './comparison.ts';
-import { SlotCopier } from './slot-copier.ts';
 
 /** The sync status between another member's replicas and this node's replicas. */
 export interface SyncState {
@@ -25,11 +25,9 @@ export interface SyncState {
   readonly oldestSlotMs: number;
 }
 
-export interface AntiEntropyOptions {
+export interface AntiEntropyOptions extends TransferOptions {
   /** Milliseconds between two comparisons with all members. */
   readonly periodMs: number;
-  /** Rate limit for copying whole slots from other members. Unlimited by default. */
-  readonly moveBytesPerSecond?: number | undefined;
 }
 
 /** Interval between checks for a due comparison. */
@@ -41,10 +39,10 @@ const CHECK_INTERVAL_MS = 1_000;
 const REBUILD_PAUSE_MS = 200;
 
 /** Under writes a comparison mostly waits between its two passes, so several can overlap. */
-const GATHERING_CONCURRENCY = 8;
+const HANDOVER_CONCURRENCY = 8;
 
 export class AntiEntropy {
-  readonly copier: SlotCopier;
+  readonly transfer: SlotTransfer;
   readonly #context: ReplicationContext;
   readonly #comparison: Comparison;
   /** Milliseconds between two comparisons with all members. */
@@ -53,18 +51,18 @@ export class AntiEntropy {
   /** The monotonic time at which the next comparison with all members is due. */
   #dueMs = 0;
   #rebuildPauseMs = REBUILD_PAUSE_MS;
-  /** The latest epoch for which this node's missing slots have been copied. */
-  #copiedEpoch = -1;
   /** Number of slots rebuilt during this pass. */
   #slotsRecovered = 0;
   /** Undefined during a pass. */
   #timer: Timer | undefined;
+  /** Whether the next pass follows the running pass without a pause. */
+  #isWoken = false;
 
   constructor(context: ReplicationContext, comparison: Comparison, pace: AntiEntropyOptions) {
     this.#context = context;
     this.#comparison = comparison;
     this.#periodMs = pace.periodMs;
-    this.copier = new SlotCopier(context, pace.moveBytesPerSecond);
+    this.transfer = new SlotTransfer(context, pace);
   }
 
   /**
@@ -82,7 +80,7 @@ export class AntiEntropy {
 
   close(): void {
     this.#timer?.cancel();
-    this.copier.close();
+    this.transfer.close();
     this.#comparison.close();
   }
 
@@ -95,18 +93,17 @@ export class AntiEntropy {
     return true;
   }
 
-  /** Clients wait for such a migration, so its comparisons begin promptly and run concurrently. */
-  get #isGathering(): boolean {
-    const { view } = this.#context;
-    return view.keyspaces.some(({ number }) => view.isGatheringForClients(number));
+  /** Begins a pass as soon as possible, because a migration waits for it. */
+  wake(): void {
+    this.#isWoken = !this.runPassEarly();
   }
 
   #scheduleNextPass(): void {
     const { clock, rebuild } = this.#context;
-    const isUrgent =
-      rebuild.slotsWaiting > 0 || this.#comparison.handOver.isWaiting || this.#isGathering;
+    const isUrgent = rebuild.slotsWaiting > 0 || this.#comparison.handOver.isWaiting;
     const pauseMs = isUrgent ? this.#rebuildPauseMs : CHECK_INTERVAL_MS;
     this.#timer = clock.about(Math.min(pauseMs, this.#periodMs), () => this.#run());
+    if (this.#isWoken) this.wake();
   }
 
   /**
@@ -115,23 +112,23 @@ export class AntiEntropy {
    */
   async #run(): Promise<void> {
     this.#timer = undefined;
-    const { admission, clock, rebuild, view } = this.#context;
+    const { clock, rebuild, view } = this.#context;
     const comparison = this.#comparison;
     const isDue = clock.monotonicMs() >= this.#dueMs;
     if (isDue) this.#dueMs = clock.monotonicMs() + this.#periodMs;
     this.#slotsRecovered = 0;
     let wasIdle = true;
-    this.#copiedEpoch = -1;
-    await this.#copyMissingSlots();
+    await this.transfer.run();
     const running: Promise<void>[] = [];
     for (let member = 0; member < view.memberCount && !comparison.isClosed; member++) {
-      if (member === view.self || !view.isAlive(member) || admission.isBusy) continue;
-      const isNeeded = rebuild.needsMember(member) || comparison.handOver.needsMember(member);
-      if (!isDue && !isNeeded) continue;
+      if (member === view.self || !view.isAlive(member)) continue;
+      const isHandover = comparison.handOver.needsMember(member);
+      if (!isDue && !isHandover && !rebuild.needsMember(member)) continue;
       wasIdle = false;
-      await this.#copyMissingSlots();
+      // This node may have gained slots, and the comparison would fetch their keys one by one.
+      await this.transfer.run();
       running.push(this.#tryToCompareWith(member));
-      const limit = isNeeded && this.#isGathering ? GATHERING_CONCURRENCY : 1;
+      const limit = isHandover ? HANDOVER_CONCURRENCY : 1;
       while (running.length >= limit) await running.shift();
     }
     for (const comparing of running) await comparing;
@@ -146,18 +143,6 @@ export class AntiEntropy {
     } catch (error) {
       // The local disk failed. Client requests report the failure too, and the next pass retries.
       this.#context.log.warn('not compared', { member, why: messageOf(error) });
-    }
-  }
-
-  /**
-   * Bulk-copies the slots that are missing entirely, once per pass and whenever this node is
-   * assigned more slots. Otherwise the next comparison would fetch their keys one by one.
-   */
-  async #copyMissingSlots(): Promise<void> {
-    const { rebuild, view } = this.#context;
-    while (rebuild.slotsWaiting > 0 && this.#copiedEpoch !== view.epoch) {
-      this.#copiedEpoch = view.epoch;
-      await this.copier.run();
     }
   }
 

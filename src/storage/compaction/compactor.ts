@@ -16,12 +16,12 @@
 // merged, or with top priority while space is low.
 
 import { hasCode } from '../../base/errors.ts';
-import type { Clock, Host, Job, Jobs } from '../../host/host.ts';
+import type { Host, Job } from '../../host/host.ts';
 import { BackgroundLoop } from '../background-loop.ts';
 import { faultOf } from '../disk-fault.ts';
 import type { RemovalRetention } from '../engine.ts';
 import type { DamageFinding } from '../health/damage-findings.ts';
-import { startPacedJob } from '../paced-job.ts';
+import { type JobHost, startPacedJob } from '../paced-job.ts';
 import { damageOf, type ScrubRequest, type ScrubVerdict } from '../scrub/scrub-job.ts';
 import { fileOf } from '../storage-errors.ts';
 import { hasEarlierFormat, restoreTableInfo, type TableInfo, tableName } from '../table-entry.ts';
@@ -49,7 +49,7 @@ import {
 import { planRelease } from './removal-retention.ts';
 
 export interface CompactorDependencies {
-  readonly host: Pick<Host, 'clock' | 'log' | 'jobs'>;
+  readonly host: Pick<Host, 'clock' | 'log'> & JobHost;
   readonly tables: TableStore;
   readonly options: CompactorOptions;
   readonly reclaimer: Reclaimer;
@@ -103,6 +103,8 @@ export class Compactor {
   #check: Job | undefined;
   /** A compaction whose outputs are durable but not installed yet. */
   #finished: FinishedCompaction | undefined;
+  /** The callers of runBetweenSteps() that wait for their turn. */
+  readonly #waitingWork: (() => Promise<unknown>)[] = [];
   #isWaitingForSpace = false;
   /** The bytes by which conversions have enlarged the data since space has been low. */
   #conversionGrowth = 0;
@@ -130,6 +132,25 @@ export class Compactor {
     this.#current?.compaction.cancel();
     this.#check?.cancel();
     await stopped;
+    await this.#runWaitingWork();
+  }
+
+  /** Runs `work` while no step is running or planned. Rejects as it does, or with CLOSED. */
+  runBetweenSteps<Result>(work: () => Promise<Result>): Promise<Result> {
+    return new Promise((resolve, reject) => {
+      const run = async () => {
+        this.loop.throwIfStopped();
+        return await work();
+      };
+      this.loop.throwIfStopped();
+      this.#waitingWork.push(() => run().then(resolve, reject));
+      this.loop.poke();
+    });
+  }
+
+  /** Later callers wait for the next step, so that compactions continue. */
+  async #runWaitingWork(): Promise<void> {
+    for (const run of this.#waitingWork.splice(0)) await run();
   }
 
   /**
@@ -146,6 +167,7 @@ export class Compactor {
 
   async #compactOnce(): Promise<boolean> {
     if (this.#finished === undefined) {
+      if (this.#waitingWork.length > 0) await this.#runWaitingWork();
       if (this.#hasManyTables) await this.#yieldToRequests();
       await this.#dependencies.reclaimer.prepare();
       if (await this.#removeDropped()) return true;
@@ -406,12 +428,12 @@ export interface Compaction {
 
 /** Starts the background job, at a pace that depends on the latency of requests (paced-job.ts). */
 export function startCompaction(
-  host: { readonly jobs: Jobs; readonly clock: Clock },
+  host: JobHost,
   order: CompactionJob,
   leastPace?: () => number,
 ): Compaction {
-  const { done, cancel } = startPacedJob(host, { name: 'compaction', order, leastPace });
-  return { done: done.then(resultOf), cancel };
+  const job = startPacedJob(host, { name: 'compaction', kind: 'compaction', order, leastPace });
+  return { done: job.done.then(resultOf), cancel: () => job.cancel() };
 }
 
 function resultOf(answer: unknown): CompactionResult {
