@@ -7,6 +7,7 @@ import type { Machines, MachineTarget } from '../../../../../src/node/control/sc
 import { DEFAULT_KEYSPACE } from '../../../../../src/protocol/keyspace.ts';
 import { isPresent } from '../../../../../src/topology/topology.ts';
 import { type Saboteur, SimCluster } from '../../../../cluster/cluster.ts';
+import type { RedisClient } from '../../../../cluster/redis-client.ts';
 import { PartitionScenario } from '../../../../scenarios/test-partition-scenario.ts';
 import { SimWorld } from '../../../../world/sim-host.ts';
 
@@ -144,6 +145,40 @@ test('a keyspace that overloads its nodes spreads, and the cluster then grows', 
   await sendFor(scenario, 15, (n) => `key${n}`, ['GET']);
   equal(scenario.reports('n1')[0]?.reason, 'load');
   ok(scenario.cluster.topology.wanted! > 4, 'an unpartitioned keyspace would add one node at most');
+});
+
+/** Starts three nodes, of which n2 seems overloaded. */
+async function startWithBusyNode(othersBusy: number): Promise<PartitionScenario> {
+  const options = { scaling: { rules: QUICK_RULES }, antiEntropyMs: 5_000 };
+  const scenario = await PartitionScenario.start(3, options);
+  for (const name of scenario.cluster.names) {
+    scenario.world.node(name).quartz.setBusy(name === 'n2' ? 1 : othersBusy);
+  }
+  return scenario;
+}
+
+test('clients that all use one node add no nodes, and all nodes say why', async () => {
+  const scenario = await startWithBusyNode(0.75);
+  await sendFor(scenario, 20, (n) => `key${n}`, ['GET']);
+  match(adviceOf(scenario), /^more nodes will not relieve n2, .*: connect the clients to all .*$/);
+  equal(scenario.cluster.topology.wanted, 3);
+});
+
+test('a cluster of N nodes grows if cluster clients overload its only leader', async () => {
+  const scenario = await startWithBusyNode(0.3);
+  const { cluster, world } = scenario;
+  await world.runFor(15_000);
+  equal(cluster.topology.wanted, 3, 'a busy node alone adds no nodes');
+  scenario.startPolicy();
+  const clients = new Map<string, RedisClient>();
+  for (const name of cluster.names)
+    clients.set(name, await scenario.connect(name, 'CLUSTER SLOTS'));
+  for (let n = 0; n < 4_000 && cluster.topology.wanted === 3; n++) {
+    const [owner = ''] = cluster.readers(`0/key${n}`)[0] ?? [];
+    void clients.get(owner)?.send('INCR', `key${n}`);
+    if (n % 30 === 0) await world.runFor(100);
+  }
+  ok(cluster.topology.wanted! > 4, 'the step fits the load of the leader, not the mean');
 });
 
 test('no controller adds more nodes after a step that has not lowered the load', async () => {
