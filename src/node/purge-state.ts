@@ -18,6 +18,7 @@ import {
 } from '../replication/replica/purge-watermarks.ts';
 import { readableEntries } from '../replication/replica/readable-entries.ts';
 import { RollbackDetector } from '../replication/replica/recovery/rollback-detector.ts';
+import { SyncPoints } from '../replication/replica/sync-points.ts';
 
 /** The purge state that a node loads at startup: its watermarks and the slots with dead data. */
 export interface PurgeState {
@@ -29,6 +30,7 @@ export interface PurgeState {
   /** The replicated logs and the disk states are stored in the keyspace of the purge records. */
   readonly logs: LogStore;
   readonly rollback: RollbackDetector;
+  readonly syncPoints: SyncPoints;
   /** The slots for which some of this state is unreadable. */
   readonly unreadable: ReadonlySet<Slot>;
 }
@@ -47,16 +49,18 @@ export async function loadPurgeState(context: BaseContext): Promise<PurgeState> 
   const fieldExpirer = new FieldExpirer(context);
   const logs = new LogStore(engine, context.view);
   const rollback = new RollbackDetector(context);
+  const syncPoints = new SyncPoints(context, rollback);
+  const owners = { fieldExpirer, logs, rollback, syncPoints };
   for await (const entry of readableEntries(engine, PURGE_KEYSPACE, unreadable)) {
     const record = readPurgeRecord(entry);
-    if (record === undefined) for (const owner of [fieldExpirer, logs, rollback]) owner.load(entry);
+    if (record === undefined) for (const owner of Object.values(owners)) owner.load(entry);
     else if (record.kind === 'watermark') watermarks.load(record, record.watermark);
     else if (record.kind === 'flag') dead.load(record, record.sinceMs);
     else watermarks.loadKeyspace(record.keyspace, record.watermark);
   }
   const expiring = new ExpiringKeys(context, dead);
   const liveIndex = new LiveIndex(context);
-  return { watermarks, dead, liveIndex, expiring, fieldExpirer, logs, rollback, unreadable };
+  return { watermarks, dead, liveIndex, expiring, ...owners, unreadable };
 }
 
 /**

@@ -43,6 +43,12 @@ export interface RangesReply {
   readonly isRebuilding: boolean;
 }
 
+/** A sequence number of this node's engine, and one of a peer's (replica/sync-points.ts). */
+export interface SyncPoint {
+  readonly own: number;
+  readonly peer: number;
+}
+
 export interface FingerprintMatch {
   /** The digests of all compared keys of the receiver, combined with XOR. */
   readonly digest: Digest;

@@ -61,6 +61,7 @@ test('a node with a nearly full disk keeps its term promises during a repair', a
   const context = testContext({
     ...{ clock: host.clock, engine, logs, view: { keyspaces: [] } },
     ...{ watermarks: none, dead: none, fieldExpirer: none, rebuild: none, rollback: none },
+    syncPoints: none,
     hints: { pending: new Map(), forget: () => undefined },
   });
   const healer = new CorruptionRepairer(context, {} as PurgeMember);
@@ -129,11 +130,12 @@ for (const [hasKey, how, isKept] of [
     const server = new TestServer();
     const engine = await server.restart(SMALL);
     const base = testContext({ engine, view: { keyspaces: [], wallMs: () => 0 } });
-    const { dead, watermarks } = await server.settle(loadPurgeState(base));
+    const { dead, syncPoints, watermarks } = await server.settle(loadPurgeState(base));
     const watermark = [{ actor: actorOf(1, 1), counter: 7 }];
     await server.settle(watermarks.raise(AT.keyspace, [{ ...AT, watermark }], 0));
     if (hasKey) engine.write([{ ...put('k', 'v'), ...AT, digest: { high: 1, low: 2 } }]);
-    const context = testContext({ dead, engine, watermarks, expiring: { recount: () => {} } });
+    const expiring = { recount: () => {} };
+    const context = testContext({ dead, engine, expiring, syncPoints, watermarks });
     const purges = { leave: () => {} } as unknown as PurgeMember;
     dropSlots(context, purges, DEFAULT_KEYSPACE, [AT.slot], how);
     deepEqual(watermarks.watermarkOf(AT), isKept ? watermark : []);

@@ -203,7 +203,7 @@ export class CorruptionRepairer {
 
   /** Takes step 4 for slots that the other replicas can restore. Returns how many it repaired. */
   async #keepConfirmed(keyspace: Keyspace, slots: readonly Slot[], checked: KnownDamage) {
-    const { engine, expiring, rebuild, view, watermarks } = this.#context;
+    const { engine, expiring, rebuild, syncPoints, view, watermarks } = this.#context;
     // Entries of a file that was found later may be newer than the renewal of the actor.
     const damage = await engine.damage.list();
     if (!damage.files.isSubsetOf(checked.files)) return 0;
@@ -235,6 +235,7 @@ export class CorruptionRepairer {
       }
       const corrections = kept.flatMap((survey) => survey.corrections());
       this.#abandon(damage, keyspace, keptSlots, corrections);
+      syncPoints.forget(keyspace.number, SlotSet.of(keptSlots));
       expiring.recount(keyspace.number);
       repaired = kept.length;
       this.counters.slotsDropped += repaired;
@@ -369,7 +370,15 @@ export class CorruptionRepairer {
   #rewriteMetadata(): void {
     const { dead, engine, fieldExpirer, watermarks, log, logs, rebuild, rollback } = this.#context;
     if (engine.damagedSlots(PURGE_KEYSPACE).size === 0) return;
-    const owners = [watermarks, dead, fieldExpirer, rebuild, logs, rollback];
+    const owners = [
+      watermarks,
+      dead,
+      fieldExpirer,
+      rebuild,
+      logs,
+      rollback,
+      this.#context.syncPoints,
+    ];
     const records = owners.flatMap((each) => each.records());
     engine.replace({ keyspace: PURGE_KEYSPACE, ...ALL_SLOTS }, records);
     log.info('watermarks written anew');
@@ -418,7 +427,7 @@ export class CorruptionRepairer {
  * these slots.
  */
 export function dropSlots(
-  { dead, engine, expiring, watermarks }: ReplicationContext,
+  { dead, engine, expiring, syncPoints, watermarks }: ReplicationContext,
   purges: OpenPurges,
   { number: keyspace }: Keyspace,
   slots: readonly Slot[],
@@ -433,8 +442,9 @@ export function dropSlots(
     dead.clear({ keyspace, slot });
   }
   if (slots.length === 0) return;
-  const spans = SlotSet.of(slots).spans();
-  engine[how](...spans.map((span) => ({ keyspace, ...span })));
+  const dropped = SlotSet.of(slots);
+  engine[how](...dropped.spans().map((span) => ({ keyspace, ...span })));
+  syncPoints.forget(keyspace, dropped);
   expiring.recount(keyspace);
 }
 

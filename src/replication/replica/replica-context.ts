@@ -11,6 +11,7 @@ import type { OwnActor } from './own-actor.ts';
 import type { PurgeWatermarks } from './purge-watermarks.ts';
 import type { RebuildState } from './recovery/rebuild-state.ts';
 import type { RollbackDetector } from './recovery/rollback-detector.ts';
+import type { SyncPoints } from './sync-points.ts';
 
 /** Startup step 2: adds the replication metadata that the node loads from its disk. */
 export interface ReplicaContext extends BaseContext {
@@ -25,4 +26,5 @@ export interface ReplicaContext extends BaseContext {
   readonly logs: { records(): Put[] };
   readonly actor: OwnActor;
   readonly rollback: RollbackDetector;
+  readonly syncPoints: SyncPoints;
 }
