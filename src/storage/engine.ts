@@ -88,7 +88,7 @@ export interface ScanLimits {
    */
   readonly copiesLazily?: boolean;
   /**
-   * Limits the scan to the entries with a greater sequence, and skips older tables unread. The
+   * Limits the scan to the entries with a greater sequence, and skips older blocks unread. The
    * portion then also has the removals that still exist (Engine.retainRemovals), with empty values.
    */
   readonly changedSince?: number;

@@ -113,7 +113,7 @@ function indexOf(entries: readonly TableEntry[]): Buffer {
   const stored: Buffer[] = [];
   const writer = new DirectoryWriter((payload) => ({ offset: stored.push(payload), length: 1 }));
   for (const [at, { key }] of entries.entries()) {
-    writer.addBlock(key, { offset: at * length, length }, at);
+    writer.addBlock(key, { offset: at * length, length }, { marks: at, sequenceMax: at });
   }
   writer.endIndex();
   return stored[0] as Buffer;

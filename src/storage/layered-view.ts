@@ -251,7 +251,14 @@ export class LayeredView implements Reader {
     const isAbandoned = ({ info }: LiveTable, { key }: TableEntry) => {
       return this.#abandoned.has(info.number, engineKeyOf(key));
     };
-    const scan = { bounds, marks, suspects, reaches, isAbandoned };
+    const scan = {
+      bounds,
+      changedSince: limits.changedSince,
+      marks,
+      suspects,
+      reaches,
+      isAbandoned,
+    };
     sources.push(...sourcesOfTables(this.tables, scan));
     const gaps = suspects.flatMap((table) => this.#gapsOf(table, range));
     return new ScanMerge({ range, limits, drops: this.#drops }, sources, gaps, largeValues);

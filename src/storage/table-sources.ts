@@ -22,6 +22,8 @@ export interface TableScan {
   readonly bounds: KeyBounds;
   /** See ScanLimits.marks. */
   readonly marks: number | undefined;
+  /** See ScanLimits.changedSince. */
+  readonly changedSince: number | undefined;
   /** The suspects that the scan reaches. */
   readonly suspects: readonly LiveTable[];
   /** Whether the entry's slot has abandoned the suspect. */
@@ -73,14 +75,17 @@ function firstEndingFrom(run: Run, key: TableKey): number {
 /** Entries whose keys are also in one of the runs `newer` are returned as removals. */
 function* cursorsOf(
   run: Run,
-  { bounds, reaches }: TableScan,
+  { bounds, changedSince, reaches }: TableScan,
   options: CursorOptions,
   newer: readonly Run[] = [],
 ): Generator<EntryBlocks, void> {
   for (const table of tablesWithin(run, bounds)) {
     const hasMarks = ((table.info.marks ?? ALL_MARKS) & (options.marks ?? 0)) !== 0;
     if ((options.marks !== undefined && !hasMarks) || !reaches(table)) continue;
-    const cursor = (table.content as Table).cursor(bounds.from, bounds.to, options);
+    const cursor = (table.content as Table).cursor(bounds.from, bounds.to, {
+      ...options,
+      changedSince,
+    });
     if (newer.length === 0) yield cursor;
     else
       yield {

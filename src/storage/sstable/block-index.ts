@@ -11,15 +11,19 @@ import type { TableKey } from '../table-entry.ts';
 
 /**
  * Number of blocks in each index but the last. An index and the directory of a table of 64 MiB then
- * take about 2.5 KiB each.
+ * take about 3 KiB each.
  */
 export const INDEX_BLOCKS = 128;
 
 const COUNT_BYTES = 4;
-const RECORD_BYTES = 14;
+const RECORD_BYTES = 20;
 const LENGTH_AT = 5;
 const MARKS_AT = 9;
-const END_AT = 10;
+const SEQUENCE_AT = 10;
+const END_AT = 16;
+
+/** The greatest sequence that a record can hold. It stands for any greater or unknown sequence. */
+const SEQUENCE_MAX = 2 ** 48 - 1;
 
 /** The place of a piece in a table, including its flag and checksum. */
 export interface Extent {
@@ -27,12 +31,19 @@ export interface Extent {
   readonly length: number;
 }
 
-class IndexWriter {
+/** What a scan must know of the entries of a piece in order to skip it. */
+export interface PieceSummary {
+  /** The union of their marks. */
+  readonly marks: number;
+  readonly sequenceMax: number;
+}
+
+class IndexWriter implements PieceSummary {
   readonly #records = new ByteWriter(INDEX_BLOCKS * RECORD_BYTES);
   readonly #separators = new ByteWriter(1024);
   firstSeparator: Buffer = Buffer.alloc(0);
-  /** The union of the marks of all pieces. */
   marks = 0;
+  sequenceMax = 0;
 
   get count(): number {
     return this.#records.length / RECORD_BYTES;
@@ -43,14 +54,19 @@ class IndexWriter {
     return COUNT_BYTES + this.#records.length + this.#separators.length;
   }
 
-  add(separator: Buffer, { offset, length }: Extent, marks: number): void {
+  add(separator: Buffer, { offset, length }: Extent, summary: PieceSummary): void {
+    const { marks } = summary;
+    const sequence = Math.min(summary.sequenceMax, SEQUENCE_MAX);
     if (this.count === 0) this.firstSeparator = Buffer.from(separator);
     this.marks |= marks;
+    this.sequenceMax = Math.max(this.sequenceMax, sequence);
     this.#separators.raw(separator);
     this.#records.u8(Math.floor(offset / 2 ** 32));
     this.#records.u32(offset % 2 ** 32);
     this.#records.u32(length);
     this.#records.u8(marks);
+    this.#records.u16(Math.floor(sequence / 2 ** 32));
+    this.#records.u32(sequence % 2 ** 32);
     this.#records.u32(this.#separators.length);
   }
 
@@ -86,8 +102,8 @@ export class DirectoryWriter {
     return this.#directory.length + this.#index.length;
   }
 
-  addBlock(separator: Buffer, block: Extent, marks: number): void {
-    this.#index.add(separator, block, marks);
+  addBlock(separator: Buffer, block: Extent, summary: PieceSummary): void {
+    this.#index.add(separator, block, summary);
     if (this.#index.count === INDEX_BLOCKS) this.endIndex();
   }
 
@@ -96,7 +112,7 @@ export class DirectoryWriter {
     const index = this.#index;
     if (index.count === 0) return;
     const extent = this.#store(index.encode(), index.hasLongKeys);
-    this.#directory.add(index.firstSeparator, extent, index.marks);
+    this.#directory.add(index.firstSeparator, extent, index);
     this.#index = new IndexWriter();
   }
 
@@ -132,6 +148,12 @@ export class BlockIndex {
 
   marks(piece: number): number {
     return this.#bytes[this.#recordsAt + piece * RECORD_BYTES + MARKS_AT] as number;
+  }
+
+  /** Whether the piece may have an entry with a greater sequence. */
+  hasChangedSince(piece: number, sequence: number): boolean {
+    const at = this.#recordsAt + piece * RECORD_BYTES + SEQUENCE_AT;
+    return this.#bytes.readUIntBE(at, 6) > Math.min(sequence, SEQUENCE_MAX - 1);
   }
 
   extent(piece: number): Extent {

@@ -29,6 +29,8 @@ export function splitFilter(payload: Buffer): Buffer[] {
   return partitions;
 }
 
+const UNKNOWN_ENTRIES = { marks: ALL_MARKS, sequenceMax: Number.POSITIVE_INFINITY };
+
 /** Stores the converted indexes, and returns the place of their directory. Throws BAD_BYTES. */
 export function convertIndex(payload: Buffer, blocksBytes: number, store: StorePiece): Extent {
   const reader = new ByteReader(payload);
@@ -46,7 +48,7 @@ export function convertIndex(payload: Buffer, blocksBytes: number, store: StoreP
     const block = { offset, length: reader.varint() };
     offset += block.length;
     if (offset > blocksBytes) throw badBytes('a block extends past the end of the blocks');
-    writer.addBlock(separator.subarray(0, length), block, ALL_MARKS);
+    writer.addBlock(separator.subarray(0, length), block, UNKNOWN_ENTRIES);
   }
   reader.end();
   writer.endIndex();

@@ -11,9 +11,10 @@ export class IndexedBlocksWriter {
   readonly #compression: boolean;
   readonly #block = new BlockWriter();
   readonly #directory: DirectoryWriter;
-  /** The separator and the marks of the current block. */
+  /** The separator, the marks and the greatest sequence of the current block. */
   #separator: Buffer = Buffer.alloc(0);
   #marks = 0;
+  #sequenceMax = 0;
   /** The last key that was added, in the first #lastLength bytes. */
   #last: TableKey = Buffer.alloc(64);
   #lastLength = 0;
@@ -50,6 +51,7 @@ export class IndexedBlocksWriter {
     // The index needs only the shortest prefix that is greater than the previous key.
     if (this.#block.isEmpty) this.#separator = Buffer.from(key.subarray(0, shared + 1));
     this.#block.add(entry, shared);
+    if (entry.sequence > this.#sequenceMax) this.#sequenceMax = entry.sequence;
     if (key.length > this.#last.length) {
       this.#last = Buffer.concat([this.#last.subarray(0, shared)], 2 * key.length);
     }
@@ -66,8 +68,10 @@ export class IndexedBlocksWriter {
   /** Stores the current block and returns its payload, which is valid until the next call. */
   endBlock(): Buffer {
     const payload = this.#block.finish();
-    this.#directory.addBlock(this.#separator, this.#store(payload, this.#compression), this.#marks);
+    const summary = { marks: this.#marks, sequenceMax: this.#sequenceMax };
+    this.#directory.addBlock(this.#separator, this.#store(payload, this.#compression), summary);
     this.#marks = 0;
+    this.#sequenceMax = 0;
     return payload;
   }
 

@@ -11,8 +11,8 @@
 //   record      sequence × 4 + kind varint · value
 //               kind 0: a value; 1: a removal, without value; 2: a pointer (value-pointer.ts)
 //
-//   index       count u32 · (offset u40 · length u32 · marks u8 · end of the separator u32)* ·
-//               separator*                                                    (block-index.ts)
+//   index       count u32 · (offset u40 · length u32 · marks u8 · greatest sequence u48 ·
+//               end of the separator u32)* · separator*                       (block-index.ts)
 //   directory   an index of indexes. The marks of an index are the union of those that it lists.
 //   filter      one partition; all have the same length                       (filter.ts)
 //   properties  entries varint · removals among them varint · sequence min, max varint ·

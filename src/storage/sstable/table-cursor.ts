@@ -22,6 +22,8 @@ export interface CursorOptions {
   readonly fillCache?: boolean;
   /** Skips the blocks whose records have none of these marks. */
   readonly marks?: number;
+  /** Skips the blocks in which no entry has a greater sequence. */
+  readonly changedSince?: number | undefined;
   /** Whether to iterate over the copies of marked entries, instead of the entries themselves. */
   readonly readsCopies?: boolean;
 }
@@ -43,18 +45,21 @@ class IndexWalk {
   readonly first: number;
   readonly last: number;
   at: number;
-  readonly #marks: number | undefined;
+  readonly #options: CursorOptions;
 
-  constructor(payload: Buffer, { from, to }: KeyRange, marks: number | undefined) {
+  constructor(payload: Buffer, { from, to }: KeyRange, options: CursorOptions) {
     this.index = new BlockIndex().pointAt(payload);
     this.first = this.index.find(from);
     this.last = to === undefined ? this.index.count - 1 : this.index.find(to);
     this.at = this.first;
-    this.#marks = marks;
+    this.#options = options;
   }
 
   isWanted(piece: number): boolean {
-    return this.#marks === undefined || (this.index.marks(piece) & this.#marks) !== 0;
+    const { changedSince, marks } = this.#options;
+    if (changedSince !== undefined && !this.index.hasChangedSince(piece, changedSince))
+      return false;
+    return marks === undefined || (this.index.marks(piece) & marks) !== 0;
   }
 
   /** Skips unwanted pieces. Returns whether a piece is left. */
@@ -104,7 +109,7 @@ export class TableCursor implements EntryBlocks {
   #readNextIndex(): MaybePromise<boolean> {
     const pieces = this.#pieces;
     const indexes = this.#indexes;
-    const { marks, readsCopies } = this.#options;
+    const { readsCopies } = this.#options;
     if (pieces === undefined) {
       return thenOrNow(this.#open(), (opened) => {
         this.#pieces = opened;
@@ -115,13 +120,13 @@ export class TableCursor implements EntryBlocks {
       const directory = readsCopies ? pieces.outline.copies : pieces.outline.directory;
       if (directory === undefined) return false;
       return thenOrNow(pieces.copyOf(DIRECTORY, directory), (payload) => {
-        this.#indexes = new IndexWalk(payload, this.#range, marks);
+        this.#indexes = new IndexWalk(payload, this.#range, this.#options);
         return true;
       });
     }
     if (!indexes.seek()) return false;
     return thenOrNow(pieces.copyOf(INDEX, indexes.index.extent(indexes.at)), (payload) => {
-      this.#blocks = new IndexWalk(payload, this.#range, marks);
+      this.#blocks = new IndexWalk(payload, this.#range, this.#options);
       this.#ahead = undefined;
       indexes.at += 1;
       return true;

@@ -290,6 +290,22 @@ test('cursors read ahead, use the cache, and fill it only if allowed', async () 
   });
 });
 
+test('a cursor for changes reads only the blocks with later entries', async () => {
+  const tests = new TestTables();
+  const since = 2 ** 40;
+  const entries = entriesUpTo(20_000, 100).map((each, at) => {
+    return { ...each, sequence: at % 7_000 === 5 ? since + 1 : since - (at % 2) };
+  });
+  await tests.run(async () => {
+    await tests.write(1, entries);
+    const table = await tests.open(1);
+    const found = await drain(table.cursor(START, undefined, { changedSince: since }));
+    const isLater = ({ sequence }: TableEntry) => sequence > since;
+    deepEqual(found.filter(isLater), entries.filter(isLater));
+    equal(table.stats().reads, 3);
+  });
+});
+
 test('entries stay intact when the cache reuses the memory of their blocks', async () => {
   const entries = entriesUpTo(1000, 100);
   for (const [compression, memoryShare] of [
