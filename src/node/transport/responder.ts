@@ -190,10 +190,11 @@ export class Responder {
       case 'restore-many':
         return restoreMany(this.#context, this.#services.forwarded, request);
       case 'compare-digests':
-        return admission.run('comparison', 0, () => comparison.digestsFor(request));
       case 'compare-range-buckets':
       case 'compare-ranges':
-        return admission.run('comparison', 0, () => comparison.keysFor(request));
+      case 'compare-changes':
+      case 'read-sync-points':
+        return admission.run('comparison', 0, () => comparison.respond(request));
       case 'read-version':
         return thenOrNow(readVersionBytes(this.#context, request), (found) => {
           return this.#versionReply(request, found);

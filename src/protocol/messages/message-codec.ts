@@ -372,6 +372,17 @@ const REQUESTS: Formats<Request> = {
       ranges: list(record({ ...KEY_RANGE, buckets: U32, fingerprints: FINGERPRINTS })),
     }),
   ],
+  'compare-changes': [
+    92,
+    record({
+      keyspace: KEYSPACE,
+      salt: U32,
+      ranges: list(
+        record({ ...KEY_RANGE, buckets: U32, fingerprints: FINGERPRINTS, changedSince: VARINT }),
+      ),
+    }),
+  ],
+  'read-sync-points': [93, record({ keyspace: KEYSPACE, from: U32, slots: SLOTS })],
   'scan-keys': [
     65,
     record<Body<Request, 'scan-keys'>>({
@@ -480,6 +491,7 @@ const REPLIES: Formats<Reply> = {
       isRebuilding: enumCodec<boolean>([false, true], 'flag'),
     }),
   ],
+  'sync-points': [93, record({ points: list(optional(record({ own: VARINT, peer: VARINT }))) })],
   'scanned-keys': [65, SCANNED_KEYS],
   'picked-key': [66, record({ key: optional(BYTES) })],
   cursor: [67, record({ position: optional(KEY_POSITION) })],

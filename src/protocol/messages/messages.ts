@@ -24,7 +24,14 @@ import type { FeedReply, FeedRequest } from './feed-messages.ts';
 import type { ListingReply, ListingRequest } from './listing-messages.ts';
 import type { LogReply, LogRequest } from './log-messages.ts';
 import type { PurgeReply, PurgeRequest, SlotWatermark } from './purge-messages.ts';
-import type { RangeBucketsRequest, RangesReply, RangesRequest } from './range-messages.ts';
+import type {
+  ChangedRangesRequest,
+  RangeBucketsRequest,
+  RangesReply,
+  RangesRequest,
+  SyncPointsReply,
+  SyncPointsRequest,
+} from './range-messages.ts';
 import type { SnapshotReply, SnapshotRequest } from './snapshot-messages.ts';
 import type { StringPagesReply, StringPagesRequest } from './string-messages.ts';
 import type { UsageReply, UsageRequest } from './usage-messages.ts';
@@ -45,6 +52,9 @@ export type Request =
   | RangeBucketsRequest
   /** Compares the key fingerprints of some ranges of keys. Reply: `ranges`. */
   | RangesRequest
+  | ChangedRangesRequest
+  /** Reads when the receiver last found slots in sync with the sender. Reply: `sync-points`. */
+  | SyncPointsRequest
   /** Merges several objects into the receiver's copies. Reply: `stored-many`, once durable. */
   | StoreManyRequest
   /**
@@ -301,6 +311,7 @@ export type Reply =
   /** One bit for each bucket that differs. */
   | { readonly kind: 'buckets'; readonly differing: number }
   | RangesReply
+  | SyncPointsReply
   | PurgeReply
   | { readonly kind: 'raised' }
   | FlushPosition

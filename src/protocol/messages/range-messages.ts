@@ -35,6 +35,34 @@ export interface FingerprintedRange extends KeyRange {
   readonly fingerprints: Buffer;
 }
 
+/**
+ * Like `compare-ranges`, for the keys that each side has written or removed since a sync point. A
+ * removed key has the empty version.
+ */
+export interface ChangedRangesRequest extends Omit<RangesRequest, 'kind' | 'ranges'> {
+  readonly kind: 'compare-changes';
+  readonly ranges: readonly ChangedRange[];
+}
+
+export interface ChangedRange extends FingerprintedRange {
+  /** A sequence number of the receiver's engine. */
+  readonly changedSince: number;
+}
+
+export interface SyncPointsRequest {
+  readonly kind: 'read-sync-points';
+  readonly keyspace: KeyspaceNumber;
+  /** The sender's node number. */
+  readonly from: number;
+  readonly slots: readonly Slot[];
+}
+
+export interface SyncPointsReply {
+  readonly kind: 'sync-points';
+  /** One for each requested slot. `own` is the sequence of the node that replies. */
+  readonly points: readonly (SyncPoint | undefined)[];
+}
+
 export interface RangesReply {
   readonly kind: 'ranges';
   /** Results in request order. If trailing ranges are missing, the sender requests them again. */

@@ -23,7 +23,7 @@ import { DIGEST_BYTES } from '../../protocol/hash-tree.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { BaselineRequest, SlotKey } from '../../protocol/messages/purge-messages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { findLargeSlots } from '../replica/local-pages.ts';
+import { mayHavePages } from '../replica/local-pages.ts';
 import type { DigestBaselines } from './digest-baselines.ts';
 import type { SlotRepair, SlotRepairOutcome } from './slot-repair.ts';
 
@@ -65,8 +65,11 @@ export class BaselineComparison {
     this.#token = dependencies.context.random.u32();
   }
 
-  /** Returns the slots on which the replicas agree. Never rejects. */
-  async run(slots: readonly Slot[]): Promise<Set<Slot>> {
+  /**
+   * Returns the slots on which the replicas agree. The keys in `unequal` are treated as if they had
+   * changed. Never rejects.
+   */
+  async run(slots: readonly Slot[], unequal: readonly SlotKey[] = []): Promise<Set<Slot>> {
     if (slots.length === 0 || this.#others.length === 0) return new Set(slots);
     const { clock } = this.#dependencies.context;
     const equal = new Set<Slot>();
@@ -84,7 +87,7 @@ export class BaselineComparison {
       if (differing.size === 0) break;
       if (pauseMs === LARGE_SLOT_PAUSE_MS && !(await this.#mayHaveLargeSlot(differing))) break;
       await sleep(clock, pauseMs);
-      const keys = await this.#excludeChanges(differing, excluded);
+      const keys = await this.#excludeChanges(differing, excluded, unequal);
       if (keys === undefined) break;
       differingKeys.push(...keys);
       for (const [slot, digests] of differing) {
@@ -101,10 +104,14 @@ export class BaselineComparison {
 
   async #mayHaveLargeSlot(differing: ReadonlyMap<Slot, Digests>): Promise<boolean> {
     if (differing.size > EXAMINED_SLOTS_MAX) return true;
-    const slots = differing.keys();
-    const search = { keyspace: this.#keyspace.number, slots, keysMax: LARGE_SLOT_KEYS };
-    const { done } = await findLargeSlots(this.#dependencies.context, search).next();
-    return !done;
+    const { engine, scans } = this.#dependencies.context;
+    const keyspace = this.#keyspace.number;
+    for (const slot of differing.keys()) {
+      if (engine.countOf(keyspace, slot) > LARGE_SLOT_KEYS) return true;
+      const searching = scans.run(() => mayHavePages(engine, { keyspace, slot }));
+      if (await searching.catch(() => false)) return true;
+    }
+    return false;
   }
 
   /**
@@ -114,13 +121,14 @@ export class BaselineComparison {
   async #excludeChanges(
     differing: ReadonlyMap<Slot, Digests>,
     excluded: Set<string>,
+    unequal: readonly SlotKey[],
   ): Promise<SlotKey[] | undefined> {
     const at = { keyspace: this.#keyspace.number, token: this.#token };
     const slots = [...differing.keys()];
     const keys: SlotKey[] = [];
     for (const response of await this.#sendToAll({ ...at, kind: 'list-changes', slots })) {
       if (response.kind !== 'changed-keys') return undefined;
-      for (const { slot, key } of response.keys) {
+      for (const { slot, key } of [...unequal, ...response.keys]) {
         const name = key.toString('latin1');
         if (excluded.has(name) || !differing.has(slot)) continue;
         excluded.add(name);

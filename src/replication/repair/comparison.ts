@@ -1,7 +1,7 @@
 // Compares this node with another member over a range of slots of one keyspace. Both sides descend
-// a hash tree to find the slots whose digests differ, then `SlotRepair` exchanges the objects that
-// differ. If all shared slots are equal, the cost is one 300-byte request and a response of a few
-// bytes.
+// a hash tree to find the slots whose digests differ, then `IncrementalRepair` exchanges the objects
+// that differ. If all shared slots are equal, the cost is one 300-byte request and a response of a
+// few bytes. The slots that end equal get a new sync point, at which their next repair begins.
 //
 // A write in flight also makes digests differ for a moment. Each slot is therefore compared twice,
 // and only slots that differ both times are repaired. A continuously written slot always differs,
@@ -12,8 +12,9 @@
 // digest changes.
 
 import { assert } from '../../base/assert.ts';
-import { fanOut } from '../../base/fan-out.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
+import type { MaybePromise } from '../../base/maybe-promise.ts';
+import { SYNC_POINTS_RELEASE } from '../../base/release.ts';
 import { SlotSet } from '../../base/slot-set.ts';
 import { sleep } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
@@ -31,21 +32,29 @@ import {
 } from '../../protocol/hash-tree.ts';
 import { isPlainDatabase } from '../../protocol/keyspace.ts';
 import type { CompareRequest, Reply } from '../../protocol/messages/messages.ts';
-import type { RangeBucketsRequest, RangesRequest } from '../../protocol/messages/range-messages.ts';
+import type {
+  ChangedRangesRequest,
+  RangeBucketsRequest,
+  RangesRequest,
+  SyncPointsRequest,
+} from '../../protocol/messages/range-messages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { findLargeSlots } from '../replica/local-pages.ts';
 import { BaselineComparison, LARGE_SLOT_KEYS } from './baseline-comparison.ts';
 import { DigestBaselines } from './digest-baselines.ts';
 import { Handover } from './handover.ts';
-import { respondToRangeBuckets, respondToRanges } from './key-ranges.ts';
+import { IncrementalRepair, SLOTS_PER_REPAIR } from './incremental-repair.ts';
+import { groupsOf, respondToRangeBuckets, respondToRanges } from './key-ranges.ts';
 import { PacedWindow } from './paced-window.ts';
 import { type ComparedSlots, SlotSharing, SyncTimes } from './shared-slots.ts';
-import {
-  type ExchangeCounters,
-  SLOTS_PER_MESSAGE,
-  SlotRepair,
-  type SlotRepairOutcome,
-} from './slot-repair.ts';
+import { type ExchangeCounters, SlotRepair, type SlotRepairOutcome } from './slot-repair.ts';
+
+type ComparisonRequest =
+  | CompareRequest
+  | RangeBucketsRequest
+  | RangesRequest
+  | ChangedRangesRequest
+  | SyncPointsRequest;
 
 export interface ComparisonCounters extends ExchangeCounters {
   readonly exchanges: number;
@@ -74,6 +83,8 @@ export interface ComparisonResult {
   readonly slotsMissingData: ReadonlySet<Slot>;
   /** Slots in which the two copies may still differ. */
   readonly outOfSync: ReadonlySet<Slot>;
+  /** Slots that are in sync, but whose digests may differ. */
+  readonly unequal: ReadonlySet<Slot>;
   /** Whether the peer responded to every request. */
   readonly isComplete: boolean;
 }
@@ -90,12 +101,6 @@ export interface RecordedResult extends ComparisonResult {
 const RECHECK_DELAY_MS = 500;
 
 /**
- * Number of slot groups repaired concurrently, because each group waits for several responses. A
- * `PacedWindow` bounds the number of keys in flight.
- */
-const GROUP_CONCURRENCY = 4;
-
-/**
  * Maximum number of slots covered by one request. If all of them differ, each side spends a
  * millisecond or two on the request, during which client requests wait.
  */
@@ -110,6 +115,7 @@ const IN_SYNC: ComparisonResult = {
   differing: 0,
   slotsMissingData: NO_SLOTS,
   outOfSync: NO_SLOTS,
+  unequal: NO_SLOTS,
   isComplete: true,
 };
 /**
@@ -135,6 +141,7 @@ export class Comparison {
   readonly #context: ReplicationContext;
   readonly #window = new PacedWindow();
   readonly #repair: SlotRepair;
+  readonly #incremental: IncrementalRepair;
   /** Pairs of digests that differ although no key does, keyed by member, keyspace and slot. */
   readonly #ignoredDigests = new Map<string, string>();
   #exchanges = 0;
@@ -148,6 +155,11 @@ export class Comparison {
     this.#repair = new SlotRepair(context, this.#window);
     this.handOver = new Handover(context);
     this.baselines = new DigestBaselines(context);
+    this.#incremental = new IncrementalRepair({
+      context,
+      baselines: this.baselines,
+      repair: this.#repair,
+    });
     context.replica.onWidened = (at) => this.baselines.noteWidened(at);
   }
 
@@ -176,24 +188,24 @@ export class Comparison {
     this.baselines.close();
   }
 
-  /** Responds to a digest request from a member that is comparing itself with this node. */
-  digestsFor({ keyspace, from, nodes }: CompareRequest): Reply {
-    const { engine, view } = this.#context;
+  /** Responds to a member that compares itself with this node. Rejects if the local disk fails. */
+  respond(request: ComparisonRequest): MaybePromise<Reply> {
+    const { engine, syncPoints, view } = this.#context;
+    if (request.kind === 'compare-range-buckets') {
+      return respondToRangeBuckets(this.#context, request);
+    }
+    if (request.kind === 'compare-ranges' || request.kind === 'compare-changes') {
+      return respondToRanges(this.#context, request);
+    }
+    const { keyspace, from } = request;
     const member = view.memberNumbered(from);
     assert(member !== undefined, 'frames are accepted from members only');
+    if (request.kind === 'read-sync-points') {
+      return { kind: 'sync-points', points: syncPoints.find(member, keyspace, request.slots) };
+    }
     const shared = this.sharing.with(member, view.keyspace(keyspace));
     shared.refresh(engine);
-    return { kind: 'digests', nodes: respondToDigests(shared, nodes) };
-  }
-
-  /** Responds to a member that compares the keys of slots. Rejects if the local disk fails. */
-  keysFor(request: RangeBucketsRequest | RangesRequest): Promise<Reply> {
-    switch (request.kind) {
-      case 'compare-range-buckets':
-        return respondToRangeBuckets(this.#context, request);
-      case 'compare-ranges':
-        return respondToRanges(this.#context, request);
-    }
+    return { kind: 'digests', nodes: respondToDigests(shared, request.nodes) };
   }
 
   /**
@@ -202,16 +214,21 @@ export class Comparison {
    * fails.
    */
   async run(compared: ComparisonScope): Promise<RecordedResult | undefined> {
-    const { clock, rebuild, view } = this.#context;
+    const { clock, rebuild, syncPoints, view } = this.#context;
     const { member, keyspace, fromSlot, toSlot } = compared;
     const { epoch } = view;
     const watermarks = await this.handOver.begin(compared);
     const startedMs = clock.wallMs();
     const fromMs = clock.monotonicMs();
+    const start = syncPoints.begin(member, keyspace.number);
     const result = await this.#compare(compared);
     // Discard the result if the topology changed, because the topology determines which slots were
     // compared.
     if (result === undefined || this.#isClosed || view.epoch !== epoch) return undefined;
+    // A later repair must list the unequal keys again, so their slots keep the earlier sync point.
+    const differing = SlotSet.of([...result.outOfSync, ...result.unequal]);
+    const shared = this.sharing.with(member, keyspace).slots.within(compared);
+    if (result !== DATABASE_MISSING) syncPoints.noteInSync(start, shared.without(differing));
     if (watermarks !== undefined)
       await this.handOver.end(compared, watermarks, result.slotsMissingData);
     const inSync = { except: result.slotsMissingData, fromMs, fromSlot, toSlot };
@@ -246,12 +263,14 @@ export class Comparison {
     const agreed = await this.#findInSyncDespiteWrites(compared, toRepair, first);
     if (agreed.size > 0) onSlots?.({ slots: agreed.size, keys: 0, bytes: 0 });
     const rest = toRepair.filter(([slot]) => !agreed.has(slot));
-    return await this.#repairAll(compared, rest, left);
+    const result = await this.#repairAll(compared, rest, left);
+    const ignored = new Set(second.keys()).difference(new Map(confirmed));
+    return { ...result, unequal: result.unequal.union(ignored) };
   }
 
   /**
    * Returns the slots that differ only by writes in flight. Examines the slots written since the
-   * `first` comparison, and the slots that are too large to scan unnecessarily.
+   * `first` comparison, and the large slots that a repair would have to read whole.
    */
   async #findInSyncDespiteWrites(
     { keyspace, member }: ComparisonScope,
@@ -267,7 +286,9 @@ export class Comparison {
       else slots.push(slot);
     }
     const search = { keyspace: keyspace.number, slots: unwritten, keysMax: LARGE_SLOT_KEYS };
-    for await (const slot of findLargeSlots(context, search)) slots.push(slot);
+    if (!context.view.hasRelease(SYNC_POINTS_RELEASE)) {
+      for await (const slot of findLargeSlots(context, search)) slots.push(slot);
+    }
     slots.sort((a, b) => a - b);
     const dependencies = { context, baselines: this.baselines, repair: this.#repair };
     for (const batch of groupsOf(slots, SLOTS_PER_REQUEST_MAX)) {
@@ -307,20 +328,22 @@ export class Comparison {
   ): Promise<ComparisonResult> {
     const slotsMissingData = new Set(left);
     const outOfSync = new Set(left);
+    const unequal = new Set<Slot>();
     let differing = left.size;
     let isComplete = true;
-    await fanOut(groupsOf(slots, SLOTS_PER_MESSAGE), GROUP_CONCURRENCY, async (group) => {
+    for (const group of groupsOf(slots, SLOTS_PER_REPAIR)) {
       const outcomes = await this.#repairGroup(compared, group);
       for (const [slot] of group) {
         const exchanged = outcomes.get(slot);
         if (exchanged?.keys !== 0) differing += 1;
         if (exchanged?.hasAll !== true) slotsMissingData.add(slot);
         if (exchanged?.isInSync !== true) outOfSync.add(slot);
+        if (exchanged?.hasUnequalKeys) unequal.add(slot);
         if (exchanged === undefined) isComplete = false;
         else compared.onSlots?.({ slots: 1, keys: exchanged.keys, bytes: exchanged.bytes });
       }
-    });
-    return { differing, slotsMissingData, outOfSync, isComplete };
+    }
+    return { differing, slotsMissingData, outOfSync, unequal, isComplete };
   }
 
   /**
@@ -333,7 +356,11 @@ export class Comparison {
   ): Promise<ReadonlyMap<Slot, SlotRepairOutcome>> {
     if (this.#isClosed) return NO_OUTCOMES;
     const slots = group.map(([slot]) => slot);
-    const outcomes = await this.#repair.run(compared.member, compared.keyspace, slots);
+    const { member, keyspace } = compared;
+    const needsAll =
+      this.#context.rebuild.needsMemberIn(keyspace, member) ||
+      this.handOver.needsMemberIn(keyspace, member);
+    const outcomes = await this.#incremental.run({ member, keyspace, slots, needsAll });
     for (const [slot, digests] of group) {
       const repaired = outcomes.get(slot);
       if (repaired?.keys === 0) this.#ignoredDigests.set(nameOf(compared, slot), digests);
@@ -388,12 +415,6 @@ function splitIntoRequests(nodes: readonly TreeNode[]): TreeNode[][] {
     nodes,
     isLeaf(nodes[0] as TreeNode) ? SLOTS_PER_REQUEST_MAX : SLOTS_PER_REQUEST_MAX / 64,
   );
-}
-
-function groupsOf<T>(items: readonly T[], size: number): T[][] {
-  const groups: T[][] = [];
-  for (let at = 0; at < items.length; at += size) groups.push(items.slice(at, at + size));
-  return groups;
 }
 
 function nameOf({ member, keyspace }: ComparisonScope, slot: Slot): string {

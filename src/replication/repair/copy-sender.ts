@@ -14,6 +14,10 @@ import type { PacedWindow } from './paced-window.ts';
 const SLOW_MS = 50;
 const LARGE_BYTES = 16 * 1024;
 
+export function isSlowCopy(object: Buffer, tookMs: number): boolean {
+  return object.length > LARGE_BYTES && tookMs >= SLOW_MS;
+}
+
 export class CopySender {
   readonly #context: ReplicationContext;
   readonly #window: PacedWindow;
@@ -38,7 +42,7 @@ export class CopySender {
         onResponse: (_, each) => resolve(each),
       });
     });
-    const isSlow = isLarge && clock.monotonicMs() - fromMs >= SLOW_MS;
+    const isSlow = isSlowCopy(object, clock.monotonicMs() - fromMs);
     this.#window.adapt(response.kind === 'stored' && !isSlow);
     if (response.kind !== 'refused' || isLarge || response.code === 'OVERLOADED') return response;
     // A batch is rejected as a whole, but a full disk, for example, still takes its tombstones.

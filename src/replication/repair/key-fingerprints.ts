@@ -8,7 +8,10 @@
 // and the response contains the XOR of all the responder's 64-bit digests, from which the requester
 // can detect whether it has found every difference.
 
+import { actorOf } from '../../causality/dot.ts';
 import { EMPTY_OBJECT, isBehind, type ObjectVersion } from '../../causality/siblings.ts';
+import type { VersionVector } from '../../causality/version-vector.ts';
+import type { KeyAt } from '../../protocol/addressing.ts';
 import {
   BUCKET_COUNT,
   BUCKET_HASHES,
@@ -17,7 +20,7 @@ import {
   FINGERPRINT_BYTES,
   findDifferingIndexes,
 } from '../../protocol/hash-tree.ts';
-import { hashWords } from '../../protocol/key-digest.ts';
+import { digestOf, hashWords } from '../../protocol/key-digest.ts';
 import type { KeyVersion } from '../../protocol/messages/messages.ts';
 import type { FingerprintMatch } from '../../protocol/messages/range-messages.ts';
 import type { Digest } from '../../storage/engine-key.ts';
@@ -44,6 +47,18 @@ export interface KeyDifference {
   readonly key: Buffer;
   readonly missingLocally: boolean;
   readonly missingRemotely: boolean;
+}
+
+/** No write has this dot. It gives a removed key a digest, so that equal removals match. */
+const REMOVED: VersionVector = [{ actor: actorOf(1, 1), counter: 0 }];
+
+/** Whether a list of changes has the key because it was removed. */
+function isRemoved(listed: KeyVersion | undefined): boolean {
+  return listed?.version.context.length === 0;
+}
+
+export function digestOfListed(seed: number, at: KeyAt, { context }: ObjectVersion): Digest {
+  return digestOf(seed, at, context.length === 0 ? REMOVED : context);
 }
 
 /** Returns the fingerprints of the keys, in order, three bytes each. */
@@ -87,10 +102,17 @@ export interface FingerprintExchange {
   readonly digestOf: (key: KeyVersion) => Digest;
   /** The version that represents a missing key on this node. It may already cover purged writes. */
   readonly absent: ObjectVersion;
+  /** If `ours` has only changes: the local versions of the other keys in the response, by name. */
+  readonly unchanged?: ReadonlyMap<string, ObjectVersion> | undefined;
 }
 
 export interface Differences {
   readonly found: readonly KeyDifference[];
+  /**
+   * The keys whose digests may differ even after an exchange: one side has erased them, or the two
+   * contexts express the same.
+   */
+  readonly unequal: readonly Buffer[];
   /** False if fingerprints collided. Another salt then reveals the missing differences. */
   readonly isComplete: boolean;
 }
@@ -101,6 +123,7 @@ export function findDifferences({
   response,
   digestOf,
   absent,
+  unchanged,
 }: FingerprintExchange): Differences {
   const pairs = new Map<string, { mine?: DigestedKey | undefined; theirs?: KeyVersion }>();
   for (const index of response.unmatched) {
@@ -114,17 +137,23 @@ export function findDifferences({
   // The XOR of all digests of both sides. It becomes zero once every difference is accounted for.
   let left = xor(sumOf(ours), response.digest);
   const found: KeyDifference[] = [];
+  const unequal: Buffer[] = [];
   for (const { mine, theirs } of pairs.values()) {
     if (mine !== undefined) left = xor(left, mine.digest);
     if (theirs !== undefined) left = xor(left, digestOf(theirs));
-    const known = mine?.version ?? absent;
+    const listed = (mine ?? theirs) as KeyVersion;
+    const { key } = listed;
+    const stored = isRemoved(mine) ? undefined : (mine?.version ?? unchanged?.get(nameOf(listed)));
+    const known = stored ?? absent;
     const other = theirs?.version ?? EMPTY_OBJECT;
     const missingLocally = isBehind(known, other);
     const missingRemotely = isBehind(other, known);
-    const { key } = (mine ?? theirs) as KeyVersion;
-    if (missingLocally || missingRemotely) found.push({ key, missingLocally, missingRemotely });
+    const isMissing = missingLocally || missingRemotely;
+    if (isMissing) found.push({ key, missingLocally, missingRemotely });
+    const isEquivalent = !isMissing && !unchanged?.has(nameOf(listed));
+    if (isEquivalent || isRemoved(mine) || isRemoved(theirs)) unequal.push(key);
   }
-  return { found, isComplete: left.high === 0 && left.low === 0 };
+  return { found, unequal, isComplete: left.high === 0 && left.low === 0 };
 }
 
 function fingerprintOf({ high, low }: Digest, salt: number): number {
@@ -139,7 +168,7 @@ export function xor(a: Digest, b: Digest): Digest {
   return { high: a.high ^ b.high, low: a.low ^ b.low };
 }
 
-function nameOf({ key }: KeyVersion): string {
+export function nameOf({ key }: KeyVersion): string {
   return key.toString('latin1');
 }
 

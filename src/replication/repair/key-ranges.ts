@@ -10,12 +10,13 @@ import { crc32 } from '../../base/checksum.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import { readVersion } from '../../causality/object-format.ts';
+import { EMPTY_OBJECT } from '../../causality/siblings.ts';
 import { sleep } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
-import { digestOf } from '../../protocol/key-digest.ts';
 import type { Reply } from '../../protocol/messages/messages.ts';
 import type {
+  ChangedRangesRequest,
   ComparedRange,
   KeyRange,
   RangeBucketsRequest,
@@ -29,6 +30,7 @@ import {
   bucketDigestsOf,
   type DigestedKey,
   differingBuckets,
+  digestOfListed,
   KEY_BYTES_MAX,
   KEYS_MAX,
   keysInBuckets,
@@ -43,6 +45,8 @@ const RESPONDER_PORTIONS = 8;
 
 export interface RangeAt extends KeyRange {
   readonly keyspace: KeyspaceNumber;
+  /** Limits the range to the keys that were written or removed after this sequence. */
+  readonly changedSince?: number | undefined;
 }
 
 export interface RangeKeys {
@@ -56,18 +60,29 @@ export function isUpTo(key: Buffer, last: Buffer | undefined): boolean {
   return last === undefined || key.compare(last) <= 0;
 }
 
+export function groupsOf<T>(items: readonly T[], size: number): T[][] {
+  const groups: T[][] = [];
+  for (let at = 0; at < items.length; at += size) groups.push(items.slice(at, at + size));
+  return groups;
+}
+
 /** Reads the first local keys of a range, and pages of collections. Rejects if Engine.scan does. */
 export async function readRange(
   { clock, digestSeed, engine, scans }: ReplicationContext,
   range: RangeAt,
   portionsMax = RESPONDER_PORTIONS,
 ): Promise<RangeKeys> {
-  const { keyspace, slot, last } = range;
+  const { changedSince, keyspace, slot, last } = range;
+  // A comparison of all keys also shows that their values are readable (restorable-slot.ts).
+  const limits =
+    changedSince === undefined
+      ? SCAN_LIMITS
+      : { ...SCAN_LIMITS, changedSince, isPrefixEnough: true };
   const keys: DigestedKey[] = [];
   let { after } = range;
   for (let portions = 1; ; portions++) {
     const rest = { keyspace, fromSlot: slot, toSlot: slot, after };
-    const { entries, next } = await scans.run(() => engine.scan(rest, SCAN_LIMITS));
+    const { entries, next } = await scans.run(() => engine.scan(rest, limits));
     for (const entry of entries) {
       if (isUpTo(entry.key, last)) keys.push(digestKey(digestSeed, range, entry));
     }
@@ -87,8 +102,8 @@ function digestKey(
   { keyspace, slot }: RangeAt,
   { key, value }: { readonly key: Buffer; readonly value: Buffer },
 ): DigestedKey {
-  const version = readVersion(new ByteReader(value));
-  const digest = digestOf(seed, { keyspace, slot, key }, version.context);
+  const version = value.length === 0 ? EMPTY_OBJECT : readVersion(new ByteReader(value));
+  const digest = digestOfListed(seed, { keyspace, slot, key }, version);
   const hash = isPage({ slot, key }) ? hashOfPage(key) : crc32(key);
   return { hash, key, version, digest };
 }
@@ -109,7 +124,7 @@ export async function respondToRangeBuckets(
  */
 export async function respondToRanges(
   context: ReplicationContext,
-  { keyspace, salt, ranges: requested }: RangesRequest,
+  { keyspace, salt, ranges: requested }: RangesRequest | ChangedRangesRequest,
 ): Promise<RangesReply> {
   const { clock, rebuild, replica, requestMs } = context;
   // The scans may wait for their budget, and the response must arrive before its timeout.
@@ -140,7 +155,7 @@ export async function respondToRanges(
 export function compareRanges(
   context: ReplicationContext,
   member: MemberIndex,
-  request: RangesRequest,
+  request: RangesRequest | ChangedRangesRequest,
 ): Promise<PeerResponse> {
   const { peers, requestMs } = context;
   return callPeer(peers, member, request, requestMs);

@@ -5,36 +5,39 @@
 //
 // The slots wait in a queue, each with the key up to which it has been compared. One message
 // carries the next range (key-ranges.ts) of as many slots as fit, and a slot with further keys
-// returns to the queue.
+// returns to the queue. With sync points, the ranges have only the keys that have changed since.
 //
 // Each missing copy is fetched with its own request, because a batch of reads does not wait for
 // tentative puts.
 
+import { ByteReader } from '../../base/bytes.ts';
 import { fanOut } from '../../base/fan-out.ts';
 import type { Slot } from '../../base/ids.ts';
-import { encodeObject } from '../../causality/object-format.ts';
+import { encodeObject, readVersion } from '../../causality/object-format.ts';
+import type { ObjectVersion } from '../../causality/siblings.ts';
 import { descends } from '../../causality/version-vector.ts';
 import { sleep } from '../../host/host.ts';
 import type { KeyAt, MemberIndex, SlotAt } from '../../protocol/addressing.ts';
 import { callPeer } from '../../protocol/cluster-view.ts';
-import { digestOf } from '../../protocol/key-digest.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { SlotKey } from '../../protocol/messages/purge-messages.ts';
-import type { ComparedRange, KeyRange } from '../../protocol/messages/range-messages.ts';
+import type { ComparedRange, KeyRange, SyncPoint } from '../../protocol/messages/range-messages.ts';
 import { isCorruption } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { CopySender } from './copy-sender.ts';
+import { CopySender, isSlowCopy } from './copy-sender.ts';
 import {
   ALL_BUCKETS,
   bucketDigestsOf,
   type DigestedKey,
+  digestOfListed,
   findDifferences,
   fingerprintsOf,
   KEYS_MAX,
   type KeyDifference,
   keysInBuckets,
+  nameOf,
 } from './key-fingerprints.ts';
-import { compareRanges, isUpTo, REQUESTER_PORTIONS, readRange } from './key-ranges.ts';
+import { compareRanges, groupsOf, isUpTo, REQUESTER_PORTIONS, readRange } from './key-ranges.ts';
 import { PacedWindow } from './paced-window.ts';
 
 /** The part of a slot that is still to be compared: all keys after `after`. */
@@ -51,7 +54,15 @@ interface SentRange extends Part, KeyRange {
   readonly keys: readonly DigestedKey[];
 }
 
+/** Limits a repair to recent changes. Its outcomes then say nothing about the other keys. */
+export interface RecentChanges {
+  readonly since: ReadonlyMap<Slot, SyncPoint>;
+  /** See Differences.unequal. */
+  readonly onUnequal: (at: SlotKey) => void;
+}
+
 interface Task {
+  readonly changes: RecentChanges | undefined;
   readonly member: MemberIndex;
   readonly keyspace: Keyspace;
   readonly exchanged: Map<Slot, SlotRepairOutcome>;
@@ -65,6 +76,9 @@ export const SLOTS_PER_MESSAGE = 16;
 
 /** Number of ranges whose buckets are compared concurrently. */
 const BUCKETS_CONCURRENCY = 4;
+
+/** Number of unchanged keys that are looked up concurrently. */
+const LOOKUP_CONCURRENCY = 16;
 
 /**
  * Up to this number of keys, sending all fingerprints is cheaper than first comparing buckets,
@@ -110,10 +124,11 @@ export class SlotRepair {
     member: MemberIndex,
     keyspace: Keyspace,
     slots: readonly Slot[],
+    changes?: RecentChanges,
   ): Promise<ReadonlyMap<Slot, SlotRepairOutcome>> {
     const exchanged = new Map(slots.map((slot) => [slot, emptyOutcome()]));
     const queue = slots.map((slot) => ({ slot, after: undefined, failures: 0 }));
-    const task: Task = { member, keyspace, exchanged, incomplete: new Set(), queue };
+    const task: Task = { changes, member, keyspace, exchanged, incomplete: new Set(), queue };
     while (task.queue.length > 0 && !this.#window.isClosed) await this.#compareNext(task);
     await this.#window.drained();
     for (const slot of task.incomplete) exchanged.delete(slot);
@@ -152,15 +167,17 @@ export class SlotRepair {
    * response reveals.
    */
   async #compareNext(task: Task): Promise<void> {
-    const { member, keyspace, queue } = task;
+    const { changes, member, keyspace, queue } = task;
     const requested = await this.#dequeue(task);
     if (requested.length === 0) return;
     this.#salt = (this.#salt + 1) >>> 0;
     const salt = this.#salt;
     const ranges = requested.map(({ slot, after, last, buckets, keys }) => {
-      return { slot, after, last, buckets, fingerprints: fingerprintsOf(keys, salt) };
+      const changedSince = changes?.since.get(slot)?.peer ?? 0;
+      return { slot, after, last, buckets, fingerprints: fingerprintsOf(keys, salt), changedSince };
     });
-    const request = { kind: 'compare-ranges', keyspace: keyspace.number, salt, ranges } as const;
+    const kind = changes === undefined ? 'compare-ranges' : 'compare-changes';
+    const request = { kind, keyspace: keyspace.number, salt, ranges } as const;
     const response = await compareRanges(this.#context, member, request);
     if (response.kind !== 'ranges' || response.ranges.length === 0) {
       queue.unshift(...requested);
@@ -193,14 +210,15 @@ export class SlotRepair {
    * result omits the ranges that are unreadable, or whose buckets are equal.
    */
   async #dequeue(task: Task): Promise<SentRange[]> {
-    const { keyspace, queue, incomplete } = task;
+    const { changes, keyspace, queue, incomplete } = task;
     const read: Omit<SentRange, 'buckets'>[] = [];
     let keysRead = 0;
     while (read.length < SLOTS_PER_MESSAGE && keysRead < KEYS_MAX) {
       const part = queue.shift();
       if (part === undefined) break;
       const { slot, after, failures } = part;
-      const rest = { keyspace: keyspace.number, slot, after, last: undefined };
+      const changedSince = changes?.since.get(slot)?.own;
+      const rest = { keyspace: keyspace.number, slot, after, last: undefined, changedSince };
       const ours = await unlessCorrupt(readRange(this.#context, rest, REQUESTER_PORTIONS));
       if (ours === undefined) {
         incomplete.add(slot);
@@ -219,12 +237,12 @@ export class SlotRepair {
 
   /** Returns the buckets of a range that may differ. */
   async #compareBuckets(
-    { member, keyspace: { number: keyspace } }: Task,
+    { changes, member, keyspace: { number: keyspace } }: Task,
     range: KeyRange,
     keys: readonly DigestedKey[],
   ): Promise<number> {
     const { peers, requestMs } = this.#context;
-    if (keys.length <= KEYS_WITHOUT_BUCKETS_MAX) return ALL_BUCKETS;
+    if (changes !== undefined || keys.length <= KEYS_WITHOUT_BUCKETS_MAX) return ALL_BUCKETS;
     const digests = bucketDigestsOf(keys);
     const request = { ...range, kind: 'compare-range-buckets', keyspace, digests } as const;
     const response = await callPeer(peers, member, request, requestMs);
@@ -233,20 +251,46 @@ export class SlotRepair {
 
   async #repairRange(task: Task, sent: SentRange, compared: ComparedRange): Promise<void> {
     const { digestSeed, replica } = this.#context;
-    const { member, keyspace } = task;
+    const { changes, member, keyspace } = task;
     const at: SlotAt = { keyspace: keyspace.number, slot: sent.slot };
-    const { found, isComplete } = findDifferences({
+    const unchanged = changes && (await unlessCorrupt(this.#readUnchanged(at, sent, compared)));
+    if (changes !== undefined && unchanged === undefined) {
+      task.incomplete.add(sent.slot);
+      return;
+    }
+    const { found, unequal, isComplete } = findDifferences({
       ours: sent.keys.filter(({ key }) => isUpTo(key, compared.stoppedAt)),
       response: compared,
-      digestOf: ({ key, version }) => digestOf(digestSeed, { ...at, key }, version.context),
+      digestOf: ({ key, version }) => digestOfListed(digestSeed, { ...at, key }, version),
       absent: replica.objectOf(at, undefined),
+      unchanged,
     });
     if (!isComplete) task.incomplete.add(sent.slot);
+    const slot = task.exchanged.get(sent.slot) as SlotRepairOutcome;
+    if (unequal.length > 0) slot.hasUnequalKeys = true;
+    for (const key of unequal) changes?.onUnequal({ slot: sent.slot, key });
     for (const difference of found) {
-      const slot = task.exchanged.get(sent.slot) as SlotRepairOutcome;
       await this.#exchange.begin(member, keyspace, { ...difference, ...at }, slot);
     }
     enqueueRest(task, sent.slot, compared.stoppedAt ?? sent.last);
+  }
+
+  /** Returns the local versions of the keys that only the member has listed as changed. */
+  async #readUnchanged(at: SlotAt, sent: SentRange, { keys }: ComparedRange) {
+    const { engine, scans } = this.#context;
+    const versions = new Map<string, ObjectVersion>();
+    const listed = new Set(keys.length === 0 ? [] : sent.keys.map(nameOf));
+    const unlisted = keys.filter((each) => !listed.has(nameOf(each)));
+    for (const group of groupsOf(unlisted, LOOKUP_CONCURRENCY)) {
+      const found = await scans.run(() => {
+        return Promise.all(group.map(async ({ key }) => await engine.get({ ...at, key })));
+      });
+      for (const [index, stored] of found.entries()) {
+        if (stored !== undefined)
+          versions.set(nameOf(group[index]!), readVersion(new ByteReader(stored.value)));
+      }
+    }
+    return versions;
   }
 }
 
@@ -268,8 +312,8 @@ async function unlessCorrupt<T>(reading: Promise<T>): Promise<T | undefined> {
   }
 }
 
-function emptyOutcome(): SlotRepairOutcome {
-  return { keys: 0, bytes: 0, hasAll: true, isInSync: true };
+export function emptyOutcome(): SlotRepairOutcome {
+  return { keys: 0, bytes: 0, hasAll: true, isInSync: true, hasUnequalKeys: false };
 }
 
 export interface ExchangeCounters {
@@ -289,6 +333,8 @@ export interface SlotRepairOutcome {
   hasAll: boolean;
   /** Whether both sides have every write of the other. */
   isInSync: boolean;
+  /** Whether the digests may differ although the slot is in sync; see Differences.unequal. */
+  hasUnequalKeys: boolean;
 }
 
 /**
@@ -335,12 +381,12 @@ class ObjectExchange {
     { slot, key }: KeyAt,
     exchanged: SlotRepairOutcome,
   ): Promise<void> {
-    const { peers, requestMs } = this.#context;
+    const { clock, peers, requestMs } = this.#context;
     const at = { keyspace: keyspace.number, slot, key };
+    const fromMs = clock.monotonicMs();
     const response = await callPeer(peers, member, { ...at, kind: 'read-object' }, requestMs);
-    const isThere = response.kind === 'object' && response.object !== undefined;
-    this.#window.adapt(isThere);
-    const object = isThere ? (response.object as Buffer) : undefined;
+    const object = response.kind === 'object' ? response.object : undefined;
+    this.#window.adapt(object !== undefined && !isSlowCopy(object, clock.monotonicMs() - fromMs));
     if (object !== undefined && (await this.#merge(keyspace, at, object))) {
       exchanged.bytes += object.length;
       return;

@@ -6,6 +6,7 @@ import type { SlotAt } from '../../protocol/addressing.ts';
 import { isPage, keyBeforePages } from '../../protocol/page-keys.ts';
 import type { Engine, ScanRange } from '../../storage/engine.ts';
 import type { ReplicationContext } from './context.ts';
+import { PAGE_MARK } from './entry-marks.ts';
 
 /** A slot with more bytes in its pages is large. */
 const BYTES_MAX = 8 * 1024 * 1024;
@@ -20,7 +21,7 @@ interface LargeSlotSearch {
 
 /** Whether the slot has pages, or so many erased pages that this is not known at once. */
 export async function mayHavePages(engine: Engine, at: SlotAt): Promise<boolean> {
-  const limits = { entriesMax: 1, bytesMax: BYTES_MAX };
+  const limits = { entriesMax: 1, bytesMax: BYTES_MAX, marks: PAGE_MARK };
   const {
     entries: [first],
     next,

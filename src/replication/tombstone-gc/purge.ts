@@ -48,6 +48,7 @@ import {
   type BaselineDependencies,
   syncAll,
 } from '../repair/baseline-comparison.ts';
+import { IncrementalRepair } from '../repair/incremental-repair.ts';
 import { SLOTS_PER_MESSAGE } from '../repair/slot-repair.ts';
 import type { DeadSlot } from '../replica/expiry/dead-slots.ts';
 import { isLargeSlot } from '../replica/local-pages.ts';
@@ -187,8 +188,7 @@ export class Purge {
 
   /** Compares the replicas, repairing some slots, and returns the slots that are in sync. */
   async #compare(slots: readonly Slot[]): Promise<Set<Slot>> {
-    const { context, repair } = this.#dependencies;
-    const { clock, dead, view } = context;
+    const { clock, dead, view } = this.#dependencies.context;
     const { keyspace, primaries } = this.#task;
     const others = primaries.filter((member) => member !== view.self);
     const agreed = await new BaselineComparison(this.#dependencies, keyspace, others).run(slots);
@@ -201,11 +201,12 @@ export class Purge {
       state.mismatches = agreed.has(slot) ? 0 : state.mismatches + 1;
       if (state.mismatches > 1) differing.push(state);
     }
+    const repair = new IncrementalRepair(this.#dependencies);
     const untilMs = clock.monotonicMs() + REPAIR_MS_MAX;
     while (differing.length > 0 && clock.monotonicMs() < untilMs) {
       const group = await this.#takeRepairable(differing);
       const synced = await syncAll(others, group, (member, some) => {
-        return repair.run(member, keyspace, some);
+        return repair.run({ member, keyspace, slots: some });
       });
       for (const slot of synced) agreed.add(slot);
     }

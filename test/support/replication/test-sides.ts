@@ -32,6 +32,7 @@ import { OwnActor } from '../../../src/replication/replica/own-actor.ts';
 import { PurgeWatermarks } from '../../../src/replication/replica/purge-watermarks.ts';
 import { RebuildState } from '../../../src/replication/replica/recovery/rebuild-state.ts';
 import { Replica } from '../../../src/replication/replica/replica.ts';
+import { SyncPoints } from '../../../src/replication/replica/sync-points.ts';
 import type { Engine } from '../../../src/storage/engine.ts';
 import { createSlotQueries, testContext } from './test-context.ts';
 
@@ -78,6 +79,7 @@ export class Side {
     const base = testContext({ engine, clock, view, requestMs: REQUEST_MS, peers, contacts });
     const dead = new DeadSlots(base);
     const rebuild = new RebuildState(base);
+    const stateOf = () => ({ run: 1, sequence: this.#other?.engine.lastSequence() ?? 0 });
     const loaded = {
       ...base,
       ...{ dead, rebuild },
@@ -87,6 +89,7 @@ export class Side {
       liveIndex: new LiveIndex(base),
       expiring: new ExpiringKeys(base, dead),
       fieldExpirer: new FieldExpirer(base),
+      syncPoints: new SyncPoints(base, { stateOf }),
     };
     this.engine = engine;
     this.replica = new Replica(loaded);
@@ -133,10 +136,11 @@ export class Side {
     const { comparison, replica } = this;
     switch (request.kind) {
       case 'compare-digests':
-        return comparison.digestsFor(request);
       case 'compare-range-buckets':
       case 'compare-ranges':
-        return comparison.keysFor(request);
+      case 'compare-changes':
+      case 'read-sync-points':
+        return comparison.respond(request);
       case 'take-baseline':
       case 'list-changes':
       case 'digest-keys':
