@@ -57,6 +57,7 @@ export class SimDirectory {
   readonly #failingReads = new Set<string>();
   /** Number of reads by the start of the file name, such as `table` or `values`. */
   readonly #readCounts = new Map<string, number>();
+  readonly #readBytes = new Map<string, number>();
   #capacityBytes = DEFAULT_CAPACITY_BYTES;
   #pace = SSD;
   #fault: LastingFault | undefined;
@@ -202,9 +203,15 @@ export class SimDirectory {
     return this.#failingReads.delete(name) || this.#failingReads.delete(ANY_FILE);
   }
 
-  countRead(name: string): void {
+  countRead(name: string, bytes: number): void {
     const kind = name.split('-')[0] as string;
     this.#readCounts.set(kind, this.readsOf(kind) + 1);
+    this.#readBytes.set(kind, this.bytesReadOf(kind) + bytes);
+  }
+
+  /** Returns the size of the reads that readsOf() counts. */
+  bytesReadOf(kind: string): number {
+    return this.#readBytes.get(kind) ?? 0;
   }
 
   /** Returns the number of reads so far, from memory or the device, of files named `kind`-…. */

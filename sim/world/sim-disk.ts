@@ -186,7 +186,7 @@ class SimDiskFile implements DiskFile {
   }
 
   read(offset: number, length: number): Promise<Buffer> {
-    this.#directory.countRead(this.name);
+    this.#directory.countRead(this.name, length);
     const delayMs = this.#directory.randomLatencyMs(this.#directory.pace.readMs);
     return this.#perform(delayMs, `read ${length} of ${this.name} at ${offset}`, () => {
       checkFault(this.#directory, this.name, READING);
@@ -205,7 +205,7 @@ class SimDiskFile implements DiskFile {
     if (this.#isClosed) throw failure(this.name, 'EBADF');
     checkFault(this.#directory, this.name, READING);
     if (this.#directory.takeReadFault(this.name)) throw failure(this.name, 'EIO');
-    this.#directory.countRead(this.name);
+    this.#directory.countRead(this.name, into.length);
     return this.#file.read(offset, into.length).copy(into);
   }
 

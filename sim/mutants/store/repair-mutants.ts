@@ -93,6 +93,12 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
     },
   },
   {
+    name: 'a repair trusts a sync point without comparing the digests',
+    file: 'src/replication/repair/incremental-repair.ts',
+    text: 'return await comparison.run(exchanged, unequal);',
+    becomes: 'return new Set(exchanged);',
+  },
+  {
     name: 'the count of a slot grows with every write',
     file: 'src/replication/replica/copy-writer.ts',
     text: '((liveCount(after) - liveCount(before)) as Growth);',

@@ -6,6 +6,7 @@ import { Side, Traffic } from '../../../test/support/replication/test-sides.ts';
 import { OWNER } from '../../../test/support/storage/test-engine.ts';
 import { ByteReader } from '../../base/bytes.ts';
 import { ALL_SLOTS, type Slot } from '../../base/ids.ts';
+import { SlotSet } from '../../base/slot-set.ts';
 import { actorOf } from '../../causality/dot.ts';
 import { encodeObject, readVersion } from '../../causality/object-format.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
@@ -330,4 +331,116 @@ test('each side reads a large slot at most twice, even if some requests fail', a
   await pair.compare();
   deepEqual(pair.moved, { sent: 40, fetched: 20 });
   ok(entriesRead < 4 * count, `${entriesRead} entries read`);
+});
+
+/** Returns a pair that has compared a slot of 500 keys. */
+async function pairInSync(): Promise<Pair> {
+  const pair = await Pair.open();
+  for (let n = 0; n < 500; n++) {
+    for (const side of [pair.one, pair.two]) await pair.put(side, `{tag}-${n}`);
+  }
+  await pair.compare();
+  return pair;
+}
+
+const TAGGED = { keyspace: KEYSPACE.number, slot: slotOf(Buffer.from('tag')) };
+
+/** Tells node `one` that it has just received the slot from node `two`. */
+function noteTransfer({ one }: Pair): void {
+  const { engine, syncPoints } = one.context;
+  const peerSequences = syncPoints.peerSequences();
+  const slots = SlotSet.of([TAGGED.slot]);
+  syncPoints.noteTransferred({ ...TAGGED, slots, sequence: engine.lastSequence(), peerSequences });
+}
+
+/** Runs a comparison that must leave the slot in sync without listing all of its keys. */
+async function compareChanges(pair: Pair): Promise<void> {
+  const { result, traffic } = await pair.compare();
+  deepEqual([result.outOfSync.size, traffic.bytesOf('compare-ranges')], [0, 0]);
+  ok(traffic.bytesOf('compare-changes') < 500, `${traffic.bytesOf('compare-changes')} bytes`);
+}
+
+test('after a transfer, only the later writes are compared', async () => {
+  const pair = await Pair.open();
+  const { one, two } = pair;
+  for (let n = 0; n < 500; n++) await pair.put(two, `{tag}-${n}`);
+  for (let n = 0; n < 500; n++) await pair.put(one, `{tag}-${n}`);
+  await pair.put(one, '{tag}-early');
+  noteTransfer(pair);
+  await pair.put(two, '{tag}-early');
+  await pair.put(one, '{tag}-1', 2);
+  await pair.put(two, '{tag}-2', 2);
+  await compareChanges(pair);
+  deepEqual(pair.moved, { sent: 1, fetched: 1 });
+  deepEqual(await pair.contents(one), await pair.contents(two));
+});
+
+test('a wrong sync point loses nothing', async () => {
+  const pair = await pairInSync();
+  await pair.put(pair.one, '{tag}-1', 2);
+  await pair.put(pair.two, '{tag}-2', 2);
+  noteTransfer(pair);
+  await pair.put(pair.two, '{tag}-3', 2);
+  const { result } = await pair.compare();
+  deepEqual([result.outOfSync.size, pair.moved], [0, { sent: 1, fetched: 2 }]);
+  deepEqual(await pair.contents(pair.one), await pair.contents(pair.two));
+});
+
+test("the peer's sync point is used if this node has none, or one that is too late", async () => {
+  for (const isTooLate of [false, true]) {
+    const pair = await Pair.open();
+    const { one, two, world } = pair;
+    for (let n = 0; n < 500; n++) for (const side of [one, two]) await pair.put(side, `{tag}-${n}`);
+    await world.settle(two.comparison.run({ member: 0, keyspace: KEYSPACE, ...ALL_SLOTS }));
+    await pair.put(one, '{tag}-1', 2);
+    if (isTooLate) noteTransfer(pair);
+    await compareChanges(pair);
+    deepEqual(await pair.contents(one), await pair.contents(two));
+  }
+});
+
+test('keys that only one side has purged do not make a repair read their slot', async () => {
+  for (const name of ['one', 'two'] as const) {
+    const pair = await pairInSync();
+    const at = { ...TAGGED, key: Buffer.from('{tag}-expired') };
+    const dot = { actor: actorOf(7, 1), counter: 1 };
+    const sibling = { dot, time: 1, expiresAt: 1, isTombstone: false, value: Buffer.from('v') };
+    const object = encodeObject({ context: [dot], siblings: [sibling] });
+    for (const { replica } of [pair.one, pair.two]) await replica.merge(KEYSPACE, at, object);
+    await pair.compare();
+    const { context, replica } = pair[name];
+    await pair.world.settle(
+      context.watermarks.raise(at.keyspace, [{ ...at, watermark: [dot] }], 1),
+    );
+    ok(await replica.erase(at, 2, () => undefined));
+    for (const counter of [2, 3]) {
+      await pair.put(pair.one, '{tag}-1', counter);
+      await compareChanges(pair);
+    }
+  }
+});
+
+test('a peer that rejects the changes does not make a repair read their slot', async () => {
+  const pair = await pairInSync();
+  await pair.put(pair.one, '{tag}-1', 2);
+  const { engine } = pair.two;
+  const { put, write } = engine;
+  engine.put = () => 0;
+  engine.write = () => {
+    throw diskFull();
+  };
+  const { result, traffic } = await pair.compare();
+  deepEqual([[...result.outOfSync], traffic.bytesOf('compare-ranges')], [[TAGGED.slot], 0]);
+  Object.assign(engine, { put, write });
+  await compareChanges(pair);
+  deepEqual(await pair.contents(pair.two), await pair.contents(pair.one));
+});
+
+test('a member of release 0.4.0 gets only the requests that it knows', async () => {
+  const pair = await pairInSync();
+  Object.assign(pair.one.context.view, { hasRelease: (release: number) => release <= 4 });
+  await pair.put(pair.one, '{tag}-1', 2);
+  const { traffic } = await pair.compare();
+  equal(traffic.bytesOf('read-sync-points', 'compare-changes'), 0);
+  deepEqual(await pair.contents(pair.two), await pair.contents(pair.one));
 });

@@ -16,6 +16,9 @@ import { SimWorld } from '../../../world/sim-host.ts';
 const DELETE: Change = { kind: 'delete' };
 const NO_ANTI_ENTROPY = { antiEntropyMs: 3_600_000 };
 
+/** The requests for which a replica lists keys of a slot. */
+const LISTINGS = ['compare-ranges', 'compare-changes'] as const;
+
 class Scenario {
   readonly world = new SimWorld(1);
   readonly cluster: SimCluster;
@@ -154,7 +157,7 @@ test('a constantly written slot is purged and compared without a scan', async ()
   await scenario.world.settle(Promise.all(writers));
   ok(scenario.count('digest-keys') > 0, 'writes were in flight');
   deepEqual(scenario.counters('keysRead'), [10, 10, 10]);
-  equal(scenario.count('compare-ranges', 'compare-range-buckets', 'scan-keys'), 0);
+  equal(scenario.count(...LISTINGS, 'compare-range-buckets', 'scan-keys'), 0);
 });
 
 test('a watermark does not cover a write that a primary is missing', async () => {
@@ -166,7 +169,7 @@ test('a watermark does not cover a write that a primary is missing', async () =>
   scenario.intercept = () => undefined;
   await scenario.untilPurged();
   deepEqual(await scenario.values('{k}kept'), ['v']);
-  ok(scenario.count('compare-ranges') > 0, 'the purge has repaired the slot');
+  ok(scenario.count(...LISTINGS) > 0, 'the purge has repaired the slot');
 });
 
 test('a key that changes during a purge is exchanged before the watermark covers it', async () => {
@@ -185,7 +188,7 @@ test('a key that changes during a purge is exchanged before the watermark covers
   for (const key of ['{k}kept', '{k}dead']) await scenario.write('n1', [key], put('first'));
   await scenario.write('n1', ['{k}dead'], DELETE);
   await scenario.untilPurged();
-  deepEqual([isDropping, scenario.count('compare-ranges')], [false, 0]);
+  deepEqual([isDropping, scenario.count(...LISTINGS)], [false, 0]);
   deepEqual(await scenario.values('{k}kept'), ['first', 'second']);
 });
 
@@ -214,7 +217,7 @@ test('a write in flight at the end of a purge does not make the next purge scan'
   await scenario.write('n1', ['{k}carrier', '{k}second'], DELETE);
   await scenario.untilPurged();
   ok(scenario.count('digest-keys') > 0, 'the copies differed');
-  equal(scenario.count('compare-ranges'), 0);
+  equal(scenario.count(...LISTINGS), 0);
 });
 
 test('sweeps find dead keys that overflowed the index or were lost in a restart', async () => {
