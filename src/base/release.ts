@@ -34,6 +34,9 @@ export const INTRODUCTIONS_RELEASE = 5;
 /** The first release that compares only the keys that have changed since a sync point. */
 export const SYNC_POINTS_RELEASE = 5;
 
+/** The first release that sends slots as tables (replication/transfer/). */
+export const TABLE_TRANSFER_RELEASE = 5;
+
 /** Stands for all releases before OLDEST_RELEASE. */
 export const UNSUPPORTED_RELEASE = 0;
 

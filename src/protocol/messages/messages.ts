@@ -34,6 +34,7 @@ import type {
 } from './range-messages.ts';
 import type { SnapshotReply, SnapshotRequest } from './snapshot-messages.ts';
 import type { StringPagesReply, StringPagesRequest } from './string-messages.ts';
+import type { TransferReply, TransferRequest } from './transfer-messages.ts';
 import type { UsageReply, UsageRequest } from './usage-messages.ts';
 
 export type Request =
@@ -117,6 +118,7 @@ export type Request =
   | UsageRequest
   | LogRequest
   | FeedRequest
+  | TransferRequest
   | SnapshotRequest
   /** Reads the receiver's monotonic clock (quorum/leader-clocks.ts). Reply: `clock`. */
   | { readonly kind: 'read-clock' };
@@ -328,6 +330,7 @@ export type Reply =
   | { readonly kind: 'log-nominated' }
   | LogReply
   | FeedReply
+  | TransferReply
   | SnapshotReply
   | { readonly kind: 'clock'; readonly ms: number }
   | Refused;

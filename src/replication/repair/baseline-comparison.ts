@@ -104,12 +104,12 @@ export class BaselineComparison {
 
   async #mayHaveLargeSlot(differing: ReadonlyMap<Slot, Digests>): Promise<boolean> {
     if (differing.size > EXAMINED_SLOTS_MAX) return true;
-    const { engine, scans } = this.#dependencies.context;
+    const { budget, engine } = this.#dependencies.context;
     const keyspace = this.#keyspace.number;
     for (const slot of differing.keys()) {
       if (engine.countOf(keyspace, slot) > LARGE_SLOT_KEYS) return true;
-      const searching = scans.run(() => mayHavePages(engine, { keyspace, slot }));
-      if (await searching.catch(() => false)) return true;
+      await budget.turn('repair');
+      if (await mayHavePages(engine, { keyspace, slot }).catch(() => false)) return true;
     }
     return false;
   }

@@ -277,14 +277,13 @@ export class SlotRepair {
 
   /** Returns the local versions of the keys that only the member has listed as changed. */
   async #readUnchanged(at: SlotAt, sent: SentRange, { keys }: ComparedRange) {
-    const { engine, scans } = this.#context;
+    const { budget, engine } = this.#context;
     const versions = new Map<string, ObjectVersion>();
     const listed = new Set(keys.length === 0 ? [] : sent.keys.map(nameOf));
     const unlisted = keys.filter((each) => !listed.has(nameOf(each)));
     for (const group of groupsOf(unlisted, LOOKUP_CONCURRENCY)) {
-      const found = await scans.run(() => {
-        return Promise.all(group.map(async ({ key }) => await engine.get({ ...at, key })));
-      });
+      await budget.turn('repair');
+      const found = await Promise.all(group.map(async ({ key }) => engine.get({ ...at, key })));
       for (const [index, stored] of found.entries()) {
         if (stored !== undefined)
           versions.set(nameOf(group[index]!), readVersion(new ByteReader(stored.value)));
@@ -396,6 +395,7 @@ class ObjectExchange {
   }
 
   async #merge(keyspace: Keyspace, at: KeyAt, object: Buffer): Promise<boolean> {
+    await this.#context.budget.turn('repair');
     try {
       await this.#context.replica.merge(keyspace, at, object);
       this.counters.keysFetched += 1;
@@ -416,9 +416,10 @@ class ObjectExchange {
     difference: KeyDifference & SlotAt,
     exchanged: SlotRepairOutcome,
   ): Promise<void> {
-    const { replica } = this.#context;
+    const { budget, replica } = this.#context;
     const { slot, key, missingLocally } = difference;
     const at = { keyspace: keyspace.number, slot, key };
+    await budget.turn('repair');
     try {
       const copy = await replica.tentative.settle(at, replica.read(keyspace, at));
       const sent = replica.objectOf(at, copy);

@@ -17,10 +17,10 @@ import {
   writeRequest,
 } from '../../../src/protocol/messages/message-codec.ts';
 import type { Reply, Request, StoreRequest } from '../../../src/protocol/messages/messages.ts';
+import { isTransferRequest } from '../../../src/protocol/messages/transfer-messages.ts';
 import { BatchResponder } from '../../../src/replication/fast-path/batch-responder.ts';
 import { compareVersions } from '../../../src/replication/fast-path/reads/read-responder.ts';
 import { Comparison } from '../../../src/replication/repair/comparison.ts';
-import { handleCopySlots } from '../../../src/replication/repair/slot-copier.ts';
 import type { ReplicationContext } from '../../../src/replication/replica/context.ts';
 import { DeadSlots } from '../../../src/replication/replica/expiry/dead-slots.ts';
 import { ExpiringKeys } from '../../../src/replication/replica/expiry/expiring-keys.ts';
@@ -33,6 +33,7 @@ import { PurgeWatermarks } from '../../../src/replication/replica/purge-watermar
 import { RebuildState } from '../../../src/replication/replica/recovery/rebuild-state.ts';
 import { Replica } from '../../../src/replication/replica/replica.ts';
 import { SyncPoints } from '../../../src/replication/replica/sync-points.ts';
+import { TableSender } from '../../../src/replication/transfer/table-sender.ts';
 import type { Engine } from '../../../src/storage/engine.ts';
 import { createSlotQueries, testContext } from './test-context.ts';
 
@@ -67,6 +68,7 @@ export class Side {
   /** Totals over all requests of this side. */
   traffic = new Traffic();
   readonly #batches: BatchResponder;
+  readonly #tables: TableSender;
   #other: Side | undefined;
   #comparison: Comparison | undefined;
 
@@ -94,6 +96,7 @@ export class Side {
     this.engine = engine;
     this.replica = new Replica(loaded);
     this.context = { ...loaded, replica: this.replica };
+    this.#tables = new TableSender(this.context);
     this.#batches = new BatchResponder(this.context, (request) => this.#store(request));
   }
 
@@ -152,8 +155,6 @@ export class Side {
         };
       case 'read-watermarks':
         return watermarksIn(this.context, request);
-      case 'copy-slots':
-        return handleCopySlots(this.context, request);
       case 'read-object':
         return objectReply(
           await replica.read(KEYSPACE, request),
@@ -166,6 +167,7 @@ export class Side {
       case 'compare-many':
         return compareVersions(this.context, request);
       default:
+        if (isTransferRequest(request)) return this.#tables.respond(request, 0);
         throw new Error(`unexpected request kind: ${request.kind}`);
     }
   }

@@ -5,7 +5,6 @@
 import { ByteReader } from '../../../base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { readVersion } from '../../../causality/object-format.ts';
-import { sleep } from '../../../host/host.ts';
 import type { KeyAt, SlotAt } from '../../../protocol/addressing.ts';
 import { isPage } from '../../../protocol/page-keys.ts';
 import { KeySpan, type ScanRange } from '../../../storage/engine.ts';
@@ -21,9 +20,6 @@ import {
 } from './live-spans.ts';
 
 const PORTION_LIMITS = { entriesMax: 512, bytesMax: 512 * 1024, isPrefixEnough: true };
-/** An update works in steps of this duration. Beside clients it takes a fifth of the time. */
-const STEP_MS = 2;
-const PAUSE_FACTOR = 4;
 /** A slot stays indexed after its purge, because scans pass erased keys until a compaction. */
 const KEPT_MS = 60_000;
 /** Slots are added up to this share of the memory, so that their ranges can still be divided. */
@@ -44,7 +40,6 @@ export class LiveIndex implements IndexState {
   readonly #slots = new Map<number, IndexedSlot>();
   readonly #slotCounts: number[] = [];
   #bytes = 0;
-  #steppedMs = 0;
   #isClosed = false;
 
   constructor(context: BaseContext) {
@@ -85,6 +80,12 @@ export class LiveIndex implements IndexState {
     this.#bytes += spans.list.bytes - bytesBefore;
   }
 
+  /** Must be called for a slot that has received keys in a table. */
+  forget({ keyspace, slot }: SlotAt): void {
+    const indexed = this.#slots.get(numberOf({ keyspace, slot }));
+    if (indexed !== undefined) this.#remove(indexed);
+  }
+
   /**
    * Adds the unpurged slots, and brings all slots up to date. Only one call may be in progress.
    * Rejects if Engine.scan does.
@@ -93,7 +94,6 @@ export class LiveIndex implements IndexState {
     const { clock, engine, view } = this.#context;
     if (unpurged.length + this.#slots.size === 0 || engine.condition().isDamaged) return;
     const startMs = clock.monotonicMs();
-    this.#steppedMs = startMs;
     if (this.#hasClockGoneBack) for (const indexed of this.#slots.values()) this.#remove(indexed);
     this.nowMs = Math.max(view.erasableMs(), this.#slots.size === 0 ? 0 : this.nowMs);
     for (const at of unpurged) {
@@ -119,25 +119,31 @@ export class LiveIndex implements IndexState {
     this.#bytes += SLOT_BYTES + spans.list.bytes;
   }
 
+  #isIndexed(indexed: IndexedSlot): boolean {
+    return this.#slots.get(numberOf(indexed)) === indexed;
+  }
+
   #remove(indexed: IndexedSlot): void {
+    if (!this.#isIndexed(indexed)) return;
     this.#slots.delete(numberOf(indexed));
     (this.#slotCounts[indexed.keyspace] as number) -= 1;
     this.#bytes -= SLOT_BYTES + indexed.spans.list.bytes;
   }
 
   async #updateSlot(indexed: IndexedSlot): Promise<void> {
+    const { budget } = this.#context;
     const { spans } = indexed;
     const bytesBefore = spans.list.bytes;
     spans.removeExpiredKeys(this.nowMs);
     this.#bytes += spans.list.bytes - bytesBefore;
     for (const { last } of spans.listDueRanges(this.nowMs)) {
       let hasRest = true;
-      while (hasRest && !this.isFull && !this.#isClosed) {
+      while (hasRest && !this.isFull && !this.#isClosed && this.#isIndexed(indexed)) {
         hasRest = await this.#divide(indexed, last);
-        await this.#pauseIfDue();
+        await budget.turn('scan');
       }
     }
-    await this.#pauseIfDue();
+    await budget.turn('scan');
   }
 
   /** Divides the first portion of the range that ends with `last`. Returns whether more is left. */
@@ -146,6 +152,7 @@ export class LiveIndex implements IndexState {
     const range = spans.beginDivision(last);
     try {
       const portion = await this.#readPortion(indexed, range);
+      if (!this.#isIndexed(indexed)) return false;
       const bytesBefore = spans.list.bytes;
       const hasRest = spans.endDivision(range, portion, this);
       this.#bytes += spans.list.bytes - bytesBefore;
@@ -169,14 +176,6 @@ export class LiveIndex implements IndexState {
       deadFromMs: deadFrom(readVersion(new ByteReader(value))),
     }));
     return { keys, next: portion.next && findFirstKeyOf(portion.next) };
-  }
-
-  async #pauseIfDue(): Promise<void> {
-    const { clock, view } = this.#context;
-    const workedMs = clock.monotonicMs() - this.#steppedMs;
-    if (workedMs < STEP_MS) return;
-    await sleep(clock, view.hasClients() ? PAUSE_FACTOR * STEP_MS : 0);
-    this.#steppedMs = clock.monotonicMs();
   }
 }
 
