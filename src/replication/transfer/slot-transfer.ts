@@ -47,10 +47,6 @@ type Exclusions = Map<MemberIndex | 'all', SlotSet>;
 export class SlotTransfer {
   /** What this node has received since its start. */
   readonly counters = { slots: 0, keys: 0, bytes: 0, tables: 0 };
-  /** Is called for slots that equal a primary's recent copy, up to an own sequence. */
-  onTransferred:
-    | ((transferred: { keyspace: KeyspaceNumber; slots: SlotSet; sequence: number }) => void)
-    | undefined;
   readonly #context: ReplicationContext;
   readonly #entriesMin: number;
   readonly #window = new PacedWindow({ atStart: TABLES_PER_RECEIVER, max: TABLES_PER_RECEIVER });
@@ -200,6 +196,8 @@ export class SlotTransfer {
   #observerOf(assignment: Assignment): FetchObserver {
     const { counters } = this;
     const window = this.#window;
+    const { syncPoints } = this.#context;
+    const peerSequences = syncPoints.peerSequences();
     return {
       get isClosed() {
         return window.isClosed;
@@ -217,7 +215,8 @@ export class SlotTransfer {
         const { fromSlot, toSlot } = range;
         const sender = this.#context.view.nameOf(member);
         this.#context.log.info('table received', { member: sender, fromSlot, toSlot, keys });
-        this.onTransferred?.({ keyspace, slots: SlotSet.ofSpans([range]), sequence });
+        const slots = SlotSet.ofSpans([range]);
+        syncPoints.noteTransferred({ keyspace, slots, sequence, peerSequences });
       },
     };
   }
