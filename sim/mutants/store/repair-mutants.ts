@@ -95,8 +95,8 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
   {
     name: 'a repair trusts a sync point without comparing the digests',
     file: 'src/replication/repair/incremental-repair.ts',
-    text: 'return await comparison.run(exchanged, unequal);',
-    becomes: 'return new Set(exchanged);',
+    text: 'await comparison.run(exchanged, unequal);',
+    becomes: 'new Set(exchanged);',
   },
   {
     name: 'the count of a slot grows with every write',

@@ -5,7 +5,8 @@
 //      (replica/sync-points.ts), and exchange those that differ (slot-repair.ts).
 //   2. They compare the digests of the slot, without the writes in flight (baseline-comparison.ts).
 //   3. If the digests differ, both steps are repeated once, because a further write may have been
-//      missed meanwhile, or the other side may know an earlier sync point.
+//      missed meanwhile, or the other side may know an earlier sync point. A transferred slot first
+//      exchanges the keys in which the member differs from the sender (disputed-keys.ts).
 //   4. If they still differ, the slot is read whole.
 //
 // Invariant: only equal digests or a comparison of all keys make a slot count as in sync. So a
@@ -20,6 +21,7 @@ import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { SlotKey } from '../../protocol/messages/purge-messages.ts';
 import type { SyncPoint } from '../../protocol/messages/range-messages.ts';
 import { BaselineComparison, type BaselineDependencies } from './baseline-comparison.ts';
+import { findDisputedKeys } from './disputed-keys.ts';
 import { groupsOf } from './key-ranges.ts';
 import { digestOfCopy, EMPTY_DIGEST, isSame } from './restorable-slot.ts';
 import { emptyOutcome, SLOTS_PER_MESSAGE, type SlotRepairOutcome } from './slot-repair.ts';
@@ -33,9 +35,6 @@ export const SLOTS_PER_REPAIR = 256;
  */
 const GROUP_CONCURRENCY = 4;
 
-/** The attempts that list changes, by the index of their sync point: the latest, the earliest. */
-const ATTEMPTS = [0, -1];
-
 /** Limits the keys that are left out of the digests to one message of about 8,000 short keys. */
 const UNEQUAL_BYTES_MAX = 1024 * 1024;
 const KEY_OVERHEAD_BYTES = 112;
@@ -48,8 +47,11 @@ export interface RepairedSlots {
   readonly needsAll?: boolean;
 }
 
-/** The sync points of each slot, the latest first. */
-type PointsBySlot = ReadonlyMap<Slot, readonly SyncPoint[]>;
+/** Each side may know a sync point of a slot. */
+interface KnownPoints {
+  readonly latest: Map<Slot, SyncPoint>;
+  readonly earliest: Map<Slot, SyncPoint>;
+}
 
 export class IncrementalRepair {
   readonly #dependencies: BaselineDependencies;
@@ -66,15 +68,11 @@ export class IncrementalRepair {
     const points = await this.#findPoints(repaired);
     const outcomes = new Map<Slot, SlotRepairOutcome>();
     if (points === undefined) return outcomes;
-    let differing = slots.filter((slot) => points.has(slot));
-    for (const index of ATTEMPTS) {
-      if (differing.length === 0) break;
-      const pointOf = (slot: Slot) => points.get(slot)?.at(index) as SyncPoint;
-      const since = new Map(differing.map((slot) => [slot, pointOf(slot)]));
-      const agreed = await this.#repairChanges(repaired, since, outcomes);
-      differing = differing.filter((slot) => !agreed.has(slot));
-    }
-    const whole = slots.filter((slot) => !points.has(slot));
+    const suspected = await this.#repairChanges(repaired, points.latest, outcomes);
+    await this.#exchangeDisputed(repaired, suspected);
+    const since = new Map([...points.earliest].filter(([slot]) => suspected.has(slot)));
+    const differing = await this.#repairChanges(repaired, since, outcomes);
+    const whole = slots.filter((slot) => !points.latest.has(slot));
     for (const slot of differing) {
       const outcome = outcomes.get(slot);
       if (outcome === undefined) continue;
@@ -89,10 +87,10 @@ export class IncrementalRepair {
   }
 
   /** Omits the slots without a sync point. Returns undefined if the member does not respond. */
-  async #findPoints({ member, keyspace, slots }: RepairedSlots): Promise<PointsBySlot | undefined> {
+  async #findPoints({ member, keyspace, slots }: RepairedSlots): Promise<KnownPoints | undefined> {
     const { engine, peers, rebuild, requestMs, syncPoints, view } = this.#dependencies.context;
     const { number } = keyspace;
-    const points = new Map<Slot, SyncPoint[]>();
+    const points: KnownPoints = { latest: new Map(), earliest: new Map() };
     // All keys of a slot that is empty here differ, whenever they were written.
     const used = slots
       .filter((slot) => !isSame(digestOfCopy(engine, { keyspace: number, slot }), EMPTY_DIGEST))
@@ -112,12 +110,15 @@ export class IncrementalRepair {
         known.push({ own: theirs.peer, peer: theirs.own });
       }
       const sorted = known.filter((point) => point !== undefined).sort((a, b) => b.own - a.own);
-      if (sorted.length > 0) points.set(slot, sorted);
+      const [latest, earlier] = sorted;
+      if (latest === undefined) continue;
+      points.latest.set(slot, latest);
+      points.earliest.set(slot, earlier ?? latest);
     }
     return points;
   }
 
-  /** Runs steps 1 and 2. Returns the slots that are in sync. */
+  /** Runs steps 1 and 2. Returns the slots that may still differ. */
   async #repairChanges(
     { member, keyspace }: RepairedSlots,
     since: ReadonlyMap<Slot, SyncPoint>,
@@ -140,7 +141,22 @@ export class IncrementalRepair {
     });
     const exchanged = slots.filter((slot) => outcomes.get(slot)?.isInSync);
     const comparison = new BaselineComparison(this.#dependencies, keyspace, [member]);
-    return await comparison.run(exchanged, unequal);
+    const agreed = await comparison.run(exchanged, unequal);
+    return new Set(slots).difference(agreed);
+  }
+
+  async #exchangeDisputed({ member, keyspace }: RepairedSlots, slots: ReadonlySet<Slot>) {
+    const { context, repair } = this.#dependencies;
+    const rebuilding = [...slots].filter((slot) =>
+      context.rebuild.slotsIn(keyspace.number).has(slot),
+    );
+    await fanOut(rebuilding, GROUP_CONCURRENCY, async (slot) => {
+      await repair.exchange(
+        member,
+        keyspace,
+        await findDisputedKeys(context, member, keyspace, slot),
+      );
+    });
   }
 
   /**

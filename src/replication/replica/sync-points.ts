@@ -57,7 +57,7 @@ export interface ComparisonStart extends SyncPoint {
 export interface TransferredSlots {
   readonly keyspace: KeyspaceNumber;
   readonly slots: SlotSet;
-  /** No transferred entry has a later sequence, and every write that was merged into them has. */
+  /** The sequence of the transferred entries. */
   readonly sequence: number;
   /** The result of peerSequences() just before the sender took its snapshot. */
   readonly peerSequences: readonly number[];
@@ -128,7 +128,11 @@ export class SyncPoints {
       const shared = slots.intersection(view.heldBy(view.keyspace(keyspace), member));
       const peer = peerSequences[member] || this.#disks.stateOf(member).sequence;
       if (member === view.self || shared.size === 0 || peer === 0) continue;
-      this.#set(this.#recordOf(member, keyspace), shared, { own, peer });
+      const record = this.#recordOf(member, keyspace);
+      // The parts of a large slot may arrive in any order.
+      const later = record.groups.filter((group) => group.own > own);
+      const due = later.reduce((rest, group) => rest.without(group.slots), shared);
+      this.#set(record, due, { own, peer });
     }
   }
 

@@ -1,7 +1,7 @@
 // A repair costs what has changed (replication/repair/incremental-repair.ts). The tests count the
 // bytes that all nodes read from their tables, apart from compactions.
 
-import { equal, ok } from 'node:assert/strict';
+import { deepEqual, equal, ok } from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { type TestContext, test } from 'node:test';
 import type { KeyspaceNumber } from '../../../../src/base/ids.ts';
@@ -9,7 +9,7 @@ import type { Node } from '../../../../src/node/node.ts';
 import type { Engine } from '../../../../src/storage/engine.ts';
 import { LogStructuredEngine } from '../../../../src/storage/log-structured-engine.ts';
 import { member } from '../../../cluster/cluster.ts';
-import { loseRequests } from '../../../cluster/led-group.ts';
+import { loseRequests, requestsIn } from '../../../cluster/led-group.ts';
 import type { Word } from '../../../cluster/redis-client.ts';
 import type { RedisClusterOptions } from '../../../cluster/redis-cluster.ts';
 import { CacheScenario } from '../../../scenarios/test-cache-scenario.ts';
@@ -211,4 +211,46 @@ test('the repairs of a purge read only the changes', async (t) => {
   await scenario.start('n3');
   await scenario.assertCheapRepair(t);
   equal(scenario.redis.cluster.node('n1')?.metrics().purging.erased, TAGS);
+});
+
+test('the comparisons after a transfer list only changes, whoever has missed them', async (t) => {
+  const scenario = await Scenario.begin(t, { ...NO_HINTS, antiEntropyMs: HOUR_MS });
+  const { cluster, world } = scenario.redis;
+  cluster.crash('n2');
+  await scenario.change();
+  await scenario.start('n2');
+  await world.runFor(3_000);
+  cluster.crash('n3');
+  world.node('n3').directory.wipe();
+  let count = 0;
+  const kinds = new Set<string>();
+  loseRequests(world, ({ kind }, _, to) => {
+    kinds.add(kind);
+    return kind === 'store-many' && to === 'n3' && ++count % 10 === 0;
+  });
+  const stop = scenario.keepWriting();
+  await scenario.start('n3');
+  await world.runUntil(() => cluster.isRebuilt(), 60_000);
+  await stop();
+  deepEqual([kinds.has('compare-changes'), kinds.has('compare-ranges')], [true, false]);
+  const keys = Array.from({ length: MISSED }, (_, n) => keyOf(n < TAGS ? 'old' : 'new', n));
+  cluster.crash('n1');
+  deepEqual(new Set(await scenario.redis.read('n3', keys)), new Set(['changed']));
+});
+
+test('an empty slot is filled from members of 0.4.0 in few frames, and only once', async (t) => {
+  const scenario = await Scenario.begin(t, { release: 4 });
+  const { cluster, world } = scenario.redis;
+  cluster.crash('n3');
+  world.node('n3').directory.wipe();
+  const fetches = { frames: 0, keys: 0 };
+  world.network.onFrame = (_from, _to, frame) => {
+    const { length } = requestsIn(frame).filter(({ kind }) => kind === 'read-object');
+    fetches.frames += Math.sign(length);
+    fetches.keys += length;
+  };
+  await scenario.start('n3');
+  await world.runUntil(() => cluster.isRebuilt(), 60_000);
+  equal(fetches.keys, KEYS);
+  ok(fetches.frames < KEYS / 5, `${fetches.frames} frames`);
 });
