@@ -150,7 +150,12 @@ async function measureRepair(local: Side, remote: Side, listed: number): Promise
   const bytes = [
     traffic.bytes,
     traffic.bytesOf('compare-digests'),
-    traffic.bytesOf('compare-range-buckets', 'compare-ranges'),
+    traffic.bytesOf(
+      'read-sync-points',
+      'compare-changes',
+      'compare-range-buckets',
+      'compare-ranges',
+    ),
     traffic.bytesOf('store-copy', 'store-many', 'read-object'),
   ];
   return [
