@@ -96,8 +96,8 @@ export const PAGE_MUTANTS: readonly Mutant[] = [
   {
     name: 'detached pages are never freed',
     file: SWEEPER,
-    text: 'let isTrimming = detached.length > 0;',
-    becomes: 'let isTrimming = false;',
+    text: 'while (detached.length > 0) {',
+    becomes: 'while (detached.length < 0) {',
   },
   {
     name: 'the sweeper does not look for pages after a start',

@@ -116,7 +116,7 @@ for (const quota of [1, 0.25]) {
   });
 
   for (const tickMs of [0.5, 5, 20]) {
-    test(`with a quota of ${quota}, a transfer keeps its share of ticks of ${tickMs} ms`, async () => {
+    test(`with a quota of ${quota}, a transfer gets a share of ${tickMs} ms ticks`, async () => {
       const s = new Scenario({ quota });
       void s.saturate(tickMs);
       void s.work('transfer');

@@ -60,7 +60,7 @@ const PAUSE_MS_MAX = 200;
 /** Timers count whole milliseconds, so a shorter pause only lets the sockets be read. */
 const PAUSE_MS_MIN = 0.5;
 /** Each step is charged this time for its messages and system calls, which run outside of it. */
-const UNMEASURED_MS = 0.01;
+const UNMEASURED_MS = 0.02;
 /** The rate of a job with the same weight as the clients. One thread merges 40 to 100 MiB/s. */
 const JOB_BYTES_PER_SECOND = 32 * 1024 * 1024;
 

@@ -269,13 +269,13 @@ test('other work has its turn while many differing slots are examined', async ()
   ok(scansMax <= 128, `${scansMax} scans without a pause`);
 });
 
-test('a repair leaves most of the time to clients, unless it gathers their keyspace', async () => {
-  const measureMs = async (hasClients: boolean, isGathering: boolean) => {
+test('a repair gives way to rejected clients, unless it gathers their keyspace', async () => {
+  const measureMs = async (isOverloaded: boolean, isGathering: boolean) => {
     const pair = await Pair.open();
     for (let n = 0; n < 500; n++) await pair.put(pair.one, `key-${n}`);
     pair.one.context.budget.protect(() => ({
-      requestsPerSecond: hasClients ? 10_000 : 0,
-      isRejecting: false,
+      requestsPerSecond: 0,
+      isRejecting: isOverloaded,
       needsBackgroundWork: isGathering,
     }));
     pair.world.node('n0').processor.stepMs = 0.5;

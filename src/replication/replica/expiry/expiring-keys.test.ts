@@ -8,6 +8,7 @@ import type { Dot } from '../../../causality/dot.ts';
 import { encodeObject } from '../../../causality/object-format.ts';
 import { EMPTY_OBJECT } from '../../../causality/siblings.ts';
 import type { StoredObject } from '../../../causality/stored-object.ts';
+import { nodeClock } from '../../../host/node-clock.ts';
 import type { ClusterView } from '../../../protocol/cluster-view.ts';
 import { DEFAULT_KEYSPACE } from '../../../protocol/keyspace.ts';
 import { slotOf } from '../../../ring/slot.ts';
@@ -39,6 +40,7 @@ class FakeNode {
 
   expiringKeys(): ExpiringKeys {
     const clock = {
+      ...nodeClock(),
       monotonicMs: () => this.nowMs,
       after: (_: number, run: () => void) => {
         this.#later.push(run);
