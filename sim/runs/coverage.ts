@@ -36,6 +36,8 @@ const SITUATION_BY_LOG_EVENT: Readonly<Record<string, string>> = {
   'watermarks written anew': 'damaged watermarks are written anew',
   'damaged hints dropped': 'damaged hints are dropped',
   topology: 'a node takes another topology',
+  'table received': 'a node receives a table',
+  'transfer interrupted': 'a transfer is interrupted',
   'given-up slots dropped': 'a node drops slots that have moved away',
 };
 

@@ -181,7 +181,7 @@ export class Components {
     this.delivery = new HintDelivery(context);
     this.repairScheduler = new RepairScheduler(context, map, {
       periodMs: options.antiEntropyMs ?? ANTI_ENTROPY_INTERVAL_MS,
-      moveBytesPerSecond: options.moveBytesPerSecond,
+      transferEntriesMin: options.transferEntriesMin,
     });
     this.purges = new PurgeMember(context, this.log);
     this.corruptionRepairer = new CorruptionRepairer(context, this.purges);
@@ -274,7 +274,8 @@ export class Components {
       purges: this.purges,
       onSwap: { before: () => this.plain.renew(), after: (old) => this.#followTopology(old) },
       handedOver: () => comparison.handOver.handedOver(),
-      onSettled: () => comparison.handOver.settle(),
+      onSettled: () => this.repairScheduler.settle(),
+      announce: () => this.gossip.announce(),
       passBarriers: async () => this.intents.isFinished && this.log.passBarriers(),
     });
   }
@@ -294,6 +295,7 @@ export class Components {
       log: this.log,
       forwarded: this.plain.forwarded,
       comparison: this.repairScheduler.comparison,
+      tables: this.repairScheduler.tableSender,
       purges: this.purges,
       flushes,
       snapshots: this.snapshotMember,
