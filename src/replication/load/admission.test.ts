@@ -79,14 +79,14 @@ test('a permit is released whether the work succeeds or fails', async () => {
   assert.equal(controller.inFlight, 0);
 });
 
-test('background work pauses for a second after a rejection', async () => {
+test('a node counts as rejecting for a second after a rejection', async () => {
   const { world, admission: controller } = admission();
-  assert.ok(!controller.isBusy);
+  assert.ok(!controller.isRejecting);
   for (let i = 0; i < 1_024; i++) controller.enter('write', 0);
   assert.ok(isRejected(controller, 'write'));
-  assert.ok(controller.isBusy);
+  assert.ok(controller.isRejecting);
   await world.runFor(1_001);
-  assert.ok(!controller.isBusy);
+  assert.ok(!controller.isRejecting);
 });
 
 test('requests start to queue at half of the hard limit, reads before writes', () => {

@@ -72,11 +72,8 @@ const BYTES_MAX = 64 * 1024 * 1024;
 const UNSYNCED_BYTES_MAX = 512 * 1024;
 /** Memory of an unsynced write in addition to its value. */
 const WRITE_BYTES = 1_024;
-/** How long background work pauses after a rejection. */
+/** How long the node counts as overloaded after a rejection. */
 const COOLDOWN_MS = 1_000;
-/** While rejections go on, background work alternates between these two periods. */
-const BACKGROUND_PAUSE_MS = 4_000;
-const BACKGROUND_RUN_MS = 1_000;
 
 /** A longer gap between two calls of recordTick() means that the process was paused. */
 const PAUSE_THRESHOLD_MS = 3_000;
@@ -173,8 +170,6 @@ export class Admission implements Gate {
   #slowBatchMs = Number.NEGATIVE_INFINITY;
   #bytes = 0;
   #refusedMs = Number.NEGATIVE_INFINITY;
-  /** The first of the rejections that have followed each other within COOLDOWN_MS. */
-  #refusingSinceMs = 0;
   #onFree: (() => void) | undefined;
   #isAwaitingSync = false;
   /** The part of UNSYNCED_BYTES_MAX that is in use. */
@@ -334,13 +329,6 @@ export class Admission implements Gate {
     return this.#clock.monotonicMs() - this.#refusedMs < COOLDOWN_MS;
   }
 
-  /** Whether background work should pause. */
-  get isBusy(): boolean {
-    const nowMs = this.#clock.monotonicMs();
-    const phaseMs = (nowMs - this.#refusingSinceMs) % (BACKGROUND_PAUSE_MS + BACKGROUND_RUN_MS);
-    return nowMs - this.#refusedMs < COOLDOWN_MS && phaseMs < BACKGROUND_PAUSE_MS;
-  }
-
   /**
    * Acquires a permit, which leave() or recordCompletion() releases. `bytes` is the size of the
    * value that the request carries. Throws OVERLOADED.
@@ -439,9 +427,7 @@ export class Admission implements Gate {
 
   #recordRejection(kind: RequestClass, why = OVERLOADED): KvorumError {
     this.refused[kind] += 1;
-    const nowMs = this.#clock.monotonicMs();
-    if (nowMs - this.#refusedMs >= COOLDOWN_MS) this.#refusingSinceMs = nowMs;
-    this.#refusedMs = nowMs;
+    this.#refusedMs = this.#clock.monotonicMs();
     return why;
   }
 }
