@@ -42,6 +42,7 @@ import { ROLLBACK_MUTANTS } from './store/rollback-mutants.ts';
 import { SNAPSHOT_MUTANTS } from './store/snapshot-mutants.ts';
 import { SPLIT_MUTANTS } from './store/split-mutants.ts';
 import { STORAGE_MUTANTS } from './store/storage-mutants.ts';
+import { TRANSFER_MUTANTS } from './store/transfer-mutants.ts';
 
 export const MUTANTS: readonly Mutant[] = [
   ...BATCH_MUTANTS,
@@ -66,6 +67,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...MACHINE_MUTANTS,
   ...MARK_MUTANTS,
   ...MOVE_MUTANTS,
+  ...TRANSFER_MUTANTS,
   ...PAGE_MUTANTS,
   ...STRING_MUTANTS,
   ...SNAPSHOT_MUTANTS,

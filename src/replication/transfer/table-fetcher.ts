@@ -1,7 +1,7 @@
 // Fetches a part of a range from one member, a table at a time: orders the table, copies its files
 // in chunks, has them verified, and adds the table to the local replica.
 
-import { KvorumError } from '../../base/errors.ts';
+import { hasCode, KvorumError, messageOf } from '../../base/errors.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { callPeer } from '../../protocol/cluster-view.ts';
 import type { TransferReply, TransferRequest } from '../../protocol/messages/transfer-messages.ts';
@@ -103,7 +103,7 @@ export class TableFetcher {
     if (files.table === 0) return range;
     await this.#copyFiles(id, files, table);
     const rules: ReceiveRules = { digestSeed, nodeNumber: view.nodeNumber(view.self) };
-    const contents = (await table.verify(range, rules)) as TableContents;
+    const contents = (await table.verify(range, rules).catch(throwAsTransient)) as TableContents;
     const isWanted = () => this.#isWanted(range);
     const received = { table, range, contents, watermarks, isWanted };
     if (!(await new TableIngestion(this.#context, received).run())) throw NOT_ADDED;
@@ -141,4 +141,11 @@ export class TableFetcher {
     const rebuilding = this.#context.rebuild.slotsIn(keyspace).within({ fromSlot, toSlot });
     return !this.#observer.isClosed && rebuilding.size === toSlot + 1 - fromSlot;
   }
+}
+
+/** The sender has verified what it has read, so another attempt may succeed. */
+function throwAsTransient(error: unknown): never {
+  if (!hasCode(error, 'CORRUPTION')) throw error;
+  const why = `a table was damaged during its transfer: ${messageOf(error)}`;
+  throw new KvorumError('IO_ERROR', why, 'If this repeats, check the disks of both nodes.');
 }

@@ -6,6 +6,12 @@ import type { TableEntry, TableKey } from '../table-entry.ts';
 import { BlockWriter } from './block.ts';
 import { DirectoryWriter, type StorePiece } from './block-index.ts';
 
+/**
+ * After this many blocks in a row that did not shrink, only one block in as many is tried. Trying
+ * is a quarter of the work of a compaction, and encrypted or compressed values never shrink.
+ */
+const INCOMPRESSIBLE_BLOCKS = 8;
+
 export class IndexedBlocksWriter {
   readonly #store: StorePiece;
   readonly #compression: boolean;
@@ -19,6 +25,8 @@ export class IndexedBlocksWriter {
   #last: TableKey = Buffer.alloc(64);
   #lastLength = 0;
   #isEmpty = true;
+  /** Number of blocks since the last block that was compressed. */
+  #plainBlocks = 0;
 
   constructor(store: StorePiece, compression: boolean) {
     this.#store = store;
@@ -69,7 +77,12 @@ export class IndexedBlocksWriter {
   endBlock(): Buffer {
     const payload = this.#block.finish();
     const summary = { marks: this.#marks, sequenceMax: this.#sequenceMax };
-    this.#directory.addBlock(this.#separator, this.#store(payload, this.#compression), summary);
+    const plainBlocks = this.#plainBlocks;
+    const isTried =
+      plainBlocks < INCOMPRESSIBLE_BLOCKS || plainBlocks % INCOMPRESSIBLE_BLOCKS === 0;
+    const extent = this.#store(payload, this.#compression && isTried);
+    this.#plainBlocks = extent.length < payload.length ? 0 : plainBlocks + 1;
+    this.#directory.addBlock(this.#separator, extent, summary);
     this.#marks = 0;
     this.#sequenceMax = 0;
     return payload;
