@@ -371,9 +371,10 @@ class ObjectExchange {
     difference: KeyDifference & SlotAt,
     exchanged: SlotRepairOutcome,
   ): Promise<void> {
-    const { replica } = this.#context;
+    const { budget, replica } = this.#context;
     const { slot, key, missingLocally } = difference;
     const at = { keyspace: keyspace.number, slot, key };
+    await budget.turn('repair');
     try {
       const copy = await replica.tentative.settle(at, replica.read(keyspace, at));
       const sent = replica.objectOf(at, copy);
