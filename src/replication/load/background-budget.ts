@@ -59,8 +59,11 @@ const SLICE_MS_MAX = 10;
 const PAUSE_MS_MAX = 200;
 /** Timers count whole milliseconds, so a shorter pause only lets the sockets be read. */
 const PAUSE_MS_MIN = 0.5;
-/** Each step is charged this time for its messages and system calls, which run outside of it. */
-const UNMEASURED_MS = 0.02;
+/**
+ * Each step is charged this time for its messages and system calls, which run outside of it. A
+ * slice still has room for the 64 copies that a repair sends in one message.
+ */
+const UNMEASURED_MS = SLICE_MS / 64;
 /** The rate of a job with the same weight as the clients. One thread merges 40 to 100 MiB/s. */
 const JOB_BYTES_PER_SECOND = 32 * 1024 * 1024;
 
