@@ -9,6 +9,18 @@ export interface EngineKey {
   readonly key: Buffer;
 }
 
+export interface SlotRange {
+  readonly keyspace: KeyspaceNumber;
+  readonly fromSlot: Slot;
+  /** The last slot of the range (inclusive). */
+  readonly toSlot: Slot;
+}
+
+export interface ScanRange extends SlotRange {
+  /** The scan of `fromSlot` starts after this key. */
+  readonly after?: Buffer;
+}
+
 /** A change to one key. The engine copies the key and value before write() returns. */
 export type Change = Put | Removal;
 

@@ -10,14 +10,22 @@ import type { ClusterId, KeyspaceNumber, NodeId, Slot } from '../base/ids.ts';
 import type { DiskSpace, Random } from '../host/host.ts';
 import type { ChangeView } from './change-view.ts';
 import type { DiskFault } from './disk-fault.ts';
-import type { Change, EngineKey, KeySpan, SpaceUse, Stored } from './engine-key.ts';
+import type {
+  Change,
+  EngineKey,
+  KeySpan,
+  ScanRange,
+  SlotRange,
+  SpaceUse,
+  Stored,
+} from './engine-key.ts';
 import type { MemoryBudget } from './memory-budget.ts';
 import type { StoredSpan } from './table-entry.ts';
 import type { TableTransfers } from './table-transfer.ts';
 
 export { ChangeView } from './change-view.ts';
 export type { DiskFault } from './disk-fault.ts';
-export { KeySpan } from './engine-key.ts';
+export { KeySpan, type ScanRange, type SlotRange } from './engine-key.ts';
 export type { MemoryBudget } from './memory-budget.ts';
 export { isCorruption } from './storage-errors.ts';
 export { REMOVAL, StoredSpan, TABLE_KEY_PREFIX_BYTES, VALUE } from './table-entry.ts';
@@ -53,18 +61,6 @@ export interface Written {
    * in which case the write may or may not survive a crash.
    */
   readonly durable: Promise<void>;
-}
-
-export interface SlotRange {
-  readonly keyspace: KeyspaceNumber;
-  readonly fromSlot: Slot;
-  /** The last slot of the range (inclusive). */
-  readonly toSlot: Slot;
-}
-
-export interface ScanRange extends SlotRange {
-  /** The scan of `fromSlot` starts after this key. */
-  readonly after?: Buffer;
 }
 
 export interface ScanLimits {

@@ -33,7 +33,6 @@ import {
   isVisible,
   type KeyState,
   POINTER,
-  REMOVAL,
   StoredSpan,
   storedOf,
   type TableEntry,
@@ -103,7 +102,7 @@ export class LayeredView implements Reader {
     const hash = this.#inMemory[0]?.hashOf(lookupKey.of(at));
     for (const memtable of this.#inMemory) {
       const found = memtable.get(at, hash);
-      if (found !== undefined && found.sequence > after) return storedOf(found, after);
+      if (found !== undefined) return storedOf(found, after);
     }
     if (this.tables.all.length === 0) return undefined;
     return this.#runRead(() => this.#getFromTables(at, after));
@@ -115,9 +114,7 @@ export class LayeredView implements Reader {
     const hash = this.#inMemory[0]?.hashOf(key);
     for (let index = 0; index < this.#inMemory.length; index++) {
       const kind = this.#inMemory[index]!.peek(key, found, hash);
-      // A received table may have a later entry than one that a drop hides.
-      if (kind === undefined || found.sequence <= after) continue;
-      return kind === REMOVAL ? 'absent' : 'found';
+      if (kind !== undefined) return isVisible(kind, found.sequence, after) ? 'found' : 'absent';
     }
     if (this.tables.all.length === 0) return 'absent';
     return this.#peekTables(key, after, found, isPrefixEnough);
@@ -127,14 +124,12 @@ export class LayeredView implements Reader {
   load(span: KeySpan, onLoaded: () => void): boolean {
     const { tables } = this;
     if (tables.all.length === 0) return false;
-    const after = this.#drops.sequenceAt(span);
     const hash = this.#inMemory[0]?.hashOf(span);
     for (const memtable of this.#inMemory) {
-      const isFound = memtable.peek(span, unusedSpan, hash) !== undefined;
-      if (isFound && unusedSpan.sequence > after) return false;
+      if (memtable.peek(span, unusedSpan, hash) !== undefined) return false;
     }
     const key = Buffer.from(temporaryTableKeyOf(span));
-    const lookup = { key, hash: hashOfTableKey(key), after };
+    const lookup = { key, hash: hashOfTableKey(key), after: this.#drops.sequenceAt(span) };
     const isLoading = tables.load(lookup, () => {
       tables.unpin();
       onLoaded();

@@ -345,6 +345,7 @@ export class LogStructuredEngine implements Engine {
       );
       const written = this.#log.appendDrop(range);
       this.#memtables.drop(range, written.sequence);
+      this.transfers.noteDrop(range);
       return written;
     });
     this.#renewView();
@@ -357,6 +358,7 @@ export class LogStructuredEngine implements Engine {
     const written = this.#log.appendReplacement(range, changes);
     this.damage.noteDrop();
     this.#memtables.drop(range, written.sequence - 1);
+    this.transfers.noteDrop(range);
     for (const change of changes) {
       this.#memtables.apply(this.#change.of(change), written.sequence);
       this.#tail.note(this.#change.key, written.sequence);

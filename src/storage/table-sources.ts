@@ -116,6 +116,7 @@ function hideReplaced(
   });
 }
 
+/** A newer run may have a dropped entry above an entry of a received table. */
 function hasLaterEntry(
   run: Run,
   { key, sequence }: TableEntry,

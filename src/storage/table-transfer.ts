@@ -8,8 +8,7 @@
 // Only background jobs look at the entries. The folder transfer/ implements these interfaces.
 
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
-import type { ScanRange } from './engine.ts';
-import type { Digest, EngineKey } from './engine-key.ts';
+import type { Digest, EngineKey, ScanRange } from './engine-key.ts';
 
 export interface TransferRange extends ScanRange {
   /** The last key in `toSlot` (inclusive). By default the range ends with that slot. */
@@ -94,7 +93,7 @@ export interface IncomingTable {
    * it is not wanted, if its slots were dropped or damaged meanwhile, or if no level is free.
    *
    * The caller runs in TableTransfers.withoutCompactions(), and lets nobody write to the table's
-   * slots. Each key that the engine shares with the table must have an entry after `order.sequence`.
+   * slots. Each key that both have must have an entry after `order.sequence` in the engine.
    */
   install(installation: Installation): Promise<boolean>;
   /** Closes the files, and removes them unless they are installed. Never rejects. */

@@ -64,8 +64,8 @@ export const REGRESSION_MUTANTS: readonly Mutant[] = [
   {
     name: 'a flush drops later writes if another flush begins while it waits for the disk',
     file: 'src/replication/replica/written-slots.ts',
-    text: 'for (const record of this.#records) record.note',
-    becomes: 'for (const record of [...this.#records].slice(0, 1)) record.note',
+    text: 'for (const record of this.#records) record.note(',
+    becomes: 'for (const record of [...this.#records].slice(0, 1)) record.note(',
   },
   {
     name: 'a hint that a start cannot read is taken for absent',

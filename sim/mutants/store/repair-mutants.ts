@@ -169,8 +169,8 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
   {
     name: 'a dead key that the index has no room for is never purged',
     file: 'src/replication/replica/expiry/dead-slots.ts',
-    text: 'index.unindexedFromMs = Math.min(index.unindexedFromMs, fromMs);',
-    becomes: '',
+    text: 'return;\n    index.unindexedFromMs = Math.min(index.unindexedFromMs, fromMs);',
+    becomes: 'return;',
   },
   {
     name: 'a watermark covers writes that its primaries have not made yet',

@@ -179,9 +179,8 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
   {
     name: 'two writers work on a key at the same time',
     file: 'src/replication/replica/key-locks.ts',
-    text:
-      'const result = before === undefined ? operation() : before.t' + 'hen(operation, operation);',
-    becomes: 'const result = operation();',
+    text: 'const result = before === undefined ? run() : before.then(run, run);',
+    becomes: 'const result = run();',
   },
   {
     name: 'a suffix is shared without a comparison',

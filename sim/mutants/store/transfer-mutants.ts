@@ -77,7 +77,7 @@ export const TRANSFER_MUTANTS: readonly Mutant[] = [
   {
     name: 'a table is added to slots that were dropped after it was ordered',
     file: TRANSFERS,
-    text: 'lastDrop > sequence || ',
+    text: 'reception.isDropped || ',
     becomes: '',
   },
   {
@@ -93,10 +93,10 @@ export const TRANSFER_MUTANTS: readonly Mutant[] = [
     becomes: 'void totals;',
   },
   {
-    name: 'a dropped entry in a table hides a received table below it',
-    file: 'src/storage/tables/table-set.ts',
-    text: 'return entry !== undefined && entry.sequence > sequence;',
-    becomes: 'return entry !== undefined && sequence >= 0;',
+    name: 'a dropped entry hides an expiring key of a received table from the purges',
+    file: 'src/storage/table-sources.ts',
+    text: '(found?.sequence ?? 0) > sequence',
+    becomes: 'found !== undefined && sequence > 0',
   },
   {
     name: 'a removal in a flushed memtable hides a received table',

@@ -28,6 +28,7 @@ const version = { context, siblings: [{ dot, time: 5, expiresAt: 6, isTombstone:
 const value = { value: Buffer.from('bar'), expiresAt: 7, dot, time: 5 };
 const nodes = ['a'.repeat(40), 'b'.repeat(40)] as NodeId[];
 const receipt = { nodes, fallbacks: nodes.slice(1), durability: 'interval', epoch: 3 } as const;
+const transferRange = { keyspace, fromSlot: slot, after: key, toSlot: slot, last: undefined };
 
 const REQUESTS: Request[] = [
   { kind: 'store-copy', ...at, object: Buffer.from('any bytes') },
@@ -180,6 +181,17 @@ const REQUESTS: Request[] = [
     progress: [{ id: 3, currentMs: 2 ** 41, releasedMs: 9 }],
     acknowledged: { id: 3, atMs: 8, state: { run: 2 ** 35, sequence: 7 } },
   },
+  { kind: 'transfer-survey', keyspace, slots: Buffer.alloc(2_048, 5) },
+  { kind: 'transfer-plan', range: transferRange, sequence: 2 ** 40 },
+  {
+    kind: 'transfer-write',
+    id: 7,
+    range: transferRange,
+    order: { number: 3, sequence: 9, bytesMax: 2 ** 27 },
+    watermarks: [{ slot, watermark: context }],
+  },
+  { kind: 'transfer-read', id: 7, file: 'values', offset: 2 ** 33, length: 2 ** 19 },
+  { kind: 'transfer-end', id: 2 ** 32 - 1 },
   { kind: 'feed-list-removals', keyspace, epoch: 4, from: { slot, after: key }, toSlot: slot },
   { kind: 'log-fence', keyspace, term: 2 ** 27 },
   { kind: 'log-renew', sentMs: 2 ** 45, sender: 2 ** 44, numbers: [1, 300] },
@@ -325,6 +337,12 @@ const REPLIES: Reply[] = [
     historyStart: { run: 2 ** 34, sequence: 3 },
     progress: [{ id: 3, currentMs: 2 ** 41, releasedMs: 9 }],
   },
+  { kind: 'transfer-surveyed', keys: 3, bytes: 2 ** 40, sequence: 9, isRebuilding: true },
+  { kind: 'transfer-planned', range: transferRange, entries: 3, bytes: 400 },
+  { kind: 'transfer-written', table: 400, values: 0, end: { slot, key } },
+  { kind: 'transfer-bytes', bytes: key },
+  { kind: 'transfer-pending' },
+  { kind: 'transfer-ended' },
   { kind: 'feed-removals', keys: [{ slot, key }], next: undefined, flushed: context, progress: [] },
   { kind: 'log-renewed', isRenewed: true, missing: [300] },
   {

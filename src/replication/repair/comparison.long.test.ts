@@ -14,9 +14,9 @@ import { slotOf } from '../../ring/slot.ts';
 import type { Engine } from '../../storage/engine.ts';
 import { openEngine } from '../../storage/open-engine.ts';
 import { corruption, diskFull } from '../../storage/storage-errors.ts';
+import { PacedWindow } from '../load/paced-window.ts';
 import { BaselineComparison } from './baseline-comparison.ts';
 import type { ComparisonResult } from './comparison.ts';
-import { PacedWindow } from './paced-window.ts';
 import { SlotRepair } from './slot-repair.ts';
 
 const KEYSPACE = DEFAULT_KEYSPACE;

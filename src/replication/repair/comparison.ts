@@ -1,7 +1,7 @@
 // Compares this node with another member over a range of slots of one keyspace. Both sides descend
-// a hash tree to find the slots whose digests differ, then `IncrementalRepair` exchanges the objects
-// that differ. If all shared slots are equal, the cost is one 300-byte request and a response of a
-// few bytes. The slots that end equal get a new sync point, at which their next repair begins.
+// a hash tree to find the slots whose digests differ, then `IncrementalRepair` exchanges the
+// objects that differ. If all shared slots are equal, the cost is one 300-byte request and a
+// response of a few bytes. The slots that end equal get a new sync point for their next repair.
 //
 // A write in flight also makes digests differ for a moment. Each slot is therefore compared twice,
 // and only slots that differ both times are repaired. A continuously written slot always differs,
@@ -38,6 +38,7 @@ import type {
   RangesRequest,
   SyncPointsRequest,
 } from '../../protocol/messages/range-messages.ts';
+import { PacedWindow } from '../load/paced-window.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { findLargeSlots } from '../replica/local-pages.ts';
 import { BaselineComparison, LARGE_SLOT_KEYS } from './baseline-comparison.ts';
@@ -45,7 +46,6 @@ import { DigestBaselines } from './digest-baselines.ts';
 import { Handover } from './handover.ts';
 import { IncrementalRepair, SLOTS_PER_REPAIR } from './incremental-repair.ts';
 import { groupsOf, respondToRangeBuckets, respondToRanges } from './key-ranges.ts';
-import { PacedWindow } from './paced-window.ts';
 import { type ComparedSlots, SlotSharing, SyncTimes } from './shared-slots.ts';
 import { type ExchangeCounters, SlotRepair, type SlotRepairOutcome } from './slot-repair.ts';
 
@@ -301,8 +301,8 @@ export class Comparison {
 
   /**
    * Returns the slots that the member is rebuilding and this node is not. The member fetches
-   * these slots as tables (transfer/) and then compares them itself. Sending them key by key would cost
-   * both nodes several times as much.
+   * these slots as tables (transfer/) and then compares them itself. Sending them key by key
+   * would cost both nodes several times as much.
    */
   async #slotsRebuiltBy(
     { keyspace: { number: keyspace }, member }: ComparisonScope,

@@ -3,9 +3,9 @@
 
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import { callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
+import type { PacedWindow } from '../load/paced-window.ts';
 import { StoreBatches } from '../quorum/store-batches.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import type { PacedWindow } from './paced-window.ts';
 
 /**
  * A slow response to a large copy shrinks the window. Small copies share a message, so their

@@ -14,10 +14,10 @@ import type { Timer } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { PeerResponse } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
+import { PacedWindow } from '../load/paced-window.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { Hint } from '../replica/hint-store.ts';
 import { CopySender } from './copy-sender.ts';
-import { PacedWindow } from './paced-window.ts';
 
 /** Interval between checks for targets that have come back. */
 const IDLE_INTERVAL_MS = 500;

@@ -23,6 +23,7 @@ import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { SlotKey } from '../../protocol/messages/purge-messages.ts';
 import type { ComparedRange, KeyRange, SyncPoint } from '../../protocol/messages/range-messages.ts';
 import { isCorruption } from '../../storage/engine.ts';
+import { PacedWindow } from '../load/paced-window.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { CopySender, isSlowCopy } from './copy-sender.ts';
 import {
@@ -38,7 +39,6 @@ import {
   nameOf,
 } from './key-fingerprints.ts';
 import { compareRanges, groupsOf, isUpTo, REQUESTER_PORTIONS, readRange } from './key-ranges.ts';
-import { PacedWindow } from './paced-window.ts';
 
 /** The part of a slot that is still to be compared: all keys after `after`. */
 interface Part {

@@ -28,7 +28,7 @@ function listTables({ engine }: Side): number[] {
   return engine.stats().tablesPerLevel.filter((count) => count > 0);
 }
 
-test('all kinds of entries arrive in tables, and pass neither the log nor a compaction', async () => {
+test('all kinds of entries arrive in tables, without a log write or a compaction', async () => {
   const scenario = await TransferScenario.open(SMALL_TABLES);
   const { receiver, sender, world } = scenario;
   await scenario.putMany(sender, 'key', 1_500);
@@ -154,8 +154,13 @@ test('a slot that returns to a node is not hidden by the entries that it has dro
 test('a table is ordered again if its slots are dropped meanwhile', async () => {
   const scenario = await TransferScenario.open();
   await scenario.putMany(scenario.sender, 'key', 100);
-  duringFirstTable(scenario, () => void scenario.receiver.engine.drop(WHOLE_KEYSPACE));
+  const { engine } = scenario.receiver;
+  duringFirstTable(scenario, () => {
+    engine.transfers.flushUpTo(engine.drop(WHOLE_KEYSPACE).sequence);
+    return scenario.world.sleep(1_000);
+  });
   await scenario.run();
+  ok(scenario.transfer.counters.bytes > 1.5 * engine.stats().tableBytes);
   await assertEqualSides(scenario);
 });
 

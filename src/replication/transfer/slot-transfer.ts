@@ -5,7 +5,7 @@
 // It fetches single keys: the writes that this node has missed, ranges that are too small for a
 // table, and everything if no transfer succeeds. So no guarantee depends on this file.
 //
-// No progress is stored. After a restart, the parts that this node has are recognized by their size.
+// No progress is stored. After a restart, this node recognizes the parts that it has by their size.
 
 import { hasCode, KvorumError } from '../../base/errors.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
@@ -14,7 +14,7 @@ import { SlotSet } from '../../base/slot-set.ts';
 import { sleep } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { rangeAfterPart, type TransferRange } from '../../storage/table-transfer.ts';
-import { PacedWindow } from '../repair/paced-window.ts';
+import { PacedWindow } from '../load/paced-window.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { type FetchObserver, TableFetcher } from './table-fetcher.ts';
 import { TABLES_PER_RECEIVER } from './table-sender.ts';
@@ -178,7 +178,7 @@ export class SlotTransfer {
             continue;
           }
           await this.#window.begin(() => {
-            const fetching = fetcher.fetch(range).catch((error) => errors.push(error));
+            const fetching = fetcher.fetchPart(range).catch((error) => errors.push(error));
             running.push(fetching);
             return fetching;
           });

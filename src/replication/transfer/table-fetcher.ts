@@ -77,7 +77,7 @@ export class TableFetcher {
   }
 
   /** Rejects like ask(), and with the errors of the engine. */
-  async fetch(part: TransferRange): Promise<void> {
+  async fetchPart(part: TransferRange): Promise<void> {
     const { engine, peers, random, requestMs } = this.#context;
     for (let rest: TransferRange | undefined = part; rest !== undefined; ) {
       if (!this.#isWanted(rest)) throw NOT_WANTED;

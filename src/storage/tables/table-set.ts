@@ -172,7 +172,7 @@ export class TableSet {
       const table = this.#tableAt(at, key);
       if (table === undefined || table.info.sequenceMax <= after) continue;
       const kind = (table.content as Table).peek(key, hash, found);
-      if (kind === 'on-disk' || (kind !== undefined && found.sequence > after)) return kind;
+      if (kind !== undefined) return kind;
     }
     return undefined;
   }
@@ -219,11 +219,9 @@ export class TableSet {
       if (table === undefined || table.info.sequenceMax <= after) continue;
       const found = (table.content as Table).get(key, hash);
       if (found instanceof Promise) {
-        return found.then((each) => {
-          return isAfter(each, after) ? each : this.#searchLevels(lookup, at + 1);
-        });
+        return found.then((each) => each ?? this.#searchLevels(lookup, at + 1));
       }
-      if (isAfter(found, after)) return found;
+      if (found !== undefined) return found;
     }
     return undefined;
   }
@@ -272,11 +270,6 @@ function lastTableFrom(level: readonly LiveTable[], key: TableKey): LiveTable | 
     else high = middle;
   }
   return level[low - 1];
-}
-
-/** A received table may have a later entry below an ignored one (transfer/engine-transfers.ts). */
-function isAfter(entry: FoundEntry, sequence: number): boolean {
-  return entry !== undefined && entry.sequence > sequence;
 }
 
 function newer(one: FoundEntry, other: FoundEntry): FoundEntry {

@@ -47,7 +47,7 @@ export interface TableChange {
   readonly removed: readonly number[];
   /** The tables that were found to be partly unreadable. */
   readonly suspects?: readonly DamageFinding[];
-  /** Returns the new flushed state, if the change flushes writes. Is called in the change's turn. */
+  /** If the change flushes writes, this returns the new state when its turn has come. */
   readonly flushedState?: () => FlushedState;
   /** The tables that move up by one level. */
   readonly lifted?: readonly TableInfo[];

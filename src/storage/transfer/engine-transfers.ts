@@ -4,19 +4,19 @@
 // there move up. Its entries have one sequence, which was taken before the table was written. So
 // this is the only place where a deeper entry can have a higher sequence than an entry above it:
 //
-// - A drop may hide the entry above. Look-ups pass over hidden entries.
+// - A drop may hide the entry above. The earlier drops of the slots are flushed first, so that
+//   entry is in a table with nothing after the drop, which look-ups skip.
 // - Otherwise the caller has written the key again, which replaces both entries.
 //
 // The table does not pass through the log, so its counts and digests are added to every summary:
 // to that in the manifest, to those of the sealed memtables, and to the current one. A replay then
-// adds the writes after the manifest, which is right in either order. It would not be right for a
-// drop, so the earlier drops of the slots are flushed first.
+// adds the writes after the manifest, which is right in either order. Only a drop would not be.
 
 import { hasCode } from '../../base/errors.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import { type Host, sleep } from '../../host/host.ts';
 import type { Compactor, CompactorOptions } from '../compaction/compactor.ts';
-import { spanOfSlots } from '../compaction/key-region.ts';
+import { intersects, spanOfSlots } from '../compaction/key-region.ts';
 import type { SlotRange, Written } from '../engine.ts';
 import type { CommitLog } from '../log/commit-log.ts';
 import type { MemtableStack } from '../memtable/memtable-stack.ts';
@@ -71,6 +71,8 @@ export interface TransferDependencies {
 interface Reception extends TableOrder {
   readonly range: SlotRange;
   readonly damageFound: number;
+  /** Whether any of the slots has been dropped since. */
+  isDropped: boolean;
 }
 
 /** A part may exceed the target size of tables by half, and a table is cut at twice that size. */
@@ -86,6 +88,7 @@ const REMEMBERED_TABLES_MAX = 4_096;
 export class EngineTransfers implements TableTransfers {
   readonly #dependencies: TransferDependencies;
   readonly #open = new Set<WrittenTable | ReceivedTable>();
+  readonly #receptions = new Set<Reception>();
   /** For the latest tables: their sequence, and the last sequence before they were visible. */
   readonly #installed: { readonly sequence: number; readonly hiddenUpTo: number }[] = [];
   #isStopped = false;
@@ -144,12 +147,22 @@ export class EngineTransfers implements TableTransfers {
     const bytesMax = this.#tableBytesMax;
     if (bytesMax > space.compactionBytesMax) throw diskFull();
     const order = { sequence: writeNothing().sequence, number: tables.takeNumbers(2), bytesMax };
-    const reception = { ...order, range, damageFound: tables.findings.count };
+    const reception = { ...order, range, damageFound: tables.findings.count, isDropped: false };
     this.flushUpTo(this.#findLastDrop(range));
     const install = (table: TableFile, installation: Installation) => {
       return this.#install(reception, table, installation);
     };
-    return this.#keep(new ReceivedTable({ cache, host, tables, install }, order));
+    const table = this.#keep(new ReceivedTable({ cache, host, tables, install }, order));
+    this.#receptions.add(reception);
+    table.discarded.then(() => this.#receptions.delete(reception));
+    return table;
+  }
+
+  /** Must be called for each drop. The map of drops may forget it before a table arrives. */
+  noteDrop(range: SlotRange): void {
+    for (const reception of this.#receptions) {
+      reception.isDropped ||= intersects(spanOfSlots(range), spanOfSlots(reception.range));
+    }
   }
 
   withoutCompactions<Result>(work: () => Promise<Result>): Promise<Result> {
@@ -211,8 +224,7 @@ export class EngineTransfers implements TableTransfers {
     await log.whenDurable(log.lastSequence);
     await writeNothing().durable;
     const isWanted = () => {
-      const lastDrop = this.#findLastDrop(range);
-      if (lastDrop > sequence || !this.flushUpTo(lastDrop)) return false;
+      if (reception.isDropped || !this.flushUpTo(this.#findLastDrop(range))) return false;
       return tables.findings.count === damageFound && installation.isWanted();
     };
     const info = { ...file, level: options.lastLevel, droppedUpTo: sequence };

@@ -71,8 +71,8 @@ async function measureShare({ content, info }: LiveTable, bounds: KeyBounds): Pr
 
 /**
  * Returns the longest beginning of the range that is within `sizeMax`, and ends where compactions
- * end their tables (compaction/key-region.ts). A large slot is divided where one of its tables ends.
- * A part is larger than `sizeMax` if there is no such place.
+ * end their tables (compaction/key-region.ts). A large slot is divided where one of its tables
+ * ends. A part is larger than `sizeMax` if there is no such place.
  */
 export async function findFirstPart(
   data: FlushedData,
