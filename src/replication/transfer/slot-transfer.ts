@@ -5,7 +5,7 @@
 // It fetches single keys: the writes that this node has missed, ranges that are too small for a
 // table, and everything if no transfer succeeds. So no guarantee depends on this file.
 //
-// No progress is stored. After a restart, the parts that this node has are recognized by their size.
+// No progress is stored. After a restart, this node recognizes the parts that it has by their size.
 
 import { hasCode, KvorumError } from '../../base/errors.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
@@ -14,7 +14,7 @@ import { SlotSet } from '../../base/slot-set.ts';
 import { sleep } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { rangeAfterPart, type TransferRange } from '../../storage/table-transfer.ts';
-import { PacedWindow } from '../repair/paced-window.ts';
+import { PacedWindow } from '../load/paced-window.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { type FetchObserver, TableFetcher } from './table-fetcher.ts';
 import { TABLES_PER_RECEIVER } from './table-sender.ts';
@@ -47,10 +47,6 @@ type Exclusions = Map<MemberIndex | 'all', SlotSet>;
 export class SlotTransfer {
   /** What this node has received since its start. */
   readonly counters = { slots: 0, keys: 0, bytes: 0, tables: 0 };
-  /** Is called for slots that equal a primary's recent copy, up to an own sequence. */
-  onTransferred:
-    | ((transferred: { keyspace: KeyspaceNumber; slots: SlotSet; sequence: number }) => void)
-    | undefined;
   readonly #context: ReplicationContext;
   readonly #entriesMin: number;
   readonly #window = new PacedWindow({ atStart: TABLES_PER_RECEIVER, max: TABLES_PER_RECEIVER });
@@ -182,7 +178,7 @@ export class SlotTransfer {
             continue;
           }
           await this.#window.begin(() => {
-            const fetching = fetcher.fetch(range).catch((error) => errors.push(error));
+            const fetching = fetcher.fetchPart(range).catch((error) => errors.push(error));
             running.push(fetching);
             return fetching;
           });
@@ -200,6 +196,8 @@ export class SlotTransfer {
   #observerOf(assignment: Assignment): FetchObserver {
     const { counters } = this;
     const window = this.#window;
+    const { syncPoints } = this.#context;
+    const peerSequences = syncPoints.peerSequences();
     return {
       get isClosed() {
         return window.isClosed;
@@ -217,7 +215,8 @@ export class SlotTransfer {
         const { fromSlot, toSlot } = range;
         const sender = this.#context.view.nameOf(member);
         this.#context.log.info('table received', { member: sender, fromSlot, toSlot, keys });
-        this.onTransferred?.({ keyspace, slots: SlotSet.ofSpans([range]), sequence });
+        const slots = SlotSet.ofSpans([range]);
+        syncPoints.noteTransferred({ keyspace, slots, sequence, peerSequences });
       },
     };
   }
