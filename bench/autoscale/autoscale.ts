@@ -38,7 +38,7 @@ const INTERVAL_SECONDS = 2;
 const LOW_SHARE = 0.05;
 const DELAY_FLAGS = ['--scale-up-after', '8s', '--scale-down-after', '10s'];
 /** The run takes less than six minutes, even if the cluster reaches none of its goals. */
-const PHASE_SECONDS = { warmUp: 8, peak: 8, quiet: 14, steady: 24, growthMax: 120, allMax: 300 };
+const PHASE_SECONDS = { warmUp: 8, peak: 12, quiet: 14, steady: 24, growthMax: 120, allMax: 300 };
 const CHART = new URL('../../docs/autoscale.svg', import.meta.url);
 const CHART_IMAGE = '![The load, the nodes and the latency over time](../autoscale.svg)';
 
@@ -180,9 +180,13 @@ class Experiment {
     await this.#load.refreshRoutes();
     await this.#load.offer(Infinity, PHASE_SECONDS.warmUp);
     for (const node of this.#cluster.nodes) this.#quotas.limit(node);
-    await this.#load.offer(Infinity, INTERVAL_SECONDS);
-    const { done } = await this.#load.offer(Infinity, PHASE_SECONDS.peak);
-    return done / PHASE_SECONDS.peak;
+    // The best interval counts, because compactions of the new data slow down some of them.
+    let peak = 0;
+    for (let seconds = 0; seconds < PHASE_SECONDS.peak; seconds += INTERVAL_SECONDS) {
+      const { done } = await this.#load.offer(Infinity, INTERVAL_SECONDS);
+      peak = Math.max(peak, done / INTERVAL_SECONDS);
+    }
+    return peak;
   }
 
   get #seconds(): number {
