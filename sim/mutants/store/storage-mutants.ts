@@ -69,8 +69,8 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
   {
     name: 'a write that the memtables have no room for is rejected at once',
     file: 'src/replication/load/write-stalls.ts',
-    text: 'this.#bytes >= STALLED_BYTES_MAX) throw error;',
-    becomes: 'true) throw error;',
+    text: 'this.#bytes >= STALLED_BYTES_MAX) throw',
+    becomes: 'true) throw',
   },
   {
     name: 'a read asks the oldest memtable first',
