@@ -75,8 +75,15 @@ test('a cluster grows again while its steps let it serve more', () => {
 });
 
 test('late timers reveal the overload of nodes that report little utilization', () => {
-  const node: NodeModel = (load) => ({ ...underQuota(load), busyPercent: 30, lateMs: 24 * load });
-  deepEqual(run({ node, load: jumpTo(2.6) }).counts, [3, 5]);
+  const countsWith = (load: number, lateMs: number) => {
+    const node: NodeModel = (share) => {
+      return { ...underQuota(share), busyPercent: 30, lateMs: lateMs * Math.min(1, share) };
+    };
+    return run({ node, load: jumpTo(load), minutes: 25 }).counts;
+  };
+  deepEqual(countsWith(2.6, 96), [3, 5]);
+  deepEqual(countsWith(2.6, 24), [3], 'slow commands cause such a delay');
+  deepEqual(countsWith(3.9, 24), [3, 6], 'the nodes also reject requests');
 });
 
 test('nodes that are half busy at a low rate leave once an overload has shown their limit', () => {

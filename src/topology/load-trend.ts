@@ -112,9 +112,10 @@ export const UTILIZATION_THRESHOLDS = { high: 0.7, goal: 0.55, low: 0.5, rejecti
 export const DISK_USAGE_THRESHOLDS = { high: 0.75, goal: 0.6, low: 0.6 } as const;
 /**
  * A node whose timers are this late counts as fully utilized. The timers of a node that keeps up
- * are 1 to 3 ms late, also under a quota.
+ * are 1 to 3 ms late, also under a quota. But slow commands delay them on a half-idle node too, so
+ * a short delay counts only together with rejections.
  */
-const SATURATED_LATE_MS = 25;
+const SATURATED_LATE_MS = { rejecting: 25, serving: 100 } as const;
 /** Maximum time that one sample counts for, however late it is, in units of `upAfterMs`. */
 const SAMPLE_WEIGHT_MAX = 1 / 12;
 /** An overload ends after this time without rejections. Release 0.4.0 reports them only briefly. */
@@ -238,9 +239,10 @@ export function diskUsageFraction(loads: readonly Load[]): number {
  * some systems leave out of `busyPercent`. For `requestsMax`, see TrendRules.
  */
 export function utilizationOf(load: Load, requestsMax: number | undefined): number {
-  const { busyPercent = 0, lateMs, requestsPerSecond } = load;
+  const { busyPercent = 0, lateMs, refusedPerSecond, requestsPerSecond } = load;
   if (requestsMax !== undefined) return requestsPerSecond / requestsMax;
-  return Math.max(busyPercent / 100, Math.min(1, lateMs / SATURATED_LATE_MS));
+  const saturatedMs = SATURATED_LATE_MS[refusedPerSecond > 0 ? 'rejecting' : 'serving'];
+  return Math.max(busyPercent / 100, Math.min(1, lateMs / saturatedMs));
 }
 
 function smooth(before: number | undefined, sample: number, weight: number): number {
