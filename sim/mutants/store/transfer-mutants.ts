@@ -99,6 +99,12 @@ export const TRANSFER_MUTANTS: readonly Mutant[] = [
     becomes: 'found !== undefined && sequence > 0',
   },
   {
+    name: 'a dropped entry in a table hides a received table below it',
+    file: 'src/storage/tables/table-set.ts',
+    text: 'return entry !== undefined && entry.sequence > sequence;',
+    becomes: 'return entry !== undefined && sequence >= 0;',
+  },
+  {
     name: 'a removal in a flushed memtable hides a received table',
     file: 'src/storage/log-structured-engine.ts',
     text: 'KeyspaceNumber): void {\n    this.#ignoredUpTo = this.#tables.manifest.flushedSequence;',

@@ -112,8 +112,9 @@ export function checkTopology(
 }
 
 export function isForOtherKeyspace(map: ClusterMap, request: Request, epoch: number): boolean {
-  if (epoch === map.epoch || !('keyspace' in request)) return false;
-  return map.isOtherKeyspace(request.keyspace, epoch);
+  if (epoch === map.epoch) return false;
+  const named = 'range' in request ? request.range : request;
+  return 'keyspace' in named && map.isOtherKeyspace(named.keyspace, epoch);
 }
 
 /**

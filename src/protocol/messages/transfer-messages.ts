@@ -36,7 +36,7 @@ export type TransferReply =
   | ({ readonly kind: 'transfer-planned' } & RangePart)
   | ({ readonly kind: 'transfer-written' } & TableFiles)
   | { readonly kind: 'transfer-bytes'; readonly bytes: Buffer }
-  /** The flush or the job is still running, so the request must be repeated. */
+  /** The flush or the job has not ended, so the request must be repeated. */
   | { readonly kind: 'transfer-pending' }
   | { readonly kind: 'transfer-ended' };
 

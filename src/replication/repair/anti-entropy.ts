@@ -148,12 +148,14 @@ export class AntiEntropy {
 
   async #compareWith(member: MemberIndex): Promise<void> {
     const { clock, view } = this.#context;
+    const { epoch } = view;
     const startedMs = clock.wallMs();
     const shared = this.#keyspacesFor(member);
     let slotsDiffering = 0;
     let isComplete = shared.length > 0;
     for (const keyspace of shared) {
-      if (!view.isAlive(member)) return;
+      // Slots that this node has gained meanwhile are fetched as tables first.
+      if (!view.isAlive(member) || view.epoch !== epoch) return;
       const differing = await this.#compareIn(keyspace, member);
       // A keyspace that the peer does not know or cannot read must not stop the comparison of the
       // other keyspaces. A peer that does not have a numbered database has no data in it.

@@ -8,6 +8,7 @@ import {
   WHOLE_KEYSPACE,
   WRITER,
 } from '../../../test/support/replication/transfer-scenario.ts';
+import { SlotSet, type SlotSpan } from '../../base/slot-set.ts';
 import { SlotTransfer } from './slot-transfer.ts';
 
 const SMALL_TABLES = { tableBytesTarget: 64 * 1024 };
@@ -45,7 +46,8 @@ test('all kinds of entries arrive in tables, without a log write or a compaction
   await world.runFor(5_000);
   await assertEqualSides(scenario);
   const stats = receiver.engine.stats();
-  ok(stats.logBytesWritten - logBytesWritten < 2_000, `${stats.logBytesWritten} bytes logged`);
+  const logged = stats.logBytesWritten - logBytesWritten;
+  ok(logged < stats.tableBytes / 50, `${logged} bytes were logged`);
   equal(stats.compactionBytesWritten, 0);
   ok(stats.valueFiles > 0);
   equal(scenario.transfer.counters.keys, 2_003);
@@ -149,6 +151,37 @@ test('a slot that returns to a node is not hidden by the entries that it has dro
   equal((await scenario.contents(receiver))[dropped!.key.toString()], '2 100');
   await scenario.restartReceiver();
   equal((await scenario.contents(scenario.receiver))[dropped!.key.toString()], '2 100');
+});
+
+test('a dropped entry that a compaction has kept does not hide a received table', async () => {
+  const scenario = await TransferScenario.open();
+  const { receiver, sender, world } = scenario;
+  const returning = { fromSlot: 0, toSlot: 800 } as SlotSpan;
+  const rebuildOnly = (span: SlotSpan) => {
+    receiver.context.rebuild.slotsIn = () => SlotSet.ofSpans([span]);
+    return scenario.run();
+  };
+  await scenario.putMany(sender, 'key', 600, { counter: 2 });
+  const keys = (await scenario.entries(sender)).map(({ key }) => key.toString());
+  const [dropped = ''] = keys;
+  for (const key of [dropped, ...keys.slice(50, 290)]) await scenario.put(receiver, key);
+  await scenario.flush(receiver);
+  // The drop is not flushed yet when a compaction merges that table with a received one.
+  receiver.engine.giveUp({ keyspace: KEYSPACE.number, ...returning });
+  await rebuildOnly({ fromSlot: 8_192, toSlot: 16_383 } as SlotSpan);
+  await world.runFor(90_000);
+  await rebuildOnly(returning);
+  await scenario.put(receiver, dropped, { counter: 1 });
+  equal((await scenario.contents(receiver))[dropped], '2 100');
+});
+
+test('large values move in a table although the receiver has most of the keys', async () => {
+  const scenario = await TransferScenario.open();
+  for (const side of [scenario.sender, scenario.receiver]) await scenario.putMany(side, 'hot', 200);
+  await scenario.putMany(scenario.sender, 'large', 20, { bytes: 200_000 });
+  await scenario.flush(scenario.receiver);
+  await scenario.run();
+  await assertEqualSides(scenario);
 });
 
 test('a table is ordered again if its slots are dropped meanwhile', async () => {

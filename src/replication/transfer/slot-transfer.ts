@@ -13,7 +13,11 @@ import { TABLE_TRANSFER_RELEASE } from '../../base/release.ts';
 import { SlotSet } from '../../base/slot-set.ts';
 import { sleep } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { rangeAfterPart, type TransferRange } from '../../storage/table-transfer.ts';
+import {
+  type RangeSize,
+  rangeAfterPart,
+  type TransferRange,
+} from '../../storage/table-transfer.ts';
 import { PacedWindow } from '../load/paced-window.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { type FetchObserver, TableFetcher } from './table-fetcher.ts';
@@ -27,12 +31,14 @@ export interface TransferOptions {
 const ENTRIES_MIN = 500;
 const BYTES_PER_ENTRY = 512;
 /**
- * A part is left to the comparison if this node has this share of the sender's entries. Those
- * include replaced versions, so a complete copy may have only half as many.
+ * A part is left to the comparison if this node has these shares of it. The sender's figures
+ * include replaced versions and uncompressed tables, so a complete copy may seem much smaller.
  */
-const PRESENT_SHARE = 1 / 3;
+const PRESENT_SHARE = { entries: 1 / 3, bytes: 1 / 6 };
 /** The pause after a round that has failed. It doubles until a table is added. */
 const RETRY_MS = { first: 250, last: 8_000 };
+/** A repetition would fail in the same way. */
+const LASTING_ERRORS = ['CORRUPTION', 'NO_SUCH_KEYSPACE'] as const;
 
 /** The slots of a keyspace that one member is to send. */
 interface Assignment {
@@ -70,9 +76,9 @@ export class SlotTransfer {
 
   /** Resolves when no live member has slots left to send, or many rounds in a row have failed. */
   async run(): Promise<void> {
-    const { clock, view } = this.#context;
-    for (let pauseMs = RETRY_MS.first; pauseMs <= RETRY_MS.last && !this.#window.isClosed; ) {
-      if (!view.hasRelease(TABLE_TRANSFER_RELEASE)) return;
+    const { clock, log, view } = this.#context;
+    for (let pauseMs = RETRY_MS.first; pauseMs <= RETRY_MS.last; ) {
+      if (this.#window.isClosed || !view.hasRelease(TABLE_TRANSFER_RELEASE)) return;
       const assignments = view.keyspaces.flatMap(({ number }) => this.#assign(number));
       if (assignments.length === 0) return;
       const { tables } = this.counters;
@@ -83,6 +89,7 @@ export class SlotTransfer {
       await sleep(clock, pauseMs);
       pauseMs *= 2;
     }
+    log.warn('tables not received', { message: 'the slots are filled key by key, which is slow' });
   }
 
   /** Gives the live primaries equal shares, those in this data center first. */
@@ -149,11 +156,15 @@ export class SlotTransfer {
     }
     this.#bytesLeft.delete(assignment);
     if (errors.length > 0) return this.#noteFailure(assignment, errors[0]);
-    this.#exclude(isSenderComplete ? 'all' : member, assignment);
+    const skipped = this.#exclusions.get(keyspace)?.get(member) ?? SlotSet.NONE;
+    this.#exclude(isSenderComplete ? 'all' : member, {
+      ...assignment,
+      slots: slots.without(skipped),
+    });
     return true;
   }
 
-  /** Stops at the first error. A part that has failed adds its error to `errors`. */
+  /** A failed part adds its error to `errors`, which ends the work. A damaged part is skipped. */
   async #fetchParts(
     assignment: Assignment,
     fetcher: TableFetcher,
@@ -173,12 +184,15 @@ export class SlotTransfer {
           const range: TransferRange = { ...rest, toSlot, last: last && Buffer.from(last) };
           rest = rangeAfterPart(rest, range);
           const own = await engine.transfers.measure(range);
-          if (!this.#isWorthATable(part) || own.entries >= PRESENT_SHARE * part.entries) {
+          if (!this.#isWorthATable(part) || isPresent(own, part)) {
             this.#countBytesLeft(assignment, part.bytes);
             continue;
           }
           await this.#window.begin(() => {
-            const fetching = fetcher.fetchPart(range).catch((error) => errors.push(error));
+            const fetching = fetcher.fetchPart(range).catch((error) => {
+              if (!hasCode(error, 'CORRUPTION')) errors.push(error);
+              else this.#noteFailure({ ...assignment, slots: SlotSet.ofSpans([range]) }, error);
+            });
             running.push(fetching);
             return fetching;
           });
@@ -189,7 +203,7 @@ export class SlotTransfer {
     }
   }
 
-  #isWorthATable({ bytes, entries }: { bytes: number; entries: number }): boolean {
+  #isWorthATable({ bytes, entries }: RangeSize): boolean {
     return entries >= this.#entriesMin || bytes >= this.#entriesMin * BYTES_PER_ENTRY;
   }
 
@@ -244,5 +258,7 @@ export class SlotTransfer {
   }
 }
 
-/** A repetition would fail in the same way. */
-const LASTING_ERRORS = ['CORRUPTION', 'NO_SUCH_KEYSPACE'] as const;
+function isPresent(own: RangeSize, part: RangeSize): boolean {
+  const { bytes, entries } = PRESENT_SHARE;
+  return own.entries >= entries * part.entries && own.bytes >= bytes * part.bytes;
+}

@@ -4,7 +4,11 @@
 import { hasCode, KvorumError, messageOf } from '../../base/errors.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { callPeer } from '../../protocol/cluster-view.ts';
-import type { TransferReply, TransferRequest } from '../../protocol/messages/transfer-messages.ts';
+import type {
+  ReadRequest,
+  TransferReply,
+  TransferRequest,
+} from '../../protocol/messages/transfer-messages.ts';
 import {
   type IncomingTable,
   rangeAfterPart,
@@ -12,13 +16,16 @@ import {
   TRANSFER_FILES,
   type TransferRange,
 } from '../../storage/table-transfer.ts';
+import { PacedWindow } from '../load/paced-window.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { ReceiveRules, TableContents } from './table-contents.ts';
 import { listWatermarks, TableIngestion } from './table-ingestion.ts';
 
 const CHUNK_BYTES = 512 * 1024;
 /** The requests of clients wait behind these chunks, but a long link needs more of them. */
-const CHUNKS_IN_FLIGHT = { local: 2, remote: 8 };
+const CHUNKS_IN_FLIGHT = { local: 4, remote: 12 };
+/** If a chunk takes longer, the link is full, and fewer chunks are requested at once. */
+const SLOW_CHUNK_MS = 400;
 /** The sender may wait for one request timeout before it responds, and chunks are large. */
 const TIMEOUT_FACTOR = 3;
 const LOSSES_MAX = 3;
@@ -27,7 +34,7 @@ const PENDING_MS_MAX = 300_000;
 
 const NOT_ADDED = new KvorumError(
   'OVERLOADED',
-  'the slots were flushed or damaged during the transfer, or compaction is behind',
+  'the slots were emptied, purged or damaged during the transfer, or compaction is behind',
   'The table is fetched again.',
 );
 const NOT_WANTED = new KvorumError(
@@ -47,11 +54,18 @@ export class TableFetcher {
   readonly #context: ReplicationContext;
   readonly #member: MemberIndex;
   readonly #observer: FetchObserver;
+  readonly #chunksMax: number;
+  /** All tables from the member share it. */
+  readonly #chunks: PacedWindow;
 
   constructor(context: ReplicationContext, member: MemberIndex, observer: FetchObserver) {
     this.#context = context;
     this.#member = member;
     this.#observer = observer;
+    const { view } = context;
+    const isLocal = view.dataCenterOf(member) === view.dataCenterOf(view.self);
+    this.#chunksMax = CHUNKS_IN_FLIGHT[isLocal ? 'local' : 'remote'];
+    this.#chunks = new PacedWindow({ atStart: 1, max: this.#chunksMax });
   }
 
   /**
@@ -112,28 +126,34 @@ export class TableFetcher {
   }
 
   async #copyFiles(id: number, files: TableFiles, table: IncomingTable): Promise<void> {
-    const { budget, view } = this.#context;
-    const isLocal = view.dataCenterOf(this.#member) === view.dataCenterOf(view.self);
-    const inFlightMax = CHUNKS_IN_FLIGHT[isLocal ? 'local' : 'remote'];
     for (const file of TRANSFER_FILES) {
-      const inFlight: Promise<{ readonly bytes: Buffer }>[] = [];
-      for (let offset = 0; offset < files[file] || inFlight.length > 0; ) {
-        if (offset < files[file] && inFlight.length < inFlightMax) {
-          const length = Math.min(CHUNK_BYTES, files[file] - offset);
-          await budget.turn('transfer', length);
-          const request = { kind: 'transfer-read', id, file, offset, length } as const;
-          const chunk = this.ask(request, 'transfer-bytes');
-          // An earlier chunk may fail first, and this one is then never awaited.
-          chunk.catch(() => undefined);
-          inFlight.push(chunk);
-          offset += length;
-          continue;
-        }
-        const { bytes } = await (inFlight.shift() as Promise<{ readonly bytes: Buffer }>);
+      const requested: Promise<Buffer>[] = [];
+      const storeOldest = async () => {
+        const bytes = await (requested.shift() as Promise<Buffer>);
         await table.append(file, bytes);
         this.#observer.onBytes(bytes.length);
+      };
+      for (let offset = 0; offset < files[file]; offset += CHUNK_BYTES) {
+        if (requested.length === this.#chunksMax) await storeOldest();
+        const length = Math.min(CHUNK_BYTES, files[file] - offset);
+        await this.#context.budget.turn('transfer', length);
+        await this.#chunks.begin(() => {
+          const chunk = this.#readChunk({ kind: 'transfer-read', id, file, offset, length });
+          requested.push(chunk);
+          // storeOldest() reports the error.
+          return chunk.catch(() => undefined);
+        });
       }
+      while (requested.length > 0) await storeOldest();
     }
+  }
+
+  async #readChunk(request: ReadRequest): Promise<Buffer> {
+    const { clock } = this.#context;
+    const sentMs = clock.monotonicMs();
+    const { bytes } = await this.ask(request, 'transfer-bytes');
+    this.#chunks.adapt(clock.monotonicMs() - sentMs < SLOW_CHUNK_MS);
+    return bytes;
   }
 
   /** A slot that this node gives up is dropped, and must stay empty afterwards. */

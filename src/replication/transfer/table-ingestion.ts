@@ -12,6 +12,7 @@
 import { ByteReader } from '../../base/bytes.ts';
 import { fanOut } from '../../base/fan-out.ts';
 import { readVersion } from '../../causality/object-format.ts';
+import { sleep } from '../../host/host.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import { digestOf } from '../../protocol/key-digest.ts';
 import type { SlotWatermark } from '../../protocol/messages/purge-messages.ts';
@@ -25,9 +26,10 @@ import type { SlotContents, TableContents } from './table-contents.ts';
 
 const SCAN_LIMITS = { entriesMax: 64, bytesMax: 256 * 1024, isPrefixEnough: true };
 const MERGE_CONCURRENCY = 16;
-/** Writes begin to wait after a pass with so few entries, or after this many passes. */
+/** Writes begin to wait after a pass with so few entries. */
 const FEW_ENTRIES = 100;
-const PASSES_MAX = 5;
+/** The last pass does not wait for the budget, but lets other requests run at this interval. */
+const LAST_PASS_STEP_MS = 10;
 /** Number of slots whose flags are written in one turn. */
 const FLAGS_PER_TURN = 256;
 
@@ -78,33 +80,56 @@ export class TableIngestion {
 
   /** Resolves with whether the table was added. Rejects with the errors of the engine. */
   async run(): Promise<boolean> {
-    const { engine, replica, view } = this.#context;
+    const { engine, fieldExpirer, replica, view } = this.#context;
     const { contents, range } = this.#received;
     replica.hybridClock.observeCopy(view.keyspace(range.keyspace), contents.time);
     if (contents.ownDot !== undefined) replica.learnContext([contents.ownDot]);
-    await this.#writeFlags();
     const late: SharedKey[] = [];
-    // A compaction could discard a removal that a pass has seen.
-    const isAdded = await engine.transfers.withoutCompactions(async () => {
-      for (let pass = 0; pass < PASSES_MAX && this.#received.isWanted(); pass++) {
-        if ((await this.#pass((shared) => this.#mergeAll(shared), true)) <= FEW_ENTRIES) break;
-      }
-      return this.#received.isWanted() && (await this.#install(late));
-    });
-    if (!isAdded) return false;
-    await this.#writeFlags();
-    await this.#mergeAll(late);
-    return true;
+    try {
+      await this.#writeFlags();
+      // A compaction could discard a removal that a pass has seen.
+      const isAdded = await engine.transfers.withoutCompactions(async () => {
+        await this.#catchUp();
+        return this.#received.isWanted() && (await this.#install(late));
+      });
+      if (isAdded) await this.#mergeAll(late);
+      return isAdded;
+    } finally {
+      for (const { slot } of contents.slots)
+        fieldExpirer.endExpecting({ keyspace: range.keyspace, slot });
+    }
+  }
+
+  /** Repeats the passes as long as they get shorter. */
+  async #catchUp(): Promise<void> {
+    const { budget } = this.#context;
+    for (
+      let before = Number.POSITIVE_INFINITY;
+      before > FEW_ENTRIES && this.#received.isWanted();
+    ) {
+      const seen = await this.#pass(async (shared) => {
+        await this.#mergeAll(shared);
+        await budget.turn('transfer');
+      });
+      if (seen > before / 2) return;
+      before = seen;
+    }
   }
 
   /** The keys of the last pass are merged afterwards. They are newer than the table already. */
   async #install(late: SharedKey[]): Promise<boolean> {
-    const { replica } = this.#context;
+    const { clock, replica } = this.#context;
     const { range, table } = this.#received;
     const hold = replica.holdWrites(range);
     try {
       await hold.whenIdle;
-      await this.#pass(async (shared) => void late.push(...shared), false);
+      let steppedMs = clock.monotonicMs();
+      await this.#pass(async (shared) => {
+        late.push(...shared);
+        if (clock.monotonicMs() - steppedMs < LAST_PASS_STEP_MS) return;
+        await sleep(clock, 0);
+        steppedMs = clock.monotonicMs();
+      });
       return await table.install({
         totals: { keyspace: range.keyspace, slots: [...this.#slots.values()], time: replica.time },
         isWanted: () => this.#received.isWanted() && this.#haveSameWatermarks(),
@@ -117,21 +142,20 @@ export class TableIngestion {
   }
 
   /** Finds the new keys that are in the table too. Resolves with the number of entries it saw. */
-  async #pass(onShared: (shared: SharedKey[]) => Promise<void>, isPaced: boolean): Promise<number> {
-    const { budget, engine } = this.#context;
+  async #pass(onPortion: (shared: SharedKey[]) => Promise<void>): Promise<number> {
+    const { engine } = this.#context;
     const { range } = this.#received;
     const limits = { ...SCAN_LIMITS, changedSince: this.#seenUpTo };
     this.#seenUpTo = engine.lastSequence();
     let seen = 0;
     for (let rest: ScanRange | undefined = range; rest !== undefined; ) {
-      if (isPaced) await budget.turn('transfer');
       const { entries, next }: ScanPortion = await engine.scan(rest, limits);
       const shared: SharedKey[] = [];
       for (const local of entries) {
         const object = await this.#leaveOut(local);
         if (object !== undefined) shared.push({ local, object });
       }
-      await onShared(shared);
+      await onPortion(shared);
       seen += entries.length;
       const isBeyond = next?.fromSlot === range.toSlot && next.after && range.last;
       rest = isBeyond && (next.after as Buffer).compare(range.last) >= 0 ? undefined : next;
@@ -179,10 +203,7 @@ export class TableIngestion {
     return current.length === before.length && current.every(isSame);
   }
 
-  /**
-   * Stores the flags by which a start finds the slots with expiring data. That is done before the
-   * table is added, and again afterwards, because a flag is removed if its slot has no such data.
-   */
+  /** Stores the flags by which a start finds the slots with expiring data. */
   async #writeFlags(): Promise<void> {
     const { budget, dead, fieldExpirer } = this.#context;
     const { contents, range } = this.#received;
@@ -193,7 +214,7 @@ export class TableIngestion {
     for (const [index, { deadFromMs, dyingCount, marks, slot }] of flagged.entries()) {
       if (index % FLAGS_PER_TURN === 0) await budget.turn('transfer');
       if (dyingCount > 0) dead.noteUnindexed({ keyspace, slot }, deadFromMs, dyingCount);
-      if ((marks & EXPIRING_FIELDS_MARK) !== 0) fieldExpirer.noteUnindexed({ keyspace, slot });
+      if ((marks & EXPIRING_FIELDS_MARK) !== 0) fieldExpirer.expectTable({ keyspace, slot });
     }
   }
 

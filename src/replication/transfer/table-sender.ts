@@ -22,13 +22,9 @@ const LEASE_MS = 60_000;
 export const TABLES_PER_RECEIVER = 3;
 const TABLES_MAX = 8;
 const FLUSH_POLL_MS = 10;
+const TURN_POLL_MS = 200;
 const PENDING: TransferReply = { kind: 'transfer-pending' };
 
-const BUSY = new KvorumError(
-  'OVERLOADED',
-  `this node is already sending ${TABLES_MAX} tables`,
-  'The receiver tries again.',
-);
 const UNKNOWN_TABLE = new KvorumError(
   'NO_ANSWER',
   'the table has been removed, because of a restart or an expired lease',
@@ -54,7 +50,7 @@ export class TableSender {
     for (const name of this.#tables.keys()) this.#discard(name);
   }
 
-  /** Rejects with OVERLOADED, NO_ANSWER, NO_SUCH_KEYSPACE, or the errors of the engine. */
+  /** Rejects with NO_ANSWER, NO_SUCH_KEYSPACE, or the errors of the engine. */
   async respond(request: TransferRequest, receiver: number): Promise<TransferReply> {
     switch (request.kind) {
       case 'transfer-survey':
@@ -99,7 +95,10 @@ export class TableSender {
   async #write(request: WriteRequest, receiver: number): Promise<TransferReply> {
     const { clock, requestMs } = this.#context;
     const name = nameOf(receiver, request.id);
-    if (!this.#tables.has(name)) this.#tables.set(name, this.#begin(request, receiver));
+    if (!this.#tables.has(name) && !this.#begin(name, request, receiver)) {
+      await sleep(clock, TURN_POLL_MS);
+      return PENDING;
+    }
     const timeout = Promise.withResolvers<void>();
     const timer = clock.after(requestMs, timeout.resolve);
     try {
@@ -110,7 +109,8 @@ export class TableSender {
     }
   }
 
-  #begin({ order, range, watermarks }: WriteRequest, receiver: number): KeptTable {
+  /** Returns false if too many tables are on their way. */
+  #begin(name: string, { order, range, watermarks }: WriteRequest, receiver: number): boolean {
     const { engine, view } = this.#context;
     const rules: SendRules = {
       watermarks,
@@ -118,8 +118,9 @@ export class TableSender {
     };
     const [oldest, ...others] = [...this.#tables].filter(([, kept]) => kept.receiver === receiver);
     if (oldest !== undefined && others.length >= TABLES_PER_RECEIVER) this.#discard(oldest[0]);
-    if (this.#tables.size >= TABLES_MAX) throw BUSY;
-    return { receiver, table: engine.transfers.send(range, order, rules) };
+    if (this.#tables.size >= TABLES_MAX) return false;
+    this.#tables.set(name, { receiver, table: engine.transfers.send(range, order, rules) });
+    return true;
   }
 
   async #read({ file, id, length, offset }: ReadRequest, receiver: number): Promise<TransferReply> {

@@ -172,7 +172,7 @@ export class TableSet {
       const table = this.#tableAt(at, key);
       if (table === undefined || table.info.sequenceMax <= after) continue;
       const kind = (table.content as Table).peek(key, hash, found);
-      if (kind !== undefined) return kind;
+      if (kind === 'on-disk' || (kind !== undefined && found.sequence > after)) return kind;
     }
     return undefined;
   }
@@ -219,9 +219,11 @@ export class TableSet {
       if (table === undefined || table.info.sequenceMax <= after) continue;
       const found = (table.content as Table).get(key, hash);
       if (found instanceof Promise) {
-        return found.then((each) => each ?? this.#searchLevels(lookup, at + 1));
+        return found.then((each) => {
+          return isAfter(each, after) ? each : this.#searchLevels(lookup, at + 1);
+        });
       }
-      if (found !== undefined) return found;
+      if (isAfter(found, after)) return found;
     }
     return undefined;
   }
@@ -270,6 +272,11 @@ function lastTableFrom(level: readonly LiveTable[], key: TableKey): LiveTable | 
     else high = middle;
   }
   return level[low - 1];
+}
+
+/** A received table may have a later entry below an ignored one (transfer/engine-transfers.ts). */
+function isAfter(entry: FoundEntry, sequence: number): boolean {
+  return entry !== undefined && entry.sequence > sequence;
 }
 
 function newer(one: FoundEntry, other: FoundEntry): FoundEntry {

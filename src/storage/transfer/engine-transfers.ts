@@ -5,7 +5,7 @@
 // this is the only place where a deeper entry can have a higher sequence than an entry above it:
 //
 // - A drop may hide the entry above. The earlier drops of the slots are flushed first, so that
-//   entry is in a table with nothing after the drop, which look-ups skip.
+//   entry is in a table, and a look-up in tables passes over hidden entries.
 // - Otherwise the caller has written the key again, which replaces both entries.
 //
 // The table does not pass through the log, so its counts and digests are added to every summary:

@@ -1,6 +1,7 @@
 // A node that must rebuild all its slots, and a node that has the data, for the tests of transfers.
 
 import { deepEqual, equal } from 'node:assert/strict';
+import { createHash } from 'node:crypto';
 import { SimWorld } from '../../../sim/world/sim-host.ts';
 import { ALL_SLOTS, SLOT_COUNT, type Slot } from '../../../src/base/ids.ts';
 import { actorOf } from '../../../src/causality/dot.ts';
@@ -80,7 +81,8 @@ export class TransferScenario {
   async merge(side: Side, name: string, written: Written = {}): Promise<void> {
     const { counter = 1, bytes = 100, expiresAt = 0, isTombstone = false, node = 9 } = written;
     const dot = { actor: actorOf(node, 1), counter };
-    const value = Buffer.alloc(isTombstone ? 0 : bytes, `${name} ${counter}`);
+    const hash = createHash('shake256', { outputLength: isTombstone ? 0 : bytes });
+    const value = hash.update(`${name} ${counter}`).digest();
     const sibling = { dot, time: 100 * counter + node, expiresAt, isTombstone, value };
     const object = encodeObject({ context: [dot], siblings: [sibling] });
     const merge = () => side.replica.merge(KEYSPACE, keyAt(name, written.page), object);

@@ -273,13 +273,15 @@ export class DeadSlots {
 
   /**
    * Records that a slot gets `count` dying keys in a table, and writes its flag. Throws the errors
-   * of Engine.write. A repeated call changes nothing.
+   * of Engine.write. Nothing resets the index of a slot that is being rebuilt.
    */
   noteUnindexed(at: SlotAt, fromMs: number, count: number): void {
     if (this.at(at) === undefined) this.#engine.write(this.missingFlag(at));
     const { index } = this.#expect(at, fromMs);
     index.unindexedFromMs = Math.min(index.unindexedFromMs, fromMs);
-    index.unindexedCount = Math.max(index.unindexedCount, count);
+    index.unindexedCount += count;
+    // checkAssumptions() might scan the slot before the table is there.
+    index.assumedCount = 0;
   }
 
   /** Prepares a slot for a key that dies at `fromMs`. */

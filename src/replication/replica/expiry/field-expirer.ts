@@ -48,6 +48,7 @@ interface FlaggedSlot extends SlotAt {
   schedule?: ExpirySchedule;
   /** Counts the writes of heads, which shows whether a copy that was read may be outdated. */
   writes: number;
+  expectsTable?: boolean;
 }
 
 export class FieldExpirer {
@@ -110,12 +111,19 @@ export class FieldExpirer {
   }
 
   /**
-   * Records that a slot gets such heads in a table, and writes its flag. Throws the errors of
-   * Engine.write.
+   * Writes the flag of a slot that is about to get such heads in a table, and keeps it until
+   * endExpecting(). Throws the errors of Engine.write.
    */
-  noteUnindexed(at: SlotAt): void {
+  expectTable(at: SlotAt): void {
     if (!this.#slots.has(numberOf(at))) this.#context.engine.write([flagPut(at)]);
-    const slot = this.#slots.get(numberOf(at)) ?? this.#flag(at);
+    (this.#slots.get(numberOf(at)) ?? this.#flag(at)).expectsTable = true;
+  }
+
+  /** Has the slot scanned, if it has expected a table. */
+  endExpecting(at: SlotAt): void {
+    const slot = this.#slots.get(numberOf(at));
+    if (!slot?.expectsTable) return;
+    slot.expectsTable = false;
     slot.schedule = undefined;
     slot.index.unindexedFromMs = 0;
   }
@@ -163,7 +171,7 @@ export class FieldExpirer {
     for (const slot of this.#slots.values()) {
       const { keys, unindexedFromMs } = slot.index;
       if (keys.firstMs <= nowMs) due.push(slot);
-      if (this.#isScanning) continue;
+      if (this.#isScanning || slot.expectsTable) continue;
       if (unindexedFromMs <= nowMs) unindexed.push(slot);
       else if (Math.min(keys.firstMs, unindexedFromMs) === NEVER) this.#removeFlag(slot);
     }
