@@ -47,6 +47,12 @@ export interface Clock {
    * Unlike busy time, it leaves out the time that other processes took. A call is a system call.
    */
   cpuMs(): number;
+  /**
+   * Returns the milliseconds that this thread has run or waited for a processor, as under a CPU
+   * quota, since an arbitrary start. Busy time misses the wait after each wake-up. It is absent or
+   * constant if the system does not tell. A call is a system call.
+   */
+  runnableMs?(): number;
   /** Calls `run` once, after at least `ms` milliseconds, and never synchronously. */
   after(ms: number, run: () => void): Timer;
   /**
@@ -60,6 +66,11 @@ export interface Clock {
    * handled, and never synchronously. Use it for work that is cheaper in batches.
    */
   atTickEnd(run: () => void): void;
+  /**
+   * Calls `run` once when no promise job is left, before any further timer or input is handled. Use
+   * it to measure asynchronous code.
+   */
+  afterPromiseJobs(run: () => void): void;
 }
 
 /** Resolves after at least `ms` milliseconds of `clock`. */

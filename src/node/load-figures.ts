@@ -1,17 +1,18 @@
 // Collects the figures on disk space and load that a node tells the other members.
 
 import type { DiskSpace } from '../host/host.ts';
+import type { Demand } from '../replication/load/client-weight.ts';
 import type { ReplicationContext } from '../replication/replica/context.ts';
+import type { ClusterMap } from './cluster-map.ts';
 import type { LoadFigures } from './gossip-agent.ts';
 
 /** `outcomes` counts the finished requests of clients, and `hints` the deliverable hints. */
 export function collectLoadFigures(
-  { engine, admission, rebuild }: ReplicationContext,
+  { engine, admission, rebuild, stalls }: ReplicationContext,
   outcomes: readonly Readonly<Record<string, number>>[],
   { hints, report, stalledGroups }: Pick<LoadFigures, 'hints' | 'report' | 'stalledGroups'>,
 ): LoadFigures {
   const { state, disk, dataBytes } = engine.condition();
-  const { read, write } = admission.refused;
   return {
     rejectsWrites: state !== 'open',
     freePercent: disk === undefined ? 255 : percentOf(disk.freeBytes, disk),
@@ -21,7 +22,22 @@ export function collectLoadFigures(
     stalledGroups,
     report,
     requests: outcomes.reduce((sum, counts) => sum + totalOf(counts), 0),
-    refused: read + write,
+    refused: admission.refusedForLoad + stalls.refused,
+  };
+}
+
+/** Describes the clients that the budget for background work protects. */
+export function describeDemand(
+  map: ClusterMap,
+  { admission, engine }: Pick<ReplicationContext, 'admission' | 'engine'>,
+): Demand {
+  const live = map.present.filter((member) => map.isAlive(member));
+  const rates = live.map((member) => map.gossip.heartbeat(member).load.requestsPerSecond);
+  const isGathering = map.keyspaces.some(({ number }) => map.isGatheringForClients(number));
+  return {
+    requestsPerSecond: Math.max(0, ...rates),
+    isRejecting: admission.isRejecting,
+    needsBackgroundWork: isGathering || engine.condition().state === 'disk-full',
   };
 }
 

@@ -12,6 +12,7 @@ import { Comparison, type ComparisonCounters } from '../replication/repair/compa
 import { type Repair, Repairs } from '../replication/repair/repairs.ts';
 import type { SyncedSlots } from '../replication/repair/shared-slots.ts';
 import type { ReplicationContext } from '../replication/replica/context.ts';
+import { TableSender } from '../replication/transfer/table-sender.ts';
 import type { ClusterMap } from './cluster-map.ts';
 
 export type { Repair, SyncedSlots };
@@ -29,6 +30,7 @@ export type NamedRepair = Omit<Repair, 'missed'> & { readonly missed: readonly s
 
 export class RepairScheduler {
   readonly comparison: Comparison;
+  readonly tableSender: TableSender;
   readonly #context: ReplicationContext;
   readonly #map: ClusterMap;
   readonly #repairs: Repairs;
@@ -38,6 +40,7 @@ export class RepairScheduler {
     this.#context = context;
     this.#map = map;
     this.comparison = new Comparison(context);
+    this.tableSender = new TableSender(context);
     this.#repairs = new Repairs(context, this.comparison);
     this.#antiEntropy = new AntiEntropy(context, this.comparison, pace);
   }
@@ -51,15 +54,32 @@ export class RepairScheduler {
     return this.#antiEntropy.runPassEarly();
   }
 
+  /** Call this when all nodes that hold slots have adopted the topology. */
+  settle(): void {
+    this.comparison.handOver.settle();
+    this.#context.rebuild.settle();
+    if (this.#map.isMigrating) this.#antiEntropy.wake();
+  }
+
   close(): void {
     this.#antiEntropy.close();
+    this.tableSender.close();
   }
 
   /** Counters for everything that this node has compared, fetched and sent. */
   get counters(): ComparisonCounters {
     const { keysFetched, slotsRepaired, ...others } = this.comparison.counters;
-    const { keys, slots } = this.#antiEntropy.copier.counters;
+    const { keys, slots } = this.#antiEntropy.transfer.counters;
     return { ...others, keysFetched: keysFetched + keys, slotsRepaired: slotsRepaired + slots };
+  }
+
+  /**
+   * The bytes of the tables that this node has received since its start, and the senders' estimate
+   * of the bytes that are left in the slots that it is rebuilding.
+   */
+  get transfer(): { readonly bytesReceived: number; readonly bytesLeft: number } {
+    const { bytesLeft, counters } = this.#antiEntropy.transfer;
+    return { bytesReceived: counters.bytes, bytesLeft };
   }
 
   /** Maps the name of each other member to its synchronization state with this node. */

@@ -69,8 +69,8 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
   {
     name: 'a write that the memtables have no room for is rejected at once',
     file: 'src/replication/load/write-stalls.ts',
-    text: 'this.#bytes >= STALLED_BYTES_MAX) throw error;',
-    becomes: 'true) throw error;',
+    text: 'this.#bytes >= STALLED_BYTES_MAX) throw',
+    becomes: 'true) throw',
   },
   {
     name: 'a read asks the oldest memtable first',
@@ -179,9 +179,8 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
   {
     name: 'two writers work on a key at the same time',
     file: 'src/replication/replica/key-locks.ts',
-    text:
-      'const result = before === undefined ? operation() : before.t' + 'hen(operation, operation);',
-    becomes: 'const result = operation();',
+    text: 'const result = before === undefined ? run() : before.then(run, run);',
+    becomes: 'const result = run();',
   },
   {
     name: 'a suffix is shared without a comparison',

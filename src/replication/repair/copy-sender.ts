@@ -3,9 +3,9 @@
 
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import { callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
+import type { PacedWindow } from '../load/paced-window.ts';
 import { StoreBatches } from '../quorum/store-batches.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import type { PacedWindow } from './paced-window.ts';
 
 /**
  * A slow response to a large copy shrinks the window. Small copies share a message, so their
@@ -13,6 +13,10 @@ import type { PacedWindow } from './paced-window.ts';
  */
 const SLOW_MS = 50;
 const LARGE_BYTES = 16 * 1024;
+
+export function isSlowCopy(object: Buffer, tookMs: number): boolean {
+  return object.length > LARGE_BYTES && tookMs >= SLOW_MS;
+}
 
 export class CopySender {
   readonly #context: ReplicationContext;
@@ -38,7 +42,7 @@ export class CopySender {
         onResponse: (_, each) => resolve(each),
       });
     });
-    const isSlow = isLarge && clock.monotonicMs() - fromMs >= SLOW_MS;
+    const isSlow = isSlowCopy(object, clock.monotonicMs() - fromMs);
     this.#window.adapt(response.kind === 'stored' && !isSlow);
     if (response.kind !== 'refused' || isLarge || response.code === 'OVERLOADED') return response;
     // A batch is rejected as a whole, but a full disk, for example, still takes its tombstones.

@@ -6,18 +6,27 @@ import type { TableEntry, TableKey } from '../table-entry.ts';
 import { BlockWriter } from './block.ts';
 import { DirectoryWriter, type StorePiece } from './block-index.ts';
 
+/**
+ * After this many blocks in a row that did not shrink, only one block in as many is tried. Trying
+ * is a quarter of the work of a compaction, and encrypted or compressed values never shrink.
+ */
+const INCOMPRESSIBLE_BLOCKS = 8;
+
 export class IndexedBlocksWriter {
   readonly #store: StorePiece;
   readonly #compression: boolean;
   readonly #block = new BlockWriter();
   readonly #directory: DirectoryWriter;
-  /** The separator and the marks of the current block. */
+  /** The separator, the marks and the greatest sequence of the current block. */
   #separator: Buffer = Buffer.alloc(0);
   #marks = 0;
+  #sequenceMax = 0;
   /** The last key that was added, in the first #lastLength bytes. */
   #last: TableKey = Buffer.alloc(64);
   #lastLength = 0;
   #isEmpty = true;
+  /** Number of blocks since the last block that was compressed. */
+  #plainBlocks = 0;
 
   constructor(store: StorePiece, compression: boolean) {
     this.#store = store;
@@ -50,6 +59,7 @@ export class IndexedBlocksWriter {
     // The index needs only the shortest prefix that is greater than the previous key.
     if (this.#block.isEmpty) this.#separator = Buffer.from(key.subarray(0, shared + 1));
     this.#block.add(entry, shared);
+    if (entry.sequence > this.#sequenceMax) this.#sequenceMax = entry.sequence;
     if (key.length > this.#last.length) {
       this.#last = Buffer.concat([this.#last.subarray(0, shared)], 2 * key.length);
     }
@@ -66,8 +76,15 @@ export class IndexedBlocksWriter {
   /** Stores the current block and returns its payload, which is valid until the next call. */
   endBlock(): Buffer {
     const payload = this.#block.finish();
-    this.#directory.addBlock(this.#separator, this.#store(payload, this.#compression), this.#marks);
+    const summary = { marks: this.#marks, sequenceMax: this.#sequenceMax };
+    const plainBlocks = this.#plainBlocks;
+    const isTried =
+      plainBlocks < INCOMPRESSIBLE_BLOCKS || plainBlocks % INCOMPRESSIBLE_BLOCKS === 0;
+    const extent = this.#store(payload, this.#compression && isTried);
+    this.#plainBlocks = extent.length < payload.length ? 0 : plainBlocks + 1;
+    this.#directory.addBlock(this.#separator, extent, summary);
     this.#marks = 0;
+    this.#sequenceMax = 0;
     return payload;
   }
 

@@ -18,7 +18,7 @@ import { fanOut } from '../../../base/fan-out.ts';
 import { type KeyspaceNumber, SLOT_COUNT } from '../../../base/ids.ts';
 import { decodeObject } from '../../../causality/object-format.ts';
 import type { StoredObject } from '../../../causality/stored-object.ts';
-import { sleep, type Timer } from '../../../host/host.ts';
+import type { Timer } from '../../../host/host.ts';
 import type { KeyAt, SlotAt } from '../../../protocol/addressing.ts';
 import type { FieldExpiry, FieldExpiryListener } from '../../../protocol/execution.ts';
 import { PURGE_KEYSPACE } from '../../../protocol/keyspace.ts';
@@ -40,8 +40,6 @@ const TICK_MS = 100;
 const RETRY_MS = 1_000;
 /** Number of hashes that are expired at once, and thus in one entry of the log. */
 const WORKERS_MAX = 64;
-/** A scan pauses for this multiple of the time that a step has taken. */
-const PAUSE_FACTOR = 4;
 const NO_BYTES = Buffer.alloc(0);
 
 interface FlaggedSlot extends SlotAt {
@@ -50,6 +48,7 @@ interface FlaggedSlot extends SlotAt {
   schedule?: ExpirySchedule;
   /** Counts the writes of heads, which shows whether a copy that was read may be outdated. */
   writes: number;
+  expectsTable?: boolean;
 }
 
 export class FieldExpirer {
@@ -111,6 +110,24 @@ export class FieldExpirer {
     this.#add(slot, at.key, dueMs === NEVER ? 0 : dueMs);
   }
 
+  /**
+   * Writes the flag of a slot that is about to get such heads in a table, and keeps it until
+   * endExpecting(). Throws the errors of Engine.write.
+   */
+  expectTable(at: SlotAt): void {
+    if (!this.#slots.has(numberOf(at))) this.#context.engine.write([flagPut(at)]);
+    (this.#slots.get(numberOf(at)) ?? this.#flag(at)).expectsTable = true;
+  }
+
+  /** Has the slot scanned, if it has expected a table. */
+  endExpecting(at: SlotAt): void {
+    const slot = this.#slots.get(numberOf(at));
+    if (!slot?.expectsTable) return;
+    slot.expectsTable = false;
+    slot.schedule = undefined;
+    slot.index.unindexedFromMs = 0;
+  }
+
   #flag({ keyspace, slot }: SlotAt): FlaggedSlot {
     const flagged = { keyspace, slot, index: new SlotIndex(this.#memory), writes: 0 };
     this.#slots.set(numberOf(flagged), flagged);
@@ -154,7 +171,7 @@ export class FieldExpirer {
     for (const slot of this.#slots.values()) {
       const { keys, unindexedFromMs } = slot.index;
       if (keys.firstMs <= nowMs) due.push(slot);
-      if (this.#isScanning) continue;
+      if (this.#isScanning || slot.expectsTable) continue;
       if (unindexedFromMs <= nowMs) unindexed.push(slot);
       else if (Math.min(keys.firstMs, unindexedFromMs) === NEVER) this.#removeFlag(slot);
     }
@@ -213,11 +230,10 @@ export class FieldExpirer {
   }
 
   async #scanAll(slots: readonly FlaggedSlot[]): Promise<void> {
-    const { clock, log, view } = this.#context;
+    const { log, view } = this.#context;
     this.#isScanning = true;
     for (const slot of slots) {
       if (this.#leader === undefined) break;
-      const fromMs = clock.monotonicMs();
       try {
         await this.#scan(slot);
       } catch (error) {
@@ -225,8 +241,6 @@ export class FieldExpirer {
         log.debug('fields not expired', { slot: slot.slot, why: error.message });
         slot.index.unindexedFromMs = view.wallMs() + RETRY_MS;
       }
-      // A long scan has made pauses of its own.
-      await sleep(clock, Math.min(TICK_MS, PAUSE_FACTOR * (clock.monotonicMs() - fromMs)));
     }
     this.#isScanning = false;
   }
@@ -234,7 +248,7 @@ export class FieldExpirer {
   async #scan(slot: FlaggedSlot): Promise<void> {
     const nowMs = this.#context.view.wallMs();
     const wanted = { marks: EXPIRING_FIELDS_MARK };
-    slot.schedule ??= new ExpirySchedule(this.#context, slot, wanted, PAUSE_FACTOR);
+    slot.schedule ??= new ExpirySchedule(this.#context, slot, wanted);
     const { schedule } = slot;
     let { writes } = slot;
     await schedule.readDue(nowMs, (entries) => {
@@ -247,7 +261,7 @@ export class FieldExpirer {
       }
       writes = slot.writes;
     });
-    slot.index.unindexedFromMs = schedule.nextMs;
+    if (slot.schedule === schedule) slot.index.unindexedFromMs = schedule.nextMs;
   }
 }
 
