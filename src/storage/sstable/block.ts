@@ -218,7 +218,7 @@ function varintLengthOf(value: number): number {
  * Cached lookups, scans and table sizes showed no measurable difference. The index and filter use
  * 2.1 instead of 1.6 bytes per key.
  */
-const BLOCK_BYTES = 4 * 1024;
+export const BLOCK_BYTES = 4 * 1024;
 /**
  * Number of entries between restart points. An interval of 8 did not make lookups measurably
  * faster.

@@ -25,7 +25,7 @@ import {
   type TableKey,
 } from '../table-entry.ts';
 import { decodePointer, prefixOfValue, UseCounter } from '../values/value-pointer.ts';
-import { entriesOf } from './block.ts';
+import { BLOCK_BYTES, entriesOf } from './block.ts';
 import type { Extent } from './block-index.ts';
 import { FilterWriter, hashOfTableKey } from './filter.ts';
 import { IndexedBlocksWriter } from './indexed-blocks-writer.ts';
@@ -101,7 +101,9 @@ export class TableWriter {
     assert(!this.#isWriting, "add() is only called after the previous call's promise has settled");
     if (this.#entries === 0) this.#firstKey = copyUnpooled(entry.key);
     const marks = this.#marksOf(entry);
-    if (marks === 0 && this.#wouldBurdenScans(entry)) this.#endBlock();
+    // Otherwise a scan for changes, or a look-up of the entries before, would read the long value.
+    const needsOwnBlock = entry.value.length >= BLOCK_BYTES && this.#blocks.blockBytes > 0;
+    if (needsOwnBlock || (marks === 0 && this.#wouldBurdenScans(entry))) this.#endBlock();
     const lengthBefore = this.#blocks.blockBytes;
     this.#blocks.add(entry);
     this.#blockMarks.push(marks);

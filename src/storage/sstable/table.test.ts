@@ -306,6 +306,19 @@ test('a cursor for changes reads only the blocks with later entries', async () =
   });
 });
 
+test('a cursor for changes does not read the long values between them', async () => {
+  const tests = new TestTables();
+  const entries = entriesUpTo(200, 10).map((each, at) => {
+    return at % 2 === 0 ? { ...each, sequence: 2 } : { ...each, sequence: 1, value: noise(5_000) };
+  });
+  await tests.run(async () => {
+    await tests.write(1, entries);
+    const table = await tests.open(1);
+    equal((await drain(table.cursor(START, undefined, { changedSince: 1 }))).length, 100);
+    ok(table.stats().bytesRead < 10_000, `${table.stats().bytesRead} bytes`);
+  });
+});
+
 test('entries stay intact when the cache reuses the memory of their blocks', async () => {
   const entries = entriesUpTo(1000, 100);
   for (const [compression, memoryShare] of [
