@@ -29,6 +29,7 @@
 
 import { assert } from '../../base/assert.ts';
 import type { Slot } from '../../base/ids.ts';
+import { SYNC_POINTS_RELEASE } from '../../base/release.ts';
 import { type Dot, nodeNumberOf } from '../../causality/dot.ts';
 import { contextUpTo } from '../../causality/position.ts';
 import {
@@ -215,16 +216,25 @@ export class Purge {
 
   /** Removes the slots for one message from the queue, and omits the slots that are too large. */
   async #takeRepairable(queue: DeadSlot[]): Promise<Slot[]> {
-    const { budget, engine } = this.#dependencies.context;
     const slots: Slot[] = [];
     for (const state of queue.splice(0, SLOTS_PER_MESSAGE)) {
       const isOverdue = state.mismatches > LARGE_SLOT_MISMATCHES;
-      await budget.turn('sweep');
-      if (isOverdue || !(await isLargeSlot(engine, state, SMALL_SLOT_KEYS_MAX))) {
-        slots.push(state.slot);
-      }
+      if (isOverdue || !(await this.#isTooLarge(state))) slots.push(state.slot);
     }
     return slots;
+  }
+
+  /** Counting the pages of a slot reads them, which a repair from a sync point does not. */
+  async #isTooLarge(at: DeadSlot): Promise<boolean> {
+    const { budget, engine, syncPoints, view } = this.#dependencies.context;
+    const hasPoint = (member: MemberIndex) => {
+      return member === view.self || syncPoints.find(member, at.keyspace, [at.slot])[0];
+    };
+    if (view.hasRelease(SYNC_POINTS_RELEASE) && this.#task.primaries.every(hasPoint)) {
+      return engine.countOf(at.keyspace, at.slot) > SMALL_SLOT_KEYS_MAX;
+    }
+    await budget.turn('sweep');
+    return await isLargeSlot(engine, at, SMALL_SLOT_KEYS_MAX);
   }
 
   /**
