@@ -132,6 +132,7 @@ export class AntiEntropy {
       while (running.length >= limit) await running.shift();
     }
     for (const comparing of running) await comparing;
+    this.#context.syncPoints.save();
     const isWorthwhile = wasIdle || this.#slotsRecovered > 0;
     this.#rebuildPauseMs = isWorthwhile ? REBUILD_PAUSE_MS : 2 * this.#rebuildPauseMs;
     if (!comparison.isClosed) this.#scheduleNextPass();

@@ -139,7 +139,7 @@ export class Repairs {
 
   /** Runs all comparisons of a repair. Never rejects. */
   async #run(progress: Progress): Promise<void> {
-    const { clock, log } = this.#context;
+    const { clock, log, syncPoints } = this.#context;
     for (let pass = 1; pass <= PASSES_MAX && !this.#comparison.isClosed; pass++) {
       const unfinished = progress.tasks.filter(({ isDone }) => !isDone);
       if (unfinished.length === 0) break;
@@ -148,6 +148,7 @@ export class Repairs {
       // Slots may have moved to further members during this pass.
       this.#addMissingTasks(progress);
     }
+    syncPoints.save();
     progress.endedMs = clock.monotonicMs();
     const { id, keys, bytes, slotsDone, slotsTotal } = this.#toStatus(progress);
     log.info('repaired', { id, keys, bytes, slotsDone, slotsTotal });

@@ -68,6 +68,7 @@ export class SyncPoints {
   readonly #disks: Pick<RollbackDetector, 'stateOf'>;
   /** The records by their keys, as latin1 strings. */
   readonly #records = new Map<string, PeerRecord>();
+  readonly #unsaved = new Set<PeerRecord>();
 
   constructor(context: BaseContext, disks: Pick<RollbackDetector, 'stateOf'>) {
     this.#context = context;
@@ -105,7 +106,7 @@ export class SyncPoints {
     return { member, keyspace, own: engine.lastSequence(), peer, state: `${changes} ${run}` };
   }
 
-  /** Records that a comparison has left these slots with equal digests. */
+  /** Records that a comparison has left these slots with equal digests. See save(). */
   noteInSync({ member, keyspace, own, peer, state }: ComparisonStart, slots: SlotSet): void {
     const isEmpty = this.#context.engine.digests(keyspace) === undefined;
     if (isEmpty || peer === 0) return;
@@ -134,6 +135,7 @@ export class SyncPoints {
       const due = later.reduce((rest, group) => rest.without(group.slots), shared);
       this.#set(record, due, { own, peer });
     }
+    this.save();
   }
 
   /** Discards the sync points of slots that have lost old entries, or were given up. */
@@ -142,6 +144,21 @@ export class SyncPoints {
       const isAffected = record.groups.some((group) => group.slots.intersection(slots).size > 0);
       if (record.keyspace === keyspace && isAffected) this.#set(record, slots, undefined);
     }
+    this.save();
+  }
+
+  /** Stores what has changed. Call it after a series of comparisons, which then share one sync. */
+  save(): void {
+    if (this.#unsaved.size === 0) return;
+    try {
+      this.#context.engine.write([...this.#unsaved].map(putOf));
+    } catch (error) {
+      // The earlier records stay, and only make a repair after a restart read more.
+      if (!(error instanceof KvorumError)) throw error;
+      return;
+    }
+    for (const record of this.#unsaved) record.isStored = true;
+    this.#unsaved.clear();
   }
 
   /** Returns all records, so that they can be rewritten. */
@@ -155,13 +172,7 @@ export class SyncPoints {
     if (point !== undefined) groups.push({ ...point, slots });
     record.groups = groups.filter((group) => group.slots.size > 0);
     record.recorded = undefined;
-    try {
-      this.#context.engine.write([putOf(record)]);
-      record.isStored = true;
-    } catch (error) {
-      // The earlier record stays, and only makes a repair after a restart read more.
-      if (!(error instanceof KvorumError)) throw error;
-    }
+    this.#unsaved.add(record);
   }
 
   #recordOf(member: MemberIndex, keyspace: KeyspaceNumber): PeerRecord {
