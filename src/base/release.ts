@@ -31,6 +31,9 @@ export const CLIENT_KINDS_RELEASE = 4;
 /** The first release that reads introductions (protocol/wire/introduction.ts). */
 export const INTRODUCTIONS_RELEASE = 5;
 
+/** The first release that answers node/control/members/transfer-survey.ts. */
+export const TRANSFER_REPORTS_RELEASE = 5;
+
 /** Stands for all releases before OLDEST_RELEASE. */
 export const UNSUPPORTED_RELEASE = 0;
 
