@@ -99,7 +99,7 @@ export const PlanBody = Type.Object(
 
 export const PlanResponse = Type.Object({
   slots: integer('Number of slots that would migrate.'),
-  bytes: optional(integer('Bytes to transfer, as estimated by this node.')),
+  bytes: optional(integer('Estimate of the bytes to transfer.')),
   durationMs: optional(integer('A rough estimate; absent if slots would be blocked.')),
   slotsWaiting: integer('Slots that would be blocked by nodes that are down.'),
   waitsFor: Type.Array(text(), {

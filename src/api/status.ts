@@ -93,13 +93,20 @@ const Warning = Type.Object({
   message: text(),
 });
 
+const TransferProgress = {
+  bytesDone: optional(integer('Estimate of the bytes that have arrived.')),
+  bytesLeft: optional(integer('Estimate of the bytes left to transfer.')),
+  bytesPerSecond: optional(integer('Recent transfer rate of all receivers together.')),
+  leftMs: optional(integer('Time remaining at the current rate.')),
+};
+
+const Rebuild = Type.Object({ node: text(), ...TransferProgress });
+
 export const MovesResponse = Type.Object(
   {
     slotsTotal: integer(),
     slotsLeft: integer(),
-    bytesLeft: optional(integer('Bytes left to transfer, as estimated by this node.')),
-    bytesPerSecond: optional(integer('Transfer rate, as estimated by this node.')),
-    leftMs: optional(integer('Time remaining at the current rate.')),
+    ...TransferProgress,
     slotsWaiting: integer('Slots blocked by nodes that are down.'),
     waitsFor: Type.Array(text(), { description: 'Names of the nodes that block the migration.' }),
   },
@@ -178,11 +185,13 @@ export const StatusResponse = Type.Object({
   }),
   slotsRefilling: integer(),
   moves: optional(MovesResponse),
+  rebuilds: optional(Type.Array(Rebuild, { description: 'Nodes that are rebuilding lost data.' })),
   partitions: PartitionsResponse,
   scale: optional(ScaleResponse),
   consumers: optional(Type.Array(ConsumerStatus)),
 });
 
 export type ReadinessResponse = Json<typeof ReadinessResponse>;
+export type TransferProgress = Omit<Json<typeof Rebuild>, 'node'>;
 export type Member = Json<typeof Member>;
 export type StatusResponse = Json<typeof StatusResponse>;

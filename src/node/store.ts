@@ -175,7 +175,11 @@ export type {
   MemberReport,
   TopologyReport,
 } from './control/members/member-changes.ts';
-export type { MigrationProgress, MovePreview } from './control/members/move-progress.ts';
+export type {
+  MigrationProgress,
+  MovePreview,
+  TransferProgress,
+} from './control/members/move-progress.ts';
 export type { PartitionReport } from './control/members/partition-report.ts';
 export type { StopAdvice } from './control/members/stop-advice.ts';
 export type { ScaleReport } from './control/scaling/scaler.ts';

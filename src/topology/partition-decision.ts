@@ -125,9 +125,9 @@ const PAYBACK_MS_MAX = 30 * 60_000;
 const FORECAST_FACTOR = 10;
 
 /** Duration of a plan that moves almost no data, measured with `npm run bench -- rebuild`. */
-export const BASE_DURATION_MS = 6_000;
-/** The rate at which a node receives data if values have 100 bytes. Larger values are faster. */
-export const COPIED_BYTES_PER_SECOND = 10_000_000;
+export const BASE_DURATION_MS = 4_000;
+/** The rate at which an idle node receives tables; see `npm run bench -- transfer`. */
+export const COPIED_BYTES_PER_SECOND = 100_000_000;
 
 /** `before` comes from this controller's previous decision for the keyspace. */
 export function decidePartition(

@@ -201,7 +201,8 @@ test('canary: a node that falsely claims to have adopted a topology', async () =
     }
     return history.violations.join();
   };
-  const feigning: Saboteur = (host, name) => (name === 'n7' ? feigningTopologies(host) : host);
+  // A voter would learn of the topologies from its own votes.
+  const feigning: Saboteur = (host, name) => (name === 'n4' ? feigningTopologies(host) : host);
   match(await findingsWith(feigning), /^two steps apart:/);
   equal(await findingsWith((host) => host), '');
 });

@@ -13,11 +13,12 @@ import type { ChangeResponse, DropResponse, ReportResponse } from '../../api/key
 import { badOption } from '../../base/errors.ts';
 import { machineOf } from '../../base/process-names.ts';
 import { formatByteSize } from '../../base/size-text.ts';
+import type { TopologyReport, TransferProgress } from '../../node/store.ts';
 import { ORDER_SETTINGS, PARTITION_SETTINGS, PRESETS } from '../../protocol/keyspace.ts';
 import { EVICTION_POLICIES } from '../../protocol/size-limit.ts';
 import { addHttpOptions } from '../terminal/http-options.ts';
 import { printData, printJson, printNote } from '../terminal/output.ts';
-import { formatDurationMs } from './migration-format.ts';
+import { formatDurationMs, listTransferFigures } from './migration-format.ts';
 import { addWaitOptions, CHANGE_TIMEOUT, pollWithProgress } from './migration-wait.ts';
 
 /** Each flag is the key of a [[keyspaces]] table, except that `--copies` is the key `n`. */
@@ -180,10 +181,14 @@ async function finish(change: ChangeResponse, flags: ChangeFlags): Promise<void>
   let { keyspace } = change;
   const { name, options } = keyspace;
   if (flags.wait && !flags.dryRun) {
+    let moves: TopologyReport['moves'];
     keyspace = await pollWithProgress(flags, keyspace, {
-      fetch: () => fetchJson<ReportResponse>(flags, keyspacePath(name)),
+      async fetch() {
+        ({ moves } = await fetchJson<TopologyReport>(flags, '/v1/topology'));
+        return await fetchJson<ReportResponse>(flags, keyspacePath(name));
+      },
       isFinished: (latest) => latest.change === undefined,
-      describe: formatChange,
+      describe: (latest) => formatChange(latest, moves),
     });
     const quorums = (each: typeof options) => JSON.stringify([each.n, each.r, each.w]);
     if (quorums(keyspace.options) !== quorums(options)) {
@@ -199,11 +204,15 @@ async function finish(change: ChangeResponse, flags: ChangeFlags): Promise<void>
 }
 
 /** Formats the progress of a change of N, R or W; undefined if there is none. */
-export function formatChange({ change, name }: ReportResponse): string | undefined {
+export function formatChange(
+  { change, name }: ReportResponse,
+  transfer?: TransferProgress,
+): string | undefined {
   if (change === undefined) return undefined;
   const { slotsLeft, slotsTotal, state, to, waitsFor } = change;
   const moved = `${slotsTotal - slotsLeft} of ${slotsTotal} slots moved`;
-  const progress = state === 'waiting' ? 'waiting for its turn' : moved;
+  const figures = [moved, ...(transfer ? listTransferFigures(transfer) : [])];
+  const progress = state === 'waiting' ? 'waiting for its turn' : figures.join(', ');
   const target = `N=${to.n}, R=${to.r}, W=${to.w}`;
   return `${name} is changing to ${target}: ${progress}${formatAwaited(waitsFor)}`;
 }

@@ -18,7 +18,7 @@ import {
 const HELP = `
 Examples:
   $ kvorum leave n4 --wait
-  7168 of 12288 slots moved, 34 MB left, 12 s left
+  6144 of 12288 slots moved, 1.6 GB copied, 1.1 GB left, 96 MB/s, 12 s left
   n4 has left, and may stop
   $ kvorum leave n3 --lost           n3 is dead, and will not come back
 

@@ -8,6 +8,11 @@ test('shows the migration progress and the dead node that slots wait for', () =>
     ...{ bytesLeft: undefined, bytesPerSecond: undefined, leftMs: 11_200 },
   };
   equal(formatMigration(moves), '3011 of 8190 slots moved, 12 s left');
+  const bytes = { bytesDone: 3 * 2 ** 39, bytesLeft: 2 ** 39, bytesPerSecond: 50 * 2 ** 20 };
+  equal(
+    formatMigration({ ...moves, ...bytes, leftMs: 10_485_760 }),
+    '3011 of 8190 slots moved, 1.5 TB copied, 512 GB left, 50 MB/s, 2.9 h left',
+  );
   deepEqual(formatBlockingNodes(moves), [
     '  5179 slots wait for n3, down: start it, replace it, or kvorum leave n3 --lost',
   ]);

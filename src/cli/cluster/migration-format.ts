@@ -3,24 +3,31 @@
 
 import { machineOf } from '../../base/process-names.ts';
 import { formatByteSize } from '../../base/size-text.ts';
-import type { MigrationProgress } from '../../node/store.ts';
+import type { MigrationProgress, TransferProgress } from '../../node/store.ts';
 
-/** Formats the progress as `2048 of 8190 slots moved, 34 MB left, 12 s left`. */
-export function formatMigration({
-  slotsTotal,
-  slotsLeft,
-  bytesLeft,
-  leftMs,
-}: MigrationProgress): string {
-  const bytes = bytesLeft ? [`${formatByteSize(bytesLeft)} left`] : [];
-  const time = leftMs === undefined ? [] : [`${formatDurationMs(leftMs)} left`];
-  return [`${slotsTotal - slotsLeft} of ${slotsTotal} slots moved`, ...bytes, ...time].join(', ');
+/** Formats the progress as `2048 of 8190 slots moved, 1.2 GB copied, 3.4 GB left, …`. */
+export function formatMigration(moves: MigrationProgress): string {
+  const { slotsTotal, slotsLeft } = moves;
+  const slots = `${slotsTotal - slotsLeft} of ${slotsTotal} slots moved`;
+  return [slots, ...listTransferFigures(moves)].join(', ');
 }
 
-/** Formats a duration as `12 s` or `5 min`. */
+/** Returns those of `1.2 GB copied`, `3.4 GB left`, `96 MB/s` and `36 s left` that are known. */
+export function listTransferFigures(progress: TransferProgress): string[] {
+  const { bytesDone, bytesLeft, bytesPerSecond, leftMs } = progress;
+  return [
+    ...(bytesDone ? [`${formatByteSize(bytesDone)} copied`] : []),
+    ...(bytesLeft ? [`${formatByteSize(bytesLeft)} left`] : []),
+    ...(bytesPerSecond ? [`${formatByteSize(bytesPerSecond)}/s`] : []),
+    ...(leftMs === undefined ? [] : [`${formatDurationMs(leftMs)} left`]),
+  ];
+}
+
+/** Formats a duration as `12 s`, `5 min` or `2.8 h`. */
 export function formatDurationMs(ms: number): string {
   const seconds = Math.ceil(ms / 1_000);
-  return seconds < 120 ? `${seconds} s` : `${Math.ceil(seconds / 60)} min`;
+  if (seconds < 120) return `${seconds} s`;
+  return seconds < 7_200 ? `${Math.ceil(seconds / 60)} min` : `${(seconds / 3_600).toFixed(1)} h`;
 }
 
 interface BlockingNodes {

@@ -28,12 +28,12 @@ import { formatPlannedPartitions, formatUseOfNewNode } from './partition-format.
 const HELP = `
 Examples:
   $ kvorum plan --remove n4
-  12288 slots would move, about 31 MB in 8 s
+  12288 slots would move, about 410 MB in 9 s
   $ kvorum plan --remove n4 --yes
-  12288 slots move, about 31 MB in 8 s: kvorum status shows the progress
+  12288 slots move, about 410 MB in 9 s: kvorum status shows the progress
   $ kvorum plan --capacity n1=2      n1 gets twice the share of the others
   $ kvorum plan --add n5
-  9882 slots would move, about 25 MB in 9 s
+  9882 slots would move, about 330 MB in 8 s
   It joins with: kvorum start --node-id n5 --listen HOST:PORT --join 127.0.0.1:7001
   Keyspaces that would spread to n5: default, …
   Keyspace jobs would not use n5, because it is not partitioned

@@ -27,7 +27,7 @@ import {
   memberTable,
   totalLines,
 } from './member-table.ts';
-import { formatBlockingNodes, formatMigration } from './migration-format.ts';
+import { formatBlockingNodes, formatMigration, listTransferFigures } from './migration-format.ts';
 import { formatPartitions } from './partition-format.ts';
 
 const HELP = `
@@ -56,7 +56,7 @@ A node is "unreachable" if it may be running, and a line names the cause. If the
 reaches no majority, it may itself be cut off: ask another node with --url.
 
 During a slot migration, a node that is down blocks the slots that it holds:
-  Moving: 3011 of 8190 slots moved, 13 MB left
+  Moving: 3011 of 8190 slots moved, 2.1 GB copied, 1.3 GB left, 96 MB/s, 14 s left
     5179 slots wait for n3, down for 14 min: start it, replace it, or kvorum leave n3 --lost
 
 A keyspace that is not partitioned is listed with its nodes and the reason:
@@ -162,6 +162,11 @@ export function scaleLines({ scale }: Partial<Pick<StatusPage, 'scale'>>): strin
   return [line, styled('yellow', `  machines do not start or stop: ${problem}`, process.stdout)];
 }
 
+/** Returns a line for each node that is rebuilding. Release 0.4.0 reports no `rebuilds`. */
+function rebuildLines({ rebuilds = [] }: Partial<Pick<StatusPage, 'rebuilds'>>): string[] {
+  return rebuilds.map((each) => `Rebuilding ${each.node}: ${listTransferFigures(each).join(', ')}`);
+}
+
 /** Returns lines on the slot migration, and on the dead nodes that block it. */
 function migrationLines({ isInMinority, members, moves }: StatusPage): string[] {
   if (moves === undefined) return [];
@@ -216,6 +221,7 @@ export function healthLines(page: StatusPage): string[] {
   return [
     styled(verdict === 'healthy' ? 'green' : faultColor, headline, process.stdout),
     ...migrationLines(page),
+    ...rebuildLines(page),
     ...conditions.map(({ message, severity }) => {
       return styled(COLORS[severity], `  ${message}`, process.stdout);
     }),

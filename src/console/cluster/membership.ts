@@ -3,7 +3,7 @@
 
 import { useState } from 'preact/hooks';
 import type { PlanResponse } from '../../api/members.ts';
-import type { Member, StatusResponse } from '../../api/status.ts';
+import type { Member, StatusResponse, TransferProgress } from '../../api/status.ts';
 import { NodeError, requestCluster, sendJson } from '../api/node-api.ts';
 import {
   formatAmount,
@@ -115,14 +115,37 @@ export function describeMigration({ slots, bytes }: Pick<PlanResponse, 'slots' |
   return `${formatAmount(slots, 'slot')} would move${size}.`;
 }
 
-export function migrationCard(status: StatusResponse, isAdmin: boolean): Child {
+/** Returns the cards of the migration and of the rebuilds that are in progress. */
+export function transferCards(status: StatusResponse, isAdmin: boolean): Child[] {
+  const rebuilds = (status.rebuilds ?? []).map((rebuild) => {
+    const note = describeTransfer(rebuild).join(' · ');
+    return card({ title: `${rebuild.node} is rebuilding its data`, note }, bytesMeter(rebuild));
+  });
+  return [migrationCard(status, isAdmin), ...rebuilds];
+}
+
+function describeTransfer(progress: TransferProgress): string[] {
+  const { bytesDone, bytesLeft, bytesPerSecond, leftMs } = progress;
+  return [
+    bytesDone ? `${formatSize(bytesDone)} copied` : [],
+    bytesLeft === undefined ? [] : `${formatSize(bytesLeft)} left`,
+    bytesPerSecond ? `${formatSize(bytesPerSecond)}/s` : [],
+    leftMs === undefined ? [] : `about ${formatDuration(leftMs, 2)}`,
+  ].flat();
+}
+
+function bytesMeter({ bytesDone = 0, bytesLeft }: TransferProgress): Child {
+  if (bytesLeft === undefined || bytesDone + bytesLeft === 0) return null;
+  return meter(bytesDone / (bytesDone + bytesLeft), 'Bytes copied');
+}
+
+function migrationCard(status: StatusResponse, isAdmin: boolean): Child {
   const { members, moves } = status;
   if (moves === undefined) return null;
-  const { slotsTotal, slotsLeft, bytesLeft, leftMs, slotsWaiting, waitsFor } = moves;
+  const { slotsTotal, slotsLeft, slotsWaiting, waitsFor } = moves;
   const progress = [
     `${formatCount(slotsTotal - slotsLeft)} of ${formatCount(slotsTotal)} slots have moved`,
-    bytesLeft === undefined ? [] : `${formatSize(bytesLeft)} left`,
-    leftMs === undefined ? [] : `about ${formatDuration(leftMs)}`,
+    ...describeTransfer(moves),
   ];
   const question = {
     title: 'Cancel the migration?',
@@ -141,10 +164,10 @@ export function migrationCard(status: StatusResponse, isAdmin: boolean): Child {
   return card(
     {
       title: 'Migration in progress',
-      note: progress.flat().join(' · '),
+      note: progress.join(' · '),
       actions: isAdmin && action('Cancel migration…', cancel, { kind: 'danger' }),
     },
-    meter(1 - slotsLeft / slotsTotal, 'Slots moved'),
+    bytesMeter(moves) ?? meter(1 - slotsLeft / slotsTotal, 'Slots moved'),
     waitsFor.length > 0 && notice('warning', `${blocked}: ${remedy}.`),
   );
 }

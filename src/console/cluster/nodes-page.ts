@@ -28,7 +28,7 @@ import {
 } from './history-charts.ts';
 import { suggestJoinCommand } from './join-command.ts';
 import { formatClusterSize, listProcesses, machineOf } from './machines.ts';
-import { memberActions, migrationCard } from './membership.ts';
+import { memberActions, transferCards } from './membership.ts';
 import { nodeLink, reportOf, statePill } from './node-marks.ts';
 
 export function NodesPage({ route: [name] }: { readonly route: readonly string[] }): Child {
@@ -45,7 +45,7 @@ export function NodesPage({ route: [name] }: { readonly route: readonly string[]
       note: `${formatClusterSize(cluster.members)} · Keys and sizes include all replicas on a node`,
       actions: rangeButtons,
     },
-    migrationCard(cluster.status, isAdmin),
+    ...transferCards(cluster.status, isAdmin),
     section({ class: 'card' }, nodeTable(cluster, recent)),
     autoscalingCard(cluster.status),
     div(

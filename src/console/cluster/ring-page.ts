@@ -36,7 +36,7 @@ import {
   ul,
   use,
 } from '../ui/tags.ts';
-import { migrationCard } from './membership.ts';
+import { transferCards } from './membership.ts';
 import { colorOf, nodeLink, statePill } from './node-marks.ts';
 import { describeGathered } from './placement.ts';
 import { ringFigure } from './ring-figure.ts';
@@ -73,7 +73,7 @@ export function RingPage({
       title: 'Ring',
       note: `Every key belongs to one of ${formatCount(SLOTS)} slots · epoch ${epoch}`,
     },
-    migrationCard(cluster.status, user.isAdmin),
+    ...transferCards(cluster.status, user.isAdmin),
     load && renderMissing(load),
     gathered && notice('info', `${gathered} The ring shows the slots of keyspace 0.`),
     div(

@@ -31,6 +31,7 @@ export function collectMetrics(node: Components): NodeMetrics {
     sync: node.repairScheduler.states,
     snapshots: node.snapshotMember.count,
     slotsRebuilding: rebuild.slotsWaiting,
+    transferredBytes: node.repairScheduler.transfer.bytesReceived,
     damagedSlotsDropped: node.corruptionRepairer.counters.slotsDropped,
     rollbacks: node.context.rollback.detected,
     hints: hints.counters,

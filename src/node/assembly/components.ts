@@ -217,6 +217,7 @@ export class Components {
       requestWithin,
       learner: this.learner,
       servers: this.servers,
+      readTransfer: () => this.repairScheduler.transfer,
     });
     this.keyspaceChanges = this.#createKeyspaceChanges(store);
     this.firstDecision = new FirstDecision(context, map, this.control.controller);

@@ -9,6 +9,7 @@ import type { ClusterMap } from '../cluster-map.ts';
 import type { HealthCondition } from '../conditions/condition.ts';
 import type { ClusterIdentity } from '../identity/cluster-identity.ts';
 import type { NodeOptions } from '../node-options.ts';
+import type { RepairScheduler } from '../repair-scheduler.ts';
 import type { ServerLink } from '../server-link.ts';
 import { Controller } from './decisions/controller.ts';
 import { createEmptyClusterCheck } from './decisions/empty-cluster.ts';
@@ -23,6 +24,7 @@ import { MemberChanges } from './members/member-changes.ts';
 import { MoveProgress } from './members/move-progress.ts';
 import { adviseConversion } from './members/placement-advice.ts';
 import type { StopReservations } from './members/stop-reservations.ts';
+import { TransferSurvey } from './members/transfer-survey.ts';
 import { HotNodeDetector } from './scaling/hot-node-detector.ts';
 import { ScaleExchange } from './scaling/scale-exchange.ts';
 import { type NodeRange, type ScaleReport, Scaler, scaleOf } from './scaling/scaler.ts';
@@ -36,6 +38,7 @@ export interface ControlPlaneDependencies {
   readonly learner: TopologyLearner;
   readonly reservations: StopReservations;
   readonly servers: ServerLink;
+  readonly readTransfer: () => RepairScheduler['transfer'];
   /** Returns a function that sends requests to any member, this node included, with a timeout. */
   requestWithin(budgetMs: number): SendRequest;
 }
@@ -54,6 +57,7 @@ export class ControlPlane {
   readonly #map: ClusterMap;
   readonly #releaseRecorder: ReleaseRecorder;
   readonly #loadAdvice: LoadAdvice;
+  readonly #transfers: TransferSurvey;
   readonly #moves: MoveProgress;
   /** The autoscaler; undefined without autoscaling. */
   readonly #scaler: Scaler | undefined;
@@ -99,7 +103,9 @@ export class ControlPlane {
     const { hostName: host } = options;
     this.#addressUpdater =
       addresses && new AddressUpdater({ map, clock, log, controller, addresses, host });
-    this.#moves = new MoveProgress(map, clock, engine);
+    const bytesPerSecondMax = options.moveBytesPerSecond;
+    this.#transfers = new TransferSurvey({ ...dependencies, bytesPerSecondMax });
+    this.#moves = new MoveProgress(map, clock, this.#transfers);
     this.members = new MemberChanges({
       map,
       identity,
@@ -151,6 +157,7 @@ export class ControlPlane {
 
   tick(nowMs: number): void {
     this.controller.tick(nowMs);
+    this.#transfers.tick(nowMs);
     this.#releaseRecorder.tick();
   }
 

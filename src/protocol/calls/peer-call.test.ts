@@ -9,6 +9,7 @@ import { IS_EMPTY } from '../../node/control/decisions/empty-cluster.ts';
 import { IS_DRAINED } from '../../node/control/keyspaces/database-swapper.ts';
 import { SURVEY_KEYSPACES } from '../../node/control/keyspaces/keyspace-survey.ts';
 import { ADVICE_CALLS } from '../../node/control/keyspaces/load-advice.ts';
+import { REPORT_TRANSFER } from '../../node/control/members/transfer-survey.ts';
 import { EXCHANGE_SCALING } from '../../node/control/scaling/scale-exchange.ts';
 import { REPORT_PENDING_SLOTS } from '../../node/intent-upgrade.ts';
 import { IS_ALIVE, ServerLink } from '../../node/server-link.ts';
@@ -168,6 +169,14 @@ const SAMPLES = {
     [report, '5a 0161 01 ac02 00 ad02 05 0162'],
   ),
   'is-alive': sample(IS_ALIVE, [300, '5b ac02'], [true, '01']),
+  'report-transfer': sample(
+    REPORT_TRANSFER,
+    [null, '5f'],
+    [
+      { node: 'a', epoch: 1, keyspaces: {}, bytesLeft: 2, bytesPerSecond: 3 },
+      '{"node":"a","epoch":1,"keyspaces":{},"bytesLeft":2,"bytesPerSecond":3}',
+    ],
+  ),
 } satisfies Record<CallName, unknown>;
 
 test('every call keeps its bytes on the wire', () => {

@@ -48,6 +48,7 @@ export const CALL_KINDS = {
   monitors: 73,
   'exchange-sentinel-reports': 90,
   'is-alive': 91,
+  'report-transfer': 95,
 } as const;
 
 export type CallName = keyof typeof CALL_KINDS;

@@ -8,6 +8,7 @@ import {
   type LimitStatus,
   MEMBER_STATES,
   severityOf,
+  type TransferProgress,
 } from '../../node/store.ts';
 import type { ProcessView } from '../process-view.ts';
 import { readinessOf } from '../readiness.ts';
@@ -34,6 +35,29 @@ const LIMIT_ROWS = defineMetrics(limitsByName, {
   'kvorum_evicted_keys_total{limit}': [
     'Keys that this node has evicted. Each key is counted by one node.',
     (limits) => mapValues(limits, ({ evictedKeys }) => evictedKeys),
+  ],
+});
+
+/** Names the moves of the whole cluster: `migration`, and `rebuild:NODE`. */
+function movesByName(view: ProcessView): Map<string, TransferProgress> {
+  const { moves, rebuilds = [] } = view.running()?.members.progress ?? {};
+  const named = new Map<string, TransferProgress>(moves && [['migration', moves]]);
+  for (const rebuild of rebuilds) named.set(`rebuild:${rebuild.node}`, rebuild);
+  return named;
+}
+
+const MOVE_ROWS = defineMetrics(movesByName, {
+  'kvorum_move_done_bytes{move}': [
+    'Estimate of the bytes that a running migration or rebuild has copied.',
+    (moves) => mapValues(moves, ({ bytesDone }) => bytesDone),
+  ],
+  'kvorum_move_left_bytes{move}': [
+    'Estimate of the bytes that it has yet to copy.',
+    (moves) => mapValues(moves, ({ bytesLeft }) => bytesLeft),
+  ],
+  'kvorum_move_left_seconds{move}': [
+    'Time that it needs at the current rate.',
+    (moves) => mapValues(moves, ({ leftMs }) => leftMs && leftMs / 1_000),
   ],
 });
 
@@ -218,6 +242,10 @@ const NODE_ROWS = defineMetrics((_, node) => node, {
   kvorum_refilling_slots: [
     'Keyspace slots that are excluded from reads until they are rebuilt after a disk loss.',
     'slotsRebuilding',
+  ],
+  kvorum_move_received_bytes_total: [
+    'Bytes of whole slots that this node has received in migrations and rebuilds.',
+    'transferredBytes',
   ],
   kvorum_damaged_slots_dropped_total: [
     'Slots dropped wholly or in part because of unreadable data, to be rebuilt from other nodes.',
@@ -439,6 +467,7 @@ const RESP_ROWS = defineMetrics((view) => view.resp, {
 export const METRIC_ROWS: readonly MetricRow[] = [
   BACKUP_ROWS,
   LIMIT_ROWS,
+  MOVE_ROWS,
   LOG_ROWS,
   PROCESS_ROWS,
   NODE_ROWS,

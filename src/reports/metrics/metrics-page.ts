@@ -46,6 +46,7 @@ export function metricsPage(view: ProcessView): MetricsPage {
   }
   const text = async () => {
     const others = (await machine?.collectOtherMetrics()) ?? [];
+    await view.running()?.members.surveyProgress();
     node = view.running()?.metrics();
     const own = await registry.metrics();
     return others.length === 0 ? own : mergePages([own, ...others]);

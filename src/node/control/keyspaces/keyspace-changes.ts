@@ -231,6 +231,7 @@ export class KeyspaceChanges {
   /** `define` is called again whenever a concurrent change has been decided first. */
   async #apply(define: () => Keyspace, options: ChangeOptions): Promise<KeyspaceChange> {
     const { members } = this.#dependencies;
+    if (options.isDryRun) await members.surveySizes();
     let keyspace = define();
     const before = this.#find(keyspace.number);
     const keys = await this.#countIfNeeded(before, keyspace);

@@ -61,7 +61,12 @@ import {
   withProposedChange,
 } from './change-preview.ts';
 import { describeCopyLoss, refuseCopyLoss } from './copy-guard.ts';
-import type { MigrationProgress, MovePreview, MoveProgress } from './move-progress.ts';
+import type {
+  MigrationProgress,
+  MovePreview,
+  MoveProgress,
+  RebuildProgress,
+} from './move-progress.ts';
 import { listKeyspacesOn, type PartitionReport, reportPartitions } from './partition-report.ts';
 import { type StopAdvice, type StopReports, stopAdvice } from './stop-advice.ts';
 import type { StopReservations } from './stop-reservations.ts';
@@ -81,6 +86,10 @@ export interface TopologyReport {
   /** The progress of slot migration; undefined if no slot is migrating. */
   readonly moves: MigrationProgress | undefined;
   readonly partitions: readonly PartitionReport[];
+}
+
+export interface ClusterProgress extends Pick<TopologyReport, 'moves'> {
+  readonly rebuilds: readonly RebuildProgress[];
 }
 
 type MemberDescription = Omit<
@@ -189,6 +198,29 @@ export class MemberChanges {
       moves: this.#progress.moves,
       partitions: reportPartitions(this.#map.topology),
     };
+  }
+
+  /** The progress of the migration and of rebuilds. Call surveyProgress() first. */
+  get progress(): ClusterProgress {
+    if (!this.#isTransferring) return { moves: undefined, rebuilds: [] };
+    return { moves: this.#progress.moves, rebuilds: this.#progress.rebuilds };
+  }
+
+  /** Asks all nodes for their progress, if any data is moving. */
+  async surveyProgress(): Promise<void> {
+    if (this.#isTransferring) await this.surveySizes();
+  }
+
+  get #isTransferring(): boolean {
+    const map = this.#map;
+    const isRebuilding = (member: MemberIndex) =>
+      map.isAlive(member) && map.gossip.heartbeat(member).load.isRebuilding;
+    return map.isMigrating || map.present.some(isRebuilding);
+  }
+
+  /** Collects the sizes and rates of all nodes for previewTopology(). */
+  surveySizes(): Promise<void> {
+    return this.#progress.refresh();
   }
 
   /** Whether any member is unreachable, perhaps because its address has changed. */
@@ -447,6 +479,7 @@ export class MemberChanges {
    * Estimates what a change would migrate after the current migration. Rejects like join().
    */
   async preview(proposal: ProposedChange): Promise<MovePreview> {
+    await this.surveySizes();
     let next = withProposedChange(this.#map.topology, proposal);
     if (proposal.add !== undefined && proposal.remove !== undefined) {
       const index = this.#indexOf(proposal.remove);

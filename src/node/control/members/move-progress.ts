@@ -1,34 +1,43 @@
-// The progress of slot migration, as this node sees it.
+// The progress of slot migration and of rebuilds, estimated from the reports of the nodes
+// (transfer-survey.ts).
 //
 // A plan moves replicas of all keyspaces. Progress is measured on the keyspace with the most
 // replicas, whose primaries change wherever those of any other partitioned keyspace do. A keyspace
 // that is unpartitioned before or after the plan moves differently, so its slots count separately.
 // So do those of a keyspace whose quorums change.
 
-import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
+import type { Slot } from '../../../base/ids.ts';
 import { SlotSet, type SlotSpan } from '../../../base/slot-set.ts';
 import type { Clock } from '../../../host/host.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
 import { type Keyspace, quorumsOf } from '../../../protocol/keyspace.ts';
 import { isSameAssignment, type SlotAssignment } from '../../../ring/ring.ts';
-import type { Engine, EngineStats } from '../../../storage/engine.ts';
 import { BASE_DURATION_MS, COPIED_BYTES_PER_SECOND } from '../../../topology/partition-decision.ts';
 import type { PlacedTopology } from '../../../topology/placed-topology.ts';
 import { computeTrancheSize, type Progress } from '../../../topology/steps.ts';
-import { ARRIVED, FILLING } from '../../../topology/topology.ts';
+import { ARRIVED, FILLING, RESTING } from '../../../topology/topology.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
 import type { PartitionReport } from './partition-report.ts';
+import type { KeyspaceReport, TransferReport, TransferSurvey } from './transfer-survey.ts';
+
+/** Estimates, each of which is undefined while the nodes have reported too little. */
+export interface TransferProgress {
+  readonly bytesDone?: number | undefined;
+  readonly bytesLeft: number | undefined;
+  /** The recent rate of all receivers together. */
+  readonly bytesPerSecond: number | undefined;
+  readonly leftMs: number | undefined;
+}
+
+/** The progress of a node that is rebuilding lost data. */
+export interface RebuildProgress extends TransferProgress {
+  readonly node: string;
+}
 
 /** The progress of the current slot migration. */
-export interface MigrationProgress {
+export interface MigrationProgress extends TransferProgress {
   readonly slotsTotal: number;
   readonly slotsLeft: number;
-  /** Bytes left to copy, estimated from this node's slots; undefined if it has no slots. */
-  readonly bytesLeft: number | undefined;
-  /** Estimated transfer rate since this node learned of the plan. */
-  readonly bytesPerSecond: number | undefined;
-  /** Time remaining at the rate since this node learned of the plan; undefined at the beginning. */
-  readonly leftMs: number | undefined;
   /**
    * Number of remaining slots that are blocked by members that are down, and those members' names.
    */
@@ -39,7 +48,7 @@ export interface MigrationProgress {
 /** An estimate of what a plan would migrate. */
 export interface MovePreview {
   readonly slots: number;
-  /** Bytes to copy, estimated from this node's slots; undefined if it has no slots. */
+  /** Bytes to copy; undefined if no node has reported the size of the slots. */
   readonly bytes: number | undefined;
   /** A rough duration for mostly idle nodes; undefined if it cannot be estimated. */
   readonly durationMs: number | undefined;
@@ -56,9 +65,7 @@ export interface MovePreview {
   readonly keyspacesOnNewNode?: readonly string[];
 }
 
-interface Sized extends Pick<Engine, 'countOf' | 'digests'> {
-  stats(): Pick<EngineStats, 'liveBytes' | 'memoryBytes' | 'valueLiveBytes'>;
-}
+type Survey = Pick<TransferSurvey, 'listReports' | 'refresh'>;
 
 interface Plan {
   readonly target: SlotAssignment;
@@ -68,19 +75,19 @@ interface Plan {
 }
 
 export class MoveProgress {
-  readonly #map: Pick<ClusterMap, 'self' | 'topology'>;
+  readonly #map: Pick<ClusterMap, 'topology'>;
   readonly #clock: Pick<Clock, 'monotonicMs'>;
-  readonly #engine: Sized;
+  readonly #survey: Survey;
   #plan: Plan | undefined;
 
   constructor(
-    map: Pick<ClusterMap, 'self' | 'topology'>,
+    map: Pick<ClusterMap, 'topology'>,
     clock: Pick<Clock, 'monotonicMs'>,
-    engine: Sized,
+    survey: Survey,
   ) {
     this.#map = map;
     this.#clock = clock;
-    this.#engine = engine;
+    this.#survey = survey;
     this.follow();
   }
 
@@ -94,41 +101,74 @@ export class MoveProgress {
     }
   }
 
+  /** Collects the reports of the other nodes, on which the estimates of the next seconds rest. */
+  refresh(): Promise<void> {
+    return this.#survey.refresh();
+  }
+
   /** The migration progress; undefined if no slot is migrating. */
   get moves(): MigrationProgress | undefined {
     if (this.#plan === undefined) return undefined;
     const { initialMoves, sinceMs } = this.#plan;
     const { topology } = this.#map;
+    const reports = this.#survey.listReports();
     const moves = movesIn(topology);
+    const sizes = estimateSlotSizes(topology, reports);
     const slotsLeft = slotsLeftOf(moves);
-    const sizes = this.#slotSizes(topology);
-    const initialBytes = bytesLeftOf(initialMoves, sizes);
-    const bytesLeft = bytesLeftOf(moves, sizes);
-    const bytesDone = initialBytes && initialBytes - (bytesLeft ?? 0);
-    const tookMs = this.#clock.monotonicMs() - sinceMs;
-    const done = slotsLeftOf(initialMoves) - slotsLeft;
+    const bytesTotal = bytesIn(moves, sizes);
+    const receivers = reports.filter((report) => sumOver(report, 'filling', 'slots') > 0);
+    const current = receivers.filter(({ epoch }) => epoch === topology.epoch);
+    const bytesLeft = estimateBytesLeft(moves, sizes, current);
+    // Without a rate from the receivers, the slots that have advanced give an average.
+    const tookMs = Math.max(1, this.#clock.monotonicMs() - sinceMs);
+    const slotsDone = slotsLeftOf(initialMoves) - slotsLeft;
+    const copied = (bytesIn(uncopied(initialMoves), sizes) ?? 0) - (bytesLeft ?? 0);
+    const average = slotsDone > 0 && copied > 0 ? Math.round((1_000 * copied) / tookMs) : undefined;
+    const bytesPerSecond = sum(receivers.map((report) => report.bytesPerSecond)) || average;
+    const slotsLeftMs = slotsDone > 0 ? Math.round((tookMs * slotsLeft) / slotsDone) : undefined;
     return {
       ...waitingIn(moves, topology),
       slotsTotal: slotsIn(moves),
       slotsLeft,
+      bytesDone: bytesTotal && Math.max(0, bytesTotal - (bytesLeft ?? 0)),
       bytesLeft,
-      bytesPerSecond:
-        bytesDone === undefined || done <= 0 ? undefined : Math.round((1_000 * bytesDone) / tookMs),
-      leftMs: done > 0 ? Math.round((tookMs * slotsLeft) / done) : undefined,
+      bytesPerSecond,
+      leftMs: estimateLeftMs(bytesLeft, bytesPerSecond) ?? slotsLeftMs,
     };
+  }
+
+  /** The nodes that are rebuilding slots with data. */
+  get rebuilds(): RebuildProgress[] {
+    const reports = this.#survey.listReports();
+    const rebuilding = reports.filter((report) => sumOver(report, 'rebuilding', 'slots') > 0);
+    return rebuilding
+      .map((report) => describeRebuild(report, reports))
+      .filter(({ bytesDone, bytesLeft }) => bytesDone || bytesLeft);
   }
 
   /** Estimates what the plan of a hypothetical topology would migrate. */
   previewOf(topology: PlacedTopology): Omit<MovePreview, 'warnings' | 'copyLoss' | 'partitions'> {
+    const reports = this.#survey.listReports();
     const moves = movesIn(topology);
-    const bytes = bytesLeftOf(moves, this.#slotSizes(topology));
+    const sizes = estimateSlotSizes(topology, reports);
+    const bytes = bytesIn(moves, sizes);
     const waiting = waitingIn(moves, topology);
-    const receivers = new Set(moves.flatMap(({ newcomers }) => newcomers)).size;
-    const copyMs =
-      receivers === 0 ? 0 : (1_000 * (bytes ?? 0)) / receivers / COPIED_BYTES_PER_SECOND;
+    const receivers = [...new Set(moves.flatMap(({ newcomers }) => newcomers))];
+    const copyTimesMs = receivers.map((member) => {
+      const incoming = moves
+        .filter(({ newcomers }) => newcomers.includes(member))
+        .map((move) => ({ ...move, newcomers: [member] }));
+      const rate = predictRate(topology.members[member]?.name, reports);
+      return (1_000 * (bytesIn(incoming, sizes) ?? 0)) / rate;
+    });
     const isKnown = bytes !== undefined && waiting.slotsWaiting === 0;
-    const durationMs = isKnown ? Math.round(BASE_DURATION_MS + copyMs) : undefined;
-    return { slots: slotsIn(moves), bytes, durationMs, ...waiting };
+    const durationMs = Math.round(BASE_DURATION_MS + Math.max(0, ...copyTimesMs));
+    return {
+      slots: slotsIn(moves),
+      bytes,
+      durationMs: isKnown ? durationMs : undefined,
+      ...waiting,
+    };
   }
 
   /** Returns how the current plan is divided into tranches. */
@@ -145,54 +185,74 @@ export class MoveProgress {
     };
   }
 
-  /**
-   * Average size of a slot on this node, in the keyspaces that migrate in tranches; undefined if
-   * the node has no slots.
-   */
+  /** Average size of a slot in the keyspaces that migrate in tranches; undefined if unknown. */
   get slotBytes(): number | undefined {
     const { topology } = this.#map;
-    const sizes = this.#slotSizes(topology);
+    const sizes = estimateSlotSizes(topology, this.#survey.listReports());
     if (sizes.size === 0) return undefined;
     const inTranches = [...sizes].filter(([keyspace]) => !topology.movesAsOne(keyspace.number));
-    const total = inTranches.reduce((sum, [, bytes]) => sum + bytes, 0);
+    const total = sum(inTranches.map(([, bytes]) => bytes));
     const { moving } = topology.placement;
     if (moving === undefined || !isSameAssignment(topology.placement, moving)) return total;
     // The plan only gathers, spreads or changes some keyspaces.
     const moved = new Set(movesIn(topology).map(({ keyspace }) => keyspace));
-    return [...moved]
-      .filter(({ number }) => !topology.movesAsOne(number))
-      .reduce((sum, keyspace) => sum + (sizes.get(keyspace) ?? total), 0);
-  }
-
-  /**
-   * Returns the average size of a slot for each measured keyspace of `planned` of which this node
-   * has slots. The engine knows only its total size, which is divided by numbers of keys.
-   */
-  #slotSizes(planned: PlacedTopology): SlotSizes {
-    const { self, topology } = this.#map;
-    const groups = measuredKeyspaces(planned).map(({ keyspace, represented }, _, all) => {
-      const keys = all.length === 1 ? 1 : this.#countKeys(represented);
-      return { keyspace, keys, held: topology.heldBy(keyspace, self).size };
-    });
-    const { liveBytes, memoryBytes, valueLiveBytes } = this.#engine.stats();
-    const keysTotal = groups.reduce((sum, { keys }) => sum + keys, 0);
-    const bytesPerKey = (liveBytes + memoryBytes + valueLiveBytes) / Math.max(1, keysTotal);
-    const own = groups.filter(({ held }) => held > 0);
-    return new Map(own.map(({ keyspace, keys, held }) => [keyspace, (keys * bytesPerKey) / held]));
-  }
-
-  #countKeys(keyspaces: readonly Keyspace[]): number {
-    let keys = 0;
-    for (const { number } of keyspaces) {
-      if (this.#engine.digests(number) === undefined) continue;
-      for (let slot = 0; slot < SLOT_COUNT; slot++)
-        keys += this.#engine.countOf(number, slot as Slot);
-    }
-    return keys;
+    const inTurn = [...moved].filter(({ number }) => !topology.movesAsOne(number));
+    return sum(inTurn.map((keyspace) => sizes.get(keyspace) ?? total));
   }
 }
 
+function describeRebuild(own: TransferReport, reports: readonly TransferReport[]): RebuildProgress {
+  const expected = Object.entries(own.keyspaces).map(([number, keyspace]) => {
+    const slots = keyspace?.rebuilding.slots ?? 0;
+    return slots === 0 ? 0 : slots * (estimateSlotSize(Number(number), reports) ?? Number.NaN);
+  });
+  const bytesDone = sumOver(own, 'rebuilding', 'bytes');
+  const missing = Math.round(sum(expected) - bytesDone);
+  const bytesLeft = own.bytesLeft || (Number.isNaN(missing) ? undefined : Math.max(0, missing));
+  const bytesPerSecond = own.bytesPerSecond || undefined;
+  const leftMs = estimateLeftMs(bytesLeft, bytesPerSecond);
+  return { node: own.node, bytesDone, bytesLeft, bytesPerSecond, leftMs };
+}
+
+function estimateLeftMs(bytes: number | undefined, bytesPerSecond: number | undefined) {
+  return bytes && bytesPerSecond ? Math.round((1_000 * bytes) / bytesPerSecond) : undefined;
+}
+
+/** Returns the rate at which a node would receive data. A new node has this node's limit. */
+function predictRate(node: string | undefined, reports: readonly TransferReport[]): number {
+  const own = reports.find((report) => report.node === node);
+  const measured = reports.flatMap((report) => report.measuredBytesPerSecond ?? []);
+  const usual = measured.length > 0 ? sum(measured) / measured.length : COPIED_BYTES_PER_SECOND;
+  const limit = (own ?? reports[0])?.bytesPerSecondMax ?? Number.POSITIVE_INFINITY;
+  return Math.min(own?.measuredBytesPerSecond ?? usual, limit);
+}
+
 type SlotSizes = ReadonlyMap<Keyspace, number>;
+
+/** Returns the average size of a slot for each measured keyspace of which a node has reported. */
+function estimateSlotSizes(planned: PlacedTopology, reports: readonly TransferReport[]): SlotSizes {
+  const sizes = new Map<Keyspace, number>();
+  for (const { keyspace, represented } of measuredKeyspaces(planned)) {
+    const known = represented.flatMap(({ number }) => estimateSlotSize(number, reports) ?? []);
+    if (known.length > 0) sizes.set(keyspace, sum(known));
+  }
+  return sizes;
+}
+
+function estimateSlotSize(keyspace: number, reports: readonly TransferReport[]) {
+  const samples = reports.flatMap(({ keyspaces }) => keyspaces[keyspace]?.complete ?? []);
+  const slots = sum(samples.map((sample) => sample.slots));
+  return slots === 0 ? undefined : sum(samples.map(({ bytes }) => bytes)) / slots;
+}
+
+/** Adds up one figure of a report over all keyspaces. */
+function sumOver(report: TransferReport, part: keyof KeyspaceReport, unit: 'slots' | 'bytes') {
+  return sum(Object.values(report.keyspaces).map((keyspace) => keyspace?.[part][unit] ?? 0));
+}
+
+function sum(numbers: readonly number[]): number {
+  return numbers.reduce((total, number) => total + number, 0);
+}
 
 /** A group of slots that migrate from the same nodes to the same nodes. */
 interface Move {
@@ -214,21 +274,41 @@ function waitingIn(moves: readonly Move[], { members }: PlacedTopology) {
 }
 
 function slotsIn(moves: readonly Move[]): number {
-  return moves.reduce((sum, { slots }) => sum + slots, 0);
+  return sum(moves.map(({ slots }) => slots));
 }
 
 function slotsLeftOf(moves: readonly Move[]): number {
   return slotsIn(moves.filter(({ stage }) => stage !== ARRIVED));
 }
 
-/** Returns undefined if this node has no slots of a keyspace that has yet to be copied. */
-function bytesLeftOf(moves: readonly Move[], sizes: SlotSizes): number | undefined {
-  const open = moves.filter(({ stage }) => stage <= FILLING);
-  if (open.some(({ keyspace }) => !sizes.has(keyspace))) return undefined;
-  const bytes = open.reduce((sum, { keyspace, newcomers, slots }) => {
-    return sum + newcomers.length * slots * (sizes.get(keyspace) ?? 0);
-  }, 0);
-  return Math.round(bytes);
+function uncopied(moves: readonly Move[]): Move[] {
+  return moves.filter(({ stage }) => stage <= FILLING);
+}
+
+/** Returns the bytes that the moves copy; undefined if the size of a keyspace is unknown. */
+function bytesIn(moves: readonly Move[], sizes: SlotSizes): number | undefined {
+  if (moves.some(({ keyspace }) => !sizes.has(keyspace))) return undefined;
+  const bytes = moves.map(({ keyspace, newcomers, slots }) => {
+    return newcomers.length * slots * (sizes.get(keyspace) ?? 0);
+  });
+  return Math.round(sum(bytes));
+}
+
+function estimateBytesLeft(
+  moves: readonly Move[],
+  sizes: SlotSizes,
+  receivers: readonly TransferReport[],
+): number | undefined {
+  const bytesAt = (stage: number) => {
+    const atStage = moves.filter((move) => move.stage === stage);
+    return bytesIn(atStage, sizes);
+  };
+  const resting = bytesAt(RESTING);
+  const filling = bytesAt(FILLING);
+  if (resting === undefined || filling === undefined) return undefined;
+  const received = sum(receivers.map((report) => sumOver(report, 'filling', 'bytes')));
+  // The senders know better if the filling slots are larger than the average.
+  return resting + Math.max(filling - received, sum(receivers.map(({ bytesLeft }) => bytesLeft)));
 }
 
 /** Returns the groups of slots whose replicas are on different nodes after the plan. */

@@ -41,7 +41,10 @@ export const MEMBER_ROUTES = [
     summary: 'Get the cluster members and the progress of slot migration',
     right: 'info',
     returns: ['The topology as this node knows it.', TopologyResponse],
-    run: ({ node }) => node.members.report(),
+    async run({ node }) {
+      await node.members.surveyProgress();
+      return node.members.report();
+    },
   }),
   route('GET /v1/scale', {
     id: 'getScale',

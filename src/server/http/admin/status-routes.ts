@@ -66,9 +66,10 @@ export const STATUS_ROUTE = route('GET /v1/status', {
 });
 
 /** StatusResponse, with the node's own types for the identifiers and the engine statistics. */
-export type StatusPage = ReturnType<typeof statusPage>;
+export type StatusPage = Awaited<ReturnType<typeof statusPage>>;
 
-function statusPage(node: RunningNode, view: NodeView) {
+async function statusPage(node: RunningNode, view: NodeView) {
+  await node.members.surveyProgress();
   const status = node.cluster.status();
   const { consumers, engine, sync, slotsRebuilding } = node.metrics();
   const { isInMinority, moves, partitions } = node.members.report();
@@ -94,6 +95,7 @@ function statusPage(node: RunningNode, view: NodeView) {
     sync: Object.fromEntries(sync),
     slotsRefilling: slotsRebuilding,
     moves,
+    rebuilds: node.members.progress.rebuilds,
     partitions,
     scale: node.scale,
     consumers: withLocations(consumers, view.backups),

@@ -140,7 +140,9 @@ test('after a restart, nodes resume with the topology that they adopted', async 
   const scenario = await new Scenario(3).begin();
   await scenario.fill();
   assert.ok(await scenario.world.settle(scenario.cluster.join('n4'), 60_000));
-  await scenario.world.runFor(1_500);
+  await scenario.world.runUntil(() => scenario.node('n4').slotsRebuilding > 0, MOVED_MS);
+  await scenario.world.runFor(100);
+  assert.ok(scenario.cluster.topology.placement.moving !== undefined);
   for (const name of scenario.cluster.names) scenario.cluster.crash(name);
   for (const name of scenario.cluster.names)
     await scenario.world.settle(scenario.cluster.start(name));
