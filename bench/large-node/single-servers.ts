@@ -1,6 +1,8 @@
 // The systems of the benchmark: one server each, which can be filled quickly and restarted.
 
+import { RespConnection } from '../../src/client/resp-connection.ts';
 import {
+  addressOf,
   type RunningCluster,
   type RunningNode,
   startCluster,
@@ -36,12 +38,12 @@ export function serverCreators(options: Options): (() => Promise<SingleServer>)[
   });
 }
 
-class SingleNode extends SingleServer {
+export class SingleNode extends SingleServer {
   readonly name = 'Kvorum';
   override readonly hasJit = true;
   readonly servers: readonly RunningNode[];
   readonly ports: readonly number[];
-  readonly #cluster: RunningCluster;
+  readonly cluster: RunningCluster;
 
   static async create(memory: string): Promise<SingleNode> {
     return new SingleNode(await startCluster({ nodes: 1, flags: ['--memory', memory] }));
@@ -49,7 +51,7 @@ class SingleNode extends SingleServer {
 
   private constructor(cluster: RunningCluster) {
     super();
-    this.#cluster = cluster;
+    this.cluster = cluster;
     this.servers = cluster.nodes;
     this.ports = cluster.nodes.map(({ port }) => port);
   }
@@ -64,40 +66,41 @@ class SingleNode extends SingleServer {
   }
 
   start(): Promise<void> {
-    return this.#cluster.restart(0);
+    return this.cluster.restart(0);
   }
 
   shutDown(): Promise<void> {
-    return this.#cluster.kill(0, 'SIGTERM');
+    return this.cluster.kill(0, 'SIGTERM');
   }
 
   stop(): Promise<void> {
-    return this.#cluster.stop();
+    return this.cluster.stop();
   }
 }
 
+const REPLY_MS_MAX = 120_000;
 const BYTES_PER_MSET = 256 * 1024;
 /** A clean shutdown flushes the memtables, so the load needs no log. */
 const LOADING_FLAGS = ['--rocksdb.write_options.disable_wal', 'yes'];
 
-class SingleKvrocks extends SingleServer {
+export class SingleKvrocks extends SingleServer {
   readonly name: string;
-  readonly servers: readonly RivalServer[];
+  readonly servers: RivalServer[];
   readonly ports: readonly number[];
   readonly #server: RivalServer;
-  readonly #syncFlags: readonly string[];
+  readonly #program: RivalProgram;
 
   static async create(program: RivalProgram): Promise<SingleKvrocks> {
     return new SingleKvrocks(program, await RivalServer.create(program, []));
   }
 
-  private constructor({ name, syncFlags }: RivalProgram, server: RivalServer) {
+  private constructor(program: RivalProgram, server: RivalServer) {
     super();
-    this.name = name;
+    this.name = program.name;
     this.servers = [server];
     this.ports = [server.port];
     this.#server = server;
-    this.#syncFlags = syncFlags;
+    this.#program = program;
   }
 
   /** The keys arrive in order, so RocksDB moves its tables down without rewriting them. */
@@ -119,7 +122,16 @@ class SingleKvrocks extends SingleServer {
   }
 
   start(): Promise<void> {
-    return this.#server.start(this.#syncFlags);
+    return this.#server.start(this.#program.syncFlags);
+  }
+
+  /** Starts an empty replica of the server, and connects to it. */
+  async startReplica(): Promise<RespConnection> {
+    const primary = ['--replicaof', `127.0.0.1 ${this.#server.port}`];
+    const replica = await RivalServer.create(this.#program, primary);
+    this.servers.push(replica);
+    await replica.start(this.#program.syncFlags);
+    return await RespConnection.open(addressOf(replica.port), { timeoutMs: REPLY_MS_MAX });
   }
 
   /**
@@ -130,7 +142,7 @@ class SingleKvrocks extends SingleServer {
     return this.#server.kill();
   }
 
-  stop(): Promise<void> {
-    return this.#server.remove();
+  async stop(): Promise<void> {
+    await Promise.all(this.servers.map((server) => server.remove()));
   }
 }
