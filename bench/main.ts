@@ -31,6 +31,7 @@ import { run as follow } from './follow.ts';
 import { run as gossip } from './gossip.ts';
 import { run as idle } from './idle.ts';
 import { largeNode } from './large-node/large-node.ts';
+import { transfer } from './large-node/transfer.ts';
 import { describeMachine } from './machine.ts';
 import { args } from './measured-program.ts';
 import { run as overload } from './overload.ts';
@@ -66,6 +67,7 @@ const ON_CLUSTER = [
   expiry,
   growth,
   largeNode,
+  transfer,
   soak,
 ];
 
