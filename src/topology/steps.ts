@@ -60,8 +60,8 @@ export interface Progress {
 /** Maximum number of tranches. Each costs a topology and a comparison beside the copying. */
 const TRANCHES_MAX = 16;
 /**
- * Size of a tranche, unless that would make too many. It takes about ten seconds to copy, and is so
- * wide that most of its tables lie wholly within it, and are sent as they are.
+ * Size of a tranche, unless that would make too many. It takes about ten seconds to copy, which
+ * outweighs its fixed costs: a topology, a flush on each sender, and a comparison.
  */
 const TRANCHE_BYTES = 1024 * 1024 * 1024;
 
