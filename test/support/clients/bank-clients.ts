@@ -128,6 +128,8 @@ export class BankClients {
     const reply = replies?.at(-1);
     const error = replies?.find((each) => each instanceof ReplyError);
     if (error !== undefined) this.errors.push(error.text);
+    // A node that restarts takes connections before it serves.
+    if (error?.word === 'LOADING') return false;
     const outcome =
       reply === undefined ? 'unknown' : outcomeOf(reply instanceof ReplyError ? reply : 0);
     const resultOf = (step: Step, at: number) => {
