@@ -18,7 +18,7 @@ import { BackgroundLoop } from './background-loop.ts';
 import type { FlushJob, FlushResult } from './flush-job.ts';
 import type { Memtable } from './memtable/memtable.ts';
 import type { MemtableStack, SealedMemtable } from './memtable/memtable-stack.ts';
-import { type PacedJob, startPacedJob } from './paced-job.ts';
+import { type JobHost, type PacedJob, startPacedJob } from './paced-job.ts';
 import { engineClosed } from './storage-errors.ts';
 import { restoreTableInfo, type TableInfo } from './table-entry.ts';
 import type { FlushedState, TableStore } from './tables/table-store.ts';
@@ -38,7 +38,7 @@ export interface FlushedLog {
 }
 
 export interface FlusherDependencies {
-  readonly host: Pick<Host, 'clock' | 'log' | 'jobs'>;
+  readonly host: Pick<Host, 'clock' | 'log'> & JobHost;
   readonly memtables: MemtableStack;
   readonly log: FlushedLog;
   readonly tables: TableStore;
@@ -85,7 +85,7 @@ export class Flusher {
     const { log, memtables } = this.#dependencies;
     const sealed = memtables.oldestSealed;
     if (sealed === undefined) return false;
-    const { memtable, summary } = sealed;
+    const { memtable } = sealed;
     const flushedSequence = memtable.lastSequence;
     await this.#waitUntilDurable(flushedSequence);
     this.#written ??= await this.#write(memtable);
@@ -94,7 +94,8 @@ export class Flusher {
     const settled = () => undefined;
     await log.whenDurable(log.lastSequence).then(settled, settled);
     const firstSegment = log.firstSegmentAfter(flushedSequence);
-    await this.#install(sealed, this.#written, { flushedSequence, firstSegment, summary });
+    const flushedState = () => ({ flushedSequence, firstSegment, summary: sealed.summary });
+    await this.#install(sealed, this.#written, flushedState);
     await this.#dropLog(firstSegment);
     return true;
   }
@@ -142,7 +143,7 @@ export class Flusher {
    */
   async #run(job: FlushJob): Promise<readonly TableInfo[]> {
     const { host, leastPace } = this.#dependencies;
-    this.#current = startPacedJob(host, { name: 'flush', order: job, leastPace });
+    this.#current = startPacedJob(host, { name: 'flush', kind: 'flush', order: job, leastPace });
     try {
       const result = (await this.#current.done) as FlushResult;
       if (result.kind === 'cancelled') throw engineClosed();
@@ -162,7 +163,7 @@ export class Flusher {
   async #install(
     sealed: SealedMemtable,
     added: readonly TableInfo[],
-    flushedState: FlushedState,
+    flushedState: () => FlushedState,
   ): Promise<void> {
     const { memtables, onFlushed, tables } = this.#dependencies;
     try {

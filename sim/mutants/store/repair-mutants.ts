@@ -93,6 +93,12 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
     },
   },
   {
+    name: 'a repair trusts a sync point without comparing the digests',
+    file: 'src/replication/repair/incremental-repair.ts',
+    text: 'await comparison.run(exchanged, unequal);',
+    becomes: 'new Set(exchanged);',
+  },
+  {
     name: 'the count of a slot grows with every write',
     file: 'src/replication/replica/copy-writer.ts',
     text: '((liveCount(after) - liveCount(before)) as Growth);',
@@ -163,8 +169,8 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
   {
     name: 'a dead key that the index has no room for is never purged',
     file: 'src/replication/replica/expiry/dead-slots.ts',
-    text: 'index.unindexedFromMs = Math.min(index.unindexedFromMs, fromMs);',
-    becomes: '',
+    text: 'return;\n    index.unindexedFromMs = Math.min(index.unindexedFromMs, fromMs);',
+    becomes: 'return;',
   },
   {
     name: 'a watermark covers writes that its primaries have not made yet',
