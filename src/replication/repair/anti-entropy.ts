@@ -4,6 +4,7 @@
 // (transfer/slot-transfer.ts).
 
 import { messageOf } from '../../base/errors.ts';
+import { fanOut } from '../../base/fan-out.ts';
 import { ALL_SLOTS } from '../../base/ids.ts';
 import type { Timer } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
@@ -40,6 +41,8 @@ const REBUILD_PAUSE_MS = 200;
 
 /** Under writes a comparison mostly waits between its two passes, so several can overlap. */
 const HANDOVER_CONCURRENCY = 8;
+/** Each keyspace costs a handover two round trips even if it is empty, as most databases are. */
+const KEYSPACE_CONCURRENCY = 16;
 
 export class AntiEntropy {
   readonly transfer: SlotTransfer;
@@ -153,15 +156,19 @@ export class AntiEntropy {
     const shared = this.#keyspacesFor(member);
     let slotsDiffering = 0;
     let isComplete = shared.length > 0;
-    for (const keyspace of shared) {
+    const limit = this.#comparison.handOver.needsMember(member) ? KEYSPACE_CONCURRENCY : 1;
+    await fanOut(shared, limit, async (keyspace) => {
       // Slots that this node has gained meanwhile are fetched as tables first.
-      if (!view.isAlive(member) || view.epoch !== epoch) return;
+      if (!view.isAlive(member) || view.epoch !== epoch) {
+        isComplete = false;
+        return;
+      }
       const differing = await this.#compareIn(keyspace, member);
       // A keyspace that the peer does not know or cannot read must not stop the comparison of the
       // other keyspaces. A peer that does not have a numbered database has no data in it.
       if (differing !== undefined) slotsDiffering += differing;
       else if (!isPlainDatabase(keyspace)) isComplete = false;
-    }
+    });
     if (!isComplete) return;
     const inSyncMs = slotsDiffering === 0 ? startedMs : (this.#states.get(member)?.inSyncMs ?? 0);
     const oldestSlotMs = this.#comparison.syncTimes.oldestMs(shared, member);
