@@ -144,6 +144,7 @@ class Subject {
   readonly #t: TestContext;
   readonly #shape: Shape;
   readonly #first: RunningNode;
+  #backups = 0;
 
   static async start(t: TestContext, shape: Shape): Promise<Subject> {
     const { moveRate, processes } = shape;
@@ -216,10 +217,12 @@ class Subject {
       },
       SLOW,
     );
-    this.#t.diagnostic(`a backup has fetched ${JSON.parse(stdout).fetched.keys} keys`);
+    const { keys } = JSON.parse(stdout).fetched;
+    const isFirst = this.#backups++ === 0;
+    equal(keys >= this.#shape.keys, isFirst, `backup ${this.#backups} has fetched ${keys} keys`);
   }
 
-  /** Kills the receiver when its first data has arrived, and the sender when the transfer resumes. */
+  /** Kills the receiver when its first data has arrived, and the sender when it resumes. */
   async #disturb({ receiver, sender, receivedBytes = 0 }: Victims): Promise<void> {
     const hasReceived = async () => (await readReceivedBytes(receiver)) > receivedBytes;
     await until(`${receiver.name} receives data`, hasReceived, SLOW);

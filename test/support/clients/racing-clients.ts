@@ -1,5 +1,5 @@
 // Runs the races of key-races.ts in turn until they are stopped, also while nodes fail. The clients
-// connect only to nodes that stay up. A command that gets an error may take effect at any later time.
+// connect only to nodes that stay up. A command that gets an error may still take effect.
 
 import { deepEqual, ok } from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
