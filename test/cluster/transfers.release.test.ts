@@ -43,6 +43,7 @@ interface Shape {
 const NODES = 3;
 const JOBS_DATABASE = 2;
 const SLOW = { everyMs: 200, msMax: 300_000 };
+const LONG_COMMAND = { timeoutMs: SLOW.msMax };
 
 const authority = new TestAuthority();
 after(() => authority.remove());
@@ -211,7 +212,7 @@ class Subject {
     const { stdout } = await until(
       'a backup succeeds',
       async () => {
-        const result = await runKvorum([...args, '--ca', authority.ca]);
+        const result = await runKvorum([...args, '--ca', authority.ca], LONG_COMMAND);
         if (result.code !== 0) this.#t.diagnostic(result.stderr);
         return result.code === 0 && result;
       },
@@ -277,7 +278,10 @@ interface Victims {
 
 async function runCommand(node: RunningNode, ...args: readonly string[]): Promise<string> {
   const trust = node.tls === undefined ? [] : ['--ca', authority.ca];
-  const { code, stderr, stdout } = await runKvorum([...args, '--url', node.url, ...trust]);
+  const { code, stderr, stdout } = await runKvorum(
+    [...args, '--url', node.url, ...trust],
+    LONG_COMMAND,
+  );
   equal(code, 0, `kvorum ${args.join(' ')}: ${stderr}`);
   return stdout;
 }

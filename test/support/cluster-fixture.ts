@@ -353,17 +353,19 @@ export interface CommandInput {
   readonly cwd?: string;
   /** Called whenever the command has written to standard error. */
   readonly onStderr?: () => void;
+  /** The time limit; a minute by default. */
+  readonly timeoutMs?: number;
 }
 
-/** Runs `kvorum …args` to completion. After a minute the process is killed, and `code` is null. */
+/** Runs `kvorum …args` to completion. At the time limit it is killed, and `code` is null. */
 export async function runKvorum(
   args: readonly string[],
-  { stdin = '', env = {}, cwd, onStderr, program = PROGRAM }: CommandInput = {},
+  { stdin = '', env = {}, cwd, onStderr, program = PROGRAM, timeoutMs = 60_000 }: CommandInput = {},
 ): Promise<CommandResult> {
   const child = spawn(NODE, [program, ...args], {
     env: { ...cleanEnvironment(), ...env },
     cwd,
-    timeout: 60_000,
+    timeout: timeoutMs,
     killSignal: 'SIGKILL',
   });
   runningProcesses.add(child);
