@@ -174,6 +174,7 @@ export class LogStructuredEngine implements Engine {
     });
     this.#reclaimer = new Reclaimer({
       clock: host.clock,
+      nodeId: this.identity.nodeId,
       tables: this.#tables,
       memtables: this.#memtables,
       options: limits.compaction,

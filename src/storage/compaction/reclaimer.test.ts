@@ -9,6 +9,7 @@ import { drain, START } from '../../../test/support/storage/test-table.ts';
 import { actorOf } from '../../causality/dot.ts';
 import { decodeObject, encodeObject } from '../../causality/object-format.ts';
 import { EMPTY_OBJECT, writeSibling } from '../../causality/siblings.ts';
+import { nodeIdOf } from '../../config/member-list.ts';
 import type { Engine, Reader } from '../engine.ts';
 import { runJob as flush } from '../flush-job.ts';
 import { type EngineOptions, openEngine } from '../open-engine.ts';
@@ -204,6 +205,35 @@ test('an idle engine frees its log, regardless of the memtable size limit', asyn
   ok(logBytes < 100 && logSegments === 1, `${logBytes} bytes in ${logSegments} segments`);
   await store.restart();
   for (const key of keys.filter(isKept)) deepEqual(await store.valuesOf(key), [noise(key, LARGE)]);
+});
+
+test('steady writes are not flushed early, and stopped writes are', async () => {
+  const store = new Store();
+  await store.restart({ tableBytesTarget: 64 * KIB });
+  for (let second = 0; second < 1_800; second++) {
+    await store.write(second % 100, SMALL, NEVER);
+    await store.runFor(1_000);
+  }
+  equal(store.engine.stats().flushes, 0);
+  await store.runFor(30_000);
+  equal(store.engine.stats().flushes, 1);
+});
+
+test('replicas that get the same steady writes flush at different times', async () => {
+  const flushSeconds: number[] = [];
+  for (const name of ['n1', 'n2', 'n3']) {
+    const store = new Store();
+    const owner = { ...OWNER, nodeId: nodeIdOf('kvorum', name) };
+    store.engine = await store.server.restart({ memtableBytesMax: 512 * KIB }, owner);
+    for (let second = 0; second < 1_000; second++) {
+      const { flushes } = store.engine.stats();
+      await store.write(second, SMALL, NEVER);
+      await store.runFor(1_000);
+      if (store.engine.stats().flushes > flushes) flushSeconds.push(second);
+    }
+    equal(store.engine.stats().flushes, 2);
+  }
+  equal(new Set(flushSeconds).size, 6, String(flushSeconds));
 });
 
 test('an idle engine frees the last few deleted values', async () => {

@@ -1,13 +1,17 @@
 // Watches for dead data that write-driven compaction would not free. About once a second the
 // reclaimer updates the dead-byte estimates and wakes the compactor if a table is worth rewriting.
-// It also flushes the memtable early in two cases:
+// It also flushes the memtable early in three cases:
 //
 // - Writes have nearly stopped. The log keeps every expired and overwritten value until a flush,
 //   and the tables keep what the last writes have superseded.
 // - A small memtable supersedes a lot of table data, as deletes of large values do.
+// - The memtable is nearly full. Replicas get the same writes, so they would otherwise all flush in
+//   the same moment, and every quorum would wait. Each node has thresholds of its own.
 
+import { crc32 } from '../../base/checksum.ts';
 import type { Clock, Timer } from '../../host/host.ts';
 import type { MemtableStack } from '../memtable/memtable-stack.ts';
+import { firstMix } from '../sstable/filter.ts';
 import type { TableStore } from '../tables/table-store.ts';
 import type { CompactionPlan, PlanOptions } from './compaction-plan.ts';
 import { DeadBytesEstimator } from './dead-bytes.ts';
@@ -15,6 +19,7 @@ import { FREED_SHARE_MIN, planReclaim } from './reclaim-plan.ts';
 
 export interface ReclaimerDependencies {
   readonly clock: Clock;
+  readonly nodeId: string;
   readonly tables: TableStore;
   readonly memtables: MemtableStack;
   readonly options: PlanOptions;
@@ -55,10 +60,12 @@ const IDLE_SHARE = 1 / 64;
  */
 const FLUSHED_SHARE_MIN = 1 / 8;
 /**
- * Writes count as nearly stopped if the log is this many times larger than the bytes written in one
- * window.
+ * Writes count as nearly stopped if they would need this many windows, an hour, to write the log
+ * again. So a steady load is flushed at most once an hour. A node's own limit is up to twice this.
  */
-const WINDOWS_IN_LOG = 8;
+const WINDOWS_IN_LOG = 360;
+/** Under steady writes, a node flushes its memtable between this fill and a full one. */
+const EARLY_FILL_MIN = 0.8;
 /**
  * An early flush requires this many superseded bytes per logged byte. Ordinary overwrites supersede
  * about as much as they log, which the memtable size already bounds.
@@ -81,6 +88,11 @@ export class Reclaimer {
   readonly #dependencies: ReclaimerDependencies;
   #timer: Timer;
   #window: { readonly startMs: number; readonly logBytesWritten: number };
+  /** The bytes that were logged in the previous window. */
+  #written = 0;
+  #earlyFlushes = 0;
+  /** A number from 0 to 1 that differs between nodes, and changes with each early flush. */
+  #spread: number;
   #isIdle = false;
   #isStopped = false;
   #leastPace = 0;
@@ -89,7 +101,10 @@ export class Reclaimer {
   constructor(parts: ReclaimerDependencies) {
     this.#dependencies = parts;
     this.estimator = new DeadBytesEstimator(parts.tables, parts.memtables);
-    this.#window = { startMs: parts.clock.monotonicMs(), logBytesWritten: 0 };
+    this.#spread = drawSpread(parts.nodeId, 0);
+    // The windows of nodes that start together end at different times.
+    const startMs = parts.clock.monotonicMs() + this.#spread * WINDOW_MS;
+    this.#window = { startMs, logBytesWritten: 0 };
     this.#timer = parts.clock.about(PASS_INTERVAL_MS, () => this.#beginPass());
   }
 
@@ -160,6 +175,7 @@ export class Reclaimer {
     this.#timer = clock.about(pauseMs, () => this.#beginPass());
     const { dead, unflushed } = this.estimator.totals();
     if (clock.monotonicMs() - this.#window.startMs >= WINDOW_MS) this.#endWindow(unflushed);
+    if (this.#isNearlyFull()) this.#flushEarly();
     const isDue = this.plan() !== undefined;
     const pace = isDue ? Math.min(PACE_MAX, dead / RECLAIM_SECONDS) : 0;
     this.#leastPace = this.#isIdle ? PACE_MAX : pace;
@@ -171,15 +187,16 @@ export class Reclaimer {
    * obsolete.
    */
   #endWindow(replaced: number): void {
-    const { clock, flush, logStats, memtables, options, tables } = this.#dependencies;
+    const { clock, logStats, memtables, options, tables } = this.#dependencies;
     const { logBytes, logBytesWritten } = logStats();
     const startMs = clock.monotonicMs();
     const windows = (startMs - this.#window.startMs) / WINDOW_MS;
     const written = (logBytesWritten - this.#window.logBytesWritten) / windows;
     this.#window = { startMs, logBytesWritten };
+    this.#written = written;
     this.#isIdle = written < IDLE_SHARE * options.tableBytesTarget;
     if (memtables.sealedCount > 0) return;
-    const hasStopped = logBytes > WINDOWS_IN_LOG * written;
+    const hasStopped = logBytes > WINDOWS_IN_LOG * (1 + this.#spread) * written;
     const dataBytes = tables.set.bytes + tables.values.bytes;
     const isMuchReplaced =
       replaced >= REPLACED_SHARE_MIN * dataBytes &&
@@ -188,6 +205,24 @@ export class Reclaimer {
       logBytes + replaced < FLUSHED_SHARE_MIN * options.tableBytesTarget
         ? hasStopped && isMuchReplaced
         : hasStopped || (isMuchReplaced && replaced >= REPLACED_PER_LOGGED_BYTE * logBytes);
-    if (isDue) flush();
+    if (isDue) this.#flushEarly();
   }
+
+  #isNearlyFull(): boolean {
+    const { logStats, memtables } = this.#dependencies;
+    const fillMax = 1 - (1 - EARLY_FILL_MIN) * this.#spread;
+    if (memtables.fill < fillMax || memtables.sealedCount > 0) return false;
+    return this.#written > 0 && logStats().logBytesWritten > this.#window.logBytesWritten;
+  }
+
+  #flushEarly(): void {
+    const { flush, nodeId } = this.#dependencies;
+    this.#earlyFlushes += 1;
+    this.#spread = drawSpread(nodeId, this.#earlyFlushes);
+    flush();
+  }
+}
+
+function drawSpread(nodeId: string, count: number): number {
+  return firstMix(crc32(Buffer.from(nodeId)), count) / 2 ** 32;
 }
