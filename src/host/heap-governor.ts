@@ -6,19 +6,21 @@
 //   dead buffers that are still young   64 MiB       12 MiB         4 MiB
 //   old garbage, buffers included       140 MiB      24 MiB         8 MiB
 //
-// With enough `--memory`, the main thread gets 2, 4 or 8 times these sizes, and the budget pays for
-// the difference. A command lives until its commit, so under pipelines much of a small young
-// generation survives a collection and must be copied.
+// With enough `--memory`, the main thread gets 2, 4 or 8 times these sizes while its traffic is
+// heavy, and the budget pays for the difference. A command lives until its commit, so under
+// pipelines much of a small young generation survives a collection and must be copied.
 //
 // malloc keeps most of the memory that was once in use, so these peaks add up. Flags for heap sizes
 // take effect only when a process starts. The governor uses flags that V8 reads while it runs, so
 // it works however the node was started. If a later V8 ignores them, the node takes more memory.
 // The governor can only stop the young generation from growing. Loading the modules leaves it at
-// 32 MiB (64 MiB when they run from source), and V8 shrinks it in a later quiet period.
+// 32 MiB (64 MiB when they run from source), until the heap is shrunk (heap-shrinker.ts).
 
+import { randomInt } from 'node:crypto';
 import { constants, PerformanceObserver } from 'node:perf_hooks';
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
+import { disableMemoryReducer, HeapShrinker, startMarking } from './heap-shrinker.ts';
 
 const MIB = 1024 * 1024;
 
@@ -34,11 +36,10 @@ const CHECK_INTERVAL_MS = 100;
 const HEAP_SHARE_MAX = 1 / 6;
 /** The factors by which the heap may grow. V8 doubles a semi-space, up to 64 MiB. */
 const HEAP_FACTORS = [8, 4, 2];
-/**
- * V8 starts incremental marking when buffers have grown by this amount since the last full
- * collection.
- */
-const MARKING_TRIGGER_BYTES = 64 * MIB;
+/** Traffic is heavy if it has reached this many bytes, about 3,000 small requests, in a second. */
+const HEAVY_BYTES_PER_SECOND = MIB;
+/** Replicas make garbage at the same rate, so each starts marking at a random share above this. */
+const MARKING_PERCENT_MIN = 75;
 /**
  * Minimum interval between markings. One takes about 25 ms of CPU time, and large values can fill
  * the allowance faster.
@@ -49,12 +50,6 @@ const MARKING_INTERVAL_MS = 150;
  * the main thread stops to finish it.
  */
 const OVERDUE_FACTOR = 2;
-/**
- * How long a node that was busy stays quiet before V8 shrinks its heap; the default is 8 seconds.
- * That collection discards the optimized code of all short-lived classes, so the next ten thousand
- * requests take about twice the CPU time.
- */
-const SHRINK_DELAY_MS = 120_000;
 
 type Collect = (options?: { readonly type: 'minor' }) => void;
 
@@ -102,6 +97,7 @@ export function governMainHeap(memoryBytes = SMALL_NODE_BYTES): void {
   // Buffers are freed by the collection itself, so that their size is exact after it.
   setFlagsFromString('--no-concurrent-array-buffer-sweeping');
   setFlagsFromString('--expose-gc');
+  disableMemoryReducer();
   governor ??= new HeapGovernor(choosePolicy(memoryBytes));
 }
 
@@ -126,6 +122,15 @@ function garbageBytesOf({ oldBytes, semiSpaceBytes, youngBytes }: Policy): numbe
   return 2 * semiSpaceBytes + youngBytes + oldBytes;
 }
 
+/**
+ * Collects the whole heap at once, and keeps its optimized code as a busy node does. It has no
+ * effect without governMainHeap().
+ */
+export function collectAfterWarmUp(): void {
+  governor?.collectAll();
+  governor?.shrinker.postpone();
+}
+
 /** Starts the governor on the background job thread. It has no effect without governMainHeap(). */
 export function governJobHeap(): void {
   if ('gc' in globalThis) governor ??= new HeapGovernor(JOB_THREAD);
@@ -136,16 +141,19 @@ export function governJobHeap(): void {
  * would not be enough, because one event-loop tick can allocate a hundred megabytes.
  */
 export function noteTraffic(bytes: number): void {
+  if (governor === undefined) return;
+  governor.shrinker.noteOperation();
   uncheckedBytes += bytes;
-  if (governor === undefined || uncheckedBytes < governor.checkBytes) return;
-  uncheckedBytes = 0;
-  governor.check();
+  if (uncheckedBytes >= governor.checkBytes) governor.check();
 }
 
 class HeapGovernor {
   /** Traffic between two checks. */
   readonly checkBytes: number;
+  readonly shrinker = HeapShrinker.start();
   readonly #policy: Policy;
+  /** The policy whose young generation and start of marking apply unless traffic is heavy. */
+  readonly #lightPolicy: Policy;
   readonly #collect = runInNewContext('gc') as Collect;
   // V8 also collects on its own, so the two fields below are the lowest sizes seen since a
   // collection.
@@ -154,12 +162,17 @@ class HeapGovernor {
   /** Bytes of buffers and old objects that survived the last full collection. */
   #liveBytes = Number.POSITIVE_INFINITY;
   #nextMarkingMs = 0;
+  /** The share of the allowance for old garbage at which marking starts. */
+  readonly #markingShare = randomInt(MARKING_PERCENT_MIN, 100) / 100;
+  #second = { endMs: 0, trafficBytes: 0 };
+  #wasHeavy = false;
   #mayYoungGrow = true;
   #totals = getHeapStatistics();
   #spaces = measureSpaces();
 
   constructor(policy: Policy) {
     this.#policy = policy;
+    this.#lightPolicy = policy.oldBytes > MAIN_THREAD.oldBytes ? MAIN_THREAD : policy;
     this.checkBytes = policy.youngBytes / CHECKS_PER_ALLOWANCE;
     setInterval(() => this.check(), CHECK_INTERVAL_MS).unref();
     new PerformanceObserver((list) => {
@@ -168,23 +181,38 @@ class HeapGovernor {
   }
 
   check(): void {
-    const { youngBytes, oldBytes, servesRequests } = this.#policy;
+    const { oldBytes, servesRequests } = this.#policy;
+    const current = this.#isTrafficHeavy() ? this.#policy : this.#lightPolicy;
     this.#measure();
     const bufferBytes = this.#totals.external_memory;
     const heap = this.#spaces;
-    if (servesRequests) this.#limitYoungGeneration(heap.semiSpaceBytes);
+    if (servesRequests) this.#limitYoungGeneration(heap.semiSpaceBytes, current);
     this.#survivingBytes = Math.min(this.#survivingBytes, bufferBytes);
     const retainedBytes = this.#survivingBytes + heap.oldBytes;
     this.#liveBytes = Math.min(this.#liveBytes, retainedBytes);
-    if (bufferBytes - this.#survivingBytes > youngBytes) {
+    if (bufferBytes - this.#survivingBytes > current.youngBytes) {
       this.#collect({ type: 'minor' });
       this.#survivingBytes = getHeapStatistics().external_memory;
       return;
     }
     // A heap with many connections or subscriptions takes longer to mark, so it gets more room.
-    const fill = (retainedBytes - this.#liveBytes) / Math.max(oldBytes, heap.oldBytes / 3);
-    if (fill > (servesRequests ? OVERDUE_FACTOR : 1)) this.#collectAll();
-    else if (fill > 1) this.#startMarking();
+    const fillOf = (allowedBytes: number) => {
+      return (retainedBytes - this.#liveBytes) / Math.max(allowedBytes, heap.oldBytes / 3);
+    };
+    if (fillOf(oldBytes) > (servesRequests ? OVERDUE_FACTOR : 1)) this.collectAll();
+    else if (servesRequests && fillOf(current.oldBytes) > this.#markingShare) this.#startMarking();
+  }
+
+  /** Counts the traffic since the last check, and judges this second and the previous one. */
+  #isTrafficHeavy(): boolean {
+    const nowMs = performance.now();
+    if (nowMs >= this.#second.endMs) {
+      this.#wasHeavy = this.#second.trafficBytes >= HEAVY_BYTES_PER_SECOND;
+      this.#second = { endMs: nowMs + 1_000, trafficBytes: 0 };
+    }
+    this.#second.trafficBytes += uncheckedBytes;
+    uncheckedBytes = 0;
+    return this.#wasHeavy || this.#second.trafficBytes >= HEAVY_BYTES_PER_SECOND;
   }
 
   /**
@@ -198,36 +226,24 @@ class HeapGovernor {
     this.#totals = totals;
   }
 
-  #limitYoungGeneration(semiSpaceBytes: number): void {
+  #limitYoungGeneration(semiSpaceBytes: number, policy: Policy): void {
     // The reported size is a power of two minus the page headers.
-    const mayGrow = semiSpaceBytes < 0.75 * this.#policy.semiSpaceBytes;
+    const mayGrow = semiSpaceBytes < 0.75 * policy.semiSpaceBytes;
     if (mayGrow === this.#mayYoungGrow) return;
     this.#mayYoungGrow = mayGrow;
     setFlagsFromString(`--semi-space-growth-factor=${mayGrow ? 2 : 1}`);
   }
 
-  #collectAll(): void {
+  collectAll(): void {
     this.#collect();
     this.#liveBytes = Number.POSITIVE_INFINITY;
   }
 
-  /**
-   * Starts incremental marking by allocating a large buffer, whose pages are never touched and so
-   * take no memory. Node.js has no API for this, and gc() would stop all requests for the whole
-   * collection.
-   */
   #startMarking(): void {
     const nowMs = performance.now();
     if (nowMs < this.#nextMarkingMs) return;
-    if (this.#nextMarkingMs === 0) {
-      // An earlier V8 lacks this flag, and prints an error for it.
-      if (Number.parseFloat(process.versions.v8) >= 14.6) {
-        setFlagsFromString(`--memory-reducer-delay-ms=${SHRINK_DELAY_MS}`);
-      }
-      setFlagsFromString(`--gc-memory-reducer-start-delay-ms=${SHRINK_DELAY_MS}`);
-    }
     this.#nextMarkingMs = nowMs + MARKING_INTERVAL_MS;
-    Buffer.allocUnsafeSlow(MARKING_TRIGGER_BYTES);
+    startMarking();
   }
 }
 

@@ -7,6 +7,7 @@ import { assert } from '../base/assert.ts';
 import { KvorumError } from '../base/errors.ts';
 import { openExistingNodeDisk } from './disk/node-disk.ts';
 import { governJobHeap } from './heap-governor.ts';
+import { HeapShrinker } from './heap-shrinker.ts';
 import type { Disk, JobBody } from './host.ts';
 import { JobPacer } from './job-pacer.ts';
 import { detectModuleSyntax } from './module-syntax.ts';
@@ -29,12 +30,19 @@ const NICENESS_MAX = 19;
 /** The placeholder disk for jobs without a data directory, which must not use it. */
 const NO_DISK = undefined as unknown as Disk;
 
-const { directory, modules, loadsUserModules, replyPort } = workerData as WorkerData<ThreadData>;
+const { directory, modules, loadsAllModules, loadsUserModules, replyPort } =
+  workerData as WorkerData<ThreadData>;
 const port = parentPort;
 assert(port !== null, 'this module runs on a worker thread');
 if (process.platform === 'linux') yieldToRequests();
-if (loadsUserModules) detectModuleSyntax();
-else governJobHeap();
+if (loadsUserModules) {
+  detectModuleSyntax();
+  HeapShrinker.start();
+} else {
+  governJobHeap();
+}
+// A failed import ends the thread, as in outcomeOf().
+if (loadsAllModules) for (const url of Object.values(modules)) void import(url);
 /** Pacers of the running jobs, by name. */
 const pacers = new Map<string, JobPacer>();
 

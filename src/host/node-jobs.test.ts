@@ -7,6 +7,7 @@ import { test } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { type JobsHost, jobsContract } from '../../test/support/host/jobs.contract.ts';
 import { requires } from '../../test/support/tools.ts';
+import { until } from '../../test/support/until.ts';
 import { hasCode } from '../base/errors.ts';
 import { openNodeDisk } from './disk/node-disk.ts';
 import { nodeClock } from './node-clock.ts';
@@ -41,6 +42,18 @@ test('a thread that dies rejects its job, and the next job gets a new thread', (
     });
     ok(await echo.done);
   }));
+
+test('a thread that is started in advance loads the modules before the first job', async (t) => {
+  const directory = await mkdtemp(join(tmpdir(), 'kvorum-jobs-'));
+  const marker = join(directory, 'loaded');
+  const source = `import fs from 'node:fs'; fs.writeFileSync(${JSON.stringify(marker)}, '');`;
+  const modules = { ...MODULES, marking: `data:text/javascript,${encodeURIComponent(source)}` };
+  const jobs = nodeJobs({ directory, modules });
+  t.after(() => jobs.close().then(() => rm(directory, { recursive: true })));
+  jobs.startThread();
+  await until('the module is loaded', () => existsSync(marker));
+  ok(await jobs.start('test', { kind: 'echo', bytes: Buffer.from('a') }).done);
+});
 
 test('a foreign message of the thread is not taken for a result', () =>
   withJobs(async ({ jobs }) => {

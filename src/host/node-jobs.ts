@@ -1,8 +1,8 @@
 // The production implementation of a node's background jobs. Jobs run on one worker thread, which
-// starts with the first job. Only one job of each name runs at a time; jobs with different names
-// interleave whenever they wait for the disk. A second thread would cost 20 MB of memory and CPU
-// time that requests need. If the thread dies, only its jobs fail, and the next job starts a new
-// thread. The composition root specifies the modules that the thread loads.
+// starts with the first job at the latest. Only one job of each name runs at a time; jobs with
+// different names interleave whenever they wait for the disk. A second thread would cost 20 MB of
+// memory and CPU time that requests need. If the thread dies, only its jobs fail, and the next job
+// starts a new thread. The composition root specifies the modules that the thread loads.
 
 import type { Worker } from 'node:worker_threads';
 import { type ErrorCode, KvorumError, messageOf } from '../base/errors.ts';
@@ -33,7 +33,7 @@ export interface NodeJobsOptions {
   readonly loadsUserModules?: boolean;
 }
 
-export type ThreadData = NodeJobsOptions;
+export type ThreadData = NodeJobsOptions & { readonly loadsAllModules: boolean };
 
 /** A message for the running job `name`. */
 export type ThreadMessage = { readonly name: string } & ThreadRequest;
@@ -56,11 +56,19 @@ export type ThreadOutcome =
     }
   | { readonly kind: 'broke'; readonly stack: string };
 
-export function nodeJobs(options: NodeJobsOptions): Jobs {
+export interface ThreadJobs extends Jobs {
+  /**
+   * Starts the thread and loads the modules of all jobs, which would otherwise take CPU time from
+   * requests when the first job runs. If that fails, the first job tries again.
+   */
+  startThread(): void;
+}
+
+export function nodeJobs(options: NodeJobsOptions): ThreadJobs {
   return new NodeJobs(options);
 }
 
-class NodeJobs implements Jobs {
+class NodeJobs implements ThreadJobs {
   readonly #options: NodeJobsOptions;
   #waiting: NodeJob[] = [];
   /** Running jobs by name. */
@@ -78,6 +86,12 @@ class NodeJobs implements Jobs {
     else this.#waiting.push(job);
     this.#startWaitingJobs();
     return job;
+  }
+
+  startThread(): void {
+    if (this.#isClosed || this.#thread !== undefined) return;
+    this.#thread = this.#newThread({ loadsAllModules: true });
+    this.#thread.unref();
   }
 
   async close(): Promise<void> {
@@ -102,7 +116,7 @@ class NodeJobs implements Jobs {
 
   #begin(job: NodeJob): void {
     try {
-      this.#thread ??= this.#newThread();
+      this.#thread ??= this.#newThread({ loadsAllModules: false });
       this.#thread.ref();
       this.#running.set(job.name, job);
       job.begin(this.#thread);
@@ -112,14 +126,14 @@ class NodeJobs implements Jobs {
     }
   }
 
-  #newThread(): Worker {
+  #newThread(start: Pick<ThreadData, 'loadsAllModules'>): Worker {
     const url = new URL('./node-job-thread.ts', import.meta.url);
     const { heapMb, loadsUserModules } = this.#options;
     const oldGeneration = heapMb === undefined ? {} : { maxOldGenerationSizeMb: heapMb };
     const resourceLimits = { maxYoungGenerationSizeMb: YOUNG_MB_MAX, ...oldGeneration };
     const thread = startWorkerThread(url, {
       name: 'kvorum jobs',
-      data: this.#options satisfies ThreadData,
+      data: { ...this.#options, ...start } satisfies ThreadData,
       resourceLimits,
       loadsUserModules,
       onReply: (answer: ThreadResponse) => {

@@ -1,0 +1,92 @@
+// Returns the unused memory of a thread's heap to the system when the thread has become idle. Such
+// a collection compacts the heap, which pauses the thread for about 100 ms, and discards optimized
+// code, so the next ten thousand requests take about twice the CPU time. V8's memory reducer would
+// run it every 100 seconds under any steady load, so the shrinker replaces the reducer.
+
+import { randomInt } from 'node:crypto';
+import { getHeapStatistics, setFlagsFromString } from 'node:v8';
+
+const MIB = 1024 * 1024;
+
+const PERIOD_MS = 10_000;
+/** Gossip takes about half as many reads and writes in a period, and 20 requests a second more. */
+const IDLE_OPERATIONS_MAX = 1_000;
+/** The wait is random, so that replicas rarely pause together. */
+const IDLE_PERIODS = { min: 12, max: 18 };
+/** A heap that has grown less since it was shrunk is left alone. */
+const GROWTH_BYTES_MIN = 12 * MIB;
+/**
+ * V8 starts incremental marking when buffers have grown by more than 64 MiB since the last full
+ * collection.
+ */
+const MARKING_TRIGGER_BYTES = 66 * MIB;
+/** The longest delay that the flags of the memory reducer accept: 24 days. */
+const REDUCER_DELAY_MS = 2 ** 31 - 1;
+/** By default, the memory reducer does not run before this time. */
+const REDUCER_START_SECONDS = 8;
+
+/** Disables V8's memory reducer for all threads, each of which then needs a HeapShrinker. */
+export function disableMemoryReducer(): void {
+  // `--no-memory-reducer` would take effect only when a process starts.
+  if (Number.parseFloat(process.versions.v8) >= 14.6) {
+    setFlagsFromString(`--memory-reducer-delay-ms=${REDUCER_DELAY_MS}`);
+    setFlagsFromString(`--gc-memory-reducer-start-delay-ms=${REDUCER_DELAY_MS}`);
+  } else if (process.uptime() < REDUCER_START_SECONDS) {
+    // An earlier V8 has a fixed delay. It aborts if this limit is lowered while the reducer runs.
+    setFlagsFromString('--memory-reducer-gc-count=0');
+  }
+}
+
+/**
+ * Starts incremental marking by allocating a large buffer, whose pages are never touched and so
+ * take no memory. Node.js has no API for this, and gc() would stop all requests for the whole
+ * collection.
+ */
+export function startMarking(): void {
+  Buffer.allocUnsafeSlow(MARKING_TRIGGER_BYTES);
+}
+
+/** Starts an incremental collection that also shrinks the heap. */
+export function startShrinking(): void {
+  // V8 chooses the kind of a collection when its marking starts.
+  setFlagsFromString('--optimize-for-size');
+  startMarking();
+  setFlagsFromString('--no-optimize-for-size');
+}
+
+export class HeapShrinker {
+  #operations = 0;
+  /** A thread that has never been busy has no optimized code to lose. */
+  #idlePeriodsLeft = 1;
+  /** The lowest size of the heap and its buffers since the heap was shrunk. */
+  #shrunkBytes = 0;
+
+  static start(): HeapShrinker {
+    const shrinker = new HeapShrinker();
+    setInterval(() => shrinker.#endPeriod(), PERIOD_MS).unref();
+    return shrinker;
+  }
+
+  /** Counts a read or a write of a socket or a file. */
+  noteOperation(): void {
+    this.#operations += 1;
+  }
+
+  /** Begins the wait for an idle thread anew. */
+  postpone(): void {
+    this.#idlePeriodsLeft = randomInt(IDLE_PERIODS.min, IDLE_PERIODS.max + 1);
+  }
+
+  #endPeriod(): void {
+    if (this.#operations > IDLE_OPERATIONS_MAX) this.postpone();
+    else this.#idlePeriodsLeft -= 1;
+    this.#operations = 0;
+    const { total_heap_size: heapBytes, external_memory: bufferBytes } = getHeapStatistics();
+    const bytes = heapBytes + bufferBytes;
+    this.#shrunkBytes = Math.min(this.#shrunkBytes, bytes);
+    if (this.#idlePeriodsLeft > 0 || bytes < this.#shrunkBytes + GROWTH_BYTES_MIN) return;
+    startShrinking();
+    this.#shrunkBytes = Number.POSITIVE_INFINITY;
+    this.postpone();
+  }
+}
