@@ -168,7 +168,7 @@ export const LAYERS: readonly Layer[] = [
   { folder: 'src/protocol/', may: BELOW_PROTOCOL, why: 'it defines messages, not their senders' },
   {
     folder: 'src/commands/',
-    may: [...BELOW_COMMANDS, 'src/host/worker-thread.ts'],
+    may: [...BELOW_COMMANDS, 'src/host/worker-thread.ts', 'src/host/heap-shrinker.ts'],
     why: 'it knows no socket, session, peer or log',
   },
   {

@@ -3,6 +3,7 @@
 
 import { parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads';
 import { adoptCommandLimits } from '../../datatypes/command-memory.ts';
+import { HeapShrinker } from '../../host/heap-shrinker.ts';
 import type { WorkerData } from '../../host/worker-thread.ts';
 import { isError } from '../replies/reply.ts';
 import { RespWriter } from '../replies/resp-writer.ts';
@@ -27,6 +28,7 @@ const UNENCODED_BYTES_MAX = 128 * 1024;
 const port = parentPort as NonNullable<typeof parentPort>;
 const { signal, replyPort } = workerData as WorkerData<ThreadData>;
 const compiled = new CompiledScripts();
+HeapShrinker.start();
 
 port.on('message', ({ job, limits, sinceMs }: ThreadJob) => {
   adoptCommandLimits(limits);
