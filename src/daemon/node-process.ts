@@ -22,7 +22,7 @@ import { withCheapReads } from '../host/network/cheap-sockets.ts';
 import type { NodeSecurity } from '../host/network/security.ts';
 import { tcpNetwork } from '../host/network/tcp-network.ts';
 import { nodeClock } from '../host/node-clock.ts';
-import { JOB_THREAD_BYTES, nodeJobs } from '../host/node-jobs.ts';
+import { JOB_THREAD_BYTES, nodeJobs, type ThreadJobs } from '../host/node-jobs.ts';
 import type { NodeLog } from '../host/node-log.ts';
 import { nodeRandom } from '../host/node-random.ts';
 import { formatCondition } from '../node/conditions/condition.ts';
@@ -67,6 +67,7 @@ import { SentinelListeners } from './sentinel-listeners.ts';
 import { fileMoverFor, nameSetAsideFolder, watchSetAside } from './set-aside.ts';
 import { decideStart } from './start-decision.ts';
 import { StartingStore } from './starting-store.ts';
+import { type WarmUpOptions, warmUp } from './warm-up/warm-up.ts';
 
 const POLL_MS = 10;
 
@@ -108,7 +109,7 @@ export class NodeProcess implements LinkedNode {
   readonly #config: NodeConfig;
   readonly #log: NodeLog;
   readonly #security: NodeSecurity;
-  readonly #host: Omit<Host, 'disk'>;
+  readonly #host: Omit<Host, 'disk'> & { readonly jobs: ThreadJobs };
   readonly #store: StartingStore;
   readonly #events: EventLog;
   readonly #backups: BackupHistoryFile;
@@ -220,6 +221,7 @@ export class NodeProcess implements LinkedNode {
       const moveFiles = fileMoverFor(dataDirectory);
       await finishRejoin({ disk, log: this.#log }, this.#config.member.id, moveFiles);
       const { placed, self, clusterUuid } = await this.#initialTopology(disk);
+      await this.#warmUp({ topology: placed, self, disk });
       const scaling = this.#scaling();
       const pace = { antiEntropyMs, moveBytesPerSecond, relieveAfterMs, scaling };
       const { servers } = this.#store;
@@ -272,6 +274,16 @@ export class NodeProcess implements LinkedNode {
     } catch (error) {
       throw await explainForeignDirectory(error, this.#config);
     }
+  }
+
+  async #warmUp(node: Pick<WarmUpOptions, 'topology' | 'self' | 'disk'>): Promise<void> {
+    await warmUp({
+      ...node,
+      log: this.#log,
+      memoryBytes: this.#config.storage.memoryBytes,
+      hasClients: () => (this.#resp as RespServer).info.counters.connectionsAccepted > 0,
+      onBegin: () => this.#host.jobs.startThread(),
+    });
   }
 
   async #decideDefaultPorts(disk: Disk, directory: OpenedDirectory): Promise<void> {

@@ -49,6 +49,9 @@ process.on('uncaughtExceptionMonitor', (error) => uncaught.push(error));
 // and many are written for a single test.
 delete process.env.NODE_COMPILE_CACHE;
 
+// A warm-up would add seconds to each start of a node. test/cluster/warm-up.long.test.ts has one.
+process.env.SKIP_KVORUM_WARM_UP = '1';
+
 // An internal error in a node's log fails the test, and so does an uncaught error. The check is the
 // test's last hook, so that it covers the stopping of nodes too.
 watchChildProcesses();

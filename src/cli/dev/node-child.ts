@@ -61,7 +61,11 @@ export class NodeChild {
     ];
     const child = spawn(process.execPath, [...program, ...flags, '--stop-with-parent', '--json'], {
       detached: true,
-      env: { ...withoutRunnerVariables(withoutSettings(process.env)), KVORUM_PASSWORD: password },
+      env: {
+        ...withoutRunnerVariables(withoutSettings(process.env)),
+        KVORUM_PASSWORD: password,
+        SKIP_KVORUM_WARM_UP: '1',
+      },
       stdio: ['pipe', 'pipe', 'pipe', 'ipc', inheritedPipe?.writable ? inheritedPipe : 'ignore'],
     });
     passInputFiles(child);

@@ -21,6 +21,7 @@ const FILE = join(tmpdir(), `kvorum-internal-errors-${randomUUID()}`);
 export const WATCHER_ENV = {
   NODE_OPTIONS: `--import=${new URL('./log-watcher.js', import.meta.url)}`,
   INTERNAL_ERRORS_FILE: FILE,
+  SKIP_KVORUM_WARM_UP: '1',
 };
 
 interface Expectation {

@@ -1,0 +1,122 @@
+// Decides how long a starting node rehearses (rehearsal.ts) before it opens its data and its port
+// for other nodes. A cold node answers its first thousands of requests ten times as slowly, but the
+// rehearsal must not keep clients from a cluster that has no quorum without this node:
+//
+//   the members that run have a quorum    rehearse, while they serve the clients
+//   some run, but they lack a quorum      stop: they are waiting for this node
+//   none runs                             rehearse until a client connects or a member runs
+
+import { once } from 'node:events';
+import { connect } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { messageOf } from '../../base/errors.ts';
+import { type Address, type NodeId, splitAddress } from '../../base/ids.ts';
+import { collectAfterWarmUp } from '../../host/heap-governor.ts';
+import { startShrinking } from '../../host/heap-shrinker.ts';
+import type { Disk, Log } from '../../host/host.ts';
+import { servedRequests } from '../../node/served-requests.ts';
+import { readIdentity } from '../../storage/open-engine.ts';
+import { PlacedTopology } from '../../topology/placed-topology.ts';
+import { type ClusterMember, isPresent } from '../../topology/topology.ts';
+import { decodeTopology } from '../../topology/topology-codec.ts';
+import { rehearse } from './rehearsal.ts';
+
+/** Further rounds would gain little. A slow or throttled machine gets through fewer of them. */
+const ROUNDS = 10;
+const REHEARSAL_MS_MAX = 3_500;
+/** The scratch nodes need about 0.2 s to close. */
+const CLOSING_MS_MAX = 500;
+/** A smaller node has no room for the scratch nodes. */
+const MEMORY_BYTES_MIN = 128 * 1024 * 1024;
+/** The interval between searches for running members, and the timeout of each search. */
+const SEARCH_MS = 250;
+
+export interface WarmUpOptions {
+  /** The node's initial topology, which applies unless `disk` has a later one. */
+  readonly topology: PlacedTopology;
+  readonly self: NodeId;
+  readonly disk: Disk;
+  readonly log: Log;
+  readonly memoryBytes: number | undefined;
+  /** Whether a client has connected to the starting node. */
+  hasClients(): boolean;
+  /** Called before the rehearsal, to start other threads meanwhile. */
+  onBegin(): void;
+}
+
+/** Never rejects, because a cold node works too. */
+export async function warmUp(options: WarmUpOptions): Promise<void> {
+  const { log, memoryBytes = MEMORY_BYTES_MIN } = options;
+  if (process.env.SKIP_KVORUM_WARM_UP || memoryBytes < MEMORY_BYTES_MIN) return;
+  const startMs = performance.now();
+  const end = new AbortController();
+  const deadline = setTimeout(() => end.abort(), REHEARSAL_MS_MAX);
+  try {
+    const topology = await readLatestTopology(options);
+    let need = await findNeed(topology, options);
+    if (need === 'urgent') return;
+    options.onBegin();
+    const watch = async () => {
+      while (need === 'unknown' && !end.signal.aborted) {
+        await sleep(SEARCH_MS);
+        need = await findNeed(topology, options);
+      }
+      if (need === 'urgent') end.abort();
+    };
+    watch().catch(() => end.abort());
+    // Loading the modules has left a large young generation, which a light load does not need.
+    startShrinking();
+    const counts = { requests: 0, errorReplies: 0 };
+    const rehearsal = rehearse({ rounds: ROUNDS, signal: end.signal, counts });
+    // The scratch nodes finish closing in the background if the cluster cannot wait for that.
+    const timeIsUp = once(end.signal, 'abort').then(() => {
+      return need === 'urgent' ? undefined : sleep(CLOSING_MS_MAX);
+    });
+    await Promise.race([rehearsal, timeIsUp]);
+    const isCutShort = need !== 'none' && need !== 'unknown';
+    if (!isCutShort) collectAfterWarmUp();
+    log.debug('warmed up', { ...counts, isCutShort, ms: Math.round(performance.now() - startMs) });
+  } catch (error) {
+    log.info('starting without a warm-up', { why: messageOf(error) });
+  } finally {
+    clearTimeout(deadline);
+    end.abort();
+  }
+}
+
+async function readLatestTopology({ disk, topology }: WarmUpOptions): Promise<PlacedTopology> {
+  const stored = (await readIdentity(disk))?.topology;
+  if (stored === undefined) return topology;
+  return new PlacedTopology({ ...decodeTopology(stored), keyspaces: topology.local });
+}
+
+/** Returns how much the cluster needs this node; see the table at the top. */
+async function findNeed(
+  topology: PlacedTopology,
+  { self, hasClients }: WarmUpOptions,
+): Promise<'none' | 'urgent' | 'unknown'> {
+  const { members } = topology;
+  const isRunning = await Promise.all(
+    members.map((each) => each.id !== self && isPresent(each) && isListening(each.peerAddress)),
+  );
+  if (!isRunning.includes(true)) return hasClients() ? 'urgent' : 'unknown';
+  const dataCenterOf = (index: number) => (members[index] as ClusterMember).dataCenter;
+  const isAlive = (index: number) => isRunning[index] === true;
+  const home = members.find(({ id }) => id === self)?.dataCenter ?? '';
+  const view = { home, dataCenterOf, isAlive, acceptsWrites: isAlive };
+  return servedRequests(topology, view).hasQuorum ? 'none' : 'urgent';
+}
+
+/** Sends nothing, because a greeting would announce this node to the member. */
+function isListening(address: Address): Promise<boolean> {
+  return new Promise((resolve) => {
+    const socket = connect(splitAddress(address));
+    const finish = (hasConnected: boolean) => {
+      clearTimeout(timer);
+      socket.destroy();
+      resolve(hasConnected);
+    };
+    const timer = setTimeout(finish, SEARCH_MS, false);
+    socket.once('connect', () => finish(true)).on('error', () => finish(false));
+  });
+}

@@ -1,0 +1,28 @@
+// Other tests start their nodes without a warm-up. This file starts one with it.
+
+import { deepEqual, doesNotMatch, equal, match } from 'node:assert/strict';
+import { readdir } from 'node:fs/promises';
+import { test } from 'node:test';
+import { type RunningNode, startCluster } from '../support/cluster-fixture.ts';
+
+test('a warm-up leaves no keys, files, statistics or log lines', async (t) => {
+  const cluster = await startCluster({ nodes: 1, flags: ['--log-level', 'debug'], owner: t });
+  const node = cluster.nodes[0] as RunningNode;
+  const restart = async (skip: string) => {
+    await cluster.kill(0, 'SIGTERM');
+    node.env = { SKIP_KVORUM_WARM_UP: skip };
+    await cluster.restart(0);
+    const connection = await cluster.connect(0);
+    const info = String(await connection.send('INFO', 'all'));
+    const keys = await connection.send('DBSIZE');
+    await connection.close();
+    const counters = info.match(/^(total_(commands|connections)|keyspace_|cmdstat_).*/gm);
+    const files = (await readdir(node.directory)).map((name) => name.replace(/\d+/, ''));
+    return { keys, counters, files: [...new Set(files)].sort() };
+  };
+  const cold = await restart('1');
+  doesNotMatch(node.log, /warmed up/);
+  deepEqual(await restart(''), cold);
+  match(node.log, /"errorReplies":0,.*"warmed up"/);
+  equal(node.log.match(/"node started"/g)?.length, 1);
+});
