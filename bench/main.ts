@@ -19,6 +19,7 @@ import { aging } from './cluster/aging.ts';
 import { applications } from './cluster/applications.ts';
 import { type ClusterBenchmark, runClusterBenchmark } from './cluster/benchmark-run.ts';
 import { collections } from './cluster/collections.ts';
+import { everyday, rollingRestart } from './cluster/everyday.ts';
 import { expiry } from './cluster/expiry.ts';
 import { keyCount } from './cluster/key-count.ts';
 import { nodeDown } from './cluster/node-down.ts';
@@ -58,6 +59,8 @@ const STANDARD: Readonly<Record<string, Benchmark>> = Object.fromEntries(
 );
 
 const ON_CLUSTER = [
+  everyday,
+  rollingRestart,
   keyCount,
   applications,
   collections,
@@ -185,7 +188,7 @@ function isUsageError(error: unknown): boolean {
 function help(): string {
   const list = (benchmarks: typeof STANDARD) => {
     return Object.entries(benchmarks).map(
-      ([name, { summary }]) => `  ${name.padEnd(14)}${summary}`,
+      ([name, { summary }]) => `  ${name.padEnd(16)}${summary}`,
     );
   };
   return [

@@ -34,6 +34,7 @@ const DESCRIPTIONS = {
   'ttl-seconds': 'the time to live of a value',
   minutes: 'the duration of the sustained load',
   rate: 'operations per second; "half" is half the measured peak rate',
+  rates: 'operations per second, one rate for each measurement',
   valkey: 'the path of valkey-server; "auto" tries $TEST_TOOL_VALKEY9, .kvorum/tools and PATH',
 } as const;
 

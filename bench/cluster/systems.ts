@@ -138,6 +138,18 @@ export class KvorumSystem extends System {
     return downs;
   }
 
+  /** Stops a node in order, and resolves when it is ready again. */
+  async restartNode(index: number): Promise<void> {
+    await this.#cluster.kill(index, 'SIGTERM');
+    await this.#cluster.restart(index);
+  }
+
+  /** Stops all nodes in order, and starts them together. */
+  async restartAll(): Promise<void> {
+    await Promise.all(this.servers.map((_, index) => this.#cluster.kill(index, 'SIGTERM')));
+    await Promise.all(this.servers.map((_, index) => this.#cluster.restart(index)));
+  }
+
   /** Sends SIGKILL to the last node, and resolves when the other nodes have marked it as down. */
   async killNode(): Promise<void> {
     await this.#cluster.kill(--this.#liveCount);

@@ -11,6 +11,8 @@ export interface OpenLoopOptions {
   readonly connections: number;
   readonly perSecond: number;
   readonly seconds: number;
+  /** Ends the load before its time. */
+  readonly signal?: AbortSignal;
   /** The interval at which due requests are sent. It adds to their latency but saves CPU time. */
   readonly tickMs: number;
   /** The maximum wait for pending operations after the last one was sent. */
@@ -32,7 +34,7 @@ export async function runOpenLoop(
   for (const connection of connections) connection.onProgress = () => connection.flush();
   const startMs = performance.now();
   const total = perSecond * seconds;
-  for (let issued = 0; issued < total; ) {
+  for (let issued = 0; issued < total && !options.signal?.aborted; ) {
     await sleep(tickMs);
     const due = Math.min(total, ((performance.now() - startMs) / 1_000) * perSecond);
     for (; issued < due; issued++) {
