@@ -31,6 +31,8 @@ const MIB = 1024 * 1024;
 const CHECKS_PER_ALLOWANCE = 48;
 /** Interval of the timer that catches garbage that no socket or file traffic accounts for. */
 const CHECK_INTERVAL_MS = 100;
+/** The job thread is mostly idle, and nearly all of its garbage comes from files. */
+const JOB_CHECK_INTERVAL_MS = 1_000;
 
 /** The fraction of `--memory` that a larger heap may take. */
 const HEAP_SHARE_MAX = 1 / 6;
@@ -122,13 +124,14 @@ function garbageBytesOf({ oldBytes, semiSpaceBytes, youngBytes }: Policy): numbe
   return 2 * semiSpaceBytes + youngBytes + oldBytes;
 }
 
-/**
- * Collects the whole heap at once, and keeps its optimized code as a busy node does. It has no
- * effect without governMainHeap().
- */
-export function collectAfterWarmUp(): void {
+/** Begins to shrink the heap of a governed thread, and postpones its next shrinking. */
+export function shrinkHeap(): void {
+  governor?.shrinker.shrink();
+}
+
+/** Collects the whole heap of a governed thread at once. Optimized code is kept. */
+export function collectGarbage(): void {
   governor?.collectAll();
-  governor?.shrinker.postpone();
 }
 
 /** Starts the governor on the background job thread. It has no effect without governMainHeap(). */
@@ -174,7 +177,8 @@ class HeapGovernor {
     this.#policy = policy;
     this.#lightPolicy = policy.oldBytes > MAIN_THREAD.oldBytes ? MAIN_THREAD : policy;
     this.checkBytes = policy.youngBytes / CHECKS_PER_ALLOWANCE;
-    setInterval(() => this.check(), CHECK_INTERVAL_MS).unref();
+    const intervalMs = policy.servesRequests ? CHECK_INTERVAL_MS : JOB_CHECK_INTERVAL_MS;
+    setInterval(() => this.check(), intervalMs).unref();
     new PerformanceObserver((list) => {
       if (list.getEntries().some(isFullCollection)) this.#liveBytes = Number.POSITIVE_INFINITY;
     }).observe({ entryTypes: ['gc'] });

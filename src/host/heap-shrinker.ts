@@ -46,18 +46,10 @@ export function startMarking(): void {
   Buffer.allocUnsafeSlow(MARKING_TRIGGER_BYTES);
 }
 
-/** Starts an incremental collection that also shrinks the heap. */
-export function startShrinking(): void {
-  // V8 chooses the kind of a collection when its marking starts.
-  setFlagsFromString('--optimize-for-size');
-  startMarking();
-  setFlagsFromString('--no-optimize-for-size');
-}
-
 export class HeapShrinker {
   #operations = 0;
   /** A thread that has never been busy has no optimized code to lose. */
-  #idlePeriodsLeft = 1;
+  #idlePeriodsLeft = 2;
   /** The lowest size of the heap and its buffers since the heap was shrunk. */
   #shrunkBytes = 0;
 
@@ -72,21 +64,27 @@ export class HeapShrinker {
     this.#operations += 1;
   }
 
-  /** Begins the wait for an idle thread anew. */
-  postpone(): void {
-    this.#idlePeriodsLeft = randomInt(IDLE_PERIODS.min, IDLE_PERIODS.max + 1);
+  /** Starts an incremental collection that also shrinks the heap. */
+  shrink(): void {
+    // V8 chooses the kind of a collection when its marking starts.
+    setFlagsFromString('--optimize-for-size');
+    startMarking();
+    setFlagsFromString('--no-optimize-for-size');
+    this.#shrunkBytes = Number.POSITIVE_INFINITY;
+    this.#postpone();
   }
 
   #endPeriod(): void {
-    if (this.#operations > IDLE_OPERATIONS_MAX) this.postpone();
+    if (this.#operations > IDLE_OPERATIONS_MAX) this.#postpone();
     else this.#idlePeriodsLeft -= 1;
     this.#operations = 0;
     const { total_heap_size: heapBytes, external_memory: bufferBytes } = getHeapStatistics();
     const bytes = heapBytes + bufferBytes;
     this.#shrunkBytes = Math.min(this.#shrunkBytes, bytes);
-    if (this.#idlePeriodsLeft > 0 || bytes < this.#shrunkBytes + GROWTH_BYTES_MIN) return;
-    startShrinking();
-    this.#shrunkBytes = Number.POSITIVE_INFINITY;
-    this.postpone();
+    if (this.#idlePeriodsLeft <= 0 && bytes >= this.#shrunkBytes + GROWTH_BYTES_MIN) this.shrink();
+  }
+
+  #postpone(): void {
+    this.#idlePeriodsLeft = randomInt(IDLE_PERIODS.min, IDLE_PERIODS.max + 1);
   }
 }

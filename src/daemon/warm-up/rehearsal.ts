@@ -37,7 +37,7 @@ const OCCASIONAL: typeof COMMON = [
   (n) => [['RPOP', `list:${n % 4}`]],
   (n) => [['SADD', `set:${n % 4}`, `member:${n}`]],
   (n) => [['ZADD', `ranks:${n % 4}`, n, `member:${n}`]],
-  (n) => [['MULTI'], ['INCR', `rate:${n}`], ['EXPIRE', `rate:${n}`, 60], ['EXEC']],
+  (n) => [['MULTI'], ['HINCRBY', `rate:${n}`, 'n', 1], ['EXPIRE', `rate:${n}`, 60], ['EXEC']],
   () => [['PING']],
 ];
 /** One request in this many is an occasional one. */

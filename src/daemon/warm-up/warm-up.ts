@@ -11,8 +11,7 @@ import { connect } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { messageOf } from '../../base/errors.ts';
 import { type Address, type NodeId, splitAddress } from '../../base/ids.ts';
-import { collectAfterWarmUp } from '../../host/heap-governor.ts';
-import { startShrinking } from '../../host/heap-shrinker.ts';
+import { collectGarbage, shrinkHeap } from '../../host/heap-governor.ts';
 import type { Disk, Log } from '../../host/host.ts';
 import { servedRequests } from '../../node/served-requests.ts';
 import { readIdentity } from '../../storage/open-engine.ts';
@@ -65,7 +64,7 @@ export async function warmUp(options: WarmUpOptions): Promise<void> {
     };
     watch().catch(() => end.abort());
     // Loading the modules has left a large young generation, which a light load does not need.
-    startShrinking();
+    shrinkHeap();
     const counts = { requests: 0, errorReplies: 0 };
     const rehearsal = rehearse({ rounds: ROUNDS, signal: end.signal, counts });
     // The scratch nodes finish closing in the background if the cluster cannot wait for that.
@@ -74,7 +73,7 @@ export async function warmUp(options: WarmUpOptions): Promise<void> {
     });
     await Promise.race([rehearsal, timeIsUp]);
     const isCutShort = need !== 'none' && need !== 'unknown';
-    if (!isCutShort) collectAfterWarmUp();
+    if (!isCutShort) collectGarbage();
     log.debug('warmed up', { ...counts, isCutShort, ms: Math.round(performance.now() - startMs) });
   } catch (error) {
     log.info('starting without a warm-up', { why: messageOf(error) });
