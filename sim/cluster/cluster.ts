@@ -80,6 +80,8 @@ export interface ClusterOptions {
   readonly requestMs?: number;
   /** Interval between anti-entropy passes in milliseconds; 700 by default. */
   readonly antiEntropyMs?: number;
+  /** The fewest keys that move as a table; 1 by default. */
+  readonly transferEntriesMin?: number;
   /** Idle time in milliseconds before a slot is purged; 200 by default. */
   readonly purgePauseMs?: number;
   /** Time in milliseconds for which an expired value keeps its bytes; 50 by default. */
@@ -288,6 +290,7 @@ export class SimCluster {
       requestMs: this.#options.requestMs ?? REQUEST_MS,
       antiEntropyMs: this.#antiEntropyMs,
       storage: this.#storage,
+      transferEntriesMin: this.#options.transferEntriesMin ?? 1,
       purgePauseMs: this.#options.purgePauseMs ?? PURGE_PAUSE_MS,
       expiryGraceMs: this.#options.expiryGraceMs ?? EXPIRY_GRACE_MS,
       hintLimits: this.#options.hintLimits,

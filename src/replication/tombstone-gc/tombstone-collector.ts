@@ -9,14 +9,14 @@ import type { Slot } from '../../base/ids.ts';
 import type { Timer } from '../../host/host.ts';
 import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
+import { PacedWindow } from '../load/paced-window.ts';
 import type { DigestBaselines } from '../repair/digest-baselines.ts';
-import { PacedWindow } from '../repair/paced-window.ts';
 import { SlotRepair } from '../repair/slot-repair.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { DeadSlot } from '../replica/expiry/dead-slots.ts';
 import { Purge, type PurgeDependencies, type PurgeTask, type SendRequest } from './purge.ts';
 import type { PurgeMember } from './purge-member.ts';
-import { SWEEP_KEYS_MAX } from './sweep-pace.ts';
+import { SWEEP_KEYS_MAX } from './purge-member.ts';
 
 /** Number of checks for due slots per purge interval (`restMs`). */
 const CHECKS_PER_INTERVAL = 10;
@@ -240,7 +240,7 @@ export class TombstoneCollector {
   }
 
   get #maySweep(): boolean {
-    if (this.#options.member.sweeps.isPaused) return false;
+    if (this.#context.budget.restMs('key-search') > 0) return false;
     return ![...this.#running].some(({ isSweep }) => isSweep);
   }
 

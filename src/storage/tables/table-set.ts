@@ -35,7 +35,8 @@ export interface Lookup {
 
 /** A table of the manifest, shared by all sets that contain it. */
 export class LiveTable {
-  readonly info: TableInfo;
+  /** It is replaced when the table moves to another level. Each set keeps its own `infos`. */
+  info: TableInfo;
   /**
    * Whether part of the table is unreadable. A change affects only sets created later, so users of
    * a set must rely on its `sound` and `suspects` lists.
@@ -195,14 +196,15 @@ export class TableSet {
   }
 
   #levelsAfter(previous: TableSet): TableLevels {
-    const added = this.sound.filter(({ info }) => previous.find(info.number) === undefined);
-    const removed = previous.infos.sound.filter(({ number }) => {
-      return this.find(number)?.isSuspect !== false;
+    const removed = previous.infos.sound.filter((info) => {
+      const table = this.find(info.number);
+      return table?.info !== info || table.isSuspect;
     });
-    return previous.infos.levels.with(
-      added.map(({ info }) => info),
-      removed,
-    );
+    const moved = new Set(removed.map(({ number }) => number));
+    const added = this.sound
+      .map(({ info }) => info)
+      .filter(({ number }) => previous.find(number) === undefined || moved.has(number));
+    return previous.infos.levels.with(added, removed);
   }
 
   /**
