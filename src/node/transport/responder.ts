@@ -25,6 +25,7 @@ import type {
 } from '../../protocol/messages/consensus-messages.ts';
 import { type FeedRequest, isFeedRequest } from '../../protocol/messages/feed-messages.ts';
 import type { PickKeyRequest, ScanKeysRequest } from '../../protocol/messages/listing-messages.ts';
+import type { VoteRequest } from '../../protocol/messages/log-messages.ts';
 import type {
   CompareRequest,
   CountRequest,
@@ -235,11 +236,8 @@ export class Responder {
         return flushes.begin(request);
       case 'flush':
         return flushes.flush(request, log).finally(() => log.endFlush(request.keyspace));
-      case 'log-vote': {
-        const candidate = view.memberNumbered(senderNode) ?? view.self;
-        const reported = this.#context.intents.reportTo(candidate, request.keyspace);
-        return thenOrNow(reported, () => log.respond(request, candidate, lateMs));
-      }
+      case 'log-vote':
+        return this.#voteForLeader(request, lateMs, view.memberNumbered(senderNode) ?? view.self);
       case 'log-append':
       case 'log-check':
       case 'log-execute':
@@ -279,6 +277,15 @@ export class Responder {
         if (isFeedRequest(request)) return this.#services.feed.respond(request, senderNode);
         return this.#services.snapshots.respond(request);
     }
+  }
+
+  #voteForLeader(
+    request: VoteRequest,
+    lateMs: number,
+    candidate: MemberIndex,
+  ): MaybePromise<Reply> {
+    const reported = this.#context.intents.reportTo(candidate, request.keyspace);
+    return thenOrNow(reported, () => this.#services.log.respond(request, candidate, lateMs));
   }
 
   #readObject(at: KeyAt & Pick<Request, 'kind'>): MaybePromise<Reply> {
