@@ -286,9 +286,10 @@ test('with much data slots migrate in tranches, and the first ones arrive early'
 test('slots advance, and others start, when half of the filling slots are handed over', () => {
   const tranche = 1_000;
   let handedOver = 0;
-  const step = (topology: AgreedTopology, waitsForAll = false) =>
+  const step = (topology: AgreedTopology, waitsForAll = false, isOverdue = false) =>
     nextMigrationStep(topology, {
       waitsForAll,
+      isOverdue,
       handedOver: SlotSet.ALL.first(handedOver),
       heldUp: SlotSet.NONE,
       lastOf: () => 1,
@@ -304,6 +305,8 @@ test('slots advance, and others start, when half of the filling slots are handed
   const next = step(filling) as AgreedTopology;
   deepEqual([slotsIn(SWITCHING, next), slotsIn(FILLING, next)], [500, tranche]);
   equal(step(next), undefined, 'switching slots do not interrupt the filling slots');
+  const freed = step(next, false, true) as AgreedTopology;
+  equal(slotsIn(ARRIVED, freed), 500, 'but they do not wait for ever');
   handedOver = 1_500;
   const later = step(next, true) as AgreedTopology;
   const counts = [ARRIVED, SWITCHING, FILLING].map((stage) => slotsIn(stage, later));

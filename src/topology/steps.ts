@@ -55,6 +55,8 @@ export interface Progress {
   readonly unchanged?: SlotSet;
   /** Whether the next step waits for all slots, and not only for half of them. */
   readonly waitsForAll?: boolean;
+  /** Whether the switching slots go on without the filling slots, which may need their space. */
+  readonly isOverdue?: boolean;
 }
 
 /** Maximum number of tranches. Each costs a topology and a comparison beside the copying. */
@@ -93,23 +95,24 @@ export function nextMigrationStep(
     return next(topology, { placement: finalPlacement(topology) });
   }
   const stages = moving.stages.slice();
-  if (isStepDue(stages, progress)) {
-    for (const stage of [FILLING, SWITCHING]) {
-      const all = slotsAt(moving.stages, stage).without(progress.heldUp);
-      setStage(stages, all.intersection(progress.handedOver), stage + 1);
-    }
+  for (const stage of listDueStages(stages, progress)) {
+    const all = slotsAt(moving.stages, stage).without(progress.heldUp);
+    setStage(stages, all.intersection(progress.handedOver), stage + 1);
   }
   beginToFill(stages, progress);
   if (Buffer.compare(stages, moving.stages) === 0) return undefined;
   return next(topology, { placement: { ...topology.placement, moving: { ...moving, stages } } });
 }
 
-/** Whether enough filling slots are handed over, or enough switching slots if none is filling. */
-function isStepDue(stages: Uint8Array, progress: Progress): boolean {
+/** Both stages advance when the filling slots are ready, or the switching slots if none fills. */
+function listDueStages(stages: Uint8Array, progress: Progress): number[] {
   const filling = findActiveSlots(stages, FILLING, progress);
-  const awaited = filling.size > 0 ? filling : findActiveSlots(stages, SWITCHING, progress);
-  const open = awaited.without(progress.handedOver);
-  return open.size <= (progress.waitsForAll ? 0 : awaited.size / 2);
+  const switching = findActiveSlots(stages, SWITCHING, progress);
+  const isReady = (slots: SlotSet) => {
+    return slots.without(progress.handedOver).size <= (progress.waitsForAll ? 0 : slots.size / 2);
+  };
+  if (isReady(filling.size > 0 ? filling : switching)) return [FILLING, SWITCHING];
+  return progress.isOverdue && isReady(switching) ? [SWITCHING] : [];
 }
 
 /** Returns the slots of a stage that change and are not blocked. */

@@ -70,10 +70,7 @@ export class LocalSnapshot {
   /** A request may be between two reads when the snapshot is released. */
   readonly #reader: Reader = {
     get: (at) => this.#requireEngine().get(at),
-    scan: async (range, limits) => {
-      await this.#context.budget.turn('backup');
-      return await this.#requireEngine().scan(range, limits);
-    },
+    scan: (range, limits) => this.#requireEngine().scan(range, limits),
   };
 
   constructor(context: ReplicationContext, description: SnapshotDescription) {
@@ -144,6 +141,7 @@ export class LocalSnapshot {
         ...(next.after && { after: next.after }),
       };
       const limits = { entriesMax: ENTRIES_PER_SCAN, bytesMax: REPLY_BYTES - bytes, changedSince };
+      await this.#context.budget.turn('backup');
       const portion = await this.#noteCorruption(range, async () =>
         this.#reader.scan(range, limits),
       );

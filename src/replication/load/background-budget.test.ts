@@ -253,3 +253,30 @@ test('the budget sets no timer after its work has ended, nor for occasional step
   equal(s.budget.times.get('expiry')?.spentMs.toFixed(0), '50');
   equal(timers.callCount(), 0);
 });
+
+test('concurrent searches share their twentieth of the time', async () => {
+  const scenario = new Scenario();
+  let steps = 0;
+  const search = async () => {
+    for (; ; steps++) {
+      await scenario.budget.run('page-search', async () =>
+        scenario.compute('page-search', STEP_MS),
+      );
+    }
+  };
+  for (let walk = 0; walk < 8; walk++) void search();
+  await scenario.server.world.runFor(5_000);
+  ok(steps * STEP_MS < 0.07 * 5_000, `${steps} steps`);
+});
+
+test('the restraint ends although the work has ended during an overload', async () => {
+  const scenario = new Scenario();
+  const { budget, server } = scenario;
+  scenario.demand = { ...NO_DEMAND, isRejecting: true };
+  budget.restAfter('backup', 10);
+  await server.world.runFor(1_000);
+  ok(budget.restraint > 0);
+  scenario.demand = NO_DEMAND;
+  await server.world.runFor(3_000);
+  equal(budget.restraint, 0);
+});

@@ -167,7 +167,10 @@ export class BackgroundBudget {
     if (workedMs >= SLICE_MS) this.#clients.watch();
     const isSearch = SEARCHES.includes(kind);
     const factor = isSearch ? SEARCH_REST_FACTOR : this.#clients.current / account.weight;
-    const untilMs = this.#clock.monotonicMs() + Math.min(REST_MS_MAX, factor * workedMs);
+    const nowMs = this.#clock.monotonicMs();
+    // The rests of concurrent searches add up.
+    const owedMs = isSearch ? Math.max(0, account.allowedMs - nowMs) : 0;
+    const untilMs = nowMs + Math.min(REST_MS_MAX, owedMs + factor * workedMs);
     account.allowedMs = Math.max(account.allowedMs, untilMs);
   }
 

@@ -106,7 +106,7 @@ export class ClientWeight {
 
   #endWindow(): void {
     this.#isWatching = false;
-    if (this.#onWindowEnd() || this.#isWanted) this.#beginWindow();
+    if (this.#onWindowEnd() || this.#isWanted || this.current > 0) this.#beginWindow();
   }
 }
 

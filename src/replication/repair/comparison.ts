@@ -199,10 +199,12 @@ export class Comparison {
     }
     const { keyspace, from } = request;
     const member = view.memberNumbered(from);
-    assert(member !== undefined, 'frames are accepted from members only');
     if (request.kind === 'read-sync-points') {
-      return { kind: 'sync-points', points: syncPoints.find(member, keyspace, request.slots) };
+      // The request may name a third member, which this node does not know yet.
+      const points = member === undefined ? [] : syncPoints.find(member, keyspace, request.slots);
+      return { kind: 'sync-points', points };
     }
+    assert(member !== undefined, 'frames are accepted from members only');
     const shared = this.sharing.with(member, view.keyspace(keyspace));
     shared.refresh(engine);
     return { kind: 'digests', nodes: respondToDigests(shared, request.nodes) };

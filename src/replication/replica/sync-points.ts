@@ -29,6 +29,8 @@ import type { RollbackDetector } from './recovery/rollback-detector.ts';
 
 /** The kind of the records. */
 const SYNC_POINTS = 12;
+/** A terabyte arrives in 16,000 tables. They share their points, so that the records stay small. */
+const GROUP_SLOTS_MIN = 64;
 
 /** The slots of one keyspace that have the same sync point with one member. */
 interface SlotGroup extends SyncPoint {
@@ -133,7 +135,9 @@ export class SyncPoints {
       // The parts of a large slot may arrive in any order.
       const later = record.groups.filter((group) => group.own > own);
       const due = later.reduce((rest, group) => rest.without(group.slots), shared);
-      this.#set(record, due, { own, peer });
+      const last = record.groups.at(-1);
+      const isJoined = last?.peer === peer && last.own <= own && last.slots.size < GROUP_SLOTS_MIN;
+      this.#set(record, isJoined ? due.union(last.slots) : due, { own, peer });
     }
     this.save();
   }

@@ -64,6 +64,8 @@ const MIGRATION_POLL = { share: 1 / 4, minMs: 50 };
  * node does not leave the others idle.
  */
 const WAIT_FOR_ALL_MS = 10_000;
+/** After this time, a tranche is finished although the next one is still being copied. */
+const OVERDUE_TRANCHE_MS = 60_000;
 /** A migration proceeds without a member that has been down this long. Most restarts take less. */
 const UNREACHABLE_MS = 10_000;
 /** A member counts as silent after this long. No heartbeat takes as long, however it is relayed. */
@@ -465,6 +467,7 @@ export class Controller {
       },
       ...this.#dependencies.planTranches(),
       waitsForAll: this.#topologyAgeMs < WAIT_FOR_ALL_MS,
+      isOverdue: this.#topologyAgeMs >= OVERDUE_TRANCHE_MS,
     };
   }
 
