@@ -14,7 +14,7 @@ import { createKeyspaceFormat } from '../config/keyspace-options.ts';
 import { DEFAULT_CLUSTER_NAME, DEV_CLUSTER_NAME, nodeIdOf } from '../config/member-list.ts';
 import { mergesOf, type NodeConfig } from '../config/node-config.ts';
 import { findSharedPort } from '../config/process-config.ts';
-import { openNodeDisk } from '../host/disk/node-disk.ts';
+import { openExistingNodeDisk, openNodeDisk } from '../host/disk/node-disk.ts';
 import { findReadFallback } from '../host/disk/read-fallback.ts';
 import { chargedHeapBytes } from '../host/heap-governor.ts';
 import { type Disk, type Host, sleep } from '../host/host.ts';
@@ -105,6 +105,7 @@ export class NodeProcess implements LinkedNode {
   readonly #rejoinDue = Promise.withResolvers<Rejoin>();
   /** Whether the node had keys, users or functions when its servers were closed. */
   #hadData = true;
+  #isWarm = false;
   #listSetAside: () => OwnCondition[] = () => [];
   readonly #config: NodeConfig;
   readonly #log: NodeLog;
@@ -214,6 +215,11 @@ export class NodeProcess implements LinkedNode {
       running: () => this.#store.node,
     });
     await this.#openFiles.start();
+    const existing = await openExistingNodeDisk(dataDirectory).catch(() => undefined);
+    if (existing !== undefined) {
+      const configured = new PlacedTopology(topology);
+      await this.#warmUp({ topology: configured, disk: existing, hasClients: undefined });
+    }
     await this.#startServers(access);
     const disk = await openNodeDisk(dataDirectory);
     await refuseForeignFiles(dataDirectory, disk);
@@ -221,7 +227,9 @@ export class NodeProcess implements LinkedNode {
       const moveFiles = fileMoverFor(dataDirectory);
       await finishRejoin({ disk, log: this.#log }, this.#config.member.id, moveFiles);
       const { placed, self, clusterUuid } = await this.#initialTopology(disk);
-      await this.#warmUp({ topology: placed, self, disk });
+      const { counters } = (this.#resp as RespServer).info;
+      const hasClients = () => counters.connectionsAccepted > 0;
+      await this.#warmUp({ topology: placed, disk, hasClients });
       const scaling = this.#scaling();
       const pace = { antiEntropyMs, moveBytesPerSecond, relieveAfterMs, scaling };
       const { servers } = this.#store;
@@ -276,12 +284,12 @@ export class NodeProcess implements LinkedNode {
     }
   }
 
-  async #warmUp(node: Pick<WarmUpOptions, 'topology' | 'self' | 'disk'>): Promise<void> {
-    await warmUp({
+  async #warmUp(node: Pick<WarmUpOptions, 'topology' | 'disk' | 'hasClients'>): Promise<void> {
+    this.#isWarm ||= await warmUp({
       ...node,
+      name: this.#config.member.name,
       log: this.#log,
       memoryBytes: this.#config.storage.memoryBytes,
-      hasClients: () => (this.#resp as RespServer).info.counters.connectionsAccepted > 0,
       onBegin: () => this.#host.jobs.startThread(),
     });
   }

@@ -122,6 +122,8 @@ const SAMPLE_WEIGHT_MAX = 1 / 12;
 const OVERLOAD_GAP_MS = 3_000;
 /** Rejections count as lasting after this time, in units of `upAfterMs`. */
 const OVERLOAD_DURATION = 1 / 4;
+/** A smaller fraction of rejected requests comes from bursts, which do not justify a node. */
+const REJECTED_SHARE_MIN = 0.005;
 /** With a smaller share of rejecting members, the cause may lie in these members alone. */
 const REJECTING_SHARE_MIN = 0.4;
 
@@ -208,6 +210,11 @@ function updateOverload(
 /** Returns the time until an overload counts as lasting, which is 0 or less once it does. */
 export function timeUntilLasting({ atMs, sinceMs }: Overload, { upAfterMs }: TrendRules): number {
   return sinceMs + OVERLOAD_DURATION * upAfterMs - atMs;
+}
+
+/** Whether the rejections are more than those of short bursts, and more processors end them. */
+export function rejectionsNeedNodes(trend: Trend): boolean {
+  return rejectedShareOf(trend) >= REJECTED_SHARE_MIN && rejectsForProcessorTime(trend);
 }
 
 /** Whether requests are rejected because the cluster as a whole lacks processor time. */

@@ -183,6 +183,13 @@ test('rejections on all nodes speed up growth only if the nodes are busy', () =>
   equal(decisionIn({ nodes: 3, load: idle, forMs: HOUR }).wanted, 3);
 });
 
+test('a few rejections add no node', () => {
+  const load = { busyPercent: 60, refusedPerSecond: 1, requestsPerSecond: 5_000 };
+  const { wanted, why } = decisionIn({ nodes: 3, load, forMs: HOUR });
+  equal(wanted, 3);
+  match(why, /rejected, but too few of them to add a node$/);
+});
+
 test('disks full of data trigger growth, disks full of other files do not', () => {
   const ours = { busyPercent: 5, dataPercent: 80, freePercent: 15 };
   const { wanted, why } = decisionIn({ nodes: 4, load: ours, forMs: 10 * MINUTE });

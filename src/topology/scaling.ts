@@ -3,7 +3,7 @@
 // stops the machines.
 //
 //   grow     for `upAfterMs`, utilization is above 70 % or data fills more than 75 % of its disk
-//            space; or busy nodes reject requests for a quarter of that time
+//            space; or busy nodes reject 0.5 % of the requests for a quarter of that time
 //   shrink   by one node, if for `downAfterMs` the two figures would be below 50 % and 60 % without
 //            it, no single member would be above 70 % and 75 %, and no request is rejected
 //   wait     while slots migrate or a member is down or rebuilding, because the load will differ
@@ -38,6 +38,7 @@ import {
   type ClusterLoad,
   DISK_USAGE_THRESHOLDS,
   rejectedShareOf,
+  rejectionsNeedNodes,
   rejectsForProcessorTime,
   type Trend,
   type TrendRules,
@@ -297,7 +298,7 @@ function isOverloaded(trend: Trend, rules: ScaleRules): boolean {
   const { busy, overload } = trend;
   if (busy > UTILIZATION_THRESHOLDS.high && hasBeenHigh(trend, rules)) return true;
   const isLasting = overload !== undefined && timeUntilLasting(overload, rules) <= 0;
-  return isLasting && rejectsForProcessorTime(trend);
+  return isLasting && rejectionsNeedNodes(trend);
 }
 
 function hasBeenHigh({ atMs, highSinceMs }: Trend, { upAfterMs }: ScaleRules): boolean {
@@ -342,7 +343,7 @@ function proposeChange(
 /** Returns the utilization that the offered load would cause, which may be above 1. */
 function estimateDemand(trend: Trend): number {
   const busy = Math.max(trend.busy, trend.highBusy);
-  if (trend.overload === undefined || !rejectsForProcessorTime(trend)) return busy;
+  if (trend.overload === undefined || !rejectionsNeedNodes(trend)) return busy;
   // Nodes that reject requests are at their limit, whatever utilization they report.
   const served = Math.max(busy, trend.overload.busy, UTILIZATION_THRESHOLDS.high);
   return served / (1 - rejectedShareOf(trend));
@@ -443,6 +444,7 @@ function explainInaction(state: CalmState, cluster: ScaledCluster, rules: ScaleR
   const shrinkMs = lowSinceMs === undefined ? undefined : lowSinceMs + rules.downAfterMs - nowMs;
   const leftMs = growthMs ?? shrinkMs;
   if (leftMs === undefined) {
+    if (rejectsForProcessorTime(trend)) return 'but too few of them to add a node';
     return trend.overload ? 'but not for lack of processor time' : NO_CHANGE;
   }
   if (isHigh && wanted >= maxNodes) return `but the maximum of ${maxNodes} nodes is reached`;
@@ -461,7 +463,7 @@ function explainInaction(state: CalmState, cluster: ScaledCluster, rules: ScaleR
 function timeUntilGrowth(trend: Trend, rules: ScaleRules): number | undefined {
   const { atMs, highSinceMs, overload } = trend;
   const times = highSinceMs === undefined ? [] : [highSinceMs + rules.upAfterMs - atMs];
-  if (overload && rejectsForProcessorTime(trend)) times.push(timeUntilLasting(overload, rules));
+  if (overload && rejectionsNeedNodes(trend)) times.push(timeUntilLasting(overload, rules));
   return times.length === 0 ? undefined : Math.min(...times);
 }
 

@@ -1,9 +1,10 @@
-// Other tests start their nodes without a warm-up. This file starts one with it.
+// Other tests start their nodes without a warm-up. This file starts them with it.
 
 import { deepEqual, doesNotMatch, equal, match } from 'node:assert/strict';
 import { readdir } from 'node:fs/promises';
 import { test } from 'node:test';
 import { type RunningNode, startCluster } from '../support/cluster-fixture.ts';
+import { until } from '../support/until.ts';
 
 test('a warm-up leaves no keys, files, statistics or log lines', async (t) => {
   const cluster = await startCluster({ nodes: 1, flags: ['--log-level', 'debug'], owner: t });
@@ -25,4 +26,20 @@ test('a warm-up leaves no keys, files, statistics or log lines', async (t) => {
   deepEqual(await restart(''), cold);
   match(node.log, /"errorReplies":0,.*"warmed up"/);
   equal(node.log.match(/"node started"/g)?.length, 1);
+});
+
+test('a node warms up behind closed ports while the others serve the clients', async (t) => {
+  const cluster = await startCluster({ nodes: 3, flags: ['--log-level', 'debug'], owner: t });
+  const node = cluster.nodes[0] as RunningNode;
+  await cluster.kill(0, 'SIGTERM');
+  node.env = { SKIP_KVORUM_WARM_UP: '' };
+  const restart = cluster.restart(0);
+  const connect = () => cluster.connect(0).catch(() => undefined);
+  const connection = await until('the port is open', connect);
+  // A reply passes no log line that the node has written before it.
+  await connection.send('INFO', 'server');
+  await connection.close();
+  match(node.log, /warmed up/);
+  await restart;
+  equal(node.log.match(/"warmed up"/g)?.length, 1);
 });

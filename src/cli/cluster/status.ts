@@ -56,7 +56,7 @@ A node is "unreachable" if it may be running, and a line names the cause. If the
 reaches no majority, it may itself be cut off: ask another node with --url.
 
 During a slot migration, a node that is down blocks the slots that it holds:
-  Moving: 3011 of 8190 slots moved, 2.1 GB copied, 1.3 GB left, 96 MB/s, 14 s left
+  Moving: 3011 of 8190 slots moved, 2.1 GB copied, 1.3 GB left
     5179 slots wait for n3, down for 14 min: start it, replace it, or kvorum leave n3 --lost
 
 A keyspace that is not partitioned is listed with its nodes and the reason:

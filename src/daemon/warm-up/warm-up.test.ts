@@ -35,14 +35,14 @@ async function prepareMember(t: TestContext, running: number) {
   const onBegin = t.mock.fn<() => void>();
   const options: WarmUpOptions = {
     topology: new PlacedTopology({ ...topology, members }),
-    self: member.id,
+    name: member.name,
     disk: new MemoryDisk(),
     log: { ...silentLog, debug: (_, fields) => lines.push(fields) },
     memoryBytes: undefined,
     hasClients: () => false,
     onBegin,
   };
-  return { options, lines, onBegin };
+  return { options, lines, onBegin, servers };
 }
 
 test('every command of a rehearsal succeeds, and its nodes leave nothing behind', async (t) => {
@@ -72,11 +72,12 @@ test('every command of a rehearsal succeeds, and its nodes leave nothing behind'
 for (const [situation, running, change] of [
   ['the running members lack a quorum without it', 1, {}],
   ['a client waits, and no member runs', 0, { hasClients: () => true }],
+  ['its ports for clients are closed, and no member runs', 0, { hasClients: undefined }],
   ['it has little memory', 2, { memoryBytes: 64 * 2 ** 20 }],
 ] as const) {
   test(`a node does not rehearse if ${situation}`, async (t) => {
     const { options, onBegin } = await prepareMember(t, running);
-    await warmUp({ ...options, ...change });
+    equal(await warmUp({ ...options, ...change }), false);
     equal(onBegin.mock.callCount(), 0);
   });
 }
@@ -84,6 +85,13 @@ for (const [situation, running, change] of [
 test('the first client of a cluster that is down ends the rehearsal', async (t) => {
   const { options, lines, onBegin } = await prepareMember(t, 0);
   await warmUp({ ...options, hasClients: () => onBegin.mock.callCount() > 0 });
+  equal(lines[0]?.isCutShort, true);
+});
+
+test('the loss of the quorum ends the rehearsal', async (t) => {
+  const { options, lines, onBegin, servers } = await prepareMember(t, 2);
+  onBegin.mock.mockImplementation(() => void servers[2]?.close());
+  await warmUp({ ...options, hasClients: undefined });
   equal(lines[0]?.isCutShort, true);
 });
 

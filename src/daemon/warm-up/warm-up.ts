@@ -5,14 +5,19 @@
 //   the members that run have a quorum    rehearse, while they serve the clients
 //   some run, but they lack a quorum      stop: they are waiting for this node
 //   none runs                             rehearse until a client connects or a member runs
+//
+// In the first case a restarting node rehearses before it opens its ports for clients, so that they
+// turn to another node instead of waiting for this one.
 
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { messageOf } from '../../base/errors.ts';
-import { type Address, type NodeId, splitAddress } from '../../base/ids.ts';
+import { type Address, splitAddress } from '../../base/ids.ts';
 import { collectGarbage, shrinkHeap } from '../../host/heap-governor.ts';
 import type { Disk, Log } from '../../host/host.ts';
+import { PeerNames } from '../../host/network/peer-names.ts';
+import { silentLog } from '../../host/node-log.ts';
 import { servedRequests } from '../../node/served-requests.ts';
 import { readIdentity } from '../../storage/open-engine.ts';
 import { PlacedTopology } from '../../topology/placed-topology.ts';
@@ -33,32 +38,33 @@ const SEARCH_MS = 250;
 export interface WarmUpOptions {
   /** The node's initial topology, which applies unless `disk` has a later one. */
   readonly topology: PlacedTopology;
-  readonly self: NodeId;
+  readonly name: string;
   readonly disk: Disk;
   readonly log: Log;
   readonly memoryBytes: number | undefined;
-  /** Whether a client has connected to the starting node. */
-  hasClients(): boolean;
+  /** Whether a client has connected. Undefined while the ports for clients are closed. */
+  readonly hasClients: (() => boolean) | undefined;
   /** Called before the rehearsal, to start other threads meanwhile. */
   onBegin(): void;
 }
 
-/** Never rejects, because a cold node works too. */
-export async function warmUp(options: WarmUpOptions): Promise<void> {
+/** Returns whether the node has rehearsed. Never rejects, because a cold node works too. */
+export async function warmUp(options: WarmUpOptions): Promise<boolean> {
   const { log, memoryBytes = MEMORY_BYTES_MIN } = options;
-  if (process.env.SKIP_KVORUM_WARM_UP || memoryBytes < MEMORY_BYTES_MIN) return;
+  if (process.env.SKIP_KVORUM_WARM_UP || memoryBytes < MEMORY_BYTES_MIN) return false;
   const startMs = performance.now();
   const end = new AbortController();
   const deadline = setTimeout(() => end.abort(), REHEARSAL_MS_MAX);
   try {
     const topology = await readLatestTopology(options);
-    let need = await findNeed(topology, options);
-    if (need === 'urgent') return;
+    const names = new PeerNames(silentLog);
+    let need = await findNeed(topology, names, options);
+    if (need === 'urgent') return false;
     options.onBegin();
     const watch = async () => {
-      while (need === 'unknown' && !end.signal.aborted) {
+      while (need !== 'urgent' && !end.signal.aborted) {
         await sleep(SEARCH_MS);
-        need = await findNeed(topology, options);
+        need = await findNeed(topology, names, options);
       }
       if (need === 'urgent') end.abort();
     };
@@ -75,8 +81,10 @@ export async function warmUp(options: WarmUpOptions): Promise<void> {
     const isCutShort = need !== 'none' && need !== 'unknown';
     if (!isCutShort) collectGarbage();
     log.debug('warmed up', { ...counts, isCutShort, ms: Math.round(performance.now() - startMs) });
+    return true;
   } catch (error) {
     log.info('starting without a warm-up', { why: messageOf(error) });
+    return false;
   } finally {
     clearTimeout(deadline);
     end.abort();
@@ -92,24 +100,28 @@ async function readLatestTopology({ disk, topology }: WarmUpOptions): Promise<Pl
 /** Returns how much the cluster needs this node; see the table at the top. */
 async function findNeed(
   topology: PlacedTopology,
-  { self, hasClients }: WarmUpOptions,
+  names: PeerNames,
+  { name, hasClients }: WarmUpOptions,
 ): Promise<'none' | 'urgent' | 'unknown'> {
   const { members } = topology;
   const isRunning = await Promise.all(
-    members.map((each) => each.id !== self && isPresent(each) && isListening(each.peerAddress)),
+    members.map((member) => {
+      return member.name !== name && isPresent(member) && isListening(member.peerAddress, names);
+    }),
   );
-  if (!isRunning.includes(true)) return hasClients() ? 'urgent' : 'unknown';
+  // Behind closed ports, nobody can tell whether clients are waiting.
+  if (!isRunning.includes(true)) return (hasClients?.() ?? true) ? 'urgent' : 'unknown';
   const dataCenterOf = (index: number) => (members[index] as ClusterMember).dataCenter;
   const isAlive = (index: number) => isRunning[index] === true;
-  const home = members.find(({ id }) => id === self)?.dataCenter ?? '';
+  const home = members.find((member) => member.name === name)?.dataCenter ?? '';
   const view = { home, dataCenterOf, isAlive, acceptsWrites: isAlive };
   return servedRequests(topology, view).hasQuorum ? 'none' : 'urgent';
 }
 
 /** Sends nothing, because a greeting would announce this node to the member. */
-function isListening(address: Address): Promise<boolean> {
+function isListening(address: Address, { lookup }: PeerNames): Promise<boolean> {
   return new Promise((resolve) => {
-    const socket = connect(splitAddress(address));
+    const socket = connect({ ...splitAddress(address), lookup });
     const finish = (hasConnected: boolean) => {
       clearTimeout(timer);
       socket.destroy();

@@ -126,14 +126,17 @@ export class MoveProgress {
     const average = slotsDone > 0 && copied > 0 ? Math.round((1_000 * copied) / tookMs) : undefined;
     const bytesPerSecond = sum(receivers.map((report) => report.bytesPerSecond)) || average;
     const slotsLeftMs = slotsDone > 0 ? Math.round((tookMs * slotsLeft) / slotsDone) : undefined;
+    const waiting = waitingIn(moves, topology);
+    const leftMs = estimateLeftMs(bytesLeft, bytesPerSecond) ?? slotsLeftMs;
     return {
-      ...waitingIn(moves, topology),
+      ...waiting,
       slotsTotal: slotsIn(moves),
       slotsLeft,
       bytesDone: bytesTotal && Math.max(0, bytesTotal - (bytesLeft ?? 0)),
       bytesLeft,
       bytesPerSecond,
-      leftMs: estimateLeftMs(bytesLeft, bytesPerSecond) ?? slotsLeftMs,
+      // Nobody knows when a member that is down will return.
+      leftMs: waiting.slotsWaiting > 0 ? undefined : leftMs,
     };
   }
 
