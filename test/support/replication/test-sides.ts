@@ -6,6 +6,7 @@ import { ByteReader, ByteWriter } from '../../../src/base/bytes.ts';
 import type { NodeId } from '../../../src/base/ids.ts';
 import { SlotSet } from '../../../src/base/slot-set.ts';
 import type { Clock } from '../../../src/host/host.ts';
+import { listCopies } from '../../../src/keyspace/slot-reads/local-copies.ts';
 import { objectReply, refusal, watermarksIn } from '../../../src/node/transport/responder.ts';
 import type { MemberIndex } from '../../../src/protocol/addressing.ts';
 import type { ClusterView, PeerCall, RequestSender } from '../../../src/protocol/cluster-view.ts';
@@ -31,6 +32,7 @@ import { countLocalKeys } from '../../../src/replication/replica/local-keys.ts';
 import { OwnActor } from '../../../src/replication/replica/own-actor.ts';
 import { PurgeWatermarks } from '../../../src/replication/replica/purge-watermarks.ts';
 import { RebuildState } from '../../../src/replication/replica/recovery/rebuild-state.ts';
+import { RollbackDetector } from '../../../src/replication/replica/recovery/rollback-detector.ts';
 import { Replica } from '../../../src/replication/replica/replica.ts';
 import { SyncPoints } from '../../../src/replication/replica/sync-points.ts';
 import { TableSender } from '../../../src/replication/transfer/table-sender.ts';
@@ -91,6 +93,7 @@ export class Side {
       liveIndex: new LiveIndex(base),
       expiring: new ExpiringKeys(base, dead),
       fieldExpirer: new FieldExpirer(base),
+      rollback: new RollbackDetector(base),
       syncPoints: new SyncPoints(base, { stateOf }),
     };
     this.engine = engine;
@@ -155,6 +158,8 @@ export class Side {
         };
       case 'read-watermarks':
         return watermarksIn(this.context, request);
+      case 'copy-slots':
+        return listCopies(this.context, request);
       case 'read-object':
         return objectReply(
           await replica.read(KEYSPACE, request),
