@@ -1,6 +1,7 @@
 // A simulated cluster that measures the cases of the sweep, while a bystander increments a counter.
 
 import { type KeyspaceNumber, SLOT_COUNT } from '../../src/base/ids.ts';
+import { HELD_MS_MAX } from '../../src/leader/leadership/held-commit.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { slotOf } from '../../src/ring/slot.ts';
 import { ReplyError } from '../cluster/redis-client.ts';
@@ -20,10 +21,10 @@ export interface Measurement extends Cost {
   readonly uninterruptedMs: number;
 }
 
-/** The time in which all replicas apply a committed write. */
-const APPLY_MS = 10;
+/** The time in which all replicas apply a committed write, whose commit the leader may hold. */
+const APPLY_MS = HELD_MS_MAX.sparse + 10;
 /** The followers apply the large entries of a full preparation well after its last reply. */
-const PREPARATION_APPLY_MS: Readonly<Record<Form, number>> = { quick: APPLY_MS, full: 200 };
+const PREPARATION_APPLY_MS: Readonly<Record<Form, number>> = { quick: APPLY_MS, full: 300 };
 const BYSTANDER_PAUSE_MS = 50;
 const LATE_REPLY_MS_MAX = 5_000;
 const HOUR_MS = 3_600_000;

@@ -95,7 +95,7 @@ export class Applier {
         return;
       }
     }
-    const merging = this.#merge(reader, ownExcerpt);
+    const merging = this.#merge(reader, ownExcerpt, step.epoch);
     if (merging !== undefined) step.merges.push(merging);
   }
 
@@ -111,12 +111,19 @@ export class Applier {
   }
 
   /** A committed entry cannot be refused, so it may use the disk reserve. */
-  #merge({ key, value }: ItemReader, excerpt: Excerpt | undefined): Promise<unknown> | undefined {
+  #merge(
+    { key, value }: ItemReader,
+    excerpt: Excerpt | undefined,
+    epoch: number,
+  ): Promise<unknown> | undefined {
     const { replica, view } = this.#context;
     const at = { keyspace: key.keyspace, slot: key.slot, key: key.view() };
     try {
       const options = { use: 'upkeep', excerpt } as const;
-      const merged = replica.merge(view.keyspace(at.keyspace), at, value.view(), options);
+      const known = view.keyspace(at.keyspace);
+      // The keyspace may have become linearizable in a topology that this node has yet to learn.
+      const keyspace = epoch > view.epoch ? { ...known, isLinearizable: true } : known;
+      const merged = replica.merge(keyspace, at, value.view(), options);
       if (!(merged instanceof Promise)) return undefined;
       const merging = merged.catch(ignoreCorruption);
       // Prevents an unhandled rejection: the promise is not awaited if a later object is rejected.

@@ -20,7 +20,7 @@ import {
 } from '../../storage/table-transfer.ts';
 import { PacedWindow } from '../load/paced-window.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { type FetchObserver, TableFetcher } from './table-fetcher.ts';
+import { canSendTables, type FetchObserver, TableFetcher } from './table-fetcher.ts';
 import { TABLES_PER_RECEIVER } from './table-sender.ts';
 
 export interface TransferOptions {
@@ -130,7 +130,7 @@ export class SlotTransfer {
     const { view } = this.#context;
     const live = Array.from({ length: view.memberCount }, (_, at) => {
       return (at + this.#round) % view.memberCount;
-    }).filter((member) => member !== view.self && view.isAlive(member));
+    }).filter((member) => member !== view.self && canSendTables(view, member));
     const isNear = (member: MemberIndex) => {
       return view.dataCenterOf(member) === view.dataCenterOf(view.self);
     };

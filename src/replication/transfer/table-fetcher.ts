@@ -3,7 +3,7 @@
 
 import { hasCode, KvorumError, messageOf } from '../../base/errors.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { callPeer } from '../../protocol/cluster-view.ts';
+import { type ClusterView, callPeer } from '../../protocol/cluster-view.ts';
 import type {
   ReadRequest,
   TransferReply,
@@ -50,6 +50,11 @@ export interface FetchObserver {
   onAdded(added: { range: TransferRange; contents: TableContents; sequence: number }): void;
 }
 
+/** A sender flushes and writes the tables, so its disk must be neither full nor failing. */
+export function canSendTables(view: ClusterView, member: MemberIndex): boolean {
+  return view.isAlive(member) && !view.rejectsWrites(member);
+}
+
 export class TableFetcher {
   readonly #context: ReplicationContext;
   readonly #member: MemberIndex;
@@ -80,7 +85,7 @@ export class TableFetcher {
     const endMs = clock.monotonicMs() + PENDING_MS_MAX;
     for (let losses = 0; losses < LOSSES_MAX && clock.monotonicMs() < endMs; ) {
       if (this.#observer.isClosed) throw NOT_WANTED;
-      if (!view.isAlive(this.#member)) break;
+      if (!canSendTables(view, this.#member)) break;
       const reply = await callPeer(peers, this.#member, request, TIMEOUT_FACTOR * requestMs);
       if (reply.kind === kind) return reply as Extract<TransferReply, { kind: Kind }>;
       if (reply.kind === 'refused') throw new KvorumError(reply.code, reply.why, reply.fix);

@@ -64,12 +64,12 @@ test('a lock returns what the commands of the same batch have written', async ()
     for (let index = 0; index < count; index++) expectSuccess(await send());
   };
   const singles = cluster.names.map((name) => {
-    return repeat(10, () => scenario.request(name, [['INCR', `${b}shared`]]));
+    return repeat(40, () => scenario.request(name, [['INCR', `${b}shared`]]));
   });
   await world.settle(
-    Promise.all([...singles, repeat(10, () => transact(incrementBoth('shared')))]),
+    Promise.all([...singles, repeat(20, () => transact(incrementBoth('shared')))]),
   );
-  deepEqual(await readBoth('shared'), ['10', '70']);
+  deepEqual(await readBoth('shared'), ['20', '260']);
 });
 
 test('collections that coordinators create in one slot at once have their own pages', async () => {

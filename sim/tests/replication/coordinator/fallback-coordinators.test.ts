@@ -147,6 +147,8 @@ test('a put with a context becomes a sibling of a write its coordinator missed',
   await outage.put(other, 'first', { w: 1 });
   await outage.start([one]);
   await outage.put(one, 'second', { context: [] });
+  // A node coordinates for others only when it has learned that the primaries are down.
+  await outage.world.runFor(500);
   assert.deepEqual(await outage.values(other), ['first', 'second']);
 });
 

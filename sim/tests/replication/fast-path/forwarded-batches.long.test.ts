@@ -444,7 +444,7 @@ test('deletes of moving slots are batched, and only one of two finds the value',
     for (const each of results.filter(({ length }) => length === 2)) {
       assert.deepEqual(each.toSorted(), ['condition-failed', 'ok']);
     }
-    await world.runFor(200);
+    await world.runFor(50);
   }
   assert.ok(batched > 200 && unbatched < batched / 4, `${unbatched} unbatched, ${batched} batched`);
 });

@@ -119,6 +119,8 @@ test('PUBLISH in a script counts the subscribers of all nodes', async () => {
   await s.connect('n2', 'SUBSCRIBE news');
   await s.connect('n3', 'SUBSCRIBE news', 'PSUBSCRIBE n*');
   await expectCount('news', 4);
+  // The last message may still be on its way to n1.
+  await s.world.runFor(2);
   await s.send(first, 'UNSUBSCRIBE', 'news');
   await expectCount('news', 3);
   const many = Array.from({ length: 1_000 }, (_, number) => `user:${number}`).join(' ');
