@@ -8,6 +8,7 @@ import { until } from '../../../test/support/until.ts';
 import { readNodeConfig } from '../../config/node-config.ts';
 import type { LogFields } from '../../host/host.ts';
 import { silentLog } from '../../host/node-log.ts';
+import { writeIdentity } from '../../storage/open-engine.ts';
 import { PlacedTopology } from '../../topology/placed-topology.ts';
 import { MemoryDisk } from './memory-host.ts';
 import { rehearse } from './rehearsal.ts';
@@ -31,12 +32,15 @@ async function prepareMember(t: TestContext, running: number) {
   const members = topology.members.map((each, index) => {
     return { ...each, peerAddress: `127.0.0.1:${ports[index]}` as typeof each.peerAddress };
   });
+  const disk = new MemoryDisk();
+  const owner = { clusterId: topology.clusterId, nodeId: member.id };
+  await writeIdentity(disk, { ...owner, incarnation: 1, closedAt: undefined });
   const lines: (LogFields | undefined)[] = [];
   const onBegin = t.mock.fn<() => void>();
   const options: WarmUpOptions = {
     topology: new PlacedTopology({ ...topology, members }),
     name: member.name,
-    disk: new MemoryDisk(),
+    disk,
     log: { ...silentLog, debug: (_, fields) => lines.push(fields) },
     memoryBytes: undefined,
     hasClients: () => false,
@@ -73,6 +77,7 @@ for (const [situation, running, change] of [
   ['the running members lack a quorum without it', 1, {}],
   ['a client waits, and no member runs', 0, { hasClients: () => true }],
   ['its ports for clients are closed, and no member runs', 0, { hasClients: undefined }],
+  ['its disk is empty, and the others have a quorum', 2, { disk: new MemoryDisk() }],
   ['it has little memory', 2, { memoryBytes: 64 * 2 ** 20 }],
 ] as const) {
   test(`a node does not rehearse if ${situation}`, async (t) => {

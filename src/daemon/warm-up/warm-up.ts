@@ -7,7 +7,8 @@
 //   none runs                             rehearse until a client connects or a member runs
 //
 // In the first case a restarting node rehearses before it opens its ports for clients, so that they
-// turn to another node instead of waiting for this one.
+// turn to another node instead of waiting for this one. A node with an empty disk does not rehearse
+// then: it takes on its load gradually, and the cluster is waiting for its capacity.
 
 import { once } from 'node:events';
 import { connect } from 'node:net';
@@ -56,10 +57,11 @@ export async function warmUp(options: WarmUpOptions): Promise<boolean> {
   const end = new AbortController();
   const deadline = setTimeout(() => end.abort(), REHEARSAL_MS_MAX);
   try {
-    const topology = await readLatestTopology(options);
+    const identity = await readIdentity(options.disk);
+    const topology = latestTopology(identity?.topology, options.topology);
     const names = new PeerNames(silentLog);
     let need = await findNeed(topology, names, options);
-    if (need === 'urgent') return false;
+    if (need === 'urgent' || (need === 'none' && identity === undefined)) return false;
     options.onBegin();
     const watch = async () => {
       while (need !== 'urgent' && !end.signal.aborted) {
@@ -91,10 +93,9 @@ export async function warmUp(options: WarmUpOptions): Promise<boolean> {
   }
 }
 
-async function readLatestTopology({ disk, topology }: WarmUpOptions): Promise<PlacedTopology> {
-  const stored = (await readIdentity(disk))?.topology;
-  if (stored === undefined) return topology;
-  return new PlacedTopology({ ...decodeTopology(stored), keyspaces: topology.local });
+function latestTopology(stored: Buffer | undefined, initial: PlacedTopology): PlacedTopology {
+  if (stored === undefined) return initial;
+  return new PlacedTopology({ ...decodeTopology(stored), keyspaces: initial.local });
 }
 
 /** Returns how much the cluster needs this node; see the table at the top. */

@@ -63,13 +63,13 @@ test('a lock returns what the commands of the same batch have written', async ()
   const repeat = async (count: number, send: () => Promise<Value>) => {
     for (let index = 0; index < count; index++) expectSuccess(await send());
   };
-  const singles = cluster.names.map((name) => {
-    return repeat(40, () => scenario.request(name, [['INCR', `${b}shared`]]));
+  const singles = [...cluster.names, ...cluster.names, ...cluster.names].map((name) => {
+    return repeat(20, () => scenario.request(name, [['INCR', `${b}shared`]]));
   });
   await world.settle(
     Promise.all([...singles, repeat(20, () => transact(incrementBoth('shared')))]),
   );
-  deepEqual(await readBoth('shared'), ['20', '260']);
+  deepEqual(await readBoth('shared'), ['20', '380']);
 });
 
 test('collections that coordinators create in one slot at once have their own pages', async () => {
