@@ -103,6 +103,11 @@ export interface IncomingTable {
 export interface TableTransfers {
   /** Rejects like Engine.scan(). */
   measure(range: TransferRange): Promise<RangeSize>;
+  /**
+   * Like measure(), but only for the tables since the last drop of any slot in the range. A node
+   * drops only its used slots, so measure() may include the entries of a range that it has given up.
+   */
+  measureSinceDrop(range: TransferRange): Promise<RangeSize>;
   /** Returns the beginning of the range that makes about one table. Rejects like measure(). */
   findPart(range: TransferRange): Promise<RangePart>;
   /** Starts a flush if the writes up to `sequence` need one. Returns whether they are in tables. */

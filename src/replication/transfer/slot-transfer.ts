@@ -183,7 +183,7 @@ export class SlotTransfer {
           const { toSlot, last } = part.range;
           const range: TransferRange = { ...rest, toSlot, last: last && Buffer.from(last) };
           rest = rangeAfterPart(rest, range);
-          const own = await engine.transfers.measure(range);
+          const own = await engine.transfers.measureSinceDrop(range);
           if (!this.#isWorthATable(part) || isPresent(own, part)) {
             this.#countBytesLeft(assignment, part.bytes);
             continue;

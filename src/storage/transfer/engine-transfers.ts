@@ -107,6 +107,12 @@ export class EngineTransfers implements TableTransfers {
     return this.#read((data) => measureRange(data, range));
   }
 
+  measureSinceDrop(range: TransferRange): Promise<RangeSize> {
+    return this.#read((data) => {
+      return measureRange(data, range, data.drops.findLastIn(spanOfSlots(range)));
+    });
+  }
+
   findPart(range: TransferRange): Promise<RangePart> {
     const bytes = SIZE_FACTORS.part * this.#dependencies.options.tableBytesTarget;
     return this.#read((data) => findFirstPart(data, range, { bytes, entries: PART_ENTRIES_MAX }));

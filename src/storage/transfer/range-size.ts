@@ -41,11 +41,17 @@ export function findTablesIn({ set, drops }: FlushedData, range: TransferRange):
     });
 }
 
-export async function measureRange(data: FlushedData, range: TransferRange): Promise<RangeSize> {
+/** Leaves out the tables whose entries are all older than the sequence `since`. */
+export async function measureRange(
+  data: FlushedData,
+  range: TransferRange,
+  since = 0,
+): Promise<RangeSize> {
   const bounds = boundsOfTransfer(range);
   let entries = 0;
   let bytes = 0;
   for (const table of findTablesIn(data, range)) {
+    if (table.info.sequenceMax < since) continue;
     const share = await measureShare(table, bounds);
     entries += share * table.info.entries;
     bytes += share * bytesWithValuesOf([table.info]);

@@ -127,6 +127,23 @@ test('a lost disk is rebuilt from its own data center, although messages are los
   deepEqual(await scenario.read('n2', KEYS.slice(0, 2)), [VALUE, VALUE]);
 });
 
+test('slots return in tables to nodes that have just given them up', async () => {
+  const scenario = await beginWithKeys({});
+  const { cluster, world } = scenario;
+  const stayers = [...cluster.names];
+  ok(await world.settle(cluster.join('n4')));
+  await untilAtRest(scenario);
+  await world.runFor(5_000);
+  const before = stayers.map((name) => countSingleKeys(scenario, name));
+  await world.settle((cluster.node('n1') as Node).members.leave('n4', { isLost: false }));
+  await untilAtRest(scenario);
+  for (const name of stayers) ok(listSenders(scenario, name).length > 0, name);
+  deepEqual(
+    stayers.map((name) => countSingleKeys(scenario, name)),
+    before,
+  );
+});
+
 test('slots move as single keys while a member may run release 0.4.0', async () => {
   const scenario = await beginWithKeys({ release: 4 });
   await scenario.world.settle(scenario.cluster.join('n4', { replaces: 'n3' }));
