@@ -105,7 +105,7 @@ export interface TableTransfers {
   measure(range: TransferRange): Promise<RangeSize>;
   /**
    * Like measure(), but only for the tables since the last drop of any slot in the range. A node
-   * drops only its used slots, so measure() may include the entries of a range that it has given up.
+   * drops only its used slots, so measure() may include the entries of a given-up range.
    */
   measureSinceDrop(range: TransferRange): Promise<RangeSize>;
   /** Returns the beginning of the range that makes about one table. Rejects like measure(). */

@@ -159,16 +159,16 @@ const STEADY_CASES: [name: string, PartitionChoice | undefined, Load, changes: s
   [
     'a larger move needs a longer load',
     undefined,
-    { ...STANDALONE, bytes: 100 * GB },
+    { ...STANDALONE, bytes: 50 * GB },
     ['standalone 58'],
   ],
   [
     'pipelines pay for a move sooner',
     undefined,
-    { ...PIPELINED, bytes: 100 * GB },
+    { ...PIPELINED, bytes: 50 * GB },
     ['standalone 22'],
   ],
-  ['a move that does not soon pay is not made', undefined, { ...STANDALONE, bytes: 990 * GB }, []],
+  ['a move that does not soon pay is not made', undefined, { ...STANDALONE, bytes: 495 * GB }, []],
   [
     'any size is gathered before a join',
     undefined,
@@ -259,11 +259,11 @@ const STEADY_CASES: [name: string, PartitionChoice | undefined, Load, changes: s
   ],
   ['later cluster clients spread it', FOR_CLIENTS, ROUTED, ['scalable 6']],
   ['later plain commands spread it', FOR_CLIENTS, PLAIN, ['scalable 6']],
-  ['a large keyspace spreads later', FOR_CLIENTS, { ...ROUTED, bytes: 90 * GB }, ['scalable 450']],
+  ['a large keyspace spreads later', FOR_CLIENTS, { ...ROUTED, bytes: 45 * GB }, ['scalable 450']],
   [
     'an overload shortens that wait',
     FOR_CLIENTS,
-    { ...ROUTED, bytes: 90 * GB, busy: 1 },
+    { ...ROUTED, bytes: 45 * GB, busy: 1 },
     ['scalable 60'],
   ],
   ['an old choice outlasts a burst', { ...FOR_CLIENTS, atMs: -600_000 }, PLAIN, ['scalable 60']],

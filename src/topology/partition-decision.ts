@@ -127,7 +127,7 @@ const FORECAST_FACTOR = 10;
 /** Duration of a plan that moves almost no data, measured with `npm run bench -- rebuild`. */
 export const BASE_DURATION_MS = 4_000;
 /** The rate at which an idle node receives tables; see `npm run bench -- transfer`. */
-export const COPIED_BYTES_PER_SECOND = 100_000_000;
+export const COPIED_BYTES_PER_SECOND = 50_000_000;
 
 /** `before` comes from this controller's previous decision for the keyspace. */
 export function decidePartition(

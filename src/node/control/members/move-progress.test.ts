@@ -132,7 +132,7 @@ test("a plan takes the usual rate, a measured rate, or the operator's limit", ()
     const { durationMs } = join.progress.previewOf(join.topology);
     equal(durationMs, Math.round(4_000 + (1_000 * bytes) / rate));
   };
-  assertRate(100e6, {});
+  assertRate(50e6, {});
   assertRate(300e6, {}, { measuredBytesPerSecond: 300e6 });
   assertRate(5e6, { bytesPerSecondMax: 5e6 }, { measuredBytesPerSecond: 300e6 });
   assertRate(2e6, {}, {}, {}, { bytesPerSecondMax: 2e6 });
