@@ -164,6 +164,9 @@ export class LogStructuredEngine implements Engine {
       return isBehind() || recovered.space.isLow ? Number.POSITIVE_INFINITY : writePace();
     };
     const horizonMs = () => this.#horizonMs();
+    const flushPace = leastPaceUnless(
+      () => this.#memtables.sealedCount + this.#memtables.fill >= 1.5,
+    );
     this.#flusher = new Flusher({
       host,
       memtables: this.#memtables,
@@ -171,7 +174,7 @@ export class LogStructuredEngine implements Engine {
       log: this.#log,
       largeValueBytes: limits.largeValueBytes,
       horizonMs,
-      leastPace: leastPaceUnless(() => this.#memtables.sealedCount + this.#memtables.fill >= 1.5),
+      leastPace: () => Math.max(flushPace(), this.transfers.flushPace),
       onFlushed: () => {
         this.isStalled = false;
         this.#renewView();

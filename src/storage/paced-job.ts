@@ -42,6 +42,12 @@ export function startPacedJob(
 export const BYTES_PER_PACE_CHECK = 64 * 1024;
 
 /**
+ * The minimum rate of a flush or a compaction for which a transfer waits, in bytes per second. At
+ * their own low rates, these jobs would hold up the migration that relieves an overloaded node.
+ */
+export const AWAITED_JOB_PACE = 32 * 1024 * 1024;
+
+/**
  * Ratio of a job's minimum pace to the write rate. At this ratio a flush finishes when the next
  * memtable is a quarter full, and compactions, which write each byte about four times, keep up.
  */

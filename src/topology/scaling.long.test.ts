@@ -266,7 +266,10 @@ test('nothing is decided during a migration, outage, rebuild or missing load dat
   const memory = {
     changedMs: 0,
     trend: {
-      ...{ sinceMs: HOUR, requests: 0, hotShare: 0, members: [] },
+      sinceMs: HOUR,
+      requests: 0,
+      hotShare: 0,
+      members: [],
       atMs: 2 * HOUR - SECOND,
       busy: 1,
       full: 0,

@@ -128,7 +128,7 @@ export interface ScaleState {
   readonly shrink?: ShrinkStep | undefined;
   /**
    * The most requests per second that the average node has served in an overloaded cluster. Each
-   * growth for overload starts it anew, because the requests may have become more costly.
+   * growth for overload resets it, because the requests may have become more costly.
    */
   readonly nodeRateMax?: number | undefined;
 }

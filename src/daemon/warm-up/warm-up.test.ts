@@ -77,7 +77,6 @@ for (const [situation, running, change] of [
   ['the running members lack a quorum without it', 1, {}],
   ['a client waits, and no member runs', 0, { hasClients: () => true }],
   ['its ports for clients are closed, and no member runs', 0, { hasClients: undefined }],
-  ['its disk is empty, and the others have a quorum', 2, { disk: new MemoryDisk() }],
   ['it has little memory', 2, { memoryBytes: 64 * 2 ** 20 }],
 ] as const) {
   test(`a node does not rehearse if ${situation}`, async (t) => {
@@ -86,6 +85,12 @@ for (const [situation, running, change] of [
     equal(onBegin.mock.callCount(), 0);
   });
 }
+
+test('a node with an empty disk starts its threads, but does not rehearse', async (t) => {
+  const { options, onBegin } = await prepareMember(t, 2);
+  equal(await warmUp({ ...options, disk: new MemoryDisk() }), false);
+  equal(onBegin.mock.callCount(), 1);
+});
 
 test('the first client of a cluster that is down ends the rehearsal', async (t) => {
   const { options, lines, onBegin } = await prepareMember(t, 0);

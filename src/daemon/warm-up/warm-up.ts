@@ -45,7 +45,7 @@ export interface WarmUpOptions {
   readonly memoryBytes: number | undefined;
   /** Whether a client has connected. Undefined while the ports for clients are closed. */
   readonly hasClients: (() => boolean) | undefined;
-  /** Called before the rehearsal, to start other threads meanwhile. */
+  /** Starts other threads. It is called unless the node is needed at once. */
   onBegin(): void;
 }
 
@@ -61,8 +61,9 @@ export async function warmUp(options: WarmUpOptions): Promise<boolean> {
     const topology = latestTopology(identity?.topology, options.topology);
     const names = new PeerNames(silentLog);
     let need = await findNeed(topology, names, options);
-    if (need === 'urgent' || (need === 'none' && identity === undefined)) return false;
+    if (need === 'urgent') return false;
     options.onBegin();
+    if (need === 'none' && identity === undefined) return false;
     const watch = async () => {
       while (need !== 'urgent' && !end.signal.aborted) {
         await sleep(SEARCH_MS);

@@ -105,6 +105,11 @@ const RECHECK_DELAY_MS = 500;
  * millisecond or two on the request, during which client requests wait.
  */
 const SLOTS_PER_REQUEST_MAX = 1_024;
+/**
+ * Number of such requests that are sent together if a migration waits for them. A round trip
+ * between overloaded nodes takes a quarter of a second.
+ */
+const AWAITED_REQUESTS_MAX = 4;
 
 /** Maps each differing slot to its two digests, in the form `ours theirs`. */
 type Differing = ReadonlyMap<Slot, string>;
@@ -359,9 +364,7 @@ export class Comparison {
     if (this.#isClosed) return NO_OUTCOMES;
     const slots = group.map(([slot]) => slot);
     const { member, keyspace } = compared;
-    const needsAll =
-      this.#context.rebuild.needsMemberIn(keyspace, member) ||
-      this.handOver.needsMemberIn(keyspace, member);
+    const needsAll = this.#isAwaited(compared);
     const outcomes = await this.#incremental.run({ member, keyspace, slots, needsAll });
     for (const [slot, digests] of group) {
       const repaired = outcomes.get(slot);
@@ -369,6 +372,12 @@ export class Comparison {
       else if (repaired !== undefined) this.#slotsRepaired += 1;
     }
     return this.#isClosed ? NO_OUTCOMES : outcomes;
+  }
+
+  /** Whether a rebuild or a handover waits for the comparison. */
+  #isAwaited({ keyspace, member }: ComparisonScope): boolean {
+    const isRebuilding = this.#context.rebuild.needsMemberIn(keyspace, member);
+    return isRebuilding || this.handOver.needsMemberIn(keyspace, member);
   }
 
   /**
@@ -384,23 +393,29 @@ export class Comparison {
     const shared = this.sharing.with(member, keyspace);
     const from = view.nodeNumber(view.self);
     const baseRequest = { kind: 'compare-digests', keyspace: keyspace.number, from } as const;
+    const send = (batch: readonly TreeNode[]) => {
+      shared.refresh(engine);
+      const request = { ...baseRequest, nodes: batch.map((node) => shared.digestsOf(node)) };
+      return callPeer(peers, member, request, requestMs);
+    };
+    const concurrency = this.#isAwaited(compared) ? AWAITED_REQUESTS_MAX : 1;
     const all = new Map<Slot, string>();
     let treeNodes = nodes;
     for (let roundTrip = 0; roundTrip < ROUND_TRIPS_MAX && treeNodes.length > 0; roundTrip++) {
       const below: TreeNode[] = [];
-      for (const batch of splitIntoRequests(treeNodes)) {
-        shared.refresh(engine);
-        const request = { ...baseRequest, nodes: batch.map((node) => shared.digestsOf(node)) };
-        const response = await callPeer(peers, member, request, requestMs);
-        const isUnknown = response.kind === 'refused' && response.code === 'NO_SUCH_KEYSPACE';
-        if (isUnknown && isPlainDatabase(keyspace)) return 'not-there';
-        if (response.kind !== 'digests') return undefined;
-        shared.refresh(engine);
-        const { next, differing } = treeDiffOf(shared, response.nodes);
-        for (const [slot, digests] of differing) {
-          if (slot >= fromSlot && slot <= toSlot) all.set(slot, digests);
+      for (const batches of groupsOf(splitIntoRequests(treeNodes), concurrency)) {
+        for (const responding of batches.map(send)) {
+          const response = await responding;
+          const isUnknown = response.kind === 'refused' && response.code === 'NO_SUCH_KEYSPACE';
+          if (isUnknown && isPlainDatabase(keyspace)) return 'not-there';
+          if (response.kind !== 'digests') return undefined;
+          shared.refresh(engine);
+          const { next, differing } = treeDiffOf(shared, response.nodes);
+          for (const [slot, digests] of differing) {
+            if (slot >= fromSlot && slot <= toSlot) all.set(slot, digests);
+          }
+          below.push(...next);
         }
-        below.push(...next);
       }
       treeNodes = below;
     }

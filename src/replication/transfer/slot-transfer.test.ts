@@ -233,6 +233,22 @@ test('the tables of the last level make way for a received table', async () => {
   equal(Object.keys(await scenario.contents(scenario.receiver)).length, 2_040);
 });
 
+test('the flush and the compaction for which a transfer waits do not give way to clients', async () => {
+  const scenario = await TransferScenario.open();
+  const { receiver, sender, world } = scenario;
+  await scenario.putMany(sender, 'key', 2_000);
+  await scenario.putMany(receiver, 'own', 100, { bytes: 2_000 });
+  await scenario.flush(receiver);
+  scenario.isBusy = true;
+  await scenario.putMany(receiver, 'more', 100, { bytes: 2_000 });
+  await world.runFor(3_000);
+  await scenario.flush(receiver);
+  await world.runFor(500);
+  equal(receiver.engine.stats().compactionsRunning, 1);
+  await world.settle(scenario.transfer.run(), 3_000);
+  equal(scenario.transfer.counters.keys, 2_000);
+});
+
 test('a reader of changes finds a table whose sequence it has passed', async () => {
   const scenario = await TransferScenario.open();
   const { engine } = scenario.receiver;

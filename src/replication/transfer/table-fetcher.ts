@@ -106,7 +106,8 @@ export class TableFetcher {
       try {
         rest = rangeAfterPart(rest, await this.#fetchTable(id, rest, table));
       } finally {
-        await Promise.all([table.discard(), this.#observer.isClosed || end()]);
+        if (!this.#observer.isClosed) void end();
+        await table.discard();
       }
     }
   }

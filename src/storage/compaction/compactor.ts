@@ -21,7 +21,7 @@ import { BackgroundLoop } from '../background-loop.ts';
 import { faultOf } from '../disk-fault.ts';
 import type { RemovalRetention } from '../engine.ts';
 import type { DamageFinding } from '../health/damage-findings.ts';
-import { type JobHost, startPacedJob } from '../paced-job.ts';
+import { AWAITED_JOB_PACE, type JobHost, startPacedJob } from '../paced-job.ts';
 import { damageOf, type ScrubRequest, type ScrubVerdict } from '../scrub/scrub-job.ts';
 import { fileOf } from '../storage-errors.ts';
 import { hasEarlierFormat, restoreTableInfo, type TableInfo, tableName } from '../table-entry.ts';
@@ -187,6 +187,11 @@ export class Compactor {
     return true;
   }
 
+  get #leastPace(): number {
+    const awaitedPace = this.#waitingWork.length > 0 ? AWAITED_JOB_PACE : 0;
+    return Math.max(this.#dependencies.leastPace(), awaitedPace);
+  }
+
   get #hasManyTables(): boolean {
     return this.#dependencies.tables.set.all.length > TABLES_WITHOUT_PAUSE_MAX;
   }
@@ -286,10 +291,10 @@ export class Compactor {
    * in which case a new plan is needed.
    */
   async #run({ plan, filesToEvacuate }: CompactionStep): Promise<FinishedCompaction | undefined> {
-    const { host, leastPace, tables } = this.#dependencies;
+    const { host, tables } = this.#dependencies;
     const job = this.#jobOf(plan, filesToEvacuate);
     const { flushedSequence } = tables.manifest;
-    const compaction = startCompaction(host, job, leastPace);
+    const compaction = startCompaction(host, job, () => this.#leastPace);
     this.#current = { compaction, plan };
     try {
       const result = await compaction.done;

@@ -20,7 +20,7 @@ import { intersects, spanOfSlots } from '../compaction/key-region.ts';
 import type { SlotRange, Written } from '../engine.ts';
 import type { CommitLog } from '../log/commit-log.ts';
 import type { MemtableStack } from '../memtable/memtable-stack.ts';
-import type { JobHost } from '../paced-job.ts';
+import { AWAITED_JOB_PACE, type JobHost } from '../paced-job.ts';
 import type { SpaceWatch } from '../space-watch.ts';
 import type { BlockCache } from '../sstable/block-cache.ts';
 import { corruption, diskFull, engineClosed } from '../storage-errors.ts';
@@ -91,10 +91,18 @@ export class EngineTransfers implements TableTransfers {
   readonly #receptions = new Set<Reception>();
   /** For the latest tables: their sequence, and the last sequence before they were visible. */
   readonly #installed: { readonly sequence: number; readonly hiddenUpTo: number }[] = [];
+  /** The highest sequence that flushUpTo() has been asked for. */
+  #awaitedSequence = 0;
   #isStopped = false;
 
   constructor(dependencies: TransferDependencies) {
     this.#dependencies = dependencies;
+  }
+
+  /** The rate in bytes per second that the transfers need of a flush. */
+  get flushPace(): number {
+    const { flushedSequence } = this.#dependencies.tables.manifest;
+    return flushedSequence < this.#awaitedSequence ? AWAITED_JOB_PACE : 0;
   }
 
   /** Ends all transfers, and resolves when their files are closed. */
@@ -120,7 +128,9 @@ export class EngineTransfers implements TableTransfers {
 
   flushUpTo(sequence: number): boolean {
     const { log, memtables, seal, tables } = this.#dependencies;
-    if (tables.manifest.flushedSequence >= Math.min(sequence, log.lastSequence)) return true;
+    const awaited = Math.min(sequence, log.lastSequence);
+    if (tables.manifest.flushedSequence >= awaited) return true;
+    this.#awaitedSequence = Math.max(this.#awaitedSequence, awaited);
     if (memtables.sealedCount === 0 && log.state === 'open') seal();
     return false;
   }

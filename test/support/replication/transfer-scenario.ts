@@ -6,6 +6,7 @@ import { SimWorld } from '../../../sim/world/sim-host.ts';
 import { ALL_SLOTS, SLOT_COUNT, type Slot } from '../../../src/base/ids.ts';
 import { actorOf } from '../../../src/causality/dot.ts';
 import { decodeObject, encodeObject } from '../../../src/causality/object-format.ts';
+import type { Clock, Timer } from '../../../src/host/host.ts';
 import type { KeyAt } from '../../../src/protocol/addressing.ts';
 import { digestOf } from '../../../src/protocol/key-digest.ts';
 import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
@@ -23,6 +24,7 @@ import {
   StoredSpan,
 } from '../../../src/storage/engine.ts';
 import { type EngineOptions, openEngine } from '../../../src/storage/open-engine.ts';
+import type { JobHost } from '../../../src/storage/paced-job.ts';
 import { OWNER } from '../storage/test-engine.ts';
 import { Side } from './test-sides.ts';
 
@@ -46,6 +48,8 @@ export class TransferScenario {
   receiver!: Side;
   sender!: Side;
   transfer!: SlotTransfer;
+  /** While this is set, flushes and compactions get only the least rate that they ask for. */
+  isBusy = false;
   readonly #options: EngineOptions;
 
   private constructor(seed: number, options: EngineOptions) {
@@ -73,8 +77,25 @@ export class TransferScenario {
     const machine = this.world.node(`n${self}`);
     machine.crash();
     const host = machine.boot();
-    const engine = await this.world.settle(openEngine(host, OWNER, this.#options));
+    const budget = this.#budgetOf(host.clock);
+    const engine = await this.world.settle(openEngine({ ...host, budget }, OWNER, this.#options));
     return new Side(self, engine, host.clock);
+  }
+
+  #budgetOf(clock: Clock): NonNullable<JobHost['budget']> {
+    return {
+      pace: (_kind, job, leastPace) => {
+        if (!this.isBusy || leastPace === undefined) return;
+        let timer: Timer;
+        const setPace = () => {
+          job.setPace(leastPace());
+          timer = clock.after(100, setPace);
+        };
+        const end = () => timer.cancel();
+        setPace();
+        job.done.then(end, end);
+      },
+    };
   }
 
   /** Merges a write into a side. The world must be running if the side has to wait. */

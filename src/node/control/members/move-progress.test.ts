@@ -85,9 +85,14 @@ test('without reports of receivers, the slots that have moved give the rate and 
   // The fourth node gets three quarters of the slots, each of which another node gives up.
   ok(Math.abs(first.slotsTotal / SLOT_COUNT - 0.75) < 0.05, `${first.slotsTotal} slots`);
   deepEqual(first, {
-    ...{ slotsTotal: first.slotsTotal, slotsLeft: first.slotsTotal, bytesDone: 0 },
-    ...{ bytesLeft: first.slotsTotal * SLOT_BYTES, bytesPerSecond: undefined, leftMs: undefined },
-    ...{ slotsWaiting: 0, waitsFor: [] },
+    slotsTotal: first.slotsTotal,
+    slotsLeft: first.slotsTotal,
+    slotsWaiting: 0,
+    bytesDone: 0,
+    bytesLeft: first.slotsTotal * SLOT_BYTES,
+    bytesPerSecond: undefined,
+    leftMs: undefined,
+    waitsFor: [],
   });
 
   // After ten seconds half of the slots have arrived.

@@ -60,7 +60,7 @@ interface SurveyDependencies {
 
 /** Requests within this time share one survey. */
 const REUSE_MS = 500;
-/** A status page waits no longer for a node that hangs. */
+/** How long a status page waits for a node that hangs. */
 const RESPONSE_TIMEOUT_MS = 750;
 const REPORT_AGE_MS_MAX = 5_000;
 const SAMPLE_INTERVAL_MS = 1_000;
