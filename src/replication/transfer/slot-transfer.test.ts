@@ -233,7 +233,7 @@ test('the tables of the last level make way for a received table', async () => {
   equal(Object.keys(await scenario.contents(scenario.receiver)).length, 2_040);
 });
 
-test('the flush and the compaction for which a transfer waits do not give way to clients', async () => {
+test('a flush or compaction for which a transfer waits does not give way to clients', async () => {
   const scenario = await TransferScenario.open();
   const { receiver, sender, world } = scenario;
   await scenario.putMany(sender, 'key', 2_000);
