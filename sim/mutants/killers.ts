@@ -18,16 +18,11 @@ export interface SeedKiller {
 
 export type Killer = TestKiller | SeedKiller;
 
-export const KILLERS_FILE = 'sim/mutants/killers.json';
-const TABLE = new URL(`../../${KILLERS_FILE}`, import.meta.url);
+const TABLE = new URL('./killers.json', import.meta.url);
 
 /** Returns a map from each mutant's name to its killer. */
 export function readKillers(): Map<string, Killer> {
-  return parseKillers(readFileSync(TABLE, 'utf8'));
-}
-
-export function parseKillers(json: string): Map<string, Killer> {
-  return new Map(Object.entries(JSON.parse(json)));
+  return new Map(Object.entries(JSON.parse(readFileSync(TABLE, 'utf8'))));
 }
 
 export function writeKillers(killers: ReadonlyMap<string, Killer>): void {

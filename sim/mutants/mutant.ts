@@ -3,7 +3,8 @@
 // no test switches. mutants.test.ts checks that each mutant's target text still exists, and
 // killers.json records which test or seed kills each mutant.
 //
-// A surviving mutant shows that an oracle is incomplete, or that no seed reaches the code.
+// A surviving mutant shows that an oracle is incomplete, or that no seed reaches the code. A mutant
+// must follow each change of its code, so only the pure cores and the guarantees have mutants.
 //
 // Source: DeMillo, Lipton, Sayward: "Hints on Test Data Selection" (IEEE Computer, 1978).
 
@@ -43,6 +44,14 @@ export interface Mutant {
   readonly load?: Partial<Load>;
   /** Number of nodes in the mutant's runs, for bugs that need more nodes than the default. */
   readonly nodes?: number;
+}
+
+/**
+ * Whether the mutant is the canary of an oracle. If a test runs that oracle, the mutant has no
+ * `oracle`, and its name marks it.
+ */
+export function isCanary({ name, oracle }: Mutant): boolean {
+  return oracle !== undefined || name.startsWith('canary: ');
 }
 
 /**

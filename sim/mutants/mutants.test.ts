@@ -29,6 +29,12 @@ test('mutant names are unique', () => {
   assert.ok(MUTANTS.length >= 30);
 });
 
+test('every mutant has a recorded killer', () => {
+  const killers = readKillers();
+  const missing = MUTANTS.map(({ name }) => name).filter((name) => !killers.has(name));
+  assert.deepEqual(missing, [], 'record them: npm run sim -- --refresh');
+});
+
 test('killers.json refers only to existing mutants and test files', () => {
   const stale = [...readKillers()].filter(([name, killer]) => {
     const hasFile =

@@ -21,14 +21,9 @@ import { STRING_MUTANTS } from './log/string-mutants.ts';
 import type { Mutant } from './mutant.ts';
 import { ADDRESS_MUTANTS } from './store/address-mutants.ts';
 import { CAUSALITY_MUTANTS } from './store/causality-mutants.ts';
-import { CONDITION_MUTANTS } from './store/condition-mutants.ts';
-import { CONSUMER_MUTANTS } from './store/consumer-mutants.ts';
-import { EVICTION_MUTANTS } from './store/eviction-mutants.ts';
 import { FEED_MUTANTS } from './store/feed-mutants.ts';
-import { FOLLOW_MUTANTS } from './store/follow-mutants.ts';
 import { FORWARD_MUTANTS } from './store/forward-mutants.ts';
 import { HOT_KEY_MUTANTS } from './store/hot-key-mutants.ts';
-import { INIT_MUTANTS } from './store/init-mutants.ts';
 import { KEYSPACE_MUTANTS } from './store/keyspace-mutants.ts';
 import { MACHINE_MUTANTS } from './store/machine-mutants.ts';
 import { MOVE_MUTANTS } from './store/move-mutants.ts';
@@ -48,19 +43,14 @@ export const MUTANTS: readonly Mutant[] = [
   ...BATCH_MUTANTS,
   ...FEED_MUTANTS,
   ...FIELD_MUTANTS,
-  ...FOLLOW_MUTANTS,
   ...FORWARD_MUTANTS,
   ...HOT_KEY_MUTANTS,
   ...CAUSALITY_MUTANTS,
   ...COMMIT_MUTANTS,
-  ...CONDITION_MUTANTS,
-  ...CONSUMER_MUTANTS,
-  ...INIT_MUTANTS,
   ...COORDINATION_MUTANTS,
   ...OFFER_MUTANTS,
   ...ORDER_MUTANTS,
   ...REPLICA_READ_MUTANTS,
-  ...EVICTION_MUTANTS,
   ...KEYSPACE_MUTANTS,
   ...LOCK_MUTANTS,
   ...LOG_MUTANTS,

@@ -1,16 +1,8 @@
-// Each oracle must detect a deliberately broken cluster. sim/mutants/selection.ts selects the
-// canaries that a run tries.
+// Each oracle must detect a deliberately broken cluster.
 
 import assert from 'node:assert/strict';
-import { describe, it, test } from 'node:test';
-import { isThorough } from '../../test/support/inputs/test-repeats.ts';
+import { describe, it } from 'node:test';
 import { takeInternalErrors } from '../../test/support/internal-errors/internal-errors.ts';
-import {
-  currentSelection,
-  filesOfOracle,
-  filesWithString,
-  reasonToTry,
-} from '../mutants/selection.ts';
 import { runScenario } from '../runs/scenario.ts';
 import { CANARIES } from './canaries.ts';
 
@@ -19,22 +11,9 @@ const SEEDS_MAX = 40;
 const LOAD = { linear: 0, counters: 0 };
 const NODES = 3;
 
-const { submission, description } = currentSelection(isThorough);
-const selected = CANARIES.flatMap((canary) => {
-  const { name, caughtAs } = canary;
-  const files = [...filesWithString(name), ...filesOfOracle(caughtAs)];
-  const reason = reasonToTry({ name, files }, submission);
-  return reason === undefined ? [] : [{ ...canary, reason }];
-});
-
-test('the file of the oracle of every canary is found', () => {
-  const orphans = CANARIES.filter(({ caughtAs }) => filesOfOracle(caughtAs).length === 0);
-  assert.deepEqual(orphans, []);
-});
-
-describe(`${selected.length} of ${CANARIES.length} canaries are detected (${description})`, () => {
-  for (const { name, caughtAs, options, reason } of selected) {
-    it(`${name} (${reason})`, async (t) => {
+describe('the canaries are detected', () => {
+  for (const { name, caughtAs, options } of CANARIES) {
+    it(name, async (t) => {
       const load = { ...LOAD, ...options.load };
       const scenario = { nodes: NODES, ...options, load, stopsAt: caughtAs };
       for (let seed = 1; seed <= SEEDS_MAX; seed++) {

@@ -2,8 +2,7 @@
 // change of the wire protocol changes what a seed does. The search order is:
 //
 //   1. the killer that the table records
-//   2. the other tests of its file or, without an entry, the tests that were committed with the
-//      mutant; and the tests beside the mutated file
+//   2. the other tests of its file, and the tests beside the mutated file
 //   3. seeds
 //
 // A new killer counts only if it passes without the mutant.
@@ -12,7 +11,6 @@ import { existsSync } from 'node:fs';
 import { onlyFaults } from '../faults/fault-profile.ts';
 import type { Killer, SeedKiller, TestKiller } from '../mutants/killers.ts';
 import type { Mutant } from '../mutants/mutant.ts';
-import { findTestsAddedWith } from '../mutants/submission.ts';
 import { firstFailure } from './test-run.ts';
 import type { WorkerRequest } from './worker.ts';
 import { runWorkers } from './worker-pool.ts';
@@ -38,8 +36,7 @@ export async function huntMutant(mutant: Mutant, options: HuntOptions) {
   if (mutant.oracle === undefined) {
     const beside = mutant.file.replace(/\.ts$/, '.test.ts');
     const before = recorded && 'file' in recorded ? recorded.file : undefined;
-    const added = recorded === undefined ? findTestsAddedWith(mutant.name) : [];
-    for (const each of new Set([file, before, ...added, beside])) {
+    for (const each of new Set([file, before, beside])) {
       const killer = each === undefined ? undefined : await huntInTests(mutant, each);
       if (killer !== undefined) return killer;
     }

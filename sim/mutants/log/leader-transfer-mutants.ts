@@ -15,10 +15,4 @@ export const LEADER_TRANSFER_MUTANTS: readonly Mutant[] = [
     text: 'nominatedIn === Math.max(log.term, seenTerm)',
     becomes: 'nominatedIn !== undefined',
   },
-  {
-    name: 'a leader waits for its successor without end',
-    file: 'src/leader/leadership/executor.ts',
-    text: 'if (this.#retirement !== retirement) return;',
-    becomes: 'return;',
-  },
 ];

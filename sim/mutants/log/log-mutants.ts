@@ -1,5 +1,5 @@
-// Mutants of the replicated log: at least one for each invariant in
-// docs/internals/replicated-log.md.
+// Mutants of the replicated log (docs/internals/replicated-log.md). The mutant whose name marks it
+// as a canary belongs to the oracle of sim/runs/races.ts.
 
 import type { Mutant } from '../mutant.ts';
 
@@ -17,12 +17,6 @@ const RAFT: readonly Mutant[] = [
     file: STORE,
     text: 'const header = { term: v.varint(),',
     becomes: 'const header = { term: 0 * v.varint(),',
-  },
-  {
-    name: 'a new disk is trusted once the members of an old topology have reported',
-    file: 'src/leader/log/recovery.ts',
-    text: ' && !view.isBehind',
-    becomes: '',
   },
 ];
 
@@ -70,7 +64,7 @@ const EXECUTION: readonly Mutant[] = [
     becomes: "this.#batches[marker ? 'push' : 'unshift']({ position: marker ? position : 0,",
   },
   {
-    name: 'a logged write is ordered by the present time',
+    name: 'canary: a logged write is ordered by the present time',
     file: 'src/leader/write-set/batch-keys.ts',
     text: 'order: hasOrder ? order : undefined,',
     becomes: 'order: undefined,',
@@ -88,28 +82,10 @@ const EXECUTION: readonly Mutant[] = [
     becomes: '',
   },
   {
-    name: 'a leader takes a copy that no replica can read for a missing key',
-    file: BATCH,
-    text: 'reads.hasUnreadable && !checked.hasTrustedMember',
-    becomes: 'false',
-  },
-  {
-    name: 'a leader does not notice that a read which it went on without hangs',
-    file: 'src/leader/execution/disk-health.ts',
-    text: 'slowReads.waitingSinceMs < limitMs || ',
-    becomes: '',
-  },
-  {
     name: 'a leader whose disk hangs goes on leading',
     file: EXECUTOR,
     text: 'const work = findHungWork(this.leader, this.#batch);',
     becomes: 'const work = undefined;',
-  },
-  {
-    name: 'a leader writes below the timestamps that it finds in its data',
-    file: READS,
-    text: 'latestOf(object)?.time ?? 0',
-    becomes: '0',
   },
   {
     name: 'an expiry that a client has seen is not logged',
@@ -130,12 +106,6 @@ const EXECUTION: readonly Mutant[] = [
     becomes: 'log',
   },
   {
-    name: 'a node with an outdated topology gets votes',
-    file: 'src/node/transport/topology-checks.ts',
-    text: "if (isFarBehind && request.kind === 'log-vote') return OTHER_TOPOLOGY;",
-    becomes: '',
-  },
-  {
     name: 'a primary writes directly without asking its fallback for a majority',
     file: 'src/replication/coordinator/coordinator.ts',
     text: 'if (fallback === undefined || !mayOffer) return',
@@ -151,20 +121,6 @@ const EXECUTION: readonly Mutant[] = [
 
 const SURROUNDINGS: readonly Mutant[] = [
   {
-    name: 'a purge watermark covers positions that are only logged',
-    file: 'src/leader/replicated-log.ts',
-    text: 'return this.#groups.ofSlot(keyspace, slot).raft.applied;',
-    becomes:
-      'const g = this.#groups.ofSlot(keyspace, slot);\n' +
-      'return g.log.entries.at(-1)?.position ?? g.raft.applied;',
-  },
-  {
-    name: 'a keyspace without a log may elect a leader during a flush',
-    file: 'src/leader/replicated-log.ts',
-    text: 'this.#leaders.hold(keyspace, FLUSH_HOLD_MS);',
-    becomes: 'if (term > 0) this.#leaders.hold(keyspace, FLUSH_HOLD_MS);',
-  },
-  {
     name: 'a flush does not cover logged writes',
     file: 'src/keyspace/flush/flush-keyspace.ts',
     text: 'if (term === 0) return EMPTY_VECTOR;',
@@ -177,88 +133,10 @@ const SURROUNDINGS: readonly Mutant[] = [
     becomes: 'if (parts.size >= 0) return true;',
   },
   {
-    name: 'a group stops while the other side of a migration is unreachable',
-    file: 'src/leader/log/leader-log.ts',
-    text: 'this.#repeatFailedCopies();',
-    becomes: '{}',
-  },
-  {
-    name: 'objects that the other side of a migration lacks are trimmed from the log',
-    file: 'src/leader/log/pending-copies.ts',
-    text: 'taken.map(({ entry }) => entry.items)',
-    becomes: '[]',
-  },
-  {
-    name: 'a barrier does not wait for objects that were logged again',
-    file: 'src/leader/leadership/logged-batches.ts',
-    text: 'log.copies.isCopiedUpTo(position)',
-    becomes: 'true',
-  },
-  {
-    name: 'a slot accepts writes although its other side stores nothing',
-    file: 'src/leader/execution/batch-run.ts',
-    text: 'if (copies.isEmpty) return result;',
-    becomes: 'if (copies) return result;',
-  },
-  {
-    name: 'a slot that is being rebuilt fails the commands of other slots',
-    file: EXECUTOR,
-    text: "if (end === 'untrusted' && proposals.length === 1) proposals[0]?.finish(UNTRUSTED);",
-    becomes: "if (end === 'untrusted') for (const each of proposals) each.finish(UNTRUSTED);",
-  },
-  {
     name: 'a group executes in a new slot before the former group has stopped',
     file: HAND_OVER,
     text: 'if (former === undefined) return 0;',
     becomes: 'if (former !== null) return 0;',
-  },
-  {
-    name: 'a migration does not wait for unsettled entries',
-    file: HAND_OVER,
-    text: 'return !(await Promise.all(passing)).includes(false);',
-    becomes: 'return true;',
-  },
-  {
-    name: 'a group that has gained slots stays in an earlier term than their former group',
-    file: HAND_OVER,
-    text: 'epoch, above: endOfTerm(above) }',
-    becomes: 'epoch, above: 0 }',
-  },
-  {
-    name: 'an unfinished transaction of the previous release is ignored',
-    file: 'src/leader/maintenance/old-intents.ts',
-    text: 'if (intent === undefined) return;',
-    becomes: 'if (true) return;',
-  },
-  {
-    name: 'a command runs before the intent of its slot is finished',
-    file: 'src/leader/execution/batch-admission.ts',
-    text: '!context.intents.isPending(group.id.keyspace, slot) && ',
-    becomes: '',
-  },
-  {
-    name: 'a voter keeps its intents from the candidate',
-    file: 'src/node/intent-upgrade.ts',
-    text: 'if (slots === undefined) return undefined;',
-    becomes: 'if (true) return undefined;',
-  },
-  {
-    name: 'a slot migrates with an unfinished intent',
-    file: 'src/node/assembly/components.ts',
-    text: 'this.intents.isFinished && ',
-    becomes: '',
-  },
-  {
-    name: 'WAIT counts a member that has skipped the write',
-    file: 'src/leader/routing/copy-count.ts',
-    text: ' || reply.skipped > entries.previous',
-    becomes: '',
-  },
-  {
-    name: 'the terms of the previous release are forgotten',
-    file: STORE,
-    text: 'if (kind === SLOT_TERM) this.raiseFence(readKeyspace(k), v.varint());',
-    becomes: 'if (kind === SLOT_TERM) return;',
   },
 ];
 

@@ -10,42 +10,6 @@ export const ORDER_MUTANTS: readonly Mutant[] = [
     becomes: '',
   },
   {
-    name: 'a message overtakes a write on the fast path',
-    file: 'src/server/resp/connection/deferred-commands.ts',
-    text: 'this.#dependencies.fastPath.firstOpenNumber() >= fastPathEnd',
-    becomes: 'true',
-  },
-  {
-    name: 'a message overtakes a write on the leader',
-    file: 'src/server/resp/connection/deferred-commands.ts',
-    text: 'before.isHeld || before.pendingCount > 0',
-    becomes: 'before.isHeld',
-  },
-  {
-    name: 'a message announces a write that was dropped',
-    file: 'src/server/resp/connection/deferred-commands.ts',
-    text: 'command.arrival > this.#firstDropped',
-    becomes: 'false',
-  },
-  {
-    name: 'an event overtakes a deferred message',
-    file: 'src/routing/client-keys.ts',
-    text: 'events.isOn && segment?.isHeld',
-    becomes: 'false',
-  },
-  {
-    name: 'a message overtakes an event on its way to another node',
-    file: 'src/server/resp/commands/pubsub-commands.ts',
-    text: 'server.events.flush();',
-    becomes: '',
-  },
-  {
-    name: 'CLIENT CACHING applies to a later command',
-    file: 'src/server/resp/connection/command-order.ts',
-    text: 'if (isModified) this.#modified = command;',
-    becomes: '',
-  },
-  {
     name: 'a DEL on the fast path is overtaken',
     file: 'src/server/resp/connection/pipeline.ts',
     text: "return traits.fastPath !== 'delete';",

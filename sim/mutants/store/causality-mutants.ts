@@ -89,13 +89,6 @@ export const CAUSALITY_MUTANTS: readonly Mutant[] = [
     becomes: 'return Promise.resolve({ ...before, closedAt: undefined });',
   },
   {
-    name: 'a key is purged although one of its siblings never expires',
-    file: 'src/replication/replica/purge-watermarks.ts',
-    text: 'if (sibling.expiresAt === 0) return Number.POSITIVE_INFINITY;',
-    becomes:
-      'if (sibling.expiresAt === 0 && siblings.length === 1) return Number.POSITIVE_INFINITY;',
-  },
-  {
     name: 'a merge loses what the other side of a split has counted',
     oracle: /^counted wrong:/,
     file: 'src/causality/counter.ts',

@@ -22,12 +22,6 @@ export const FEED_MUTANTS: readonly Mutant[] = [
     becomes: 'const { state }',
   },
   {
-    name: 'the feed reads a member in the middle of a flush',
-    file: 'src/node/feed/feed-member.ts',
-    text: 'flushes.wasActiveSince(request.keyspace, beganMs)',
-    becomes: 'false',
-  },
-  {
     name: 'the feed ignores a flush',
     file: 'src/node/feed/feed-step.ts',
     text: '!descends(this.cursor.flushed, listing.flushed)',
@@ -46,18 +40,6 @@ export const FEED_MUTANTS: readonly Mutant[] = [
     becomes: '',
   },
   {
-    name: 'the feed forgets the change of a pausing collection',
-    file: 'src/node/feed/collection-pace.ts',
-    text: '{ ...known, isPending: true }',
-    becomes: 'known',
-  },
-  {
-    name: 'a cursor outlives the removal of its consumer',
-    file: 'src/node/feed/consumers.ts',
-    text: 'latest.consumers?.find((each) => each.id === id)',
-    becomes: 'this.find(registration.name)',
-  },
-  {
     name: 'compaction discards the removals that a consumer needs',
     file: 'src/node/feed/retention.ts',
     text: 'engine.retainRemovals(retained)',
@@ -74,60 +56,6 @@ export const FEED_MUTANTS: readonly Mutant[] = [
     file: 'src/replication/replica/recovery/rollback-detector.ts',
     text: 'end !== undefined && sequence <= end.sequence',
     becomes: 'end !== undefined',
-  },
-  {
-    name: 'a pass ends with the positions of its last step',
-    file: 'src/node/feed/feed-step.ts',
-    text: 'this.cursor.pass ?? this.#beginPass(',
-    becomes: 'this.#beginPass(',
-  },
-  {
-    name: 'a cursor is accepted after its removals were released',
-    file: 'src/node/feed/feed-step.ts',
-    text: 'this.cursor.atMs < releasedMsOf(listing)',
-    becomes: 'false',
-  },
-  {
-    name: 'a damaged slot loses its removals unnoticed',
-    file: 'src/replication/repair/corruption-repair.ts',
-    text: 'slots.some(isHeld)',
-    becomes: 'false',
-  },
-  {
-    name: 'the feed ignores a lost member without a position',
-    file: 'src/node/feed/feed-step.ts',
-    text: '!lostMembers.includes(member)',
-    becomes: 'this.cursor.positions.has(member)',
-  },
-  {
-    name: 'the feed ignores the lost disk of a member that has joined',
-    file: 'src/node/feed/feed-step.ts',
-    text: 'mayHaveLostHistory(topology, member, reply.historyStart)',
-    becomes: 'false',
-  },
-  {
-    name: 'the feed ignores the lost disk of a member that has left',
-    file: 'src/node/feed/feed-step.ts',
-    text: 'position.run < historyStart.run',
-    becomes: 'false',
-  },
-  {
-    name: 'the feed ignores the lost disk of a member that has joined and left',
-    file: 'src/node/feed/feed-step.ts',
-    text: 'historyLostIn > epoch',
-    becomes: 'false',
-  },
-  {
-    name: 'busy collections keep a consumer from catching up',
-    file: 'src/node/feed/change-feed.ts',
-    text: '!cursor.awaitsCollections',
-    becomes: '!cursor.paced.some((each) => each.isPending)',
-  },
-  {
-    name: 'a member runs the overdue last step of a flush',
-    file: 'src/keyspace/flush/flush-keyspace.ts',
-    text: 'this.#context.clock.monotonicMs() > begun.overdueMs',
-    becomes: 'false',
   },
   {
     name: 'canary: the feed shows no deletes',

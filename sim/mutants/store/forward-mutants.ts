@@ -11,13 +11,6 @@ export const FORWARD_MUTANTS: readonly Mutant[] = [
     nodes: 6,
   },
   {
-    name: 'forwarded requests overtake a put that their coordinator declined',
-    file: 'src/replication/fast-path/forward-responder.ts',
-    text: '(blocked ??= new Set()).add(key.slot);',
-    becomes: 'blocked = undefined;',
-    nodes: 6,
-  },
-  {
     name: 'a forwarded put that may have arrived is sent again',
     file: 'src/replication/quorum/retry-rules.ts',
     text: "if (response.kind === 'lost') return response.wasSent;",
@@ -39,37 +32,10 @@ export const FORWARD_MUTANTS: readonly Mutant[] = [
     nodes: 6,
   },
   {
-    name: 'a replica that is being rebuilt answers remote reads',
-    file: 'src/replication/fast-path/reads/vouching.ts',
-    text: ' && !rebuild.isRebuilding(key)',
-    becomes: '',
-    nodes: 6,
-  },
-  {
-    name: 'a replica that is being rebuilt stores a batch that other primaries have not confirmed',
-    file: 'src/replication/fast-path/rebuild-checks.ts',
-    text: 'for (const at of differing) unconfirmed.add(indexes[at] as number);',
-    becomes: '',
-  },
-  {
     name: 'a fallback confirms a batch of hints before it is durable',
     file: 'src/replication/fast-path/store-hints.ts',
     text: '    await replica.whenKept(configured, merged);\n',
     becomes: '',
-    nodes: 6,
-  },
-  {
-    name: 'the slots of a batch have different fallbacks',
-    file: 'src/replication/fast-path/replica-sets.ts',
-    text: '[primaries, other, absent, fallbacks]',
-    becomes: '[primaries, other, absent]',
-    nodes: 6,
-  },
-  {
-    name: 'a batch counts a fallback although a slow primary could give the copy',
-    file: 'src/replication/fast-path/put-batch.ts',
-    text: 'if (!quorum.canSucceedWithoutFallbacks()) this.#confirm();',
-    becomes: 'if (quorum.fallbacks.length >= 0) this.#confirm();',
     nodes: 6,
   },
   {

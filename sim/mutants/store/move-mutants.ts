@@ -55,27 +55,4 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
     faultProfile: ['hasMoves', 'hasCrashes', 'hasPartitions'],
     load: BUSY,
   },
-  {
-    name: 'a lost member that lives on is listened to',
-    file: 'src/node/cluster-map.ts',
-    text: "return this.#absent.has(member) && this.members[member]?.membership === 'lost';",
-    becomes: "return this.#absent.has(member) && this.members[member]?.membership === 'in';",
-    faultProfile: ['hasMoves', 'hasCrashes'],
-    load: BUSY,
-  },
-  {
-    name: 'slots that have moved away are kept',
-    file: 'src/replication/repair/released-slots.ts',
-    text: "dropSlots(context, purges, keyspace, slots, 'giveUp');",
-    becomes: '',
-    faultProfile: ['hasMoves'],
-  },
-  {
-    name: 'a flush forgets what former members wrote',
-    file: 'src/keyspace/flush/flush-keyspace.ts',
-    text: 'mergeVectors(raisedWatermark(positioned), former)',
-    becomes: 'mergeVectors(raisedWatermark(positioned), former.slice(former.length))',
-    faultProfile: ['hasMoves'],
-    load: { ...BUSY, flushChance: 0.02 },
-  },
 ];

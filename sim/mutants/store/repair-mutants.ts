@@ -1,6 +1,5 @@
 // Mutants of hints, anti-entropy, purging and flushes of keyspaces.
 
-import { manyKeys } from '../../workloads/shared-keys.ts';
 import type { Mutant } from '../mutant.ts';
 
 export const REPAIR_MUTANTS: readonly Mutant[] = [
@@ -17,12 +16,6 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
     file: 'src/replication/replica/hint-store.ts',
     text: 'for await (const hint of this.all(unreadable)) count(pending, hint, this.#clock);',
     becomes: '',
-  },
-  {
-    name: 'a hint names the wrong node',
-    file: 'src/replication/replica/hint-store.ts',
-    text: 'const hint = { target, at, sinceMs: this.#clock.wallMs() };',
-    becomes: 'const hint = { target: target + 1, at, sinceMs: this.#clock.wallMs() };',
   },
   {
     name: 'a fallback keeps the copy without a hint',
@@ -45,64 +38,10 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
     nodes: 5,
   },
   {
-    name: 'a copy with two hints is removed after the first delivery',
-    file: 'src/replication/replica/hinted-copies.ts',
-    text: 'const isKept = others === undefined || (await this.#hasHints(others, at));',
-    becomes: 'const isKept = others === undefined;',
-    faultProfile: ['hasPowerCuts', 'hasCrashes'],
-    nodes: 5,
-  },
-  {
-    name: 'a fallback never removes its copies',
-    file: 'src/replication/replica/hinted-copies.ts',
-    text: 'const isKept = others === undefined || (await this.#hasHints(others, at));',
-    becomes: 'const isKept = true;',
-  },
-  {
-    name: 'a fallback coordinator keeps its incarnation after a delivery',
-    file: 'src/replication/replica/own-actor.ts',
-    text: 'if (context.some(({ actor }) => actor === this.#actor)) await this.renewed();',
-    becomes: '',
-    faultProfile: ['hasIslands'],
-    nodes: 5,
-    load: { operations: [150, 200], thinkMs: [20, 50], keys: manyKeys(60) },
-  },
-  {
     name: 'anti-entropy skips every second bucket',
     file: 'src/protocol/hash-tree.ts',
     text: 'if (!isSame) yield at / DIGEST_BYTES;',
     becomes: 'if (!isSame && at % 16 === 0) yield at / DIGEST_BYTES;',
-  },
-  {
-    name: 'a write does not change the digest of its slot',
-    file: 'src/replication/replica/copy-writer.ts',
-    text: 'const digest = digestChange(digestSeed, at, before.context, after.context);',
-    becomes: 'const digest = digestChange(digestSeed, at, after.context, after.context);',
-  },
-  {
-    name: 'a slot counts as equal after one repair',
-    file: 'src/replication/repair/comparison.ts',
-    text: 'if (repaired?.keys === 0) this.#ignoredDigests',
-    becomes: 'if (repaired !== undefined) this.#ignoredDigests',
-    faultProfile: ['hasFullDisks'],
-    load: {
-      operations: [300, 400],
-      thinkMs: [5, 20],
-      keys: manyKeys(200),
-      inspectionChance: 0.005,
-    },
-  },
-  {
-    name: 'a repair trusts a sync point without comparing the digests',
-    file: 'src/replication/repair/incremental-repair.ts',
-    text: 'await comparison.run(exchanged, unequal);',
-    becomes: 'new Set(exchanged);',
-  },
-  {
-    name: 'the count of a slot grows with every write',
-    file: 'src/replication/replica/copy-writer.ts',
-    text: '((liveCount(after) - liveCount(before)) as Growth);',
-    becomes: '(liveCount(after) as Growth);',
   },
   {
     name: 'a tombstone is purged although no watermark covers it',
@@ -119,77 +58,11 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
     becomes: 'new Set(slots);',
   },
   {
-    name: 'keys that change during a comparison of baselines are not exchanged',
-    file: 'src/replication/repair/baseline-comparison.ts',
-    text: 'differingKeys.push(...keys);',
-    becomes: '',
-  },
-  {
-    name: 'a baseline does not record how the digest of a key changes',
-    file: 'src/replication/repair/digest-baselines.ts',
-    text: 'changed.high ^= digestHigh;',
-    becomes: '',
-  },
-  {
-    name: 'copies that a new watermark has widened are found only by a scan',
-    file: 'src/replication/repair/digest-baselines.ts',
-    text: '[...baseline.changes.values(), ...widened]',
-    becomes: '[...baseline.changes.values()]',
-  },
-  {
-    name: 'a watermark covers the dots of a fallback coordinator that still has hints',
-    file: 'src/replication/tombstone-gc/purge-member.ts',
-    text: 'else if (!(await hints.mayHaveHints(slot))) confirmed',
-    becomes: 'else confirmed',
-  },
-  {
-    name: 'a slot that was dropped during a purge gets its watermark',
-    file: 'src/replication/tombstone-gc/purge-member.ts',
-    text: 'request.slots.filter(({ slot }) => held.has(slot));',
-    becomes: 'request.slots.filter(() => held.size > 0);',
-  },
-  {
-    name: 'a purge is opened by a leader with another topology',
-    file: 'src/replication/tombstone-gc/purge-member.ts',
-    text: 'if (view.epoch !== request.epoch) return',
-    becomes: 'if (view.epoch < 0) return',
-  },
-  {
-    name: 'a slot that is being rebuilt takes part in a purge',
-    file: 'src/replication/tombstone-gc/purge-member.ts',
-    text: ' || rebuild.isRebuilding(at) || ',
-    becomes: ' || ',
-  },
-  {
-    name: 'a slot is in two purges at once',
-    file: 'src/replication/tombstone-gc/purge-member.ts',
-    text: 'purge === undefined || purge.leader === leader || purge.untilMs <= nowMs',
-    becomes: 'true',
-  },
-  {
-    name: 'a dead key that the index has no room for is never purged',
-    file: 'src/replication/replica/expiry/dead-slots.ts',
-    text: 'return;\n    index.unindexedFromMs = Math.min(index.unindexedFromMs, fromMs);',
-    becomes: 'return;',
-  },
-  {
-    name: 'a watermark covers writes that its primaries have not made yet',
-    file: 'src/replication/replica/purge-watermarks.ts',
-    text: '({ last }): VectorEntry => ({ ...last, isClosed: true })',
-    becomes: '({ last }): VectorEntry => ({ ...last, counter: last.counter + 5, isClosed: true })',
-  },
-  {
     name: 'a restart forgets purge watermarks',
     file: 'src/replication/replica/purge-watermarks.ts',
     text: '  load(at: SlotAt, watermark: VersionVector): void {\n',
     becomes:
       '  load(at: SlotAt, watermark: VersionVector): void {\n    if (at.slot >= 0) return;\n',
-  },
-  {
-    name: 'a restart forgets which slots have deleted keys',
-    file: 'src/replication/replica/expiry/dead-slots.ts',
-    text: 'index.unindexedFromMs = 0;',
-    becomes: '',
   },
   {
     name: 'a flush raises no watermark',
@@ -204,41 +77,5 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
     becomes: '',
     faultProfile: [],
     load: { flushChance: 0.1 },
-  },
-  {
-    name: 'the live index misses a write of the general path',
-    file: 'src/replication/replica/copy-writer.ts',
-    text: 'this.#context.liveIndex.noteWrite(at, deadFrom(after));',
-    becomes: '',
-  },
-  {
-    name: 'the live index misses a write of the fast path',
-    file: 'src/replication/replica/fast-path-copies.ts',
-    text: 'this.#context.liveIndex.noteWrite(key, isTombstone ? 0 : expiresAt || Infinity);',
-    becomes: '',
-  },
-  {
-    name: 'the live index misses a write during the read of its range',
-    file: 'src/replication/replica/live-index/live-spans.ts',
-    text: 'this.#concurrent?.push(write);',
-    becomes: '',
-  },
-  {
-    name: 'a full live index leaves a new key out',
-    file: 'src/replication/replica/live-index/live-spans.ts',
-    text: 'if (isFull) this.#extend(span, key);',
-    becomes: 'if (isFull) return;',
-  },
-  {
-    name: 'a listing shows a disputed key whose read has failed',
-    file: 'src/keyspace/listing/key-listing.ts',
-    text: 'else if (exists !== true) failure = exists;',
-    becomes: '',
-  },
-  {
-    name: 'a listing leaves out a replica that its quorum needs',
-    file: 'src/keyspace/listing/key-listing.ts',
-    text: 'if (isQuorum) quorums.push',
-    becomes: 'quorums.push',
   },
 ];

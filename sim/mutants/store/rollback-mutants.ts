@@ -33,18 +33,6 @@ export const ROLLBACK_MUTANTS: readonly Mutant[] = [
     nodes: 3,
   },
   {
-    name: 'the records of peers count as progress of a disk',
-    file: DETECTOR,
-    text: 'durable > sequence ? durable : Math.min(durable, precededBy)',
-    becomes: 'durable',
-  },
-  {
-    name: 'an entry is applied without the disk states of the followers',
-    file: 'src/leader/log/driver.ts',
-    text: 'rollback.savePeers(group.id.members);',
-    becomes: '',
-  },
-  {
     name: 'a node votes before it has heard from the live members',
     file: 'src/replication/replica/recovery/first-contacts.ts',
     text: 'if (!members.some((member) => this.#isAwaited(member))) return undefined;',
@@ -55,12 +43,6 @@ export const ROLLBACK_MUTANTS: readonly Mutant[] = [
     file: 'src/node/assembly/components.ts',
     text: 'voter.replaceDiskId(), ',
     becomes: '',
-  },
-  {
-    name: 'a node that has lost its log does not ask an idle group for a leader',
-    file: 'src/leader/routing/leaders.ts',
-    text: 'void this.#requestLeader(group);',
-    becomes: 'void group;',
   },
   {
     name: 'a rolled-back node still counts in its replica groups',

@@ -1,5 +1,4 @@
-// Directed schedules for bugs that random seeds reach too rarely. Each bug has a mutant in
-// store/regression-mutants.ts.
+// Directed schedules for bugs that random seeds reach too rarely.
 
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';

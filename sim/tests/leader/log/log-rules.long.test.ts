@@ -1,5 +1,5 @@
 // Plays the schedules in which a rule of the replicated log matters, and which random seeds reach
-// too rarely. Each test is the killer of a mutant in log/log-mutants.ts.
+// too rarely.
 
 import { deepEqual, equal, notEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,4 +1,4 @@
-// Tests each condition of a read without the leader (sim/mutants/log/replica-read-mutants.ts).
+// Tests each condition of a read without the leader.
 
 import { deepEqual, equal, match, notEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
