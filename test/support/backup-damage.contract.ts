@@ -21,6 +21,7 @@ import { findSavedKeyspace, planRestore } from '../../src/admin/restore/restore-
 import { restoreKeys } from '../../src/admin/restore/restore-run.ts';
 import { type BackupChoice, selectBackup } from '../../src/admin/restore/select-backup.ts';
 import type { RespConnection } from '../../src/client/resp-connection.ts';
+import { isThorough } from './inputs/test-repeats.ts';
 
 export interface DamageTarget {
   readonly store: BackupStore;
@@ -45,6 +46,7 @@ interface Point {
 
 /** The sixth backup is the first with a compacted file. */
 const POINT_COUNT = 7;
+const KINDS_FOR_A_FILE = ['digit', 'bit', 'truncate', 'remove'] as const;
 const ADDED_NAMES = [
   'Thumbs.db',
   '._backup-0007.json',
@@ -86,9 +88,9 @@ export class DamagedBackups {
     return backups;
   }
 
-  /** Checks the `examples`, and then `count` generated kinds of damage. */
+  /** Checks the `examples`, then damage to each file in turn, and then `count` generated cases. */
   async checkProperty(count: number, examples: readonly Damage[]): Promise<void> {
-    const kinds = fc.constantFrom<Damage['kind']>('digit', 'bit', 'truncate', 'remove', 'add');
+    const kinds = fc.constantFrom<Damage['kind']>(...KINDS_FOR_A_FILE, 'add');
     const damages = kinds.chain((kind) => {
       const name = fc.constantFrom(...(kind === 'add' ? ADDED_NAMES : this.#originals.keys()));
       return fc.record({ kind: fc.constant(kind), name, position: fc.nat() });
@@ -98,11 +100,22 @@ export class DamagedBackups {
       await this.#checkPoints(damage);
       await this.#checkNextBackup(damage, bytes);
     });
+    const fixed = [...examples, ...this.#listDamageToEachFile()];
     await fc.assert(property, {
-      numRuns: examples.length + count,
-      examples: examples.map((each): [Damage] => [each]),
+      numRuns: fixed.length + count,
+      examples: fixed.map((each): [Damage] => [each]),
       unbiased: true,
       endOnFailure: true,
+    });
+  }
+
+  /** The release suite tries each kind of damage on each file. Otherwise the kinds take turns. */
+  #listDamageToEachFile(): Damage[] {
+    return [...this.#originals].flatMap(([name, { length }], index) => {
+      // An empty file has no byte to change.
+      const kinds = length === 0 ? (['remove'] as const) : KINDS_FOR_A_FILE;
+      const tried = isThorough ? kinds : [pick(kinds, index)];
+      return tried.map((kind) => ({ kind, name, position: Math.floor(length / 2) }));
     });
   }
 

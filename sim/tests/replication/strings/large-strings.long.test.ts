@@ -3,6 +3,7 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyspaceNumber } from '../../../../src/base/ids.ts';
+import { bytesOfPage } from '../../../../src/leader/pages/anchor.ts';
 import { DEFAULT_KEYSPACE, SIBLINGS_KEYSPACE } from '../../../../src/protocol/keyspace.ts';
 import { isPageSpan } from '../../../../src/protocol/page-keys.ts';
 import { READS_UNTIL_HOT } from '../../../../src/replication/hot-keys/hot-key-cache.ts';
@@ -38,6 +39,15 @@ async function fill(s: PageScenario, key: string, { text = TEXT, database = 0 } 
 /** Unlike equal(), this does not print long strings. */
 function expectText(reply: Value, text: string): void {
   ok(reply === text, JSON.stringify(reply).slice(0, 200));
+}
+
+/** Returns the numbers of the pages that n3 has on its disk, but with other bytes than n1. */
+async function listStalePages({ cluster, world }: PageScenario): Promise<number[]> {
+  const current = await world.settle(cluster.durableContents('n1'));
+  const { pages } = await world.settle(cluster.durableContents('n3'));
+  return [...pages]
+    .filter(([name, page]) => !bytesOfPage(page)!.equals(bytesOfPage(current.pages.get(name)!)!))
+    .map(([name]) => Number(name.split('/').at(-1)));
 }
 
 function countLoggedBytes({ cluster }: PageScenario): number {
@@ -131,11 +141,18 @@ test('a replica with a stale page reads the page elsewhere', async () => {
   await s.crash('n3');
   await run(s, 'n1', 'SETRANGE k 0 new');
   await s.world.runFor(100);
-  const kinds = /^(log-|compare-digests)/;
-  loseRequests(s.world, ({ kind }) => kinds.test(kind));
+  const fetchedPages: number[] = [];
+  loseRequests(s.world, (request, from) => {
+    if (from === 'n3' && request.kind === 'read-string-pages') fetchedPages.push(...request.pages);
+    return /^(log-|compare-digests)/.test(request.kind);
+  });
   await s.start('n3');
   equal(await run(s, 'n3', 'STRLEN k'), TEXT.length);
+  const stalePages = await listStalePages(s);
+  ok(stalePages.length > 0, 'n3 has no stale page');
+  deepEqual(fetchedPages, []);
   expectText(await run(s, 'n3', 'GET k'), `new${TEXT.slice(3)}`);
+  deepEqual(new Set(fetchedPages), new Set(stalePages));
 });
 
 test('reads never leave a stale replica unable to serve a string alone', async () => {
