@@ -24,21 +24,16 @@ const SIMULATED = new RegExp(
 );
 /** Marks the exceptions among them: tests with an outside program or with the real clock. */
 const REAL_TIME = /^import .*\/(tools|node-clock|test-context)\.ts';$/m;
-/** This file spreads its work over all cores, so it comes last, when cores become idle. */
-export const MUTANTS_FILE = 'sim/mutants/mutants.long.test.ts';
 /** These files keep all cores busy by themselves, and would miss deadlines beside other nodes. */
-const RUNS_ALONE = /^test\/\w+\/(runners|installed-package|upgrade|command-cost)\./;
+const RUNS_ALONE = [
+  'test/cluster/command-cost.long.test.ts',
+  'test/runtimes/installed-package.long.test.ts',
+  'test/upgrade/upgrade.long.test.ts',
+];
 /** These files measure the memory of their nodes, which depends on the flags of V8. */
 const MEASURES_NODES = /\/(cost-meter|memory-load|process-memory)\.ts';$/m;
-/** Files with real nodes, from clusters under load and faults down to single commands. */
-const LOAD_ORDER = [
-  /\/(job-queues|sentinel|races|backup-busy)\./,
-  /^test\/cluster\/(cache|memory|faults\/(kill|partition|restarts|spread))/,
-  /-(faults|failover|pipelines)\./,
-  /^test\/cluster\//,
-  /^test\/clients\//,
-  /^test\//,
-];
+/** The paths of the files with real nodes, from clusters under faults down to single commands. */
+const LOAD_ORDER = ['test/clients/sentinel.', 'test/cluster/', 'test/clients/', 'test/'];
 
 /**
  * Returns the sorted paths of the test files that contain one of `words`, or of all files of
@@ -79,12 +74,12 @@ export function mayOptimizeLate(file) {
 }
 
 export function runsAlone(file) {
-  return RUNS_ALONE.test(file);
+  return RUNS_ALONE.includes(file);
 }
 
 /** Sorts files with real nodes by their load on the machine, the heaviest first. */
 export function sortByLoad(files) {
-  const rankOf = (file) => LOAD_ORDER.findIndex((pattern) => pattern.test(file));
+  const rankOf = (file) => LOAD_ORDER.findIndex((prefix) => file.startsWith(prefix));
   return [...files].sort((one, other) => rankOf(one) - rankOf(other));
 }
 
@@ -94,10 +89,9 @@ export function sortByLoad(files) {
  * core. The long jobs come first, so that the cores finish at about the same time.
  */
 export function groupIntoJobs(files) {
-  const others = files.filter((file) => file !== MUTANTS_FILE);
-  const shared = others.filter(mayShareProcess);
+  const shared = files.filter(mayShareProcess);
   const singleJobsOf = (suite) => {
-    const single = others.filter((file) => suiteOf(file) === suite && !shared.includes(file));
+    const single = files.filter((file) => suiteOf(file) === suite && !shared.includes(file));
     return single.map((file) => [file]);
   };
   return [
@@ -105,7 +99,6 @@ export function groupIntoJobs(files) {
     ...splitEvenly(shared, availableParallelism()),
     ...singleJobsOf('long'),
     ...singleJobsOf('quick'),
-    ...(files.includes(MUTANTS_FILE) ? [[MUTANTS_FILE]] : []),
   ];
 }
 

@@ -13,7 +13,7 @@
 // the processor time that they leave, at a lower priority:
 //
 //   foreground   build and installation → tests with real time, in two lanes
-//   background   types and lint → mutants, simulations and pure functions, on all cores
+//   background   types and lint → simulations and pure functions, on all cores
 //
 // Several clusters under load would starve each other. So the shapes and a few other jobs run
 // alone, and the rest is sorted by load: the first lane begins with the heaviest jobs, the second
@@ -33,7 +33,6 @@ import {
   groupIntoJobs,
   groupShapedIntoJobs,
   kindOf,
-  MUTANTS_FILE,
   runsAlone,
   sortByLoad,
   testFiles,
@@ -107,11 +106,7 @@ async function runBackground() {
       () =>
         runCheck(name, command, options()),
   );
-  const testTasks = groupIntoJobs(simulated).map((job) => async () => {
-    // Some mutants are killed by tests that need Redis.
-    if (job.includes(MUTANTS_FILE)) await installation;
-    return await runJob(job, options());
-  });
+  const testTasks = groupIntoJobs(simulated).map((job) => () => runJob(job, options()));
   await runInParallel([...checkTasks, ...testTasks]);
   if (files.length > 1) console.log(`── the background is done after ${elapsed()} s`);
 }

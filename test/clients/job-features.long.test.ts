@@ -4,13 +4,17 @@
 import { deepEqual } from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { isThorough } from '../support/inputs/test-repeats.ts';
 import { installLibraries } from '../support/install-libraries.ts';
 import { LibraryRun } from '../support/library-run.ts';
 import { useSharedCluster } from '../support/shapes/shared-cluster.ts';
 import { requires } from '../support/tools.ts';
-import { LIBRARIES, TOOLS } from './test-job-libraries.ts';
+import { LIBRARIES } from './test-job-libraries.ts';
 
 const JOBS = 50;
+
+const TESTED = LIBRARIES.filter(({ name }) => isThorough || name === 'BullMQ');
+const TOOLS = TESTED.flatMap(({ tools }) => tools);
 
 test('job queues work with their default settings', requires(...TOOLS), async (t) => {
   const folder = join(installLibraries(t), 'jobs');
@@ -18,7 +22,7 @@ test('job queues work with their default settings', requires(...TOOLS), async (t
   const selectDatabase = (index: number) => {
     return { url: cluster.endpoint(index).url };
   };
-  for (const library of LIBRARIES) {
+  for (const library of TESTED) {
     await t.test(library.name, async (t) => {
       const run = new LibraryRun(t, library, folder);
       await run.runExample(selectDatabase(0));

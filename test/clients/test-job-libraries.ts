@@ -1,6 +1,5 @@
-// The job queue libraries that the tests run: all in the release suite, and otherwise BullMQ.
+// The job queue libraries that the tests run.
 
-import { isThorough } from '../support/inputs/test-repeats.ts';
 import { BULLMQ, type Library } from '../support/library-run.ts';
 import { toolPath } from '../support/tools.ts';
 
@@ -18,7 +17,7 @@ const CELERY: Library = {
   worker: () => [toolPath('celery'), '-m', 'celery', '--app', 'celery_jobs', 'worker'],
 };
 
-const ALL_LIBRARIES: readonly Library[] = [
+export const LIBRARIES: readonly Library[] = [
   BULLMQ,
   SIDEKIQ,
   CELERY,
@@ -38,7 +37,6 @@ const ALL_LIBRARIES: readonly Library[] = [
   },
 ];
 
-export const LIBRARIES = ALL_LIBRARIES.filter(({ name }) => isThorough || name === 'BullMQ');
 export const TOOLS = LIBRARIES.flatMap(({ tools }) => tools);
 
 /** Returns Sidekiq and Celery with clients that use the queues in turn, and workers for all. */

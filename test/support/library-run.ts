@@ -1,5 +1,5 @@
 // Runs the clients and the workers of a job queue library, as programs of test/libraries/jobs/.
-// test/clients/job-queues.long.test.ts describes their roles.
+// test/clients/job-queues.release.test.ts describes their roles.
 
 import { ok } from 'node:assert/strict';
 import { spawn } from 'node:child_process';

@@ -1,4 +1,4 @@
-// BullMQ on its defaults, for test/clients/job-queues.long.test.ts, which describes the roles.
+// BullMQ on its defaults, for test/clients/job-queues.release.test.ts, which describes the roles.
 
 import { deepEqual, equal } from 'node:assert/strict';
 import { appendFileSync } from 'node:fs';

@@ -1,4 +1,4 @@
-# Celery on its defaults, for test/clients/job-queues.long.test.ts, which describes the roles.
+# Celery on its defaults, for test/clients/job-queues.release.test.ts, which describes the roles.
 
 import os
 import sys

@@ -1,4 +1,4 @@
-# RQ on its defaults, for test/clients/job-queues.long.test.ts, which describes the roles.
+# RQ on its defaults, for test/clients/job-queues.release.test.ts, which describes the roles.
 
 import os
 import sys

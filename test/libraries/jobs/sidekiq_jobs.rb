@@ -1,4 +1,4 @@
-# Sidekiq on its defaults, for test/clients/job-queues.long.test.ts, which describes the roles.
+# Sidekiq on its defaults, for test/clients/job-queues.release.test.ts, which describes the roles.
 
 require 'sidekiq'
 require 'sidekiq/api'

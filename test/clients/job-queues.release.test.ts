@@ -26,7 +26,6 @@ import {
   runKvorum,
   startCluster,
 } from '../support/cluster-fixture.ts';
-import { isThorough } from '../support/inputs/test-repeats.ts';
 import { installLibraries } from '../support/install-libraries.ts';
 import { LibraryRun, POLL_MS, STALL_MS_MAX } from '../support/library-run.ts';
 import { metricsOf } from '../support/node-metrics.ts';
@@ -34,8 +33,8 @@ import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
 import { configureQueues, LIBRARIES, TOOLS } from './test-job-libraries.ts';
 
-const JOBS = Number(process.env.KVORUM_JOBS ?? (isThorough ? 10_000 : 300));
-const KILLS = isThorough ? 2 : 1;
+const JOBS = Number(process.env.KVORUM_JOBS ?? 10_000);
+const KILLS = 2;
 /** On six nodes, each library runs batches of this size for as long as a change takes. */
 const BATCH_JOBS = 50;
 const SPREAD_JOBS = 300;
@@ -59,11 +58,11 @@ test('job queues lose no job when the leader dies', requires(...TOOLS), async (t
   }
 });
 
-if (isThorough) test('job queues lose no job on six nodes', requires(...TOOLS), runOnSixNodes);
+test('job queues lose no job on six nodes', requires(...TOOLS), runOnSixNodes);
 
-if (isThorough) test('job queues lose no job when spread', requires(...TOOLS), runSpread);
+test('job queues lose no job when spread', requires(...TOOLS), runSpread);
 
-if (isThorough) test('workers wait on 200 queues', requires(...TOOLS), runOnManyQueues);
+test('workers wait on 200 queues', requires(...TOOLS), runOnManyQueues);
 
 /** Each queue gets two jobs, while another client increments a counter. */
 async function runOnManyQueues(t: TestContext): Promise<void> {

@@ -8,7 +8,6 @@ import { type TestContext, test } from 'node:test';
 import { CLIENT_KINDS, type ConnectedClient } from '../support/clients/client-kinds.ts';
 import { PYTHON_CLIENT } from '../support/clients/redis-py.ts';
 import { type RunningCluster, startCluster } from '../support/cluster-fixture.ts';
-import { isThorough } from '../support/inputs/test-repeats.ts';
 import { isAvailable, toolPath } from '../support/tools.ts';
 
 const VICTIM = 1;
@@ -19,7 +18,7 @@ const FAIL_OVER_KEYS = 64;
  */
 const FAIL_OVER_MS_MAX = 60_000;
 
-for (const nodes of isThorough ? [3, 5] : [3]) {
+for (const nodes of [3, 5]) {
   test(`cluster clients survive the crash and restart of one of ${nodes} nodes`, async (t) => {
     await testFailover(t, await startCluster({ nodes, owner: t }));
   });

@@ -9,14 +9,13 @@ import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { Redis } from 'ioredis';
 import { PROGRAM, type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
-import { isThorough } from '../support/inputs/test-repeats.ts';
 import { installLibraries } from '../support/install-libraries.ts';
 import { BULLMQ, LibraryRun } from '../support/library-run.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 
 const QUEUE = 'bull:numbers';
 /** The copies begin after this many jobs. */
-const JOBS_MIN = isThorough ? 50 : 20;
+const JOBS_MIN = 50;
 
 test('backups and exports of a busy cluster', async (t) => {
   const cluster = await startCluster({ nodes: 3, owner: t });

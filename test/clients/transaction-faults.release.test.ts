@@ -1,7 +1,7 @@
 // Transfers money between accounts in different slots while nodes fail and are replaced. The total
-// must never change. Each fault hits the leader, or in the release suite every node in turn.
+// must never change. Each fault hits every node in turn.
 
-import { equal, match, ok } from 'node:assert/strict';
+import { equal, match } from 'node:assert/strict';
 import { after, type TestContext, test } from 'node:test';
 import { Redis } from 'ioredis';
 import type { TopologyReport } from '../../src/node/store.ts';
@@ -12,14 +12,12 @@ import {
   runKvorum,
   startCluster,
 } from '../support/cluster-fixture.ts';
-import { isThorough } from '../support/inputs/test-repeats.ts';
 import { PeerRelay, RELAYED_SITE } from '../support/network/peer-relay.ts';
-import { metricsOf } from '../support/node-metrics.ts';
 import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
 
 /** Number of transfers between two faults. */
-const TRANSFERS = isThorough ? 25 : 12;
+const TRANSFERS = 25;
 const clients: Redis[] = [];
 after(() => {
   for (const client of clients) client.disconnect();
@@ -54,7 +52,7 @@ async function testTransfers(
   t.after(() => bank.stop());
   await bank.start();
   const during = async (begin: (index: number) => unknown, end: (index: number) => unknown) => {
-    for (const index of isThorough ? [0, 1, 2] : [await findLeader(cluster, bank)]) {
+    for (const index of [0, 1, 2]) {
       await begin(index);
       await bank.transferMore(TRANSFERS);
       await end(index);
@@ -86,19 +84,6 @@ async function testTransfers(
   await bank.stop();
   await bank.check();
   t.diagnostic(`${bank.done} transfers`);
-}
-
-/** Returns the index of the node that executes most of the next transfers. */
-async function findLeader({ nodes }: RunningCluster, bank: BankClients): Promise<number> {
-  const countCommands = async (node: RunningNode) =>
-    (await metricsOf(node))('kvorum_leader_commands_total');
-  const earlier = await Promise.all(nodes.map(countCommands));
-  await bank.transferMore(TRANSFERS);
-  const later = await Promise.all(nodes.map(countCommands));
-  const increases = later.map((count, index) => count - (earlier[index] as number));
-  const largest = Math.max(...increases);
-  ok(largest > 0, 'a leader has executed the transfers');
-  return increases.indexOf(largest);
 }
 
 async function testPartitionCommands({ httpUrl, url }: RunningNode): Promise<void> {
