@@ -178,8 +178,8 @@ interface SpecialTraits {
   readonly isForSubscribers: boolean;
   /** The Sentinel port serves it, possibly without a login (sentinel-port.ts). */
   readonly isOnSentinelPort: boolean;
-  /** What it reveals about the client library (redirects.ts). */
-  readonly redirectHint: 'follows-ask' | 'lists-commands' | undefined;
+  /** What it reveals about the client (redirects.ts). */
+  readonly redirectHint: 'follows-ask' | 'lists-commands' | 'lists-keys' | undefined;
 
   // Permissions and logs
   /** The Redis command that gives the same access. An ACL rule that denies it denies both. */

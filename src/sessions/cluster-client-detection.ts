@@ -3,20 +3,26 @@
 // connections look like those of a non-cluster client. But all their keys belong to the node that
 // they contact, which a non-cluster client cannot keep up for long by chance.
 //
+// The keys of a listing are not left to chance: SCAN and KEYS go slot by slot, so a whole result
+// page may belong to one node. Therefore the latest keys must also be scattered over most of the
+// node's slots, which no order of a result page imitates. A client with the whole list could order
+// it in any way, so after its own listing only its new data counts.
+//
 // As long as this node still serves requests for slots that have moved, nothing prompts such a
 // client to refresh its slot map. So it gets MOVED, at a moment that connection/redirects.ts
 // chooses.
 
 import { type NodeId, SLOT_COUNT, type Slot } from '../base/ids.ts';
+import { SlotSet } from '../base/slot-set.ts';
 import type { Store } from '../node/store.ts';
 
 /** Evidence threshold in nats. A non-cluster client reaches it once in 10^15 connections. */
 const THRESHOLD_NATS = 35;
-/**
- * SCAN and KEYS list keys by slot, so any client that reads the listed keys stays on one node for
- * long. A run of ascending slots is evidence only up to this length.
- */
-const ASCENDING_SLOTS_MAX = 7;
+/** The slots of a node are divided into this many equal parts, in their order. */
+const PARTS = 16;
+/** Keys are scattered if this many of the latest slots are in at least SCATTERED_PARTS parts. */
+const LATEST_SLOTS = 32;
+const SCATTERED_PARTS = 12;
 /** After this many consecutive commands for this node's slots, the client's map is current. */
 const CHECKED_COMMANDS = 1_000;
 /** Nodes that do not agree on the owners yet would send a client back and forth. */
@@ -25,7 +31,8 @@ const STABLE_MS_MIN = 1_000;
 /** The slots for which clients should contact this node. */
 export class OwnSlots {
   readonly #store: Store;
-  readonly #isOwn = new Uint8Array(SLOT_COUNT);
+  /** The part of each slot, from 1; 0 for the slots of other nodes. */
+  readonly #parts = new Uint8Array(SLOT_COUNT);
   #tag = '';
   #nats = 0;
   #self: NodeId | undefined;
@@ -37,8 +44,13 @@ export class OwnSlots {
   }
 
   has(slot: Slot): boolean {
+    return this.findPart(slot) !== undefined;
+  }
+
+  /** Returns undefined for the slots of other nodes. */
+  findPart(slot: Slot): number | undefined {
     this.#refresh();
-    return this.#isOwn[slot] === 1;
+    return this.#parts[slot] || undefined;
   }
 
   /** The negative logarithm of the probability that a random key belongs to this node. */
@@ -66,11 +78,13 @@ export class OwnSlots {
     this.#tag = tag;
     this.#seenMs = undefined;
     const { owners, self } = this.#store.cluster.status();
-    this.#isOwn.fill(0);
-    for (const { from, to, owner } of owners) {
-      if (owner === self) this.#isOwn.fill(1, from, to + 1);
+    const own = owners.filter(({ owner }) => owner === self);
+    const slots = SlotSet.ofSpans(own.map(({ from, to }) => ({ fromSlot: from, toSlot: to })));
+    const count = slots.size;
+    this.#parts.fill(0);
+    for (const [index, slot] of [...slots].entries()) {
+      this.#parts[slot] = 1 + Math.floor((index * PARTS) / count);
     }
-    const count = this.#isOwn.reduce((sum, each) => sum + each, 0);
     this.#nats = count === 0 ? 0 : -Math.log(count / SLOT_COUNT);
   }
 }
@@ -80,8 +94,8 @@ export class ClusterClientDetector {
   /** The slots that the client has accessed; undefined once the client has been classified. */
   #slots: Set<Slot> | undefined = new Set();
   #nats = 0;
-  #previousSlot = 0;
-  #ascendingSlots = 0;
+  readonly #latestParts: number[] = [];
+  #hasListedKeys = false;
   #isClusterClient = false;
   #checksLeft = 0;
 
@@ -98,17 +112,27 @@ export class ClusterClientDetector {
     return this.#checksLeft > 0;
   }
 
+  noteListing(): void {
+    this.#hasListedKeys = true;
+  }
+
   /** Records the slot of a key. Call it for each key until the client is classified. */
-  record(slot: Slot, own: OwnSlots): void {
+  record(slot: Slot, own: OwnSlots, addsData: boolean): void {
     if (this.#slots === undefined || this.#slots.has(slot)) return;
-    this.#ascendingSlots = slot >= this.#previousSlot ? this.#ascendingSlots + 1 : 1;
-    this.#previousSlot = slot;
-    if (this.#ascendingSlots > ASCENDING_SLOTS_MAX && own.has(slot)) return;
+    const part = own.findPart(slot);
+    // With a single node all slots are local, so nothing can be learned.
+    if (part === undefined || own.nats === 0) {
+      this.#slots = undefined;
+      return;
+    }
+    if (this.#hasListedKeys && !addsData) return;
     this.#slots.add(slot);
     this.#nats += own.nats;
-    this.#isClusterClient = own.has(slot) && this.#nats >= THRESHOLD_NATS;
-    // With a single node all slots are local, so nothing can be learned.
-    if (this.#isClusterClient || !own.has(slot) || own.nats === 0) this.#slots = undefined;
+    this.#latestParts.push(part);
+    if (this.#latestParts.length > LATEST_SLOTS) this.#latestParts.shift();
+    if (this.#nats < THRESHOLD_NATS || new Set(this.#latestParts).size < SCATTERED_PARTS) return;
+    this.#isClusterClient = true;
+    this.#slots = undefined;
   }
 
   /** Restarts the checks. Call it when this node has given up slots. */

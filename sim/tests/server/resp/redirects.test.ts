@@ -202,3 +202,34 @@ test('a client that is recognized by its keys is redirected where it can follow'
   await s.world.runUntil(() => s.route(c).target.name === 'n1');
   equal(await s.send(declared, `GET ${a}`), '1', 'the slot has returned');
 });
+
+test('a standalone client that reads listed keys is never redirected', async () => {
+  const s = await Scenario.start(3);
+  s.cluster.crash('n2');
+  await s.world.runFor(15_000);
+  const keys = Array.from({ length: 4_000 }, (_, i) => `user:${i}`);
+  const own = keys.filter((key) => s.route(key).target.name === 'n1');
+  const read = (listed: readonly string[]) => listed.map((key) => `TTL ${key}`);
+  const { owners } = (s.cluster.node('n1') as Node).cluster.status();
+  // The longest run of this node's keys in the order of SCAN, sorted by name.
+  const runs = Map.groupBy(own, (key) =>
+    owners.findIndex(({ to }) => slotOf(Buffer.from(key)) <= to),
+  );
+  const page = [...runs.values()].reduce((a, b) => (a.length > b.length ? a : b)).sort();
+  ok(page.length > 80);
+  const scattered = read(own.slice(0, 100));
+  const standalone = [
+    await s.connect(...read(page)),
+    await s.connect('SCAN 0', ...scattered),
+    await s.connect('KEYS user:*', ...scattered),
+  ];
+  const writes = own.slice(0, 100).map((key) => `SET ${key} 1`);
+  const clustered = [await s.connect(...scattered), await s.connect('SCAN 0', ...writes)];
+  await s.world.settle(s.cluster.start('n2'));
+  await s.world.runFor(15_000);
+  const probe = `STRLEN ${own.findLast((key) => s.route(key).target.name === 'n2')}`;
+  await s.send(clustered[0] as RedisClient, probe);
+  await s.world.runFor(1_000);
+  for (const client of standalone) equal(await s.send(client, probe), '0');
+  for (const client of clustered) equal(await s.send(client, probe), 'MOVED');
+});

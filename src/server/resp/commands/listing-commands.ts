@@ -63,6 +63,7 @@ export const LISTING_COMMANDS = serverCommands('kvorum', [
       inScript: 'unsupported',
       wholeKeyspaces: 'selected',
       listsKeys: true,
+      redirectHint: 'lists-keys',
       redisEquivalent: 'scan',
     },
     categories: CATEGORIES,

@@ -17,6 +17,7 @@
 // The store declines a key for which this node is not a primary if the client may need a MOVED.
 
 import { ByteSpan } from '../../../base/bytes.ts';
+import { addsData } from '../../../commands/command-keys.ts';
 import { callsOf, isNextTimed } from '../../../diagnostics/counters.ts';
 import {
   BATCHED_VALUE_BYTES_MAX,
@@ -173,7 +174,7 @@ export class PlainCommands {
     // Only the regular path publishes keyspace events.
     if (server.events.isOn && (!isGet || server.events.wants('keymiss'))) return false;
     if (session.clientDetector.isUndecided)
-      session.clientDetector.record(slotOf(key.view()), server.ownSlots);
+      session.clientDetector.record(slotOf(key.view()), server.ownSlots, addsData(command.spec));
     const counts = callsOf(server.counters, expected.command);
     const isTimed = isNextTimed(counts);
     const fromMs = isTimed ? clock.monotonicMs() : 0;

@@ -145,8 +145,10 @@ export class Redirects {
   /** Returns MOVED, or undefined if this node serves the command. Call it in order of arrival. */
   check(command: ServerCommand, args: readonly Buffer[]): Reply | undefined {
     if (command.keys.first === 0) {
-      this.#isAsking ||= command.traits.redirectHint === 'follows-ask';
-      this.#hasListedCommands ||= command.traits.redirectHint === 'lists-commands';
+      const { redirectHint } = command.traits;
+      this.#isAsking ||= redirectHint === 'follows-ask';
+      this.#hasListedCommands ||= redirectHint === 'lists-commands';
+      if (redirectHint === 'lists-keys') this.#dependencies.session.clientDetector.noteListing();
       return undefined;
     }
     const isAsking = this.#isAsking;

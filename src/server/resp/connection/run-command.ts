@@ -73,7 +73,9 @@ function checkAndRun(
   const { command, server, session, store } = received;
   const call = clientCall(received);
   if (session.clientDetector.isUndecided) {
-    for (const key of sampleKeys(call)) session.clientDetector.record(slotOf(key), server.ownSlots);
+    for (const key of sampleKeys(call)) {
+      session.clientDetector.record(slotOf(key), server.ownSlots, addsData(command));
+    }
   }
   const earlyReply = replyWithoutRunning(call, received.record);
   if (earlyReply !== undefined) {

@@ -47,8 +47,8 @@ test('a cluster client is either notified or redirected', async () => {
   ok(notices.prepareDepartureNotice());
   const outcomes = clients.map(({ heard, session }) => {
     for (let index = 0; index < 100; index++) {
-      // Ascending slots would be those of a client that reads the keys of a SCAN.
-      session.clientDetector.record(((index * 37) % 100) as Slot, own);
+      // The slots are scattered over the third that the node owns.
+      session.clientDetector.record((54 * ((index * 37) % 100)) as Slot, own, false);
     }
     notices.notifyOrRedirect(session);
     return { isNotified: heard.length > 0, isRedirected: session.clientDetector.mayBeOutdated };
