@@ -33,7 +33,7 @@ export interface RedisClusterOptions extends Omit<ClusterOptions, 'onStart' | 'o
   /** The configuration of every Redis server. */
   readonly server?: Pick<
     RespServerOptions,
-    'limits' | 'redirect' | 'notifyKeyspaceEvents' | 'sentinel' | 'machine'
+    'limits' | 'redirect' | 'redisMode' | 'notifyKeyspaceEvents' | 'sentinel' | 'machine'
   >;
   /**
    * Returns how long a leader takes to run a transaction, half before and half after its commands.

@@ -17,7 +17,7 @@ import type { LogLevel } from '../host/node-log.ts';
 import type { MergeRule } from '../merge/merge-function.ts';
 import type { NodeOptions } from '../node/node-options.ts';
 import type { SizeLimit } from '../protocol/size-limit.ts';
-import type { Redirect } from '../server-state/server-state.ts';
+import type { Redirect, RedisMode } from '../server-state/server-state.ts';
 import type { ClusterMember, Topology } from '../topology/topology.ts';
 import { bindAddress, choosePeerBind } from './bind-address.ts';
 import {
@@ -118,6 +118,7 @@ export interface NodeConfig {
    */
   readonly relieveAfterMs: number | undefined;
   readonly redirect: Redirect;
+  readonly redisMode: RedisMode;
   /** The enabled classes of keyspace events; see commands/keyspace-events.ts. */
   readonly notifyKeyspaceEvents: string;
   readonly sentinel: SentinelConfig;
@@ -274,6 +275,7 @@ function sharedConfig(configuration: Configuration) {
     moveBytesPerSecond: () => ifSet(settings, 'move-rate', (rate) => byteSize(rate, MOVE_RATE_MIN)),
     relieveAfterMs: () => ifSet(settings, 'relieve-after', parsePeriod),
     redirect: () => oneOf<Redirect>(settings, 'redirect', SETTING_CHOICES.redirect) ?? 'auto',
+    redisMode: () => parseRedisMode(settings),
     notifyKeyspaceEvents: () => eventClasses(settings.get('notify-keyspace-events')),
     sentinel: () => parseSentinelSettings(settings),
     logLevel: () => oneOf<LogLevel>(settings, 'log-level', SETTING_CHOICES['log-level']) ?? 'info',
@@ -300,6 +302,16 @@ function sharedConfig(configuration: Configuration) {
   const storage = { memoryBytes: defaultMemory, ...own.storage };
   const derived = { storage, clusterName, isListed, advertised, dataDirectory, topology };
   return { ...own, ...location, ...derived };
+}
+
+function parseRedisMode(settings: Settings): RedisMode {
+  const mode = oneOf(settings, 'redis-mode', SETTING_CHOICES['redis-mode']) ?? 'cluster';
+  const redirect = settings.get('redirect');
+  if (mode === 'standalone' && redirect?.value.toLowerCase() === 'moved') {
+    const why = `${redirect.from} is "moved", but a standalone server never sends MOVED`;
+    throw badOption(why, 'Leave out redirect, or set redis-mode to cluster.');
+  }
+  return mode;
 }
 
 function ownConfig(

@@ -57,6 +57,7 @@ const SETTING_TABLE = [
     'how long a node must be hotter than others before it sheds keys (10m)',
   ],
   ['redirect', '<rule>', 'how requests for keys of other nodes are handled (auto)'],
+  ['redis-mode', '<mode>', 'what Redis clients take the cluster for; the same on all (cluster)'],
   ['notify-keyspace-events', '<classes>', 'keyspace events to publish, as in Redis: KEA'],
   ['sentinel-names', '<names>', 'master names for Sentinel clients, with commas (mymaster)'],
   ['sentinel-port', '<port>', 'where Sentinel clients connect; or on, off (client port + 3000)'],
@@ -99,6 +100,7 @@ export const NODE_SETTINGS: readonly SettingName[] = SETTING_TABLE.map(([name]) 
 /** The allowed values of enumerated settings. */
 export const SETTING_CHOICES = {
   redirect: ['auto', 'moved', 'forward'],
+  'redis-mode': ['cluster', 'standalone'],
   gossip: ['loopback', 'lan', 'wan'],
   tls: ['off', 'optional', 'required'],
   'maxmemory-policy': EVICTION_POLICIES,

@@ -6,7 +6,7 @@ const NO_REPLICAS = 'Nodes replicate without a primary: list them in cluster, or
 const ADVICE: Readonly<Record<string, string>> = {
   appendfsync: 'Set durability for each keyspace to choose when writes are synced.',
   save: 'Every write goes to the disk, so there are no snapshots. kvorum backup makes a copy.',
-  'cluster-enabled': 'Every node speaks Redis Cluster. Leave it out.',
+  'cluster-enabled': 'Every node speaks Redis Cluster, unless redis-mode is standalone.',
   'cluster-node-timeout': 'gossip sets how soon a silent node counts as down.',
   databases: 'There are 16 databases, and kvorum keyspace create adds more.',
   replicaof: NO_REPLICAS,

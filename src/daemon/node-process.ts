@@ -468,6 +468,7 @@ export class NodeProcess implements LinkedNode {
       random,
       log,
       redirect,
+      redisMode: this.#config.redisMode,
       notifyKeyspaceEvents,
       sentinel: {
         ...this.#config.sentinel,

@@ -40,7 +40,7 @@ export function configParameters(
   return [
     ['appendfsync', 'always'],
     ['appendonly', 'yes'],
-    ['cluster-enabled', 'yes'],
+    ['cluster-enabled', server.redisMode === 'cluster' ? 'yes' : 'no'],
     ['cluster-require-full-coverage', 'no'],
     ['databases', String(Math.max(...store.keyspaces.map(databaseOf)) + 1)],
     ['io-threads', '1'],

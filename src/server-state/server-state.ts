@@ -26,11 +26,15 @@ import type { DatabaseGate } from './database-gate.ts';
 /** How to handle commands on keys for which this node is not a primary; see run-command.ts. */
 export type Redirect = 'auto' | 'moved' | 'forward';
 
+/** What the cluster claims to be, as `redis_mode` in INFO. */
+export type RedisMode = 'cluster' | 'standalone';
+
 export interface RespServerInfo extends Environment {
   /** The server's start time on the monotonic clock. */
   readonly startedAtMs: number;
   readonly port: number;
   readonly redirect: Redirect;
+  readonly redisMode: RedisMode;
   readonly limits: RespLimits;
   /** The value of `maxclients` for this process, which follows the limit of open files. */
   readonly connectionsMax: number;

@@ -25,6 +25,7 @@ import { SCAN_COMMANDS } from './commands/scan-commands.ts';
 import { SCRIPT_COMMANDS } from './commands/script-commands.ts';
 import { SENTINEL_COMMANDS } from './commands/sentinel-commands.ts';
 import { SERVER_COMMANDS } from './commands/server-commands.ts';
+import { requireCluster } from './commands/standalone-mode.ts';
 import { TRANSACTION_COMMANDS } from './commands/transaction-commands.ts';
 
 /** Finds commands by name. */
@@ -37,9 +38,9 @@ export const COMMAND_INDEX = new CommandIndex<ServerCommand>([
   ...PUBSUB_COMMANDS,
   ...SERVER_COMMANDS,
   ...DURABILITY_COMMANDS,
-  ...CLUSTER_COMMANDS,
+  ...CLUSTER_COMMANDS.map(requireCluster),
   ...SENTINEL_COMMANDS,
-  ...ROUTING_COMMANDS,
+  ...ROUTING_COMMANDS.map(requireCluster),
   ...CLIENT_SETUP_COMMANDS,
   ...KV_COMMANDS,
   ...LISTING_COMMANDS,

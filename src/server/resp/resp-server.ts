@@ -27,6 +27,7 @@ import { DatabaseGate } from '../../server-state/database-gate.ts';
 import {
   findChannels,
   type Redirect,
+  type RedisMode,
   type RespServerInfo,
 } from '../../server-state/server-state.ts';
 import { Machine, type ServerIdentity } from '../../services/machine/machine.ts';
@@ -70,6 +71,7 @@ export interface RespServerOptions {
   /** The open files that all listeners of the process share. */
   readonly budget?: ConnectionBudget | undefined;
   readonly redirect?: Redirect;
+  readonly redisMode?: RedisMode;
   /** The enabled classes of keyspace events, in normalized form. */
   readonly notifyKeyspaceEvents?: string;
   readonly sentinel?: SentinelOptions;
@@ -144,6 +146,7 @@ class ListeningServer implements RespServer, RespServerInfo {
   readonly random: Random;
   readonly startedAtMs: number;
   readonly redirect: Redirect;
+  readonly redisMode: RedisMode;
   readonly limits: RespLimits;
   readonly counters: RespCounters = freshCounters();
   readonly diagnostics: Diagnostics;
@@ -206,7 +209,8 @@ class ListeningServer implements RespServer, RespServerInfo {
     );
     this.node = options.store;
     this.startedAtMs = options.clock.monotonicMs();
-    this.redirect = options.redirect ?? 'auto';
+    this.redisMode = options.redisMode ?? 'cluster';
+    this.redirect = this.redisMode === 'standalone' ? 'forward' : (options.redirect ?? 'auto');
     this.isSingleSlot = this.redirect === 'moved';
     this.limits = { ...DEFAULT_RESP_LIMITS, ...options.limits };
     this.admissionQueue = new AdmissionQueue(options.store, options.clock);

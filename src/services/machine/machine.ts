@@ -35,6 +35,8 @@ import {
 export const MACHINE_CALL = new TopicCall<Topics>('machine');
 /** A busy process gets this long to confirm a change. */
 const CHANGE_TIMEOUT_MS = 5_000;
+/** Clients send INFO when they connect, so a node that hangs must not delay it for long. */
+const KEY_COUNT_TIMEOUT_MS = 500;
 /** FUNCTION STATS shortens the arguments of a call to these limits, so that they fit a frame. */
 const SHOWN_WORDS_MAX = 1_000;
 const SHOWN_WORD_BYTES_MAX = 1_024;
@@ -116,14 +118,32 @@ function confirming<Argument = undefined>(change: (argument: Argument) => void) 
   };
 }
 
+/**
+ * Returns a function whose concurrent calls share the next run, because thousands of clients may
+ * connect at once, each with an INFO.
+ */
+function shareRuns<Result>(run: () => MaybePromise<Result>): () => Promise<Result> {
+  let latest: Promise<unknown> = Promise.resolve();
+  let next: Promise<Result> | undefined;
+  const begin = () => {
+    next = undefined;
+    return run();
+  };
+  return () => {
+    next ??= latest.then(begin, begin);
+    latest = next;
+    return next;
+  };
+}
+
 export class Machine {
   readonly monitors: MonitorRelay;
   readonly #server: Server;
   readonly #servers: ServerLink;
   readonly #shared: ServerIdentity | undefined;
   readonly #topics: Topics;
-  #measuring: Promise<unknown> = Promise.resolve();
-  #nextFigures: Promise<Figures> | undefined;
+  readonly #measureMachine = shareRuns(() => this.#collectFigures('all'));
+  readonly #measureCluster = shareRuns(() => this.#collectClusterFigures());
 
   constructor(server: Server, { store, servers, shared }: MachineOptions) {
     this.#server = server;
@@ -189,24 +209,26 @@ export class Machine {
     return Promise.all(confirmations).then(() => undefined);
   }
 
-  /**
-   * Returns figures that are measured after this call. Concurrent calls share their requests,
-   * because thousands of clients may connect at once, each with an INFO.
-   */
+  /** Returns figures that are measured after this call. */
   measure(caller: Caller): MaybePromise<Figures> {
     // A sentinel reports no sums, and must answer while another process hangs.
     if (caller.session.role === 'sentinel') return this.#topics.figures();
-    const collect = () => thenOrNow(this.read(caller, { topic: 'figures' }), combineFigures);
-    if (!this.isShared(caller)) return collect();
-    if (this.#nextFigures === undefined) {
-      const begin = () => {
-        this.#nextFigures = undefined;
-        return collect();
-      };
-      this.#nextFigures = this.#measuring.then(begin, begin);
-      this.#measuring = this.#nextFigures;
-    }
-    return this.#nextFigures;
+    return this.isShared(caller) ? this.#measureMachine() : this.#collectFigures(caller);
+  }
+
+  /** Adds up the keys that the nodes own. It leaves out a node that does not respond. */
+  async countClusterKeys(): Promise<Figures['databases']> {
+    return (await this.#measureCluster()).databases;
+  }
+
+  #collectFigures(caller: Caller | 'all'): MaybePromise<Figures> {
+    return thenOrNow(this.read(caller, { topic: 'figures' }), combineFigures);
+  }
+
+  async #collectClusterFigures(): Promise<Figures> {
+    const request = MACHINE_CALL.encodeTopic({ topic: 'figures' });
+    const others = await this.#servers.broadcast(request, { budgetMs: KEY_COUNT_TIMEOUT_MS });
+    return combineFigures([this.#topics.figures(), ...(others ?? [])]);
   }
 
   /** Takes over the pause and the monitors of the other processes. Call it before serving. */

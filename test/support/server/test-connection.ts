@@ -72,6 +72,7 @@ export function testServer(
     startedAtMs: nodeClock().monotonicMs(),
     port: 7001,
     redirect: 'auto',
+    redisMode: 'cluster',
     limits: DEFAULT_RESP_LIMITS,
     connectionsMax: DEFAULT_RESP_LIMITS.connectionsMax,
     channels,

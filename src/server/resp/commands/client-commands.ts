@@ -11,6 +11,7 @@ import { CLIENT_CONTROL } from './client-control-commands.ts';
 import { FILTER_SYNTAX } from './client-filter.ts';
 import { listClients } from './client-requests.ts';
 import { CLIENT_TRACKING } from './client-tracking-commands.ts';
+import { isClusterHidden } from './standalone-mode.ts';
 
 const SILENCE: Reply = { kind: 'silence' };
 
@@ -172,7 +173,7 @@ const SUBCOMMANDS: readonly ServerRow[] = [
     syntax: '<ON [moving-endpoint-type type] | OFF>',
     summary: 'Subscribes this RESP3 connection to notifications about slots that move.',
     since: '8.0.0',
-    run({ args, session }) {
+    run({ args, server, session }) {
       const isOn = parseOnOff(argumentAt(args, 2));
       const option = argumentAt(args, 3).toLowerCase();
       const type = argumentAt(args, 4).toLowerCase();
@@ -181,7 +182,8 @@ const SUBCOMMANDS: readonly ServerRow[] = [
       if (isOn === undefined || !(isPlain || isTyped)) return SYNTAX_ERROR;
       if (session.protocol === 2) return error('ERR notifications need RESP3: send HELLO 3 first');
       const how = type === 'none' ? 'reconnects' : 'asks-others';
-      session.notices = isOn ? { how, database: session.database } : undefined;
+      const isHidden = how === 'asks-others' && isClusterHidden({ server, session });
+      session.notices = isOn && !isHidden ? { how, database: session.database } : undefined;
       return OK;
     },
   }),

@@ -30,7 +30,7 @@ import { type ClientCall, serverCommands } from '../../../server-state/client-ca
 import { clientLine } from '../../../sessions/client-line.ts';
 import { isListening } from '../../../sessions/listener.ts';
 import { forgetTransaction } from '../../../sessions/open-transaction.ts';
-import { checkClientName, type Session } from '../../../sessions/session.ts';
+import { checkClientName } from '../../../sessions/session.ts';
 
 /** The keyspace of a new connection. */
 const PONG = simple('PONG');
@@ -100,7 +100,7 @@ export const CONNECTION_COMMANDS = serverCommands('connection', [
       const greet = (): Reply => {
         if (name !== undefined) session.name = name;
         session.protocol = protocol;
-        return greeting(session);
+        return greeting(call);
       };
       if (credentials !== undefined) return login(call, credentials, greet);
       const needsLogin = session.account.user === undefined && !session.isLoginOptional;
@@ -344,7 +344,7 @@ function login(
   });
 }
 
-function greeting(session: Session): Reply {
+function greeting({ server, session }: ClientCall): Reply {
   const isSentinel = session.role === 'sentinel';
   const role = ['role', session.role === 'slave' ? 'replica' : 'master'] as const;
   return map([
@@ -352,7 +352,7 @@ function greeting(session: Session): Reply {
     ['version', REDIS_VERSION],
     ['proto', session.protocol],
     ['id', session.id],
-    ['mode', isSentinel ? 'sentinel' : 'cluster'],
+    ['mode', isSentinel ? 'sentinel' : server.redisMode],
     ...(isSentinel ? [] : [role]),
     ['modules', []],
   ]);

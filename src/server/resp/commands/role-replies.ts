@@ -79,8 +79,12 @@ export function findMasterEndpoint(call: ClientCall) {
   return { host, port: sentinel.listPorts().shared ?? port };
 }
 
-/** Every Redis port is a master for cluster clients, but only the named master has replicas. */
+/**
+ * Every Redis port is a master for cluster clients, but only the named master has replicas. A
+ * standalone server names none, because its clients may reach only a proxy.
+ */
 function listOwnReplicas(call: ClientCall) {
+  if (call.server.redisMode === 'standalone') return [];
   const { view } = call.server.sentinel;
   if (view === undefined || view.master !== view.own || view.listsRedisPorts) return [];
   return view.replicas.flatMap(({ address, isUp }) => (isUp ? findEndpoint(call, address) : []));

@@ -2,7 +2,7 @@
 
 import { arch, platform, totalmem } from 'node:os';
 import { splitAddress } from '../../../base/ids.ts';
-import { thenOrNow } from '../../../base/maybe-promise.ts';
+import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { machineOf } from '../../../base/process-names.ts';
 import { KVORUM_VERSION, REDIS_VERSION } from '../../../base/versions.ts';
 import { NO_KEYS } from '../../../commands/command.ts';
@@ -46,9 +46,10 @@ export const SERVER_COMMANDS = serverCommands('server', [
     since: '1.0.0',
     run(call) {
       const names = call.args.slice(1).map((word) => word.toString('latin1').toLowerCase());
+      const sections = selectSections(call, names);
       const buildReply = () => {
-        return thenOrNow(call.server.machine.measure(call), (figures) => {
-          const text = infoText(call, names, figures);
+        return thenOrNow(measure(call, sections), (figures) => {
+          const text = infoText(call, sections, figures);
           call.session.hasReceivedInfo = true;
           return { kind: 'verbatim', text } as const;
         });
@@ -95,26 +96,41 @@ export const SERVER_COMMANDS = serverCommands('server', [
  * Fields that tools expect but that mean nothing here (RDB, forks) are zero, as in a Redis that
  * does not use the feature. Tools split the text at `# Section`, at CR LF, and at the first colon
  * of a line.
- *
+ */
+function infoText(call: ClientCall, sections: readonly Section[], figures: Figures): string {
+  // Computed once for all sections, because it walks the whole ring.
+  const status = call.store.cluster.status();
+  return sections
+    .map(({ title, fields }) => {
+      const lines = fields(call, figures, status).map(([name, value]) => `${name}:${value}\r\n`);
+      return `# ${title}\r\n${lines.join('')}`;
+    })
+    .join('\r\n');
+}
+
+/**
  * `names` are the requested sections in lower case; without any, the default sections are shown.
  * Unknown names add nothing.
  */
-function infoText(call: ClientCall, names: readonly string[], figures: Figures): string {
-  // Computed once for all sections, because it walks the whole ring.
-  const status = call.store.cluster.status();
+function selectSections(call: ClientCall, names: readonly string[]): Section[] {
   const isAll = names.some((name) => EVERYTHING.includes(name));
   const isDefault = names.length === 0 || names.includes('default');
   const isShown = ({ title, isExtra }: Section) => {
     return isAll || (isDefault && isExtra === undefined) || names.includes(title.toLowerCase());
   };
   const sections = call.session.role === 'sentinel' ? SENTINEL_SECTIONS : SECTIONS;
-  return sections
-    .filter(isShown)
-    .map(({ title, fields }) => {
-      const lines = fields(call, figures, status).map(([name, value]) => `${name}:${value}\r\n`);
-      return `# ${title}\r\n${lines.join('')}`;
-    })
-    .join('\r\n');
+  return sections.filter(isShown);
+}
+
+/** A standalone server has the keys of all nodes. A script cannot wait for other nodes. */
+function measure(call: ClientCall, sections: readonly Section[]): MaybePromise<Figures> {
+  const { machine, redisMode } = call.server;
+  const figures = machine.measure(call);
+  const showsKeys = sections.some(({ fields }) => fields === keyspaceFields);
+  if (redisMode === 'cluster' || !showsKeys || call.transaction !== undefined) return figures;
+  return Promise.all([figures, machine.countClusterKeys()]).then(([own, databases]) => {
+    return { ...own, databases };
+  });
 }
 
 type Fields = readonly (readonly [name: string, value: string | number])[];
@@ -138,7 +154,7 @@ const SECTIONS: readonly Section[] = [
   { title: 'Commandstats', fields: commandFields, isExtra: true },
   { title: 'Errorstats', fields: errorFields },
   { title: 'Latencystats', fields: latencyFields, isExtra: true },
-  { title: 'Cluster', fields: () => [['cluster_enabled', 1]] },
+  { title: 'Cluster', fields: clusterFields },
   { title: 'Keyspace', fields: keyspaceFields },
   { title: 'Kvorum', fields: kvorumFields },
 ];
@@ -163,7 +179,7 @@ function serverFields(call: ClientCall, { maxima }: Figures, status: ClusterStat
   const uptime = Math.floor(maxima.uptimeMs / 1000);
   return [
     ['redis_version', REDIS_VERSION],
-    ['redis_mode', session.role === 'sentinel' ? 'sentinel' : 'cluster'],
+    ['redis_mode', session.role === 'sentinel' ? 'sentinel' : server.redisMode],
     ['os', `${platform()} ${arch()}`],
     ['arch_bits', 64],
     ['process_id', processId],
@@ -341,9 +357,13 @@ function errorFields(_: ClientCall, { errors }: Figures): Fields {
   return errors.map(([word, count]) => [`errorstat_${word}`, `count=${count}`]);
 }
 
+function clusterFields({ server }: ClientCall): Fields {
+  return [['cluster_enabled', server.redisMode === 'cluster' ? 1 : 0]];
+}
+
 /**
- * Counts only keys of the slots for which this machine is the first replica, because tools add up
- * the counts. No other machine is contacted, because many clients send INFO whenever they connect.
+ * In cluster mode, counts only keys of the slots for which this machine is the first replica,
+ * because tools add up the counts.
  */
 function keyspaceFields(_: ClientCall, { databases }: Figures): Fields {
   const used = databases.filter(([, { keys }]) => keys > 0).sort(([a], [b]) => a - b);

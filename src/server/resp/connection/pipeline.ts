@@ -48,7 +48,13 @@ import { DeferredCommands } from './deferred-commands.ts';
 import { type FastPathReplies, NO_FAST_PATH } from './fast-path-replies.ts';
 import { OrderedReplies, type ReplyDependencies } from './ordered-replies.ts';
 import type { Redirects } from './redirects.ts';
-import { admissionClassOf, findRejection, LOADING, mayWait } from './refusal.ts';
+import {
+  admissionClassOf,
+  findRejection,
+  findStandaloneRejection,
+  LOADING,
+  mayWait,
+} from './refusal.ts';
 
 /** Finds and runs commands: see command-table.ts and run-command.ts. */
 export interface CommandSet {
@@ -254,6 +260,7 @@ export class Pipeline {
     const spec = found.kind === 'command' ? found.command : undefined;
     if (spec !== undefined) session.lastCommand = spec.name;
     const rejection =
+      findStandaloneRejection(found, args, this.#dependencies) ??
       findRejection(found, args, this.#dependencies.isReady() || mayWait(spec)) ??
       (spec && this.#dependencies.redirects?.check(spec, args)) ??
       (isOverdue ? this.#overloadReply(spec, args) : undefined);

@@ -3,9 +3,10 @@
 
 import type { Found } from '../../../commands/command-index.ts';
 import { checkCommandSize } from '../../../commands/command-size.ts';
-import { missingHint } from '../../../commands/missing-commands.ts';
+import { MISSING_COMMANDS, missingHint } from '../../../commands/missing-commands.ts';
 import { error, errorWithBytes, type Reply } from '../../../commands/replies/reply.ts';
-import type { ServerCommand } from '../../../server-state/client-call.ts';
+import type { ClientCall, ServerCommand } from '../../../server-state/client-call.ts';
+import { CLUSTER_DISABLED, isClusterHidden } from '../commands/standalone-mode.ts';
 
 export const LOADING = error('LOADING Kvorum is starting');
 /** Redis echoes at most this many bytes of an unknown name, and of all arguments together. */
@@ -37,6 +38,18 @@ export function findRejection(
   // another node.
   if (!isReady && !found.command.flags.includes('loading')) return LOADING;
   return checkCommandSize(found.command, args);
+}
+
+/** A standalone Redis also knows the subcommands of CLUSTER that Kvorum lacks, such as MEET. */
+export function findStandaloneRejection(
+  found: Found<ServerCommand>,
+  args: readonly Buffer[],
+  client: Pick<ClientCall, 'server' | 'session'>,
+): Reply | undefined {
+  if (found.kind !== 'unknown-subcommand' || found.parent.docs.group !== 'cluster')
+    return undefined;
+  const name = `${found.parent.name}|${echo(args[1] as Buffer, ECHOED_BYTES_MAX).toLowerCase()}`;
+  return isClusterHidden(client) && MISSING_COMMANDS.has(name) ? CLUSTER_DISABLED : undefined;
 }
 
 function unknownCommand(args: readonly Buffer[]): Reply {
