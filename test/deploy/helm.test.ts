@@ -3,11 +3,13 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { readFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { parse, parseAllDocuments } from 'yaml';
 import { DEFAULT_RETENTION } from '../../src/admin/backup/retention.ts';
+import { formatProxyConfig } from '../../src/admin/init/proxy-config.ts';
 import { readNodeConfig } from '../../src/config/node-config.ts';
 import { listWantedProcesses, processConfigs } from '../../src/config/process-config.ts';
 import { requires, toolPath } from '../support/tools.ts';
@@ -179,4 +181,25 @@ test('unusable values are rejected with the reason', HELM, () => {
   for (const [values, reason] of Object.entries(cases)) {
     match(helm('template', 'kvorum', CHART, '--set', values).stderr, reason);
   }
+});
+
+test('the sidecar has the rules of the proxy of kvorum init', requires('helm', 'haproxy'), (t) => {
+  const readConfig = (values: string): string => {
+    const objects = render(`proxy.address=127.0.0.1:6379,${values}`);
+    return objects.find(({ metadata }) => metadata.name === 'kvorum-haproxy').data['haproxy.cfg'];
+  };
+  const config = readConfig('replicas=3');
+  const initial = formatProxyConfig(['127.0.0.1:6379'], { nodes: [], gone: [], names: [] });
+  const rules = initial.slice(initial.indexOf('\ndefaults')).split('\n');
+  for (const rule of rules.filter((line) => !/#|ssl|init-addr/.test(line))) {
+    ok(config.includes(`${rule}\n`), rule);
+  }
+  const secured = readConfig('tls.enabled=true,tls.existingSecret=tls');
+  match(secured, /verify required ca-file \S+ verifyhost kvorum\.default\.svc$/m);
+  const folder = mkdtempSync(join(tmpdir(), 'kvorum-sidecar-'));
+  t.after(() => rmSync(folder, { recursive: true }));
+  const path = join(folder, 'haproxy.cfg');
+  writeFileSync(path, config.replace('parse-resolv-conf', 'nameserver local 127.0.0.1:53'));
+  const checked = spawnSync(toolPath('haproxy'), ['-c', '-dW', '-f', path], { encoding: 'utf8' });
+  equal(checked.status, 0, checked.stderr);
 });

@@ -83,6 +83,7 @@ const PROGRAMS = {
   curl: {},
   faketime: {},
   fish: {},
+  haproxy: { directory: '/usr/sbin' },
   nginx: { directory: '/usr/sbin' },
   nft: { directory: '/usr/sbin' },
   openssl: {},

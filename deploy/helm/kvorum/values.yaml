@@ -126,6 +126,11 @@ service:
   ipFamilyPolicy: PreferDualStack
   annotations: {}
 
+proxy:
+  # Creates the ConfigMap NAME-haproxy, for HAProxy as a sidecar of an application, which listens
+  # here: 127.0.0.1:6379, or the path of a Unix socket. See docs/guides/one-address.md.
+  address: ""
+
 # Lets a drain evict only one node at a time.
 podDisruptionBudget:
   enabled: true

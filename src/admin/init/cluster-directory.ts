@@ -1,7 +1,7 @@
 // Reads and writes the directory of `kvorum init`. The folders of the nodes may be moved away, so
 // its top level has everything that a further node or a renewal needs:
 //
-//   ca.pem  ca.key  password  cluster.secret  admin.env
+//   ca.pem  ca.key  password  cluster.secret  admin.env  haproxy.cfg
 //   inventory.toml      the nodes; written last, so that it marks the directory as complete
 //   a folder per node   kvorum.toml  kvorum.service  node.pem  ca.pem  password  cluster.secret
 
@@ -43,13 +43,14 @@ export const FILES = {
   password: 'password',
   secret: 'cluster.secret',
   variables: 'admin.env',
+  proxy: 'haproxy.cfg',
   inventory: 'inventory.toml',
   config: 'kvorum.toml',
   unit: 'kvorum.service',
   certificate: 'node.pem',
 } as const;
 
-const PUBLIC_FILES: readonly string[] = [FILES.authority, FILES.unit];
+const PUBLIC_FILES: readonly string[] = [FILES.authority, FILES.unit, FILES.proxy];
 /** The files of the top level of which each folder has a copy. */
 const COPIED_FILES = [FILES.password, FILES.secret, FILES.authority];
 const LOCK_FILE = '.kvorum-init.lock';
@@ -242,9 +243,15 @@ export class ClusterDirectory {
     });
   }
 
-  /** Replaces admin.env with the result of `edit`, unless the operator has removed that file. */
-  editVariables(edit: (text: string) => string): void {
-    const path = join(this.path, FILES.variables);
+  /** Adds a file to a complete directory. */
+  addFile(name: string, text: string): void {
+    writeEntries(this.path, { [name]: text }, []);
+    this.#handOver(join(this.path, name));
+  }
+
+  /** Replaces a file with the result of `edit`, unless the operator has removed that file. */
+  editFile(name: string, edit: (text: string) => string): void {
+    const path = join(this.path, name);
     if (!existsSync(path)) return;
     const before = readTextFile(path);
     const after = edit(before);

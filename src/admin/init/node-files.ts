@@ -63,10 +63,14 @@ export function chooseSharedSettings(inventory: Inventory): ConfigFile {
   };
 }
 
-export function formatFounderConfig(node: PlannedNode, inventory: Inventory): string {
+export function formatFounderConfig(
+  node: PlannedNode,
+  inventory: Inventory,
+  chosen: ConfigFile,
+): string {
   const { nodes } = inventory;
   const members = nodes.map((each) => buildMemberTable(each, nodes));
-  return formatConfig(node, { ...chooseSharedSettings(inventory), members });
+  return formatConfig(node, { ...chooseSharedSettings(inventory), ...chosen, members });
 }
 
 interface Joining {

@@ -122,7 +122,8 @@ test('secrets are private, and the key of the authority is in no other file', as
   await createCluster(HOSTS, options);
   const { 'ca.key': key = '', ...files } = readTree(out);
   for (const name of ['.', 'n1', 'ca.key', ...Object.keys(files)]) {
-    if (!/ca\.pem|\.service/.test(name)) equal(statSync(join(out, name)).mode & 0o077, 0, name);
+    if (!/ca\.pem|\.service|\.cfg/.test(name))
+      equal(statSync(join(out, name)).mode & 0o077, 0, name);
   }
   ok(Object.values(files).every((text) => !text.includes(key)));
   notEqual(files.password, files['cluster.secret']);
@@ -372,4 +373,49 @@ test('a folder with a certificate of the operator keeps its own authority', asyn
   utimesSync(join(out, 'n2/ca.pem'), 1, 1);
   await addNodes('a', options);
   equal(readTree(out)['n2/ca.pem'], readTree(root)['other/ca.pem']);
+});
+
+test('further nodes inherit the standalone mode', async (t) => {
+  const { out, options } = setUp(t);
+  await createCluster(HOSTS, { ...options, redisMode: 'standalone' });
+  await addNodes('192.0.2.4', options);
+  for (const name of ['n1', 'n4']) equal((await readFolder(out, name)).redisMode, 'standalone');
+  const flags = { config: join(out, 'n1', 'kvorum.toml'), redirect: 'moved' };
+  await rejects(readNodeConfig(flags, {}), /a standalone server never sends MOVED/);
+});
+
+test('haproxy.cfg lists the current members, and keeps the lines of the operator', async (t) => {
+  const { out, options } = setUp(t);
+  await createCluster('a,[2001:db8::2]:7005', { ...options, proxy: '6380,/run/redis.sock' });
+  const path = join(out, 'haproxy.cfg');
+  const read = () => readFileSync(path, 'utf8');
+  const created = read();
+  match(created, /^ {2}bind 127\.0\.0\.1:6380\n {2}bind \/run\/redis\.sock mode 666$/m);
+  await renewCertificates(options);
+  equal(read(), created);
+
+  const other = '\nbackend other\n  server n1 x:1\n';
+  writeFileSync(path, `${created.replace('port 8005', '$& backup')}${other}`);
+  const inventory = join(out, 'inventory.toml');
+  writeFileSync(inventory, readFileSync(inventory, 'utf8').replace('gone = []', 'gone = ["n1"]'));
+  await addNodes('c', options);
+  const servers = '  server n2 [2001:db8::2]:7005 port 8005 backup\n  server n3 c:7001 port 8001\n';
+  equal(read(), `${created.slice(0, created.indexOf('  server n1'))}${servers}${other}`);
+
+  writeFileSync(path, other);
+  match((await renewCertificates(options)).warnings.join(), /update its servers yourself/);
+  equal(read(), other);
+  rmSync(path);
+  await renewCertificates(options);
+  ok(read().endsWith(servers.replace(' backup', '')), 'an earlier release has written no file');
+});
+
+test('an unusable address of the proxy is refused, and a public address is noted', async (t) => {
+  const { options } = setUp(t);
+  const paths = ['redis.sock', 'run/redis.sock', '/run/', '/run/#a', `/${'a'.repeat(100)}`];
+  for (const proxy of ['', '0', '70000', 'localhost', 'localhost:x', ...paths]) {
+    await rejects(createCluster(HOSTS, { ...options, proxy }), /--proxy/, proxy);
+  }
+  const { warnings } = await createCluster(HOSTS, { ...options, proxy: '0.0.0.0:6379' });
+  match(warnings.join(), /0\.0\.0\.0:6379, where it has no TLS/);
 });

@@ -41,6 +41,13 @@ import {
   listMissingFiles,
   nameService,
 } from './node-files.ts';
+import {
+  DEFAULT_PROXY_ADDRESS,
+  formatProxyConfig,
+  listProxyWarnings,
+  parseProxyAddresses,
+  updateProxyConfig,
+} from './proxy-config.ts';
 
 /** With these names in each certificate, clients can also verify a node through an SSH tunnel. */
 const LOOPBACK_NAMES = ['localhost', '127.0.0.1', '::1'];
@@ -54,6 +61,13 @@ export interface InitOptions {
   readonly days: number;
 }
 
+interface NewClusterOptions extends InitOptions {
+  readonly names?: string | undefined;
+  /** The addresses at which HAProxy listens. */
+  readonly proxy?: string | undefined;
+  readonly redisMode?: string | undefined;
+}
+
 export interface Prepared {
   readonly inventory: Inventory;
   /** The nodes whose files were written. */
@@ -64,11 +78,12 @@ export interface Prepared {
 
 export async function createCluster(
   hosts: string,
-  { out, days, names = '' }: InitOptions & { readonly names?: string },
+  { out, days, names = '', proxy = DEFAULT_PROXY_ADDRESS, redisMode }: NewClusterOptions,
 ): Promise<Prepared> {
   const nodes = parseHosts({ value: hosts, from: '--hosts' });
   checkNewNodes(nodes, nodes, '--hosts');
   const inventory = { nodes, gone: [], names: parseSharedNames({ value: names, from: '--names' }) };
+  const proxyAddresses = parseProxyAddresses(proxy);
   const directory = new ClusterDirectory(out);
   return await directory.change('new', async () => {
     const authority = await createAuthority();
@@ -77,15 +92,22 @@ export async function createCluster(
       inventory,
       written: nodes,
       expiry,
-      warnings: [...listWarnings(nodes), ...warnOfLifetime(expiry)],
+      warnings: [
+        ...listWarnings(nodes),
+        ...listProxyWarnings(proxyAddresses),
+        ...warnOfLifetime(expiry),
+      ],
     };
     const secrets = { [FILES.password]: generateSecret(), [FILES.secret]: generateSecret() };
-    const configure = (node: PlannedNode) => formatFounderConfig(node, inventory);
+    const configure = (node: PlannedNode) => {
+      return formatFounderConfig(node, inventory, { 'redis-mode': redisMode });
+    };
     const entries = {
       ...secrets,
       [FILES.authority]: authority.certificate,
       [FILES.authorityKey]: authority.key,
       [FILES.variables]: formatVariables(out, inventory),
+      [FILES.proxy]: formatProxyConfig(proxyAddresses, inventory),
       ...(await buildFolders(prepared, { authority, secrets, configure })),
     };
     directory.create(entries, inventory);
@@ -163,12 +185,33 @@ export async function renewCertificates({ out, days }: InitOptions): Promise<Pre
   });
 }
 
-/** Makes the folders of all members and admin.env agree with the top level of the directory. */
+/** Makes the folders of all members, admin.env and haproxy.cfg agree with the other files. */
 function updateOtherFiles(directory: ClusterDirectory, prepared: Prepared): Prepared {
   const { inventory } = prepared;
-  directory.editVariables((text) => updateVariables(text, inventory));
-  const warnings = [...prepared.warnings, ...directory.updateCopies(listMembers(inventory))];
+  directory.editFile(FILES.variables, (text) => updateVariables(text, inventory));
+  const warnings = [
+    ...prepared.warnings,
+    ...updateProxyFile(directory, inventory),
+    ...directory.updateCopies(listMembers(inventory)),
+  ];
   return { ...prepared, warnings };
+}
+
+/** Returns a warning if it cannot update the file. Directories before 0.5.0 have no such file. */
+function updateProxyFile(directory: ClusterDirectory, inventory: Inventory): string[] {
+  if (!directory.list().includes(FILES.proxy)) {
+    directory.addFile(FILES.proxy, formatProxyConfig([DEFAULT_PROXY_ADDRESS], inventory));
+    return [];
+  }
+  const warnings: string[] = [];
+  directory.editFile(FILES.proxy, (text) => {
+    const updated = updateProxyConfig(text, inventory);
+    if (updated !== undefined) return updated;
+    const path = join(directory.path, FILES.proxy);
+    warnings.push(`${path} has no section "backend kvorum"; update its servers yourself`);
+    return text;
+  });
+  return warnings;
 }
 
 function warnOfLifetime(expiry: Date): string[] {

@@ -6,11 +6,12 @@ import { FILES, listMembers } from '../../admin/init/cluster-directory.ts';
 import { hostOf, isLocal, type PlannedNode } from '../../admin/init/host-list.ts';
 import { nameService } from '../../admin/init/node-files.ts';
 import type { Prepared } from '../../admin/init/prepare-cluster.ts';
+import { DEFAULT_PROXY_ADDRESS } from '../../admin/init/proxy-config.ts';
 import { asShellWord } from '../../admin/shell-word.ts';
 import { badOption } from '../../base/errors.ts';
 import { splitAddress } from '../../base/ids.ts';
 import { HTTP_OFFSET, PEER_OFFSET } from '../../config/member-list.ts';
-import { parseSetting } from '../../config/node-setting.ts';
+import { parseSetting, SETTING_CHOICES } from '../../config/node-setting.ts';
 import { printData, printJson, printNote, textTable } from '../terminal/output.ts';
 import { adaptCommands } from '../terminal/suggested-commands.ts';
 
@@ -23,12 +24,16 @@ Examples:
   With host names, data centers and racks:
     $ kvorum init --hosts a.example@east/r1,b.example@east/r2,c.example@west/r1 --out cluster
 
+  For a program that needs one standalone server at a Unix socket:
+    $ kvorum init --hosts a,b,c --redis-mode standalone --proxy /run/redis.sock --out cluster
+
   For a trial on this machine:
     $ kvorum init --hosts 127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003 --out trial
 
 A host is [name=]host[:port][@dc[/rack]]; an IPv6 address with a port is [fd00::1]:7001.
 The command contacts no server. --renew replaces its own certificates. --add and --renew also copy
-a changed password, cluster.secret or ca.pem of --out into the folders, and update admin.env.
+a changed password, cluster.secret or ca.pem of --out into the folders, and update admin.env and
+haproxy.cfg.
 
 Next: docs/operating/production.md`;
 
@@ -37,6 +42,8 @@ interface InitFlags {
   readonly add?: readonly string[];
   readonly renew?: boolean;
   readonly names?: readonly string[];
+  readonly proxy?: readonly string[];
+  readonly redisMode?: string;
   readonly out?: string;
   readonly days: string;
   readonly json?: boolean;
@@ -49,12 +56,22 @@ export function defineInit(command: Command): void {
     '--names <names...>',
     'further names of all nodes, as of a load balancer',
   );
+  const redisMode = new Option(
+    '--redis-mode <mode>',
+    'what Redis clients take the cluster for (cluster)',
+  ).choices(SETTING_CHOICES['redis-mode']);
+  const proxy = new Option(
+    '--proxy <addresses...>',
+    `where HAProxy listens: host:port or a Unix socket (${DEFAULT_PROXY_ADDRESS})`,
+  );
   command
     .addOption(hosts.conflicts(['add', 'renew']))
     .addOption(add.conflicts('renew'))
     .option('--renew', 'issue new certificates, which running nodes take without a restart')
     .option('--out <directory>', 'where the files of the cluster are kept')
     .addOption(names.conflicts(['add', 'renew']))
+    .addOption(redisMode.conflicts(['add', 'renew']))
+    .addOption(proxy.conflicts(['add', 'renew']))
     .option('--days <number>', 'how long the certificates of the nodes are valid', '365')
     .option('--json', 'print JSON')
     .addHelpText('after', HELP)
@@ -75,11 +92,18 @@ async function init(flags: InitFlags): Promise<void> {
   for (const warning of warnings) printNote(`note: ${warning}`);
 }
 
-async function prepare({ hosts, add, names, days }: InitFlags, out: string): Promise<Prepared> {
+async function prepare(flags: InitFlags, out: string): Promise<Prepared> {
+  const { hosts, add, names, proxy, redisMode, days } = flags;
   if (!/^[1-9]\d*$/.test(days)) {
     throw badOption(`--days is "${days}", not a whole number above 0`, 'Write --days 365.');
   }
-  const options = { out, days: Number(days), names: names?.join() };
+  const options = {
+    out,
+    days: Number(days),
+    names: names?.join(),
+    proxy: proxy?.join(),
+    redisMode,
+  };
   // `kvorum completion` loads this file too, and needs no certificate library.
   const jobs = await import('../../admin/init/prepare-cluster.ts');
   if (hosts !== undefined) return await jobs.createCluster(hosts.join(), options);
@@ -93,6 +117,7 @@ function describeResult({ inventory, written, expiry }: Prepared, out: string) {
     url: `rediss://${listMembers(inventory)[0]?.listen}`,
     passwordFile: resolve(out, FILES.password),
     caFile: resolve(out, FILES.authority),
+    proxyFile: resolve(out, FILES.proxy),
     expires: expiry.toISOString(),
     nodes: written.map((node) => {
       const service = nameService(node, inventory.nodes);
@@ -157,6 +182,8 @@ function explainStart({ inventory, written }: Prepared, out: string): string[] {
         `and take PASSWORD from ${join(out, FILES.password)}:`,
       [`rediss://default:PASSWORD@${listMembers(inventory)[0]?.listen}`],
     ),
+    `For a program that takes only one address, give ${join(out, FILES.proxy)} to HAProxy.\n` +
+      adaptCommands('For the steps, see: kvorum docs one-address'),
     `Keep ${join(out, FILES.authorityKey)} safe and off the servers: --add and --renew need it.\n` +
       adaptCommands('For a firewall, monitoring and backups, see: kvorum docs production'),
   ];
