@@ -34,7 +34,7 @@ import {
 import { type LogState, lastOf } from './log-state.ts';
 import { applyCommitted, changeLog, findTrimLimit, promisedBy, stepDown } from './member.ts';
 import { decideOffer, isOpenOffer, offer } from './offer.ts';
-import type { Action, Input, Pace, Raft, Step, Synced, View } from './state.ts';
+import type { Input, Pace, Raft, Step, Synced, View } from './state.ts';
 import { transfer } from './transfer.ts';
 import { adoptReport, distrust, isTrusted } from './trust.ts';
 
@@ -67,21 +67,20 @@ export function createRaft({ id, self, log, unheard }: Start): Raft {
 }
 
 /** Returns the state after the input, and what the driver must do. `before` is not changed. */
-export function step(before: Raft, input: Input, view: View): Step<Action[]> {
-  const next: Step<Action[]> = { raft: copyOf(before), view, actions: [] };
-  stepInPlace(next, input);
-  return next;
+export function step(before: Raft, input: Input, view: View): Step {
+  return stepInPlace(copyOf(before), input, view);
 }
 
-/** Like step(), but changes `next`. Only a step on a copy can be discarded; see isTransient(). */
-export function stepInPlace(next: Step, input: Input): void {
-  const { raft } = next;
+/** Like step(), but changes `raft`. Such a step cannot be discarded; see isTransient(). */
+export function stepInPlace(raft: Raft, input: Input, view: View): Step {
   const { applied, committed, log } = raft;
+  const next: Step = { raft, view, actions: [] };
   handle(next, input);
   if (raft.log !== log) next.actions.unshift({ kind: 'persist', log: raft.log });
   assert(raft.log.term >= log.term, 'a promise is never taken back');
   assert(raft.committed >= committed && raft.applied >= applied, 'a commit is final');
   assertInvariants(raft);
+  return next;
 }
 
 /**
@@ -113,7 +112,7 @@ export function isTransient(raft: Raft, input: Input): boolean {
 }
 
 /** Copies the parts that a step assigns to. Logs and lists are replaced instead of changed. */
-export function copyOf(raft: Raft): Raft {
+function copyOf(raft: Raft): Raft {
   const { ballot, leader } = raft;
   const copy = { ...raft };
   if (ballot !== undefined) copy.ballot = { ...ballot };

@@ -271,15 +271,9 @@ export type Action =
   | { readonly kind: 'progress' }
   | { readonly kind: 'stepped-down'; readonly why: string };
 
-/** Takes the actions of a step. */
-export interface ActionList {
-  push(action: Action): void;
-  unshift(action: Action): void;
-}
-
 /** A step while it runs: the state that it changes, and the actions so far. */
-export interface Step<Actions extends ActionList = ActionList> {
+export interface Step {
   readonly raft: Raft;
   readonly view: View;
-  readonly actions: Actions;
+  readonly actions: Action[];
 }

@@ -2,7 +2,7 @@
 
 import { lastOf, withEntry } from '../../../src/raft/log-state.ts';
 import { step } from '../../../src/raft/raft.ts';
-import type { Action, Raft, Request, Step } from '../../../src/raft/state.ts';
+import type { Raft, Request, Step } from '../../../src/raft/state.ts';
 import type { LivenessName } from './liveness.ts';
 import type { Setup } from './member.ts';
 import type { OracleName } from './oracles.ts';
@@ -17,7 +17,7 @@ function withRequests(change: (request: Request, receiver: Raft) => Request): Co
 }
 
 /** `change` may assign to the result, whose state is a copy. */
-function withResults(change: (result: Step<Action[]>) => void): Core {
+function withResults(change: (result: Step) => void): Core {
   return (raft, input, view) => {
     const result = step(raft, input, view);
     change(result);

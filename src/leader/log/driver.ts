@@ -16,7 +16,7 @@ import type { AppendRequest, LogEntry } from '../../protocol/messages/log-messag
 import { hasNews, NO_ITEMS } from '../../raft/leader.ts';
 import { bytesOf, lastOf } from '../../raft/log-state.ts';
 import { isOpenOffer } from '../../raft/offer.ts';
-import { copyOf, isTransient, paceOf, stepInPlace } from '../../raft/raft.ts';
+import { isTransient, paceOf, step, stepInPlace } from '../../raft/raft.ts';
 import type {
   Action,
   Input,
@@ -31,7 +31,6 @@ import { markedEntriesOf, markedIntentsOf } from '../../raft/visibility.ts';
 import { transferMs } from '../../replication/load/admission.ts';
 import type { SpaceUse } from '../../storage/engine-key.ts';
 import { AbridgedAppends } from './abridged-appends.ts';
-import { ActionStack } from './action-stack.ts';
 import { Applier } from './apply.ts';
 import type { Candidacy, Group } from './group.ts';
 import type { LogContext } from './log-context.ts';
@@ -57,7 +56,6 @@ export class Driver {
   readonly #context: LogContext;
   readonly #replies: RememberedReplies;
   readonly #applier: Applier;
-  readonly #actions = new ActionStack();
   /** The groups that have something to send at the end of the event-loop tick. */
   #sending = new Set<Group>();
   /** The groups that get the next tick of each pace. */
@@ -85,28 +83,21 @@ export class Driver {
    * in which case nothing has changed.
    */
   step(group: Group, input: Input, use: SpaceUse = 'drop'): void {
-    const actions = this.#actions;
-    const start = actions.beginStep();
-    try {
-      const { log, view } = group;
-      const { applied } = group.raft;
-      const raft = isTransient(group.raft, input) ? group.raft : copyOf(group.raft);
-      stepInPlace({ raft, view, actions }, input);
-      assert(group.log === log, 'the disk takes a change of the log before the group does');
-      const first = actions.at(start);
-      const isSkipping = actions.has('skipped');
-      if (isSkipping) this.#recordSkip(group);
-      if (first?.kind === 'persist') this.#context.logs.save(group.stored, first.log, use);
-      const hasOtherMarks = raft.log !== log || raft.applied !== applied;
-      group.raft = raft;
-      if (first?.kind === 'persist') this.#context.rollback.shareSync();
-      if (isSkipping) group.skipped = raft.applied;
-      if (hasOtherMarks) this.#updateMarks(group, isSkipping);
-      this.#schedule(group);
-      for (let at = start; at < actions.length; at++) this.#perform(group, actions.at(at)!);
-    } finally {
-      actions.endStep(start);
-    }
+    const { applied, log } = group.raft;
+    const takeStep = isTransient(group.raft, input) ? stepInPlace : step;
+    const { actions, raft } = takeStep(group.raft, input, group.view);
+    assert(group.log === log, 'the disk takes a change of the log before the group does');
+    const first = actions[0];
+    const isSkipping = actions.some(isSkip);
+    if (isSkipping) this.#recordSkip(group);
+    if (first?.kind === 'persist') this.#context.logs.save(group.stored, first.log, use);
+    const hasOtherMarks = raft.log !== log || raft.applied !== applied;
+    group.raft = raft;
+    if (first?.kind === 'persist') this.#context.rollback.shareSync();
+    if (isSkipping) group.skipped = raft.applied;
+    if (hasOtherMarks) this.#updateMarks(group, isSkipping);
+    this.#schedule(group);
+    for (const action of actions) this.#perform(group, action);
   }
 
   #updateMarks(group: Group, isSkipping: boolean): void {
@@ -440,6 +431,10 @@ export class Driver {
 
 function hasContent({ items, records }: LogEntry): boolean {
   return items.length > 0 || records !== undefined;
+}
+
+function isSkip({ kind }: Action): boolean {
+  return kind === 'skipped';
 }
 
 function includes(later: OwnSynced, { applied, last, term }: OwnSynced): boolean {
