@@ -40,6 +40,9 @@ export const SYNC_POINTS_RELEASE = 5;
 /** The first release that sends slots as tables (replication/transfer/). */
 export const TABLE_TRANSFER_RELEASE = 5;
 
+/** The first release that replicates the size limit like any other setting. */
+export const LIMIT_SETTINGS_RELEASE = 5;
+
 /** Stands for all releases before OLDEST_RELEASE. */
 export const UNSUPPORTED_RELEASE = 0;
 

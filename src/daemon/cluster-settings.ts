@@ -1,23 +1,15 @@
-// Connects the settings that the cluster keeps (services/settings/shared-settings.ts) to this
-// process: their file, and Kvorum's own settings that must be equal on all nodes.
+// Kvorum's own settings that must be equal on all nodes. The cluster keeps them together with the
+// parameters of Redis (services/settings/shared-settings.ts).
 
 import { formatErrorWithFix, KvorumError } from '../base/errors.ts';
 import type { NodeConfig } from '../config/node-config.ts';
 import { SETTING_CHOICES } from '../config/node-setting.ts';
 import { parseRange } from '../config/scaling-config.ts';
-import type { Disk } from '../host/host.ts';
 import type { Node } from '../node/node.ts';
-import type { ProcessSetting, SharedSettings } from '../services/settings/shared-settings.ts';
-import { readSettingsFile, SETTINGS_NAME, writeSettingsFile } from '../storage/open-engine.ts';
+import type { ProcessSetting } from '../services/settings/shared-settings.ts';
 
-/** Applies the saved settings to an open node, and saves later changes. Rejects with CORRUPTION. */
-export async function keepSettings(
-  settings: SharedSettings,
-  { config, disk, node }: { config: NodeConfig; disk: Disk; node: Node },
-): Promise<void> {
-  const saved = await readSettingsFile(disk, SETTINGS_NAME);
-  const save = (content: Buffer) => writeSettingsFile(disk, SETTINGS_NAME, content);
-  settings.open({ saved, save }, [gossipSetting(config, node), ...scaleSetting(config, node)]);
+export function listProcessSettings(config: NodeConfig, node: Node): ProcessSetting[] {
+  return [gossipSetting(config, node), ...scaleSetting(config, node)];
 }
 
 function gossipSetting({ gossip }: NodeConfig, node: Node): ProcessSetting {

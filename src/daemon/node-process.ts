@@ -44,7 +44,7 @@ import { readIdentity } from '../storage/open-engine.ts';
 import { PlacedTopology } from '../topology/placed-topology.ts';
 import { type ClusterMember, isPresent } from '../topology/topology.ts';
 import { BackupHistoryFile } from './backup-history-file.ts';
-import { keepSettings } from './cluster-settings.ts';
+import { listProcessSettings } from './cluster-settings.ts';
 import { type DefaultPorts, decideDefaultPorts } from './default-ports-file.ts';
 import { refuseForeignFiles } from './directory-entries.ts';
 import { refuseLoopback, requireLink } from './join-checks.ts';
@@ -266,7 +266,7 @@ export class NodeProcess implements LinkedNode {
       this.#store.node = node;
       this.#dev?.onOpen(node);
       const { settings } = (this.#resp as RespServer).info;
-      await keepSettings(settings, { config: this.#config, disk, node });
+      settings.addProcessSettings(listProcessSettings(this.#config, node));
       node.firstDecision.start();
       node.partitionPolicy.start();
       // The first decision changes no member, so the list may have newer addresses than it.

@@ -16,6 +16,7 @@ import { PeerCall, type PeerRequest } from '../protocol/calls/peer-call.ts';
 import type { Peers } from '../protocol/cluster-view.ts';
 import type { FieldExpiryListener } from '../protocol/execution.ts';
 import { VARINT } from '../protocol/field-codec.ts';
+import { SettingRegisters } from '../protocol/setting-registers.ts';
 import type { CopyObservers } from '../replication/replica/copy-observers.ts';
 import type {
   CopyExpiryListener,
@@ -68,6 +69,8 @@ interface DatabaseUsers extends ClientCommands {
 }
 
 export class ServerLink {
+  /** The server changes the settings, and the node saves them and obeys their size limit. */
+  readonly settings = new SettingRegisters();
   databaseUsers: DatabaseUsers | undefined;
   /** Called for each key that this node evicts. */
   onEvicted: ExpiryListener | undefined;

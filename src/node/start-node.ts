@@ -11,7 +11,8 @@ import { hasLastRunFirstRelease } from './identity/earlier-release.ts';
 import { LastAddress } from './identity/last-address.ts';
 import { Node } from './node.ts';
 import type { NodeOptions } from './node-options.ts';
-import { baseContext, loadContext, loadLimitSettings, loadTopology } from './stored-state.ts';
+import { ServerLink } from './server-link.ts';
+import { baseContext, loadContext, loadSettings, loadTopology } from './stored-state.ts';
 
 const REQUEST_TIMEOUT_MS = 3_000;
 
@@ -35,8 +36,9 @@ export async function startNode(host: Host, options: NodeOptions): Promise<Node>
     const loaded = await loadContext(context, options.hintLimits);
     const identity = await ClusterIdentity.load(host, map, known);
     const lastAddress = await LastAddress.load(host, { ...known, map, identity }, options);
-    const settings = await loadLimitSettings(host, options.sizeLimit);
-    const node = new Node(host, options, { map, identity, lastAddress, loaded, settings });
+    const servers = options.servers ?? new ServerLink();
+    await loadSettings(host, servers.settings);
+    const node = new Node(host, options, { map, identity, lastAddress, loaded, servers });
     await node.open(options.peerBind);
     return node;
   } catch (error) {

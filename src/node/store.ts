@@ -34,7 +34,6 @@ export { descends, type VersionVector } from '../causality/version-vector.ts';
 export { type Edit, evaluateEdit, validateEdit } from '../datatypes/strings/edit.ts';
 export type { EditReply } from '../datatypes/strings/edited.ts';
 export { formatLongDouble, parseLongDouble, sumOf } from '../datatypes/strings/long-double.ts';
-export type { SettingsFile } from '../keyspace/eviction/limit-settings.ts';
 export { type LimitStatus, NO_LIMITS } from '../keyspace/eviction/size-limits.ts';
 export { isSavedCursor } from '../keyspace/listing/cursor-numbers.ts';
 export type { KeyStatistics } from '../keyspace/listing/key-counts.ts';

@@ -1,21 +1,28 @@
 // Loads what a node keeps in its data directory besides keys: the topology, hints, purge watermarks
 // and the state of rebuilds.
 
+import { ByteReader } from '../base/bytes.ts';
 import { KvorumError } from '../base/errors.ts';
 import type { Slot } from '../base/ids.ts';
 import { LOG_REFERENCES_RELEASE } from '../base/release.ts';
 import { type Host, sleep } from '../host/host.ts';
-import { LimitSettings } from '../keyspace/eviction/limit-settings.ts';
+import { fromLimitRegister } from '../keyspace/eviction/limit-settings.ts';
 import type { LoadedContext } from '../leader/log/log-context.ts';
 import { LOG_SLOT } from '../leader/log/log-store.ts';
 import { PURGE_KEYSPACE } from '../protocol/keyspace.ts';
-import { NO_SIZE_LIMIT } from '../protocol/size-limit.ts';
+import { LIMIT_REGISTERS } from '../protocol/messages/usage-messages.ts';
+import type { SettingRegisters } from '../protocol/setting-registers.ts';
 import type { BaseContext } from '../replication/replica/base-context.ts';
 import { type HintLimits, HintStore } from '../replication/replica/hint-store.ts';
 import { OwnActor } from '../replication/replica/own-actor.ts';
 import { RebuildState } from '../replication/replica/recovery/rebuild-state.ts';
 import type { Engine } from '../storage/engine.ts';
-import { LIMIT_NAME, readSettingsFile, writeSettingsFile } from '../storage/open-engine.ts';
+import {
+  LIMIT_NAME,
+  readSettingsFile,
+  SETTINGS_NAME,
+  writeSettingsFile,
+} from '../storage/open-engine.ts';
 import { checkReplicationFactors, copiesOf } from '../topology/keyspace-copies.ts';
 import { PlacedTopology } from '../topology/placed-topology.ts';
 import { decodeTopology, encodeTopology } from '../topology/topology-codec.ts';
@@ -80,14 +87,13 @@ export async function loadContext(
   return { ...context, ...purging, hints, rebuild, actor };
 }
 
-/** Loads the saved size limits. Rejects with CORRUPTION or NEWER_FORMAT. */
-export async function loadLimitSettings(
-  { disk }: Host,
-  configured = NO_SIZE_LIMIT,
-): Promise<LimitSettings> {
-  const saved = await readSettingsFile(disk, LIMIT_NAME);
-  const save = (content: Buffer) => writeSettingsFile(disk, LIMIT_NAME, content);
-  return new LimitSettings(configured, { saved, save });
+/** Loads the saved settings, and saves later changes. Rejects with CORRUPTION or NEWER_FORMAT. */
+export async function loadSettings({ disk }: Host, settings: SettingRegisters): Promise<void> {
+  const saved = await readSettingsFile(disk, SETTINGS_NAME);
+  settings.open(saved, (content) => writeSettingsFile(disk, SETTINGS_NAME, content));
+  const limit = await readSettingsFile(disk, LIMIT_NAME);
+  if (limit === undefined) return;
+  settings.merge(LIMIT_REGISTERS.read(new ByteReader(limit)).map(fromLimitRegister));
 }
 
 /**

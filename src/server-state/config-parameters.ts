@@ -1,21 +1,14 @@
 // Lists, validates and changes the parameters of CONFIG.
 //
 // Only a few parameters can be changed, and a change applies to all nodes
-// (services/settings/shared-settings.ts, and for `maxmemory` Store.limits). Any parameter may be
-// "set" to the value that it has, because many transactions state what they rely on: `CONFIG SET
-// appendonly yes`.
+// (services/settings/shared-settings.ts). Any parameter may be "set" to the value that it has,
+// because many transactions state what they rely on: `CONFIG SET appendonly yes`.
 
 import { INT64_MAX, integer64 } from '../base/integer64.ts';
 import { parseEventClasses } from '../commands/keyspace-events.ts';
 import { SYNTAX_ERROR } from '../commands/replies/error-replies.ts';
 import { error, errorWithBytes, OK, type Reply } from '../commands/replies/reply.ts';
-import {
-  databaseOf,
-  EVICTION_POLICIES,
-  parseRedisSize,
-  SAMPLES_MAX,
-  type SizeLimit,
-} from '../node/store.ts';
+import { databaseOf, EVICTION_POLICIES, parseRedisSize, SAMPLES_MAX } from '../node/store.ts';
 import { NOTIFY } from '../services/settings/shared-settings.ts';
 import {
   LATENCY_THRESHOLD,
@@ -79,9 +72,8 @@ const DESCRIPTIONS: Readonly<Record<string, string>> = {
  */
 export function listSettings(call: Pick<ClientCall, 'server' | 'store'>) {
   const { settings } = call.server;
-  const limits = call.store.limits.changedFields().map(limitParameterOf);
   return configParameters(call).flatMap(([name, value]) => {
-    const isChanged = settings.isChanged(name) || limits.includes(name);
+    const isChanged = settings.isChanged(name);
     const own = settings.processSettings.find((each) => each.name === name);
     const tuning = isChanged ? 'a tuning parameter of Redis' : undefined;
     const description = DESCRIPTIONS[name] ?? own?.description ?? tuning;
@@ -90,27 +82,22 @@ export function listSettings(call: Pick<ClientCall, 'server' | 'store'>) {
   });
 }
 
-/** Returns the size limit field that a parameter sets, or the reason why its value is invalid. */
-function parseLimitParameter(name: string, value: string): Partial<SizeLimit> | string {
+/** Returns the value of a parameter of the size limit as CONFIG GET shows it. */
+function parseLimitParameter(name: string, value: string): string | { readonly fault: string } {
   if (name === 'maxmemory') {
-    const bytes = parseRedisSize(value);
-    return bytes === undefined ? 'argument must be a memory value' : { bytes };
+    return parseRedisSize(value)?.toString() ?? { fault: 'argument must be a memory value' };
   }
   if (name === 'maxmemory-policy') {
-    const policy = EVICTION_POLICIES.find((each) => each === value.toLowerCase());
-    if (policy !== undefined) return { policy };
-    return `argument(s) must be one of the following: ${EVICTION_POLICIES.join(', ')}`;
+    const fault = `argument(s) must be one of the following: ${EVICTION_POLICIES.join(', ')}`;
+    return EVICTION_POLICIES.find((each) => each === value.toLowerCase()) ?? { fault };
   }
   const samples = integer64(Buffer.from(value));
-  if (samples === undefined) return "argument couldn't be parsed into an integer";
-  if (samples >= 1 && samples <= SAMPLES_MAX) return { samples: Number(samples) };
-  return `argument must be between 1 and ${SAMPLES_MAX} inclusive`;
+  if (samples === undefined) return { fault: "argument couldn't be parsed into an integer" };
+  if (samples >= 1 && samples <= SAMPLES_MAX) return String(samples);
+  return { fault: `argument must be between 1 and ${SAMPLES_MAX} inclusive` };
 }
 
-interface Changes {
-  readonly changes: ReadonlyMap<string, string>;
-  readonly sizeLimit: Partial<SizeLimit> | undefined;
-}
+type Changes = { readonly changes: ReadonlyMap<string, string> };
 
 /** `isUnsupported`: the parameter is unknown or fixed here, although Redis may accept it. */
 type Refused = { readonly refused: Reply; readonly isUnsupported?: boolean };
@@ -119,11 +106,7 @@ type Refused = { readonly refused: Reply; readonly isUnsupported?: boolean };
 export async function setParameters(call: ClientCall): Promise<Reply> {
   const parsed = parseChanges(call);
   if ('refused' in parsed) return parsed.refused;
-  const { changes, sizeLimit } = parsed;
-  const { settings } = call.server;
-  if (sizeLimit !== undefined) await call.store.limits.change(sizeLimit);
-  for (const [name, value] of changes) settings.set(name, value);
-  if (changes.size > 0) await Promise.all([settings.save(), settings.sync()]);
+  await call.server.settings.change(parsed.changes);
   return OK;
 }
 
@@ -138,16 +121,7 @@ export function changedParameters(call: ClientCall): string[] {
   const parsed = parseChanges(call);
   if ('refused' in parsed) return [];
   const current = new Map(configParameters(call));
-  const limits = Object.entries(parsed.sizeLimit ?? {}).map(([field, value]) => {
-    return [limitParameterOf(field), String(value)] as const;
-  });
-  return [...parsed.changes, ...limits].flatMap(([name, value]) => {
-    return current.get(name) === value ? [] : name;
-  });
-}
-
-function limitParameterOf(field: string): string {
-  return field === 'bytes' ? 'maxmemory' : `maxmemory-${field}`;
+  return [...parsed.changes].flatMap(([name, value]) => (current.get(name) === value ? [] : name));
 }
 
 function parseChanges(call: ClientCall): Changes | Refused {
@@ -157,7 +131,6 @@ function parseChanges(call: ClientCall): Changes | Refused {
   const current = new Map(configParameters(call));
   const changes = new Map<string, string>();
   const seen = new Set<string>();
-  let sizeLimit: Partial<SizeLimit> | undefined;
   for (let at = 0; at < words.length; at += 2) {
     const [typed, value] = words.slice(at, at + 2) as [string, string];
     const name = typed.toLowerCase();
@@ -193,8 +166,8 @@ function parseChanges(call: ClientCall): Changes | Refused {
       changes.set(name, String(number));
     } else if (name.startsWith('maxmemory')) {
       const parsed = parseLimitParameter(name, value);
-      if (typeof parsed === 'string') return failed(parsed);
-      sizeLimit = { ...sizeLimit, ...parsed };
+      if (typeof parsed !== 'string') return failed(parsed.fault);
+      changes.set(name, parsed);
     } else if (name === 'maxclients' && current.get(name) !== value) {
       const why = `the limit of open files decides it, and allows ${current.get(name)}`;
       return { ...failed(`can't set immutable config: ${why}`), isUnsupported: true };
@@ -202,5 +175,5 @@ function parseChanges(call: ClientCall): Changes | Refused {
       return { ...failed("can't set immutable config"), isUnsupported: true };
     }
   }
-  return { changes, sizeLimit };
+  return { changes };
 }

@@ -77,6 +77,7 @@ const BELOW_SERVING = [
   // These files declare the calls between the servers of different nodes.
   'src/protocol/calls/',
   'src/protocol/field-codec.ts',
+  'src/protocol/setting-registers.ts',
 ];
 /** These folders serve the clients of any protocol. Each may import the folders before it. */
 const SERVING_FOLDERS = [

@@ -32,6 +32,7 @@ import { CLIENT_KEYSPACES, Clients, waitForLeaders } from './upgrade-clients.ts'
 const PREREQUISITES = requires('the git history');
 const RELEASE_WITHOUT_PAGED_STRINGS = '2855d45d';
 const ALL = [0, 1, 2];
+const POLICY = 'volatile-ttl';
 
 test('a cluster on the previous release is upgraded node by node', PREREQUISITES, async (t) => {
   const program = await installRelease(PREVIOUS_RELEASE, t);
@@ -60,6 +61,16 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
   await clients.start();
 
   await t.test('the first node is upgraded', () => upgrade(0));
+  await t.test('a size limit reaches both releases from either release', async () => {
+    for (const node of ALL) {
+      // The last node lifts the limit, so that the following steps run without it.
+      const bytes = String((2 - node) * 1e9);
+      const samples = String(node + 10);
+      const limit = ['maxmemory', bytes, 'maxmemory-policy', POLICY, 'maxmemory-samples', samples];
+      equal(await sendConfig(cluster, node, 'SET', ...limit), 'OK');
+      await expectLimit(cluster, { bytes, samples });
+    }
+  });
   await t.test('a backup and an export are snapshots through both releases', async () => {
     doesNotMatch(await copyCluster(cluster, 'backup', 0), /warning/);
     doesNotMatch(await copyCluster(cluster, 'export', 1), /warning/);
@@ -102,6 +113,9 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
       await until('the release is recorded', async () => (await readRelease(cluster, node)) === 5);
     }
     for (const node of ALL) ok((await batchesOf(cluster, node)) > 0, `n${node + 1}`);
+  });
+  await t.test('the settings of the size limit have survived the upgrade', () => {
+    return expectLimit(cluster, { bytes: '0', samples: '12' });
   });
   await t.test('a scan that spans the upgrade returns each key once', () => scan.finish());
   await t.test('no acknowledged write, transfer or job is lost', () => clients.finish());
@@ -202,4 +216,21 @@ async function loseDisk({ directory }: RunningNode): Promise<void> {
 
 async function batchesOf(cluster: RunningCluster, node: number): Promise<number> {
   return (await metricsOf(cluster.nodes[node] as RunningNode))('kvorum_peer_batches_total');
+}
+
+async function sendConfig(cluster: RunningCluster, node: number, ...words: readonly string[]) {
+  const connection = await cluster.connect(node);
+  return await connection.sendWords(['CONFIG', ...words]).finally(() => connection.close());
+}
+
+async function expectLimit(cluster: RunningCluster, limit: { bytes: string; samples: string }) {
+  const expected = [
+    ...['maxmemory', limit.bytes, 'maxmemory-policy', POLICY],
+    ...['maxmemory-samples', limit.samples],
+  ];
+  for (const node of ALL) {
+    await until(`n${node + 1} has the size limit`, async () => {
+      return String(await sendConfig(cluster, node, 'GET', 'maxmemory*')) === String(expected);
+    });
+  }
 }

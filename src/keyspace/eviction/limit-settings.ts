@@ -1,102 +1,43 @@
-// The size limit of the Redis databases: the configured values, overridden by changes made with
-// CONFIG SET. Each changed field is a last-writer-wins register, so a change needs no quorum. Nodes
-// send each other all registers in every exchange (usage-exchange.ts), and store them on disk.
+// The size limit of the Redis databases among the settings that CONFIG SET has changed.
+//
+// Releases up to 0.4.0 keep these three settings apart, as numbers: in the file `size-limit`, and
+// in the messages of usage-exchange.ts. This file also converts from and to that form.
 
-import { ByteReader, ByteWriter } from '../../base/bytes.ts';
-import {
-  LIMIT_FIELDS,
-  type LimitRegister,
-  REGISTERS,
-} from '../../protocol/messages/usage-messages.ts';
+import { LIMIT_FIELDS, type LimitRegister } from '../../protocol/messages/usage-messages.ts';
+import type { Register, SettingRegisters } from '../../protocol/setting-registers.ts';
 import {
   EVICTION_POLICIES,
   type EvictionPolicy,
   type SizeLimit,
 } from '../../protocol/size-limit.ts';
 
-/** The file that persists the encoded registers across restarts. */
-export interface SettingsFile {
-  /** The file's content at startup, or undefined if nothing was ever saved. */
-  readonly saved: Buffer | undefined;
-  save(content: Buffer): Promise<void>;
+const NAMES = { bytes: 'maxmemory', policy: 'maxmemory-policy', samples: 'maxmemory-samples' };
+
+export function isLimitSetting({ name }: Register): boolean {
+  return Object.values(NAMES).includes(name);
 }
 
-export class LimitSettings {
-  readonly #configured: SizeLimit;
-  readonly #file: SettingsFile;
-  #registers: readonly LimitRegister[];
-  /** The registers that the file holds. */
-  #saved: readonly LimitRegister[];
-  #saving: Promise<void> | undefined;
+/** Returns the configured limit, overridden by the settings. */
+export function readLimit(settings: SettingRegisters, configured: SizeLimit): SizeLimit {
+  const policy = settings.get(NAMES.policy)?.value;
+  return {
+    bytes: Number(settings.get(NAMES.bytes)?.value ?? configured.bytes),
+    policy: EVICTION_POLICIES.find((each) => each === policy) ?? configured.policy,
+    samples: Number(settings.get(NAMES.samples)?.value ?? configured.samples),
+  };
+}
 
-  /** Throws BAD_BYTES if the saved registers cannot be decoded. */
-  constructor(configured: SizeLimit, file: SettingsFile) {
-    this.#configured = configured;
-    this.#file = file;
-    this.#registers = file.saved === undefined ? [] : REGISTERS.read(new ByteReader(file.saved));
-    this.#saved = this.#registers;
-  }
+export function fromLimitRegister({ field, value, timeMs }: LimitRegister): Register {
+  const text = String(field === 'policy' ? EVICTION_POLICIES[value] : value);
+  return { name: NAMES[field], value: text, timeMs };
+}
 
-  get registers(): readonly LimitRegister[] {
-    return this.#registers;
-  }
-
-  get limit(): SizeLimit {
-    const { bytes, policy, samples } = this.#configured;
-    const index = this.#find('policy')?.value;
-    return {
-      bytes: this.#find('bytes')?.value ?? bytes,
-      policy: index === undefined ? policy : (EVICTION_POLICIES[index] as EvictionPolicy),
-      samples: this.#find('samples')?.value ?? samples,
-    };
-  }
-
-  /** Returns the registers for a change made at cluster time `nowMs`. */
-  registersFor(change: Partial<SizeLimit>, nowMs: number): LimitRegister[] {
-    return LIMIT_FIELDS.flatMap((field) => {
-      const newValue = change[field];
-      if (newValue === undefined) return [];
-      const value = typeof newValue === 'number' ? newValue : EVICTION_POLICIES.indexOf(newValue);
-      return { field, value, timeMs: Math.max(nowMs, (this.#find(field)?.timeMs ?? 0) + 1) };
-    });
-  }
-
-  /** Merges registers by last-writer-wins. Returns whether any local register has changed. */
-  merge(registers: readonly LimitRegister[]): boolean {
-    const before = this.#registers;
-    for (const register of registers) {
-      const local = this.#find(register.field);
-      const isLater =
-        local === undefined || (register.timeMs - local.timeMs || register.value - local.value) > 0;
-      if (isLater)
-        this.#registers = [...this.#registers.filter((each) => each !== local), register];
-    }
-    return this.#registers !== before;
-  }
-
-  /**
-   * Resolves when the registers are durable, and rejects on a disk error. Returns undefined if they
-   * are already durable.
-   */
-  whenSaved(): Promise<void> | undefined {
-    if (this.#saved === this.#registers) return undefined;
-    this.#saving ??= this.#save().finally(() => {
-      this.#saving = undefined;
-    });
-    return this.#saving;
-  }
-
-  async #save(): Promise<void> {
-    while (this.#saved !== this.#registers) {
-      const registers = this.#registers;
-      const writer = new ByteWriter();
-      REGISTERS.write(writer, registers);
-      await this.#file.save(writer.copy());
-      this.#saved = registers;
-    }
-  }
-
-  #find(field: LimitRegister['field']): LimitRegister | undefined {
-    return this.#registers.find((register) => register.field === field);
-  }
+export function listLimitRegisters(settings: SettingRegisters): LimitRegister[] {
+  return LIMIT_FIELDS.flatMap((field) => {
+    const register = settings.get(NAMES[field]);
+    if (register === undefined) return [];
+    const policyIndex = EVICTION_POLICIES.indexOf(register.value as EvictionPolicy);
+    const value = field === 'policy' ? policyIndex : Number(register.value);
+    return { field, value, timeMs: register.timeMs };
+  });
 }

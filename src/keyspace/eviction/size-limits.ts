@@ -7,9 +7,10 @@
 //
 // limited-keys.ts drives these components for one limit. Without a limit none of them runs.
 
-import { KvorumError } from '../../base/errors.ts';
+import type { KvorumError } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
-import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
+import type { MaybePromise } from '../../base/maybe-promise.ts';
+import { LIMIT_SETTINGS_RELEASE } from '../../base/release.ts';
 import type { PlainObject } from '../../causality/plain-object.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
@@ -17,11 +18,13 @@ import { sharesSizeLimit } from '../../protocol/keyspace.ts';
 import {
   type KeyAccesses,
   LIMIT_FIELDS,
+  type LimitRegister,
   SHARED_SCOPE,
   type Usage,
   type UsageReply,
   type UsageRequest,
 } from '../../protocol/messages/usage-messages.ts';
+import type { SettingRegisters } from '../../protocol/setting-registers.ts';
 import { NO_SIZE_LIMIT, type SizeLimit } from '../../protocol/size-limit.ts';
 import type { Coordinator } from '../../replication/coordinator/coordinator.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
@@ -32,7 +35,12 @@ import { AccessTable, hashKey, type KeyBytes, withWrite } from './access-table.t
 import { KeyEvictor } from './evict-key.ts';
 import { KeyMetadata, type ListBudget } from './key-lists.ts';
 import { describeObject, describePlain } from './key-sizes.ts';
-import type { LimitSettings } from './limit-settings.ts';
+import {
+  fromLimitRegister,
+  isLimitSetting,
+  listLimitRegisters,
+  readLimit,
+} from './limit-settings.ts';
 import { LimitedKeys, type LimitedKeysDependencies } from './limited-keys.ts';
 import { LEDGER_BYTES } from './slot-ledger.ts';
 import { UsageExchange } from './usage-exchange.ts';
@@ -55,14 +63,12 @@ export interface Limits {
   readonly isOn: boolean;
   /** Returns the status of the shared limit, followed by the limits of individual keyspaces. */
   statuses(): readonly [LimitStatus, ...LimitStatus[]];
-  /** The fields of the shared limit that change() has set, on any node. */
-  changedFields(): readonly (keyof SizeLimit)[];
   /** The limit that applies to the keyspace. */
   limitOf(keyspace: KeyspaceNumber): SizeLimit;
   /** Resolves when statuses() is up to date. Returns undefined if there is no limit. */
   refresh(): Promise<void> | undefined;
-  /** Changes the shared limit on all nodes. Rejects with BAD_OPTION or a disk error. */
-  change(change: Partial<SizeLimit>): Promise<void>;
+  /** Exchanges the settings of the shared limit with the members of release 0.4.0, if any. */
+  informEarlierRelease(): Promise<void> | undefined;
   /**
    * Records a client's access to a key. A SET needs no record, because the copy stores its write
    * time.
@@ -88,7 +94,9 @@ export interface Limits {
 
 export interface SizeLimitsOptions {
   readonly coordinator: Pick<Coordinator, 'ownDisk' | 'stores'>;
-  readonly settings: LimitSettings;
+  readonly settings: SettingRegisters;
+  /** The shared limit, unless the settings override it. */
+  readonly configured: SizeLimit | undefined;
   readonly onEvicted: (keyspace: KeyspaceNumber, key: Buffer) => void;
 }
 
@@ -101,10 +109,9 @@ const STATUS_TIMEOUT_MS = 100;
 export const NO_LIMITS: Limits = {
   isOn: false,
   statuses: () => [{ ...NO_SIZE_LIMIT, keyspace: undefined, usedBytes: 0, evictedKeys: 0 }],
-  changedFields: () => [],
   limitOf: () => NO_SIZE_LIMIT,
   refresh: () => undefined,
-  change: () => Promise.reject(new KvorumError('CLOSED', 'the node is starting', 'Try again.')),
+  informEarlierRelease: () => undefined,
   touch: () => undefined,
   accessesOf: async (_, __, ageMs) => withWrite(undefined, ageMs),
   withRoom: (_, __, write) => write(undefined),
@@ -116,7 +123,8 @@ export const NO_LIMITS: Limits = {
 export class SizeLimits implements Limits, SizeListener {
   isOn = false;
   readonly #context: ReplicationContext;
-  readonly #settings: LimitSettings;
+  readonly #settings: SettingRegisters;
+  readonly #configured: SizeLimit;
   readonly #exchange: UsageExchange;
   readonly #budget: ListBudget;
   readonly #dependencies: LimitedKeysDependencies;
@@ -133,13 +141,14 @@ export class SizeLimits implements Limits, SizeListener {
 
   constructor(
     context: ReplicationContext,
-    { coordinator, settings, onEvicted }: SizeLimitsOptions,
+    { coordinator, settings, configured = NO_SIZE_LIMIT, onEvicted }: SizeLimitsOptions,
   ) {
     this.#context = context;
     this.#settings = settings;
+    this.#configured = configured;
     this.#budget = { usedBytes: 0, bytesMax: context.engine.memory.indexBytesMax / 2 };
     this.#exchange = new UsageExchange(context, {
-      registers: () => settings.registers,
+      registers: () => this.#listRegistersToSend(),
       beginPoll: () => this.#beginPoll(),
       onReply: (reply) => this.#merge(reply),
     });
@@ -158,6 +167,9 @@ export class SizeLimits implements Limits, SizeListener {
   }
 
   start(): void {
+    this.#settings.watch((changed) => {
+      if (changed.some(isLimitSetting)) this.#applySettings();
+    });
     this.#applySettings();
   }
 
@@ -194,11 +206,10 @@ export class SizeLimits implements Limits, SizeListener {
     return hasChanged || retired.length > 0;
   }
 
-  async close(): Promise<void> {
+  close(): void {
     this.#isClosed = true;
     this.#exchange.close();
     for (const keys of this.#all) keys.limit = NO_SIZE_LIMIT;
-    await this.#save();
   }
 
   statuses(): readonly [LimitStatus, ...LimitStatus[]] {
@@ -207,10 +218,6 @@ export class SizeLimits implements Limits, SizeListener {
       return { ...limit, keyspace, usedBytes, evictedKeys };
     };
     return [statusOf(this.#shared), ...this.#all.slice(1).map(statusOf)];
-  }
-
-  changedFields(): readonly (keyof SizeLimit)[] {
-    return this.#settings.registers.map(({ field }) => field);
   }
 
   limitOf(keyspace: KeyspaceNumber): SizeLimit {
@@ -222,14 +229,13 @@ export class SizeLimits implements Limits, SizeListener {
     return isLimited ? this.#refreshWithin(STATUS_TIMEOUT_MS) : undefined;
   }
 
-  async change(change: Partial<SizeLimit>): Promise<void> {
-    const { view } = this.#context;
-    // Refresh first, because a change must be ordered after any change that this node has missed,
-    // regardless of clocks.
-    await this.#exchange.refresh();
-    this.#settings.merge(this.#settings.registersFor(change, view.wallMs()));
-    this.#applySettings();
-    await Promise.all([this.#settings.whenSaved(), this.#exchange.refresh()]);
+  informEarlierRelease(): Promise<void> | undefined {
+    return this.#listRegistersToSend().length > 0 ? this.#exchange.refresh() : undefined;
+  }
+
+  #listRegistersToSend(): LimitRegister[] {
+    const isUpgraded = this.#context.view.hasRelease(LIMIT_SETTINGS_RELEASE);
+    return isUpgraded ? [] : listLimitRegisters(this.#settings);
   }
 
   touch(keyspace: KeyspaceNumber, key: KeyBytes): void {
@@ -316,22 +322,18 @@ export class SizeLimits implements Limits, SizeListener {
     this.#recordWrite(keys, at);
   }
 
-  /**
-   * Handles a usage request from the node numbered `sender`. Responds once the settings in the
-   * request are durable.
-   */
-  respond(request: UsageRequest, sender: number): MaybePromise<UsageReply> {
+  /** Handles a usage request from the node numbered `sender`. */
+  respond(request: UsageRequest, sender: number): UsageReply {
     const { clock, view } = this.#context;
     this.#merge(request);
     this.#update();
-    const reply: UsageReply = {
+    return {
       kind: 'usage',
-      registers: this.#settings.registers,
+      registers: this.#listRegistersToSend(),
       accesses: this.#exchange.takeAccesses(view.memberNumbered(sender)),
       usages: this.#all.filter(({ limit }) => limit.bytes > 0).map((keys) => keys.report()),
       probed: request.probe ? this.#table?.lookUp(request.probe, clock.monotonicMs()) : undefined,
     };
-    return thenOrNow(this.#save(), () => reply);
   }
 
   #recordWrite(
@@ -354,25 +356,18 @@ export class SizeLimits implements Limits, SizeListener {
   }
 
   #merge({ registers, accesses }: UsageRequest | UsageReply): void {
-    if (this.#settings.merge(registers)) this.#applySettings();
+    this.#settings.merge(registers.map(fromLimitRegister));
     const nowMs = this.#context.clock.monotonicMs();
     for (let at = 0; at < accesses.length; at += 4) {
       this.#table?.record(accesses.readUInt32BE(at), nowMs);
     }
   }
 
-  /** Saves the settings. A failure is logged, and every later exchange tries again. */
-  #save(): Promise<void> | undefined {
-    return this.#settings.whenSaved()?.catch((error) => {
-      if (!(error instanceof KvorumError)) throw error;
-      this.#context.log.warn('size limit not saved', { why: error.message });
-    });
-  }
-
   #applySettings(): void {
     if (this.#isClosed) return;
     const { engine, log, random, replica } = this.#context;
-    const { limit, registers } = this.#settings;
+    const limit = readLimit(this.#settings, this.#configured);
+    const isChanged = this.#settings.list().some(isLimitSetting);
     this.#shared.limit = this.#shared.keyspaces.length > 0 ? limit : NO_SIZE_LIMIT;
     const policies = this.#all.map((keys) => keys.limit.policy);
     const isLimited = this.#all.some((keys) => keys.limit.bytes > 0);
@@ -382,8 +377,8 @@ export class SizeLimits implements Limits, SizeListener {
     } else this.#table = undefined;
     this.isOn = isLimited || this.#table !== undefined;
     replica.observers.reportSizesTo(isLimited ? this : undefined);
-    if (!this.isOn && registers.length === 0) return;
-    const from = registers.length > 0 ? 'CONFIG SET' : 'the configuration';
+    if (!this.isOn && !isChanged) return;
+    const from = isChanged ? 'CONFIG SET' : 'the configuration';
     log.info('size limit', { maxmemory: limit.bytes, policy: limit.policy, from });
     this.#reconciledSequence = -1;
     this.#leadersTag = '';
@@ -406,7 +401,6 @@ export class SizeLimits implements Limits, SizeListener {
 
   #beginPoll(): (usages: readonly Usage[]) => void {
     this.#update();
-    this.#save();
     const ledgers = this.#all.reduce((sum, keys) => sum + keys.ledgerCount, 0);
     const bytes = (this.#table?.bytes ?? 0) + this.#budget.usedBytes + ledgers * LEDGER_BYTES;
     this.#context.engine.memory.setUsage('eviction', bytes);
@@ -423,7 +417,7 @@ export class SizeLimits implements Limits, SizeListener {
 
   /**
    * Whether this node may evict. Right after a start it may not, because it would consider itself
-   * the leader of all its slots.
+   * the leader of all its slots, and its limit may be outdated.
    */
   #mayEvict(): boolean {
     const { view } = this.#context;
@@ -433,6 +427,6 @@ export class SizeLimits implements Limits, SizeListener {
       if (view.isUnknown(member)) return false;
       if (view.isAlive(member)) isAlone = false;
     }
-    return this.#exchange.isInformed || isAlone;
+    return (this.#exchange.isInformed && this.#settings.isInformed) || isAlone;
   }
 }

@@ -1,7 +1,7 @@
-// Exchanges the state that size limits need with the other live nodes: the settings, the usage of
-// the slots that each node leads, and the accesses that each node has seen to the other node's
-// keys. A node polls all other nodes: frequently while clients are active, and on demand
-// before it rejects a write or evicts. A cluster that never had a limit sends nothing.
+// Exchanges the state that size limits need with the other live nodes: the usage of the slots that
+// each node leads, and the accesses that each node has seen to the other node's keys. A node polls
+// all other nodes: frequently while clients are active, and on demand before it rejects a write or
+// evicts. A cluster that never had a limit sends nothing.
 
 import { ByteWriter } from '../../base/bytes.ts';
 import type { Timer } from '../../host/host.ts';
@@ -38,10 +38,7 @@ const OUTBOX_BYTES_MAX = 256 * 1024;
 const NO_ACCESSES = Buffer.alloc(0);
 
 export class UsageExchange {
-  /**
-   * Whether this node has received the settings of another node since it started, or is the only
-   * node.
-   */
+  /** Whether another node has responded since this node started. */
   isInformed = false;
   readonly #context: ReplicationContext;
   readonly #listener: ExchangeListener;
@@ -141,7 +138,6 @@ export class UsageExchange {
       this.#reports.delete(member);
       this.#outboxes[member] = undefined;
     }
-    if (present.length === 0) this.isInformed = true;
     await Promise.all(alive.map((member) => this.exchangeWith(member)));
     if (!this.#isClosed) endPoll([...this.#reports.values()].flat());
     this.#isRunning = false;

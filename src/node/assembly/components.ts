@@ -6,7 +6,6 @@
 
 import { Acceptor } from '../../consensus/acceptor.ts';
 import type { Host } from '../../host/host.ts';
-import type { LimitSettings } from '../../keyspace/eviction/limit-settings.ts';
 import { SizeLimits } from '../../keyspace/eviction/size-limits.ts';
 import { hasCopies } from '../../keyspace/flush/erase-copies.ts';
 import { FlushMember } from '../../keyspace/flush/flush-keyspace.ts';
@@ -67,7 +66,7 @@ import { collectLoadFigures, describeDemand } from '../load-figures.ts';
 import type { NodeOptions } from '../node-options.ts';
 import { RepairScheduler } from '../repair-scheduler.ts';
 import type { ServedRequests } from '../served-requests.ts';
-import { ServerLink } from '../server-link.ts';
+import type { ServerLink } from '../server-link.ts';
 import { StartProgress } from '../start-progress.ts';
 import type { ClusterInfo } from '../status.ts';
 import type { Store } from '../store.ts';
@@ -86,7 +85,7 @@ export interface LoadedState {
   readonly identity: ClusterIdentity;
   readonly lastAddress: LastAddress;
   readonly loaded: LoadedContext;
-  readonly settings: LimitSettings;
+  readonly servers: ServerLink;
 }
 
 /** The requests that components make like a client. They make none before they are started. */
@@ -141,7 +140,7 @@ export class Components {
 
   /** Each component receives only fully constructed components. lifecycle.ts starts them. */
   constructor(host: Host, options: NodeOptions, state: LoadedState, store: OwnStore) {
-    const { map, identity, loaded, settings } = state;
+    const { map, identity, loaded, servers } = state;
     const { budget, clock, engine, random, rollback } = loaded;
     this.host = host;
     this.map = map;
@@ -152,7 +151,7 @@ export class Components {
     const stalls = new WriteStalls(loaded);
     const replica = new Replica(loaded);
     const peers = new RemotePeers({ ...loaded, map, identity, replica });
-    this.servers = options.servers ?? new ServerLink();
+    this.servers = servers;
     const bytesMax = options.gatherBytesMax ?? GATHER_BYTES_MAX;
     const sizes = new KeyspaceSizes({ map, budget, clock, engine, bytesMax });
     const change = this.changeTopology.bind(this);
@@ -189,7 +188,8 @@ export class Components {
     this.servers.open({ map, peers, observers: replica.observers, ended: loaded.expiring.ended });
     this.limits = new SizeLimits(context, {
       coordinator,
-      settings,
+      settings: servers.settings,
+      configured: options.sizeLimit,
       onEvicted: (keyspace, key) => this.servers.onEvicted?.(keyspace, key),
     });
     const voter = new Acceptor(engine, random, this.learner);

@@ -58,7 +58,7 @@ export async function stopComponents(node: Components): Promise<void> {
   node.context.fieldExpirer.close();
   await node.log.stop();
   node.gossip.leave();
-  const limitsClosed = node.limits.close();
+  node.limits.close();
   node.learner.close();
   node.partitioning.close();
   node.firstDecision.close();
@@ -74,7 +74,8 @@ export async function stopComponents(node: Components): Promise<void> {
   await node.peers.close();
   node.snapshotMember.close();
   node.context.rollback.savePeers(node.map.present);
-  await Promise.all([guardClosed.then(() => node.identity.close()), limitsClosed]);
+  const settingsSaved = node.servers.settings.trySave();
+  await Promise.all([guardClosed.then(() => node.identity.close()), settingsSaved]);
   await node.context.engine.close();
 }
 

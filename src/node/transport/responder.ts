@@ -90,7 +90,7 @@ export interface Services {
   readonly voter: ConsensusVoter;
   readonly topologies: Topologies;
   readonly reservations: { respond(request: ReservationRequest): Reply; backlog(): Reply };
-  readonly limits: { respond(request: UsageRequest, senderNode: number): MaybePromise<Reply> };
+  readonly limits: { respond(request: UsageRequest, senderNode: number): Reply };
   readonly servers: { respond(call: Buffer): MaybePromise<Buffer> };
 }
 

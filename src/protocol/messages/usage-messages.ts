@@ -18,7 +18,7 @@ import { EVICTION_POLICIES, SAMPLES_MAX } from '../size-limit.ts';
 /** The fields of a SizeLimit. The index of a field is stored and sent. */
 export const LIMIT_FIELDS = ['bytes', 'policy', 'samples'] as const;
 
-/** One field of the limit as CONFIG SET has left it: a last-writer-wins register. */
+/** A setting of the limit in the form of release 0.4.0 (keyspace/eviction/limit-settings.ts). */
 export interface LimitRegister {
   readonly field: (typeof LIMIT_FIELDS)[number];
   /**
@@ -53,6 +53,7 @@ export interface KeyAccesses {
 }
 
 interface SharedUsageFields {
+  /** Empty once the cluster has LIMIT_SETTINGS_RELEASE. */
   readonly registers: readonly LimitRegister[];
   /** For each access to a key that the receiver holds, the u32 hash of the key. */
   readonly accesses: Buffer;
@@ -78,7 +79,7 @@ export interface UsageReply extends SharedUsageFields {
   readonly probed: KeyAccesses | undefined;
 }
 
-export const REGISTERS = list(
+export const LIMIT_REGISTERS = list(
   checked(
     record<LimitRegister>({
       field: enumCodec(LIMIT_FIELDS, 'limit'),
@@ -97,7 +98,7 @@ const USAGE = checked(
 );
 
 const SHARED_FIELDS = {
-  registers: REGISTERS,
+  registers: LIMIT_REGISTERS,
   accesses: checked(BYTES, ({ length }) => length % 4 === 0, 'the hash of a key is truncated'),
 };
 

@@ -1,22 +1,23 @@
-// The parameters that CONFIG SET has changed, replicated to the servers of all nodes. A client
-// sends the command to one node but means the cluster, so a node that restarts, joins or was
-// partitioned must learn them too. Each node saves them in its data directory, and they override
-// its configuration.
+// Replicates the parameters that CONFIG SET has changed (protocol/setting-registers.ts), and
+// applies them to this node's server. A client sends the command to one node but means the cluster,
+// so a node that restarts, joins or was partitioned must learn them too.
 //
-// Each parameter is a last-writer-wins register. A node exchanges all registers with each other
-// member once, and again after any of its registers has changed; it repeats an exchange until the
-// member responds. So CONFIG SET needs no quorum, and an idle cluster sends nothing.
+// A node exchanges all registers with each other member once, and again after any of its registers
+// has changed; it repeats an exchange until the member responds. So CONFIG SET needs no quorum, and
+// an idle cluster sends nothing.
 
-import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { parseEventClasses } from '../../commands/keyspace-events.ts';
 import type { Scripts } from '../../commands/scripts/scripts.ts';
 import { DEFAULT_ENCODING_LIMITS, type EncodingLimits } from '../../datatypes/encoding-limits.ts';
 import type { Diagnostics } from '../../diagnostics/diagnostics.ts';
 import type { Clock, Timer } from '../../host/host.ts';
-import type { SettingsFile, Store } from '../../node/store.ts';
-import { LATIN1, repeated } from '../../protocol/calls/call-codecs.ts';
+import type { Store } from '../../node/store.ts';
 import { PeerCall } from '../../protocol/calls/peer-call.ts';
-import { record, VARINT } from '../../protocol/field-codec.ts';
+import {
+  REGISTERS,
+  type Register,
+  type SettingRegisters,
+} from '../../protocol/setting-registers.ts';
 import type { KeyspaceEvents } from '../pubsub/keyspace-events.ts';
 import type { Tracking } from '../tracking/tracking.ts';
 import {
@@ -64,21 +65,9 @@ export interface ProcessSetting extends Omit<TuningParameter, 'limit'> {
   apply(value: string): void;
 }
 
-interface Register {
-  readonly value: string;
-  /**
-   * Cluster time of the CONFIG SET in milliseconds; always later than that of the replaced value.
-   */
-  readonly timeMs: number;
-}
+type SettingsStore = Pick<Store, 'limits' | 'servers' | 'wallMs'>;
 
-interface NamedRegister extends Register {
-  readonly name: string;
-}
-
-/** The format of the registers, between nodes and on disk. */
-const REGISTERS = repeated(record<NamedRegister>({ name: LATIN1, value: LATIN1, timeMs: VARINT }));
-/** Returns the registers of the receiver after the merge. */
+/** Returns the registers of the receiver once it has merged and saved those of the sender. */
 export const EXCHANGE_SETTINGS = new PeerCall('exchange-settings', {
   request: REGISTERS,
   response: REGISTERS,
@@ -97,71 +86,44 @@ export class SharedSettings {
   encodingLimits: EncodingLimits = DEFAULT_ENCODING_LIMITS;
   processSettings: readonly ProcessSetting[] = [];
   readonly #server: Server;
-  readonly #store: Pick<Store, 'servers' | 'wallMs'>;
+  readonly #store: SettingsStore;
   readonly #clock: Clock;
-  readonly #registers = new Map<string, Register>();
+  readonly #registers: SettingRegisters;
   /** The numbers of the members that have all registers. Replaced when a register changes. */
   #inSync = new Set<number>();
   #firstRetriesLeft = FIRST_RETRIES;
   #timer: Timer | undefined;
-  #file: SettingsFile | undefined;
-  #isSaved = true;
-  #saving: Promise<void> | undefined;
 
-  constructor(server: Server, store: Pick<Store, 'servers' | 'wallMs'>, clock: Clock) {
+  constructor(server: Server, store: SettingsStore, clock: Clock) {
     this.#server = server;
     this.#store = store;
     this.#clock = clock;
-    store.servers.handle(EXCHANGE_SETTINGS, (registers) => {
-      this.#mergeAll(registers);
-      return this.#listRegisters();
+    this.#registers = store.servers.settings;
+    this.#apply(this.#registers.list());
+    this.#registers.watch((changed) => {
+      this.#inSync = new Set();
+      this.#apply(changed);
+    });
+    store.servers.handle(EXCHANGE_SETTINGS, async (registers) => {
+      this.#registers.merge(registers);
+      await this.#registers.trySave();
+      return this.#registers.list();
     });
   }
 
-  /** Loads the saved registers, and saves all later changes. Throws BAD_BYTES. */
-  open(file: SettingsFile, processSettings: readonly ProcessSetting[]): void {
-    const wasSaved = this.#isSaved;
+  /** Adds the settings of the process, and applies those that have been changed. */
+  addProcessSettings(processSettings: readonly ProcessSetting[]): void {
     this.processSettings = processSettings;
-    for (const [name, { value }] of this.#registers) this.#apply(name, value);
-    if (file.saved !== undefined) this.#mergeAll(REGISTERS.read(new ByteReader(file.saved)));
-    this.#isSaved = wasSaved;
-    this.#file = file;
-  }
-
-  /** Resolves when the registers are durable on this node. Rejects on a disk error. */
-  async save(): Promise<void> {
-    const file = this.#file;
-    if (file === undefined || (this.#isSaved && this.#saving === undefined)) return;
-    this.#saving ??= this.#writeTo(file).finally(() => {
-      this.#saving = undefined;
-    });
-    await this.#saving;
-  }
-
-  async #writeTo(file: SettingsFile): Promise<void> {
-    while (!this.#isSaved) {
-      this.#isSaved = true;
-      const w = new ByteWriter();
-      REGISTERS.write(w, this.#listRegisters());
-      await file.save(w.view()).catch((error) => {
-        this.#isSaved = false;
-        throw error;
-      });
-    }
-  }
-
-  /** Saves in the background. After a failure, the next retry of start() saves again. */
-  #saveSoon(): void {
-    if (!this.#isSaved) this.save().catch(() => undefined);
+    this.#apply(this.#registers.list());
   }
 
   isChanged(name: string): boolean {
-    return this.#registers.has(name);
+    return this.#registers.get(name) !== undefined;
   }
 
   start(): void {
     const retry = () => {
-      this.#saveSoon();
+      this.#registers.trySave();
       this.sync();
       this.start();
     };
@@ -182,12 +144,25 @@ export class SharedSettings {
     return this.#registers.get(name)?.value ?? initial;
   }
 
-  /**
-   * Changes a parameter on this node. sync() or the next retry propagates it to the other nodes.
-   */
-  set(name: string, value: string): void {
-    const timeMs = Math.max(this.#store.wallMs(), (this.#registers.get(name)?.timeMs ?? 0) + 1);
-    this.#merge(name, { value, timeMs });
+  /** Changes parameters on this node and on the live members. Rejects on a local disk error. */
+  async change(values: ReadonlyMap<string, string>): Promise<void> {
+    const changes = [...values];
+    await this.#write(changes);
+    // This node may have missed an earlier change that has a later time. It knows that time by now.
+    await this.#write(
+      changes.filter(([name, value]) => this.#registers.get(name)?.value !== value),
+    );
+  }
+
+  async #write(changes: readonly (readonly [string, string])[]): Promise<void> {
+    if (changes.length === 0) return;
+    const nowMs = this.#store.wallMs();
+    const registers = changes.map(([name, value]) => {
+      return { name, value, timeMs: Math.max(nowMs, (this.#registers.get(name)?.timeMs ?? 0) + 1) };
+    });
+    this.#registers.merge(registers);
+    const informed = this.#store.limits.informEarlierRelease();
+    await Promise.all([this.#registers.save(), this.sync(), informed]);
   }
 
   /** Exchanges the registers with the live members; resolves when they respond or time out. */
@@ -199,48 +174,28 @@ export class SharedSettings {
   #exchangeWith(number: number): Promise<void> {
     const { servers } = this.#store;
     const inSync = this.#inSync;
-    const request = EXCHANGE_SETTINGS.encode(this.#listRegisters());
+    const request = EXCHANGE_SETTINGS.encode(this.#registers.list());
     return new Promise((resolve) => {
       servers.requestFromNode(number, request, (response) => {
         if (response !== undefined) {
           inSync.add(number);
           this.#firstRetriesLeft = 0;
-          this.#mergeAll(response);
+          this.#registers.merge(response);
+          this.#registers.isInformed = true;
         }
         resolve();
       });
     });
   }
 
-  #listRegisters(): NamedRegister[] {
-    return Array.from(this.#registers, ([name, register]) => ({ name, ...register }));
+  #apply(registers: readonly Register[]): void {
+    for (const { name, value } of registers) {
+      if (Object.hasOwn(SETTERS, name)) SETTERS[name]?.(this.#server, value);
+      const setting = this.processSettings.find((each) => each.name === name);
+      if (setting?.parse(value) === value) setting.apply(value);
+      const { limit } = TUNING_PARAMETERS.get(name) ?? {};
+      if (limit !== undefined)
+        this.encodingLimits = { ...this.encodingLimits, [limit]: Number(value) };
+    }
   }
-
-  #mergeAll(registers: readonly NamedRegister[]): void {
-    for (const { name, ...register } of registers) this.#merge(name, register);
-    this.#saveSoon();
-  }
-
-  /** Keeps a register if it is newer, also that of a parameter which this node does not have. */
-  #merge(name: string, register: Register): void {
-    if (!isLater(register, this.#registers.get(name))) return;
-    this.#registers.set(name, register);
-    this.#inSync = new Set();
-    this.#isSaved = false;
-    this.#apply(name, register.value);
-  }
-
-  #apply(name: string, value: string): void {
-    if (Object.hasOwn(SETTERS, name)) SETTERS[name]?.(this.#server, value);
-    const setting = this.processSettings.find((each) => each.name === name);
-    if (setting?.parse(value) === value) setting.apply(value);
-    const { limit } = TUNING_PARAMETERS.get(name) ?? {};
-    if (limit !== undefined)
-      this.encodingLimits = { ...this.encodingLimits, [limit]: Number(value) };
-  }
-}
-
-function isLater(one: Register, other: Register | undefined): boolean {
-  if (other === undefined) return true;
-  return one.timeMs === other.timeMs ? one.value > other.value : one.timeMs > other.timeMs;
 }

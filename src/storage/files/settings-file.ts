@@ -1,5 +1,5 @@
-// The files that persist the changes of CONFIG SET: `size-limit` for `maxmemory` and its policy,
-// and `settings` for all other parameters:
+// The file `settings`, which persists the changes of CONFIG SET. Releases up to 0.4.0 have written
+// `maxmemory` and its policy to the file `size-limit`, which is only read. Both have this format:
 //
 //   magic "KVSL" u32 · format u32 · content · crc32 u32 of everything before
 //

@@ -96,11 +96,9 @@ export class NodeStore extends StartingStore {
     return undefined;
   }
 
-  /**
-   * Eviction is disabled because nothing would run the simulation for it; a change is only stored.
-   */
+  /** Eviction is disabled because nothing would run the simulation for it. */
   override get limits(): Store['limits'] {
-    return { ...NO_LIMITS, change: (change) => this.#run((node) => node.limits.change(change)) };
+    return NO_LIMITS;
   }
 
   override get(request: GetRequest) {

@@ -33,6 +33,17 @@ test('the size limit survives restarts and reaches returning and new nodes', asy
   }
 });
 
+test('CONFIG SET replaces a change that its node has missed, even with a later time', async () => {
+  const story = await CacheScenario.begin();
+  const other = story.cluster.node('n2')!;
+  const timeMs = other.wallMs() + 60_000;
+  other.servers.settings.merge([{ name: 'maxmemory', value: '1000', timeMs }]);
+  await story.configure('n1', 'maxmemory', 2_000);
+  for (const name of story.cluster.names) {
+    deepEqual(await story.send(name, 'CONFIG', 'GET', 'maxmemory'), ['maxmemory', '2000']);
+  }
+});
+
 test('noeviction rejects new data until keys are deleted, expire or are flushed', async () => {
   const story = await CacheScenario.begin();
   await story.configure('n1', 'maxmemory', 20 * KEY_BYTES);
