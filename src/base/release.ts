@@ -8,25 +8,10 @@
 export const OWN_RELEASE = 5;
 
 /** The oldest release that can share a cluster with this release. */
-export const OLDEST_RELEASE = 3;
+export const OLDEST_RELEASE = 4;
 
-/** The first release with the messages for the rules of replication/register/. */
-export const ATOMIC_KEYS_RELEASE = 4;
-
-/** The first release whose commit log has references (storage/log/log-format.ts). */
-export const LOG_REFERENCES_RELEASE = 4;
-
-/** The first release that abridges entries (protocol/messages/repeated-values.ts). */
-export const REPEATED_VALUES_RELEASE = 4;
-
-/** The first release whose followers check the entries of raft/offer.ts. */
-export const OFFERS_RELEASE = 4;
-
-/** The first release whose remote reads serve paged strings (replication/strings/). */
-export const PAGED_COPIES_RELEASE = 4;
-
-/** The first release that chooses the mode of a keyspace by the kind of its clients. */
-export const CLIENT_KINDS_RELEASE = 4;
+/** Stands for 0.3.0 and earlier releases, whose frames and topologies name no release. */
+export const UNNUMBERED_RELEASE = 3;
 
 /** The first release that reads introductions (protocol/wire/introduction.ts). */
 export const INTRODUCTIONS_RELEASE = 5;
@@ -43,21 +28,23 @@ export const TABLE_TRANSFER_RELEASE = 5;
 /** The first release that replicates the size limit like any other setting. */
 export const LIMIT_SETTINGS_RELEASE = 5;
 
-/** Stands for all releases before OLDEST_RELEASE. */
-export const UNSUPPORTED_RELEASE = 0;
-
 export function formatRelease(release: number): string {
   return `0.${release}.0`;
 }
 
-/** Explains the refusal of a node whose release is older than the release of the cluster. */
+/** Whether a node of this release is refused by a cluster that has recorded `clusterRelease`. */
+export function isTooOld(release: number, clusterRelease: number): boolean {
+  return release < Math.max(clusterRelease, OLDEST_RELEASE);
+}
+
+/** Explains the refusal of a node whose release is too old. */
 export function explainOldRelease(node: string, clusterRelease: number) {
-  const needed = formatRelease(clusterRelease);
+  const needed = formatRelease(Math.max(clusterRelease, OLDEST_RELEASE));
   const why = `${node} runs a release before ${needed}, which is too old for this cluster`;
   const fix =
-    clusterRelease > OLDEST_RELEASE
+    clusterRelease >= OLDEST_RELEASE
       ? `Start it with release ${needed}, which all members have run.`
       : `Stop all nodes and start them with release ${formatRelease(OWN_RELEASE)}, ` +
-        `or upgrade all nodes to ${needed} first.`;
+        `or upgrade the older nodes to ${needed} first.`;
   return { why, fix };
 }

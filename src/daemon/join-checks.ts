@@ -1,6 +1,6 @@
 // Keeps a node out of the cluster while the members cannot talk to it, because slots would wait for
 // it forever. The new node checks its link to the member that it asks, and that member checks the
-// opposite direction. Release 0.3.0 checks nothing, and opens its peer port only as a member.
+// opposite direction.
 
 import { lookup } from 'node:dns/promises';
 import { networkInterfaces } from 'node:os';

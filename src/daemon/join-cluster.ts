@@ -101,13 +101,8 @@ async function requestUntilJoined(
   { log, security }: JoinParts,
 ): Promise<JoinedCluster> {
   const { keyspaces } = config.topology;
-  // A member of release 0.3.0 admits only nodes that send `copysets`.
-  const query = {
-    copysets: true,
-    release: String(OWN_RELEASE),
-    clusterUuid: uuid,
-    probe: !canStart,
-  };
+  // A member of release 0.3.0 refuses this request, because it lacks the parameter `copysets`.
+  const query = { release: String(OWN_RELEASE), clusterUuid: uuid, probe: !canStart };
   const path = `/v1/members${queryOf(query)}`;
   const stored = await listEndpoints(otherMemberAddresses(known, body.name), config);
   const endpoints = [

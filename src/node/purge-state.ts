@@ -47,7 +47,7 @@ export async function loadPurgeState(context: BaseContext): Promise<PurgeState> 
   const watermarks = new PurgeWatermarks(engine, bystandersOf(context), unreadable);
   const dead = new DeadSlots(context);
   const fieldExpirer = new FieldExpirer(context);
-  const logs = new LogStore(engine, context.view);
+  const logs = new LogStore(engine);
   const rollback = new RollbackDetector(context);
   const syncPoints = new SyncPoints(context, rollback);
   const owners = { fieldExpirer, logs, rollback, syncPoints };

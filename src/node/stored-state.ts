@@ -4,7 +4,6 @@
 import { ByteReader } from '../base/bytes.ts';
 import { KvorumError } from '../base/errors.ts';
 import type { Slot } from '../base/ids.ts';
-import { LOG_REFERENCES_RELEASE } from '../base/release.ts';
 import { type Host, sleep } from '../host/host.ts';
 import { fromLimitRegister } from '../keyspace/eviction/limit-settings.ts';
 import type { LoadedContext } from '../leader/log/log-context.ts';
@@ -40,10 +39,7 @@ export async function loadTopology(
 ): Promise<PlacedTopology> {
   const { identity } = engine;
   if (identity.topology === undefined) {
-    if (configured.epoch > 1) {
-      const mayHaveReferences = (configured.release ?? 0) >= LOG_REFERENCES_RELEASE;
-      await engine.followTopology(encodeTopology(configured), mayHaveReferences);
-    }
+    if (configured.epoch > 1) await engine.followTopology(encodeTopology(configured));
     return configured;
   }
   const agreed = decodeTopology(identity.topology);

@@ -263,11 +263,8 @@ export interface Engine extends Reader {
    * later incarnation of this node than the node itself does.
    */
   renewIncarnation(known: number): Promise<Identity>;
-  /**
-   * Durably records the topology that the node follows; see Identity.topology. With
-   * `mayHaveReferences`, releases that cannot read such a commit log refuse the directory.
-   */
-  followTopology(topology: Buffer, mayHaveReferences: boolean): Promise<void>;
+  /** Durably records the topology that the node follows; see Identity.topology. */
+  followTopology(topology: Buffer): Promise<void>;
   /**
    * Returns the few status fields that are polled constantly. Unlike stats(), this call is almost
    * free.

@@ -167,7 +167,7 @@ const PARSERS: readonly Parser[] = [
     samples: [
       encodeIdentity(IDENTITY),
       encodeIdentity({ ...IDENTITY, closedAt: undefined }),
-      encodeIdentity({ ...IDENTITY, topology: Buffer.from('{}'), mayHaveReferences: true }),
+      encodeIdentity({ ...IDENTITY, topology: Buffer.from('{}') }),
     ],
     codes: FORMATS,
     read(bytes) {

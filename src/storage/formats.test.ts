@@ -11,7 +11,7 @@ import { TestValues } from '../../test/support/storage/test-values.ts';
 import { ByteWriter } from '../base/bytes.ts';
 import { ChangeView } from './change-view.ts';
 import { SharedValue } from './engine-key.ts';
-import { encodeIdentity } from './files/identity-file.ts';
+import { decodeIdentity, encodeIdentity } from './files/identity-file.ts';
 import { encodeSegmentHeader, LogBatch, SEGMENT_HEADER_BYTES } from './log/log-format.ts';
 import { encodeScrubProgress } from './scrub/scrub-job.ts';
 import { Summary } from './slot-summary.ts';
@@ -28,9 +28,25 @@ test('the identity file has the bytes of its example', () => {
   const identity = encodeIdentity({ ...OWNER, ...counters });
   // The directory of node a0a0… in cluster c1c1… was closed cleanly after write 902.
   const expected = `
-    4b564944 00000003 c1c1c1c1c1c1c1c1c1c1c1c1c1c1c1c1 a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0
-    01ab3f00 01 8607 ae54e58b`;
+    4b564944 00000006 c1c1c1c1c1c1c1c1c1c1c1c1c1c1c1c1 a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0
+    01ab3f00 01 8607 2cdc3c61`;
   equal(identity.toString('hex'), toHex(expected));
+});
+
+test('an identity of 0.3.0 is rewritten in a format that 0.3.0 refuses', () => {
+  const fields = `${OWNER.clusterId} ${OWNER.nodeId} 01ab3f00 01 8607`;
+  const rewrite = (example: string) => {
+    return encodeIdentity(decodeIdentity(Buffer.from(toHex(example), 'hex'))).toString('hex');
+  };
+  equal(
+    rewrite(`4b564944 00000003 ${fields} ae54e58b`),
+    toHex(`4b564944 00000006 ${fields} 2cdc3c61`),
+  );
+  // This directory has the topology `{}`.
+  equal(
+    rewrite(`4b564944 00000004 ${fields} 027b7d 79cbf031`),
+    toHex(`4b564944 00000005 ${fields} 027b7d 10b2fb54`),
+  );
 });
 
 test('the commit log has the bytes of its example', () => {

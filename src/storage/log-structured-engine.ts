@@ -448,8 +448,8 @@ export class LogStructuredEngine implements Engine {
     return this.#log.whenDurable(sequence);
   }
 
-  followTopology(topology: Buffer, mayHaveReferences: boolean): Promise<void> {
-    return this.#identity.followTopology(topology, mayHaveReferences);
+  followTopology(topology: Buffer): Promise<void> {
+    return this.#identity.followTopology(topology);
   }
 
   renewIncarnation(known: number): Promise<Identity> {

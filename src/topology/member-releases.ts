@@ -1,7 +1,7 @@
 // The releases that one node has seen its members run (base/release.ts). This knowledge is lost
 // at a restart, so it serves only to raise the release in the topology.
 
-import { OLDEST_RELEASE, OWN_RELEASE } from '../base/release.ts';
+import { OWN_RELEASE, UNNUMBERED_RELEASE } from '../base/release.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
 import { type AgreedTopology, isPresent } from './topology.ts';
 
@@ -23,7 +23,7 @@ export class MemberReleases {
   findLowest({ members }: AgreedTopology): number {
     let lowest = this.own;
     for (const [index, member] of members.entries()) {
-      if (isPresent(member)) lowest = Math.min(lowest, this.#latest[index] ?? OLDEST_RELEASE);
+      if (isPresent(member)) lowest = Math.min(lowest, this.#latest[index] ?? UNNUMBERED_RELEASE);
     }
     return lowest;
   }

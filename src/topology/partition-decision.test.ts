@@ -23,7 +23,6 @@ const IDLE = {
   leaderCommands: 0,
   hottestCommands: 0,
   standaloneCommands: 0,
-  knowsClients: true,
   bytesBound: Infinity,
   disks: [{ dataBytes: 0, freeBytes: 1_000 * GB }],
   transactions: 0,
@@ -87,8 +86,8 @@ const STEADY_CASES: [name: string, PartitionChoice | undefined, Load, changes: s
   [
     'transfers do not spread to a few more nodes',
     TOGETHER,
-    { ...TRANSFERS, busy: 0.9, knowsClients: false },
-    [],
+    { ...TRANSFERS, busy: 0.9 },
+    ['transactions 4'],
   ],
   [
     'transfers spread to many more nodes',
@@ -232,12 +231,6 @@ const STEADY_CASES: [name: string, PartitionChoice | undefined, Load, changes: s
     [],
   ],
   ['very many nodes outweigh forwarding', undefined, { ...STANDALONE, capacityFactor: 10 }, []],
-  [
-    'nothing is gathered for clients beside release 0.3.0',
-    undefined,
-    { ...PIPELINED, knowsClients: false },
-    [],
-  ],
   [
     'standalone clients keep a large, busy keyspace',
     FOR_CLIENTS,

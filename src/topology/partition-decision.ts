@@ -48,8 +48,6 @@ export interface ObservedKeyspace extends LoadOnCluster {
   readonly isOnAllNodes: boolean;
   /** The capacity factor after the autoscaler's largest step; undefined without autoscaling. */
   readonly grownCapacityFactor?: number | undefined;
-  /** Whether all members tell standalone clients from cluster clients. */
-  readonly knowsClients: boolean;
   /** The size of one copy; undefined if it has not been measured. */
   readonly bytes: number | undefined;
   /** An upper bound for the size of one copy, which needs no measurement. */
@@ -237,7 +235,7 @@ function collectEvidence(before: Evidence | undefined, keyspace: ObservedKeyspac
 
 function contradictsChoice(keyspace: ObservedKeyspace): boolean {
   const otherMode = isGatheredForClients(keyspace.choice) ? 'slots' : 'none';
-  return keyspace.knowsClients && findBetterMode(keyspace) === otherMode;
+  return findBetterMode(keyspace) === otherMode;
 }
 
 function hasEvidence(memory: PartitionMemory, keyspace: ObservedKeyspace, ms: number): boolean {
@@ -363,9 +361,7 @@ function estimateBytes({ bytes = Infinity, bytesBound }: ObservedKeyspace): numb
   return Math.min(bytes, bytesBound);
 }
 
-/** The nodes of release 0.3.0 do not report their disks. */
 function isNegligible(keyspace: ObservedKeyspace, shareMax: number): boolean {
-  if (!keyspace.knowsClients) return false;
   return keyspace.disks.every(({ freeBytes }) => estimateBytes(keyspace) <= shareMax * freeBytes);
 }
 

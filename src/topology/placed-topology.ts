@@ -5,7 +5,7 @@
 import type { UserRecord } from '../access/user.ts';
 import { KvorumError } from '../base/errors.ts';
 import { type ClusterId, type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
-import { OLDEST_RELEASE } from '../base/release.ts';
+import { UNNUMBERED_RELEASE } from '../base/release.ts';
 import { SlotSet, type SlotSpan, uniformSpans } from '../base/slot-set.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
 import type { OtherSide } from '../protocol/cluster-view.ts';
@@ -103,7 +103,7 @@ export class PlacedTopology implements AgreedTopology {
     this.users = topology.users ?? [];
     this.consumers = topology.consumers;
     this.libraries = topology.libraries ?? [];
-    this.release = topology.release ?? OLDEST_RELEASE;
+    this.release = topology.release ?? UNNUMBERED_RELEASE;
     this.hasTwoPhaseCommit = topology.hasTwoPhaseCommit;
     this.partitions = topology.partitions;
     this.copies = topology.copies ?? copiesOf(keyspaces);

@@ -21,7 +21,7 @@ import type { UserRecord } from '../access/user.ts';
 import { badBytes } from '../base/bytes.ts';
 import { KvorumError } from '../base/errors.ts';
 import { asClusterId, asNodeId, type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
-import { formatRelease, OLDEST_RELEASE, OWN_RELEASE } from '../base/release.ts';
+import { formatRelease, OWN_RELEASE, UNNUMBERED_RELEASE } from '../base/release.ts';
 import { uniformSpans } from '../base/slot-set.ts';
 import type { DiskState } from '../protocol/disk-state.ts';
 import { type Copysets, ownersIn, type SlotAssignment } from '../ring/ring.ts';
@@ -55,7 +55,7 @@ export function encodeTopology(topology: AgreedTopology): Buffer {
   const { clusterId, copies, epoch, members, placement, voters, wanted } = topology;
   const { closing, definitions, libraries, partitions, users } = topology;
   const { owners, copysets, homes, moving, quorums } = placement;
-  const release = topology.release === OLDEST_RELEASE ? undefined : topology.release;
+  const release = topology.release === UNNUMBERED_RELEASE ? undefined : topology.release;
   const earlierFormat = copysets || moving?.copysets ? COPYSET_FORMAT : SCATTERED_FORMAT;
   const text = JSON.stringify({
     format: release === undefined ? earlierFormat : RELEASE_FORMAT,
@@ -136,7 +136,7 @@ export function decodeTopology(bytes: Buffer): AgreedTopology {
 function parseRelease(value: unknown): { release?: number } {
   if (value === undefined) return {};
   const release = requireInteger(value, 'the release');
-  if (release < OLDEST_RELEASE) throw badBytes('the release of a topology is too low');
+  if (release < UNNUMBERED_RELEASE) throw badBytes('the release of a topology is too low');
   if (release <= OWN_RELEASE) return { release };
   const needed = formatRelease(release);
   const why = `the cluster has been upgraded to release ${needed}`;

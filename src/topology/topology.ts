@@ -127,7 +127,7 @@ export interface PartitionChoice {
   readonly reason?: PartitionReason | undefined;
   /**
    * How often the cluster has changed the mode lately. A gathered keyspace has this count only if
-   * it stays gathered at any size. Release 0.3.0 ignores it.
+   * it stays gathered at any size.
    */
   readonly changeCount?: number | undefined;
   /** The time of the choice, in milliseconds since 1970. */
@@ -150,7 +150,7 @@ export interface AgreedTopology {
   readonly users?: readonly UserRecord[] | undefined;
   /** The source code of the function libraries (FUNCTION LOAD), one character per byte. */
   readonly libraries?: readonly string[] | undefined;
-  /** The lowest release that all members have run; OLDEST_RELEASE by default. It never falls. */
+  /** The lowest release that all members have run; absent up to 0.3.0. It never falls. */
   readonly release?: number | undefined;
   /** Set in every topology that a release after 0.1.0 decides. */
   readonly hasTwoPhaseCommit?: true | undefined;

@@ -1,4 +1,4 @@
-// Starts this release beside a node of release 0.2.0, and then follows the advice in its log.
+// Starts this release beside a node of release 0.3.0, and then follows the advice in its log.
 // sim/tests/node/control/members/releases.test.ts has the simulated counterpart.
 
 import { equal } from 'node:assert/strict';
@@ -8,10 +8,10 @@ import { installRelease } from '../support/earlier-release.ts';
 import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
 
-const ADVICE = 'Stop all nodes and start them with release 0.5.0, or upgrade all nodes to 0.3.0';
+const ADVICE = 'Stop all nodes and start them with release 0.5.0, or upgrade the older nodes';
 
-test('a node of 0.2.0 is refused until it is upgraded', requires('the git history'), async (t) => {
-  const program = await installRelease('2855d45d', t);
+test('a node of 0.3.0 is refused until it is upgraded', requires('the git history'), async (t) => {
+  const program = await installRelease('af0b58be', t);
   const cluster = await startCluster({ nodes: 2, program, owner: t });
   const [first] = cluster.nodes as [RunningNode];
   const send = async (...words: readonly string[]) => {

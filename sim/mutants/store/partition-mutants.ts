@@ -52,12 +52,6 @@ export const PARTITION_MUTANTS: readonly Mutant[] = [
     becomes: 'disks.some((disk)',
   },
   {
-    name: 'a keyspace is gathered for its clients beside release 0.3.0',
-    file: 'src/topology/partition-decision.ts',
-    text: 'keyspace.knowsClients && ',
-    becomes: '',
-  },
-  {
     name: 'the mode of a keyspace follows every turn of its clients',
     file: 'src/topology/partition-decision.ts',
     text: 'countRecentChanges(keyspace) + 1',

@@ -8,7 +8,6 @@
 // because a later leader may commit their entry.
 
 import { assert } from '../../base/assert.ts';
-import { OFFERS_RELEASE } from '../../base/release.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { EntryCheck, LogEntry } from '../../protocol/messages/log-messages.ts';
 import { mayOffer } from '../../raft/offer.ts';
@@ -53,7 +52,6 @@ export class Offers {
     const { context, group } = this.#leader;
     // A leader that cannot log the decision must resign, and cannot tell its clients the outcome.
     if (context.engine.isStalled || context.engine.state !== 'open') return false;
-    if (!context.view.hasRelease(OFFERS_RELEASE)) return false;
     // With one near follower, the commit would wait for its sync and then for the leader's.
     return mayOffer(group.raft, group.view) && group.countLiveOthersNearby() !== 1;
   }

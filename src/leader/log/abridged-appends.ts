@@ -7,7 +7,6 @@
 
 import { KvorumError } from '../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
-import { REPEATED_VALUES_RELEASE } from '../../base/release.ts';
 import { hasCounter } from '../../causality/counter.ts';
 import { isSameDot } from '../../causality/dot.ts';
 import { decodeObject } from '../../causality/object-format.ts';
@@ -76,7 +75,6 @@ export class AbridgedAppends {
     request: AppendRequest,
     entries: LogEntry[],
   ): MaybePromise<AppendRequest | undefined> {
-    const mayStoreAbridged = this.#context.view.hasRelease(REPEATED_VALUES_RELEASE);
     while (entries.length < request.entries.length) {
       const entry = expand(request.entries[entries.length] as LogEntry);
       const fills = (entry.repeated ?? []).map((value) => {
@@ -84,7 +82,7 @@ export class AbridgedAppends {
         const logged = findLogged(entries, at, value) ?? findLogged(group.log.entries, at, value);
         return thenOrNow(logged ?? this.#readCopy(at), (object) => tryFillIn(entry, value, object));
       });
-      entries.push(mayStoreAbridged ? entry : { ...entry, repeated: undefined });
+      entries.push(entry);
       if (fills.every((isFilled) => isFilled === true)) continue;
       return Promise.all(fills).then((results) =>
         results.includes(false) ? undefined : this.#completeRest(group, request, entries),

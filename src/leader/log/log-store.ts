@@ -22,8 +22,6 @@ import { ByteReader, ByteWriter, copyUnpooled } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { appendTo } from '../../base/lists/short-lists.ts';
-import { LOG_REFERENCES_RELEASE } from '../../base/release.ts';
-import type { ClusterView } from '../../protocol/cluster-view.ts';
 import { readKeyspace, readMany } from '../../protocol/field-codec.ts';
 import { readGroupId, writeGroupId } from '../../protocol/group-id.ts';
 import { PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
@@ -97,7 +95,6 @@ export class LogStore {
   isFreeOfIntents = false;
   readonly retention: Retention;
   readonly #engine: Engine;
-  readonly #view: Pick<ClusterView, 'hasRelease'> | undefined;
   readonly #storedItems = new WeakMap<LogEntry, StoredItems>();
   readonly #logs = new Map<string, StoredLog>();
   /** Maps a keyspace to the term up to which this node elects no leader in it. */
@@ -106,9 +103,7 @@ export class LogStore {
   /** The entry that load() has read last, and the number of its values that have followed. */
   #loading: { readonly key: Buffer; readonly entry: LogEntry; valueCount: number } | undefined;
 
-  /** Without `view`, the store uses only the formats of the oldest release. */
-  constructor(engine: Engine, view?: Pick<ClusterView, 'hasRelease'>) {
-    this.#view = view;
+  constructor(engine: Engine) {
     this.#engine = engine;
     this.retention = new Retention(engine.memory);
     // The first run of a new directory may have crashed before it stored this flag, or anything
@@ -208,9 +203,9 @@ export class LogStore {
     const w = isLarge ? writerFor(stored) : scratch;
     const start = w.length;
     const offset = writeEntry(w, stored) - start;
-    const source = this.#view?.hasRelease(LOG_REFERENCES_RELEASE) ? new SharedValue() : undefined;
+    const source = new SharedValue();
     const values = listValuePuts(placed);
-    if (source !== undefined) this.#storedItems.set(entry, { source, offset, values });
+    this.#storedItems.set(entry, { source, offset, values });
     const put = putOf(log.keys.ofCell(cell), w.view(start), log.cells[cell] === undefined, source);
     const extended = appendTo(changes, put);
     for (const value of values) extended.push(value);

@@ -9,7 +9,6 @@ import { ByteWriter } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import { appendTo } from '../../base/lists/short-lists.ts';
-import { REPEATED_VALUES_RELEASE } from '../../base/release.ts';
 import type { Dot } from '../../causality/dot.ts';
 import { writeObject } from '../../causality/object-format.ts';
 import { LOG, lastPositionOf, termOf } from '../../causality/position.ts';
@@ -408,13 +407,12 @@ export class WriteSet implements Author {
     this.#state = 'encoded';
     const w = this.mayEstimate ? scratch : new ByteWriter(this.bytes);
     w.clear();
-    const mayAbridge = this.context.view.hasRelease(REPEATED_VALUES_RELEASE);
     let repeated: RepeatedValue[] | undefined;
     for (const record of this.records) {
       if (record.written === undefined) continue;
       const object = record.toObject();
       record.writeItem(w, object, writeObject);
-      const value = mayAbridge ? record.findRepeatedValue(object, w.length) : undefined;
+      const value = record.findRepeatedValue(object, w.length);
       if (value !== undefined) (repeated ??= []).push(value);
       record.object = object;
     }

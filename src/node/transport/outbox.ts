@@ -2,7 +2,6 @@
 // sent before the tick ends, so that it does not delay other messages.
 
 import { ByteWriter } from '../../base/bytes.ts';
-import { ATOMIC_KEYS_RELEASE } from '../../base/release.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { FRAME_BYTES_MAX } from '../../host/host.ts';
 import { type DiskStates, reserveDiskStates, setDiskStates } from '../../protocol/disk-state.ts';
@@ -24,7 +23,7 @@ const REUSED_BUFFER_BYTES_MAX = 1024 * 1024;
 /** The longest message that add() accepts: a frame that is not full has room for one more. */
 export const MESSAGE_BYTES_MAX = FRAME_BYTES_MAX - FULL_BYTES - FRAME_HEADER_BYTES_MAX;
 
-type TimeSource = Pick<ClusterMap, 'hasRelease' | 'erasableMs'>;
+type TimeSource = Pick<ClusterMap, 'erasableMs'>;
 
 export class Outbox {
   readonly #sender: SenderIdentity;
@@ -32,7 +31,7 @@ export class Outbox {
   #frame = new ByteWriter(1024);
   /** The offset of the disk states in the frame. */
   #diskStatesAt = 0;
-  /** The offset of the cluster time, or 0 if the frame has none. */
+  /** The offset of the cluster time in the frame. */
   #clusterTimeAt = 0;
 
   constructor(sender: SenderIdentity, map: TimeSource) {
@@ -53,8 +52,7 @@ export class Outbox {
     if (this.#frame.length === 0) {
       writeHeader(this.#frame, this.#sender);
       this.#diskStatesAt = reserveDiskStates(this.#frame);
-      const hasTime = this.#map.hasRelease(ATOMIC_KEYS_RELEASE);
-      this.#clusterTimeAt = hasTime ? reserveClusterTime(this.#frame) : 0;
+      this.#clusterTimeAt = reserveClusterTime(this.#frame);
     }
     this.#frame.append(message);
   }
@@ -64,7 +62,7 @@ export class Outbox {
     setTime(this.#frame, time);
     const frame = this.#frame.view();
     setDiskStates(frame, this.#diskStatesAt, diskStates);
-    if (this.#clusterTimeAt > 0) setClusterTime(frame, this.#clusterTimeAt, this.#map.erasableMs());
+    setClusterTime(frame, this.#clusterTimeAt, this.#map.erasableMs());
     if (frame.length > REUSED_BUFFER_BYTES_MAX) this.#frame = new ByteWriter(1024);
     else this.#frame.clear();
     return frame;

@@ -12,7 +12,7 @@ import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { messageOf } from '../../base/errors.ts';
 import type { Address } from '../../base/ids.ts';
 import type { LinkFault } from '../../base/link-fault.ts';
-import { explainOldRelease } from '../../base/release.ts';
+import { explainOldRelease, isTooOld } from '../../base/release.ts';
 import { prepareLastInTick, WorkList } from '../../base/tick-end-queue.ts';
 import type { Clock, Endpoint, Log, Network, Random, Receiver, Sender } from '../../host/host.ts';
 import type { Outgoing } from '../../membership/gossip.ts';
@@ -446,7 +446,7 @@ export class RemotePeers implements Peers, Receiver {
     // A frame from this node itself was meant for a node that previously had this address.
     if (isSameCluster && member === map.self) return undefined;
     const isLost = member !== undefined && map.isLost(member);
-    const isOld = release < map.topology.release;
+    const isOld = isTooOld(release, map.topology.release);
     if (isSameCluster && member !== undefined && !isLost && !isOld) return member;
     this.counters.framesRefused += 1;
     if (isSameCluster && isLost) map.recordLostMemberContact(member);

@@ -73,7 +73,7 @@ function sample<Request, Response>(
   };
 }
 
-/** Release 0.3.0 sends and expects these bytes, except that it lacks `advise-leader`. */
+/** Release 0.4.0 sends and expects these bytes for the calls that it has. */
 const SAMPLES = {
   publish: sample(
     PUBLISH,
@@ -151,7 +151,17 @@ const SAMPLES = {
   'survey-keyspaces': sample(
     SURVEY_KEYSPACES,
     [[keyspace], '30 c8'],
-    [{ periodMs: 1, counts: [], sizes: {} }, '{"periodMs":1,"counts":[],"sizes":{}}'],
+    [
+      {
+        periodMs: 1,
+        counts: [],
+        sizes: {},
+        slotMapSentAtMs: 2,
+        disk: { node: 'n1', dataBytes: 3, freeBytes: 4 },
+      },
+      '{"periodMs":1,"counts":[],"sizes":{},"slotMapSentAtMs":2,' +
+        '"disk":{"node":"n1","dataBytes":3,"freeBytes":4}}',
+    ],
   ),
   'advise-order': sample(ADVICE_CALLS.order, [[0, keyspace], '34 00 c8'], [null, '']),
   'advise-leader': sample(ADVICE_CALLS.leader, [[0, keyspace], '35 00 c8'], [null, '']),

@@ -67,7 +67,7 @@ export type Request =
   | (KeyAt & { readonly kind: 'read-version' })
   /** Reads the receiver's full copy of a key. Reply: `object`. */
   | (KeyAt & { readonly kind: 'read-object' })
-  /** Like `read-object`, without the wait for tentative puts. It needs ATOMIC_KEYS_RELEASE. */
+  /** Like `read-object`, without the wait for tentative puts. */
   | (KeyAt & { readonly kind: 'read-tentative' })
   /**
    * Forwards a read to a coordinator, because the sender is not a primary of the key. Reply: `got`
@@ -177,7 +177,7 @@ export interface ItemsRequest {
 export interface StoreReport {
   /** It also lets a coordinator detect that its own disk was rolled back. */
   readonly context: VersionVector;
-  /** See replication/register/put-rules.ts. It needs ATOMIC_KEYS_RELEASE. */
+  /** See replication/register/put-rules.ts. */
   readonly verdict?: number | undefined;
 }
 

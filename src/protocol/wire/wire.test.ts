@@ -10,7 +10,7 @@ import { casesOf } from '../../../test/support/inputs/test-repeats.ts';
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { hasCode } from '../../base/errors.ts';
 import type { Address, KeyspaceNumber, Slot } from '../../base/ids.ts';
-import { OWN_RELEASE, UNSUPPORTED_RELEASE } from '../../base/release.ts';
+import { OWN_RELEASE, UNNUMBERED_RELEASE } from '../../base/release.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { FRAME_BYTES_MAX } from '../../host/host.ts';
 import { MESSAGE_BYTES_MAX, Outbox } from '../../node/transport/outbox.ts';
@@ -23,6 +23,7 @@ import {
   readHeader,
   readMessage,
   reserveClusterTime,
+  setClusterTime,
   setTime,
   writeHeader,
   writeMessage,
@@ -61,13 +62,15 @@ const DISK_STATES: DiskStates = {
   receiver: { run: 32_774_400_123, sequence: 258 },
 };
 
-function written(messages: readonly Message[], hasDiskStates = true): Buffer {
+function written(messages: readonly Message[], hasDiskStates = true, clusterMs = 0): Buffer {
   const w = new ByteWriter();
   writeHeader(w, HEADER);
   const at = hasDiskStates ? reserveDiskStates(w) : undefined;
+  const timeAt = clusterMs > 0 ? reserveClusterTime(w) : undefined;
   for (const message of messages) writeMessage(w, message);
   setTime(w, HEADER.time);
   if (at !== undefined) setDiskStates(w.view(), at, DISK_STATES);
+  if (timeAt !== undefined) setClusterTime(w.view(), timeAt, clusterMs);
   return w.copy();
 }
 
@@ -104,10 +107,10 @@ test('any release survives a frame, in any epoch', () => {
 });
 
 test('the frames of earlier and later releases are recognized', () => {
-  throws(() => read(frameEndingIn(13, '03')), { message: /upgrade all nodes to 0.3.0 first/ });
+  throws(() => read(frameEndingIn(13, '03')), { message: /older nodes to 0.4.0 first/ });
   const releaseOf = (hex: string) => read(frameEndingIn(14, hex)).header.release;
   for (const hex of ['0300', '0304ffdf0057', '0305ffdfa9d73f', '0306ffdfa9d7ffe7']) {
-    equal(releaseOf(hex), UNSUPPORTED_RELEASE);
+    equal(releaseOf(hex), UNNUMBERED_RELEASE);
   }
   equal(releaseOf('0308ffdfa9d7ffefb707'), 3);
   equal(releaseOf('030affdfa9d7ffefb717ffff'), 5);
@@ -243,7 +246,7 @@ test('a mutated introduction is decoded or rejected with BAD_BYTES', () => {
 });
 
 test('an outbox puts all messages into one frame, then starts another', () => {
-  const outbox = new Outbox(HEADER, { hasRelease: () => false, erasableMs: () => 1 });
+  const outbox = new Outbox(HEADER, { erasableMs: () => 1 });
   const frames = MESSAGES.map((_, count) => {
     for (const message of MESSAGES.slice(0, count + 1)) {
       const w = new ByteWriter();
@@ -256,12 +259,12 @@ test('an outbox puts all messages into one frame, then starts another', () => {
     frames.map((frame) => read(frame).messages.length),
     MESSAGES.map((_, before) => before + 1),
   );
-  deepEqual(frames.at(-1), written(MESSAGES));
+  deepEqual(frames.at(-1), written(MESSAGES, true, 1));
 });
 
 test('a frame carries the cluster time at which it leaves', () => {
   let nowMs = 1_800_000_000_000;
-  const outbox = new Outbox(HEADER, { hasRelease: () => true, erasableMs: () => nowMs });
+  const outbox = new Outbox(HEADER, { erasableMs: () => nowMs });
   const w = new ByteWriter();
   for (const message of MESSAGES) writeMessage(w, message);
   outbox.add(w);

@@ -19,7 +19,7 @@
 
 import { type ByteReader, type ByteWriter, badBytes, copyUnpooled } from '../../base/bytes.ts';
 import { type ClusterId, UUID_BYTES } from '../../base/ids.ts';
-import { explainOldRelease, OLDEST_RELEASE, OWN_RELEASE } from '../../base/release.ts';
+import { explainOldRelease, OWN_RELEASE, UNNUMBERED_RELEASE } from '../../base/release.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { type GossipMessage, readGossip, writeGossip } from '../../membership/gossip-message.ts';
 import { DISK_STATES_BYTES, type DiskStates, readDiskStates } from '../disk-state.ts';
@@ -129,7 +129,7 @@ export function setTime(w: ByteWriter, time: HybridTime): void {
   w.patchU32(TIME_OFFSET + 4, time >>> 0);
 }
 
-/** Writes room for the cluster time, and returns its offset. It needs ATOMIC_KEYS_RELEASE. */
+/** Writes room for the cluster time, and returns its offset. */
 export function reserveClusterTime(w: ByteWriter): number {
   w.raw(CLUSTER_TIME_MARK);
   w.u16(0);
@@ -168,7 +168,7 @@ export function readHeader(r: ByteReader): FrameHeader {
   const format = r.u8();
   if (format !== WIRE_FORMAT) {
     const why = `unsupported wire format ${format}; this node supports ${WIRE_FORMAT}`;
-    const old = explainOldRelease('the sender', OLDEST_RELEASE);
+    const old = explainOldRelease('the sender', UNNUMBERED_RELEASE);
     throw badBytes(format < WIRE_FORMAT ? `${why}; ${old.why}. ${old.fix}` : why);
   }
   const time = r.u32() * 2 ** 32 + r.u32();

@@ -24,7 +24,7 @@ export interface KeyspaceCount {
   readonly hottestTransactions: number;
   /** The requests that have paid for order across keys. */
   readonly ordered: number;
-  /** Absent without leader commands, and in the reports of release 0.3.0. */
+  /** Absent without leader commands. */
   readonly commands?: CommandCount | undefined;
 }
 

@@ -11,7 +11,6 @@
 // same keys in the same order therefore still reach every stale replica.
 
 import type { MaybePromise } from '../../base/maybe-promise.ts';
-import { ATOMIC_KEYS_RELEASE } from '../../base/release.ts';
 import { decodeObject, encodeObject } from '../../causality/object-format.ts';
 import { EMPTY_OBJECT, mergeObjects } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
@@ -169,9 +168,8 @@ export class QuorumReader {
   }
 
   #fetch(member: MemberIndex, { at, deadlineMs, options }: ReadTask): Promise<PeerResponse> {
-    const { clock, peers, view } = this.#context;
-    const skipsWait = options.isForWrite && view.hasRelease(ATOMIC_KEYS_RELEASE);
-    const kind = skipsWait ? 'read-tentative' : 'read-object';
+    const { clock, peers } = this.#context;
+    const kind = options.isForWrite ? 'read-tentative' : 'read-object';
     return callPeer(peers, member, { ...at, kind }, deadlineMs - clock.monotonicMs());
   }
 

@@ -15,7 +15,6 @@
 
 import { KvorumError } from '../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
-import { ATOMIC_KEYS_RELEASE } from '../../base/release.ts';
 import { withClosedContext } from '../../causality/counter.ts';
 import type { Dot } from '../../causality/dot.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
@@ -25,7 +24,6 @@ import type { StoredObject } from '../../causality/stored-object.ts';
 import { descends, type VersionVector } from '../../causality/version-vector.ts';
 import type { Clock } from '../../host/host.ts';
 import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
-import type { ClusterView } from '../../protocol/cluster-view.ts';
 import { type Keyspace, mergeCopies } from '../../protocol/keyspace.ts';
 import type { StoreReport } from '../../protocol/messages/messages.ts';
 import type { LiveValue, WriteRequest } from '../../protocol/request.ts';
@@ -122,7 +120,6 @@ export class Replica {
   readonly observers: CopyObservers;
   readonly #engine: Engine;
   readonly #clock: Clock;
-  readonly #view: ClusterView;
   readonly #actor: OwnActor;
   readonly #hints: HintStore;
   readonly #watermarks: PurgeWatermarks;
@@ -138,7 +135,6 @@ export class Replica {
     this.tentative = new TentativePuts(context);
     this.#engine = context.engine;
     this.#clock = context.clock;
-    this.#view = context.view;
     this.#actor = context.actor;
     this.#hints = context.hints;
     this.#watermarks = context.watermarks;
@@ -293,7 +289,7 @@ export class Replica {
   }
 
   givesVerdicts({ conflictRule }: Keyspace): boolean {
-    return conflictRule === 'latest' && this.#view.hasRelease(ATOMIC_KEYS_RELEASE);
+    return conflictRule === 'latest';
   }
 
   /** Like merge(), with a hint for the node numbered `target`. Also rejects with HINTS_FULL. */

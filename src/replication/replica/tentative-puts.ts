@@ -4,7 +4,6 @@
 // looks at the local copy again, so a key that is written all the time starves nobody.
 
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
-import { ATOMIC_KEYS_RELEASE } from '../../base/release.ts';
 import { decodeObject, encodeObject } from '../../causality/object-format.ts';
 import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
 import { mergeCopies } from '../../protocol/keyspace.ts';
@@ -56,8 +55,8 @@ export class TentativePuts {
    * resolves with the encoded objects that must be merged into it first. It never rejects.
    */
   whenSettled(at: KeyAt): Promise<readonly Buffer[]> | undefined {
-    const { clock, requestMs, view } = this.#context;
-    if (!this.mayHaveSlot(at) || !view.hasRelease(ATOMIC_KEYS_RELEASE)) return undefined;
+    const { clock, requestMs } = this.#context;
+    if (!this.mayHaveSlot(at)) return undefined;
     const single = this.#attempts.get(nameOfKeyAt(at));
     const batched = this.batched?.findTentative(at);
     if (single === undefined && batched === undefined) return undefined;

@@ -2,13 +2,13 @@
 //
 //   magic "KVID" u32 · format u32 · cluster id 16 bytes · node id 20 bytes · incarnation u32 ·
 //   clean u8 (1: closed cleanly) · last write of the log varint, 0 unless clean ·
-//   topology, length-prefixed bytes, from format 4 on · crc32 u32 of everything before
+//   topology, length-prefixed bytes, in formats 4 and 5 · crc32 u32 of everything before
 //
 // The file includes the topology once the cluster's membership differs from the initial
 // configuration. From then on the directory, not the configuration, determines which cluster the
-// node belongs to. Until then the file has format 3, which the previous release can also read.
-// Format 5 has the fields of format 4. It stops the releases that would take the references in the
-// commit log (log/log-format.ts) for corruption.
+// node belongs to. This release writes format 5 with a topology, and format 6 without. They have
+// the fields of formats 4 and 3. Every start writes the file before the commit log, so releases
+// that would take the log's references (log/log-format.ts) for corruption refuse the directory.
 //
 // Why each start needs a new incarnation: a node sends a dot to its peers before its own disk has
 // synced the write, and a peer may acknowledge it although it never became durable here. If the
@@ -37,18 +37,18 @@ import { engineClosed, foreignDirectory } from '../storage-errors.ts';
 import { decodeFramed, encodeFramed, readWhole, replaceWhole } from './whole-file.ts';
 
 export const IDENTITY_NAME = 'identity';
-const FORMATS = { plain: 3, withTopology: 4, withReferences: 5 };
+const FORMATS = { earlierPlain: 3, earlierWithTopology: 4, withTopology: 5, plain: 6 };
 const FRAME = {
   name: IDENTITY_NAME,
   magic: 'KVID',
-  format: FORMATS.withReferences,
-  earlierFormats: [FORMATS.plain, FORMATS.withTopology],
+  format: FORMATS.plain,
+  earlierFormats: [FORMATS.earlierPlain, FORMATS.earlierWithTopology, FORMATS.withTopology],
 };
 
 export type Owner = Pick<Identity, 'clusterId' | 'nodeId'>;
 
 /** A directory's owner, together with the topology that the directory follows, if any. */
-export type TopologyOwner = Owner & Pick<StoredIdentity, 'mayHaveReferences' | 'topology'>;
+export type TopologyOwner = Owner & Pick<StoredIdentity, 'topology'>;
 
 export interface StoredIdentity extends Omit<Identity, 'incarnationBefore'> {
   /**
@@ -56,8 +56,6 @@ export interface StoredIdentity extends Omit<Identity, 'incarnationBefore'> {
    * not closed cleanly.
    */
   readonly closedAt: number | undefined;
-  /** Whether the topology allows references in the commit log. */
-  readonly mayHaveReferences?: boolean;
 }
 
 /**
@@ -122,23 +120,15 @@ export async function maybeRenewIdentity(
 }
 
 function nextIdentity(clock: Clock, owner: TopologyOwner, previous: number): OpenIdentity {
-  const { clusterId, mayHaveReferences, nodeId, topology } = owner;
+  const { clusterId, nodeId, topology } = owner;
   const ageMs = clock.wallMs() - INCARNATION_EPOCH_MS;
   const incarnation = Math.max(previous + 1, Math.floor(ageMs / 1000));
   const count = { incarnation, incarnationBefore: previous };
-  return {
-    clusterId,
-    nodeId,
-    topology,
-    ...count,
-    closedAt: undefined,
-    ...(mayHaveReferences && { mayHaveReferences }),
-  };
+  return { clusterId, nodeId, topology, ...count, closedAt: undefined };
 }
 
 export function encodeIdentity(identity: StoredIdentity): Buffer {
-  const laterFormat = identity.mayHaveReferences ? FORMATS.withReferences : FORMATS.withTopology;
-  const format = identity.topology === undefined ? FORMATS.plain : laterFormat;
+  const format = identity.topology === undefined ? FORMATS.plain : FORMATS.withTopology;
   return encodeFramed({ ...FRAME, format }, (writer) => {
     writer.raw(Buffer.from(identity.clusterId, 'hex'));
     writer.raw(Buffer.from(identity.nodeId, 'hex'));
@@ -157,15 +147,10 @@ export function decodeIdentity(bytes: Buffer): StoredIdentity {
     const incarnation = reader.u32();
     const isClean = reader.u8() === 1;
     const lastSequence = reader.varint();
-    const topology = format > FORMATS.plain ? Buffer.from(reader.bytes()) : undefined;
-    return {
-      clusterId,
-      nodeId,
-      incarnation,
-      topology,
-      closedAt: isClean ? lastSequence : undefined,
-      ...(format === FORMATS.withReferences && { mayHaveReferences: true }),
-    };
+    const hasTopology = format === FORMATS.withTopology || format === FORMATS.earlierWithTopology;
+    const topology = hasTopology ? Buffer.from(reader.bytes()) : undefined;
+    const closedAt = isClean ? lastSequence : undefined;
+    return { clusterId, nodeId, incarnation, topology, closedAt };
   });
 }
 
@@ -215,11 +200,11 @@ export class OwnIdentity {
   }
 
   /** Durably records the topology that the directory follows from now on. */
-  async followTopology(topology: Buffer, mayHaveReferences: boolean): Promise<void> {
+  async followTopology(topology: Buffer): Promise<void> {
     if (this.#isStopped) throw engineClosed();
     await this.#writes.run(async () => {
       if (this.isProvisional) await this.#renew(0);
-      const next = { ...this.#current, topology, mayHaveReferences };
+      const next = { ...this.#current, topology };
       await writeIdentity(this.#host.disk, next);
       this.#current = next;
     });

@@ -167,8 +167,3 @@ test('a batch whose check needs all members is not offered', async () => {
   const { network, run } = await start({ keyspaces: [{ ...DEFAULT_KEYSPACE, r: 3, w: 1 }] });
   deepEqual([await run('n1', 'INCR k'), network.offerCount], [2, 0]);
 });
-
-test('a cluster with the previous release gets no offers', async () => {
-  const { network, run } = await start({ release: 3 });
-  deepEqual([await run('n1', 'INCR k'), network.offerCount], [2, 0]);
-});

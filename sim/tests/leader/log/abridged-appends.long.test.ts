@@ -5,7 +5,6 @@ import { test } from 'node:test';
 import { DEFAULT_KEYSPACE } from '../../../../src/protocol/keyspace.ts';
 import type { Request } from '../../../../src/protocol/messages/messages.ts';
 import { LogStructuredEngine } from '../../../../src/storage/log-structured-engine.ts';
-import { withNextEpoch } from '../../../../src/topology/steps.ts';
 import { requestsIn } from '../../../cluster/led-group.ts';
 import type { RedisClusterOptions } from '../../../cluster/redis-cluster.ts';
 import { PageScenario } from '../../../scenarios/test-page-scenario.ts';
@@ -186,25 +185,6 @@ test('a value on disk is logged once and not sent, unless its read hangs', async
   });
   deepEqual([await run('n1', `EXPIREAT slow ${LATER}`), hangingCount], [1, 2]);
   await expectOnDisks(text, LATER, 'slow');
-});
-
-test('entries are complete until the last node of release 3 is upgraded', async () => {
-  const { s, cluster, world, network, run, expectOnDisks, sumLogged } = await start({ release: 3 });
-  const text = textOf('v');
-  await run('n1', `SET k ${text}`);
-  cluster.release = 4;
-  for (const [index, name] of cluster.names.entries()) {
-    const loggedBefore = sumLogged();
-    deepEqual([await run('n1', `EXPIREAT k ${LATER + 1 + index}`), network.abridgedCount], [1, 0]);
-    ok(sumLogged() - loggedBefore > 6 * text.length);
-    await s.crash(name);
-    await s.start(name);
-    await world.runFor(3_000);
-    equal((await world.settle(cluster.change(withNextEpoch))).kind, 'decided');
-    await world.runFor(1_000);
-  }
-  deepEqual([await run('n1', `EXPIREAT k ${LATER}`), network.abridgedCount], [1, 2]);
-  await expectOnDisks(text, LATER);
 });
 
 test('acknowledged values and expiries survive random crashes, losses and flushes', async () => {

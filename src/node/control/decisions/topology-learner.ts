@@ -12,7 +12,7 @@
 // steps apart.
 
 import { messageOf } from '../../../base/errors.ts';
-import { formatRelease, LOG_REFERENCES_RELEASE } from '../../../base/release.ts';
+import { formatRelease } from '../../../base/release.ts';
 import { type Host, sleep, type Timer } from '../../../host/host.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
 import { callPeer } from '../../../protocol/cluster-view.ts';
@@ -222,7 +222,7 @@ export class TopologyLearner {
       // Record the rebuild state first, because without it empty replicas would have a vote.
       await context.rebuild.record();
       if (map.epoch === epoch) {
-        await engine.followTopology(this.#encoded, map.hasRelease(LOG_REFERENCES_RELEASE));
+        await engine.followTopology(this.#encoded);
         this.#recordedEpoch = epoch;
       }
     } catch (error) {

@@ -38,9 +38,8 @@ interface NodeReport {
   readonly counts: readonly KeyspaceCount[];
   /** By keyspace number. A size is missing until the node has measured it. */
   readonly sizes: Readonly<Record<number, LocalSize | undefined>>;
-  /** Release 0.3.0 reports neither of these fields. */
-  readonly slotMapSentAtMs?: number;
-  readonly disk?: DiskUse & { readonly node: string };
+  readonly slotMapSentAtMs: number;
+  readonly disk: DiskUse & { readonly node: string };
 }
 
 export class KeyspaceSurvey {
@@ -98,7 +97,6 @@ export class SurveyResult {
     this.#reports = reports;
     this.requests = this.#rateOf(undefined, (count) => count.requests);
     for (const { disk } of reports) {
-      if (disk === undefined) continue;
       const machine = machineOf(disk.node);
       const dataBytes = disk.dataBytes + (this.disks.get(machine)?.dataBytes ?? 0);
       this.disks.set(machine, { dataBytes, freeBytes: disk.freeBytes });
@@ -112,7 +110,7 @@ export class SurveyResult {
   loadOf(keyspace: KeyspaceNumber, choice: PartitionChoice | undefined): KeyspaceLoad {
     // With few keys or one owner, only a request for the slot map reveals a cluster client.
     const sinceMs = choice?.partition === 'none' ? choice.atMs : 0;
-    const isMapInUse = this.#reports.some(({ slotMapSentAtMs = 0 }) => slotMapSentAtMs > sinceMs);
+    const isMapInUse = this.#reports.some(({ slotMapSentAtMs }) => slotMapSentAtMs > sinceMs);
     const assumedShare = isMapInUse ? 0 : 1;
     return {
       requests: this.#rateOf(keyspace, (count) => count.requests),

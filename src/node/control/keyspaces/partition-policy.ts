@@ -4,7 +4,6 @@
 
 import { messageOf } from '../../../base/errors.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
-import { CLIENT_KINDS_RELEASE } from '../../../base/release.ts';
 import type { Clock, Log, Timer } from '../../../host/host.ts';
 import type { Keyspace } from '../../../protocol/keyspace.ts';
 import { diskUsageFraction, utilizationOf } from '../../../topology/load-trend.ts';
@@ -171,8 +170,7 @@ export class PartitionPolicy {
 
   #listLimitedByLeader(): KeyspaceNumber[] {
     return [...this.#observed].flatMap(([number, observed]) => {
-      const isLimited = hasBusyLeader(observed);
-      return observed.knowsClients && isLimited && this.staysTogether(number) ? number : [];
+      return hasBusyLeader(observed) && this.staysTogether(number) ? number : [];
     });
   }
 
@@ -198,7 +196,6 @@ export class PartitionPolicy {
       ...load,
       nowMs: map.wallMs(),
       choice,
-      knowsClients: map.hasRelease(CLIENT_KINDS_RELEASE),
       isOnAllNodes: isOnAllOwners(topology.layouts, keyspace),
       // A cluster of N nodes spreads a keyspace so that a further node can help.
       capacityFactor: Math.max(map.present.length, keyspace.n + 1) / keyspace.n,

@@ -11,7 +11,7 @@ import { KvorumError } from '../../../base/errors.ts';
 import type { ClusterId, ClusterUuid } from '../../../base/ids.ts';
 import { ASK_OTHER_NODES } from '../../../base/link-fault.ts';
 import { isFirstProcess, machineOf } from '../../../base/process-names.ts';
-import { explainOldRelease } from '../../../base/release.ts';
+import { explainOldRelease, isTooOld } from '../../../base/release.ts';
 import { UNKNOWN_DISK_ID } from '../../../consensus/acceptor.ts';
 import { quorumOf } from '../../../consensus/proposer.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
@@ -298,7 +298,7 @@ export class MemberChanges {
 
   /** Runs before each attempt of a join, because a concurrent decision may raise the release. */
   #checkRelease({ name, release }: JoiningNode): void {
-    if (release === undefined || release >= this.#map.release) return;
+    if (release === undefined || !isTooOld(release, this.#map.release)) return;
     const { why, fix } = explainOldRelease(`"${name}"`, this.#map.release);
     throw new KvorumError('BAD_OPTION', why, fix);
   }

@@ -14,7 +14,6 @@
 
 import { assert } from '../../../base/assert.ts';
 import { ByteReader, ByteSpan } from '../../../base/bytes.ts';
-import { PAGED_COPIES_RELEASE } from '../../../base/release.ts';
 import { isCountedFormat, readVersion } from '../../../causality/object-format.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
 import type { BatchItems } from '../../../protocol/messages/batch-items.ts';
@@ -264,8 +263,6 @@ export class RemoteRead {
 
   /** Returns the agreed copy if it is a live paged string. */
   #decodePaged(answeredMs: number): PagedCopy | undefined {
-    // The replicas of earlier releases also confirm a head that has outlived a flush.
-    if (!this.#dependencies.context.view.hasRelease(PAGED_COPIES_RELEASE)) return undefined;
     const paged = PagedCopy.decode(this.#content.view());
     return paged && isStillLive(paged.head.expiresAt, answeredMs) ? paged : undefined;
   }

@@ -1,7 +1,6 @@
 // Reads keys of which this node has no usable copy, without a second coordinator. Each GET joins a
 // remote read (remote-read.ts), and each primary receives one request for all reads of a tick.
 
-import { PAGED_COPIES_RELEASE } from '../../../base/release.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
 import type { ReadExtent } from '../../../protocol/messages/read-items.ts';
 import type { PreparedReplies } from '../../../protocol/request.ts';
@@ -28,10 +27,8 @@ export class RemoteReads {
 
   /** Implements FastPathRequests.get(). */
   get(key: KeySpan, replies: PreparedReplies): boolean {
-    const { context, meters, openPuts } = this.#dependencies;
-    const needsAllBytes = findWantedRanges(replies) === undefined;
-    const wanted =
-      needsAllBytes && context.view.hasRelease(PAGED_COPIES_RELEASE) ? 'string' : 'object';
+    const { meters, openPuts } = this.#dependencies;
+    const wanted = findWantedRanges(replies) === undefined ? 'string' : 'object';
     // This node may have coordinated a put of the key before the slot moved.
     const read = openPuts.mayBeOpen(key) ? undefined : this.#findOrBeginRead(key, wanted);
     read?.addReader(new ClientRead(meters, replies, read.firstBatch.startMs).begin());

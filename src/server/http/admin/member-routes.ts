@@ -15,7 +15,7 @@ import {
 import { boolean, exactObject, integer, optional, text } from '../../../api/schema.ts';
 import { ScaleResponse } from '../../../api/status.ts';
 import { asAddress, asClusterId, asClusterUuid, asNodeId } from '../../../base/ids.ts';
-import { OLDEST_RELEASE, UNSUPPORTED_RELEASE } from '../../../base/release.ts';
+import { UNNUMBERED_RELEASE } from '../../../base/release.ts';
 import type { ChangeOutcome, JoiningNode } from '../../../node/store.ts';
 import type { RunningNode } from '../node-view.ts';
 import { notReady, Problem, requireDecided } from '../problem.ts';
@@ -74,7 +74,6 @@ export const MEMBER_ROUTES = [
     // These are query parameters because earlier releases reject unknown body fields.
     query: Type.Object({
       clusterUuid: optional(text('As recorded in the data directory.')),
-      copysets: optional(boolean('The node runs release 0.3.0 or later.')),
       release: optional(integer('The release of the node: 4 stands for 0.4.0.')),
       probe: optional(boolean('Add the node only if it responds at its peer address.')),
     }),
@@ -85,7 +84,9 @@ export const MEMBER_ROUTES = [
     async run({ view, node, body, query, request: { headers } }) {
       if (view.stage() === 'suspended') throw notReady('suspended');
       const uuid = query.clusterUuid === undefined ? undefined : asClusterUuid(query.clusterUuid);
-      const release = query.release ?? inferRelease(query.copysets, headers['user-agent']);
+      // Nodes send no User-Agent, unlike the scripts that use this route.
+      const isNode = headers['user-agent'] === undefined;
+      const release = query.release ?? (isNode ? UNNUMBERED_RELEASE : undefined);
       const request = { ...parseJoinRequest(body), clusterUuid: uuid, release };
       await view.checkJoiningNode?.(request, query.probe === true);
       const outcome = await node.members.join(request);
@@ -212,11 +213,4 @@ function requireMembers({ members }: RunningNode, names: readonly string[]): voi
   const message = `the cluster has no node "${unknown}"`;
   const fix = 'GET /v1/topology lists its members.';
   throw new Problem({ status: 404, code: 'NO_SUCH_MEMBER', message, fix });
-}
-
-/** Returns the release of a joining node that names none, or undefined for a script. */
-function inferRelease(hasCopysets?: boolean, userAgent?: string): number | undefined {
-  // Nodes send no User-Agent, unlike the scripts that use this route.
-  if (hasCopysets !== false && userAgent !== undefined) return undefined;
-  return hasCopysets ? OLDEST_RELEASE : UNSUPPORTED_RELEASE;
 }

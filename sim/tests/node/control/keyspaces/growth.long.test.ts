@@ -129,16 +129,6 @@ test('a keyspace spreads instead of moving to a disk without room', async () => 
   equal(modeOf(scenario), 'partitioned disk');
 });
 
-test('the kind of client counts only when all nodes are upgraded', async () => {
-  const scenario = await start(3, { release: 3 });
-  await sendFor(scenario, 'standalone', 10);
-  equal(modeOf(scenario), 'unchosen');
-  scenario.cluster.release = 4;
-  for (const name of ['n1', 'n2', 'n3']) await scenario.restart(name);
-  scenario.startPolicy();
-  await sendUntil(scenario, 'standalone', GATHERED);
-});
-
 test('a busy leader adds no nodes, and every node names the remedies', async () => {
   const rules = { min: 3, max: 9, upAfterMs: 6_000, downAfterMs: 600_000 };
   const scenario = await start(3, { scaling: { rules } });

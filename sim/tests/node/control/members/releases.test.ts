@@ -2,7 +2,11 @@
 
 import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
-import { OLDEST_RELEASE, OWN_RELEASE } from '../../../../../src/base/release.ts';
+import {
+  OLDEST_RELEASE,
+  OWN_RELEASE,
+  UNNUMBERED_RELEASE,
+} from '../../../../../src/base/release.ts';
 import { withChangedMember, withNextEpoch } from '../../../../../src/topology/steps.ts';
 import { SimCluster } from '../../../../cluster/cluster.ts';
 import { FakePeer } from '../../../../cluster/fake-peer.ts';
@@ -63,6 +67,25 @@ test('a member that is down holds the release back until it is declared lost', a
   s.expectRelease(OWN_RELEASE);
 });
 
+test('a cluster that has recorded no release refuses 0.3.0, and admits 0.4.0', async () => {
+  const s = await startCluster(3, UNNUMBERED_RELEASE);
+  const countAlive = () =>
+    s.cluster
+      .node('n1')!
+      .cluster.status()
+      .members.filter((each) => each.isAlive).length;
+  await s.upgrade('n1', 'n2');
+  equal(countAlive(), 2);
+  match(JSON.stringify(s.world.logLines()), /or upgrade the older nodes to 0.4.0 first/);
+  s.expectRelease(UNNUMBERED_RELEASE);
+  s.cluster.release = OLDEST_RELEASE;
+  s.cluster.crash('n3');
+  await s.start('n3');
+  equal(countAlive(), 3);
+  await s.decide();
+  s.expectRelease(OLDEST_RELEASE);
+});
+
 test('a single node has its release without a decision, and keeps it when it grows', async () => {
   const s = await startCluster(1, OLDEST_RELEASE);
   await s.upgrade('n1');
@@ -82,7 +105,7 @@ test('a node of the previous release may join only until the upgrade is finished
   };
   await s.upgrade('n1');
   equal((await join(OLDEST_RELEASE)).kind, 'decided');
-  await rejects(join(OLDEST_RELEASE - 1), { fix: /upgrade all nodes to 0.3.0 first/ });
+  await rejects(join(OLDEST_RELEASE - 1), { fix: /Start it with release 0.4.0/ });
   await s.upgrade('n2');
   await rejects(join(OLDEST_RELEASE), { code: 'BAD_OPTION', fix: /Start it with release 0.5.0/ });
 });
