@@ -2,7 +2,7 @@
 // and the state of rebuilds.
 
 import { ByteReader } from '../base/bytes.ts';
-import { KvorumError } from '../base/errors.ts';
+import { KvorumError, messageOf } from '../base/errors.ts';
 import type { Slot } from '../base/ids.ts';
 import { type Host, sleep } from '../host/host.ts';
 import { fromLimitRegister } from '../keyspace/eviction/limit-settings.ts';
@@ -84,9 +84,16 @@ export async function loadContext(
 }
 
 /** Loads the saved settings, and saves later changes. Rejects with CORRUPTION or NEWER_FORMAT. */
-export async function loadSettings({ disk }: Host, settings: SettingRegisters): Promise<void> {
+export async function loadSettings({ disk, log }: Host, settings: SettingRegisters): Promise<void> {
   const saved = await readSettingsFile(disk, SETTINGS_NAME);
-  settings.open(saved, (content) => writeSettingsFile(disk, SETTINGS_NAME, content));
+  settings.open(saved, async (content) => {
+    try {
+      await writeSettingsFile(disk, SETTINGS_NAME, content);
+    } catch (error) {
+      log.warn('settings not saved', { why: messageOf(error) });
+      throw error;
+    }
+  });
   const limit = await readSettingsFile(disk, LIMIT_NAME);
   if (limit === undefined) return;
   settings.merge(LIMIT_REGISTERS.read(new ByteReader(limit)).map(fromLimitRegister));

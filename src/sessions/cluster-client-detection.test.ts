@@ -62,6 +62,9 @@ test('a node that has joined may own only one range', () => {
   equal(isTakenForClusterClient(shuffle(0, 5_462).slice(0, 100), thirds), true);
   const pages = [0, 1, 2, 3, 4].flatMap((page) => shuffle(page * 1_000, 1_000));
   equal(isTakenForClusterClient(pages, thirds), false, 'each result page is shuffled');
+  const sparse = Array.from({ length: 40 }, (_, i) => i * 136);
+  equal(isTakenForClusterClient(sparse, thirds), false, 'one result page covers the range');
+  equal(isTakenForClusterClient(sparse.toReversed(), thirds), false, 'the page is read backwards');
 });
 
 test('after its own listing, only new data makes a cluster client', () => {

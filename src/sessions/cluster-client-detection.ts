@@ -5,8 +5,8 @@
 //
 // The keys of a listing are not left to chance: SCAN and KEYS go slot by slot, so a whole result
 // page may belong to one node. Therefore the latest keys must also be scattered over most of the
-// node's slots, which no order of a result page imitates. A client with the whole list could order
-// it in any way, so after its own listing only its new data counts.
+// node's slots, and not in their order. A client with the whole list could order it in any way, so
+// after its own listing only its new data counts.
 //
 // As long as this node still serves requests for slots that have moved, nothing prompts such a
 // client to refresh its slot map. So it gets MOVED, at a moment that connection/redirects.ts
@@ -89,6 +89,14 @@ export class OwnSlots {
   }
 }
 
+/** A listing that begins in the middle of the slots changes its direction once. */
+function areScattered(parts: readonly number[]): boolean {
+  const steps = parts.slice(1).map((part, index) => part - (parts[index] as number));
+  const rises = steps.filter((step) => step > 0).length;
+  const falls = steps.filter((step) => step < 0).length;
+  return Math.min(rises, falls) > 1 && new Set(parts).size >= SCATTERED_PARTS;
+}
+
 /** The cluster-client detection state of one connection. */
 export class ClusterClientDetector {
   /** The slots that the client has accessed; undefined once the client has been classified. */
@@ -130,7 +138,7 @@ export class ClusterClientDetector {
     this.#nats += own.nats;
     this.#latestParts.push(part);
     if (this.#latestParts.length > LATEST_SLOTS) this.#latestParts.shift();
-    if (this.#nats < THRESHOLD_NATS || new Set(this.#latestParts).size < SCATTERED_PARTS) return;
+    if (this.#nats < THRESHOLD_NATS || !areScattered(this.#latestParts)) return;
     this.#isClusterClient = true;
     this.#slots = undefined;
   }

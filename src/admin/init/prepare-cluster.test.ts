@@ -394,12 +394,14 @@ test('haproxy.cfg lists the current members, and keeps the lines of the operator
   await renewCertificates(options);
   equal(read(), created);
 
+  const edits = 'port 9000 backup\n  server joined d:7001';
   const other = '\nbackend other\n  server n1 x:1\n';
-  writeFileSync(path, `${created.replace('port 8005', '$& backup')}${other}`);
+  writeFileSync(path, `${created.replace('port 8005', edits)}${other}`);
   const inventory = join(out, 'inventory.toml');
   writeFileSync(inventory, readFileSync(inventory, 'utf8').replace('gone = []', 'gone = ["n1"]'));
   await addNodes('c', options);
-  const servers = '  server n2 [2001:db8::2]:7005 port 8005 backup\n  server n3 c:7001 port 8001\n';
+  const added = '  server n3 c:7001 port 8001 verifyhost c\n';
+  const servers = `  server n2 [2001:db8::2]:7005 ${edits}\n${added}`;
   equal(read(), `${created.slice(0, created.indexOf('  server n1'))}${servers}${other}`);
 
   writeFileSync(path, other);
@@ -407,7 +409,10 @@ test('haproxy.cfg lists the current members, and keeps the lines of the operator
   equal(read(), other);
   rmSync(path);
   await renewCertificates(options);
-  ok(read().endsWith(servers.replace(' backup', '')), 'an earlier release has written no file');
+  ok(
+    read().endsWith(servers.replace(edits, 'port 8005')),
+    'an earlier release has written no file',
+  );
 });
 
 test('an unusable address of the proxy is refused, and a public address is noted', async (t) => {

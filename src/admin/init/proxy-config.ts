@@ -2,6 +2,7 @@
 // proxy runs on the program's machine, so it adds no machine that can fail. It accepts plaintext
 // there, because a program with a Unix socket rarely speaks TLS, and uses TLS towards the nodes.
 
+import { isIP } from 'node:net';
 import { badOption } from '../../base/errors.ts';
 import { type Address, isLoopback, splitAddress } from '../../base/ids.ts';
 import { HTTP_OFFSET } from '../../config/member-list.ts';
@@ -18,8 +19,8 @@ const SOCKET_PATH = /^(\/[\w.+-]+)+$/;
 const ADDRESS_FIX = `Write ${DEFAULT_PROXY_ADDRESS}, or an absolute path: /run/haproxy/redis.sock`;
 /** The section of the nodes, up to the next line that begins a section. */
 const BACKEND = /^backend kvorum(?:\s*\n[ \t#].*)+\r?\n?/m;
-/** Captures the name of a node, and the options that the operator has appended. */
-const SERVER_LINE = /^[ \t]+server (\S+) \S+(?: port \d+)?(.*)\r?\n?/gm;
+/** Captures the name of a node. */
+const SERVER_LINE = /^[ \t]+server[ \t]+(\S+).*\r?\n?/gm;
 
 /** Parses the TCP addresses and Unix sockets at which the proxy listens. Throws BAD_OPTION. */
 export function parseProxyAddresses(list: string): string[] {
@@ -51,10 +52,10 @@ export function listProxyWarnings(addresses: readonly string[]): string[] {
 export function formatProxyConfig(addresses: readonly string[], inventory: Inventory): string {
   // Like a loopback port, the socket is open to all local users, who still need the password.
   const binds = addresses.map((each) => `  bind ${each}${isSocket(each) ? ' mode 666' : ''}\n`);
-  const servers = listMembers(inventory).map((node) => formatServer(node));
+  const servers = listMembers(inventory).map(formatServer);
   return `# One address for the whole cluster; see docs/guides/one-address.md.
 # Run HAProxy 2.4 or newer beside the application, and keep ${FILES.authority} beside this file.
-# kvorum init --add and --renew update the server lines, and keep your other changes.
+# kvorum init --add and --renew add and remove server lines, and keep your changes.
 
 global
   default-path config
@@ -94,22 +95,29 @@ backend kvorum
 ${servers.join('')}`;
 }
 
-/** Returns the file with the current members, or undefined if it lacks their section. */
+/**
+ * Adds the new members, and removes the nodes that have left. The operator may have edited the
+ * other lines. Returns undefined if the file lacks the section of the nodes.
+ */
 export function updateProxyConfig(text: string, inventory: Inventory): string | undefined {
   const [backend] = BACKEND.exec(text) ?? [];
   if (backend === undefined) return undefined;
-  const lines = [...backend.matchAll(SERVER_LINE)];
-  const servers = listMembers(inventory).map((node) => {
-    return formatServer(node, lines.find(([, name]) => name === node.name)?.[2]);
+  const listed = [...backend.matchAll(SERVER_LINE)].map(([, name]) => name);
+  const added = listMembers(inventory).filter(({ name }) => !listed.includes(name));
+  const kept = backend.replace(SERVER_LINE, (line, name) => {
+    return inventory.gone.includes(name) ? '' : line;
   });
-  const settings = backend.replace(SERVER_LINE, '').trimEnd();
-  return text.replace(BACKEND, () => `${settings}\n${servers.join('')}`);
+  return text.replace(BACKEND, () => `${kept.trimEnd()}\n${added.map(formatServer).join('')}`);
 }
 
-/** The checks go to the HTTP port, so that a node at `maxclients` keeps its clients. */
-function formatServer(node: PlannedNode, options = ''): string {
-  const httpPort = splitAddress(node.listen).port + HTTP_OFFSET;
-  return `  server ${node.name} ${node.listen} port ${httpPort}${options}\n`;
+/**
+ * The checks go to the HTTP port, so that a node at `maxclients` keeps its clients. HAProxy can
+ * verify the host name in a certificate, but not an IP address.
+ */
+function formatServer({ listen, name }: PlannedNode): string {
+  const { host, port } = splitAddress(listen);
+  const verification = isIP(host) === 0 ? ` verifyhost ${host}` : '';
+  return `  server ${name} ${listen} port ${port + HTTP_OFFSET}${verification}\n`;
 }
 
 function isSocket(address: string): boolean {
