@@ -124,6 +124,11 @@ export class RedisClient {
     return Promise.all(replies);
   }
 
+  /** Closes the sending side only, as `nc` does. The replies still arrive. */
+  endInput(): void {
+    this.#socket?.toServer(null);
+  }
+
   close(): void {
     if (this.#socket === undefined) return;
     this.#socket.toServer(null);

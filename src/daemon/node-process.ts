@@ -437,6 +437,7 @@ export class NodeProcess implements LinkedNode {
     const decision = decideStart({
       waitedMs,
       isBehind: node.isBehind,
+      knowsClusterTime: node.knowsClusterTime,
       isInFirstMigration: node.firstDecision.isInProgress,
       isFounded: status.clusterUuid !== undefined && !node.firstDecision.isDue,
       membersMissing: missing,

@@ -5,6 +5,7 @@ import { decideStart, type StartState } from './start-decision.ts';
 const COMPLETE: StartState = {
   waitedMs: 0,
   isBehind: false,
+  knowsClusterTime: true,
   isInFirstMigration: false,
   isFounded: true,
   membersMissing: 0,
@@ -25,6 +26,10 @@ test('a node of a new cluster waits until all nodes have compared their empty co
   equal(secondsToServe({}), 0);
   equal(secondsToServe({ isRebuilding: true }), 30);
   equal(secondsToServe({ isOtherRebuilding: true }), 30);
+});
+
+test('a node waits for cluster time as long as for a quorum', () => {
+  equal(secondsToServe({ knowsClusterTime: false }), 5);
 });
 
 test('a node does not wait long for a rebuild of data, or for a member that is down', () => {

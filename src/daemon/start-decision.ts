@@ -17,6 +17,8 @@ export interface StartState {
   readonly waitedMs: number;
   /** Whether another member has a later topology, in which the keyspaces may have changed. */
   readonly isBehind: boolean;
+  /** Whether the node has learned the time by which keys expire. Its own clock may be wrong. */
+  readonly knowsClusterTime: boolean;
   readonly isInFirstMigration: boolean;
   /** Whether the cluster has its identity and its first topology. */
   readonly isFounded: boolean;
@@ -33,6 +35,7 @@ export interface StartState {
 export function decideStart(state: StartState): { readonly warning?: string } | undefined {
   const { waitedMs, isRebuilding } = state;
   if (state.isBehind && waitedMs < QUORUM_WAIT_MS) return undefined;
+  if (!state.knowsClusterTime && waitedMs < QUORUM_WAIT_MS) return undefined;
   if (state.isInFirstMigration && waitedMs < FIRST_MIGRATION_WAIT_MS) return undefined;
   if (state.membersMissing > 0) {
     if (waitedMs < (state.hasQuorum ? ALL_MEMBERS_WAIT_MS : QUORUM_WAIT_MS)) return undefined;

@@ -177,6 +177,10 @@ export class StartingStore implements Store {
     return this.node?.wallMs() ?? this.#wallMs();
   }
 
+  wallUs(): number {
+    return this.node?.wallUs() ?? this.#wallMs() * 1_000;
+  }
+
   #startingStatus(): ClusterStatus {
     const { clusterId, epoch } = this.#topology;
     const nobody = { members: [this.#self], owners: [], isServing: false };

@@ -387,7 +387,7 @@ export class ReplicatedLog implements LeaderPath {
     { direct, lateMs = 0, slot }: Routing<WriteOutcome>,
     onOutcome: (outcome: WriteOutcome | Failure) => void,
   ): void {
-    const { keyspace, home, stream } = request;
+    const { client, keyspace, home, stream } = request;
     const command = { kind: 'write', slot, request } as const;
     const runDirectly =
       direct &&
@@ -401,7 +401,11 @@ export class ReplicatedLog implements LeaderPath {
       if (result.kind === 'ok' || result.kind === 'condition-failed') onOutcome(result);
       else if (result.kind !== 'direct') onOutcome(this.failureOf(proposal, result));
     };
-    this.submit(command, { keyspace, home, stream, runDirectly, extraMs: moreMs }, { onResult });
+    this.submit(
+      command,
+      { client, keyspace, home, stream, runDirectly, extraMs: moreMs },
+      { onResult },
+    );
   }
 
   #start(command: Command, request: RoutedRequest): StartedProposal {

@@ -156,7 +156,7 @@ export function memberHealth(map: ClusterMap, index: MemberIndex): MemberHealth 
     answerMs: detector.answerMs(index),
     isSlow: detector.isSlow(index),
     // While a member is down, its last known clock reading is too old to warn about.
-    clockAheadMs: map.isRunning(index) ? map.time.aheadMs(index) : undefined,
+    clockAheadMs: map.isRunning(index) ? clockAheadMsOf(map, index) : undefined,
     // N, R and W depend on the number of nodes, so only members at the same epoch are compared.
     keyspacesDiffering: epoch === map.epoch ? map.fingerprints.differing(index) : [],
     ...reported,
@@ -167,4 +167,9 @@ export function standingOf(map: ClusterMap, index: MemberIndex): Standing {
   const { membership = 'in' } = map.members[index] as ClusterMember;
   const isNew = membership === 'in' && !map.topology.placement.owners.includes(index);
   return isNew ? 'joining' : membership;
+}
+
+function clockAheadMsOf(map: ClusterMap, member: MemberIndex): number | undefined {
+  const machine = map.machineOf(member);
+  return map.time.aheadMs(machine === map.machineOf(map.self) ? undefined : machine);
 }

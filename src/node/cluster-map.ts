@@ -10,7 +10,7 @@ import {
   type Slot,
 } from '../base/ids.ts';
 import type { LinkFault } from '../base/link-fault.ts';
-import { isSameMachine } from '../base/process-names.ts';
+import { isSameMachine, machineOf } from '../base/process-names.ts';
 import type { SlotSet, SlotSpan } from '../base/slot-set.ts';
 import { actorOf, compareDots } from '../causality/dot.ts';
 import type { VectorEntry, VersionVector } from '../causality/version-vector.ts';
@@ -27,8 +27,8 @@ import { isGatheredForClients } from '../topology/partition-decision.ts';
 import { findChoice } from '../topology/partitions.ts';
 import type { PlacedTopology } from '../topology/placed-topology.ts';
 import { type Addresses, type ClusterMember, isPresent, numberOf } from '../topology/topology.ts';
-import { ClusterTime } from './cluster-time.ts';
 import { KeyspaceFingerprints } from './keyspace-fingerprints.ts';
+import { ClusterTime } from './time/cluster-time.ts';
 
 export interface ClusterMapOptions {
   readonly topology: PlacedTopology;
@@ -91,7 +91,7 @@ export class ClusterMap implements ClusterView {
     this.self = this.members.findIndex((member) => member.id === self);
     if (this.self < 0) throw notAMember(self);
     this.releases = new MemberReleases(this.self, release);
-    this.time = new ClusterTime(clock, this.members.length);
+    this.time = new ClusterTime(clock);
     this.#rebuildIndexes();
     this.selfNumber = this.#numbers[this.self] as number;
     this.fingerprints = new KeyspaceFingerprints(topology.keyspaces, topology.definitions);
@@ -168,7 +168,13 @@ export class ClusterMap implements ClusterView {
       this.#byNumber.set(this.#numbers[index] as number, index);
       if (!this.#absent.has(index)) this.#byAddress.set(peerAddress, index);
     }
-    this.time.setMemberCount(members.length - this.#absent.size);
+    const machines = new Set(this.present.map((member) => this.machineOf(member)));
+    machines.delete(this.machineOf(this.self));
+    this.time.setMachines(machines);
+  }
+
+  machineOf(member: MemberIndex): string {
+    return machineOf((this.members[member] as ClusterMember).name);
   }
 
   /** An incarnation number that no member has reached yet. */

@@ -236,6 +236,15 @@ export class Node implements Store {
     return this.#map.wallMs();
   }
 
+  wallUs(): number {
+    return this.#map.time.wallUs();
+  }
+
+  /** See ClusterTime.isSynchronized. */
+  get knowsClusterTime(): boolean {
+    return this.#map.time.isSynchronized;
+  }
+
   /** Returns which client requests currently succeed, on whichever node they arrive. */
   served(): ServedRequests {
     if (this.foreignClusters.isSuspended)

@@ -149,6 +149,7 @@ export {
   writeBatched,
 } from '../replication/fast-path/batched-requests.ts';
 export type { Gate } from '../replication/load/admission.ts';
+export { CLIENT_PATIENCE_MS } from '../replication/load/pause-detector.ts';
 export { mayMissWrites } from '../replication/quorum/read-coverage.ts';
 export type { SyncState } from '../replication/repair/anti-entropy.ts';
 export type { CopyChange } from '../replication/replica/copy-observers.ts';
@@ -261,6 +262,8 @@ export interface Store {
   readonly cluster: ClusterInfo;
   /** Returns cluster time in Unix milliseconds, against which keys expire. */
   wallMs(): number;
+  /** Returns cluster time in Unix microseconds. Each call returns a greater time. */
+  wallUs(): number;
 }
 
 export type ChangeLibraries = (libraries: readonly string[]) => readonly string[];

@@ -137,8 +137,8 @@ export interface ClusterView {
   /** Returns the cluster time in milliseconds since 1970, which decides what has expired. */
   wallMs(): number;
   /**
-   * Returns the time before which expired values may be erased, or 0 while too few clocks are
-   * known.
+   * Returns the time before which expired values may be erased, or 0 while this node does not
+   * know cluster time yet.
    */
   erasableMs(): number;
 }

@@ -25,6 +25,7 @@ import type {
   LiveValue,
   NoResponse,
   NotApplied,
+  WaitingClient,
   WriteOutcome,
   WriteReceipt,
   WriteRequest,
@@ -66,6 +67,8 @@ export interface ProposalRequest {
   /** The command's Proposal, if it has a place in a client queue. Otherwise the log makes one. */
   readonly proposal?: object | undefined;
   readonly stream?: CommandStream | undefined;
+  /** The client of a command that may write. */
+  readonly client?: WaitingClient | undefined;
   /** Whether the command needs no order towards the adjacent such commands on other keys. */
   readonly isOrderedByKey?: boolean | undefined;
   /**

@@ -102,6 +102,12 @@ export interface LiveValue {
 }
 
 /** A change of one key. The coordinator checks its condition after a quorum read. */
+/** The client that waits for a write on this node. */
+export interface WaitingClient {
+  /** Whether it has left after a long wait. Its writes must then not be sent, or sent again. */
+  readonly hasGivenUp: boolean;
+}
+
 export interface WriteRequest {
   readonly keyspace: KeyspaceNumber;
   readonly key: Buffer;
@@ -132,6 +138,7 @@ export interface WriteRequest {
   readonly before?: HybridTime;
   /** If set, the leader executes even a plain put, after the earlier commands of the stream. */
   readonly stream?: CommandStream | undefined;
+  readonly client?: WaitingClient | undefined;
 }
 
 /**
@@ -265,6 +272,7 @@ export interface PreparedReplies {
   readonly mayForward: boolean;
   /** Whether the requests come from another node, which counts them in its metrics. */
   readonly isForwarded: boolean;
+  readonly client?: WaitingClient | undefined;
   /** Maximum value size for the fast path. A larger value must be read with a GetRequest. */
   readonly valueBytesMax: number;
   /** Whether expectValue() uses only the length of the value, whose bytes may then be absent. */
@@ -427,6 +435,7 @@ export interface KeyList {
    * the call of onOutcome().
    */
   readonly needsVersions: boolean;
+  readonly client?: WaitingClient | undefined;
   /** The ranges of all reads. */
   readonly ranges?: GetRequest['ranges'];
   /** Whether the keys have been admitted together, so that batches take them at any load. */

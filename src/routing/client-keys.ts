@@ -105,7 +105,8 @@ class ClientKeys implements Keys, Effects {
   }
 
   write(request: WriteRequest): MaybePromise<WriteOutcome> {
-    return writeBatched(this.#received.store, request);
+    const { session, store } = this.#received;
+    return writeBatched(store, { ...request, client: session });
   }
 
   async runAtomically(call: Call, otherwise?: () => Promise<Reply>): Promise<Reply> {

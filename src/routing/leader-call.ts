@@ -132,6 +132,10 @@ class LeaderCall implements TransactionRequest, Replay {
     return this.call.proposal;
   }
 
+  get client(): TransactionRequest['client'] {
+    return this.#isReadOnly ? undefined : this.call.session;
+  }
+
   get slot(): Slot {
     return this.#message.slot;
   }
@@ -358,7 +362,9 @@ class LeaderCall implements TransactionRequest, Replay {
       if (isLate || proposal.isOvertaken()) return this.#replyOfFailure(outcome);
     }
     // The client may have given up and written elsewhere.
-    if (session.isClosed || store.gate.afterStop) return this.#replyOfFailure(outcome);
+    await store.gate.resumption;
+    const isStale = session.isClosed || session.hasGivenUp || store.gate.afterStop;
+    if (isStale) return this.#replyOfFailure(outcome);
     return (this.#work.runDirectly as DirectRun)(this.call);
   }
 

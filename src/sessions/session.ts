@@ -96,6 +96,11 @@ export interface Session extends Listener, TransactionState {
   switchToHttp?: () => void;
   /** Whether the connection is closed, in which case long-running commands may stop. */
   isClosed: boolean;
+  /**
+   * Whether the connection has ended after so long a wait that the client has probably timed out.
+   * Its remaining writes are dropped, because it may have written newer values elsewhere.
+   */
+  hasGivenUp: boolean;
   /** Set while the connection waits in a blocking command; ends that wait. */
   unblock: ((how: Unblocking) => void) | undefined;
   /** Called when such a wait begins. */
@@ -181,6 +186,7 @@ export function newSession(
     isQuitting: false,
     isKilled: false,
     isClosed: false,
+    hasGivenUp: false,
     unblock: undefined,
     onBlocked: undefined,
     unblocksAtOnce: undefined,

@@ -16,6 +16,16 @@ export const GUARANTEE_TESTS: GuaranteeTests = {
     ['sim/tests/replication/register/key-races.long.test.ts', 'one key is linearizable: …, …'],
     ['test/clients/key-races.long.test.ts', 'racing commands on one key are linearizable'],
   ],
+  'A time to live lasts as long as it says': [
+    [
+      'sim/tests/membership/common-time.test.ts',
+      'a lock lasts its time while one of … clocks steps and restarts',
+    ],
+    [
+      'src/node/time/cluster-time.test.ts',
+      'no step of a minority of the clocks moves cluster time',
+    ],
+  ],
   'A read sees, and a write replaces, every earlier acknowledged write of its key': [
     [
       'sim/tests/replication/coordinator/one-client.long.test.ts',

@@ -18,6 +18,7 @@ export interface Step {
     | 'local'
     | 'timeout'
     | 'tick'
+    | 'clock'
     | 'crash';
   readonly text: string;
   /** The node that must be up for the step. */
@@ -54,6 +55,17 @@ export class Cluster {
 
   peersOf(node: ModelNode): ModelNode[] {
     return this.replicas.filter((replica) => replica !== node);
+  }
+
+  /** Lets time pass on all clocks. Each node then reads the wall clocks of the others. */
+  passTime(ms: number): void {
+    for (const node of this.nodes) {
+      node.clockMs += ms;
+      node.monotonicMs += ms;
+    }
+    for (const node of this.nodes) {
+      for (const sender of this.nodes) node.readClockOf(sender);
+    }
   }
 
   listReady(): WaitingTask[] {

@@ -4,10 +4,13 @@ import { actorOf, type Dot } from '../../../src/causality/dot.ts';
 import { type HybridTime, tick } from '../../../src/causality/hybrid-clock.ts';
 import { EMPTY_OBJECT } from '../../../src/causality/siblings.ts';
 import type { StoredObject } from '../../../src/causality/stored-object.ts';
+import type { ClusterTime } from '../../../src/node/time/cluster-time.ts';
 import { DEFAULT_KEYSPACE, mergeCopies } from '../../../src/protocol/keyspace.ts';
 import { EXPIRY_MARK_MS, mayBeExtended } from '../../../src/replication/register/expiry-rules.ts';
 import { mayVouch } from '../../../src/replication/register/read-rules.ts';
 import type { Rules } from './rules.ts';
+
+const NAMES = ['n1', 'n2', 'n3', 'n4'];
 
 export interface Put {
   /** The result of the last attempt. */
@@ -19,7 +22,9 @@ export class ModelNode {
   readonly name: string;
   copy = EMPTY_OBJECT;
   isUp = true;
+  /** The wall clock, which may step, and the monotonic clock. */
   clockMs: number;
+  monotonicMs = 0;
   /** The put whose attempt, first or second, was the last that this node has written. */
   lastPut: Put | undefined;
   /** The key is marked while fewer entries are applied than logged. */
@@ -27,7 +32,7 @@ export class ModelNode {
   appliedCount = 0;
   readonly #number: number;
   readonly #rules: Rules;
-  #reachedMs = 0;
+  #clusterTime: ClusterTime;
   #expiryMarkUntilMs = 0;
   #time: HybridTime = 0;
   #dotCount = 0;
@@ -37,10 +42,11 @@ export class ModelNode {
     this.clockMs = clockMs;
     this.#number = number;
     this.#rules = rules;
+    this.#clusterTime = this.#startTime(clockMs);
   }
 
   get nowMs(): number {
-    return this.#rules.followTime(this.clockMs, this.#reachedMs);
+    return this.#clusterTime.wallMs();
   }
 
   get hasExpiryMark(): boolean {
@@ -56,7 +62,28 @@ export class ModelNode {
   }
 
   noteTime(senderMs: number): void {
-    this.#reachedMs = Math.max(this.#reachedMs, senderMs);
+    this.#clusterTime.observe(senderMs);
+  }
+
+  /** Takes a gossip digest. */
+  readClockOf(sender: ModelNode): void {
+    this.#clusterTime.recordReading(sender.name, sender.clockMs);
+  }
+
+  /** Forgets all about time, as in a restart, and gets the first response of a running node. */
+  restartTime(peer: ModelNode): void {
+    this.#clusterTime = this.#startTime(this.#rules.adoptsTimeAtStart ? peer.nowMs : this.clockMs);
+  }
+
+  #startTime(firstFrameMs: number): ClusterTime {
+    const time = this.#rules.createTime({
+      monotonicMs: () => this.monotonicMs,
+      wallMs: () => this.clockMs,
+      wallUs: () => this.clockMs * 1_000,
+    });
+    time.setMachines(new Set(NAMES.filter((name) => name !== this.name)));
+    time.observe(firstFrameMs);
+    return time;
   }
 
   markExpiry(expiresAt: number | undefined): void {

@@ -1,5 +1,10 @@
-// One run of the model: clients send their commands, while time passes and a replica may crash.
+// One run of the model: clients send their commands, while time passes, one clock steps, and a
+// replica may crash.
+//
+// The history is checked against real time, which no step moves. So a time to live must last as
+// long as it says, less the drift of cluster time and the initial difference between the nodes.
 
+import { SLEW_RATE } from '../../../src/node/time/cluster-time.ts';
 import {
   END_OF_TIME,
   findAnomaly,
@@ -21,9 +26,19 @@ export interface Request extends KeyCommand {
   readonly path: 'put' | 'confirmed read' | 'quorum read' | 'leader';
 }
 
+/** What happens to the wall clock of one node. */
+export interface ClockFaults {
+  readonly node: number;
+  readonly stepsMs: readonly number[];
+  /** Whether the node restarts with each step. Only what it knows of time is lost. */
+  readonly restarts: boolean;
+}
+
 export interface Setup {
   readonly rules: Rules;
+  /** The wall clocks at first. Each node's cluster time begins there, so some nodes may lag. */
   readonly clocksMs: readonly number[];
+  readonly clockFaults: ClockFaults;
   /** The indexes of the leader, and of the replica that may crash. */
   readonly leader: number;
   readonly victim: number;
@@ -57,9 +72,11 @@ export class Scenario {
   readsSentToLeader = 0;
   openCount = 0;
   readonly #leader: ModelLeader;
+  readonly #startClocksMs: readonly number[];
   #order = 0;
 
   constructor({
+    clockFaults,
     clocksMs,
     leader,
     offersEntries,
@@ -71,13 +88,15 @@ export class Scenario {
   }: Setup) {
     const cluster = new Cluster(clocksMs, rules);
     this.cluster = cluster;
+    this.#startClocksMs = clocksMs;
     this.#leader = new ModelLeader(cluster, cluster.replicas[leader]!, offersEntries);
     for (const request of prelude) this.#runAlone(request);
-    for (const node of cluster.nodes) node.clockMs += pauseMs;
+    cluster.passTime(pauseMs);
     for (const [index, request] of requests.entries()) {
       cluster.run(this.#record(request), `${prelude.length + index} (${formatCommand(request)})`);
     }
     cluster.run(this.#passTime(), 'time');
+    cluster.run(this.#stepClock(clockFaults), 'clock');
     cluster.run(this.#crash(victim), 'fault');
   }
 
@@ -130,7 +149,17 @@ export class Scenario {
   *#passTime(): Task {
     for (let tick = 0; tick < TICKS; tick++) {
       yield { kind: 'tick', text: `${TICK_MS} ms pass` };
-      for (const node of this.cluster.nodes) node.clockMs += TICK_MS;
+      this.cluster.passTime(TICK_MS);
+    }
+  }
+
+  *#stepClock({ node: index, restarts, stepsMs }: ClockFaults): Task {
+    const node = this.cluster.nodes[index]!;
+    for (const stepMs of stepsMs) {
+      const text = `the clock of ${node.name} steps by ${stepMs} ms`;
+      yield { kind: 'clock', text: restarts ? `${text} in a restart` : text };
+      node.clockMs += stepMs;
+      if (restarts) node.restartTime(this.cluster.peersOf(node)[0]!);
     }
   }
 
@@ -141,8 +170,12 @@ export class Scenario {
   }
 
   #now(): Instant {
-    const clocksMs = this.cluster.nodes.map(({ clockMs }) => clockMs);
-    const order = ++this.#order;
-    return { order, slowestMs: Math.min(...clocksMs), fastestMs: Math.max(...clocksMs) };
+    const elapsedMs = this.cluster.nodes[0]!.monotonicMs;
+    const driftMs = Math.ceil(SLEW_RATE * elapsedMs);
+    return {
+      order: ++this.#order,
+      slowestMs: Math.min(...this.#startClocksMs) + elapsedMs - driftMs,
+      fastestMs: Math.max(...this.#startClocksMs) + elapsedMs + driftMs,
+    };
   }
 }

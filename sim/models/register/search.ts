@@ -19,6 +19,7 @@ export interface SearchOptions {
 
 const START_MS = 1_800_000_000_000;
 const CLOCK_OFFSETS_MS = [[0], [0, 1, 2], [0, 0, TICK_MS], [-2_900, 0, 0, 2_900]];
+const CLOCK_STEPS_MS = [-3_600_000, -2_500, -50, 50, 1_500, 2_500, 5_000, 3_600_000];
 const LONG_TTL_MS = 60_000;
 const NEVER = Number.POSITIVE_INFINITY;
 
@@ -90,6 +91,12 @@ function drawSetup(random: SimRandom, rules: Rules): Setup {
     pauseMs: expires ? 0 : random.pick([0, 20_000]),
     requests: Array.from({ length: 16 }, () => drawRequest(random.pick(mix))),
     offersEntries: random.chance(0.5),
+    clockFaults: {
+      node: random.between(0, 3),
+      stepsMs: Array.from({ length: random.between(0, 3) }, () => random.pick(CLOCK_STEPS_MS)),
+      // A restart forgets the time that the node has heard of, which matters if others lag.
+      restarts: offsetsMs.length === 1 && random.chance(0.5),
+    },
   };
 }
 
@@ -114,6 +121,7 @@ function drawDelays(random: SimRandom, hasFaults: boolean): (step: Step) => numb
       case 'local':
         return random.chance(slowChances.message) ? random.exponential(slowDelay) : 0;
       case 'tick':
+      case 'clock':
         return random.exponential(0.2);
       case 'timeout':
         return hasFaults ? random.exponential(2 * slowDelay) : NEVER;

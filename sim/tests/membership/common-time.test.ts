@@ -1,11 +1,14 @@
 // Tests a cluster in which one node's clock is off by an hour. Keys must expire on time on every
 // node, and no live key may be purged. All nodes, including the skewed node, must name that node in
-// a warning.
+// a warning. Smaller faults of one clock must not shorten a time to live either.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
 import { LATEST, SimCluster } from '../../cluster/cluster.ts';
+import { RedisCluster } from '../../cluster/redis-cluster.ts';
+import { decideFirstTopology } from '../../runs/spread-keyspaces.ts';
+import { WALL_MS_AT_START } from '../../world/sim-clock.ts';
 import { SimWorld } from '../../world/sim-host.ts';
 
 const HOUR_MS = 3_600_000;
@@ -101,5 +104,59 @@ test('a node that starts alone with a wrong clock purges nothing', async () => {
   for (const name of cluster.names) world.node(name).quartz.setSkew(0);
   await scenario.start();
   equal(await scenario.replies(), 'found found');
+  await world.settle(cluster.closeAll());
+});
+
+for (const size of [2, 3]) {
+  test(`a lock lasts its time while one of ${size} clocks steps and restarts`, async () => {
+    const world = new SimWorld(size);
+    const cluster = await RedisCluster.started(world, size, { storage: {} });
+    const send = (name: string, ...words: (string | number)[]) => {
+      return world.settle(cluster.connect(name).send(...words));
+    };
+    await decideFirstTopology(cluster);
+    for (const [index, skewMs] of [2_500, -2_500, HOUR_MS, -HOUR_MS].entries()) {
+      const wrong = cluster.names[index % size]!;
+      const { quartz } = world.node(wrong);
+      quartz.setSkew(skewMs);
+      await world.runFor(3_000);
+      const askedMs = world.nowMs;
+      equal(await send(wrong, 'SET', 'lock', 'first', 'NX', 'PX', 8_000), 'OK');
+      const grantedMs = world.nowMs;
+      await world.settle(cluster.stop(wrong));
+      quartz.setSkew(-skewMs);
+      await world.settle(cluster.start(wrong));
+      await world.runFor(askedMs + 7_950 - world.nowMs);
+      for (const name of cluster.names) {
+        equal(await send(name, 'GET', 'lock'), 'first', `${skewMs} ms, ${name}`);
+        const script = "return redis.call('TIME')[1] * 1000";
+        const [seconds] = (await send(name, 'TIME')) as string[];
+        const id = String(await send(name, 'XADD', `log${index}${name}`, '*', 'a', 'b'));
+        const shownMs = [1_000 * Number(seconds), await send(name, 'EVAL', script, 1, 'lock')];
+        for (const timeMs of [...shownMs, id.split('-')[0]]) {
+          ok(Math.abs(Number(timeMs) + 500 - WALL_MS_AT_START - world.nowMs) < 600, `${timeMs}`);
+        }
+      }
+      await world.runFor(Math.max(0, grantedMs + 8_020 - world.nowMs));
+      for (const name of cluster.names) equal(await send(name, 'GET', 'lock'), null);
+      quartz.setSkew(0);
+    }
+    await world.settle(cluster.closeAll());
+  });
+}
+
+test('a time to live runs on while the whole cluster is stopped', async () => {
+  const scenario = new Scenario(3);
+  const { world, cluster } = scenario;
+  await scenario.start();
+  await scenario.set('n1', 3_660);
+  for (const name of cluster.names) await world.settle(cluster.stop(name));
+  await world.runFor(HOUR_MS);
+  world.node('n1').quartz.setSkew(-24 * HOUR_MS);
+  await scenario.start();
+  await world.runFor(50_000);
+  equal(await scenario.replies(), 'found found found');
+  await world.runFor(10_000);
+  equal(await scenario.replies(), 'missing missing missing');
   await world.settle(cluster.closeAll());
 });

@@ -27,7 +27,7 @@ import type { Group } from '../log/group.ts';
 import type { Wave } from '../pacing/coordinated-wave.ts';
 import { Freezes } from '../pages/freezes.ts';
 import type { LeaderPages } from '../pages/hot-pages.ts';
-import { LARGE_EXTRA_MS, type Proposal } from '../proposals/proposal.ts';
+import { isRecallable, LARGE_EXTRA_MS, type Proposal } from '../proposals/proposal.ts';
 import { BatchKeys, KEY_BYTES_MAX } from '../write-set/batch-keys.ts';
 import { BatchPages } from '../write-set/batch-pages.ts';
 import { type KeyGuard, type Obstacle, WriteSet } from '../write-set/write-set.ts';
@@ -199,7 +199,8 @@ export class CoordinatedBatch implements KeyGuard {
     for (;;) {
       const isFull = reads.bytes >= BATCH_READ_BYTES;
       await reads.load(isFull ? commandLimits().heldBytesMax : BATCH_READ_BYTES);
-      if (this.#hasBeenPaused) reads.loss ??= 'failure';
+      const isAbandoned = this.#proposals.some(({ request }) => request.client?.hasGivenUp);
+      if (isAbandoned || this.#hasBeenPaused) reads.loss ??= 'failure';
       if (reads.loss !== undefined) return undefined;
       const keys = this.#beginRun();
       const { writeSet } = keys;
@@ -326,7 +327,11 @@ export class CoordinatedBatch implements KeyGuard {
 
   /** After a pause of the process, the clients may have given up and written elsewhere. */
   get #hasBeenPaused(): boolean {
-    return this.#dependencies.context.admission.afterStop !== undefined;
+    const { admission } = this.#dependencies.context;
+    if (admission.afterStop !== undefined) return true;
+    return this.#proposals.some((proposal) => {
+      return isRecallable(proposal) && admission.pauses.hasPausedSince(proposal.departedMs);
+    });
   }
 
   #retry(proposal: Proposal, cause: RetryCause): void {

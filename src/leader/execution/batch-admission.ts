@@ -3,7 +3,8 @@
 import type { Slot } from '../../base/ids.ts';
 import type { Barrier, Command } from '../../protocol/messages/log-commands.ts';
 import { epochOf } from '../../raft/log-state.ts';
-import type { Proposal } from '../proposals/proposal.ts';
+import { CLIENT_PATIENCE_MS } from '../../replication/load/pause-detector.ts';
+import { isRecallable, type Proposal } from '../proposals/proposal.ts';
 import type { LeaderState } from './leader-state.ts';
 
 export class BatchAdmission {
@@ -24,6 +25,7 @@ export class BatchAdmission {
     const isAdmitted =
       !queue.isBehindRefusal(proposal) &&
       !this.isFenced(proposal) &&
+      !this.#mayBeAbandoned(proposal, nowMs) &&
       (termMax === undefined || term <= termMax) &&
       (command.kind !== 'transaction' || runner() !== undefined) &&
       (command.kind === 'barrier' ? this.#mayPass(command) : this.#mayRun(command));
@@ -44,6 +46,20 @@ export class BatchAdmission {
     return (
       attempt !== undefined && proposal.mayHaveWritten && this.#leader.replies.isFenced(attempt)
     );
+  }
+
+  /**
+   * A write that has waited through a pause of this process, or long for this leadership, returns
+   * to the node of its client, which knows whether the client still waits.
+   */
+  #mayBeAbandoned(proposal: Proposal, nowMs: number): boolean {
+    const { beganMs, context } = this.#leader;
+    const { deadlineMs, departedMs, from, request } = proposal;
+    if (request.client?.hasGivenUp) return true;
+    if (!isRecallable(proposal)) return false;
+    const waitedMs = context.requestMs - (deadlineMs - nowMs);
+    if (from !== undefined && departedMs < beganMs && waitedMs >= CLIENT_PATIENCE_MS) return true;
+    return context.admission.pauses.hasPausedSince(departedMs);
   }
 
   /** Tasks on pages do not wait for an intent, because such a task finishes it. */

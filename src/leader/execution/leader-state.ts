@@ -57,6 +57,8 @@ export interface OpenTransactions {
 export interface LeaderState extends BatchDependencies {
   readonly group: Group;
   readonly term: number;
+  /** The monotonic time at which the leadership began. */
+  readonly beganMs: number;
   readonly checker: Checker;
   readonly freezes: Freezes;
   readonly hotPages: LeaderPages;

@@ -123,6 +123,7 @@ export class Executor implements Leadership, PacedLeader, BatchScheduler, Watche
       ...dependencies,
       group,
       term,
+      beganMs: context.clock.monotonicMs(),
       checker: new Checker(dependencies, group, term),
       freezes: new Freezes(context.clock),
       hotPages: dependencies.allHotPages.open(),

@@ -111,6 +111,8 @@ export class Proposal {
   deadlineMs = 0;
   /** The monotonic time of the submission, or of the end of the last suspension. */
   activeSinceMs = 0;
+  /** The monotonic time at which it last left its client queue, whose node knows the client. */
+  departedMs = Number.POSITIVE_INFINITY;
   /** Whether the proposal travels alone and has more time; see refuseAsLarge(). */
   isLarge = false;
   /** Whether this is a waiter whose client has stopped waiting. It does not leave again. */
@@ -337,6 +339,16 @@ export class Proposal {
     this.deadlineMs = Math.max(this.deadlineMs, deadlineMs);
     if (this.isOpen) this.queue.setWatched(true);
   }
+}
+
+/**
+ * Whether the command of a client returns to its client queue after a long delay, in which the
+ * client may have given up. A large proposal and a waiter are expected to take long.
+ */
+export function isRecallable(proposal: Proposal): boolean {
+  const { kind } = proposal.command;
+  if (kind !== 'write' && kind !== 'transaction') return false;
+  return !proposal.isLarge && waitOf(proposal) === undefined;
 }
 
 /** Whether two proposals of a client queue may take effect in either order. */

@@ -19,6 +19,7 @@ import type { Reply } from '../../protocol/messages/messages.ts';
 import { sizeOfTask } from '../../protocol/messages/page-commands.ts';
 import type { CommandStream } from '../../protocol/request.ts';
 import { carriedBytesOf, transferMs } from '../../replication/load/admission.ts';
+import { CLIENT_PATIENCE_MS } from '../../replication/load/pause-detector.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
 import type { Coordination } from '../cross-group/coordination.ts';
 import { findRefusalOfEntries } from '../execution/disk-health.ts';
@@ -26,7 +27,13 @@ import { Executor } from '../leadership/executor.ts';
 import type { Group } from '../log/group.ts';
 import type { Groups } from '../log/groups.ts';
 import { ClientQueue, type QueueRouter } from '../proposals/client-queue.ts';
-import { Proposal, type RoutedRequest, type Submitter, waitOf } from '../proposals/proposal.ts';
+import {
+  isRecallable,
+  Proposal,
+  type RoutedRequest,
+  type Submitter,
+  waitOf,
+} from '../proposals/proposal.ts';
 import { CoordinatedWindows } from './coordinated-windows.ts';
 import type { Forwarding } from './forwarding.ts';
 import type { Destination, Leaders } from './leaders.ts';
@@ -158,6 +165,7 @@ export class Router implements QueueRouter {
         proposal.submit(command, request, submitter);
         proposal.home = home;
         proposal.deadlineMs = sentMs + leftMs;
+        proposal.departedMs = sentMs - attempt.ageMs;
         proposal.isLarge = isLarge;
         proposal.origin = {
           from,
@@ -174,6 +182,11 @@ export class Router implements QueueRouter {
         return proposal;
       },
     );
+    // The sender may have been paused before the message left.
+    const isLate = lateMs >= CLIENT_PATIENCE_MS + transferMs(request.commands.length);
+    if (isLate && proposals.some(isRecallable)) {
+      for (const proposal of proposals) proposal.refuse();
+    }
     this.#send(group, proposals, from);
     return promise;
   }
@@ -198,6 +211,11 @@ export class Router implements QueueRouter {
   };
 
   readonly #dispatch = (): void => {
+    const { resumption } = this.#dependencies.context.admission;
+    if (resumption !== undefined) {
+      void resumption.then(this.#dispatch);
+      return;
+    }
     const queues = this.#ready;
     this.#ready = [];
     const messages = new Map<Group, Outgoing>();
@@ -238,7 +256,10 @@ export class Router implements QueueRouter {
       const spansGroups = this.#coordinated.spansGroups(proposal);
       if (queue.isIdle && (spansGroups || this.#coordinated.changesGroupsOften(proposal))) {
         const window = this.#coordinated.take(queue, nowMs);
-        for (const each of window) this.#countOrdered(each);
+        for (const each of window) {
+          each.departedMs = nowMs;
+          this.#countOrdered(each);
+        }
         if (window.length > 0) coordination.add(window);
         else this.#runWithoutLog(proposal);
         if (queue.isIdle) continue;
@@ -266,6 +287,7 @@ export class Router implements QueueRouter {
       queue.executor = queue.isIdle || isSameExecutor ? executor : undefined;
       if (queue.isCoordinated) coordination.noteDeparture(proposal.keyspace);
       queue.isCoordinated = false;
+      proposal.departedMs = nowMs;
       proposal.markQueued();
       bytes += addToMessage(messages, group, proposal);
     }
@@ -328,6 +350,10 @@ export class Router implements QueueRouter {
     all: readonly Proposal[],
     sender?: MemberIndex,
   ): void {
+    // The search for a leader may have taken longer than a client waits.
+    for (const proposal of all) {
+      if (proposal.request.client?.hasGivenUp) proposal.finish({ kind: 'late' });
+    }
     const proposals = all.some(isDone) ? all.filter((proposal) => !proposal.isDone) : all;
     if (proposals.length === 0) return;
     if (destination instanceof Executor) {

@@ -150,7 +150,7 @@ export class Components {
     budget.protect(() => describeDemand(map, { admission, engine }));
     const stalls = new WriteStalls(loaded);
     const replica = new Replica(loaded);
-    const peers = new RemotePeers({ ...loaded, map, identity, replica });
+    const peers = new RemotePeers({ ...loaded, map, identity, replica, pauses: admission.pauses });
     this.servers = servers;
     const bytesMax = options.gatherBytesMax ?? GATHER_BYTES_MAX;
     const sizes = new KeyspaceSizes({ map, budget, clock, engine, bytesMax });
@@ -338,7 +338,7 @@ export class Components {
   }
 
   #tick(nowMs: number): void {
-    this.context.admission.recordTick(nowMs);
+    this.context.admission.pauses.recordTick(nowMs, { hasPeers: this.map.members.length > 1 });
     this.peers.tick(nowMs);
     this.control.tick(nowMs);
     this.identity.tick(nowMs);

@@ -8,8 +8,8 @@ import type { PlacedTopology } from '../../topology/placed-topology.ts';
 import { isPresent } from '../../topology/topology.ts';
 import { memberStatus } from '../cluster-info.ts';
 import type { ClusterMap } from '../cluster-map.ts';
-import { isClockOff } from '../cluster-time.ts';
 import type { MemberStatus } from '../status.ts';
+import { isClockOff } from '../time/cluster-time.ts';
 import { formatNames, type HealthCondition } from './condition.ts';
 
 /** Nodes that start together have compared their replicas within this time. */

@@ -7,11 +7,11 @@
 // - The time up to which `expired` events were published, because a stub has lost its expiry.
 
 import type { ReplicationContext } from '../../replication/replica/context.ts';
-import type { ClusterTime } from '../cluster-time.ts';
+import type { ClusterTime } from '../time/cluster-time.ts';
 
 /**
- * The grace period. A node uses its own clock while that is up to 3 s behind cluster time, and must
- * not find a stub for a value that it still considers live.
+ * The grace period. A node whose time lags, because it has been cut off, must not find a stub for a
+ * value that it still considers live.
  */
 const GRACE_MS = 5_000;
 

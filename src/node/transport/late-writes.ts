@@ -1,11 +1,14 @@
 // Detects a forwarded write that was delayed in transit, or here while this process was paused. Its
-// client was told long ago that it failed, and applying it would overwrite newer writes.
+// client may have given up, and applying it would overwrite newer writes. The sender repeats a
+// rejected write if its client still waits.
 //
 // The sender states the time by the monotonic clock of this node, which it has read before
 // (replication/quorum/leader-clocks.ts), so a step of a wall clock is never taken for delay.
 
 import type { Clock } from '../../host/host.ts';
-import type { Reply, Sent } from '../../protocol/messages/messages.ts';
+import type { Reply, Request, Sent } from '../../protocol/messages/messages.ts';
+import { transferMs } from '../../replication/load/admission.ts';
+import { CLIENT_PATIENCE_MS, type PauseDetector } from '../../replication/load/pause-detector.ts';
 
 /** After a restart, the clock that other nodes read differs by a random multiple of this step. */
 const CLOCK_STEP_MS = 100_000;
@@ -14,6 +17,7 @@ export interface LateWritesDependencies {
   readonly clock: Clock;
   /** The request timeout in milliseconds, after which the sender of a write has given up. */
   readonly requestMs: number;
+  readonly pauses: Pick<PauseDetector, 'hasPausedSince'>;
 }
 
 export interface Arrival {
@@ -42,10 +46,20 @@ export class LateWrites {
    * Decides whether a write that has just arrived may still run. The rejection carries this node's
    * clock, because the sender may have read the clock before this node restarted.
    */
-  judge({ sentMs }: Sent): Arrival {
+  judge(request: Request & Sent): Arrival {
     const nowMs = this.clockMs();
-    const lateMs = nowMs - sentMs;
-    if (lateMs >= 0 && lateMs <= this.#dependencies.requestMs) return { lateMs };
+    const lateMs = nowMs - request.sentMs;
+    const isInTime = lateMs >= 0 && lateMs <= this.#dependencies.requestMs;
+    if (isInTime && !this.#mayBeAbandoned(request, lateMs)) return { lateMs };
     return { lateMs, refusal: { kind: 'clock', ms: Math.floor(nowMs) } };
+  }
+
+  /** The commands of the log have their own such rules (leader/execution/batch-admission.ts). */
+  #mayBeAbandoned(request: Request & Sent, lateMs: number): boolean {
+    if (request.kind !== 'coordinate-write' && request.kind !== 'coordinate-many') return false;
+    if (this.#dependencies.pauses.hasPausedSince(request.sentMs - this.#clockStartMs)) return true;
+    // The sender may have been paused too. It repeats the writes of a batch with a new time.
+    if (request.kind !== 'coordinate-many') return false;
+    return lateMs >= CLIENT_PATIENCE_MS + transferMs(request.items.length);
   }
 }

@@ -30,11 +30,14 @@ import {
   type Relay,
   readHeader,
   readMessage,
+  reserveClusterTime,
   type SenderIdentity,
+  setClusterTime,
   setTime,
   writeHeader,
   writeMessage,
 } from '../../protocol/wire/wire.ts';
+import type { PauseDetector } from '../../replication/load/pause-detector.ts';
 import type { RollbackDetector } from '../../replication/replica/recovery/rollback-detector.ts';
 import type { Replica } from '../../replication/replica/replica.ts';
 import type { ClusterMember } from '../../topology/topology.ts';
@@ -107,6 +110,7 @@ export interface RemotePeersDependencies {
    * it.
    */
   readonly requestMs: number;
+  readonly pauses: PauseDetector;
   readonly random: Random;
   readonly log: Log;
   /** The replica's hybrid time is sent with every frame, and advanced by the frames that arrive. */
@@ -313,7 +317,7 @@ export class RemotePeers implements Peers, Receiver {
     const nowMs = this.#dependencies.clock.monotonicMs();
     if (message.kind === 'digest')
       this.#silentPeers.beforeGossip(this.#endpoint, to, address, nowMs);
-    // Disk states are left to the response, which keeps a digest small.
+    // Disk states and cluster time are left to the response, which keeps a digest small.
     const receiver = message.kind === 'digest' ? undefined : to;
     const frame = this.#frameOf({ kind: 'gossip', requestId: exchange, gossip: message }, receiver);
     this.counters.gossipBytesSent += frame.length;
@@ -339,18 +343,20 @@ export class RemotePeers implements Peers, Receiver {
 
   /**
    * Returns a frame with only this message, valid until the next message is written. Without a
-   * `receiver`, the frame has no disk states.
+   * `receiver`, the frame has no disk states and no cluster time.
    */
   #frameOf(message: Message, receiver?: MemberIndex): Buffer {
-    const { replica, rollback } = this.#dependencies;
+    const { map, replica, rollback } = this.#dependencies;
     const w = this.#message;
     w.clear();
     writeHeader(w, this.#sender);
     const at = receiver === undefined ? 0 : reserveDiskStates(w);
+    const timeAt = receiver === undefined ? 0 : reserveClusterTime(w);
     setTime(w, replica.time);
     writeMessage(w, message);
     const frame = w.view();
     if (receiver !== undefined) setDiskStates(frame, at, rollback.statesFor(receiver));
+    if (receiver !== undefined) setClusterTime(frame, timeAt, map.erasableMs());
     return frame;
   }
 
@@ -554,9 +560,10 @@ export class RemotePeers implements Peers, Receiver {
   #handleGossip(member: MemberIndex, exchange: number, message: GossipMessage): void {
     const { map } = this.#dependencies;
     if (message.kind === 'digest') {
-      map.time.recordReading(member, message.sentMs);
+      map.time.recordReading(map.machineOf(member), message.sentMs);
       map.fingerprints.recordDigest(member, message.stamps);
     } else {
+      map.time.synchronizeByClocks();
       this.#silentPeers.recordResponse(member, 'gossip');
       map.linkFaults.delete(member);
     }

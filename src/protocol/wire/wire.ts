@@ -76,7 +76,7 @@ export interface FrameHeader extends SenderIdentity {
   readonly time: HybridTime;
   readonly release: number;
   readonly diskStates?: DiskStates;
-  /** The sender's cluster time when the frame left (node/cluster-time.ts). */
+  /** The sender's cluster time when the frame left (node/time/cluster-time.ts). */
   readonly clusterMs?: number;
 }
 

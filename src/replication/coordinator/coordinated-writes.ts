@@ -235,6 +235,10 @@ export class CoordinatedWrites {
     // A restore yields to later writes, so it must see them.
     const afterTime = request.before === undefined ? put.verdicts.verdict : undefined;
     if (!intersects(need, need, keyspace)) return put.written;
+    // The other write may have come while this node was paused, from a client that had given up.
+    const { admission, requestMs } = this.#context;
+    const beganMs = options.deadlineMs - requestMs - extraMs(request);
+    if (admission.pauses.hasPausedSince(beganMs)) return indeterminateOutcome(need);
     try {
       if (afterTime === undefined) {
         const outcome = await this.#readMissed(located, options, put);

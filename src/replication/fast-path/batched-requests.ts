@@ -109,6 +109,10 @@ export class BatchedRequests implements KeyRequests, PreparedReplies {
     return this.#keys.ranges;
   }
 
+  get client(): KeyList['client'] {
+    return this.#keys.client;
+  }
+
   read(index: number): void {
     this.#openCount += 1;
     if (!this.#offer(index, undefined)) this.takeBack(index);
@@ -200,7 +204,7 @@ export class BatchedRequests implements KeyRequests, PreparedReplies {
     try {
       if (change === undefined)
         outcome = this.#target.get({ keyspace, key, ranges: this.rangesOf(index) });
-      else outcome = this.#target.write({ keyspace, key, change });
+      else outcome = this.#target.write({ keyspace, key, change, client: this.client });
     } catch (error) {
       outcome = { kind: 'failed', error };
     }
@@ -275,7 +279,7 @@ export class BatchedRequests implements KeyRequests, PreparedReplies {
 /** Like Store.get(), but in a batch unless the request has options. */
 export function getBatched(target: RequestTarget, request: GetRequest): MaybePromise<GetOutcome> {
   if ((request.r ?? request.after) !== undefined) return target.get(request);
-  const single = new SingleKey(request.key, request.ranges);
+  const single = new SingleKey(request);
   new BatchedRequests(target, request.keyspace, single).read(0);
   return single.result() as MaybePromise<GetOutcome>;
 }
@@ -288,7 +292,7 @@ export function writeBatched(
   const { change, condition, context, returnPrevious, w } = request;
   const hasOptions = (condition ?? context ?? returnPrevious ?? w) !== undefined;
   if (hasOptions || !isBatchable(change)) return target.write(request);
-  const single = new SingleKey(request.key);
+  const single = new SingleKey(request);
   new BatchedRequests(target, request.keyspace, single).write(0, change);
   return single.result() as MaybePromise<WriteOutcome>;
 }
@@ -297,12 +301,14 @@ export function writeBatched(
 class SingleKey implements KeyList {
   readonly count = 1;
   readonly needsVersions = true;
+  readonly client: KeyList['client'];
   readonly ranges: KeyList['ranges'];
   readonly #key: Buffer;
   #outcome: KeyOutcome | undefined;
   #completion: PromiseWithResolvers<KeyOutcome> | undefined;
 
-  constructor(key: Buffer, ranges?: KeyList['ranges']) {
+  constructor({ client, key, ranges }: { key: Buffer } & Pick<KeyList, 'client' | 'ranges'>) {
+    this.client = client;
     this.ranges = ranges;
     this.#key = key;
   }

@@ -37,7 +37,14 @@ export class LoggedRequests {
     const { context, coordinator, meters } = this.#dependencies;
     if (!this.#mayServe(keyspace, key, replies)) return false;
     const stream = keyspace.isLinearizable ? replies : undefined;
-    const request = { keyspace: key.keyspace, key: Buffer.from(key.view()), change, stream };
+    const { client } = replies;
+    const request = {
+      keyspace: key.keyspace,
+      key: Buffer.from(key.view()),
+      change,
+      stream,
+      client,
+    };
     const number = replies.expectWritten(NO_RECEIPT, NO_DOT, NO_CONTEXT);
     const bytes = change.kind === 'put' ? change.value.length : 0;
     const startMs = context.clock.monotonicMs();

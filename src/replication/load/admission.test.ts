@@ -246,10 +246,10 @@ test('reports when all requests that were in flight at a given time have finishe
   assert.equal(entered.inFlight, 0);
 });
 
-test('writes are rejected for a second after the process resumes from a pause', async () => {
+test('writes are rejected for a second after the process resumes from a long pause', async () => {
   const { admission: controller, world } = admission();
   const { clock } = world.node('n2').boot();
-  const tick = () => controller.recordTick(clock.monotonicMs());
+  const tick = () => controller.pauses.recordTick(clock.monotonicMs(), { hasPeers: true });
   tick();
   await world.runFor(3_500);
   tick();

@@ -23,9 +23,7 @@
 // unsynced writes is admitted. The writes of other nodes can keep the log behind, and without the
 // allowance they would shut out the clients of this node.
 //
-// A process that was paused (SIGSTOP, a suspended machine) finds stale requests on its sockets when
-// it resumes. Their senders may have given up, and other clients may have written since. The node's
-// servers therefore reject writes for a short time.
+// Writes are also rejected for a moment after a long pause of the process (pause-detector.ts).
 //
 // While a snapshot of the cluster is being taken, writes wait as if no permit were free, but are
 // never rejected for it (snapshot/take-snapshot.ts).
@@ -38,6 +36,7 @@ import type { Clock } from '../../host/host.ts';
 import type { WriteRequest } from '../../protocol/request.ts';
 import type { Engine } from '../../storage/engine.ts';
 import { LatencyQuantile } from './latency-quantile.ts';
+import { PauseDetector } from './pause-detector.ts';
 
 export type RequestClass = 'write' | 'read' | 'comparison' | 'scan';
 
@@ -75,26 +74,15 @@ const WRITE_BYTES = 1_024;
 /** How long the node counts as overloaded after a rejection. */
 const COOLDOWN_MS = 1_000;
 
-/** A longer gap between two calls of recordTick() means that the process was paused. */
-const PAUSE_THRESHOLD_MS = 3_000;
-/**
- * How long writes are rejected after a pause. Stale commands are read in the first event-loop
- * ticks.
- */
-const REJECT_AFTER_PAUSE_MS = 1_000;
-/**
- * Number of initial recordTick() calls to ignore, because startup on a busy machine can look like a
- * pause.
- */
-const STARTING_TICKS = 10;
-
 /** The admission control interface that the servers use. */
 export interface Gate {
   /**
    * The error with which to reject possibly stale writes just after the process has resumed from a
-   * pause.
+   * long pause.
    */
   readonly afterStop: KvorumError | undefined;
+  /** Defined while no command may start, because the node is resuming from a pause. */
+  readonly resumption?: Promise<void> | undefined;
   /** Whether flushes are behind. If so, a connection should run one write at a time. */
   readonly isBacklogged: boolean;
   /** Whether less than half of the permits are in use, so that one client may take many. */
@@ -154,6 +142,7 @@ export class Admission implements Gate {
   readonly refused: Record<RequestClass, number> = { write: 0, read: 0, comparison: 0, scan: 0 };
   /** Number of reads and writes that were rejected with OVERLOADED. */
   refusedForLoad = 0;
+  readonly pauses: PauseDetector;
   resumedMs = Number.NEGATIVE_INFINITY;
   #writePause: PromiseWithResolvers<void> | undefined;
   readonly #clock: Clock;
@@ -176,9 +165,6 @@ export class Admission implements Gate {
   #isAwaitingSync = false;
   /** The part of UNSYNCED_BYTES_MAX that is in use. */
   #unsyncedBytes = 0;
-  #ticks = 0;
-  #awakeMs = Number.POSITIVE_INFINITY;
-  #wokeMs = Number.NEGATIVE_INFINITY;
   /** Permits held by requests that began before the last call of countEarlier(). */
   #earlier = 0;
   #earlierMs = Number.NEGATIVE_INFINITY;
@@ -186,6 +172,7 @@ export class Admission implements Gate {
   constructor(clock: Clock, engine?: WatchedEngine) {
     this.#clock = clock;
     this.#engine = engine;
+    this.pauses = new PauseDetector(clock);
   }
 
   get isBacklogged(): boolean {
@@ -308,23 +295,12 @@ export class Admission implements Gate {
     this.#limit.recordLatency(tookMs, load, nowMs);
   }
 
-  /**
-   * Records that the process is running. Must be called at least once a second, with the monotonic
-   * time.
-   */
-  recordTick(nowMs: number): void {
-    this.#ticks += 1;
-    if (this.#ticks <= STARTING_TICKS) return;
-    if (nowMs - this.#awakeMs > PAUSE_THRESHOLD_MS) this.#wokeMs = nowMs;
-    this.#awakeMs = nowMs;
+  get afterStop(): KvorumError | undefined {
+    return this.pauses.isAfterLongPause ? STOPPED : undefined;
   }
 
-  get afterStop(): KvorumError | undefined {
-    const nowMs = this.#clock.monotonicMs();
-    // After a pause, sockets may be read before the next call of recordTick().
-    const isWaking =
-      nowMs - this.#awakeMs > PAUSE_THRESHOLD_MS || nowMs - this.#wokeMs < REJECT_AFTER_PAUSE_MS;
-    return isWaking ? STOPPED : undefined;
+  get resumption(): Promise<void> | undefined {
+    return this.pauses.resumption;
   }
 
   get isRejecting(): boolean {

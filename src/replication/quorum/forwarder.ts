@@ -89,8 +89,11 @@ export class Forwarder {
   /** Sends writes to a member, which starts them only while their clients wait. Never rejects. */
   sendWrites(member: MemberIndex, writes: ForwardedWrites): Promise<PeerResponse> {
     const { waitedMs } = writes;
-    const leftMs = this.#context.requestMs - waitedMs;
-    if (leftMs <= 0) return Promise.resolve({ kind: 'lost', wasSent: false });
+    const { admission, clock, requestMs } = this.#context;
+    const leftMs = requestMs - waitedMs;
+    if (leftMs <= 0 || admission.pauses.hasPausedSince(clock.monotonicMs() - waitedMs)) {
+      return Promise.resolve({ kind: 'lost', wasSent: false });
+    }
     const build = (nowMs: number) => writes.createRequest(Math.floor(nowMs - waitedMs));
     return this.#clocks.forward(member, build, leftMs + writes.extraMs + GRACE_MS);
   }
@@ -110,7 +113,7 @@ export class Forwarder {
     request: WriteRequest,
     primaries: readonly MemberIndex[],
   ): Promise<WriteOutcome> {
-    const { clock, replica, requestMs, view } = this.#context;
+    const { admission, clock, replica, requestMs, view } = this.#context;
     const deadlineMs = clock.monotonicMs() + requestMs + extraMs(request);
     const before = request.before ?? tick(replica.time, clock.wallMs());
     let unwritten: NotApplied = { kind: 'not-applied', ...noProgress(options.need) };
@@ -121,6 +124,8 @@ export class Forwarder {
       createRequest: (sentMs) => ({ kind: 'coordinate-write', sentMs, ...request }),
     };
     for (const [index, member] of members.entries()) {
+      if (admission.resumption !== undefined) await admission.resumption;
+      if (request.client?.hasGivenUp) break;
       const response = await this.sendWrites(member, writes);
       const isLate = clock.monotonicMs() >= deadlineMs;
       if (reportsUndecided(response)) return { ...unwritten, why: UNDECIDED_WRITE };

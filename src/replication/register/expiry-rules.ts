@@ -1,9 +1,9 @@
 // The rules that keep a key expired once a client has seen it so. Two things could bring it back.
 //
-// A slower clock. So every frame carries the cluster time of its sender, and no receiver goes back
-// behind that time. A reader reports an expiry only if it had passed before the reader asked the
-// replicas, which a majority then knows. It reports a value only if that is still live after the
-// responses, one of which came from that majority.
+// A node whose time lags. So every frame carries the cluster time of its sender, and no receiver
+// stays behind it (node/time/cluster-time.ts). A reader reports an expiry only if it had passed
+// before the reader asked the replicas, which a majority then knows. It reports a value only if
+// that is still live after the responses, one of which came from that majority.
 //
 // A leader that has found the key live, and is about to extend its life. So its check leaves an
 // _expiry mark_ on a majority, and a reader that meets such a mark on an expired key asks the
@@ -17,14 +17,8 @@ import type { StoredObject } from '../../causality/stored-object.ts';
 import { hasOnlyExpiredFields } from '../../datatypes/envelope.ts';
 
 /**
- * How far a clock may be from the median of all clocks, and still count. NTP keeps clocks within
- * milliseconds, but a reading may be a second late.
- */
-export const CLOCK_TOLERANCE_MS = 3_000;
-
-/**
  * How long an expiry mark lasts, and how long before its expiry a key gets one. That covers a
- * request timeout for the batch, another for its entry, and a step between two clocks that count.
+ * request timeout for the batch, another for its entry, and a lag between the times of two nodes.
  */
 export const EXPIRY_MARK_MS = 12_000;
 
@@ -104,14 +98,6 @@ export function judgeRun(
  */
 export function mayConfirmRun(expiresAt: number, markedMs: number): boolean {
   return !hasExpired(expiresAt, markedMs);
-}
-
-/**
- * Returns the cluster time of a node whose clock shows `clockMs`, after any node has reached
- * `reachedMs`. Two clocks that count differ by twice the tolerance, so a later time is a fault.
- */
-export function followTime(clockMs: number, reachedMs: number): number {
-  return reachedMs - clockMs > 2 * CLOCK_TOLERANCE_MS ? clockMs : Math.max(clockMs, reachedMs);
 }
 
 function expiresBetween(expiresAt: number, fromMs: number, untilMs: number): boolean {

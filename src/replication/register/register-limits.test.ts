@@ -8,7 +8,6 @@ import { EMPTY_OBJECT } from '../../causality/siblings.ts';
 import { DEFAULT_KEYSPACE, mergeCopies, SIBLINGS_KEYSPACE } from '../../protocol/keyspace.ts';
 import { fromAny } from '../../protocol/quorum-requirement.ts';
 import { nextObject, replacement } from '../replica/next-object.ts';
-import { followTime } from './expiry-rules.ts';
 import { combineVerdicts, decidePut, isSettledByOnePeer, judgePut } from './put-rules.ts';
 import { isMajorityRead, mayVouch } from './read-rules.ts';
 
@@ -44,9 +43,4 @@ test('a read relies on neither a single copy of three nor an untrusted disk', ()
   equal(isMajorityRead(DEFAULT_KEYSPACE, fromAny(2)), true);
   equal(isMajorityRead(DEFAULT_KEYSPACE, fromAny(1)), false);
   equal(mayVouch({ isTrusted: false, isMarked: false, isExpiryUndecided: false }), false);
-});
-
-test('a node follows every tolerated clock, but no faulty clock', () => {
-  equal(followTime(NOW_MS - 2_900, NOW_MS + 2_900), NOW_MS + 2_900);
-  equal(followTime(NOW_MS, NOW_MS + 60_000), NOW_MS);
 });

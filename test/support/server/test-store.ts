@@ -426,6 +426,10 @@ export class TestStore implements Store, ClusterInfo {
     return this.nowMs;
   }
 
+  wallUs(): number {
+    return this.nowMs * 1_000;
+  }
+
   #liveValue(keyspace: KeyspaceNumber, key: Buffer): LiveValue | undefined {
     const live = this.#entries[keyspace]!.get(key.toString('latin1'))?.live;
     return live && (live.expiresAt === 0 || live.expiresAt > this.nowMs) ? live : undefined;

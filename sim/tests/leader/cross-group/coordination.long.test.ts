@@ -7,6 +7,7 @@ import { PARALLEL_BYTES_MAX } from '../../../../src/leader/cross-group/batch-com
 import { NO_TERM } from '../../../../src/leader/proposals/term-check.ts';
 import { LOCK_LEASE_MS } from '../../../../src/protocol/messages/commit-messages.ts';
 import { longTest } from '../../../../test/support/inputs/test-repeats.ts';
+import { advanceClusterTime } from '../../../cluster/cluster-time-lead.ts';
 import { ReplyError, type Value } from '../../../cluster/redis-client.ts';
 import { findLeftovers } from '../../../runs/spread-keyspaces.ts';
 import {
@@ -235,7 +236,7 @@ longTest('a leader does not complete a decision that only its own log has', asyn
     () => own.cluster.node(leader)?.metrics().openTransactions.records === 1,
   );
   // The record then seems old enough to be recovered.
-  for (const machine of own.world.nodes()) machine.quartz.setSkew(2_000);
+  for (const node of own.cluster.running()) advanceClusterTime(node, 2_000);
   await own.world.runFor(500);
   for (const name of [leader, own.coordinator]) own.cluster.crash(name);
   await own.world.settle(own.cluster.start(own.coordinator));

@@ -3,6 +3,7 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test as nodeTest, type TestContext } from 'node:test';
 import { REQUEST_MS } from '../../../cluster/cluster.ts';
+import { advanceClusterTime } from '../../../cluster/cluster-time-lead.ts';
 import type { Value } from '../../../cluster/redis-client.ts';
 import { type Commands, CommitScenario, stepsIn } from '../../../scenarios/test-commit-scenario.ts';
 
@@ -155,7 +156,7 @@ test('a vote whose answer is lost is looked up, and the transaction runs once', 
     s.isLost = () => false;
     world.network.cutAll(participant.members, [coordinator]);
     void world.sleep(20).then(async () => {
-      for (const machine of world.nodes()) machine.quartz.setSkew(2_000);
+      for (const node of s.cluster.running()) advanceClusterTime(node, 2_000);
       while (s.countOpen() > 0) await world.sleep(10);
       world.network.healAll();
     });

@@ -7,6 +7,7 @@ import { hasCode } from '../../../../src/base/errors.ts';
 import type { NodeId } from '../../../../src/base/ids.ts';
 import { callAsPromise } from '../../../../src/base/maybe-promise.ts';
 import { DEFAULT_KEYSPACE } from '../../../../src/protocol/keyspace.ts';
+import { advanceClusterTime } from '../../../cluster/cluster-time-lead.ts';
 import { findRoles, KEY, put, started, textOf } from '../../../cluster/led-slot.ts';
 import { type Item, transact } from '../../../cluster/test-transactions.ts';
 import { LINEAR } from '../../../workloads/linearizable-clients.ts';
@@ -110,8 +111,8 @@ test('a key that a rejected write saw as expired stays so under the next leader'
   const { leader, next, last } = await findRoles(setting);
   const keyspace = LINEAR.number;
   const change = { kind: 'put', value: Buffer.from('v'), expiresAt: 0 } as const;
-  world.node(leader).quartz.setSkew(2_500);
-  const expiresAt = world.node(leader).quartz.wallMs() + 50;
+  advanceClusterTime(node(leader), 2_500);
+  const expiresAt = node(leader).wallMs() + 50;
   const lock = { keyspace, key: KEY, change: { ...change, expiresAt } };
   equal((await world.settle(node(leader).write(lock))).kind, 'ok');
   const read = await world.settle(node(leader).get({ keyspace, key: KEY }));

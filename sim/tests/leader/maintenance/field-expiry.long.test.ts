@@ -154,7 +154,7 @@ for (const seed of seedsFrom(1, isThorough ? 2 : 1)) {
 }
 
 test('canary: the oracle notices a majority of wrong clocks, and a returning field', async () => {
-  const run = await startRun(1, 9_000);
+  const run = await startRun(1, 14_000);
   const { cluster, oracle } = run;
   const { world } = cluster;
   const stepAll = (ms: number) => {
@@ -163,8 +163,10 @@ test('canary: the oracle notices a majority of wrong clocks, and a returning fie
   await run.run(async () => {
     await world.sleep(1_500);
     stepAll(20_000);
-    await world.sleep(1_000);
+    // Cluster time takes a few seconds to follow a step.
+    await world.sleep(3_500);
     stepAll(-80_000);
+    await world.sleep(3_500);
     const [name, { key }] = [...oracle.fields].find(([, each]) => each.missedMs < Infinity)!;
     await cluster.connect('n1').send('HSET', key, name, 'again');
     await world.sleep(7_000);

@@ -3,6 +3,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { advanceClusterTime } from '../../../cluster/cluster-time-lead.ts';
 import { QueueScenario } from '../../../scenarios/test-queue-scenario.ts';
 import { withSeparateCheck } from '../../../scenarios/test-separate-check.ts';
 
@@ -130,7 +131,7 @@ test('the leader does not extend the life of a key that has expired during its c
 test('a key that has expired by a fast clock has expired for the other nodes', async () => {
   await reset();
   await begin('n1', 'SET skewed new PX 900', {});
-  world.node('n3').quartz.jump(1_000);
+  advanceClusterTime(s.cluster.node('n3'), 1_000);
   equal(await s.run('n3', 'GET skewed'), null);
   setDelays({ 'n3>n1': 200, 'n3>n2': 200 });
   deepEqual([await s.run('n1', 'GET skewed'), await s.run('n2', 'GET skewed')], [null, null]);
@@ -144,6 +145,6 @@ test('the leader reports an expiry only after a follower knows its time', async 
     'n3>n1': 50,
   });
   setDelays({ 'n1>n2': 200, 'n1>n3': 200 });
-  world.node('n1').quartz.jump(2_900);
+  advanceClusterTime(s.cluster.node('n1'), 2_900);
   deepEqual([await extension.finish(), await s.run('n2', 'GET announced')], [0, null]);
 });

@@ -67,10 +67,10 @@ export const SERVER_COMMANDS = serverCommands('server', [
     traits: { ...KEYLESS, inScript: 'allowed' },
     categories: '@fast',
     tips: 'nondeterministic_output',
-    summary: 'Returns the time of this node: Unix seconds and microseconds.',
+    summary: 'Returns the time by which keys expire: Unix seconds and microseconds.',
     since: '2.6.0',
-    run({ server }) {
-      const nowUs = server.clock.wallUs();
+    run({ store }) {
+      const nowUs = store.wallUs();
       return [String(Math.floor(nowUs / 1e6)), String(nowUs % 1e6)];
     },
   },
@@ -185,7 +185,7 @@ function serverFields(call: ClientCall, { maxima }: Figures, status: ClusterStat
     ['process_id', processId],
     ['run_id', findServerId(call, status)],
     ['tcp_port', session.role === 'master' ? port : splitAddress(session.localAddress).port],
-    ['server_time_usec', server.clock.wallUs()],
+    ['server_time_usec', call.store.wallUs()],
     ['uptime_in_seconds', uptime],
     ['uptime_in_days', Math.floor(uptime / 86_400)],
   ];

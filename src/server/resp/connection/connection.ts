@@ -10,6 +10,10 @@
 // disconnected, as is a client that must log in but does not within loginMs. Before logging in, it
 // may send only short commands.
 //
+// A client may close its side and still expect its replies, and a client that has timed out looks
+// the same. It counts as having given up if it has ended during a pause of the process
+// (replication/load/pause-detector.ts), or after a long wait for a reply.
+//
 // Replies are sent in one write: at the end of the chunk if all of them were ready immediately,
 // otherwise at the end of the event-loop tick, together with all other replies finished in that
 // tick.
@@ -17,6 +21,7 @@
 import type { Socket } from 'node:net';
 import { joinAddress } from '../../../base/ids.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
+import { CLIENT_PATIENCE_MS } from '../../../node/store.ts';
 import { newSession, type Session, stopBlocking } from '../../../sessions/session.ts';
 import { type CommandNameCache, RespParser } from '../protocol/resp-parser.ts';
 import { closeGracefully } from './close-gracefully.ts';
@@ -76,6 +81,9 @@ export class Connection {
   /** The input that has arrived since parsing ended. */
   #droppedBytes = 0;
   #isFlushRequested = false;
+  #awaitsResumption = false;
+  /** When input last arrived while no command was in flight. */
+  #busySinceMs = 0;
   /** Receives the socket, instead of it being closed, when the connection ends. */
   #successor: ((socket: Socket) => void) | undefined;
 
@@ -220,6 +228,7 @@ export class Connection {
     const socket = this.#socket;
     socket.on('data', (chunk: Buffer) => this.#receive(chunk));
     socket.on('end', () => {
+      this.#noteClientEnd();
       this.#input.hasClientEnded = true;
       // The client has probably gone, and an element that was popped for it would be lost.
       stopBlocking(this.session, 'timeout');
@@ -231,8 +240,11 @@ export class Connection {
       this.#pump();
     });
     socket.on('timeout', () => this.#dropSlowReader());
-    // A socket error needs no further handling, because 'close' follows.
-    socket.on('error', () => socket.destroy());
+    // The event 'close' follows, and does the rest.
+    socket.on('error', () => {
+      this.#noteClientEnd();
+      socket.destroy();
+    });
     socket.on('close', () => {
       this.#state.abort();
       this.#starter.close();
@@ -241,6 +253,17 @@ export class Connection {
       this.#pipeline.close();
       this.#dependencies.onClosed(this);
     });
+  }
+
+  #noteClientEnd(): void {
+    const { clock, store } = this.#dependencies;
+    const { session } = this;
+    if (this.#input.hasClientEnded) return;
+    const awaitsReply =
+      this.#hasCommandsInFlight && session.replyMode === 'on' && !this.#isWaitingForClient();
+    const waitedMs = clock.monotonicMs() - Math.max(this.#busySinceMs, this.#output.sentMs);
+    session.hasGivenUp =
+      store.gate.resumption !== undefined || (awaitsReply && waitedMs >= CLIENT_PATIENCE_MS);
   }
 
   #receive(chunk: Buffer): void {
@@ -253,6 +276,7 @@ export class Connection {
     this.#dependencies.server.counters.bytesIn += chunk.length;
     const nowMs = this.#dependencies.clock.monotonicMs();
     this.session.lastActiveMs = nowMs;
+    if (!this.#hasCommandsInFlight) this.#busySinceMs = nowMs;
     this.#redirectGate.release();
     if (this.#redirects.isActive) {
       this.#redirectGate.inspect(chunk, nowMs - this.#input.newestMs, this.#isIdle);
@@ -265,14 +289,31 @@ export class Connection {
   get #isIdle(): boolean {
     if (!this.#state.isParsing || !this.#input.isEmpty) return false;
     if (this.#parser.hasMore || this.#parser.hasPartialCommand) return false;
-    return this.#output.waitingBytes === 0 && this.#fastPath.count + this.#pipeline.inFlight === 0;
+    return this.#output.waitingBytes === 0 && !this.#hasCommandsInFlight;
+  }
+
+  get #hasCommandsInFlight(): boolean {
+    return this.#fastPath.count + this.#pipeline.inFlight > 0;
+  }
+
+  /** Returns whether the node is resuming from a pause. If so, the input is executed afterwards. */
+  #awaitResumption(): boolean {
+    const { resumption } = this.#dependencies.store.gate;
+    if (resumption === undefined) return false;
+    if (this.#awaitsResumption) return true;
+    this.#awaitsResumption = true;
+    void resumption.then(() => {
+      this.#awaitsResumption = false;
+      this.#pump();
+    });
+    return true;
   }
 
   /** Executes received commands as far as the limits allow, then sends finished replies. */
   #pump(): void {
     if (this.#state.isClosed) return;
     this.#input.checkWait();
-    const { isHolding } = this.#redirectGate;
+    const isHolding = this.#awaitResumption() || this.#redirectGate.isHolding;
     this.#starter.run(isHolding);
     if (this.#state.isParsing && !isHolding) this.#checkEndOfInput();
     this.#input.setReading(this.#shouldRead());

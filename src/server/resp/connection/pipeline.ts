@@ -112,6 +112,11 @@ const TOO_LATE = replyOf(
   `the command waited for more than ${QUEUED_MS_MAX} ms behind commands that failed; nothing ` +
     'was done',
 );
+const ABANDONED = replyOf(
+  'NOT_ENOUGH_REPLICAS',
+  'the connection has ended while this node was held up, so the write may be stale; nothing was ' +
+    'done. Send it again if it is still valid',
+);
 /** Number of commands that may run concurrently while the size of their replies is unknown. */
 const INITIAL_WINDOW = 4;
 /** A commit across replica groups costs about as much as this many commits within a group. */
@@ -520,11 +525,13 @@ export class Pipeline {
   }
 
   #run(record: ClientCommand): MaybePromise<Reply> {
-    const { spec: command, args, reply } = record;
+    const { spec: command, args } = record;
     const { session, store, server, commands } = this.#dependencies;
     // The command was parsed while a QUIT before it was waiting.
     if (session.isQuitting && command !== undefined) return SILENCE;
-    if (command === undefined || reply === TOO_LATE) {
+    const isAbandoned = session.hasGivenUp && command?.flags.includes('write');
+    const reply = isAbandoned ? ABANDONED : record.reply;
+    if (command === undefined || reply === TOO_LATE || isAbandoned) {
       if (command !== undefined) callsOf(server.counters, command).rejected += 1;
       recordRejection(session, reply);
       return reply;
@@ -675,13 +682,14 @@ export class Pipeline {
       this.#paused.push(...ready);
       return;
     }
-    const { clock } = this.#dependencies;
+    const { clock, store } = this.#dependencies;
     const isAfterFailure = isUnserved(previousReply);
     const queue = [...ready];
     const sinceMs = clock.monotonicMs();
+    const { resumption } = store.gate;
     for (let i = 0; i < queue.length && !this.#isClosed; i++) {
       const command = queue[i] as ClientCommand;
-      const pauseEnd = this.#pauseBefore(command);
+      const pauseEnd = resumption ?? this.#pauseBefore(command);
       if (pauseEnd !== undefined || (i > 1 && clock.monotonicMs() - sinceMs >= SLICE_MS)) {
         this.#pause(queue.slice(i), previousReply, pauseEnd);
         return;

@@ -193,6 +193,7 @@ export class CommandStarter implements Waiter {
   #tryFastPath(): TakeResult {
     if (!this.#dependencies.takesPlain) return 'other';
     if (this.#nextCommand !== undefined || this.#isRejecting) return 'other';
+    if (this.#session.hasGivenUp) return 'other';
     if (this.#session.listening !== undefined || this.#session.tracking !== undefined)
       return 'other';
     const found = this.#fastPath.take(this.#parser);

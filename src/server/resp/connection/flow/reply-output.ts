@@ -47,6 +47,8 @@ const BUDGET_POLL_MS = 20;
 export class ReplyOutput {
   readonly writer = new RespWriter();
   readonly backlogBytesMax: number;
+  /** The monotonic time at which replies were last sent. */
+  sentMs = 0;
   readonly #dependencies: OutputDependencies;
   readonly #socket: Socket;
   readonly #session: Session;
@@ -104,6 +106,7 @@ export class ReplyOutput {
     const socket = this.#socket;
     this.#session.bytesOut += length;
     counters.bytesOut += length;
+    this.sentMs = this.#dependencies.clock.monotonicMs();
     this.writer.sendTo(this.#output);
     const unsent = socket.writableLength;
     if (unsent > COUNTED_OUTPUT_BYTES || this.#unsentBytes > 0) this.#countUnsent(unsent);

@@ -88,6 +88,10 @@ export class ExpectedReplies implements PreparedReplies {
     this.#onFinal = parts.onFinal;
   }
 
+  get client(): Session {
+    return this.#dependencies.session;
+  }
+
   /** Estimated size of the values that are still to come from other nodes. */
   get awaitedBytes(): number {
     return this.#requests.remoteReads * this.#unknownReadBytes;
