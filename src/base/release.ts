@@ -28,6 +28,12 @@ export const TABLE_TRANSFER_RELEASE = 5;
 /** The first release that replicates the size limit like any other setting. */
 export const LIMIT_SETTINGS_RELEASE = 5;
 
+/** The first release that answers `finish-writes` (replication/replica/primary-switch.ts). */
+export const PRIMARY_SWITCH_RELEASE = 5;
+
+/** The first release that reads exclusive writes (unhiddenSiblings() in causality/siblings.ts). */
+export const EXCLUSIVE_WRITES_RELEASE = 5;
+
 export function formatRelease(release: number): string {
   return `0.${release}.0`;
 }

@@ -5,8 +5,8 @@
 //           or a collection
 //   vector  the context (vector-format.ts)
 //   varint  number of siblings; then for each, ascending by dot:
-//     u8      flags: 1 tombstone, 2 expires; in formats 3 and 4 also 4 derived, 8 blind delete,
-//             16 collection
+//     u8      flags: 1 tombstone, 2 expires, 32 exclusive; in formats 3 and 4 also 4 derived,
+//             8 blind delete, 16 collection
 //     varint  actor, as the index of its entry in the context
 //     varint  the counter of that entry minus the counter of the dot, usually 0
 //     u56     hybrid time
@@ -57,6 +57,7 @@ export const EXPIRES = 2;
 export const DERIVED = 4;
 export const BLIND_DELETE = 8;
 export const COLLECTION = 16;
+export const EXCLUSIVE = 32;
 export const SIBLING_BYTES_MIN = 10;
 export const TIME_HIGH_MAX = 2 ** 21 - 1;
 
@@ -200,7 +201,9 @@ function readAfterFormat(r: ByteReader, format: number): Versioned<UnfinishedSib
     throw badBytes(`${count} siblings in ${r.left} bytes cannot fit`);
   const siblings = new Array<UnfinishedSibling>(count);
   for (let i = 0; i < count; i++) {
-    const facts = readFacts(r, context, format);
+    const flags = r.u8();
+    const facts = readFacts(r, context, { flags: flags & ~EXCLUSIVE, format });
+    if ((flags & EXCLUSIVE) !== 0) facts.isExclusive = true;
     if (i > 0 && compareDots(siblings[i - 1]!.dot, facts.dot) >= 0) {
       throw badBytes('the siblings of an object are not in ascending order');
     }
@@ -226,7 +229,8 @@ function writeFacts(w: ByteWriter, context: VersionVector, sibling: SiblingFacts
   const index = indexOf(context, dot);
   const originFlags = (origin ? DERIVED : 0) | (deleted ? BLIND_DELETE : 0);
   const kindFlag = isTombstone ? TOMBSTONE : sibling.isCollection ? COLLECTION : 0;
-  w.u8(kindFlag | (expiresAt === 0 ? 0 : EXPIRES) | originFlags);
+  const exclusiveFlag = sibling.isExclusive ? EXCLUSIVE : 0;
+  w.u8(kindFlag | (expiresAt === 0 ? 0 : EXPIRES) | originFlags | exclusiveFlag);
   w.varint(index);
   w.varint(context[index]!.counter - dot.counter);
   writeTime(w, time);
@@ -235,8 +239,11 @@ function writeFacts(w: ByteWriter, context: VersionVector, sibling: SiblingFacts
   if (deleted) writeOrigin(w, deleted, time);
 }
 
-function readFacts(r: ByteReader, context: VersionVector, format: number): UnfinishedSibling {
-  const flags = r.u8();
+function readFacts(
+  r: ByteReader,
+  context: VersionVector,
+  { flags, format }: { readonly flags: number; readonly format: number },
+): UnfinishedSibling {
   const mayBeCollection = format >= ORIGIN_FORMAT && (flags & TOMBSTONE) === 0;
   if (flags > flagsMaxOf(format) + (mayBeCollection ? COLLECTION : 0))
     throw badBytes(`a sibling has unknown flags ${flags}`);

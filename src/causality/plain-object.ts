@@ -22,6 +22,7 @@ import {
   COUNTED_FORMAT,
   COUNTED_ORIGIN_FORMAT,
   DERIVED,
+  EXCLUSIVE,
   EXPIRES,
   FORMAT,
   flagsMaxOf,
@@ -233,7 +234,8 @@ export class PlainObject {
     const { bytes } = this;
     const at = this.#at;
     if (end - at < 1 + SIBLING_BYTES_MIN || bytes[at] !== 1) return false;
-    let flags = bytes[at + 1] as number;
+    // An only sibling is never hidden.
+    let flags = (bytes[at + 1] as number) & ~EXCLUSIVE;
     this.isCollection = this.hasOrigins && (flags & (COLLECTION | TOMBSTONE)) === COLLECTION;
     if (this.isCollection) flags -= COLLECTION;
     const index = bytes[at + 2] as number;
@@ -334,6 +336,7 @@ export interface PlainPut {
   time: HybridTime;
   /** Expiry time in milliseconds since 1970; 0 if the value never expires. */
   expiresAt: number;
+  isExclusive?: boolean;
   value: Buffer;
   valueFrom: number;
   valueLength: number;
@@ -448,7 +451,7 @@ function writeSibling(
   const isLater = before === undefined || before.time < put.time;
   const time = isLater ? put.time : before.time + 1;
   target[at] = 1;
-  target[at + 1] = put.expiresAt === 0 ? 0 : EXPIRES;
+  target[at + 1] = (put.expiresAt === 0 ? 0 : EXPIRES) | (put.isExclusive ? EXCLUSIVE : 0);
   target[at + 2] = index;
   target[at + 3] = 0;
   const high = Math.floor(time / 2 ** 32);

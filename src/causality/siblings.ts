@@ -194,11 +194,39 @@ export function latestOf<S extends SiblingFacts>(object: Versioned<S>): S | unde
   return latest;
 }
 
-/** Returns the siblings that are neither deleted nor expired at `nowMs`, newest first. */
+/**
+ * Returns the siblings without those that have lost a race. Under the rule `siblings`, a write is
+ * _exclusive_ if it replaces the whole key while a majority of the primaries takes part. Such
+ * writes are ordered as under `latest`: the greatest of them hides the others, even if it is
+ * deleted or expired. Puts with a context and writes on the minority side of a split are not
+ * exclusive, so they neither hide a sibling nor are hidden.
+ *
+ * A merge keeps hidden siblings. If it dropped them, a replica that had never seen the greatest
+ * write before it was replaced would end with the same context, but with other siblings.
+ */
+export function unhiddenSiblings<S extends SiblingFacts>({ siblings }: Versioned<S>): readonly S[] {
+  if (siblings.length <= 1) return siblings;
+  const [greatest] = siblings.filter(({ isExclusive }) => isExclusive).sort(newestFirst);
+  return siblings.filter((sibling) => !sibling.isExclusive || sibling === greatest);
+}
+
+/** Returns the siblings that unhiddenSiblings() leaves out. */
+export function hiddenSiblings<S extends SiblingFacts>(object: Versioned<S>): readonly S[] {
+  const unhidden = unhiddenSiblings(object);
+  return object.siblings.filter((sibling) => !unhidden.includes(sibling));
+}
+
+/** Whether clients see a value at `nowMs`. */
+export function hasLiveSibling(version: ObjectVersion, nowMs: number): boolean {
+  return unhiddenSiblings(version).some((sibling) => isLive(sibling, nowMs));
+}
+
+/** Returns the siblings that are not hidden, deleted or expired at `nowMs`, newest first. */
 export function liveSiblings<S extends SiblingFacts>(
-  { siblings }: Versioned<S>,
+  object: Versioned<S>,
   nowMs: number,
 ): readonly S[] {
+  const siblings = unhiddenSiblings(object);
   if (siblings.length === 1 && isLive(siblings[0]!, nowMs)) return siblings;
   const live: S[] = [];
   for (const sibling of siblings) if (isLive(sibling, nowMs)) live.push(sibling);
@@ -224,7 +252,10 @@ export function versionOf(object: StoredObject): ObjectVersion {
 }
 
 function factsOf(sibling: Sibling): SiblingFacts {
-  const { dot, time, expiresAt, isTombstone, origin, deleted, isCollection } = sibling;
+  const { dot, time, expiresAt, isTombstone, origin, deleted, isCollection, isExclusive } = sibling;
+  if (isExclusive) {
+    return { dot, time, expiresAt, isTombstone, origin, deleted, isCollection, isExclusive };
+  }
   if (!origin && !deleted && !isCollection) return { dot, time, expiresAt, isTombstone };
   return { dot, time, expiresAt, isTombstone, origin, deleted, isCollection };
 }

@@ -14,6 +14,8 @@ export interface SiblingFacts extends Ordered {
   readonly deleted?: Origin | undefined;
   /** Set if the value is the head of a collection or of a paged string. */
   readonly isCollection?: true | undefined;
+  /** Set if a later exclusive sibling hides this sibling; see unhiddenSiblings(). */
+  readonly isExclusive?: true | undefined;
 }
 
 export interface Sibling extends SiblingFacts {

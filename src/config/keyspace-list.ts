@@ -13,6 +13,7 @@ import {
   DATABASES,
   DEFAULT_KEYSPACE,
   type Keyspace,
+  OBJECT_BYTES_OF_ALL_COPIES,
   type ObjectLimits,
   PRESETS,
   SIBLINGS_KEYSPACE,
@@ -30,12 +31,6 @@ const NAME = /^[A-Za-z][A-Za-z0-9_.-]{0,63}$/;
 
 const MIB = 1024 ** 2;
 const OBJECT_BYTES_MIN = MIB;
-/**
- * Limit for N times the size of an object. N coordinators may each add siblings up to the object
- * limit at the same time, and the merged object must fit into a frame of 24 MiB. With the rule
- * `latest` only one value remains.
- */
-const OBJECT_BYTES_OF_ALL_COPIES = 21 * MIB;
 
 /**
  * The built-in keyspaces, ordered by number. A file overrides a built-in keyspace by defining its

@@ -218,6 +218,11 @@ export class ReplicatedLog implements LeaderPath {
     return this.#handOver.passBarriers();
   }
 
+  /** See HandOver.passFormerBarriers(). */
+  passFormerBarriers(): Promise<unknown> {
+    return this.#handOver.passFormerBarriers();
+  }
+
   /** Resolves with the position up to which the group has settled its log; undefined on failure. */
   settle({ keyspace, members }: GroupId): Promise<number | undefined> {
     return this.#pass(this.#groups.named({ keyspace, members }), SETTLE);

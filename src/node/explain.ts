@@ -11,6 +11,7 @@ import {
   liveSiblings,
   mergeObjects,
   type ObjectVersion,
+  unhiddenSiblings,
 } from '../causality/siblings.ts';
 import type { SiblingFacts } from '../causality/stored-object.ts';
 import { covers, EMPTY_VECTOR } from '../causality/version-vector.ts';
@@ -202,7 +203,8 @@ export function verdicts(
   nowMs: number,
 ): Verdict[] {
   const merged = mergedVersion(versions);
-  const kept = rule === 'latest' ? keepLatest(merged) : merged;
+  const kept =
+    rule === 'latest' ? keepLatest(merged) : { ...merged, siblings: unhiddenSiblings(merged) };
   return allSiblings(versions).map((sibling) => {
     const { dot } = sibling;
     if (has(kept, dot)) return { sibling, fate: fateOfKept(sibling, nowMs) };

@@ -139,6 +139,13 @@ export const DEFAULT_LIMITS: ObjectLimits = {
   objectBytesMax: 20 * 1024 * 1024,
 };
 
+/**
+ * Limit for N times the size of an object. N coordinators may each add siblings up to the object
+ * limit at the same time, and the merged object must fit into a frame of 24 MiB. With the rule
+ * `latest` only one value remains.
+ */
+export const OBJECT_BYTES_OF_ALL_COPIES = 21 * 1024 * 1024;
+
 /** Number of Redis databases. Each is a keyspace, whether it is configured or not. */
 export const DATABASES = 16;
 
@@ -218,10 +225,20 @@ export const SIBLINGS_KEYSPACE: Keyspace = {
   number: 1 as KeyspaceNumber,
   name: 'siblings',
   conflictRule: 'siblings',
-  // Three coordinators may each fill an object before they see each other's writes, and the merged
-  // object must fit into one inter-node frame.
-  limits: { ...DEFAULT_LIMITS, objectBytesMax: 7 * 1024 * 1024 },
+  limits: { ...DEFAULT_LIMITS, objectBytesMax: OBJECT_BYTES_OF_ALL_COPIES / 3 },
 };
+
+/**
+ * Returns the size limit of an object that an exclusive write leaves (causality/siblings.ts). Such
+ * values do not add up, so they get the limit of the rule `latest`, unless `object-max` is lowered.
+ */
+export function exclusiveBytesMaxOf({ conflictRule, limits, n }: Keyspace): number {
+  const { objectBytesMax } = limits;
+  // A keyspace keeps its limit when a small cluster or another keyspace changes its N.
+  const defaults = [3, n].map((copies) => Math.floor(OBJECT_BYTES_OF_ALL_COPIES / copies));
+  if (conflictRule !== 'siblings' || !defaults.includes(objectBytesMax)) return objectBytesMax;
+  return Math.max(objectBytesMax, DEFAULT_LIMITS.objectBytesMax);
+}
 
 /**
  * Applies the conflict rule of the keyspace to the siblings of an object. Every write, merge and

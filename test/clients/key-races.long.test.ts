@@ -10,6 +10,6 @@ test('racing commands on one key are linearizable', async (t) => {
   const cluster = await useSharedCluster(t);
   const ports = cluster.endpoints.map(({ port }) => port);
   await electLeaders(ports, 0);
-  const anomalies = await findAnomaliesAt(ports, 2_600);
+  const anomalies = await findAnomaliesAt(ports, { count: 2_800 });
   equal(anomalies.length, 0, anomalies.join('\n'));
 });

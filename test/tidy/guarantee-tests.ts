@@ -14,6 +14,10 @@ export const GUARANTEE_TESTS: GuaranteeTests = {
   ],
   'While its three primaries are up, one key is linearizable': [
     ['sim/tests/replication/register/key-races.long.test.ts', 'one key is linearizable: …, …'],
+    [
+      'sim/tests/replication/register/moving-slots.long.test.ts',
+      'one key is linearizable while its keyspace …',
+    ],
     ['test/clients/key-races.long.test.ts', 'racing commands on one key are linearizable'],
   ],
   'A time to live lasts as long as it says': [

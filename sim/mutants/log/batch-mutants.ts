@@ -69,8 +69,8 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
   {
     name: 'a put of a batch is repeated after its acknowledgement',
     file: 'src/replication/fast-path/put-batch.ts',
-    text: 'isAcknowledged: this.#isConfirmed',
-    becomes: 'isAcknowledged: false',
+    text: 'isAcknowledged = this.#isConfirmed',
+    becomes: 'isAcknowledged = false',
   },
   {
     name: 'a copy is replaced although it knows later writes of a node',

@@ -267,4 +267,40 @@ export const REGISTER_MUTANTS: readonly Mutant[] = [
     text: 'header.clusterMs ?? 0',
     becomes: '0',
   },
+  {
+    name: 'new primaries serve a slot before the old primaries have finished',
+    file: 'src/replication/replica/primary-switch.ts',
+    text: 'members.length === 0',
+    becomes: 'true',
+  },
+  {
+    name: 'an old primary does not wait for its writes',
+    file: 'src/replication/replica/primary-switch.ts',
+    text: 'Promise.allSettled([...this.#writes])',
+    becomes: 'Promise.resolve()',
+  },
+  {
+    name: 'a batched read does not wait for the switch of primaries',
+    file: 'src/replication/fast-path/reads/vouching.ts',
+    text: 'primarySwitch.isPending(key)',
+    becomes: 'false',
+  },
+  {
+    name: 'an exclusive write hides no sibling',
+    file: 'src/causality/siblings.ts',
+    text: '!sibling.isExclusive || sibling === greatest',
+    becomes: 'true',
+  },
+  {
+    name: 'a put on the minority side stays exclusive',
+    file: 'src/replication/quorum/replicated-write.ts',
+    text: '&& this.#quorum.needsFallbacks',
+    becomes: '&& false',
+  },
+  {
+    name: 'a batch on the minority side stays exclusive',
+    file: 'src/replication/fast-path/put-batch.ts',
+    text: '&& this.#quorum.needsFallbacks',
+    becomes: '&& false',
+  },
 ];

@@ -3,6 +3,7 @@
 import { millisOf } from '../../causality/hybrid-clock.ts';
 import { decodeObject } from '../../causality/object-format.ts';
 import { PlainObject } from '../../causality/plain-object.ts';
+import { unhiddenSiblings } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import { sizeOfValue } from '../../datatypes/envelope.ts';
 import { KEY_OVERHEAD_BYTES } from '../../protocol/size-limit.ts';
@@ -36,11 +37,11 @@ export function describeStored(facts: KeyMetadata, { key, value }: Entry): void 
 /**
  * Fills in `facts` from a stored object. A key with siblings lives as long as any of its siblings.
  */
-export function describeObject(facts: KeyMetadata, { siblings }: StoredObject): void {
+export function describeObject(facts: KeyMetadata, object: StoredObject): void {
   let bytes = 0;
   let writtenMs = 0;
   let expiresAt = 0;
-  for (const sibling of siblings) {
+  for (const sibling of unhiddenSiblings(object)) {
     if (sibling.isTombstone) continue;
     bytes += sizeOfValue(sibling) + (bytes === 0 ? facts.key.length + KEY_OVERHEAD_BYTES : 0);
     writtenMs = Math.max(writtenMs, millisOf(sibling.time));

@@ -10,7 +10,7 @@ import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { fanOut } from '../../base/fan-out.ts';
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
-import { isLive, mergeObjects } from '../../causality/siblings.ts';
+import { hasLiveSibling, mergeObjects } from '../../causality/siblings.ts';
 import type { Clock } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { type ClusterView, callPeer, localFirst } from '../../protocol/cluster-view.ts';
@@ -325,12 +325,12 @@ function isMissingInAny({ versions }: KeyVersions): boolean {
 function seemsLive({ versions }: KeyVersions, nowMs: number): boolean {
   const known = versions.filter((version) => version !== undefined);
   const merged = known.reduce((one, other) => mergeObjects(one, other));
-  return merged.siblings.some((sibling) => isLive(sibling, nowMs));
+  return hasLiveSibling(merged, nowMs);
 }
 
 function keysLiveOnAnyReplica(found: readonly KeyVersions[], nowMs: number): Buffer[] {
   const live = found.filter(({ versions }) => {
-    return versions.some((version) => version?.siblings.some((each) => isLive(each, nowMs)));
+    return versions.some((version) => version && hasLiveSibling(version, nowMs));
   });
   return live.map(({ key }) => key);
 }

@@ -7,7 +7,7 @@ import { KvorumError } from '../../base/errors.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import type { SlotSet } from '../../base/slot-set.ts';
 import { readVersion } from '../../causality/object-format.ts';
-import { isLive } from '../../causality/siblings.ts';
+import { hasLiveSibling } from '../../causality/siblings.ts';
 import { type Random, sleep } from '../../host/host.ts';
 import type { KeyAt, MemberIndex, SlotAt } from '../../protocol/addressing.ts';
 import { callPeer } from '../../protocol/cluster-view.ts';
@@ -175,7 +175,7 @@ async function isLiveEntry(
 }
 
 function hasLiveValue(object: Buffer, nowMs: number): boolean {
-  return readVersion(new ByteReader(object)).siblings.some((sibling) => isLive(sibling, nowMs));
+  return hasLiveSibling(readVersion(new ByteReader(object)), nowMs);
 }
 
 /** Returns an index with a probability in proportion to its weight; undefined if all are zero. */

@@ -10,7 +10,7 @@ import type { ValueType } from '../../base/data-types.ts';
 import { Glob, literalPrefix } from '../../base/glob.ts';
 import type { Slot } from '../../base/ids.ts';
 import { decodeObject, readVersion } from '../../causality/object-format.ts';
-import { isLive, type ObjectVersion } from '../../causality/siblings.ts';
+import { hasLiveSibling, type ObjectVersion } from '../../causality/siblings.ts';
 import type { Sibling } from '../../causality/stored-object.ts';
 import { typeOfValue } from '../../datatypes/envelope.ts';
 import { sleep } from '../../host/host.ts';
@@ -171,7 +171,7 @@ class ReplicaScan {
     this.examined += 1;
     if (this.#glob?.matches(key) === false) return;
     const version = readVersion(new ByteReader(value));
-    const isAlive = version.siblings.some((sibling) => isLive(sibling, this.#nowMs));
+    const isAlive = hasLiveSibling(version, this.#nowMs);
     const wanted = this.#request.type;
     const type = wanted !== undefined && isAlive ? typeOfCopy(value, version) : undefined;
     if (type !== undefined && type !== wanted) return;

@@ -5,6 +5,7 @@ import { ByteReader } from '../../base/bytes.ts';
 import { hasExpired } from '../../base/expiry.ts';
 import type { Glob } from '../../base/glob.ts';
 import { decodeObject } from '../../causality/object-format.ts';
+import { unhiddenSiblings } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import { hasOnlyExpiredFields, NO_PAGES } from '../../datatypes/envelope.ts';
 import { idOf } from '../../leader/pages/anchor.ts';
@@ -47,7 +48,7 @@ export function addCounts(sum: RestoreCounts, counts: Readonly<RestoreCounts>): 
 
 export function classifyObject(saved: StoredObject, nowMs: number): SavedState {
   if (visibleSiblings(saved, nowMs).length > 0) return 'live';
-  return saved.siblings.every(({ isTombstone }) => isTombstone) ? 'absent' : 'expired';
+  return unhiddenSiblings(saved).every(({ isTombstone }) => isTombstone) ? 'absent' : 'expired';
 }
 
 export function classifyLastChunk({ value }: Chunk, nowMs: number): SavedState {

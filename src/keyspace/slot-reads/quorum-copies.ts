@@ -16,7 +16,7 @@ import { fanOut } from '../../base/fan-out.ts';
 import { ALL_SLOTS, type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { decodeObject, encodeObject } from '../../causality/object-format.ts';
 import { PlainObject } from '../../causality/plain-object.ts';
-import { EMPTY_OBJECT, isLive } from '../../causality/siblings.ts';
+import { EMPTY_OBJECT, hasLiveSibling } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import { DIGEST_BYTES } from '../../protocol/hash-tree.ts';
@@ -296,7 +296,7 @@ export class QuorumCopies {
     if (plain.read(value.bytes, value.from, value.length)) {
       return !plain.isTombstone && !hasExpired(plain.expiresAt, nowMs);
     }
-    return decodeObject(value.view()).siblings.some((sibling) => isLive(sibling, nowMs));
+    return hasLiveSibling(decodeObject(value.view()), nowMs);
   }
 }
 

@@ -72,7 +72,9 @@ export class BatchAdmission {
   /** Whether the commands of clients may use the slot. */
   mayServe(slot: Slot): boolean {
     const { context, group } = this.#leader;
-    return !context.intents.isPending(group.id.keyspace, slot) && this.mayExecuteIn(slot);
+    const { keyspace } = group.id;
+    if (context.intents.isPending(keyspace, slot) || !this.mayExecuteIn(slot)) return false;
+    return !context.primarySwitch.isPending({ keyspace, slot });
   }
 
   /** Whether the group executes the commands of the slot. */

@@ -155,7 +155,7 @@ export class BatchReads implements Reads {
         if (!this.#merge(record, object)) continue;
         hasChanged = true;
         // The followers have judged by the expiry of the first attempt whether to mark the key.
-        const expiresAt = record.object?.siblings[0]?.expiresAt ?? 0;
+        const expiresAt = latestOf(record.object ?? EMPTY_OBJECT)?.expiresAt ?? 0;
         if (needsExpiryMark(expiresAt, this.nowMs()))
           this.#unchecked = appendTo(this.#unchecked, record);
       }

@@ -89,6 +89,16 @@ export class HandOver {
   }
 
   /**
+   * Asks for a barrier in each group of this node that has given up slots. Afterwards the new
+   * primaries have every entry that a plain read of the old primaries may have seen.
+   */
+  passFormerBarriers(): Promise<unknown> {
+    const barrier = { kind: 'barrier', epoch: this.#context.view.epoch, above: 0 } as const;
+    const former = [...this.#successors()].filter(([, successors]) => successors.size > 0);
+    return Promise.all(former.map(([group]) => this.#pass(group, barrier)));
+  }
+
+  /**
    * Maps each used group of this node with migrating slots to the groups that took slots from it.
    */
   #successors(): Map<Group, Set<Group>> {

@@ -3,6 +3,7 @@
 
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
+import { EXCLUSIVE_WRITES_RELEASE } from '../../base/release.ts';
 import { encodeObject } from '../../causality/object-format.ts';
 import { LOG } from '../../causality/position.ts';
 import {
@@ -354,6 +355,7 @@ export class BatchKeys {
       author: author ?? this.writeSet,
       order: hasOrder ? order : undefined,
       mayCount: !keyspace.isLinearizable,
+      isExclusive: this.#isExclusive(known, decision),
       purgedTime: reads.purgedTimeOf(record),
       nowMs: this.writeSet.nowMs,
     });
@@ -367,6 +369,13 @@ export class BatchKeys {
       throw error;
     }
     return next;
+  }
+
+  /** A logged write has a majority, so it is exclusive if it replaces all siblings. */
+  #isExclusive(known: StoredObject, { seen }: DecidedWrite): boolean {
+    const { keyspace, reads } = this.writeSet;
+    if (keyspace.conflictRule !== 'siblings' || !descends(seen, known.context)) return false;
+    return reads.context.view.hasRelease(EXCLUSIVE_WRITES_RELEASE);
   }
 
   /**

@@ -30,6 +30,7 @@ import { WriteStalls } from '../../replication/load/write-stalls.ts';
 import { LeaderClocks } from '../../replication/quorum/leader-clocks.ts';
 import { CorruptionRepairer } from '../../replication/repair/corruption-repair.ts';
 import { HintDelivery } from '../../replication/repair/hint-delivery.ts';
+import { PrimarySwitch } from '../../replication/replica/primary-switch.ts';
 import { FirstContacts } from '../../replication/replica/recovery/first-contacts.ts';
 import { Replica } from '../../replication/replica/replica.ts';
 import type { SendRequest } from '../../replication/tombstone-gc/purge.ts';
@@ -162,7 +163,7 @@ export class Components {
     const intents = new IntentUpgrade(loaded, this.servers, runOnPages);
     this.intents = intents;
     const services = { replica, peers, contacts, intents, admission, stalls, traffic };
-    const context: LogContext = { ...loaded, ...services, partitioning: this.partitioning };
+    const context = this.#createContext(loaded, services);
     this.context = context;
     this.peers = peers;
     this.addressGuard = this.#createAddressGuard(state, options);
@@ -247,6 +248,14 @@ export class Components {
     this.startProgress = new StartProgress({ map, context, gossip: this.gossip, node: this });
   }
 
+  #createContext(
+    loaded: LoadedContext,
+    services: Omit<LogContext, keyof LoadedContext | 'partitioning' | 'primarySwitch'>,
+  ): LogContext {
+    const primarySwitch = new PrimarySwitch(loaded);
+    return { ...loaded, ...services, partitioning: this.partitioning, primarySwitch };
+  }
+
   #createAddressGuard({ loaded, ...state }: LoadedState, { onRefused }: NodeOptions): AddressGuard {
     const send = this.peers.sendIntroduction.bind(this.peers);
     return new AddressGuard({ ...loaded, ...state, send, onRefused });
@@ -278,6 +287,7 @@ export class Components {
       onSettled: () => this.repairScheduler.settle(),
       announce: () => this.gossip.announce(),
       passBarriers: async () => this.intents.isFinished && this.log.passBarriers(),
+      passFormerBarriers: () => this.log.passFormerBarriers(),
     });
   }
 

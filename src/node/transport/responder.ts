@@ -29,6 +29,7 @@ import type { VoteRequest } from '../../protocol/messages/log-messages.ts';
 import type {
   CompareRequest,
   CountRequest,
+  FinishWritesRequest,
   HintRequest,
   RemoteWriteOutcome,
   Reply,
@@ -101,7 +102,7 @@ export interface ConsensusVoter {
 
 /** This node's topology state (node/control/decisions/topology-learner.ts). */
 export interface Topologies {
-  exchange(request: TopologyRequest): MaybePromise<Reply>;
+  respond(request: TopologyRequest | FinishWritesRequest): MaybePromise<Reply>;
 }
 
 export class Responder {
@@ -200,9 +201,7 @@ export class Responder {
       case 'read-sync-points':
         return admission.run('comparison', 0, () => comparison.respond(request));
       case 'read-version':
-        return thenOrNow(readVersionBytes(this.#context, request), (found) => {
-          return this.#versionReply(request, found);
-        });
+        return this.#readVersion(request);
       case 'read-object':
       case 'read-tentative':
         return this.#readObject(request);
@@ -259,7 +258,8 @@ export class Responder {
       case 'copy-slots':
         return admission.run('comparison', 0, () => listCopies(this.#context, request));
       case 'exchange-topology':
-        return topologies.exchange(request);
+      case 'finish-writes':
+        return topologies.respond(request);
       case 'exchange-usage':
         return this.#services.limits.respond(request, senderNode);
       case 'reserve-stop':
@@ -286,6 +286,10 @@ export class Responder {
   ): MaybePromise<Reply> {
     const reported = this.#context.intents.reportTo(candidate, request.keyspace);
     return thenOrNow(reported, () => this.#services.log.respond(request, candidate, lateMs));
+  }
+
+  #readVersion(at: KeyAt): MaybePromise<Reply> {
+    return thenOrNow(readVersionBytes(this.#context, at), (found) => this.#versionReply(at, found));
   }
 
   #readObject(at: KeyAt & Pick<Request, 'kind'>): MaybePromise<Reply> {
@@ -336,14 +340,15 @@ export class Responder {
   #store(request: StoreRequest, sender: MemberIndex | undefined): MaybePromise<Reply> {
     const { replica, view } = this.#context;
     // The leader that ends an intent may be waiting for this put, so the verdict covers the intent.
-    const passesIntents = replica.givesVerdicts(view.keyspace(request.keyspace));
+    const version = readVersion(new ByteReader(request.object));
+    const passesIntents = replica.givesVerdicts(view.keyspace(request.keyspace), version);
     const intended = passesIntents ? replica.marks.findIntended(request) : undefined;
     const applying = replica.marks.whenApplied(request, { sender, isWrite: true, passesIntents });
     const storing = applying?.then(() => this.#storeNow(request)) ?? this.#storeNow(request);
     if (intended === undefined) return storing;
     return thenOrNow(storing, (reply) => {
       if (reply.kind !== 'stored') return reply;
-      const verdict = judgePut(decodeObject(request.object), decodeObject(intended));
+      const verdict = judgePut(version, decodeObject(intended));
       return { ...reply, verdict: combineVerdicts(reply.verdict, verdict) };
     });
   }

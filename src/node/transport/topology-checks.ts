@@ -10,6 +10,7 @@ import { refusal } from './responder.ts';
 /** Requests that do not concern slots, and so are accepted from any member. */
 const SLOT_INDEPENDENT: ReadonlySet<Request['kind']> = new Set([
   'exchange-topology',
+  'finish-writes',
   'prepare',
   'accept',
   'read-birth',

@@ -203,6 +203,7 @@ const REQUESTS: Request[] = [
     probe: 2 ** 32 - 1,
   },
   { kind: 'read-backlog' },
+  { kind: 'finish-writes', epoch: 300, topology: Buffer.from('{}') },
   { kind: 'reserve-stop', node: 7, generation: 2 ** 35, token: 2 ** 32 - 1, forMs: 60_000 },
   {
     kind: 'scan-keys',

@@ -321,6 +321,10 @@ const REQUESTS: Formats<Request> = {
     22,
     record<Body<Request, 'exchange-topology'>>({ epoch: VARINT, topology: TOPOLOGY }),
   ],
+  'finish-writes': [
+    170,
+    record<Body<Request, 'finish-writes'>>({ epoch: VARINT, topology: TOPOLOGY }),
+  ],
   'copy-slots': [23, record({ keyspace: KEYSPACE, from: COPY_POSITION, toSlot: SLOT })],
   'ask-server': [24, record({ call: BYTES })],
   'read-clock': [34, NOTHING],

@@ -101,6 +101,8 @@ export type Request =
   | CopyRequest
   /** Exchanges topology state between the sender and the receiver. Reply: `topology`. */
   | TopologyRequest
+  /** Awaits the receiver's earlier writes. It needs PRIMARY_SWITCH_RELEASE. Reply: `topology`. */
+  | FinishWritesRequest
   /** A request from one node's Redis server to another's. Reply: `server-says`. */
   | { readonly kind: 'ask-server'; readonly call: Buffer }
   /**
@@ -264,6 +266,10 @@ export interface CopyRequest {
 export interface CopyPosition {
   readonly slot: Slot;
   readonly after: Buffer | undefined;
+}
+
+export interface FinishWritesRequest extends Omit<TopologyRequest, 'kind'> {
+  readonly kind: 'finish-writes';
 }
 
 export interface TopologyRequest {

@@ -70,6 +70,7 @@ interface SentPut extends Pick<ReplicatedWriteOptions, 'holders' | 'need' | 'dea
   readonly primaries: readonly MemberIndex[];
   /** An acknowledged put is never repeated, because it would replace the writes that follow it. */
   readonly isAcknowledged: boolean;
+  readonly isExclusive: boolean;
 }
 
 interface MissedPut {
@@ -110,7 +111,23 @@ export class CoordinatedWrites {
     located: LocatedKey,
     need: QuorumRequirement,
   ): MaybePromise<WriteOutcome> {
+    const { primarySwitch } = this.#context;
     const deadlineMs = this.#placement.deadline() + extraMs(request);
+    const write = () => this.#write(request, located, { need, deadlineMs });
+    if (located.holders === located.primaries) return write();
+    // A write that waits for the switch is not registered, because the switch would wait for it.
+    const switching = primarySwitch.whenCompleted(located.at);
+    if (switching !== undefined) return switching.then(write);
+    const outcome = write();
+    if (outcome instanceof Promise) primarySwitch.addWrite(outcome);
+    return outcome;
+  }
+
+  #write(
+    request: WriteRequest,
+    located: LocatedKey,
+    { need, deadlineMs }: Pick<CoordinatedWriteOptions, 'need' | 'deadlineMs'>,
+  ): MaybePromise<WriteOutcome> {
     for (const clause of need) {
       const available = availableFor(this.#context.view, located, clause);
       if (available.got < available.needed) return { kind: 'not-applied', ...available };
@@ -123,7 +140,10 @@ export class CoordinatedWrites {
       return this.#put(request, located, { need, deadlineMs, targets });
     }
     const options = { need, deadlineMs, targets: NO_TARGETS };
-    if (!needsRead(request)) return this.#put(request, located, options);
+    if (!needsRead(request)) {
+      const isExclusive = this.#placement.isExclusivePut(located, need);
+      return this.#put(request, located, { ...options, isExclusive });
+    }
     const refusal = this.#placement.refuseDirectWrite(request, located, need);
     if (refusal !== undefined) return refusal;
     const mayCount = request.change.kind === 'edit';
@@ -140,11 +160,11 @@ export class CoordinatedWrites {
   resumePut(
     request: WriteRequest,
     minted: LocallyAppliedWrite,
-    { holders, primaries, need, deadlineMs, isAcknowledged }: SentPut,
+    { holders, primaries, need, deadlineMs, isAcknowledged, isExclusive }: SentPut,
   ): { write: ReplicatedWrite; outcome: Promise<WriteOutcome> } {
     // The slot may have migrated away from this node in the meantime.
     const located = { ...this.#placement.locate(request, true), primaries, holders };
-    const baseOptions = { need, deadlineMs, targets: NO_TARGETS };
+    const baseOptions = { need, deadlineMs, targets: NO_TARGETS, isExclusive };
     const options = isAcknowledged
       ? baseOptions
       : this.#withRepeatOnMiss(request, located, baseOptions);
@@ -173,11 +193,18 @@ export class CoordinatedWrites {
     const repeat = (written: WriteOk, minted: LocallyAppliedWrite) => {
       return this.#repeatPut(request, located, options, { written, verdicts, minted });
     };
-    return { ...options, firstAttempt: { verdicts, repeat } };
+    // A restore yields to later writes, and would take its first attempt for such a write.
+    if (!options.isExclusive || request.before !== undefined) {
+      return { ...options, firstAttempt: { verdicts, repeat } };
+    }
+    const putSibling = () => this.#put(request, located, { ...options, isExclusive: false });
+    const repeatAsSibling = () => this.#repeat(request, options, putSibling);
+    return { ...options, firstAttempt: { verdicts, repeat, repeatAsSibling } };
   }
 
-  #isTentative(located: LocatedKey, { need }: CoordinatedWriteOptions): boolean {
-    return this.#placement.isPrimary(located) && isSettledByOnePeer(located.keyspace, need);
+  #isTentative(located: LocatedKey, { isExclusive, need }: CoordinatedWriteOptions): boolean {
+    if (!this.#placement.isPrimary(located)) return false;
+    return isSettledByOnePeer(located.keyspace, need, isExclusive);
   }
 
   /** Runs an attempt of a put. Readers of the local copy wait for its outcome. */
@@ -235,16 +262,27 @@ export class CoordinatedWrites {
     // A restore yields to later writes, so it must see them.
     const afterTime = request.before === undefined ? put.verdicts.verdict : undefined;
     if (!intersects(need, need, keyspace)) return put.written;
-    // The other write may have come while this node was paused, from a client that had given up.
-    const { admission, requestMs } = this.#context;
-    const beganMs = options.deadlineMs - requestMs - extraMs(request);
-    if (admission.pauses.hasPausedSince(beganMs)) return indeterminateOutcome(need);
-    try {
+    return await this.#repeat(request, options, async () => {
       if (afterTime === undefined) {
         const outcome = await this.#readMissed(located, options, put);
         if (outcome !== undefined) return outcome;
       }
-      const again = await this.#attempt(request, located, { ...options, afterTime });
+      return await this.#attempt(request, located, { ...options, afterTime });
+    });
+  }
+
+  /** Runs a further attempt of a put, whose first attempt is stored. */
+  async #repeat(
+    request: WriteRequest,
+    { deadlineMs, need }: CoordinatedWriteOptions,
+    attempt: () => MaybePromise<WriteOutcome>,
+  ): Promise<WriteOutcome> {
+    // Another write may have come while this node was paused, from a client that had given up.
+    const { admission, requestMs } = this.#context;
+    const beganMs = deadlineMs - requestMs - extraMs(request);
+    if (admission.pauses.hasPausedSince(beganMs)) return indeterminateOutcome(need);
+    try {
+      const again = await attempt();
       return again.kind === 'not-applied' ? indeterminateOutcome(need) : again;
     } catch (error) {
       // A disk may reject the second write, for example. The first write may still become visible.

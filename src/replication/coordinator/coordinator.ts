@@ -24,6 +24,8 @@
 import { formatErrorWithFix, KvorumError } from '../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { rejectFutureIncarnations } from '../../causality/context.ts';
+import { hiddenSiblings } from '../../causality/siblings.ts';
+import type { StoredObject } from '../../causality/stored-object.ts';
 import { COMPARED_BYTES_MAX } from '../../datatypes/strings/comparisons.ts';
 import type { Edit } from '../../datatypes/strings/edit.ts';
 import { sleep } from '../../host/host.ts';
@@ -153,18 +155,23 @@ export class Coordinator {
     need: QuorumRequirement,
     isRepeated = false,
   ): MaybePromise<GetOutcome> {
-    const { view } = this.#context;
+    const { primarySwitch, view } = this.#context;
     const { keyspace, at } = located;
+    const switching = primarySwitch.whenCompleted(at);
+    if (switching !== undefined) return switching.then(() => this.get(request));
     const askedMs = view.wallMs();
     const terms = { need, after: request.after, deadlineMs: this.#placement.deadline() };
     const reading = thenOrNow(this.reader.read(keyspace, at, terms), (read) => {
       return this.#withPages(request, located, read);
     });
     return thenOrNow(reading, (read) => {
+      // The old primaries may have shown a write that the new primaries do not have yet.
+      if (this.#placement.hasOtherPrimaries(located)) return this.get(request);
       // Only the leader can tell whether a flush has erased the pages, or whether they are damaged.
       if (read === undefined) return this.#log.get(request, at);
       if (read.kind === 'no-answer') return read;
       const { hasExpiryMark, object } = read;
+      if (object.siblings.length > 1) void this.#discardHidden(located, object);
       const answeredMs = view.wallMs();
       const verdict = judgeObject(object, { askedMs, answeredMs, hasExpiryMark });
       if (verdict === 'decided' || !this.#isAtomic(located, need)) {
@@ -173,6 +180,16 @@ export class Coordinator {
       if (verdict === 'ask-leader' || isRepeated) return this.#log.get(request, at);
       return this.#getLocally(request, located, need, true);
     });
+  }
+
+  async #discardHidden(located: LocatedKey, object: StoredObject): Promise<void> {
+    if (!this.#placement.isPrimary(located) || hiddenSiblings(object).length === 0) return;
+    try {
+      await this.#context.replica.discardHidden(located.keyspace, located.at);
+    } catch (error) {
+      // A disk that rejects this write also rejects the writes of clients, which report the error.
+      if (!(error instanceof KvorumError)) throw error;
+    }
   }
 
   /** Whether a read follows the rules of register/. Without a majority it stays available. */
@@ -352,6 +369,9 @@ export class Coordinator {
   }
 
   resumePut: CoordinatedWrites['resumePut'] = (...put) => this.#writer.resumePut(...put);
+
+  isExclusivePut: RequestPlacement['isExclusivePut'] = (...put) =>
+    this.#placement.isExclusivePut(...put);
 
   learn: CoordinatedWrites['learn'] = (keyspace, at) => this.#writer.learn(keyspace, at);
 

@@ -30,10 +30,11 @@ export class PlainWrites {
     value: FastPathValue,
     replies: PreparedReplies,
   ): 'started' | 'on-disk' | 'declined' {
-    const { copies, meters, openPuts, scheduler } = this.#dependencies;
+    const { context, copies, meters, openPuts, scheduler } = this.#dependencies;
     if (!set.isWritable || openPuts.isResumed(key)) return 'declined';
+    if (context.primarySwitch.isPending(key)) return 'declined';
     const batch = (set.puts as PutBatch | undefined) ?? this.#beginBatch(set);
-    const sequence = copies.put(set.keyspace, key, value, batch.items);
+    const sequence = copies.put(set, key, value, batch.items);
     if (sequence <= 0) return sequence === ON_DISK ? 'on-disk' : 'declined';
     openPuts.recordWritten(key, copies.written, sequence);
     meters.puts.begin(value.length);

@@ -119,6 +119,8 @@ export interface PutBatchOptions {
   /** Any one of the batch's slots. */
   readonly slot: Slot;
   readonly need: QuorumRequirement;
+  /** See isExclusivePut(). */
+  readonly isExclusive: boolean;
 }
 
 type State =
@@ -228,6 +230,11 @@ export class PutBatch implements RelayableCall, PendingWrite {
     return this.#state === 'confirmed' || this.#state === 'dissolved';
   }
 
+  get #isSettledByOnePeer(): boolean {
+    const { isExclusive, keyspace, need } = this.#options;
+    return isSettledByOnePeer(keyspace, need, isExclusive);
+  }
+
   mayShareKeysWith(other: PutBatch): boolean {
     if (this.receipt.epoch !== other.receipt.epoch) return true;
     const ours = this.#options.holders;
@@ -242,9 +249,15 @@ export class PutBatch implements RelayableCall, PendingWrite {
     return this.#finished.promise;
   }
 
+  /** Resolves when each put has its outcome, even if it has left the batch. */
+  async #whenAllEnded(): Promise<void> {
+    await this.whenFinished();
+    await Promise.allSettled(this.#outcomes?.values() ?? []);
+  }
+
   /** Returns the outcome of the key's last put in this batch, if it makes the copy tentative. */
   findTentative(name: string): PendingPut | undefined {
-    if (!isSettledByOnePeer(this.#options.keyspace, this.#options.need)) return undefined;
+    if (!this.#isSettledByOnePeer) return undefined;
     const last = (this.#lastPuts ??= { count: 0, indexes: new Map() });
     for (const item = this.#readItems(); last.count < this.count && item.next(); ) {
       if (item.index === last.count) last.indexes.set(nameOf(item.key), last.count++);
@@ -286,7 +299,7 @@ export class PutBatch implements RelayableCall, PendingWrite {
     this.#state = 'sent';
     const { context, coordinator } = this.#dependencies;
     const { view } = context;
-    const { absent, holders, keyspace } = this.#options;
+    const { absent, holders, keyspace, primaries } = this.#options;
     const down = absent.length === 0 ? absent : absent.filter((member) => !view.isAlive(member));
     const others = holders.filter((member) => member !== view.self && !down.includes(member));
     this.request = { kind: 'store-many', keyspace: keyspace.number, items: this.items.view() };
@@ -294,6 +307,7 @@ export class PutBatch implements RelayableCall, PendingWrite {
     else if (areLocal(view, others)) via.sendRequest(others, this);
     else sendAcrossDataCenters(context, others, this);
     context.rollback.shareSync();
+    if (holders !== primaries) context.primarySwitch.addWrite(this.#whenAllEnded());
     this.#durable = this.#whenDurable();
     this.#durable.then(
       () => this.#recordLocalResult(true),
@@ -383,9 +397,9 @@ export class PutBatch implements RelayableCall, PendingWrite {
   /** Removes from the batch the puts that are not settled, given a node's other writes. */
   #handleOtherWrites(others: readonly OtherCopy[]): void {
     if (others.length === 0) return;
-    const { keyspace, need, primaries } = this.#options;
+    const { primaries } = this.#options;
     const progress = {
-      isSettledByOnePeer: isSettledByOnePeer(keyspace, need),
+      isSettledByOnePeer: this.#isSettledByOnePeer,
       isAccepted: this.#confirmed.some((member) => primaries.includes(member)),
       awaitsVerdict: true,
     };
@@ -445,6 +459,9 @@ export class PutBatch implements RelayableCall, PendingWrite {
 
   /** Acknowledges all puts that are still in the batch, once W copies of them are durable. */
   #confirm(): void {
+    // Each put is written again as an ordinary sibling (register/put-rules.ts).
+    if (this.#options.isExclusive && this.#quorum.needsFallbacks)
+      this.#unbatch(this.#numbers.keys());
     const previous = this.#state;
     assert(previous === 'sent' || previous === 'dissolved', 'a sent batch is confirmed once');
     this.#state = 'confirmed';
@@ -551,15 +568,16 @@ export class PutBatch implements RelayableCall, PendingWrite {
     const request = before === undefined ? blind : { ...blind, before };
     const durable = this.#durable ?? this.#whenDurable();
     const applied = { kind: 'minted', dot, context, object, previous: undefined, durable } as const;
-    const { need, holders, primaries } = this.#options;
+    const { need, holders, isExclusive, primaries } = this.#options;
     const { deadlineMs } = this;
-    const sent = { need, holders, primaries, deadlineMs, isAcknowledged: this.#isConfirmed };
+    const isAcknowledged = this.#isConfirmed;
+    const sent = { need, holders, primaries, deadlineMs, isAcknowledged, isExclusive };
     const { write, outcome } = this.#dependencies.coordinator.resumePut(request, applied, sent);
     this.#addUnbatched(index, write);
     for (const member of this.#confirmed) write.onResponse(member, { kind: 'stored', context });
     for (const member of this.#lost) write.onResponse(member, { kind: 'lost', wasSent: true });
     if (this.#isConfirmed) return;
-    const isTentative = isSettledByOnePeer(this.#options.keyspace, need);
+    const isTentative = this.#isSettledByOnePeer;
     this.#dependencies.openPuts.recordResumed(nameOf(key), { dot, outcome, isTentative });
     this.#correctWith(index, outcome);
   }

@@ -242,6 +242,7 @@ export class ReplicaSets {
       holders,
       absent,
       need,
+      isExclusive: this.#coordinator.isExclusivePut({ holders, keyspace }, need),
       r: clause.needed,
       orders,
       tick: -1,

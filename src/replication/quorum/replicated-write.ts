@@ -71,6 +71,8 @@ export interface FirstAttempt {
   readonly verdicts: PutVerdicts;
   /** Makes the put replace the writes that it has missed. */
   repeat(written: WriteOk, localWrite: LocallyAppliedWrite): Promise<WriteOutcome>;
+  /** Writes an exclusive put again as an ordinary sibling. Undefined for any other put. */
+  readonly repeatAsSibling?: () => Promise<WriteOutcome>;
 }
 
 /** How long a write that has reached W only with fallback copies keeps waiting for primaries. */
@@ -273,6 +275,10 @@ export class ReplicatedWrite implements RelayableCall, PendingWrite {
     const { dot, context, object, previous } = this.#localWrite;
     const written = { kind: 'ok', dot, context, previous, receipt: this.#receipt, object } as const;
     const { firstAttempt } = this.#options;
+    if (firstAttempt?.repeatAsSibling !== undefined && this.#quorum.needsFallbacks) {
+      this.#decide(firstAttempt.repeatAsSibling());
+      return;
+    }
     const decision = firstAttempt && decidePut(firstAttempt.verdicts);
     if (firstAttempt === undefined || decision === 'settled') {
       this.#decide(written);

@@ -1,6 +1,7 @@
 // Finds the replicas of a key, the nodes that may coordinate a request for it, and the quorum that
 // the request needs. All of it follows from this node's view of the cluster, without I/O.
 
+import { EXCLUSIVE_WRITES_RELEASE } from '../../base/release.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import { coordinators, fallbackDataCenter } from '../../protocol/cluster-view.ts';
 import { majority } from '../../protocol/consistency-level.ts';
@@ -13,7 +14,9 @@ import {
   restrictToMembers,
 } from '../../protocol/quorum-requirement.ts';
 import type { GetRequest, NotApplied, WriteRequest } from '../../protocol/request.ts';
+import { haveSameMembers } from '../../ring/preference-list.ts';
 import { slotOf } from '../../ring/slot.ts';
+import { isExclusivePut } from '../register/put-rules.ts';
 import { requiredPrimaries } from '../register/split-rules.ts';
 import { needsRead } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
@@ -50,6 +53,12 @@ export class RequestPlacement {
 
   isPrimary({ primaries }: LocatedKey): boolean {
     return primaries.includes(this.#context.view.self);
+  }
+
+  /** Whether the primaries of the key have changed since it was located. */
+  hasOtherPrimaries({ keyspace, at, primaries }: LocatedKey): boolean {
+    const current = this.#context.view.primaries(keyspace, at.slot);
+    return current !== primaries && !haveSameMembers(current, primaries);
   }
 
   coordinators({ keyspace, at }: LocatedKey): readonly MemberIndex[] {
@@ -137,6 +146,16 @@ export class RequestPlacement {
       level: w ?? keyspace.w,
       home: home ?? this.home,
     });
+  }
+
+  /** Whether a put without a context is exclusive, if this node coordinates it as a primary. */
+  isExclusivePut(
+    { holders, keyspace }: Pick<LocatedKey, 'holders' | 'keyspace'>,
+    need: QuorumRequirement,
+  ): boolean {
+    const { view } = this.#context;
+    if (!view.hasRelease(EXCLUSIVE_WRITES_RELEASE)) return false;
+    return isExclusivePut(keyspace, need, (clause) => countAlive(view, holders, clause));
   }
 
   /** Returns the outcome of a write that must not run without the log, or else undefined. */

@@ -125,6 +125,12 @@ export class WriteQuorum {
     });
   }
 
+  /** Whether some clause has too few copies on primaries. */
+  get needsFallbacks(): boolean {
+    if (this.#fallbacks === undefined) return false;
+    return this.#need.some((clause) => this.#count(clause, isStored) < clause.needed);
+  }
+
   /** Members with a durable copy: primaries in order of preference, then fallbacks. */
   get acked(): readonly MemberIndex[] {
     const held = this.#primaries.filter((_, index) => this.#copies[index] === 'stored');

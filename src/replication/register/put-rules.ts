@@ -15,6 +15,9 @@
 // the put (replica/tentative-puts.ts). A value that is not tentative is on a majority, so no later
 // read goes back behind it.
 //
+// Under the rule `siblings`, these rules apply to exclusive puts (causality/siblings.ts). Such a
+// put is written again as an ordinary sibling if it reaches W only with fallbacks.
+//
 // Source: Attiya, Bar-Noy, Dolev: "Sharing Memory Robustly in Message-Passing Systems" (JACM 1995).
 
 import { assert } from '../../base/assert.ts';
@@ -22,12 +25,16 @@ import { baseOriginOf, isContributionCounted, newestOriginIn } from '../../causa
 import { type Dot, isSameDot } from '../../causality/dot.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { compareOrigins, originOf } from '../../causality/origin.ts';
-import { isLive, type ObjectVersion } from '../../causality/siblings.ts';
+import { isLive, latestOf, type ObjectVersion } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import { outlasts } from '../../causality/successor.ts';
 import type { VersionVector } from '../../causality/version-vector.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import type { QuorumRequirement } from '../../protocol/quorum-requirement.ts';
+import {
+  type Clause,
+  intersects,
+  type QuorumRequirement,
+} from '../../protocol/quorum-requirement.ts';
 
 /**
  * A replica's verdict on a put: ACCEPTED, or the time that a repetition must exceed. It is
@@ -49,24 +56,46 @@ export interface PutProgress {
   readonly verdict: Verdict;
 }
 
-/** Whether a primary that coordinates a put forms a majority and a quorum with any one peer. */
-export function isSettledByOnePeer(
-  { conflictRule, n }: Pick<Keyspace, 'conflictRule' | 'n'>,
+/**
+ * Whether a put without a context is exclusive: any two such puts meet on a primary.
+ * `countAlive` returns the number of live primaries of a clause.
+ */
+export function isExclusivePut(
+  keyspace: Keyspace,
   need: QuorumRequirement,
+  countAlive: (clause: Clause) => number,
 ): boolean {
-  if (conflictRule !== 'latest' || n > 3) return false;
-  return need.every(({ dataCenter, needed }) => needed === 2 && dataCenter === undefined);
+  if (keyspace.conflictRule !== 'siblings' || !intersects(need, need, keyspace)) return false;
+  return need.every((clause) => countAlive(clause) >= clause.needed);
 }
 
 /**
- * Returns the verdict of a replica under the rule `latest`. `copy` is what it has after storing
- * `put`, or what an intent is about to write. A write that was derived from the put has the put's
- * origin, and so does not outrank it.
+ * Whether a primary that coordinates a put forms a majority and a quorum with any one peer. The
+ * other side of a migration serves no reads (replica/primary-switch.ts), so its clauses, which come
+ * last, do not matter.
+ */
+export function isSettledByOnePeer(
+  { conflictRule, n }: Pick<Keyspace, 'conflictRule' | 'n'>,
+  need: QuorumRequirement,
+  isExclusive = false,
+): boolean {
+  if ((conflictRule !== 'latest' && !isExclusive) || n > 3) return false;
+  const own = need.filter(({ among }) => among === need[0]?.among);
+  return own.every(({ dataCenter, needed }) => needed === 2 && dataCenter === undefined);
+}
+
+/**
+ * Returns the verdict of a replica under the rule `latest`, or on an exclusive put. `copy` is what
+ * it has after storing `put`, or what an intent is about to write. A write that was derived from
+ * the put has the put's origin, and so does not outrank it.
  */
 export function judgePut(put: ObjectVersion, copy: StoredObject): Verdict {
   const [written] = put.siblings;
-  const [latest] = copy.siblings;
+  const latest = latestOf(copy);
   if (written === undefined || latest === undefined) return ACCEPTED;
+  // No time hides a sibling that is not exclusive.
+  if (written.isExclusive && copy.siblings.some(({ isExclusive }) => !isExclusive))
+    return undefined;
   // Increments of early releases have no origin, and count until a write has seen them.
   for (const contribution of latest.counter?.contributions ?? []) {
     if (

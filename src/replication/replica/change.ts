@@ -9,7 +9,7 @@ import type { StoredObject } from '../../causality/stored-object.ts';
 import type { WriteOrder } from '../../causality/successor.ts';
 import { descends, EMPTY_VECTOR, type VersionVector } from '../../causality/version-vector.ts';
 import { type Edit, evaluateEdit } from '../../datatypes/strings/edit.ts';
-import type { Keyspace } from '../../protocol/keyspace.ts';
+import { exclusiveBytesMaxOf, type Keyspace } from '../../protocol/keyspace.ts';
 import type { Change, LiveValue, PutExpiry, WriteRequest } from '../../protocol/request.ts';
 
 export type Decision =
@@ -189,7 +189,7 @@ function decideEdit(
   if (next === 'deleted') {
     return { kind: 'write', seen, isTombstone: true, value: NO_VALUE, expiresAt: 0, previous };
   }
-  const { objectBytesMax } = keyspace.limits;
+  const objectBytesMax = exclusiveBytesMaxOf(keyspace);
   if (next.length > objectBytesMax && next.length > (previous?.value.length ?? 0)) {
     const message =
       `the value would have ${next.length} bytes, but the limit of ` + `"${keyspace.name}" is `;
@@ -236,6 +236,8 @@ export interface ObjectSize {
   readonly siblings: number;
   /** Size of the encoded object. */
   readonly bytes: number;
+  /** Whether the object has only the value of an exclusive write. */
+  readonly isExclusive?: boolean;
 }
 
 /**
@@ -244,7 +246,9 @@ export interface ObjectSize {
  * the object could otherwise never be repaired. Throws TOO_MANY_SIBLINGS or VALUE_TOO_LARGE.
  */
 export function checkObjectGrowth(keyspace: Keyspace, before: ObjectSize, after: ObjectSize): void {
-  const { siblingsMax, objectBytesMax } = keyspace.limits;
+  const { limits } = keyspace;
+  const { siblingsMax } = limits;
+  const objectBytesMax = after.isExclusive ? exclusiveBytesMaxOf(keyspace) : limits.objectBytesMax;
   if (after.siblings > siblingsMax && after.siblings > before.siblings) {
     const message = `the key has ${before.siblings} siblings, the limit of "${keyspace.name}"`;
     const fix = 'Read it, merge its values, and write the result with the context of that read.';

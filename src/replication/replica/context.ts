@@ -8,6 +8,7 @@ import type { Partitioning } from '../../protocol/partitioning.ts';
 import type { Admission } from '../load/admission.ts';
 import type { SlotTraffic } from '../load/slot-traffic.ts';
 import type { WriteStalls } from '../load/write-stalls.ts';
+import type { PrimarySwitch } from './primary-switch.ts';
 import type { FirstContacts } from './recovery/first-contacts.ts';
 import type { Replica } from './replica.ts';
 import type { ReplicaContext } from './replica-context.ts';
@@ -17,6 +18,7 @@ export interface ReplicationContext extends ReplicaContext {
   readonly replica: Replica;
   readonly peers: Peers;
   readonly contacts: FirstContacts;
+  readonly primarySwitch: PrimarySwitch;
   readonly intents: PendingIntents;
   readonly admission: Admission;
   readonly partitioning: Partitioning;

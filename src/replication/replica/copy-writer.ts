@@ -8,7 +8,7 @@ import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { hasCollection } from '../../causality/object-format.ts';
 import type { PlainObject } from '../../causality/plain-object.ts';
 import { ACTORS_WARNING_THRESHOLD } from '../../causality/pruning.ts';
-import { EMPTY_OBJECT } from '../../causality/siblings.ts';
+import { EMPTY_OBJECT, unhiddenSiblings } from '../../causality/siblings.ts';
 import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import { cutOf } from '../../causality/version-vector.ts';
 import { type CollectionId, idUnlessFieldsExpire, NO_PAGES } from '../../datatypes/envelope.ts';
@@ -241,7 +241,7 @@ function isIn({ siblings }: StoredObject, { dot }: Sibling): boolean {
  * again.
  */
 function liveCount(object: StoredObject): 0 | 1 {
-  for (const sibling of object.siblings) if (!sibling.isTombstone) return 1;
+  for (const sibling of unhiddenSiblings(object)) if (!sibling.isTombstone) return 1;
   return 0;
 }
 

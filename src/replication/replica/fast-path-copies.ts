@@ -34,6 +34,12 @@ const NO_BYTES = Buffer.alloc(0);
 /** A special result of the methods that otherwise return a sequence number. */
 export const ON_DISK = -2;
 
+interface PutTarget {
+  readonly keyspace: Keyspace;
+  /** See isExclusivePut() in register/put-rules.ts. */
+  readonly isExclusive: boolean;
+}
+
 export class FastPathCopies implements FoundCopy {
   /** The copy found by the last peek(). It is valid until the next engine call. */
   readonly copy = new PlainObject();
@@ -68,6 +74,7 @@ export class FastPathCopies implements FoundCopy {
     counter: 0,
     time: 0,
     expiresAt: 0,
+    isExclusive: false,
     value: NO_BYTES,
     valueFrom: 0,
     valueLength: 0,
@@ -150,13 +157,19 @@ export class FastPathCopies implements FoundCopy {
    * `items`. Returns the sequence number of the write. With nothing changed, it returns ON_DISK if
    * the key must be loaded first, or 0 if Replica.write() must handle it.
    */
-  put(keyspace: Keyspace, key: KeySpan, value: FastPathValue, items: BatchItems): number {
+  put(
+    { isExclusive, keyspace }: PutTarget,
+    key: KeySpan,
+    value: FastPathValue,
+    items: BatchItems,
+  ): number {
     const { actor } = this.#context;
     if (actor.isStale || !this.#replica.isFree(key) || this.#replica.isAwaitingLog(key)) return 0;
     this.durable = undefined;
     this.hasEarlierIncarnations = false;
     const put = this.written;
     put.expiresAt = value.expiresAt;
+    put.isExclusive = isExclusive;
     put.value = value.bytes;
     put.valueFrom = value.from;
     put.valueLength = value.length;
@@ -204,7 +217,8 @@ export class FastPathCopies implements FoundCopy {
     const at = { keyspace: key.keyspace, slot: key.slot, key: Buffer.from(key.view()) };
     const value = put.value.subarray(put.valueFrom, put.valueFrom + put.valueLength);
     const change: Change = { kind: 'put', value, expiresAt: put.expiresAt };
-    const applied = this.#replica.tryWrite(keyspace, at, { change, stored });
+    const { isExclusive = false } = put;
+    const applied = this.#replica.tryWrite(keyspace, at, { change, isExclusive, stored });
     if (applied?.kind !== 'minted') return 0;
     const { context, dot, durable, object } = applied;
     const start = items.begin(key, object.length);

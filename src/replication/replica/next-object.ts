@@ -32,6 +32,8 @@ export interface NextObjectOptions {
   readonly order: WriteOrder | undefined;
   /** See SuccessorOptions. */
   readonly mayCount: boolean;
+  /** See unhiddenSiblings(). */
+  readonly isExclusive?: boolean | undefined;
   readonly purgedTime: HybridTime;
   readonly nowMs: number;
 }
@@ -81,6 +83,7 @@ export function nextObject(
     deleted: undefined,
     isCollection,
     counter: undefined,
+    isExclusive: options.isExclusive || undefined,
   };
   const keepsLatest = keyspace.conflictRule === 'latest';
   const successor = { order, effect, mayCount, keepsLatest, purgedTime, nowMs };
@@ -101,7 +104,9 @@ export function encodeChecked(
   before: ObjectSize,
 ): Buffer {
   const encoded = encodeObject(object);
-  checkObjectGrowth(keyspace, before, { siblings: object.siblings.length, bytes: encoded.length });
+  const isExclusive = object.siblings.every((sibling) => sibling.isExclusive);
+  const after = { siblings: object.siblings.length, bytes: encoded.length, isExclusive };
+  checkObjectGrowth(keyspace, before, after);
   return encoded;
 }
 

@@ -27,7 +27,12 @@ import { SlotSet } from '../../base/slot-set.ts';
 import { compareDots, type Dot, nodeNumberOf } from '../../causality/dot.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { decodeObject } from '../../causality/object-format.ts';
-import { EMPTY_OBJECT, isLive, type ObjectVersion } from '../../causality/siblings.ts';
+import {
+  EMPTY_OBJECT,
+  isLive,
+  type ObjectVersion,
+  unhiddenSiblings,
+} from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import { readVector, writeVector } from '../../causality/vector-format.ts';
 import {
@@ -334,9 +339,9 @@ export function isCoveredByWatermark(context: VersionVector, watermark: VersionV
  * Returns the time after which the object has no live sibling, in milliseconds since 1970. Returns
  * 0 if it has only tombstones or no siblings, and Infinity if a value never expires.
  */
-export function deadFrom({ siblings }: ObjectVersion): number {
+export function deadFrom(version: ObjectVersion): number {
   let fromMs = 0;
-  for (const sibling of siblings) {
+  for (const sibling of unhiddenSiblings(version)) {
     if (!isLive(sibling, 0)) continue;
     if (sibling.expiresAt === 0) return Number.POSITIVE_INFINITY;
     if (sibling.expiresAt > fromMs) fromMs = sibling.expiresAt;

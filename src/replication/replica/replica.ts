@@ -19,11 +19,12 @@ import { withClosedContext } from '../../causality/counter.ts';
 import type { Dot } from '../../causality/dot.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { decodeObject, encodeObject } from '../../causality/object-format.ts';
-import { EMPTY_OBJECT } from '../../causality/siblings.ts';
+import { EMPTY_OBJECT, type ObjectVersion } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import { descends, type VersionVector } from '../../causality/version-vector.ts';
 import type { Clock } from '../../host/host.ts';
 import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
+import type { ClusterView } from '../../protocol/cluster-view.ts';
 import { type Keyspace, mergeCopies } from '../../protocol/keyspace.ts';
 import type { StoreReport } from '../../protocol/messages/messages.ts';
 import type { LiveValue, WriteRequest } from '../../protocol/request.ts';
@@ -80,7 +81,7 @@ export interface Confirmation {
   readonly primaries: readonly number[];
 }
 
-interface ImmediateWrite extends Pick<WriteRequest, 'change'> {
+interface ImmediateWrite extends Pick<WriteRequest, 'change'>, Pick<VersionOptions, 'isExclusive'> {
   readonly stored: Stored | undefined;
 }
 
@@ -120,6 +121,7 @@ export class Replica {
   readonly observers: CopyObservers;
   readonly #engine: Engine;
   readonly #clock: Clock;
+  readonly #view: ClusterView;
   readonly #actor: OwnActor;
   readonly #hints: HintStore;
   readonly #watermarks: PurgeWatermarks;
@@ -135,6 +137,7 @@ export class Replica {
     this.tentative = new TentativePuts(context);
     this.#engine = context.engine;
     this.#clock = context.clock;
+    this.#view = context.view;
     this.#actor = context.actor;
     this.#hints = context.hints;
     this.#watermarks = context.watermarks;
@@ -231,11 +234,11 @@ export class Replica {
   tryWrite(
     keyspace: Keyspace,
     at: KeyAt,
-    { change, stored }: ImmediateWrite,
+    { change, isExclusive = false, stored }: ImmediateWrite,
   ): LocallyAppliedWrite | Refusal | undefined {
     try {
       const request = { keyspace: at.keyspace, key: at.key, change };
-      return this.#applyWrite(keyspace, at, request, stored, NO_HINTS, {});
+      return this.#applyWrite(keyspace, at, request, stored, NO_HINTS, { isExclusive });
     } catch (error) {
       if (error instanceof KvorumError) return undefined;
       throw error;
@@ -274,6 +277,21 @@ export class Replica {
   }
 
   /**
+   * Removes the hidden siblings of a copy, so that its reads return to the fast path. Read repair
+   * tells the other replicas. Throws or rejects with the errors of Engine.write.
+   */
+  discardHidden(keyspace: Keyspace, at: KeyAt): MaybePromise<void> {
+    return this.#withKeyLock(at, (stored) => {
+      // A tentative put hides nothing for certain, because it may be repeated.
+      if (stored === undefined || this.tentative.whenSettled(at) !== undefined) return;
+      const before = decodeObject(stored.value);
+      const after = this.#builder.discardHidden(before);
+      if (after !== before)
+        this.#put(keyspace, at, { before, after, encoded: encodeObject(after) });
+    });
+  }
+
+  /**
    * Merges `incoming` into the local copy. The result is visible immediately; use whenKept() to
    * wait for durability.
    */
@@ -288,7 +306,9 @@ export class Replica {
     });
   }
 
-  givesVerdicts({ conflictRule }: Keyspace): boolean {
+  /** Whether judgePut() applies to an incoming object. */
+  givesVerdicts({ conflictRule }: Keyspace, { siblings }: ObjectVersion): boolean {
+    if (conflictRule === 'siblings') return siblings.every(({ isExclusive }) => isExclusive);
     return conflictRule === 'latest';
   }
 
@@ -452,9 +472,9 @@ export class Replica {
     for (const { time } of theirs.siblings) this.hybridClock.observeCopy(keyspace, time);
     this.learnContext(theirs.context);
     const ours = this.objectOf(at, stored?.value);
-    const merged = mergeCopies(keyspace, ours, theirs);
+    const merged = this.#limitSize(keyspace, at, mergeCopies(keyspace, ours, theirs));
     const { context } = merged;
-    const verdict = this.givesVerdicts(keyspace) ? judgePut(theirs, merged) : undefined;
+    const verdict = this.givesVerdicts(keyspace, theirs) ? judgePut(theirs, merged) : undefined;
     // An absent key needs no stored object, even if its context has grown.
     const isNew = stored === undefined ? merged.siblings.length > 0 : merged !== ours;
     if (!isNew && !neededHints.some(isUnwritten)) {
@@ -471,6 +491,15 @@ export class Replica {
       ? this.#put(keyspace, at, step, neededHints)
       : this.#writer.putHints(this.time, neededHints);
     return { context, verdict, sequence, durable };
+  }
+
+  /** Large exclusive writes that race would add up to more than a frame can carry. */
+  #limitSize(keyspace: Keyspace, at: KeyAt, merged: StoredObject): StoredObject {
+    if (merged.siblings.length <= 1) return merged;
+    const bytes = merged.siblings.reduce((sum, { value }) => sum + value.length, 0);
+    if (bytes <= keyspace.limits.objectBytesMax) return merged;
+    const isHolder = this.#view.holders(keyspace, at.slot).includes(this.#view.self);
+    return isHolder ? this.#builder.discardHidden(merged) : merged;
   }
 
   #put(keyspace: Keyspace, at: KeyAt, step: ObjectChange, neededHints = NO_HINTS): Written {

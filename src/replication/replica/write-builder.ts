@@ -10,7 +10,7 @@ import { type Dot, isSameDot } from '../../causality/dot.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { decodeObject, encodeObject } from '../../causality/object-format.ts';
 import { trimmed } from '../../causality/pruning.ts';
-import { EMPTY_OBJECT, liveSiblings } from '../../causality/siblings.ts';
+import { EMPTY_OBJECT, hiddenSiblings, liveSiblings } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import {
   descends,
@@ -35,7 +35,14 @@ import {
 } from './change.ts';
 import type { ObjectChange } from './copy-writer.ts';
 import { withEndedHashExpired } from './expiry/expiring-head.ts';
-import { type Author, encodeChecked, mayOrder, nextObject, replacement } from './next-object.ts';
+import {
+  type Author,
+  encodeChecked,
+  mayOrder,
+  type NextObject,
+  nextObject,
+  replacement,
+} from './next-object.ts';
 import type { OwnActor } from './own-actor.ts';
 import type { PurgeWatermarks } from './purge-watermarks.ts';
 import type { ReplicaClock } from './replica-clock.ts';
@@ -65,6 +72,8 @@ export interface VersionOptions {
   readonly assembled?: StoredObject;
   /** The verdict that a repeated put must exceed, however far ahead of this node's clock. */
   readonly afterTime?: HybridTime | undefined;
+  /** See isExclusivePut() in register/put-rules.ts. */
+  readonly isExclusive?: boolean;
   /** The local copy is tentative until this outcome is known. */
   readonly tentativeUntil?: PendingPut;
 }
@@ -108,8 +117,9 @@ export class WriteBuilder {
     at: KeyAt,
     request: WriteRequest,
     stored: Stored | undefined,
-    { mayCount = false, mayDerive = false, coverage = 'all', assembled, afterTime }: VersionOptions,
+    options: VersionOptions,
   ): PreparedWrite | Refusal | undefined {
+    const { mayCount = false, mayDerive = false, coverage = 'all', assembled, afterTime } = options;
     const known = this.#watermarks.objectOf(at, stored?.value);
     if (this.#actor.learn(known.context)) return undefined;
     const decideOn = coverage === 'all' ? decide : decideOnStaleCopy;
@@ -149,6 +159,7 @@ export class WriteBuilder {
       author: yieldsToLeader ? this.#successorAuthor : this.#author,
       order: mayOrder(keyspace, known, mayDerive) ? order : undefined,
       mayCount,
+      isExclusive: options.isExclusive,
       purgedTime: this.#watermarks.coveredTime(at),
       nowMs: this.#view.wallMs(),
     });
@@ -189,12 +200,24 @@ export class WriteBuilder {
     dots: readonly Dot[],
   ): PreparedWrite | undefined {
     const before = this.#watermarks.objectOf(at, stored?.value);
+    const discarded = this.#discard(before, dots);
+    if (discarded === undefined) return undefined;
+    const { dot, object: after } = discarded;
+    const step = { before, after, encoded: encodeObject(after) };
+    return { kind: 'ready', dot, previous: undefined, step };
+  }
+
+  /** Returns the object without its hidden siblings, unless this actor must be replaced first. */
+  discardHidden(object: StoredObject): StoredObject {
+    const dots = hiddenSiblings(object).map(({ dot }) => dot);
+    return dots.length === 0 ? object : (this.#discard(object, dots)?.object ?? object);
+  }
+
+  #discard(before: StoredObject, dots: readonly Dot[]): NextObject | undefined {
     const siblings = before.siblings.filter(({ dot }) => !dots.some((d) => isSameDot(d, dot)));
     if (siblings.length === 0 || this.#actor.isStale) return undefined;
     const dot = this.#actor.nextDot();
-    const after = { context: trimmed(withDot(before.context, dot), siblings), siblings };
-    const step = { before, after, encoded: encodeObject(after) };
-    return { kind: 'ready', dot, previous: undefined, step };
+    return { dot, object: { context: trimmed(withDot(before.context, dot), siblings), siblings } };
   }
 }
 

@@ -57,5 +57,5 @@ test('the keys of a real Redis are linearizable', requires('redis8'), async (t) 
   t.after(() => redis.stop());
   // In Redis, HPEXPIRE can extend the life of a field whose time has already passed.
   const races = Object.entries(KEY_RACES).filter(([, { type }]) => type !== 'hash field');
-  deepEqual(await findAnomaliesAt([redis.port], 4_800, races), []);
+  deepEqual(await findAnomaliesAt([redis.port], { count: 4_800, races }), []);
 });

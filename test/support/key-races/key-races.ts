@@ -46,6 +46,7 @@ const EXPIRY: KeyRace = { clients: [EXTENDER, READER, READER, READER], expires: 
 export const KEY_RACES: Readonly<Record<string, KeyRace>> = {
   'SETs beside GET': { clients: [SETTER, SETTER, SETTER, READER, READER, READER] },
   'SETs beside INCR': { clients: [SETTER, SETTER, SETTER, COUNTER, COUNTER] },
+  'INCRs beside GET': { clients: [COUNTER, COUNTER, READER, READER, READER] },
   'SETs beside GETDEL, GETSET, DEL and SET NX': { clients: [SETTER, SETTER, TAKER, TAKER, READER] },
   'SETs through one node': { clients: [NEIGHBOR, NEIGHBOR, COUNTER, EDITOR, READER] },
   'pipelined SETs': { clients: [PIPELINER, PIPELINER, PIPELINER, EDITOR, READER] },

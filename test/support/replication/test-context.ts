@@ -12,6 +12,7 @@ import { BackgroundBudget } from '../../../src/replication/load/background-budge
 import { SlotTraffic } from '../../../src/replication/load/slot-traffic.ts';
 import { WriteStalls } from '../../../src/replication/load/write-stalls.ts';
 import type { ReplicationContext } from '../../../src/replication/replica/context.ts';
+import { PrimarySwitch } from '../../../src/replication/replica/primary-switch.ts';
 import { watchLog } from '../internal-errors/internal-errors.ts';
 
 /**
@@ -31,7 +32,11 @@ export function testContext(
   const view = overrides.view ?? {};
   if (view.keyspaces === undefined) Object.assign(view, { keyspaces: [DEFAULT_KEYSPACE] });
   const context = { ...machine, ...settings, budget, ...overrides, view } as ReplicationContext;
-  return { ...context, stalls: new WriteStalls(context) };
+  return {
+    ...context,
+    stalls: new WriteStalls(context),
+    primarySwitch: new PrimarySwitch(context),
+  };
 }
 
 /** Builds the slot queries of a ClusterView from a function that returns the replicas of a slot. */

@@ -12,11 +12,19 @@ import { SimWorld } from '../../../world/sim-host.ts';
 
 const JITTERY_LINK = { delayMsMean: 0.3, tailChance: 0.05, tailMs: 6 };
 const OPERATIONS_PER_KEY = 100;
-/** How far the clock of each node is ahead. */
-const CLUSTERS: Readonly<Record<string, readonly number[]>> = {
-  '3 nodes': [0, 0, 0],
-  '3 nodes with skewed clocks': [0, 2_900, 2_890],
-  '6 nodes with skewed clocks': [0, 2_900, 10, 1_500, 2_890, 2_900],
+
+interface Shape {
+  /** How far the clock of each node is ahead. */
+  readonly offsetsMs: readonly number[];
+  readonly database: number;
+}
+
+const CLUSTERS: Readonly<Record<string, Shape>> = {
+  '3 nodes': { offsetsMs: [0, 0, 0], database: 0 },
+  '3 nodes with skewed clocks': { offsetsMs: [0, 2_900, 2_890], database: 0 },
+  '6 nodes with skewed clocks': { offsetsMs: [0, 2_900, 10, 1_500, 2_890, 2_900], database: 0 },
+  'database 1 on 3 nodes': { offsetsMs: [0, 0, 0], database: 1 },
+  'database 1 on 6 nodes': { offsetsMs: [0, 2_900, 10, 1_500, 2_890, 2_900], database: 1 },
 };
 
 async function startCluster(offsetsMs: readonly number[]): Promise<RedisCluster> {
@@ -28,7 +36,7 @@ async function startCluster(offsetsMs: readonly number[]): Promise<RedisCluster>
   return cluster;
 }
 
-for (const [shape, offsetsMs] of Object.entries(CLUSTERS)) {
+for (const [shape, { database, offsetsMs }] of Object.entries(CLUSTERS)) {
   let cluster: RedisCluster | undefined;
   for (const [name, race] of Object.entries(KEY_RACES)) {
     test(`one key is linearizable: ${shape}, ${name}`, async () => {
@@ -38,7 +46,7 @@ for (const [shape, offsetsMs] of Object.entries(CLUSTERS)) {
       const anomalies: string[] = [];
       const seeds = seedsFrom(1, isThorough ? 4 : 1);
       for (const seed of seeds) {
-        const target = new SimulatedTarget(cluster, { database: 0, nodeOf });
+        const target = new SimulatedTarget(cluster, { database, nodeOf });
         const options = { key: `${shape}, ${name}, ${seed}`, count: OPERATIONS_PER_KEY };
         const anomaly = findAnomaly(await world.settle(recordRace(target, race, options)));
         target.close();

@@ -4,6 +4,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { EXCLUSIVE_WRITES_RELEASE, OWN_RELEASE } from '../../../../src/base/release.ts';
 import type { Keyspace } from '../../../../src/protocol/keyspace.ts';
 import { DEFAULT_KEYSPACE, SIBLINGS_KEYSPACE } from '../../../../src/protocol/keyspace.ts';
 import { isThorough } from '../../../../test/support/inputs/test-repeats.ts';
@@ -22,6 +23,7 @@ interface Case {
   readonly steps: readonly [first: Step, second: Step];
   readonly keyspaces?: readonly Keyspace[];
   readonly number?: typeof LATEST | typeof SIBLINGS;
+  readonly release?: number;
 }
 
 const SKEWS = isThorough ? [-60_000, 0, 50, 5_000, 59_000, 3_600_000] : [-60_000, 50, 59_000];
@@ -53,10 +55,15 @@ for (const each of CASES) {
   });
 }
 
-for (const number of [LATEST, SIBLINGS] as const) {
-  const where = number === SIBLINGS ? ' in siblings' : '';
+const RULES: Readonly<Record<string, Pick<Case, 'number' | 'release'>>> = {
+  '': {},
+  ' as an exclusive write': { number: SIBLINGS },
+  ' in siblings': { number: SIBLINGS, release: EXCLUSIVE_WRITES_RELEASE - 1 },
+};
+
+for (const [where, rule] of Object.entries(RULES)) {
   test(`a put replaces what is derived meanwhile from a write that it missed${where}`, async () => {
-    const { world, cluster, read, write } = await start({ aheadMs: 5_000, delayMs: 400, number });
+    const { world, cluster, read, write } = await start({ aheadMs: 5_000, delayMs: 400, ...rule });
     // The derived write runs while the report of the missed write is on its way to n2.
     world.network.setLink('n3', 'n2', { delayMsMin: 50 });
     for (const step of ['count', 'expire'] as const) {
@@ -106,9 +113,10 @@ async function findMisorderedPairs(options: Case) {
   return wrong;
 }
 
-async function start({ aheadMs, delayMs, keyspaces, number = LATEST }: Omit<Case, 'steps'>) {
+async function start(options: Omit<Case, 'steps'>) {
+  const { aheadMs, delayMs, keyspaces, number = LATEST, release = OWN_RELEASE } = options;
   const world = new SimWorld(1);
-  const cluster = new SimCluster(world, 3, { keyspaces });
+  const cluster = new SimCluster(world, 3, { keyspaces, release });
   world.node('n1').quartz.setSkew(aheadMs);
   await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
   const nodes = cluster.running();

@@ -12,12 +12,18 @@
 // steps apart.
 
 import { messageOf } from '../../../base/errors.ts';
+import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { formatRelease } from '../../../base/release.ts';
 import { type Host, sleep, type Timer } from '../../../host/host.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
 import { callPeer } from '../../../protocol/cluster-view.ts';
 import type { Decision } from '../../../protocol/messages/consensus-messages.ts';
-import type { Reply, TopologyReply, TopologyRequest } from '../../../protocol/messages/messages.ts';
+import type {
+  FinishWritesRequest,
+  Reply,
+  TopologyReply,
+  TopologyRequest,
+} from '../../../protocol/messages/messages.ts';
 import { dropReleased } from '../../../replication/repair/released-slots.ts';
 import type { ReplicationContext } from '../../../replication/replica/context.ts';
 import type { PurgeMember } from '../../../replication/tombstone-gc/purge-member.ts';
@@ -58,6 +64,8 @@ export interface LearnerDependencies {
   readonly announce: () => void;
   /** See HandOver.passBarriers() in leader/log/hand-over.ts. */
   readonly passBarriers: () => Promise<boolean>;
+  /** See HandOver.passFormerBarriers(). */
+  readonly passFormerBarriers: () => Promise<unknown>;
 }
 
 export class TopologyLearner {
@@ -68,6 +76,8 @@ export class TopologyLearner {
   #recordedEpoch: number;
   /** Whether this node may still have replicas of slots that it has given up. */
   #mayHaveReleasedSlots = true;
+  /** The result of #finishEarlierWrites() for the current topology. */
+  #earlierWrites: Promise<unknown> | undefined;
   #timer: Timer | undefined;
   #isClosed = false;
   /** Members from which a later topology has been requested and that have not responded yet. */
@@ -121,12 +131,32 @@ export class TopologyLearner {
     this.#timer?.cancel();
   }
 
-  /** Handles a topology request from another node, and adopts its topology if that is newer. */
-  exchange({ epoch, topology }: TopologyRequest): Reply {
+  /**
+   * Handles a topology request from another node, and adopts its topology if that is newer. The
+   * reply to `finish-writes` waits for the writes that began under earlier topologies.
+   */
+  respond({ epoch, kind, topology }: TopologyRequest | FinishWritesRequest): MaybePromise<Reply> {
     if (topology !== undefined && epoch > this.#dependencies.map.epoch) {
       this.adopt(topology);
     }
-    return this.state(epoch);
+    const reply = this.state(epoch);
+    return kind === 'finish-writes' ? this.#finishEarlierWrites().then(() => reply) : reply;
+  }
+
+  #finishEarlierWrites(): Promise<unknown> {
+    const { context, passFormerBarriers } = this.#dependencies;
+    this.#earlierWrites ??= Promise.all([
+      context.primarySwitch.whenWritesEnd(),
+      passFormerBarriers(),
+    ]);
+    return this.#earlierWrites;
+  }
+
+  #requestFinishedWrites(member: MemberIndex): Promise<unknown> {
+    const { context, map } = this.#dependencies;
+    if (member === map.self) return this.#finishEarlierWrites();
+    const request = { kind: 'finish-writes', epoch: map.epoch, topology: this.#encoded } as const;
+    return callPeer(context.peers, member, request, context.requestMs);
   }
 
   /** Returns this node's topology state for a requester that routes by `epoch`. */
@@ -193,6 +223,8 @@ export class TopologyLearner {
     this.#coverGained(before, placed);
     onSwap.after(before);
     this.#encoded = Buffer.from(encoded);
+    this.#earlierWrites = undefined;
+    context.primarySwitch.follow((member) => this.#requestFinishedWrites(member));
     this.#mayHaveReleasedSlots = true;
     host.log.info('topology', { epoch: agreed.epoch, ...describeChanges(agreed, before) });
     if (placed.release > before.release) {

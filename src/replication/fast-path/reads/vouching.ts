@@ -11,10 +11,11 @@ const state = { isTrusted: false, isMarked: false, isExpiryUndecided: false };
 
 /** `copy` begins with the version, and is undefined for an absent key. Throws BAD_BYTES. */
 export function mayVouchFor(
-  { contacts, rebuild, replica }: ReplicationContext,
+  { contacts, primarySwitch, rebuild, replica }: ReplicationContext,
   key: KeySpan,
   copy: ByteSpan | undefined,
 ): boolean {
+  if (primarySwitch.isPending(key)) return false;
   state.isTrusted = contacts.hasHeardPrimariesOf(key) && !rebuild.isRebuilding(key);
   state.isMarked = replica.marks.isMarked(key);
   state.isExpiryUndecided = copy !== undefined && replica.expiryMarks.isUndecided(key, copy);

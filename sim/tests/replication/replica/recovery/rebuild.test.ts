@@ -126,25 +126,35 @@ test('conditional writes are rejected without a read quorum; blind writes work',
   assert.equal(await scenario.read('n1', 2), 'newer');
 });
 
-test('a put becomes a sibling of a value that only an unreachable node has', async () => {
-  const scenario = await new Scenario().begin();
-  const siblings = { keyspace: SIBLINGS } as const;
-  const values = async () => {
-    const request = { ...siblings, key: Buffer.from('k'), r: 3 };
-    const read = await scenario.world.settle(scenario.node('n3').get(request), 5_000);
-    return read.kind === 'found' ? read.values.map(({ value }) => String(value)).sort() : read.kind;
-  };
-  await scenario.connectOnly('n1', 'n2');
-  assert.equal(await scenario.put('n1', 'first', siblings), 'ok');
-  await scenario.connectOnly('n2', 'n3');
-  await scenario.wipe('n2');
-  assert.equal(await scenario.put('n3', 'second', siblings), 'ok');
-  scenario.world.network.healAll();
-  await scenario.waitForRebuild();
-  assert.deepEqual(await values(), ['first', 'second']);
-  assert.equal(await scenario.put('n3', 'third', siblings), 'ok');
-  assert.deepEqual(await values(), ['third']);
-});
+/** With W = 2 both puts are exclusive, so the later put hides the earlier put. */
+const VALUES_AFTER_PUT = [
+  { effect: 'becomes a sibling of', w: 1, expected: ['first', 'second'] },
+  { effect: 'with a majority hides', w: 2, expected: ['second'] },
+];
+
+for (const { effect, expected, w } of VALUES_AFTER_PUT) {
+  test(`a put ${effect} a value that only an unreachable node has`, async () => {
+    const scenario = await new Scenario().begin();
+    const siblings = { keyspace: SIBLINGS } as const;
+    const values = async () => {
+      const request = { ...siblings, key: Buffer.from('k'), r: 3 };
+      const read = await scenario.world.settle(scenario.node('n3').get(request), 5_000);
+      return read.kind === 'found'
+        ? read.values.map(({ value }) => String(value)).sort()
+        : read.kind;
+    };
+    await scenario.connectOnly('n1', 'n2');
+    assert.equal(await scenario.put('n1', 'first', siblings), 'ok');
+    await scenario.connectOnly('n2', 'n3');
+    await scenario.wipe('n2');
+    assert.equal(await scenario.put('n3', 'second', { ...siblings, w }), 'ok');
+    scenario.world.network.healAll();
+    await scenario.waitForRebuild();
+    assert.deepEqual(await values(), expected);
+    assert.equal(await scenario.put('n3', 'third', siblings), 'ok');
+    assert.deepEqual(await values(), ['third']);
+  });
+}
 
 test('the next write replaces values that only the lost disk had seen', async () => {
   const scenario = await new Scenario().begin();
