@@ -8,6 +8,7 @@ import { LEADER_TRANSFER_MUTANTS } from './log/leader-transfer-mutants.ts';
 import { LOCK_MUTANTS } from './log/lock-mutants.ts';
 import { LOG_MUTANTS } from './log/log-mutants.ts';
 import { MARK_MUTANTS } from './log/mark-mutants.ts';
+import { MESSAGE_MUTANTS } from './log/message-mutants.ts';
 import { OFFER_MUTANTS } from './log/offer-mutants.ts';
 import { ORDER_MUTANTS } from './log/order-mutants.ts';
 import { PAGE_MUTANTS } from './log/page-mutants.ts';
@@ -56,6 +57,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...LOG_MUTANTS,
   ...MACHINE_MUTANTS,
   ...MARK_MUTANTS,
+  ...MESSAGE_MUTANTS,
   ...MOVE_MUTANTS,
   ...TRANSFER_MUTANTS,
   ...PAGE_MUTANTS,

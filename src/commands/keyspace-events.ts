@@ -2,6 +2,7 @@
 // notify-keyspace-events.
 
 import type { KeyspaceNumber } from '../base/ids.ts';
+import type { Rank } from '../causality/rank.ts';
 import { parseReplacement } from '../datatypes/strings/comparisons.ts';
 import type { FieldExpiry } from '../protocol/execution.ts';
 import type { Change, PutExpiry, WriteOk } from '../protocol/request.ts';
@@ -105,7 +106,8 @@ export interface EventSink {
   readonly isOn: boolean;
   /** Whether this event is enabled. */
   wants(event: EventName): boolean;
-  publish(event: EventName, keyspace: KeyspaceNumber, key: Buffer): void;
+  /** `rank` orders the event of a write outside of a transaction. */
+  publish(event: EventName, keyspace: KeyspaceNumber, key: Buffer, rank?: Rank): void;
 }
 
 export interface WrittenKey {
@@ -117,12 +119,13 @@ export interface WrittenKey {
 }
 
 /** Publishes the events for an acknowledged write. */
-export function publishWrite(sink: EventSink, written: WrittenKey, { previous }: WriteOk): void {
+export function publishWrite(sink: EventSink, written: WrittenKey, outcome: WriteOk): void {
+  const { previous, rank } = outcome;
   const { keyspace, key, change, as } = written;
   // RENAME, COPY and RESTORE replace any previous value, so their target always counts as new.
   const isNew = (previous === undefined || as !== undefined) && !isRemoval(change);
-  if (isNew) sink.publish('new', keyspace, key);
-  for (const event of eventsOf(change, as)) sink.publish(event, keyspace, key);
+  if (isNew) sink.publish('new', keyspace, key, rank);
+  for (const event of eventsOf(change, as)) sink.publish(event, keyspace, key, rank);
 }
 
 /** Publishes the events for the fields of a hash that the leader has expired. */
@@ -130,9 +133,10 @@ export function publishFieldExpiry(
   sink: EventSink,
   { keyspace, key }: Pick<WrittenKey, 'keyspace' | 'key'>,
   expiry: FieldExpiry,
+  rank?: Rank,
 ): void {
-  if (expiry === 'expired' || expiry === 'deleted') sink.publish('hexpired', keyspace, key);
-  if (expiry === 'deleted') sink.publish('del', keyspace, key);
+  if (expiry === 'expired' || expiry === 'deleted') sink.publish('hexpired', keyspace, key, rank);
+  if (expiry === 'deleted') sink.publish('del', keyspace, key, rank);
 }
 
 function isRemoval(change: Change): boolean {

@@ -11,6 +11,7 @@ import {
 } from '../base/ids.ts';
 import type { LinkFault } from '../base/link-fault.ts';
 import { isSameMachine, machineOf } from '../base/process-names.ts';
+import { ORDERED_MESSAGES_RELEASE } from '../base/release.ts';
 import type { SlotSet, SlotSpan } from '../base/slot-set.ts';
 import { actorOf, compareDots } from '../causality/dot.ts';
 import type { VectorEntry, VersionVector } from '../causality/version-vector.ts';
@@ -48,6 +49,8 @@ const YEAR_S = 365 * 86_400;
 const JOINT_START_WINDOW_MS = 2_000;
 
 export class ClusterMap implements ClusterView {
+  /** Whether the server of this node publishes keyspace events. */
+  hasKeyspaceEvents = false;
   topology: PlacedTopology;
   readonly self: MemberIndex;
   readonly clusterTag: number;
@@ -116,6 +119,10 @@ export class ClusterMap implements ClusterView {
   get release(): number {
     const isAlone = this.present.length === 1 && this.present[0] === this.self;
     return isAlone ? this.releases.own : this.topology.release;
+  }
+
+  get ranksWrites(): boolean {
+    return this.hasKeyspaceEvents && this.hasRelease(ORDERED_MESSAGES_RELEASE);
   }
 
   hasRelease(release: number): boolean {

@@ -1,8 +1,8 @@
 // Carries the calls between the servers of the nodes (protocol/calls/peer-call.ts), and keeps their
 // handlers. The link also notifies this node's server of expired and evicted keys.
 //
-// A broadcast skips a node that is down: its clients miss the message, as if they were disconnected
-// from it themselves. So a node that starts asks the others whether they count it as alive.
+// A broadcast skips a node that is down. So a node that starts asks the others whether they count
+// it as alive.
 
 import { assert } from '../base/assert.ts';
 import { badBytes } from '../base/bytes.ts';
@@ -38,7 +38,10 @@ export const IS_ALIVE = new PeerCall('is-alive', { request: VARINT, response: BO
 interface NodeDependencies {
   readonly map: ClusterMap;
   readonly peers: Peers;
-  readonly ended: Pick<ExpiryNotifier, 'setListener' | 'setCopyListener'>;
+  readonly ended: Pick<
+    ExpiryNotifier,
+    'setListener' | 'setCopyListener' | 'reportDue' | 'expectsExpiry'
+  >;
   readonly observers: Pick<CopyObservers, 'onChange'>;
 }
 
@@ -79,6 +82,8 @@ export class ServerLink {
   /** The cluster time at which a client last asked this node for the owners of the slots. */
   slotMapSentAtMs = 0;
   #node: NodeDependencies | undefined;
+  #others: { readonly present: object; readonly numbers: readonly number[] } | undefined;
+  #hasKeyspaceEvents = false;
   #onKeyExpired: ExpiryListener | undefined;
   #onCopyExpired: CopyExpiryListener | undefined;
   #onChange: CopyObservers['onChange'];
@@ -87,6 +92,7 @@ export class ServerLink {
   /** Opens the link. The node calls this when it can reach other nodes. */
   open(dependencies: NodeDependencies): void {
     this.#node = dependencies;
+    dependencies.map.hasKeyspaceEvents = this.#hasKeyspaceEvents;
     dependencies.ended.setListener(this.#onKeyExpired);
     dependencies.ended.setCopyListener(this.#onCopyExpired);
     dependencies.observers.onChange = this.#onChange;
@@ -109,10 +115,20 @@ export class ServerLink {
     }
   }
 
+  set hasKeyspaceEvents(isOn: boolean) {
+    this.#hasKeyspaceEvents = isOn;
+    if (this.#node !== undefined) this.#node.map.hasKeyspaceEvents = isOn;
+  }
+
   /** Sets the listener for keys that expire in the slots that this node leads. */
   setExpiryListener(listener: ExpiryListener | undefined): void {
     this.#onKeyExpired = listener;
     this.#node?.ended.setListener(listener);
+  }
+
+  /** The source of the listener's reports; undefined while the node is starting. */
+  get expiries(): Pick<ExpiryNotifier, 'reportDue' | 'expectsExpiry'> | undefined {
+    return this.#node?.ended;
   }
 
   /** Sets the listener for local replicas that expire. */
@@ -125,6 +141,11 @@ export class ServerLink {
   watchChanges(onChange: CopyObservers['onChange']): void {
     this.#onChange = onChange;
     if (this.#node !== undefined) this.#node.observers.onChange = onChange;
+  }
+
+  /** See ClusterView.hasRelease(). */
+  hasRelease(release: number): boolean {
+    return this.#node?.map.hasRelease(release) ?? true;
   }
 
   get closing(): Closing | undefined {
@@ -140,8 +161,13 @@ export class ServerLink {
   get others(): readonly number[] {
     const map = this.#node?.map;
     if (map === undefined) return [];
-    const members = map.present.filter((member) => member !== map.self);
-    return members.map((member) => map.nodeNumber(member));
+    // Each message for subscribers needs this list.
+    if (this.#others?.present !== map.present) {
+      const members = map.present.filter((member) => member !== map.self);
+      const numbers = members.map((member) => map.nodeNumber(member));
+      this.#others = { present: map.present, numbers };
+    }
+    return this.#others.numbers;
   }
 
   /** The name of this node; empty while it is starting. */

@@ -29,6 +29,7 @@ import type { ClusterInfo } from './status.ts';
 export { decodeContext, encodeContext } from '../causality/context.ts';
 export type { Actor, Dot } from '../causality/dot.ts';
 export { millisOf } from '../causality/hybrid-clock.ts';
+export { compareRanks, type Rank } from '../causality/rank.ts';
 export { readVector, writeVector } from '../causality/vector-format.ts';
 export { descends, type VersionVector } from '../causality/version-vector.ts';
 export { type Edit, evaluateEdit, validateEdit } from '../datatypes/strings/edit.ts';

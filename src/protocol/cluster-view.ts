@@ -25,6 +25,8 @@ export interface ClusterView {
    * (base/release.ts). Other nodes may learn that earlier or later than this node.
    */
   hasRelease(release: number): boolean;
+  /** Whether the outcomes of writes get their rank, which only keyspace events need. */
+  readonly ranksWrites?: boolean;
   /**
    * Number of members, including members that have left or are lost, because a member index is
    * never reused.

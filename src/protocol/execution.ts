@@ -10,6 +10,7 @@
 import type { KvorumError } from '../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
+import type { Rank } from '../causality/rank.ts';
 import type { CollectionId } from '../datatypes/envelope.ts';
 import type { HeadCache } from '../datatypes/head-cache.ts';
 import type { ByteRange, StringValue } from '../datatypes/strings/excerpt.ts';
@@ -198,7 +199,7 @@ export type TransactionRunner = (
  * that had expired earlier. `deleted`: no field is left.
  */
 export type FieldExpiry = 'unchanged' | 'freed' | 'expired' | 'deleted';
-export type FieldExpiryListener = (at: KeyAt, expiry: FieldExpiry) => void;
+export type FieldExpiryListener = (at: KeyAt, expiry: FieldExpiry, rank: Rank) => void;
 
 /** The pages of one collection. Their changes are undone and logged like the writes of keys. */
 export interface StoredPages extends Pages {
@@ -270,6 +271,8 @@ export interface Execution extends KeyView {
     request: WriteRequest,
     isAlone?: boolean,
   ): Extract<WriteOutcome, { kind: 'ok' | 'condition-failed' }>;
+  /** Calls `visit` with the current rank of each key that the transaction has used. */
+  visitRanks?(visit: (slot: Slot, key: Buffer, rank: Rank) => void): void;
   /** Returns the reason why the transaction cannot use keys of the slot, or undefined if it can. */
   refusalOf(slot: Slot): KvorumError | undefined;
   /** Whether this run has tried to use a slot for which refusalOf() returns an error. */

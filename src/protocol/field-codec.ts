@@ -5,6 +5,7 @@
 import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
 import type { Actor, Dot } from '../causality/dot.ts';
+import type { Rank } from '../causality/rank.ts';
 
 export interface Codec<T> {
   readonly write: (w: ByteWriter, value: T) => void;
@@ -102,6 +103,22 @@ export function checked<T>(codec: Codec<T>, isValid: (value: T) => boolean, why:
   };
   return { write: codec.write, read };
 }
+
+/** `varint origin time │ varint origin node │ varint time │ u8 1 for a read` */
+export const RANK: Codec<Rank> = {
+  write(w, { isRead, originNode, originTime, time }) {
+    w.varint(originTime);
+    w.varint(originNode);
+    w.varint(time);
+    w.u8(Number(isRead));
+  },
+  read: (r) => ({
+    originTime: r.varint(),
+    originNode: r.varint(),
+    time: r.varint(),
+    isRead: r.u8() === 1,
+  }),
+};
 
 export function writeDot(w: ByteWriter, dot: Dot): void {
   w.varint(dot.actor);

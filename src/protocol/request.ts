@@ -7,6 +7,7 @@ import type { ErrorCode } from '../base/errors.ts';
 import type { KeyspaceNumber, NodeId, Slot } from '../base/ids.ts';
 import type { Dot } from '../causality/dot.ts';
 import type { HybridTime } from '../causality/hybrid-clock.ts';
+import type { Rank } from '../causality/rank.ts';
 import type { VersionVector } from '../causality/version-vector.ts';
 import type { Edit } from '../datatypes/strings/edit.ts';
 import type { ByteRange, Excerpt } from '../datatypes/strings/excerpt.ts';
@@ -198,6 +199,13 @@ export interface WriteOk {
   readonly receipt: WriteReceipt;
   /** The encoded object that the replicas have stored. Only the coordinator may have it. */
   readonly object?: Buffer;
+  /** Orders the keyspace events of the write. See ClusterView.ranksWrites. */
+  readonly rank?: Rank | undefined;
+}
+
+/** A put on the fast path. The time is absent from a placeholder. */
+export interface WrittenPut extends Dot {
+  readonly time?: HybridTime;
 }
 
 /**
@@ -301,7 +309,12 @@ export interface PreparedReplies {
     isRemote?: boolean,
   ): number;
   /** Records the speculative result of a write. `batch` is set if the write is forwarded. */
-  expectWritten(receipt: WriteReceipt, dot: Dot, context: ByteSpan, batch?: OrderedBatch): number;
+  expectWritten(
+    receipt: WriteReceipt,
+    put: WrittenPut,
+    context: ByteSpan,
+    batch?: OrderedBatch,
+  ): number;
   /**
    * Called when put() is about to decline because the key is on disk. Returns whether the client
    * will load the key and repeat the request, which then does not count as unbatched.

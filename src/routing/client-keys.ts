@@ -35,14 +35,16 @@ import { keyspaceOf } from '../sessions/open-transaction.ts';
 import { recordWrite } from '../sessions/session.ts';
 import type { ClientCommand } from './client-command.ts';
 import { runOnLeader } from './leader-call.ts';
+import { writeWithEvents } from './publishing-commands.ts';
+import type { Segment } from './segment.ts';
 
 /** A command as its connection has received it. */
 export interface ReceivedCommand
   extends Pick<ClientCall, 'command' | 'args' | 'session' | 'store' | 'server'> {
   /** Set if a pipeline runs the command. */
   readonly record?: ClientCommand | undefined;
-  /** Replaces the server's sink for a command that runs without its record. */
-  readonly events?: EventSink;
+  /** The segment of a command that runs without its record. */
+  readonly segment?: Segment | undefined;
   /** Records the largest value that was read, so that the pipeline can limit its concurrency. */
   readonly usage?: { valueBytes: number } | undefined;
 }
@@ -73,15 +75,21 @@ class ClientKeys implements Keys, Effects {
   readonly #received: ReceivedCommand;
   /** The command's write with the fewest replicas, because WAIT must hold for all its keys. */
   #leastReplicated: WriteReceipt | undefined;
+  #ownEvents: EventSink | undefined;
 
   constructor(received: ReceivedCommand) {
     this.#received = received;
   }
 
   get events(): EventSink {
-    const events = this.#received.events ?? this.#received.server.events;
-    const segment = this.#received.record?.segment;
-    return events.isOn && segment?.isHeld ? segment.holdEvents(events) : events;
+    const { server, session } = this.#received;
+    if (!server.events.isOn) return server.events;
+    const events = (this.#ownEvents ??= server.events.sinkOf(session.id));
+    return this.#segment?.isHeld ? this.#segment.holdEvents(events) : events;
+  }
+
+  get #segment(): Segment | undefined {
+    return this.#received.segment ?? this.#received.record?.segment;
   }
 
   get hits(): HitCounts {
@@ -105,8 +113,10 @@ class ClientKeys implements Keys, Effects {
   }
 
   write(request: WriteRequest): MaybePromise<WriteOutcome> {
-    const { session, store } = this.#received;
-    return writeBatched(store, { ...request, client: session });
+    const { server, session, store } = this.#received;
+    const ofClient = { ...request, client: session };
+    if (!server.events.isOn) return writeBatched(store, ofClient);
+    return writeWithEvents({ server, store }, ofClient, this.#segment);
   }
 
   async runAtomically(call: Call, otherwise?: () => Promise<Reply>): Promise<Reply> {

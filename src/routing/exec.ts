@@ -90,6 +90,14 @@ class ClosedTransaction implements QueuedWork, ReplyReceiver {
     return !this.#transaction.usedCommands.some(mayWrite);
   }
 
+  get hasMessages(): boolean {
+    return this.#transaction.usedCommands.some(isMessage);
+  }
+
+  get hasScripts(): boolean {
+    return this.#transaction.usedCommands.some(isScript);
+  }
+
   get setsParameters(): boolean {
     return this.#transaction.usedCommands.some(isConfigSet);
   }

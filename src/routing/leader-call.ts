@@ -45,10 +45,11 @@ import {
   type WaitOutcome,
 } from '../node/store.ts';
 import { type ClientCall, SENT } from '../server-state/client-call.ts';
+import type { OpenCommand } from '../services/pubsub/open-commands.ts';
 import { recordWrite } from '../sessions/session.ts';
-
 import { ClientCommand, SILENCE } from './client-command.ts';
 import { describeWork, extraMsOf, type LeaderWork, type SubmitWaiter } from './leader-work.ts';
+import { findExpectedTopics } from './publishing-commands.ts';
 import { hasListedKeys, hasOrderedEffects, type Replay, replayJournal } from './replay-journal.ts';
 import { trialDependenciesOf } from './script-server-commands.ts';
 
@@ -102,14 +103,16 @@ export function runInTurn(call: ClientCall, run: DirectRun): MaybePromise<Reply>
 type DirectRun = NonNullable<LeaderWork['runDirectly']>;
 type FailedOutcome = Exclude<SubmittedOutcome, { kind: 'executed' | 'direct' }>;
 
-class LeaderCall implements TransactionRequest, Replay {
+class LeaderCall implements TransactionRequest, Replay, OpenCommand {
   readonly call: ClientCall;
+  readonly topics: number;
   readonly #work: LeaderWork;
   #message: TransactionMessage;
   /** Stands for a message that is too large to be sent (oversized-messages.ts). */
   #reference: Buffer | undefined;
   /** Set while a request is open. */
   #receiver: ReplyReceiver | undefined;
+  #isOpen = false;
   #declineCount = 0;
   #lateCount = 0;
   /** The monotonic time after which a declined or rejected transaction is not submitted again. */
@@ -120,6 +123,7 @@ class LeaderCall implements TransactionRequest, Replay {
 
   constructor(call: ClientCall, work: LeaderWork) {
     this.call = call;
+    this.topics = findExpectedTopics(call, work);
     this.#work = work;
     this.#message = describeWork(call, work);
   }
@@ -175,6 +179,14 @@ class LeaderCall implements TransactionRequest, Replay {
     if (this.#message.has(FLAG.isAcrossGroups)) return 'refused';
     if (this.#work.script?.script.runsAcrossGroups && this.#mayCoordinate()) return 'refused';
     return this.#message.otherSlot === undefined ? undefined : 'declared';
+  }
+
+  get computesKeys(): boolean {
+    return this.#work.script !== undefined || this.#work.multi?.hasScripts === true;
+  }
+
+  get isBlocked(): boolean {
+    return typeof this.#work.blocking === 'function' && this.#receiver !== undefined;
   }
 
   *listKeys(): Iterable<Buffer> {
@@ -253,6 +265,7 @@ class LeaderCall implements TransactionRequest, Replay {
     const { blocking } = this.#work;
     if (typeof blocking === 'function') {
       void this.#submitWaiter(blocking);
+      this.#open();
       return SENT;
     }
     if (message.length > TRANSACTION_BYTES_MAX) {
@@ -260,7 +273,16 @@ class LeaderCall implements TransactionRequest, Replay {
       this.#reference = this.call.server.oversizedMessages.offer(message, this.call.store);
     }
     this.call.store.transactions.submit(this);
+    this.#open();
     return SENT;
+  }
+
+  /** Makes the submitted transaction an open command until onPublished(), if it may publish. */
+  #open(): void {
+    // Even a read can expire the fields of a hash.
+    const hasEvents = this.#message.journal.eventClasses !== '';
+    this.#isOpen = this.topics !== 0 || this.computesKeys || hasEvents;
+    if (this.#isOpen) this.call.server.publisher.openCommands.open(this);
   }
 
   #submitWithPromise(): Promise<Reply> {
@@ -291,10 +313,13 @@ class LeaderCall implements TransactionRequest, Replay {
     this.#receiver = undefined;
     if (this.#reference !== undefined) this.call.server.oversizedMessages.withdraw(this.#reference);
     this.#reference = undefined;
+    if (outcome.kind !== 'executed') this.onPublished();
+    if (outcome.kind === 'indeterminate') this.call.server.publisher.reportLoss(this.topics);
     let reply: MaybePromise<Reply>;
     try {
       reply = this.#replyOfOutcome(outcome);
     } catch (thrown) {
+      this.onPublished();
       reply = Promise.reject(thrown);
     }
     receiver.onReply(reply);
@@ -375,6 +400,7 @@ class LeaderCall implements TransactionRequest, Replay {
   }
 
   #replyOfResult(result: TransactionResult): MaybePromise<Reply> {
+    if (result.kind !== 'done' || this.#work.takeResult !== undefined) this.onPublished();
     switch (result.kind) {
       case 'done':
         return this.#work.takeResult ? this.#work.takeResult(result) : replayJournal(this, result);
@@ -450,6 +476,11 @@ class LeaderCall implements TransactionRequest, Replay {
       server.tracking.beforeRead(session, keyspace, key);
       this.#trackedKeys.add(key.toString('latin1'));
     }
+  }
+
+  onPublished(): void {
+    if (this.#isOpen) this.call.server.publisher.openCommands.close(this);
+    this.#isOpen = false;
   }
 
   wasTracked(key: Buffer): boolean {

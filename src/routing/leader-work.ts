@@ -38,6 +38,9 @@ export interface QueuedWork {
   readonly commands: CommandList;
   readonly watched: readonly KeyVersion[];
   readonly isReadOnly: boolean;
+  /** Whether the commands include a PUBLISH, and whether they include a script. */
+  readonly hasMessages: boolean;
+  readonly hasScripts: boolean;
   /** Whether the commands list or flush their whole keyspace. */
   readonly hasListing: boolean;
   /** Whether the settings of keyspace events or of the slow log may change between commands. */

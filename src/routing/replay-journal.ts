@@ -6,6 +6,7 @@
 
 import { assert } from '../base/assert.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
+import type { KeyRank } from '../commands/key-rank.ts';
 import { wordAt } from '../commands/logged-words.ts';
 import type { Reply } from '../commands/replies/reply.ts';
 import { commandOf } from '../commands/run-commands.ts';
@@ -14,8 +15,10 @@ import type { JournalContent, JournalEntry } from '../commands/transactions/jour
 import type { TransactionResult } from '../commands/transactions/transaction-result.ts';
 import { callsOf, countError, countTime } from '../diagnostics/counters.ts';
 import type { Actor, Dot } from '../node/store.ts';
-import type { ClientCall, ServerCommand } from '../server-state/client-call.ts';
+import type { ClientCall } from '../server-state/client-call.ts';
 import { logDenial } from '../server-state/client-rights.ts';
+import { TOPIC } from '../services/pubsub/topics.ts';
+import type { ChannelScope } from '../sessions/listener.ts';
 import type { LocalRunner } from './leader-work.ts';
 
 export interface Replay {
@@ -24,6 +27,8 @@ export interface Replay {
   wasTracked(key: Buffer): boolean;
   readonly localRunner: LocalRunner | undefined;
   readonly onWrite?: ((dot: Dot) => void) | undefined;
+  /** Called when the transaction has published its events and messages, or has failed to. */
+  onPublished(): void;
 }
 
 /** A longer journal is replayed in time slices. */
@@ -39,7 +44,12 @@ export function replayJournal(replay: Replay, result: TransactionResult): MaybeP
   if (earlier !== undefined || entries.length > UNSLICED_ENTRIES_MAX || entries.some(maySlowDown)) {
     return replayInSlices(replay, result, earlier);
   }
-  for (const entry of entries) perform(replay, entry);
+  const isRanked = beginPublishing(replay.call, entries);
+  try {
+    for (const entry of entries) perform(replay, entry);
+  } finally {
+    endPublishing(replay, isRanked);
+  }
   return result.reply;
 }
 
@@ -81,18 +91,47 @@ async function replayInSlices(
 ): Promise<Reply> {
   const { localRunner } = replay;
   if (earlier !== undefined) await earlier;
-  await new TimeSlices(replay.call.server.clock).forEach(journal.entries, (entry) => {
-    if (entry[0] !== 'local') return perform(replay, entry);
-    assert(localRunner !== undefined, 'only an EXEC has local commands');
-    return localRunner.runNext((local) => {
-      (reply as Reply[])[entry[1]] = local;
+  const isRanked = beginPublishing(replay.call, journal.entries);
+  try {
+    await new TimeSlices(replay.call.server.clock).forEach(journal.entries, (entry) => {
+      if (entry[0] !== 'local') return perform(replay, entry);
+      assert(localRunner !== undefined, 'only an EXEC has local commands');
+      return localRunner.runNext((local) => {
+        (reply as Reply[])[entry[1]] = local;
+      });
     });
-  });
+  } finally {
+    endPublishing(replay, isRanked);
+  }
   if (localRunner !== undefined) await localRunner.finish();
   return reply;
 }
 
-function perform(replay: Omit<Replay, 'localRunner'>, entry: JournalEntry): undefined {
+/** Gives the ranks of the journal to all that it publishes. Returns whether it has any. */
+function beginPublishing(
+  { server, session }: ClientCall,
+  entries: readonly JournalEntry[],
+): boolean {
+  let ranks: KeyRank[] | undefined;
+  for (const entry of entries) {
+    if (entry[0] !== 'rank') continue;
+    const [, keyId, originTime, originNode, time, isRead] = entry;
+    (ranks ??= []).push({ keyId, rank: { originTime, originNode, time, isRead: isRead === 1 } });
+  }
+  if (ranks !== undefined) server.publisher.beginTransaction(session.id, ranks);
+  return ranks !== undefined;
+}
+
+function endPublishing(replay: Replay, isRanked: boolean): void {
+  const { server, session } = replay.call;
+  if (isRanked) server.publisher.endTransaction(session.id);
+  replay.onPublished();
+}
+
+function perform(
+  replay: Omit<Replay, 'localRunner' | 'onPublished'>,
+  entry: JournalEntry,
+): undefined {
   const { call } = replay;
   const { keyspace, server, session } = call;
   const { counters, diagnostics, tracking } = server;
@@ -137,8 +176,10 @@ function perform(replay: Omit<Replay, 'localRunner'>, entry: JournalEntry): unde
       call.effects.events.publish(entry[1], keyspace, entry[2]);
       break;
     case 'message': {
-      const command = commandOf(server, entry[1]) as ServerCommand;
-      command.run?.({ ...call, command, args: entry[1] });
+      const scope = commandOf(server, entry[1]).traits.publishesTo as ChannelScope;
+      const [, channel, text] = entry[1] as readonly [Buffer, Buffer, Buffer];
+      server.publisher.openCommands.noteUse(TOPIC.messages);
+      server.publisher.send(session.id, { scope, channel, text });
       break;
     }
     case 'read': {

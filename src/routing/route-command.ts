@@ -83,8 +83,8 @@ function runOnCollections(call: ClientCall, receiver?: ReplyReceiver): MaybeProm
 /** The log keeps the order of the connection meanwhile. */
 function runDirectly(call: ClientCall): MaybePromise<Reply> {
   const { args, command, server, session, store } = call;
-  const { events } = call.effects;
-  const direct = clientCall({ args, command, events, server, session, store }, call.isTracked);
+  const segment = call.proposal instanceof ClientCommand ? call.proposal.segment : undefined;
+  const direct = clientCall({ args, command, segment, server, session, store }, call.isTracked);
   return command.run?.({ ...direct, keyspace: call.keyspace }) ?? null;
 }
 

@@ -29,10 +29,10 @@ export class Segment {
     return {
       isOn: sink.isOn,
       wants: (event) => sink.wants(event),
-      publish: (event, keyspace, key) => {
+      publish: (event, keyspace, key, rank) => {
         // The key is a view of a receive buffer that is reused.
         const keyCopy = Buffer.from(key);
-        this.afterRelease(() => sink.publish(event, keyspace, keyCopy));
+        this.afterRelease(() => sink.publish(event, keyspace, keyCopy, rank));
       },
     };
   }

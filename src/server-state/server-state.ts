@@ -11,6 +11,7 @@ import type { Machine } from '../services/machine/machine.ts';
 import type { OversizedMessages } from '../services/oversized-messages.ts';
 import type { Channels } from '../services/pubsub/channels.ts';
 import type { KeyspaceEvents } from '../services/pubsub/keyspace-events.ts';
+import type { Publisher } from '../services/pubsub/publisher.ts';
 import type { RemoteSubscribers } from '../services/pubsub/remote-subscribers.ts';
 import type { SubscriptionLeases } from '../services/pubsub/subscription-leases.ts';
 import type { Sentinel } from '../services/sentinel/sentinel.ts';
@@ -46,6 +47,7 @@ export interface RespServerInfo extends Environment {
   readonly channels: Channels;
   readonly subscriptionLeases: SubscriptionLeases;
   readonly remoteSubscribers: RemoteSubscribers;
+  readonly publisher: Publisher;
   /** The publisher of keyspace notifications. */
   readonly events: KeyspaceEvents;
   readonly tracking: Tracking;

@@ -105,6 +105,13 @@ export interface Session extends Listener, TransactionState {
   unblock: ((how: Unblocking) => void) | undefined;
   /** Called when such a wait begins. */
   onBlocked: (() => void) | undefined;
+  /**
+   * Announces a message that a command of this connection has published, and that is delivered
+   * later. The later replies wait until the returned function is called.
+   */
+  expectMessage: (() => (() => void) | undefined) | undefined;
+  /** Whether a change of subscriptions waits for earlier messages, which precede its reply. */
+  awaitsInbox: boolean;
   /** Set once the connection is ending, so that its commands do not wait any more. */
   unblocksAtOnce: Unblocking | undefined;
   /** The time that the current command has waited, which does not count as its duration. */
@@ -189,6 +196,8 @@ export function newSession(
     hasGivenUp: false,
     unblock: undefined,
     onBlocked: undefined,
+    expectMessage: undefined,
+    awaitsInbox: false,
     unblocksAtOnce: undefined,
     blockedMs: 0,
     hasUndecidedWrite: false,

@@ -9,6 +9,16 @@ export const GUARANTEE_TESTS: GuaranteeTests = {
     ['sim/tests/routing/histories.long.test.ts', 'one order explains each history: …, …'],
     ['test/clients/histories.long.test.ts', 'one order explains each history of database …'],
   ],
+  "A key's events and messages arrive in the order of their commits": [
+    [
+      'sim/tests/services/pubsub/commit-order.long.test.ts',
+      'the events of racing writes all arrive, and the last agrees with the key',
+    ],
+    [
+      'sim/tests/services/pubsub/lost-messages.long.test.ts',
+      'a subscriber gets no message after one that has died with its node',
+    ],
+  ],
   'An acknowledged write is on W disks': [
     ['sim/runs/scenario.test.ts', '… seeds with crashes, partitions and bad disks pass'],
   ],

@@ -4,7 +4,7 @@
 import type { Mutant } from '../mutant.ts';
 
 const LEADER = 'src/commands/transactions/transaction-runner.ts';
-const PUBSUB = 'src/server/resp/commands/pubsub-commands.ts';
+const PUBLISHER = 'src/services/pubsub/publisher.ts';
 const NEWS = 'src/services/tracking/write-notifier.ts';
 const TRACKING = 'src/services/tracking/tracking.ts';
 const REDIRECTS = 'src/server/resp/connection/redirects.ts';
@@ -49,22 +49,19 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'a message reaches the subscribers of its own node twice',
     oracle: /^delivered twice:/,
-    file: PUBSUB,
-    text: 'const local = server.channels.publish(scope, channel, message);',
-    becomes:
-      'server.channels.publish(scope, channel, message); const local = ' +
-      'server.channels.publish(scope, channel, message);',
+    file: PUBLISHER,
+    text: 'let total = this.#addLocal(publication);',
+    becomes: 'this.#addLocal(publication); let total = this.#addLocal(publication);',
   },
   {
     name: 'some messages reach the subscribers of their own node late',
     oracle: /^out of order:/,
-    file: PUBSUB,
-    text: 'const local = server.channels.publish(scope, channel, message);',
-    becomes:
-      'const kept = [channel, message].map((each) => Buffer.from(each));\n' +
-      '      server.clock.after(server.random.u32() % 3, () => ' +
-      'server.channels.publish(scope, ...kept));\n' +
-      '      const local = 1;',
+    file: PUBLISHER,
+    text: 'let total = this.#addLocal(publication);',
+    becomes: `const channel = Buffer.from(message.channel);
+      const kept = { ...message, channel, text: Buffer.from(message.text) };
+      this.#clock.after(2 * (kept.text.at(-1) % 2), () => this.inbox.addUnordered(kept));
+      let total = 1;`,
   },
   {
     name: 'a refused write has its keyspace event',
@@ -76,9 +73,9 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'keyspace events stay on the node of the writer',
     oracle: /^not delivered:/,
-    file: 'src/services/pubsub/keyspace-events.ts',
-    text: 'this.#remoteSubscribers.route(this.#pending)',
-    becomes: '[]',
+    file: PUBLISHER,
+    text: 'for (const node of nodes) this.#addRemote(node, publication);',
+    becomes: '',
   },
   {
     name: 'BCAST does not ask for the keys that expire',

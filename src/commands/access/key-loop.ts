@@ -57,9 +57,9 @@ export class KeyLoop implements KeyList {
     this.#access = access;
     this.#slices = slices;
     this.#task = task;
-    // The event for a new key needs the previous value, which a batched write does not return.
-    const needsPrevious = task.changeAt !== undefined && call.effects.events.wants('new');
-    this.#batched = needsPrevious ? undefined : call.keys.batch?.(call.keyspace, this);
+    // Events need the rank of a write, and perhaps its previous value, which a list does not get.
+    const hasEvents = task.changeAt !== undefined && call.effects.events.isOn;
+    this.#batched = hasEvents ? undefined : call.keys.batch?.(call.keyspace, this);
   }
 
   get ranges(): KeyList['ranges'] {

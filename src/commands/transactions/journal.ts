@@ -30,6 +30,15 @@ export type JournalEntry =
   | readonly [kind: 'event', event: EventName, key: Buffer]
   /** A PUBLISH or SPUBLISH of a script. */
   | readonly [kind: 'message', args: readonly Buffer[]]
+  /** The rank of a key that a transaction with events or messages has used (key-rank.ts). */
+  | readonly [
+      kind: 'rank',
+      keyId: number,
+      originTime: number,
+      originNode: number,
+      time: number,
+      isRead: 0 | 1,
+    ]
   /** A key that a tracking client has read. The counter is 0 if the key was missing. */
   | readonly [kind: 'read', key: Buffer, actor: number, counter: number, leftMs: number]
   | readonly [kind: 'written', key: Buffer, actor: number, counter: number]
@@ -68,6 +77,12 @@ const MONITORED_BYTES_MAX = 16 * 1024 * 1024;
 /** These entries remain true when the writes of their commands are undone. */
 const STATISTICS = new Set(['call', 'rejected', 'error', 'slow', 'hot', 'denied', 'read']);
 const NO_ENTRIES: readonly JournalEntry[] = [];
+
+/** Whether the entry may lead to a message that must be ordered by the transaction's keys. */
+export function mayPublish(entry: JournalEntry): boolean {
+  if (entry[0] === 'event') return entry[1] !== 'keymiss';
+  return entry[0] === 'message' || entry[0] === 'local';
+}
 
 export class Journal implements Effects, EventSink, JournalContent {
   readonly options: JournalOptions;

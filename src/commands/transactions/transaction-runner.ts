@@ -35,6 +35,7 @@ import {
   tracksReads,
 } from '../command-keys.ts';
 import type { CommandSpec } from '../command-spec.ts';
+import { toKeyId, toSlotId } from '../key-rank.ts';
 import { publishFieldExpiry } from '../keyspace-events.ts';
 import type { PermissionCodec } from '../permissions.ts';
 import { abortedReply, hasErrorCode, replyOfFailure } from '../replies/error-replies.ts';
@@ -53,7 +54,7 @@ import { runInTransaction } from '../scripts/eval.ts';
 import { RUNS_ACROSS_GROUPS } from '../scripts/script-cache.ts';
 import { ScriptAborted } from '../scripts/script-host.ts';
 import { inBatches, TimeSlices } from '../time-slices.ts';
-import { Journal } from './journal.ts';
+import { Journal, mayPublish } from './journal.ts';
 import { isUntouched } from './key-version.ts';
 import { Probe } from './probe.ts';
 import { decodeMessage, FLAG, MESSAGE_KIND, TransactionMessage } from './transaction-message.ts';
@@ -255,7 +256,18 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
     const fits = this.replySize.fitsTimes(1 + laterCommandCount);
     if (!fits && !this.mayWait && this.blocking !== 'waiting') throw DECLINED;
     this.#recordDuration();
+    if (this.journal.entries.some(mayPublish)) this.#recordRanks();
     return this.#declineAcrossSlots() ?? new TransactionResult('done', reply, this.journal);
+  }
+
+  #recordRanks(): void {
+    const recorded = new Set<number>();
+    this.#execution?.visitRanks?.((slot, key, { isRead, originNode, originTime, time }) => {
+      const keyId = toKeyId(toSlotId(this.#keyspace, slot), key);
+      if (recorded.has(keyId)) return;
+      recorded.add(keyId);
+      this.journal.add(['rank', keyId, originTime, originNode, time, isRead ? 1 : 0]);
+    });
   }
 
   /** Lets the slow log tell a slow command from the commands that have only waited with it. */

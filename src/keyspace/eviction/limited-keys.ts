@@ -4,6 +4,8 @@
 
 import { KvorumError } from '../../base/errors.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
+import { decodeObject } from '../../causality/object-format.ts';
+import { type Rank, rankOf } from '../../causality/rank.ts';
 import { sleep } from '../../host/host.ts';
 import type { Usage } from '../../protocol/messages/usage-messages.ts';
 import { KEY_OVERHEAD_BYTES, NO_SIZE_LIMIT, type SizeLimit } from '../../protocol/size-limit.ts';
@@ -27,7 +29,7 @@ export interface LimitedKeysDependencies {
   refresh(): Promise<void>;
   /** Like refresh(), but waits as long as a poll of the other nodes takes. */
   exchange(): Promise<void>;
-  onEvicted(keyspace: KeyspaceNumber, key: Buffer): void;
+  onEvicted(keyspace: KeyspaceNumber, key: Buffer, rank: Rank): void;
 }
 
 const MIB = 1024 * 1024;
@@ -369,7 +371,8 @@ export class LimitedKeys {
       const { victim, minted } = await eviction;
       if (minted === undefined || !(await evictor.replicate(victim, minted))) return;
       this.evictedKeys += 1;
-      this.#dependencies.onEvicted(victim.keyspace, victim.key);
+      const rank = rankOf(decodeObject(minted.object), 'write');
+      this.#dependencies.onEvicted(victim.keyspace, victim.key, rank);
     });
     this.#inFlight.push(Promise.allSettled(confirmed));
     const written = await Promise.all(evictions);

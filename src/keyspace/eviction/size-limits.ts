@@ -12,6 +12,7 @@ import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { LIMIT_SETTINGS_RELEASE } from '../../base/release.ts';
 import type { PlainObject } from '../../causality/plain-object.ts';
+import type { Rank } from '../../causality/rank.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import { sharesSizeLimit } from '../../protocol/keyspace.ts';
@@ -97,7 +98,7 @@ export interface SizeLimitsOptions {
   readonly settings: SettingRegisters;
   /** The shared limit, unless the settings override it. */
   readonly configured: SizeLimit | undefined;
-  readonly onEvicted: (keyspace: KeyspaceNumber, key: Buffer) => void;
+  readonly onEvicted: (keyspace: KeyspaceNumber, key: Buffer, rank: Rank) => void;
 }
 
 /** Maximum time that eviction waits for the accesses that other nodes have seen. */

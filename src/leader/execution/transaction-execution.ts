@@ -6,6 +6,7 @@ import type { Slot } from '../../base/ids.ts';
 import { appendTo } from '../../base/lists/short-lists.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { positionIn } from '../../causality/position.ts';
+import type { Rank } from '../../causality/rank.ts';
 import { liveSiblings } from '../../causality/siblings.ts';
 import { commandLimits } from '../../datatypes/command-memory.ts';
 import type { CollectionId } from '../../datatypes/envelope.ts';
@@ -104,6 +105,9 @@ export class TransactionExecution implements Execution {
   /** The key that was used last, and its slot, which is admitted. */
   #lastKey: Buffer | undefined;
   #lastSlot = 0 as Slot;
+  /** The keys that have been used, possibly several times, and the position before the first. */
+  #usedKeys: Buffer[] = [];
+  #startPosition = 0;
   #isDeclined = false;
   #admission: ReturnType<Partitioning['admit']> | 'unasked' = 'unasked';
 
@@ -130,6 +134,8 @@ export class TransactionExecution implements Execution {
     this.#queue = proposal.queue;
     this.#home = home;
     this.#lastKey = undefined;
+    this.#usedKeys = [];
+    this.#startPosition = this.#writeSet.position;
     this.#isDeclined = false;
     this.#admission = 'unasked';
   }
@@ -182,6 +188,13 @@ export class TransactionExecution implements Execution {
 
   pagesOf(key: Buffer, id: CollectionId): StoredPages {
     return new WriteSetPages(this.#keys.pages, { slot: this.#enter(key), key }, id);
+  }
+
+  visitRanks(visit: (slot: Slot, key: Buffer, rank: Rank) => void): void {
+    for (const key of this.#usedKeys) {
+      const slot = key === this.#lastKey ? this.#lastSlot : slotOf(key);
+      visit(slot, key, this.#keys.rankOf(slot, key, this.#startPosition));
+    }
   }
 
   refusalOf(slot: Slot): KvorumError | undefined {
@@ -263,6 +276,7 @@ export class TransactionExecution implements Execution {
     if (key !== this.#lastKey) {
       const slot = slotOf(key);
       if (slot !== this.#home) this.#enterOther(slot);
+      this.#usedKeys = appendTo(this.#usedKeys, key);
       this.#lastKey = key;
       this.#lastSlot = slot;
     }

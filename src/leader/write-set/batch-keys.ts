@@ -5,7 +5,8 @@ import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import { EXCLUSIVE_WRITES_RELEASE } from '../../base/release.ts';
 import { encodeObject } from '../../causality/object-format.ts';
-import { LOG } from '../../causality/position.ts';
+import { LOG, positionIn } from '../../causality/position.ts';
+import { type Rank, rankOf } from '../../causality/rank.ts';
 import {
   EMPTY_OBJECT,
   isLive,
@@ -91,7 +92,8 @@ export class BatchKeys {
 
   /** Records that the current command has written the expiry of fields. */
   noteFieldExpiry(slot: Slot, key: Buffer, expiry: FieldExpiry): void {
-    this.writeSet.noteFieldExpiry(this.#read(slot, key).at, expiry);
+    const record = this.#read(slot, key);
+    this.writeSet.noteFieldExpiry(record.at, expiry, this.#rankOf(record, 'write'));
   }
 
   /** Returns the record of a key or page, without claiming or reading it. */
@@ -195,7 +197,27 @@ export class BatchKeys {
     const receipt = keyspace.isLinearizable
       ? { ...writeReceipt, token: dot.counter }
       : writeReceipt;
-    return { kind: 'ok', dot, context: object.context, previous, receipt };
+    // A transaction asks for the ranks of its keys at its end, and only if it has published.
+    const isRanked = source === 'request' && this.writeSet.context.view.ranksWrites;
+    const rank = isRanked ? this.#rankOf(record, 'write') : undefined;
+    return { kind: 'ok', dot, context: object.context, previous, receipt, rank };
+  }
+
+  /** Returns the rank of a key for the command that has begun at `startPosition`. */
+  rankOf(slot: Slot, key: Buffer, startPosition: number): Rank {
+    const record = this.#recordOf(slot, key);
+    const { written } = record;
+    const isWritten = written !== undefined && positionIn(written.context) > startPosition;
+    return this.#rankOf(record, isWritten ? 'write' : 'read');
+  }
+
+  #rankOf(record: KeyRecord, access: 'read' | 'write'): Rank {
+    const rank = rankOf(this.#current(record), access);
+    if (!this.writeSet.keyspace.isLinearizable) return rank;
+    // The times are positions here, and those of this write set may be provisional. They still
+    // order its own writes, which all follow the version before the write set.
+    const originTime = latestOf(record.object ?? EMPTY_OBJECT)?.time ?? 0;
+    return { ...rank, originTime, originNode: 0 };
   }
 
   #checkCollectionsAllowed(value: Buffer): void {
@@ -293,7 +315,8 @@ export class BatchKeys {
     const isFlushed = this.pages.isFlushed(record.slot, object);
     if (isFlushed || (hash && hasOnlyExpiredFields(hash, this.writeSet.nowMs))) {
       this.#storeExpiry(record, undefined);
-      if (!isFlushed) this.writeSet.noteFieldExpiry(record.at, 'deleted');
+      if (!isFlushed)
+        this.writeSet.noteFieldExpiry(record.at, 'deleted', this.#rankOf(record, 'write'));
       return this.#current(record);
     }
     const latest = this.writeSet.keyspace.isLinearizable ? latestOf(object) : undefined;

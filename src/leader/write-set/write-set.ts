@@ -12,6 +12,7 @@ import { appendTo } from '../../base/lists/short-lists.ts';
 import type { Dot } from '../../causality/dot.ts';
 import { writeObject } from '../../causality/object-format.ts';
 import { LOG, lastPositionOf, termOf } from '../../causality/position.ts';
+import type { Rank } from '../../causality/rank.ts';
 import { commandLimits } from '../../datatypes/command-memory.ts';
 import type { CollectionId } from '../../datatypes/envelope.ts';
 import { DirtyNodes } from '../../datatypes/tree/dirty-nodes.ts';
@@ -200,9 +201,9 @@ export class WriteSet implements Author {
   }
 
   /** Records that the current command has written the expiry of fields. */
-  noteFieldExpiry(at: KeyAt, expiry: FieldExpiry): void {
-    if (this.onFieldExpiry !== undefined) this.onFieldExpiry(at, expiry);
-    else this.fieldExpiries.push([at, expiry]);
+  noteFieldExpiry(at: KeyAt, expiry: FieldExpiry, rank: Rank): void {
+    if (this.onFieldExpiry !== undefined) this.onFieldExpiry(at, expiry, rank);
+    else this.fieldExpiries.push([at, expiry, rank]);
   }
 
   /**

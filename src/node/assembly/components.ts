@@ -191,7 +191,7 @@ export class Components {
       coordinator,
       settings: servers.settings,
       configured: options.sizeLimit,
-      onEvicted: (keyspace, key) => this.servers.onEvicted?.(keyspace, key),
+      onEvicted: (keyspace, key, rank) => this.servers.onEvicted?.(keyspace, key, rank),
     });
     const voter = new Acceptor(engine, random, this.learner);
     const ownBacklog = () => this.#loadFigures();

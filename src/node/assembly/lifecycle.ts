@@ -37,7 +37,7 @@ export async function startComponents(node: Components, peerBind?: Address): Pro
   node.intents.start();
   node.context.fieldExpirer.start(
     (keyspace, command) => node.log.runOnPages(keyspace, command),
-    (at, expiry) => node.servers.onFieldExpiry?.(at, expiry),
+    (at, expiry, rank) => node.servers.onFieldExpiry?.(at, expiry, rank),
   );
   node.learner.start();
   node.control.start();

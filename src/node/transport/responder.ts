@@ -191,7 +191,7 @@ export class Responder {
       case 'store-hints':
         return stalls.run(request.items.length, () => storeHints(this.#context, request));
       case 'coordinate-many':
-        return coordinateMany(this.#services.forwarded, admission, request);
+        return coordinateMany(this.#services.forwarded, admission, request, this.#context.view);
       case 'restore-many':
         return restoreMany(this.#context, this.#services.forwarded, request);
       case 'compare-digests':

@@ -22,6 +22,8 @@ import {
 import { MACHINE_CALL } from '../../services/machine/machine.ts';
 import { MONITOR_CALL } from '../../services/machine/monitor-relay.ts';
 import { FETCH_PART } from '../../services/oversized-messages.ts';
+import { CONFIRM, DELIVER } from '../../services/pubsub/delivery-calls.ts';
+import { RELAY } from '../../services/pubsub/detours.ts';
 import {
   COUNT_SUBSCRIBERS,
   LIST_SUBSCRIPTIONS,
@@ -187,6 +189,23 @@ const SAMPLES = {
       '{"node":"a","epoch":1,"keyspaces":{},"bytesLeft":2,"bytesPerSecond":3}',
     ],
   ),
+  'deliver-messages': sample(
+    DELIVER,
+    [
+      {
+        ...{ sender: 0, run: 0, number: 300, firstKept: 2, lostAgeMs: 3, ageMs: 4 },
+        ...{ activeTopics: 1, lostTopics: 2, publications: a },
+      },
+      '6e 00000000 00000000 ac02 02 0103 04 01 02 61',
+    ],
+    [{ isAccepted: true, counts: [0, 300] }, '01 00 ac02'],
+  ),
+  'confirm-messages': sample(
+    CONFIRM,
+    [{ requester: 0, slotIds: [1, 300] }, '6f 00000000 01 ac02'],
+    [{ run: 0, number: 300, isComplete: true }, '00000000 ac02 01'],
+  ),
+  'relay-call': sample(RELAY, [{ target: 0, call: a }, '70 00000000 61'], [b, '01 62']),
 } satisfies Record<CallName, unknown>;
 
 test('every call keeps its bytes on the wire', () => {

@@ -49,6 +49,9 @@ export const CALL_KINDS = {
   'exchange-sentinel-reports': 90,
   'is-alive': 91,
   'report-transfer': 95,
+  'deliver-messages': 110,
+  'confirm-messages': 111,
+  'relay-call': 112,
 } as const;
 
 export type CallName = keyof typeof CALL_KINDS;

@@ -7,6 +7,7 @@
 //            u8 1 | varint receipt | context                           the key is missing
 //            u8 2 | varint receipt | context | live value              the key was found
 //            u8 3 | varint receipt | context | dot                     the put was written
+//            u8 4 | varint receipt | context | dot | varint time       the same, with its time
 //   reply    varint count | receipt* | bytes results | corrections: outcomes (outcome-codec.ts)
 //            | varint item index of each correction
 //   receipt  nodes | fallbacks | u8 durability | varint epoch
@@ -19,6 +20,7 @@
 
 import { ByteReader, type ByteSpan, type ByteWriter, badBytes } from '../../base/bytes.ts';
 import type { NodeId } from '../../base/ids.ts';
+import { rankOfBlindWrite } from '../../causality/rank.ts';
 import { readVector } from '../../causality/vector-format.ts';
 import type { VersionVector } from '../../causality/version-vector.ts';
 import type { KeySpan } from '../../storage/engine.ts';
@@ -36,7 +38,7 @@ import {
 
 export const OPERATIONS = { get: 0, put: 1 } as const;
 export type Operation = keyof typeof OPERATIONS;
-export const RESULTS = { notExecuted: 0, missing: 1, found: 2, written: 3 } as const;
+export const RESULTS = { notExecuted: 0, missing: 1, found: 2, written: 3, writtenAt: 4 } as const;
 
 /** Size of a put item's header: the operation and the expiry. */
 const PUT_HEAD_BYTES = 9;
@@ -111,6 +113,11 @@ function readResult(
       return { kind: 'found', values: [readValue(r)], context, receipt };
     case RESULTS.written:
       return { kind: 'ok', dot: readDot(r), context, previous: undefined, receipt };
+    case RESULTS.writtenAt: {
+      const dot = readDot(r);
+      const rank = rankOfBlindWrite(dot, r.varint());
+      return { kind: 'ok', dot, context, previous: undefined, receipt, rank };
+    }
     default:
       throw badBytes(`unknown result kind ${result}`);
   }

@@ -7,7 +7,7 @@ import type { Slot } from '../../base/ids.ts';
 import { readVector, writeVector } from '../../causality/vector-format.ts';
 import type { MemberIndex } from '../addressing.ts';
 import type { TransactionOutcome, WaitedKey } from '../execution.ts';
-import { oneOf, readDot, readMany, readSlot, writeDot } from '../field-codec.ts';
+import { oneOf, RANK, readDot, readMany, readSlot, writeDot } from '../field-codec.ts';
 import { readGroupId, writeGroupId } from '../group-id.ts';
 import { encodePayload, type Payload } from '../payload.ts';
 import type {
@@ -148,7 +148,10 @@ const COMMANDS = [
   'commit',
   'get-ranges',
 ] as const;
-/** The index is the code of a result. The second `refused` only fills a reserved code. */
+/**
+ * The index is the code of a result. The second `refused` only fills a reserved code, and `ranked`
+ * is `ok` followed by a rank.
+ */
 const RESULTS = [
   'found',
   'missing',
@@ -163,6 +166,7 @@ const RESULTS = [
   'unknown',
   'waited',
   'large',
+  'ranked',
 ] as const;
 /** The flags of a command. The value 2 is reserved, and ignored. */
 const HAS_HOME = 1;
@@ -339,7 +343,8 @@ export function decodeResults(bytes: Buffer): Result[] {
 }
 
 function writeResult(w: ByteWriter, result: Result, receipts: Receipts): void {
-  w.u8(RESULTS.indexOf(result.kind));
+  const rank = result.kind === 'ok' ? result.rank : undefined;
+  w.u8(RESULTS.indexOf(rank === undefined ? result.kind : 'ranked'));
   switch (result.kind) {
     case 'found':
     case 'missing':
@@ -350,6 +355,7 @@ function writeResult(w: ByteWriter, result: Result, receipts: Receipts): void {
       writeVector(w, result.context);
       receipts.write(w, result.receipt);
       writePrevious(w, result.previous);
+      if (rank !== undefined) RANK.write(w, rank);
       return;
     case 'condition-failed':
       writePrevious(w, result.previous);
@@ -379,11 +385,13 @@ function readResult(r: ByteReader, receipts: Receipts): Result {
       if (outcome.kind !== kind) throw badBytes('the result of a read has two kinds');
       return outcome;
     }
-    case 'ok': {
+    case 'ok':
+    case 'ranked': {
       const dot = readDot(r);
       const context = readVector(r);
       const receipt = receipts.read(r);
-      return { kind, dot, context, previous: readPrevious(r), receipt };
+      const written = { kind: 'ok', dot, context, previous: readPrevious(r), receipt } as const;
+      return kind === 'ok' ? written : { ...written, rank: RANK.read(r) };
     }
     case 'condition-failed':
       return { kind, previous: readPrevious(r) };

@@ -8,6 +8,7 @@
 //   wrote     0 ok         u8 present + previous value │ dot │ vector context │ receipt
 //             1 condition-failed  u8 present + value
 //             2 not-applied, 3 indeterminate  progress
+//             4 ranked     as 0 │ rank (field-codec.ts)
 //   outcomes  varint count │ (u8: 0 not done, 1 got, 2 wrote │ outcome)*
 //   progress  varint needed │ varint got │ text data center of the counted replicas, empty for all
 //   value     varint expiry │ dot │ 00 01, for a collection; 00 02 and an excerpt, for a part of a
@@ -24,7 +25,7 @@ import { type ByteReader, type ByteWriter, badBytes } from '../../base/bytes.ts'
 import type { NodeId } from '../../base/ids.ts';
 import { readVector, writeVector } from '../../causality/vector-format.ts';
 import { type ConsistencyLevel, LEVEL_NAMES } from '../consistency-level.ts';
-import { oneOf, readDot, readMany, writeDot } from '../field-codec.ts';
+import { oneOf, RANK, readDot, readMany, writeDot } from '../field-codec.ts';
 import type { Durability } from '../keyspace.ts';
 import type { Progress } from '../quorum-requirement.ts';
 import type { GetOutcome, LiveValue, MergeReport, Receipt } from '../request.ts';
@@ -32,7 +33,13 @@ import type { RemoteWriteOutcome } from './messages.ts';
 import { EXCERPT } from './string-messages.ts';
 
 const GET_OUTCOMES = ['found', 'missing', 'no-answer'] as const;
-const WRITE_OUTCOMES = ['ok', 'condition-failed', 'not-applied', 'indeterminate'] as const;
+const WRITE_OUTCOMES = [
+  'ok',
+  'condition-failed',
+  'not-applied',
+  'indeterminate',
+  'ranked',
+] as const;
 const NO_RESPONSE_REASONS = [undefined, 'isBehind', 'isRebuilding', 'isUndecided'] as const;
 const MERGE_REPORTS = [undefined, 'merged', 'unmerged'] as const;
 export const DURABILITIES = ['fsync', 'interval'] as const satisfies readonly Durability[];
@@ -74,7 +81,8 @@ export function readGetOutcome(r: ByteReader): GetOutcome {
 }
 
 export function writeWriteOutcome(w: ByteWriter, outcome: RemoteWriteOutcome): void {
-  w.u8(WRITE_OUTCOMES.indexOf(outcome.kind));
+  const rank = outcome.kind === 'ok' ? outcome.rank : undefined;
+  w.u8(WRITE_OUTCOMES.indexOf(rank === undefined ? outcome.kind : 'ranked'));
   if (outcome.kind === 'not-applied' || outcome.kind === 'indeterminate') {
     writeProgress(w, outcome);
     return;
@@ -85,6 +93,7 @@ export function writeWriteOutcome(w: ByteWriter, outcome: RemoteWriteOutcome): v
   writeDot(w, outcome.dot);
   writeVector(w, outcome.context);
   writeReceipt(w, outcome.receipt);
+  if (rank !== undefined) RANK.write(w, rank);
 }
 
 export function readWriteOutcome(r: ByteReader): RemoteWriteOutcome {
@@ -92,7 +101,8 @@ export function readWriteOutcome(r: ByteReader): RemoteWriteOutcome {
   if (kind === 'not-applied' || kind === 'indeterminate') return { kind, ...readProgress(r) };
   const previous = r.u8() === 0 ? undefined : readValue(r);
   if (kind === 'condition-failed') return { kind, previous };
-  return { kind, previous, dot: readDot(r), context: readVector(r), receipt: readReceipt(r) };
+  const written = { previous, dot: readDot(r), context: readVector(r), receipt: readReceipt(r) };
+  return kind === 'ok' ? { kind, ...written } : { kind: 'ok', ...written, rank: RANK.read(r) };
 }
 
 type Outcomes = readonly (GetOutcome | RemoteWriteOutcome | undefined)[];

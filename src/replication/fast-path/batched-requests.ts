@@ -7,7 +7,7 @@
 import { ByteReader, ByteSpan } from '../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
-import type { Dot } from '../../causality/dot.ts';
+import { rankOfBlindWrite } from '../../causality/rank.ts';
 import { readVector } from '../../causality/vector-format.ts';
 import type { VersionVector } from '../../causality/version-vector.ts';
 import { NO_RANGES } from '../../datatypes/strings/excerpt.ts';
@@ -26,6 +26,7 @@ import {
   type WriteOutcome,
   type WriteReceipt,
   type WriteRequest,
+  type WrittenPut,
 } from '../../protocol/request.ts';
 import { NO_VALUE, UnversionedOutcomes } from './unversioned-outcomes.ts';
 
@@ -243,13 +244,14 @@ export class BatchedRequests implements KeyRequests, PreparedReplies {
     return this.#expect(outcome, isFinal);
   }
 
-  expectWritten(receipt: WriteReceipt, written: Dot, known: ByteSpan): number {
+  expectWritten(receipt: WriteReceipt, written: WrittenPut, known: ByteSpan): number {
     if (this.#unversioned !== undefined) {
       return this.#expect(this.#unversioned.writtenOutcome(receipt), false);
     }
     const dot = { actor: written.actor, counter: written.counter };
     const context = vectorOf(known);
-    return this.#expect({ kind: 'ok', dot, context, previous: undefined, receipt }, false);
+    const rank = written.time === undefined ? undefined : rankOfBlindWrite(dot, written.time);
+    return this.#expect({ kind: 'ok', dot, context, previous: undefined, receipt, rank }, false);
   }
 
   confirm(index: number): void {

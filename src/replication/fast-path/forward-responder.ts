@@ -11,9 +11,9 @@
 import { ByteSpan, ByteWriter } from '../../base/bytes.ts';
 import type { Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
-import type { Dot } from '../../causality/dot.ts';
 import { writeVector } from '../../causality/vector-format.ts';
 import type { VersionVector } from '../../causality/version-vector.ts';
+import type { ClusterView } from '../../protocol/cluster-view.ts';
 import { writeDot } from '../../protocol/field-codec.ts';
 import { ItemReader } from '../../protocol/messages/batch-items.ts';
 import {
@@ -23,6 +23,7 @@ import {
   readPutItem,
 } from '../../protocol/messages/forwarded-items.ts';
 import type { CoordinatedMany, ItemsRequest } from '../../protocol/messages/messages.ts';
+import type { WrittenPut } from '../../protocol/request.ts';
 import {
   type Failure,
   FastPathValue,
@@ -59,6 +60,7 @@ export function coordinateMany(
   local: LocalRequests,
   admission: Admission,
   request: ItemsRequest,
+  view: Pick<ClusterView, 'ranksWrites'>,
 ): MaybePromise<CoordinatedMany> {
   const bytes = countWrittenBytes(request);
   // The requests cannot be queued, so they are admitted together. Each request then acquires its
@@ -66,14 +68,14 @@ export function coordinateMany(
   const kind = bytes > 0 ? 'write' : 'read';
   admission.enter(kind, bytes);
   admission.leave(kind, bytes);
-  return executeAll(local, request);
+  return executeAll(local, request, new ForwardedResults(view.ranksWrites === true));
 }
 
 function executeAll(
   local: LocalRequests,
   { keyspace, items }: ItemsRequest,
+  results: ForwardedResults,
 ): MaybePromise<CoordinatedMany> {
-  const results = new ForwardedResults();
   let blocked: Set<Slot> | undefined;
   const executeFrom = (reader: ItemReader, mayLoad: boolean): MaybePromise<CoordinatedMany> => {
     while (reader.next()) {
@@ -135,6 +137,7 @@ class ForwardedResults implements PreparedReplies {
   readonly mayForward = false;
   readonly isForwarded = true;
   count = 0;
+  readonly #reportsTimes: boolean;
   readonly #results = new ByteWriter(INITIAL_BUFFER_BYTES);
   readonly #receipts: Receipt[] = [];
   /** Whether each request is a write, by item index. */
@@ -144,6 +147,10 @@ class ForwardedResults implements PreparedReplies {
   #correctedBytes = 0;
   #pendingCount = 0;
   #resolve: ((reply: CoordinatedMany) => void) | undefined;
+
+  constructor(reportsTimes: boolean) {
+    this.#reportsTimes = reportsTimes;
+  }
 
   get valueBytesMax(): number {
     return REPLY_BYTES_MAX - this.#results.length - this.#correctedBytes;
@@ -169,9 +176,12 @@ class ForwardedResults implements PreparedReplies {
     return this.#begin(RESULTS.missing, receipt, context, isFinal);
   }
 
-  expectWritten(receipt: Receipt, dot: Dot, context: ByteSpan): number {
-    const number = this.#begin(RESULTS.written, receipt, context, false);
-    writeDot(this.#results, dot);
+  expectWritten(receipt: Receipt, put: WrittenPut, context: ByteSpan): number {
+    const time = this.#reportsTimes ? put.time : undefined;
+    const result = time === undefined ? RESULTS.written : RESULTS.writtenAt;
+    const number = this.#begin(result, receipt, context, false);
+    writeDot(this.#results, put);
+    if (time !== undefined) this.#results.varint(time);
     return number;
   }
 
@@ -220,7 +230,7 @@ class ForwardedResults implements PreparedReplies {
     if (context instanceof ByteSpan) appendSpan(w, context);
     else writeVector(w, context);
     if (!isFinal) this.#pendingCount += 1;
-    this.#isWrite[this.count] = result === RESULTS.written;
+    this.#isWrite[this.count] = result === RESULTS.written || result === RESULTS.writtenAt;
     return this.count++;
   }
 

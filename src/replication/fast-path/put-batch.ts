@@ -52,6 +52,7 @@ import { takeFallback } from '../quorum/located-key.ts';
 import {
   awaitPrimaries,
   type ReplicatedWrite,
+  rankOfWritten,
   sendAcrossDataCenters,
 } from '../quorum/replicated-write.ts';
 import { splitStoreReplies } from '../quorum/store-batches.ts';
@@ -489,7 +490,8 @@ export class PutBatch implements RelayableCall, PendingWrite {
       const object = Buffer.from(value.view());
       const decoded = decodeObject(object);
       const { context } = decoded;
-      const known = { dot: firstSibling(decoded).dot, context, previous: undefined, object };
+      const rank = rankOfWritten(this.#dependencies.context.view, object);
+      const known = { dot: firstSibling(decoded).dot, context, previous: undefined, object, rank };
       const outcome = Promise.resolve({ kind: 'ok', ...known, receipt: this.receipt } as const);
       this.#dependencies.openPuts.recordFinished(nameOf(key), { dot: known.dot, outcome });
     }

@@ -17,7 +17,9 @@
 // Source: DeCandia et al.: "Dynamo" (SOSP 2007), section 4.6.
 
 import { KvorumError } from '../../base/errors.ts';
+import { decodeObject } from '../../causality/object-format.ts';
 import { hasEarlierIncarnations } from '../../causality/pruning.ts';
+import { type Rank, rankOf } from '../../causality/rank.ts';
 import { descends } from '../../causality/version-vector.ts';
 import type { Clock, Timer } from '../../host/host.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
@@ -273,7 +275,9 @@ export class ReplicatedWrite implements RelayableCall, PendingWrite {
     if (this.#resolve === undefined) return;
     this.#isStored = true;
     const { dot, context, object, previous } = this.#localWrite;
-    const written = { kind: 'ok', dot, context, previous, receipt: this.#receipt, object } as const;
+    const rank = rankOfWritten(this.#context.view, object);
+    const receipt = this.#receipt;
+    const written = { kind: 'ok', dot, context, previous, receipt, object, rank } as const;
     const { firstAttempt } = this.#options;
     if (firstAttempt?.repeatAsSibling !== undefined && this.#quorum.needsFallbacks) {
       this.#decide(firstAttempt.repeatAsSibling());
@@ -343,4 +347,9 @@ export function awaitPrimaries(clock: Clock, deadlineMs: number, succeed: () => 
 
 function isMoving(view: ClusterView, { keyspace, at }: ReplicatedWriteOptions): boolean {
   return view.otherSide(keyspace, at.slot) !== undefined;
+}
+
+/** Returns WriteOk.rank for the encoded object that a write has stored. */
+export function rankOfWritten(view: ClusterView, object: Buffer): Rank | undefined {
+  return view.ranksWrites ? rankOf(decodeObject(object), 'write') : undefined;
 }

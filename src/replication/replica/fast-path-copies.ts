@@ -8,6 +8,7 @@ import { ByteSpan, ByteWriter } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { Actor, Dot } from '../../causality/dot.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
+import { decodeObject } from '../../causality/object-format.ts';
 import {
   isReplacedBy,
   PlainObject,
@@ -16,6 +17,7 @@ import {
   writeSuccessor,
 } from '../../causality/plain-object.ts';
 import { hasEarlierIncarnations } from '../../causality/pruning.ts';
+import { rankOf } from '../../causality/rank.ts';
 import { EMPTY_OBJECT, type ObjectVersion } from '../../causality/siblings.ts';
 import { writeVector } from '../../causality/vector-format.ts';
 import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
@@ -68,7 +70,7 @@ export class FastPathCopies implements FoundCopy {
   readonly #change = new ChangeView();
   /** Whether the last peek() needed the disk. */
   isOnDisk = false;
-  /** The object of the most recent put, including its dot. */
+  /** The object of the most recent put, including its dot and its time. */
   readonly written: PlainPut = {
     actor: 0 as Actor,
     counter: 0,
@@ -196,6 +198,7 @@ export class FastPathCopies implements FoundCopy {
     const sequence = this.#store(key, before, after);
     if (sequence === 0) return 0;
     items.end(at, end);
+    put.time = after.time;
     after.pointAtContext(this.context);
     return sequence;
   }
@@ -225,6 +228,7 @@ export class FastPathCopies implements FoundCopy {
     items.end(start, start + object.copy(items.buffer, start));
     put.actor = dot.actor;
     put.counter = dot.counter;
+    put.time = rankOf(decodeObject(object), 'write').time;
     const encodedContext = new ByteWriter(64);
     writeVector(encodedContext, context);
     this.context.pointAt(encodedContext.view());

@@ -34,6 +34,7 @@ import { Machine, type ServerIdentity } from '../../services/machine/machine.ts'
 import { OversizedMessages } from '../../services/oversized-messages.ts';
 import { Channels } from '../../services/pubsub/channels.ts';
 import { KeyspaceEvents } from '../../services/pubsub/keyspace-events.ts';
+import { Publisher } from '../../services/pubsub/publisher.ts';
 import { RemoteSubscribers } from '../../services/pubsub/remote-subscribers.ts';
 import { handleChannelCalls } from '../../services/pubsub/server-requests.ts';
 import { SubscriptionLeases } from '../../services/pubsub/subscription-leases.ts';
@@ -44,6 +45,7 @@ import { Tracking } from '../../services/tracking/tracking.ts';
 import { BlockedClients } from '../../sessions/blocked-clients.ts';
 import { OwnSlots } from '../../sessions/cluster-client-detection.ts';
 import { DEFAULT_RESP_LIMITS, fitToHeap, type RespLimits } from '../../sessions/limits.ts';
+import type { Listener } from '../../sessions/listener.ts';
 import type { Notices, Session } from '../../sessions/session.ts';
 import { SpoolSpace } from '../read-ahead/spool-space.ts';
 import { CATALOG, COMMAND_INDEX, findCommand } from './command-table.ts';
@@ -155,6 +157,7 @@ class ListeningServer implements RespServer, RespServerInfo {
   readonly channels = new Channels();
   readonly subscriptionLeases: SubscriptionLeases;
   readonly remoteSubscribers: RemoteSubscribers;
+  readonly publisher: Publisher;
   readonly events: KeyspaceEvents;
   readonly tracking: Tracking;
   readonly sentinel: Sentinel;
@@ -219,16 +222,17 @@ class ListeningServer implements RespServer, RespServerInfo {
     const { servers } = options.store;
     this.subscriptionLeases = new SubscriptionLeases(this.channels, servers, options);
     this.remoteSubscribers = new RemoteSubscribers(servers, options);
-    this.events = new KeyspaceEvents(this, options.store, options.clock);
+    this.publisher = new Publisher(this, options.store, options);
+    this.events = new KeyspaceEvents(this.publisher, options.store);
     this.events.classes = options.notifyKeyspaceEvents ?? '';
-    servers.onEvicted = (keyspace, key) => {
+    servers.onEvicted = (keyspace, key, rank) => {
       this.counters.evictedKeys += 1;
-      this.events.publish('evicted', keyspace, key);
+      this.events.publish('evicted', keyspace, key, rank);
     };
     this.tracking = new Tracking(options.store, options, (id) => this.findSession(id));
     this.settings = new SharedSettings(this, options.store, options.clock);
     this.oversizedMessages = new OversizedMessages(servers);
-    handleChannelCalls(servers, this.channels);
+    handleChannelCalls(servers, this.channels, this.publisher.inbox);
     handleScriptCalls(servers, this.scripts);
     handleClientCalls(servers, this);
     options.store.transactions.setRunner(runnerOf(this, options.store));
@@ -362,12 +366,17 @@ class ListeningServer implements RespServer, RespServerInfo {
     const listeners = this.channels.listeners() as ReadonlySet<Session>;
     for (const session of new Set([...listeners, ...this.sessions()])) {
       if (session.isLoginOptional || !hasForbiddenSubscription(session)) continue;
-      // A connection closes only in a later tick, and must get no message until then.
-      findChannels(this, session).leaveAll(session);
-      this.tracking.stop(session);
-      this.diagnostics.stopWatching(session);
-      this.disconnect(session);
+      this.disconnectSubscriber(session);
     }
+  }
+
+  disconnectSubscriber(listener: Listener): void {
+    const session = listener as Session;
+    // A connection closes only in a later tick, and must get no message until then.
+    findChannels(this, session).leaveAll(session);
+    this.tracking.stop(session);
+    this.diagnostics.stopWatching(session);
+    this.disconnect(session);
   }
 
   #connectionOf(session: Session): Connection | undefined {
@@ -415,6 +424,7 @@ class ListeningServer implements RespServer, RespServerInfo {
     });
     await Promise.all([closed, ...this.#adopted]);
     deadline.cancel();
+    await this.publisher.close();
     this.scripts.close();
   }
 

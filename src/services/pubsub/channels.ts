@@ -70,6 +70,8 @@ interface Pattern {
 export class Channels {
   /** Called whenever the result of summary() has changed. */
   onSummaryChange: (() => void) | undefined;
+  /** Called after the first subscription of this node, and after the end of its last. */
+  onListeningChange: ((isListening: boolean) => void) | undefined;
   readonly #limits: SubscriptionLimits;
   readonly #subscribers: Readonly<Record<Scope, Map<string, Subscribers>>> = {
     channels: new Map(),
@@ -129,6 +131,7 @@ export class Channels {
     this.#usages.set(listener, usage);
     account(usage, key, 1);
     account(this.#nodeUsage, key, 1);
+    if (this.#nodeUsage.count === 1) this.onListeningChange?.(true);
     this.#updateSummary(scope, key, { change: 1, count: this.#countByKey(scope, key) });
     return true;
   }
@@ -246,6 +249,7 @@ export class Channels {
     const usage = this.#usages.get(listener) as Usage;
     account(usage, key, -1);
     account(this.#nodeUsage, key, -1);
+    if (this.isEmpty) this.onListeningChange?.(false);
     this.#updateSummary(scope, key, { change: -1, count: this.#countByKey(scope, key) - 1 });
     if (usage.count === 0) this.#usages.delete(listener);
     const subscribers = this.#subscribers[scope].get(key);

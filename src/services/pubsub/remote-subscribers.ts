@@ -33,7 +33,7 @@ export class RemoteSubscribers {
   readonly #servers: ServerLink;
   readonly #clock: Clock;
   /** Distinguishes this process from the node's earlier and later runs. */
-  readonly #run: number;
+  readonly run: number;
   /** The leases by node number. */
   readonly #leases = new Map<number, Lease>();
   #isClosed = false;
@@ -41,7 +41,7 @@ export class RemoteSubscribers {
   constructor(servers: ServerLink, { clock, random }: Pick<Host, 'clock' | 'random'>) {
     this.#servers = servers;
     this.#clock = clock;
-    this.#run = random.u32();
+    this.run = random.u32();
     servers.handle(REVOKE, (grantor) => {
       const lease = this.#leases.get(grantor);
       if (lease === undefined) return;
@@ -50,16 +50,12 @@ export class RemoteSubscribers {
     });
   }
 
-  /** Maps each other live node to the messages that it may have receivers for, if there are any. */
-  route<Message extends Destination>(messages: readonly Message[]): Map<number, Message[]> {
+  /** Returns the other nodes that may have a receiver, including those that seem to be down. */
+  route(destination: Destination): number[] {
     const nowMs = this.#clock.monotonicMs();
-    const routes = new Map<number, Message[]>();
-    for (const node of this.#servers.reachable) {
-      const summary = findValidSummary(this.#useLease(node, nowMs), nowMs);
-      const wanted = messages.filter((message) => summary?.mayReceive(message) ?? true);
-      if (wanted.length > 0) routes.set(node, wanted);
-    }
-    return routes;
+    return this.#servers.others.filter((node) => {
+      return findValidSummary(this.#useLease(node, nowMs), nowMs)?.mayReceive(destination) ?? true;
+    });
   }
 
   /**
@@ -88,7 +84,7 @@ export class RemoteSubscribers {
   /** Gives up all leases, so that no SUBSCRIBE waits for this node after it has stopped. */
   close(): void {
     this.#isClosed = true;
-    const request = RELEASE.encode(this.#run);
+    const request = RELEASE.encode(this.run);
     for (const [node, lease] of this.#leases) {
       invalidate(lease);
       this.#servers.requestFromNode(node, request);
@@ -126,7 +122,7 @@ export class RemoteSubscribers {
     lease.renewAtMs = sentMs + PAUSE_MS;
     const request = ACQUIRE.encode({
       node: this.#servers.number,
-      run: this.#run,
+      run: this.run,
       knownVersion: lease.version,
     });
     this.#servers.requestFromNode(node, request, (response) => {

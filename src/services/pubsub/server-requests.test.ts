@@ -35,7 +35,9 @@ function listening(...topics: readonly (readonly [Scope, Buffer])[]) {
   const listener = new RecordingListener();
   for (const [scope, name] of topics) channels.join(listener, scope, name);
   const link = new ServerLink();
-  handleChannelCalls(link, channels);
+  handleChannelCalls(link, channels, {
+    addUnordered: ({ channel, scope, text }) => channels.publish(scope, channel, text),
+  });
   return { link, channels, listener };
 }
 

@@ -1,4 +1,5 @@
-// The calls between nodes that deliver messages and describe subscriptions.
+// The calls between nodes that describe subscriptions, and the calls that deliver messages while a
+// member has a release before ORDERED_MESSAGES_RELEASE.
 
 import { ByteReader, storeVarint, VARINT_BYTES_MAX } from '../../base/bytes.ts';
 import type { ServerLink } from '../../node/store.ts';
@@ -15,11 +16,7 @@ import {
 } from '../../protocol/field-codec.ts';
 import { type ChannelScope, SCOPES } from '../../sessions/listener.ts';
 import type { Channels } from './channels.ts';
-
-export interface ChannelMessage {
-  readonly channel: Buffer;
-  readonly message: Buffer;
-}
+import type { Inbox } from './inbox.ts';
 
 const SCOPE = enumCodec(SCOPES, 'subscription');
 export const CHANNEL_SCOPE = checked(
@@ -27,14 +24,7 @@ export const CHANNEL_SCOPE = checked(
   (scope) => scope !== 'patterns',
   'a message published to a pattern',
 ) as Codec<ChannelScope>;
-/** Every write may cause an event, so this codec avoids the loop of record(). */
-const EVENT: Codec<ChannelMessage> = {
-  write(w, { channel, message }) {
-    w.bytes(channel);
-    w.bytes(message);
-  },
-  read: (r) => ({ channel: r.bytes(), message: r.bytes() }),
-};
+const EVENT = record({ channel: BYTES, message: BYTES });
 
 /** Returns how often the message was delivered. */
 export const PUBLISH = new PeerCall('publish', {
@@ -59,12 +49,18 @@ export const LIST_SUBSCRIPTIONS = new PeerCall('list-subscriptions', {
   response: REMAINING_BYTES,
 });
 
-export function handleChannelCalls(servers: ServerLink, channels: Channels): void {
+export function handleChannelCalls(
+  servers: ServerLink,
+  channels: Channels,
+  inbox: Pick<Inbox, 'addUnordered'>,
+): void {
   servers.handle(PUBLISH, ({ scope, channel, message }) => {
-    return channels.publish(scope, channel, message);
+    return inbox.addUnordered({ scope, channel, text: message });
   });
   servers.handle(PUBLISH_EVENTS, (events) => {
-    for (const { channel, message } of events) channels.publish('channels', channel, message);
+    for (const { channel, message } of events) {
+      inbox.addUnordered({ scope: 'channels', channel, text: message });
+    }
   });
   servers.handle(COUNT_SUBSCRIBERS, ({ scope, names }) => {
     return names.map((name) => channels.count(scope, name));

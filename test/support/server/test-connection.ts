@@ -27,6 +27,7 @@ import { Machine } from '../../../src/services/machine/machine.ts';
 import { OversizedMessages } from '../../../src/services/oversized-messages.ts';
 import { Channels } from '../../../src/services/pubsub/channels.ts';
 import { KeyspaceEvents } from '../../../src/services/pubsub/keyspace-events.ts';
+import { Publisher } from '../../../src/services/pubsub/publisher.ts';
 import { RemoteSubscribers } from '../../../src/services/pubsub/remote-subscribers.ts';
 import { SubscriptionLeases } from '../../../src/services/pubsub/subscription-leases.ts';
 import { Sentinel } from '../../../src/services/sentinel/sentinel.ts';
@@ -35,6 +36,7 @@ import { Tracking } from '../../../src/services/tracking/tracking.ts';
 import { BlockedClients } from '../../../src/sessions/blocked-clients.ts';
 import { OwnSlots } from '../../../src/sessions/cluster-client-detection.ts';
 import { DEFAULT_RESP_LIMITS } from '../../../src/sessions/limits.ts';
+import type { Listener } from '../../../src/sessions/listener.ts';
 import { recordRejection } from '../../../src/sessions/open-transaction.ts';
 import { newSession, type Session } from '../../../src/sessions/session.ts';
 import { watchLog } from '../internal-errors/internal-errors.ts';
@@ -52,10 +54,15 @@ export function testServer(
   const store = new TestStore();
   const host = { clock: nodeClock(), random: nodeRandom() };
   const remoteSubscribers = new RemoteSubscribers(store.servers, host);
+  const disconnectSubscriber = (listener: Listener) => channels.leaveAll(listener);
+  const findSession = (id: number) => sessions.find((session) => session.id === id);
+  const subscribers = { channels, disconnectSubscriber, findSession, remoteSubscribers };
+  const publisher = new Publisher(subscribers, store, { ...host, log: watchLog('n1') });
   const parts = {
+    publisher,
     remoteSubscribers,
     subscriptionLeases: new SubscriptionLeases(channels, store.servers, host),
-    events: new KeyspaceEvents({ channels, remoteSubscribers }, store, host.clock),
+    events: new KeyspaceEvents(publisher, store),
     tracking: new Tracking(store, host),
     admissionQueue: new AdmissionQueue(store, host.clock),
     blockedClients: new BlockedClients(store.servers, host.clock),

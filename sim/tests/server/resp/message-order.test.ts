@@ -77,7 +77,8 @@ test('a message waits until its write is replicated', async () => {
     await s.world.runFor(ROUND_TRIP_MS - 1);
     deepEqual(takeMessages(subscriber), [], sequence);
     await s.world.settle(replies);
-    await s.world.runFor(5);
+    // The message of a transaction waits a round trip for those of earlier transactions.
+    await s.world.runFor(sequence.endsWith('!; EXEC') ? ROUND_TRIP_MS + 5 : 5);
     equal(takeMessages(subscriber).length, 1, sequence);
   }
   subscriber.close();

@@ -16,6 +16,7 @@ import { KvorumError } from '../../../base/errors.ts';
 import { hasExpired } from '../../../base/expiry.ts';
 import { type KeyspaceNumber, SLOT_COUNT } from '../../../base/ids.ts';
 import { readVersion } from '../../../causality/object-format.ts';
+import { type Rank, rankOf } from '../../../causality/rank.ts';
 import type { ObjectVersion } from '../../../causality/siblings.ts';
 import { STUB_EXPIRY } from '../../../causality/stub.ts';
 import type { Timer } from '../../../host/host.ts';
@@ -27,7 +28,7 @@ import { deadFrom } from '../purge-watermarks.ts';
 import type { DeadSlots, SlotIndex } from './dead-slots.ts';
 import { ExpirySchedule } from './expiry-schedule.ts';
 
-export type ExpiryListener = (keyspace: KeyspaceNumber, key: Buffer) => void;
+export type ExpiryListener = (keyspace: KeyspaceNumber, key: Buffer, rank: Rank) => void;
 export type CopyExpiryListener = (
   keyspace: KeyspaceNumber,
   key: Buffer,
@@ -50,6 +51,8 @@ interface WatchedSlot extends SlotAt {
   scanned?: { readonly key: Buffer; readonly untilMs: number };
   /** Exists once the slot has been scanned. */
   schedule?: ExpirySchedule;
+  /** The current read of the slot. */
+  reading?: Promise<void> | undefined;
 }
 
 /** Interval between expiry checks, the same as in Redis. */
@@ -97,6 +100,24 @@ export class ExpiryNotifier {
     return untilMs;
   }
 
+  /**
+   * Reports the keys that have expired in a slot, without waiting for the next check. `slotId` is
+   * its number among the slots of all keyspaces. Returns undefined if nothing is due.
+   */
+  reportDue(slotId: number): Promise<void> | undefined {
+    const slot = this.#listener && this.#slots.get(slotId);
+    if (slot?.reading !== undefined) return slot.reading.then(() => this.reportDue(slotId));
+    if (slot === undefined || slot.nextMs > this.#context.view.wallMs()) return undefined;
+    return this.#leads(slot) ? this.#readOnce(slot) : undefined;
+  }
+
+  /** Whether this node is about to report a key that expires within this time. */
+  expectsExpiry(withinMs: number): boolean {
+    if (this.#listener === undefined) return false;
+    const untilMs = this.#context.view.wallMs() + withinMs;
+    return this.#slots.values().some((slot) => slot.nextMs <= untilMs && this.#leads(slot));
+  }
+
   get #isOn(): boolean {
     return this.#listener !== undefined || this.#copyListener !== undefined;
   }
@@ -131,7 +152,7 @@ export class ExpiryNotifier {
     const nowMs = this.#context.view.wallMs();
     if (hasExpired(oldExpiryMs, nowMs)) {
       const slot = this.#slots.get(numberOf(at));
-      if (slot !== undefined) this.#reportOnce(slot, keyOf(at), oldExpiryMs);
+      if (slot !== undefined) this.#reportOnce(slot, keyOf(at), before);
     }
     if (newExpiryMs > STUB_EXPIRY && newExpiryMs !== Number.POSITIVE_INFINITY) {
       // The key may already have expired by the time it is stored.
@@ -154,14 +175,15 @@ export class ExpiryNotifier {
     else this.#slots.set(number, { keyspace, slot, nextMs, reportedUntilMs, reported: undefined });
   }
 
-  #reportOnce(slot: WatchedSlot, key: Buffer, expiredAtMs: number): void {
+  #reportOnce(slot: WatchedSlot, key: Buffer, version: ObjectVersion): void {
+    const expiredAtMs = deadFrom(version);
     if (expiredAtMs <= slot.reportedUntilMs) return;
     const { scanned } = slot;
     if (scanned && expiredAtMs <= scanned.untilMs && key.compare(scanned.key) <= 0) return;
     const name = key.toString('latin1');
     if (slot.reported?.has(name)) return;
     slot.reported?.add(name);
-    if (this.#leads(slot)) this.#listener?.(slot.keyspace, key);
+    if (this.#leads(slot)) this.#listener?.(slot.keyspace, key, rankOf(version, 'read'));
     this.#copyListener?.(slot.keyspace, key, expiredAtMs);
   }
 
@@ -180,12 +202,22 @@ export class ExpiryNotifier {
     const { view } = this.#context;
     for (const slot of this.#slots.values()) {
       if (slot.nextMs > view.wallMs()) continue;
-      if (this.#copyListener !== undefined || this.#leads(slot)) await this.#read(slot);
+      if (this.#copyListener !== undefined || this.#leads(slot)) {
+        await this.#readOnce(slot);
+        await this.#context.budget.turn('expiry');
+      }
       // The first live primary reports the expiries, so this node skips them.
       else slot.reportedUntilMs = view.wallMs();
       if (!this.#isOn) return;
     }
     this.#scheduleCheck(CHECK_INTERVAL_MS);
+  }
+
+  #readOnce(slot: WatchedSlot): Promise<void> {
+    slot.reading ??= this.#read(slot).finally(() => {
+      slot.reading = undefined;
+    });
+    return slot.reading;
   }
 
   async #read(slot: WatchedSlot): Promise<void> {
@@ -210,7 +242,6 @@ export class ExpiryNotifier {
     slot.scanned = undefined;
     slot.dueMs = undefined;
     if (slot.nextMs === Number.POSITIVE_INFINITY) this.#slots.delete(numberOf(slot));
-    await this.#context.budget.turn('expiry');
   }
 
   async #scan(slot: WatchedSlot, untilMs: number): Promise<void> {
@@ -218,9 +249,10 @@ export class ExpiryNotifier {
     const schedule = (slot.schedule ??= new ExpirySchedule(this.#context, slot, wanted));
     await schedule.readDue(untilMs, (entries) => {
       for (const { key, value } of entries) {
-        const endMs = deadFrom(readVersion(new ByteReader(value)));
+        const version = readVersion(new ByteReader(value));
+        const endMs = deadFrom(version);
         if (endMs > untilMs) schedule.note(key, endMs);
-        else this.#reportOnce(slot, key, endMs);
+        else this.#reportOnce(slot, key, version);
         // The position stands for the key, so that the set does not grow with the slot.
         slot.scanned = { key, untilMs };
         if (slot.reported?.size) slot.reported.delete(key.toString('latin1'));
@@ -239,9 +271,10 @@ export class ExpiryNotifier {
       if (count % STEP_KEYS === 0) await budget.turn('expiry');
       const stored = await engine.get({ keyspace: slot.keyspace, slot: slot.slot, key });
       if (stored === undefined) continue;
-      const endMs = deadFrom(readVersion(new ByteReader(stored.value)));
+      const version = readVersion(new ByteReader(stored.value));
+      const endMs = deadFrom(version);
       if (endMs > untilMs) slot.nextMs = Math.min(slot.nextMs, endMs);
-      else this.#reportOnce(slot, key, endMs);
+      else this.#reportOnce(slot, key, version);
     }
   }
 }

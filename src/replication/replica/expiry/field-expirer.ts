@@ -17,6 +17,7 @@ import { KvorumError } from '../../../base/errors.ts';
 import { fanOut } from '../../../base/fan-out.ts';
 import { type KeyspaceNumber, SLOT_COUNT } from '../../../base/ids.ts';
 import { decodeObject } from '../../../causality/object-format.ts';
+import type { Rank } from '../../../causality/rank.ts';
 import type { StoredObject } from '../../../causality/stored-object.ts';
 import type { Timer } from '../../../host/host.ts';
 import type { KeyAt, SlotAt } from '../../../protocol/addressing.ts';
@@ -89,8 +90,8 @@ export class FieldExpirer {
   }
 
   /** Reports, for keyspace events, an expiry that this node has committed as the leader. */
-  report(at: KeyAt, expiry: FieldExpiry): void {
-    this.#leader?.onExpiry(at, expiry);
+  report(at: KeyAt, expiry: FieldExpiry, rank: Rank): void {
+    this.#leader?.onExpiry(at, expiry, rank);
   }
 
   /** Returns the flag that must be written together with an object, if any. */

@@ -29,6 +29,7 @@ import {
   writeBatched,
 } from '../../../node/store.ts';
 import { dataCenterCounts } from '../../../reports/explanation-text.ts';
+import { writeWithEvents } from '../../../routing/publishing-commands.ts';
 import { DEFAULT_RESP_LIMITS } from '../../../sessions/limits.ts';
 import {
   conditionFailed,
@@ -241,14 +242,16 @@ function rejectLargeValue(error: unknown): never {
 async function write(call: KeyCall<{ w?: string }>, change: Change): Promise<FastifyReply> {
   const { request, reply, query, view } = call;
   const { store } = view;
-  const { events } = view.resp.info;
+  const server = view.resp.info;
+  const { events } = server;
   const at = parseKeyAddress(call);
   const seen = parseWriteGuard(request.headers, at.keyspace);
   const w = parseLevelParameter('w', query.w);
   const keyed = { keyspace: at.keyspace.number, key: at.key };
   const run = (refusal?: Error) => {
     if (refusal !== undefined) throw refusal;
-    return writeBatched(store, { ...keyed, change, w, ...seen });
+    const written = { ...keyed, change, w, ...seen };
+    return events.isOn ? writeWithEvents({ server, store }, written) : writeBatched(store, written);
   };
   const outcome = await (change.kind === 'put'
     ? store.limits.withRoom(keyed.keyspace, change.value.length, run)

@@ -1,11 +1,11 @@
-// SUBSCRIBE, PUBLISH and related commands. A message reaches the subscribers on all nodes: this
-// node delivers it to its own clients at once, and sends it to the other nodes that may have
-// subscribers for it (services/pubsub/remote-subscribers.ts).
+// SUBSCRIBE, PUBLISH and related commands. A message reaches the subscribers on all nodes
+// (services/pubsub/publisher.ts).
 //
 // Messages are not stored. As with Redis, a subscriber that is briefly disconnected misses them.
 
 import { KvorumError } from '../../../base/errors.ts';
 import { type Glob, parseClientGlob } from '../../../base/glob.ts';
+import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { SeenKeys } from '../../../commands/access/many-keys.ts';
 import { NO_KEYS } from '../../../commands/command.ts';
 import { MANY_ARGUMENTS_MAX } from '../../../commands/command-size.ts';
@@ -25,15 +25,14 @@ import {
   checkChannelName,
   DEFAULT_SUBSCRIPTION_LIMITS,
 } from '../../../services/pubsub/channels.ts';
+import { AWAITING_SLOW_NODES } from '../../../services/pubsub/publisher.ts';
 import {
   allNames,
   COUNT_SUBSCRIBERS,
   LIST_SUBSCRIPTIONS,
-  PUBLISH,
   sumOf,
 } from '../../../services/pubsub/server-requests.ts';
-import { toDestination } from '../../../services/pubsub/subscription-summary.ts';
-import { countOf, type Scope } from '../../../sessions/listener.ts';
+import { type ChannelScope, countOf, type Scope } from '../../../sessions/listener.ts';
 
 const MESSAGE: RowTraits = {
   ...KEYLESS,
@@ -56,8 +55,6 @@ const SUBSCRIPTION: RowTraits = {
 const LISTENING_FLAGS = 'pubsub noscript loading stale';
 /** Number of names per part of a long reply. */
 const PIECE_NAMES = 10_000;
-/** A busy node can stall for seconds without being down, and its subscribers still count. */
-const AWAITING_SLOW_NODES = { budgetMs: 5_000 };
 const CATEGORIES = '@pubsub @slow';
 const PER_NAME = 'O(N) for N names';
 
@@ -155,13 +152,7 @@ function subscriptionRows({ name, scope, since, what, syntax }: SubscriptionKind
       complexity: PER_NAME,
       syntax: `${syntax} [${syntax} ...]`,
       summary: `Subscribes to ${what}.`,
-      run(call) {
-        const { args, session, server } = call;
-        const names = args.slice(1);
-        const counts = findChannels(server, session).joinAll(session, scope, names);
-        const messages = names.map((topic, at) => [subscribeName, topic, counts[at] as number]);
-        return confirm(call, messages);
-      },
+      run: (call) => afterDelivery(call, () => subscribe(call, scope, subscribeName)),
     },
     {
       ...common,
@@ -171,21 +162,31 @@ function subscriptionRows({ name, scope, since, what, syntax }: SubscriptionKind
       complexity: PER_NAME,
       syntax: `[${syntax} [${syntax} ...]]`,
       summary: `Unsubscribes from the given ${what}, or from all of them.`,
-      run(call) {
-        const { args, session, server } = call;
-        const named =
-          args.length > 1
-            ? args.slice(1)
-            : Array.from(session.listening?.[scope] ?? [], (key) => Buffer.from(key, 'latin1'));
-        const messages = named.map((topic): readonly Reply[] => {
-          findChannels(server, session).leave(session, scope, topic);
-          return [unsubscribeName, topic, countOf(session, scope)];
-        });
-        if (messages.length === 0) messages.push([unsubscribeName, null, countOf(session, scope)]);
-        return confirm(call, messages);
-      },
+      run: (call) => afterDelivery(call, () => unsubscribe(call, scope, unsubscribeName)),
     },
   ];
+}
+
+function subscribe(call: ClientCall, scope: Scope, name: string): MaybePromise<Reply> {
+  const { args, session, server } = call;
+  const names = args.slice(1);
+  const counts = findChannels(server, session).joinAll(session, scope, names);
+  const messages = names.map((topic, at) => [name, topic, counts[at] as number]);
+  return confirm(call, messages);
+}
+
+function unsubscribe(call: ClientCall, scope: Scope, name: string): MaybePromise<Reply> {
+  const { args, session, server } = call;
+  const named =
+    args.length > 1
+      ? args.slice(1)
+      : Array.from(session.listening?.[scope] ?? [], (key) => Buffer.from(key, 'latin1'));
+  const messages = named.map((topic): readonly Reply[] => {
+    findChannels(server, session).leave(session, scope, topic);
+    return [name, topic, countOf(session, scope)];
+  });
+  if (messages.length === 0) messages.push([name, null, countOf(session, scope)]);
+  return confirm(call, messages);
 }
 
 /** Confirms a change of subscriptions when the publishers on all nodes take it into account. */
@@ -198,23 +199,22 @@ function confirm(
   return server.subscriptionLeases.whenAnnounced()?.then(() => reply) ?? reply;
 }
 
-function publish(
-  { args, store, server }: ClientCall,
-  scope: 'channels' | 'shardChannels',
-): Reply | Promise<Reply> {
-  const [, channel, message] = args as readonly [Buffer, Buffer, Buffer];
-  checkChannelName(channel);
-  server.events.flush();
-  const nodes = [...server.remoteSubscribers.route([toDestination(scope, channel)]).keys()];
-  // Forward to the other nodes first, so that local delivery overlaps with the network round trip.
-  const forwarded = store.servers.broadcast(PUBLISH.encode({ scope, channel, message }), {
-    ...AWAITING_SLOW_NODES,
-    nodes,
+/** A change of subscriptions does not apply to the messages that have arrived before it. */
+function afterDelivery(call: ClientCall, change: () => MaybePromise<Reply>): MaybePromise<Reply> {
+  const { server, session } = call;
+  const { inbox } = server.publisher;
+  if (session.role === 'sentinel' || inbox.isEmpty) return change();
+  session.awaitsInbox = true;
+  return new Promise<void>((resolve) => inbox.afterDelivery(resolve)).then(() => {
+    session.awaitsInbox = false;
+    return session.isClosed ? null : change();
   });
-  const local = server.channels.publish(scope, channel, message);
-  return forwarded === undefined
-    ? local
-    : forwarded.then((counts) => counts.reduce((sum, count) => sum + count, local));
+}
+
+function publish({ args, server, session }: ClientCall, scope: ChannelScope): MaybePromise<Reply> {
+  const [, channel, text] = args as readonly [Buffer, Buffer, Buffer];
+  checkChannelName(channel);
+  return server.publisher.sendAndCount(session.id, { scope, channel, text });
 }
 
 function namesRow(name: string, scope: Scope, since: string): ServerRow {

@@ -102,6 +102,7 @@ export class Connection {
     });
     this.session.push = (message) => this.#push(message);
     this.session.afterReplies = (run) => this.#pipeline.afterReplies(run);
+    this.session.expectMessage = () => this.#pipeline.expectMessage();
     this.session.onBlocked = () => this.#pipeline.releaseMessages();
     if (dependencies.acceptHttp !== undefined) {
       this.session.switchToHttp = () => {

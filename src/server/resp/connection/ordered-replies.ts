@@ -5,6 +5,7 @@
 //
 // As in Redis, a subscriber gets the messages that its own command causes after the reply. So a
 // message waits for the replies to all commands that have started, unless the client is blocked.
+// If its own message has to wait in the node's inbox, the later replies wait for that message.
 
 import {
   bytesOf,
@@ -48,6 +49,8 @@ export class OrderedReplies {
   #length = 0;
   /** The last command in order of arrival that has started, until its reply is written. */
   #lastStarted: ClientCommand | undefined;
+  /** For each own message in the inbox, the command after whose reply it belongs. */
+  #awaitingMessages: ClientCommand[] = [];
   /** The total size of the messages that wait for a reply. */
   #heldBytes = 0;
   #isWriting = false;
@@ -126,6 +129,7 @@ export class OrderedReplies {
     this.#first = undefined;
     this.#last = undefined;
     this.#lastStarted = undefined;
+    this.#awaitingMessages = [];
     this.#length = 0;
   }
 
@@ -142,6 +146,7 @@ export class OrderedReplies {
         writeLong?.();
         break;
       }
+      if (entry === this.#awaitingMessages[0]) break;
       this.#first = entry.nextReply;
       entry.nextReply = undefined;
       if (--this.#length === 0) this.#last = undefined;
@@ -170,9 +175,10 @@ export class OrderedReplies {
     // Write finished replies first, because one of them may confirm the message's subscription.
     if (!this.#isStreaming) this.writeFinished();
     const { server, session, writer } = this.#dependencies;
-    const isWaiting = session.unblock !== undefined || server.diagnostics.isPaused(session);
-    const mayBeOwn = session.listening !== undefined && !isWaiting;
-    const last = this.#lastStarted;
+    const isWaiting =
+      session.unblock !== undefined || session.awaitsInbox || server.diagnostics.isPaused(session);
+    const last = this.#awaitingMessages[0] ?? this.#lastStarted;
+    const mayBeOwn = session.listening !== undefined && (!isWaiting || last !== this.#lastStarted);
     if (last !== undefined && (mayBeOwn || this.#isStreaming || this.#heldBytes > 0)) {
       last.messages ??= [];
       last.messages.push(message);
@@ -182,6 +188,21 @@ export class OrderedReplies {
     writer.protocol = session.protocol;
     writer.write(message);
     return 0;
+  }
+
+  /**
+   * Holds the reply behind which a message would be put at this moment, until endMessageWait().
+   * Returns false if there is no such reply.
+   */
+  beginMessageWait(): boolean {
+    if (this.#lastStarted !== undefined) this.#awaitingMessages.push(this.#lastStarted);
+    return this.#lastStarted !== undefined;
+  }
+
+  /** Ends the oldest wait. */
+  endMessageWait(): void {
+    this.#awaitingMessages.shift();
+    if (!this.#isStreaming) this.writeFinished();
   }
 
   /** Sends the messages and invalidations that wait for the reply to a command that has blocked. */

@@ -304,6 +304,16 @@ export class Pipeline {
     return this.#replies.push(message);
   }
 
+  /** Implements Session.expectMessage(). */
+  expectMessage(): (() => void) | undefined {
+    if (!this.#replies.beginMessageWait()) return undefined;
+    return () => {
+      if (this.#isClosed) return;
+      this.#replies.endMessageWait();
+      this.#dependencies.onProgress();
+    };
+  }
+
   /** See OrderedReplies.releaseMessages(). */
   releaseMessages(): void {
     this.#replies.releaseMessages();

@@ -1,0 +1,51 @@
+// Mutants of the order of messages, and of the detection of their loss (src/services/pubsub/).
+
+import type { Mutant } from '../mutant.ts';
+
+const INBOX = 'src/services/pubsub/inbox.ts';
+const OPEN_COMMANDS = 'src/services/pubsub/open-commands.ts';
+
+export const MESSAGE_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'a message does not wait for the open commands of other nodes',
+    file: INBOX,
+    text: 'this.#sources.confirm(slotIds)',
+    becomes: 'true',
+  },
+  {
+    name: 'a confirmation does not wait for a plain write',
+    file: 'src/routing/publishing-commands.ts',
+    text: 'publisher.openCommands.open(command);',
+    becomes: '',
+  },
+  {
+    name: 'a confirmation does not wait for a blocked command that was served',
+    file: OPEN_COMMANDS,
+    text: 'await reads.get(slotId);',
+    becomes: '',
+  },
+  {
+    name: 'a confirmation does not wait for due expiries',
+    file: OPEN_COMMANDS,
+    text: 'expiries?.reportDue(id) ?? []',
+    becomes: '[]',
+  },
+  {
+    name: 'the death of a publishing node disconnects no subscriber',
+    file: 'src/services/pubsub/sources.ts',
+    text: 'const topics = source.activeTopics;',
+    becomes: 'const topics = 0;',
+  },
+  {
+    name: 'a late event is delivered after its successor',
+    file: INBOX,
+    text: 'if (this.#isOvertaken(publication)) return 0;',
+    becomes: '',
+  },
+  {
+    name: 'batches of messages are given up silently',
+    file: 'src/services/pubsub/sources.ts',
+    text: 'batch.lostAgeMs !== undefined',
+    becomes: 'false',
+  },
+];
