@@ -19,8 +19,9 @@ import { DeliveredRanks } from './delivered-ranks.ts';
 import type { Detours } from './detours.ts';
 import type { OpenCommands } from './open-commands.ts';
 import { type Message, NO_CONNECTION, NO_RANKS, type Publication } from './publication.ts';
+import { ReportedExpiries } from './reported-expiries.ts';
 import { type SourceListener, Sources } from './sources.ts';
-import { ALL_TOPICS, findTopicsOf } from './topics.ts';
+import { ALL_TOPICS, findTopicsOf, TOPIC } from './topics.ts';
 
 /** The time from the start of a round to the start of the next, for each node that it asks. */
 const ROUND_MS_PER_NODE = 2;
@@ -50,6 +51,7 @@ export class Inbox implements SourceListener {
   readonly #sources: Sources;
   readonly #order = new CommitOrder<Waiting>();
   readonly #delivered = new DeliveredRanks();
+  readonly #expiries = new ReportedExpiries();
   #waitingBytes = 0;
   #isInRound = false;
   /** Resolves with whether all nodes have confirmed the current round. */
@@ -83,6 +85,7 @@ export class Inbox implements SourceListener {
 
   onPublication(publication: Publication): number {
     if (this.#isDue(publication)) return this.#publish(publication);
+    if (isExpiry(publication) && !this.#expiries.add(publication)) return 0;
     if (this.#isOvertaken(publication)) return 0;
     const count = this.countReceivers(publication);
     this.#add(publication);
@@ -123,12 +126,15 @@ export class Inbox implements SourceListener {
   }
 
   /** Returns whether the publication must be dropped, because a successor has been delivered. */
-  #isOvertaken({ connection, ranks }: Publication): boolean {
-    for (const keyRank of ranks) {
+  #isOvertaken(publication: Publication): boolean {
+    for (const keyRank of publication.ranks) {
       const successor = this.#delivered.findSuccessor(keyRank);
       if (successor === undefined) continue;
-      // A replica has reported the expiry of a version whose successor it had not received.
-      if (connection === NO_CONNECTION && keyRank.rank.isRead) return true;
+      if (isExpiry(publication)) {
+        // After a confirmation, the reporter has merely missed the write that came in time.
+        if (successor === 'uncertain') this.onLoss(TOPIC.events, 'an expiry was reported late');
+        return true;
+      }
       if (successor === 'confirmed') continue;
       this.#delivered.forget(keyRank);
       // The further messages of a transaction follow without ranks, and may have any topic.
@@ -188,6 +194,10 @@ export class Inbox implements SourceListener {
     if (message === undefined) return 0;
     return this.#dependencies.channels.publish(message.scope, message.channel, message.text);
   }
+}
+
+function isExpiry({ connection, ranks }: Publication): boolean {
+  return connection === NO_CONNECTION && ranks[0]?.rank.isRead === true;
 }
 
 function sizeOf({ message, ranks }: Publication): number {

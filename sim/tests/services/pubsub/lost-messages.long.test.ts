@@ -151,6 +151,32 @@ test('a node that dies just before an expiry disconnects the subscribers of even
   ok(subscriber.isClosed);
 });
 
+test('a cut link between two primaries repeats no expiry', async () => {
+  const s = await RedisScenario.begin(WITH_EVENTS);
+  const subscriber = await s.connect('n3', 'PSUBSCRIBE __keyspace@*');
+  for (const key of countUpTo(30)) await s.send('n3', 'SET', key, 1, 'PX', RECOVERY_MS);
+  s.world.network.cut('n1', 'n2');
+  s.world.network.cut('n2', 'n1');
+  await s.world.runFor(2 * RECOVERY_MS);
+  equal(textsOf(subscriber).filter((text) => text === 'expired').length, 30);
+  equal(subscriber.isClosed, false);
+});
+
+test('an expiry that a frozen node reports after the next SET is not lost silently', async () => {
+  const s = await RedisScenario.begin(WITH_EVENTS);
+  const subscriber = await s.connect('n3', 'PSUBSCRIBE __keyspace@*');
+  for (const key of countUpTo(20)) await s.send('n3', 'SET', key, 1, 'PX', 200);
+  await s.world.runFor(50);
+  s.world.node('n1').pause();
+  await s.world.runFor(200);
+  for (const key of countUpTo(20)) await s.send('n3', 'SET', key, 2);
+  await s.world.runFor(1_300);
+  s.world.node('n1').resume();
+  await s.world.runFor(RECOVERY_MS);
+  const expiries = textsOf(subscriber).filter((text) => text === 'expired').length;
+  ok(subscriber.isClosed || expiries === 20, `${expiries} expiries arrived`);
+});
+
 test('the death of a node that is not publishing disconnects nobody', async () => {
   const s = await RedisScenario.begin(WITH_EVENTS);
   const subscriber = await s.connect('n3', 'SUBSCRIBE news');

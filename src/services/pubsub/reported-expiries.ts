@@ -1,0 +1,31 @@
+// Recognizes the second report of an expiry. Two primaries report the same keys while a cut link
+// makes one of them take the other for dead.
+
+import type { Message, Publication } from './publication.ts';
+
+/** The two reports are about 100 ms apart, in which a node reports far fewer keys than this. */
+const GENERATION_SIZE = 16_384;
+
+export class ReportedExpiries {
+  #recent = new Set<string>();
+  #earlier = new Set<string>();
+
+  /** Records the event of an expiry. Returns false if the same event has arrived before. */
+  add({ message, ranks: [expired] }: Publication): boolean {
+    if (message === undefined || expired === undefined) return true;
+    const { originNode, originTime, time } = expired.rank;
+    const name = `${expired.keyId} ${originTime} ${originNode} ${time} ${prefixOf(message)}`;
+    if (this.#recent.has(name) || this.#earlier.has(name)) return false;
+    if (this.#recent.size === GENERATION_SIZE) {
+      this.#earlier = this.#recent;
+      this.#recent = new Set();
+    }
+    this.#recent.add(name);
+    return true;
+  }
+}
+
+/** Tells the channel of a key from the channel of an event. */
+function prefixOf({ channel }: Message): string {
+  return channel.toString('latin1', 0, '__keyspace'.length);
+}
