@@ -102,13 +102,13 @@ export interface LiveValue {
   readonly excerpt?: Excerpt | undefined;
 }
 
-/** A change of one key. The coordinator checks its condition after a quorum read. */
 /** The client that waits for a write on this node. */
 export interface WaitingClient {
   /** Whether it has left after a long wait. Its writes must then not be sent, or sent again. */
   readonly hasGivenUp: boolean;
 }
 
+/** A change of one key. The coordinator checks its condition after a quorum read. */
 export interface WriteRequest {
   readonly keyspace: KeyspaceNumber;
   readonly key: Buffer;

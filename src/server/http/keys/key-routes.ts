@@ -31,6 +31,7 @@ import {
 import { dataCenterCounts } from '../../../reports/explanation-text.ts';
 import { writeWithEvents } from '../../../routing/publishing-commands.ts';
 import { DEFAULT_RESP_LIMITS } from '../../../sessions/limits.ts';
+import { watchClient } from '../abandoned-requests.ts';
 import {
   conditionFailed,
   noSuchKey,
@@ -248,9 +249,10 @@ async function write(call: KeyCall<{ w?: string }>, change: Change): Promise<Fas
   const seen = parseWriteGuard(request.headers, at.keyspace);
   const w = parseLevelParameter('w', query.w);
   const keyed = { keyspace: at.keyspace.number, key: at.key };
+  const client = watchClient(request, view);
   const run = (refusal?: Error) => {
     if (refusal !== undefined) throw refusal;
-    const written = { ...keyed, change, w, ...seen };
+    const written = { ...keyed, change, w, client, ...seen };
     return events.isOn ? writeWithEvents({ server, store }, written) : writeBatched(store, written);
   };
   const outcome = await (change.kind === 'put'

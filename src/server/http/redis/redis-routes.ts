@@ -25,6 +25,7 @@ import {
   type ReplyPart,
   WORDS_IN_FLIGHT_MAX,
 } from '../../resp/connection/http-session.ts';
+import { watchClient } from '../abandoned-requests.ts';
 import type { NodeView } from '../node-view.ts';
 import { badRequest, Problem, problemBody, STATUSES } from '../problem.ts';
 import { FREE_BYTES, memoryExhausted, onResponseFinished } from '../request-memory.ts';
@@ -341,7 +342,11 @@ class RedisRoutes {
       ...addressesOf(request),
       ...(stream && { onMessage: (each) => stream.add(each), onDisconnect: () => stream.close() }),
     });
-    onResponseFinished(reply, () => httpSession.end());
+    const client = watchClient(request, this.#view);
+    onResponseFinished(reply, () => {
+      httpSession.session.hasGivenUp = client.hasGivenUp;
+      httpSession.end();
+    });
     return httpSession;
   }
 }
