@@ -266,6 +266,7 @@ export class CoordinatedWrites {
       if (afterTime === undefined) {
         const outcome = await this.#readMissed(located, options, put);
         if (outcome !== undefined) return outcome;
+        if (this.#mayBeAbandoned(request, options)) return indeterminateOutcome(need);
       }
       return await this.#attempt(request, located, { ...options, afterTime });
     });
@@ -274,13 +275,11 @@ export class CoordinatedWrites {
   /** Runs a further attempt of a put, whose first attempt is stored. */
   async #repeat(
     request: WriteRequest,
-    { deadlineMs, need }: CoordinatedWriteOptions,
+    options: CoordinatedWriteOptions,
     attempt: () => MaybePromise<WriteOutcome>,
   ): Promise<WriteOutcome> {
-    // Another write may have come while this node was paused, from a client that had given up.
-    const { admission, requestMs } = this.#context;
-    const beganMs = deadlineMs - requestMs - extraMs(request);
-    if (admission.pauses.hasPausedSince(beganMs)) return indeterminateOutcome(need);
+    const { need } = options;
+    if (this.#mayBeAbandoned(request, options)) return indeterminateOutcome(need);
     try {
       const again = await attempt();
       return again.kind === 'not-applied' ? indeterminateOutcome(need) : again;
@@ -289,6 +288,13 @@ export class CoordinatedWrites {
       if (!(error instanceof KvorumError)) throw error;
       return indeterminateOutcome(need);
     }
+  }
+
+  /** Whether the client may have timed out, and written a newer value through another node. */
+  #mayBeAbandoned(request: WriteRequest, { deadlineMs }: CoordinatedWriteOptions): boolean {
+    const { admission, requestMs } = this.#context;
+    const beganMs = deadlineMs - requestMs - extraMs(request);
+    return request.client?.hasGivenUp || admission.pauses.hasPausedSince(beganMs);
   }
 
   /** Fetches the writes that a put has missed. Returns undefined if it must be written again. */

@@ -94,7 +94,7 @@ export type WrittenCopy = Pick<
 
 /** Receives the outcomes of the writes in a batch. */
 export interface WriteReplies
-  extends Pick<PreparedReplies, 'isForwarded' | 'before' | 'expectWritten' | 'confirm'> {
+  extends Pick<PreparedReplies, 'isForwarded' | 'before' | 'client' | 'expectWritten' | 'confirm'> {
   correct(response: number, outcome: WriteOutcome | Failure): void;
 }
 
@@ -565,8 +565,8 @@ export class PutBatch implements RelayableCall, PendingWrite {
     const { context } = decoded;
     const { dot, value: put, expiresAt } = firstSibling(decoded);
     const change: Change = { kind: 'put', value: put, expiresAt };
-    const { before } = this.#responses[index] as WriteReplies;
-    const blind = { keyspace: key.keyspace, key: Buffer.from(key.view()), change };
+    const { before, client } = this.#responses[index] as WriteReplies;
+    const blind = { keyspace: key.keyspace, key: Buffer.from(key.view()), change, client };
     const request = before === undefined ? blind : { ...blind, before };
     const durable = this.#durable ?? this.#whenDurable();
     const applied = { kind: 'minted', dot, context, object, previous: undefined, durable } as const;

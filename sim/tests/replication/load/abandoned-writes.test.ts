@@ -3,8 +3,10 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { DEFAULT_KEYSPACE } from '../../../../src/protocol/keyspace.ts';
 import { isThorough } from '../../../../test/support/inputs/test-repeats.ts';
 import { CONNECTION_LOST, ReplyError, type Value } from '../../../cluster/redis-client.ts';
+import type { RedisClusterOptions } from '../../../cluster/redis-cluster.ts';
 import { QueueScenario } from '../../../scenarios/test-queue-scenario.ts';
 
 const TIMEOUT_MS = 1_000;
@@ -28,8 +30,8 @@ interface Trial {
   readonly delayMs: number;
 }
 
-async function start(size: number): Promise<QueueScenario> {
-  const s = await QueueScenario.start(size, { requestMs: 3_000 });
+async function start(size: number, options: RedisClusterOptions = {}): Promise<QueueScenario> {
+  const s = await QueueScenario.start(size, { requestMs: 3_000, ...options });
   await s.world.runFor(6_000);
   return s;
 }
@@ -163,4 +165,27 @@ test('an abandoned write that has waited for an election overwrites no newer val
   equal(await s.run('n2', 'SET k new'), 'OK');
   await s.world.runFor(4_000);
   equal(await s.run('n2', 'GET k'), 'new');
+});
+
+test('a put that a frozen peer outranks is repeated only for a client that waits', async () => {
+  const s = await start(3, { keyspaces: [{ ...DEFAULT_KEYSPACE, w: 3 }] });
+  for (const isAbandoned of [true, false]) {
+    const client = await s.connect('n1', 'SET k first');
+    s.world.node('n3').pause();
+    // The first put reaches n3 after the second put.
+    s.world.network.setLink('n1', 'n3', { delayMsMin: FREEZE_MS + 50 });
+    const reply = client.send('SET', 'k', 'old');
+    if (!isAbandoned) client.endInput();
+    await s.world.runFor(5);
+    s.world.network.setLink('n1', 'n3', { delayMsMin: 0.1 });
+    await s.world.runFor(TIMEOUT_MS);
+    if (isAbandoned) client.close();
+    const newer = s.startPipeline('n2', 'SET k new');
+    await s.world.runFor(FREEZE_MS - TIMEOUT_MS);
+    s.world.node('n3').resume();
+    deepEqual(await s.world.settle(newer), ['OK']);
+    await s.world.runFor(2_500);
+    if (isAbandoned) equal(await s.run('n2', 'GET k'), 'new');
+    else equal(await reply, 'OK');
+  }
 });
