@@ -31,6 +31,7 @@ export async function startNode(host: Host, options: NodeOptions): Promise<Node>
     const topology = await loadTopology(engine, configured);
     const { clock, random } = host;
     const map = new ClusterMap({ topology, self, clock, random, preset, release });
+    map.time.recordStoredTime(engine.newestTime());
     const requestMs = options.requestMs ?? REQUEST_TIMEOUT_MS;
     const context = baseContext(paced, map, engine, requestMs);
     const loaded = await loadContext(context, options.hintLimits);

@@ -160,3 +160,26 @@ test('a time to live runs on while the whole cluster is stopped', async () => {
   equal(await scenario.replies(), 'missing missing missing');
   await world.settle(cluster.closeAll());
 });
+
+test('one wrong date does not set the time if two of three nodes restart first', async () => {
+  for (const [beforeMs, afterMs] of [
+    [0, -HOUR_MS],
+    [0, HOUR_MS],
+    [HOUR_MS, HOUR_MS],
+  ] as const) {
+    const scenario = new Scenario(3);
+    const { world, cluster } = scenario;
+    world.node('n3').quartz.setSkew(beforeMs);
+    await scenario.start();
+    await scenario.set('n3', 1);
+    for (const name of cluster.names) await world.settle(cluster.stop(name));
+    world.node('n3').quartz.setSkew(afterMs);
+    await scenario.start(['n2', 'n3']);
+    await world.runFor(4_000);
+    for (const node of cluster.running()) {
+      const aheadMs = node.wallMs() - WALL_MS_AT_START - world.nowMs;
+      ok(node.knowsClusterTime && Math.abs(aheadMs) < 100, `${beforeMs}, ${afterMs}: ${aheadMs}`);
+    }
+    await world.settle(cluster.closeAll());
+  }
+});

@@ -14,6 +14,7 @@
 // that has set it, which is at most the delay of a message. The clock of a cluster on one machine
 // is its own majority. Cluster time follows it at once, except for a small step back.
 
+import { type HybridTime, MAX_AHEAD_MS, millisOf } from '../../causality/hybrid-clock.ts';
 import type { Clock } from '../../host/host.ts';
 import { ClockReadings } from './clock-readings.ts';
 
@@ -56,6 +57,8 @@ export class ClusterTime {
   /** The latest cluster time that this node has used or heard of. */
   #reachedMs = 0;
   #reachedUs = 0;
+  /** Our own clock had passed this time before the node started. */
+  #pastMs = 0;
 
   constructor(clock: TimeSource) {
     this.#clock = clock;
@@ -70,6 +73,11 @@ export class ClusterTime {
   setMachines(machines: ReadonlySet<string>): void {
     if (this.#readings.isAlone && this.#reachedMs > 0) this.#begin(this.#offsetOf(this.wallMs()));
     this.#readings.setMachines(machines);
+  }
+
+  /** Records the time of the newest stored write, which another clock may have pulled ahead. */
+  recordStoredTime(time: HybridTime): void {
+    this.#pastMs = millisOf(time) - MAX_AHEAD_MS;
   }
 
   /** Records the wall clock `sentMs` of a digest that has just arrived from `machine`. */
@@ -100,7 +108,11 @@ export class ClusterTime {
     const own = this.#ownOffset;
     const isConfirmed = this.#readings.confirms(own, READING_DELAY_MS_MAX);
     if (!isConfirmed && nowMs - this.#majorityKnownMs < AGREEMENT_WAIT_MS) return;
-    this.#begin(isConfirmed ? own : this.#guessOffset(own));
+    const offset = isConfirmed ? own : this.#guessOffset(own);
+    // Either the earlier clock was set back, or ours was ahead when we wrote. The node with the
+    // earlier clock can tell from its own writes, so it decides, and its frame brings the time.
+    if (this.#isPast(offset) && !this.#isPast(own)) return;
+    this.#begin(offset);
   }
 
   /** Returns the cluster time in Unix milliseconds. */
@@ -165,9 +177,18 @@ export class ClusterTime {
     return timeMs - this.#clock.monotonicMs();
   }
 
-  /** Of two clocks it takes the earlier, because a key that lives too long does less harm. */
+  #isPast(offset: number): boolean {
+    return offset < this.#offsetOf(this.#pastMs);
+  }
+
+  /**
+   * Of two clocks it takes the earlier, because a key that lives too long does less harm. But it
+   * ignores our own clock if that was set back.
+   */
   #guessOffset(own: number): number {
-    return this.#readings.hasMajority ? preferOwn(this.#readings.findEarliest(own), own) : own;
+    if (!this.#readings.hasMajority) return own;
+    const vote = this.#isPast(own) ? Number.POSITIVE_INFINITY : own;
+    return preferOwn(this.#readings.findEarliest(vote), own);
   }
 
   #begin(offset: number): void {
