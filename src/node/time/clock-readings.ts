@@ -19,6 +19,7 @@ const STEP_PROOF_MS = 500;
 
 interface Reading {
   lastOffset: number;
+  lastReceivedMs: number;
   /** The greatest offset in the current and in the previous measurement window. */
   maxOffset: number;
   previousMaxOffset: number;
@@ -64,6 +65,7 @@ export class ClockReadings {
     const offset = sentMs - receivedMs;
     const reading = this.#readings.get(machine) ?? {
       lastOffset: offset,
+      lastReceivedMs: receivedMs,
       maxOffset: offset,
       previousMaxOffset: offset,
       windowStartMs: receivedMs,
@@ -74,10 +76,19 @@ export class ClockReadings {
       reading.windowStartMs = receivedMs;
     }
     reading.lastOffset = offset;
+    reading.lastReceivedMs = receivedMs;
     reading.maxOffset = Math.max(reading.maxOffset, offset);
     detectStepBack(reading, offset, receivedMs);
     this.#readings.set(machine, reading);
     this.#sort();
+  }
+
+  /** Forgets the clocks of the machines that have been silent since this monotonic time. */
+  forgetSilent(sinceMs: number): void {
+    for (const [machine, { lastReceivedMs }] of this.#readings) {
+      if (lastReceivedMs < sinceMs) this.#readings.delete(machine);
+    }
+    if (this.#readings.size < this.#offsets.length) this.#sort();
   }
 
   offsetOf(machine: string): number | undefined {

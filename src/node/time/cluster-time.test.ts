@@ -219,6 +219,17 @@ test('a corrected clock does not form a majority with the next wrong clock', () 
   }
 });
 
+test('the clock of a stopped machine does not form a majority for a step', () => {
+  for (const [stoppedMs, stepMs] of [
+    [HOUR_MS, 10_000],
+    [-HOUR_MS, -10_000],
+  ] as const) {
+    const node = new Observer(0, 0, stoppedMs).gossip().hearOnly(1).gossip(120_000);
+    node.off[1] = stepMs;
+    equal(node.gossip(30_000).aheadSeconds, 0);
+  }
+});
+
 test('late digests do not make a clock seem wrong', () => {
   const node = Observer.synchronized(3);
   node.delayMs = 8_000;

@@ -33,6 +33,9 @@ const STEP_BACK_MS_MIN = 6_000;
  */
 const STEP_DELAY_MS = 2_000;
 
+/** The clock of a machine that has been silent for longer has no vote on a step. */
+const SILENCE_MS_MAX = 60_000;
+
 /** A reading is late by the delay of its digest. Our own clock replaces it within this distance. */
 const READING_DELAY_MS_MAX = 100;
 
@@ -198,6 +201,7 @@ export class ClusterTime {
 
   /** Moves the offset towards the clocks of the majority, and returns its target. */
   #steer(offset: number, { nowMs, own }: { nowMs: number; own: number }): number {
+    if (this.#stepDueMs !== undefined) this.#readings.forgetSilent(nowMs - SILENCE_MS_MAX);
     const earliest = this.#readings.findEarliest(own);
     const latest = this.#readings.findLatest(own);
     const median = offset - earliest < latest - offset ? earliest : latest;
