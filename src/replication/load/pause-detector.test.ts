@@ -23,6 +23,7 @@ test('a gap of about a second is a pause, except on a single node', async () => 
   deepEqual(await findPauses(gapsMs, false), [3_500]);
 });
 
-test('a node whose ticks are always late resumes only once', async () => {
-  deepEqual(await findPauses([1_000, 1_100, 1_200, 1_300], true), [1_000]);
+test('consecutive pauses are noticed, until the ticks are always late', async () => {
+  const gapsMs = [1_000, 1_100, 1_200, 1_300, 1_400, 100, 1_500];
+  deepEqual(await findPauses(gapsMs, true), [1_000, 1_100, 1_200, 1_500]);
 });

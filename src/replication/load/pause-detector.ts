@@ -29,9 +29,13 @@ const RESUMPTION_ROUND_MS = 4;
 /** The first ticks are ignored, because a start on a busy machine can look like a pause. */
 const STARTING_TICKS = 10;
 
+/** After this many late ticks in a row, the node is slow rather than paused. */
+const LATE_TICKS_MAX = 3;
+
 export class PauseDetector {
   readonly #clock: Clock;
   #ticks = 0;
+  #lateTicks = 0;
   #tickMs = 0;
   #gapMsMax = CLIENT_PATIENCE_MS;
   /** The monotonic times of the last tick or pause, the last pause, and the last long pause. */
@@ -47,16 +51,17 @@ export class PauseDetector {
   /**
    * Records that the process is running. A node with peers must call it at least twice a second.
    * The clients of a single node cannot write elsewhere, so it notices only long pauses. So does a
-   * node whose last tick was late too, because it would otherwise do nothing but resume.
+   * node whose ticks are always late, because it would otherwise do nothing but resume.
    */
   recordTick(nowMs: number, { hasPeers }: { readonly hasPeers: boolean }): void {
-    const isPunctual = nowMs - this.#tickMs <= CLIENT_PATIENCE_MS;
+    this.#lateTicks = nowMs - this.#tickMs > CLIENT_PATIENCE_MS ? this.#lateTicks + 1 : 0;
     this.#tickMs = nowMs;
     this.#ticks += 1;
     if (this.#ticks <= STARTING_TICKS) return;
     this.#detectPause(nowMs);
     this.#awakeMs = nowMs;
-    this.#gapMsMax = hasPeers && isPunctual ? CLIENT_PATIENCE_MS : LONG_PAUSE_MS;
+    const isSlow = this.#lateTicks >= LATE_TICKS_MAX;
+    this.#gapMsMax = hasPeers && !isSlow ? CLIENT_PATIENCE_MS : LONG_PAUSE_MS;
   }
 
   /** Defined until the node has learned which clients have left during a pause. */
