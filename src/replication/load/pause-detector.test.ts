@@ -27,3 +27,16 @@ test('consecutive pauses are noticed, until the ticks are always late', async ()
   const gapsMs = [1_000, 1_100, 1_200, 1_300, 1_400, 100, 1_500];
   deepEqual(await findPauses(gapsMs, true), [1_000, 1_100, 1_200, 1_500]);
 });
+
+test('a stall is measured from the last request, unless the tick is overdue', async () => {
+  const world = new SimWorld(1);
+  const { clock } = world.node('n1').boot();
+  const pauses = new PauseDetector(clock);
+  for (let tick = 0; tick < 20; tick++) pauses.recordTick(clock.monotonicMs(), { hasPeers: true });
+  const isResuming: boolean[] = [];
+  for (const gapMs of [450, 600, 600]) {
+    await world.runFor(gapMs);
+    isResuming.push(pauses.resumption !== undefined);
+  }
+  deepEqual(isResuming, [false, false, true]);
+});

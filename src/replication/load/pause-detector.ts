@@ -20,6 +20,12 @@ const LONG_PAUSE_MS = 3_000;
 const REJECT_AFTER_LONG_PAUSE_MS = 1_000;
 
 /**
+ * Until the next tick of an idle node is due, a request also shows that the process is running. A
+ * later request does not, because the event loop may be too busy to read its sockets.
+ */
+const IDLE_TICK_MS = 500;
+
+/**
  * A resumption takes several timers, between which the event loop reads its sockets however busy it
  * is. One round accepts a connection, the next reads its commands, and the third its end.
  */
@@ -38,7 +44,7 @@ export class PauseDetector {
   #lateTicks = 0;
   #tickMs = 0;
   #gapMsMax = CLIENT_PATIENCE_MS;
-  /** The monotonic times of the last tick or pause, the last pause, and the last long pause. */
+  /** The monotonic times of the last sign of life, the last pause, and the last long pause. */
   #awakeMs = Number.POSITIVE_INFINITY;
   #wokeMs = Number.NEGATIVE_INFINITY;
   #wokeFromLongPauseMs = Number.NEGATIVE_INFINITY;
@@ -85,6 +91,7 @@ export class PauseDetector {
   /** Every question calls this, because sockets may be read before the first tick after a pause. */
   #detectPause(nowMs: number): void {
     const gapMs = nowMs - this.#awakeMs;
+    if (gapMs > 0 && nowMs - this.#tickMs <= IDLE_TICK_MS) this.#awakeMs = nowMs;
     if (gapMs <= this.#gapMsMax) return;
     this.#awakeMs = nowMs;
     this.#wokeMs = nowMs;
