@@ -94,6 +94,13 @@ test('subsumes requires covering every write and keeping no replaced sibling', (
   assert.ok(!subsumes(object('a1 | a1'), object('b1 | b1')));
 });
 
+test('a merge keeps a sibling without the exclusive mark that its coordinator has removed', () => {
+  const marked = { context: dots('a1 b1'), siblings: [sibling('a1', { isExclusive: true })] };
+  const unmarked = object('a2 | a1');
+  assert.deepEqual(mergeObjects(marked, unmarked), object('a2 b1 | a1'));
+  assert.deepEqual(mergeObjects(unmarked, marked), object('a2 b1 | a1'));
+});
+
 test('a dot cannot be used twice', () => {
   assert.throws(() => writeSibling(object('a2 | a2'), EMPTY_VECTOR, sibling('a2')), /fresh/);
   assert.throws(() => writeSibling(object('a1 | a1'), dots('a9'), sibling('a2')), /fresh/);

@@ -116,7 +116,10 @@ function findSurvivors<S extends SiblingFacts>(
   return kept ?? own.siblings;
 }
 
-/** Merges two sibling lists in dot order. Returns `a` itself if `b` adds nothing. */
+/**
+ * Merges two sibling lists in dot order. A shared sibling is exclusive only if it is exclusive in
+ * both lists. Returns `a` itself if `b` changes nothing.
+ */
 function mergeSiblings<S extends SiblingFacts>(a: readonly S[], b: readonly S[]): readonly S[] {
   if (b.length === 0) return a;
   if (a.length === 0) return b;
@@ -125,11 +128,12 @@ function mergeSiblings<S extends SiblingFacts>(a: readonly S[], b: readonly S[])
   let j = 0;
   while (i < a.length || j < b.length) {
     const order = i === a.length ? 1 : j === b.length ? -1 : byDot(a[i]!, b[j]!);
-    both.push(order <= 0 ? a[i]! : b[j]!);
+    const isUnmarked = order === 0 && a[i]!.isExclusive && !b[j]!.isExclusive;
+    both.push(order > 0 || isUnmarked ? b[j]! : a[i]!);
     if (order <= 0) i++;
     if (order >= 0) j++;
   }
-  return both.length === a.length ? a : both;
+  return both.every((sibling, index) => sibling === a[index]) ? a : both;
 }
 
 function haveSameDots(a: readonly SiblingFacts[], b: readonly SiblingFacts[]): boolean {

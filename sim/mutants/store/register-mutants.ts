@@ -298,6 +298,12 @@ export const REGISTER_MUTANTS: readonly Mutant[] = [
     becomes: '&& false',
   },
   {
+    name: 'a put that ends without W stays exclusive',
+    file: 'src/replication/quorum/replicated-write.ts',
+    text: 'void this.#unmarkExclusive()',
+    becomes: 'void 0',
+  },
+  {
     name: 'a batch on the minority side stays exclusive',
     file: 'src/replication/fast-path/put-batch.ts',
     text: '&& this.#quorum.needsFallbacks',

@@ -512,13 +512,14 @@ export class CoordinatedWrites {
 
   #writeOptions(
     located: LocatedKey,
-    { need, deadlineMs, firstAttempt }: CoordinatedWriteOptions,
+    { need, deadlineMs, firstAttempt, isExclusive = false }: CoordinatedWriteOptions,
   ): ReplicatedWriteOptions {
     const { keyspace, at, holders } = located;
     const own = this.#placement.countedAs(located);
     const ownDisk = this.#ownDisk;
     const batches = this.#stores;
-    return { keyspace, at, holders, own, need, deadlineMs, ownDisk, batches, firstAttempt };
+    const put = { firstAttempt, isExclusive };
+    return { keyspace, at, holders, own, need, deadlineMs, ownDisk, batches, ...put };
   }
 }
 

@@ -66,6 +66,8 @@ export interface ReplicatedWriteOptions {
   readonly batches: StoreBatches;
   /** Undefined for a write that is never repeated. It is `ok` as soon as it has W copies. */
   readonly firstAttempt?: FirstAttempt | undefined;
+  /** See isExclusivePut() in register/put-rules.ts. */
+  readonly isExclusive?: boolean;
 }
 
 /** The first attempt of a put (register/put-rules.ts). */
@@ -221,7 +223,19 @@ export class ReplicatedWrite implements RelayableCall, PendingWrite {
 
   /** The outcome is indeterminate, because the replicas that have stored the write keep it. */
   giveUp(): void {
+    if (this.#options.isExclusive && this.#resolve !== undefined) void this.#unmarkExclusive();
     this.#decide({ kind: 'indeterminate', ...this.#quorum.progress() });
+  }
+
+  /** A put without W must not hide what the other side of a split has acknowledged. */
+  async #unmarkExclusive(): Promise<void> {
+    const { at, keyspace } = this.#options;
+    try {
+      await this.#context.replica.unmarkExclusive(keyspace, at, this.#localWrite.dot);
+    } catch (error) {
+      // A disk that rejects this write also rejects the writes of clients, which report the error.
+      if (!(error instanceof KvorumError)) throw error;
+    }
   }
 
   #countFallback(primary: MemberIndex, fallback: MemberIndex, report: StoreReport): void {

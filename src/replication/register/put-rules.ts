@@ -16,7 +16,8 @@
 // read goes back behind it.
 //
 // Under the rule `siblings`, these rules apply to exclusive puts (causality/siblings.ts). Such a
-// put is written again as an ordinary sibling if it reaches W only with fallbacks.
+// put is written again as an ordinary sibling if it reaches W only with fallbacks, and loses its
+// mark if it ends without W.
 //
 // Source: Attiya, Bar-Noy, Dolev: "Sharing Memory Robustly in Message-Passing Systems" (JACM 1995).
 

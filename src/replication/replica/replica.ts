@@ -292,6 +292,19 @@ export class Replica {
   }
 
   /**
+   * Turns an exclusive sibling into an ordinary sibling. Hints and repairs tell the other replicas.
+   * Throws or rejects with the errors of Engine.write.
+   */
+  unmarkExclusive(keyspace: Keyspace, at: KeyAt, dot: Dot): MaybePromise<void> {
+    return this.#withKeyLock(at, (stored) => {
+      // Larger values would add up to more than a frame can carry.
+      if (stored === undefined || stored.value.length > keyspace.limits.objectBytesMax) return;
+      const step = this.#builder.prepareUnmarking(decodeObject(stored.value), dot);
+      if (step !== undefined) this.#put(keyspace, at, step);
+    });
+  }
+
+  /**
    * Merges `incoming` into the local copy. The result is visible immediately; use whenKept() to
    * wait for durability.
    */

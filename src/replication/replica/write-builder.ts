@@ -11,7 +11,7 @@ import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { decodeObject, encodeObject } from '../../causality/object-format.ts';
 import { trimmed } from '../../causality/pruning.ts';
 import { EMPTY_OBJECT, hiddenSiblings, liveSiblings } from '../../causality/siblings.ts';
-import type { StoredObject } from '../../causality/stored-object.ts';
+import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import {
   descends,
   EMPTY_VECTOR,
@@ -213,8 +213,26 @@ export class WriteBuilder {
     return dots.length === 0 ? object : (this.#discard(object, dots)?.object ?? object);
   }
 
+  /**
+   * Builds the object for Replica.unmarkExclusive(). The sibling keeps its dot and its time, so it
+   * does not return if another replica has already replaced it.
+   */
+  prepareUnmarking(before: StoredObject, dot: Dot): ObjectChange | undefined {
+    const marked = before.siblings.find((sibling) => isSameDot(sibling.dot, dot));
+    if (!marked?.isExclusive) return undefined;
+    const unmarked = { ...marked, isExclusive: undefined };
+    const siblings = before.siblings.map((sibling) => (sibling === marked ? unmarked : sibling));
+    const after = this.#withSiblings(before, siblings)?.object;
+    return after && { before, after, encoded: encodeObject(after) };
+  }
+
   #discard(before: StoredObject, dots: readonly Dot[]): NextObject | undefined {
     const siblings = before.siblings.filter(({ dot }) => !dots.some((d) => isSameDot(d, dot)));
+    return this.#withSiblings(before, siblings);
+  }
+
+  /** The context gets a new dot, because copies with equal contexts must have equal siblings. */
+  #withSiblings(before: StoredObject, siblings: readonly Sibling[]): NextObject | undefined {
     if (siblings.length === 0 || this.#actor.isStale) return undefined;
     const dot = this.#actor.nextDot();
     return { dot, object: { context: trimmed(withDot(before.context, dot), siblings), siblings } };

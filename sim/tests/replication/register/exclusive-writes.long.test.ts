@@ -88,8 +88,42 @@ test('no write is exclusive while a member may run an earlier release', async ()
   match(errorOf(await old.run('n1', `SETRANGE key ${8 * MIB} x`)), /VALUE_TOO_LARGE/);
 });
 
-const split = await SplitScenario.start(KEYSPACE);
 const PUTS = { batched: 'SET ? minority', unbatched: 'KV.PUT ? minority W 2' };
+
+for (const [name, put] of Object.entries(PUTS)) {
+  test(`a put that ends without W hides no acknowledged value: ${name}`, async () => {
+    world.network.partition(['n3'], ['n1', 'n2']);
+    equal(await s.run('n1', `SET ${name} majority`), 'OK');
+    await world.runFor(10);
+    match(errorOf(await s.run('n3', put.replace('?', name))), /INDETERMINATE/);
+    world.network.healAll();
+    await world.runFor(SETTLE_MS);
+    const values = ['minority', 'majority'];
+    for (const node of cluster.names) {
+      deepEqual(findValues(await s.run(node, `KV.GET ${name} R 1`), values), values, node);
+    }
+  });
+}
+
+/** Lets n3 write a value that reaches the other nodes, whose responses are lost. */
+async function putWithoutResponses(key: string): Promise<void> {
+  for (const other of ['n1', 'n2']) world.network.setLink(other, 'n3', { delayMsMin: 100 });
+  const set = s.startPipeline('n3', `SET ${key} minority`);
+  await world.runFor(50);
+  world.network.partition(['n3'], ['n1', 'n2']);
+  match(errorOf((await world.settle(set))[0]!), /INDETERMINATE/);
+  equal(await s.run('n1', `GET ${key}`), 'minority');
+}
+
+test('a put that ends without W does not return after its value was deleted', async () => {
+  await putWithoutResponses('deleted');
+  equal(await s.run('n1', 'DEL deleted'), 1);
+  world.network.healAll();
+  await world.runFor(SETTLE_MS);
+  equal(await s.run('n3', 'GET deleted'), null);
+});
+
+const split = await SplitScenario.start(KEYSPACE);
 
 for (const [name, put] of Object.entries(PUTS)) {
   test(`both sides of a split keep their values, noticed or not: ${name}`, async () => {
