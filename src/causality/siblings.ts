@@ -202,8 +202,8 @@ export function latestOf<S extends SiblingFacts>(object: Versioned<S>): S | unde
  * Returns the siblings without those that have lost a race. Under the rule `siblings`, a write is
  * _exclusive_ if it replaces the whole key while a majority of the primaries takes part. Such
  * writes are ordered as under `latest`: the greatest of them hides the others, even if it is
- * deleted or expired. Puts with a context and writes on the minority side of a split are not
- * exclusive, so they neither hide a sibling nor are hidden.
+ * deleted or expired. Unlogged puts with a context and writes on the minority side of a split are
+ * not exclusive, so they neither hide a sibling nor are hidden.
  *
  * A merge keeps hidden siblings. If it dropped them, a replica that had never seen the greatest
  * write before it was replaced would end with the same context, but with other siblings.

@@ -42,6 +42,20 @@ test('a write that has lost a race does not return when the winner expires', asy
   deepEqual(await s.pipeline('n1', 'GET expiring', 'EXISTS expiring'), [null, 0]);
 });
 
+test('an update and a racing put with the same context both keep their values', async () => {
+  await s.run('n1', 'SET cart old');
+  await world.runFor(100);
+  const read = (await s.run('n1', 'KV.GET cart')) as Value[];
+  const context = read[read.indexOf('context') + 1];
+  for (const other of ['n1', 'n2']) world.network.setLink('n3', other, { delayMsMin: 100 });
+  const put = s.startPipeline('n3', `KV.PUT cart put CONTEXT ${context}`);
+  await s.run('n1', `KV.PUT cart update CONTEXT ${context} IF unchanged`);
+  await world.settle(put);
+  world.network.healAll();
+  const values = ['put', 'update'];
+  deepEqual(findValues(await s.run('n2', 'KV.GET cart'), values), values);
+});
+
 test('racing SETs leave one value, whose reads return to their batches', async () => {
   const values = ['first', 'second', 'third'];
   world.network.setQuality({ delayMsMin: 5 });
