@@ -234,7 +234,8 @@ describe('an import with unsupported or incomplete data', requires('redis7'), ()
 
   it('lists unsupported keys, and writes nothing without --skip-unsupported', async () => {
     await source.runAll(['MSET a 1 b 2 c 3', `SET ${'k'.repeat(17_000)} v`]);
-    equal((await kvorum('keyspace', 'alter', 'siblings', '--object-max', '6mb')).code, 0);
+    const altered = await kvorum('keyspace', 'alter', 'siblings', '--object-max', '6mb');
+    equal(altered.code, 0, altered.stderr);
     await source.runAll(['SELECT 20', 'SET far v', 'SELECT 1', `SETRANGE large ${8 * MIB} x`]);
     const { code, stderr } = await kvorum('import', source.url);
     equal(code, 2);
