@@ -264,3 +264,27 @@ test('a write with an unknown outcome disconnects the subscribers of events', as
   await s.world.runFor(RECOVERY_MS);
   ok(subscribers[1]?.isClosed);
 });
+
+test('a node that dies during a transaction with a publishing script disconnects', async () => {
+  const silent = "return redis.call('INCR', KEYS[1])";
+  for (const name of ['EVAL', 'EVALSHA', 'FCALL']) {
+    for (const text of [COUNT, silent]) {
+      const s = await RedisScenario.begin();
+      const library = `redis.register_function('count', function(KEYS) ${text} end)`;
+      await s.send('n1', 'FUNCTION', 'LOAD', `#!lua name=lib\n${library}`);
+      const sha = String(await s.send('n2', 'SCRIPT', 'LOAD', text));
+      await s.send('n1', 'EVAL', text, 1, 'counter');
+      await s.send('n2', 'FCALL', 'count', 1, 'counter');
+      await s.world.runFor(2_000);
+      const subscriber = await s.connect('n3', 'SUBSCRIBE news');
+      s.world.network.setLink('n1', 'n2', { delayMsMin: 300 });
+      const script = { EVAL: text, EVALSHA: sha }[name] ?? 'count';
+      const commands = [['MULTI'], [name, script, 1, 'counter'], ['EXEC']];
+      void s.cluster.connect('n2').sendTogether(commands);
+      while ((await s.send('n1', 'GET', 'counter')) !== '3') await s.world.runFor(20);
+      s.cluster.crash('n2');
+      await s.world.runFor(RECOVERY_MS);
+      equal(subscriber.isClosed, text === COUNT, `${name} ${text}`);
+    }
+  }
+});
