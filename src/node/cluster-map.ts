@@ -184,6 +184,14 @@ export class ClusterMap implements ClusterView {
     return machineOf((this.members[member] as ClusterMember).name);
   }
 
+  /** Returns 3 for members on one machine, 2 in one rack, 1 in one data center, or else 0. */
+  nearnessOf(one: MemberIndex, other: MemberIndex): number {
+    const [a, b] = [this.members[one], this.members[other]] as [ClusterMember, ClusterMember];
+    if (isSameMachine(a, b) || a.host === b.host) return 3;
+    if (a.dataCenter !== b.dataCenter) return 0;
+    return a.rack === b.rack ? 2 : 1;
+  }
+
   /** An incarnation number that no member has reached yet. */
   get beyondIncarnation(): number {
     const nowS = Math.floor((this.wallMs() - INCARNATION_EPOCH_MS) / 1000);

@@ -115,6 +115,11 @@ export class ServerLink {
     }
   }
 
+  /** Resolves with whether the node responds, and counts this node as alive. */
+  async isSeenAliveBy(number: number): Promise<boolean> {
+    return (await this.request(number, IS_ALIVE.encode(this.number))) === true;
+  }
+
   set hasKeyspaceEvents(isOn: boolean) {
     this.#hasKeyspaceEvents = isOn;
     if (this.#node !== undefined) this.#node.map.hasKeyspaceEvents = isOn;
@@ -192,6 +197,23 @@ export class ServerLink {
   get reachable(): readonly number[] {
     const map = this.#node?.map;
     return map === undefined ? [] : this.#reachable().map((each) => map.nodeNumber(each));
+  }
+
+  /**
+   * Returns the other live members besides the target. Members on a third machine, rack or data
+   * center come first, because they are the least likely to share a cut link to the target.
+   */
+  listRelays(target: number): number[] {
+    const map = this.#node?.map;
+    const end = map?.memberNumbered(target);
+    if (map === undefined || end === undefined) return [];
+    const nearnessOf = (relay: MemberIndex) => {
+      return Math.max(map.nearnessOf(relay, map.self), map.nearnessOf(relay, end));
+    };
+    return this.#reachable()
+      .filter((member) => member !== end)
+      .sort((one, other) => nearnessOf(one) - nearnessOf(other))
+      .map((member) => map.nodeNumber(member));
   }
 
   /**

@@ -19,21 +19,22 @@ export const ATTEMPTS_MAX = 3;
 const BUDGET_MS = 5_000;
 /** A relay gives up before its requester does. */
 const RELAY_BUDGET_MS = 4_000;
-/** A link that has failed although its node counts as alive is avoided for this long. */
-const DETOUR_MS = 30_000;
+/** A link that has failed although its node counts as alive is probed at this interval. */
+export const DETOUR_MS = 30_000;
 const UNDECODED = { decodeResponse: (bytes: Buffer) => Buffer.from(bytes) };
 
 interface Path {
-  /** The number of failures, which selects the path. */
-  readonly index: number;
+  /** The relay, or the target itself. */
+  readonly hop: number;
+  /** Whether the target counted as alive when the path was chosen. */
   readonly isAlive: boolean;
-  readonly untilMs: number;
+  probeAtMs: number;
 }
 
 export class Detours {
   readonly #servers: ServerLink;
   readonly #clock: Clock;
-  /** The current paths to the nodes for which a request has failed, by node number. */
+  /** The current paths, by the node number of their target. */
   readonly #paths = new Map<number, Path>();
 
   constructor(servers: ServerLink, clock: Clock) {
@@ -49,28 +50,44 @@ export class Detours {
     node: number,
     request: PeerRequest<Response>,
   ): Promise<Response | undefined> {
-    const { reachable } = this.#servers;
-    const isAlive = reachable.includes(node);
-    const index = this.#findPath(node, isAlive)?.index ?? 0;
-    const hop = reachable[(Math.max(0, reachable.indexOf(node)) + index) % reachable.length];
-    if (hop === undefined) return undefined;
+    const path = this.#findPath(node);
+    if (path === undefined) return undefined;
+    const { hop } = path;
     const response = await (hop === node
       ? this.#send(node, request, BUDGET_MS)
       : this.#relay(hop, node, request));
     // Requests that fail together move the path on only once.
-    if (response === undefined && (this.#findPath(node, isAlive)?.index ?? 0) === index) {
-      const untilMs = this.#clock.monotonicMs() + DETOUR_MS;
-      this.#paths.set(node, { index: index + 1, isAlive, untilMs });
-    }
+    if (response === undefined && this.#paths.get(node) === path) this.#choosePath(node, hop);
     return response;
   }
 
-  #findPath(node: number, isAlive: boolean): Path | undefined {
+  #findPath(node: number): Path | undefined {
+    const { reachable } = this.#servers;
     const path = this.#paths.get(node);
-    if (path === undefined) return undefined;
-    if (path.isAlive === isAlive && this.#clock.monotonicMs() < path.untilMs) return path;
-    this.#paths.delete(node);
-    return undefined;
+    if (path?.isAlive !== reachable.includes(node) || !reachable.includes(path.hop)) {
+      return this.#choosePath(node);
+    }
+    if (path.hop !== node && path.isAlive) void this.#probeIfDue(node, path);
+    return path;
+  }
+
+  /** Takes the best path, or the path after a path that has failed. */
+  #choosePath(node: number, failedHop?: number): Path | undefined {
+    const isAlive = this.#servers.reachable.includes(node);
+    const hops = [...(isAlive ? [node] : []), ...this.#servers.listRelays(node)];
+    const hop = hops[failedHop === undefined ? 0 : (hops.indexOf(failedHop) + 1) % hops.length];
+    if (hop === undefined) return undefined;
+    const path = { hop, isAlive, probeAtMs: this.#clock.monotonicMs() + DETOUR_MS };
+    this.#paths.set(node, path);
+    return path;
+  }
+
+  /** Ends a detour if the direct link works again. No message waits for that attempt. */
+  async #probeIfDue(node: number, path: Path): Promise<void> {
+    const nowMs = this.#clock.monotonicMs();
+    if (nowMs < path.probeAtMs) return;
+    path.probeAtMs = nowMs + DETOUR_MS;
+    if (await this.#servers.isSeenAliveBy(node)) this.#paths.delete(node);
   }
 
   async #relay<Response>(relay: number, target: number, { bytes, call }: PeerRequest<Response>) {

@@ -3,9 +3,11 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { DETOUR_MS } from '../../../../src/services/pubsub/detours.ts';
 import { BACKLOG_BYTES_MAX } from '../../../../src/services/pubsub/outgoing-stream.ts';
 import { MINORITY_MS } from '../../../../src/services/pubsub/sources.ts';
 import { type RedisClient, ReplyError } from '../../../cluster/redis-client.ts';
+import { QueueScenario } from '../../../scenarios/test-queue-scenario.ts';
 import { RedisScenario } from '../../../scenarios/test-scenario.ts';
 
 const COUNT = "local n = redis.call('INCR', KEYS[1]) redis.call('PUBLISH', 'news', n) return n";
@@ -287,4 +289,25 @@ test('a node that dies during a transaction with a publishing script disconnects
       equal(subscriber.isClosed, text === COUNT, `${name} ${text}`);
     }
   }
+});
+
+test('a detour leads through a third data center, and lasts until the link works', async () => {
+  const s = await QueueScenario.start(5, { dataCenters: ['a', 'a', 'b', 'b', 'c'] });
+  const subscriber = await s.connect('n3', 'SUBSCRIBE news');
+  const publish = () => s.run('n1', 'PUBLISH news text');
+  s.world.network.partition(['n1', 'n2'], ['n3', 'n4']);
+  await s.world.runFor(RECOVERY_MS);
+  // The direct link may be tried first.
+  await publish();
+  for (let count = 0; count < 4; count++) {
+    await s.world.runFor(count === 0 ? 100 : DETOUR_MS / 2);
+    equal(await publish(), 1);
+  }
+  s.world.network.healAll();
+  await s.world.runFor(DETOUR_MS);
+  await publish();
+  await s.world.runFor(100);
+  s.world.network.isolate('n5');
+  equal(await publish(), 1);
+  expectAll(subscriber, Array(7).fill('text'));
 });
