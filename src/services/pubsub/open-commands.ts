@@ -25,9 +25,9 @@ export interface OpenCommand {
 }
 
 /** A slower command must not hold up the messages of all other commands. */
-export const DECLARED_WAIT_MS = 1_000;
-/** The same, for a script that uses the slot only if it has computed a key in it. */
-const COMPUTED_WAIT_MS = 100;
+export const COMMAND_WAIT_MS = 1_000;
+/** The same, for a script that has not declared the slot and is not expected to publish. */
+const UNLIKELY_WAIT_MS = 100;
 /** Later confirmations wait for a command again, for longer than an election takes. */
 const OVERDUE_MS = 5_000;
 /** A topic stays active for one to two of these periods after its last use. */
@@ -98,22 +98,24 @@ export class OpenCommands {
   async whenPublished(slotIds: readonly number[]): Promise<boolean> {
     const wanted = new Set(slotIds);
     const { expiries } = this.#store.servers;
-    const declared: Promise<unknown>[] = slotIds.flatMap((id) => expiries?.reportDue(id) ?? []);
-    const computed: Promise<void>[] = [];
+    const likely: Promise<unknown>[] = slotIds.flatMap((id) => expiries?.reportDue(id) ?? []);
+    const unlikely: Promise<void>[] = [];
     const reads = new Map<number, Promise<void>>();
     let hasSkipped = false;
     for (const command of this.#commands.keys()) {
       const slotId = this.#findDeclaredSlot(command, wanted);
       if (slotId === undefined && !command.computesKeys) continue;
+      const isLikely = slotId !== undefined || command.topics !== 0;
+      const waitMs = isLikely ? COMMAND_WAIT_MS : UNLIKELY_WAIT_MS;
       if (slotId !== undefined && command.isBlocked) {
-        declared.push(this.#whenBlockedOrClosed(command, slotId, reads));
-      } else if (this.#isOverdue(command, slotId === undefined ? COMPUTED_WAIT_MS : OVERDUE_MS)) {
+        likely.push(this.#whenBlockedOrClosed(command, slotId, reads));
+      } else if (this.#isOverdue(command, slotId === undefined ? waitMs : OVERDUE_MS)) {
         hasSkipped = true;
-      } else (slotId === undefined ? computed : declared).push(this.#whenClosed(command));
+      } else (isLikely ? likely : unlikely).push(this.#whenClosed(command));
     }
     const results = await Promise.all([
-      this.#awaitAll(declared, DECLARED_WAIT_MS),
-      this.#awaitAll(computed, COMPUTED_WAIT_MS),
+      this.#awaitAll(likely, COMMAND_WAIT_MS),
+      this.#awaitAll(unlikely, UNLIKELY_WAIT_MS),
     ]);
     // A plain write publishes in a promise job after its outcome.
     await this.#whenTickEnds();

@@ -11,7 +11,7 @@ import { type Clock, sleep, type Timer } from '../../host/host.ts';
 import type { ServerLink } from '../../node/store.ts';
 import { type Batch, CONFIRM, type Confirmation, DELIVER } from './delivery-calls.ts';
 import { ATTEMPTS_MAX, type Detours } from './detours.ts';
-import { DECLARED_WAIT_MS } from './open-commands.ts';
+import { COMMAND_WAIT_MS } from './open-commands.ts';
 import { PUBLICATION, type Publication } from './publication.ts';
 import { ALL_TOPICS } from './topics.ts';
 
@@ -40,7 +40,7 @@ const WATCH_MS = 500;
 /** An active or silent node from which nothing has arrived for this long is asked. */
 const QUIET_MS = 1_000;
 /** How long a confirmation is awaited from a node without active topics. */
-const INACTIVE_WAIT_MS = DECLARED_WAIT_MS + 200;
+const INACTIVE_WAIT_MS = COMMAND_WAIT_MS + 200;
 /** How long the batches are awaited that a confirmation has overtaken. */
 const BATCH_WAIT_MS = 1_000;
 const BATCH_POLL_MS = 2;

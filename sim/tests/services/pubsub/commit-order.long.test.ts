@@ -232,20 +232,22 @@ test('the order holds while the leader stops and slots move', async () => {
   for (const texts of await collect(s, subscribers)) deepEqual(texts, countUpTo(count));
 });
 
-test('a script that is too slow for an undeclared key disconnects the subscribers', async () => {
-  const s = await start(3);
-  const subscriber = await s.connect('n3', 'SUBSCRIBE news');
-  await s.send('n2', 'EVAL', COUNT_UNDECLARED, 1, 'own', 'shared');
-  await s.world.runFor(DELIVERY_MS);
-  s.world.network.setLink('n1', 'n2', { delayMsMin: 300 });
-  void s.cluster.connect('n2').send('EVAL', COUNT_UNDECLARED, 1, 'own', 'shared');
-  await s.world.runFor(30);
-  equal(await s.send('n3', 'EVAL', COUNT_UNDECLARED, 1, 'other', 'shared'), 3);
-  await s.world.runFor(1_000);
-  deepEqual(
-    [subscriber.isClosed, subscriber.pushes.map((push) => push.at(-1))],
-    [true, ['1', '3']],
-  );
+test('a slow script with an undeclared key is awaited for a second', async () => {
+  for (const delayMs of [300, 1_500]) {
+    const s = await start(3, { requestMs: 5_000 });
+    const subscriber = await s.connect('n3', 'SUBSCRIBE news');
+    await s.send('n2', 'EVAL', COUNT_UNDECLARED, 1, 'own', 'shared');
+    await s.world.runFor(DELIVERY_MS);
+    s.world.network.setLink('n1', 'n2', { delayMsMin: delayMs });
+    void s.cluster.connect('n2').send('EVAL', COUNT_UNDECLARED, 1, 'own', 'shared');
+    await s.world.runFor(30);
+    equal(await s.send('n3', 'EVAL', COUNT_UNDECLARED, 1, 'other', 'shared'), 3);
+    await s.world.runFor(3_000);
+    deepEqual(
+      [subscriber.isClosed, subscriber.pushes.map((push) => push.at(-1))],
+      delayMs < 1_000 ? [false, ['1', '2', '3']] : [true, ['1', '3']],
+    );
+  }
 });
 
 test('a message that has arrived precedes the confirmation of an UNSUBSCRIBE', async () => {
