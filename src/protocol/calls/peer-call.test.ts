@@ -194,9 +194,9 @@ const SAMPLES = {
     [
       {
         ...{ sender: 0, run: 0, number: 300, firstKept: 2, lostAgeMs: 3, ageMs: 4 },
-        ...{ activeTopics: 1, lostTopics: 2, publications: a },
+        ...{ activeTopics: 1, isLast: false, lostTopics: 2, publications: a },
       },
-      '6e 00000000 00000000 ac02 02 0103 04 01 02 61',
+      '6e 00000000 00000000 ac02 02 0103 04 01 00 02 61',
     ],
     [{ isAccepted: true, counts: [0, 300] }, '01 00 ac02'],
   ),

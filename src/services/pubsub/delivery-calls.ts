@@ -17,6 +17,8 @@ export interface Batch {
   readonly ageMs: number;
   /** The topics on which the sender's death could lose a message (open-commands.ts). */
   readonly activeTopics: number;
+  /** Whether the sender is stopping, and has sent all that it has published. */
+  readonly isLast: boolean;
   /** The topics of the writes that may have been committed without their messages. */
   readonly lostTopics: number;
   /** The encoded publications (publication.ts). */
@@ -47,6 +49,7 @@ export const DELIVER = new PeerCall('deliver-messages', {
     lostAgeMs: optional(VARINT),
     ageMs: VARINT,
     activeTopics: U8,
+    isLast: BOOLEAN,
     lostTopics: U8,
     publications: REMAINING_BYTES,
   }),

@@ -27,6 +27,7 @@ export interface StreamDependencies {
   readonly run: number;
   getSender(): number;
   getActiveTopics(): number;
+  isStopping(): boolean;
   /** Asks for a call of flush() at the end of the tick. */
   flushLater(stream: OutgoingStream): void;
   /** Forgets the stream to a node that is no member, and returns whether it has done so. */
@@ -127,7 +128,7 @@ export class OutgoingStream {
   }
 
   async #send(batch: KeptBatch): Promise<void> {
-    const { clock, detours, getActiveTopics, getSender, run } = this.#dependencies;
+    const { clock, detours, getActiveTopics, getSender, isStopping, run } = this.#dependencies;
     const attempt = this.#attempt;
     const nowMs = clock.monotonicMs();
     const lostMs = this.#lostCreatedMs;
@@ -140,6 +141,7 @@ export class OutgoingStream {
       lostAgeMs: lostMs === undefined ? undefined : Math.floor(nowMs - lostMs),
       ageMs: Math.floor(nowMs - batch.createdMs),
       activeTopics: getActiveTopics(),
+      isLast: isStopping() && batch.number === this.#lastNumber,
       lostTopics: batch.lostTopics,
       publications: batch.publications,
     });

@@ -53,6 +53,7 @@ export class Publisher {
   readonly #streams = new Map<number, OutgoingStream>();
   /** The transactions that are publishing, by their connection. */
   readonly #transactions = new Map<number, OpenTransaction>();
+  #isStopping = false;
 
   constructor(
     dependencies: PublisherDependencies,
@@ -78,6 +79,7 @@ export class Publisher {
       run: dependencies.remoteSubscribers.run,
       getSender: () => servers.number,
       getActiveTopics: () => openCommands.activeTopics,
+      isStopping: () => this.#isStopping,
       flushLater: (stream) => tickEnd.add(stream),
       dropIfGone: (node) => !servers.others.includes(node) && this.#streams.delete(node),
     };
@@ -140,6 +142,9 @@ export class Publisher {
   /** Tells the other nodes that the end of this node loses nothing. */
   async close(): Promise<void> {
     const endMs = this.#clock.monotonicMs() + FAREWELL_MS;
+    this.#isStopping = true;
+    // Each node with subscribers has a stream, because it asks for confirmations.
+    for (const stream of this.#streams.values()) stream.requireBatch();
     this.openCommands.stop();
     this.inbox.close();
     while (this.#clock.monotonicMs() < endMs) {

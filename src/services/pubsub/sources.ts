@@ -3,10 +3,12 @@
 //
 // - A sender has given up batches, or does not know whether a command was committed.
 // - A sender has restarted or become unreachable while a topic was active there.
+// - A sender has ended while this node was frozen or cut off, so batches may have waited there.
 // - This node has been cut off from the majority for a while.
 
 import { ByteReader } from '../../base/bytes.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
+import { ORDERED_MESSAGES_RELEASE } from '../../base/release.ts';
 import { type Clock, sleep, type Timer } from '../../host/host.ts';
 import type { ServerLink } from '../../node/store.ts';
 import { type Batch, CONFIRM, type Confirmation, DELIVER } from './delivery-calls.ts';
@@ -28,6 +30,10 @@ interface Source {
   acceptedNumber: number;
   activeTopics: number;
   heardMs: number;
+  /** All batches from before this time have arrived. */
+  confirmedMs: number;
+  /** Whether the end of the run can lose nothing further, because it was announced or reported. */
+  hasEnded: boolean;
   /**
    * Set if the last confirmation has not come in time, to how the node was seen then. Nothing waits
    * for such a node, unless it was down and has returned.
@@ -37,7 +43,9 @@ interface Source {
 }
 
 const WATCH_MS = 500;
-/** An active or silent node from which nothing has arrived for this long is asked. */
+/** A longer time between two watches means that this node was frozen. */
+const FROZEN_MS = WATCH_MS + 1_000;
+/** A node from which nothing has arrived for this long is asked. */
 const QUIET_MS = 1_000;
 /** How long a confirmation is awaited from a node without active topics. */
 const INACTIVE_WAIT_MS = COMMAND_WAIT_MS + 200;
@@ -57,6 +65,9 @@ export class Sources {
   #listeningSinceMs: number | undefined;
   /** When the subscribers are disconnected unless this node reaches a majority again. */
   #minorityEndMs: number | undefined;
+  #watchedMs = 0;
+  /** When this node was last found to be frozen, or without a majority. */
+  #separatedMs = Number.NEGATIVE_INFINITY;
   #timer: Timer | undefined;
 
   constructor(
@@ -73,7 +84,10 @@ export class Sources {
   set isListening(isListening: boolean) {
     this.#timer?.cancel();
     this.#listeningSinceMs = isListening ? this.#clock.monotonicMs() : undefined;
-    if (isListening) this.#watchLater();
+    this.#separatedMs = Number.NEGATIVE_INFINITY;
+    if (!isListening) return;
+    this.#watchLater();
+    this.#askQuietNodes();
   }
 
   /**
@@ -92,7 +106,9 @@ export class Sources {
         run: undefined,
         acceptedNumber: 0,
         activeTopics: 0,
-        heardMs: this.#clock.monotonicMs(),
+        heardMs: Number.NEGATIVE_INFINITY,
+        confirmedMs: Number.NEGATIVE_INFINITY,
+        hasEnded: false,
         silence: undefined,
         openRequestCount: 0,
       };
@@ -120,6 +136,7 @@ export class Sources {
     if (isNext) {
       source.acceptedNumber = batch.number;
       source.activeTopics = batch.activeTopics;
+      source.hasEnded = batch.isLast;
       if (batch.lostTopics !== 0 && this.#wasListening(batch.ageMs)) {
         this.#listener.onLoss(batch.lostTopics, 'the outcome of a write is unknown');
       }
@@ -143,10 +160,13 @@ export class Sources {
 
   #noteRun(source: Source, run: number): void {
     if (source.run !== run) {
+      this.#noteFreeze();
+      this.#reportBacklog(source);
       this.#noteEnd(source, 'another node has restarted while it was publishing');
       source.run = run;
       source.acceptedNumber = 0;
-    }
+      source.hasEnded = false;
+    } else if (source.silence !== undefined) source.hasEnded = false;
     source.heardMs = this.#clock.monotonicMs();
     source.silence = undefined;
   }
@@ -154,9 +174,26 @@ export class Sources {
   #noteEnd(source: Source, why: string): void {
     const topics = source.activeTopics;
     source.activeTopics = 0;
-    // A node that is watched is heard regularly, so an older state is from before the subscribers.
+    // Each node is asked regularly, so an older state is from before the subscribers.
     const quietMs = this.#clock.monotonicMs() - source.heardMs;
     if (topics !== 0 && this.#wasListening(quietMs - QUIET_MS)) this.#listener.onLoss(topics, why);
+  }
+
+  /** Reports the batches that may have waited for this node in a run that has ended. */
+  #reportBacklog(source: Source): void {
+    if (source.run === undefined || !this.#mayHaveBacklog(source)) return;
+    source.hasEnded = true;
+    this.#listener.onLoss(ALL_TOPICS, 'another node has ended while this node was unreachable');
+  }
+
+  #mayHaveBacklog({ confirmedMs, hasEnded }: Source): boolean {
+    return !hasEnded && confirmedMs < this.#separatedMs;
+  }
+
+  /** After a freeze, a batch may be handled before the next watch. */
+  #noteFreeze(): void {
+    const nowMs = this.#clock.monotonicMs();
+    if (nowMs - this.#watchedMs > FROZEN_MS) this.#separatedMs = nowMs;
   }
 
   /** An active node is awaited until it fails, so that no subscriber sees a message after a gap. */
@@ -183,6 +220,7 @@ export class Sources {
 
   async #ask(node: number, source: Source, slotIds: readonly number[]): Promise<boolean> {
     const request = CONFIRM.encode({ requester: this.#servers.number, slotIds });
+    const startMs = this.#clock.monotonicMs();
     let confirmation: Confirmation | undefined;
     source.openRequestCount += 1;
     for (let count = 0; confirmation === undefined && count < ATTEMPTS_MAX; count++) {
@@ -191,6 +229,7 @@ export class Sources {
     source.openRequestCount -= 1;
     if (confirmation === undefined) {
       source.silence = this.#findState(node);
+      if (startMs > this.#separatedMs) this.#reportBacklog(source);
       this.#noteEnd(source, 'another node has become unreachable while it was publishing');
       return false;
     }
@@ -200,24 +239,29 @@ export class Sources {
       if (this.#clock.monotonicMs() >= endMs) return false;
       await sleep(this.#clock, BATCH_POLL_MS);
     }
+    source.confirmedMs = Math.max(source.confirmedMs, startMs);
     return confirmation.isComplete;
   }
 
   #watchLater(): void {
+    this.#watchedMs = this.#clock.monotonicMs();
     this.#timer = this.#clock.after(WATCH_MS, () => {
+      this.#noteFreeze();
       this.#watchLater();
-      this.#askQuietNodes();
       this.#checkMajority();
+      this.#askQuietNodes();
     });
   }
 
   #askQuietNodes(): void {
+    if (!this.#servers.hasRelease(ORDERED_MESSAGES_RELEASE)) return;
+    for (const node of this.#servers.others) this.#sourceOf(node);
     const quietSinceMs = this.#clock.monotonicMs() - QUIET_MS;
     for (const [node, source] of this.#sources) {
-      const isWatched = source.activeTopics !== 0 || source.silence !== undefined;
+      const isDue = source.heardMs <= quietSinceMs || this.#mayHaveBacklog(source);
       if (source.activeTopics === 0 && !this.#servers.others.includes(node)) {
         this.#sources.delete(node);
-      } else if (isWatched && source.heardMs <= quietSinceMs && source.openRequestCount === 0) {
+      } else if (isDue && source.openRequestCount === 0) {
         void this.#ask(node, source, []);
       }
     }
@@ -226,6 +270,7 @@ export class Sources {
   #checkMajority(): void {
     const nowMs = this.#clock.monotonicMs();
     const { others, reachable } = this.#servers;
+    if (2 * (reachable.length + 1) <= others.length + 1) this.#separatedMs = nowMs;
     if (2 * (reachable.length + 1) >= others.length + 1) this.#minorityEndMs = undefined;
     else if (nowMs >= (this.#minorityEndMs ??= nowMs + MINORITY_MS)) {
       // The clients that connect again get what they have missed later, or are disconnected then.

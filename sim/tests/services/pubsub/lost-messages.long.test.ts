@@ -311,3 +311,31 @@ test('a detour leads through a third data center, and lasts until the link works
   equal(await publish(), 1);
   expectAll(subscriber, Array(7).fill('text'));
 });
+
+for (const separation of ['frozen', 'cut off']) {
+  for (const end of ['restarts', 'stops', 'has stopped before']) {
+    test(`a node is ${separation} for a short time, and the publishing node ${end}`, async () => {
+      const s = await RedisScenario.begin();
+      const subscriber = await s.connect('n2', 'SUBSCRIBE news');
+      const other = await s.connect('n3', 'SUBSCRIBE news');
+      const isLost = end !== 'has stopped before';
+      if (!isLost) await s.world.settle(s.cluster.stop('n1'));
+      await s.world.runFor(100);
+      if (separation === 'frozen') s.world.node('n2').pause();
+      s.world.network.isolate('n2');
+      await s.world.runUntil(() => !s.cluster.wouldSendTo('n3', 'n2'));
+      if (isLost) {
+        equal(await s.send('n1', 'PUBLISH', 'news', 'lost'), 1);
+        await s.world.settle(s.cluster.stop('n1'));
+      }
+      if (end !== 'stops') await s.world.settle(s.cluster.start('n1'));
+      await s.world.runFor(1_000);
+      ok(!subscriber.isClosed, 'the separation alone is too short to disconnect');
+      if (separation === 'frozen') s.world.node('n2').resume();
+      s.world.network.rejoin('n2');
+      await s.world.runFor(RECOVERY_MS);
+      deepEqual([subscriber.isClosed, textsOf(subscriber)], [isLost, []]);
+      expectAll(other, isLost ? ['lost'] : []);
+    });
+  }
+}
