@@ -118,6 +118,13 @@ export interface WrittenKey {
   readonly as?: EventName | undefined;
 }
 
+/** Whether a write of this change may cause an event that is enabled. */
+export function wantsEventsOf(sink: EventSink, change: Change): boolean {
+  if (!sink.isOn) return false;
+  if (sink.wants('new') && !isRemoval(change)) return true;
+  return eventsOf(change, undefined).some((event) => sink.wants(event));
+}
+
 /** Publishes the events for an acknowledged write. */
 export function publishWrite(sink: EventSink, written: WrittenKey, outcome: WriteOk): void {
   const { previous, rank } = outcome;

@@ -15,6 +15,7 @@ import type {
   WriteOutcome,
 } from '../../protocol/request.ts';
 import type { Call } from '../call.ts';
+import { wantsEventsOf } from '../keyspace-events.ts';
 import type { TimeSlices } from '../time-slices.ts';
 import type { KeyAccess } from './key-access.ts';
 
@@ -25,7 +26,7 @@ export interface KeyTask {
   readonly count: number;
   readonly ranges?: KeyList['ranges'];
   keyAt(index: number): Buffer;
-  /** Returns the change to write. Without this method, the keys are read. */
+  /** Returns the change to write, of one kind for all keys. Without it, the keys are read. */
   changeAt?(index: number): Change;
   /** Whether the key needs a request. For writes it is called once for each key, in order. */
   isWanted(index: number): boolean;
@@ -58,7 +59,7 @@ export class KeyLoop implements KeyList {
     this.#slices = slices;
     this.#task = task;
     // Events need the rank of a write, and perhaps its previous value, which a list does not get.
-    const hasEvents = task.changeAt !== undefined && call.effects.events.isOn;
+    const hasEvents = task.changeAt && wantsEventsOf(call.effects.events, task.changeAt(0));
     this.#batched = hasEvents ? undefined : call.keys.batch?.(call.keyspace, this);
   }
 

@@ -228,7 +228,7 @@ export class FastPathCopies implements FoundCopy {
     items.end(start, start + object.copy(items.buffer, start));
     put.actor = dot.actor;
     put.counter = dot.counter;
-    put.time = rankOf(decodeObject(object), 'write').time;
+    if (this.#context.view.ranksWrites) put.time = rankOf(decodeObject(object), 'write').time;
     const encodedContext = new ByteWriter(64);
     writeVector(encodedContext, context);
     this.context.pointAt(encodedContext.view());
