@@ -4,7 +4,7 @@
 // - A sender has given up batches, or does not know whether a command was committed.
 // - A sender has restarted or become unreachable while a topic was active there.
 // - A sender has ended while this node was frozen or cut off, so batches may have waited there.
-// - This node has been cut off from the majority for a while.
+// - This node has reached fewer than half of the members for a while.
 
 import { ByteReader } from '../../base/bytes.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
@@ -63,7 +63,7 @@ export class Sources {
   readonly #sources = new Map<number, Source>();
   /** Since when this node has had subscribers without interruption; undefined while it has none. */
   #listeningSinceMs: number | undefined;
-  /** When the subscribers are disconnected unless this node reaches a majority again. */
+  /** When the subscribers are disconnected unless this node reaches half of the members. */
   #minorityEndMs: number | undefined;
   #watchedMs = 0;
   /** When this node was last found to be frozen, or without a majority. */
@@ -275,7 +275,7 @@ export class Sources {
     else if (nowMs >= (this.#minorityEndMs ??= nowMs + MINORITY_MS)) {
       // The clients that connect again get what they have missed later, or are disconnected then.
       this.#minorityEndMs = Number.POSITIVE_INFINITY;
-      this.#listener.onLoss(ALL_TOPICS, 'this node reaches no majority of the members');
+      this.#listener.onLoss(ALL_TOPICS, 'this node reaches fewer than half of the members');
     }
   }
 }
