@@ -177,9 +177,9 @@ async function bundle(entry, output, plugins = []) {
 }
 
 /**
- * No module of src/ is imported for its side effects. So a command that takes a constant from
- * node/store.ts does not load all other modules that this file exports. Packages declare their own
- * side effects.
+ * No module of src/ is imported for its side effects. So a command that takes a constant from a
+ * module does not load all modules that this module imports. Packages declare their own side
+ * effects.
  */
 function mayHaveSideEffects(id) {
   return id.startsWith(join(ROOT, 'src')) && id.endsWith('.ts') ? false : undefined;

@@ -16,7 +16,7 @@ import { SlotSet } from '../../src/base/slot-set.ts';
 import type { TakenSnapshot } from '../../src/keyspace/snapshot/take-snapshot.ts';
 import { type BackupCursor, NO_CURSOR } from '../../src/node/backup-format.ts';
 import type { Node } from '../../src/node/node.ts';
-import type { Keyspace } from '../../src/node/store.ts';
+import type { Keyspace } from '../../src/protocol/keyspace.ts';
 import { MemoryStore } from './memory-store.ts';
 import type { RedisCluster } from './redis-cluster.ts';
 import type { CallNode, SavedParts } from './take-backup.ts';

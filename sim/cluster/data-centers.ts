@@ -3,9 +3,9 @@
 
 import { ByteReader } from '../../src/base/bytes.ts';
 import type { Node } from '../../src/node/node.ts';
-import type { WriteOutcome, WriteRequest } from '../../src/node/store.ts';
 import type { ConsistencyLevel } from '../../src/protocol/consistency-level.ts';
 import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/protocol/keyspace.ts';
+import type { WriteOutcome, WriteRequest } from '../../src/protocol/request.ts';
 import { readHeader, readMessage } from '../../src/protocol/wire/wire.ts';
 import type { HintLimits } from '../../src/replication/replica/hint-store.ts';
 import { SimWorld } from '../world/sim-host.ts';

@@ -2,7 +2,7 @@
 // most kinds of faults find more bugs than runs with all of them, because one kind can hide the
 // effect of another (Groce et al.: "Swarm Testing", ISSTA 2012).
 
-import type { ConsistencyLevel } from '../../src/node/store.ts';
+import type { ConsistencyLevel } from '../../src/protocol/consistency-level.ts';
 import type { Keyspace } from '../../src/protocol/keyspace.ts';
 import { type ClusterOptions, KEYSPACES } from '../cluster/cluster.ts';
 import { COUNTERS } from '../workloads/counter-clients.ts';

@@ -4,7 +4,7 @@
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
 import type { Dot } from '../../src/causality/dot.ts';
 import type { VersionVector } from '../../src/causality/version-vector.ts';
-import type { GetOutcome, WriteOutcome } from '../../src/node/store.ts';
+import type { GetOutcome, WriteOutcome } from '../../src/protocol/request.ts';
 
 export interface WriteRecord {
   readonly keyspace: KeyspaceNumber;

@@ -7,7 +7,7 @@ import type { Dot } from '../../src/causality/dot.ts';
 import type { HybridTime } from '../../src/causality/hybrid-clock.ts';
 import { EMPTY_OBJECT } from '../../src/causality/siblings.ts';
 import type { StoredObject } from '../../src/causality/stored-object.ts';
-import type { WriteOutcome } from '../../src/node/store.ts';
+import type { WriteOutcome } from '../../src/protocol/request.ts';
 import { LATEST, SIBLINGS } from '../cluster/cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import { History } from './history.ts';

@@ -9,7 +9,7 @@
 
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
 import { covers } from '../../src/causality/version-vector.ts';
-import type { GetOutcome } from '../../src/node/store.ts';
+import type { GetOutcome } from '../../src/protocol/request.ts';
 import { LATEST, type SimCluster } from '../cluster/cluster.ts';
 import { knowsOrMarks } from '../cluster/disk-image.ts';
 import type { SimRandom } from '../world/sim-random.ts';

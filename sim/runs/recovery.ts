@@ -3,7 +3,7 @@
 // exceeding it is a violation.
 
 import type { Node } from '../../src/node/node.ts';
-import type { GetRequest } from '../../src/node/store.ts';
+import type { GetRequest } from '../../src/protocol/request.ts';
 import { LATEST, SIBLINGS, type SimCluster } from '../cluster/cluster.ts';
 import type { History } from '../oracles/history.ts';
 import type { SimWorld } from '../world/sim-host.ts';

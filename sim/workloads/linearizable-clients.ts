@@ -3,8 +3,8 @@
 
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
 import type { Node } from '../../src/node/node.ts';
-import type { WriteOutcome, WriteRequest } from '../../src/node/store.ts';
 import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/protocol/keyspace.ts';
+import type { WriteOutcome, WriteRequest } from '../../src/protocol/request.ts';
 import { getBatched, writeBatched } from '../../src/replication/fast-path/batched-requests.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
 import { isLinearizable, type Operation } from '../models/linear-history.ts';

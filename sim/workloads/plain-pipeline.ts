@@ -3,10 +3,11 @@
 
 import { ByteSpan } from '../../src/base/bytes.ts';
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
+import { encodeContext } from '../../src/causality/context.ts';
 import type { Dot } from '../../src/causality/dot.ts';
+import type { VersionVector } from '../../src/causality/version-vector.ts';
 import type { Node } from '../../src/node/node.ts';
 import {
-  encodeContext,
   type Failure,
   FastPathValue,
   type FoundCopy,
@@ -14,10 +15,9 @@ import {
   type OrderedBatch,
   type PreparedReplies,
   type Receipt,
-  type VersionVector,
   type WriteOutcome,
   type WriteReceipt,
-} from '../../src/node/store.ts';
+} from '../../src/protocol/request.ts';
 
 /**
  * The response to a fast-path request. `corrected` means that the provisional response turned out

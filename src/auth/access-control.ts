@@ -16,7 +16,7 @@ import { printable } from '../base/byte-text.ts';
 import { KvorumError, messageOf } from '../base/errors.ts';
 import type { Permissions } from '../commands/call.ts';
 import { type Clock, type Log, sleep, type Timer } from '../host/host.ts';
-import type { ChangeOutcome } from '../node/store.ts';
+import type { ChangeOutcome } from '../node/control/members/member-changes.ts';
 import { AccessLog } from './access-log.ts';
 import { FailedLogins } from './failed-logins.ts';
 import { hashPasswordRules, type Passwords, tokenHash } from './passwords.ts';

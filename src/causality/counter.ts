@@ -36,6 +36,7 @@
 // (PaPoC 2016).
 
 import { addIntegers, type ExactInteger, parseExactInteger } from '../base/exact-integer.ts';
+import type { Effect } from '../base/write-effect.ts';
 import { compareDots, type Dot, nodeNumberOf } from './dot.ts';
 import type { HybridTime } from './hybrid-clock.ts';
 import {
@@ -68,11 +69,6 @@ export const NO_ORDER: CounterOrder = {
   expiryOrigin: NO_ORIGIN,
   expiryNode: NO_NODE,
 };
-
-/**
- * The effect of a write on the previous value: replace it, change only its expiry, or add to it.
- */
-export type Effect = 'replace' | 'expire' | ExactInteger;
 
 export function isIncrement(effect: Effect | undefined): effect is ExactInteger {
   return typeof effect === 'number' || typeof effect === 'bigint';

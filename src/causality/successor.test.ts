@@ -7,7 +7,7 @@ import fc from 'fast-check';
 import { mutants } from '../../test/support/inputs/test-fuzz.ts';
 import { casesOf } from '../../test/support/inputs/test-repeats.ts';
 import { hasCode } from '../base/errors.ts';
-import type { Effect } from './counter.ts';
+import type { Effect } from '../base/write-effect.ts';
 import { actorOf } from './dot.ts';
 import { fromMillis } from './hybrid-clock.ts';
 import { decodeObject, encodeObject, hasOrigins } from './object-format.ts';

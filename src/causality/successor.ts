@@ -7,10 +7,10 @@
 // coordinator of a would discard c at the same time.
 
 import { hasExpired } from '../base/expiry.ts';
+import type { Effect } from '../base/write-effect.ts';
 import {
   baseOriginOf,
   counterAfter,
-  type Effect,
   hasCounter,
   isContributionCounted,
   isIncrement,

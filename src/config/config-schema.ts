@@ -8,7 +8,7 @@
 //   scrub-period = "7d"
 
 import Type, { type Static } from 'typebox';
-import { LEVEL_NAMES, type LevelName } from '../node/store.ts';
+import { LEVEL_NAMES, type LevelName } from '../protocol/consistency-level.ts';
 import {
   COPIES_MAX,
   KEYSPACE_NUMBER_MAX,

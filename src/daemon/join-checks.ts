@@ -9,7 +9,7 @@ import { type Address, isLoopback, isWildcard, splitAddress } from '../base/ids.
 import { isMismatch, LINK_FIXES } from '../base/link-fault.ts';
 import type { PeerSecurity } from '../host/network/peer-security.ts';
 import { probePeer } from '../host/network/probe-peer.ts';
-import type { MemberStatus } from '../node/store.ts';
+import type { MemberStatus } from '../node/status.ts';
 
 type Peer = Pick<MemberStatus, 'name' | 'peerAddress'>;
 

@@ -14,8 +14,8 @@ import { tokenHash } from '../auth/passwords.ts';
 import type { NodeConfig } from '../config/node-config.ts';
 import { nodeClock } from '../host/node-clock.ts';
 import { silentLog } from '../host/node-log.ts';
+import type { ChangeOutcome } from '../node/control/members/member-changes.ts';
 import type { Node } from '../node/node.ts';
-import type { ChangeOutcome } from '../node/store.ts';
 import { openAccessControl } from './node-access.ts';
 
 const VISITOR = { host: '127.0.0.1', client: '127.0.0.1:1', way: 'AUTH', describe: () => '' };

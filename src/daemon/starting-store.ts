@@ -6,25 +6,25 @@
 import { KvorumError } from '../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
 import type { SlotSet } from '../base/slot-set.ts';
+import { NO_LIMITS } from '../keyspace/eviction/size-limits.ts';
 import type { Node } from '../node/node.ts';
 import { ServerLink } from '../node/server-link.ts';
-import type { TransactionRequest } from '../node/store.ts';
 import {
-  type ChangeLibraries,
   type ClusterInfo,
   type ClusterStatus,
-  type Gate,
-  type GetRequest,
   HEALTHY,
+  type MemberStatus,
+} from '../node/status.ts';
+import type { ChangeLibraries, Store } from '../node/store.ts';
+import type { TransactionRequest, TransactionRunner } from '../protocol/execution.ts';
+import {
+  type GetRequest,
   type KeyPosition,
   type ListRequest,
-  type MemberStatus,
   NO_FAST_PATH,
-  NO_LIMITS,
-  type Store,
-  type TransactionRunner,
   type WriteRequest,
-} from '../node/store.ts';
+} from '../protocol/request.ts';
+import type { Gate } from '../replication/load/admission.ts';
 import type { Topology } from '../topology/topology.ts';
 
 /** A gate that admits everything, because every request gets a LOADING reply anyway. */

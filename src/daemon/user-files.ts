@@ -22,7 +22,7 @@ import { saveUsers } from '../config/saved-users.ts';
 import { captureFile, listUserFiles } from '../config/user-sources.ts';
 import type { Log } from '../host/host.ts';
 import { type InputFile, isInputStream } from '../host/input-files.ts';
-import type { Peer, ServerLink } from '../node/store.ts';
+import type { Peer, ServerLink } from '../node/server-link.ts';
 import { TopicCall } from '../protocol/calls/topic-call.ts';
 import type { SupervisorLink } from './processes/supervisor-link.ts';
 import type { RetiredPasswords } from './retired-passwords.ts';

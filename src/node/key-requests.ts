@@ -3,13 +3,13 @@
 
 import { KvorumError } from '../base/errors.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
+import type { GetOutcome, GetRequest, WriteOutcome, WriteRequest } from '../protocol/request.ts';
 import type { Coordinator } from '../replication/coordinator/coordinator.ts';
 import { carriedBytesOf, valueBytesOf } from '../replication/load/admission.ts';
 import { GrowingEdits } from '../replication/quorum/growing-edits.ts';
 import type { ReplicationContext } from '../replication/replica/context.ts';
 import type { ClusterMap } from './cluster-map.ts';
 import { RequestMeter } from './request-meter.ts';
-import type { GetOutcome, GetRequest, WriteOutcome, WriteRequest } from './store.ts';
 import { MESSAGE_BYTES_MAX } from './transport/outbox.ts';
 
 /** Maximum size of a message apart from its value: the key and the causal context. */

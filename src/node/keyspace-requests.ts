@@ -9,11 +9,10 @@ import { listKeys } from '../keyspace/listing/key-listing.ts';
 import { pickKey } from '../keyspace/listing/random-key.ts';
 import type { LogContext } from '../leader/log/log-context.ts';
 import { refuseDropped } from '../protocol/keyspace.ts';
-import type { KeyPage } from '../protocol/request.ts';
+import type { GetRequest, KeyPage, ListRequest } from '../protocol/request.ts';
 import type { Coordinator } from '../replication/coordinator/coordinator.ts';
 import type { SendRequest } from '../replication/tombstone-gc/purge.ts';
 import type { ClusterMap } from './cluster-map.ts';
-import type { GetRequest, ListRequest } from './store.ts';
 
 export interface KeyspaceRequestsDependencies {
   readonly map: ClusterMap;

@@ -16,7 +16,7 @@ import type { HintCounters, PendingHints } from '../replication/replica/hint-sto
 import type { PurgeCounters } from '../replication/tombstone-gc/eraser.ts';
 import type { EngineStats } from '../storage/engine.ts';
 import type { ConsumerReport } from './feed/consumers.ts';
-import type { MemberHealth } from './store.ts';
+import type { MemberHealth } from './status.ts';
 import type { PeerCounters } from './transport/remote-peers.ts';
 
 export interface NodeMetrics {

@@ -8,15 +8,24 @@ import type { SlotSet } from '../base/slot-set.ts';
 import type { Proposer } from '../consensus/proposer.ts';
 import type { Host } from '../host/host.ts';
 import type { SizeLimits } from '../keyspace/eviction/size-limits.ts';
-import { keyFigures } from '../keyspace/listing/key-counts.ts';
+import { type KeyStatistics, keyFigures } from '../keyspace/listing/key-counts.ts';
 import type { Snapshots } from '../keyspace/snapshot/snapshots.ts';
 import type { LogContext } from '../leader/log/log-context.ts';
 import type { ReplicaReader } from '../leader/replica-reads/replica-reader.ts';
 import { GOSSIP_PRESETS, type GossipPresetName } from '../membership/gossip-preset.ts';
 import type { Transactions } from '../protocol/execution.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
-import type { KeyPage } from '../protocol/request.ts';
+import type {
+  GetOutcome,
+  GetRequest,
+  KeyPage,
+  KeyPosition,
+  ListRequest,
+  WriteOutcome,
+  WriteRequest,
+} from '../protocol/request.ts';
 import type { FastPath } from '../replication/fast-path/fast-path.ts';
+import type { Gate } from '../replication/load/admission.ts';
 import { slotOf } from '../ring/slot.ts';
 import type { PlacedTopology } from '../topology/placed-topology.ts';
 import type { AgreedTopology } from '../topology/topology.ts';
@@ -45,18 +54,7 @@ import { type ServedRequests, servedRequests } from './served-requests.ts';
 import type { ServerLink } from './server-link.ts';
 import type { StartProgress } from './start-progress.ts';
 import type { ClusterInfo } from './status.ts';
-import type {
-  ChangeLibraries,
-  Gate,
-  GetOutcome,
-  GetRequest,
-  KeyPosition,
-  KeyStatistics,
-  ListRequest,
-  Store,
-  WriteOutcome,
-  WriteRequest,
-} from './store.ts';
+import type { ChangeLibraries, Store } from './store.ts';
 
 export class Node implements Store {
   readonly addressGuard: AddressGuard;

@@ -15,7 +15,7 @@
 
 import { appendTo } from '../base/lists/short-lists.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
-import type { Intent, TransactionId } from '../protocol/messages/commit-messages.ts';
+import type { MarkedIntent, TransactionId } from '../protocol/messages/commit-messages.ts';
 import type { LogEntry } from '../protocol/messages/log-messages.ts';
 import { countUpTo } from './log-state.ts';
 import { majorityOf } from './majority.ts';
@@ -24,14 +24,6 @@ import type { Leader, Progress, Raft, View } from './state.ts';
 /** Returns the entries whose keys this member marks. After a start, that is its whole log. */
 export function markedEntriesOf({ applied, log }: Raft): LogEntry[] {
   return log.entries.slice(countUpTo(log.entries, applied));
-}
-
-export interface MarkedIntent {
-  readonly intent: Intent;
-  /** The position of the last entry that has the intent. */
-  readonly position: number;
-  /** Whether the log has its end, which is not applied yet. */
-  isEnding: boolean;
 }
 
 const NO_INTENTS: readonly MarkedIntent[] = [];

@@ -1,7 +1,9 @@
 // Formats the output of `kvorum explain` and KV.EXPLAIN: the state of a key on each replica, and
 // the outcome of every write.
 
-import type { Explanation, Receipt, Store } from '../node/store.ts';
+import type { Explanation } from '../node/explanation.ts';
+import type { Store } from '../node/store.ts';
+import type { Receipt } from '../protocol/request.ts';
 
 type Write = Explanation['writes'][number];
 

@@ -1,14 +1,12 @@
 // What the reports, the metrics and the readiness probe read of a node's process. The daemon
 // provides it before the node is ready.
 
+import type { HealthCondition } from '../node/conditions/condition.ts';
+import type { MemberChanges } from '../node/control/members/member-changes.ts';
 import type { NodeMetrics } from '../node/metrics.ts';
-import type {
-  ClusterInfo,
-  HealthCondition,
-  MemberChanges,
-  ServedRequests,
-  Store,
-} from '../node/store.ts';
+import type { ServedRequests } from '../node/served-requests.ts';
+import type { ClusterInfo } from '../node/status.ts';
+import type { Store } from '../node/store.ts';
 import type { RespServerInfo } from '../server-state/server-state.ts';
 import type { BackupHistory } from './backup-history.ts';
 import type { EventLog } from './events.ts';

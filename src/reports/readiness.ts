@@ -2,7 +2,7 @@
 // kvorum_serving.
 
 import type { ReadinessResponse } from '../api/status.ts';
-import type { ServedRequests } from '../node/store.ts';
+import type { ServedRequests } from '../node/served-requests.ts';
 import type { ObservedNode, ProcessView } from './process-view.ts';
 
 /** The values of `for` in /readyz?for=. If it is omitted, either kind is enough. */

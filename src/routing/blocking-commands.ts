@@ -6,7 +6,7 @@ import { recheckPermission } from '../commands/permissions.ts';
 import { error, isError, type Reply } from '../commands/replies/reply.ts';
 import { countServable, encodeProbe } from '../commands/transactions/probe.ts';
 import { sleep } from '../host/host.ts';
-import type { RunningWait, WaitRequest } from '../node/store.ts';
+import type { RunningWait, WaitRequest } from '../protocol/execution.ts';
 import { slotOf } from '../ring/slot.ts';
 import type { ClientCall } from '../server-state/client-call.ts';
 import type { BlockedCommand } from '../sessions/blocked-clients.ts';

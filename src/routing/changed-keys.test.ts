@@ -1,7 +1,7 @@
 import { deepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { isOnPage } from '../node/store.ts';
+import { isOnPage } from '../keyspace/listing/key-positions.ts';
 import { slotOf } from '../ring/slot.ts';
 import { ChangedKeys } from './changed-keys.ts';
 

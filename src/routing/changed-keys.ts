@@ -2,7 +2,7 @@
 // the keys of each page of SCAN would take quadratic time if every page examined all of them.
 
 import type { Slot } from '../base/ids.ts';
-import { isOnPage, type PageBounds } from '../node/store.ts';
+import { isOnPage, type PageBounds } from '../keyspace/listing/key-positions.ts';
 import { slotOf } from '../ring/slot.ts';
 
 /** Up to this many keys are inserted one by one. For more keys, sorting all of them is faster. */

@@ -7,7 +7,7 @@ import { assert } from '../base/assert.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
 import type { ReplyReceiver } from '../commands/command.ts';
 import type { Reply } from '../commands/replies/reply.ts';
-import { Proposal } from '../node/store.ts';
+import { Proposal } from '../leader/proposals/proposal.ts';
 import type { ClientCall, ServerCommand } from '../server-state/client-call.ts';
 import type { Segment } from './segment.ts';
 

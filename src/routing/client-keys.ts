@@ -5,6 +5,7 @@
 import type { Denial } from '../access/rights.ts';
 import type { KeyspaceNumber } from '../base/ids.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
+import type { Dot } from '../causality/dot.ts';
 import type { Call, Keys, VersionedReply } from '../commands/call.ts';
 import {
   type AccessingCall,
@@ -15,20 +16,21 @@ import {
 } from '../commands/effects.ts';
 import type { EventSink } from '../commands/keyspace-events.ts';
 import type { Reply } from '../commands/replies/reply.ts';
+import type {
+  GetOutcome,
+  GetRequest,
+  KeyList,
+  LiveValue,
+  WriteOk,
+  WriteOutcome,
+  WriteReceipt,
+  WriteRequest,
+} from '../protocol/request.ts';
 import {
   BatchedRequests,
-  type Dot,
-  type GetOutcome,
-  type GetRequest,
   getBatched,
-  type KeyList,
-  type LiveValue,
-  type WriteOk,
-  type WriteOutcome,
-  type WriteReceipt,
-  type WriteRequest,
   writeBatched,
-} from '../node/store.ts';
+} from '../replication/fast-path/batched-requests.ts';
 import type { ClientCall, ServerCommand } from '../server-state/client-call.ts';
 import { logDenial } from '../server-state/client-rights.ts';
 import { keyspaceOf } from '../sessions/open-transaction.ts';

@@ -6,7 +6,9 @@ import { isOnOneString } from '../commands/command-keys.ts';
 import type { CommandSpec } from '../commands/command-spec.ts';
 import { bytesOf } from '../commands/replies/reply.ts';
 import { resolveTrait } from '../commands/traits.ts';
-import { keyspaceAt, type Store, TRANSACTION_BYTES_MAX } from '../node/store.ts';
+import type { Store } from '../node/store.ts';
+import { TRANSACTION_BYTES_MAX } from '../protocol/execution.ts';
+import { keyspaceAt } from '../protocol/keyspace.ts';
 import type { ClientCommand } from './client-command.ts';
 
 type ChosenPath =

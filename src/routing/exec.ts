@@ -15,7 +15,8 @@ import { abortedReply, replyOfRefusal } from '../commands/replies/error-replies.
 import { bytesOf, error, type Reply } from '../commands/replies/reply.ts';
 import { ReplySize, ReplyTooLarge } from '../commands/replies/reply-size.ts';
 import { commandOf, runQueued } from '../commands/run-commands.ts';
-import { databaseAt, OUT_OF_MEMORY } from '../node/store.ts';
+import { databaseAt } from '../protocol/keyspace.ts';
+import { OUT_OF_MEMORY } from '../protocol/size-limit.ts';
 import { type ClientCall, SENT, type ServerCommand } from '../server-state/client-call.ts';
 import {
   type OpenTransaction,

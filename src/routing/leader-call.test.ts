@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { shown, TestConnection } from '../../test/support/server/test-connection.ts';
 import { NodeStore } from '../../test/support/server/test-node-store.ts';
 import { versionOf } from '../commands/transactions/key-version.ts';
-import type { GetOutcome } from '../node/store.ts';
+import type { GetOutcome } from '../protocol/request.ts';
 
 function found(text: string, counter: number) {
   const value = { value: Buffer.from(text), expiresAt: 0, dot: { actor: 1, counter }, time: 1 };

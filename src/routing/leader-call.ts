@@ -37,13 +37,13 @@ import { SINGLE_SLOT_ONLY } from '../commands/transactions/transaction-runner.ts
 import { runTrial } from '../commands/transactions/trial-run.ts';
 import { sleep } from '../host/host.ts';
 import {
-  keyspaceAt,
-  type Payload,
   type SubmittedOutcome,
   TRANSACTION_BYTES_MAX,
   type TransactionRequest,
   type WaitOutcome,
-} from '../node/store.ts';
+} from '../protocol/execution.ts';
+import { keyspaceAt } from '../protocol/keyspace.ts';
+import type { Payload } from '../protocol/payload.ts';
 import { type ClientCall, SENT } from '../server-state/client-call.ts';
 import type { OpenCommand } from '../services/pubsub/open-commands.ts';
 import { recordWrite } from '../sessions/session.ts';

@@ -1,6 +1,7 @@
 // Describes a command, a script or an EXEC for its leader: the message, and the time that it gets.
 
 import type { MaybePromise } from '../base/maybe-promise.ts';
+import type { Dot } from '../causality/dot.ts';
 import { isOnOneString, keysOf, onlyKeyOf } from '../commands/command-keys.ts';
 import type { CommandList } from '../commands/command-list.ts';
 import type { Reply } from '../commands/replies/reply.ts';
@@ -9,7 +10,8 @@ import { type JournalOptions, NO_EFFECTS } from '../commands/transactions/journa
 import type { KeyVersion } from '../commands/transactions/key-version.ts';
 import { FLAG, TransactionMessage } from '../commands/transactions/transaction-message.ts';
 import type { TransactionResult } from '../commands/transactions/transaction-result.ts';
-import { type Dot, databaseAt, type WaitOutcome, type WaitRequest } from '../node/store.ts';
+import type { WaitOutcome, WaitRequest } from '../protocol/execution.ts';
+import { databaseAt } from '../protocol/keyspace.ts';
 import { slotOf } from '../ring/slot.ts';
 import type { ClientCall } from '../server-state/client-call.ts';
 

@@ -6,6 +6,7 @@
 
 import { assert } from '../base/assert.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
+import type { Actor, Dot } from '../causality/dot.ts';
 import type { KeyRank } from '../commands/key-rank.ts';
 import { wordAt } from '../commands/logged-words.ts';
 import type { Reply } from '../commands/replies/reply.ts';
@@ -14,7 +15,6 @@ import { TimeSlices } from '../commands/time-slices.ts';
 import type { JournalContent, JournalEntry } from '../commands/transactions/journal.ts';
 import type { TransactionResult } from '../commands/transactions/transaction-result.ts';
 import { callsOf, countError, countTime } from '../diagnostics/counters.ts';
-import type { Actor, Dot } from '../node/store.ts';
 import type { ClientCall } from '../server-state/client-call.ts';
 import { logDenial } from '../server-state/client-rights.ts';
 import { TOPIC } from '../services/pubsub/topics.ts';

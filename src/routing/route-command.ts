@@ -13,7 +13,7 @@ import { replyOfRefusal } from '../commands/replies/error-replies.ts';
 import { bytesOf, type Refused, type Reply } from '../commands/replies/reply.ts';
 import { needsRoom, startsWithoutRoom } from '../commands/scripts/eval.ts';
 import { FIRST_KEY_AT, type ScriptCall } from '../commands/scripts/script-cache.ts';
-import { OUT_OF_MEMORY } from '../node/store.ts';
+import { OUT_OF_MEMORY } from '../protocol/size-limit.ts';
 import type { ClientCall } from '../server-state/client-call.ts';
 import { runBlocking } from './blocking-commands.ts';
 import { ClientCommand } from './client-command.ts';

@@ -9,7 +9,8 @@ import {
   type RunnerDependencies,
   runTransaction,
 } from '../commands/transactions/transaction-runner.ts';
-import type { Execution, Store, TransactionRunner } from '../node/store.ts';
+import type { Store } from '../node/store.ts';
+import type { Execution, TransactionRunner } from '../protocol/execution.ts';
 import type { ClientCall, ServerCommand } from '../server-state/client-call.ts';
 import type { RespServerInfo } from '../server-state/server-state.ts';
 import { isReference } from '../services/oversized-messages.ts';

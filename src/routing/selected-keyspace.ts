@@ -4,7 +4,12 @@ import { printable } from '../base/byte-text.ts';
 import { integer64 } from '../base/integer64.ts';
 import { replyOfThrown } from '../commands/replies/error-replies.ts';
 import { error, type Reply } from '../commands/replies/reply.ts';
-import { databaseOf, findKeyspace, formatKeyspaceNames, type Keyspace } from '../node/store.ts';
+import {
+  databaseOf,
+  findKeyspace,
+  formatKeyspaceNames,
+  type Keyspace,
+} from '../protocol/keyspace.ts';
 import type { ClientCall } from '../server-state/client-call.ts';
 
 const INT32_MAX = 2n ** 31n - 1n;

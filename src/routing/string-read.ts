@@ -10,6 +10,7 @@
 // A _large_ read keeps the values of the second kind, and its later looks read only their versions.
 
 import { hasCode, type KvorumError } from '../base/errors.ts';
+import { descends } from '../causality/version-vector.ts';
 import { KeyAccess, newestOf } from '../commands/access/key-access.ts';
 import { keyHash } from '../commands/command-keys.ts';
 import { readFailedReply, replyOfRefusal } from '../commands/replies/error-replies.ts';
@@ -18,13 +19,8 @@ import { listedValueReply, valueReply } from '../commands/strings/strings.ts';
 import type { InstantReply } from '../commands/traits.ts';
 import { commandLimits } from '../datatypes/command-memory.ts';
 import { NO_RANGES } from '../datatypes/strings/excerpt.ts';
-import {
-  BatchedRequests,
-  descends,
-  type GetOutcome,
-  type KeyList,
-  type KeyOutcome,
-} from '../node/store.ts';
+import type { GetOutcome, KeyList, KeyOutcome } from '../protocol/request.ts';
+import { BatchedRequests } from '../replication/fast-path/batched-requests.ts';
 import type { ClientCall } from '../server-state/client-call.ts';
 import type { ClientCommand } from './client-command.ts';
 

@@ -16,7 +16,7 @@ import { OK, type Reply } from '../commands/replies/reply.ts';
 import { declaredKeys } from '../commands/run-commands.ts';
 import { inBatches, TimeSlices } from '../commands/time-slices.ts';
 import { NO_RANGES } from '../datatypes/strings/excerpt.ts';
-import type { KeyPage, KeyPosition } from '../node/store.ts';
+import type { KeyPage, KeyPosition } from '../protocol/request.ts';
 import { slotOf } from '../ring/slot.ts';
 import type { ClientCall } from '../server-state/client-call.ts';
 import { ChangedKeys } from './changed-keys.ts';

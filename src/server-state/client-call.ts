@@ -5,7 +5,8 @@
 import type { Call } from '../commands/call.ts';
 import { type Command, commandGroup, type Row } from '../commands/command.ts';
 import type { Reply } from '../commands/replies/reply.ts';
-import type { Proposal, Store } from '../node/store.ts';
+import type { Proposal } from '../leader/proposals/proposal.ts';
+import type { Store } from '../node/store.ts';
 import type { Session } from '../sessions/session.ts';
 import type { RespServerInfo } from './server-state.ts';
 

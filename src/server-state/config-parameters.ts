@@ -8,7 +8,8 @@ import { INT64_MAX, integer64 } from '../base/integer64.ts';
 import { parseEventClasses } from '../commands/keyspace-events.ts';
 import { SYNTAX_ERROR } from '../commands/replies/error-replies.ts';
 import { error, errorWithBytes, OK, type Reply } from '../commands/replies/reply.ts';
-import { databaseOf, EVICTION_POLICIES, parseRedisSize, SAMPLES_MAX } from '../node/store.ts';
+import { databaseOf } from '../protocol/keyspace.ts';
+import { EVICTION_POLICIES, parseRedisSize, SAMPLES_MAX } from '../protocol/size-limit.ts';
 import { NOTIFY } from '../services/settings/shared-settings.ts';
 import {
   LATENCY_THRESHOLD,

@@ -2,7 +2,7 @@
 
 import { replyOf } from '../commands/replies/error-replies.ts';
 import { OK, type Reply } from '../commands/replies/reply.ts';
-import type { ChangeOutcome } from '../node/store.ts';
+import type { ChangeOutcome } from '../node/control/members/member-changes.ts';
 
 /** Returns the reply for a change made through consensus. */
 export function changeReply(outcome: ChangeOutcome): Reply {

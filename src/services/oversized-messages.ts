@@ -12,10 +12,12 @@ import {
   MESSAGE_KIND,
   type TransactionMessage,
 } from '../commands/transactions/transaction-message.ts';
-import type { Payload, ServerLink, Store } from '../node/store.ts';
+import type { ServerLink } from '../node/server-link.ts';
+import type { Store } from '../node/store.ts';
 import { REMAINING_BYTES } from '../protocol/calls/call-codecs.ts';
 import { PeerCall } from '../protocol/calls/peer-call.ts';
 import { record, VARINT } from '../protocol/field-codec.ts';
+import type { Payload } from '../protocol/payload.ts';
 
 /** Returns the next part of a message, or no bytes if the message was withdrawn. */
 export const FETCH_PART = new PeerCall('fetch-message-part', {

@@ -2,7 +2,8 @@
 
 import { scriptOf } from '../commands/scripts/script-cache.ts';
 import type { Scripts } from '../commands/scripts/scripts.ts';
-import type { ServerLink, Store } from '../node/store.ts';
+import type { ServerLink } from '../node/server-link.ts';
+import type { Store } from '../node/store.ts';
 import { BOOLEAN, EMPTY, LATIN1, repeated } from '../protocol/calls/call-codecs.ts';
 import { PeerCall } from '../protocol/calls/peer-call.ts';
 import { BYTES } from '../protocol/field-codec.ts';

@@ -2,13 +2,13 @@
 
 import type { KeyspaceNumber } from '../base/ids.ts';
 import type { SharedBudget } from '../base/shared-budget.ts';
+import type { VersionVector } from '../causality/version-vector.ts';
 import { keysOf, mayWrite } from '../commands/command-keys.ts';
 import { CommandList } from '../commands/command-list.ts';
 import { QUEUED_WORDS_MAX } from '../commands/command-size.ts';
 import type { CommandSpec } from '../commands/command-spec.ts';
 import { UNSUPPORTED_PREFIX } from '../commands/missing-commands.ts';
 import { bytesOf, error, isError, type Reply, simple } from '../commands/replies/reply.ts';
-import type { VersionVector } from '../node/store.ts';
 
 export interface QueuedCommand {
   readonly command: CommandSpec;

@@ -3,7 +3,7 @@
 import type { Account } from '../auth/access-control.ts';
 import type { KeyspaceNumber } from '../base/ids.ts';
 import { error, type Reply } from '../commands/replies/reply.ts';
-import type { WriteReceipt } from '../node/store.ts';
+import type { WriteReceipt } from '../protocol/request.ts';
 import { ClusterClientDetector } from './cluster-client-detection.ts';
 import type { Listener } from './listener.ts';
 import type { TransactionState } from './open-transaction.ts';

@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { type TestContext, test } from 'node:test';
 import { firstTakenPort } from '../../src/cli/dev/dev-layout.ts';
-import type { ClusterStatus } from '../../src/node/store.ts';
+import type { ClusterStatus } from '../../src/node/status.ts';
 import { PROGRAM, runKvorum } from '../support/cluster-fixture.ts';
 import { freePorts } from '../support/free-ports.ts';
 import { until } from '../support/until.ts';

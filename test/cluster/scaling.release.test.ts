@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { hasCode } from '../../src/base/errors.ts';
 import { connect, type Read } from '../../src/client/kvorum-client.ts';
-import type { ScaleReport } from '../../src/node/store.ts';
+import type { ScaleReport } from '../../src/node/control/scaling/scaler.ts';
 import { PROGRAM } from '../support/cluster-fixture.ts';
 import { freePorts } from '../support/free-ports.ts';
 import { until } from '../support/until.ts';

@@ -24,7 +24,7 @@ import { type Address, joinAddress } from '../../src/base/ids.ts';
 import { type ConnectionOptions, RespConnection } from '../../src/client/resp-connection.ts';
 import { HTTP_OFFSET, PEER_OFFSET } from '../../src/config/member-list.ts';
 import { PORT_STEP } from '../../src/config/process-count.ts';
-import type { ClusterStatus } from '../../src/node/store.ts';
+import type { ClusterStatus } from '../../src/node/status.ts';
 import { freePorts } from './free-ports.ts';
 import { watchChildProcesses } from './internal-errors/internal-errors.ts';
 import { until } from './until.ts';

@@ -3,7 +3,7 @@
 
 import type { TestContext } from 'node:test';
 import type { RespConnection } from '../../src/client/resp-connection.ts';
-import type { Explanation } from '../../src/node/store.ts';
+import type { Explanation } from '../../src/node/explanation.ts';
 import { LONG_TIMEOUT } from './clients/load.ts';
 import { metricsOf } from './node-metrics.ts';
 import type { ReachableCluster, ReachableNode } from './test-cluster.ts';

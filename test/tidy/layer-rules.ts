@@ -65,19 +65,39 @@ const BELOW_NODE = [
   'src/consensus/',
   'src/topology/',
 ];
-/** The layers that serve clients access a node only through node/store.ts. */
+/** The interface of a node (node/store.ts), and the files that define its arguments and results. */
+const NODE_INTERFACE = [
+  'src/causality/',
+  'src/protocol/',
+  'src/membership/failure-detector.ts',
+  'src/replication/fast-path/batched-requests.ts',
+  'src/replication/load/admission.ts',
+  'src/replication/load/pause-detector.ts',
+  'src/replication/replica/copy-observers.ts',
+  'src/leader/proposals/client-queue.ts',
+  'src/leader/proposals/proposal.ts',
+  'src/keyspace/',
+  'src/topology/keyspace-copies.ts',
+  'src/node/backup.ts',
+  'src/node/conditions/condition.ts',
+  'src/node/control/',
+  'src/node/explanation.ts',
+  'src/node/feed/change-feed.ts',
+  'src/node/repair-scheduler.ts',
+  'src/node/served-requests.ts',
+  'src/node/server-link.ts',
+  'src/node/status.ts',
+  'src/node/store.ts',
+];
+/** The layers that serve clients know neither storage, nor quorums, nor the Raft core. */
 const BELOW_SERVING = [
   'src/base/',
   'src/access/',
   'src/commands/',
   'src/datatypes/',
-  'src/node/store.ts', // The narrow interface of a node, which names the types of lower layers.
+  ...NODE_INTERFACE,
   ...HOST_SEAM, // The host interface provides `Clock` and `Log`.
   'src/ring/slot.ts',
-  // These files declare the calls between the servers of different nodes.
-  'src/protocol/calls/',
-  'src/protocol/field-codec.ts',
-  'src/protocol/setting-registers.ts',
 ];
 /** These folders serve the clients of any protocol. Each may import the folders before it. */
 const SERVING_FOLDERS = [
@@ -93,6 +113,7 @@ const BELOW_PROCESS = [
   'src/base/',
   'src/access/',
   'src/host/',
+  ...NODE_INTERFACE,
   'src/node/',
   'src/topology/topology.ts', // Allowed because a configuration names the cluster members.
   'src/topology/placed-topology.ts', // Allowed because a configuration is checked by placing it.
@@ -111,9 +132,6 @@ const BELOW_PROCESS = [
   'src/rdb/',
   'src/datatypes/', // Allowed because an import stages collections.
   'src/merge/', // Allowed because a configuration may name merge functions.
-  'src/protocol/calls/', // Allowed because ACL LOAD reaches the other machines.
-  'src/protocol/keyspace.ts', // Allowed because a configuration may name keyspace presets.
-  'src/protocol/size-limit.ts', // Allowed because a configuration may name eviction policies.
   'src/ring/slot.ts', // Allowed because append-only files delete keys by slot.
   'src/storage/open-engine.ts', // Allowed because the background job thread loads this file.
   // Allowed because the configured users are stored in the data directory.
@@ -160,7 +178,7 @@ export const LAYERS: readonly Layer[] = [
   },
   {
     folder: 'src/datatypes/',
-    may: ['src/base/', 'src/causality/'],
+    may: ['src/base/'],
     why: 'it has pure operations on values and pages',
   },
   {
@@ -194,7 +212,7 @@ export const LAYERS: readonly Layer[] = [
   },
   {
     folder: 'src/replication/',
-    may: [...BELOW_REPLICATION, 'src/raft/visibility.ts'],
+    may: BELOW_REPLICATION,
     why: 'it has no leaders, and uses storage only through its API',
   },
   {
@@ -248,7 +266,7 @@ export const LAYERS: readonly Layer[] = [
       'src/host/strip-types.ts', // A checkout serves the console from its sources.
       'src/console/console.ts', // The console's browser bundle, which the HTTP server serves.
     ],
-    why: 'a server accesses a node only through node/store.ts',
+    why: 'a server accesses a node only through its interface',
   },
   {
     folder: 'src/client/',

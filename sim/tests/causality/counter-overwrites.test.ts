@@ -3,8 +3,8 @@
 
 import { equal } from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Change, WriteRequest } from '../../../src/node/store.ts';
 import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
+import type { Change, WriteRequest } from '../../../src/protocol/request.ts';
 import { LATEST as keyspace } from '../../cluster/cluster.ts';
 import { KEY as key, startLedGroup } from '../../cluster/led-group.ts';
 

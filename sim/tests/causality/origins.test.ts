@@ -3,8 +3,8 @@
 import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Node } from '../../../src/node/node.ts';
-import type { Change } from '../../../src/node/store.ts';
 import { DEFAULT_KEYSPACE, type Keyspace } from '../../../src/protocol/keyspace.ts';
+import type { Change } from '../../../src/protocol/request.ts';
 import { KEY, started } from '../../cluster/led-slot.ts';
 import { PlainPipeline } from '../../workloads/plain-pipeline.ts';
 

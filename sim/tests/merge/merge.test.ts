@@ -5,9 +5,10 @@ import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import { hasCode } from '../../../src/base/errors.ts';
 import type { KeyspaceNumber } from '../../../src/base/ids.ts';
+import type { VersionVector } from '../../../src/causality/version-vector.ts';
 import type { Node } from '../../../src/node/node.ts';
-import type { Change, GetOutcome, VersionVector } from '../../../src/node/store.ts';
 import { DEFAULT_KEYSPACE, type Keyspace } from '../../../src/protocol/keyspace.ts';
+import type { Change, GetOutcome } from '../../../src/protocol/request.ts';
 import { SimCluster } from '../../cluster/cluster.ts';
 import { SimWorld } from '../../world/sim-host.ts';
 

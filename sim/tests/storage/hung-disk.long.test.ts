@@ -4,8 +4,8 @@
 import { deepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Node } from '../../../src/node/node.ts';
-import type { Change } from '../../../src/node/store.ts';
 import { DEFAULT_KEYSPACE, type Keyspace } from '../../../src/protocol/keyspace.ts';
+import type { Change } from '../../../src/protocol/request.ts';
 import { SimCluster } from '../../cluster/cluster.ts';
 import { type Item, registerRunner, transact } from '../../cluster/test-transactions.ts';
 import { LINEAR } from '../../workloads/linearizable-clients.ts';

@@ -11,7 +11,7 @@
 
 import { KvorumError } from '../../base/errors.ts';
 import { haveSameOrigin } from '../../base/ids.ts';
-import { readCopies } from '../../node/store.ts';
+import { readCopies } from '../../keyspace/slot-reads/part-contents.ts';
 import type { Manifest } from './backup-directory.ts';
 import type { BackupStore } from './backup-store.ts';
 import type { ClusterCopies, ClusterKeyspace } from './cluster-copies.ts';

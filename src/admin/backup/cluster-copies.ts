@@ -11,7 +11,9 @@ import { splitAddress } from '../../base/ids.ts';
 import type { KeyspaceOptions } from '../../config/keyspace-options.ts';
 import { parseTimeoutMs } from '../../config/node-setting.ts';
 import { pagedStringError } from '../../datatypes/strings/paged-string.ts';
-import type { Keyspace, RestoreCounts, RestoreExtent } from '../../node/store.ts';
+import type { RestoreCounts } from '../../keyspace/restore/restore-counts.ts';
+import type { RestoreExtent } from '../../keyspace/restore/restorer.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { StatusPage } from '../../server/http/admin/status-routes.ts';
 import { otherClusterError, requireCluster } from '../cluster-check.ts';
 import {

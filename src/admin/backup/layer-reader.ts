@@ -3,8 +3,8 @@
 
 import { ByteReader } from '../../base/bytes.ts';
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
+import { readPart, type SlotPart } from '../../keyspace/slot-reads/slot-part.ts';
 import { decodeItems, filterItems, type ItemStream, mergeItems } from '../../node/backup-format.ts';
-import { readPart, type SlotPart } from '../../node/store.ts';
 import type { BackupStore } from './backup-store.ts';
 import type { SlotLayers } from './saved-slots.ts';
 import type { StoredPart } from './slot-file.ts';

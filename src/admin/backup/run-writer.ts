@@ -1,7 +1,7 @@
 // Writes a run: the data files of one backup or one compaction, which have their slots in order.
 
 import type { KeyspaceNumber } from '../../base/ids.ts';
-import type { SlotPart } from '../../node/store.ts';
+import type { SlotPart } from '../../keyspace/slot-reads/slot-part.ts';
 import type { StoreWriter } from './backup-store.ts';
 import { type ManifestFile, type PartKind, SlotFileWriter, type StoredPart } from './slot-file.ts';
 

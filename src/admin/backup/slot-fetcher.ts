@@ -5,6 +5,7 @@
 import { ByteReader } from '../../base/bytes.ts';
 import { ALL_SLOTS, type KeyspaceNumber, type Slot } from '../../base/ids.ts';
 import { SlotSet } from '../../base/slot-set.ts';
+import { readPart, type SlotPart } from '../../keyspace/slot-reads/slot-part.ts';
 import {
   type BackupCursor,
   type BackupPortion,
@@ -16,7 +17,6 @@ import {
   splitDigest,
   UNKNOWN_DIGEST,
 } from '../../node/backup-format.ts';
-import { readPart, type SlotPart } from '../../node/store.ts';
 import type { ProgressState } from '../progress.ts';
 import type { RunWriter } from './run-writer.ts';
 import type { SavedSlots } from './saved-slots.ts';

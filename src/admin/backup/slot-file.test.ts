@@ -8,7 +8,7 @@ import { expectCode, mutants } from '../../../test/support/inputs/test-fuzz.ts';
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { hasCode } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
-import { readPart, writePart } from '../../node/store.ts';
+import { readPart, writePart } from '../../keyspace/slot-reads/slot-part.ts';
 import { DirectoryStore } from './directory-store.ts';
 import { checkUnlistedFile, readIndex, SlotFileWriter } from './slot-file.ts';
 

@@ -15,8 +15,8 @@ import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { crc32 } from '../../base/checksum.ts';
 import { messageOf } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
+import { type SlotPart, writePart } from '../../keyspace/slot-reads/slot-part.ts';
 import { joinDigest } from '../../node/backup-format.ts';
-import { type SlotPart, writePart } from '../../node/store.ts';
 import {
   type BackupStore,
   corruptionError,

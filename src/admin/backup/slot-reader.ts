@@ -3,7 +3,7 @@
 
 import { buffer } from 'node:stream/consumers';
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
-import { type ChunkPortion, withCollections } from '../../node/store.ts';
+import { type ChunkPortion, withCollections } from '../../keyspace/slot-reads/collection-parts.ts';
 import { keyspacePath, queryOf } from '../http-request.ts';
 import { formatRanges } from '../progress.ts';
 import type { ClusterCopies, ClusterKeyspace } from './cluster-copies.ts';

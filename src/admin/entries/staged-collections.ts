@@ -6,7 +6,7 @@ import type { CollectionPart } from '../../datatypes/collection-part.ts';
 import { CollectionBuilder, partsOf } from '../../datatypes/content.ts';
 import { decodeEnvelope, encodeEnvelope, NO_PAGES } from '../../datatypes/envelope.ts';
 import { finish } from '../../datatypes/steps.ts';
-import type { StoredPages } from '../../node/store.ts';
+import type { StoredPages } from '../../protocol/execution.ts';
 import { collectionTypeOfDump, parseDumpedCollection } from '../../rdb/dump.ts';
 import { ARGUMENT_BYTES_MAX, OBSTACLES, type StagedCollection } from './entry.ts';
 import type { StagingArea } from './staging-area.ts';

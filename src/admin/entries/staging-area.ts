@@ -17,7 +17,7 @@ import {
   encodeEnvelope,
   NO_PAGES,
 } from '../../datatypes/envelope.ts';
-import type { StoredPages } from '../../node/store.ts';
+import type { StoredPages } from '../../protocol/execution.ts';
 import { slotOf } from '../../ring/slot.ts';
 import {
   isEntry,

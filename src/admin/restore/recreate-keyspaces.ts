@@ -3,8 +3,7 @@
 // cluster of the backup. All other keyspaces keep their definitions (restore-definitions.ts).
 
 import { hasCode, KvorumError } from '../../base/errors.ts';
-import { isPlainDatabase } from '../../node/store.ts';
-import { DEFAULT_KEYSPACE, SIBLINGS_KEYSPACE } from '../../protocol/keyspace.ts';
+import { DEFAULT_KEYSPACE, isPlainDatabase, SIBLINGS_KEYSPACE } from '../../protocol/keyspace.ts';
 import type { ClusterCopies, ClusterKeyspace } from '../backup/cluster-copies.ts';
 import { compareKeyspaces, savedOptionsOf } from './saved-keyspaces.ts';
 

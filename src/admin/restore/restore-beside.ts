@@ -1,7 +1,7 @@
 // Prepares `kvorum restore --into`, which restores one keyspace of a backup under another name.
 
 import { badOption } from '../../base/errors.ts';
-import { databaseOf } from '../../node/store.ts';
+import { databaseOf } from '../../protocol/keyspace.ts';
 import type { Manifest, SavedKeyspace } from '../backup/backup-directory.ts';
 import type { ClusterKeyspace } from '../backup/cluster-copies.ts';
 import type { KeyspaceStep } from './recreate-keyspaces.ts';

@@ -4,8 +4,9 @@
 import { printable } from '../../base/byte-text.ts';
 import { badOption, KvorumError } from '../../base/errors.ts';
 import { type Glob, parseClientGlob } from '../../base/glob.ts';
+import type { RestoreExtent } from '../../keyspace/restore/restorer.ts';
+import { countValues } from '../../keyspace/slot-reads/part-contents.ts';
 import { isPage } from '../../node/backup-format.ts';
-import { countValues, type RestoreExtent } from '../../node/store.ts';
 import type { Manifest, SavedKeyspace } from '../backup/backup-directory.ts';
 import type { BackupStore } from '../backup/backup-store.ts';
 import type { ClusterCopies, ClusterKeyspace } from '../backup/cluster-copies.ts';

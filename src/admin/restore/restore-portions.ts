@@ -5,6 +5,7 @@ import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import type { Glob } from '../../base/glob.ts';
 import type { Slot } from '../../base/ids.ts';
 import { isPagedString } from '../../datatypes/envelope.ts';
+import { type SlotPart, writePart } from '../../keyspace/slot-reads/slot-part.ts';
 import {
   filterItems,
   hasPages,
@@ -13,7 +14,6 @@ import {
   prepareForRestore,
   readChunk,
 } from '../../node/backup-format.ts';
-import { type SlotPart, writePart } from '../../node/store.ts';
 import type { BackupStore } from '../backup/backup-store.ts';
 import { LayerReader } from '../backup/layer-reader.ts';
 import type { SlotLayers } from '../backup/saved-slots.ts';

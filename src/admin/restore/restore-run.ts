@@ -7,8 +7,8 @@
 
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { onlySlotOf } from '../../commands/keys/pattern-slot.ts';
+import type { RestoreCounts } from '../../keyspace/restore/restore-counts.ts';
 import { addCounts, countSavedKeys } from '../../node/backup-format.ts';
-import type { RestoreCounts } from '../../node/store.ts';
 import { manifestName, type SavedKeyspace, timeOf } from '../backup/backup-directory.ts';
 import { hasSameUuid } from '../backup/backup-origin.ts';
 import { corruptionError } from '../backup/backup-store.ts';

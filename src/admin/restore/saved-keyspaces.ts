@@ -4,7 +4,7 @@
 import { stringify } from 'smol-toml';
 import type { KeyspaceTable } from '../../config/config-schema.ts';
 import { type KeyspaceOptions, optionsOf } from '../../config/keyspace-options.ts';
-import { isPlainDatabase } from '../../node/store.ts';
+import { isPlainDatabase } from '../../protocol/keyspace.ts';
 import type { ClusterKeyspace } from '../backup/cluster-copies.ts';
 
 /** A keyspace of the backup that is missing or defined differently in the cluster. */

@@ -13,7 +13,8 @@ import type { ChangeResponse, DropResponse, ReportResponse } from '../../api/key
 import { badOption } from '../../base/errors.ts';
 import { machineOf } from '../../base/process-names.ts';
 import { formatByteSize } from '../../base/size-text.ts';
-import type { TopologyReport, TransferProgress } from '../../node/store.ts';
+import type { TopologyReport } from '../../node/control/members/member-changes.ts';
+import type { TransferProgress } from '../../node/control/members/move-progress.ts';
 import { ORDER_SETTINGS, PARTITION_SETTINGS, PRESETS } from '../../protocol/keyspace.ts';
 import { EVICTION_POLICIES } from '../../protocol/size-limit.ts';
 import { addHttpOptions } from '../terminal/http-options.ts';

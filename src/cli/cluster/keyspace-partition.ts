@@ -4,7 +4,9 @@
 import type { Command } from 'commander';
 import { fetchJson, type HttpFlags, keyspacePath, sendJson } from '../../admin/http-request.ts';
 import { badOption } from '../../base/errors.ts';
-import type { Keyspace, PartitionReport, TopologyReport } from '../../node/store.ts';
+import type { TopologyReport } from '../../node/control/members/member-changes.ts';
+import type { PartitionReport } from '../../node/control/members/partition-report.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
 import { addHttpOptions } from '../terminal/http-options.ts';
 import { printData, printJson, printNote } from '../terminal/output.ts';
 import {

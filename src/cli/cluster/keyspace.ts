@@ -12,7 +12,7 @@ import { resolveMergeRule } from '../../config/keyspace-list.ts';
 import { mergesOf, nodeConfigs, readConfiguration } from '../../config/node-config.ts';
 import { checkMergeFunctionsAlone, formatCheckResult } from '../../daemon/merge-candidates.ts';
 import type { MergeRule } from '../../merge/merge-function.ts';
-import { isPlainDatabase, type Keyspace } from '../../node/store.ts';
+import { isPlainDatabase, type Keyspace } from '../../protocol/keyspace.ts';
 import { type KeyFlags, resolveDestination } from '../keys/key-command.ts';
 import { addHttpOptions, addUrlOption } from '../terminal/http-options.ts';
 import { type Column, printData, printJson, printOutput, textTable } from '../terminal/output.ts';

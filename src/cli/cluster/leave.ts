@@ -4,7 +4,7 @@
 import type { Command } from 'commander';
 import { memberPath, queryOf, sendJson } from '../../admin/http-request.ts';
 import { machineOf } from '../../base/process-names.ts';
-import type { MemberReport, TopologyReport } from '../../node/store.ts';
+import type { MemberReport, TopologyReport } from '../../node/control/members/member-changes.ts';
 import { addHttpOptions } from '../terminal/http-options.ts';
 import { printOutput } from '../terminal/output.ts';
 import { adaptCommands } from '../terminal/suggested-commands.ts';

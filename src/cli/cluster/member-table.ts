@@ -4,7 +4,7 @@ import type { NodeReport } from '../../api/reports.ts';
 import { SLOT_COUNT } from '../../base/ids.ts';
 import { machineOf } from '../../base/process-names.ts';
 import { formatByteSize } from '../../base/size-text.ts';
-import type { MemberStatus } from '../../node/store.ts';
+import type { MemberStatus } from '../../node/status.ts';
 import { type Column, textTable } from '../terminal/output.ts';
 
 type Figures = Pick<

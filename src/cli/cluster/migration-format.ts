@@ -3,7 +3,10 @@
 
 import { machineOf } from '../../base/process-names.ts';
 import { formatByteSize } from '../../base/size-text.ts';
-import type { MigrationProgress, TransferProgress } from '../../node/store.ts';
+import type {
+  MigrationProgress,
+  TransferProgress,
+} from '../../node/control/members/move-progress.ts';
 
 /** Formats the progress as `2048 of 8190 slots moved, 1.2 GB copied, 3.4 GB left, …`. */
 export function formatMigration(moves: MigrationProgress): string {

@@ -5,7 +5,7 @@ import { type Command, Option } from 'commander';
 import { fetchJson, type HttpFlags } from '../../admin/http-request.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { durationMs } from '../../config/node-setting.ts';
-import type { TopologyReport } from '../../node/store.ts';
+import type { TopologyReport } from '../../node/control/members/member-changes.ts';
 import { printNote } from '../terminal/output.ts';
 import { formatBlockingNodes, formatMigration } from './migration-format.ts';
 

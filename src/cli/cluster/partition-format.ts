@@ -1,6 +1,7 @@
 // Formats which keyspaces are unpartitioned and why, for `kvorum status`, `plan` and `keyspace`.
 
-import type { MovePreview, PartitionReport } from '../../node/store.ts';
+import type { MovePreview } from '../../node/control/members/move-progress.ts';
+import type { PartitionReport } from '../../node/control/members/partition-report.ts';
 
 const REASONS = {
   contention: 'many of its transactions shared a key',

@@ -11,12 +11,9 @@ import {
 } from '../../admin/http-request.ts';
 import { badOption } from '../../base/errors.ts';
 import { formatByteSize } from '../../base/size-text.ts';
-import type {
-  MemberReport,
-  MovePreview,
-  ProposedChange,
-  TopologyReport,
-} from '../../node/store.ts';
+import type { ProposedChange } from '../../node/control/members/change-preview.ts';
+import type { MemberReport, TopologyReport } from '../../node/control/members/member-changes.ts';
+import type { MovePreview } from '../../node/control/members/move-progress.ts';
 import { addHttpOptions } from '../terminal/http-options.ts';
 import { printData, printJson } from '../terminal/output.ts';
 import { adaptCommands } from '../terminal/suggested-commands.ts';

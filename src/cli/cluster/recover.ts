@@ -3,7 +3,7 @@
 
 import type { Command } from 'commander';
 import { type HttpFlags, queryOf, sendJson } from '../../admin/http-request.ts';
-import type { TopologyReport } from '../../node/store.ts';
+import type { TopologyReport } from '../../node/control/members/member-changes.ts';
 import { addHttpOptions } from '../terminal/http-options.ts';
 import { printOutput } from '../terminal/output.ts';
 

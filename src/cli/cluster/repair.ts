@@ -10,7 +10,7 @@ import { reachableAddress } from '../../base/ids.ts';
 import { isSameMachine } from '../../base/process-names.ts';
 import { formatByteSize } from '../../base/size-text.ts';
 import { parseTimeoutMs } from '../../config/node-setting.ts';
-import type { NamedRepair } from '../../node/store.ts';
+import type { NamedRepair } from '../../node/repair-scheduler.ts';
 import type { StatusPage } from '../../server/http/admin/status-routes.ts';
 import { EXIT } from '../terminal/exit-code.ts';
 import { addHttpOptions } from '../terminal/http-options.ts';

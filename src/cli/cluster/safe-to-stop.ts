@@ -3,7 +3,7 @@
 
 import type { Command } from 'commander';
 import { fetchJson, memberPath, queryOf } from '../../admin/http-request.ts';
-import type { StopAdvice } from '../../node/store.ts';
+import type { StopAdvice } from '../../node/control/members/stop-advice.ts';
 import { EXIT } from '../terminal/exit-code.ts';
 import { addHttpOptions } from '../terminal/http-options.ts';
 import { printNote, printOutput } from '../terminal/output.ts';

@@ -1,7 +1,7 @@
 import { deepEqual, equal, match } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Address, NodeId } from '../../base/ids.ts';
-import { HEALTHY, type MemberStatus } from '../../node/store.ts';
+import { HEALTHY, type MemberStatus } from '../../node/status.ts';
 import type { StatusPage } from '../../server/http/admin/status-routes.ts';
 import { largeCommandLines, memberTable, totalLines } from './member-table.ts';
 import { healthLines, machineLines, scaleLines, syncLines } from './status.ts';

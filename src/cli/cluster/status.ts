@@ -8,12 +8,12 @@ import { KvorumError } from '../../base/errors.ts';
 import { machineOf } from '../../base/process-names.ts';
 import { formatByteSize } from '../../base/size-text.ts';
 import {
-  describeReported,
   formatCondition,
   type HealthCondition,
   judgeHealth,
   severityOf,
-} from '../../node/store.ts';
+} from '../../node/conditions/condition.ts';
+import { describeReported } from '../../node/conditions/reported-conditions.ts';
 import type { StatusPage } from '../../server/http/admin/status-routes.ts';
 import { EXIT } from '../terminal/exit-code.ts';
 import { addHttpOptions } from '../terminal/http-options.ts';

@@ -4,7 +4,7 @@
 import type { Command } from 'commander';
 import { fetchJson, type HttpFlags, keyspacePath } from '../../admin/http-request.ts';
 import { parseDestination } from '../../client/node-url.ts';
-import type { Explanation } from '../../node/store.ts';
+import type { Explanation } from '../../node/explanation.ts';
 import { formatExplanation } from '../../reports/explanation-text.ts';
 import { addHttpOptions } from '../terminal/http-options.ts';
 import { printOutput } from '../terminal/output.ts';

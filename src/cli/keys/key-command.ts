@@ -14,7 +14,7 @@ import { parseDestination } from '../../client/node-url.ts';
 import { ReplyError, type RespValue } from '../../client/reply-parser.ts';
 import { isLoginError, loginRefused, RespConnection } from '../../client/resp-connection.ts';
 import { parseTimeoutMs } from '../../config/node-setting.ts';
-import { LEVEL_NAMES } from '../../node/store.ts';
+import { LEVEL_NAMES } from '../../protocol/consistency-level.ts';
 import { addUrlOption } from '../terminal/http-options.ts';
 
 export interface KeyFlags extends HttpFlags {

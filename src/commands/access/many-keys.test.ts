@@ -7,7 +7,7 @@ import {
   withKeyOrder,
 } from '../../../test/support/server/test-store.ts';
 import { KvorumError } from '../../base/errors.ts';
-import type { WriteOutcome, WriteRequest } from '../../node/store.ts';
+import type { WriteOutcome, WriteRequest } from '../../protocol/request.ts';
 
 /** A store that throws `refusal` for every write for which `isRefused` returns true. */
 class RefusingStore extends TestStore {

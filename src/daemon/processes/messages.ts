@@ -4,7 +4,7 @@
 import type { UserRecord } from '../../access/user.ts';
 import type { ErrorCode } from '../../base/errors.ts';
 import type { InputFile } from '../../host/input-files.ts';
-import type { JoiningNode } from '../../node/store.ts';
+import type { JoiningNode } from '../../node/control/members/member-changes.ts';
 import type { MachinePorts } from '../../services/sentinel/sentinel-report.ts';
 import type { DefaultPorts } from '../default-ports-file.ts';
 

@@ -1,6 +1,6 @@
 // Helpers that build the results of read-modify-write operations.
 
-import type { Effect } from '../../causality/counter.ts';
+import type { Effect } from '../../base/write-effect.ts';
 import type { StringBytes, StringValue } from './excerpt.ts';
 
 /** Maximum string length. Redis rejects a longer string (proto-max-bulk-len). */

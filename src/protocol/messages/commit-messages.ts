@@ -153,6 +153,15 @@ export interface Intent extends OpeningRecord {
   readonly writes: Buffer;
 }
 
+/** An intent in the log of a member, which marks the keys that the intent writes. */
+export interface MarkedIntent {
+  readonly intent: Intent;
+  /** The position of the last entry that has the intent. */
+  readonly position: number;
+  /** Whether the log has its end, which is not applied yet. */
+  isEnding: boolean;
+}
+
 /** States that the transaction is committed. An abort needs no record. */
 export interface Decision extends OpeningRecord {
   readonly kind: 'decision';

@@ -3,7 +3,8 @@
 // expired. If several siblings are live, the newest one is the value that conditions refer to.
 
 import { KvorumError } from '../../base/errors.ts';
-import { type Effect, isSeen } from '../../causality/counter.ts';
+import type { Effect } from '../../base/write-effect.ts';
+import { isSeen } from '../../causality/counter.ts';
 import { newestLive } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import type { WriteOrder } from '../../causality/successor.ts';

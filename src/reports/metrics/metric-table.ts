@@ -1,15 +1,12 @@
 // All metrics of a node, grouped by the source from which they are read (metric-row.ts).
 
 import { LINK_CAUSES } from '../../base/link-fault.ts';
-import {
-  EXTENTS,
-  findKeyspaceByNumber,
-  judgeHealth,
-  type LimitStatus,
-  MEMBER_STATES,
-  severityOf,
-  type TransferProgress,
-} from '../../node/store.ts';
+import type { LimitStatus } from '../../keyspace/eviction/size-limits.ts';
+import { MEMBER_STATES } from '../../membership/failure-detector.ts';
+import { judgeHealth, severityOf } from '../../node/conditions/condition.ts';
+import type { TransferProgress } from '../../node/control/members/move-progress.ts';
+import { EXTENTS } from '../../node/served-requests.ts';
+import { findKeyspaceByNumber } from '../../protocol/keyspace.ts';
 import type { ProcessView } from '../process-view.ts';
 import { readinessOf } from '../readiness.ts';
 import { BACKUP_ROWS } from './backup-metrics.ts';

@@ -8,7 +8,7 @@ import { type Address, splitAddress } from '../../base/ids.ts';
 import { createKeyspaceFormat } from '../../config/keyspace-options.ts';
 import { nodeClock } from '../../host/node-clock.ts';
 import { silentLog } from '../../host/node-log.ts';
-import type { WriteRequest } from '../../node/store.ts';
+import type { WriteRequest } from '../../protocol/request.ts';
 import { PauseDetector } from '../../replication/load/pause-detector.ts';
 import { startHttpServer } from './http-server.ts';
 

@@ -12,7 +12,8 @@ import {
   findCause,
   formatDataCenter,
 } from '../../commands/replies/write-failure.ts';
-import type { ChangeOutcome, NoResponse } from '../../node/store.ts';
+import type { ChangeOutcome } from '../../node/control/members/member-changes.ts';
+import type { NoResponse } from '../../protocol/request.ts';
 
 /** An HTTP error. A handler or a hook throws it, and http-app.ts sends it. */
 export class Problem extends Error {

@@ -20,14 +20,11 @@ import type { Json } from '../../api/schema.ts';
 import type { StatusResponse } from '../../api/status.ts';
 import { createKeyspaceFormat } from '../../config/keyspace-options.ts';
 import { silentLog } from '../../host/node-log.ts';
-import type {
-  Explanation,
-  JoiningNode,
-  MovePreview,
-  ProposedChange,
-  StopAdvice,
-  TopologyReport,
-} from '../../node/store.ts';
+import type { ProposedChange } from '../../node/control/members/change-preview.ts';
+import type { JoiningNode, TopologyReport } from '../../node/control/members/member-changes.ts';
+import type { MovePreview } from '../../node/control/members/move-progress.ts';
+import type { StopAdvice } from '../../node/control/members/stop-advice.ts';
+import type { Explanation } from '../../node/explanation.ts';
 import { metricsPage } from '../../reports/metrics/metrics-page.ts';
 import type { StatusPage } from './admin/status-routes.ts';
 import { newHttpApp } from './http-app.ts';

@@ -16,7 +16,7 @@ import Type from 'typebox';
 import { type Json, optional, text } from '../../api/schema.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { Log } from '../../host/host.ts';
-import { findKeyspace, type Keyspace } from '../../node/store.ts';
+import { findKeyspace, type Keyspace } from '../../protocol/keyspace.ts';
 import type { NodeView, RunningNode } from './node-view.ts';
 import { notReady } from './problem.ts';
 import type { SharedResources } from './response-body.ts';

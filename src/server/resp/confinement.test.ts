@@ -7,7 +7,7 @@ import { NodeStore } from '../../../test/support/server/test-node-store.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import { findDenial } from '../../commands/permissions.ts';
 import { ServerLink } from '../../node/server-link.ts';
-import type { CopyChange } from '../../node/store.ts';
+import type { CopyChange } from '../../replication/replica/copy-observers.ts';
 import { clientCall } from '../../routing/client-keys.ts';
 import { Tracking } from '../../services/tracking/tracking.ts';
 import { COMMANDS } from './command-table.ts';

@@ -12,7 +12,7 @@ import { splitInlineWords } from '../../base/inline-words.ts';
 import type { Reply } from '../../commands/replies/reply.ts';
 import type { Clock } from '../../host/host.ts';
 import { nodeClock } from '../../host/node-clock.ts';
-import type { GetOutcome, GetRequest, WriteOutcome, WriteRequest } from '../../node/store.ts';
+import type { GetOutcome, GetRequest, WriteOutcome, WriteRequest } from '../../protocol/request.ts';
 import type { RespServer, RespServerOptions } from './resp-server.ts';
 
 /** A store whose requests take several event-loop ticks. */

@@ -14,7 +14,8 @@ import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { processNumberOf } from '../../base/process-names.ts';
 import { resetCounters } from '../../diagnostics/counters.ts';
 import type { PauseRequest } from '../../diagnostics/diagnostics.ts';
-import type { Peer, ServerLink, Store } from '../../node/store.ts';
+import type { Peer, ServerLink } from '../../node/server-link.ts';
+import type { Store } from '../../node/store.ts';
 import {
   type ResultOf,
   runTopic,

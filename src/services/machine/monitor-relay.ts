@@ -11,7 +11,7 @@ import { TickEndQueue } from '../../base/tick-end-queue.ts';
 import { type Reply, simple } from '../../commands/replies/reply.ts';
 import type { Diagnostics } from '../../diagnostics/diagnostics.ts';
 import type { Clock, Timer } from '../../host/host.ts';
-import type { Peer, ServerLink } from '../../node/store.ts';
+import type { Peer, ServerLink } from '../../node/server-link.ts';
 import { TopicCall } from '../../protocol/calls/topic-call.ts';
 import type { Session } from '../../sessions/session.ts';
 

@@ -9,8 +9,8 @@
 // other. The order of a key then wins.
 
 import { assert } from '../../base/assert.ts';
+import { compareRanks, type Rank } from '../../causality/rank.ts';
 import { type KeyRank, slotIdOf } from '../../commands/key-rank.ts';
-import { compareRanks, type Rank } from '../../node/store.ts';
 import { NO_CONNECTION, type Publication } from './publication.ts';
 
 type Ordered = Pick<Publication, 'connection' | 'ranks'>;

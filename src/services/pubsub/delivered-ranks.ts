@@ -2,8 +2,8 @@
 // that arrives after its successor. The table has a fixed size, and a key displaces any other key
 // with the same index.
 
+import { compareRanks } from '../../causality/rank.ts';
 import type { KeyRank } from '../../commands/key-rank.ts';
-import { compareRanks } from '../../node/store.ts';
 
 /** A prime number, so that the index depends on the slot and on the hash of a key. */
 const ROW_COUNT = 65_521;

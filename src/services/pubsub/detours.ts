@@ -2,7 +2,7 @@
 // Each request makes one attempt. After a failure, the next request takes the next path.
 
 import type { Clock } from '../../host/host.ts';
-import type { ServerLink } from '../../node/store.ts';
+import type { ServerLink } from '../../node/server-link.ts';
 import { REMAINING_BYTES } from '../../protocol/calls/call-codecs.ts';
 import { PeerCall, type PeerRequest } from '../../protocol/calls/peer-call.ts';
 import { optional, record, U32 } from '../../protocol/field-codec.ts';

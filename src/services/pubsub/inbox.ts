@@ -11,7 +11,7 @@
 
 import { assert } from '../../base/assert.ts';
 import { type Clock, type Log, sleep } from '../../host/host.ts';
-import type { ServerLink } from '../../node/store.ts';
+import type { ServerLink } from '../../node/server-link.ts';
 import type { Listener } from '../../sessions/listener.ts';
 import type { Channels } from './channels.ts';
 import { CommitOrder } from './commit-order.ts';

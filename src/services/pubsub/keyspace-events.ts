@@ -6,6 +6,7 @@
 // subscribers on all nodes.
 
 import type { KeyspaceNumber } from '../../base/ids.ts';
+import type { Rank } from '../../causality/rank.ts';
 import { toKeyId, toSlotId } from '../../commands/key-rank.ts';
 import {
   type EventName,
@@ -13,7 +14,8 @@ import {
   isEventEnabled,
   publishFieldExpiry,
 } from '../../commands/keyspace-events.ts';
-import { databaseAt, type Rank, type Store } from '../../node/store.ts';
+import type { Store } from '../../node/store.ts';
+import { databaseAt } from '../../protocol/keyspace.ts';
 import { slotOf } from '../../ring/slot.ts';
 import { NO_CONNECTION, NO_RANKS } from './publication.ts';
 import type { Publisher } from './publisher.ts';

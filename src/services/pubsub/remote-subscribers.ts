@@ -6,7 +6,7 @@
 
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { Clock, Host } from '../../host/host.ts';
-import type { ServerLink } from '../../node/store.ts';
+import type { ServerLink } from '../../node/server-link.ts';
 import { ACQUIRE, COUNT, LEASE_MS, RELEASE, REVOKE } from './subscription-leases.ts';
 import { type Destination, SubscriptionSummary } from './subscription-summary.ts';
 

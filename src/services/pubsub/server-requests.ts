@@ -2,7 +2,7 @@
 // member has a release before ORDERED_MESSAGES_RELEASE.
 
 import { ByteReader, storeVarint, VARINT_BYTES_MAX } from '../../base/bytes.ts';
-import type { ServerLink } from '../../node/store.ts';
+import type { ServerLink } from '../../node/server-link.ts';
 import { EMPTY, prefixed, REMAINING_BYTES, repeated } from '../../protocol/calls/call-codecs.ts';
 import { PeerCall } from '../../protocol/calls/peer-call.ts';
 import {

@@ -10,7 +10,7 @@ import { ByteReader } from '../../base/bytes.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { ORDERED_MESSAGES_RELEASE } from '../../base/release.ts';
 import { type Clock, sleep, type Timer } from '../../host/host.ts';
-import type { ServerLink } from '../../node/store.ts';
+import type { ServerLink } from '../../node/server-link.ts';
 import { type Batch, CONFIRM, type Confirmation, DELIVER } from './delivery-calls.ts';
 import { ATTEMPTS_MAX, type Detours } from './detours.ts';
 import { COMMAND_WAIT_MS } from './open-commands.ts';

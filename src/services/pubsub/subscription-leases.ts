@@ -6,7 +6,7 @@
 // lease to every member.
 
 import { type Clock, type Host, sleep } from '../../host/host.ts';
-import type { ServerLink } from '../../node/store.ts';
+import type { ServerLink } from '../../node/server-link.ts';
 import { EMPTY, REMAINING_BYTES } from '../../protocol/calls/call-codecs.ts';
 import { PeerCall } from '../../protocol/calls/peer-call.ts';
 import { BYTES, record, U32, VARINT } from '../../protocol/field-codec.ts';

@@ -2,7 +2,7 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { NodeId } from '../../base/ids.ts';
 import { machineOf, processNumberOf } from '../../base/process-names.ts';
-import type { ClusterStatus } from '../../node/store.ts';
+import type { ClusterStatus } from '../../node/status.ts';
 import { listChanges } from './sentinel-events.ts';
 import { buildView } from './sentinel-view.ts';
 

@@ -12,7 +12,7 @@
 
 import { type Address, joinAddress, type NodeId, splitAddress } from '../../base/ids.ts';
 import { machineOf } from '../../base/process-names.ts';
-import type { ClusterStatus, MemberStatus } from '../../node/store.ts';
+import type { ClusterStatus, MemberStatus } from '../../node/status.ts';
 import type { MachinePorts, SentinelReport } from './sentinel-report.ts';
 
 export interface Machine {

@@ -6,7 +6,7 @@
 import { INT64_MAX, integer64 } from '../../base/integer64.ts';
 import { TIME_LIMIT_MS } from '../../commands/scripts/slow-scripts.ts';
 import { DEFAULT_ENCODING_LIMITS, type EncodingLimits } from '../../datatypes/encoding-limits.ts';
-import { parseRedisSize } from '../../node/store.ts';
+import { parseRedisSize } from '../../protocol/size-limit.ts';
 
 export interface TuningParameter {
   readonly name: string;

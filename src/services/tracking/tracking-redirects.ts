@@ -10,7 +10,7 @@
 // and then periodically, as write-notifier.ts does for an unreachable node.
 
 import { type Clock, sleep } from '../../host/host.ts';
-import type { ServerLink } from '../../node/store.ts';
+import type { ServerLink } from '../../node/server-link.ts';
 import { TopicCall } from '../../protocol/calls/topic-call.ts';
 import type { Session } from '../../sessions/session.ts';
 import { FULL_INVALIDATION_INTERVAL_MS } from './write-notifier.ts';

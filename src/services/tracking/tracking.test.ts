@@ -5,7 +5,7 @@ import type { KeyspaceNumber } from '../../base/ids.ts';
 import { nodeClock } from '../../host/node-clock.ts';
 import { nodeRandom } from '../../host/node-random.ts';
 import { ServerLink } from '../../node/server-link.ts';
-import type { CopyChange } from '../../node/store.ts';
+import type { CopyChange } from '../../replication/replica/copy-observers.ts';
 import { newSession } from '../../sessions/session.ts';
 import { WAITING_CHANGES_MAX } from './broadcast-batches.ts';
 import { Tracking } from './tracking.ts';

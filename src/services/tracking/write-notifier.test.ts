@@ -8,8 +8,8 @@ import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { Clock } from '../../host/host.ts';
 import { nodeRandom } from '../../host/node-random.ts';
 import { ServerLink } from '../../node/server-link.ts';
-import type { CopyChange } from '../../node/store.ts';
 import type { PeerRequest } from '../../protocol/calls/peer-call.ts';
+import type { CopyChange } from '../../replication/replica/copy-observers.ts';
 import { WriteNotifier } from './write-notifier.ts';
 
 type ResponseCallback = (response: unknown) => void;

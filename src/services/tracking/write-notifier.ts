@@ -15,10 +15,11 @@ import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import { TickEndQueue } from '../../base/tick-end-queue.ts';
 import type { Clock, Host, Random, Timer } from '../../host/host.ts';
-import type { CopyChange, ServerLink } from '../../node/store.ts';
+import type { ServerLink } from '../../node/server-link.ts';
 import { BOOLEAN, EMPTY, REMAINING_BYTES } from '../../protocol/calls/call-codecs.ts';
 import { PeerCall, type PeerRequest } from '../../protocol/calls/peer-call.ts';
 import { record, U32, VARINT } from '../../protocol/field-codec.ts';
+import type { CopyChange } from '../../replication/replica/copy-observers.ts';
 
 /** How many messages a node has sent to a watcher in the current run. */
 interface Progress {

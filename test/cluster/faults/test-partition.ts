@@ -7,7 +7,7 @@ import { parseRead, parseWritten } from '../../../src/client/kv-reply.ts';
 import { connect } from '../../../src/client/kvorum-client.ts';
 import { ReplyError } from '../../../src/client/reply-parser.ts';
 import type { RespConnection } from '../../../src/client/resp-connection.ts';
-import type { Explanation } from '../../../src/node/store.ts';
+import type { Explanation } from '../../../src/node/explanation.ts';
 import { LONG_TIMEOUT } from '../../support/clients/load.ts';
 import { runKvorum } from '../../support/cluster-fixture.ts';
 import type { TestCluster } from '../../support/test-cluster.ts';

@@ -9,22 +9,19 @@ import type { MaybePromise } from '../../../src/base/maybe-promise.ts';
 import type { SlotSet } from '../../../src/base/slot-set.ts';
 import { StartingStore } from '../../../src/daemon/starting-store.ts';
 import type { Clock, Host } from '../../../src/host/host.ts';
+import { NO_LIMITS } from '../../../src/keyspace/eviction/size-limits.ts';
 import type { Node } from '../../../src/node/node.ts';
-import type { SubmittedOutcome } from '../../../src/node/store.ts';
+import type { ChangeLibraries, Store } from '../../../src/node/store.ts';
+import type { SubmittedOutcome, TransactionOutcome } from '../../../src/protocol/execution.ts';
+import { DEFAULT_KEYSPACE, type Keyspace } from '../../../src/protocol/keyspace.ts';
 import {
-  type ChangeLibraries,
   type GetOutcome,
   type GetRequest,
-  type Keyspace,
   type ListRequest,
   NO_FAST_PATH,
-  NO_LIMITS,
-  type Store,
-  type TransactionOutcome,
   type WriteOutcome,
   type WriteRequest,
-} from '../../../src/node/store.ts';
-import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
+} from '../../../src/protocol/request.ts';
 import type { ClusterMember } from '../../../src/topology/topology.ts';
 
 const KEYSPACES = [

@@ -8,48 +8,51 @@ import { KvorumError } from '../../../src/base/errors.ts';
 import type { Address, ClusterId, KeyspaceNumber, NodeId, Slot } from '../../../src/base/ids.ts';
 import type { Actor } from '../../../src/causality/dot.ts';
 import { HeadCache } from '../../../src/datatypes/head-cache.ts';
+import { evaluateEdit } from '../../../src/datatypes/strings/edit.ts';
+import { NO_LIMITS } from '../../../src/keyspace/eviction/size-limits.ts';
 import { encodeCursor } from '../../../src/keyspace/listing/cursor-numbers.ts';
+import type { KeyStatistics } from '../../../src/keyspace/listing/key-counts.ts';
 import { isOnPage, startOfSlot } from '../../../src/keyspace/listing/key-positions.ts';
+import type { Proposal } from '../../../src/leader/proposals/proposal.ts';
+import type { ChangeOutcome } from '../../../src/node/control/members/member-changes.ts';
+import type { Explanation } from '../../../src/node/explanation.ts';
 import { ServerLink } from '../../../src/node/server-link.ts';
 import {
-  type Change,
-  type ChangeLibraries,
-  type ChangeOutcome,
   type ClusterInfo,
   type ClusterStatus,
-  type Execution,
-  type Explanation,
-  evaluateEdit,
+  HEALTHY,
+  type MemberStatus,
+  type OwnedRange,
+  type Route,
+} from '../../../src/node/status.ts';
+import type { ChangeLibraries, Store } from '../../../src/node/store.ts';
+import type {
+  Execution,
+  StoredPages,
+  TransactionOutcome,
+  TransactionRequest,
+  TransactionRunner,
+  Transactions,
+} from '../../../src/protocol/execution.ts';
+import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
+import {
+  type Change,
   type FastPathRequests,
   type FastPathValue,
-  type Gate,
   type GetOutcome,
   type GetRequest,
-  HEALTHY,
   type KeyPage,
-  type KeyStatistics,
+  type KeyPosition,
   type ListRequest,
   type LiveValue,
-  type MemberStatus,
   NO_FAST_PATH,
-  NO_LIMITS,
-  type OwnedRange,
   type PreparedReplies,
-  type Proposal,
-  type Route,
-  type Store,
-  type StoredPages,
-  type TransactionOutcome,
-  type TransactionRequest,
-  type TransactionRunner,
-  type Transactions,
   type WriteOk,
   type WriteOutcome,
   type WriteReceipt,
   type WriteRequest,
-} from '../../../src/node/store.ts';
-import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
-import type { KeyPosition } from '../../../src/protocol/request.ts';
+} from '../../../src/protocol/request.ts';
+import type { Gate } from '../../../src/replication/load/admission.ts';
 import { slotOf } from '../../../src/ring/slot.ts';
 
 const SECOND = { ...DEFAULT_KEYSPACE, number: 1 as KeyspaceNumber, name: 'second' };

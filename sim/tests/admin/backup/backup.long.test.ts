@@ -6,15 +6,13 @@ import { type TestContext, test } from 'node:test';
 import { ByteReader } from '../../../../src/base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../../src/base/ids.ts';
 import { fromMillis } from '../../../../src/causality/hybrid-clock.ts';
+import type { VersionVector } from '../../../../src/causality/version-vector.ts';
 import { RestoreBatches, type SavedKey } from '../../../../src/keyspace/restore/restore-batches.ts';
+import type { RestoreExtent } from '../../../../src/keyspace/restore/restorer.ts';
+import { readPart } from '../../../../src/keyspace/slot-reads/slot-part.ts';
 import type { Node } from '../../../../src/node/node.ts';
-import {
-  type Change,
-  type CopyPosition,
-  type RestoreExtent,
-  readPart,
-  type VersionVector,
-} from '../../../../src/node/store.ts';
+import type { CopyPosition } from '../../../../src/protocol/messages/messages.ts';
+import type { Change } from '../../../../src/protocol/request.ts';
 import { seedsFrom } from '../../../../test/support/inputs/test-repeats.ts';
 import { KEYSPACES, LATEST, SIBLINGS, SimCluster } from '../../../cluster/cluster.ts';
 import { LINEAR } from '../../../workloads/linearizable-clients.ts';

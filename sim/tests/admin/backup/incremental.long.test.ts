@@ -4,8 +4,8 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { sumBytes } from '../../../../src/admin/backup/compaction.ts';
+import { readContents } from '../../../../src/keyspace/slot-reads/part-contents.ts';
 import type { Node } from '../../../../src/node/node.ts';
-import { readContents } from '../../../../src/node/store.ts';
 import {
   BackupChain,
   type ChainedBackup,

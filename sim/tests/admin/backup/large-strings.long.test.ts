@@ -3,9 +3,10 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { isPagedString } from '../../../../src/datatypes/envelope.ts';
+import { withCollections } from '../../../../src/keyspace/slot-reads/collection-parts.ts';
 import { readContents } from '../../../../src/keyspace/slot-reads/part-contents.ts';
-import { type CopyPosition, withCollections } from '../../../../src/node/store.ts';
 import { DEFAULT_KEYSPACE } from '../../../../src/protocol/keyspace.ts';
+import type { CopyPosition } from '../../../../src/protocol/messages/messages.ts';
 import { slotOf } from '../../../../src/ring/slot.ts';
 import { BackupChain } from '../../../cluster/backup-chain.ts';
 import { loseRequests, requestsIn } from '../../../cluster/led-group.ts';

@@ -3,8 +3,8 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { type Check, Checker } from '../../../../src/leader/check/check.ts';
-import type { ListRequest } from '../../../../src/node/store.ts';
 import { DEFAULT_KEYSPACE } from '../../../../src/protocol/keyspace.ts';
+import type { ListRequest } from '../../../../src/protocol/request.ts';
 import type { RedisClient, ReplyError, Value } from '../../../cluster/redis-client.ts';
 import { RedisCluster } from '../../../cluster/redis-cluster.ts';
 import { RedisScenario } from '../../../scenarios/test-scenario.ts';

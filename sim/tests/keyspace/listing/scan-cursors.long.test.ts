@@ -4,7 +4,7 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { CURSOR_FORMAT } from '../../../../src/keyspace/listing/cursor-numbers.ts';
-import { startOfSlot } from '../../../../src/node/store.ts';
+import { startOfSlot } from '../../../../src/keyspace/listing/key-positions.ts';
 import { LATEST } from '../../../cluster/cluster.ts';
 import { loseRequests } from '../../../cluster/led-group.ts';
 import {

@@ -2,8 +2,9 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import type { RestoreExtent } from '../../../../src/keyspace/restore/restorer.ts';
+import { withCollections } from '../../../../src/keyspace/slot-reads/collection-parts.ts';
 import type { Node } from '../../../../src/node/node.ts';
-import { type RestoreExtent, withCollections } from '../../../../src/node/store.ts';
 import { slotOf } from '../../../../src/ring/slot.ts';
 import { LATEST } from '../../../cluster/cluster.ts';
 import { membersFrom, PageScenario } from '../../../scenarios/test-page-scenario.ts';

@@ -2,10 +2,10 @@
 
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
+import { readContents } from '../../../../src/keyspace/slot-reads/part-contents.ts';
 import { SNAPSHOT_LEASE_MS } from '../../../../src/keyspace/snapshot/snapshot-member.ts';
 import type { TakenSnapshot } from '../../../../src/keyspace/snapshot/take-snapshot.ts';
 import type { Node } from '../../../../src/node/node.ts';
-import { readContents } from '../../../../src/node/store.ts';
 import { DEFAULT_KEYSPACE } from '../../../../src/protocol/keyspace.ts';
 import { loseRequests } from '../../../cluster/led-group.ts';
 import { readSnapshot, restoreIntoNewCluster } from '../../../cluster/take-backup.ts';

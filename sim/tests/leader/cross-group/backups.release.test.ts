@@ -2,8 +2,8 @@
 
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
+import { readContents } from '../../../../src/keyspace/slot-reads/part-contents.ts';
 import type { TakenSnapshot } from '../../../../src/keyspace/snapshot/take-snapshot.ts';
-import { readContents } from '../../../../src/node/store.ts';
 import { DEFAULT_KEYSPACE } from '../../../../src/protocol/keyspace.ts';
 import { readSnapshot } from '../../../cluster/take-backup.ts';
 import { CommitScenario, expectSuccess } from '../../../scenarios/test-commit-scenario.ts';

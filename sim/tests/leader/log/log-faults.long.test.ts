@@ -3,8 +3,8 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Change, WriteRequest } from '../../../../src/node/store.ts';
 import { DEFAULT_KEYSPACE } from '../../../../src/protocol/keyspace.ts';
+import type { Change, WriteRequest } from '../../../../src/protocol/request.ts';
 import { type ClusterOptions, LATEST } from '../../../cluster/cluster.ts';
 import { loseRequests } from '../../../cluster/led-group.ts';
 import { started } from '../../../cluster/led-slot.ts';

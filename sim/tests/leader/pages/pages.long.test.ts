@@ -2,12 +2,10 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import type { RestoreExtent } from '../../../../src/keyspace/restore/restorer.ts';
+import { withCollections } from '../../../../src/keyspace/slot-reads/collection-parts.ts';
 import type { Node } from '../../../../src/node/node.ts';
-import {
-  type CopyPosition,
-  type RestoreExtent,
-  withCollections,
-} from '../../../../src/node/store.ts';
+import type { CopyPosition } from '../../../../src/protocol/messages/messages.ts';
 import { slotOf } from '../../../../src/ring/slot.ts';
 import { seedsFrom } from '../../../../test/support/inputs/test-repeats.ts';
 import { LATEST } from '../../../cluster/cluster.ts';

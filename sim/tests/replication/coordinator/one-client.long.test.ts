@@ -3,7 +3,7 @@
 
 import { equal } from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Change, WriteRequest } from '../../../../src/node/store.ts';
+import type { Change, WriteRequest } from '../../../../src/protocol/request.ts';
 import { isThorough, seedsFrom } from '../../../../test/support/inputs/test-repeats.ts';
 import { LATEST, SimCluster } from '../../../cluster/cluster.ts';
 import { SimWorld } from '../../../world/sim-host.ts';

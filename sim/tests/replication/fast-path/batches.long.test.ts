@@ -4,9 +4,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Slot } from '../../../../src/base/ids.ts';
+import { encodeContext } from '../../../../src/causality/context.ts';
 import type { Node } from '../../../../src/node/node.ts';
-import { encodeContext, type WriteRequest } from '../../../../src/node/store.ts';
 import { DEFAULT_KEYSPACE, DEFAULT_LIMITS, PRESETS } from '../../../../src/protocol/keyspace.ts';
+import type { WriteRequest } from '../../../../src/protocol/request.ts';
 import type { Admission } from '../../../../src/replication/load/admission.ts';
 import { withChangedMember } from '../../../../src/topology/steps.ts';
 import { type AgreedTopology, FILLING, SWITCHING } from '../../../../src/topology/topology.ts';

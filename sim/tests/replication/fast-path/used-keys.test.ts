@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyspaceNumber } from '../../../../src/base/ids.ts';
-import type { Change } from '../../../../src/node/store.ts';
 import { DEFAULT_KEYSPACE } from '../../../../src/protocol/keyspace.ts';
+import type { Change } from '../../../../src/protocol/request.ts';
 import { LATEST, SimCluster } from '../../../cluster/cluster.ts';
 import { PlainPipeline } from '../../../workloads/plain-pipeline.ts';
 import { SimWorld } from '../../../world/sim-host.ts';

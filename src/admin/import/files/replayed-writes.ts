@@ -4,7 +4,8 @@
 import type { CollectionType } from '../../../base/data-types.ts';
 import { typeOfValue } from '../../../datatypes/envelope.ts';
 import { parseReplacement } from '../../../datatypes/strings/comparisons.ts';
-import { type Change, type Edit, evaluateEdit, type WriteRequest } from '../../../node/store.ts';
+import { type Edit, evaluateEdit } from '../../../datatypes/strings/edit.ts';
+import type { Change, WriteRequest } from '../../../protocol/request.ts';
 import { LONG_VALUE, VALUE_BYTES_MAX } from '../../entries/entry.ts';
 import { GrowingBytes, type Replayed, type ReplayedKeys } from './replayed-keys.ts';
 

@@ -10,12 +10,10 @@ import { boolean, exactObject, optional, text } from '../../../api/schema.ts';
 import { hasCode } from '../../../base/errors.ts';
 import { parseClientGlob } from '../../../base/glob.ts';
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
-import {
-  type ChunkPortion,
-  type CopiesPortion,
-  type CopyPosition,
-  RESTORE_EXTENTS,
-} from '../../../node/store.ts';
+import { RESTORE_EXTENTS } from '../../../keyspace/restore/restorer.ts';
+import type { ChunkPortion } from '../../../keyspace/slot-reads/collection-parts.ts';
+import type { CopiesPortion } from '../../../keyspace/slot-reads/quorum-copies.ts';
+import type { CopyPosition } from '../../../protocol/messages/messages.ts';
 import { badRequest } from '../problem.ts';
 import { BYTES, KeyspaceParams, NO_KEYSPACE, route } from '../route.ts';
 

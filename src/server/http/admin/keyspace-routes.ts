@@ -10,13 +10,11 @@ import {
 } from '../../../api/keyspaces.ts';
 import { boolean, exactObject, optional, text } from '../../../api/schema.ts';
 import { KvorumError } from '../../../base/errors.ts';
-import {
-  asDatabase,
-  findKeyspace,
-  KEYSPACE_NUMBER_MAX,
-  type KeyspaceChange,
-  type KeyspaceReport,
-} from '../../../node/store.ts';
+import type {
+  KeyspaceChange,
+  KeyspaceReport,
+} from '../../../node/control/keyspaces/keyspace-changes.ts';
+import { asDatabase, findKeyspace, KEYSPACE_NUMBER_MAX } from '../../../protocol/keyspace.ts';
 import type { KeyspaceFormat, Options } from '../keyspace-format.ts';
 import type { NodeView } from '../node-view.ts';
 import { requireDecided } from '../problem.ts';

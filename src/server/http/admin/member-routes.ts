@@ -16,7 +16,7 @@ import { boolean, exactObject, integer, optional, text } from '../../../api/sche
 import { ScaleResponse } from '../../../api/status.ts';
 import { asAddress, asClusterId, asClusterUuid, asNodeId } from '../../../base/ids.ts';
 import { UNNUMBERED_RELEASE } from '../../../base/release.ts';
-import type { ChangeOutcome, JoiningNode } from '../../../node/store.ts';
+import type { ChangeOutcome, JoiningNode } from '../../../node/control/members/member-changes.ts';
 import type { RunningNode } from '../node-view.ts';
 import { notReady, Problem, requireDecided } from '../problem.ts';
 import { NO_KEYSPACE, route } from '../route.ts';

@@ -6,7 +6,7 @@ import { exactObject, optional, text } from '../../../api/schema.ts';
 import { CommandsResponse, SessionResponse } from '../../../api/session.ts';
 import type { Account } from '../../../auth/access-control.ts';
 import { printable } from '../../../base/byte-text.ts';
-import { asDatabase, findKeyspace, type Keyspace } from '../../../node/store.ts';
+import { asDatabase, findKeyspace, type Keyspace } from '../../../protocol/keyspace.ts';
 import { COMMANDS } from '../../resp/command-table.ts';
 import { parseKey } from '../keys/key-request.ts';
 import { NO_KEYSPACE, route } from '../route.ts';

@@ -10,8 +10,8 @@ import {
   BACKUP_PORTION,
   BACKUP_PORTION_REQUEST,
   KEYSPACE_OUTLINE,
-  SNAPSHOT_RENEWAL_MS,
-} from '../../../node/store.ts';
+} from '../../../keyspace/snapshot/backup-messages.ts';
+import { SNAPSHOT_RENEWAL_MS } from '../../../keyspace/snapshot/snapshot-member.ts';
 import { badRequest } from '../problem.ts';
 import { BYTES, NO_KEYSPACE, route } from '../route.ts';
 import { accountOf } from '../route-rights.ts';

@@ -8,7 +8,7 @@ import {
   type HealthCondition,
   judgeHealth,
   severityOf,
-} from '../../../node/store.ts';
+} from '../../../node/conditions/condition.ts';
 import { withLocations } from '../../../reports/backup-history.ts';
 import type { MetricsPage } from '../../../reports/metrics/metrics-page.ts';
 import { REQUEST_KINDS, readinessOf } from '../../../reports/readiness.ts';

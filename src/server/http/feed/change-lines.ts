@@ -7,7 +7,7 @@ import type { Pages } from '../../../datatypes/tree/pages.ts';
 import { decodeCollection } from '../../../export-format/entries.ts';
 import { formatEntryLine, toJsonBytes } from '../../../export-format/entry-lines.ts';
 import { formatExpiry } from '../../../export-format/json-times.ts';
-import type { FeedEvent } from '../../../node/store.ts';
+import type { FeedEvent } from '../../../node/feed/change-feed.ts';
 import type { SpoolSpace } from '../../read-ahead/spool-space.ts';
 import { PageSpool } from './page-spool.ts';
 

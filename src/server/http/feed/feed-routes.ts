@@ -3,7 +3,7 @@
 import Type from 'typebox';
 import { ChangesRequest, ConsumersResponse, type JsonBytes } from '../../../api/feed.ts';
 import { text } from '../../../api/schema.ts';
-import { databaseOf } from '../../../node/store.ts';
+import { databaseOf } from '../../../protocol/keyspace.ts';
 import { withLocations } from '../../../reports/backup-history.ts';
 import { badRequest, Problem } from '../problem.ts';
 import { onResponseFinished } from '../request-memory.ts';

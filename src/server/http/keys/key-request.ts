@@ -9,16 +9,15 @@
 // A read accepts the last three as well: see readCondition. An entity tag is the response's context
 // in quotes, because two responses with the same context are equal.
 
+import { decodeContext, encodeContext } from '../../../causality/context.ts';
+import type { VersionVector } from '../../../causality/version-vector.ts';
+import type { ConsistencyLevel } from '../../../protocol/consistency-level.ts';
+import type { Keyspace } from '../../../protocol/keyspace.ts';
 import {
-  type Condition,
-  type ConsistencyLevel,
-  decodeContext,
   describeValidLevels,
-  encodeContext,
-  type Keyspace,
   parseConsistencyLevel,
-  type VersionVector,
-} from '../../../node/store.ts';
+} from '../../../protocol/quorum-requirement.ts';
+import type { Condition } from '../../../protocol/request.ts';
 import { badRequest } from '../problem.ts';
 
 export interface KeyAddress {

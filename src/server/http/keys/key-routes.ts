@@ -14,20 +14,19 @@ import type { FastifyReply, FastifyRequest } from 'fastify';
 import Type from 'typebox';
 import { ExplanationResponse, SiblingsResponse } from '../../../api/keys.ts';
 import { text } from '../../../api/schema.ts';
+import { encodeContext } from '../../../causality/context.ts';
+import type { VersionVector } from '../../../causality/version-vector.ts';
 import { publishWrite } from '../../../commands/keyspace-events.ts';
 import { typeOfValue } from '../../../datatypes/envelope.ts';
-import {
-  type Change,
-  encodeContext,
-  getBatched,
-  type LiveValue,
-  type MergeReport,
-  type Receipt,
-  type Store,
-  type VersionVector,
-  type WriteOutcome,
-  writeBatched,
-} from '../../../node/store.ts';
+import type { Store } from '../../../node/store.ts';
+import type {
+  Change,
+  LiveValue,
+  MergeReport,
+  Receipt,
+  WriteOutcome,
+} from '../../../protocol/request.ts';
+import { getBatched, writeBatched } from '../../../replication/fast-path/batched-requests.ts';
 import { dataCenterCounts } from '../../../reports/explanation-text.ts';
 import { writeWithEvents } from '../../../routing/publishing-commands.ts';
 import { DEFAULT_RESP_LIMITS } from '../../../sessions/limits.ts';

@@ -3,7 +3,8 @@
 import { randomUUID } from 'node:crypto';
 import Type from 'typebox';
 import { exactObject, optional, text } from '../../../api/schema.ts';
-import { LEVEL_NAMES, type LiveValue } from '../../../node/store.ts';
+import { LEVEL_NAMES } from '../../../protocol/consistency-level.ts';
+import type { LiveValue } from '../../../protocol/request.ts';
 import { bytePieces, encodedFieldPieces, type Pieces } from '../response-body.ts';
 import { KeyspaceParams } from '../route.ts';
 

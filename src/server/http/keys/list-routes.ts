@@ -10,7 +10,9 @@ import { boolean, exactObject, optional, text } from '../../../api/schema.ts';
 import { parseClientGlob } from '../../../base/glob.ts';
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { onlySlotOf } from '../../../commands/keys/pattern-slot.ts';
-import { databaseOf, type KeyPosition, startOfSlot } from '../../../node/store.ts';
+import { startOfSlot } from '../../../keyspace/listing/key-positions.ts';
+import { databaseOf } from '../../../protocol/keyspace.ts';
+import type { KeyPosition } from '../../../protocol/request.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import { badRequest, readFailed } from '../problem.ts';
 import {

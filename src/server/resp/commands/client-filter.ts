@@ -5,7 +5,7 @@ import { splitAddress } from '../../../base/ids.ts';
 import { integer64 } from '../../../base/integer64.ts';
 import { replyOf, SYNTAX_ERROR } from '../../../commands/replies/error-replies.ts';
 import { error, errorWithBytes, type Reply } from '../../../commands/replies/reply.ts';
-import { KEYSPACE_NUMBER_MAX } from '../../../node/store.ts';
+import { KEYSPACE_NUMBER_MAX } from '../../../protocol/keyspace.ts';
 import type { RespServerInfo } from '../../../server-state/server-state.ts';
 import { flagsOf, secondsSince, typeOf } from '../../../sessions/client-line.ts';
 import type { Session } from '../../../sessions/session.ts';

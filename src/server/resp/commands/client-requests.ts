@@ -4,10 +4,11 @@
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { replyOf } from '../../../commands/replies/error-replies.ts';
 import { bytesOf, type Reply } from '../../../commands/replies/reply.ts';
-import { databaseOf, type ServerLink } from '../../../node/store.ts';
+import type { ServerLink } from '../../../node/server-link.ts';
 import { REMAINING_BYTES, repeated } from '../../../protocol/calls/call-codecs.ts';
 import { PeerCall } from '../../../protocol/calls/peer-call.ts';
 import { BYTES, enumCodec, record, VARINT } from '../../../protocol/field-codec.ts';
+import { databaseOf } from '../../../protocol/keyspace.ts';
 import type { ClientCall } from '../../../server-state/client-call.ts';
 import type { RespServerInfo } from '../../../server-state/server-state.ts';
 import { clientLine } from '../../../sessions/client-line.ts';

@@ -15,7 +15,7 @@ import { NOT_AN_INTEGER, readFailedReply } from '../../../commands/replies/error
 import { error, errorWithBytes, map, type Reply } from '../../../commands/replies/reply.ts';
 import { CONTAINER, KEYLESS } from '../../../commands/trait-families.ts';
 import type { RowTraits } from '../../../commands/traits.ts';
-import type { ClusterStatus, MemberStatus } from '../../../node/store.ts';
+import type { ClusterStatus, MemberStatus } from '../../../node/status.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import {
   type ClientCall,

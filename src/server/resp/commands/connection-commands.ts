@@ -24,7 +24,7 @@ import {
   NEVER_QUEUED,
   STANDALONE,
 } from '../../../commands/trait-families.ts';
-import { databaseOf, type Keyspace } from '../../../node/store.ts';
+import { databaseOf, type Keyspace } from '../../../protocol/keyspace.ts';
 import { findSelected } from '../../../routing/selected-keyspace.ts';
 import { type ClientCall, serverCommands } from '../../../server-state/client-call.ts';
 import { clientLine } from '../../../sessions/client-line.ts';

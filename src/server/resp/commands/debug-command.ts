@@ -21,7 +21,7 @@ import { sizeOfValue } from '../../../datatypes/envelope.ts';
 import { finish } from '../../../datatypes/steps.ts';
 import { ContentDigest } from '../../../export-format/content-digest.ts';
 import { sleep } from '../../../host/host.ts';
-import type { KeyPosition, LiveValue } from '../../../node/store.ts';
+import type { KeyPosition, LiveValue } from '../../../protocol/request.ts';
 import {
   collectionTypeOfDump,
   parseDumpedCollection,

@@ -18,6 +18,7 @@
 import { printable } from '../../../base/byte-text.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { integer64 } from '../../../base/integer64.ts';
+import { decodeContext, encodeContext } from '../../../causality/context.ts';
 import { holdsCollection, KeyAccess } from '../../../commands/access/key-access.ts';
 import { hasWord } from '../../../commands/arguments.ts';
 import { oneKey } from '../../../commands/key-specs.ts';
@@ -30,20 +31,20 @@ import {
 } from '../../../commands/replies/error-replies.ts';
 import { error, map, type Reply, type ReplyNode } from '../../../commands/replies/reply.ts';
 import type { Order, RowTraits } from '../../../commands/traits.ts';
+import type { Store } from '../../../node/store.ts';
+import type { ConsistencyLevel } from '../../../protocol/consistency-level.ts';
 import {
-  type Change,
-  type Condition,
-  type ConsistencyLevel,
-  decodeContext,
   describeValidLevels,
-  encodeContext,
-  type GetOutcome,
-  type MergeReport,
   parseConsistencyLevel,
-  type Receipt,
-  type Store,
-  type WriteOutcome,
-} from '../../../node/store.ts';
+} from '../../../protocol/quorum-requirement.ts';
+import type {
+  Change,
+  Condition,
+  GetOutcome,
+  MergeReport,
+  Receipt,
+  WriteOutcome,
+} from '../../../protocol/request.ts';
 import { dataCenterCounts, formatExplanation } from '../../../reports/explanation-text.ts';
 import { type ClientCall, serverCommands } from '../../../server-state/client-call.ts';
 

@@ -34,15 +34,9 @@ import { TimeSlices } from '../../../commands/time-slices.ts';
 import { KEYLESS, STANDALONE } from '../../../commands/trait-families.ts';
 import type { RowTraits } from '../../../commands/traits.ts';
 import { typeOfValue } from '../../../datatypes/envelope.ts';
-import {
-  DATABASES,
-  type KeyPage,
-  type KeyPosition,
-  type ListRequest,
-  type LiveValue,
-  positionBefore,
-  startOfSlot,
-} from '../../../node/store.ts';
+import { positionBefore, startOfSlot } from '../../../keyspace/listing/key-positions.ts';
+import { DATABASES } from '../../../protocol/keyspace.ts';
+import type { KeyPage, KeyPosition, ListRequest, LiveValue } from '../../../protocol/request.ts';
 import {
   countInTransaction,
   flushInTransaction,

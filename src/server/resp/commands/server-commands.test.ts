@@ -5,7 +5,7 @@ import { shown, TestConnection } from '../../../../test/support/server/test-conn
 import { TEST_MEMBERS, TestStore } from '../../../../test/support/server/test-store.ts';
 import type { NodeId } from '../../../base/ids.ts';
 import { KVORUM_VERSION } from '../../../base/versions.ts';
-import type { WriteReceipt } from '../../../node/store.ts';
+import type { WriteReceipt } from '../../../protocol/request.ts';
 import { recordWrite } from '../../../sessions/session.ts';
 
 const newClient = () => new TestConnection(new TestStore());

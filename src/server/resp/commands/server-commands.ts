@@ -9,7 +9,7 @@ import { NO_KEYS } from '../../../commands/command.ts';
 import { LOWEST_ARGUMENTS_MAX } from '../../../commands/command-size.ts';
 import { CONTAINER, KEYLESS } from '../../../commands/trait-families.ts';
 import type { CallCounts } from '../../../diagnostics/counters.ts';
-import type { ClusterStatus } from '../../../node/store.ts';
+import type { ClusterStatus } from '../../../node/status.ts';
 import { type ClientCall, serverCommands } from '../../../server-state/client-call.ts';
 import { type Figures, sumOf } from '../../../services/machine/process-figures.ts';
 import { CONFIG_SUBCOMMANDS } from './config-commands.ts';

@@ -11,7 +11,7 @@ import { TimeSlices } from '../../../commands/time-slices.ts';
 import { KEYLESS_NO_SCRIPT, NEVER_QUEUED } from '../../../commands/trait-families.ts';
 import { watchedVersionOf } from '../../../commands/transactions/key-version.ts';
 import { NO_RANGES } from '../../../datatypes/strings/excerpt.ts';
-import type { GetOutcome } from '../../../node/store.ts';
+import type { GetOutcome } from '../../../protocol/request.ts';
 import { exec } from '../../../routing/exec.ts';
 import { type ClientCall, serverCommands } from '../../../server-state/client-call.ts';
 import {

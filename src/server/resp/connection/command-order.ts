@@ -29,7 +29,7 @@
 // not start before noteFastPathEnd() is called.
 
 import { keyHash } from '../../../commands/command-keys.ts';
-import { ClientQueue } from '../../../node/store.ts';
+import { ClientQueue } from '../../../leader/proposals/client-queue.ts';
 import type { Claim, ClientCommand, Effect, KeyGroup } from '../../../routing/client-command.ts';
 import { KeyGroups } from './key-groups.ts';
 

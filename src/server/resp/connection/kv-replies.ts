@@ -5,14 +5,11 @@
 
 import type { ByteSpan } from '../../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
+import { encodeContext } from '../../../causality/context.ts';
+import type { VersionVector } from '../../../causality/version-vector.ts';
 import { RespWriter } from '../../../commands/replies/resp-writer.ts';
-import {
-  encodeContext,
-  type FoundCopy,
-  type Receipt,
-  type Store,
-  type VersionVector,
-} from '../../../node/store.ts';
+import type { Store } from '../../../node/store.ts';
+import type { FoundCopy, Receipt } from '../../../protocol/request.ts';
 import { receiptFields } from '../commands/kv-commands.ts';
 
 /**

@@ -15,7 +15,7 @@ import {
 import { KvorumError } from '../../../base/errors.ts';
 import { SharedBudget } from '../../../base/shared-budget.ts';
 import { silentLog } from '../../../host/node-log.ts';
-import type { PreparedReplies } from '../../../node/store.ts';
+import type { PreparedReplies } from '../../../protocol/request.ts';
 import { runnerOf } from '../../../routing/script-server-commands.ts';
 import { AdmissionQueue } from '../../../server-state/admission-queue.ts';
 import type { RespLimits } from '../../../sessions/limits.ts';

@@ -23,7 +23,7 @@ import {
   BATCHED_VALUE_BYTES_MAX,
   FastPathValue,
   SMALL_PART_BYTES_MAX,
-} from '../../../node/store.ts';
+} from '../../../protocol/request.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import type { ServerCommand } from '../../../server-state/client-call.ts';
 import { mayRunOnFastPath } from '../../../server-state/client-rights.ts';

@@ -17,7 +17,7 @@ import { checkPermission, recheckPermission } from '../../../commands/permission
 import { replyOfRefusal } from '../../../commands/replies/error-replies.ts';
 import { bytesOf, error, isError, type Reply } from '../../../commands/replies/reply.ts';
 import { callsOf } from '../../../diagnostics/counters.ts';
-import { OUT_OF_MEMORY } from '../../../node/store.ts';
+import { OUT_OF_MEMORY } from '../../../protocol/size-limit.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import type { ClientCommand } from '../../../routing/client-command.ts';
 import { clientCall, type ReceivedCommand } from '../../../routing/client-keys.ts';

@@ -4,7 +4,7 @@ import { TestConnection } from '../../../../test/support/server/test-connection.
 import { TEST_MEMBERS, TestStore } from '../../../../test/support/server/test-store.ts';
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
-import type { MemberStatus, OwnedRange } from '../../../node/store.ts';
+import type { MemberStatus, OwnedRange } from '../../../node/status.ts';
 import { OwnSlots } from '../../../sessions/cluster-client-detection.ts';
 import { SlotNotices } from './slot-notices.ts';
 

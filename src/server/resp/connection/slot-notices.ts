@@ -11,7 +11,8 @@
 
 import { joinAddress, type NodeId, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import type { Reply } from '../../../commands/replies/reply.ts';
-import type { ClusterStatus, MemberStatus, OwnedRange, Store } from '../../../node/store.ts';
+import type { ClusterStatus, MemberStatus, OwnedRange } from '../../../node/status.ts';
+import type { Store } from '../../../node/store.ts';
 import type { Session } from '../../../sessions/session.ts';
 import { clientEndpoint } from '../commands/cluster-commands.ts';
 

@@ -2,7 +2,7 @@
 
 import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Change } from '../../../../../src/node/store.ts';
+import type { Change } from '../../../../../src/protocol/request.ts';
 import type { RedisClient, Value } from '../../../../cluster/redis-client.ts';
 import { KeyspaceScenario } from '../../../../scenarios/test-keyspace-scenario.ts';
 

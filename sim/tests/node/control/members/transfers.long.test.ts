@@ -4,8 +4,10 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { test } from 'node:test';
 import { OWN_RELEASE } from '../../../../../src/base/release.ts';
-import { MoveProgress } from '../../../../../src/node/control/members/move-progress.ts';
-import type { TransferProgress } from '../../../../../src/node/store.ts';
+import {
+  MoveProgress,
+  type TransferProgress,
+} from '../../../../../src/node/control/members/move-progress.ts';
 import { LATEST } from '../../../../cluster/cluster.ts';
 import { KeyspaceScenario } from '../../../../scenarios/test-keyspace-scenario.ts';
 

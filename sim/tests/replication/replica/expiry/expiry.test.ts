@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Node } from '../../../../../src/node/node.ts';
-import type { Change, WriteRequest } from '../../../../../src/node/store.ts';
+import type { Change, WriteRequest } from '../../../../../src/protocol/request.ts';
 import { LATEST, SIBLINGS, SimCluster } from '../../../../cluster/cluster.ts';
 import { SimWorld } from '../../../../world/sim-host.ts';
 

@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Node } from '../../../../../src/node/node.ts';
-import type { Change } from '../../../../../src/node/store.ts';
+import type { Change } from '../../../../../src/protocol/request.ts';
 import { LATEST, SimCluster, TINY_STORAGE } from '../../../../cluster/cluster.ts';
 import { SimWorld } from '../../../../world/sim-host.ts';
 

@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Node } from '../../../../../src/node/node.ts';
-import type { WriteRequest } from '../../../../../src/node/store.ts';
+import type { WriteRequest } from '../../../../../src/protocol/request.ts';
 import { LATEST, type Saboteur, SIBLINGS, SimCluster } from '../../../../cluster/cluster.ts';
 import { hidingRebuild } from '../../../../oracles/canaries.ts';
 import { PlainPipeline } from '../../../../workloads/plain-pipeline.ts';

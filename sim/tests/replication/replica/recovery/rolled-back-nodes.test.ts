@@ -4,7 +4,7 @@
 import { deepEqual, equal, notEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Node } from '../../../../../src/node/node.ts';
-import type { Change } from '../../../../../src/node/store.ts';
+import type { Change } from '../../../../../src/protocol/request.ts';
 import { withLibraries } from '../../../../../src/topology/steps.ts';
 import { SimCluster } from '../../../../cluster/cluster.ts';
 import { LINEAR } from '../../../../workloads/linearizable-clients.ts';

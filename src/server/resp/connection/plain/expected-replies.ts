@@ -2,6 +2,8 @@
 // for the current command, and later turns an unexpected outcome into another reply.
 
 import type { ByteSpan } from '../../../../base/bytes.ts';
+import type { Dot } from '../../../../causality/dot.ts';
+import type { VersionVector } from '../../../../causality/version-vector.ts';
 import { countRead, newestOf } from '../../../../commands/access/key-access.ts';
 import { writtenCount } from '../../../../commands/access/outcome-replies.ts';
 import { propertyReply } from '../../../../commands/keys/key-properties.ts';
@@ -11,19 +13,17 @@ import { COPIED_BYTES_MAX, type RespWriter } from '../../../../commands/replies/
 import { valueReply, writtenReply } from '../../../../commands/strings/strings.ts';
 import { NO_RANGES } from '../../../../datatypes/strings/excerpt.ts';
 import type { Log } from '../../../../host/host.ts';
+import type { Store } from '../../../../node/store.ts';
 import type {
-  Dot,
   Failure,
   FoundCopy,
   GetOutcome,
   OrderedBatch,
   PreparedReplies,
   Receipt,
-  Store,
-  VersionVector,
   WriteOutcome,
   WriteReceipt,
-} from '../../../../node/store.ts';
+} from '../../../../protocol/request.ts';
 import type { RespServerInfo } from '../../../../server-state/server-state.ts';
 import type { Session } from '../../../../sessions/session.ts';
 import { readReply, writeReply } from '../../commands/kv-commands.ts';

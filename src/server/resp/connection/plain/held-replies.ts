@@ -6,7 +6,7 @@ import { ByteSpan } from '../../../../base/bytes.ts';
 import { bytesOf, isError, type Reply } from '../../../../commands/replies/reply.ts';
 import { RespWriter } from '../../../../commands/replies/resp-writer.ts';
 import { callsOf, countError } from '../../../../diagnostics/counters.ts';
-import type { Receipt } from '../../../../node/store.ts';
+import type { Receipt } from '../../../../protocol/request.ts';
 import type { Effect } from '../../../../routing/client-command.ts';
 import type { RespServerInfo } from '../../../../server-state/server-state.ts';
 import { recordWrite, type Session } from '../../../../sessions/session.ts';
