@@ -13,7 +13,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { formatByteSize } from '../src/base/size-text.ts';
-import { ReplyError } from '../src/client/reply-parser.ts';
+import { ReplyError } from '../src/tools/client/reply-parser.ts';
 import { BulkKeys } from '../test/support/clients/bulk-keys.ts';
 import { BulkLoad } from '../test/support/clients/bulk-load.ts';
 import {

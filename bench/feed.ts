@@ -7,7 +7,7 @@
 import { randomBytes, randomInt } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
-import { connect, type KvorumClient } from '../src/client/kvorum-client.ts';
+import { connect, type KvorumClient } from '../src/tools/client/kvorum-client.ts';
 import { BulkKeys } from '../test/support/clients/bulk-keys.ts';
 import { BulkLoad } from '../test/support/clients/bulk-load.ts';
 import { startCluster } from '../test/support/cluster-fixture.ts';

@@ -1,5 +1,5 @@
 // The filters that bench/filters.ts compares. Tables use a binary fuse filter
-// (src/storage/sstable/filter.ts).
+// (src/parts/storage/sstable/filter.ts).
 //
 //   bloom           k bits anywhere (Bloom, 1970)
 //   blocked bloom   k bits within one line of 64 bytes (Putze, Sanders, Singler, 2007)
@@ -7,7 +7,7 @@
 //   binary fuse     three positions in neighbouring segments (Graf and Lemire, 2022)
 
 import { assert } from '../src/base/assert.ts';
-import { firstMix, secondMix } from '../src/storage/sstable/filter.ts';
+import { firstMix, secondMix } from '../src/parts/storage/sstable/filter.ts';
 
 export interface BuiltFilter {
   readonly bytes: number;
@@ -166,7 +166,7 @@ function buildByPeeling(hashes: Float64Array, layout: Layout): BuiltFilter {
 }
 
 /**
- * Peels the keys as src/storage/sstable/filter.ts does, but for three positions and without
+ * Peels the keys as src/parts/storage/sstable/filter.ts does, but for three positions and without
  * partitions.
  */
 function peel(hashes: Float64Array, layout: Layout, seed: number): Uint8Array | undefined {

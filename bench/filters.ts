@@ -8,7 +8,7 @@ import {
   hashOfTableKey,
   mayContain,
   partitionOf,
-} from '../src/storage/sstable/filter.ts';
+} from '../src/parts/storage/sstable/filter.ts';
 import { readThreadCpuUsage } from '../test/support/host/pinned-node.ts';
 import * as candidates from './filter-candidates.ts';
 

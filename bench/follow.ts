@@ -7,10 +7,10 @@
 import { equal } from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
-import { formatInteger } from '../src/admin/progress.ts';
-import type { Word } from '../src/client/executor.ts';
-import { ReplyError } from '../src/client/reply-parser.ts';
-import type { RespConnection } from '../src/client/resp-connection.ts';
+import { formatInteger } from '../src/tools/admin/progress.ts';
+import type { Word } from '../src/tools/client/executor.ts';
+import { ReplyError } from '../src/tools/client/reply-parser.ts';
+import type { RespConnection } from '../src/tools/client/resp-connection.ts';
 import { type RunningNode, startCluster } from '../test/support/cluster-fixture.ts';
 import { processMemory } from '../test/support/process-memory.ts';
 import { ImporterProcess, PROMPT_SOURCE } from '../test/support/transfer/test-importer.ts';

@@ -1,5 +1,5 @@
 // Cost and quality of gossip in clusters of 10 to 1,000 nodes, on networks that lose 0 %, 5 % or
-// 20 % of all messages. Runs the pure code of src/membership on virtual time, so the figures are
+// 20 % of all messages. Runs the pure code of membership on virtual time, so the figures are
 // exact and the same on every machine.
 //
 //   npm run bench -- gossip [--preset wan] [--to 100]
@@ -11,8 +11,8 @@
 //   sent        bytes of messages that a node sends per second
 
 import { parseArgs } from 'node:util';
-import { GOSSIP_PRESETS, type GossipPreset } from '../src/membership/gossip-preset.ts';
-import { createSeededRng } from '../src/ring/quota.ts';
+import { GOSSIP_PRESETS, type GossipPreset } from '../src/dynamo/membership/gossip-preset.ts';
+import { createSeededRng } from '../src/dynamo/ring/quota.ts';
 import { GossipNet } from '../test/support/replication/test-gossip-net.ts';
 import { median } from './median.ts';
 

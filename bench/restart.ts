@@ -11,7 +11,7 @@
 
 import { parseArgs } from 'node:util';
 import { showProgress } from '../scripts/progress.js';
-import { byteSize } from '../src/config/node-setting.ts';
+import { byteSize } from '../src/tools/config/node-setting.ts';
 import { BatchConnection } from '../test/support/clients/batch-connection.ts';
 import { BulkKeys } from '../test/support/clients/bulk-keys.ts';
 import { BulkLoad } from '../test/support/clients/bulk-load.ts';

@@ -1,4 +1,4 @@
-// Measures the placements that src/ring plans for N = 3 while a cluster grows and shrinks. All
+// Measures the placements that ring plans for N = 3 while a cluster grows and shrinks. All
 // figures except the times are exact and the same on every machine.
 //
 //   groups     replica groups

@@ -9,14 +9,14 @@
 // time is measured.
 
 import type { KeyspaceNumber } from '../src/base/ids.ts';
-import { decodeContext, encodeContext } from '../src/causality/context.ts';
-import { actorOf } from '../src/causality/dot.ts';
-import { decodeObject, encodeObject } from '../src/causality/object-format.ts';
-import { EMPTY_OBJECT, writeSibling } from '../src/causality/siblings.ts';
-import type { StoredObject } from '../src/causality/stored-object.ts';
-import { EMPTY_VECTOR } from '../src/causality/version-vector.ts';
-import { parseWritten } from '../src/client/kv-reply.ts';
-import type { RespConnection } from '../src/client/resp-connection.ts';
+import { decodeContext, encodeContext } from '../src/dynamo/causality/context.ts';
+import { actorOf } from '../src/dynamo/causality/dot.ts';
+import { decodeObject, encodeObject } from '../src/dynamo/causality/object-format.ts';
+import { EMPTY_OBJECT, writeSibling } from '../src/dynamo/causality/siblings.ts';
+import type { StoredObject } from '../src/dynamo/causality/stored-object.ts';
+import { EMPTY_VECTOR } from '../src/dynamo/causality/version-vector.ts';
+import { parseWritten } from '../src/tools/client/kv-reply.ts';
+import type { RespConnection } from '../src/tools/client/resp-connection.ts';
 import { startCluster } from '../test/support/cluster-fixture.ts';
 import { median } from './median.ts';
 

@@ -9,7 +9,7 @@ import { applyAllocatorSettings, passAllocatorSettings } from './allocator.js';
 import { findUnfitRuntime, isAbleNode, NODE_MIN } from './node-version.js';
 import { endWithNpm, handleSignalsAsInit } from './parent.js';
 
-const SOURCE = fileURLToPath(new URL('../src/cli/kvorum.ts', import.meta.url));
+const SOURCE = fileURLToPath(new URL('../src/tools/cli/kvorum.ts', import.meta.url));
 /**
  * The compile cache is inside node_modules, so that only users who may change the packages can
  * write to it.

@@ -25,29 +25,29 @@ const DIST = join(ROOT, 'dist');
 /** Files that declare the types of the client; each may import earlier ones. */
 const CLIENT_DECLARATIONS = [
   'base/errors.d.ts',
-  'client/kv-reply.d.ts',
-  'client/request-options.d.ts',
-  'client/change.d.ts',
-  'client/session.d.ts',
-  'client/codecs.d.ts',
-  'client/contention-error.d.ts',
-  'client/key-handle.d.ts',
-  'client/value-handles.d.ts',
-  'client/collection-handles.d.ts',
-  'client/stream-handle.d.ts',
-  'client/commands.d.ts',
-  'client/transaction.d.ts',
-  'client/subscriber.d.ts',
-  'client/lock.d.ts',
-  'client/kvorum-client.d.ts',
+  'tools/client/kv-reply.d.ts',
+  'tools/client/request-options.d.ts',
+  'tools/client/change.d.ts',
+  'tools/client/session.d.ts',
+  'tools/client/codecs.d.ts',
+  'tools/client/contention-error.d.ts',
+  'tools/client/key-handle.d.ts',
+  'tools/client/value-handles.d.ts',
+  'tools/client/collection-handles.d.ts',
+  'tools/client/stream-handle.d.ts',
+  'tools/client/commands.d.ts',
+  'tools/client/transaction.d.ts',
+  'tools/client/subscriber.d.ts',
+  'tools/client/lock.d.ts',
+  'tools/client/kvorum-client.d.ts',
 ];
 /** The modules that the package exports. The last declaration file is that of the entry. */
 const LIBRARIES = [
-  { name: 'client', entry: 'src/client/kvorum-client.ts', declarations: CLIENT_DECLARATIONS },
+  { name: 'client', entry: 'src/tools/client/kvorum-client.ts', declarations: CLIENT_DECLARATIONS },
   {
     name: 'testing',
-    entry: 'src/testing/start-cluster.ts',
-    declarations: ['testing/start-cluster.d.ts'],
+    entry: 'src/tools/testing/start-cluster.ts',
+    declarations: ['tools/testing/start-cluster.d.ts'],
   },
 ];
 /**
@@ -153,7 +153,7 @@ function buildProgram(dir, output = {}) {
     chunkFileNames: '[name].js',
     assetFileNames: '[name][extname]',
   };
-  return bundle('src/cli/kvorum.ts', { dir, ...names, ...output }, [builtinsWithoutImports]);
+  return bundle('src/tools/cli/kvorum.ts', { dir, ...names, ...output }, [builtinsWithoutImports]);
 }
 
 /** Returns the paths of all bundled modules. */

@@ -9,4 +9,4 @@ import { runProgram } from './program.js';
 
 endWithNpm();
 passAllocatorSettings();
-await runProgram(join(ROOT, 'src/cli/kvorum.ts'), ['dev', ...process.argv.slice(2)]);
+await runProgram(join(ROOT, 'src/tools/cli/kvorum.ts'), ['dev', ...process.argv.slice(2)]);

@@ -11,7 +11,7 @@ const REPEATS = '/test-repeats.ts';
 /** Test files that import one of these modules take the shape of their cluster from the runner. */
 const SHAPED = /\/(shaped-cluster|shared-cluster|test-comparison|test-server-pair)\.ts';$/m;
 /** Tests in these folders use real machine resources, so each file gets its own process. */
-const ISOLATED = /^(test(?!\/differential)|bench|src\/(host|cli|client|merge))\//;
+const ISOLATED = /^(test(?!\/differential)|bench|src\/\w+\/(host|cli|client|merge))\//;
 /** Top-level hooks, mocks other than `t.mock` and the allocation guard affect a whole process. */
 const PROCESS_WIDE =
   /^(before|after)(Each)?\(|^import .*\bmock\b.* 'node:test'|refuseLargeAllocations/m;
@@ -19,8 +19,8 @@ const PROCESS_WIDE =
 const LONG_FILE_WEIGHT = 8;
 /** Tests that use only simulated time or no time at all. */
 const SIMULATED = new RegExp(
-  '^(sim|test/tidy|src/(base|causality|consensus|datatypes|membership|node|protocol|raft|' +
-    'keyspace|leader|replication|ring|storage|topology))/',
+  '^(sim|test/tidy|src/(base(?!/host)|cluster|dynamo(?!/merge)|log/(leader|raft)|' +
+    'parts/(datatypes|storage)))/',
 );
 /** Marks the exceptions among them: tests with an outside program or with the real clock. */
 const REAL_TIME = /^import .*\/(tools|node-clock|test-context)\.ts';$/m;

@@ -7,7 +7,7 @@
 //   npm test -- --install …      also runs .ci/install, beside the tests that need no program
 //   npm run test:release         *.release.test.ts, and the randomized tests with more seeds
 //   npm test -- --shapes         the differential and client tests on all shapes of cluster
-//   npm test -- src/ring tidy    the files of any suite with one of these words in their path
+//   npm test -- ring tidy    the files of any suite with one of these words in their path
 //
 // Tests that use real time have real deadlines, so they run in the foreground. Everything else uses
 // the processor time that they leave, at a lower priority:

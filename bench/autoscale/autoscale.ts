@@ -10,9 +10,9 @@ import type { AddressInfo } from 'node:net';
 import { json } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
-import type { TopologyReport } from '../../src/node/control/members/member-changes.ts';
-import type { MachineTarget } from '../../src/node/control/scaling/machines.ts';
-import type { ScaleReport } from '../../src/node/control/scaling/scaler.ts';
+import type { TopologyReport } from '../../src/cluster/node/control/members/member-changes.ts';
+import type { MachineTarget } from '../../src/cluster/node/control/scaling/machines.ts';
+import type { ScaleReport } from '../../src/cluster/node/control/scaling/scaler.ts';
 import {
   type RunningCluster,
   type RunningNode,

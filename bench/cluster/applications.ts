@@ -2,7 +2,7 @@
 // data than their --memory, and compares them with Valkey. All workloads share the clusters and the
 // records.
 
-import { ReplyError } from '../../src/client/reply-parser.ts';
+import { ReplyError } from '../../src/tools/client/reply-parser.ts';
 import { take } from '../load/request.ts';
 import { CacheWorkload } from '../workloads/cache.ts';
 import type { Records } from '../workloads/records.ts';

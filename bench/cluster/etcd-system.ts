@@ -7,7 +7,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { type ClientHttp2Session, connect, constants } from 'node:http2';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { PEER_OFFSET } from '../../src/config/member-list.ts';
+import { PEER_OFFSET } from '../../src/tools/config/member-list.ts';
 import { freePorts } from '../../test/support/free-ports.ts';
 import { isAvailable, toolPath } from '../../test/support/tools.ts';
 import { UsageError } from '../usage-error.ts';

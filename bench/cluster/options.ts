@@ -2,7 +2,7 @@
 // can run several benchmarks; each benchmark declares the options that it uses and their defaults.
 
 import { parseArgs } from 'node:util';
-import { byteSize } from '../../src/config/node-setting.ts';
+import { byteSize } from '../../src/tools/config/node-setting.ts';
 import { UsageError } from '../usage-error.ts';
 
 const DESCRIPTIONS = {

@@ -2,8 +2,8 @@
 // configuration of comparable durability.
 
 import { existsSync } from 'node:fs';
-import type { RespValue } from '../../src/client/reply-parser.ts';
-import { RespConnection } from '../../src/client/resp-connection.ts';
+import type { RespValue } from '../../src/tools/client/reply-parser.ts';
+import { RespConnection } from '../../src/tools/client/resp-connection.ts';
 import {
   addressOf,
   type ClusterOptions,

@@ -5,7 +5,7 @@
 import { readdirSync, statfsSync } from 'node:fs';
 import { tmpdir, totalmem } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { byteSize } from '../../src/config/node-setting.ts';
+import { byteSize } from '../../src/tools/config/node-setting.ts';
 import type { BenchmarkRun, ClusterBenchmark } from '../cluster/benchmark-run.ts';
 import { fixed, megabytes, table } from '../cluster/markdown.ts';
 import { waitUntilIdle } from '../cluster/measurement.ts';

@@ -6,20 +6,20 @@
 //   last level   about four fifths of the data
 
 import { ok } from 'node:assert/strict';
+import { openNodeDisk } from '../../src/base/host/disk/node-disk.ts';
 import { SLOT_COUNT, type Slot } from '../../src/base/ids.ts';
-import { actorOf } from '../../src/causality/dot.ts';
-import { fromMillis } from '../../src/causality/hybrid-clock.ts';
-import { encodeObject } from '../../src/causality/object-format.ts';
-import { EMPTY_OBJECT, writeSibling } from '../../src/causality/siblings.ts';
-import { openNodeDisk } from '../../src/host/disk/node-disk.ts';
-import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
-import { clusterTagOf } from '../../src/protocol/wire/wire.ts';
-import { putOf } from '../../src/replication/replica/copy-writer.ts';
-import { slotOf } from '../../src/ring/slot.ts';
-import { PLAN_DEFAULTS } from '../../src/storage/compaction/compaction-plan.ts';
-import type { Put } from '../../src/storage/engine-key.ts';
-import { readIdentity } from '../../src/storage/open-engine.ts';
-import { nodeNumberOf } from '../../src/topology/topology.ts';
+import { nodeNumberOf } from '../../src/cluster/topology/topology.ts';
+import { actorOf } from '../../src/dynamo/causality/dot.ts';
+import { fromMillis } from '../../src/dynamo/causality/hybrid-clock.ts';
+import { encodeObject } from '../../src/dynamo/causality/object-format.ts';
+import { EMPTY_OBJECT, writeSibling } from '../../src/dynamo/causality/siblings.ts';
+import { DEFAULT_KEYSPACE } from '../../src/dynamo/protocol/keyspace.ts';
+import { clusterTagOf } from '../../src/dynamo/protocol/wire/wire.ts';
+import { putOf } from '../../src/dynamo/replication/replica/copy-writer.ts';
+import { slotOf } from '../../src/dynamo/ring/slot.ts';
+import { PLAN_DEFAULTS } from '../../src/parts/storage/compaction/compaction-plan.ts';
+import type { Put } from '../../src/parts/storage/engine-key.ts';
+import { readIdentity } from '../../src/parts/storage/open-engine.ts';
 import { DirectTables } from '../../test/support/storage/direct-tables.ts';
 import { seededRandom } from '../workloads/seeded-random.ts';
 import type { StoredRecords } from './stored-records.ts';

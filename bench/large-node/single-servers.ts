@@ -1,6 +1,6 @@
 // The systems of the benchmark: one server each, which can be filled quickly and restarted.
 
-import { RespConnection } from '../../src/client/resp-connection.ts';
+import { RespConnection } from '../../src/tools/client/resp-connection.ts';
 import {
   addressOf,
   type RunningCluster,

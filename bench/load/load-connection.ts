@@ -4,7 +4,7 @@
 
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
-import { ReplyError, ReplyParser, type RespValue } from '../../src/client/reply-parser.ts';
+import { ReplyError, ReplyParser, type RespValue } from '../../src/tools/client/reply-parser.ts';
 import type { LoadFigures } from './load-figures.ts';
 import { command, type Request, WrongReply, wrongReply } from './request.ts';
 

@@ -2,7 +2,7 @@ import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import { type TestContext, test } from 'node:test';
-import { ReplyParser } from '../../src/client/reply-parser.ts';
+import { ReplyParser } from '../../src/tools/client/reply-parser.ts';
 import { writeAll } from '../workloads/records.ts';
 import { runClosedLoop } from './closed-loop.ts';
 import { LoadFigures } from './load-figures.ts';

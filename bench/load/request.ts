@@ -1,7 +1,7 @@
 // The interface between workloads, which decide what to send and which replies are correct, and
 // the load generators, which decide when to send it.
 
-import type { RespValue } from '../../src/client/reply-parser.ts';
+import type { RespValue } from '../../src/tools/client/reply-parser.ts';
 
 export interface Request {
   /** One or more encoded commands; each character is a byte. */

@@ -1,7 +1,7 @@
 // Routes keys as cluster clients do: each key goes to the node that CLUSTER SLOTS names for it.
 
-import { RespConnection } from '../../src/client/resp-connection.ts';
-import { slotOf } from '../../src/ring/slot.ts';
+import { slotOf } from '../../src/dynamo/ring/slot.ts';
+import { RespConnection } from '../../src/tools/client/resp-connection.ts';
 import { addressOf } from '../../test/support/cluster-fixture.ts';
 
 /** An element of the reply to CLUSTER SLOTS. */

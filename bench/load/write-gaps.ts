@@ -1,7 +1,7 @@
 // Sends one write at a time, and measures the gaps between the acknowledgements.
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ReplyError, type RespValue } from '../../src/client/reply-parser.ts';
+import { ReplyError, type RespValue } from '../../src/tools/client/reply-parser.ts';
 
 const RETRY_MS = 5;
 const GAP_MS_MAX = 30_000;

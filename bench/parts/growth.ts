@@ -1,7 +1,7 @@
 // Three nodes grow to six under the load of standalone clients, which then become cluster clients.
 // The cluster chooses the mode of the keyspace by itself.
 
-import type { TopologyReport } from '../../src/node/control/members/member-changes.ts';
+import type { TopologyReport } from '../../src/cluster/node/control/members/member-changes.ts';
 import { type RunningNode, startCluster } from '../../test/support/cluster-fixture.ts';
 import type { BenchmarkRun, ClusterBenchmark } from '../cluster/benchmark-run.ts';
 import { fixed, table } from '../cluster/markdown.ts';

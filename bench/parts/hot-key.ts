@@ -1,7 +1,7 @@
 // All clients read one key, through all nodes of a cluster that has grown from three nodes to six.
 // The reads scale with the nodes if the key's three replicas work no more than the other nodes.
 
-import type { RespValue } from '../../src/client/reply-parser.ts';
+import type { RespValue } from '../../src/tools/client/reply-parser.ts';
 import type { ClusterBenchmark } from '../cluster/benchmark-run.ts';
 import { fixed, table } from '../cluster/markdown.ts';
 import type { Trial } from '../cluster/measurement.ts';

@@ -3,7 +3,7 @@
 
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
-import { RespConnection } from '../../src/client/resp-connection.ts';
+import { RespConnection } from '../../src/tools/client/resp-connection.ts';
 import { addressOf } from '../../test/support/cluster-fixture.ts';
 import { isAvailable, toolPath } from '../../test/support/tools.ts';
 import type { BenchmarkRun, ClusterBenchmark } from '../cluster/benchmark-run.ts';

@@ -2,16 +2,16 @@
 // background; unsynced means that the benchmark does not wait for it.
 
 import { hasCode } from '../../src/base/errors.ts';
+import { openNodeDisk } from '../../src/base/host/disk/node-disk.ts';
+import { nodeClock } from '../../src/base/host/node-clock.ts';
+import { nodeJobs } from '../../src/base/host/node-jobs.ts';
+import { silentLog } from '../../src/base/host/node-log.ts';
+import { nodeRandom } from '../../src/base/host/node-random.ts';
 import type { ClusterId, KeyspaceNumber, NodeId, Slot } from '../../src/base/ids.ts';
-import { openNodeDisk } from '../../src/host/disk/node-disk.ts';
-import { nodeClock } from '../../src/host/node-clock.ts';
-import { nodeJobs } from '../../src/host/node-jobs.ts';
-import { silentLog } from '../../src/host/node-log.ts';
-import { nodeRandom } from '../../src/host/node-random.ts';
-import { slotOf } from '../../src/ring/slot.ts';
-import type { Engine, ScanRange, Written } from '../../src/storage/engine.ts';
-import type { EngineKey, Put } from '../../src/storage/engine-key.ts';
-import { openEngine, STORAGE_JOBS } from '../../src/storage/open-engine.ts';
+import { slotOf } from '../../src/dynamo/ring/slot.ts';
+import type { Engine, ScanRange, Written } from '../../src/parts/storage/engine.ts';
+import type { EngineKey, Put } from '../../src/parts/storage/engine-key.ts';
+import { openEngine, STORAGE_JOBS } from '../../src/parts/storage/open-engine.ts';
 import { type MemoryFigures, type Rival, type Store, yieldToEventLoop } from './rival.ts';
 
 const KEYSPACE = 0 as KeyspaceNumber;

@@ -2,8 +2,8 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { messageOf } from '../../src/base/errors.ts';
-import { ReplyError } from '../../src/client/reply-parser.ts';
-import { RespConnection } from '../../src/client/resp-connection.ts';
+import { ReplyError } from '../../src/tools/client/reply-parser.ts';
+import { RespConnection } from '../../src/tools/client/resp-connection.ts';
 import { addressOf } from '../../test/support/cluster-fixture.ts';
 import type { Endpoint } from '../load/load-connection.ts';
 import { LoadFigures } from '../load/load-figures.ts';

@@ -1,7 +1,7 @@
 // Operations on one list, one hash and one sorted set, each with a given number of elements.
 // All operations keep that number.
 
-import type { RespValue } from '../../src/client/reply-parser.ts';
+import type { RespValue } from '../../src/tools/client/reply-parser.ts';
 import { command, type Request, type Workload, wrongReply } from '../load/request.ts';
 import { type Random, uniform } from './distributions.ts';
 import { makeValue, parseVersion } from './values.ts';

@@ -1,7 +1,7 @@
 // Operations other than plain reads and writes: deletes, short expiries, counters, transactions and
 // scripts. Their mixture ages a cluster: it leaves tombstones, expired values and leader state.
 
-import type { RespValue } from '../../src/client/reply-parser.ts';
+import type { RespValue } from '../../src/tools/client/reply-parser.ts';
 import { command, expectOk, type Request, type Workload, wrongReply } from '../load/request.ts';
 import { type Random, uniform } from './distributions.ts';
 import { makeValue } from './values.ts';

@@ -1,7 +1,7 @@
 // The short commands that are measured with all data in memory. Connections share the keys, so a
 // reply is verified by its type and range.
 
-import type { RespValue } from '../../src/client/reply-parser.ts';
+import type { RespValue } from '../../src/tools/client/reply-parser.ts';
 import type { Endpoint } from '../load/load-connection.ts';
 import { command, type Request, type Workload, wrongReply } from '../load/request.ts';
 import { writeAll } from './records.ts';

@@ -3,7 +3,7 @@
 // without storing the value, and compression gains as little as it does with YCSB's values.
 
 import { randomBytes } from 'node:crypto';
-import type { RespValue } from '../../src/client/reply-parser.ts';
+import type { RespValue } from '../../src/tools/client/reply-parser.ts';
 import { mix } from './distributions.ts';
 
 export const VALUE_BYTES_MIN = 24;

@@ -2,21 +2,21 @@
 // compactions and the restore portions of the command line.
 
 import { deepEqual, fail } from 'node:assert/strict';
-import { DataFiles } from '../../src/admin/backup/data-files.ts';
-import { LayerReader, sortSlots } from '../../src/admin/backup/layer-reader.ts';
+import { crc32 } from '../../src/base/checksum.ts';
+import { SlotSet } from '../../src/base/slot-set.ts';
+import type { TakenSnapshot } from '../../src/cluster/keyspace/snapshot/take-snapshot.ts';
+import { type BackupCursor, NO_CURSOR } from '../../src/cluster/node/backup-format.ts';
+import type { Node } from '../../src/cluster/node/node.ts';
+import type { Keyspace } from '../../src/dynamo/protocol/keyspace.ts';
+import { DataFiles } from '../../src/tools/admin/backup/data-files.ts';
+import { LayerReader, sortSlots } from '../../src/tools/admin/backup/layer-reader.ts';
 import {
   type FetchCounts,
   type PortionSource,
   SlotFetcher,
-} from '../../src/admin/backup/slot-fetcher.ts';
-import type { ManifestFile } from '../../src/admin/backup/slot-file.ts';
-import { readRestorePortions } from '../../src/admin/restore/restore-portions.ts';
-import { crc32 } from '../../src/base/checksum.ts';
-import { SlotSet } from '../../src/base/slot-set.ts';
-import type { TakenSnapshot } from '../../src/keyspace/snapshot/take-snapshot.ts';
-import { type BackupCursor, NO_CURSOR } from '../../src/node/backup-format.ts';
-import type { Node } from '../../src/node/node.ts';
-import type { Keyspace } from '../../src/protocol/keyspace.ts';
+} from '../../src/tools/admin/backup/slot-fetcher.ts';
+import type { ManifestFile } from '../../src/tools/admin/backup/slot-file.ts';
+import { readRestorePortions } from '../../src/tools/admin/restore/restore-portions.ts';
 import { MemoryStore } from './memory-store.ts';
 import type { RedisCluster } from './redis-cluster.ts';
 import type { CallNode, SavedParts } from './take-backup.ts';

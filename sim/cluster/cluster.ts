@@ -3,32 +3,36 @@
 // without a switch in the product.
 
 import { createHash } from 'node:crypto';
-import type { UserRecord } from '../../src/access/user.ts';
 import { assert } from '../../src/base/assert.ts';
 import { messageOf } from '../../src/base/errors.ts';
+import type { Host } from '../../src/base/host/host.ts';
 import type { Address, ClusterId, NodeId } from '../../src/base/ids.ts';
 import { OWN_RELEASE } from '../../src/base/release.ts';
-import { type Dot, nodeNumberOf } from '../../src/causality/dot.ts';
-import { LOG } from '../../src/causality/position.ts';
-import type { Host } from '../../src/host/host.ts';
-import type { OwnCondition } from '../../src/node/conditions/reported-conditions.ts';
-import type { Outcome } from '../../src/node/control/decisions/controller.ts';
-import type { ScalingOptions } from '../../src/node/control/scaling/machines.ts';
-import { beginRejoin, finishRejoin, type Rejoin } from '../../src/node/identity/rejoin.ts';
-import type { Node } from '../../src/node/node.ts';
-import { startNode } from '../../src/node/start-node.ts';
-import { DEFAULT_KEYSPACE, type Keyspace, SIBLINGS_KEYSPACE } from '../../src/protocol/keyspace.ts';
-import type { HintLimits } from '../../src/replication/replica/hint-store.ts';
-import type { EngineOptions } from '../../src/storage/open-engine.ts';
-import { PlacedTopology } from '../../src/topology/placed-topology.ts';
-import { withJoinedMember, withReplacedMember } from '../../src/topology/steps.ts';
+import type { OwnCondition } from '../../src/cluster/node/conditions/reported-conditions.ts';
+import type { Outcome } from '../../src/cluster/node/control/decisions/controller.ts';
+import type { ScalingOptions } from '../../src/cluster/node/control/scaling/machines.ts';
+import { beginRejoin, finishRejoin, type Rejoin } from '../../src/cluster/node/identity/rejoin.ts';
+import type { Node } from '../../src/cluster/node/node.ts';
+import { startNode } from '../../src/cluster/node/start-node.ts';
+import { PlacedTopology } from '../../src/cluster/topology/placed-topology.ts';
+import { withJoinedMember, withReplacedMember } from '../../src/cluster/topology/steps.ts';
 import {
   type Addresses,
   type AgreedTopology,
   type ClusterMember,
   isPresent,
   nodeNumberOf as numberOf,
-} from '../../src/topology/topology.ts';
+} from '../../src/cluster/topology/topology.ts';
+import { type Dot, nodeNumberOf } from '../../src/dynamo/causality/dot.ts';
+import { LOG } from '../../src/dynamo/causality/position.ts';
+import {
+  DEFAULT_KEYSPACE,
+  type Keyspace,
+  SIBLINGS_KEYSPACE,
+} from '../../src/dynamo/protocol/keyspace.ts';
+import type { HintLimits } from '../../src/dynamo/replication/replica/hint-store.ts';
+import type { UserRecord } from '../../src/parts/access/user.ts';
+import type { EngineOptions } from '../../src/parts/storage/open-engine.ts';
 import { readSetsOf, replicasOf, TopologyHistory } from '../oracles/topology-history.ts';
 import type { SimWorld } from '../world/sim-host.ts';
 import { type DiskImage, type DiskOwner, readImage } from './disk-image.ts';

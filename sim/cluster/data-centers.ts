@@ -2,12 +2,12 @@
 // requests that cross the links and to take a data center down.
 
 import { ByteReader } from '../../src/base/bytes.ts';
-import type { Node } from '../../src/node/node.ts';
-import type { ConsistencyLevel } from '../../src/protocol/consistency-level.ts';
-import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/protocol/keyspace.ts';
-import type { WriteOutcome, WriteRequest } from '../../src/protocol/request.ts';
-import { readHeader, readMessage } from '../../src/protocol/wire/wire.ts';
-import type { HintLimits } from '../../src/replication/replica/hint-store.ts';
+import type { Node } from '../../src/cluster/node/node.ts';
+import type { ConsistencyLevel } from '../../src/dynamo/protocol/consistency-level.ts';
+import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/dynamo/protocol/keyspace.ts';
+import type { WriteOutcome, WriteRequest } from '../../src/dynamo/protocol/request.ts';
+import { readHeader, readMessage } from '../../src/dynamo/protocol/wire/wire.ts';
+import type { HintLimits } from '../../src/dynamo/replication/replica/hint-store.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import { type ClusterOptions, LATEST, SimCluster } from './cluster.ts';
 

@@ -1,31 +1,31 @@
 // Reads a node's disk as the node would after a start: through the storage engine, with purge
 // watermarks representing absent keys.
 
+import type { Host } from '../../src/base/host/host.ts';
 import type { ClusterId, KeyspaceNumber, NodeId, Slot } from '../../src/base/ids.ts';
 import { SLOT_COUNT } from '../../src/base/ids.ts';
-import type { Dot } from '../../src/causality/dot.ts';
-import { decodeObject } from '../../src/causality/object-format.ts';
-import { LOG } from '../../src/causality/position.ts';
-import type { StoredObject } from '../../src/causality/stored-object.ts';
-import { covers } from '../../src/causality/version-vector.ts';
-import { loadVote } from '../../src/consensus/acceptor.ts';
-import type { Host } from '../../src/host/host.ts';
-import type { LogStore } from '../../src/leader/log/log-store.ts';
-import { GOSSIP_PRESETS } from '../../src/membership/gossip-preset.ts';
-import { ClusterMap } from '../../src/node/cluster-map.ts';
-import { loadPurgeState } from '../../src/node/purge-state.ts';
-import { baseContext } from '../../src/node/stored-state.ts';
-import type { DiskState } from '../../src/protocol/disk-state.ts';
-import { ItemReader } from '../../src/protocol/messages/batch-items.ts';
-import { type PageAt, pageAt } from '../../src/protocol/page-keys.ts';
-import { BackgroundBudget } from '../../src/replication/load/background-budget.ts';
-import { HintStore } from '../../src/replication/replica/hint-store.ts';
-import { slotOf } from '../../src/ring/slot.ts';
-import type { Engine, ScanPortion, ScanRange } from '../../src/storage/engine.ts';
-import { type EngineOptions, openEngine } from '../../src/storage/open-engine.ts';
-import type { PlacedTopology } from '../../src/topology/placed-topology.ts';
-import type { AgreedTopology } from '../../src/topology/topology.ts';
-import { decodeTopology } from '../../src/topology/topology-codec.ts';
+import { loadVote } from '../../src/cluster/consensus/acceptor.ts';
+import { ClusterMap } from '../../src/cluster/node/cluster-map.ts';
+import { loadPurgeState } from '../../src/cluster/node/purge-state.ts';
+import { baseContext } from '../../src/cluster/node/stored-state.ts';
+import type { PlacedTopology } from '../../src/cluster/topology/placed-topology.ts';
+import type { AgreedTopology } from '../../src/cluster/topology/topology.ts';
+import { decodeTopology } from '../../src/cluster/topology/topology-codec.ts';
+import type { Dot } from '../../src/dynamo/causality/dot.ts';
+import { decodeObject } from '../../src/dynamo/causality/object-format.ts';
+import { LOG } from '../../src/dynamo/causality/position.ts';
+import type { StoredObject } from '../../src/dynamo/causality/stored-object.ts';
+import { covers } from '../../src/dynamo/causality/version-vector.ts';
+import { GOSSIP_PRESETS } from '../../src/dynamo/membership/gossip-preset.ts';
+import type { DiskState } from '../../src/dynamo/protocol/disk-state.ts';
+import { ItemReader } from '../../src/dynamo/protocol/messages/batch-items.ts';
+import { type PageAt, pageAt } from '../../src/dynamo/protocol/page-keys.ts';
+import { BackgroundBudget } from '../../src/dynamo/replication/load/background-budget.ts';
+import { HintStore } from '../../src/dynamo/replication/replica/hint-store.ts';
+import { slotOf } from '../../src/dynamo/ring/slot.ts';
+import type { LogStore } from '../../src/log/leader/log/log-store.ts';
+import type { Engine, ScanPortion, ScanRange } from '../../src/parts/storage/engine.ts';
+import { type EngineOptions, openEngine } from '../../src/parts/storage/open-engine.ts';
 
 /** The contents of a disk. Keys are named `keyspace/key`. */
 export interface DiskContents {

@@ -2,11 +2,12 @@
 // such as corrupt frames or frames that the network has delayed for a long time.
 
 import { ByteReader, ByteWriter } from '../../src/base/bytes.ts';
+import type { Endpoint } from '../../src/base/host/host.ts';
 import type { Address, ClusterId } from '../../src/base/ids.ts';
 import { OWN_RELEASE } from '../../src/base/release.ts';
-import type { Endpoint } from '../../src/host/host.ts';
-import type { Node } from '../../src/node/node.ts';
-import type { Reply } from '../../src/protocol/messages/messages.ts';
+import type { Node } from '../../src/cluster/node/node.ts';
+import { nodeNumberOf } from '../../src/cluster/topology/topology.ts';
+import type { Reply } from '../../src/dynamo/protocol/messages/messages.ts';
 import {
   clusterTagOf,
   type Message,
@@ -14,8 +15,7 @@ import {
   readMessage,
   writeHeader,
   writeMessage,
-} from '../../src/protocol/wire/wire.ts';
-import { nodeNumberOf } from '../../src/topology/topology.ts';
+} from '../../src/dynamo/protocol/wire/wire.ts';
 import type { SimWorld } from '../world/sim-host.ts';
 import type { SimCluster } from './cluster.ts';
 

@@ -3,15 +3,15 @@
 
 import { equal } from 'node:assert/strict';
 import { ByteReader } from '../../src/base/bytes.ts';
-import type { Edit } from '../../src/datatypes/strings/edit.ts';
-import type { Host } from '../../src/host/host.ts';
-import type { Node } from '../../src/node/node.ts';
-import { DISK_STATES_BYTES } from '../../src/protocol/disk-state.ts';
-import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
-import type { Request } from '../../src/protocol/messages/messages.ts';
-import type { CommandStream } from '../../src/protocol/request.ts';
-import { readHeader, readMessage } from '../../src/protocol/wire/wire.ts';
-import type { EngineOptions } from '../../src/storage/open-engine.ts';
+import type { Host } from '../../src/base/host/host.ts';
+import type { Node } from '../../src/cluster/node/node.ts';
+import { DISK_STATES_BYTES } from '../../src/dynamo/protocol/disk-state.ts';
+import { DEFAULT_KEYSPACE } from '../../src/dynamo/protocol/keyspace.ts';
+import type { Request } from '../../src/dynamo/protocol/messages/messages.ts';
+import type { CommandStream } from '../../src/dynamo/protocol/request.ts';
+import { readHeader, readMessage } from '../../src/dynamo/protocol/wire/wire.ts';
+import type { Edit } from '../../src/parts/datatypes/strings/edit.ts';
+import type { EngineOptions } from '../../src/parts/storage/open-engine.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import { LATEST as keyspace, SimCluster } from './cluster.ts';
 import { registerRunner } from './test-transactions.ts';

@@ -2,9 +2,9 @@
 
 import { ok } from 'node:assert/strict';
 import type { NodeId } from '../../src/base/ids.ts';
-import type { Node } from '../../src/node/node.ts';
-import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
-import type { WriteRequest } from '../../src/protocol/request.ts';
+import type { Node } from '../../src/cluster/node/node.ts';
+import { DEFAULT_KEYSPACE } from '../../src/dynamo/protocol/keyspace.ts';
+import type { WriteRequest } from '../../src/dynamo/protocol/request.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import { type ClusterOptions, SimCluster } from './cluster.ts';

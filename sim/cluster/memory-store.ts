@@ -4,7 +4,7 @@ import {
   type BackupStore,
   corruptionError,
   type StoreWriter,
-} from '../../src/admin/backup/backup-store.ts';
+} from '../../src/tools/admin/backup/backup-store.ts';
 
 export class MemoryStore implements BackupStore, StoreWriter {
   readonly location = 'memory';

@@ -4,7 +4,7 @@
 // After a crash, the caller must reconnect.
 
 import { assert } from '../../src/base/assert.ts';
-import { ReplyError, ReplyParser, type RespValue } from '../../src/client/reply-parser.ts';
+import { ReplyError, ReplyParser, type RespValue } from '../../src/tools/client/reply-parser.ts';
 import type { SimWorld } from '../world/sim-host.ts';
 import type { ClientEnd, SimSocket } from './sim-socket.ts';
 

@@ -9,12 +9,12 @@
 // scripts must be short here, and declare their keys.
 
 import type { Socket } from 'node:net';
-import { AccessControl } from '../../src/auth/access-control.ts';
-import { Passwords } from '../../src/auth/passwords.ts';
+import { type Host, sleep } from '../../src/base/host/host.ts';
 import type { Address } from '../../src/base/ids.ts';
-import { type Host, sleep } from '../../src/host/host.ts';
-import type { Node } from '../../src/node/node.ts';
-import { encodePayload } from '../../src/protocol/payload.ts';
+import type { Node } from '../../src/cluster/node/node.ts';
+import { encodePayload } from '../../src/dynamo/protocol/payload.ts';
+import { AccessControl } from '../../src/redis/auth/access-control.ts';
+import { Passwords } from '../../src/redis/auth/passwords.ts';
 import { CATALOG } from '../../src/server/resp/command-table.ts';
 import type { Listening } from '../../src/server/resp/connection/tcp-listener.ts';
 import {

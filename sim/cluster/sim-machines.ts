@@ -1,7 +1,7 @@
 // The machine provider of a simulated cluster. It starts and stops one node at a time, as the
 // autoscaler demands.
 
-import type { Machines, MachineTarget } from '../../src/node/control/scaling/machines.ts';
+import type { Machines, MachineTarget } from '../../src/cluster/node/control/scaling/machines.ts';
 import type { SimCluster } from './cluster.ts';
 
 export class SimMachines implements Machines {

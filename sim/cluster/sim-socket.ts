@@ -9,7 +9,7 @@
 // clients.
 
 import { Duplex } from 'node:stream';
-import type { Clock, Timer } from '../../src/host/host.ts';
+import type { Clock, Timer } from '../../src/base/host/host.ts';
 import type { SimWorld } from '../world/sim-host.ts';
 import type { SimRandom } from '../world/sim-random.ts';
 

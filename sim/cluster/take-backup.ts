@@ -1,11 +1,11 @@
 // Backs a simulated cluster up and restores the result, with the requests of the command line.
 
 import { SLOT_COUNT, type Slot } from '../../src/base/ids.ts';
-import { withCollections } from '../../src/keyspace/slot-reads/collection-parts.ts';
-import type { TakenSnapshot } from '../../src/keyspace/snapshot/take-snapshot.ts';
-import type { Node } from '../../src/node/node.ts';
-import type { Keyspace } from '../../src/protocol/keyspace.ts';
-import type { CopyPosition } from '../../src/protocol/messages/messages.ts';
+import { withCollections } from '../../src/cluster/keyspace/slot-reads/collection-parts.ts';
+import type { TakenSnapshot } from '../../src/cluster/keyspace/snapshot/take-snapshot.ts';
+import type { Node } from '../../src/cluster/node/node.ts';
+import type { Keyspace } from '../../src/dynamo/protocol/keyspace.ts';
+import type { CopyPosition } from '../../src/dynamo/protocol/messages/messages.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import { RedisCluster } from './redis-cluster.ts';
 

@@ -4,18 +4,18 @@
 // key that is only loaded, as a large transaction loads its declared keys first.
 
 import { ok } from 'node:assert/strict';
+import { type Host, sleep } from '../../src/base/host/host.ts';
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../src/base/maybe-promise.ts';
-import { type Host, sleep } from '../../src/host/host.ts';
-import type { Node } from '../../src/node/node.ts';
+import type { Node } from '../../src/cluster/node/node.ts';
 import type {
   Execution,
   SubmittedOutcome,
   TransactionOutcome,
   TransactionRequest,
-} from '../../src/protocol/execution.ts';
-import type { CommandStream } from '../../src/protocol/request.ts';
-import { slotOf } from '../../src/ring/slot.ts';
+} from '../../src/dynamo/protocol/execution.ts';
+import type { CommandStream } from '../../src/dynamo/protocol/request.ts';
+import { slotOf } from '../../src/dynamo/ring/slot.ts';
 
 export type Item = readonly [key: string, value?: string] | number | string;
 

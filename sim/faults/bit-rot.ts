@@ -5,11 +5,11 @@
 // A bit flips only where the disk-loss guard has found all data of the node on other disks too
 // (disk-loss-guard.ts).
 
-import { IDENTITY_NAME } from '../../src/storage/files/identity-file.ts';
-import { segmentNumberOf } from '../../src/storage/log/log-format.ts';
-import { tableNumberOf } from '../../src/storage/table-entry.ts';
-import { MANIFEST_NAME } from '../../src/storage/tables/manifest.ts';
-import { valuesNumberOf } from '../../src/storage/values/value-file.ts';
+import { IDENTITY_NAME } from '../../src/parts/storage/files/identity-file.ts';
+import { segmentNumberOf } from '../../src/parts/storage/log/log-format.ts';
+import { tableNumberOf } from '../../src/parts/storage/table-entry.ts';
+import { MANIFEST_NAME } from '../../src/parts/storage/tables/manifest.ts';
+import { valuesNumberOf } from '../../src/parts/storage/values/value-file.ts';
 import type { SimDirectory } from '../world/sim-directory.ts';
 import type { SimFile } from '../world/sim-file.ts';
 import type { SimRandom } from '../world/sim-random.ts';

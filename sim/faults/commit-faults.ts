@@ -1,7 +1,7 @@
 // Aims faults at the steps of transactions across groups. A commit takes a few milliseconds, so
 // faults at random times rarely interrupt it.
 
-import { decodeCommands } from '../../src/protocol/messages/log-commands.ts';
+import { decodeCommands } from '../../src/dynamo/protocol/messages/log-commands.ts';
 import { requestsIn } from '../cluster/led-group.ts';
 import type { SimWorld } from '../world/sim-host.ts';
 import type { Faults } from './faults.ts';

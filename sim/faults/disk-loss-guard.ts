@@ -32,10 +32,10 @@
 // The node has been down for longer than any request lasts, so every write that was acknowledged
 // with its copy is in the history by then.
 
-import { isBehind } from '../../src/causality/siblings.ts';
-import { UNKNOWN_DISK_ID } from '../../src/consensus/acceptor.ts';
-import { quorumOf } from '../../src/consensus/proposer.ts';
-import { type DiskState, NO_DISK_STATE } from '../../src/protocol/disk-state.ts';
+import { UNKNOWN_DISK_ID } from '../../src/cluster/consensus/acceptor.ts';
+import { quorumOf } from '../../src/cluster/consensus/proposer.ts';
+import { isBehind } from '../../src/dynamo/causality/siblings.ts';
+import { type DiskState, NO_DISK_STATE } from '../../src/dynamo/protocol/disk-state.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
 import { type DiskImage, knows, objectOn } from '../cluster/disk-image.ts';
 import type { DiskInspector } from '../oracles/disk-inspector.ts';

@@ -2,8 +2,8 @@
 // most kinds of faults find more bugs than runs with all of them, because one kind can hide the
 // effect of another (Groce et al.: "Swarm Testing", ISSTA 2012).
 
-import type { ConsistencyLevel } from '../../src/protocol/consistency-level.ts';
-import type { Keyspace } from '../../src/protocol/keyspace.ts';
+import type { ConsistencyLevel } from '../../src/dynamo/protocol/consistency-level.ts';
+import type { Keyspace } from '../../src/dynamo/protocol/keyspace.ts';
 import { type ClusterOptions, KEYSPACES } from '../cluster/cluster.ts';
 import { COUNTERS } from '../workloads/counter-clients.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';

@@ -5,7 +5,7 @@
 // disks and files that the disk-loss guard releases (disk-loss-guard.ts). So every lost write is a
 // bug.
 
-import type { DiskState } from '../../src/protocol/disk-state.ts';
+import type { DiskState } from '../../src/dynamo/protocol/disk-state.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
 import type { DiskInspector } from '../oracles/disk-inspector.ts';
 import type { History } from '../oracles/history.ts';

@@ -6,9 +6,9 @@
 // dropped at the end, so the oracles of the disks find any copy that is left.
 
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
-import type { Node } from '../../src/node/node.ts';
-import { DEFAULT_KEYSPACE, type Keyspace, PRESETS } from '../../src/protocol/keyspace.ts';
-import { findRecord } from '../../src/topology/keyspace-records.ts';
+import type { Node } from '../../src/cluster/node/node.ts';
+import { findRecord } from '../../src/cluster/topology/keyspace-records.ts';
+import { DEFAULT_KEYSPACE, type Keyspace, PRESETS } from '../../src/dynamo/protocol/keyspace.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
 import type { History } from '../oracles/history.ts';
 import type { SimWorld } from '../world/sim-host.ts';

@@ -10,10 +10,10 @@
 // Oracle O15 (left behind) checks that a member that has left keeps no copies.
 
 import { KvorumError } from '../../src/base/errors.ts';
-import type { Node } from '../../src/node/node.ts';
-import { needsPlan } from '../../src/topology/partitions.ts';
-import { withCancelledMigration, withChangedMember } from '../../src/topology/steps.ts';
-import type { AgreedTopology } from '../../src/topology/topology.ts';
+import type { Node } from '../../src/cluster/node/node.ts';
+import { needsPlan } from '../../src/cluster/topology/partitions.ts';
+import { withCancelledMigration, withChangedMember } from '../../src/cluster/topology/steps.ts';
+import type { AgreedTopology } from '../../src/cluster/topology/topology.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
 import type { History } from '../oracles/history.ts';
 import { restart } from '../runs/recovery.ts';

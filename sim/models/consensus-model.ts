@@ -5,18 +5,18 @@
 // Every decision names different voters. Messages are lost, duplicated and delayed; nodes crash and
 // lose unsynced data; disks are lost. None of these faults may lead to two decisions for one epoch.
 
-import type { Acceptor, UNKNOWN_DISK_ID } from '../../src/consensus/acceptor.ts';
-import type { Proposer, Voter } from '../../src/consensus/proposer.ts';
-import type { Clock } from '../../src/host/host.ts';
-import type { MemberIndex } from '../../src/protocol/addressing.ts';
-import type { PeerResponse } from '../../src/protocol/cluster-view.ts';
+import type { Clock } from '../../src/base/host/host.ts';
+import type { Acceptor, UNKNOWN_DISK_ID } from '../../src/cluster/consensus/acceptor.ts';
+import type { Proposer, Voter } from '../../src/cluster/consensus/proposer.ts';
+import type { MemberIndex } from '../../src/dynamo/protocol/addressing.ts';
+import type { PeerResponse } from '../../src/dynamo/protocol/cluster-view.ts';
 import type {
   ConsensusReply,
   ConsensusRequest,
   Decision,
-} from '../../src/protocol/messages/consensus-messages.ts';
-import type { Engine, Written } from '../../src/storage/engine.ts';
-import type { Change, Stored } from '../../src/storage/engine-key.ts';
+} from '../../src/dynamo/protocol/messages/consensus-messages.ts';
+import type { Engine, Written } from '../../src/parts/storage/engine.ts';
+import type { Change, Stored } from '../../src/parts/storage/engine-key.ts';
 import { SimEvents } from '../world/sim-events.ts';
 import { SimRandom } from '../world/sim-random.ts';
 import { SimTrace } from '../world/sim-trace.ts';

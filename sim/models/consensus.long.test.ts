@@ -3,8 +3,8 @@
 
 import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { Acceptor } from '../../src/consensus/acceptor.ts';
-import { Proposer } from '../../src/consensus/proposer.ts';
+import { Acceptor } from '../../src/cluster/consensus/acceptor.ts';
+import { Proposer } from '../../src/cluster/consensus/proposer.ts';
 import { seedsFrom } from '../../test/support/inputs/test-repeats.ts';
 import { importMutant } from '../mutants/mutant-loader.ts';
 import { CONSENSUS_MUTANTS } from '../mutants/store/consensus-mutants.ts';

@@ -6,13 +6,13 @@
 //   busy, with the wait for the quota    29 %   37 %   61 %   78 %   85 %
 //   busy, as release 0.4.0 reports it    18 %   23 %   37 %   47 %   51 %
 
-import { IDLE, type Load } from '../../src/membership/gossip-message.ts';
 import {
   DEFAULT_SCALE_DELAYS,
   decideScale,
   type ScaleDecision,
   type ScaledCluster,
-} from '../../src/topology/scaling.ts';
+} from '../../src/cluster/topology/scaling.ts';
+import { IDLE, type Load } from '../../src/dynamo/membership/gossip-message.ts';
 import { SimRandom } from '../world/sim-random.ts';
 
 export const NODE_RATE = 4_000;

@@ -107,7 +107,7 @@ export class ModelNode {
   }
 }
 
-/** See src/replication/tombstone-gc/purge.ts. */
+/** See src/dynamo/replication/tombstone-gc/purge.ts. */
 export interface Purge {
   readonly primaries: NodeSet;
   covered: WriteSet;

@@ -1,7 +1,7 @@
 // Runs a test file against a mutant of the product, to see whether a test fails. An empty mutant
 // name runs the unmodified product.
 //
-//   node bin/run.js sim/mutants/failing-test.ts "NAME OF THE BUG" sim/tests/merge/merge.test.ts
+//   node bin/run.js sim/mutants/failing-test.ts "NAME OF THE BUG" dynamo/merge/merge.test.ts
 
 import { flushCompileCache } from 'node:module';
 import { resolve } from 'node:path';

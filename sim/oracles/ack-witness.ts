@@ -10,10 +10,10 @@
 // Reading all disks costs as much as a hundred writes. So only some acknowledgements are checked,
 // more often those that name fallbacks or arrive during a flush.
 
-import { LOG } from '../../src/causality/position.ts';
-import { majority } from '../../src/protocol/consistency-level.ts';
-import type { WriteReceipt } from '../../src/protocol/request.ts';
-import type { PlacedTopology } from '../../src/topology/placed-topology.ts';
+import type { PlacedTopology } from '../../src/cluster/topology/placed-topology.ts';
+import { LOG } from '../../src/dynamo/causality/position.ts';
+import { majority } from '../../src/dynamo/protocol/consistency-level.ts';
+import type { WriteReceipt } from '../../src/dynamo/protocol/request.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
 import { type DiskImage, knowsOrMarks } from '../cluster/disk-image.ts';
 import type { SimWorld } from '../world/sim-host.ts';

@@ -9,9 +9,9 @@
 // Both invariants are checked for the slots of all written keys, at the moment when the first node
 // adopts a topology.
 
-import { majority } from '../../src/protocol/consistency-level.ts';
-import type { PlacedTopology } from '../../src/topology/placed-topology.ts';
-import { FILLING } from '../../src/topology/topology.ts';
+import type { PlacedTopology } from '../../src/cluster/topology/placed-topology.ts';
+import { FILLING } from '../../src/cluster/topology/topology.ts';
+import { majority } from '../../src/dynamo/protocol/consistency-level.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
 import { type DiskImage, knowsOrMarks, slotAtOf } from '../cluster/disk-image.ts';
 import type { DiskInspector } from './disk-inspector.ts';

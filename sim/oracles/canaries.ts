@@ -3,10 +3,10 @@
 // saboteur wraps a node's host, or a client sends something other than what it records.
 
 import { ByteReader, ByteWriter } from '../../src/base/bytes.ts';
+import type { DiskFile, Endpoint, Host, Receiver, Sender } from '../../src/base/host/host.ts';
 import { type Address, SLOT_COUNT, type Slot } from '../../src/base/ids.ts';
 import { SlotSet } from '../../src/base/slot-set.ts';
-import { EMPTY_VECTOR } from '../../src/causality/version-vector.ts';
-import type { DiskFile, Endpoint, Host, Receiver, Sender } from '../../src/host/host.ts';
+import { EMPTY_VECTOR } from '../../src/dynamo/causality/version-vector.ts';
 import {
   type Message,
   readHeader,
@@ -14,13 +14,13 @@ import {
   setTime,
   writeHeader,
   writeMessage,
-} from '../../src/protocol/wire/wire.ts';
-import { Summary } from '../../src/storage/slot-summary.ts';
+} from '../../src/dynamo/protocol/wire/wire.ts';
+import { Summary } from '../../src/parts/storage/slot-summary.ts';
 import {
   decodeManifest,
   encodeManifest,
   MANIFEST_NAME,
-} from '../../src/storage/tables/manifest.ts';
+} from '../../src/parts/storage/tables/manifest.ts';
 import { LATEST, type Saboteur } from '../cluster/cluster.ts';
 import { onlyFaults } from '../faults/fault-profile.ts';
 import type { ScenarioOptions } from '../runs/scenario.ts';

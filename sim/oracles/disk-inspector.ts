@@ -7,11 +7,11 @@
 // - O6, unaccounted: every hint has the copy that it refers to, except after a flush or a drop of
 //   corrupt slots, which remove the copies but leave the hints until they are delivered.
 
-import { isSameDot } from '../../src/causality/dot.ts';
-import { subsumes } from '../../src/causality/siblings.ts';
-import type { StoredObject } from '../../src/causality/stored-object.ts';
-import { covers } from '../../src/causality/version-vector.ts';
-import { findRecord } from '../../src/topology/keyspace-records.ts';
+import { findRecord } from '../../src/cluster/topology/keyspace-records.ts';
+import { isSameDot } from '../../src/dynamo/causality/dot.ts';
+import { subsumes } from '../../src/dynamo/causality/siblings.ts';
+import type { StoredObject } from '../../src/dynamo/causality/stored-object.ts';
+import { covers } from '../../src/dynamo/causality/version-vector.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
 import { type DiskImage, objectOn, slotAtOf } from '../cluster/disk-image.ts';
 import type { History } from './history.ts';

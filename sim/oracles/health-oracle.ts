@@ -4,8 +4,8 @@
 //   1. No node says "Healthy" unless every node can serve.
 //   2. An operator who stops only the nodes that `safe-to-stop` releases never ends writes.
 
-import { judgeHealth } from '../../src/node/conditions/condition.ts';
-import type { Node } from '../../src/node/node.ts';
+import { judgeHealth } from '../../src/cluster/node/conditions/condition.ts';
+import type { Node } from '../../src/cluster/node/node.ts';
 import { ReplyError } from '../cluster/redis-client.ts';
 import type { RedisCluster } from '../cluster/redis-cluster.ts';
 

@@ -9,7 +9,7 @@
 // the number of fallbacks that have dropped their copy or hint must not exceed the number of absent
 // primaries that have since received the write.
 
-import type { Dot } from '../../src/causality/dot.ts';
+import type { Dot } from '../../src/dynamo/causality/dot.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
 import { type DiskImage, knows } from '../cluster/disk-image.ts';
 import type { History, WriteRecord } from './history.ts';

@@ -2,9 +2,9 @@
 // oracles check this history.
 
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
-import type { Dot } from '../../src/causality/dot.ts';
-import type { VersionVector } from '../../src/causality/version-vector.ts';
-import type { GetOutcome, WriteOutcome } from '../../src/protocol/request.ts';
+import type { Dot } from '../../src/dynamo/causality/dot.ts';
+import type { VersionVector } from '../../src/dynamo/causality/version-vector.ts';
+import type { GetOutcome, WriteOutcome } from '../../src/dynamo/protocol/request.ts';
 
 export interface WriteRecord {
   readonly keyspace: KeyspaceNumber;

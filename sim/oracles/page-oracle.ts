@@ -5,12 +5,16 @@
 //   leftover page   the disk has a page that no live head refers to
 
 import { messageOf } from '../../src/base/errors.ts';
-import { isLive } from '../../src/causality/siblings.ts';
-import { decodeEnvelope, NO_PAGES } from '../../src/datatypes/envelope.ts';
-import { isStringHead } from '../../src/datatypes/head.ts';
-import { childrenOf, PagedString, revisionOf } from '../../src/datatypes/strings/paged-string.ts';
-import { bytesOfPage, decodeAnchor } from '../../src/leader/pages/anchor.ts';
-import { ANCHOR } from '../../src/protocol/page-keys.ts';
+import { isLive } from '../../src/dynamo/causality/siblings.ts';
+import { ANCHOR } from '../../src/dynamo/protocol/page-keys.ts';
+import { bytesOfPage, decodeAnchor } from '../../src/log/leader/pages/anchor.ts';
+import { decodeEnvelope, NO_PAGES } from '../../src/parts/datatypes/envelope.ts';
+import { isStringHead } from '../../src/parts/datatypes/head.ts';
+import {
+  childrenOf,
+  PagedString,
+  revisionOf,
+} from '../../src/parts/datatypes/strings/paged-string.ts';
 import { checkTrees } from '../../test/support/datatypes/test-tree-check.ts';
 import { type DiskImage, nameOfPage, slotAtOf } from '../cluster/disk-image.ts';
 

@@ -3,11 +3,11 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Dot } from '../../src/causality/dot.ts';
-import type { HybridTime } from '../../src/causality/hybrid-clock.ts';
-import { EMPTY_OBJECT } from '../../src/causality/siblings.ts';
-import type { StoredObject } from '../../src/causality/stored-object.ts';
-import type { WriteOutcome } from '../../src/protocol/request.ts';
+import type { Dot } from '../../src/dynamo/causality/dot.ts';
+import type { HybridTime } from '../../src/dynamo/causality/hybrid-clock.ts';
+import { EMPTY_OBJECT } from '../../src/dynamo/causality/siblings.ts';
+import type { StoredObject } from '../../src/dynamo/causality/stored-object.ts';
+import type { WriteOutcome } from '../../src/dynamo/protocol/request.ts';
 import { LATEST, SIBLINGS } from '../cluster/cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import { History } from './history.ts';

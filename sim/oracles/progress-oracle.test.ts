@@ -3,7 +3,7 @@
 
 import { deepEqual, match } from 'node:assert/strict';
 import { test } from 'node:test';
-import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { DEFAULT_KEYSPACE } from '../../src/dynamo/protocol/keyspace.ts';
 import type { ClusterOptions } from '../cluster/cluster.ts';
 import { RedisCluster } from '../cluster/redis-cluster.ts';
 import { watchProgress } from '../workloads/workload.ts';

@@ -8,7 +8,7 @@
 // majority, and time to notice it. Each run ends with due requests, whatever its faults were.
 
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
-import { isPresent } from '../../src/topology/topology.ts';
+import { isPresent } from '../../src/cluster/topology/topology.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
 import { USUAL_STEP_MS } from '../faults/slow-processors.ts';
 import type { SimWorld } from '../world/sim-host.ts';

@@ -8,8 +8,8 @@
 //        nodes in the receipt has it durably. Checked for writes whose outcome is still unknown.
 
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
-import { covers } from '../../src/causality/version-vector.ts';
-import type { GetOutcome } from '../../src/protocol/request.ts';
+import { covers } from '../../src/dynamo/causality/version-vector.ts';
+import type { GetOutcome } from '../../src/dynamo/protocol/request.ts';
 import { LATEST, type SimCluster } from '../cluster/cluster.ts';
 import { knowsOrMarks } from '../cluster/disk-image.ts';
 import type { SimRandom } from '../world/sim-random.ts';

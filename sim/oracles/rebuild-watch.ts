@@ -3,7 +3,7 @@
 // incarnation, and no node may report a rollback. Its responses would still be correct, but it
 // would not count toward read quorums until it had compared its slots with all other primaries.
 
-import type { Node } from '../../src/node/node.ts';
+import type { Node } from '../../src/cluster/node/node.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
 import type { SimWorld } from '../world/sim-host.ts';
 import type { History } from './history.ts';

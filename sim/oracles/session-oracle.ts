@@ -2,7 +2,7 @@
 // versions or newer versions from any node (monotonic reads), including its own writes (read your
 // writes).
 
-import { covers, descends } from '../../src/causality/version-vector.ts';
+import { covers, descends } from '../../src/dynamo/causality/version-vector.ts';
 import { SIBLINGS } from '../cluster/cluster.ts';
 import type { History, SessionRead, WriteRecord } from './history.ts';
 

@@ -5,10 +5,10 @@
 // Oracle O16 ("two topologies"): all nodes must adopt the same topology for a given epoch.
 
 import type { Slot } from '../../src/base/ids.ts';
-import type { Keyspace } from '../../src/protocol/keyspace.ts';
-import { PlacedTopology } from '../../src/topology/placed-topology.ts';
-import { FILLING } from '../../src/topology/topology.ts';
-import { decodeTopology, encodeTopology } from '../../src/topology/topology-codec.ts';
+import { PlacedTopology } from '../../src/cluster/topology/placed-topology.ts';
+import { FILLING } from '../../src/cluster/topology/topology.ts';
+import { decodeTopology, encodeTopology } from '../../src/cluster/topology/topology-codec.ts';
+import type { Keyspace } from '../../src/dynamo/protocol/keyspace.ts';
 import { slotAtOf } from '../cluster/disk-image.ts';
 
 interface KnownTopology {

@@ -4,9 +4,9 @@
 // A backup may fail during the faults, but must succeed after them, and leave no snapshot behind.
 
 import { hasCode, KvorumError } from '../../src/base/errors.ts';
-import { SNAPSHOT_LEASE_MS } from '../../src/keyspace/snapshot/snapshot-member.ts';
-import { PAGE_MISSING } from '../../src/leader/write-set/write-set-pages.ts';
-import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { SNAPSHOT_LEASE_MS } from '../../src/cluster/keyspace/snapshot/snapshot-member.ts';
+import { DEFAULT_KEYSPACE } from '../../src/dynamo/protocol/keyspace.ts';
+import { PAGE_MISSING } from '../../src/log/leader/write-set/write-set-pages.ts';
 import { BackupChain, registerConsumer } from '../cluster/backup-chain.ts';
 import type { RedisCluster } from '../cluster/redis-cluster.ts';
 import {

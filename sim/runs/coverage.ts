@@ -2,7 +2,7 @@
 // situation that it never reaches. The counts come from node logs and metrics, client responses and
 // injected faults; the product contains no code for this.
 
-import type { NodeMetrics } from '../../src/node/metrics.ts';
+import type { NodeMetrics } from '../../src/cluster/node/metrics.ts';
 import type { DiskImage } from '../cluster/disk-image.ts';
 import type { FaultCounts } from '../faults/faults.ts';
 import type { MoveCounts } from '../faults/moves.ts';

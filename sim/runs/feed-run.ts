@@ -4,7 +4,7 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import { KvorumError } from '../../src/base/errors.ts';
-import { DEFAULT_KEYSPACE, SIBLINGS_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { DEFAULT_KEYSPACE, SIBLINGS_KEYSPACE } from '../../src/dynamo/protocol/keyspace.ts';
 import { FeedConsumer } from '../workloads/feed-consumer.ts';
 import { DATABASES, FeedWorkload } from '../workloads/feed-workload.ts';
 import { sendDueRequests } from '../workloads/workload.ts';

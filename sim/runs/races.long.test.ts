@@ -2,7 +2,11 @@
 
 import { deepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
-import { DEFAULT_KEYSPACE, PRESETS, SIBLINGS_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import {
+  DEFAULT_KEYSPACE,
+  PRESETS,
+  SIBLINGS_KEYSPACE,
+} from '../../src/dynamo/protocol/keyspace.ts';
 import { isThorough, seedsFrom } from '../../test/support/inputs/test-repeats.ts';
 import { findRaceAnomalies, hasSet, type Race, type RaceOptions } from './races.ts';
 

@@ -6,7 +6,7 @@
 // Healthy means that no node or message is lost. Links have random delays and clocks are skewed, so
 // that each step of one command can fall between any two steps of the other.
 
-import type { Keyspace } from '../../src/protocol/keyspace.ts';
+import type { Keyspace } from '../../src/dynamo/protocol/keyspace.ts';
 import { type RedisClient, ReplyError, type Value } from '../cluster/redis-client.ts';
 import { RedisCluster } from '../cluster/redis-cluster.ts';
 import { RACE_COMMANDS, RACE_STATES, type RaceCommand } from '../workloads/race-commands.ts';

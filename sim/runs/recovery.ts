@@ -2,8 +2,8 @@
 // are delivered, replicas converge, and deleted keys are purged. Each wait has a time limit, and
 // exceeding it is a violation.
 
-import type { Node } from '../../src/node/node.ts';
-import type { GetRequest } from '../../src/protocol/request.ts';
+import type { Node } from '../../src/cluster/node/node.ts';
+import type { GetRequest } from '../../src/dynamo/protocol/request.ts';
 import { LATEST, SIBLINGS, type SimCluster } from '../cluster/cluster.ts';
 import type { History } from '../oracles/history.ts';
 import type { SimWorld } from '../world/sim-host.ts';

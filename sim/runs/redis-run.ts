@@ -2,7 +2,7 @@
 // pub/sub, keyspace events and client caches, while faults are injected one at a time. Each
 // workload defines its own oracles.
 
-import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { DEFAULT_KEYSPACE } from '../../src/dynamo/protocol/keyspace.ts';
 import { RedisCluster } from '../cluster/redis-cluster.ts';
 import { SerialFaults } from '../faults/serial-faults.ts';
 import { slowDownProcessors } from '../faults/slow-processors.ts';

@@ -5,9 +5,9 @@
 // 3. Convergence: all faults end, and read repair or anti-entropy makes the replicas equal. Then
 //    the nodes stop, and the oracles compare their disks with the responses that clients received.
 
-import type { Node } from '../../src/node/node.ts';
-import { HINT_LIMITS } from '../../src/replication/replica/hint-store.ts';
-import type { EngineOptions } from '../../src/storage/open-engine.ts';
+import type { Node } from '../../src/cluster/node/node.ts';
+import { HINT_LIMITS } from '../../src/dynamo/replication/replica/hint-store.ts';
+import type { EngineOptions } from '../../src/parts/storage/open-engine.ts';
 import { type Saboteur, SimCluster, TINY_STORAGE } from '../cluster/cluster.ts';
 import { DiskLossGuard, isHealthy } from '../faults/disk-loss-guard.ts';
 import {

@@ -4,7 +4,7 @@
 // remaining majority must have every acknowledged change and must serve it.
 
 import { crc32 } from 'node:zlib';
-import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/protocol/keyspace.ts';
+import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/dynamo/protocol/keyspace.ts';
 import { TINY_STORAGE } from '../cluster/cluster.ts';
 import { RedisCluster } from '../cluster/redis-cluster.ts';
 import { aimAtCommits } from '../faults/commit-faults.ts';

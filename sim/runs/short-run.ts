@@ -6,7 +6,7 @@
 // The history of every linearizable key must be linearizable, and every acknowledged increment must
 // count exactly once.
 
-import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { DEFAULT_KEYSPACE } from '../../src/dynamo/protocol/keyspace.ts';
 import { SimCluster, TINY_STORAGE } from '../cluster/cluster.ts';
 import { DiskLossGuard } from '../faults/disk-loss-guard.ts';
 import { Moves } from '../faults/moves.ts';

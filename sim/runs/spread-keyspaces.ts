@@ -5,9 +5,9 @@
 //   cross-slot    a client was refused because its keys are in several slots
 //   left over     a lock, an intent or a decision remains in a cluster at rest
 
-import type { Node } from '../../src/node/node.ts';
-import type { Keyspace } from '../../src/protocol/keyspace.ts';
-import { withNextEpoch } from '../../src/topology/steps.ts';
+import type { Node } from '../../src/cluster/node/node.ts';
+import { withNextEpoch } from '../../src/cluster/topology/steps.ts';
+import type { Keyspace } from '../../src/dynamo/protocol/keyspace.ts';
 import { ReplyError } from '../cluster/redis-client.ts';
 import type { RedisCluster } from '../cluster/redis-cluster.ts';
 import { COMMIT_ACROSS_GROUPS, type Coverage } from './coverage.ts';

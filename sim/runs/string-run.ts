@@ -4,7 +4,7 @@
 //   torn string    the counters of a read do not add up to its total
 //   stale string   a total lacks an edit that was acknowledged before the read began
 
-import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { DEFAULT_KEYSPACE } from '../../src/dynamo/protocol/keyspace.ts';
 import type { RedisClient } from '../cluster/redis-client.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';
 import { connectToAny, outcomeOf, sendDueRequests, withinTimeout } from '../workloads/workload.ts';

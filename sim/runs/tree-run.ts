@@ -2,8 +2,8 @@
 // queue-workload.ts in keyspaces of all kinds, under random faults and membership changes. At rest,
 // every disk must have exactly the pages that its heads refer to (oracles/page-oracle.ts).
 
-import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/protocol/keyspace.ts';
-import type { EngineOptions } from '../../src/storage/open-engine.ts';
+import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/dynamo/protocol/keyspace.ts';
+import type { EngineOptions } from '../../src/parts/storage/open-engine.ts';
 import { RedisCluster } from '../cluster/redis-cluster.ts';
 import { aimAtCommits } from '../faults/commit-faults.ts';
 import { DiskLossGuard } from '../faults/disk-loss-guard.ts';

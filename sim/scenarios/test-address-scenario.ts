@@ -4,17 +4,17 @@
 
 import { deepEqual, equal } from 'node:assert/strict';
 import { messageOf } from '../../src/base/errors.ts';
+import type { Network } from '../../src/base/host/host.ts';
 import type { Address, ClusterId } from '../../src/base/ids.ts';
-import type { Network } from '../../src/host/host.ts';
-import { formatCondition } from '../../src/node/conditions/condition.ts';
-import { planClone } from '../../src/node/identity/clone.ts';
-import type { Node } from '../../src/node/node.ts';
-import type { NodeOptions } from '../../src/node/node-options.ts';
-import { startNode } from '../../src/node/start-node.ts';
-import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
-import { PlacedTopology } from '../../src/topology/placed-topology.ts';
-import { withJoinedMember } from '../../src/topology/steps.ts';
-import type { ClusterMember } from '../../src/topology/topology.ts';
+import { formatCondition } from '../../src/cluster/node/conditions/condition.ts';
+import { planClone } from '../../src/cluster/node/identity/clone.ts';
+import type { Node } from '../../src/cluster/node/node.ts';
+import type { NodeOptions } from '../../src/cluster/node/node-options.ts';
+import { startNode } from '../../src/cluster/node/start-node.ts';
+import { PlacedTopology } from '../../src/cluster/topology/placed-topology.ts';
+import { withJoinedMember } from '../../src/cluster/topology/steps.ts';
+import type { ClusterMember } from '../../src/cluster/topology/topology.ts';
+import { DEFAULT_KEYSPACE } from '../../src/dynamo/protocol/keyspace.ts';
 import { member } from '../cluster/cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';
 

@@ -1,7 +1,7 @@
 // A simulated cluster for eviction tests, with keys that all have the same accounted size.
 
 import { equal, ok } from 'node:assert/strict';
-import { KEY_OVERHEAD_BYTES } from '../../src/protocol/size-limit.ts';
+import { KEY_OVERHEAD_BYTES } from '../../src/dynamo/protocol/size-limit.ts';
 import { type RedisClient, ReplyError, type Value, type Word } from '../cluster/redis-client.ts';
 import { RedisCluster, type RedisClusterOptions } from '../cluster/redis-cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';

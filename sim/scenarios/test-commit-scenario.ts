@@ -6,10 +6,10 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
-import { PARALLEL_BYTES_MAX } from '../../src/leader/cross-group/batch-commit.ts';
-import type { CommitRequest } from '../../src/protocol/messages/commit-messages.ts';
-import { decodeCommands } from '../../src/protocol/messages/log-commands.ts';
-import type { Request } from '../../src/protocol/messages/messages.ts';
+import type { CommitRequest } from '../../src/dynamo/protocol/messages/commit-messages.ts';
+import { decodeCommands } from '../../src/dynamo/protocol/messages/log-commands.ts';
+import type { Request } from '../../src/dynamo/protocol/messages/messages.ts';
+import { PARALLEL_BYTES_MAX } from '../../src/log/leader/cross-group/batch-commit.ts';
 import { REQUEST_MS } from '../cluster/cluster.ts';
 import type { DiskImage } from '../cluster/disk-image.ts';
 import { requestsIn } from '../cluster/led-group.ts';

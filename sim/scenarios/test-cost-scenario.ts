@@ -3,10 +3,10 @@
 
 import { ok } from 'node:assert/strict';
 import { ByteReader } from '../../src/base/bytes.ts';
-import type { Node } from '../../src/node/node.ts';
-import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
-import { readHeader, readMessage } from '../../src/protocol/wire/wire.ts';
-import { needsPlan } from '../../src/topology/partitions.ts';
+import type { Node } from '../../src/cluster/node/node.ts';
+import { needsPlan } from '../../src/cluster/topology/partitions.ts';
+import { DEFAULT_KEYSPACE } from '../../src/dynamo/protocol/keyspace.ts';
+import { readHeader, readMessage } from '../../src/dynamo/protocol/wire/wire.ts';
 import { type RedisClient, ReplyError, type Word } from '../cluster/redis-client.ts';
 import { RedisCluster } from '../cluster/redis-cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';

@@ -1,9 +1,9 @@
 // A simulated cluster with a consumer of the change feed, for directed tests.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
-import type { FeedRead } from '../../src/node/feed/change-feed.ts';
-import type { Node } from '../../src/node/node.ts';
-import { isPresent } from '../../src/topology/topology.ts';
+import type { FeedRead } from '../../src/cluster/node/feed/change-feed.ts';
+import type { Node } from '../../src/cluster/node/node.ts';
+import { isPresent } from '../../src/cluster/topology/topology.ts';
 import type { RedisClusterOptions } from '../cluster/redis-cluster.ts';
 import { FeedConsumer } from '../workloads/feed-consumer.ts';
 import { PageScenario } from './test-page-scenario.ts';

@@ -3,10 +3,13 @@
 import { equal } from 'node:assert/strict';
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
 import { SlotSet } from '../../src/base/slot-set.ts';
-import { parseKeyspaces } from '../../src/config/keyspace-list.ts';
-import { createKeyspaceFormat, type KeyspaceOptions } from '../../src/config/keyspace-options.ts';
-import type { Node } from '../../src/node/node.ts';
-import type { Keyspace } from '../../src/protocol/keyspace.ts';
+import type { Node } from '../../src/cluster/node/node.ts';
+import type { Keyspace } from '../../src/dynamo/protocol/keyspace.ts';
+import { parseKeyspaces } from '../../src/tools/config/keyspace-list.ts';
+import {
+  createKeyspaceFormat,
+  type KeyspaceOptions,
+} from '../../src/tools/config/keyspace-options.ts';
 import type { Value, Word } from '../cluster/redis-client.ts';
 import { RedisCluster, type RedisClusterOptions } from '../cluster/redis-cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';

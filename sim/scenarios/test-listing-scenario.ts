@@ -3,10 +3,10 @@
 
 import { deepEqual, ok } from 'node:assert/strict';
 import { mock } from 'node:test';
-import { RemotePeers } from '../../src/node/transport/remote-peers.ts';
-import { MemtableSource, TableSource } from '../../src/storage/scan-merge.ts';
-import { Table } from '../../src/storage/sstable/table-reader.ts';
-import { ValueFiles } from '../../src/storage/values/value-files.ts';
+import { RemotePeers } from '../../src/cluster/node/transport/remote-peers.ts';
+import { MemtableSource, TableSource } from '../../src/parts/storage/scan-merge.ts';
+import { Table } from '../../src/parts/storage/sstable/table-reader.ts';
+import { ValueFiles } from '../../src/parts/storage/values/value-files.ts';
 import { ReplyError, type Word } from '../cluster/redis-client.ts';
 import { RedisCluster, type RedisClusterOptions } from '../cluster/redis-cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';

@@ -1,7 +1,7 @@
 // Workloads and counts for the tests of a connection's order.
 
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
-import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/protocol/keyspace.ts';
+import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/dynamo/protocol/keyspace.ts';
 import { ReplyError, type Value } from '../cluster/redis-client.ts';
 import type { QueueScenario } from './test-queue-scenario.ts';
 

@@ -1,7 +1,7 @@
 // A simulated cluster with large sorted sets, for the tests of their pages.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
-import { bytesOfPage } from '../../src/leader/pages/anchor.ts';
+import { bytesOfPage } from '../../src/log/leader/pages/anchor.ts';
 import { ReplyError, type Value, type Word } from '../cluster/redis-client.ts';
 import { RedisCluster, type RedisClusterOptions } from '../cluster/redis-cluster.ts';
 import { checkPagesAtRest } from '../runs/tree-run.ts';

@@ -1,8 +1,8 @@
 // A simulated cluster for directed tests of transactions across slots.
 
-import type { Node } from '../../src/node/node.ts';
-import { needsPlan } from '../../src/topology/partitions.ts';
-import { withNextEpoch } from '../../src/topology/steps.ts';
+import type { Node } from '../../src/cluster/node/node.ts';
+import { needsPlan } from '../../src/cluster/topology/partitions.ts';
+import { withNextEpoch } from '../../src/cluster/topology/steps.ts';
 import type { Value } from '../cluster/redis-client.ts';
 import { RedisCluster, type RedisClusterOptions } from '../cluster/redis-cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';

@@ -1,9 +1,9 @@
 // Data and counts for the tests of reads without the leader.
 
 import { deepEqual } from 'node:assert/strict';
-import { ItemReader } from '../../src/protocol/messages/batch-items.ts';
-import type { Request } from '../../src/protocol/messages/messages.ts';
-import { READS_UNTIL_HOT } from '../../src/replication/hot-keys/hot-key-cache.ts';
+import { ItemReader } from '../../src/dynamo/protocol/messages/batch-items.ts';
+import type { Request } from '../../src/dynamo/protocol/messages/messages.ts';
+import { READS_UNTIL_HOT } from '../../src/dynamo/replication/hot-keys/hot-key-cache.ts';
 import { requestsIn } from '../cluster/led-group.ts';
 import type { Value } from '../cluster/redis-client.ts';
 import type { RedisCluster, RedisClusterOptions } from '../cluster/redis-cluster.ts';

@@ -1,7 +1,7 @@
 // Simulated nodes with a Sentinel port and a replica port. An address is written as in the messages
 // of Sentinel: `n1 7000`.
 
-import type { RespLimits } from '../../src/sessions/limits.ts';
+import type { RespLimits } from '../../src/redis/sessions/limits.ts';
 import type { RedisClient, ReplyError, Value } from '../cluster/redis-client.ts';
 import { RedisCluster } from '../cluster/redis-cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';

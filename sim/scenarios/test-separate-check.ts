@@ -1,6 +1,6 @@
-// Lets a test delay the check of a write apart from its entry (src/raft/offer.ts).
+// Lets a test delay the check of a write apart from its entry (src/log/raft/offer.ts).
 
-import { OFFERED_RECORDS_MAX } from '../../src/leader/execution/batch.ts';
+import { OFFERED_RECORDS_MAX } from '../../src/log/leader/execution/batch.ts';
 
 /** Returns a script that runs a command on one key, and reads too many other keys for an offer. */
 export function withSeparateCheck(command: string): string {

@@ -2,7 +2,7 @@
 // the same three primaries and the same two fallbacks.
 
 import { match, ok } from 'node:assert/strict';
-import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/protocol/keyspace.ts';
+import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/dynamo/protocol/keyspace.ts';
 import { ReplyError, type Value } from '../cluster/redis-client.ts';
 import { RedisCluster } from '../cluster/redis-cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';

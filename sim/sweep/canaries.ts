@@ -1,6 +1,6 @@
 // Deliberate defects of a handler, which the sweep must report. Each defect is added to RPUSH.
 
-import type { Reply } from '../../src/commands/replies/reply.ts';
+import type { Reply } from '../../src/redis/commands/replies/reply.ts';
 import { COMMAND_INDEX } from '../../src/server/resp/command-table.ts';
 import { constant, linear, type SweepCase } from './sweep-case.ts';
 

@@ -1,6 +1,6 @@
 // All written cases of the sweep, and the check that they cover the command table.
 
-import type { CommandSpec } from '../../src/commands/command-spec.ts';
+import type { CommandSpec } from '../../src/redis/commands/command-spec.ts';
 import { COMMANDS, findCommand } from '../../src/server/resp/command-table.ts';
 import { BLOCKING_CASES } from './cases/blocking.ts';
 import { EXCEPTIONS } from './cases/exceptions.ts';

@@ -1,7 +1,7 @@
 // Makes counted steps take virtual time. Time slices and time limits then end as on a real machine,
 // and work that does not yield delays other clients.
 
-import type { Host } from '../../src/host/host.ts';
+import type { Host } from '../../src/base/host/host.ts';
 import type { SimProcessor } from '../world/sim-processor.ts';
 import { readTotalSteps } from './step-counter.ts';
 

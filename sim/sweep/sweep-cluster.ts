@@ -1,9 +1,9 @@
 // A simulated cluster that measures the cases of the sweep, while a bystander increments a counter.
 
 import { type KeyspaceNumber, SLOT_COUNT } from '../../src/base/ids.ts';
-import { HELD_MS_MAX } from '../../src/leader/leadership/held-commit.ts';
-import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
-import { slotOf } from '../../src/ring/slot.ts';
+import { DEFAULT_KEYSPACE } from '../../src/dynamo/protocol/keyspace.ts';
+import { slotOf } from '../../src/dynamo/ring/slot.ts';
+import { HELD_MS_MAX } from '../../src/log/leader/leadership/held-commit.ts';
 import { ReplyError } from '../cluster/redis-client.ts';
 import { RedisCluster } from '../cluster/redis-cluster.ts';
 import { decideFirstTopology } from '../runs/spread-keyspaces.ts';

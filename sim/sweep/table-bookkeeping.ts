@@ -4,7 +4,7 @@
 
 import { equal, ok } from 'node:assert/strict';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../src/base/ids.ts';
-import type { Engine, SlotRange } from '../../src/storage/engine.ts';
+import type { Engine, SlotRange } from '../../src/parts/storage/engine.ts';
 import { OBJECT, openWithManyTables } from '../../test/support/storage/many-tables.ts';
 import { at, EVERYTHING, TestServer } from '../../test/support/storage/test-engine.ts';
 

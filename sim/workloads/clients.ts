@@ -9,12 +9,12 @@
 
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
 import type { MaybePromise } from '../../src/base/maybe-promise.ts';
-import { decodeContext, encodeContext } from '../../src/causality/context.ts';
-import type { VersionVector } from '../../src/causality/version-vector.ts';
-import type { Node } from '../../src/node/node.ts';
-import type { ConsistencyLevel } from '../../src/protocol/consistency-level.ts';
-import type { Change, GetOutcome } from '../../src/protocol/request.ts';
-import { slotOf } from '../../src/ring/slot.ts';
+import type { Node } from '../../src/cluster/node/node.ts';
+import { decodeContext, encodeContext } from '../../src/dynamo/causality/context.ts';
+import type { VersionVector } from '../../src/dynamo/causality/version-vector.ts';
+import type { ConsistencyLevel } from '../../src/dynamo/protocol/consistency-level.ts';
+import type { Change, GetOutcome } from '../../src/dynamo/protocol/request.ts';
+import { slotOf } from '../../src/dynamo/ring/slot.ts';
 import { LATEST, SIBLINGS, type SimCluster } from '../cluster/cluster.ts';
 import type { AckWitness } from '../oracles/ack-witness.ts';
 import type { History, WriteRecord } from '../oracles/history.ts';

@@ -6,9 +6,9 @@
 // applied.
 
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
-import { type Dot, incarnationOf } from '../../src/causality/dot.ts';
-import { LOG } from '../../src/causality/position.ts';
-import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/protocol/keyspace.ts';
+import { type Dot, incarnationOf } from '../../src/dynamo/causality/dot.ts';
+import { LOG } from '../../src/dynamo/causality/position.ts';
+import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/dynamo/protocol/keyspace.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
 import type { History, WriteRecord } from '../oracles/history.ts';
 import type { SimWorld } from '../world/sim-host.ts';

@@ -3,9 +3,9 @@
 // It also checks that no older state follows a newer state. That needs a workload in which every
 // value and element is written only once: after it has left its key, it must never return.
 
-import type { ChangeLine, CursorLine, ResetLine } from '../../src/api/feed.ts';
 import { KvorumError } from '../../src/base/errors.ts';
-import type { FeedRead } from '../../src/node/feed/change-feed.ts';
+import type { FeedRead } from '../../src/cluster/node/feed/change-feed.ts';
+import type { ChangeLine, CursorLine, ResetLine } from '../../src/server/api/feed.ts';
 import { formatChanges } from '../../src/server/http/feed/change-lines.ts';
 import type { RedisCluster } from '../cluster/redis-cluster.ts';
 

@@ -1,8 +1,8 @@
 // Clients that change two databases in every way that the change feed must show. Each value and
 // each element is written only once, as the check in feed-consumer.ts requires.
 
-import type { Node } from '../../src/node/node.ts';
-import { findKeyspace } from '../../src/protocol/keyspace.ts';
+import type { Node } from '../../src/cluster/node/node.ts';
+import { findKeyspace } from '../../src/dynamo/protocol/keyspace.ts';
 import { ReplyError, type Word } from '../cluster/redis-client.ts';
 import type { RedisCluster } from '../cluster/redis-cluster.ts';
 import type { SimRandom } from '../world/sim-random.ts';

@@ -2,10 +2,13 @@
 // models/linear-history.ts can check. Values are unique, and writes return the previous value.
 
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
-import type { Node } from '../../src/node/node.ts';
-import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/protocol/keyspace.ts';
-import type { WriteOutcome, WriteRequest } from '../../src/protocol/request.ts';
-import { getBatched, writeBatched } from '../../src/replication/fast-path/batched-requests.ts';
+import type { Node } from '../../src/cluster/node/node.ts';
+import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/dynamo/protocol/keyspace.ts';
+import type { WriteOutcome, WriteRequest } from '../../src/dynamo/protocol/request.ts';
+import {
+  getBatched,
+  writeBatched,
+} from '../../src/dynamo/replication/fast-path/batched-requests.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
 import { isLinearizable, type Operation } from '../models/linear-history.ts';
 import type { History } from '../oracles/history.ts';

@@ -16,8 +16,13 @@
 
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
 import type { MaybePromise } from '../../src/base/maybe-promise.ts';
-import type { Node } from '../../src/node/node.ts';
-import type { Change, Failure, GetOutcome, WriteOutcome } from '../../src/protocol/request.ts';
+import type { Node } from '../../src/cluster/node/node.ts';
+import type {
+  Change,
+  Failure,
+  GetOutcome,
+  WriteOutcome,
+} from '../../src/dynamo/protocol/request.ts';
 import { LATEST, SIBLINGS, type SimCluster } from '../cluster/cluster.ts';
 import type { AckWitness } from '../oracles/ack-witness.ts';
 import { type History, isAfter, mayHaveMissed, type WriteRecord } from '../oracles/history.ts';

@@ -3,10 +3,10 @@
 
 import { ByteSpan } from '../../src/base/bytes.ts';
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
-import { encodeContext } from '../../src/causality/context.ts';
-import type { Dot } from '../../src/causality/dot.ts';
-import type { VersionVector } from '../../src/causality/version-vector.ts';
-import type { Node } from '../../src/node/node.ts';
+import type { Node } from '../../src/cluster/node/node.ts';
+import { encodeContext } from '../../src/dynamo/causality/context.ts';
+import type { Dot } from '../../src/dynamo/causality/dot.ts';
+import type { VersionVector } from '../../src/dynamo/causality/version-vector.ts';
 import {
   type Failure,
   FastPathValue,
@@ -17,7 +17,7 @@ import {
   type Receipt,
   type WriteOutcome,
   type WriteReceipt,
-} from '../../src/protocol/request.ts';
+} from '../../src/dynamo/protocol/request.ts';
 
 /**
  * The response to a fast-path request. `corrected` means that the provisional response turned out

@@ -6,7 +6,7 @@
 // Replicas are sampled too: every value on any disk must be part of its key's final history,
 // because only committed entries may become objects.
 
-import type { Keyspace } from '../../src/protocol/keyspace.ts';
+import type { Keyspace } from '../../src/dynamo/protocol/keyspace.ts';
 import type { DiskImage } from '../cluster/disk-image.ts';
 import type { RedisClient, Value } from '../cluster/redis-client.ts';
 import type { RedisCluster } from '../cluster/redis-cluster.ts';

@@ -4,13 +4,13 @@
 // read could miss the client's own write.
 
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
-import { decodeContext, encodeContext } from '../../src/causality/context.ts';
+import type { Node } from '../../src/cluster/node/node.ts';
+import { decodeContext, encodeContext } from '../../src/dynamo/causality/context.ts';
 import {
   EMPTY_VECTOR,
   mergeVectors,
   type VersionVector,
-} from '../../src/causality/version-vector.ts';
-import type { Node } from '../../src/node/node.ts';
+} from '../../src/dynamo/causality/version-vector.ts';
 import { LATEST, SIBLINGS, type SimCluster } from '../cluster/cluster.ts';
 import type { AckWitness } from '../oracles/ack-witness.ts';
 import type { History, WriteRecord } from '../oracles/history.ts';

@@ -3,7 +3,7 @@
 // sequentially, and timers are delayed accordingly. The node reports the CPU's utilization to its
 // peers as its load.
 
-import type { Clock, Host, Network, Receiver, Timer } from '../../src/host/host.ts';
+import type { Clock, Host, Network, Receiver, Timer } from '../../src/base/host/host.ts';
 
 /** The default CPU time per received frame, in milliseconds. */
 const FRAME_MS = 0.5;

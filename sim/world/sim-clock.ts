@@ -2,8 +2,8 @@
 // time may be off (skew) or jump; tests can change these at run time. Monotonic time has the same
 // drift, never jumps, and continues across crashes.
 
-import { withDistinctTimes } from '../../src/host/distinct-times.ts';
-import type { Clock, Timer } from '../../src/host/host.ts';
+import { withDistinctTimes } from '../../src/base/host/distinct-times.ts';
+import type { Clock, Timer } from '../../src/base/host/host.ts';
 import type { SimEvents } from './sim-events.ts';
 import type { SimProcess } from './sim-process.ts';
 import type { SimProcessor } from './sim-processor.ts';

@@ -5,7 +5,7 @@
 // Tests and sim/faults set disk faults here.
 
 import { assert } from '../../src/base/assert.ts';
-import { PROBE_NAME } from '../../src/storage/health/disk-probe.ts';
+import { PROBE_NAME } from '../../src/parts/storage/health/disk-probe.ts';
 import type { SimFile } from './sim-file.ts';
 import type { SimProcess } from './sim-process.ts';
 import type { SimRandom } from './sim-random.ts';

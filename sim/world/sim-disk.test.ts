@@ -1,7 +1,7 @@
 import { deepEqual, equal, notDeepEqual, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import { hasCode } from '../../src/base/errors.ts';
-import type { Disk } from '../../src/host/host.ts';
+import type { Disk } from '../../src/base/host/host.ts';
 import { diskContract } from '../../test/support/host/disk.contract.ts';
 import { SimWorld } from './sim-host.ts';
 import type { SimMachine } from './sim-machine.ts';

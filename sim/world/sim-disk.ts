@@ -7,8 +7,14 @@
 
 import { assert } from '../../src/base/assert.ts';
 import { KvorumError } from '../../src/base/errors.ts';
-import { diskError } from '../../src/host/disk/node-disk-file.ts';
-import type { Disk, DiskFile, DiskLock, DiskSpace, ReadListener } from '../../src/host/host.ts';
+import { diskError } from '../../src/base/host/disk/node-disk-file.ts';
+import type {
+  Disk,
+  DiskFile,
+  DiskLock,
+  DiskSpace,
+  ReadListener,
+} from '../../src/base/host/host.ts';
 import { type LastingFault, type SimDirectory, THE_DIRECTORY } from './sim-directory.ts';
 import { SimFile } from './sim-file.ts';
 import { ORDERING_GAP_MS, type SimProcess } from './sim-process.ts';

@@ -1,14 +1,14 @@
 // An open address in a simulated world, through which a node sends and receives frames.
 
 import { assert } from '../../src/base/assert.ts';
-import type { Address } from '../../src/base/ids.ts';
 import {
   type Channel,
   type Endpoint,
   FRAME_BYTES_MAX,
   type Receiver,
   type Sender,
-} from '../../src/host/host.ts';
+} from '../../src/base/host/host.ts';
+import type { Address } from '../../src/base/ids.ts';
 import { SimConnection } from './sim-connection.ts';
 import type { SimProcess } from './sim-process.ts';
 

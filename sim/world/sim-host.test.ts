@@ -1,7 +1,7 @@
 import { equal, notEqual, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
+import { type DiskFile, type Host, sleep } from '../../src/base/host/host.ts';
 import type { Address } from '../../src/base/ids.ts';
-import { type DiskFile, type Host, sleep } from '../../src/host/host.ts';
 import { clockContract } from '../../test/support/host/clock.contract.ts';
 import { Listener } from '../../test/support/host/network.contract.ts';
 import { WALL_MS_AT_START } from './sim-clock.ts';

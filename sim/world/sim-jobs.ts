@@ -4,8 +4,8 @@
 // cannot be cloned.
 
 import { KvorumError } from '../../src/base/errors.ts';
-import type { Clock, Disk, Job, JobBody, Jobs } from '../../src/host/host.ts';
-import { JobPacer } from '../../src/host/job-pacer.ts';
+import type { Clock, Disk, Job, JobBody, Jobs } from '../../src/base/host/host.ts';
+import { JobPacer } from '../../src/base/host/job-pacer.ts';
 
 export type JobBodies = Readonly<Record<string, JobBody>>;
 

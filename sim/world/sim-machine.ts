@@ -3,12 +3,12 @@
 // machine.
 
 import { assert } from '../../src/base/assert.ts';
-import type { Host, Log, LogFields } from '../../src/host/host.ts';
-import { runJob as merge } from '../../src/merge/merge-job.ts';
-import { runJob as compaction } from '../../src/node/expiry/filtered-compaction.ts';
-import { runJob as flush } from '../../src/node/expiry/filtered-flush.ts';
-import { runJob as transfer } from '../../src/node/expiry/filtered-transfer.ts';
-import { runJob as scrub } from '../../src/storage/scrub/scrub-job.ts';
+import type { Host, Log, LogFields } from '../../src/base/host/host.ts';
+import { runJob as compaction } from '../../src/cluster/node/expiry/filtered-compaction.ts';
+import { runJob as flush } from '../../src/cluster/node/expiry/filtered-flush.ts';
+import { runJob as transfer } from '../../src/cluster/node/expiry/filtered-transfer.ts';
+import { runJob as merge } from '../../src/dynamo/merge/merge-job.ts';
+import { runJob as scrub } from '../../src/parts/storage/scrub/scrub-job.ts';
 import { watchLog } from '../../test/support/internal-errors/internal-errors.ts';
 import { SimClock, SimQuartz } from './sim-clock.ts';
 import { SimDirectory } from './sim-directory.ts';

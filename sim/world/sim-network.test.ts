@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import type { Endpoint, Host } from '../../src/base/host/host.ts';
 import type { Address } from '../../src/base/ids.ts';
-import type { Endpoint, Host } from '../../src/host/host.ts';
 import { Listener, networkContract } from '../../test/support/host/network.contract.ts';
 import { SimWorld } from './sim-host.ts';
 

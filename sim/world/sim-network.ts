@@ -17,9 +17,9 @@
 
 import { crc32 } from '../../src/base/checksum.ts';
 import { KvorumError } from '../../src/base/errors.ts';
+import type { Channel, Endpoint, Network, Receiver } from '../../src/base/host/host.ts';
 import { type Address, joinAddress, splitAddress } from '../../src/base/ids.ts';
-import type { Channel, Endpoint, Network, Receiver } from '../../src/host/host.ts';
-import { PROBE_PADDING } from '../../src/node/transport/link-probes.ts';
+import { PROBE_PADDING } from '../../src/cluster/node/transport/link-probes.ts';
 import type { SimConnection } from './sim-connection.ts';
 import { type Carrier, nodeOf, SimEndpoint } from './sim-endpoint.ts';
 import type { SimEvents } from './sim-events.ts';

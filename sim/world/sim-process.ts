@@ -6,7 +6,7 @@
 //   arrives in order when it resumes, although time has passed.
 
 import { KvorumError } from '../../src/base/errors.ts';
-import type { Timer } from '../../src/host/host.ts';
+import type { Timer } from '../../src/base/host/host.ts';
 import type { SimEvents } from './sim-events.ts';
 
 /** Spacing between events that must stay in order: one microsecond, plus one for rounding. */

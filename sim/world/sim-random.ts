@@ -10,7 +10,7 @@
 // between V8 versions.
 
 import { assert } from '../../src/base/assert.ts';
-import type { Random } from '../../src/host/host.ts';
+import type { Random } from '../../src/base/host/host.ts';
 
 const WARM_UP_ROUNDS = 12;
 

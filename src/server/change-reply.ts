@@ -1,8 +1,8 @@
 // The reply to a change of users or libraries, which the voters of the cluster decide.
 
-import { replyOf } from '../commands/replies/error-replies.ts';
-import { OK, type Reply } from '../commands/replies/reply.ts';
-import type { ChangeOutcome } from '../node/control/members/member-changes.ts';
+import type { ChangeOutcome } from '../cluster/node/control/members/member-changes.ts';
+import { replyOf } from '../redis/commands/replies/error-replies.ts';
+import { OK, type Reply } from '../redis/commands/replies/reply.ts';
 
 /** Returns the reply for a change made through consensus. */
 export function changeReply(outcome: ChangeOutcome): Reply {

@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { SLICE_MS } from '../commands/time-slices.ts';
-import { nodeClock } from '../host/node-clock.ts';
+import { nodeClock } from '../base/host/node-clock.ts';
+import { SLICE_MS } from '../redis/commands/time-slices.ts';
 import { SharedTimeSlice } from './shared-time-slice.ts';
 
 test('all tasks share one time slice per tick, and every task makes progress', async () => {

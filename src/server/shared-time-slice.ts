@@ -5,8 +5,8 @@
 // Only time within one tick counts. A task is not charged for waiting on the disk or the network,
 // and a short task on an idle node never waits.
 
-import { SLICE_MS } from '../commands/time-slices.ts';
-import type { Clock } from '../host/host.ts';
+import type { Clock } from '../base/host/host.ts';
+import { SLICE_MS } from '../redis/commands/time-slices.ts';
 
 export class SharedTimeSlice {
   readonly #clock: Pick<Clock, 'monotonicMs' | 'atTickEnd'>;

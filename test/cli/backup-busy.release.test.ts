@@ -1,5 +1,5 @@
 // Backs up and exports a cluster of real nodes while BullMQ runs on it. Both copies must be states
-// that the queue has had. sim/tests/admin/backup/ tests the same under faults.
+// that the queue has had. sim/tests/tools/admin/backup/ tests the same under faults.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { spawn } from 'node:child_process';

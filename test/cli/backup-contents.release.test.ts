@@ -6,8 +6,8 @@ import { chmod, mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { DirectoryStore } from '../../src/admin/backup/directory-store.ts';
-import type { RespConnection } from '../../src/client/resp-connection.ts';
+import { DirectoryStore } from '../../src/tools/admin/backup/directory-store.ts';
+import type { RespConnection } from '../../src/tools/client/resp-connection.ts';
 import { LONG_TIMEOUT } from '../support/clients/load.ts';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
 import { startFailingNode, startRedirectingNode } from '../support/misleading-nodes.ts';

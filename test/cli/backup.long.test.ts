@@ -1,5 +1,5 @@
 // Tests `kvorum backup` of a cluster that loses a node, and `kvorum restore` into a larger cluster,
-// with real processes. sim/tests/admin/backup/backup.long.test.ts tests how a restore treats
+// with real processes. sim/tests/tools/admin/backup/backup.long.test.ts tests how a restore treats
 // existing data.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
@@ -9,7 +9,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { RespConnection } from '../../src/client/resp-connection.ts';
+import type { RespConnection } from '../../src/tools/client/resp-connection.ts';
 import { LONG_TIMEOUT } from '../support/clients/load.ts';
 import {
   type CommandResult,

@@ -160,8 +160,8 @@ test('an image without dev tools is not reinstalled, and reports the required No
   withDirectory(async (directory) => {
     await cp(BIN, join(directory, 'bin'), { recursive: true });
     await cp(SCRIPTS, join(directory, 'scripts'), { recursive: true });
-    await mkdir(join(directory, 'src/cli'), { recursive: true });
-    await writeFile(join(directory, 'src/cli/kvorum.ts'), "console.log('runs');");
+    await mkdir(join(directory, 'src/tools/cli'), { recursive: true });
+    await writeFile(join(directory, 'src/tools/cli/kvorum.ts'), "console.log('runs');");
     await mkdir(join(directory, 'node_modules/commander'), { recursive: true });
     const packages = { 'node_modules/commander': { version: '1.0.0' } };
     const tools = { 'node_modules/node': { version: '26.0.0', dev: true } };

@@ -13,7 +13,7 @@ import { text } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { isDeepStrictEqual } from 'node:util';
-import { type Change, type ChangesOptions, connect } from '../../src/client/kvorum-client.ts';
+import { type Change, type ChangesOptions, connect } from '../../src/tools/client/kvorum-client.ts';
 import { PROGRAM, type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
 import { call, writeSample } from '../support/sample-collections.ts';
 import { requires } from '../support/tools.ts';

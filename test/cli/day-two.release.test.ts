@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
-import type * as Client from '../../src/client/kvorum-client.ts';
+import type * as Client from '../../src/tools/client/kvorum-client.ts';
 import { type RunningNode, startCluster } from '../support/cluster-fixture.ts';
 import { forwardPort } from '../support/network/port-forward.ts';
 import { CLIENT_PAGES, parseProgram } from '../support/page-programs.ts';

@@ -7,7 +7,7 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'n
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, type TestContext, test } from 'node:test';
-import { RespConnection } from '../../src/client/resp-connection.ts';
+import { RespConnection } from '../../src/tools/client/resp-connection.ts';
 import { RawSocket } from '../support/clients/raw-socket.ts';
 import { addressOf, PROGRAM, READY_MS_MAX } from '../support/cluster-fixture.ts';
 import { freePorts } from '../support/free-ports.ts';

@@ -9,7 +9,7 @@ import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { RespConnection } from '../../src/client/resp-connection.ts';
+import { RespConnection } from '../../src/tools/client/resp-connection.ts';
 import { LONG_TIMEOUT } from '../support/clients/load.ts';
 import { addressOf, PROGRAM, runKvorum } from '../support/cluster-fixture.ts';
 import { freePorts } from '../support/free-ports.ts';

@@ -3,7 +3,7 @@
 //
 // The imports from Redis 8 go into three nodes. The other tests are about formats and options, and
 // use three nodes only in the release suite. Only that suite combines every method with every
-// server, because the tests in src/admin/import/files/ read the files of every server.
+// server, because the tests in src/tools/admin/import/files/ read the files of every server.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
@@ -14,9 +14,9 @@ import { dirname, join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { isDeepStrictEqual, promisify } from 'node:util';
 import { gunzipSync } from 'node:zlib';
-import { parseRead } from '../../src/client/kv-reply.ts';
-import type { RespConnection } from '../../src/client/resp-connection.ts';
-import { slotOf } from '../../src/ring/slot.ts';
+import { slotOf } from '../../src/dynamo/ring/slot.ts';
+import { parseRead } from '../../src/tools/client/kv-reply.ts';
+import type { RespConnection } from '../../src/tools/client/resp-connection.ts';
 import {
   PROGRAM,
   type RunningCluster,

@@ -11,7 +11,7 @@ import { test } from 'node:test';
 import { connect } from 'node:tls';
 import { promisify } from 'node:util';
 import { Redis } from 'ioredis';
-import { HTTP_OFFSET } from '../../src/config/member-list.ts';
+import { HTTP_OFFSET } from '../../src/tools/config/member-list.ts';
 import { PROGRAM, READY_MS_MAX, runKvorum } from '../support/cluster-fixture.ts';
 import { freePorts } from '../support/free-ports.ts';
 import { requires, type Tool, toolPath } from '../support/tools.ts';

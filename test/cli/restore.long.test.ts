@@ -1,24 +1,24 @@
 // Tests which keys `kvorum restore` changes in a cluster that has data: against a model, and
-// through the options of the command line. sim/tests/keyspace/restore/restore-expiries.test.ts has
+// through the options of the command line. cluster/keyspace/restore/restore-expiries.test.ts has
 // the races.
 
 import { deepEqual, doesNotMatch, equal, match, ok, rejects } from 'node:assert/strict';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { SimRandom } from '../../sim/world/sim-random.ts';
-import { BackupSeries } from '../../src/admin/backup/backup-run.ts';
-import { ClusterCopies } from '../../src/admin/backup/cluster-copies.ts';
-import { DirectoryStore } from '../../src/admin/backup/directory-store.ts';
-import { Progress } from '../../src/admin/progress.ts';
+import { BackupSeries } from '../../src/tools/admin/backup/backup-run.ts';
+import { ClusterCopies } from '../../src/tools/admin/backup/cluster-copies.ts';
+import { DirectoryStore } from '../../src/tools/admin/backup/directory-store.ts';
+import { Progress } from '../../src/tools/admin/progress.ts';
 import {
   findSavedKeyspace,
   hasAnySelectedKey,
   planRestore,
   type RestoreRequest,
-} from '../../src/admin/restore/restore-plan.ts';
-import { restoreKeys } from '../../src/admin/restore/restore-run.ts';
-import { ReplyError } from '../../src/client/reply-parser.ts';
-import type { RespConnection } from '../../src/client/resp-connection.ts';
+} from '../../src/tools/admin/restore/restore-plan.ts';
+import { restoreKeys } from '../../src/tools/admin/restore/restore-run.ts';
+import { ReplyError } from '../../src/tools/client/reply-parser.ts';
+import type { RespConnection } from '../../src/tools/client/resp-connection.ts';
 import { LONG_TIMEOUT } from '../support/clients/load.ts';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
 import { isThorough, seedsFrom } from '../support/inputs/test-repeats.ts';

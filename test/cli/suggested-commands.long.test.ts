@@ -4,7 +4,7 @@ import { equal, match } from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { adaptCommands } from '../../src/cli/terminal/suggested-commands.ts';
+import { adaptCommands } from '../../src/tools/cli/terminal/suggested-commands.ts';
 
 test('an error suggests npx to a user of npx', () => {
   const options = { cwd: join(import.meta.dirname, '../..'), encoding: 'utf8' } as const;

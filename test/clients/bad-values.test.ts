@@ -6,10 +6,10 @@ import { deepEqual, equal, match, ok, rejects, throws } from 'node:assert/strict
 import { type TestContext, test } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import { type ErrorCode, hasCode } from '../../src/base/errors.ts';
-import { connect, type KvorumClient } from '../../src/client/kvorum-client.ts';
-import { ReplyError } from '../../src/client/reply-parser.ts';
-import type { Key } from '../../src/client/request-options.ts';
-import type { RespConnection } from '../../src/client/resp-connection.ts';
+import { connect, type KvorumClient } from '../../src/tools/client/kvorum-client.ts';
+import { ReplyError } from '../../src/tools/client/reply-parser.ts';
+import type { Key } from '../../src/tools/client/request-options.ts';
+import type { RespConnection } from '../../src/tools/client/resp-connection.ts';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
 
 interface Clients {

@@ -8,7 +8,7 @@ import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
-import { codecs, connect, type KvorumClient } from '../../src/client/kvorum-client.ts';
+import { codecs, connect, type KvorumClient } from '../../src/tools/client/kvorum-client.ts';
 import { type RunningCluster, RunningNode, startCluster } from '../support/cluster-fixture.ts';
 import { freePorts } from '../support/free-ports.ts';
 import { forwardPort } from '../support/network/port-forward.ts';
@@ -25,7 +25,7 @@ test('an application on the TypeScript client', async (t) => {
   await using kv = await connect({ nodes: [first.httpUrl], timeoutMs });
 
   await t.test('the examples of the manual print what they show', async () => {
-    const client = new URL('../../src/client/kvorum-client.ts', import.meta.url).href;
+    const client = new URL('../../src/tools/client/kvorum-client.ts', import.meta.url).href;
     for (const name of CLIENT_PAGES) {
       const page = await readFile(new URL(`../../docs/${name}`, import.meta.url), 'utf8');
       const { source, output } = parseProgram(page, first.address);

@@ -3,7 +3,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { ReplyError } from '../../src/client/reply-parser.ts';
+import { ReplyError } from '../../src/tools/client/reply-parser.ts';
 import { useSharedCluster } from '../support/shapes/shared-cluster.ts';
 import { until } from '../support/until.ts';
 

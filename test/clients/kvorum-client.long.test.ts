@@ -4,8 +4,8 @@
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import { type ErrorCode, hasCode } from '../../src/base/errors.ts';
-import { connect } from '../../src/client/kvorum-client.ts';
-import type { RespConnection } from '../../src/client/resp-connection.ts';
+import { connect } from '../../src/tools/client/kvorum-client.ts';
+import type { RespConnection } from '../../src/tools/client/resp-connection.ts';
 import { startCluster } from '../support/cluster-fixture.ts';
 import { isThorough } from '../support/inputs/test-repeats.ts';
 import { metricsOf } from '../support/node-metrics.ts';

@@ -8,8 +8,8 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { hasCode } from '../../src/base/errors.ts';
-import { connect, type KvorumClient } from '../../src/client/kvorum-client.ts';
-import { ReplyError } from '../../src/client/reply-parser.ts';
+import { connect, type KvorumClient } from '../../src/tools/client/kvorum-client.ts';
+import { ReplyError } from '../../src/tools/client/reply-parser.ts';
 import {
   addressOf,
   type RunningNode,

@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { Redis, type RedisOptions } from 'ioredis';
 import { createClient } from 'redis';
-import { connect } from '../../src/client/kvorum-client.ts';
+import { connect } from '../../src/tools/client/kvorum-client.ts';
 import { TestRedisServer } from '../differential/test-redis-server.ts';
 import { formatWire, WireClient } from '../differential/test-wire-client.ts';
 import { RunningNode, runKvorum } from '../support/cluster-fixture.ts';

@@ -1,5 +1,5 @@
 // Tests that messages, keyspace events and invalidations reach popular clients through any
-// endpoint. Behaviour that depends on timing or faults is tested in sim/tests/services/pubsub/.
+// endpoint. Behaviour that depends on timing or faults is tested in redis/services/pubsub/.
 
 import { deepEqual, equal } from 'node:assert/strict';
 import { it } from 'node:test';

@@ -8,8 +8,8 @@
 
 import { deepEqual, ok } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { ReplyParser } from '../../src/client/reply-parser.ts';
-import { encodeCommand } from '../../src/client/resp-connection.ts';
+import { ReplyParser } from '../../src/tools/client/reply-parser.ts';
+import { encodeCommand } from '../../src/tools/client/resp-connection.ts';
 import { generateCommand } from '../differential/test-generated-commands.ts';
 import { TestRedisServer } from '../differential/test-redis-server.ts';
 import { RawSocket } from '../support/clients/raw-socket.ts';

@@ -6,7 +6,7 @@ import { once } from 'node:events';
 import { text } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
 import { stripVTControlCharacters } from 'node:util';
-import { encodeCommand } from '../../src/client/resp-connection.ts';
+import { encodeCommand } from '../../src/tools/client/resp-connection.ts';
 import { ShapedCluster } from '../support/shapes/shaped-cluster.ts';
 import { requires, toolPath } from '../support/tools.ts';
 

@@ -1,11 +1,11 @@
 // Runs real Sentinel clients in PHP, Ruby, Python and Node.js side by side, while the master is
-// killed, restarts, is frozen and resumes. sim/tests/services/sentinel/sentinel-clients.test.ts
+// killed, restarts, is frozen and resumes. redis/services/sentinel/sentinel-clients.test.ts
 // sends the commands of the clients for .NET and Java.
 
 import { equal, match } from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { SENTINEL_OFFSET } from '../../src/config/sentinel-config.ts';
+import { SENTINEL_OFFSET } from '../../src/tools/config/sentinel-config.ts';
 import { type RunningNode, startCluster } from '../support/cluster-fixture.ts';
 import { installLibraries } from '../support/install-libraries.ts';
 import { type Clients, expectMaster, send } from '../support/sentinel/sentinel-checks.ts';

@@ -2,7 +2,7 @@
 
 import { equal } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { SENTINEL_OFFSET } from '../../src/config/sentinel-config.ts';
+import { SENTINEL_OFFSET } from '../../src/tools/config/sentinel-config.ts';
 import { PROGRAM, type RunningNode, startCluster } from '../support/cluster-fixture.ts';
 import { installRelease, PREVIOUS_RELEASE } from '../support/earlier-release.ts';
 import { retryRoundTrip, SENTINEL_CLIENTS } from '../support/sentinel/sentinel-clients.ts';

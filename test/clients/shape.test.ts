@@ -2,7 +2,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import type { ExplanationResponse } from '../../src/api/keys.ts';
+import type { ExplanationResponse } from '../../src/server/api/keys.ts';
 import type { RunningNode } from '../support/cluster-fixture.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 import { SHAPE, type Shape, type ShapedCluster } from '../support/shapes/shaped-cluster.ts';

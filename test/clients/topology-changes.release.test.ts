@@ -5,8 +5,8 @@
 import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { hasCode } from '../../src/base/errors.ts';
-import { connect } from '../../src/client/kvorum-client.ts';
-import type { TopologyReport } from '../../src/node/control/members/member-changes.ts';
+import type { TopologyReport } from '../../src/cluster/node/control/members/member-changes.ts';
+import { connect } from '../../src/tools/client/kvorum-client.ts';
 import { ClientCrowd } from '../support/clients/client-crowd.ts';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
 import { until } from '../support/until.ts';

@@ -4,7 +4,7 @@
 import { equal, match } from 'node:assert/strict';
 import { after, type TestContext, test } from 'node:test';
 import { Redis } from 'ioredis';
-import type { TopologyReport } from '../../src/node/control/members/member-changes.ts';
+import type { TopologyReport } from '../../src/cluster/node/control/members/member-changes.ts';
 import { BankClients } from '../support/clients/bank-clients.ts';
 import {
   type RunningCluster,

@@ -2,7 +2,7 @@
 
 import { deepEqual, equal, ok, rejects, throws } from 'node:assert/strict';
 import { test } from 'node:test';
-import { codecs, connect, type KvorumClient } from '../../src/client/kvorum-client.ts';
+import { codecs, connect, type KvorumClient } from '../../src/tools/client/kvorum-client.ts';
 import { useSharedCluster } from '../support/shapes/shared-cluster.ts';
 
 const FOREVER = { waitMs: Number.POSITIVE_INFINITY };

@@ -3,7 +3,7 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import { joinAddress } from '../../src/base/ids.ts';
-import { connect } from '../../src/client/kvorum-client.ts';
+import { connect } from '../../src/tools/client/kvorum-client.ts';
 import { freePorts } from '../support/free-ports.ts';
 import { startTestServer } from '../support/server/test-resp-server.ts';
 import { TestStore } from '../support/server/test-store.ts';

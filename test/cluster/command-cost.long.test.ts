@@ -1,7 +1,7 @@
 // Holds the heap bytes and the bytes between nodes that each kind of command costs on three real
 // nodes. `npm run bench -- cost KIND` shows where the bytes come from. Frames and syncs depend
-// on timing, so the simulator holds them (sim/tests/leader/pacing/batch-costs.long.test.ts, and
-// sim/tests/leader/leadership/reply-at-commit.long.test.ts for a lone client).
+// on timing, so the simulator holds them (sim/tests/log/leader/pacing/batch-costs.long.test.ts, and
+// sim/tests/log/leader/leadership/reply-at-commit.long.test.ts for a lone client).
 
 import { deepEqual } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';

@@ -1,12 +1,12 @@
 // Starts snapshots of two disks beside their cluster, and then turns them into a cluster of their
-// own. sim/tests/node/identity/ has the other cases.
+// own. sim/tests/cluster/node/identity/ has the other cases.
 
 import { equal, match, notEqual, rejects } from 'node:assert/strict';
 import { cp } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { ReplyError } from '../../src/client/reply-parser.ts';
-import { HTTP_OFFSET, PEER_OFFSET } from '../../src/config/member-list.ts';
+import { ReplyError } from '../../src/tools/client/reply-parser.ts';
+import { HTTP_OFFSET, PEER_OFFSET } from '../../src/tools/config/member-list.ts';
 import { addressOf, RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
 import { freePorts } from '../support/free-ports.ts';
 import { until } from '../support/until.ts';

@@ -4,7 +4,7 @@
 import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import { hasCode } from '../../src/base/errors.ts';
-import { connect } from '../../src/client/kvorum-client.ts';
+import { connect } from '../../src/tools/client/kvorum-client.ts';
 import { type RunningCluster, runKvorum, startCluster } from '../support/cluster-fixture.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 import { until } from '../support/until.ts';

@@ -3,8 +3,8 @@
 
 import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { ReplyError } from '../../src/client/reply-parser.ts';
-import type { TopologyReport } from '../../src/node/control/members/member-changes.ts';
+import type { TopologyReport } from '../../src/cluster/node/control/members/member-changes.ts';
+import { ReplyError } from '../../src/tools/client/reply-parser.ts';
 import { BankClients } from '../support/clients/bank-clients.ts';
 import { QueueLoad } from '../support/clients/queue-load.ts';
 import {

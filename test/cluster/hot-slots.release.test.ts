@@ -2,8 +2,8 @@
 
 import { ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import type { TopologyReport } from '../../src/node/control/members/member-changes.ts';
-import { slotOf } from '../../src/ring/slot.ts';
+import type { TopologyReport } from '../../src/cluster/node/control/members/member-changes.ts';
+import { slotOf } from '../../src/dynamo/ring/slot.ts';
 import { startCluster } from '../support/cluster-fixture.ts';
 import { until } from '../support/until.ts';
 

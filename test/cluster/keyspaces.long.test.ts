@@ -1,5 +1,5 @@
 // Tests keyspace and setting commands on real nodes: their output, their rights, files that
-// disagree, and a restore. sim/tests/node/control/keyspaces/keyspaces.long.test.ts has the faults
+// disagree, and a restore. cluster/node/control/keyspaces/keyspaces.long.test.ts has the faults
 // during a change.
 
 import { deepEqual, equal, match } from 'node:assert/strict';
@@ -7,8 +7,8 @@ import { appendFile, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import type { ClientsResponse } from '../../src/api/reports.ts';
-import { ReplyError } from '../../src/client/reply-parser.ts';
+import type { ClientsResponse } from '../../src/server/api/reports.ts';
+import { ReplyError } from '../../src/tools/client/reply-parser.ts';
 import { LONG_TIMEOUT } from '../support/clients/load.ts';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
 import { metricsOf } from '../support/node-metrics.ts';

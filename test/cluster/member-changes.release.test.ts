@@ -5,7 +5,7 @@
 import { deepEqual, equal, match, rejects } from 'node:assert/strict';
 import { rm } from 'node:fs/promises';
 import { test } from 'node:test';
-import type { TopologyReport } from '../../src/node/control/members/member-changes.ts';
+import type { TopologyReport } from '../../src/cluster/node/control/members/member-changes.ts';
 import { Ledger } from '../support/clients/ledger.ts';
 import { findWrongReads, Load } from '../support/clients/load.ts';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';

@@ -5,7 +5,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import type { TopologyReport } from '../../src/node/control/members/member-changes.ts';
+import type { TopologyReport } from '../../src/cluster/node/control/members/member-changes.ts';
 import { Ledger } from '../support/clients/ledger.ts';
 import { findWrongReads, Load, type RequestFailure } from '../support/clients/load.ts';
 import {

@@ -3,7 +3,7 @@
 
 import { rm } from 'node:fs/promises';
 import { test } from 'node:test';
-import { QUEUED_BYTES_MAX } from '../../src/host/network/outgoing-connection.ts';
+import { QUEUED_BYTES_MAX } from '../../src/base/host/network/outgoing-connection.ts';
 import {
   checkPeaks,
   connectionBytesOf,

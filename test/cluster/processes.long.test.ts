@@ -6,7 +6,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:net';
 import { test } from 'node:test';
 import { joinAddress } from '../../src/base/ids.ts';
-import { RespConnection } from '../../src/client/resp-connection.ts';
+import { RespConnection } from '../../src/tools/client/resp-connection.ts';
 import { Ledger } from '../support/clients/ledger.ts';
 import { findWrongReads, Load } from '../support/clients/load.ts';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';

@@ -6,9 +6,9 @@ import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import type { RespValue } from '../../src/client/reply-parser.ts';
-import type { ConnectionOptions, RespConnection } from '../../src/client/resp-connection.ts';
 import type { StatusPage } from '../../src/server/http/admin/status-routes.ts';
+import type { RespValue } from '../../src/tools/client/reply-parser.ts';
+import type { ConnectionOptions, RespConnection } from '../../src/tools/client/resp-connection.ts';
 import { QueueLoad } from '../support/clients/queue-load.ts';
 import {
   type RunningCluster,

@@ -7,7 +7,7 @@ import { copyFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, type TestContext, test } from 'node:test';
-import { connect } from '../../src/client/kvorum-client.ts';
+import { connect } from '../../src/tools/client/kvorum-client.ts';
 import { CLIENT_KINDS, type ConnectedClient } from '../support/clients/client-kinds.ts';
 import { Ledger } from '../support/clients/ledger.ts';
 import { findWrongReads, Load } from '../support/clients/load.ts';

@@ -7,9 +7,9 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { json } from 'node:stream/consumers';
 import { after, type TestContext, test } from 'node:test';
-import { openResponse } from '../../src/admin/http-request.ts';
-import { connect } from '../../src/client/kvorum-client.ts';
 import type { StatusPage } from '../../src/server/http/admin/status-routes.ts';
+import { openResponse } from '../../src/tools/admin/http-request.ts';
+import { connect } from '../../src/tools/client/kvorum-client.ts';
 import { BankClients } from '../support/clients/bank-clients.ts';
 import { RacingClients } from '../support/clients/racing-clients.ts';
 import {

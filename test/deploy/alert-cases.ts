@@ -2,7 +2,7 @@
 // must fire. Values use promtool's notation: `0+60x30` starts at 0 and increases by 60, thirty
 // times.
 
-import type { ConditionKind } from '../../src/node/conditions/condition.ts';
+import type { ConditionKind } from '../../src/cluster/node/conditions/condition.ts';
 
 type Labels = Readonly<Record<string, string>>;
 

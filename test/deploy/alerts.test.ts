@@ -9,7 +9,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { parse, stringify } from 'yaml';
-import { CONDITION_RULES } from '../../src/node/conditions/condition.ts';
+import { CONDITION_RULES } from '../../src/cluster/node/conditions/condition.ts';
 import { requires, toolPath } from '../support/tools.ts';
 import { linkFindings } from '../tidy/document-rules.ts';
 import { pathsUnder, ROOT } from '../tidy/source-file.ts';

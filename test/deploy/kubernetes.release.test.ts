@@ -5,7 +5,7 @@ import { equal, rejects } from 'node:assert/strict';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { kubernetesProvider } from '../../src/autoscale/kubernetes-provider.ts';
+import { kubernetesProvider } from '../../src/tools/autoscale/kubernetes-provider.ts';
 import { RunningNode } from '../support/cluster-fixture.ts';
 import { freePorts } from '../support/free-ports.ts';
 import { KUBERNETES_WAIT, startKubernetes } from '../support/kubernetes.ts';

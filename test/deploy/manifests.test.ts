@@ -7,11 +7,11 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { Command } from 'commander';
 import { parse, parseAllDocuments } from 'yaml';
-import { DEFAULT_RETENTION } from '../../src/admin/backup/retention.ts';
-import { defineBackup } from '../../src/cli/backup/backup.ts';
-import { bindAddress } from '../../src/config/bind-address.ts';
-import { type NodeConfig, readNodeConfig } from '../../src/config/node-config.ts';
-import { NODE_SETTINGS } from '../../src/config/node-setting.ts';
+import { DEFAULT_RETENTION } from '../../src/tools/admin/backup/retention.ts';
+import { defineBackup } from '../../src/tools/cli/backup/backup.ts';
+import { bindAddress } from '../../src/tools/config/bind-address.ts';
+import { type NodeConfig, readNodeConfig } from '../../src/tools/config/node-config.ts';
+import { NODE_SETTINGS } from '../../src/tools/config/node-setting.ts';
 import { ROOT } from '../tidy/source-file.ts';
 import { DOCKERFILE, IMAGE_ENV, resolveEnv } from './image.ts';
 

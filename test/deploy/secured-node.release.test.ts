@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { type ConnectionOptions, connect as connectTls } from 'node:tls';
 import { promisify } from 'node:util';
-import { connect } from '../../src/client/kvorum-client.ts';
+import { connect } from '../../src/tools/client/kvorum-client.ts';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
 import { freePorts } from '../support/free-ports.ts';
 import { type Issued, TestAuthority } from '../support/host/test-certificates.ts';

@@ -5,7 +5,7 @@ import { deepEqual, equal } from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { splitInlineWords } from '../../src/base/inline-words.ts';
-import { RespWriter } from '../../src/commands/replies/resp-writer.ts';
+import { RespWriter } from '../../src/redis/commands/replies/resp-writer.ts';
 import { TestConnection } from '../support/server/test-connection.ts';
 import { NodeStore } from '../support/server/test-node-store.ts';
 

@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import fc from 'fast-check';
-import { RespWriter } from '../../src/commands/replies/resp-writer.ts';
+import { RespWriter } from '../../src/redis/commands/replies/resp-writer.ts';
 import { TestConnection } from '../support/server/test-connection.ts';
 import { NodeStore } from '../support/server/test-node-store.ts';
 import { requires } from '../support/tools.ts';

@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { SimRandom } from '../../sim/world/sim-random.ts';
-import { DATA_COMMANDS } from '../../src/commands/data-commands.ts';
+import { DATA_COMMANDS } from '../../src/redis/commands/data-commands.ts';
 import { COMMANDS } from '../../src/server/resp/command-table.ts';
 import { isThorough, timesOf } from '../support/inputs/test-repeats.ts';
 import { startTestServer } from '../support/server/test-resp-server.ts';

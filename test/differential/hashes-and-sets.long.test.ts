@@ -1,7 +1,7 @@
 // Compares the commands of hashes, sets and sorted sets with redis-server, on collections that fit
 // into their heads and on collections with pages.
 
-import { STEP_ELEMENTS } from '../../src/datatypes/steps.ts';
+import { STEP_ELEMENTS } from '../../src/parts/datatypes/steps.ts';
 import type { Choices, Phrase } from './test-choices.ts';
 import { compareFamilies, type Family } from './test-comparison.ts';
 import { atIndex, shapeOnly, unordered, unorderedPairs } from './test-normalizers.ts';

@@ -1,7 +1,7 @@
 // Compares the commands and options that Redis 8 and Valkey 9 have added with these servers.
-// sim/tests/commands/newer-commands.long.test.ts tests what depends on time or on other nodes.
+// redis/commands/newer-commands.long.test.ts tests what depends on time or on other nodes.
 
-import { xxh3 } from '../../src/datatypes/strings/xxh3.ts';
+import { xxh3 } from '../../src/parts/datatypes/strings/xxh3.ts';
 import type { Choices, Phrase } from './test-choices.ts';
 import { compareFamilies, type Family } from './test-comparison.ts';
 import type { Normalizer } from './test-normalizers.ts';

@@ -1,5 +1,5 @@
 // Compares the commands on lists and streams with redis-server.
-// sim/tests/leader/blocking/blocking.test.ts tests commands that are woken.
+// sim/tests/log/leader/blocking/blocking.test.ts tests commands that are woken.
 
 import type { Choices, Phrase } from './test-choices.ts';
 import { compareFamilies, type Family } from './test-comparison.ts';

@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
-import { RespWriter } from '../../src/commands/replies/resp-writer.ts';
+import { RespWriter } from '../../src/redis/commands/replies/resp-writer.ts';
 import { findCommand } from '../../src/server/resp/command-table.ts';
 import { isThorough, seedsFrom } from '../support/inputs/test-repeats.ts';
 import { TestConnection } from '../support/server/test-connection.ts';

@@ -1,10 +1,14 @@
 // Runs a script on our engine and on redis-server, and reports where their replies differ.
 
-import { RespWriter } from '../../src/commands/replies/resp-writer.ts';
-import { sha1Of, syntaxErrorReply } from '../../src/commands/scripts/script-cache.ts';
-import { CompiledScripts, runProgram } from '../../src/commands/scripts/script-engine.ts';
-import type { ScriptHost } from '../../src/commands/scripts/script-host.ts';
-import { type ScriptValue, toBuffer, toReply } from '../../src/commands/scripts/script-values.ts';
+import { RespWriter } from '../../src/redis/commands/replies/resp-writer.ts';
+import { sha1Of, syntaxErrorReply } from '../../src/redis/commands/scripts/script-cache.ts';
+import { CompiledScripts, runProgram } from '../../src/redis/commands/scripts/script-engine.ts';
+import type { ScriptHost } from '../../src/redis/commands/scripts/script-host.ts';
+import {
+  type ScriptValue,
+  toBuffer,
+  toReply,
+} from '../../src/redis/commands/scripts/script-values.ts';
 import type { TestRedisServer } from './test-redis-server.ts';
 
 /** A host without commands and without a time limit. */

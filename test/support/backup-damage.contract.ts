@@ -10,17 +10,17 @@ import {
   type Manifest,
   manifestName,
   timeOf,
-} from '../../src/admin/backup/backup-directory.ts';
-import { type BackupReport, BackupSeries } from '../../src/admin/backup/backup-run.ts';
-import type { BackupStore } from '../../src/admin/backup/backup-store.ts';
-import { checkFiles } from '../../src/admin/backup/check-backup.ts';
-import type { ClusterCopies } from '../../src/admin/backup/cluster-copies.ts';
-import { readManifests } from '../../src/admin/backup/manifest-file.ts';
-import { Progress } from '../../src/admin/progress.ts';
-import { findSavedKeyspace, planRestore } from '../../src/admin/restore/restore-plan.ts';
-import { restoreKeys } from '../../src/admin/restore/restore-run.ts';
-import { type BackupChoice, selectBackup } from '../../src/admin/restore/select-backup.ts';
-import type { RespConnection } from '../../src/client/resp-connection.ts';
+} from '../../src/tools/admin/backup/backup-directory.ts';
+import { type BackupReport, BackupSeries } from '../../src/tools/admin/backup/backup-run.ts';
+import type { BackupStore } from '../../src/tools/admin/backup/backup-store.ts';
+import { checkFiles } from '../../src/tools/admin/backup/check-backup.ts';
+import type { ClusterCopies } from '../../src/tools/admin/backup/cluster-copies.ts';
+import { readManifests } from '../../src/tools/admin/backup/manifest-file.ts';
+import { Progress } from '../../src/tools/admin/progress.ts';
+import { findSavedKeyspace, planRestore } from '../../src/tools/admin/restore/restore-plan.ts';
+import { restoreKeys } from '../../src/tools/admin/restore/restore-run.ts';
+import { type BackupChoice, selectBackup } from '../../src/tools/admin/restore/select-backup.ts';
+import type { RespConnection } from '../../src/tools/client/resp-connection.ts';
 import { isThorough } from './inputs/test-repeats.ts';
 
 export interface DamageTarget {

@@ -21,17 +21,18 @@ import type { TestContext } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { ALLOCATOR_SETTINGS } from '../../bin/allocator.js';
 import { type Address, joinAddress } from '../../src/base/ids.ts';
-import { type ConnectionOptions, RespConnection } from '../../src/client/resp-connection.ts';
-import { HTTP_OFFSET, PEER_OFFSET } from '../../src/config/member-list.ts';
-import { PORT_STEP } from '../../src/config/process-count.ts';
-import type { ClusterStatus } from '../../src/node/status.ts';
+import type { ClusterStatus } from '../../src/cluster/node/status.ts';
+import { type ConnectionOptions, RespConnection } from '../../src/tools/client/resp-connection.ts';
+import { HTTP_OFFSET, PEER_OFFSET } from '../../src/tools/config/member-list.ts';
+import { PORT_STEP } from '../../src/tools/config/process-count.ts';
 import { freePorts } from './free-ports.ts';
 import { watchChildProcesses } from './internal-errors/internal-errors.ts';
 import { until } from './until.ts';
 
 /** `npm test` builds the program first, which halves the startup time of each node. */
 export const PROGRAM =
-  process.env.TESTED_PROGRAM ?? fileURLToPath(new URL('../../src/cli/kvorum.ts', import.meta.url));
+  process.env.TESTED_PROGRAM ??
+  fileURLToPath(new URL('../../src/tools/cli/kvorum.ts', import.meta.url));
 /** The Node.js that runs the program. */
 const NODE = process.env.TESTED_NODE ?? process.execPath;
 export const READY_MS_MAX = 120_000;

@@ -1,7 +1,7 @@
 // Allocates ports for the nodes that a test starts. They are reserved in the same way as by
 // `kvorum/testing`, so that no other process uses them.
 
-import { reservePorts } from '../../src/cli/dev/port-reservation.ts';
+import { reservePorts } from '../../src/tools/cli/dev/port-reservation.ts';
 
 /**
  * Finds consecutive free ports for `nodes` nodes, with their other ports, and returns the first.

@@ -2,8 +2,8 @@
 // replicas that have a key.
 
 import type { TestContext } from 'node:test';
-import type { RespConnection } from '../../src/client/resp-connection.ts';
-import type { Explanation } from '../../src/node/explanation.ts';
+import type { Explanation } from '../../src/cluster/node/explanation.ts';
+import type { RespConnection } from '../../src/tools/client/resp-connection.ts';
 import { LONG_TIMEOUT } from './clients/load.ts';
 import { metricsOf } from './node-metrics.ts';
 import type { ReachableCluster, ReachableNode } from './test-cluster.ts';

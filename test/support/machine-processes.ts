@@ -2,7 +2,7 @@
 
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import type { TopologyReport } from '../../src/node/control/members/member-changes.ts';
+import type { TopologyReport } from '../../src/cluster/node/control/members/member-changes.ts';
 import type { RunningNode } from './cluster-fixture.ts';
 import { until } from './until.ts';
 

@@ -1,7 +1,7 @@
 // Reads the metrics of a running node: `name{label="x"}` → value.
 
 import { text } from 'node:stream/consumers';
-import { openResponse } from '../../src/admin/http-request.ts';
+import { openResponse } from '../../src/tools/admin/http-request.ts';
 import type { ReachableNode } from './test-cluster.ts';
 
 /**

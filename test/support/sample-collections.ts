@@ -1,8 +1,8 @@
 // One small and one large collection of each type, and a way to read any collection in a form that
 // can be compared between servers.
 
-import { ReplyError, type RespValue } from '../../src/client/reply-parser.ts';
-import type { RespConnection } from '../../src/client/resp-connection.ts';
+import { ReplyError, type RespValue } from '../../src/tools/client/reply-parser.ts';
+import type { RespConnection } from '../../src/tools/client/resp-connection.ts';
 
 export type Word = string | Buffer | number;
 

@@ -2,13 +2,13 @@
 // or flags for single nodes runs `kvorum start` through cluster-fixture.ts instead.
 
 import { joinAddress } from '../../src/base/ids.ts';
-import { type ConnectionOptions, RespConnection } from '../../src/client/resp-connection.ts';
+import { type ConnectionOptions, RespConnection } from '../../src/tools/client/resp-connection.ts';
 import {
   type Cluster,
   type ClusterNode,
   type ClusterOptions,
   startCluster,
-} from '../../src/testing/start-cluster.ts';
+} from '../../src/tools/testing/start-cluster.ts';
 import { PROGRAM } from './cluster-fixture.ts';
 
 /** The node times out before the client does. */

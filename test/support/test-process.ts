@@ -3,7 +3,7 @@
 // Property tests generate the same examples in every run, so that only a code change can make `npm
 // test` fail. To generate different examples:
 //
-//   KVORUM_PROPERTY_SEED=random npm test -- src/membership     or a number, to repeat a run
+//   KVORUM_PROPERTY_SEED=random npm test -- src/dynamo/membership     or a number, to repeat a run
 
 import hooks, { type HookCallbacks } from 'node:async_hooks';
 import type { TestContext } from 'node:test';

@@ -2,7 +2,7 @@
 
 import { ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { reservePorts } from '../../src/cli/dev/port-reservation.ts';
+import { reservePorts } from '../../src/tools/cli/dev/port-reservation.ts';
 
 test('reservations that begin their search at the same block do not overlap', async () => {
   const count = 30;

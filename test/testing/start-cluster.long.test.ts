@@ -11,8 +11,8 @@ import { dirname, join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
-import type { StatusResponse } from '../../src/api/status.ts';
-import { type ClusterNode, startCluster } from '../../src/testing/start-cluster.ts';
+import type { StatusResponse } from '../../src/server/api/status.ts';
+import { type ClusterNode, startCluster } from '../../src/tools/testing/start-cluster.ts';
 import { PROGRAM } from '../support/cluster-fixture.ts';
 import { freePorts } from '../support/free-ports.ts';
 import { listProcessesUsing, untilNothingIsLeft } from '../support/leftovers.ts';
@@ -22,7 +22,7 @@ import { until } from '../support/until.ts';
 /** After a pause of this length, a node rejects writes for a second. */
 const LONG_PAUSE_MS = 3_000;
 const PASSWORD = 'p@ss/word';
-const LIBRARY = import.meta.resolve('../../src/testing/start-cluster.ts');
+const LIBRARY = import.meta.resolve('../../src/tools/testing/start-cluster.ts');
 
 test('every method has taken effect when it resolves', async (t) => {
   await using cluster = await startCluster({

@@ -1,5 +1,5 @@
 // Rejects knowledge about commands outside their rows: lists of command names, and decisions that
-// depend on the name of a command. Such knowledge is a trait (src/commands/traits.ts).
+// depend on the name of a command. Such knowledge is a trait (src/redis/commands/traits.ts).
 
 import { COMMANDS } from '../../src/server/resp/command-table.ts';
 import { type Finding, isTestMaterial, lineAt, type SourceFile } from './source-file.ts';
@@ -14,11 +14,11 @@ const COMMON_WORD =
 
 /** The names in these folders and files do not describe the commands of the table. */
 const EXEMPT = [
-  'src/admin/import/', // It interprets what another server has logged or replicated.
-  'src/client/', // It runs in other programs, without the table.
-  'src/console/', // It runs in browsers, and names the commands that its pages send.
-  'src/commands/keyspace-events.ts', // Events are named like commands.
-  'src/datatypes/strings/bit-fields.ts', // So are the operations of BITFIELD.
+  'src/tools/admin/import/', // It interprets what another server has logged or replicated.
+  'src/tools/client/', // It runs in other programs, without the table.
+  'src/server/console/', // It runs in browsers, and names the commands that its pages send.
+  'src/redis/commands/keyspace-events.ts', // Events are named like commands.
+  'src/parts/datatypes/strings/bit-fields.ts', // So are the operations of BITFIELD.
   'src/server/http/feed/feed-routes.ts', // A route names the rights that it requires.
   // The grammar of the fast path. command-traits.test.ts compares it with the rows.
   'src/server/resp/protocol/resp-parser.ts',

@@ -2,7 +2,7 @@
 // existing files and headings, and no committed text contains a machine-specific location.
 
 import { posix } from 'node:path';
-import { parseHeadings } from '../../src/admin/manual.ts';
+import { parseHeadings } from '../../src/tools/admin/manual.ts';
 import type { Finding } from './source-file.ts';
 import { lineAt } from './source-file.ts';
 

@@ -6,16 +6,16 @@ export type GuaranteeTests = Readonly<Record<string, readonly NamedTest[]>>;
 
 export const GUARANTEE_TESTS: GuaranteeTests = {
   'On a healthy cluster, concurrent clients see one Redis': [
-    ['sim/tests/routing/histories.long.test.ts', 'one order explains each history: …, …'],
+    ['sim/tests/redis/routing/histories.long.test.ts', 'one order explains each history: …, …'],
     ['test/clients/histories.long.test.ts', 'one order explains each history of database …'],
   ],
   "A key's events and messages arrive in the order of their commits": [
     [
-      'sim/tests/services/pubsub/commit-order.long.test.ts',
+      'sim/tests/redis/services/pubsub/commit-order.long.test.ts',
       'the events of racing writes all arrive, and the last agrees with the key',
     ],
     [
-      'sim/tests/services/pubsub/lost-messages.long.test.ts',
+      'sim/tests/redis/services/pubsub/lost-messages.long.test.ts',
       'a subscriber gets no message after one that has died with its node',
     ],
   ],
@@ -23,29 +23,35 @@ export const GUARANTEE_TESTS: GuaranteeTests = {
     ['sim/runs/scenario.test.ts', '… seeds with crashes, partitions and bad disks pass'],
   ],
   'While its three primaries are up, one key is linearizable': [
-    ['sim/tests/replication/register/key-races.long.test.ts', 'one key is linearizable: …, …'],
     [
-      'sim/tests/replication/register/moving-slots.long.test.ts',
+      'sim/tests/dynamo/replication/register/key-races.long.test.ts',
+      'one key is linearizable: …, …',
+    ],
+    [
+      'sim/tests/dynamo/replication/register/moving-slots.long.test.ts',
       'one key is linearizable while its keyspace …',
     ],
     ['test/clients/key-races.long.test.ts', 'racing commands on one key are linearizable'],
   ],
   'A time to live lasts as long as it says': [
     [
-      'sim/tests/membership/common-time.test.ts',
+      'sim/tests/dynamo/membership/common-time.test.ts',
       'a lock lasts its time while one of … clocks steps and restarts',
     ],
     [
-      'src/node/time/cluster-time.test.ts',
+      'src/cluster/node/time/cluster-time.test.ts',
       'no step of a minority of the clocks moves cluster time',
     ],
   ],
   'A read sees, and a write replaces, every earlier acknowledged write of its key': [
     [
-      'sim/tests/replication/coordinator/one-client.long.test.ts',
+      'sim/tests/dynamo/replication/coordinator/one-client.long.test.ts',
       'each request sees all previously completed requests, seed …',
     ],
-    ['sim/tests/replication/register/order.test.ts', '…: a clock … ms ahead, a link of … ms'],
+    [
+      'sim/tests/dynamo/replication/register/order.test.ts',
+      '…: a clock … ms ahead, a link of … ms',
+    ],
   ],
   'The rules `siblings` and `merge` keep both of two concurrent writes': [
     [
@@ -53,13 +59,13 @@ export const GUARANTEE_TESTS: GuaranteeTests = {
       'both sides of a partition accept writes, and no write is lost',
     ],
     [
-      'sim/tests/merge/merge.test.ts',
+      'sim/tests/dynamo/merge/merge.test.ts',
       'every node returns siblings merged until a client writes the result back',
     ],
   ],
   'A deleted key does not come back': [
     [
-      'sim/tests/replication/tombstone-gc/tombstone-gc.test.ts',
+      'sim/tests/dynamo/replication/tombstone-gc/tombstone-gc.test.ts',
       'a disk restored from before the delete does not resurrect the value',
     ],
   ],
@@ -88,13 +94,13 @@ export const GUARANTEE_TESTS: GuaranteeTests = {
   ],
   'Every acknowledged `INCR` counts exactly once': [
     [
-      'sim/tests/causality/counters.long.test.ts',
+      'sim/tests/dynamo/causality/counters.long.test.ts',
       'increments on both sides of a partition add up, seed …',
     ],
   ],
   'Concurrent writes never cancel each other out': [
     [
-      'sim/tests/causality/counter-overwrites.test.ts',
+      'sim/tests/dynamo/causality/counter-overwrites.test.ts',
       'a text, a counter and an overwrite on three isolated nodes leave a value',
     ],
   ],
@@ -104,100 +110,103 @@ export const GUARANTEE_TESTS: GuaranteeTests = {
       'transactions, scripts and counters are strictly serializable under faults',
     ],
     [
-      'sim/tests/leader/cross-group/spread-run.long.test.ts',
+      'sim/tests/log/leader/cross-group/spread-run.long.test.ts',
       'transactions across groups are strictly serializable under faults',
     ],
   ],
   'A transaction never overwrites a plain `SET` that races with it': [
     [
-      'sim/tests/node/failure-examples.long.test.ts',
+      'sim/tests/cluster/node/failure-examples.long.test.ts',
       'a SET that races with a transfer is never lost, on … nodes',
     ],
   ],
   'When a leader fails, the commands that were sent to it still run exactly once': [
     [
-      'sim/tests/leader/blocking/failover.long.test.ts',
+      'sim/tests/log/leader/blocking/failover.long.test.ts',
       'a pipeline runs once and in order, at whatever moment its leader is killed',
     ],
   ],
   'A leader that makes no progress is replaced within seconds': [
     [
-      'sim/tests/leader/leadership/stalled-leader.long.test.ts',
+      'sim/tests/log/leader/leadership/stalled-leader.long.test.ts',
       'a command that does not end fails alone',
     ],
   ],
   "If the client's node dies, no key stays locked": [
     [
-      'sim/tests/leader/cross-group/open-records.long.test.ts',
+      'sim/tests/log/leader/cross-group/open-records.long.test.ts',
       'the survivors end a transaction whose coordinator dies before any step',
     ],
     [
-      'sim/tests/leader/cross-group/open-records.long.test.ts',
+      'sim/tests/log/leader/cross-group/open-records.long.test.ts',
       'plain requests and listings wait for the intent of an acknowledged transaction',
     ],
   ],
   'If a group loses its majority': [
     [
-      'sim/tests/leader/cross-group/open-records.long.test.ts',
+      'sim/tests/log/leader/cross-group/open-records.long.test.ts',
       'only the keys of an undecided intent fail, and the error names the cause',
     ],
     [
-      'sim/tests/leader/cross-group/parallel-commit.long.test.ts',
+      'sim/tests/log/leader/cross-group/parallel-commit.long.test.ts',
       'a group that does not vote holds up no client that has not used it',
     ],
   ],
   'Each acknowledged push is popped once or is still there': [
     [
-      'sim/tests/leader/pages/pages.long.test.ts',
+      'sim/tests/log/leader/pages/pages.long.test.ts',
       'collections keep their members and leave no pages under faults, seed …',
     ],
   ],
   'A read of a collection is strictly serializable too, and goes on during an election': [
     [
-      'sim/tests/leader/replica-reads/faults.long.test.ts',
+      'sim/tests/log/leader/replica-reads/faults.long.test.ts',
       'reads without the leader are strictly serializable under faults and …',
     ],
     [
-      'sim/tests/leader/replica-reads/serving.long.test.ts',
+      'sim/tests/log/leader/replica-reads/serving.long.test.ts',
       'collections are read while their group has no leader',
     ],
   ],
   'A blocked client gets a new element before a later command can remove it': [
     [
-      'sim/tests/leader/blocking/blocking-across-groups.long.test.ts',
+      'sim/tests/log/leader/blocking/blocking-across-groups.long.test.ts',
       'no later command takes the element of a blocked client',
     ],
     [
-      'sim/tests/leader/blocking/blocking-across-groups.long.test.ts',
+      'sim/tests/log/leader/blocking/blocking-across-groups.long.test.ts',
       'the readers of all nodes get an entry that is removed at once',
     ],
   ],
   'In a linearizable keyspace, every request takes effect at one instant': [
-    ['sim/tests/leader/log/linearizable.test.ts', 'requests are linearizable under faults, seed …'],
+    [
+      'sim/tests/log/leader/log/linearizable.test.ts',
+      'requests are linearizable under faults, seed …',
+    ],
   ],
   'When `FLUSHDB` has succeeded, no earlier value remains': [
     [
-      'sim/tests/keyspace/flush/flush.long.test.ts',
+      'sim/tests/cluster/keyspace/flush/flush.long.test.ts',
       'a flush on … nodes removes all keys of only that keyspace',
     ],
     [
-      'sim/tests/keyspace/flush/late-flush.test.ts',
+      'sim/tests/cluster/keyspace/flush/late-flush.test.ts',
       'a leader that is elected before a late last step carries no value over a flush',
     ],
   ],
   '`SWAPDB` takes effect at one instant on all nodes': [
     [
-      'sim/tests/node/control/keyspaces/swapdb.long.test.ts',
+      'sim/tests/cluster/node/control/keyspaces/swapdb.long.test.ts',
       'a node that misses the swap serves neither database, also after a restart',
     ],
   ],
   'A backup or an export is a state that the cluster has had': [
     [
-      'sim/tests/admin/backup/backups.long.test.ts',
+      'sim/tests/tools/admin/backup/backups.long.test.ts',
       'each backup is a state that the cluster has had, under faults, seed …',
     ],
     [
-      'sim/tests/admin/backup/backups.long.test.ts',
+      'sim/tests/tools/admin/backup/backups.long.test.ts',
       'a backup keeps the order of all writes, although it reaches some nodes late',
     ],
   ],
@@ -206,39 +215,39 @@ export const GUARANTEE_TESTS: GuaranteeTests = {
   ],
   'A consumer gets the latest state of each changed key at least once': [
     [
-      'sim/tests/node/feed/feed.long.test.ts',
+      'sim/tests/cluster/node/feed/feed.long.test.ts',
       'a copy from the feed equals its keyspace after faults, seed …',
     ],
   ],
   'Without a majority, transactions, scripts and commands on collections fail': [
     [
-      'sim/tests/routing/transactions.test.ts',
+      'sim/tests/redis/routing/transactions.test.ts',
       'without a majority, transactions are refused, and nothing is written',
     ],
     [
-      'sim/tests/leader/pages/pages.test.ts',
+      'sim/tests/log/leader/pages/pages.test.ts',
       'without a majority a collection is refused, and stays as it is',
     ],
   ],
   'So does every derived write that cannot be merged': [
     [
-      'sim/tests/replication/register/splits.long.test.ts',
+      'sim/tests/dynamo/replication/register/splits.long.test.ts',
       'the minority side refuses every write that cannot be merged',
     ],
   ],
   'A copy of a disk never changes its running original': [
     [
-      'sim/tests/node/identity/copied-disks.long.test.ts',
+      'sim/tests/cluster/node/identity/copied-disks.long.test.ts',
       'a copy beside its original is refused for good, and reported for a while',
     ],
     [
-      'sim/tests/node/identity/copied-disks.long.test.ts',
+      'sim/tests/cluster/node/identity/copied-disks.long.test.ts',
       'three copies that have worked in isolation stay apart when connected',
     ],
   ],
   'A restored node counts towards no read quorum and no majority until it has caught up': [
     [
-      'sim/tests/replication/replica/recovery/rolled-back-nodes.test.ts',
+      'sim/tests/dynamo/replication/replica/recovery/rolled-back-nodes.test.ts',
       'a restored node that has run beside a witness does not vote for a stale log',
     ],
   ],

@@ -15,132 +15,142 @@ interface Layer {
   readonly why: string;
 }
 
-const HOST_SEAM = ['src/host/host.ts'];
+const HOST_SEAM = ['src/base/host/host.ts'];
 const DATA_TYPES = ['src/base/data-types.ts'];
-const USERS = ['src/access/user.ts'];
-const PURE = ['src/causality/', 'src/ring/', 'src/membership/'];
+const PACKAGE_ROOT = 'src/tools/package-root.ts';
+const USERS = ['src/parts/access/user.ts'];
+const PURE = ['src/dynamo/causality/', 'src/dynamo/ring/', 'src/dynamo/membership/'];
 /** The only files of storage that other folders import. */
-const STORAGE_API = ['src/storage/engine.ts', 'src/storage/open-engine.ts'];
+const STORAGE_API = ['src/parts/storage/engine.ts', 'src/parts/storage/open-engine.ts'];
 /** The background jobs that accept an expiry filter, and the filter's interface. */
 const FILTERED_JOBS = [
-  'src/storage/expiry-filter.ts',
-  'src/storage/flush-job.ts',
-  'src/storage/compaction/compaction-job.ts',
-  'src/storage/transfer/transfer-job.ts',
+  'src/parts/storage/expiry-filter.ts',
+  'src/parts/storage/flush-job.ts',
+  'src/parts/storage/compaction/compaction-job.ts',
+  'src/parts/storage/transfer/transfer-job.ts',
 ];
 const BELOW_PROTOCOL = [
   'src/base/',
   ...HOST_SEAM,
   ...PURE,
-  'src/datatypes/',
-  'src/storage/engine.ts',
-  'src/storage/engine-key.ts',
-  'src/storage/table-transfer.ts',
-  'src/merge/merge-function.ts',
+  'src/parts/datatypes/',
+  'src/parts/storage/engine.ts',
+  'src/parts/storage/engine-key.ts',
+  'src/parts/storage/table-transfer.ts',
+  'src/dynamo/merge/merge-function.ts',
 ];
 const BELOW_COMMANDS = [
   'src/base/',
   ...HOST_SEAM,
-  'src/access/',
-  'src/causality/',
-  'src/datatypes/',
-  'src/lua/lua.ts',
-  'src/rdb/',
-  'src/ring/slot.ts',
-  'src/protocol/string-values.ts',
+  'src/parts/access/',
+  'src/dynamo/causality/',
+  'src/parts/datatypes/',
+  'src/parts/lua/lua.ts',
+  'src/parts/rdb/',
+  'src/dynamo/ring/slot.ts',
+  'src/dynamo/protocol/string-values.ts',
   // These files describe keyspaces, the requests on keys, and the leader's view of the keys.
   ...['execution', 'keyspace', 'payload', 'request', 'size-limit', 'messages/usage-messages'].map(
-    (name) => `src/protocol/${name}.ts`,
+    (name) => `src/dynamo/protocol/${name}.ts`,
   ),
 ];
-const BELOW_REPLICATION = [...BELOW_PROTOCOL, 'src/protocol/', 'src/merge/merger.ts'];
+const BELOW_REPLICATION = [...BELOW_PROTOCOL, 'src/dynamo/protocol/', 'src/dynamo/merge/merger.ts'];
 const BELOW_NODE = [
   ...FILTERED_JOBS,
   ...BELOW_REPLICATION,
   ...USERS,
   ...STORAGE_API,
-  'src/replication/',
-  'src/leader/',
-  'src/keyspace/',
-  'src/consensus/',
-  'src/topology/',
+  'src/dynamo/replication/',
+  'src/log/leader/',
+  'src/cluster/keyspace/',
+  'src/cluster/consensus/',
+  'src/cluster/topology/',
 ];
 /** The interface of a node (node/store.ts), and the files that define its arguments and results. */
 const NODE_INTERFACE = [
-  'src/causality/',
-  'src/protocol/',
-  'src/membership/failure-detector.ts',
-  'src/replication/fast-path/batched-requests.ts',
-  'src/replication/load/admission.ts',
-  'src/replication/load/pause-detector.ts',
-  'src/replication/replica/copy-observers.ts',
-  'src/leader/proposals/client-queue.ts',
-  'src/leader/proposals/proposal.ts',
-  'src/keyspace/',
-  'src/topology/keyspace-copies.ts',
-  'src/node/backup.ts',
-  'src/node/conditions/condition.ts',
-  'src/node/control/',
-  'src/node/explanation.ts',
-  'src/node/feed/change-feed.ts',
-  'src/node/repair-scheduler.ts',
-  'src/node/served-requests.ts',
-  'src/node/server-link.ts',
-  'src/node/status.ts',
-  'src/node/store.ts',
+  'src/dynamo/causality/',
+  'src/dynamo/protocol/',
+  'src/dynamo/membership/failure-detector.ts',
+  'src/dynamo/replication/fast-path/batched-requests.ts',
+  'src/dynamo/replication/load/admission.ts',
+  'src/dynamo/replication/load/pause-detector.ts',
+  'src/dynamo/replication/replica/copy-observers.ts',
+  'src/log/leader/proposals/client-queue.ts',
+  'src/log/leader/proposals/proposal.ts',
+  'src/cluster/keyspace/',
+  'src/cluster/topology/keyspace-copies.ts',
+  'src/cluster/node/backup.ts',
+  'src/cluster/node/conditions/condition.ts',
+  'src/cluster/node/control/',
+  'src/cluster/node/explanation.ts',
+  'src/cluster/node/feed/change-feed.ts',
+  'src/cluster/node/repair-scheduler.ts',
+  'src/cluster/node/served-requests.ts',
+  'src/cluster/node/server-link.ts',
+  'src/cluster/node/status.ts',
+  'src/cluster/node/store.ts',
 ];
 /** The layers that serve clients know neither storage, nor quorums, nor the Raft core. */
 const BELOW_SERVING = [
   'src/base/',
-  'src/access/',
-  'src/commands/',
-  'src/datatypes/',
+  'src/parts/access/',
+  'src/redis/commands/',
+  'src/parts/datatypes/',
   ...NODE_INTERFACE,
   ...HOST_SEAM, // The host interface provides `Clock` and `Log`.
-  'src/ring/slot.ts',
+  'src/dynamo/ring/slot.ts',
 ];
 /** These folders serve the clients of any protocol. Each may import the folders before it. */
 const SERVING_FOLDERS = [
-  'src/auth/',
-  'src/sessions/',
-  'src/diagnostics/',
-  'src/services/',
-  'src/server-state/',
-  'src/routing/',
+  'src/redis/auth/',
+  'src/redis/sessions/',
+  'src/redis/diagnostics/',
+  'src/redis/services/',
+  'src/redis/server-state/',
+  'src/redis/routing/',
 ];
 /** What the folders that run on the real machine may import from the layers below them. */
 const BELOW_PROCESS = [
   'src/base/',
-  'src/access/',
-  'src/host/',
+  'src/parts/access/',
+  'src/base/host/',
   ...NODE_INTERFACE,
-  'src/node/',
-  'src/topology/topology.ts', // Allowed because a configuration names the cluster members.
-  'src/topology/placed-topology.ts', // Allowed because a configuration is checked by placing it.
+  'src/cluster/node/',
+  'src/cluster/topology/topology.ts', // Allowed because a configuration names the cluster members.
+  // Allowed because a configuration is checked by placing it.
+  'src/cluster/topology/placed-topology.ts',
   // Allowed because a joining node starts with an encoded topology.
-  'src/topology/topology-codec.ts',
-  'src/api/',
-  'src/auth/',
-  'src/services/',
-  'src/server-state/server-state.ts', // Allowed because a configuration names the redirect mode.
-  'src/sessions/limits.ts', // Allowed because the limit of open files may lower that of clients.
-  'src/reports/',
-  'src/export-format/',
+  'src/cluster/topology/topology-codec.ts',
+  'src/server/api/',
+  'src/redis/auth/',
+  'src/redis/services/',
+  // Allowed because a configuration names the redirect mode.
+  'src/redis/server-state/server-state.ts',
+  // Allowed because the limit of open files may lower that of clients.
+  'src/redis/sessions/limits.ts',
+  'src/server/reports/',
+  'src/server/export-format/',
   'src/server/',
-  'src/commands/', // Allowed because an import replays commands.
-  'src/client/',
-  'src/rdb/',
-  'src/datatypes/', // Allowed because an import stages collections.
-  'src/merge/', // Allowed because a configuration may name merge functions.
-  'src/ring/slot.ts', // Allowed because append-only files delete keys by slot.
-  'src/storage/open-engine.ts', // Allowed because the background job thread loads this file.
+  'src/redis/commands/', // Allowed because an import replays commands.
+  'src/tools/client/',
+  'src/parts/rdb/',
+  'src/parts/datatypes/', // Allowed because an import stages collections.
+  'src/dynamo/merge/', // Allowed because a configuration may name merge functions.
+  'src/dynamo/ring/slot.ts', // Allowed because append-only files delete keys by slot.
+  'src/parts/storage/open-engine.ts', // Allowed because the background job thread loads this file.
   // Allowed because the configured users are stored in the data directory.
-  'src/storage/files/whole-file.ts',
+  'src/parts/storage/files/whole-file.ts',
   // Allowed because `kvorum doctor` prints the report of the directory check.
-  'src/storage/directory-check.ts',
+  'src/parts/storage/directory-check.ts',
 ];
 /** These folders run on the real machine. Each may import the folders before it. */
-const PROCESS_FOLDERS = ['src/autoscale/', 'src/config/', 'src/admin/', 'src/daemon/', 'src/cli/'];
+const PROCESS_FOLDERS = [
+  'src/tools/autoscale/',
+  'src/tools/config/',
+  'src/tools/admin/',
+  'src/tools/daemon/',
+  'src/tools/cli/',
+];
 
 export const LAYERS: readonly Layer[] = [
   {
@@ -148,107 +158,136 @@ export const LAYERS: readonly Layer[] = [
     may: [],
     why: 'it contains general utilities that are independent of the database',
   },
-  { folder: 'src/host/', may: ['src/base/'], why: 'the host layer is independent of the database' },
-  { folder: 'src/access/', may: ['src/base/'], why: 'it is pure, and defines permissions only' },
-  { folder: 'src/lua/', may: [], why: 'it is a pure interpreter, independent of the database' },
   {
-    folder: 'src/causality/',
+    folder: 'src/base/host/',
+    may: ['src/base/'],
+    why: 'the host layer is independent of the database',
+  },
+  {
+    folder: 'src/parts/access/',
+    may: ['src/base/'],
+    why: 'it is pure, and defines permissions only',
+  },
+  {
+    folder: 'src/parts/lua/',
+    may: [],
+    why: 'it is a pure interpreter, independent of the database',
+  },
+  {
+    folder: 'src/dynamo/causality/',
     may: ['src/base/'],
     why: 'it is pure, and independent of its sibling folders',
   },
   {
-    folder: 'src/ring/',
+    folder: 'src/dynamo/ring/',
     may: ['src/base/'],
     why: 'it is pure, and receives liveness as an argument',
   },
   {
-    folder: 'src/membership/',
+    folder: 'src/dynamo/membership/',
     may: ['src/base/'],
     why: 'it is pure, and only consumes and produces messages',
   },
   {
-    folder: 'src/merge/',
-    may: ['src/base/', ...HOST_SEAM, 'src/causality/'],
+    folder: 'src/dynamo/merge/',
+    may: ['src/base/', ...HOST_SEAM, 'src/dynamo/causality/'],
     why: 'it merges values regardless of their source',
   },
   {
-    folder: 'src/storage/',
+    folder: 'src/parts/storage/',
     may: ['src/base/', ...HOST_SEAM],
     why: 'it only stores bytes under keys',
   },
   {
-    folder: 'src/datatypes/',
+    folder: 'src/parts/datatypes/',
     may: ['src/base/'],
     why: 'it has pure operations on values and pages',
   },
   {
-    folder: 'src/rdb/',
-    may: ['src/base/', 'src/datatypes/'],
+    folder: 'src/parts/rdb/',
+    may: ['src/base/', 'src/parts/datatypes/'],
     why: 'a file format of Redis, without I/O',
   },
-  { folder: 'src/protocol/', may: BELOW_PROTOCOL, why: 'it defines messages, not their senders' },
   {
-    folder: 'src/commands/',
-    may: [...BELOW_COMMANDS, 'src/host/worker-thread.ts', 'src/host/heap-shrinker.ts'],
+    folder: 'src/dynamo/protocol/',
+    may: BELOW_PROTOCOL,
+    why: 'it defines messages, not their senders',
+  },
+  {
+    folder: 'src/redis/commands/',
+    may: [...BELOW_COMMANDS, 'src/base/host/worker-thread.ts', 'src/base/host/heap-shrinker.ts'],
     why: 'it knows no socket, session, peer or log',
   },
   {
-    folder: 'src/raft/',
+    folder: 'src/log/raft/',
     may: [
       'src/base/',
-      'src/causality/position.ts',
-      'src/commit/open-records.ts',
-      'src/protocol/addressing.ts',
-      'src/protocol/messages/commit-messages.ts',
-      'src/protocol/consistency-level.ts',
-      'src/protocol/messages/log-messages.ts',
+      'src/dynamo/causality/position.ts',
+      'src/log/commit/open-records.ts',
+      'src/dynamo/protocol/addressing.ts',
+      'src/dynamo/protocol/messages/commit-messages.ts',
+      'src/dynamo/protocol/consistency-level.ts',
+      'src/dynamo/protocol/messages/log-messages.ts',
     ],
     why: 'it is pure, and only consumes and produces messages',
   },
   {
-    folder: 'src/commit/',
-    may: ['src/base/', 'src/protocol/messages/commit-messages.ts', 'src/protocol/group-id.ts'],
+    folder: 'src/log/commit/',
+    may: [
+      'src/base/',
+      'src/dynamo/protocol/messages/commit-messages.ts',
+      'src/dynamo/protocol/group-id.ts',
+    ],
     why: 'it is pure, and only consumes and produces messages',
   },
   {
-    folder: 'src/replication/',
+    folder: 'src/dynamo/replication/',
     may: BELOW_REPLICATION,
     why: 'it has no leaders, and uses storage only through its API',
   },
   {
-    folder: 'src/leader/',
-    may: [...BELOW_REPLICATION, 'src/raft/', 'src/commit/', 'src/replication/'],
+    folder: 'src/log/leader/',
+    may: [...BELOW_REPLICATION, 'src/log/raft/', 'src/log/commit/', 'src/dynamo/replication/'],
     why: 'the replicated log stores its results as replicated keys',
   },
   {
-    folder: 'src/keyspace/',
-    may: [...BELOW_REPLICATION, 'src/raft/majority.ts', 'src/replication/', 'src/leader/'],
+    folder: 'src/cluster/keyspace/',
+    may: [
+      ...BELOW_REPLICATION,
+      'src/log/raft/majority.ts',
+      'src/dynamo/replication/',
+      'src/log/leader/',
+    ],
     why: 'work on all keys uses both the quorums and the log',
   },
   {
-    folder: 'src/consensus/',
+    folder: 'src/cluster/consensus/',
     may: BELOW_REPLICATION,
     why: 'it shares messages and peers with replication',
   },
   {
-    folder: 'src/topology/',
-    may: [...BELOW_REPLICATION, ...USERS, 'src/consensus/'],
+    folder: 'src/cluster/topology/',
+    may: [...BELOW_REPLICATION, ...USERS, 'src/cluster/consensus/'],
     why: 'the topology is a consensus register, and replication migrates the data',
   },
-  { folder: 'src/node/', may: BELOW_NODE, why: 'it assembles a node independently of the host' },
+  {
+    folder: 'src/cluster/node/',
+    may: BELOW_NODE,
+    why: 'it assembles a node independently of the host',
+  },
   ...SERVING_FOLDERS.map((folder, index) => ({
     folder,
     may: [...BELOW_SERVING, ...SERVING_FOLDERS.slice(0, index)],
     why: `it knows no socket, and the order of these layers is ${SERVING_FOLDERS.join(', ')}`,
   })),
   {
-    folder: 'src/reports/',
-    may: [...BELOW_SERVING, ...SERVING_FOLDERS, 'src/api/', 'src/node/metrics.ts'],
+    folder: 'src/server/reports/',
+    may: [...BELOW_SERVING, ...SERVING_FOLDERS, 'src/server/api/', 'src/cluster/node/metrics.ts'],
     why: 'it describes a node, and the servers present the result',
   },
   {
-    folder: 'src/export-format/',
-    may: ['src/base/', 'src/api/', 'src/datatypes/', 'src/rdb/'],
+    folder: 'src/server/export-format/',
+    may: ['src/base/', 'src/server/api/', 'src/parts/datatypes/', 'src/parts/rdb/'],
     why: 'it is a format that the change feed shares with the tools',
   },
   {
@@ -256,53 +295,68 @@ export const LAYERS: readonly Layer[] = [
     may: [
       ...BELOW_SERVING,
       ...SERVING_FOLDERS,
-      'src/reports/',
-      'src/export-format/',
-      'src/api/',
-      'src/rdb/',
-      'src/host/network/cheap-sockets.ts', // The server uses it for the sockets that it accepts.
-      'src/host/network/connection-budget.ts', // All listeners of a process share it.
-      'src/host/network/listen-error.ts', // All listeners report the same errors.
-      'src/host/strip-types.ts', // A checkout serves the console from its sources.
-      'src/console/console.ts', // The console's browser bundle, which the HTTP server serves.
+      'src/server/reports/',
+      'src/server/export-format/',
+      'src/server/api/',
+      'src/parts/rdb/',
+      // The server uses it for the sockets that it accepts.
+      'src/base/host/network/cheap-sockets.ts',
+      'src/base/host/network/connection-budget.ts', // All listeners of a process share it.
+      'src/base/host/network/listen-error.ts', // All listeners report the same errors.
+      'src/base/host/strip-types.ts', // A checkout serves the console from its sources.
+      // The console's browser bundle, which the HTTP server serves.
+      'src/server/console/console.ts',
     ],
     why: 'a server accesses a node only through its interface',
   },
   {
-    folder: 'src/client/',
-    may: ['src/base/', 'src/host/network/certificate-host.ts', 'src/ring/slot.ts'],
+    folder: 'src/tools/client/',
+    may: ['src/base/', 'src/base/host/network/certificate-host.ts', 'src/dynamo/ring/slot.ts'],
     why: 'it runs in other people’s programs',
   },
   {
-    folder: 'src/testing/',
-    may: ['src/base/', 'src/api/dev.ts', 'src/host/inherited-options.ts', 'src/host/ipc-calls.ts'],
+    folder: 'src/tools/testing/',
+    may: [
+      'src/base/',
+      'src/server/api/dev.ts',
+      'src/base/host/inherited-options.ts',
+      'src/base/host/ipc-calls.ts',
+      PACKAGE_ROOT,
+    ],
     why: 'it runs in other people’s tests, and leaves the work to a child process',
   },
   {
-    folder: 'src/api/',
+    folder: 'src/server/api/',
     may: DATA_TYPES,
     why: 'it is shared with the console, which runs in browsers',
   },
-  { folder: 'src/console/', may: ['src/api/', ...DATA_TYPES], why: 'it uses only the HTTP API' },
+  {
+    folder: 'src/server/console/',
+    may: ['src/server/api/', ...DATA_TYPES],
+    why: 'it uses only the HTTP API',
+  },
+  { folder: 'src/tools/', may: [], why: 'its own file only finds the package' },
   ...PROCESS_FOLDERS.map((folder, index) => ({
     folder,
-    may: [...BELOW_PROCESS, ...PROCESS_FOLDERS.slice(0, index)],
+    may: [...BELOW_PROCESS, PACKAGE_ROOT, ...PROCESS_FOLDERS.slice(0, index)],
     why: `the order of these layers is ${PROCESS_FOLDERS.join(', ')}`,
   })),
 ];
 
 /** Besides the command line, only these files import the real host. */
-const REAL_HOST = /^src\/host\/(\w+\/)?(node-|tcp-network)/;
-const REAL_HOST_IMPORTERS = ['src/host/', ...PROCESS_FOLDERS];
+const REAL_HOST = /^src\/base\/host\/(\w+\/)?(node-|tcp-network)/;
+const REAL_HOST_IMPORTERS = ['src/base/host/', ...PROCESS_FOLDERS];
 
 /** Folders that may import packages; `only` lists the allowed ones. */
 const PACKAGE_USERS: readonly { readonly folder: string; readonly only?: readonly string[] }[] = [
-  { folder: 'src/server/' },
-  { folder: 'src/reports/metrics/', only: ['prom-client'] },
+  { folder: 'src/server/reports/metrics/', only: ['prom-client'] },
   ...PROCESS_FOLDERS.map((folder) => ({ folder })),
-  { folder: 'src/console/', only: ['preact', 'preact/hooks', 'uplot/dist/uPlot.esm.js'] },
-  { folder: 'src/api/', only: ['typebox'] },
-  { folder: 'src/host/', only: ['pino'] },
+  { folder: 'src/server/console/', only: ['preact', 'preact/hooks', 'uplot/dist/uPlot.esm.js'] },
+  { folder: 'src/server/api/', only: ['typebox'] },
+  { folder: 'src/server/reports/', only: [] },
+  { folder: 'src/server/export-format/', only: [] },
+  { folder: 'src/server/' },
+  { folder: 'src/base/host/', only: ['pino'] },
   // rolldown is used by build.js, which runs after all dependencies are installed.
   { folder: 'scripts/', only: ['rolldown', 'rolldown/utils'] },
   { folder: 'sim/' },
@@ -313,29 +367,30 @@ const PACKAGE_USERS: readonly { readonly folder: string; readonly only?: readonl
 
 /** Folders that may import modules of Node.js; others use the host interface. */
 const NODE_USERS = [
-  'src/host/',
+  'src/base/host/',
   'src/server/',
-  'src/reports/',
-  'src/export-format/',
-  'src/client/',
-  'src/testing/',
+  'src/server/reports/',
+  'src/server/export-format/',
+  'src/tools/',
+  'src/tools/client/',
+  'src/tools/testing/',
   ...PROCESS_FOLDERS,
 ];
 const NODE_IN_CORE: Readonly<Record<string, readonly string[]>> = {
   // The core may use the zlib checksum because it is a pure function of its arguments.
   'src/base/checksum.ts': ['node:zlib'],
   // So are SHA-1 and the test for UTF-8.
-  'src/commands/scripts/script-cache.ts': ['node:crypto'],
-  'src/commands/scripts/script-engine.ts': ['node:buffer'],
-  'src/commands/scripts/script-values.ts': ['node:buffer'],
+  'src/redis/commands/scripts/script-cache.ts': ['node:crypto'],
+  'src/redis/commands/scripts/script-engine.ts': ['node:buffer'],
+  'src/redis/commands/scripts/script-values.ts': ['node:buffer'],
   // Salts must be unpredictable, and scrypt runs in the thread pool.
-  'src/auth/passwords.ts': ['node:crypto'],
-  'src/auth/access-control.ts': ['node:util'],
+  'src/redis/auth/passwords.ts': ['node:crypto'],
+  'src/redis/auth/access-control.ts': ['node:util'],
   // The memory budgets follow the size of the heap.
-  'src/sessions/limits.ts': ['node:v8'],
+  'src/redis/sessions/limits.ts': ['node:v8'],
   // A slow script computes on a thread, which reaches keys only through the main thread.
-  'src/commands/scripts/script-thread.ts': ['node:worker_threads'],
-  'src/commands/scripts/slow-scripts.ts': ['node:worker_threads'],
+  'src/redis/commands/scripts/script-thread.ts': ['node:worker_threads'],
+  'src/redis/commands/scripts/slow-scripts.ts': ['node:worker_threads'],
 };
 
 export function layerFindings(files: readonly SourceFile[]): Finding[] {
@@ -361,22 +416,29 @@ function findViolation(from: string, imported: Import): string | undefined {
 }
 
 function findLayerViolation(from: string, path: string): string | undefined {
-  const layer = LAYERS.find(({ folder }) => from.startsWith(folder));
+  const layer = layerOf(from);
   if (layer === undefined) return `${from} belongs to no layer: add its folder to LAYERS`;
   if (REAL_HOST.test(path) && !REAL_HOST_IMPORTERS.some((place) => from.startsWith(place))) {
     return `only the composition root imports the real host: ${path}`;
   }
-  if (path.startsWith(layer.folder)) return undefined;
+  const target = layerOf(path);
+  if (target === layer) return undefined;
   const isAllowed = layer.may.some((may) =>
-    may.endsWith('/') ? path.startsWith(may) : path === may,
+    may.endsWith('/') ? path.startsWith(may) && layerOf(may) === target : path === may,
   );
   if (isAllowed || REAL_HOST.test(path)) return undefined;
   return `${layer.folder} may not import ${path}: ${layer.why}`;
 }
 
+/** A layer does not include the layers in its subfolders. */
+function layerOf(path: string): Layer | undefined {
+  const containing = LAYERS.filter(({ folder }) => path.startsWith(folder));
+  return containing.sort((a, b) => b.folder.length - a.folder.length)[0];
+}
+
 function findNodeViolation(from: string, specifier: string): string | undefined {
   if (!from.startsWith('src/') || isTestMaterial(from)) return undefined;
-  if (NODE_USERS.some((folder) => from.startsWith(folder))) return undefined;
+  if (NODE_USERS.includes(layerOf(from)?.folder ?? '')) return undefined;
   if (NODE_IN_CORE[from]?.includes(specifier)) return undefined;
   return `the core must access the machine through host/host.ts, not through ${specifier}`;
 }

@@ -1,7 +1,7 @@
 // Rules for the npm package: a user who has nothing else can follow every link in its pages, and
 // every reference that its messages, help texts, alerts, examples and deployment files cite.
 
-import { parseHeadings } from '../../src/admin/manual.ts';
+import { parseHeadings } from '../../src/tools/admin/manual.ts';
 import type { Document } from './document-rules.ts';
 import { type Finding, lineAt } from './source-file.ts';
 

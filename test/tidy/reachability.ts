@@ -4,8 +4,13 @@
 import type { Finding, SourceFile } from './source-file.ts';
 import { isTest, isTestMaterial } from './source-file.ts';
 
-const ENTRIES = ['src/cli/kvorum.ts', 'src/console/console.ts', 'sim/main.ts', 'bench/main.ts'];
-const ENTRY_FOLDERS = ['src/client/', 'src/testing/', 'examples/'];
+const ENTRIES = [
+  'src/tools/cli/kvorum.ts',
+  'src/server/console/console.ts',
+  'sim/main.ts',
+  'bench/main.ts',
+];
+const ENTRY_FOLDERS = ['src/tools/client/', 'src/tools/testing/', 'examples/'];
 
 export function reachabilityFindings(files: readonly SourceFile[]): Finding[] {
   const shipped = reachable(files, ({ path }) => isEntry(path));

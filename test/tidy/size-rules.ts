@@ -14,6 +14,8 @@ export const LIMITS = {
   folderFiles: 29,
 } as const;
 
+/** The formatter breaks neither a URL nor the import of a single name. */
+const UNBREAKABLE = /https?:\/\/|^(import|export) (type )?\{ [\w ]+ \} from '.*';$/;
 const TODO_MARKER = /\b(TODO|FIXME|XXX)\b/g;
 const KEBAB = /^[a-z0-9]+(-[a-z0-9]+)*(\.test|\.long\.test|\.release\.test|\.contract)?\.(ts|js)$/;
 /**
@@ -43,7 +45,7 @@ function fileSize(file: SourceFile): Finding[] {
 function columns(file: SourceFile): Finding[] {
   return file.text.split('\n').flatMap((text, index) => {
     const width = [...text].length;
-    if (width <= LIMITS.columns || /https?:\/\//.test(text)) return [];
+    if (width <= LIMITS.columns || UNBREAKABLE.test(text)) return [];
     const rule = `a line has at most ${LIMITS.columns} columns, not ${width}`;
     return [{ path: file.path, line: index + 1, rule }];
   });

@@ -9,7 +9,7 @@ import { strippedText } from './stripped-text.ts';
 export const ROOT = fileURLToPath(new URL('../..', import.meta.url)).replace(/\/$/, '');
 
 export interface SourceFile {
-  /** Path from the root of the project: `src/ring/slot.ts`. */
+  /** Path from the root of the project: `src/dynamo/ring/slot.ts`. */
   readonly path: string;
   readonly text: string;
   readonly code: string;

@@ -61,7 +61,7 @@ canary('names of commands', commandNameFindings, [
   ['src/a.ts', "const OPTIONS = ['nx', 'xx', 'get', 'persist', 'keepttl'];", false],
   ['src/a.ts', "const LEVELS = ['debug', 'info'];", false],
   ['src/a.ts', "// ['del', 'unlink']\nsend(['CONFIG', 'GET', command.name]);", false],
-  ['src/client/a.ts', "const A = ['del', 'unlink'];", false],
+  ['src/tools/client/a.ts', "const A = ['del', 'unlink'];", false],
 ]);
 
 canary('plain forms', plainFormFindings, [
@@ -144,123 +144,141 @@ canary('the layout of sim/', (files) => simLayoutFindings([...NEIGHBOURS, ...fil
 canary('skipped tests', skipFindings, [
   ['test/a.test.ts', "test('a', (t) => t.skip('no server'));", true],
   ['test/a.test.ts', "test('a', { skip }, run);", true],
-  ['src/ring/a.test.ts', "test('a', { timeout: 1, skip: !isThere }, run);", true],
+  ['src/dynamo/ring/a.test.ts', "test('a', { timeout: 1, skip: !isThere }, run);", true],
   ['sim/a.test.ts', "describe.skip('a', run);", true],
   ['sim/a.test.ts', "it.todo('a');", true],
   ['sim/a.test.ts', "test('a', { todo: true }, run);", true],
   ['test/fixture.ts', "owner.skip('no disk');", true],
   ['test/a.test.ts', "test('may skip', requires('redis7'), run);", false],
-  ['src/ring/a.test.ts', 'reader.skip(4);', false],
+  ['src/dynamo/ring/a.test.ts', 'reader.skip(4);', false],
   ['test/support/tools.ts', 'return { skip: reason };', false],
 ]);
 
 canary('layers', layerFindings, [
-  ['src/base/bytes.ts', "import { a } from '../ring/slot.ts';", true],
-  ['src/ring/slot.ts', "import { a } from '../membership/gossip.ts';", true],
-  ['src/ring/slot.ts', "import { a } from '../base/assert.ts';", false],
-  ['src/ring/slot.ts', "import type { Clock } from '../host/host.ts';", true],
-  ['src/storage/engine.ts', "import { a } from '../host/node-disk.ts';", true],
-  ['src/storage/engine.ts', "import type { Disk } from '../host/host.ts';", false],
+  ['src/base/bytes.ts', "import { a } from '../dynamo/ring/slot.ts';", true],
+  ['src/dynamo/ring/slot.ts', "import { a } from '../membership/gossip.ts';", true],
+  ['src/dynamo/ring/slot.ts', "import { a } from '../../base/assert.ts';", false],
+  ['src/dynamo/ring/slot.ts', "import type { Clock } from '../../base/host/host.ts';", true],
+  ['src/parts/storage/engine.ts', "import { a } from '../../base/host/node-disk.ts';", true],
+  ['src/parts/storage/engine.ts', "import type { Disk } from '../../base/host/host.ts';", false],
   [
-    'src/replication/replica/replica.ts',
-    "import { a } from '../../storage/memtable/memtable.ts';",
+    'src/dynamo/replication/replica/replica.ts',
+    "import { a } from '../../../parts/storage/memtable/memtable.ts';",
     true,
   ],
-  ['src/replication/replica/replica.ts', "import { a } from '../storage/engine.ts';", false],
-  ['src/server/resp/reply.ts', "import { a } from '../../replication/replica.ts';", true],
-  ['src/server/resp/reply.ts', "import { a } from '../../node/store.ts';", false],
-  ['src/routing/exec.ts', "import { a } from '../sessions/session.ts';", false],
-  ['src/sessions/session.ts', "import { a } from '../routing/exec.ts';", true],
-  ['src/reports/reporter.ts', "import { a } from '../server/http/problem.ts';", true],
-  ['src/routing/exec.ts', "import { a } from 'node:net';", true],
-  ['src/node/node.ts', "import { a } from '../host/tcp-network.ts';", true],
-  ['src/cli/node/start.ts', "import { a } from '../host/tcp-network.ts';", false],
-  ['src/cli/node/start.ts', "import { a } from '../../sim/world.ts';", true],
-  ['src/node/node.ts', "import { a } from './node.test.ts';", true],
-  ['src/host/x.ts', "import { a } from './disk.contract.ts';", true],
-  ['src/host/x.test.ts', "import { a } from './disk.contract.ts';", false],
+  ['src/dynamo/replication/replica/replica.ts', "import { a } from '../storage/engine.ts';", false],
+  ['src/server/resp/reply.ts', "import { a } from '../../dynamo/replication/replica.ts';", true],
+  ['src/server/resp/reply.ts', "import { a } from '../../cluster/node/store.ts';", false],
+  ['src/redis/routing/exec.ts', "import { a } from '../sessions/session.ts';", false],
+  ['src/redis/sessions/session.ts', "import { a } from '../routing/exec.ts';", true],
+  ['src/server/reports/reporter.ts', "import { a } from '../http/problem.ts';", true],
+  ['src/redis/routing/exec.ts', "import { a } from 'node:net';", true],
+  ['src/cluster/node/node.ts', "import { a } from '../../base/host/tcp-network.ts';", true],
+  ['src/tools/cli/node/start.ts', "import { a } from '../host/tcp-network.ts';", false],
+  ['src/tools/cli/node/start.ts', "import { a } from '../../../sim/world.ts';", true],
+  ['src/cluster/node/node.ts', "import { a } from './node.test.ts';", true],
+  ['src/base/host/x.ts', "import { a } from './disk.contract.ts';", true],
+  ['src/base/host/x.test.ts', "import { a } from './disk.contract.ts';", false],
   ['src/attic/x.ts', "import { a } from '../base/bytes.ts';", true],
-  ['src/ring/slot.ts', "import { a } from './token';", true],
-  ['src/ring/slot.ts', "import { readFile } from 'node:fs';", true],
+  ['src/dynamo/ring/slot.ts', "import { a } from './token';", true],
+  ['src/dynamo/ring/slot.ts', "import { readFile } from 'node:fs';", true],
   ['src/base/checksum.ts', "import { crc32 } from 'node:zlib';", false],
-  ['src/ring/slot.ts', "import pino from 'pino';", true],
-  ['src/host/node-log.ts', "import pino from 'pino';", false],
-  ['src/host/node-log.ts', "import fastify from 'fastify';", true],
-  ['src/ring/slot.ts', "import {\n  a,\n  b,\n} from '../node/node.ts';", true],
-  ['src/ring/slot.ts', "const later = await import('../node/node.ts');", true],
-  ['src/ring/slot.ts', "export { a } from '../node/node.ts';", true],
-  ['src/ring/slot.ts', "// import { a } from '../node/node.ts';", false],
-  ['src/ring/slot.ts', "const s = `import { a } from '../node/node.ts';`;", false],
+  ['src/dynamo/ring/slot.ts', "import pino from 'pino';", true],
+  ['src/base/host/node-log.ts', "import pino from 'pino';", false],
+  ['src/base/host/node-log.ts', "import fastify from 'fastify';", true],
+  ['src/dynamo/ring/slot.ts', "import {\n  a,\n  b,\n} from '../../cluster/node/node.ts';", true],
+  ['src/dynamo/ring/slot.ts', "const later = await import('../../cluster/node/node.ts');", true],
+  ['src/dynamo/ring/slot.ts', "export { a } from '../../cluster/node/node.ts';", true],
+  ['src/dynamo/ring/slot.ts', "// import { a } from '../../cluster/node/node.ts';", false],
+  [
+    'src/dynamo/ring/slot.ts',
+    "const s = `import { a } from '../../cluster/node/node.ts';`;",
+    false,
+  ],
 ]);
 
 canary('packages', (files) => undeclaredPackages(files, new Set(['pino', '@a/b'])), [
-  ['src/host/node-log.ts', "import pino from 'pino/file';", false],
-  ['src/host/node-log.ts', "import b from '@a/b/c';", false],
-  ['src/host/node-log.ts', "import c from '@a/c';", true],
+  ['src/base/host/node-log.ts', "import pino from 'pino/file';", false],
+  ['src/base/host/node-log.ts', "import b from '@a/b/c';", false],
+  ['src/base/host/node-log.ts', "import c from '@a/c';", true],
 ]);
 
 canary('purity', purityFindings, [
-  ['src/ring/slot.ts', 'export const a = 1;', false],
-  ['src/ring/slot.test.ts', 'const a = new Date();', false],
-  ['src/ring/slot.ts', 'export async function a() {}', true],
-  ['src/ring/slot.ts', 'export type A = Promise<void>;', true],
-  ['src/ring/slot.ts', 'const a = new Date();', true],
-  ['src/ring/slot.ts', 'const a = Math.random();', true],
-  ['src/ring/slot.ts', 'const a = process.pid;', true],
-  ['src/ring/slot.ts', 'const a = b.process + b.performance; // await Date', false],
-  ['src/replication/quorum/write-quorum.ts', "import { a } from '../coordinator.ts';", true],
-  ['src/replication/quorum/write-quorum.ts', "import type { A } from '../coordinator.ts';", false],
-  ['src/replication/quorum/write-quorum.ts', "import type { A } from '../../host/host.ts';", true],
-  ['src/replication/quorum/write-quorum.ts', "import { a } from 'node:zlib';", true],
+  ['src/dynamo/ring/slot.ts', 'export const a = 1;', false],
+  ['src/dynamo/ring/slot.test.ts', 'const a = new Date();', false],
+  ['src/dynamo/ring/slot.ts', 'export async function a() {}', true],
+  ['src/dynamo/ring/slot.ts', 'export type A = Promise<void>;', true],
+  ['src/dynamo/ring/slot.ts', 'const a = new Date();', true],
+  ['src/dynamo/ring/slot.ts', 'const a = Math.random();', true],
+  ['src/dynamo/ring/slot.ts', 'const a = process.pid;', true],
+  ['src/dynamo/ring/slot.ts', 'const a = b.process + b.performance; // await Date', false],
+  ['src/dynamo/replication/quorum/write-quorum.ts', "import { a } from '../coordinator.ts';", true],
+  [
+    'src/dynamo/replication/quorum/write-quorum.ts',
+    "import type { A } from '../coordinator.ts';",
+    false,
+  ],
+  [
+    'src/dynamo/replication/quorum/write-quorum.ts',
+    "import type { A } from '../../../base/host/host.ts';",
+    true,
+  ],
+  ['src/dynamo/replication/quorum/write-quorum.ts', "import { a } from 'node:zlib';", true],
 ]);
 
 canary('the host seam', machineFindings, [
-  ['src/node/node.ts', 'const a = Date.now();', true],
-  ['src/node/node.ts', 'const a = new Date(ms);', true],
-  ['src/node/node.ts', 'setTimeout(run, 5);', true],
-  ['src/node/node.ts', 'const a = globalThis.process;', true],
-  ['src/node/node.ts', 'const a = clock.setTimeout(5); const process = 1;', false],
-  ['src/node/node.ts', "const a = /'/; const b = Date.now(); // '", true],
-  ['src/node/node.ts', "const a = b / c; const d = 'Date.now() / 2';", false],
-  ['src/host/node-clock.ts', 'const a = Date.now();', false],
+  ['src/cluster/node/node.ts', 'const a = Date.now();', true],
+  ['src/cluster/node/node.ts', 'const a = new Date(ms);', true],
+  ['src/cluster/node/node.ts', 'setTimeout(run, 5);', true],
+  ['src/cluster/node/node.ts', 'const a = globalThis.process;', true],
+  ['src/cluster/node/node.ts', 'const a = clock.setTimeout(5); const process = 1;', false],
+  ['src/cluster/node/node.ts', "const a = /'/; const b = Date.now(); // '", true],
+  ['src/cluster/node/node.ts', "const a = b / c; const d = 'Date.now() / 2';", false],
+  ['src/base/host/node-clock.ts', 'const a = Date.now();', false],
   ['sim/world.ts', 'const a = Math.random();', true],
   ['sim/main.ts', 'const a = Date.now();', false],
 ]);
 
 canary('banned words', banFindings, [
-  ['src/node/node.ts', 'const a: any = 1;', true],
-  ['src/node/node.ts', 'const a = b as any;', true],
-  ['src/node/node.ts', 'const a: Map<string, any> = b;', true],
-  ['src/node/node.ts', 'const a = Promise.any(b); const c = { any: 1 }; // any', false],
-  ['src/node/node.ts', 'export const enum A { B }', true],
-  ['src/node/node.ts', 'export namespace A {}', true],
-  ['src/node/node.ts', 'export default class A {}', true],
-  ['src/node/node.ts', "export * from './other.ts';", true],
-  ['src/node/node.ts', 'class A extends EventEmitter {}', true],
-  ['src/host/disk/node-disk.ts', 'class A extends EventEmitter {}', false],
+  ['src/cluster/node/node.ts', 'const a: any = 1;', true],
+  ['src/cluster/node/node.ts', 'const a = b as any;', true],
+  ['src/cluster/node/node.ts', 'const a: Map<string, any> = b;', true],
+  ['src/cluster/node/node.ts', 'const a = Promise.any(b); const c = { any: 1 }; // any', false],
+  ['src/cluster/node/node.ts', 'export const enum A { B }', true],
+  ['src/cluster/node/node.ts', 'export namespace A {}', true],
+  ['src/cluster/node/node.ts', 'export default class A {}', true],
+  ['src/cluster/node/node.ts', "export * from './other.ts';", true],
+  ['src/cluster/node/node.ts', 'class A extends EventEmitter {}', true],
+  ['src/base/host/disk/node-disk.ts', 'class A extends EventEmitter {}', false],
   ['src/server/resp/reply.ts', 'console.log(1);', true],
   ['src/server/resp/reply.ts', 'const a = Math.random();', true],
-  ['src/node/node.ts', '// @ts-ignore', true],
-  ['src/node/node.ts', '// eslint-disable-next-line', true],
-  ['src/node/node.ts', '// biome-ignore lint/style/x:', true],
-  ['src/node/node.ts', '// biome-ignore lint/style/x: the type of the library is wrong', false],
+  ['src/cluster/node/node.ts', '// @ts-ignore', true],
+  ['src/cluster/node/node.ts', '// eslint-disable-next-line', true],
+  ['src/cluster/node/node.ts', '// biome-ignore lint/style/x:', true],
+  [
+    'src/cluster/node/node.ts',
+    '// biome-ignore lint/style/x: the type of the library is wrong',
+    false,
+  ],
 ]);
 
 const lines = (count: number, line = 'a();') => `${line}\n`.repeat(count);
 
 canary('sizes of files and lines', sizes.sizeFindings, [
-  ['src/node/node.ts', lines(sizes.LIMITS.fileLines), false],
-  ['src/node/node.ts', lines(sizes.LIMITS.fileLines + 1), true],
-  ['src/node/node.test.ts', lines(sizes.LIMITS.testFileLines), false],
-  ['src/node/node.test.ts', lines(sizes.LIMITS.testFileLines + 1), true],
-  ['src/node/node.ts', '…'.repeat(100), false],
-  ['src/node/node.ts', 'x'.repeat(101), true],
-  ['src/node/node.ts', `// https://example.org/${'x'.repeat(100)}`, false],
+  ['src/cluster/node/node.ts', lines(sizes.LIMITS.fileLines), false],
+  ['src/cluster/node/node.ts', lines(sizes.LIMITS.fileLines + 1), true],
+  ['src/cluster/node/node.test.ts', lines(sizes.LIMITS.testFileLines), false],
+  ['src/cluster/node/node.test.ts', lines(sizes.LIMITS.testFileLines + 1), true],
+  ['src/cluster/node/node.ts', '…'.repeat(100), false],
+  ['src/cluster/node/node.ts', 'x'.repeat(101), true],
+  ['src/cluster/node/node.ts', `// https://example.org/${'x'.repeat(100)}`, false],
 ]);
 
 test('sizes of folders', () => {
   const named = (count: number, ending: string) =>
-    Array.from({ length: count }, (_, index) => sourceFile(`src/node/n${index}${ending}`, ''));
+    Array.from({ length: count }, (_, index) =>
+      sourceFile(`src/cluster/node/n${index}${ending}`, ''),
+    );
   const { folderFiles } = sizes.LIMITS;
   const full = [...named(folderFiles, '.ts'), ...named(folderFiles, '.test.ts')];
   deepEqual(sizes.sizeFindings(full), []);
@@ -268,45 +286,51 @@ test('sizes of folders', () => {
 });
 
 canary('headers', sizes.headerFindings, [
-  ['src/node/node.ts', 'export const a = 1;', true],
-  ['src/node/node.ts', '// What it is.\n\nexport const a = 1;', false],
+  ['src/cluster/node/node.ts', 'export const a = 1;', true],
+  ['src/cluster/node/node.ts', '// What it is.\n\nexport const a = 1;', false],
   ['bin/run.js', '#!/usr/bin/env node\n\nrun();', true],
   ['bin/run.js', '#!/usr/bin/env node\n// What it is.\n\nrun();', false],
-  ['src/node/node.ts', `${lines(41, '// text')}\n`, true],
+  ['src/cluster/node/node.ts', `${lines(41, '// text')}\n`, true],
 ]);
 
 canary('names', sizes.nameFindings, [
-  ['src/node/remotePeers.ts', '', true],
-  ['src/node/remote-peers.contract.ts', '', false],
-  ['src/node/string-utils.ts', '', true],
-  ['src/node/index.ts', '', true],
-  ['src/storage/sstable-index.ts', '', false],
+  ['src/cluster/node/remotePeers.ts', '', true],
+  ['src/cluster/node/remote-peers.contract.ts', '', false],
+  ['src/cluster/node/string-utils.ts', '', true],
+  ['src/cluster/node/index.ts', '', true],
+  ['src/parts/storage/sstable-index.ts', '', false],
 ]);
 
 canary('TODO comments', sizes.todoFindings, [
-  ['src/node/node.ts', '// TODO: more', true],
-  ['src/node/node.ts', "const a = 'TODO';", false],
+  ['src/cluster/node/node.ts', '// TODO: more', true],
+  ['src/cluster/node/node.ts', "const a = 'TODO';", false],
 ]);
 
 test('dead files', () => {
   const files = [
-    sourceFile('src/cli/kvorum.ts', "import '../node/node.ts';"),
-    sourceFile('src/node/node.ts', "new URL('./worker.ts', import.meta.url);"),
-    sourceFile('src/node/worker.ts', ''),
-    sourceFile('src/node/dead.ts', ''),
-    sourceFile('src/node/dead.test.ts', "import './dead.ts'; import './wire.contract.ts';"),
-    sourceFile('src/node/wire.contract.ts', ''),
-    sourceFile('src/node/dead.contract.ts', ''),
+    sourceFile('src/tools/cli/kvorum.ts', "import '../../cluster/node/node.ts';"),
+    sourceFile('src/cluster/node/node.ts', "new URL('./worker.ts', import.meta.url);"),
+    sourceFile('src/cluster/node/worker.ts', ''),
+    sourceFile('src/cluster/node/dead.ts', ''),
+    sourceFile('src/cluster/node/dead.test.ts', "import './dead.ts'; import './wire.contract.ts';"),
+    sourceFile('src/cluster/node/wire.contract.ts', ''),
+    sourceFile('src/cluster/node/dead.contract.ts', ''),
   ];
   const dead = reachabilityFindings(files).map(({ path }) => path);
-  deepEqual(dead, ['src/node/dead.ts', 'src/node/wire.contract.ts', 'src/node/dead.contract.ts']);
+  deepEqual(dead, [
+    'src/cluster/node/dead.ts',
+    'src/cluster/node/wire.contract.ts',
+    'src/cluster/node/dead.contract.ts',
+  ]);
 });
 
 test('error codes', () => {
   const page = '# Errors\n\n## DISK_FULL\n\n## NO_SUCH\n';
   deepEqual(errorPageFindings(['DISK_FULL'], '## DISK_FULL\n'), []);
   equal(errorPageFindings(['DISK_FULL', 'CLOSED'], page).length, 2);
-  const files = [sourceFile('src/node/node.ts', "throw new KvorumError('CLOSED', why, fix);")];
+  const files = [
+    sourceFile('src/cluster/node/node.ts', "throw new KvorumError('CLOSED', why, fix);"),
+  ];
   equal(unusedCodeFindings(['CLOSED', 'DISK_FULL'], files).length, 1);
 });
 
@@ -325,8 +349,11 @@ test('documents', () => {
 
 test('paths of files and folders that do not exist', () => {
   const count = (text: string) =>
-    stalePathFindings([{ path: 'a', text }], ['src/ring/slot.ts']).length;
-  equal(count('See slot.ts, `ring/slot.ts` and src/ring/. Reads and/or writes use dist/.'), 0);
+    stalePathFindings([{ path: 'a', text }], ['src/dynamo/ring/slot.ts']).length;
+  equal(
+    count('See slot.ts, `ring/slot.ts` and src/dynamo/ring/. Reads and/or writes use dist/.'),
+    0,
+  );
   equal(count('See lot.ts, `base/slot.ts` and (src/base/).'), 3);
 });
 

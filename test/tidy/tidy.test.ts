@@ -7,7 +7,7 @@ import { posix } from 'node:path';
 import { test } from 'node:test';
 import { NODE_MIN } from '../../bin/node-version.js';
 import { ERROR_CODES } from '../../src/base/errors.ts';
-import { HISTOGRAM_ROWS, METRIC_ROWS } from '../../src/reports/metrics/metric-table.ts';
+import { HISTOGRAM_ROWS, METRIC_ROWS } from '../../src/server/reports/metrics/metric-table.ts';
 import { commandNameFindings } from './command-name-rules.ts';
 import * as documents from './document-rules.ts';
 import { errorPageFindings, unusedCodeFindings } from './error-codes.ts';

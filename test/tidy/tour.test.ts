@@ -2,7 +2,7 @@
 // that the functions which the part names have run.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
+import { globSync, readFileSync } from 'node:fs';
 import { Session } from 'node:inspector/promises';
 import { test } from 'node:test';
 import { SETTLE_MS, SplitScenario } from '../../sim/scenarios/test-split-scenario.ts';
@@ -35,7 +35,7 @@ test('the functions of the tour run where it says', async (t) => {
   const checkPart = async (title: string) => {
     const { result } = await inspector.post('Profiler.takePreciseCoverage');
     for (const { file, functions } of TOUR.get(title) ?? []) {
-      const script = result.find(({ url }) => url.endsWith(`/src/${file}`));
+      const script = result.find(({ url }) => url.endsWith(`/${file}`));
       const called = script?.functions.filter(({ ranges }) => ranges[0]?.count) ?? [];
       const idle = functions.filter((name) => !called.some((each) => each.functionName === name));
       deepEqual(idle, [], `"${title}" does not run ${idle} of ${file}`);
@@ -95,7 +95,7 @@ function readTour(): Map<string, Reading[]> {
 
 /** Counts the lines of the header and of the functions. */
 function countLines({ file, functions }: Reading): number {
-  const source = readFileSync(`${ROOT}/src/${file}`, 'utf8');
+  const source = readFileSync(globSync(`${ROOT}/src/{,*/}${file}`)[0] ?? file, 'utf8');
   const bodies = functions.map((name) => {
     const declaration = `^( {0,2})(export )?(async )?(function\\*? )?${name}[(<]`;
     const body = new RegExp(`${declaration}.*?^\\1\\}$`, 'ms').exec(source)?.[0];

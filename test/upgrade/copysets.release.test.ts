@@ -1,10 +1,10 @@
 // A cluster that has grown under release 0.2.0 is stopped and upgraded, and then converted to
-// copysets under load. sim/tests/topology/copysets.long.test.ts simulates the conversion.
+// copysets under load. sim/tests/cluster/topology/copysets.long.test.ts simulates the conversion.
 
 import { deepEqual, doesNotMatch, equal, match, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
-import type { ExplanationResponse } from '../../src/api/keys.ts';
-import type { StatusResponse } from '../../src/api/status.ts';
+import type { ExplanationResponse } from '../../src/server/api/keys.ts';
+import type { StatusResponse } from '../../src/server/api/status.ts';
 import { PROGRAM, type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
 import { installRelease } from '../support/earlier-release.ts';
 import { untilMembersAre } from '../support/machine-processes.ts';

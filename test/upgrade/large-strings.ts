@@ -1,8 +1,8 @@
 // Edits large strings through the nodes of both releases, and compares them with a model.
 
 import { equal, ok } from 'node:assert/strict';
-import type { RespConnection } from '../../src/client/resp-connection.ts';
-import { LARGE_STRING_BYTES } from '../../src/datatypes/strings/paged-string.ts';
+import { LARGE_STRING_BYTES } from '../../src/parts/datatypes/strings/paged-string.ts';
+import type { RespConnection } from '../../src/tools/client/resp-connection.ts';
 import type { RunningCluster } from '../support/cluster-fixture.ts';
 
 const KEY = 'large-string';

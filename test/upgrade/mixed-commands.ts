@@ -4,7 +4,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { Redis } from 'ioredis';
-import type { RespValue } from '../../src/client/reply-parser.ts';
+import type { RespValue } from '../../src/tools/client/reply-parser.ts';
 import { PROGRAM, type RunningNode } from '../support/cluster-fixture.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 import { until } from '../support/until.ts';

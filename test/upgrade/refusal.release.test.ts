@@ -1,5 +1,5 @@
 // Starts this release beside a node of release 0.3.0, and then follows the advice in its log.
-// sim/tests/node/control/members/releases.test.ts has the simulated counterpart.
+// sim/tests/cluster/node/control/members/releases.test.ts has the simulated counterpart.
 
 import { equal } from 'node:assert/strict';
 import { test } from 'node:test';

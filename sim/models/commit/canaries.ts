@@ -1,6 +1,6 @@
 // A canary for each oracle of the commit model: the real coordinator, with one procedure falsified.
 
-import { abort, decide } from '../../../src/commit/coordinator.ts';
+import { abort, decide } from '../../../src/log/commit/coordinator.ts';
 import { COORDINATOR, type Coordinator } from './cluster.ts';
 import type { OracleName } from './oracles.ts';
 

@@ -1,8 +1,12 @@
 // The state of the commit model: three groups with one key each, and the clients' transactions on
 // the real coordinator. The key `a` may migrate from g0 to g1, after which g0 leaves the cluster.
 
-import { abort, decide, finish, type Part, recover } from '../../../src/commit/coordinator.ts';
-import type { Decision, Grant, Intent } from '../../../src/protocol/messages/commit-messages.ts';
+import type {
+  Decision,
+  Grant,
+  Intent,
+} from '../../../src/dynamo/protocol/messages/commit-messages.ts';
+import { abort, decide, finish, type Part, recover } from '../../../src/log/commit/coordinator.ts';
 import { encodeWrites, Group, type Surroundings, slotKeyOf } from './group.ts';
 import { History, KEYS, type Key, type Operation, type Values } from './history.ts';
 import {

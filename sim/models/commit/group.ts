@@ -5,10 +5,7 @@
 //   request ─► batch ─► entry ─► committed: applied and answered ─► settled: trimmed
 
 import type { KeyspaceNumber, Slot } from '../../../src/base/ids.ts';
-import { LockTable } from '../../../src/commit/lock-table.ts';
-import { findOpenRecords, findSettleLimit } from '../../../src/commit/open-records.ts';
-import { Participant, type ParticipantView, termOfGrant } from '../../../src/commit/participant.ts';
-import type { GroupId } from '../../../src/protocol/group-id.ts';
+import type { GroupId } from '../../../src/dynamo/protocol/group-id.ts';
 import type {
   CommitRecord,
   Decision,
@@ -16,8 +13,15 @@ import type {
   LockRequest,
   SlotKey,
   TransactionId,
-} from '../../../src/protocol/messages/commit-messages.ts';
-import { isDeciding, listIds } from '../../../src/protocol/messages/commit-messages.ts';
+} from '../../../src/dynamo/protocol/messages/commit-messages.ts';
+import { isDeciding, listIds } from '../../../src/dynamo/protocol/messages/commit-messages.ts';
+import { LockTable } from '../../../src/log/commit/lock-table.ts';
+import { findOpenRecords, findSettleLimit } from '../../../src/log/commit/open-records.ts';
+import {
+  Participant,
+  type ParticipantView,
+  termOfGrant,
+} from '../../../src/log/commit/participant.ts';
 import { type History, KEYS, type Key, keysOf, merge, type Writes } from './history.ts';
 import type { Exchange, Network, Reply } from './network.ts';
 

@@ -3,7 +3,7 @@
 // A value is a string to which each derived write appends its name. A plain SET starts a new value,
 // which wins over all values that descend from the old value, whenever they are applied.
 
-import type { Outcome } from '../../../src/commit/coordinator.ts';
+import type { Outcome } from '../../../src/log/commit/coordinator.ts';
 
 export const KEYS = ['a', 'b', 'c'] as const;
 export type Key = (typeof KEYS)[number];

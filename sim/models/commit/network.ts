@@ -1,9 +1,12 @@
 // The messages of the commit model, and the procedures that wait for them. A message may be lost,
 // repeated or delayed for any time, and its sender may give up or crash at any moment.
 
-import type { Response, TermCheck } from '../../../src/commit/coordinator.ts';
-import type { GroupId } from '../../../src/protocol/group-id.ts';
-import type { CommitRequest, Grant } from '../../../src/protocol/messages/commit-messages.ts';
+import type { GroupId } from '../../../src/dynamo/protocol/group-id.ts';
+import type {
+  CommitRequest,
+  Grant,
+} from '../../../src/dynamo/protocol/messages/commit-messages.ts';
+import type { Response, TermCheck } from '../../../src/log/commit/coordinator.ts';
 
 /** The answer to `lock`. It has no value if another transaction has the key. */
 export interface LockAnswer {

@@ -1,8 +1,8 @@
 // A canary for each oracle of the Raft model: the real core, with an input or a result falsified.
 
-import { lastOf, withEntry } from '../../../src/raft/log-state.ts';
-import { step } from '../../../src/raft/raft.ts';
-import type { Raft, Request, Step } from '../../../src/raft/state.ts';
+import { lastOf, withEntry } from '../../../src/log/raft/log-state.ts';
+import { step } from '../../../src/log/raft/raft.ts';
+import type { Raft, Request, Step } from '../../../src/log/raft/state.ts';
 import type { LivenessName } from './liveness.ts';
 import type { Setup } from './member.ts';
 import type { OracleName } from './oracles.ts';

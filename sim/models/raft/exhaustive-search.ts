@@ -8,7 +8,7 @@
 // The same state of a member occurs in very many states of the group. So each distinct member,
 // message and history gets a number, and the core runs only once for each member and stimulus.
 
-import { step } from '../../../src/raft/raft.ts';
+import { step } from '../../../src/log/raft/raft.ts';
 import { type Coverage, type Model, replay, searchAll } from '../model-search.ts';
 import {
   createGroup,

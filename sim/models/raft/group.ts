@@ -6,8 +6,8 @@
 // minority. A rollback is revealed before the member handles a message; an unrevealed rollback is
 // outside the guarantees (docs/reference/edge-cases.md).
 
-import { lastOf } from '../../../src/raft/log-state.ts';
-import { maySucceed } from '../../../src/raft/transfer.ts';
+import { lastOf } from '../../../src/log/raft/log-state.ts';
+import { maySucceed } from '../../../src/log/raft/transfer.ts';
 import type { Model } from '../model-search.ts';
 import { EMPTY_HISTORY, formatPosition, type History, withDecision } from './history.ts';
 import {

@@ -3,7 +3,7 @@
 // Each entry records the entry after which its leader appended or offered it. The entries thus form
 // a tree, and a correct log is a path in that tree.
 
-import { firstPositionOf, termOf } from '../../../src/causality/position.ts';
+import { firstPositionOf, termOf } from '../../../src/dynamo/causality/position.ts';
 import type { Decision } from './member.ts';
 
 export interface History {

@@ -1,7 +1,7 @@
 // The liveness property: from any state, a fair schedule without further faults acknowledges a new
 // entry. If all members are up, they then trim their logs and fall silent.
 
-import { lastOf } from '../../../src/raft/log-state.ts';
+import { lastOf } from '../../../src/log/raft/log-state.ts';
 import type { Model } from '../model-search.ts';
 import { type Event, eventsOf, type Group, isCatchingUp, type Kind } from './group.ts';
 import { pathTo } from './history.ts';

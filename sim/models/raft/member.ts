@@ -5,11 +5,11 @@
 // writes. Each entry writes an object of its own, which is named by the position of the entry.
 
 import type { KeyspaceNumber } from '../../../src/base/ids.ts';
-import type { LogEntry } from '../../../src/protocol/messages/log-messages.ts';
-import { hasNews, mayExecute } from '../../../src/raft/leader.ts';
-import { EMPTY_LOG, entriesAfter, type LogState, lastOf } from '../../../src/raft/log-state.ts';
-import { mayOffer } from '../../../src/raft/offer.ts';
-import { createRaft, isTransient, paceOf, type step } from '../../../src/raft/raft.ts';
+import type { LogEntry } from '../../../src/dynamo/protocol/messages/log-messages.ts';
+import { hasNews, mayExecute } from '../../../src/log/raft/leader.ts';
+import { EMPTY_LOG, entriesAfter, type LogState, lastOf } from '../../../src/log/raft/log-state.ts';
+import { mayOffer } from '../../../src/log/raft/offer.ts';
+import { createRaft, isTransient, paceOf, type step } from '../../../src/log/raft/raft.ts';
 import type {
   Action,
   Backlog,
@@ -20,9 +20,9 @@ import type {
   Send,
   Synced,
   View,
-} from '../../../src/raft/state.ts';
-import { reportOf } from '../../../src/raft/trust.ts';
-import { markedEntriesOf } from '../../../src/raft/visibility.ts';
+} from '../../../src/log/raft/state.ts';
+import { reportOf } from '../../../src/log/raft/trust.ts';
+import { markedEntriesOf } from '../../../src/log/raft/visibility.ts';
 
 /** What does not change during a schedule. */
 export interface Setup {

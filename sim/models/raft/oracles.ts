@@ -5,9 +5,9 @@
 // All of them hold with lost and rolled-back disks too, provided that the members that have not
 // recovered and rebuilt are always a minority (group.ts).
 
-import { firstPositionOf, termOf } from '../../../src/causality/position.ts';
-import { lastOf } from '../../../src/raft/log-state.ts';
-import { createRaft } from '../../../src/raft/raft.ts';
+import { firstPositionOf, termOf } from '../../../src/dynamo/causality/position.ts';
+import { lastOf } from '../../../src/log/raft/log-state.ts';
+import { createRaft } from '../../../src/log/raft/raft.ts';
 import { formatPosition, type History, lastCommitOf, pathTo } from './history.ts';
 import { type Disk, type Member, marksOf } from './member.ts';
 

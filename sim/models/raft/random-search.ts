@@ -4,8 +4,8 @@
 // A schedule has phases. Each phase draws new rates for the events, and stalls some links and
 // disks. Stalled messages and syncs stay pending, so they complete in a much later state.
 
-import { termOf } from '../../../src/causality/position.ts';
-import { step } from '../../../src/raft/raft.ts';
+import { termOf } from '../../../src/dynamo/causality/position.ts';
+import { step } from '../../../src/log/raft/raft.ts';
 import { SimRandom } from '../../world/sim-random.ts';
 import { type Counterexample, EventRates, searchOne, shrink } from '../model-search.ts';
 import { createGroup, type Event, eventsOf, type Group, type Kind, modelOf } from './group.ts';

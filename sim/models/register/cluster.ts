@@ -2,9 +2,9 @@
 // the product waits, and the search decides which task goes on. A message is a task that moves to
 // another node, so messages overtake each other freely, and a lost message is a task that stops.
 
-import { isSameDot } from '../../../src/causality/dot.ts';
-import { subsumes } from '../../../src/causality/siblings.ts';
-import type { StoredObject } from '../../../src/causality/stored-object.ts';
+import { isSameDot } from '../../../src/dynamo/causality/dot.ts';
+import { subsumes } from '../../../src/dynamo/causality/siblings.ts';
+import type { StoredObject } from '../../../src/dynamo/causality/stored-object.ts';
 import { ModelNode, merge, type Put } from './node.ts';
 import type { Rules } from './rules.ts';
 

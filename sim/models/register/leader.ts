@@ -1,20 +1,20 @@
 // The leader in the model. It reads the key, checks it with a follower, and logs a derived write.
-// Or it offers the write at once (src/raft/offer.ts), and runs again if a follower refuses.
+// Or it offers the write at once (src/log/raft/offer.ts), and runs again if a follower refuses.
 // The next command may begin before that entry is committed. Elections are left to ../raft/.
 
 import { hasExpired } from '../../../src/base/expiry.ts';
-import { LOG } from '../../../src/causality/position.ts';
-import { EMPTY_OBJECT, newestLive, subsumes } from '../../../src/causality/siblings.ts';
-import type { StoredObject } from '../../../src/causality/stored-object.ts';
-import type { WriteOrder } from '../../../src/causality/successor.ts';
-import { descends } from '../../../src/causality/version-vector.ts';
-import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
-import { judgeRun } from '../../../src/replication/register/expiry-rules.ts';
+import { LOG } from '../../../src/dynamo/causality/position.ts';
+import { EMPTY_OBJECT, newestLive, subsumes } from '../../../src/dynamo/causality/siblings.ts';
+import type { StoredObject } from '../../../src/dynamo/causality/stored-object.ts';
+import type { WriteOrder } from '../../../src/dynamo/causality/successor.ts';
+import { descends } from '../../../src/dynamo/causality/version-vector.ts';
+import { DEFAULT_KEYSPACE } from '../../../src/dynamo/protocol/keyspace.ts';
+import { judgeRun } from '../../../src/dynamo/replication/register/expiry-rules.ts';
 import {
   type DecidedWrite,
   nextObject,
   replacement,
-} from '../../../src/replication/replica/next-object.ts';
+} from '../../../src/dynamo/replication/replica/next-object.ts';
 import type { KeyCommand, KeyReply } from '../../../test/support/key-races/key-history.ts';
 import { type Cluster, send, type Task, waitUntil } from './cluster.ts';
 import { expiryOf, type ModelNode, merge } from './node.ts';

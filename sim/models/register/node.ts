@@ -1,13 +1,16 @@
 // The state of a node in the model: its copy of the only key, its marks and its clocks.
 
-import { actorOf, type Dot } from '../../../src/causality/dot.ts';
-import { type HybridTime, tick } from '../../../src/causality/hybrid-clock.ts';
-import { EMPTY_OBJECT } from '../../../src/causality/siblings.ts';
-import type { StoredObject } from '../../../src/causality/stored-object.ts';
-import type { ClusterTime } from '../../../src/node/time/cluster-time.ts';
-import { DEFAULT_KEYSPACE, mergeCopies } from '../../../src/protocol/keyspace.ts';
-import { EXPIRY_MARK_MS, mayBeExtended } from '../../../src/replication/register/expiry-rules.ts';
-import { mayVouch } from '../../../src/replication/register/read-rules.ts';
+import type { ClusterTime } from '../../../src/cluster/node/time/cluster-time.ts';
+import { actorOf, type Dot } from '../../../src/dynamo/causality/dot.ts';
+import { type HybridTime, tick } from '../../../src/dynamo/causality/hybrid-clock.ts';
+import { EMPTY_OBJECT } from '../../../src/dynamo/causality/siblings.ts';
+import type { StoredObject } from '../../../src/dynamo/causality/stored-object.ts';
+import { DEFAULT_KEYSPACE, mergeCopies } from '../../../src/dynamo/protocol/keyspace.ts';
+import {
+  EXPIRY_MARK_MS,
+  mayBeExtended,
+} from '../../../src/dynamo/replication/register/expiry-rules.ts';
+import { mayVouch } from '../../../src/dynamo/replication/register/read-rules.ts';
 import type { Rules } from './rules.ts';
 
 const NAMES = ['n1', 'n2', 'n3', 'n4'];

@@ -1,18 +1,18 @@
 // A plain SET in the model, from its first attempt to its outcome.
 
 import { ok } from 'node:assert/strict';
-import type { HybridTime } from '../../../src/causality/hybrid-clock.ts';
-import { EMPTY_OBJECT } from '../../../src/causality/siblings.ts';
-import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
-import { fromAny } from '../../../src/protocol/quorum-requirement.ts';
+import type { HybridTime } from '../../../src/dynamo/causality/hybrid-clock.ts';
+import { EMPTY_OBJECT } from '../../../src/dynamo/causality/siblings.ts';
+import { DEFAULT_KEYSPACE } from '../../../src/dynamo/protocol/keyspace.ts';
+import { fromAny } from '../../../src/dynamo/protocol/quorum-requirement.ts';
 import {
   ACCEPTED,
   combineVerdicts,
   isSettledByOnePeer,
   judgePut,
   type Verdict,
-} from '../../../src/replication/register/put-rules.ts';
-import { nextObject, replacement } from '../../../src/replication/replica/next-object.ts';
+} from '../../../src/dynamo/replication/register/put-rules.ts';
+import { nextObject, replacement } from '../../../src/dynamo/replication/replica/next-object.ts';
 import type { KeyCommand } from '../../../test/support/key-races/key-history.ts';
 import { type Cluster, send, type Task, waitForMarks, waitUntil } from './cluster.ts';
 import type { ModelNode, Put } from './node.ts';

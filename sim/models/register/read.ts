@@ -1,8 +1,8 @@
 // A plain GET in the model: a confirmed copy if possible, then a quorum read, and then the leader.
 
-import { EMPTY_OBJECT, newestLive, subsumes } from '../../../src/causality/siblings.ts';
-import type { StoredObject } from '../../../src/causality/stored-object.ts';
-import { judgeObject } from '../../../src/replication/register/expiry-rules.ts';
+import { EMPTY_OBJECT, newestLive, subsumes } from '../../../src/dynamo/causality/siblings.ts';
+import type { StoredObject } from '../../../src/dynamo/causality/stored-object.ts';
+import { judgeObject } from '../../../src/dynamo/replication/register/expiry-rules.ts';
 import { type Cluster, send, type Task, waitForMarks, waitUntil } from './cluster.ts';
 import { type ModelNode, merge } from './node.ts';
 

@@ -1,4 +1,4 @@
-// Runs the model checker on the rules of one key (src/replication/register/) and on cluster time.
+// Runs the model checker on the rules of one key (replication/register/) and on cluster time.
 
 import { equal, fail, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,9 +1,16 @@
 // The rules that the model's nodes follow. A canary replaces one of them with a weaker rule,
 // whose anomaly the model must find.
 
-import { ClusterTime, isClockOff, type TimeSource } from '../../../src/node/time/cluster-time.ts';
-import { mayConfirmRun, needsExpiryMark } from '../../../src/replication/register/expiry-rules.ts';
-import { ACCEPTED, decidePut } from '../../../src/replication/register/put-rules.ts';
+import {
+  ClusterTime,
+  isClockOff,
+  type TimeSource,
+} from '../../../src/cluster/node/time/cluster-time.ts';
+import {
+  mayConfirmRun,
+  needsExpiryMark,
+} from '../../../src/dynamo/replication/register/expiry-rules.ts';
+import { ACCEPTED, decidePut } from '../../../src/dynamo/replication/register/put-rules.ts';
 
 export const PRODUCT_RULES = {
   decidePut,

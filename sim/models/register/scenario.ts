@@ -4,7 +4,7 @@
 // The history is checked against real time, which no step moves. So a time to live must last as
 // long as it says, less the drift of cluster time and the initial difference between the nodes.
 
-import { SLEW_RATE } from '../../../src/node/time/cluster-time.ts';
+import { SLEW_RATE } from '../../../src/cluster/node/time/cluster-time.ts';
 import {
   END_OF_TIME,
   findAnomaly,

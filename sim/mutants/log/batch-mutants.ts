@@ -15,13 +15,13 @@ const MANY_PIPELINES: Partial<Load> = {
 export const BATCH_MUTANTS: readonly Mutant[] = [
   {
     name: 'a replica confirms a batch before its deferred items are stored',
-    file: 'src/replication/fast-path/batch-responder.ts',
+    file: 'src/dynamo/replication/fast-path/batch-responder.ts',
     text: 'return storing.loading.then(() => this.#replyWhenKept(storing));',
     becomes: 'return this.#replyWhenKept(storing);',
   },
   {
     name: 'a replica confirms a batch before it is durable',
-    file: 'src/replication/fast-path/batch-responder.ts',
+    file: 'src/dynamo/replication/fast-path/batch-responder.ts',
     text: 'return durable === undefined ? ALL_STORED : durable.then(() => ALL_STORED);',
     becomes: 'durable?.catch(() => {});\n    return ALL_STORED;',
     faultProfile: ['hasStalledDisks', 'hasPowerCuts'],
@@ -29,7 +29,7 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the own copies of a batch count before they are durable',
-    file: 'src/replication/fast-path/put-batch.ts',
+    file: 'src/dynamo/replication/fast-path/put-batch.ts',
     text: 'this.#durable = this.#whenDurable();',
     becomes: 'this.#durable = Promise.resolve();',
     faultProfile: ['hasStalledDisks', 'hasPowerCuts'],
@@ -37,14 +37,14 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a replica that has lost a batch counts as a copy',
-    file: 'src/replication/fast-path/put-batch.ts',
+    file: 'src/dynamo/replication/fast-path/put-batch.ts',
     text: '} else this.#replace(member, response);',
     becomes: '} else this.#quorum.addAck(member);',
     load: MANY_PIPELINES,
   },
   {
     name: 'a batch of reads needs one answer less than R',
-    file: 'src/replication/fast-path/reads/get-batch.ts',
+    file: 'src/dynamo/replication/fast-path/reads/get-batch.ts',
     text: 'members.length >= this.#set.r',
     becomes: 'members.length >= this.#set.r - 1',
     faultProfile: ['hasSlowNetwork'],
@@ -52,7 +52,7 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a put of a batch is not repeated if an older write has a later time',
-    file: 'src/replication/fast-path/put-batch.ts',
+    file: 'src/dynamo/replication/fast-path/put-batch.ts',
     text: 'splitStoreReplies(others)',
     becomes: 'splitStoreReplies([])',
     faultProfile: ['hasClockJumps', 'hasSlowNetwork'],
@@ -60,7 +60,7 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a put of a batch is repeated although a later one has overtaken it',
-    file: 'src/replication/fast-path/put-batch.ts',
+    file: 'src/dynamo/replication/fast-path/put-batch.ts',
     text: 'later: openPuts.laterThan(name, dot) });',
     becomes: 'later: undefined });',
     faultProfile: ['hasLossyNetwork', 'hasSlowNetwork'],
@@ -68,20 +68,20 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a put of a batch is repeated after its acknowledgement',
-    file: 'src/replication/fast-path/put-batch.ts',
+    file: 'src/dynamo/replication/fast-path/put-batch.ts',
     text: 'isAcknowledged = this.#isConfirmed',
     becomes: 'isAcknowledged = false',
   },
   {
     name: 'a copy is replaced although it knows later writes of a node',
-    file: 'src/causality/plain-object.ts',
+    file: 'src/dynamo/causality/plain-object.ts',
     text: '    if (theirs.counters[j]! < counter) return false;\n',
     becomes: '',
     load: MANY_PIPELINES,
   },
   {
     name: 'a copy is replaced although it knows writes of one more node',
-    file: 'src/causality/plain-object.ts',
+    file: 'src/dynamo/causality/plain-object.ts',
     text: 'if (j === theirs.entryCount || theirs.actors[j] !== actor) return false;',
     becomes: 'if (j === theirs.entryCount || theirs.actors[j] !== actor) continue;',
     load: MANY_PIPELINES,

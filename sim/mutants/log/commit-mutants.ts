@@ -3,10 +3,10 @@
 
 import type { Mutant } from '../mutant.ts';
 
-const COORDINATOR = 'src/commit/coordinator.ts';
-const LOCK_TABLE = 'src/commit/lock-table.ts';
-const OPEN_RECORDS = 'src/commit/open-records.ts';
-const PARTICIPANT = 'src/commit/participant.ts';
+const COORDINATOR = 'src/log/commit/coordinator.ts';
+const LOCK_TABLE = 'src/log/commit/lock-table.ts';
+const OPEN_RECORDS = 'src/log/commit/open-records.ts';
+const PARTICIPANT = 'src/log/commit/participant.ts';
 
 export const COMMIT_MUTANTS: readonly Mutant[] = [
   {

@@ -3,13 +3,13 @@
 
 import type { Mutant } from '../mutant.ts';
 
-const CHECK = 'src/leader/check/check.ts';
-const EXECUTOR = 'src/leader/leadership/executor.ts';
-const FORWARDING = 'src/leader/routing/forwarding.ts';
-const HAND_OVER = 'src/leader/log/hand-over.ts';
-const READS = 'src/leader/execution/batch-reads.ts';
-const STORE = 'src/leader/log/log-store.ts';
-const BATCH = 'src/leader/execution/batch.ts';
+const CHECK = 'src/log/leader/check/check.ts';
+const EXECUTOR = 'src/log/leader/leadership/executor.ts';
+const FORWARDING = 'src/log/leader/routing/forwarding.ts';
+const HAND_OVER = 'src/log/leader/log/hand-over.ts';
+const READS = 'src/log/leader/execution/batch-reads.ts';
+const STORE = 'src/log/leader/log/log-store.ts';
+const BATCH = 'src/log/leader/execution/batch.ts';
 
 const RAFT: readonly Mutant[] = [
   {
@@ -59,25 +59,25 @@ const EXECUTION: readonly Mutant[] = [
   },
   {
     name: 'a read does not wait for the write that it shows',
-    file: 'src/leader/leadership/logged-batches.ts',
+    file: 'src/log/leader/leadership/logged-batches.ts',
     text: 'this.#batches = appendTo(this.#batches, {\n      position,',
     becomes: "this.#batches[marker ? 'push' : 'unshift']({ position: marker ? position : 0,",
   },
   {
     name: 'canary: a logged write is ordered by the present time',
-    file: 'src/leader/write-set/batch-keys.ts',
+    file: 'src/log/leader/write-set/batch-keys.ts',
     text: 'order: hasOrder ? order : undefined,',
     becomes: 'order: undefined,',
   },
   {
     name: 'a conditional write loses to the version that its client has read',
-    file: 'src/leader/write-set/batch-keys.ts',
+    file: 'src/log/leader/write-set/batch-keys.ts',
     text: "isBehind ? 'blind' : ",
     becomes: '',
   },
   {
     name: 'a leader that cannot apply its entries goes on leading',
-    file: 'src/leader/execution/disk-health.ts',
+    file: 'src/log/leader/execution/disk-health.ts',
     text: 'isApplyStuck || ',
     becomes: '',
   },
@@ -89,7 +89,7 @@ const EXECUTION: readonly Mutant[] = [
   },
   {
     name: 'an expiry that a client has seen is not logged',
-    file: 'src/leader/write-set/batch-keys.ts',
+    file: 'src/log/leader/write-set/batch-keys.ts',
     text: 'if (latest.dot.actor === LOG && (isAlive || latest.isTombstone)) return object;',
     becomes: 'if (latest.dot.actor === LOG) return object;',
   },
@@ -101,19 +101,19 @@ const EXECUTION: readonly Mutant[] = [
   },
   {
     name: 'a lost log prevents elections although no other member remains',
-    file: 'src/raft/trust.ts',
+    file: 'src/log/raft/trust.ts',
     text: 'needsAll ? { ...log, lost: 0 } : log',
     becomes: 'log',
   },
   {
     name: 'a primary writes directly without asking its fallback for a majority',
-    file: 'src/replication/coordinator/coordinator.ts',
+    file: 'src/dynamo/replication/coordinator/coordinator.ts',
     text: 'if (fallback === undefined || !mayOffer) return',
     becomes: 'if (true) return',
   },
   {
     name: 'a command overtakes a refused command of its connection',
-    file: 'src/leader/execution/batch-admission.ts',
+    file: 'src/log/leader/execution/batch-admission.ts',
     text: '!queue.isBehindRefusal(proposal) &&',
     becomes: '',
   },
@@ -122,7 +122,7 @@ const EXECUTION: readonly Mutant[] = [
 const SURROUNDINGS: readonly Mutant[] = [
   {
     name: 'a flush does not cover logged writes',
-    file: 'src/keyspace/flush/flush-keyspace.ts',
+    file: 'src/cluster/keyspace/flush/flush-keyspace.ts',
     text: 'if (term === 0) return EMPTY_VECTOR;',
     becomes: 'if (term !== undefined) return EMPTY_VECTOR;',
   },

@@ -1,9 +1,9 @@
-// Mutants of the order of messages, and of the detection of their loss (src/services/pubsub/).
+// Mutants of the order of messages, and of the detection of their loss (services/pubsub/).
 
 import type { Mutant } from '../mutant.ts';
 
-const INBOX = 'src/services/pubsub/inbox.ts';
-const OPEN_COMMANDS = 'src/services/pubsub/open-commands.ts';
+const INBOX = 'src/redis/services/pubsub/inbox.ts';
+const OPEN_COMMANDS = 'src/redis/services/pubsub/open-commands.ts';
 
 export const MESSAGE_MUTANTS: readonly Mutant[] = [
   {
@@ -14,7 +14,7 @@ export const MESSAGE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a confirmation does not wait for a plain write',
-    file: 'src/routing/publishing-commands.ts',
+    file: 'src/redis/routing/publishing-commands.ts',
     text: 'publisher.openCommands.open(command);',
     becomes: '',
   },
@@ -32,7 +32,7 @@ export const MESSAGE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the death of a publishing node disconnects no subscriber',
-    file: 'src/services/pubsub/sources.ts',
+    file: 'src/redis/services/pubsub/sources.ts',
     text: 'const topics = source.activeTopics;',
     becomes: 'const topics = 0;',
   },
@@ -44,7 +44,7 @@ export const MESSAGE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'batches of messages are given up silently',
-    file: 'src/services/pubsub/sources.ts',
+    file: 'src/redis/services/pubsub/sources.ts',
     text: 'batch.lostAgeMs !== undefined',
     becomes: 'false',
   },

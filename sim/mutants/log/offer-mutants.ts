@@ -2,9 +2,9 @@
 
 import type { Mutant } from '../mutant.ts';
 
-const CORE = 'src/raft/offer.ts';
-const BATCH = 'src/leader/execution/batch.ts';
-const RESPONDER = 'src/leader/check/check-responder.ts';
+const CORE = 'src/log/raft/offer.ts';
+const BATCH = 'src/log/leader/execution/batch.ts';
+const RESPONDER = 'src/log/leader/check/check-responder.ts';
 
 export const OFFER_MUTANTS: readonly Mutant[] = [
   {

@@ -3,27 +3,27 @@
 
 import type { Mutant } from '../mutant.ts';
 
-const CACHE = 'src/leader/pages/hot-pages.ts';
-const FLUSHED = 'src/leader/pages/flushed-heads.ts';
-const SWEEP = 'src/leader/maintenance/sweep.ts';
-const PAGES = 'src/leader/write-set/write-set-pages.ts';
+const CACHE = 'src/log/leader/pages/hot-pages.ts';
+const FLUSHED = 'src/log/leader/pages/flushed-heads.ts';
+const SWEEP = 'src/log/leader/maintenance/sweep.ts';
+const PAGES = 'src/log/leader/write-set/write-set-pages.ts';
 
 export const PAGE_MUTANTS: readonly Mutant[] = [
   {
     name: 'a batch edits the nodes of an earlier batch in place',
-    file: 'src/datatypes/tree/dirty-nodes.ts',
+    file: 'src/parts/datatypes/tree/dirty-nodes.ts',
     text: 'node.owner === this;',
     becomes: 'node.owner !== undefined;',
   },
   {
     name: 'a reply views a node that is edited in place',
-    file: 'src/datatypes/tree/dirty-nodes.ts',
+    file: 'src/parts/datatypes/tree/dirty-nodes.ts',
     text: 'if (!isDirty(node)) return',
     becomes: 'if (node) return',
   },
   {
     name: 'a leader does not have the pages of earlier terms checked',
-    file: 'src/leader/execution/batch-reads.ts',
+    file: 'src/log/leader/execution/batch-reads.ts',
     text: 'if (!isTrusted || !this.isOwnWrite(record))',
     becomes: 'if (!record.isPage && (!isTrusted || !this.isOwnWrite(record)))',
   },
@@ -58,7 +58,7 @@ export const PAGE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a backup reads pages that were overwritten after it began',
-    file: 'src/leader/maintenance/chunks.ts',
+    file: 'src/log/leader/maintenance/chunks.ts',
     text: 'dot.counter <= position',
     becomes: 'dot.counter > 0',
   },

@@ -3,14 +3,14 @@
 
 import type { Mutant } from '../mutant.ts';
 
-const SUCCESSOR = 'src/causality/successor.ts';
-const FLUSH = 'src/keyspace/flush/flush-keyspace.ts';
-const CHANGE = 'src/replication/replica/change.ts';
+const SUCCESSOR = 'src/dynamo/causality/successor.ts';
+const FLUSH = 'src/cluster/keyspace/flush/flush-keyspace.ts';
+const CHANGE = 'src/dynamo/replication/replica/change.ts';
 
 export const RACE_MUTANTS: readonly Mutant[] = [
   {
     name: 'an increment counts on top of a SET that raced with it',
-    file: 'src/causality/counter.ts',
+    file: 'src/dynamo/causality/counter.ts',
     text: 'base.node === NO_NODE || compareOrigins(origin, base) >= 0;',
     becomes: 'base !== undefined;',
   },
@@ -34,7 +34,7 @@ export const RACE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a put is written again because of an expired sibling',
-    file: 'src/replication/register/put-rules.ts',
+    file: 'src/dynamo/replication/register/put-rules.ts',
     text: '!isLive(sibling, nowMs)',
     becomes: 'sibling.isTombstone',
   },
@@ -46,25 +46,25 @@ export const RACE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a delete that finds no value never writes a tombstone',
-    file: 'src/replication/replica/write-builder.ts',
+    file: 'src/dynamo/replication/replica/write-builder.ts',
     text: "const decideOn = coverage === 'all' ? decide : decideOnStaleCopy;",
     becomes: 'const decideOn = decide;',
   },
   {
     name: 'an overwrite of a counter loses to a later text with the same origin',
-    file: 'src/causality/counter.ts',
+    file: 'src/dynamo/causality/counter.ts',
     text: 'Number(a.isOverwrite) - Number(b.isOverwrite) ||',
     becomes: '',
   },
   {
     name: 'closing a context folds the last increment into the base',
-    file: 'src/causality/counter.ts',
+    file: 'src/dynamo/causality/counter.ts',
     text: 'return latest === undefined ? [] :',
     becomes: 'return latest !== null ? [] :',
   },
   {
     name: 'a write from before a keyspace became linearizable can replace a linearizable write',
-    file: 'src/protocol/keyspace.ts',
+    file: 'src/dynamo/protocol/keyspace.ts',
     text: 'keyspace.isLinearizable ? mergeLinearizable(a, b) :',
     becomes: '',
   },
@@ -88,7 +88,7 @@ export const RACE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a purge watermark covers an entry that only some members have applied',
-    file: 'src/replication/tombstone-gc/purge.ts',
+    file: 'src/dynamo/replication/tombstone-gc/purge.ts',
     text: 'const outsiders = await this.#confirmOutsiders(',
     becomes:
       'if (opened.some(({ position }) => position > 0)) for (const at of open) agreed.add(at);\n' +

@@ -3,14 +3,14 @@
 
 import type { Mutant } from '../mutant.ts';
 
-const ELECTION = 'src/raft/election.ts';
-const FOLLOWER = 'src/raft/follower.ts';
-const LEADER = 'src/raft/leader.ts';
-const LOG_STATE = 'src/raft/log-state.ts';
-const MAJORITY = 'src/raft/majority.ts';
-const MEMBER = 'src/raft/member.ts';
-const TRUST = 'src/raft/trust.ts';
-const VISIBILITY = 'src/raft/visibility.ts';
+const ELECTION = 'src/log/raft/election.ts';
+const FOLLOWER = 'src/log/raft/follower.ts';
+const LEADER = 'src/log/raft/leader.ts';
+const LOG_STATE = 'src/log/raft/log-state.ts';
+const MAJORITY = 'src/log/raft/majority.ts';
+const MEMBER = 'src/log/raft/member.ts';
+const TRUST = 'src/log/raft/trust.ts';
+const VISIBILITY = 'src/log/raft/visibility.ts';
 
 const ELECTION_MUTANTS: readonly Mutant[] = [
   {

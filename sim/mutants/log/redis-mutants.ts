@@ -3,10 +3,10 @@
 
 import type { Mutant } from '../mutant.ts';
 
-const LEADER = 'src/commands/transactions/transaction-runner.ts';
-const PUBLISHER = 'src/services/pubsub/publisher.ts';
-const NEWS = 'src/services/tracking/write-notifier.ts';
-const TRACKING = 'src/services/tracking/tracking.ts';
+const LEADER = 'src/redis/commands/transactions/transaction-runner.ts';
+const PUBLISHER = 'src/redis/services/pubsub/publisher.ts';
+const NEWS = 'src/redis/services/tracking/write-notifier.ts';
+const TRACKING = 'src/redis/services/tracking/tracking.ts';
 const REDIRECTS = 'src/server/resp/connection/redirects.ts';
 
 const MUTANTS: readonly Mutant[] = [
@@ -19,20 +19,20 @@ const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a pipelined command overtakes the commands of another replica group',
-    file: 'src/leader/routing/router.ts',
+    file: 'src/log/leader/routing/router.ts',
     text: ' && !isOneGroup && !areOrderedByKey',
     becomes: ' && false',
   },
   {
     name: 'the commands behind a declined script overtake it',
-    file: 'src/leader/proposals/client-queue.ts',
+    file: 'src/log/leader/proposals/client-queue.ts',
     text: ' || this.#isBehindDecline(proposal)',
     becomes: '',
   },
   {
     name: 'a transaction undoes its first write',
     oracle: /^torn:/,
-    file: 'src/commands/run-commands.ts',
+    file: 'src/redis/commands/run-commands.ts',
     text: 'const reply = runQueued(runLoaded, call, scope.replySize);',
     becomes:
       'if (this.#replies.length === 3) scope.keys.onLeader().undo();\n' +
@@ -41,7 +41,7 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'a script publishes its messages at once and again after the commit',
     oracle: /^published too early:/,
-    file: 'src/routing/script-server-commands.ts',
+    file: 'src/redis/routing/script-server-commands.ts',
     text: "journal.add(['message', call.args]);",
     becomes: `command.run?.({ ...call, command, server, session, store }),
       journal.add(['message', call.args]);`,
@@ -66,7 +66,7 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'a refused write has its keyspace event',
     oracle: /^false event:/,
-    file: 'src/commands/access/key-access.ts',
+    file: 'src/redis/commands/access/key-access.ts',
     text: "if (outcome.kind !== 'ok') return;",
     becomes: "if (outcome.kind !== 'ok') return this.publish('set', key);",
   },

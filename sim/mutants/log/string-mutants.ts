@@ -2,7 +2,7 @@
 
 import type { Mutant } from '../mutant.ts';
 
-const ASSEMBLY = 'src/replication/strings/string-assembly.ts';
+const ASSEMBLY = 'src/dynamo/replication/strings/string-assembly.ts';
 
 export const STRING_MUTANTS: readonly Mutant[] = [
   {
@@ -13,7 +13,7 @@ export const STRING_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'an edit of a string loses its second segment',
-    file: 'src/datatypes/strings/paged-string.ts',
+    file: 'src/parts/datatypes/strings/paged-string.ts',
     text: 'for (const segment of segments) {',
     becomes: 'for (const segment of segments.slice(0, 1)) {',
   },

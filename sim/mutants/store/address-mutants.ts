@@ -2,12 +2,12 @@
 
 import type { Mutant } from '../mutant.ts';
 
-const VERDICT = 'src/node/identity/move-verdict.ts';
+const VERDICT = 'src/cluster/node/identity/move-verdict.ts';
 
 export const ADDRESS_MUTANTS: readonly Mutant[] = [
   {
     name: 'a directory at a new address takes part without admission',
-    file: 'src/node/identity/last-address.ts',
+    file: 'src/cluster/node/identity/last-address.ts',
     text: 'return last.peerAddress === peerAddress ? undefined : last;',
     becomes: 'return undefined;',
   },
@@ -37,7 +37,7 @@ export const ADDRESS_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a branch of a cluster claims a member of its original',
-    file: 'src/node/identity/foreign-clusters.ts',
+    file: 'src/cluster/node/identity/foreign-clusters.ts',
     text: 'haveSameOrigin(identity.uuid, clusterUuid && uuidFromBytes(clusterUuid))',
     becomes: 'false',
   },

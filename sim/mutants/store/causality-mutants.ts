@@ -5,31 +5,31 @@ import type { Mutant } from '../mutant.ts';
 export const CAUSALITY_MUTANTS: readonly Mutant[] = [
   {
     name: 'a merge keeps siblings that the other copy has replaced',
-    file: 'src/causality/siblings.ts',
+    file: 'src/dynamo/causality/siblings.ts',
     text: 'const survives = isShared || !covers(other.context, sibling.dot);',
     becomes: 'const survives = true;',
   },
   {
     name: 'a merge keeps only siblings that both copies have',
-    file: 'src/causality/siblings.ts',
+    file: 'src/dynamo/causality/siblings.ts',
     text: 'const survives = isShared || !covers(other.context, sibling.dot);',
     becomes: 'const survives = isShared || other.siblings.length === 0;',
   },
   {
     name: 'a write replaces nothing that its writer has seen',
-    file: 'src/causality/siblings.ts',
+    file: 'src/dynamo/causality/siblings.ts',
     text: 'if (!covers(seen, other.dot)) siblings.push(other);',
     becomes: 'siblings.push(other);',
   },
   {
     name: 'a write replaces what its writer has not seen',
-    file: 'src/causality/siblings.ts',
+    file: 'src/dynamo/causality/siblings.ts',
     text: 'if (!covers(seen, other.dot)) siblings.push(other);',
     becomes: 'if (!covers(known, other.dot)) siblings.push(other);',
   },
   {
     name: 'the context of a single sibling covers only that sibling',
-    file: 'src/causality/siblings.ts',
+    file: 'src/dynamo/causality/siblings.ts',
     text: 'return { context: trimmed(withDot(known, sibling.dot), siblings), siblings };',
     becomes:
       'if (siblings.length === 1) return { context: [sibling.dot], siblings };\n' +
@@ -37,14 +37,14 @@ export const CAUSALITY_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the rule latest keeps the oldest of concurrent values',
-    file: 'src/causality/siblings.ts',
+    file: 'src/dynamo/causality/siblings.ts',
     text: 'if (newestFirst(sibling, latest!) < 0) latest = sibling;',
     becomes: 'if (newestFirst(sibling, latest!) > 0) latest = sibling;',
     faultProfile: ['hasPartitions', 'hasClogs'],
   },
   {
     name: 'the rule latest forgets the dots of the siblings that it drops',
-    file: 'src/causality/siblings.ts',
+    file: 'src/dynamo/causality/siblings.ts',
     text:
       '  const siblings = [latestOf(object)!];\n' +
       '  return { context: trimmed(object.context, siblings), siblings };',
@@ -54,44 +54,44 @@ export const CAUSALITY_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a version vector covers one write too many',
-    file: 'src/causality/version-vector.ts',
+    file: 'src/dynamo/causality/version-vector.ts',
     text: 'if (entry.actor === dot.actor) return entry.counter >= dot.counter;',
     becomes: 'if (entry.actor === dot.actor) return entry.counter + 1 >= dot.counter;',
   },
   {
     name: 'merged version vectors keep the lower counter of an actor',
-    file: 'src/causality/version-vector.ts',
+    file: 'src/dynamo/causality/version-vector.ts',
     text: 'const greater = a.counter >= b.counter ? a : b;',
     becomes: 'const greater = a.counter < b.counter ? a : b;',
   },
   {
     name: 'an incarnation is closed while a sibling of it is left',
-    file: 'src/causality/pruning.ts',
+    file: 'src/dynamo/causality/pruning.ts',
     text: 'siblings.every(({ dot }) => dot.actor >= entry.actor || !isSameNode(dot, entry));',
     becomes: 'siblings.length > 0;',
   },
   {
     name: 'two writes in eight get the same dot',
-    file: 'src/replication/replica/own-actor.ts',
+    file: 'src/dynamo/replication/replica/own-actor.ts',
     text: '  nextDot(): Dot {\n    this.#counter += 1;',
     becomes: '  nextDot(): Dot {\n    this.#counter += this.#counter % 8 === 7 ? 0 : 1;',
   },
   {
     name: 'a node does not notice that it has forgotten writes of its own',
-    file: 'src/replication/replica/own-actor.ts',
+    file: 'src/dynamo/replication/replica/own-actor.ts',
     text: 'if (!isAheadOf(context, this.last)) return false;',
     becomes: 'if (isAheadOf(context, this.last) || true) return false;',
   },
   {
     name: 'a start keeps the incarnation of the last one',
-    file: 'src/storage/open-engine.ts',
+    file: 'src/parts/storage/open-engine.ts',
     text: 'return maybeRenewIdentity(host, before, before.incarnation);',
     becomes: 'return Promise.resolve({ ...before, closedAt: undefined });',
   },
   {
     name: 'a merge loses what the other side of a split has counted',
     oracle: /^counted wrong:/,
-    file: 'src/causality/counter.ts',
+    file: 'src/dynamo/causality/counter.ts',
     text: 'if (!covers(other.context, { actor, counter: last })) return true;',
     becomes: 'if (!covers(other.context, { actor, counter: last })) return false;',
     faultProfile: ['hasPartitions', 'hasIslands'],

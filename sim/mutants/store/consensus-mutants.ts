@@ -3,8 +3,8 @@
 
 import type { Mutant } from '../mutant.ts';
 
-const ACCEPTOR = 'src/consensus/acceptor.ts';
-const PROPOSER = 'src/consensus/proposer.ts';
+const ACCEPTOR = 'src/cluster/consensus/acceptor.ts';
+const PROPOSER = 'src/cluster/consensus/proposer.ts';
 
 export const CONSENSUS_MUTANTS: readonly Mutant[] = [
   {

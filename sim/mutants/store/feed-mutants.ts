@@ -1,65 +1,65 @@
-// Mutants of the change feed (src/node/feed/). The last is the canary of sim/runs/feed-run.ts.
+// Mutants of the change feed (node/feed/). The last is the canary of sim/runs/feed-run.ts.
 
 import type { Mutant } from '../mutant.ts';
 
 export const FEED_MUTANTS: readonly Mutant[] = [
   {
     name: 'the feed emits a state that no majority has',
-    file: 'src/node/feed/monotonic-read.ts',
+    file: 'src/cluster/node/feed/monotonic-read.ts',
     text: 'reads.filter((read) => !isOnMajority(participants, read))',
     becomes: 'reads.slice(0, 0)',
   },
   {
     name: 'a cursor passes the changes of a member that has failed',
-    file: 'src/node/feed/feed-step.ts',
+    file: 'src/cluster/node/feed/feed-step.ts',
     text: '([member]) => members.has(member)',
     becomes: '() => true',
   },
   {
     name: 'the feed lists changes without waiting for marked keys',
-    file: 'src/node/feed/feed-member.ts',
+    file: 'src/cluster/node/feed/feed-member.ts',
     text: 'await replica.marks.whenAllApplied(keyspace, { sender });\n    const { state }',
     becomes: 'const { state }',
   },
   {
     name: 'the feed ignores a flush',
-    file: 'src/node/feed/feed-step.ts',
+    file: 'src/cluster/node/feed/feed-step.ts',
     text: '!descends(this.cursor.flushed, listing.flushed)',
     becomes: 'false',
   },
   {
     name: 'the feed ignores SWAPDB',
-    file: 'src/node/feed/feed-step.ts',
+    file: 'src/cluster/node/feed/feed-step.ts',
     text: 'if (this.#isSwapped) return',
     becomes: 'if (false) return',
   },
   {
     name: 'the feed seems up to date without a majority',
-    file: 'src/node/feed/change-listing.ts',
+    file: 'src/cluster/node/feed/change-listing.ts',
     text: '  requireMajorities(participants, replies);\n',
     becomes: '',
   },
   {
     name: 'compaction discards the removals that a consumer needs',
-    file: 'src/node/feed/retention.ts',
+    file: 'src/cluster/node/feed/retention.ts',
     text: 'engine.retainRemovals(retained)',
     becomes: 'engine.retainRemovals({})',
   },
   {
     name: 'removals do not move with their slot',
-    file: 'src/node/feed/removal-copy.ts',
+    file: 'src/cluster/node/feed/removal-copy.ts',
     text: 'fanOut(reply.keys,',
     becomes: 'fanOut([],',
   },
   {
     name: 'a position counts on a restored disk',
-    file: 'src/replication/replica/recovery/rollback-detector.ts',
+    file: 'src/dynamo/replication/replica/recovery/rollback-detector.ts',
     text: 'end !== undefined && sequence <= end.sequence',
     becomes: 'end !== undefined',
   },
   {
     name: 'canary: the feed shows no deletes',
-    file: 'src/node/feed/key-events.ts',
+    file: 'src/cluster/node/feed/key-events.ts',
     text: 'values.length > 0 || hasDeletes',
     becomes: 'values.length > 0',
   },

@@ -5,7 +5,7 @@ import type { Mutant } from '../mutant.ts';
 export const HOT_KEY_MUTANTS: readonly Mutant[] = [
   {
     name: 'a GET joins a remote read that has been sent',
-    file: 'src/replication/fast-path/reads/remote-reads.ts',
+    file: 'src/dynamo/replication/fast-path/reads/remote-reads.ts',
     text: 'hot && openReads.get(hot)',
     becomes:
       'hot && (hot.last?.isOpen ? hot.last : ' +
@@ -13,13 +13,13 @@ export const HOT_KEY_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a kept copy stands for any version',
-    file: 'src/replication/fast-path/reads/remote-read.ts',
+    file: 'src/dynamo/replication/fast-path/reads/remote-read.ts',
     text: ' && hasVersion(this.#content, copy.version)',
     becomes: '',
   },
   {
     name: 'a GET joins a remote read instead of following its own write',
-    file: 'src/replication/fast-path/fast-path.ts',
+    file: 'src/dynamo/replication/fast-path/fast-path.ts',
     text: 'this.remoteReads : this.#forwarding',
     becomes: 'this.remoteReads : this.remoteReads',
   },

@@ -5,13 +5,13 @@ import type { Mutant } from '../mutant.ts';
 export const KEYSPACE_MUTANTS: readonly Mutant[] = [
   {
     name: 'databases are swapped while their commands run',
-    file: 'src/node/control/keyspaces/database-swapper.ts',
+    file: 'src/cluster/node/control/keyspaces/database-swapper.ts',
     text: 'servers.databaseUsers?.isDrained() ?? true',
     becomes: 'true',
   },
   {
     name: 'databases are swapped without a member that does not respond',
-    file: 'src/node/control/keyspaces/database-swapper.ts',
+    file: 'src/cluster/node/control/keyspaces/database-swapper.ts',
     text: '(response ? []',
     becomes: '(response !== false ? []',
   },

@@ -7,8 +7,8 @@
 
 import type { Mutant } from '../mutant.ts';
 
-const HANDOVER = 'src/replication/repair/handover.ts';
-const CONTROLLER = 'src/node/control/decisions/controller.ts';
+const HANDOVER = 'src/dynamo/replication/repair/handover.ts';
+const CONTROLLER = 'src/cluster/node/control/decisions/controller.ts';
 
 /**
  * A load with many requests on few keys, so that some requests overlap with each migration stage.
@@ -18,14 +18,14 @@ const BUSY = { operations: [100, 150], thinkMs: [5, 40], flushChance: 0 } as con
 export const MOVE_MUTANTS: readonly Mutant[] = [
   {
     name: 'slots get other primaries without a migration if they keep their owners',
-    file: 'src/topology/partitions.ts',
+    file: 'src/cluster/topology/partitions.ts',
     text: 'copies === 0 && haveSameSlots(',
     becomes: 'haveSameSlots(',
   },
   {
     name: 'a slot is read from its next primaries while others write to the old ones only',
     oracle: /^not handed over:/,
-    file: 'src/topology/steps.ts',
+    file: 'src/cluster/topology/steps.ts',
     text: '.first(room), FILLING);',
     becomes: '.first(room), SWITCHING);',
     faultProfile: ['hasMoves'],
@@ -33,7 +33,7 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'writes need only W of the old primaries while a slot moves',
-    file: 'src/replication/quorum/request-placement.ts',
+    file: 'src/dynamo/replication/quorum/request-placement.ts',
     text: '    if (other === undefined) return need;\n    const { w } = request;',
     becomes: '    if (other !== null) return need;\n    const { w } = request;',
     faultProfile: ['hasMoves', 'hasSlowNetwork'],

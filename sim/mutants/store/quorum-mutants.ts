@@ -5,13 +5,13 @@ import type { Mutant } from '../mutant.ts';
 export const QUORUM_MUTANTS: readonly Mutant[] = [
   {
     name: 'one copy less than W is enough',
-    file: 'src/replication/quorum/write-quorum.ts',
+    file: 'src/dynamo/replication/quorum/write-quorum.ts',
     text: 'isReached &&= this.#count(clause, isDurable) >= clause.needed;',
     becomes: 'isReached &&= this.#count(clause, isDurable) >= clause.needed - 1;',
   },
   {
     name: 'W copies on fallbacks alone are enough',
-    file: 'src/replication/quorum/write-quorum.ts',
+    file: 'src/dynamo/replication/quorum/write-quorum.ts',
     text: 'let isReached = this.#copies.some(isStored) || !this.#needsPrimary;',
     becomes: 'let isReached = true;',
     faultProfile: ['hasStalledDisks', 'hasPowerCuts', 'hasCrashes'],
@@ -20,14 +20,14 @@ export const QUORUM_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a replica that does not answer counts as a copy',
-    file: 'src/replication/quorum/replicated-write.ts',
+    file: 'src/dynamo/replication/quorum/replicated-write.ts',
     text: 'this.#sendToFallbackFor(member);',
     becomes: 'this.#count(member, true);',
   },
   {
     name: 'a put is not repeated if an older write has a later time',
     oracle: /comes after|newer than/,
-    file: 'src/replication/quorum/replicated-write.ts',
+    file: 'src/dynamo/replication/quorum/replicated-write.ts',
     text: 'decidePut(firstAttempt.verdicts)',
     becomes: "'settled'",
     faultProfile: ['hasSkewedClocks', 'hasSlowNetwork'],
@@ -35,57 +35,57 @@ export const QUORUM_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the copy of the coordinator counts before it is durable',
-    file: 'src/replication/quorum/replicated-write.ts',
+    file: 'src/dynamo/replication/quorum/replicated-write.ts',
     text: 'this.#localWrite.durable.then(',
     becomes: 'Promise.resolve().then(',
   },
   {
     name: 'a replica confirms before its copy is durable',
-    file: 'src/node/transport/responder.ts',
+    file: 'src/cluster/node/transport/responder.ts',
     text: 'return thenOrNow(kept, (): Reply =>',
     becomes:
       'Promise.resolve(kept).catch(() => {});\n      return thenOrNow(undefined, (): Reply =>',
   },
   {
     name: 'the log confirms before it has synced',
-    file: 'src/storage/log/commit-log.ts',
+    file: 'src/parts/storage/log/commit-log.ts',
     text: 'return { sequence: this.#nextSequence(batch), durable: batch.durable };',
     becomes: 'return { sequence: this.#nextSequence(batch), durable: Promise.resolve() };',
   },
   {
     name: 'a read returns a value that is not durable',
-    file: 'src/replication/replica/replica.ts',
+    file: 'src/dynamo/replication/replica/replica.ts',
     text: 'if (stored.sequence <= this.#engine.durableSequence()) return stored.value;',
     becomes: 'if (stored.sequence > 0) return stored.value;',
     faultProfile: ['hasStalledDisks', 'hasPowerCuts'],
   },
   {
     name: 'one answer less than R is enough',
-    file: 'src/replication/quorum/read-quorum.ts',
+    file: 'src/dynamo/replication/quorum/read-quorum.ts',
     text: 'return Math.max(0, clause.needed - this.#responseCountOf(clause));',
     becomes: 'return Math.max(0, clause.needed - 1 - this.#responseCountOf(clause));',
   },
   {
     name: 'a read returns the copy of the coordinator, even if it is behind',
-    file: 'src/replication/quorum/quorum-reader.ts',
+    file: 'src/dynamo/replication/quorum/quorum-reader.ts',
     text: 'if (sources.length > 0) return this.#fetchAll(collector, own, sources);',
     becomes: '',
   },
   {
     name: 'a read ignores the session of its client',
-    file: 'src/replication/quorum/read-quorum.ts',
+    file: 'src/dynamo/replication/quorum/read-quorum.ts',
     text: 'return !descends(this.merged().context, this.#after);',
     becomes: 'return false;',
   },
   {
     name: 'a write is carried out after its deadline',
-    file: 'src/replication/replica/replica.ts',
+    file: 'src/dynamo/replication/replica/replica.ts',
     text: 'if (this.#clock.monotonicMs() >= writeOptions.deadlineMs) return TOO_LATE;',
     becomes: '',
   },
   {
     name: 'a put that may have been carried out is sent to another node',
-    file: 'src/replication/quorum/retry-rules.ts',
+    file: 'src/dynamo/replication/quorum/retry-rules.ts',
     text: "return change.kind === 'delete' || (change",
     becomes: "return change.kind !== 'expire' || (change",
     faultProfile: ['hasLossyNetwork', 'hasCrashes'],
@@ -93,19 +93,19 @@ export const QUORUM_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a write without an answer is reported as not applied',
-    file: 'src/replication/quorum/forwarder.ts',
+    file: 'src/dynamo/replication/quorum/forwarder.ts',
     text: "return { kind: 'indeterminate', ...noProgress(options.need) };",
     becomes: "return { kind: 'not-applied', ...noProgress(options.need) };",
   },
   {
     name: 'no member is ever taken for down',
-    file: 'src/membership/failure-detector.ts',
+    file: 'src/dynamo/membership/failure-detector.ts',
     text: "if (isBroken || phi >= DOWN_PHI) return 'down';",
     becomes: '',
   },
   {
     name: 'a member that was down stays down',
-    file: 'src/membership/failure-detector.ts',
+    file: 'src/dynamo/membership/failure-detector.ts',
     text: "if (isBroken || phi >= DOWN_PHI) return 'down';",
     becomes:
       "if (isBroken || phi >= DOWN_PHI || this.#recordOf(member).state === 'down') return " +
@@ -114,7 +114,7 @@ export const QUORUM_MUTANTS: readonly Mutant[] = [
   {
     name: 'a member that sends but answers nothing is taken for alive',
     oracle: /^not noticed:/,
-    file: 'src/membership/failure-detector.ts',
+    file: 'src/dynamo/membership/failure-detector.ts',
     text: 'return phi + this.#failuresOf(record, nowMs);',
     becomes: 'return phi;',
   },

@@ -5,31 +5,31 @@ import type { Mutant } from '../mutant.ts';
 export const RECLAIM_MUTANTS: readonly Mutant[] = [
   {
     name: 'an expired text takes over the expiry of a counter unless it is a stub',
-    file: 'src/causality/counter.ts',
+    file: 'src/dynamo/causality/counter.ts',
     text: '(isStripped || (ownsExpiry && hasOrigins))',
     becomes: 'isStripped',
   },
   {
     name: 'a stub keeps the expiry of its value',
-    file: 'src/causality/expired-values.ts',
+    file: 'src/dynamo/causality/expired-values.ts',
     text: 'expiresAt: STUB_EXPIRY, value: NO_VALUE',
     becomes: 'value: NO_VALUE',
   },
   {
     name: 'the intent of a transaction is stripped',
-    file: 'src/causality/expired-values.ts',
+    file: 'src/dynamo/causality/expired-values.ts',
     text: 'return expiresAt > STUB_EXPIRY &&',
     becomes: 'return expiresAt >= STUB_EXPIRY &&',
   },
   {
     name: 'a stub forgets the context of its key',
-    file: 'src/causality/expired-values.ts',
+    file: 'src/dynamo/causality/expired-values.ts',
     text: 'return { context: object.context, siblings };',
     becomes: 'return { context: [], siblings: [] };',
   },
   {
     name: 'a pointer forgets the expiry of its value',
-    file: 'src/storage/values/value-pointer.ts',
+    file: 'src/parts/storage/values/value-pointer.ts',
     text: 'writer.varint(expiresAt === NEVER ? 0 : expiresAt);',
     becomes: 'writer.varint(0);',
   },

@@ -5,7 +5,7 @@ import type { Mutant } from '../mutant.ts';
 export const REPAIR_MUTANTS: readonly Mutant[] = [
   {
     name: 'a node on an empty disk votes before it is rebuilt',
-    file: 'src/replication/quorum/read-quorum.ts',
+    file: 'src/dynamo/replication/quorum/read-quorum.ts',
     text: 'this.#rebuilding = [...this.#rebuilding, member];',
     becomes: '',
     faultProfile: ['hasLostDisks', 'hasPartitions'],
@@ -13,25 +13,25 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a restart forgets hints',
-    file: 'src/replication/replica/hint-store.ts',
+    file: 'src/dynamo/replication/replica/hint-store.ts',
     text: 'for await (const hint of this.all(unreadable)) count(pending, hint, this.#clock);',
     becomes: '',
   },
   {
     name: 'a fallback keeps the copy without a hint',
-    file: 'src/replication/replica/copy-writer.ts',
+    file: 'src/dynamo/replication/replica/copy-writer.ts',
     text: 'const missing = neededHints.filter(isUnwritten);',
     becomes: 'const missing = neededHints.filter((each) => isUnwritten(each) && false);',
   },
   {
     name: 'a hint is removed although a write has relied on it during its delivery',
-    file: 'src/replication/replica/hint-store.ts',
+    file: 'src/dynamo/replication/replica/hint-store.ts',
     text: 'this.#deliveries.set(nameOf(hint), true);',
     becomes: '',
   },
   {
     name: 'a hint is removed although its target did not answer',
-    file: 'src/replication/repair/hint-delivery.ts',
+    file: 'src/dynamo/replication/repair/hint-delivery.ts',
     text: 'if (!isStored) {',
     becomes: 'if (!isStored) { contexts.push(sent); continue; } else if (false) {',
     faultProfile: ['hasFullDisks'],
@@ -39,13 +39,13 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'anti-entropy skips every second bucket',
-    file: 'src/protocol/hash-tree.ts',
+    file: 'src/dynamo/protocol/hash-tree.ts',
     text: 'if (!isSame) yield at / DIGEST_BYTES;',
     becomes: 'if (!isSame && at % 16 === 0) yield at / DIGEST_BYTES;',
   },
   {
     name: 'a tombstone is purged although no watermark covers it',
-    file: 'src/replication/replica/purge-watermarks.ts',
+    file: 'src/dynamo/replication/replica/purge-watermarks.ts',
     text: 'return deadFrom(object) <= nowMs && isCoveredByWatermark(object.context, watermark);',
     becomes: 'return deadFrom(object) <= nowMs;',
     faultProfile: ['hasSlowNetwork', 'hasClogs'],
@@ -53,26 +53,26 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a watermark is raised over keys that were not made equal',
-    file: 'src/replication/tombstone-gc/purge.ts',
+    file: 'src/dynamo/replication/tombstone-gc/purge.ts',
     text: 'await new BaselineComparison(this.#dependencies, keyspace, others).run(slots);',
     becomes: 'new Set(slots);',
   },
   {
     name: 'a restart forgets purge watermarks',
-    file: 'src/replication/replica/purge-watermarks.ts',
+    file: 'src/dynamo/replication/replica/purge-watermarks.ts',
     text: '  load(at: SlotAt, watermark: VersionVector): void {\n',
     becomes:
       '  load(at: SlotAt, watermark: VersionVector): void {\n    if (at.slot >= 0) return;\n',
   },
   {
     name: 'a flush raises no watermark',
-    file: 'src/keyspace/flush/flush-keyspace.ts',
+    file: 'src/cluster/keyspace/flush/flush-keyspace.ts',
     text: 'await watermarks.raiseKeyspace(keyspace, watermark, replica.time);',
     becomes: '',
   },
   {
     name: 'a flush leaves keys that were written before it dropped the slots',
-    file: 'src/keyspace/flush/flush-keyspace.ts',
+    file: 'src/cluster/keyspace/flush/flush-keyspace.ts',
     text: 'for (const slot of touched) await this.#flushSlot(begun.record, slot);',
     becomes: '',
     faultProfile: [],

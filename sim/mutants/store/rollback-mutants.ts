@@ -2,7 +2,7 @@
 
 import type { Mutant } from '../mutant.ts';
 
-const DETECTOR = 'src/replication/replica/recovery/rollback-detector.ts';
+const DETECTOR = 'src/dynamo/replication/replica/recovery/rollback-detector.ts';
 
 export const ROLLBACK_MUTANTS: readonly Mutant[] = [
   {
@@ -34,19 +34,19 @@ export const ROLLBACK_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a node votes before it has heard from the live members',
-    file: 'src/replication/replica/recovery/first-contacts.ts',
+    file: 'src/dynamo/replication/replica/recovery/first-contacts.ts',
     text: 'if (!members.some((member) => this.#isAwaited(member))) return undefined;',
     becomes: 'if (members.length > 0) return undefined;',
   },
   {
     name: 'a rolled-back node keeps its vote on topologies',
-    file: 'src/node/assembly/components.ts',
+    file: 'src/cluster/node/assembly/components.ts',
     text: 'voter.replaceDiskId(), ',
     becomes: '',
   },
   {
     name: 'a rolled-back node still counts in its replica groups',
-    file: 'src/leader/replicated-log.ts',
+    file: 'src/log/leader/replicated-log.ts',
     text: '() => recovery.distrust();',
     becomes: '() => undefined;',
   },

@@ -1,10 +1,10 @@
-// Mutants of the snapshots that backups and exports read (src/keyspace/snapshot/).
+// Mutants of the snapshots that backups and exports read (src/cluster/keyspace/snapshot/).
 
 import type { Mutant } from '../mutant.ts';
 
-const CUT = 'src/keyspace/snapshot/consistent-cut.ts';
-const LOCAL = 'src/keyspace/snapshot/local-snapshot.ts';
-const MEMBER = 'src/keyspace/snapshot/snapshot-member.ts';
+const CUT = 'src/cluster/keyspace/snapshot/consistent-cut.ts';
+const LOCAL = 'src/cluster/keyspace/snapshot/local-snapshot.ts';
+const MEMBER = 'src/cluster/keyspace/snapshot/snapshot-member.ts';
 
 export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
   {
@@ -21,7 +21,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'plain writes go on while a snapshot is taken',
-    file: 'src/replication/load/admission.ts',
+    file: 'src/dynamo/replication/load/admission.ts',
     text: "(kind === 'write' && this.#writePause !== undefined)",
     becomes: '(false)',
   },

@@ -3,7 +3,7 @@
 
 import type { Mutant } from '../mutant.ts';
 
-const INGESTION = 'src/replication/transfer/table-ingestion.ts';
+const INGESTION = 'src/dynamo/replication/transfer/table-ingestion.ts';
 
 export const TRANSFER_MUTANTS: readonly Mutant[] = [
   {
@@ -20,7 +20,7 @@ export const TRANSFER_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "a table has the keys that the receiver's watermark covers",
-    file: 'src/replication/transfer/table-contents.ts',
+    file: 'src/dynamo/replication/transfer/table-contents.ts',
     text: 'if (context === undefined) return object;',
     becomes: 'if (context !== null) return object;',
   },

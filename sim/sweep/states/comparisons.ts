@@ -1,7 +1,7 @@
 // Lists what the sweep of states compares: each case in each state, and each data command in a
 // pipeline with each kind of command.
 
-import { usesKeys } from '../../../src/commands/command-keys.ts';
+import { usesKeys } from '../../../src/redis/commands/command-keys.ts';
 import { CASES, findCommandOf } from '../case-table.ts';
 import { findCommandName, listPipelines } from '../derived-cases.ts';
 import {

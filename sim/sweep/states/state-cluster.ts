@@ -2,7 +2,7 @@
 // takes no time, so the duration of a command is a count of round trips. The client is on n1, and
 // n2 is the leader.
 
-import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
+import { DEFAULT_KEYSPACE } from '../../../src/dynamo/protocol/keyspace.ts';
 import type { RedisClient } from '../../cluster/redis-client.ts';
 import { RedisCluster } from '../../cluster/redis-cluster.ts';
 import { decideFirstTopology } from '../../runs/spread-keyspaces.ts';

@@ -3,7 +3,7 @@
 import { deepEqual, match } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { setFlagsFromString } from 'node:v8';
-import type { ClientCall } from '../../../src/server-state/client-call.ts';
+import type { ClientCall } from '../../../src/redis/server-state/client-call.ts';
 import { installStepCounter } from '../step-counter.ts';
 import { constant } from '../sweep-case.ts';
 import { findException } from './exceptions.ts';

@@ -4,12 +4,12 @@ import { connect, type Socket } from 'node:net';
 import { type TestContext, test } from 'node:test';
 import { startTestServer } from '../../../test/support/server/test-resp-server.ts';
 import { TestStore } from '../../../test/support/server/test-store.ts';
+import { nodeClock } from '../../base/host/node-clock.ts';
+import { silentLog } from '../../base/host/node-log.ts';
 import { type Address, splitAddress } from '../../base/ids.ts';
-import { createKeyspaceFormat } from '../../config/keyspace-options.ts';
-import { nodeClock } from '../../host/node-clock.ts';
-import { silentLog } from '../../host/node-log.ts';
-import type { WriteRequest } from '../../protocol/request.ts';
-import { PauseDetector } from '../../replication/load/pause-detector.ts';
+import type { WriteRequest } from '../../dynamo/protocol/request.ts';
+import { PauseDetector } from '../../dynamo/replication/load/pause-detector.ts';
+import { createKeyspaceFormat } from '../../tools/config/keyspace-options.ts';
 import { startHttpServer } from './http-server.ts';
 
 const HEADERS = 'HTTP/1.1\r\nHost: n1\r\nAuthorization: Bearer any\r\nConnection: close\r\n';

@@ -3,7 +3,7 @@
 // has ended its own, so a socket that is not writable has no client that waits.
 
 import type { FastifyInstance, FastifyRequest } from 'fastify';
-import { CLIENT_PATIENCE_MS } from '../../replication/load/pause-detector.ts';
+import { CLIENT_PATIENCE_MS } from '../../dynamo/replication/load/pause-detector.ts';
 import type { NodeView } from './node-view.ts';
 import { badRequest } from './problem.ts';
 

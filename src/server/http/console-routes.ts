@@ -1,4 +1,4 @@
-// Serves the console (src/console/): the page at / and the files that it loads.
+// Serves the console (src/server/console/): the page at / and the files that it loads.
 //
 // The published package bundles the scripts into one JavaScript file. In a checkout, the sources
 // are served with their types stripped, and the packages that they import come from node_modules.
@@ -7,19 +7,19 @@ import { readFile } from 'node:fs/promises';
 import { promisify } from 'node:util';
 import { gzip } from 'node:zlib';
 import type { FastifyInstance, FastifyReply } from 'fastify';
-import { stripTypes } from '../../host/strip-types.ts';
+import { stripTypes } from '../../base/host/strip-types.ts';
 import type { NodeView } from './node-view.ts';
 import { noSuchPath } from './problem.ts';
 import { HIDDEN_AND_OPEN } from './route.ts';
 
-const PAGE = new URL('../../console/console.html', import.meta.url);
+const PAGE = new URL('../console/console.html', import.meta.url);
 const STYLES = [
-  new URL('../../console/styles/base.css', import.meta.url),
-  new URL('../../console/styles/layout.css', import.meta.url),
-  new URL('../../console/styles/components.css', import.meta.url),
-  new URL('../../console/styles/keys.css', import.meta.url),
+  new URL('../console/styles/base.css', import.meta.url),
+  new URL('../console/styles/layout.css', import.meta.url),
+  new URL('../console/styles/components.css', import.meta.url),
+  new URL('../console/styles/keys.css', import.meta.url),
 ];
-const SCRIPT = new URL('../../console/console.ts', import.meta.url);
+const SCRIPT = new URL('../console/console.ts', import.meta.url);
 
 /** The placeholder through which the page receives the addresses of the nodes that it may query. */
 const NODES_PLACEHOLDER = '<meta name="nodes" content="">';

@@ -7,7 +7,7 @@
 
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
-import { type ConnectionBudget, NEWCOMERS_MIN } from '../../host/network/connection-budget.ts';
+import { type ConnectionBudget, NEWCOMERS_MIN } from '../../base/host/network/connection-budget.ts';
 
 export interface HttpConnectionLimits {
   readonly connectionsMax: number;

@@ -14,11 +14,11 @@ import {
 import { testAccess } from '../../../test/support/server/test-access.ts';
 import { startTestServer } from '../../../test/support/server/test-resp-server.ts';
 import { TestStore } from '../../../test/support/server/test-store.ts';
+import { nodeClock } from '../../base/host/node-clock.ts';
+import { silentLog } from '../../base/host/node-log.ts';
 import { type Address, splitAddress } from '../../base/ids.ts';
-import { createKeyspaceFormat } from '../../config/keyspace-options.ts';
-import { adoptCommandLimits, commandLimits } from '../../datatypes/command-memory.ts';
-import { nodeClock } from '../../host/node-clock.ts';
-import { silentLog } from '../../host/node-log.ts';
+import { adoptCommandLimits, commandLimits } from '../../parts/datatypes/command-memory.ts';
+import { createKeyspaceFormat } from '../../tools/config/keyspace-options.ts';
 import { RequestSpool } from '../read-ahead/request-spool.ts';
 import type { RespServer } from '../resp/resp-server.ts';
 import { type HttpServer, startHttpServer } from './http-server.ts';

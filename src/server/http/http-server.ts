@@ -4,11 +4,11 @@ import { STATUS_CODES } from 'node:http';
 import type { Server, Socket } from 'node:net';
 import type { FastifyInstance } from 'fastify';
 import { messageOf } from '../../base/errors.ts';
+import type { Log } from '../../base/host/host.ts';
+import { ConnectionBudget } from '../../base/host/network/connection-budget.ts';
+import { listenError } from '../../base/host/network/listen-error.ts';
 import { type Address, joinAddress, splitAddress } from '../../base/ids.ts';
-import type { Log } from '../../host/host.ts';
-import { ConnectionBudget } from '../../host/network/connection-budget.ts';
-import { listenError } from '../../host/network/listen-error.ts';
-import type { MetricsPage } from '../../reports/metrics/metrics-page.ts';
+import type { MetricsPage } from '../reports/metrics/metrics-page.ts';
 import { newHttpApp } from './http-app.ts';
 import {
   DEFAULT_HTTP_CONNECTION_LIMITS,
@@ -62,7 +62,7 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
   // The metrics library is loaded when it is first needed, because it would delay the start.
   let page: Promise<MetricsPage> | undefined;
   const metricsPage = () => {
-    page ??= import('../../reports/metrics/metrics-page.ts').then((each) =>
+    page ??= import('../reports/metrics/metrics-page.ts').then((each) =>
       each.metricsPage(options.view),
     );
     return page;

@@ -2,7 +2,7 @@
 
 import type { TObject } from 'typebox';
 import type { KeyspaceNumber } from '../../base/ids.ts';
-import type { Keyspace } from '../../protocol/keyspace.ts';
+import type { Keyspace } from '../../dynamo/protocol/keyspace.ts';
 
 /** The keys of a [[keyspaces]] table with their values, without the name and the number. */
 export type Options = Readonly<Record<string, unknown>>;

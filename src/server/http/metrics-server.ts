@@ -4,10 +4,10 @@
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import { messageOf } from '../../base/errors.ts';
+import type { ConnectionBudget } from '../../base/host/network/connection-budget.ts';
+import { listenError } from '../../base/host/network/listen-error.ts';
 import { type Address, splitAddress } from '../../base/ids.ts';
-import type { ConnectionBudget } from '../../host/network/connection-budget.ts';
-import { listenError } from '../../host/network/listen-error.ts';
-import type { MetricsPage } from '../../reports/metrics/metrics-page.ts';
+import type { MetricsPage } from '../reports/metrics/metrics-page.ts';
 import { AllowedHostNames, checkHost } from './http-app.ts';
 import { HttpConnections } from './http-connections.ts';
 

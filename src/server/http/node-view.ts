@@ -1,14 +1,14 @@
 // The HTTP server's view of its node. The server starts before the node is ready, so that clients
 // see "starting" instead of a refused connection.
 
-import type { Snapshots } from '../../keyspace/snapshot/snapshots.ts';
-import type { Backup } from '../../node/backup.ts';
-import type { KeyspaceChanges } from '../../node/control/keyspaces/keyspace-changes.ts';
-import type { JoiningNode } from '../../node/control/members/member-changes.ts';
-import type { ScaleReport } from '../../node/control/scaling/scaler.ts';
-import type { ChangeFeed } from '../../node/feed/change-feed.ts';
-import type { RepairScheduler } from '../../node/repair-scheduler.ts';
-import type { ObservedNode, ProcessView } from '../../reports/process-view.ts';
+import type { Snapshots } from '../../cluster/keyspace/snapshot/snapshots.ts';
+import type { Backup } from '../../cluster/node/backup.ts';
+import type { KeyspaceChanges } from '../../cluster/node/control/keyspaces/keyspace-changes.ts';
+import type { JoiningNode } from '../../cluster/node/control/members/member-changes.ts';
+import type { ScaleReport } from '../../cluster/node/control/scaling/scaler.ts';
+import type { ChangeFeed } from '../../cluster/node/feed/change-feed.ts';
+import type { RepairScheduler } from '../../cluster/node/repair-scheduler.ts';
+import type { ObservedNode, ProcessView } from '../reports/process-view.ts';
 import type { RespServer } from '../resp/resp-server.ts';
 import type { KeyspaceFormat } from './keyspace-format.ts';
 

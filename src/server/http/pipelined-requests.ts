@@ -6,7 +6,7 @@
 
 import type { Socket } from 'node:net';
 import type { FastifyInstance } from 'fastify';
-import type { Log } from '../../host/host.ts';
+import type { Log } from '../../base/host/host.ts';
 import type { NodeView } from './node-view.ts';
 import { onResponseFinished } from './request-memory.ts';
 import type { SharedResources } from './response-body.ts';

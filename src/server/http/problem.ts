@@ -6,14 +6,14 @@
 
 import { ERROR_CODES, type ErrorCode, KvorumError, messageOf } from '../../base/errors.ts';
 import { ASK_OTHER_NODES } from '../../base/link-fault.ts';
-import { UNDECIDED_CAUSE } from '../../commands/replies/error-replies.ts';
+import type { ChangeOutcome } from '../../cluster/node/control/members/member-changes.ts';
+import type { NoResponse } from '../../dynamo/protocol/request.ts';
+import { UNDECIDED_CAUSE } from '../../redis/commands/replies/error-replies.ts';
 import {
   type FailedWrite,
   findCause,
   formatDataCenter,
-} from '../../commands/replies/write-failure.ts';
-import type { ChangeOutcome } from '../../node/control/members/member-changes.ts';
-import type { NoResponse } from '../../protocol/request.ts';
+} from '../../redis/commands/replies/write-failure.ts';
 
 /** An HTTP error. A handler or a hook throws it, and http-app.ts sends it. */
 export class Problem extends Error {

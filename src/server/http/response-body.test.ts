@@ -6,7 +6,7 @@ import { connect } from 'node:net';
 import { test } from 'node:test';
 import { setImmediate as nextTick } from 'node:timers/promises';
 import fastify from 'fastify';
-import { nodeClock } from '../../host/node-clock.ts';
+import { nodeClock } from '../../base/host/node-clock.ts';
 import { SharedTimeSlice } from '../shared-time-slice.ts';
 import { RequestMemory } from './request-memory.ts';
 import { JSON_TYPE, sendPieces } from './response-body.ts';

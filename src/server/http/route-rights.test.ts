@@ -2,10 +2,10 @@ import { equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { FastifyRequest } from 'fastify';
 import { testAccess } from '../../../test/support/server/test-access.ts';
-import type { AccessControl } from '../../auth/access-control.ts';
-import { tokenHash } from '../../auth/passwords.ts';
 import { toByteString } from '../../base/byte-text.ts';
-import { nodeClock } from '../../host/node-clock.ts';
+import { nodeClock } from '../../base/host/node-clock.ts';
+import type { AccessControl } from '../../redis/auth/access-control.ts';
+import { tokenHash } from '../../redis/auth/passwords.ts';
 import { authenticate } from './route-rights.ts';
 
 async function userOf(access: AccessControl, authorization: string): Promise<string | undefined> {

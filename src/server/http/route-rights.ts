@@ -9,16 +9,16 @@
 
 import { isUtf8 } from 'node:buffer';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
-import { DEFAULT_USER } from '../../access/user.ts';
-import type { AccessControl, Account, Credentials } from '../../auth/access-control.ts';
-import type { Denied } from '../../auth/access-log.ts';
 import { assert } from '../../base/assert.ts';
 import { printable, toByteString } from '../../base/byte-text.ts';
 import { joinAddress, splitAddress } from '../../base/ids.ts';
-import type { Store } from '../../node/store.ts';
-import { databaseOf, findKeyspace } from '../../protocol/keyspace.ts';
-import { clientLine } from '../../sessions/client-line.ts';
-import { newSession } from '../../sessions/session.ts';
+import type { Store } from '../../cluster/node/store.ts';
+import { databaseOf, findKeyspace } from '../../dynamo/protocol/keyspace.ts';
+import { DEFAULT_USER } from '../../parts/access/user.ts';
+import type { AccessControl, Account, Credentials } from '../../redis/auth/access-control.ts';
+import type { Denied } from '../../redis/auth/access-log.ts';
+import { clientLine } from '../../redis/sessions/client-line.ts';
+import { newSession } from '../../redis/sessions/session.ts';
 import { COMMAND_INDEX } from '../resp/command-table.ts';
 import { parseKey } from './keys/key-request.ts';
 import { Problem } from './problem.ts';

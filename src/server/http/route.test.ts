@@ -8,24 +8,27 @@ import { SimCluster } from '../../../sim/cluster/cluster.ts';
 import { SimWorld } from '../../../sim/world/sim-host.ts';
 import { startTestServer } from '../../../test/support/server/test-resp-server.ts';
 import { TestStore } from '../../../test/support/server/test-store.ts';
-import type { ExplanationResponse } from '../../api/keys.ts';
+import { silentLog } from '../../base/host/node-log.ts';
+import type { ProposedChange } from '../../cluster/node/control/members/change-preview.ts';
+import type {
+  JoiningNode,
+  TopologyReport,
+} from '../../cluster/node/control/members/member-changes.ts';
+import type { MovePreview } from '../../cluster/node/control/members/move-progress.ts';
+import type { StopAdvice } from '../../cluster/node/control/members/stop-advice.ts';
+import type { Explanation } from '../../cluster/node/explanation.ts';
+import { createKeyspaceFormat } from '../../tools/config/keyspace-options.ts';
+import type { ExplanationResponse } from '../api/keys.ts';
 import type {
   JoinBody,
   PlanBody,
   PlanResponse,
   StopResponse,
   TopologyResponse,
-} from '../../api/members.ts';
-import type { Json } from '../../api/schema.ts';
-import type { StatusResponse } from '../../api/status.ts';
-import { createKeyspaceFormat } from '../../config/keyspace-options.ts';
-import { silentLog } from '../../host/node-log.ts';
-import type { ProposedChange } from '../../node/control/members/change-preview.ts';
-import type { JoiningNode, TopologyReport } from '../../node/control/members/member-changes.ts';
-import type { MovePreview } from '../../node/control/members/move-progress.ts';
-import type { StopAdvice } from '../../node/control/members/stop-advice.ts';
-import type { Explanation } from '../../node/explanation.ts';
-import { metricsPage } from '../../reports/metrics/metrics-page.ts';
+} from '../api/members.ts';
+import type { Json } from '../api/schema.ts';
+import type { StatusResponse } from '../api/status.ts';
+import { metricsPage } from '../reports/metrics/metrics-page.ts';
 import type { StatusPage } from './admin/status-routes.ts';
 import { newHttpApp } from './http-app.ts';
 import type { NodeView, RunningNode } from './node-view.ts';

@@ -13,10 +13,10 @@
 
 import type { FastifyInstance, FastifyReply, FastifyRequest, RouteOptions } from 'fastify';
 import Type from 'typebox';
-import { type Json, optional, text } from '../../api/schema.ts';
+import type { Log } from '../../base/host/host.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
-import type { Log } from '../../host/host.ts';
-import { findKeyspace, type Keyspace } from '../../protocol/keyspace.ts';
+import { findKeyspace, type Keyspace } from '../../dynamo/protocol/keyspace.ts';
+import { type Json, optional, text } from '../api/schema.ts';
 import type { NodeView, RunningNode } from './node-view.ts';
 import { notReady } from './problem.ts';
 import type { SharedResources } from './response-body.ts';

@@ -6,7 +6,7 @@
 //                            ◀──_read()──
 
 import type { Socket } from 'node:net';
-import type { Clock } from '../../host/host.ts';
+import type { Clock } from '../../base/host/host.ts';
 import { ReadAhead } from '../read-ahead/read-ahead.ts';
 import type { SpoolSpace } from '../read-ahead/spool-space.ts';
 

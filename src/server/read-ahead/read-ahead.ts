@@ -7,7 +7,7 @@
 //
 // Spooling the replies instead would need far more space: a request of 20 bytes may ask for 16 MiB.
 
-import type { Clock, Timer } from '../../host/host.ts';
+import type { Clock, Timer } from '../../base/host/host.ts';
 import { RequestSpool, type SpoolListener } from './request-spool.ts';
 import type { SpoolSpace } from './spool-space.ts';
 

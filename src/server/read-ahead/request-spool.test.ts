@@ -6,9 +6,9 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { setImmediate as nextTick } from 'node:timers/promises';
 import fc from 'fast-check';
-import { openNodeDisk } from '../../host/disk/node-disk.ts';
-import { NodeDiskFile } from '../../host/disk/node-disk-file.ts';
-import { ConnectionBudget } from '../../host/network/connection-budget.ts';
+import { openNodeDisk } from '../../base/host/disk/node-disk.ts';
+import { NodeDiskFile } from '../../base/host/disk/node-disk-file.ts';
+import { ConnectionBudget } from '../../base/host/network/connection-budget.ts';
 import { RequestSpool } from './request-spool.ts';
 import { SPOOL_MEMORY_BYTES, type SpoolLimits, SpoolSpace } from './spool-space.ts';
 

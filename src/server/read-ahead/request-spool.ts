@@ -6,7 +6,7 @@
 // grow, the bytes stay in the tail, so nothing is lost and the spool is merely full sooner.
 
 import { messageOf } from '../../base/errors.ts';
-import type { DiskFile } from '../../host/host.ts';
+import type { DiskFile } from '../../base/host/host.ts';
 import type { SpoolSpace } from './spool-space.ts';
 
 /** The size of a read from the file, and the size at which the tail is written. */

@@ -3,10 +3,10 @@
 // A file is removed from the data directory as soon as it is open, and is never synced. So the
 // operating system frees it however the process ends, and no request stays on the disk by name.
 
+import type { Disk, DiskFile } from '../../base/host/host.ts';
+import { ConnectionBudget } from '../../base/host/network/connection-budget.ts';
 import { SerialQueue } from '../../base/serial-queue.ts';
 import { SharedBudget } from '../../base/shared-budget.ts';
-import type { Disk, DiskFile } from '../../host/host.ts';
-import { ConnectionBudget } from '../../host/network/connection-budget.ts';
 
 export interface SpoolLimits {
   /** The bytes that may be read ahead for one connection. */

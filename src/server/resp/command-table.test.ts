@@ -5,11 +5,11 @@ import { TestRedisServer } from '../../../test/differential/test-redis-server.ts
 import { TestConnection } from '../../../test/support/server/test-connection.ts';
 import { NodeStore } from '../../../test/support/server/test-node-store.ts';
 import { requires } from '../../../test/support/tools.ts';
-import { usesKeys } from '../../commands/command-keys.ts';
-import { DATA_COMMANDS } from '../../commands/data-commands.ts';
-import { missingHint } from '../../commands/missing-commands.ts';
-import { RespWriter } from '../../commands/replies/resp-writer.ts';
-import type { ServerCommand } from '../../server-state/client-call.ts';
+import { usesKeys } from '../../redis/commands/command-keys.ts';
+import { DATA_COMMANDS } from '../../redis/commands/data-commands.ts';
+import { missingHint } from '../../redis/commands/missing-commands.ts';
+import { RespWriter } from '../../redis/commands/replies/resp-writer.ts';
+import type { ServerCommand } from '../../redis/server-state/client-call.ts';
 import { COMMANDS, findCommand } from './command-table.ts';
 
 const NEEDS = requires('redis7');

@@ -1,10 +1,10 @@
 // All Redis commands: the data commands, and the server's own commands from the tables in
 // commands/.
 
-import { CommandIndex, type Found } from '../../commands/command-index.ts';
-import { DATA_COMMANDS } from '../../commands/data-commands.ts';
-import { catalogOf } from '../../commands/permissions.ts';
-import type { ServerCommand } from '../../server-state/client-call.ts';
+import { CommandIndex, type Found } from '../../redis/commands/command-index.ts';
+import { DATA_COMMANDS } from '../../redis/commands/data-commands.ts';
+import { catalogOf } from '../../redis/commands/permissions.ts';
+import type { ServerCommand } from '../../redis/server-state/client-call.ts';
 import { aclCommands } from './commands/acl-commands.ts';
 import { CLIENT_COMMANDS } from './commands/client-commands.ts';
 import { CLUSTER_COMMANDS } from './commands/cluster-commands.ts';

@@ -4,11 +4,11 @@
 import { deepEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { ByteSpan } from '../../base/bytes.ts';
-import { Commands } from '../../client/commands.ts';
-import { keysOf, onlyKeyOf, usesKeys } from '../../commands/command-keys.ts';
-import { type Order, resolveTrait, type Traits } from '../../commands/traits.ts';
-import { findKeylessClaim } from '../../routing/command-ordering.ts';
-import type { ServerCommand } from '../../server-state/client-call.ts';
+import { keysOf, onlyKeyOf, usesKeys } from '../../redis/commands/command-keys.ts';
+import { type Order, resolveTrait, type Traits } from '../../redis/commands/traits.ts';
+import { findKeylessClaim } from '../../redis/routing/command-ordering.ts';
+import type { ServerCommand } from '../../redis/server-state/client-call.ts';
+import { Commands } from '../../tools/client/commands.ts';
 import { COMMAND_INDEX, COMMANDS } from './command-table.ts';
 import { RespParser } from './protocol/resp-parser.ts';
 

@@ -5,11 +5,11 @@ import { test } from 'node:test';
 import { shown, TestConnection } from '../../../test/support/server/test-connection.ts';
 import { NodeStore } from '../../../test/support/server/test-node-store.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
-import { findDenial } from '../../commands/permissions.ts';
-import { ServerLink } from '../../node/server-link.ts';
-import type { CopyChange } from '../../replication/replica/copy-observers.ts';
-import { clientCall } from '../../routing/client-keys.ts';
-import { Tracking } from '../../services/tracking/tracking.ts';
+import { ServerLink } from '../../cluster/node/server-link.ts';
+import type { CopyChange } from '../../dynamo/replication/replica/copy-observers.ts';
+import { findDenial } from '../../redis/commands/permissions.ts';
+import { clientCall } from '../../redis/routing/client-keys.ts';
+import { Tracking } from '../../redis/services/tracking/tracking.ts';
 import { COMMANDS } from './command-table.ts';
 
 const RULES = ['on', 'nopass', '~*', '&*', '+@all', 'db=1'];

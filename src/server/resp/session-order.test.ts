@@ -8,11 +8,16 @@ import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { NodeStore } from '../../../test/support/server/test-node-store.ts';
 import { startTestServer } from '../../../test/support/server/test-resp-server.ts';
+import type { Clock } from '../../base/host/host.ts';
+import { nodeClock } from '../../base/host/node-clock.ts';
 import { splitInlineWords } from '../../base/inline-words.ts';
-import type { Reply } from '../../commands/replies/reply.ts';
-import type { Clock } from '../../host/host.ts';
-import { nodeClock } from '../../host/node-clock.ts';
-import type { GetOutcome, GetRequest, WriteOutcome, WriteRequest } from '../../protocol/request.ts';
+import type {
+  GetOutcome,
+  GetRequest,
+  WriteOutcome,
+  WriteRequest,
+} from '../../dynamo/protocol/request.ts';
+import type { Reply } from '../../redis/commands/replies/reply.ts';
 import type { RespServer, RespServerOptions } from './resp-server.ts';
 
 /** A store whose requests take several event-loop ticks. */

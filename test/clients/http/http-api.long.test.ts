@@ -3,7 +3,7 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import type { RespValue } from '../../../src/client/reply-parser.ts';
+import type { RespValue } from '../../../src/tools/client/reply-parser.ts';
 import { RawSocket } from '../../support/clients/raw-socket.ts';
 import {
   type RunningCluster,

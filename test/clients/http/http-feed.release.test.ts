@@ -10,7 +10,7 @@ import type {
   ChangesRequest,
   ConsumersResponse,
   CursorLine,
-} from '../../../src/api/feed.ts';
+} from '../../../src/server/api/feed.ts';
 import { type RunningNode, runKvorum, startCluster } from '../../support/cluster-fixture.ts';
 
 test('the change feed over HTTP', async (t) => {

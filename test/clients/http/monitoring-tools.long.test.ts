@@ -4,8 +4,8 @@
 import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Address } from '../../../src/base/ids.ts';
-import { ReplyError, type RespValue } from '../../../src/client/reply-parser.ts';
-import { RespConnection } from '../../../src/client/resp-connection.ts';
+import { ReplyError, type RespValue } from '../../../src/tools/client/reply-parser.ts';
+import { RespConnection } from '../../../src/tools/client/resp-connection.ts';
 import { RawSocket } from '../../support/clients/raw-socket.ts';
 import type { RunningNode } from '../../support/cluster-fixture.ts';
 import { IS_PARTITIONED } from '../../support/shapes/shaped-cluster.ts';

@@ -3,8 +3,8 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { parseRead, parseWritten } from '../../../src/client/kv-reply.ts';
-import { ReplyError } from '../../../src/client/reply-parser.ts';
+import { parseRead, parseWritten } from '../../../src/tools/client/kv-reply.ts';
+import { ReplyError } from '../../../src/tools/client/reply-parser.ts';
 import { connectResp3, explainKey, waitForHintDelivery } from '../../support/hints.ts';
 import { startTestCluster } from '../../support/test-cluster.ts';
 import { until } from '../../support/until.ts';

@@ -7,8 +7,8 @@ import { randomBytes } from 'node:crypto';
 import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { ReplyError } from '../../../src/client/reply-parser.ts';
-import type { RespConnection } from '../../../src/client/resp-connection.ts';
+import { ReplyError } from '../../../src/tools/client/reply-parser.ts';
+import type { RespConnection } from '../../../src/tools/client/resp-connection.ts';
 import { LONG_TIMEOUT } from '../../support/clients/load.ts';
 import {
   type RunningCluster,

@@ -7,7 +7,7 @@ import { once } from 'node:events';
 import { connect } from 'node:net';
 import { test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
-import type { ClusterStatus } from '../../../src/node/status.ts';
+import type { ClusterStatus } from '../../../src/cluster/node/status.ts';
 import { type RunningNode, runKvorum, startCluster } from '../../support/cluster-fixture.ts';
 import { metricsOf } from '../../support/node-metrics.ts';
 import { until } from '../../support/until.ts';

@@ -6,8 +6,8 @@ import { equal, match, ok } from 'node:assert/strict';
 import { open, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { parseRead } from '../../../src/client/kv-reply.ts';
-import { ReplyError } from '../../../src/client/reply-parser.ts';
+import { parseRead } from '../../../src/tools/client/kv-reply.ts';
+import { ReplyError } from '../../../src/tools/client/reply-parser.ts';
 import { LONG_TIMEOUT } from '../../support/clients/load.ts';
 import { type RunningNode, runKvorum, startCluster } from '../../support/cluster-fixture.ts';
 import { longTest } from '../../support/inputs/test-repeats.ts';
@@ -83,7 +83,7 @@ test('corruption is detected without a read', async (t) => {
   await later.close();
 });
 
-// sim/tests/replication/replica/recovery/corruption.long.test.ts also covers the repair of corrupt
+// dynamo/replication/replica/recovery/corruption.long.test.ts also covers the repair of corrupt
 // tables.
 longTest('corruption on one of three nodes is repaired while its keys stay readable', async (t) => {
   const flags = ['--memory', '6mb', '--scrub-period', '2s'];

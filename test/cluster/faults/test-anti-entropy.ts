@@ -4,8 +4,8 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { rm } from 'node:fs/promises';
 import type { TestContext } from 'node:test';
-import { parseRead } from '../../../src/client/kv-reply.ts';
-import type { ClusterNode } from '../../../src/testing/start-cluster.ts';
+import { parseRead } from '../../../src/tools/client/kv-reply.ts';
+import type { ClusterNode } from '../../../src/tools/testing/start-cluster.ts';
 import { LONG_TIMEOUT } from '../../support/clients/load.ts';
 import { runKvorum } from '../../support/cluster-fixture.ts';
 import { metricsOf } from '../../support/node-metrics.ts';

@@ -4,7 +4,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import type { TestContext } from 'node:test';
-import { parseRead } from '../../../src/client/kv-reply.ts';
+import { parseRead } from '../../../src/tools/client/kv-reply.ts';
 import { connectResp3, explainKey, hintsOn, waitForHintDelivery } from '../../support/hints.ts';
 import { timesOf } from '../../support/inputs/test-repeats.ts';
 import type { TestCluster } from '../../support/test-cluster.ts';

@@ -5,7 +5,7 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { rm } from 'node:fs/promises';
 import type { TestContext } from 'node:test';
 import { Redis } from 'ioredis';
-import type { ClusterNode } from '../../../src/testing/start-cluster.ts';
+import type { ClusterNode } from '../../../src/tools/testing/start-cluster.ts';
 import { Ledger } from '../../support/clients/ledger.ts';
 import {
   findWrongReads,

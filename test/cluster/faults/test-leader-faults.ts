@@ -5,9 +5,9 @@
 import { deepEqual, ok } from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { connect, type KvorumClient } from '../../../src/client/kvorum-client.ts';
-import { ReplyError } from '../../../src/client/reply-parser.ts';
-import type { RespConnection } from '../../../src/client/resp-connection.ts';
+import { connect, type KvorumClient } from '../../../src/tools/client/kvorum-client.ts';
+import { ReplyError } from '../../../src/tools/client/reply-parser.ts';
+import type { RespConnection } from '../../../src/tools/client/resp-connection.ts';
 import { Pace } from '../../support/clients/pace.ts';
 import { timesOf } from '../../support/inputs/test-repeats.ts';
 import type { TestCluster } from '../../support/test-cluster.ts';

@@ -3,11 +3,11 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import type { TestContext } from 'node:test';
-import { parseRead, parseWritten } from '../../../src/client/kv-reply.ts';
-import { connect } from '../../../src/client/kvorum-client.ts';
-import { ReplyError } from '../../../src/client/reply-parser.ts';
-import type { RespConnection } from '../../../src/client/resp-connection.ts';
-import type { Explanation } from '../../../src/node/explanation.ts';
+import type { Explanation } from '../../../src/cluster/node/explanation.ts';
+import { parseRead, parseWritten } from '../../../src/tools/client/kv-reply.ts';
+import { connect } from '../../../src/tools/client/kvorum-client.ts';
+import { ReplyError } from '../../../src/tools/client/reply-parser.ts';
+import type { RespConnection } from '../../../src/tools/client/resp-connection.ts';
 import { LONG_TIMEOUT } from '../../support/clients/load.ts';
 import { runKvorum } from '../../support/cluster-fixture.ts';
 import type { TestCluster } from '../../support/test-cluster.ts';

@@ -14,8 +14,8 @@ import {
 import { outcomeOf } from '../../../sim/workloads/workload.ts';
 import { SimRandom } from '../../../sim/world/sim-random.ts';
 import { KvorumError } from '../../../src/base/errors.ts';
-import { ReplyError, type RespValue } from '../../../src/client/reply-parser.ts';
-import type { RespConnection } from '../../../src/client/resp-connection.ts';
+import { ReplyError, type RespValue } from '../../../src/tools/client/reply-parser.ts';
+import type { RespConnection } from '../../../src/tools/client/resp-connection.ts';
 import type { RunningCluster, RunningNode } from '../cluster-fixture.ts';
 import { until } from '../until.ts';
 import { Pace } from './pace.ts';

@@ -2,8 +2,8 @@
 // load, one promise and one system call per command would take most of the time.
 
 import { connect, type Socket } from 'node:net';
-import { ReplyParser, type RespValue } from '../../../src/client/reply-parser.ts';
-import { encodeCommand } from '../../../src/client/resp-connection.ts';
+import { ReplyParser, type RespValue } from '../../../src/tools/client/reply-parser.ts';
+import { encodeCommand } from '../../../src/tools/client/resp-connection.ts';
 
 /** This timeout is longer than any request may take. */
 const TIMEOUT_MS = 60_000;

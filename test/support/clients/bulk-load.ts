@@ -2,7 +2,7 @@
 // Writes that were rejected or lost with a connection are retried, so every key is eventually
 // acknowledged. Connections to nodes that are down are retried periodically.
 
-import { ReplyError, type RespValue } from '../../../src/client/reply-parser.ts';
+import { ReplyError, type RespValue } from '../../../src/tools/client/reply-parser.ts';
 import { BatchConnection, type Command } from './batch-connection.ts';
 import type { BulkKeys } from './bulk-keys.ts';
 

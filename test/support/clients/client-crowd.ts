@@ -9,7 +9,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { Cluster } from 'ioredis';
 import { createClient } from 'redis';
 import { messageOf } from '../../../src/base/errors.ts';
-import { connect } from '../../../src/client/kvorum-client.ts';
+import { connect } from '../../../src/tools/client/kvorum-client.ts';
 import type { RunningCluster, RunningNode } from '../cluster-fixture.ts';
 import { isAvailable, toolPath } from '../tools.ts';
 import { CLIENT_KINDS } from './client-kinds.ts';

@@ -9,8 +9,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { messageOf } from '../../../src/base/errors.ts';
-import { ReplyError, type RespValue } from '../../../src/client/reply-parser.ts';
-import type { RespConnection } from '../../../src/client/resp-connection.ts';
+import { ReplyError, type RespValue } from '../../../src/tools/client/reply-parser.ts';
+import type { RespConnection } from '../../../src/tools/client/resp-connection.ts';
 import type { RunningCluster, RunningNode } from '../cluster-fixture.ts';
 import { until } from '../until.ts';
 import { LONG_TIMEOUT, type RequestFailure } from './load.ts';

@@ -7,8 +7,8 @@
 
 import { randomInt } from 'node:crypto';
 import { messageOf } from '../../../src/base/errors.ts';
-import { ReplyError, type RespValue } from '../../../src/client/reply-parser.ts';
-import type { RespConnection } from '../../../src/client/resp-connection.ts';
+import { ReplyError, type RespValue } from '../../../src/tools/client/reply-parser.ts';
+import type { RespConnection } from '../../../src/tools/client/resp-connection.ts';
 import type { ReachableCluster } from '../test-cluster.ts';
 import type { Attempt, Ledger, WriteOutcome } from './ledger.ts';
 

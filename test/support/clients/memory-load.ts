@@ -4,7 +4,7 @@
 import { ok } from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { setTimeout } from 'node:timers/promises';
-import { ReplyError } from '../../../src/client/reply-parser.ts';
+import { ReplyError } from '../../../src/tools/client/reply-parser.ts';
 import type { RunningNode } from '../cluster-fixture.ts';
 import { processMemory } from '../process-memory.ts';
 import { BatchConnection, type Command } from './batch-connection.ts';

@@ -5,9 +5,9 @@
 import { deepEqual } from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { SLOT_COUNT } from '../../../src/base/ids.ts';
-import { ReplyError } from '../../../src/client/reply-parser.ts';
-import type { RespConnection } from '../../../src/client/resp-connection.ts';
-import { slotOf } from '../../../src/ring/slot.ts';
+import { slotOf } from '../../../src/dynamo/ring/slot.ts';
+import { ReplyError } from '../../../src/tools/client/reply-parser.ts';
+import type { RespConnection } from '../../../src/tools/client/resp-connection.ts';
 import type { RunningCluster, RunningNode } from '../cluster-fixture.ts';
 import { until } from '../until.ts';
 import type { ConnectClient, PipeliningClient, Write } from './pipelining-clients.ts';

@@ -4,7 +4,7 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { messageOf } from '../../../src/base/errors.ts';
-import type { RespConnection } from '../../../src/client/resp-connection.ts';
+import type { RespConnection } from '../../../src/tools/client/resp-connection.ts';
 import type { RunningCluster } from '../cluster-fixture.ts';
 import { call, type Word } from '../sample-collections.ts';
 import { until } from '../until.ts';

@@ -3,8 +3,8 @@
 
 import { deepEqual, ok } from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ReplyError, type RespValue } from '../../../src/client/reply-parser.ts';
-import type { RespConnection } from '../../../src/client/resp-connection.ts';
+import { ReplyError, type RespValue } from '../../../src/tools/client/reply-parser.ts';
+import type { RespConnection } from '../../../src/tools/client/resp-connection.ts';
 import type { RunningNode } from '../cluster-fixture.ts';
 import type { Reply } from '../histories/history.ts';
 import {

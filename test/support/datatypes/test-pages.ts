@@ -1,8 +1,8 @@
 // Pages in memory, for tests. They reject every use that real storage could not serve.
 
 import assert from 'node:assert/strict';
-import { childPagesOf } from '../../../src/datatypes/tree/node.ts';
-import type { PageNumber, PageSizes, Pages } from '../../../src/datatypes/tree/pages.ts';
+import { childPagesOf } from '../../../src/parts/datatypes/tree/node.ts';
+import type { PageNumber, PageSizes, Pages } from '../../../src/parts/datatypes/tree/pages.ts';
 
 /** With these sizes a few dozen elements make a tree of several levels. */
 export const TINY_PAGES: PageSizes = { pageBytes: 64, inlineBytes: 96 };

@@ -1,9 +1,9 @@
 // Verifies the structure of a collection, for tests and for the simulator's oracle.
 
 import assert from 'node:assert/strict';
-import { decodeHead } from '../../../src/datatypes/head.ts';
-import { Cell, countOf, FIRST_CELL, isLeaf } from '../../../src/datatypes/tree/node.ts';
-import type { PageNumber } from '../../../src/datatypes/tree/pages.ts';
+import { decodeHead } from '../../../src/parts/datatypes/head.ts';
+import { Cell, countOf, FIRST_CELL, isLeaf } from '../../../src/parts/datatypes/tree/node.ts';
+import type { PageNumber } from '../../../src/parts/datatypes/tree/pages.ts';
 
 /**
  * Throws unless all counts are right, all leaves of a tree have the same depth, and no page is

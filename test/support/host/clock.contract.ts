@@ -2,7 +2,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Clock } from '../../../src/host/host.ts';
+import type { Clock } from '../../../src/base/host/host.ts';
 
 export type WithClock = (body: (clock: Clock) => Promise<void>) => Promise<void>;
 

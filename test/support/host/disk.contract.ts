@@ -5,7 +5,7 @@
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import { hasCode } from '../../../src/base/errors.ts';
-import type { Disk, DiskFile } from '../../../src/host/host.ts';
+import type { Disk, DiskFile } from '../../../src/base/host/host.ts';
 
 const LARGE_BYTES = 32 * 1024 * 1024;
 

@@ -4,7 +4,7 @@
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import { hasCode } from '../../../src/base/errors.ts';
-import { type Clock, type Disk, type Jobs, sleep } from '../../../src/host/host.ts';
+import { type Clock, type Disk, type Jobs, sleep } from '../../../src/base/host/host.ts';
 import type { TestRequest } from './test-job.ts';
 
 export interface JobsHost {

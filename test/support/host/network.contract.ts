@@ -5,7 +5,6 @@
 import { deepEqual, equal, notEqual, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import { hasCode } from '../../../src/base/errors.ts';
-import { type Address, joinAddress, splitAddress } from '../../../src/base/ids.ts';
 import {
   type Clock,
   type Endpoint,
@@ -14,7 +13,8 @@ import {
   type Receiver,
   type Sender,
   sleep,
-} from '../../../src/host/host.ts';
+} from '../../../src/base/host/host.ts';
+import { type Address, joinAddress, splitAddress } from '../../../src/base/ids.ts';
 import { createCleanupStack } from './pinned-node.ts';
 
 /** Two nodes that can reach each other. */

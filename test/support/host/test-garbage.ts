@@ -2,7 +2,7 @@
 // how many MiB its resident memory has grown. The argument `governed` starts the governor.
 
 import { setImmediate } from 'node:timers/promises';
-import { governMainHeap, noteTraffic } from '../../../src/host/heap-governor.ts';
+import { governMainHeap, noteTraffic } from '../../../src/base/host/heap-governor.ts';
 
 const CHUNK_BYTES = 64 * 1024;
 const CHUNKS = 6_000;

@@ -4,7 +4,7 @@
 import { mock } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { getHeapStatistics } from 'node:v8';
-import { governMainHeap, noteTraffic } from '../../../src/host/heap-governor.ts';
+import { governMainHeap, noteTraffic } from '../../../src/base/host/heap-governor.ts';
 
 /** Marking runs on other threads, in real time. */
 const MARKING_MS = 300;

@@ -3,7 +3,7 @@
 import { getPriority } from 'node:os';
 import { parentPort } from 'node:worker_threads';
 import { KvorumError } from '../../../src/base/errors.ts';
-import type { Disk, JobPace } from '../../../src/host/host.ts';
+import type { Disk, JobPace } from '../../../src/base/host/host.ts';
 
 export type TestRequest =
   | { readonly kind: 'echo'; readonly bytes: Uint8Array }

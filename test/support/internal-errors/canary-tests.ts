@@ -10,7 +10,7 @@ import { test } from 'node:test';
 import { inspect } from 'node:util';
 import { RedisScenario } from '../../../sim/scenarios/test-scenario.ts';
 import { SimWorld } from '../../../sim/world/sim-host.ts';
-import { RespConnection } from '../../../src/client/resp-connection.ts';
+import { RespConnection } from '../../../src/tools/client/resp-connection.ts';
 import { addressOf, PROGRAM, startCluster } from '../cluster-fixture.ts';
 import { freePorts } from '../free-ports.ts';
 import { until } from '../until.ts';

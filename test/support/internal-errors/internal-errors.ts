@@ -11,7 +11,7 @@ import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
-import type { Log, LogFields } from '../../../src/host/host.ts';
+import type { Log, LogFields } from '../../../src/base/host/host.ts';
 import { describeInternalError } from './log-patterns.js';
 
 const SHOWN_MAX = 5;

@@ -3,12 +3,21 @@
 
 import { SLOT_COUNT } from '../../../src/base/ids.ts';
 import { uniformSpans } from '../../../src/base/slot-set.ts';
-import { CopysetPlanner } from '../../../src/ring/copysets/plan.ts';
-import { idealLoads } from '../../../src/ring/ideal-loads.ts';
-import { computePreferenceLists, type PreferenceTable } from '../../../src/ring/preference-list.ts';
-import type { Replication } from '../../../src/ring/replica-rule.ts';
-import { listKeysOf, type Member, type Ring, runsOf, slotsOwned } from '../../../src/ring/ring.ts';
-import { placeTokens } from '../../../src/ring/scattered/placement.ts';
+import { CopysetPlanner } from '../../../src/dynamo/ring/copysets/plan.ts';
+import { idealLoads } from '../../../src/dynamo/ring/ideal-loads.ts';
+import {
+  computePreferenceLists,
+  type PreferenceTable,
+} from '../../../src/dynamo/ring/preference-list.ts';
+import type { Replication } from '../../../src/dynamo/ring/replica-rule.ts';
+import {
+  listKeysOf,
+  type Member,
+  type Ring,
+  runsOf,
+  slotsOwned,
+} from '../../../src/dynamo/ring/ring.ts';
+import { placeTokens } from '../../../src/dynamo/ring/scattered/placement.ts';
 
 /** The result of a change for one replication factor. */
 export interface Measurement {

@@ -1,18 +1,18 @@
 // A replication context for unit tests of single components.
 
+import type { Clock } from '../../../src/base/host/host.ts';
+import { nodeClock } from '../../../src/base/host/node-clock.ts';
+import { nodeRandom } from '../../../src/base/host/node-random.ts';
 import { SLOT_COUNT, type Slot } from '../../../src/base/ids.ts';
 import { SlotSet, type SlotSpan } from '../../../src/base/slot-set.ts';
-import type { Clock } from '../../../src/host/host.ts';
-import { nodeClock } from '../../../src/host/node-clock.ts';
-import { nodeRandom } from '../../../src/host/node-random.ts';
-import type { ClusterView } from '../../../src/protocol/cluster-view.ts';
-import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
-import { Admission } from '../../../src/replication/load/admission.ts';
-import { BackgroundBudget } from '../../../src/replication/load/background-budget.ts';
-import { SlotTraffic } from '../../../src/replication/load/slot-traffic.ts';
-import { WriteStalls } from '../../../src/replication/load/write-stalls.ts';
-import type { ReplicationContext } from '../../../src/replication/replica/context.ts';
-import { PrimarySwitch } from '../../../src/replication/replica/primary-switch.ts';
+import type { ClusterView } from '../../../src/dynamo/protocol/cluster-view.ts';
+import { DEFAULT_KEYSPACE } from '../../../src/dynamo/protocol/keyspace.ts';
+import { Admission } from '../../../src/dynamo/replication/load/admission.ts';
+import { BackgroundBudget } from '../../../src/dynamo/replication/load/background-budget.ts';
+import { SlotTraffic } from '../../../src/dynamo/replication/load/slot-traffic.ts';
+import { WriteStalls } from '../../../src/dynamo/replication/load/write-stalls.ts';
+import type { ReplicationContext } from '../../../src/dynamo/replication/replica/context.ts';
+import { PrimarySwitch } from '../../../src/dynamo/replication/replica/primary-switch.ts';
 import { watchLog } from '../internal-errors/internal-errors.ts';
 
 /**

@@ -2,9 +2,9 @@
 // messages as configured. Used by the tests of membership and by `npm run bench -- gossip`. One
 // seed determines the whole run.
 
-import { GOSSIP_TICK_MS, Gossip, type Outgoing } from '../../../src/membership/gossip.ts';
-import { IDLE, type Load, messageBytes } from '../../../src/membership/gossip-message.ts';
-import type { GossipPreset } from '../../../src/membership/gossip-preset.ts';
+import { GOSSIP_TICK_MS, Gossip, type Outgoing } from '../../../src/dynamo/membership/gossip.ts';
+import { IDLE, type Load, messageBytes } from '../../../src/dynamo/membership/gossip-message.ts';
+import type { GossipPreset } from '../../../src/dynamo/membership/gossip-preset.ts';
 
 export interface GossipNetOptions {
   readonly nodes: number;

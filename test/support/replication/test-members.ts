@@ -2,8 +2,8 @@
 
 import fc from 'fast-check';
 import { type NodeId, SLOT_COUNT } from '../../../src/base/ids.ts';
-import { createSeededRng } from '../../../src/ring/quota.ts';
-import type { Member, Ring } from '../../../src/ring/ring.ts';
+import { createSeededRng } from '../../../src/dynamo/ring/quota.ts';
+import type { Member, Ring } from '../../../src/dynamo/ring/ring.ts';
 
 export type MemberOverrides = Partial<Omit<Member, 'id'>>;
 

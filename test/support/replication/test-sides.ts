@@ -3,40 +3,52 @@
 // counted, and encoded and decoded as on the wire, but use no socket.
 
 import { ByteReader, ByteWriter } from '../../../src/base/bytes.ts';
+import type { Clock } from '../../../src/base/host/host.ts';
 import type { NodeId } from '../../../src/base/ids.ts';
 import { SlotSet } from '../../../src/base/slot-set.ts';
-import type { Clock } from '../../../src/host/host.ts';
-import { listCopies } from '../../../src/keyspace/slot-reads/local-copies.ts';
-import { objectReply, refusal, watermarksIn } from '../../../src/node/transport/responder.ts';
-import type { MemberIndex } from '../../../src/protocol/addressing.ts';
-import type { ClusterView, PeerCall, RequestSender } from '../../../src/protocol/cluster-view.ts';
-import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
+import { listCopies } from '../../../src/cluster/keyspace/slot-reads/local-copies.ts';
+import {
+  objectReply,
+  refusal,
+  watermarksIn,
+} from '../../../src/cluster/node/transport/responder.ts';
+import type { MemberIndex } from '../../../src/dynamo/protocol/addressing.ts';
+import type {
+  ClusterView,
+  PeerCall,
+  RequestSender,
+} from '../../../src/dynamo/protocol/cluster-view.ts';
+import { DEFAULT_KEYSPACE } from '../../../src/dynamo/protocol/keyspace.ts';
 import {
   readReply,
   readRequest,
   writeReply,
   writeRequest,
-} from '../../../src/protocol/messages/message-codec.ts';
-import type { Reply, Request, StoreRequest } from '../../../src/protocol/messages/messages.ts';
-import { isTransferRequest } from '../../../src/protocol/messages/transfer-messages.ts';
-import { BatchResponder } from '../../../src/replication/fast-path/batch-responder.ts';
-import { compareVersions } from '../../../src/replication/fast-path/reads/read-responder.ts';
-import { Comparison } from '../../../src/replication/repair/comparison.ts';
-import type { ReplicationContext } from '../../../src/replication/replica/context.ts';
-import { DeadSlots } from '../../../src/replication/replica/expiry/dead-slots.ts';
-import { ExpiringKeys } from '../../../src/replication/replica/expiry/expiring-keys.ts';
-import { FieldExpirer } from '../../../src/replication/replica/expiry/field-expirer.ts';
-import { HintStore } from '../../../src/replication/replica/hint-store.ts';
-import { LiveIndex } from '../../../src/replication/replica/live-index/live-index.ts';
-import { countLocalKeys } from '../../../src/replication/replica/local-keys.ts';
-import { OwnActor } from '../../../src/replication/replica/own-actor.ts';
-import { PurgeWatermarks } from '../../../src/replication/replica/purge-watermarks.ts';
-import { RebuildState } from '../../../src/replication/replica/recovery/rebuild-state.ts';
-import { RollbackDetector } from '../../../src/replication/replica/recovery/rollback-detector.ts';
-import { Replica } from '../../../src/replication/replica/replica.ts';
-import { SyncPoints } from '../../../src/replication/replica/sync-points.ts';
-import { TableSender } from '../../../src/replication/transfer/table-sender.ts';
-import type { Engine } from '../../../src/storage/engine.ts';
+} from '../../../src/dynamo/protocol/messages/message-codec.ts';
+import type {
+  Reply,
+  Request,
+  StoreRequest,
+} from '../../../src/dynamo/protocol/messages/messages.ts';
+import { isTransferRequest } from '../../../src/dynamo/protocol/messages/transfer-messages.ts';
+import { BatchResponder } from '../../../src/dynamo/replication/fast-path/batch-responder.ts';
+import { compareVersions } from '../../../src/dynamo/replication/fast-path/reads/read-responder.ts';
+import { Comparison } from '../../../src/dynamo/replication/repair/comparison.ts';
+import type { ReplicationContext } from '../../../src/dynamo/replication/replica/context.ts';
+import { DeadSlots } from '../../../src/dynamo/replication/replica/expiry/dead-slots.ts';
+import { ExpiringKeys } from '../../../src/dynamo/replication/replica/expiry/expiring-keys.ts';
+import { FieldExpirer } from '../../../src/dynamo/replication/replica/expiry/field-expirer.ts';
+import { HintStore } from '../../../src/dynamo/replication/replica/hint-store.ts';
+import { LiveIndex } from '../../../src/dynamo/replication/replica/live-index/live-index.ts';
+import { countLocalKeys } from '../../../src/dynamo/replication/replica/local-keys.ts';
+import { OwnActor } from '../../../src/dynamo/replication/replica/own-actor.ts';
+import { PurgeWatermarks } from '../../../src/dynamo/replication/replica/purge-watermarks.ts';
+import { RebuildState } from '../../../src/dynamo/replication/replica/recovery/rebuild-state.ts';
+import { RollbackDetector } from '../../../src/dynamo/replication/replica/recovery/rollback-detector.ts';
+import { Replica } from '../../../src/dynamo/replication/replica/replica.ts';
+import { SyncPoints } from '../../../src/dynamo/replication/replica/sync-points.ts';
+import { TableSender } from '../../../src/dynamo/replication/transfer/table-sender.ts';
+import type { Engine } from '../../../src/parts/storage/engine.ts';
 import { createSlotQueries, testContext } from './test-context.ts';
 
 const KEYSPACE = DEFAULT_KEYSPACE;

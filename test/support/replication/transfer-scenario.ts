@@ -3,28 +3,28 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { SimWorld } from '../../../sim/world/sim-host.ts';
+import type { Clock, Timer } from '../../../src/base/host/host.ts';
 import { ALL_SLOTS, SLOT_COUNT, type Slot } from '../../../src/base/ids.ts';
-import { actorOf } from '../../../src/causality/dot.ts';
-import { decodeObject, encodeObject } from '../../../src/causality/object-format.ts';
-import type { Clock, Timer } from '../../../src/host/host.ts';
-import type { KeyAt } from '../../../src/protocol/addressing.ts';
-import { digestOf } from '../../../src/protocol/key-digest.ts';
-import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
-import type { Request } from '../../../src/protocol/messages/messages.ts';
-import { isPage, pageKey } from '../../../src/protocol/page-keys.ts';
-import { DYING_MARK } from '../../../src/replication/replica/entry-marks.ts';
-import { deadFrom } from '../../../src/replication/replica/purge-watermarks.ts';
-import { SlotTransfer } from '../../../src/replication/transfer/slot-transfer.ts';
-import { slotOf } from '../../../src/ring/slot.ts';
+import { actorOf } from '../../../src/dynamo/causality/dot.ts';
+import { decodeObject, encodeObject } from '../../../src/dynamo/causality/object-format.ts';
+import type { KeyAt } from '../../../src/dynamo/protocol/addressing.ts';
+import { digestOf } from '../../../src/dynamo/protocol/key-digest.ts';
+import { DEFAULT_KEYSPACE } from '../../../src/dynamo/protocol/keyspace.ts';
+import type { Request } from '../../../src/dynamo/protocol/messages/messages.ts';
+import { isPage, pageKey } from '../../../src/dynamo/protocol/page-keys.ts';
+import { DYING_MARK } from '../../../src/dynamo/replication/replica/entry-marks.ts';
+import { deadFrom } from '../../../src/dynamo/replication/replica/purge-watermarks.ts';
+import { SlotTransfer } from '../../../src/dynamo/replication/transfer/slot-transfer.ts';
+import { slotOf } from '../../../src/dynamo/ring/slot.ts';
 import {
   type Entry,
   KeySpan,
   type ScanPortion,
   type ScanRange,
   StoredSpan,
-} from '../../../src/storage/engine.ts';
-import { type EngineOptions, openEngine } from '../../../src/storage/open-engine.ts';
-import type { JobHost } from '../../../src/storage/paced-job.ts';
+} from '../../../src/parts/storage/engine.ts';
+import { type EngineOptions, openEngine } from '../../../src/parts/storage/open-engine.ts';
+import type { JobHost } from '../../../src/parts/storage/paced-job.ts';
 import { OWNER } from '../storage/test-engine.ts';
 import { Side } from './test-sides.ts';
 

@@ -1,7 +1,7 @@
 // Finds out which of its default ports for Sentinel clients a node has opened.
 
-import { RespConnection } from '../../../src/client/resp-connection.ts';
-import { REPLICA_OFFSET, SENTINEL_OFFSET } from '../../../src/config/sentinel-config.ts';
+import { RespConnection } from '../../../src/tools/client/resp-connection.ts';
+import { REPLICA_OFFSET, SENTINEL_OFFSET } from '../../../src/tools/config/sentinel-config.ts';
 import { LONG_TIMEOUT } from '../clients/load.ts';
 import { addressOf, type RunningNode } from '../cluster-fixture.ts';
 

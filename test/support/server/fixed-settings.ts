@@ -1,7 +1,7 @@
 // User settings for the servers of tests and of the simulator.
 
-import type { User } from '../../../src/access/user.ts';
-import { settingsAtStart, type UserSettingsSource } from '../../../src/auth/user-settings.ts';
+import type { User } from '../../../src/parts/access/user.ts';
+import { settingsAtStart, type UserSettingsSource } from '../../../src/redis/auth/user-settings.ts';
 
 /** Returns settings that never change and are not stored, for servers without a data directory. */
 export function fixedSettings(users: readonly User[]) {

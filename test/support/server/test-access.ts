@@ -1,9 +1,9 @@
 // Access control for tests, backed by a fake one-node cluster that accepts every change.
 
-import type { User, UserRecord } from '../../../src/access/user.ts';
-import { AccessControl } from '../../../src/auth/access-control.ts';
-import { Passwords } from '../../../src/auth/passwords.ts';
-import type { Clock, Log } from '../../../src/host/host.ts';
+import type { Clock, Log } from '../../../src/base/host/host.ts';
+import type { User, UserRecord } from '../../../src/parts/access/user.ts';
+import { AccessControl } from '../../../src/redis/auth/access-control.ts';
+import { Passwords } from '../../../src/redis/auth/passwords.ts';
 import { CATALOG } from '../../../src/server/resp/command-table.ts';
 import { watchLog } from '../internal-errors/internal-errors.ts';
 import { fixedSettings } from './fixed-settings.ts';

@@ -11,7 +11,7 @@ import {
   type LuaValue,
   newGlobals,
   runSandboxed,
-} from '../../../src/lua/lua.ts';
+} from '../../../src/parts/lua/lua.ts';
 
 const WORK_MAX = 1e9;
 const globals = newGlobals({});

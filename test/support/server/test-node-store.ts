@@ -4,16 +4,19 @@
 
 import { SimCluster } from '../../../sim/cluster/cluster.ts';
 import { SimWorld } from '../../../sim/world/sim-host.ts';
+import type { Clock, Host } from '../../../src/base/host/host.ts';
 import type { KeyspaceNumber } from '../../../src/base/ids.ts';
 import type { MaybePromise } from '../../../src/base/maybe-promise.ts';
 import type { SlotSet } from '../../../src/base/slot-set.ts';
-import { StartingStore } from '../../../src/daemon/starting-store.ts';
-import type { Clock, Host } from '../../../src/host/host.ts';
-import { NO_LIMITS } from '../../../src/keyspace/eviction/size-limits.ts';
-import type { Node } from '../../../src/node/node.ts';
-import type { ChangeLibraries, Store } from '../../../src/node/store.ts';
-import type { SubmittedOutcome, TransactionOutcome } from '../../../src/protocol/execution.ts';
-import { DEFAULT_KEYSPACE, type Keyspace } from '../../../src/protocol/keyspace.ts';
+import { NO_LIMITS } from '../../../src/cluster/keyspace/eviction/size-limits.ts';
+import type { Node } from '../../../src/cluster/node/node.ts';
+import type { ChangeLibraries, Store } from '../../../src/cluster/node/store.ts';
+import type { ClusterMember } from '../../../src/cluster/topology/topology.ts';
+import type {
+  SubmittedOutcome,
+  TransactionOutcome,
+} from '../../../src/dynamo/protocol/execution.ts';
+import { DEFAULT_KEYSPACE, type Keyspace } from '../../../src/dynamo/protocol/keyspace.ts';
 import {
   type GetOutcome,
   type GetRequest,
@@ -21,8 +24,8 @@ import {
   NO_FAST_PATH,
   type WriteOutcome,
   type WriteRequest,
-} from '../../../src/protocol/request.ts';
-import type { ClusterMember } from '../../../src/topology/topology.ts';
+} from '../../../src/dynamo/protocol/request.ts';
+import { StartingStore } from '../../../src/tools/daemon/starting-store.ts';
 
 const KEYSPACES = [
   DEFAULT_KEYSPACE,

@@ -1,9 +1,9 @@
 // Starts a Kvorum Redis server for one test file, on a free loopback port, with a real node on a
 // simulated machine.
 
+import { nodeClock } from '../../../src/base/host/node-clock.ts';
+import { nodeRandom } from '../../../src/base/host/node-random.ts';
 import type { Address } from '../../../src/base/ids.ts';
-import { nodeClock } from '../../../src/host/node-clock.ts';
-import { nodeRandom } from '../../../src/host/node-random.ts';
 import {
   type RespServer,
   type RespServerOptions,

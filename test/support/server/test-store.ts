@@ -6,17 +6,13 @@ import { assert } from '../../../src/base/assert.ts';
 import { ByteSpan } from '../../../src/base/bytes.ts';
 import { KvorumError } from '../../../src/base/errors.ts';
 import type { Address, ClusterId, KeyspaceNumber, NodeId, Slot } from '../../../src/base/ids.ts';
-import type { Actor } from '../../../src/causality/dot.ts';
-import { HeadCache } from '../../../src/datatypes/head-cache.ts';
-import { evaluateEdit } from '../../../src/datatypes/strings/edit.ts';
-import { NO_LIMITS } from '../../../src/keyspace/eviction/size-limits.ts';
-import { encodeCursor } from '../../../src/keyspace/listing/cursor-numbers.ts';
-import type { KeyStatistics } from '../../../src/keyspace/listing/key-counts.ts';
-import { isOnPage, startOfSlot } from '../../../src/keyspace/listing/key-positions.ts';
-import type { Proposal } from '../../../src/leader/proposals/proposal.ts';
-import type { ChangeOutcome } from '../../../src/node/control/members/member-changes.ts';
-import type { Explanation } from '../../../src/node/explanation.ts';
-import { ServerLink } from '../../../src/node/server-link.ts';
+import { NO_LIMITS } from '../../../src/cluster/keyspace/eviction/size-limits.ts';
+import { encodeCursor } from '../../../src/cluster/keyspace/listing/cursor-numbers.ts';
+import type { KeyStatistics } from '../../../src/cluster/keyspace/listing/key-counts.ts';
+import { isOnPage, startOfSlot } from '../../../src/cluster/keyspace/listing/key-positions.ts';
+import type { ChangeOutcome } from '../../../src/cluster/node/control/members/member-changes.ts';
+import type { Explanation } from '../../../src/cluster/node/explanation.ts';
+import { ServerLink } from '../../../src/cluster/node/server-link.ts';
 import {
   type ClusterInfo,
   type ClusterStatus,
@@ -24,8 +20,9 @@ import {
   type MemberStatus,
   type OwnedRange,
   type Route,
-} from '../../../src/node/status.ts';
-import type { ChangeLibraries, Store } from '../../../src/node/store.ts';
+} from '../../../src/cluster/node/status.ts';
+import type { ChangeLibraries, Store } from '../../../src/cluster/node/store.ts';
+import type { Actor } from '../../../src/dynamo/causality/dot.ts';
 import type {
   Execution,
   StoredPages,
@@ -33,8 +30,8 @@ import type {
   TransactionRequest,
   TransactionRunner,
   Transactions,
-} from '../../../src/protocol/execution.ts';
-import { DEFAULT_KEYSPACE } from '../../../src/protocol/keyspace.ts';
+} from '../../../src/dynamo/protocol/execution.ts';
+import { DEFAULT_KEYSPACE } from '../../../src/dynamo/protocol/keyspace.ts';
 import {
   type Change,
   type FastPathRequests,
@@ -51,9 +48,12 @@ import {
   type WriteOutcome,
   type WriteReceipt,
   type WriteRequest,
-} from '../../../src/protocol/request.ts';
-import type { Gate } from '../../../src/replication/load/admission.ts';
-import { slotOf } from '../../../src/ring/slot.ts';
+} from '../../../src/dynamo/protocol/request.ts';
+import type { Gate } from '../../../src/dynamo/replication/load/admission.ts';
+import { slotOf } from '../../../src/dynamo/ring/slot.ts';
+import type { Proposal } from '../../../src/log/leader/proposals/proposal.ts';
+import { HeadCache } from '../../../src/parts/datatypes/head-cache.ts';
+import { evaluateEdit } from '../../../src/parts/datatypes/strings/edit.ts';
 
 const SECOND = { ...DEFAULT_KEYSPACE, number: 1 as KeyspaceNumber, name: 'second' };
 

@@ -4,7 +4,10 @@
 
 import { equal, ok } from 'node:assert/strict';
 import { chooseShapes, type SHAPES } from '../../../scripts/test-shapes.js';
-import type { ConnectionOptions, RespConnection } from '../../../src/client/resp-connection.ts';
+import type {
+  ConnectionOptions,
+  RespConnection,
+} from '../../../src/tools/client/resp-connection.ts';
 import {
   addressOf,
   type ClusterOptions,

@@ -10,9 +10,9 @@
 
 import { ok } from 'node:assert/strict';
 import { after, type TestContext } from 'node:test';
-import { ReplyError } from '../../../src/client/reply-parser.ts';
-import type { RespConnection } from '../../../src/client/resp-connection.ts';
-import type { TopologyReport } from '../../../src/node/control/members/member-changes.ts';
+import type { TopologyReport } from '../../../src/cluster/node/control/members/member-changes.ts';
+import { ReplyError } from '../../../src/tools/client/reply-parser.ts';
+import type { RespConnection } from '../../../src/tools/client/resp-connection.ts';
 import { until } from '../until.ts';
 import { IS_PARTITIONED, ShapedCluster } from './shaped-cluster.ts';
 

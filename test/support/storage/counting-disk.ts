@@ -1,7 +1,7 @@
 // A disk that counts the descriptors and the reads of tables and value files.
 
-import type { Disk, DiskFile } from '../../../src/host/host.ts';
-import { fileNumberOf } from '../../../src/storage/tables/table-recovery.ts';
+import type { Disk, DiskFile } from '../../../src/base/host/host.ts';
+import { fileNumberOf } from '../../../src/parts/storage/tables/table-recovery.ts';
 
 export class DiskCounts {
   opened = 0;

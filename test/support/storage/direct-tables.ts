@@ -3,17 +3,22 @@
 // and no tables, and its engine must be closed. The writes in its log are discarded.
 
 import { ok } from 'node:assert/strict';
-import type { Disk } from '../../../src/host/host.ts';
-import { OBJECT_FILTER } from '../../../src/node/expiry/object-filter.ts';
-import { ChangeView } from '../../../src/storage/change-view.ts';
-import type { Put } from '../../../src/storage/engine-key.ts';
-import { readIdentity, writeIdentity } from '../../../src/storage/files/identity-file.ts';
-import { segmentNumberOf } from '../../../src/storage/log/log-format.ts';
-import { LogSegment } from '../../../src/storage/log/log-segment.ts';
-import { Summary } from '../../../src/storage/slot-summary.ts';
-import { TableWriter } from '../../../src/storage/sstable/table-writer.ts';
-import { type TableInfo, tableKeyOf, tableName, VALUE } from '../../../src/storage/table-entry.ts';
-import { EMPTY_MANIFEST, writeManifest } from '../../../src/storage/tables/manifest.ts';
+import type { Disk } from '../../../src/base/host/host.ts';
+import { OBJECT_FILTER } from '../../../src/cluster/node/expiry/object-filter.ts';
+import { ChangeView } from '../../../src/parts/storage/change-view.ts';
+import type { Put } from '../../../src/parts/storage/engine-key.ts';
+import { readIdentity, writeIdentity } from '../../../src/parts/storage/files/identity-file.ts';
+import { segmentNumberOf } from '../../../src/parts/storage/log/log-format.ts';
+import { LogSegment } from '../../../src/parts/storage/log/log-segment.ts';
+import { Summary } from '../../../src/parts/storage/slot-summary.ts';
+import { TableWriter } from '../../../src/parts/storage/sstable/table-writer.ts';
+import {
+  type TableInfo,
+  tableKeyOf,
+  tableName,
+  VALUE,
+} from '../../../src/parts/storage/table-entry.ts';
+import { EMPTY_MANIFEST, writeManifest } from '../../../src/parts/storage/tables/manifest.ts';
 
 export class DirectTables {
   readonly #disk: Disk;

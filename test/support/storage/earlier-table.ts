@@ -2,11 +2,11 @@
 
 import { ByteWriter } from '../../../src/base/bytes.ts';
 import { crc32 } from '../../../src/base/checksum.ts';
-import { writePiece } from '../../../src/storage/files/piece.ts';
-import { BlockWriter } from '../../../src/storage/sstable/block.ts';
-import { FilterWriter, hashOfTableKey } from '../../../src/storage/sstable/filter.ts';
-import { encodeFooter } from '../../../src/storage/sstable/sstable-format.ts';
-import { REMOVAL, type TableEntry } from '../../../src/storage/table-entry.ts';
+import { writePiece } from '../../../src/parts/storage/files/piece.ts';
+import { BlockWriter } from '../../../src/parts/storage/sstable/block.ts';
+import { FilterWriter, hashOfTableKey } from '../../../src/parts/storage/sstable/filter.ts';
+import { encodeFooter } from '../../../src/parts/storage/sstable/sstable-format.ts';
+import { REMOVAL, type TableEntry } from '../../../src/parts/storage/table-entry.ts';
 
 export function encodeEarlierFilter(entries: readonly TableEntry[]): Buffer {
   const filter = new FilterWriter(entries.length);

@@ -2,16 +2,16 @@
 // real, and their levels have the shape that compaction leaves: two tiers of three runs, and three
 // flushed tables, so that the next flush makes two compactions due.
 
+import type { Disk } from '../../../src/base/host/host.ts';
 import { SLOT_COUNT } from '../../../src/base/ids.ts';
-import { actorOf } from '../../../src/causality/dot.ts';
-import { encodeObject } from '../../../src/causality/object-format.ts';
-import { EMPTY_OBJECT, writeSibling } from '../../../src/causality/siblings.ts';
-import type { Disk } from '../../../src/host/host.ts';
-import { PLAN_DEFAULTS } from '../../../src/storage/compaction/compaction-plan.ts';
-import { halvesOf, type Region } from '../../../src/storage/compaction/key-region.ts';
-import type { Engine } from '../../../src/storage/engine.ts';
-import type { EngineOptions } from '../../../src/storage/open-engine.ts';
-import { tableKeyOf } from '../../../src/storage/table-entry.ts';
+import { actorOf } from '../../../src/dynamo/causality/dot.ts';
+import { encodeObject } from '../../../src/dynamo/causality/object-format.ts';
+import { EMPTY_OBJECT, writeSibling } from '../../../src/dynamo/causality/siblings.ts';
+import { PLAN_DEFAULTS } from '../../../src/parts/storage/compaction/compaction-plan.ts';
+import { halvesOf, type Region } from '../../../src/parts/storage/compaction/key-region.ts';
+import type { Engine } from '../../../src/parts/storage/engine.ts';
+import type { EngineOptions } from '../../../src/parts/storage/open-engine.ts';
+import { tableKeyOf } from '../../../src/parts/storage/table-entry.ts';
 import { DirectTables } from './direct-tables.ts';
 import { at, type TestServer } from './test-engine.ts';
 

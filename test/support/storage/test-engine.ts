@@ -4,9 +4,15 @@
 import { SimWorld } from '../../../sim/world/sim-host.ts';
 import type { SimMachine } from '../../../sim/world/sim-machine.ts';
 import type { ClusterId, KeyspaceNumber, NodeId, Slot } from '../../../src/base/ids.ts';
-import type { Engine, Entry, Reader, ScanRange } from '../../../src/storage/engine.ts';
-import type { EngineKey, Growth, Put, Removal, Stored } from '../../../src/storage/engine-key.ts';
-import { type EngineOptions, openEngine } from '../../../src/storage/open-engine.ts';
+import type { Engine, Entry, Reader, ScanRange } from '../../../src/parts/storage/engine.ts';
+import type {
+  EngineKey,
+  Growth,
+  Put,
+  Removal,
+  Stored,
+} from '../../../src/parts/storage/engine-key.ts';
+import { type EngineOptions, openEngine } from '../../../src/parts/storage/open-engine.ts';
 
 export const OWNER = {
   clusterId: 'c1'.repeat(16) as ClusterId,

@@ -1,8 +1,8 @@
 // An engine whose only table is a suspect, although all of its entries are readable.
 
 import { createHash } from 'node:crypto';
-import type { Engine } from '../../../src/storage/engine.ts';
-import { openEngine } from '../../../src/storage/open-engine.ts';
+import type { Engine } from '../../../src/parts/storage/engine.ts';
+import { openEngine } from '../../../src/parts/storage/open-engine.ts';
 import { OWNER, put, type TestServer } from './test-engine.ts';
 
 /** Each of the first slots has one large value. */

@@ -1,15 +1,15 @@
 // Shared by the tests of this folder: tables on the disk of a simulated machine.
 
 import { SimWorld } from '../../../sim/world/sim-host.ts';
-import type { Disk } from '../../../src/host/host.ts';
-import { BlockCache } from '../../../src/storage/sstable/block-cache.ts';
-import { hashOfTableKey } from '../../../src/storage/sstable/filter.ts';
+import type { Disk } from '../../../src/base/host/host.ts';
+import { BlockCache } from '../../../src/parts/storage/sstable/block-cache.ts';
+import { hashOfTableKey } from '../../../src/parts/storage/sstable/filter.ts';
 import {
   openTable,
   type Table,
   type TableCursor,
-} from '../../../src/storage/sstable/table-reader.ts';
-import { TableWriter } from '../../../src/storage/sstable/table-writer.ts';
+} from '../../../src/parts/storage/sstable/table-reader.ts';
+import { TableWriter } from '../../../src/parts/storage/sstable/table-writer.ts';
 import {
   NEVER,
   REMOVAL,
@@ -18,8 +18,11 @@ import {
   type TableKey,
   tableName,
   VALUE,
-} from '../../../src/storage/table-entry.ts';
-import { toPointerEntry, type ValuePointer } from '../../../src/storage/values/value-pointer.ts';
+} from '../../../src/parts/storage/table-entry.ts';
+import {
+  toPointerEntry,
+  type ValuePointer,
+} from '../../../src/parts/storage/values/value-pointer.ts';
 
 export const START: TableKey = Buffer.alloc(0);
 

@@ -2,9 +2,9 @@
 // machine.
 
 import { equal } from 'node:assert/strict';
-import { valuesName } from '../../../src/storage/values/value-file.ts';
-import type { ValuePointer } from '../../../src/storage/values/value-pointer.ts';
-import { ValueWriter } from '../../../src/storage/values/value-writer.ts';
+import { valuesName } from '../../../src/parts/storage/values/value-file.ts';
+import type { ValuePointer } from '../../../src/parts/storage/values/value-pointer.ts';
+import { ValueWriter } from '../../../src/parts/storage/values/value-writer.ts';
 import { TestTables } from './test-table.ts';
 
 export class TestValues extends TestTables {

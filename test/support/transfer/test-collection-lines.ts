@@ -1,13 +1,13 @@
 // Describes a collection as text, from a server's replies to ordinary commands or from its parts,
 // so that a test can compare the two. It shares no code with the readers of the import.
 
-import type { RespConnection } from '../../../src/client/resp-connection.ts';
 import {
   type CollectionPart,
   isProducerPart,
   type PartOf,
-} from '../../../src/datatypes/collection-part.ts';
-import { formatId } from '../../../src/datatypes/streams/stream-id.ts';
+} from '../../../src/parts/datatypes/collection-part.ts';
+import { formatId } from '../../../src/parts/datatypes/streams/stream-id.ts';
+import type { RespConnection } from '../../../src/tools/client/resp-connection.ts';
 
 type Connection = Pick<RespConnection, 'send'>;
 

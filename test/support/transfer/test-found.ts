@@ -1,11 +1,11 @@
 // Test helpers that run the import readers on in-memory bytes, split into chunks as a disk or
 // network would deliver them.
 
-import { parseEntry } from '../../../src/admin/entries/json-entries.ts';
-import { JsonSplitter } from '../../../src/admin/entries/json-splitter.ts';
-import { SourceContent } from '../../../src/admin/entries/source-content.ts';
-import { AofReplay } from '../../../src/admin/import/files/aof-replay.ts';
-import { RedisFileReader } from '../../../src/admin/import/files/redis-file.ts';
+import { parseEntry } from '../../../src/tools/admin/entries/json-entries.ts';
+import { JsonSplitter } from '../../../src/tools/admin/entries/json-splitter.ts';
+import { SourceContent } from '../../../src/tools/admin/entries/source-content.ts';
+import { AofReplay } from '../../../src/tools/admin/import/files/aof-replay.ts';
+import { RedisFileReader } from '../../../src/tools/admin/import/files/redis-file.ts';
 import { listStaged } from './test-source-server.ts';
 
 export function piecesOf(bytes: Buffer, length: number): Buffer[] {

@@ -4,7 +4,7 @@ import { equal } from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
-import type { FollowStatus } from '../../../src/admin/import/follow/synchronization.ts';
+import type { FollowStatus } from '../../../src/tools/admin/import/follow/synchronization.ts';
 import { PROGRAM, runKvorum } from '../cluster-fixture.ts';
 import { until } from '../until.ts';
 

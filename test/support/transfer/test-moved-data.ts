@@ -3,10 +3,10 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { inspect } from 'node:util';
 import { messageOf } from '../../../src/base/errors.ts';
-import { parseRead } from '../../../src/client/kv-reply.ts';
-import type { Change, KvorumClient } from '../../../src/client/kvorum-client.ts';
-import { ReplyError, type RespValue } from '../../../src/client/reply-parser.ts';
-import type { RespConnection } from '../../../src/client/resp-connection.ts';
+import { parseRead } from '../../../src/tools/client/kv-reply.ts';
+import type { Change, KvorumClient } from '../../../src/tools/client/kvorum-client.ts';
+import { ReplyError, type RespValue } from '../../../src/tools/client/reply-parser.ts';
+import type { RespConnection } from '../../../src/tools/client/resp-connection.ts';
 import { BulkKeys } from '../clients/bulk-keys.ts';
 import { call, SAMPLES, type Word, writeSample } from '../sample-collections.ts';
 import { until } from '../until.ts';

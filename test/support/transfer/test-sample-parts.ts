@@ -5,7 +5,7 @@ import {
   type CollectionPart,
   elementPart,
   fieldPart,
-} from '../../../src/datatypes/collection-part.ts';
+} from '../../../src/parts/datatypes/collection-part.ts';
 
 const TEXT = Buffer.from('text');
 const BINARY = Buffer.of(0xff, 0);

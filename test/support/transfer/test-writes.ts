@@ -3,7 +3,7 @@
 
 import { deepEqual } from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
-import type { RespConnection } from '../../../src/client/resp-connection.ts';
+import type { RespConnection } from '../../../src/tools/client/resp-connection.ts';
 import { Choices } from '../../differential/test-choices.ts';
 import { until } from '../until.ts';
 import { type Listing, listServer } from './test-source-server.ts';

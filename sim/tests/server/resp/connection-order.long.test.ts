@@ -3,10 +3,13 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { adoptCommandLimits, commandLimits } from '../../../../src/datatypes/command-memory.ts';
-import { Leaders } from '../../../../src/leader/routing/leaders.ts';
-import { DEFAULT_KEYSPACE } from '../../../../src/protocol/keyspace.ts';
-import { slotOf } from '../../../../src/ring/slot.ts';
+import { DEFAULT_KEYSPACE } from '../../../../src/dynamo/protocol/keyspace.ts';
+import { slotOf } from '../../../../src/dynamo/ring/slot.ts';
+import { Leaders } from '../../../../src/log/leader/routing/leaders.ts';
+import {
+  adoptCommandLimits,
+  commandLimits,
+} from '../../../../src/parts/datatypes/command-memory.ts';
 import type { Value } from '../../../cluster/redis-client.ts';
 import {
   BY_KEY,

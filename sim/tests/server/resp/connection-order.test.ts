@@ -3,9 +3,9 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { Leaders } from '../../../../src/leader/routing/leaders.ts';
-import { DEFAULT_KEYSPACE } from '../../../../src/protocol/keyspace.ts';
-import { slotOf } from '../../../../src/ring/slot.ts';
+import { DEFAULT_KEYSPACE } from '../../../../src/dynamo/protocol/keyspace.ts';
+import { slotOf } from '../../../../src/dynamo/ring/slot.ts';
+import { Leaders } from '../../../../src/log/leader/routing/leaders.ts';
 import {
   BY_KEY,
   countBatches,

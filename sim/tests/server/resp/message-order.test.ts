@@ -3,7 +3,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { DEFAULT_KEYSPACE } from '../../../../src/protocol/keyspace.ts';
+import { DEFAULT_KEYSPACE } from '../../../../src/dynamo/protocol/keyspace.ts';
 import type { RedisClient } from '../../../cluster/redis-client.ts';
 import { BY_KEY, defineKeyspace } from '../../../scenarios/test-order-scenario.ts';
 import { QueueScenario } from '../../../scenarios/test-queue-scenario.ts';

@@ -2,7 +2,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { DEFAULT_KEYSPACE } from '../../../../src/protocol/keyspace.ts';
+import { DEFAULT_KEYSPACE } from '../../../../src/dynamo/protocol/keyspace.ts';
 import { QueueScenario } from '../../../scenarios/test-queue-scenario.ts';
 
 const s = await QueueScenario.start(5, {

@@ -3,8 +3,8 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyspaceNumber } from '../../../../src/base/ids.ts';
-import type { Node } from '../../../../src/node/node.ts';
-import { slotOf } from '../../../../src/ring/slot.ts';
+import type { Node } from '../../../../src/cluster/node/node.ts';
+import { slotOf } from '../../../../src/dynamo/ring/slot.ts';
 import { type RedisClient, ReplyError, type Value } from '../../../cluster/redis-client.ts';
 import { RedisCluster, type RedisClusterOptions } from '../../../cluster/redis-cluster.ts';
 import { SimWorld } from '../../../world/sim-host.ts';

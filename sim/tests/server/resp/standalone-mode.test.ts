@@ -3,7 +3,7 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Node } from '../../../../src/node/node.ts';
+import type { Node } from '../../../../src/cluster/node/node.ts';
 import { type RedisClient, ReplyError } from '../../../cluster/redis-client.ts';
 import { RedisCluster } from '../../../cluster/redis-cluster.ts';
 import { SimWorld } from '../../../world/sim-host.ts';

@@ -5,15 +5,15 @@
 
 import type { FastifyReply } from 'fastify';
 import Type from 'typebox';
-import { RestoreResponse } from '../../../api/maintenance.ts';
-import { boolean, exactObject, optional, text } from '../../../api/schema.ts';
 import { hasCode } from '../../../base/errors.ts';
 import { parseClientGlob } from '../../../base/glob.ts';
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
-import { RESTORE_EXTENTS } from '../../../keyspace/restore/restorer.ts';
-import type { ChunkPortion } from '../../../keyspace/slot-reads/collection-parts.ts';
-import type { CopiesPortion } from '../../../keyspace/slot-reads/quorum-copies.ts';
-import type { CopyPosition } from '../../../protocol/messages/messages.ts';
+import { RESTORE_EXTENTS } from '../../../cluster/keyspace/restore/restorer.ts';
+import type { ChunkPortion } from '../../../cluster/keyspace/slot-reads/collection-parts.ts';
+import type { CopiesPortion } from '../../../cluster/keyspace/slot-reads/quorum-copies.ts';
+import type { CopyPosition } from '../../../dynamo/protocol/messages/messages.ts';
+import { RestoreResponse } from '../../api/maintenance.ts';
+import { boolean, exactObject, optional, text } from '../../api/schema.ts';
 import { badRequest } from '../problem.ts';
 import { BYTES, KeyspaceParams, NO_KEYSPACE, route } from '../route.ts';
 

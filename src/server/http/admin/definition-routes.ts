@@ -2,20 +2,20 @@
 // function libraries and settings.
 
 import { Value } from 'typebox/value';
-import { DEFAULT_USER, OPEN_USER, rulesOf, type User } from '../../../access/user.ts';
-import { hasSpace, parseUserRules, RuleError } from '../../../access/user-rules.ts';
+import { messageOf } from '../../../base/errors.ts';
+import { DEFAULT_USER, OPEN_USER, rulesOf, type User } from '../../../parts/access/user.ts';
+import { hasSpace, parseUserRules, RuleError } from '../../../parts/access/user-rules.ts';
+import { dumpOfLibraries } from '../../../parts/rdb/dump.ts';
+import type { AccessControl } from '../../../redis/auth/access-control.ts';
+import { isError, type Reply } from '../../../redis/commands/replies/reply.ts';
+import { libraryName } from '../../../redis/commands/scripts/library-name.ts';
 import {
   type DefinitionOutcome,
   DefinitionOutcomes,
   Definitions,
   ExistingPolicy,
-} from '../../../api/maintenance.ts';
-import { exactObject } from '../../../api/schema.ts';
-import type { AccessControl } from '../../../auth/access-control.ts';
-import { messageOf } from '../../../base/errors.ts';
-import { isError, type Reply } from '../../../commands/replies/reply.ts';
-import { libraryName } from '../../../commands/scripts/library-name.ts';
-import { dumpOfLibraries } from '../../../rdb/dump.ts';
+} from '../../api/maintenance.ts';
+import { exactObject } from '../../api/schema.ts';
 import { changeReply } from '../../change-reply.ts';
 import { badRequest } from '../problem.ts';
 import { type Call, route, unparsedJson } from '../route.ts';

@@ -2,19 +2,18 @@
 // the whole cluster.
 
 import Type from 'typebox';
-import {
-  ChangeResponse,
-  DropResponse,
-  ListResponse,
-  ReportResponse,
-} from '../../../api/keyspaces.ts';
-import { boolean, exactObject, optional, text } from '../../../api/schema.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import type {
   KeyspaceChange,
   KeyspaceReport,
-} from '../../../node/control/keyspaces/keyspace-changes.ts';
-import { asDatabase, findKeyspace, KEYSPACE_NUMBER_MAX } from '../../../protocol/keyspace.ts';
+} from '../../../cluster/node/control/keyspaces/keyspace-changes.ts';
+import {
+  asDatabase,
+  findKeyspace,
+  KEYSPACE_NUMBER_MAX,
+} from '../../../dynamo/protocol/keyspace.ts';
+import { ChangeResponse, DropResponse, ListResponse, ReportResponse } from '../../api/keyspaces.ts';
+import { boolean, exactObject, optional, text } from '../../api/schema.ts';
 import type { KeyspaceFormat, Options } from '../keyspace-format.ts';
 import type { NodeView } from '../node-view.ts';
 import { requireDecided } from '../problem.ts';

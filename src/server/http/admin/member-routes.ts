@@ -2,6 +2,12 @@
 // of the keys. Any node accepts these requests on behalf of the whole cluster.
 
 import Type from 'typebox';
+import { asAddress, asClusterId, asClusterUuid, asNodeId } from '../../../base/ids.ts';
+import { UNNUMBERED_RELEASE } from '../../../base/release.ts';
+import type {
+  ChangeOutcome,
+  JoiningNode,
+} from '../../../cluster/node/control/members/member-changes.ts';
 import {
   ChangeBody,
   JoinBody,
@@ -11,12 +17,9 @@ import {
   PlanResponse,
   StopResponse,
   TopologyResponse,
-} from '../../../api/members.ts';
-import { boolean, exactObject, integer, optional, text } from '../../../api/schema.ts';
-import { ScaleResponse } from '../../../api/status.ts';
-import { asAddress, asClusterId, asClusterUuid, asNodeId } from '../../../base/ids.ts';
-import { UNNUMBERED_RELEASE } from '../../../base/release.ts';
-import type { ChangeOutcome, JoiningNode } from '../../../node/control/members/member-changes.ts';
+} from '../../api/members.ts';
+import { boolean, exactObject, integer, optional, text } from '../../api/schema.ts';
+import { ScaleResponse } from '../../api/status.ts';
 import type { RunningNode } from '../node-view.ts';
 import { notReady, Problem, requireDecided } from '../problem.ts';
 import { NO_KEYSPACE, route } from '../route.ts';

@@ -3,10 +3,10 @@
 // slots.
 
 import Type from 'typebox';
-import { RepairResponse, SyncResponse } from '../../../api/maintenance.ts';
-import { exactObject, optional, text } from '../../../api/schema.ts';
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
-import { findKeyspace } from '../../../protocol/keyspace.ts';
+import { findKeyspace } from '../../../dynamo/protocol/keyspace.ts';
+import { RepairResponse, SyncResponse } from '../../api/maintenance.ts';
+import { exactObject, optional, text } from '../../api/schema.ts';
 import { badRequest, Problem } from '../problem.ts';
 import { KeyspaceParams, NO_KEYSPACE, route } from '../route.ts';
 

@@ -14,18 +14,18 @@ import {
   NodesResponse,
   SlowCommandsResponse,
   TrafficResponse,
-} from '../../../api/reports.ts';
-import { exactObject, optional } from '../../../api/schema.ts';
+} from '../../api/reports.ts';
+import { exactObject, optional } from '../../api/schema.ts';
 import {
   isPeriodic,
   mergeBackups,
   withoutCredentials,
   withoutSchedule,
-} from '../../../reports/backup-history.ts';
-import { mergeEvents } from '../../../reports/events.ts';
-import { hottestOf, RANGES, type Range, SAMPLE_MS } from '../../../reports/history.ts';
-import type { Reporter } from '../../../reports/reporter.ts';
-import { addCalls, addCounts, pointsOf, quantileOf, sum } from '../../../reports/samples.ts';
+} from '../../reports/backup-history.ts';
+import { mergeEvents } from '../../reports/events.ts';
+import { hottestOf, RANGES, type Range, SAMPLE_MS } from '../../reports/history.ts';
+import type { Reporter } from '../../reports/reporter.ts';
+import { addCalls, addCounts, pointsOf, quantileOf, sum } from '../../reports/samples.ts';
 import type { NodeView } from '../node-view.ts';
 import { badRequest, notReady } from '../problem.ts';
 import { type Route, route } from '../route.ts';

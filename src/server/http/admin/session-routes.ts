@@ -1,12 +1,12 @@
 // Routes that tell any logged-in user what that user may do, so that the console offers nothing
 // else. They only describe rights: every request is still checked on its own.
 
-import type { Rights } from '../../../access/rights.ts';
-import { exactObject, optional, text } from '../../../api/schema.ts';
-import { CommandsResponse, SessionResponse } from '../../../api/session.ts';
-import type { Account } from '../../../auth/access-control.ts';
 import { printable } from '../../../base/byte-text.ts';
-import { asDatabase, findKeyspace, type Keyspace } from '../../../protocol/keyspace.ts';
+import { asDatabase, findKeyspace, type Keyspace } from '../../../dynamo/protocol/keyspace.ts';
+import type { Rights } from '../../../parts/access/rights.ts';
+import type { Account } from '../../../redis/auth/access-control.ts';
+import { exactObject, optional, text } from '../../api/schema.ts';
+import { CommandsResponse, SessionResponse } from '../../api/session.ts';
 import { COMMANDS } from '../../resp/command-table.ts';
 import { parseKey } from '../keys/key-request.ts';
 import { NO_KEYSPACE, route } from '../route.ts';

@@ -2,13 +2,13 @@
 // (services/settings/shared-settings.ts), so a change runs that command with the caller's rights.
 
 import Type from 'typebox';
-import { SettingsResponse } from '../../../api/keyspaces.ts';
-import { text } from '../../../api/schema.ts';
 import { printable } from '../../../base/byte-text.ts';
 import { KvorumError } from '../../../base/errors.ts';
-import { replyOf } from '../../../commands/replies/error-replies.ts';
-import { isError, type Reply } from '../../../commands/replies/reply.ts';
-import { listSettings } from '../../../server-state/config-parameters.ts';
+import { replyOf } from '../../../redis/commands/replies/error-replies.ts';
+import { isError, type Reply } from '../../../redis/commands/replies/reply.ts';
+import { listSettings } from '../../../redis/server-state/config-parameters.ts';
+import { SettingsResponse } from '../../api/keyspaces.ts';
+import { text } from '../../api/schema.ts';
 import { type Call, route } from '../route.ts';
 import { accountOf, addressesOf } from '../route-rights.ts';
 

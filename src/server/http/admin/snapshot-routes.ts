@@ -3,15 +3,15 @@
 // portion. The portions of an export have the same format as those of backup-routes.ts.
 
 import Type from 'typebox';
-import { SnapshotResponse } from '../../../api/maintenance.ts';
-import { boolean, exactObject, integer, optional, text } from '../../../api/schema.ts';
 import { hasCode } from '../../../base/errors.ts';
 import {
   BACKUP_PORTION,
   BACKUP_PORTION_REQUEST,
   KEYSPACE_OUTLINE,
-} from '../../../keyspace/snapshot/backup-messages.ts';
-import { SNAPSHOT_RENEWAL_MS } from '../../../keyspace/snapshot/snapshot-member.ts';
+} from '../../../cluster/keyspace/snapshot/backup-messages.ts';
+import { SNAPSHOT_RENEWAL_MS } from '../../../cluster/keyspace/snapshot/snapshot-member.ts';
+import { SnapshotResponse } from '../../api/maintenance.ts';
+import { boolean, exactObject, integer, optional, text } from '../../api/schema.ts';
 import { badRequest } from '../problem.ts';
 import { BYTES, NO_KEYSPACE, route } from '../route.ts';
 import { accountOf } from '../route-rights.ts';

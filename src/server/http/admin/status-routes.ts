@@ -1,17 +1,17 @@
 // Routes for probes, scrapers and `kvorum status`. Probes and metrics work while the node starts.
 
 import Type from 'typebox';
-import { exactObject, optional, text } from '../../../api/schema.ts';
-import { HealthResponse, ReadinessResponse, StatusResponse } from '../../../api/status.ts';
 import {
   formatCondition,
   type HealthCondition,
   judgeHealth,
   severityOf,
-} from '../../../node/conditions/condition.ts';
-import { withLocations } from '../../../reports/backup-history.ts';
-import type { MetricsPage } from '../../../reports/metrics/metrics-page.ts';
-import { REQUEST_KINDS, readinessOf } from '../../../reports/readiness.ts';
+} from '../../../cluster/node/conditions/condition.ts';
+import { exactObject, optional, text } from '../../api/schema.ts';
+import { HealthResponse, ReadinessResponse, StatusResponse } from '../../api/status.ts';
+import { withLocations } from '../../reports/backup-history.ts';
+import type { MetricsPage } from '../../reports/metrics/metrics-page.ts';
+import { REQUEST_KINDS, readinessOf } from '../../reports/readiness.ts';
 import type { NodeView, RunningNode } from '../node-view.ts';
 import { type Route, route } from '../route.ts';
 

@@ -1,13 +1,13 @@
 // Formats the events of the change feed as JSON lines (api/feed.ts). An existing key has the lines
 // of an export.
 
-import type { ChangeLine } from '../../../api/feed.ts';
-import { typeOfValue } from '../../../datatypes/envelope.ts';
-import type { Pages } from '../../../datatypes/tree/pages.ts';
-import { decodeCollection } from '../../../export-format/entries.ts';
-import { formatEntryLine, toJsonBytes } from '../../../export-format/entry-lines.ts';
-import { formatExpiry } from '../../../export-format/json-times.ts';
-import type { FeedEvent } from '../../../node/feed/change-feed.ts';
+import type { FeedEvent } from '../../../cluster/node/feed/change-feed.ts';
+import { typeOfValue } from '../../../parts/datatypes/envelope.ts';
+import type { Pages } from '../../../parts/datatypes/tree/pages.ts';
+import type { ChangeLine } from '../../api/feed.ts';
+import { decodeCollection } from '../../export-format/entries.ts';
+import { formatEntryLine, toJsonBytes } from '../../export-format/entry-lines.ts';
+import { formatExpiry } from '../../export-format/json-times.ts';
 import type { SpoolSpace } from '../../read-ahead/spool-space.ts';
 import { PageSpool } from './page-spool.ts';
 

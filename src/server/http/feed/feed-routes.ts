@@ -1,10 +1,10 @@
 // Routes that read the change feed of a keyspace, and list and remove its consumers.
 
 import Type from 'typebox';
-import { ChangesRequest, ConsumersResponse, type JsonBytes } from '../../../api/feed.ts';
-import { text } from '../../../api/schema.ts';
-import { databaseOf } from '../../../protocol/keyspace.ts';
-import { withLocations } from '../../../reports/backup-history.ts';
+import { databaseOf } from '../../../dynamo/protocol/keyspace.ts';
+import { ChangesRequest, ConsumersResponse, type JsonBytes } from '../../api/feed.ts';
+import { text } from '../../api/schema.ts';
+import { withLocations } from '../../reports/backup-history.ts';
 import { badRequest, Problem } from '../problem.ts';
 import { onResponseFinished } from '../request-memory.ts';
 import { sendPieces } from '../response-body.ts';

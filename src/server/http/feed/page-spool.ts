@@ -3,9 +3,9 @@
 
 import { assert } from '../../../base/assert.ts';
 import { KvorumError, messageOf } from '../../../base/errors.ts';
-import type { PageNumber, Pages } from '../../../datatypes/tree/pages.ts';
-import type { DiskFile } from '../../../host/host.ts';
-import type { Chunk } from '../../../protocol/messages/collection-chunks.ts';
+import type { DiskFile } from '../../../base/host/host.ts';
+import type { Chunk } from '../../../dynamo/protocol/messages/collection-chunks.ts';
+import type { PageNumber, Pages } from '../../../parts/datatypes/tree/pages.ts';
 import type { SpoolSpace } from '../../read-ahead/spool-space.ts';
 
 const MEMORY_BYTES = 2 * 1024 * 1024;

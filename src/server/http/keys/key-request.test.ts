@@ -2,9 +2,9 @@ import { deepEqual, equal, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import { hasCode } from '../../../base/errors.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
-import { encodeContext } from '../../../causality/context.ts';
-import { actorOf } from '../../../causality/dot.ts';
-import { DEFAULT_KEYSPACE } from '../../../protocol/keyspace.ts';
+import { encodeContext } from '../../../dynamo/causality/context.ts';
+import { actorOf } from '../../../dynamo/causality/dot.ts';
+import { DEFAULT_KEYSPACE } from '../../../dynamo/protocol/keyspace.ts';
 import { Problem } from '../problem.ts';
 import {
   parseKey,

@@ -9,15 +9,15 @@
 // A read accepts the last three as well: see readCondition. An entity tag is the response's context
 // in quotes, because two responses with the same context are equal.
 
-import { decodeContext, encodeContext } from '../../../causality/context.ts';
-import type { VersionVector } from '../../../causality/version-vector.ts';
-import type { ConsistencyLevel } from '../../../protocol/consistency-level.ts';
-import type { Keyspace } from '../../../protocol/keyspace.ts';
+import { decodeContext, encodeContext } from '../../../dynamo/causality/context.ts';
+import type { VersionVector } from '../../../dynamo/causality/version-vector.ts';
+import type { ConsistencyLevel } from '../../../dynamo/protocol/consistency-level.ts';
+import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
 import {
   describeValidLevels,
   parseConsistencyLevel,
-} from '../../../protocol/quorum-requirement.ts';
-import type { Condition } from '../../../protocol/request.ts';
+} from '../../../dynamo/protocol/quorum-requirement.ts';
+import type { Condition } from '../../../dynamo/protocol/request.ts';
 import { badRequest } from '../problem.ts';
 
 export interface KeyAddress {

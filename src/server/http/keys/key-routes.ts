@@ -12,24 +12,27 @@
 import type { OutgoingHttpHeaders } from 'node:http';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import Type from 'typebox';
-import { ExplanationResponse, SiblingsResponse } from '../../../api/keys.ts';
-import { text } from '../../../api/schema.ts';
-import { encodeContext } from '../../../causality/context.ts';
-import type { VersionVector } from '../../../causality/version-vector.ts';
-import { publishWrite } from '../../../commands/keyspace-events.ts';
-import { typeOfValue } from '../../../datatypes/envelope.ts';
-import type { Store } from '../../../node/store.ts';
+import type { Store } from '../../../cluster/node/store.ts';
+import { encodeContext } from '../../../dynamo/causality/context.ts';
+import type { VersionVector } from '../../../dynamo/causality/version-vector.ts';
 import type {
   Change,
   LiveValue,
   MergeReport,
   Receipt,
   WriteOutcome,
-} from '../../../protocol/request.ts';
-import { getBatched, writeBatched } from '../../../replication/fast-path/batched-requests.ts';
-import { dataCenterCounts } from '../../../reports/explanation-text.ts';
-import { writeWithEvents } from '../../../routing/publishing-commands.ts';
-import { DEFAULT_RESP_LIMITS } from '../../../sessions/limits.ts';
+} from '../../../dynamo/protocol/request.ts';
+import {
+  getBatched,
+  writeBatched,
+} from '../../../dynamo/replication/fast-path/batched-requests.ts';
+import { typeOfValue } from '../../../parts/datatypes/envelope.ts';
+import { publishWrite } from '../../../redis/commands/keyspace-events.ts';
+import { writeWithEvents } from '../../../redis/routing/publishing-commands.ts';
+import { DEFAULT_RESP_LIMITS } from '../../../redis/sessions/limits.ts';
+import { ExplanationResponse, SiblingsResponse } from '../../api/keys.ts';
+import { text } from '../../api/schema.ts';
+import { dataCenterCounts } from '../../reports/explanation-text.ts';
 import { watchClient } from '../abandoned-requests.ts';
 import {
   conditionFailed,

@@ -1,6 +1,6 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
-import type { LiveValue } from '../../../protocol/request.ts';
+import type { LiveValue } from '../../../dynamo/protocol/request.ts';
 import { multipartOf, randomBoundary, siblingsJson } from './key-schemas.ts';
 
 function live(value: Buffer, expiresAt: number): LiveValue {

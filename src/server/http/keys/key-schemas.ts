@@ -2,9 +2,9 @@
 
 import { randomUUID } from 'node:crypto';
 import Type from 'typebox';
-import { exactObject, optional, text } from '../../../api/schema.ts';
-import { LEVEL_NAMES } from '../../../protocol/consistency-level.ts';
-import type { LiveValue } from '../../../protocol/request.ts';
+import { LEVEL_NAMES } from '../../../dynamo/protocol/consistency-level.ts';
+import type { LiveValue } from '../../../dynamo/protocol/request.ts';
+import { exactObject, optional, text } from '../../api/schema.ts';
 import { bytePieces, encodedFieldPieces, type Pieces } from '../response-body.ts';
 import { KeyspaceParams } from '../route.ts';
 

@@ -5,15 +5,15 @@
 
 import type { FastifyReply } from 'fastify';
 import Type from 'typebox';
-import { CountResponse, KeysResponse } from '../../../api/keys.ts';
-import { boolean, exactObject, optional, text } from '../../../api/schema.ts';
 import { parseClientGlob } from '../../../base/glob.ts';
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
-import { onlySlotOf } from '../../../commands/keys/pattern-slot.ts';
-import { startOfSlot } from '../../../keyspace/listing/key-positions.ts';
-import { databaseOf } from '../../../protocol/keyspace.ts';
-import type { KeyPosition } from '../../../protocol/request.ts';
-import { slotOf } from '../../../ring/slot.ts';
+import { startOfSlot } from '../../../cluster/keyspace/listing/key-positions.ts';
+import { databaseOf } from '../../../dynamo/protocol/keyspace.ts';
+import type { KeyPosition } from '../../../dynamo/protocol/request.ts';
+import { slotOf } from '../../../dynamo/ring/slot.ts';
+import { onlySlotOf } from '../../../redis/commands/keys/pattern-slot.ts';
+import { CountResponse, KeysResponse } from '../../api/keys.ts';
+import { boolean, exactObject, optional, text } from '../../api/schema.ts';
 import { badRequest, readFailed } from '../problem.ts';
 import {
   encodedFieldPieces,

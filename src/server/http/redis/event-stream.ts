@@ -4,8 +4,8 @@
 
 import type { OutgoingHttpHeaders } from 'node:http';
 import type { FastifyReply } from 'fastify';
-import { bytesOf, type Reply } from '../../../commands/replies/reply.ts';
-import { COPIED_BYTES_MAX } from '../../../commands/replies/resp-writer.ts';
+import { bytesOf, type Reply } from '../../../redis/commands/replies/reply.ts';
+import { COPIED_BYTES_MAX } from '../../../redis/commands/replies/resp-writer.ts';
 import { FREE_BYTES } from '../request-memory.ts';
 import { type SharedResources, textPieces, UNBUFFERED_HEADERS } from '../response-body.ts';
 

@@ -12,13 +12,13 @@
 
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import Type from 'typebox';
-import { boolean, number, optional, text } from '../../../api/schema.ts';
-import type { AccessControl, Account } from '../../../auth/access-control.ts';
 import { KvorumError } from '../../../base/errors.ts';
-import { abortedReply } from '../../../commands/replies/error-replies.ts';
-import { isError, isPushes, type Reply } from '../../../commands/replies/reply.ts';
-import { LISTENING_COMMANDS } from '../../../services/pubsub/channels.ts';
-import { DEFAULT_RESP_LIMITS } from '../../../sessions/limits.ts';
+import type { AccessControl, Account } from '../../../redis/auth/access-control.ts';
+import { abortedReply } from '../../../redis/commands/replies/error-replies.ts';
+import { isError, isPushes, type Reply } from '../../../redis/commands/replies/reply.ts';
+import { LISTENING_COMMANDS } from '../../../redis/services/pubsub/channels.ts';
+import { DEFAULT_RESP_LIMITS } from '../../../redis/sessions/limits.ts';
+import { boolean, number, optional, text } from '../../api/schema.ts';
 import { findCommand } from '../../resp/command-table.ts';
 import {
   type HttpSession,

@@ -1,7 +1,7 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { error, map, OK, type Reply, simple } from '../../../commands/replies/reply.ts';
-import { RespWriter } from '../../../commands/replies/resp-writer.ts';
+import { error, map, OK, type Reply, simple } from '../../../redis/commands/replies/reply.ts';
+import { RespWriter } from '../../../redis/commands/replies/resp-writer.ts';
 import type { ReplyPart } from '../../resp/connection/http-session.ts';
 import { eventPieces } from './event-stream.ts';
 import { ReplyEncoder, type ReplyFormat } from './reply-formats.ts';

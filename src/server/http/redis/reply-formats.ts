@@ -8,7 +8,7 @@
 
 import type { IncomingHttpHeaders } from 'node:http';
 import { assert } from '../../../base/assert.ts';
-import { isError, type Reply } from '../../../commands/replies/reply.ts';
+import { isError, type Reply } from '../../../redis/commands/replies/reply.ts';
 import type { ReplyPart } from '../../resp/connection/http-session.ts';
 import { badRequest } from '../problem.ts';
 import { bytePieces, JSON_TYPE, jsonStringPieces, type Pieces } from '../response-body.ts';

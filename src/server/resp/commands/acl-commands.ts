@@ -2,6 +2,8 @@
 // its reply, and is stored with the topology, so there is no file to save.
 
 import { randomBytes } from 'node:crypto';
+import { integer64 } from '../../../base/integer64.ts';
+import { thenOrNow } from '../../../base/maybe-promise.ts';
 import {
   DEFAULT_USER,
   formatChannelRules,
@@ -11,25 +13,33 @@ import {
   rulesOf,
   type Selector,
   type User,
-} from '../../../access/user.ts';
-import { CATEGORIES, hasSpace, RuleError } from '../../../access/user-rules.ts';
-import type { AccessLogEntry } from '../../../auth/access-log.ts';
-import { integer64 } from '../../../base/integer64.ts';
-import { thenOrNow } from '../../../base/maybe-promise.ts';
-import { withCommand } from '../../../commands/call.ts';
-import { NO_KEYS } from '../../../commands/command.ts';
-import type { CommandIndex } from '../../../commands/command-index.ts';
-import { findDenial } from '../../../commands/permissions.ts';
-import { NOT_AN_INTEGER } from '../../../commands/replies/error-replies.ts';
-import { error, errorWithBytes, map, OK, type Reply } from '../../../commands/replies/reply.ts';
-import { CONTAINER, KEYLESS_NO_SCRIPT, STANDALONE } from '../../../commands/trait-families.ts';
+} from '../../../parts/access/user.ts';
+import { CATEGORIES, hasSpace, RuleError } from '../../../parts/access/user-rules.ts';
+import type { AccessLogEntry } from '../../../redis/auth/access-log.ts';
+import { withCommand } from '../../../redis/commands/call.ts';
+import { NO_KEYS } from '../../../redis/commands/command.ts';
+import type { CommandIndex } from '../../../redis/commands/command-index.ts';
+import { findDenial } from '../../../redis/commands/permissions.ts';
+import { NOT_AN_INTEGER } from '../../../redis/commands/replies/error-replies.ts';
+import {
+  error,
+  errorWithBytes,
+  map,
+  OK,
+  type Reply,
+} from '../../../redis/commands/replies/reply.ts';
+import {
+  CONTAINER,
+  KEYLESS_NO_SCRIPT,
+  STANDALONE,
+} from '../../../redis/commands/trait-families.ts';
 import {
   type ClientCall,
   type ServerCommand,
   type ServerRow,
   serverCommands,
-} from '../../../server-state/client-call.ts';
-import { mergeAccessLogs } from '../../../services/machine/merged-logs.ts';
+} from '../../../redis/server-state/client-call.ts';
+import { mergeAccessLogs } from '../../../redis/services/machine/merged-logs.ts';
 import { changeReply } from '../../change-reply.ts';
 
 const OPEN_FLAGS = 'noscript loading stale';

@@ -9,7 +9,7 @@ import { TestConnection } from '../../../../test/support/server/test-connection.
 import { NodeStore } from '../../../../test/support/server/test-node-store.ts';
 import { requires } from '../../../../test/support/tools.ts';
 import { splitInlineWords } from '../../../base/inline-words.ts';
-import { RespWriter } from '../../../commands/replies/resp-writer.ts';
+import { RespWriter } from '../../../redis/commands/replies/resp-writer.ts';
 import { findCommand } from '../command-table.ts';
 
 const wordsOf = (line: string) => splitInlineWords(Buffer.from(line, 'latin1')) ?? [];

@@ -1,12 +1,12 @@
 // CLIENT: reads and changes the state of the caller's connection, and lists all connections.
 
-import { NO_KEYS } from '../../../commands/command.ts';
-import { SYNTAX_ERROR } from '../../../commands/replies/error-replies.ts';
-import { error, errorWithBytes, OK, type Reply } from '../../../commands/replies/reply.ts';
-import { CLIENT_STATE, CONTAINER } from '../../../commands/trait-families.ts';
-import { type ServerRow, serverCommands } from '../../../server-state/client-call.ts';
-import { clientLine } from '../../../sessions/client-line.ts';
-import { checkClientName } from '../../../sessions/session.ts';
+import { NO_KEYS } from '../../../redis/commands/command.ts';
+import { SYNTAX_ERROR } from '../../../redis/commands/replies/error-replies.ts';
+import { error, errorWithBytes, OK, type Reply } from '../../../redis/commands/replies/reply.ts';
+import { CLIENT_STATE, CONTAINER } from '../../../redis/commands/trait-families.ts';
+import { type ServerRow, serverCommands } from '../../../redis/server-state/client-call.ts';
+import { clientLine } from '../../../redis/sessions/client-line.ts';
+import { checkClientName } from '../../../redis/sessions/session.ts';
 import { CLIENT_CONTROL } from './client-control-commands.ts';
 import { FILTER_SYNTAX } from './client-filter.ts';
 import { listClients } from './client-requests.ts';

@@ -2,11 +2,11 @@
 
 import { integer64 } from '../../../base/integer64.ts';
 import { thenOrNow } from '../../../base/maybe-promise.ts';
-import { NO_KEYS } from '../../../commands/command.ts';
-import { NOT_AN_INTEGER } from '../../../commands/replies/error-replies.ts';
-import { error, OK } from '../../../commands/replies/reply.ts';
-import { CLIENT_STATE } from '../../../commands/trait-families.ts';
-import type { ServerRow } from '../../../server-state/client-call.ts';
+import { NO_KEYS } from '../../../redis/commands/command.ts';
+import { NOT_AN_INTEGER } from '../../../redis/commands/replies/error-replies.ts';
+import { error, OK } from '../../../redis/commands/replies/reply.ts';
+import { CLIENT_STATE } from '../../../redis/commands/trait-families.ts';
+import type { ServerRow } from '../../../redis/server-state/client-call.ts';
 import { FILTER_SYNTAX } from './client-filter.ts';
 import { killClients, unblockClient } from './client-requests.ts';
 

@@ -3,12 +3,12 @@
 
 import { splitAddress } from '../../../base/ids.ts';
 import { integer64 } from '../../../base/integer64.ts';
-import { replyOf, SYNTAX_ERROR } from '../../../commands/replies/error-replies.ts';
-import { error, errorWithBytes, type Reply } from '../../../commands/replies/reply.ts';
-import { KEYSPACE_NUMBER_MAX } from '../../../protocol/keyspace.ts';
-import type { RespServerInfo } from '../../../server-state/server-state.ts';
-import { flagsOf, secondsSince, typeOf } from '../../../sessions/client-line.ts';
-import type { Session } from '../../../sessions/session.ts';
+import { KEYSPACE_NUMBER_MAX } from '../../../dynamo/protocol/keyspace.ts';
+import { replyOf, SYNTAX_ERROR } from '../../../redis/commands/replies/error-replies.ts';
+import { error, errorWithBytes, type Reply } from '../../../redis/commands/replies/reply.ts';
+import type { RespServerInfo } from '../../../redis/server-state/server-state.ts';
+import { flagsOf, secondsSince, typeOf } from '../../../redis/sessions/client-line.ts';
+import type { Session } from '../../../redis/sessions/session.ts';
 
 /** The filters that also have a form with `NOT-`. */
 const NEGATABLE_SYNTAX =

@@ -2,17 +2,17 @@
 // respond within a second is left out.
 
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
-import { replyOf } from '../../../commands/replies/error-replies.ts';
-import { bytesOf, type Reply } from '../../../commands/replies/reply.ts';
-import type { ServerLink } from '../../../node/server-link.ts';
-import { REMAINING_BYTES, repeated } from '../../../protocol/calls/call-codecs.ts';
-import { PeerCall } from '../../../protocol/calls/peer-call.ts';
-import { BYTES, enumCodec, record, VARINT } from '../../../protocol/field-codec.ts';
-import { databaseOf } from '../../../protocol/keyspace.ts';
-import type { ClientCall } from '../../../server-state/client-call.ts';
-import type { RespServerInfo } from '../../../server-state/server-state.ts';
-import { clientLine } from '../../../sessions/client-line.ts';
-import type { Session, Unblocking } from '../../../sessions/session.ts';
+import type { ServerLink } from '../../../cluster/node/server-link.ts';
+import { REMAINING_BYTES, repeated } from '../../../dynamo/protocol/calls/call-codecs.ts';
+import { PeerCall } from '../../../dynamo/protocol/calls/peer-call.ts';
+import { BYTES, enumCodec, record, VARINT } from '../../../dynamo/protocol/field-codec.ts';
+import { databaseOf } from '../../../dynamo/protocol/keyspace.ts';
+import { replyOf } from '../../../redis/commands/replies/error-replies.ts';
+import { bytesOf, type Reply } from '../../../redis/commands/replies/reply.ts';
+import type { ClientCall } from '../../../redis/server-state/client-call.ts';
+import type { RespServerInfo } from '../../../redis/server-state/server-state.ts';
+import { clientLine } from '../../../redis/sessions/client-line.ts';
+import type { Session, Unblocking } from '../../../redis/sessions/session.ts';
 import { type ClientAction, parseClientFilter } from './client-filter.ts';
 
 /** The words of the filters (client-filter.ts). */

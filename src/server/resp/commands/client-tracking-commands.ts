@@ -2,12 +2,18 @@
 // (services/tracking/tracking.ts). The errors are those of Redis 7.0.
 
 import { integer64 } from '../../../base/integer64.ts';
-import { NO_KEYS } from '../../../commands/command.ts';
-import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../../../commands/replies/error-replies.ts';
-import { error, errorWithBytes, map, OK, type Reply } from '../../../commands/replies/reply.ts';
-import { CLIENT_STATE } from '../../../commands/trait-families.ts';
-import type { ClientCall, ServerRow } from '../../../server-state/client-call.ts';
-import type { Tracker } from '../../../sessions/session.ts';
+import { NO_KEYS } from '../../../redis/commands/command.ts';
+import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../../../redis/commands/replies/error-replies.ts';
+import {
+  error,
+  errorWithBytes,
+  map,
+  OK,
+  type Reply,
+} from '../../../redis/commands/replies/reply.ts';
+import { CLIENT_STATE } from '../../../redis/commands/trait-families.ts';
+import type { ClientCall, ServerRow } from '../../../redis/server-state/client-call.ts';
+import type { Tracker } from '../../../redis/sessions/session.ts';
 
 const row = (part: Omit<ServerRow, 'flags' | 'keys' | 'categories'>): ServerRow => ({
   ...part,

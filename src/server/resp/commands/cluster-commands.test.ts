@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { TEST_MEMBERS, TestStore } from '../../../../test/support/server/test-store.ts';
 import type { Address, NodeId, Slot } from '../../../base/ids.ts';
-import type { ClusterStatus } from '../../../node/status.ts';
+import type { ClusterStatus } from '../../../cluster/node/status.ts';
 import { infoText, nodesText, shardsReply, slotsReply } from './cluster-commands.ts';
 
 const [A, B, C] = TEST_MEMBERS.map(({ id }) => id) as [NodeId, NodeId, NodeId];

@@ -10,18 +10,18 @@ import {
 } from '../../../base/ids.ts';
 import { integer64 } from '../../../base/integer64.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
-import { NO_KEYS } from '../../../commands/command.ts';
-import { NOT_AN_INTEGER, readFailedReply } from '../../../commands/replies/error-replies.ts';
-import { error, errorWithBytes, map, type Reply } from '../../../commands/replies/reply.ts';
-import { CONTAINER, KEYLESS } from '../../../commands/trait-families.ts';
-import type { RowTraits } from '../../../commands/traits.ts';
-import type { ClusterStatus, MemberStatus } from '../../../node/status.ts';
-import { slotOf } from '../../../ring/slot.ts';
+import type { ClusterStatus, MemberStatus } from '../../../cluster/node/status.ts';
+import { slotOf } from '../../../dynamo/ring/slot.ts';
+import { NO_KEYS } from '../../../redis/commands/command.ts';
+import { NOT_AN_INTEGER, readFailedReply } from '../../../redis/commands/replies/error-replies.ts';
+import { error, errorWithBytes, map, type Reply } from '../../../redis/commands/replies/reply.ts';
+import { CONTAINER, KEYLESS } from '../../../redis/commands/trait-families.ts';
+import type { RowTraits } from '../../../redis/commands/traits.ts';
 import {
   type ClientCall,
   type ServerRow,
   serverCommands,
-} from '../../../server-state/client-call.ts';
+} from '../../../redis/server-state/client-call.ts';
 
 const SLOT_LISTING: RowTraits = {
   ...KEYLESS,

@@ -2,13 +2,13 @@
 
 import { parseClientGlob } from '../../../base/glob.ts';
 import { thenOrNow } from '../../../base/maybe-promise.ts';
-import { NO_KEYS } from '../../../commands/command.ts';
-import { LOWEST_ARGUMENTS_MAX } from '../../../commands/command-size.ts';
-import { wordAt } from '../../../commands/logged-words.ts';
-import { error, map, OK } from '../../../commands/replies/reply.ts';
-import { KEYLESS_NO_SCRIPT } from '../../../commands/trait-families.ts';
-import type { ServerRow } from '../../../server-state/client-call.ts';
-import { configParameters, setParameters } from '../../../server-state/config-parameters.ts';
+import { NO_KEYS } from '../../../redis/commands/command.ts';
+import { LOWEST_ARGUMENTS_MAX } from '../../../redis/commands/command-size.ts';
+import { wordAt } from '../../../redis/commands/logged-words.ts';
+import { error, map, OK } from '../../../redis/commands/replies/reply.ts';
+import { KEYLESS_NO_SCRIPT } from '../../../redis/commands/trait-families.ts';
+import type { ServerRow } from '../../../redis/server-state/client-call.ts';
+import { configParameters, setParameters } from '../../../redis/server-state/config-parameters.ts';
 
 const SECRET_PARAMETERS = /^(requirepass|(master|primary)(auth|user)|tls-.*-pass)$/i;
 

@@ -1,15 +1,16 @@
 // HELLO, AUTH, PING, ECHO, QUIT, RESET, SELECT, READONLY, READWRITE, ASKING, KV.CLUSTER and
 // KV.HTTP: commands that set up and check a connection.
 
-import { DEFAULT_USER } from '../../../access/user.ts';
-import type { Account, Credentials } from '../../../auth/access-control.ts';
 import { printable } from '../../../base/byte-text.ts';
 import { type Address, splitAddress } from '../../../base/ids.ts';
 import { integer64 } from '../../../base/integer64.ts';
 import { REDIS_VERSION } from '../../../base/versions.ts';
-import { NO_KEYS } from '../../../commands/command.ts';
-import { wordAt } from '../../../commands/logged-words.ts';
-import { SYNTAX_ERROR } from '../../../commands/replies/error-replies.ts';
+import { databaseOf, type Keyspace } from '../../../dynamo/protocol/keyspace.ts';
+import { DEFAULT_USER } from '../../../parts/access/user.ts';
+import type { Account, Credentials } from '../../../redis/auth/access-control.ts';
+import { NO_KEYS } from '../../../redis/commands/command.ts';
+import { wordAt } from '../../../redis/commands/logged-words.ts';
+import { SYNTAX_ERROR } from '../../../redis/commands/replies/error-replies.ts';
 import {
   error,
   errorWithBytes,
@@ -17,20 +18,19 @@ import {
   OK,
   type Reply,
   simple,
-} from '../../../commands/replies/reply.ts';
+} from '../../../redis/commands/replies/reply.ts';
 import {
   KEYLESS,
   KEYLESS_NO_SCRIPT,
   NEVER_QUEUED,
   STANDALONE,
-} from '../../../commands/trait-families.ts';
-import { databaseOf, type Keyspace } from '../../../protocol/keyspace.ts';
-import { findSelected } from '../../../routing/selected-keyspace.ts';
-import { type ClientCall, serverCommands } from '../../../server-state/client-call.ts';
-import { clientLine } from '../../../sessions/client-line.ts';
-import { isListening } from '../../../sessions/listener.ts';
-import { forgetTransaction } from '../../../sessions/open-transaction.ts';
-import { checkClientName } from '../../../sessions/session.ts';
+} from '../../../redis/commands/trait-families.ts';
+import { findSelected } from '../../../redis/routing/selected-keyspace.ts';
+import { type ClientCall, serverCommands } from '../../../redis/server-state/client-call.ts';
+import { clientLine } from '../../../redis/sessions/client-line.ts';
+import { isListening } from '../../../redis/sessions/listener.ts';
+import { forgetTransaction } from '../../../redis/sessions/open-transaction.ts';
+import { checkClientName } from '../../../redis/sessions/session.ts';
 
 /** The keyspace of a new connection. */
 const PONG = simple('PONG');

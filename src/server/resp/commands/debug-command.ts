@@ -1,12 +1,21 @@
 // DEBUG, with the subcommands that the test suites of clients and servers use.
 
+import { sleep } from '../../../base/host/host.ts';
 import type { Slot } from '../../../base/ids.ts';
-import { KeyAccess } from '../../../commands/access/key-access.ts';
-import { NO_KEYS } from '../../../commands/command.ts';
-import { dumpKey } from '../../../commands/keys/dump.ts';
-import { encodingOf } from '../../../commands/keys/object.ts';
-import { wordAt } from '../../../commands/logged-words.ts';
-import { readFailedReply } from '../../../commands/replies/error-replies.ts';
+import type { KeyPosition, LiveValue } from '../../../dynamo/protocol/request.ts';
+import { sizeOfValue } from '../../../parts/datatypes/envelope.ts';
+import { finish } from '../../../parts/datatypes/steps.ts';
+import {
+  collectionTypeOfDump,
+  parseDumpedCollection,
+  parseDumpedValue,
+} from '../../../parts/rdb/dump.ts';
+import { KeyAccess } from '../../../redis/commands/access/key-access.ts';
+import { NO_KEYS } from '../../../redis/commands/command.ts';
+import { dumpKey } from '../../../redis/commands/keys/dump.ts';
+import { encodingOf } from '../../../redis/commands/keys/object.ts';
+import { wordAt } from '../../../redis/commands/logged-words.ts';
+import { readFailedReply } from '../../../redis/commands/replies/error-replies.ts';
 import {
   error,
   errorWithBytes,
@@ -15,19 +24,10 @@ import {
   OK,
   type Reply,
   simple,
-} from '../../../commands/replies/reply.ts';
-import { KEYLESS_NO_SCRIPT } from '../../../commands/trait-families.ts';
-import { sizeOfValue } from '../../../datatypes/envelope.ts';
-import { finish } from '../../../datatypes/steps.ts';
-import { ContentDigest } from '../../../export-format/content-digest.ts';
-import { sleep } from '../../../host/host.ts';
-import type { KeyPosition, LiveValue } from '../../../protocol/request.ts';
-import {
-  collectionTypeOfDump,
-  parseDumpedCollection,
-  parseDumpedValue,
-} from '../../../rdb/dump.ts';
-import { type ClientCall, serverCommands } from '../../../server-state/client-call.ts';
+} from '../../../redis/commands/replies/reply.ts';
+import { KEYLESS_NO_SCRIPT } from '../../../redis/commands/trait-families.ts';
+import { type ClientCall, serverCommands } from '../../../redis/server-state/client-call.ts';
+import { ContentDigest } from '../../export-format/content-digest.ts';
 
 interface Subcommand {
   readonly readsKeys?: boolean;

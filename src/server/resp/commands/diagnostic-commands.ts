@@ -3,17 +3,17 @@
 
 import { integer64 } from '../../../base/integer64.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
-import { NO_KEYS } from '../../../commands/command.ts';
-import { MEMORY_USAGE } from '../../../commands/keys/object.ts';
-import { error, map, OK, type Reply, simple } from '../../../commands/replies/reply.ts';
-import { CONTAINER, KEYLESS, KEYLESS_NO_SCRIPT } from '../../../commands/trait-families.ts';
+import { NO_KEYS } from '../../../redis/commands/command.ts';
+import { MEMORY_USAGE } from '../../../redis/commands/keys/object.ts';
+import { error, map, OK, type Reply, simple } from '../../../redis/commands/replies/reply.ts';
+import { CONTAINER, KEYLESS, KEYLESS_NO_SCRIPT } from '../../../redis/commands/trait-families.ts';
 import {
   type ClientCall,
   type ServerRow,
   serverCommands,
-} from '../../../server-state/client-call.ts';
-import { mergeSlowLogs } from '../../../services/machine/merged-logs.ts';
-import { addFields, type Figures, sumOf } from '../../../services/machine/process-figures.ts';
+} from '../../../redis/server-state/client-call.ts';
+import { mergeSlowLogs } from '../../../redis/services/machine/merged-logs.ts';
+import { addFields, type Figures, sumOf } from '../../../redis/services/machine/process-figures.ts';
 import { LATENCY_SUBCOMMANDS } from './latency-commands.ts';
 
 const ALL_NODES = 'request_policy:all_nodes';

@@ -4,16 +4,16 @@
 
 import { integer64 } from '../../../base/integer64.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
-import { NO_KEYS } from '../../../commands/command.ts';
-import { NOT_AN_INTEGER } from '../../../commands/replies/error-replies.ts';
-import { error, type Reply } from '../../../commands/replies/reply.ts';
-import { KEYLESS, KEYLESS_NO_SCRIPT, STANDALONE } from '../../../commands/trait-families.ts';
-import type { RowTraits } from '../../../commands/traits.ts';
+import { NO_KEYS } from '../../../redis/commands/command.ts';
+import { NOT_AN_INTEGER } from '../../../redis/commands/replies/error-replies.ts';
+import { error, type Reply } from '../../../redis/commands/replies/reply.ts';
+import { KEYLESS, KEYLESS_NO_SCRIPT, STANDALONE } from '../../../redis/commands/trait-families.ts';
+import type { RowTraits } from '../../../redis/commands/traits.ts';
 import {
   type ClientCall,
   type ServerRow,
   serverCommands,
-} from '../../../server-state/client-call.ts';
+} from '../../../redis/server-state/client-call.ts';
 
 const REPLICA_WAIT: RowTraits = {
   ...KEYLESS,

@@ -4,8 +4,8 @@ import { TestRedisServer } from '../../../../test/differential/test-redis-server
 import { shown, TestConnection } from '../../../../test/support/server/test-connection.ts';
 import { NodeStore } from '../../../../test/support/server/test-node-store.ts';
 import { requires } from '../../../../test/support/tools.ts';
-import type { Reply } from '../../../commands/replies/reply.ts';
-import { Scripts } from '../../../commands/scripts/scripts.ts';
+import type { Reply } from '../../../redis/commands/replies/reply.ts';
+import { Scripts } from '../../../redis/commands/scripts/scripts.ts';
 
 const NEEDS = requires('redis7');
 

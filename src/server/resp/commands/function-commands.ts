@@ -1,8 +1,10 @@
 // FUNCTION, which manages the libraries that the cluster stores (commands/scripts/libraries.ts).
 
 import { type Glob, parseClientGlob } from '../../../base/glob.ts';
-import type { Handler } from '../../../commands/command.ts';
-import { NO_KEYS } from '../../../commands/command.ts';
+import type { ChangeLibraries } from '../../../cluster/node/store.ts';
+import { dumpOfLibraries, parseDumpedLibraries } from '../../../parts/rdb/dump.ts';
+import type { Handler } from '../../../redis/commands/command.ts';
+import { NO_KEYS } from '../../../redis/commands/command.ts';
 import {
   error,
   errorWithBytes,
@@ -10,25 +12,27 @@ import {
   OK,
   type Reply,
   simple,
-} from '../../../commands/replies/reply.ts';
-import { SCRIPT_CATEGORIES } from '../../../commands/scripts/eval.ts';
+} from '../../../redis/commands/replies/reply.ts';
+import { SCRIPT_CATEGORIES } from '../../../redis/commands/scripts/eval.ts';
 import {
   checkTotalBytes,
   type Library,
   libraryErrorReply,
   withLibraries,
-} from '../../../commands/scripts/libraries.ts';
-import { TimeSlices } from '../../../commands/time-slices.ts';
-import { CONTAINER, KEYLESS_NO_SCRIPT, STANDALONE } from '../../../commands/trait-families.ts';
-import type { ChangeLibraries } from '../../../node/store.ts';
-import { dumpOfLibraries, parseDumpedLibraries } from '../../../rdb/dump.ts';
+} from '../../../redis/commands/scripts/libraries.ts';
+import { TimeSlices } from '../../../redis/commands/time-slices.ts';
+import {
+  CONTAINER,
+  KEYLESS_NO_SCRIPT,
+  STANDALONE,
+} from '../../../redis/commands/trait-families.ts';
 import {
   type ClientCall,
   type ServerRow,
   serverCommands,
-} from '../../../server-state/client-call.ts';
-import type { RunningFunction } from '../../../services/machine/machine.ts';
-import { killEverywhere } from '../../../services/script-requests.ts';
+} from '../../../redis/server-state/client-call.ts';
+import type { RunningFunction } from '../../../redis/services/machine/machine.ts';
+import { killEverywhere } from '../../../redis/services/script-requests.ts';
 import { changeReply } from '../../change-reply.ts';
 import { NOT_BUSY } from './script-commands.ts';
 

@@ -2,20 +2,20 @@
 // routing from it.
 
 import { parseClientGlob } from '../../../base/glob.ts';
-import { NO_KEYS } from '../../../commands/command.ts';
-import type { CommandIndex } from '../../../commands/command-index.ts';
-import { keysOf } from '../../../commands/command-keys.ts';
-import { LOWEST_ARGUMENTS_MAX, MANY_ARGUMENTS_MAX } from '../../../commands/command-size.ts';
-import type { KeySpec } from '../../../commands/command-spec.ts';
-import { SYNTAX_ERROR } from '../../../commands/replies/error-replies.ts';
-import { error, map, type Reply, simple } from '../../../commands/replies/reply.ts';
-import { KEYLESS } from '../../../commands/trait-families.ts';
+import { NO_KEYS } from '../../../redis/commands/command.ts';
+import type { CommandIndex } from '../../../redis/commands/command-index.ts';
+import { keysOf } from '../../../redis/commands/command-keys.ts';
+import { LOWEST_ARGUMENTS_MAX, MANY_ARGUMENTS_MAX } from '../../../redis/commands/command-size.ts';
+import type { KeySpec } from '../../../redis/commands/command-spec.ts';
+import { SYNTAX_ERROR } from '../../../redis/commands/replies/error-replies.ts';
+import { error, map, type Reply, simple } from '../../../redis/commands/replies/reply.ts';
+import { KEYLESS } from '../../../redis/commands/trait-families.ts';
 import {
   type ServerCommand,
   type ServerRow,
   serverCommands,
-} from '../../../server-state/client-call.ts';
-import type { Redirect } from '../../../server-state/server-state.ts';
+} from '../../../redis/server-state/client-call.ts';
+import type { Redirect } from '../../../redis/server-state/server-state.ts';
 
 const NO_POSITIONS = { first: 0, last: 0, step: 0 };
 const UNORDERED = 'nondeterministic_output_order';

@@ -3,8 +3,8 @@ import { describe, it } from 'node:test';
 import { shown, TestConnection } from '../../../../test/support/server/test-connection.ts';
 import { NodeStore } from '../../../../test/support/server/test-node-store.ts';
 import { TestStore } from '../../../../test/support/server/test-store.ts';
-import type { Reply } from '../../../commands/replies/reply.ts';
-import { DEFAULT_KEYSPACE } from '../../../protocol/keyspace.ts';
+import { DEFAULT_KEYSPACE } from '../../../dynamo/protocol/keyspace.ts';
+import type { Reply } from '../../../redis/commands/replies/reply.ts';
 
 describe('KV.GET, KV.PUT, KV.DEL', () => {
   it('reject invalid options and write nothing', async () => {

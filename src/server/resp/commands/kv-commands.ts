@@ -18,25 +18,13 @@
 import { printable } from '../../../base/byte-text.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { integer64 } from '../../../base/integer64.ts';
-import { decodeContext, encodeContext } from '../../../causality/context.ts';
-import { holdsCollection, KeyAccess } from '../../../commands/access/key-access.ts';
-import { hasWord } from '../../../commands/arguments.ts';
-import { oneKey } from '../../../commands/key-specs.ts';
-import {
-  isFailedWrite,
-  readFailedReply,
-  SYNTAX_ERROR,
-  WRONG_TYPE,
-  writeFailedReply,
-} from '../../../commands/replies/error-replies.ts';
-import { error, map, type Reply, type ReplyNode } from '../../../commands/replies/reply.ts';
-import type { Order, RowTraits } from '../../../commands/traits.ts';
-import type { Store } from '../../../node/store.ts';
-import type { ConsistencyLevel } from '../../../protocol/consistency-level.ts';
+import type { Store } from '../../../cluster/node/store.ts';
+import { decodeContext, encodeContext } from '../../../dynamo/causality/context.ts';
+import type { ConsistencyLevel } from '../../../dynamo/protocol/consistency-level.ts';
 import {
   describeValidLevels,
   parseConsistencyLevel,
-} from '../../../protocol/quorum-requirement.ts';
+} from '../../../dynamo/protocol/quorum-requirement.ts';
 import type {
   Change,
   Condition,
@@ -44,9 +32,21 @@ import type {
   MergeReport,
   Receipt,
   WriteOutcome,
-} from '../../../protocol/request.ts';
-import { dataCenterCounts, formatExplanation } from '../../../reports/explanation-text.ts';
-import { type ClientCall, serverCommands } from '../../../server-state/client-call.ts';
+} from '../../../dynamo/protocol/request.ts';
+import { holdsCollection, KeyAccess } from '../../../redis/commands/access/key-access.ts';
+import { hasWord } from '../../../redis/commands/arguments.ts';
+import { oneKey } from '../../../redis/commands/key-specs.ts';
+import {
+  isFailedWrite,
+  readFailedReply,
+  SYNTAX_ERROR,
+  WRONG_TYPE,
+  writeFailedReply,
+} from '../../../redis/commands/replies/error-replies.ts';
+import { error, map, type Reply, type ReplyNode } from '../../../redis/commands/replies/reply.ts';
+import type { Order, RowTraits } from '../../../redis/commands/traits.ts';
+import { type ClientCall, serverCommands } from '../../../redis/server-state/client-call.ts';
+import { dataCenterCounts, formatExplanation } from '../../reports/explanation-text.ts';
 
 /** These commands need the dots of writes, which a transaction does not have before its commit. */
 const VERSIONED: RowTraits = {

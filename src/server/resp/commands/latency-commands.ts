@@ -2,13 +2,13 @@
 // them.
 
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
-import { NO_KEYS } from '../../../commands/command.ts';
-import { errorWithBytes, map, type Reply } from '../../../commands/replies/reply.ts';
-import { KEYLESS_NO_SCRIPT } from '../../../commands/trait-families.ts';
-import type { LatencyEvent, LatencySample } from '../../../diagnostics/latency-monitor.ts';
-import type { ClientCall, ServerRow } from '../../../server-state/client-call.ts';
-import { mergeLatencyEvents } from '../../../services/machine/merged-logs.ts';
-import type { Figures } from '../../../services/machine/process-figures.ts';
+import { NO_KEYS } from '../../../redis/commands/command.ts';
+import { errorWithBytes, map, type Reply } from '../../../redis/commands/replies/reply.ts';
+import { KEYLESS_NO_SCRIPT } from '../../../redis/commands/trait-families.ts';
+import type { LatencyEvent, LatencySample } from '../../../redis/diagnostics/latency-monitor.ts';
+import type { ClientCall, ServerRow } from '../../../redis/server-state/client-call.ts';
+import { mergeLatencyEvents } from '../../../redis/services/machine/merged-logs.ts';
+import type { Figures } from '../../../redis/services/machine/process-figures.ts';
 
 const ALL_NODES = 'request_policy:all_nodes';
 const BAR_WIDTH = 60;

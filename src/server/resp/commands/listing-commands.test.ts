@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { startTestServer } from '../../../../test/support/server/test-resp-server.ts';
 import { TEST_MEMBERS, TestStore } from '../../../../test/support/server/test-store.ts';
 import type { Address, KeyspaceNumber } from '../../../base/ids.ts';
-import { connect } from '../../../client/kvorum-client.ts';
+import { connect } from '../../../tools/client/kvorum-client.ts';
 
 test('our client lists the keys of all nodes even if SCAN covers only one', async () => {
   const store = new TestStore();

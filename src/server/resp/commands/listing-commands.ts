@@ -9,15 +9,15 @@
 
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { integer64 } from '../../../base/integer64.ts';
-import { NO_KEYS } from '../../../commands/command.ts';
-import { parseCursor } from '../../../commands/element-scan.ts';
-import { onlySlotOf } from '../../../commands/keys/pattern-slot.ts';
-import { readFailedReply, SYNTAX_ERROR } from '../../../commands/replies/error-replies.ts';
-import { error, type Reply } from '../../../commands/replies/reply.ts';
-import { KEYLESS } from '../../../commands/trait-families.ts';
-import { startOfSlot } from '../../../keyspace/listing/key-positions.ts';
-import { databaseOf } from '../../../protocol/keyspace.ts';
-import { serverCommands } from '../../../server-state/client-call.ts';
+import { startOfSlot } from '../../../cluster/keyspace/listing/key-positions.ts';
+import { databaseOf } from '../../../dynamo/protocol/keyspace.ts';
+import { NO_KEYS } from '../../../redis/commands/command.ts';
+import { parseCursor } from '../../../redis/commands/element-scan.ts';
+import { onlySlotOf } from '../../../redis/commands/keys/pattern-slot.ts';
+import { readFailedReply, SYNTAX_ERROR } from '../../../redis/commands/replies/error-replies.ts';
+import { error, type Reply } from '../../../redis/commands/replies/reply.ts';
+import { KEYLESS } from '../../../redis/commands/trait-families.ts';
+import { serverCommands } from '../../../redis/server-state/client-call.ts';
 import { COUNT_MAX, keySelector } from './scan-commands.ts';
 import { issueCursor, resolveCursor } from './scan-cursor.ts';
 

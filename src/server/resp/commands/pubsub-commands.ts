@@ -6,33 +6,37 @@
 import { KvorumError } from '../../../base/errors.ts';
 import { type Glob, parseClientGlob } from '../../../base/glob.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
-import { SeenKeys } from '../../../commands/access/many-keys.ts';
-import { NO_KEYS } from '../../../commands/command.ts';
-import { MANY_ARGUMENTS_MAX } from '../../../commands/command-size.ts';
-import { allKeys, oneKey } from '../../../commands/key-specs.ts';
-import { errorWithBytes, type Reply, streamedArray } from '../../../commands/replies/reply.ts';
-import { TimeSlices } from '../../../commands/time-slices.ts';
-import { CONTAINER, KEYLESS, STANDALONE } from '../../../commands/trait-families.ts';
-import type { RowTraits } from '../../../commands/traits.ts';
-import type { PeerRequest } from '../../../protocol/calls/peer-call.ts';
+import type { PeerRequest } from '../../../dynamo/protocol/calls/peer-call.ts';
+import { SeenKeys } from '../../../redis/commands/access/many-keys.ts';
+import { NO_KEYS } from '../../../redis/commands/command.ts';
+import { MANY_ARGUMENTS_MAX } from '../../../redis/commands/command-size.ts';
+import { allKeys, oneKey } from '../../../redis/commands/key-specs.ts';
+import {
+  errorWithBytes,
+  type Reply,
+  streamedArray,
+} from '../../../redis/commands/replies/reply.ts';
+import { TimeSlices } from '../../../redis/commands/time-slices.ts';
+import { CONTAINER, KEYLESS, STANDALONE } from '../../../redis/commands/trait-families.ts';
+import type { RowTraits } from '../../../redis/commands/traits.ts';
 import {
   type ClientCall,
   type ServerRow,
   serverCommands,
-} from '../../../server-state/client-call.ts';
-import { findChannels } from '../../../server-state/server-state.ts';
+} from '../../../redis/server-state/client-call.ts';
+import { findChannels } from '../../../redis/server-state/server-state.ts';
 import {
   checkChannelName,
   DEFAULT_SUBSCRIPTION_LIMITS,
-} from '../../../services/pubsub/channels.ts';
-import { AWAITING_SLOW_NODES } from '../../../services/pubsub/publisher.ts';
+} from '../../../redis/services/pubsub/channels.ts';
+import { AWAITING_SLOW_NODES } from '../../../redis/services/pubsub/publisher.ts';
 import {
   allNames,
   COUNT_SUBSCRIBERS,
   LIST_SUBSCRIPTIONS,
   sumOf,
-} from '../../../services/pubsub/server-requests.ts';
-import { type ChannelScope, countOf, type Scope } from '../../../sessions/listener.ts';
+} from '../../../redis/services/pubsub/server-requests.ts';
+import { type ChannelScope, countOf, type Scope } from '../../../redis/sessions/listener.ts';
 
 const MESSAGE: RowTraits = {
   ...KEYLESS,

@@ -3,8 +3,8 @@
 
 import { type Address, reachableAddress, splitAddress } from '../../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
-import type { Reply } from '../../../commands/replies/reply.ts';
-import type { ClientCall } from '../../../server-state/client-call.ts';
+import type { Reply } from '../../../redis/commands/replies/reply.ts';
+import type { ClientCall } from '../../../redis/server-state/client-call.ts';
 
 type Fields = (readonly [name: string, value: string | number])[];
 

@@ -5,8 +5,8 @@ import { shown, TestConnection } from '../../../../test/support/server/test-conn
 import { NodeStore } from '../../../../test/support/server/test-node-store.ts';
 import { TestStore } from '../../../../test/support/server/test-store.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
-import type { Store } from '../../../node/store.ts';
-import type { KeyPosition } from '../../../protocol/request.ts';
+import type { Store } from '../../../cluster/node/store.ts';
+import type { KeyPosition } from '../../../dynamo/protocol/request.ts';
 import { issueCursor, resolveCursor } from './scan-cursor.ts';
 
 async function filled(count: number, store: Store = new NodeStore()): Promise<TestConnection> {

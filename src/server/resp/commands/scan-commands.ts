@@ -14,10 +14,19 @@ import { parseClientGlob } from '../../../base/glob.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { integer64 } from '../../../base/integer64.ts';
 import { SlotSet } from '../../../base/slot-set.ts';
-import { ManyKeys } from '../../../commands/access/many-keys.ts';
-import { NO_KEYS } from '../../../commands/command.ts';
-import { parseCursor } from '../../../commands/element-scan.ts';
-import { onlySlotOf } from '../../../commands/keys/pattern-slot.ts';
+import { positionBefore, startOfSlot } from '../../../cluster/keyspace/listing/key-positions.ts';
+import { DATABASES } from '../../../dynamo/protocol/keyspace.ts';
+import type {
+  KeyPage,
+  KeyPosition,
+  ListRequest,
+  LiveValue,
+} from '../../../dynamo/protocol/request.ts';
+import { typeOfValue } from '../../../parts/datatypes/envelope.ts';
+import { ManyKeys } from '../../../redis/commands/access/many-keys.ts';
+import { NO_KEYS } from '../../../redis/commands/command.ts';
+import { parseCursor } from '../../../redis/commands/element-scan.ts';
+import { onlySlotOf } from '../../../redis/commands/keys/pattern-slot.ts';
 import {
   describeFailedWrite,
   isFailedWrite,
@@ -26,24 +35,26 @@ import {
   replyOf,
   SYNTAX_ERROR,
   UNDECIDED_CAUSE,
-} from '../../../commands/replies/error-replies.ts';
-import { error, isError, OK, type Reply, streamedArray } from '../../../commands/replies/reply.ts';
-import { checkReplySize } from '../../../commands/replies/reply-size.ts';
-import type { FailureCause } from '../../../commands/replies/write-failure.ts';
-import { TimeSlices } from '../../../commands/time-slices.ts';
-import { KEYLESS, STANDALONE } from '../../../commands/trait-families.ts';
-import type { RowTraits } from '../../../commands/traits.ts';
-import { typeOfValue } from '../../../datatypes/envelope.ts';
-import { positionBefore, startOfSlot } from '../../../keyspace/listing/key-positions.ts';
-import { DATABASES } from '../../../protocol/keyspace.ts';
-import type { KeyPage, KeyPosition, ListRequest, LiveValue } from '../../../protocol/request.ts';
+} from '../../../redis/commands/replies/error-replies.ts';
+import {
+  error,
+  isError,
+  OK,
+  type Reply,
+  streamedArray,
+} from '../../../redis/commands/replies/reply.ts';
+import { checkReplySize } from '../../../redis/commands/replies/reply-size.ts';
+import type { FailureCause } from '../../../redis/commands/replies/write-failure.ts';
+import { TimeSlices } from '../../../redis/commands/time-slices.ts';
+import { KEYLESS, STANDALONE } from '../../../redis/commands/trait-families.ts';
+import type { RowTraits } from '../../../redis/commands/traits.ts';
 import {
   countInTransaction,
   flushInTransaction,
   isInTransaction,
   listInTransaction,
-} from '../../../routing/transaction-listings.ts';
-import { type ClientCall, serverCommands } from '../../../server-state/client-call.ts';
+} from '../../../redis/routing/transaction-listings.ts';
+import { type ClientCall, serverCommands } from '../../../redis/server-state/client-call.ts';
 import { issueCursor, resolveCursor } from './scan-cursor.ts';
 
 const KEY_LISTING: RowTraits = {

@@ -6,10 +6,10 @@
 //   above 2^46                 a position after a key (keyspace/listing/saved-cursors.ts)
 
 import { SLOT_COUNT } from '../../../base/ids.ts';
-import { isSavedCursor } from '../../../keyspace/listing/cursor-numbers.ts';
-import { startOfSlot } from '../../../keyspace/listing/key-positions.ts';
-import type { KeyPosition } from '../../../protocol/request.ts';
-import type { ClientCall } from '../../../server-state/client-call.ts';
+import { isSavedCursor } from '../../../cluster/keyspace/listing/cursor-numbers.ts';
+import { startOfSlot } from '../../../cluster/keyspace/listing/key-positions.ts';
+import type { KeyPosition } from '../../../dynamo/protocol/request.ts';
+import type { ClientCall } from '../../../redis/server-state/client-call.ts';
 
 const SLOT_STEP = 2 ** 32;
 

@@ -1,17 +1,17 @@
 // SCRIPT, which manages the script caches of all nodes. commands/scripts/eval.ts runs the scripts.
 
-import { NO_KEYS } from '../../../commands/command.ts';
-import { error, OK } from '../../../commands/replies/reply.ts';
-import { addScript, SCRIPT_CATEGORIES } from '../../../commands/scripts/eval.ts';
-import { isSha, scriptOf } from '../../../commands/scripts/script-cache.ts';
-import { CONTAINER, KEYLESS_NO_SCRIPT } from '../../../commands/trait-families.ts';
-import { type ServerRow, serverCommands } from '../../../server-state/client-call.ts';
+import { NO_KEYS } from '../../../redis/commands/command.ts';
+import { error, OK } from '../../../redis/commands/replies/reply.ts';
+import { addScript, SCRIPT_CATEGORIES } from '../../../redis/commands/scripts/eval.ts';
+import { isSha, scriptOf } from '../../../redis/commands/scripts/script-cache.ts';
+import { CONTAINER, KEYLESS_NO_SCRIPT } from '../../../redis/commands/trait-families.ts';
+import { type ServerRow, serverCommands } from '../../../redis/server-state/client-call.ts';
 import {
   forgetEverywhere,
   killEverywhere,
   learnScripts,
   loadEverywhere,
-} from '../../../services/script-requests.ts';
+} from '../../../redis/services/script-requests.ts';
 
 export const NOT_BUSY = error('NOTBUSY No scripts in execution right now.');
 

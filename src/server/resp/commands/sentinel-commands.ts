@@ -3,16 +3,16 @@
 
 import { joinAddress } from '../../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
-import { NO_KEYS } from '../../../commands/command.ts';
-import { error, map, type Reply, simple } from '../../../commands/replies/reply.ts';
-import { CONTAINER, KEYLESS_NO_SCRIPT } from '../../../commands/trait-families.ts';
+import { NO_KEYS } from '../../../redis/commands/command.ts';
+import { error, map, type Reply, simple } from '../../../redis/commands/replies/reply.ts';
+import { CONTAINER, KEYLESS_NO_SCRIPT } from '../../../redis/commands/trait-families.ts';
 import {
   type ClientCall,
   type ServerRow,
   serverCommands,
-} from '../../../server-state/client-call.ts';
-import { LEARNED_NAMES_MAX } from '../../../services/sentinel/sentinel.ts';
-import type { Instance, SentinelView } from '../../../services/sentinel/sentinel-view.ts';
+} from '../../../redis/server-state/client-call.ts';
+import { LEARNED_NAMES_MAX } from '../../../redis/services/sentinel/sentinel.ts';
+import type { Instance, SentinelView } from '../../../redis/services/sentinel/sentinel-view.ts';
 import { describeRole, findEndpoint, findMasterEndpoint } from './role-replies.ts';
 
 type Fields = readonly (readonly [name: string, value: string | number | Buffer])[];

@@ -1,8 +1,8 @@
 // The commands of the Sentinel port. None of them reaches keys, other clients, or the messages of
 // applications, so the operator may open the port to clients without a login.
 
-import { CommandIndex } from '../../../commands/command-index.ts';
-import type { ServerCommand } from '../../../server-state/client-call.ts';
+import { CommandIndex } from '../../../redis/commands/command-index.ts';
+import type { ServerCommand } from '../../../redis/server-state/client-call.ts';
 
 /** Selects the commands of the Sentinel port from all commands. */
 export function indexSentinelCommands(

@@ -5,8 +5,8 @@ import { shown, TestConnection } from '../../../../test/support/server/test-conn
 import { TEST_MEMBERS, TestStore } from '../../../../test/support/server/test-store.ts';
 import type { NodeId } from '../../../base/ids.ts';
 import { KVORUM_VERSION } from '../../../base/versions.ts';
-import type { WriteReceipt } from '../../../protocol/request.ts';
-import { recordWrite } from '../../../sessions/session.ts';
+import type { WriteReceipt } from '../../../dynamo/protocol/request.ts';
+import { recordWrite } from '../../../redis/sessions/session.ts';
 
 const newClient = () => new TestConnection(new TestStore());
 const textOf = (reply: unknown) => (reply as { text: string }).text;

@@ -2,8 +2,8 @@
 // they do on a standalone Redis. Kvorum's own client still gets the slot map and the notices, with
 // which it survives the loss of a node. Every release of it sends KV.CLUSTER first.
 
-import { error } from '../../../commands/replies/reply.ts';
-import type { ClientCall, ServerCommand } from '../../../server-state/client-call.ts';
+import { error } from '../../../redis/commands/replies/reply.ts';
+import type { ClientCall, ServerCommand } from '../../../redis/server-state/client-call.ts';
 
 export const CLUSTER_DISABLED = error('ERR This instance has cluster support disabled');
 

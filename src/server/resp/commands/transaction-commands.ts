@@ -2,24 +2,24 @@
 // other command. routing/exec.ts executes them.
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
-import { NO_KEYS } from '../../../commands/command.ts';
-import { MANY_ARGUMENTS_MAX } from '../../../commands/command-size.ts';
-import { allKeys } from '../../../commands/key-specs.ts';
-import { readFailedReply, replyOf } from '../../../commands/replies/error-replies.ts';
-import { error, OK, type Reply } from '../../../commands/replies/reply.ts';
-import { TimeSlices } from '../../../commands/time-slices.ts';
-import { KEYLESS_NO_SCRIPT, NEVER_QUEUED } from '../../../commands/trait-families.ts';
-import { watchedVersionOf } from '../../../commands/transactions/key-version.ts';
-import { NO_RANGES } from '../../../datatypes/strings/excerpt.ts';
-import type { GetOutcome } from '../../../protocol/request.ts';
-import { exec } from '../../../routing/exec.ts';
-import { type ClientCall, serverCommands } from '../../../server-state/client-call.ts';
+import type { GetOutcome } from '../../../dynamo/protocol/request.ts';
+import { NO_RANGES } from '../../../parts/datatypes/strings/excerpt.ts';
+import { NO_KEYS } from '../../../redis/commands/command.ts';
+import { MANY_ARGUMENTS_MAX } from '../../../redis/commands/command-size.ts';
+import { allKeys } from '../../../redis/commands/key-specs.ts';
+import { readFailedReply, replyOf } from '../../../redis/commands/replies/error-replies.ts';
+import { error, OK, type Reply } from '../../../redis/commands/replies/reply.ts';
+import { TimeSlices } from '../../../redis/commands/time-slices.ts';
+import { KEYLESS_NO_SCRIPT, NEVER_QUEUED } from '../../../redis/commands/trait-families.ts';
+import { watchedVersionOf } from '../../../redis/commands/transactions/key-version.ts';
+import { exec } from '../../../redis/routing/exec.ts';
+import { type ClientCall, serverCommands } from '../../../redis/server-state/client-call.ts';
 import {
   forgetTransaction,
   OpenTransaction,
   unwatchAll,
   watchedBytes,
-} from '../../../sessions/open-transaction.ts';
+} from '../../../redis/sessions/open-transaction.ts';
 
 const FLAGS = 'noscript loading stale fast allow_busy';
 const CATEGORIES = '@fast @transaction';

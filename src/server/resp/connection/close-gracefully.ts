@@ -1,7 +1,7 @@
 // Closes the socket of a client without losing the last reply.
 
 import type { Socket } from 'node:net';
-import type { Clock } from '../../../host/host.ts';
+import type { Clock } from '../../../base/host/host.ts';
 
 /** How long to wait for the client to close after everything has been sent. */
 const LINGER_MS = 1_000;

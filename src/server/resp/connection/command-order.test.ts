@@ -1,7 +1,7 @@
 import { strict as assert } from 'node:assert';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
-import { type Claim, ClientCommand } from '../../../routing/client-command.ts';
+import { type Claim, ClientCommand } from '../../../redis/routing/client-command.ts';
 import { CommandOrder } from './command-order.ts';
 
 const CLAIMS: Record<string, Claim> = {

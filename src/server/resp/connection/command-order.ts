@@ -28,9 +28,14 @@
 // A command can also wait for earlier requests on the fast path. It keeps its position, and does
 // not start before noteFastPathEnd() is called.
 
-import { keyHash } from '../../../commands/command-keys.ts';
-import { ClientQueue } from '../../../leader/proposals/client-queue.ts';
-import type { Claim, ClientCommand, Effect, KeyGroup } from '../../../routing/client-command.ts';
+import { ClientQueue } from '../../../log/leader/proposals/client-queue.ts';
+import { keyHash } from '../../../redis/commands/command-keys.ts';
+import type {
+  Claim,
+  ClientCommand,
+  Effect,
+  KeyGroup,
+} from '../../../redis/routing/client-command.ts';
 import { KeyGroups } from './key-groups.ts';
 
 export function isKeyed(claim: Claim): claim is Effect {

@@ -20,9 +20,9 @@
 
 import type { Socket } from 'node:net';
 import { joinAddress } from '../../../base/ids.ts';
-import type { Reply } from '../../../commands/replies/reply.ts';
-import { CLIENT_PATIENCE_MS } from '../../../replication/load/pause-detector.ts';
-import { newSession, type Session, stopBlocking } from '../../../sessions/session.ts';
+import { CLIENT_PATIENCE_MS } from '../../../dynamo/replication/load/pause-detector.ts';
+import type { Reply } from '../../../redis/commands/replies/reply.ts';
+import { newSession, type Session, stopBlocking } from '../../../redis/sessions/session.ts';
 import { type CommandNameCache, RespParser } from '../protocol/resp-parser.ts';
 import { closeGracefully } from './close-gracefully.ts';
 import { CommandStarter, type StarterDependencies } from './flow/command-starter.ts';

@@ -9,12 +9,12 @@
 // segments have had their effects, so a subscriber finds the writes that a message announces. The
 // next segment then publishes its own events and messages, which it has held back until then.
 
+import type { Clock } from '../../../base/host/host.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
-import type { Reply } from '../../../commands/replies/reply.ts';
-import { SLICE_MS } from '../../../commands/time-slices.ts';
-import type { Clock } from '../../../host/host.ts';
-import { type ClientCommand, SILENCE } from '../../../routing/client-command.ts';
-import { Segment } from '../../../routing/segment.ts';
+import type { Reply } from '../../../redis/commands/replies/reply.ts';
+import { SLICE_MS } from '../../../redis/commands/time-slices.ts';
+import { type ClientCommand, SILENCE } from '../../../redis/routing/client-command.ts';
+import { Segment } from '../../../redis/routing/segment.ts';
 import type { FastPathReplies } from './fast-path-replies.ts';
 
 interface DeferredDependencies {

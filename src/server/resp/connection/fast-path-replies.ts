@@ -1,6 +1,6 @@
 // What the pipeline needs to know of the fast path of its connection (plain-commands.ts).
 
-import type { Effect } from '../../../routing/client-command.ts';
+import type { Effect } from '../../../redis/routing/client-command.ts';
 
 /** The replies to the fast-path requests of the connection, numbered in order of arrival. */
 export interface FastPathReplies {

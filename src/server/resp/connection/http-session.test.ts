@@ -3,9 +3,9 @@ import { after, before, test } from 'node:test';
 import { testAccess } from '../../../../test/support/server/test-access.ts';
 import { shown } from '../../../../test/support/server/test-connection.ts';
 import { startTestServer } from '../../../../test/support/server/test-resp-server.ts';
+import { nodeClock } from '../../../base/host/node-clock.ts';
 import { splitInlineWords } from '../../../base/inline-words.ts';
-import type { Reply } from '../../../commands/replies/reply.ts';
-import { nodeClock } from '../../../host/node-clock.ts';
+import type { Reply } from '../../../redis/commands/replies/reply.ts';
 import type { RespServer } from '../resp-server.ts';
 import type { HttpSessionOptions } from './http-session.ts';
 

@@ -5,13 +5,13 @@
 // As on a connection, the next command starts only while there is room, and replies are produced
 // only as fast as the caller consumes them. So a request of any length uses little memory.
 
-import type { Account } from '../../../auth/access-control.ts';
+import type { Clock } from '../../../base/host/host.ts';
 import type { SharedBudget } from '../../../base/shared-budget.ts';
-import type { CommandSpec } from '../../../commands/command-spec.ts';
-import { replyOf } from '../../../commands/replies/error-replies.ts';
-import { bytesOf, type Reply } from '../../../commands/replies/reply.ts';
-import type { Clock } from '../../../host/host.ts';
-import { newSession, type Session } from '../../../sessions/session.ts';
+import type { Account } from '../../../redis/auth/access-control.ts';
+import type { CommandSpec } from '../../../redis/commands/command-spec.ts';
+import { replyOf } from '../../../redis/commands/replies/error-replies.ts';
+import { bytesOf, type Reply } from '../../../redis/commands/replies/reply.ts';
+import { newSession, type Session } from '../../../redis/sessions/session.ts';
 import type { ReplySink } from './ordered-replies.ts';
 import { Pipeline, type PipelineDependencies } from './pipeline.ts';
 

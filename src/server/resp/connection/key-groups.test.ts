@@ -1,7 +1,7 @@
 import { strict as assert } from 'node:assert';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { keyHash } from '../../../commands/command-keys.ts';
+import { keyHash } from '../../../redis/commands/command-keys.ts';
 import { KeyGroups, type Link } from './key-groups.ts';
 
 interface Group extends Link<Group> {

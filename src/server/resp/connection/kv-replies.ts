@@ -5,11 +5,11 @@
 
 import type { ByteSpan } from '../../../base/bytes.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
-import { encodeContext } from '../../../causality/context.ts';
-import type { VersionVector } from '../../../causality/version-vector.ts';
-import { RespWriter } from '../../../commands/replies/resp-writer.ts';
-import type { Store } from '../../../node/store.ts';
-import type { FoundCopy, Receipt } from '../../../protocol/request.ts';
+import type { Store } from '../../../cluster/node/store.ts';
+import { encodeContext } from '../../../dynamo/causality/context.ts';
+import type { VersionVector } from '../../../dynamo/causality/version-vector.ts';
+import type { FoundCopy, Receipt } from '../../../dynamo/protocol/request.ts';
+import { RespWriter } from '../../../redis/commands/replies/resp-writer.ts';
 import { receiptFields } from '../commands/kv-commands.ts';
 
 /**

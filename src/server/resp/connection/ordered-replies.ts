@@ -14,17 +14,17 @@ import {
   isStreamed,
   type Reply,
   type StreamedArray,
-} from '../../../commands/replies/reply.ts';
-import type { RespWriter } from '../../../commands/replies/resp-writer.ts';
-import { countError } from '../../../diagnostics/counters.ts';
+} from '../../../redis/commands/replies/reply.ts';
+import type { RespWriter } from '../../../redis/commands/replies/resp-writer.ts';
+import { countError } from '../../../redis/diagnostics/counters.ts';
 import {
   type Callback,
   type ClientCommand,
   type ReplyEntry,
   SILENCE,
-} from '../../../routing/client-command.ts';
-import type { RespServerInfo } from '../../../server-state/server-state.ts';
-import type { Session } from '../../../sessions/session.ts';
+} from '../../../redis/routing/client-command.ts';
+import type { RespServerInfo } from '../../../redis/server-state/server-state.ts';
+import type { Session } from '../../../redis/sessions/session.ts';
 import type { FastPathReplies } from './fast-path-replies.ts';
 
 /** The destination of replies, which are written in command order. */

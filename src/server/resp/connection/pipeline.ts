@@ -12,38 +12,47 @@
 // a command that changes the session starts after all earlier commands and before all later ones.
 
 import type { ByteSpan } from '../../../base/bytes.ts';
+import { type Clock, type Log, sleep } from '../../../base/host/host.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { SharedBudget } from '../../../base/shared-budget.ts';
-import type { Found } from '../../../commands/command-index.ts';
-import { isMessage, keysOf, usesKeys } from '../../../commands/command-keys.ts';
+import type { Store } from '../../../cluster/node/store.ts';
+import { type Keyspace, keyspaceAt } from '../../../dynamo/protocol/keyspace.ts';
+import type { Found } from '../../../redis/commands/command-index.ts';
+import { isMessage, keysOf, usesKeys } from '../../../redis/commands/command-keys.ts';
 import {
   isUnserved,
   replyOf,
   replyOfFailure,
   replyOfRefusal,
-} from '../../../commands/replies/error-replies.ts';
-import { bytesOf, error, isStreamed, type Reply } from '../../../commands/replies/reply.ts';
-import { SLICE_MS } from '../../../commands/time-slices.ts';
-import { resolveTrait } from '../../../commands/traits.ts';
-import { callsOf } from '../../../diagnostics/counters.ts';
-import { type Clock, type Log, sleep } from '../../../host/host.ts';
-import type { Store } from '../../../node/store.ts';
-import { type Keyspace, keyspaceAt } from '../../../protocol/keyspace.ts';
-import { type Claim, ClientCommand, NO_WORDS, SILENCE } from '../../../routing/client-command.ts';
-import type { ReceivedCommand } from '../../../routing/client-keys.ts';
-import { findReadId } from '../../../routing/collection-reads.ts';
+} from '../../../redis/commands/replies/error-replies.ts';
+import { bytesOf, error, isStreamed, type Reply } from '../../../redis/commands/replies/reply.ts';
+import { SLICE_MS } from '../../../redis/commands/time-slices.ts';
+import { resolveTrait } from '../../../redis/commands/traits.ts';
+import { callsOf } from '../../../redis/diagnostics/counters.ts';
+import {
+  type Claim,
+  ClientCommand,
+  NO_WORDS,
+  SILENCE,
+} from '../../../redis/routing/client-command.ts';
+import type { ReceivedCommand } from '../../../redis/routing/client-keys.ts';
+import { findReadId } from '../../../redis/routing/collection-reads.ts';
 import {
   claimOnKeys,
   findKeylessClaim,
   isTooLargeToSequence,
-} from '../../../routing/command-ordering.ts';
-import { isInstantRead } from '../../../routing/instant-reads.ts';
-import { pauseOf } from '../../../routing/paused-writes.ts';
-import { recordReply } from '../../../routing/recorded-call.ts';
-import { routeCommand } from '../../../routing/route-command.ts';
-import { type ClientCall, SENT, type ServerCommand } from '../../../server-state/client-call.ts';
-import { forgetTransaction, recordRejection } from '../../../sessions/open-transaction.ts';
-import { stopBlocking } from '../../../sessions/session.ts';
+} from '../../../redis/routing/command-ordering.ts';
+import { isInstantRead } from '../../../redis/routing/instant-reads.ts';
+import { pauseOf } from '../../../redis/routing/paused-writes.ts';
+import { recordReply } from '../../../redis/routing/recorded-call.ts';
+import { routeCommand } from '../../../redis/routing/route-command.ts';
+import {
+  type ClientCall,
+  SENT,
+  type ServerCommand,
+} from '../../../redis/server-state/client-call.ts';
+import { forgetTransaction, recordRejection } from '../../../redis/sessions/open-transaction.ts';
+import { stopBlocking } from '../../../redis/sessions/session.ts';
 import { CommandOrder, isKeyed } from './command-order.ts';
 import { DeferredCommands } from './deferred-commands.ts';
 import { type FastPathReplies, NO_FAST_PATH } from './fast-path-replies.ts';

@@ -13,12 +13,12 @@ import {
   withKeyOrder,
 } from '../../../../test/support/server/test-store.ts';
 import { KvorumError } from '../../../base/errors.ts';
+import { silentLog } from '../../../base/host/node-log.ts';
 import { SharedBudget } from '../../../base/shared-budget.ts';
-import { silentLog } from '../../../host/node-log.ts';
-import type { PreparedReplies } from '../../../protocol/request.ts';
-import { runnerOf } from '../../../routing/script-server-commands.ts';
-import { AdmissionQueue } from '../../../server-state/admission-queue.ts';
-import type { RespLimits } from '../../../sessions/limits.ts';
+import type { PreparedReplies } from '../../../dynamo/protocol/request.ts';
+import { runnerOf } from '../../../redis/routing/script-server-commands.ts';
+import { AdmissionQueue } from '../../../redis/server-state/admission-queue.ts';
+import type { RespLimits } from '../../../redis/sessions/limits.ts';
 import { SpoolSpace } from '../../read-ahead/spool-space.ts';
 import { findCommand } from '../command-table.ts';
 import { CommandNameCache } from '../protocol/resp-parser.ts';

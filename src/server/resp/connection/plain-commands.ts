@@ -17,16 +17,16 @@
 // The store declines a key for which this node is not a primary if the client may need a MOVED.
 
 import { ByteSpan } from '../../../base/bytes.ts';
-import { addsData } from '../../../commands/command-keys.ts';
-import { callsOf, isNextTimed } from '../../../diagnostics/counters.ts';
 import {
   BATCHED_VALUE_BYTES_MAX,
   FastPathValue,
   SMALL_PART_BYTES_MAX,
-} from '../../../protocol/request.ts';
-import { slotOf } from '../../../ring/slot.ts';
-import type { ServerCommand } from '../../../server-state/client-call.ts';
-import { mayRunOnFastPath } from '../../../server-state/client-rights.ts';
+} from '../../../dynamo/protocol/request.ts';
+import { slotOf } from '../../../dynamo/ring/slot.ts';
+import { addsData } from '../../../redis/commands/command-keys.ts';
+import { callsOf, isNextTimed } from '../../../redis/diagnostics/counters.ts';
+import type { ServerCommand } from '../../../redis/server-state/client-call.ts';
+import { mayRunOnFastPath } from '../../../redis/server-state/client-rights.ts';
 import type { PlainLimits, RespParser } from '../protocol/resp-parser.ts';
 import { ExpectedReplies, type ExpectedRepliesDependencies } from './plain/expected-replies.ts';
 import { HeldReplies, type HeldRepliesDependencies } from './plain/held-replies.ts';

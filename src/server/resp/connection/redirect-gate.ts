@@ -7,9 +7,9 @@
 // address or disagree on an owner. If nothing follows, it counts as a delayed retry, so that the
 // redirect ends before the client gives up.
 
+import type { Clock } from '../../../base/host/host.ts';
 import type { Slot } from '../../../base/ids.ts';
-import { commonSlot, keysOf } from '../../../commands/command-keys.ts';
-import type { Clock } from '../../../host/host.ts';
+import { commonSlot, keysOf } from '../../../redis/commands/command-keys.ts';
 import { RespParser } from '../protocol/resp-parser.ts';
 import type { CommandSet } from './pipeline.ts';
 import { isGlide, type RedirectDependencies, type Redirects } from './redirects.ts';

@@ -19,15 +19,15 @@
 
 import type { ByteSpan } from '../../../base/bytes.ts';
 import { reachableAddress, type Slot, splitAddress } from '../../../base/ids.ts';
-import { commonSlot, keyHash, keysOf } from '../../../commands/command-keys.ts';
-import { error, type Reply } from '../../../commands/replies/reply.ts';
-import type { MemberStatus } from '../../../node/status.ts';
-import type { Store } from '../../../node/store.ts';
-import { keyspaceAt } from '../../../protocol/keyspace.ts';
-import { slotOf } from '../../../ring/slot.ts';
-import type { ServerCommand } from '../../../server-state/client-call.ts';
-import type { RespServerInfo } from '../../../server-state/server-state.ts';
-import type { Session } from '../../../sessions/session.ts';
+import type { MemberStatus } from '../../../cluster/node/status.ts';
+import type { Store } from '../../../cluster/node/store.ts';
+import { keyspaceAt } from '../../../dynamo/protocol/keyspace.ts';
+import { slotOf } from '../../../dynamo/ring/slot.ts';
+import { commonSlot, keyHash, keysOf } from '../../../redis/commands/command-keys.ts';
+import { error, type Reply } from '../../../redis/commands/replies/reply.ts';
+import type { ServerCommand } from '../../../redis/server-state/client-call.ts';
+import type { RespServerInfo } from '../../../redis/server-state/server-state.ts';
+import type { Session } from '../../../redis/sessions/session.ts';
 
 /** A redirect ends at the first pause after this time, which outlasts retransmissions of TCP. */
 const OPEN_MS = 10_000;

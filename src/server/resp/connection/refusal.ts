@@ -1,11 +1,11 @@
 // Finds the errors with which a command is rejected before it runs: an unknown name, a wrong number
 // of arguments, or a node that is still starting.
 
-import type { Found } from '../../../commands/command-index.ts';
-import { checkCommandSize } from '../../../commands/command-size.ts';
-import { MISSING_COMMANDS, missingHint } from '../../../commands/missing-commands.ts';
-import { error, errorWithBytes, type Reply } from '../../../commands/replies/reply.ts';
-import type { ClientCall, ServerCommand } from '../../../server-state/client-call.ts';
+import type { Found } from '../../../redis/commands/command-index.ts';
+import { checkCommandSize } from '../../../redis/commands/command-size.ts';
+import { MISSING_COMMANDS, missingHint } from '../../../redis/commands/missing-commands.ts';
+import { error, errorWithBytes, type Reply } from '../../../redis/commands/replies/reply.ts';
+import type { ClientCall, ServerCommand } from '../../../redis/server-state/client-call.ts';
 import { CLUSTER_DISABLED, isClusterHidden } from '../commands/standalone-mode.ts';
 
 export const LOADING = error('LOADING Kvorum is starting');

@@ -2,9 +2,9 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { shown, TestConnection } from '../../../../test/support/server/test-connection.ts';
 import { TestStore } from '../../../../test/support/server/test-store.ts';
-import { keysOf } from '../../../commands/command-keys.ts';
-import { resolveTrait } from '../../../commands/traits.ts';
-import type { Redirect } from '../../../server-state/server-state.ts';
+import { keysOf } from '../../../redis/commands/command-keys.ts';
+import { resolveTrait } from '../../../redis/commands/traits.ts';
+import type { Redirect } from '../../../redis/server-state/server-state.ts';
 import { findCommand } from '../command-table.ts';
 
 // foo is in slot 12182 on the third node; bar is in slot 5061 on the first, which is this node.

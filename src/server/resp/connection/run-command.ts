@@ -4,6 +4,8 @@
 // queues the command.
 
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
+import { OUT_OF_MEMORY } from '../../../dynamo/protocol/size-limit.ts';
+import { slotOf } from '../../../dynamo/ring/slot.ts';
 import {
   addsData,
   commonSlot,
@@ -11,31 +13,29 @@ import {
   sampleKeys,
   tracksReads,
   usesKeys,
-} from '../../../commands/command-keys.ts';
-import { checkKeyAndValueSizes } from '../../../commands/command-size.ts';
-import { checkPermission, recheckPermission } from '../../../commands/permissions.ts';
-import { replyOfRefusal } from '../../../commands/replies/error-replies.ts';
-import { bytesOf, error, isError, type Reply } from '../../../commands/replies/reply.ts';
-import { callsOf } from '../../../diagnostics/counters.ts';
-import { OUT_OF_MEMORY } from '../../../protocol/size-limit.ts';
-import { slotOf } from '../../../ring/slot.ts';
-import type { ClientCommand } from '../../../routing/client-command.ts';
-import { clientCall, type ReceivedCommand } from '../../../routing/client-keys.ts';
-import { placeLocalCommand, recordScriptUse } from '../../../routing/local-commands.ts';
-import { pauseOf } from '../../../routing/paused-writes.ts';
-import { runRecorded } from '../../../routing/recorded-call.ts';
-import { findSelected } from '../../../routing/selected-keyspace.ts';
-import type { ClientCall, ServerCommand } from '../../../server-state/client-call.ts';
-import { DATABASE_CLOSED } from '../../../server-state/database-gate.ts';
-import { isNextTracked } from '../../../services/tracking/tracking.ts';
-import { isListening } from '../../../sessions/listener.ts';
+} from '../../../redis/commands/command-keys.ts';
+import { checkKeyAndValueSizes } from '../../../redis/commands/command-size.ts';
+import { checkPermission, recheckPermission } from '../../../redis/commands/permissions.ts';
+import { replyOfRefusal } from '../../../redis/commands/replies/error-replies.ts';
+import { bytesOf, error, isError, type Reply } from '../../../redis/commands/replies/reply.ts';
+import { callsOf } from '../../../redis/diagnostics/counters.ts';
+import type { ClientCommand } from '../../../redis/routing/client-command.ts';
+import { clientCall, type ReceivedCommand } from '../../../redis/routing/client-keys.ts';
+import { placeLocalCommand, recordScriptUse } from '../../../redis/routing/local-commands.ts';
+import { pauseOf } from '../../../redis/routing/paused-writes.ts';
+import { runRecorded } from '../../../redis/routing/recorded-call.ts';
+import { findSelected } from '../../../redis/routing/selected-keyspace.ts';
+import type { ClientCall, ServerCommand } from '../../../redis/server-state/client-call.ts';
+import { DATABASE_CLOSED } from '../../../redis/server-state/database-gate.ts';
+import { isNextTracked } from '../../../redis/services/tracking/tracking.ts';
+import { isListening } from '../../../redis/sessions/listener.ts';
 import {
   forgetTransaction,
   keyspaceOf,
   type OpenTransaction,
   recordRejection,
-} from '../../../sessions/open-transaction.ts';
-import type { Session } from '../../../sessions/session.ts';
+} from '../../../redis/sessions/open-transaction.ts';
+import type { Session } from '../../../redis/sessions/session.ts';
 import { replyMoved } from './redirects.ts';
 
 /** Maximum number of characters of a keyspace name that an error echoes. */

@@ -3,9 +3,9 @@ import { test } from 'node:test';
 import { TestConnection } from '../../../../test/support/server/test-connection.ts';
 import { TEST_MEMBERS, TestStore } from '../../../../test/support/server/test-store.ts';
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
-import type { Reply } from '../../../commands/replies/reply.ts';
-import type { MemberStatus, OwnedRange } from '../../../node/status.ts';
-import { OwnSlots } from '../../../sessions/cluster-client-detection.ts';
+import type { MemberStatus, OwnedRange } from '../../../cluster/node/status.ts';
+import type { Reply } from '../../../redis/commands/replies/reply.ts';
+import { OwnSlots } from '../../../redis/sessions/cluster-client-detection.ts';
 import { SlotNotices } from './slot-notices.ts';
 
 /** Opens a connection, sends `line`, and collects the notices that the connection receives. */

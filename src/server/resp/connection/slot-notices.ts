@@ -10,10 +10,10 @@
 // the time with this node's index in the member list.
 
 import { joinAddress, type NodeId, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
-import type { Reply } from '../../../commands/replies/reply.ts';
-import type { ClusterStatus, MemberStatus, OwnedRange } from '../../../node/status.ts';
-import type { Store } from '../../../node/store.ts';
-import type { Session } from '../../../sessions/session.ts';
+import type { ClusterStatus, MemberStatus, OwnedRange } from '../../../cluster/node/status.ts';
+import type { Store } from '../../../cluster/node/store.ts';
+import type { Reply } from '../../../redis/commands/replies/reply.ts';
+import type { Session } from '../../../redis/sessions/session.ts';
 import { clientEndpoint } from '../commands/cluster-commands.ts';
 
 /** An upper bound on the number of nodes in a cluster. */

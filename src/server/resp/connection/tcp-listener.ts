@@ -3,10 +3,10 @@
 
 import { createServer, type Server, type Socket } from 'node:net';
 import { messageOf } from '../../../base/errors.ts';
+import type { Log } from '../../../base/host/host.ts';
+import { withCheapReads } from '../../../base/host/network/cheap-sockets.ts';
+import { listenError } from '../../../base/host/network/listen-error.ts';
 import { type Address, joinAddress, splitAddress } from '../../../base/ids.ts';
-import type { Log } from '../../../host/host.ts';
-import { withCheapReads } from '../../../host/network/cheap-sockets.ts';
-import { listenError } from '../../../host/network/listen-error.ts';
 
 /** Binds `address`, and calls `accept` with each connection that arrives there. */
 export type Listen = (address: Address, accept: (socket: Socket) => void) => Promise<Listening>;

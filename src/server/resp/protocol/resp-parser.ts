@@ -21,8 +21,8 @@
 
 import { ByteSpan } from '../../../base/bytes.ts';
 import { isBlank, splitInlineWords } from '../../../base/inline-words.ts';
-import { PROPERTY_NAMES, type PropertyName } from '../../../commands/keys/key-properties.ts';
-import type { RespLimits } from '../../../sessions/limits.ts';
+import { PROPERTY_NAMES, type PropertyName } from '../../../redis/commands/keys/key-properties.ts';
+import type { RespLimits } from '../../../redis/sessions/limits.ts';
 
 const LF = 0x0a;
 const CR = 0x0d;

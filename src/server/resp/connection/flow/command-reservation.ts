@@ -3,7 +3,7 @@
 // being stored, and rejected.
 
 import type { SharedBudget } from '../../../../base/shared-budget.ts';
-import { errorText } from '../../../../commands/replies/error-replies.ts';
+import { errorText } from '../../../../redis/commands/replies/error-replies.ts';
 import type { RespParser } from '../../protocol/resp-parser.ts';
 import type { Pipeline } from '../pipeline.ts';
 

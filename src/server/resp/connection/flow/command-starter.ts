@@ -10,11 +10,11 @@
 // Arguments are views of the received chunks. Node.js allocates a new buffer for each chunk, so the
 // views stay valid for the lifetime of the command.
 
+import type { Clock } from '../../../../base/host/host.ts';
 import type { SharedBudget } from '../../../../base/shared-budget.ts';
-import { SLICE_MS } from '../../../../commands/time-slices.ts';
-import type { Clock } from '../../../../host/host.ts';
-import type { AdmissionQueue, Waiter } from '../../../../server-state/admission-queue.ts';
-import type { Session } from '../../../../sessions/session.ts';
+import { SLICE_MS } from '../../../../redis/commands/time-slices.ts';
+import type { AdmissionQueue, Waiter } from '../../../../redis/server-state/admission-queue.ts';
+import type { Session } from '../../../../redis/sessions/session.ts';
 import type { RespParser } from '../../protocol/resp-parser.ts';
 import type { Pipeline } from '../pipeline.ts';
 import type { PlainCommands, TakeResult } from '../plain-commands.ts';

@@ -3,8 +3,8 @@
 // runs one write at a time.
 
 import type { SharedBudget } from '../../../../base/shared-budget.ts';
-import type { Store } from '../../../../node/store.ts';
-import type { RespServerInfo } from '../../../../server-state/server-state.ts';
+import type { Store } from '../../../../cluster/node/store.ts';
+import type { RespServerInfo } from '../../../../redis/server-state/server-state.ts';
 import type { Pipeline } from '../pipeline.ts';
 import type { PlainCommands } from '../plain-commands.ts';
 import type { ReplyOutput } from './reply-output.ts';

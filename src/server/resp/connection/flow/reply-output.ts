@@ -10,12 +10,12 @@
 // the input of a stalled client is not read.
 
 import type { Socket } from 'node:net';
+import type { Clock } from '../../../../base/host/host.ts';
+import { writeAtOnce, writeTogether } from '../../../../base/host/network/cheap-sockets.ts';
 import type { SharedBudget } from '../../../../base/shared-budget.ts';
-import { type Output, RespWriter } from '../../../../commands/replies/resp-writer.ts';
-import type { Clock } from '../../../../host/host.ts';
-import { writeAtOnce, writeTogether } from '../../../../host/network/cheap-sockets.ts';
-import type { RespServerInfo } from '../../../../server-state/server-state.ts';
-import type { Session } from '../../../../sessions/session.ts';
+import { type Output, RespWriter } from '../../../../redis/commands/replies/resp-writer.ts';
+import type { RespServerInfo } from '../../../../redis/server-state/server-state.ts';
+import type { Session } from '../../../../redis/sessions/session.ts';
 import type { ConnectionState } from './connection-state.ts';
 
 export interface OutputDependencies {

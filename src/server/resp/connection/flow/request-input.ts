@@ -7,7 +7,7 @@
 // (read-ahead/read-ahead.ts).
 
 import type { Socket } from 'node:net';
-import type { Clock } from '../../../../host/host.ts';
+import type { Clock } from '../../../../base/host/host.ts';
 import { ReadAhead, type ReadAheadOwner } from '../../../read-ahead/read-ahead.ts';
 import type { SpoolSpace } from '../../../read-ahead/spool-space.ts';
 import { type Chunk, Inbox } from './inbox.ts';

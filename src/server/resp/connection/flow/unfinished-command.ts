@@ -1,7 +1,7 @@
 // Measures how long a client takes to complete a command that it has begun to send. A periodic
 // sweep of the connections calls it, so a command needs no timer.
 
-import type { Session } from '../../../../sessions/session.ts';
+import type { Session } from '../../../../redis/sessions/session.ts';
 
 /** Minimum transfer rate. A command that arrives at least this fast never times out. */
 const SLOWEST_BYTES_PER_MS = 64;

@@ -2,18 +2,10 @@
 // for the current command, and later turns an unexpected outcome into another reply.
 
 import type { ByteSpan } from '../../../../base/bytes.ts';
-import type { Dot } from '../../../../causality/dot.ts';
-import type { VersionVector } from '../../../../causality/version-vector.ts';
-import { countRead, newestOf } from '../../../../commands/access/key-access.ts';
-import { writtenCount } from '../../../../commands/access/outcome-replies.ts';
-import { propertyReply } from '../../../../commands/keys/key-properties.ts';
-import { replyOfFailure } from '../../../../commands/replies/error-replies.ts';
-import { bytesOf, OK, type Reply } from '../../../../commands/replies/reply.ts';
-import { COPIED_BYTES_MAX, type RespWriter } from '../../../../commands/replies/resp-writer.ts';
-import { valueReply, writtenReply } from '../../../../commands/strings/strings.ts';
-import { NO_RANGES } from '../../../../datatypes/strings/excerpt.ts';
-import type { Log } from '../../../../host/host.ts';
-import type { Store } from '../../../../node/store.ts';
+import type { Log } from '../../../../base/host/host.ts';
+import type { Store } from '../../../../cluster/node/store.ts';
+import type { Dot } from '../../../../dynamo/causality/dot.ts';
+import type { VersionVector } from '../../../../dynamo/causality/version-vector.ts';
 import type {
   Failure,
   FoundCopy,
@@ -23,9 +15,20 @@ import type {
   Receipt,
   WriteOutcome,
   WriteReceipt,
-} from '../../../../protocol/request.ts';
-import type { RespServerInfo } from '../../../../server-state/server-state.ts';
-import type { Session } from '../../../../sessions/session.ts';
+} from '../../../../dynamo/protocol/request.ts';
+import { NO_RANGES } from '../../../../parts/datatypes/strings/excerpt.ts';
+import { countRead, newestOf } from '../../../../redis/commands/access/key-access.ts';
+import { writtenCount } from '../../../../redis/commands/access/outcome-replies.ts';
+import { propertyReply } from '../../../../redis/commands/keys/key-properties.ts';
+import { replyOfFailure } from '../../../../redis/commands/replies/error-replies.ts';
+import { bytesOf, OK, type Reply } from '../../../../redis/commands/replies/reply.ts';
+import {
+  COPIED_BYTES_MAX,
+  type RespWriter,
+} from '../../../../redis/commands/replies/resp-writer.ts';
+import { valueReply, writtenReply } from '../../../../redis/commands/strings/strings.ts';
+import type { RespServerInfo } from '../../../../redis/server-state/server-state.ts';
+import type { Session } from '../../../../redis/sessions/session.ts';
 import { readReply, writeReply } from '../../commands/kv-commands.ts';
 import { beginFound, beginMissing, beginWritten } from '../kv-replies.ts';
 import type { Redirects } from '../redirects.ts';

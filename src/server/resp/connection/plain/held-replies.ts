@@ -3,13 +3,13 @@
 // replies are kept apart. Replies to KV.GET and KV.PUT get their receipts when they are released.
 
 import { ByteSpan } from '../../../../base/bytes.ts';
-import { bytesOf, isError, type Reply } from '../../../../commands/replies/reply.ts';
-import { RespWriter } from '../../../../commands/replies/resp-writer.ts';
-import { callsOf, countError } from '../../../../diagnostics/counters.ts';
-import type { Receipt } from '../../../../protocol/request.ts';
-import type { Effect } from '../../../../routing/client-command.ts';
-import type { RespServerInfo } from '../../../../server-state/server-state.ts';
-import { recordWrite, type Session } from '../../../../sessions/session.ts';
+import type { Receipt } from '../../../../dynamo/protocol/request.ts';
+import { bytesOf, isError, type Reply } from '../../../../redis/commands/replies/reply.ts';
+import { RespWriter } from '../../../../redis/commands/replies/resp-writer.ts';
+import { callsOf, countError } from '../../../../redis/diagnostics/counters.ts';
+import type { Effect } from '../../../../redis/routing/client-command.ts';
+import type { RespServerInfo } from '../../../../redis/server-state/server-state.ts';
+import { recordWrite, type Session } from '../../../../redis/sessions/session.ts';
 import type { FastPathReplies } from '../fast-path-replies.ts';
 import type { ReceiptEncoder } from '../kv-replies.ts';
 import { commandOfState, KV, OTHER } from './request-state.ts';

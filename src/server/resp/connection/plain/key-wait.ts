@@ -9,9 +9,9 @@
 
 import { assert } from '../../../../base/assert.ts';
 import type { ByteSpan } from '../../../../base/bytes.ts';
-import type { Store } from '../../../../node/store.ts';
-import type { RespServerInfo } from '../../../../server-state/server-state.ts';
-import type { Session } from '../../../../sessions/session.ts';
+import type { Store } from '../../../../cluster/node/store.ts';
+import type { RespServerInfo } from '../../../../redis/server-state/server-state.ts';
+import type { Session } from '../../../../redis/sessions/session.ts';
 import type { PlainLimits, RespParser } from '../../protocol/resp-parser.ts';
 
 export interface KeyWaitDependencies {

@@ -5,9 +5,9 @@ import {
   KEY_PROPERTIES,
   type KeyProperty,
   type PropertyName,
-} from '../../../../commands/keys/key-properties.ts';
-import type { FastPath } from '../../../../commands/traits.ts';
-import type { ServerCommand } from '../../../../server-state/client-call.ts';
+} from '../../../../redis/commands/keys/key-properties.ts';
+import type { FastPath } from '../../../../redis/commands/traits.ts';
+import type { ServerCommand } from '../../../../redis/server-state/client-call.ts';
 import { COMMAND_INDEX } from '../../command-table.ts';
 
 /** The store has neither confirmed nor corrected the reply. */

@@ -8,7 +8,7 @@
 
 import { assert } from '../../../../base/assert.ts';
 import type { ByteSpan } from '../../../../base/bytes.ts';
-import type { OrderedBatch, WriteReceipt } from '../../../../protocol/request.ts';
+import type { OrderedBatch, WriteReceipt } from '../../../../dynamo/protocol/request.ts';
 import { DELETE, OPEN, type OTHER, REMOTE, type TIMED, WRITE } from './request-state.ts';
 
 type RequestStage = 'open' | 'final' | 'released';

@@ -2,12 +2,12 @@
 // request would cost too much, so it takes samples, and each request of an idle connection.
 
 import type { ByteSpan } from '../../../../base/bytes.ts';
-import { commandOf } from '../../../../commands/run-commands.ts';
-import { type CallCounts, countTime } from '../../../../diagnostics/counters.ts';
-import type { Clock } from '../../../../host/host.ts';
-import type { RespServerInfo } from '../../../../server-state/server-state.ts';
-import type { RespLimits } from '../../../../sessions/limits.ts';
-import type { Session } from '../../../../sessions/session.ts';
+import type { Clock } from '../../../../base/host/host.ts';
+import { commandOf } from '../../../../redis/commands/run-commands.ts';
+import { type CallCounts, countTime } from '../../../../redis/diagnostics/counters.ts';
+import type { RespServerInfo } from '../../../../redis/server-state/server-state.ts';
+import type { RespLimits } from '../../../../redis/sessions/limits.ts';
+import type { Session } from '../../../../redis/sessions/session.ts';
 import { RespParser } from '../../protocol/resp-parser.ts';
 import { TIMED } from './request-state.ts';
 import type { RequestTable } from './request-table.ts';

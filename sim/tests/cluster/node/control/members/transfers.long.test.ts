@@ -1,0 +1,119 @@
+// What every node reports while data moves, and what a migration costs beside its copying.
+
+import { deepEqual, equal, ok } from 'node:assert/strict';
+import { createHash } from 'node:crypto';
+import { test } from 'node:test';
+import { OWN_RELEASE } from '../../../../../../src/base/release.ts';
+import {
+  MoveProgress,
+  type TransferProgress,
+} from '../../../../../../src/cluster/node/control/members/move-progress.ts';
+import { LATEST } from '../../../../../cluster/cluster.ts';
+import { KeyspaceScenario } from '../../../../../scenarios/test-keyspace-scenario.ts';
+
+const KEYS = 2_000;
+const VALUE_BYTES = 1_000;
+const KEYS_PER_COMMAND = 100;
+/** Most of the data is in tables. */
+const STORAGE = { memtableBytesMax: 256 * 1024, releasedWaitMs: 100 };
+
+async function startFilled(size: number, release = OWN_RELEASE): Promise<KeyspaceScenario> {
+  const scenario = await KeyspaceScenario.start(size, { release, storage: STORAGE });
+  for (let first = 0; first < KEYS; first += KEYS_PER_COMMAND) {
+    const words = Array.from({ length: KEYS_PER_COMMAND }, (_, offset) => {
+      const key = `key:${first + offset}`;
+      // Tables compress their values, but not these.
+      return [key, createHash('shake256', { outputLength: VALUE_BYTES }).update(key).digest()];
+    });
+    equal(await scenario.send('n1', 'MSET', ...words.flat()), 'OK');
+  }
+  return scenario;
+}
+
+/** Returns what a node reports, from the start of a migration or a rebuild to its end. */
+async function watch(scenario: KeyspaceScenario, name: string): Promise<TransferProgress[]> {
+  const { members } = scenario.node(name);
+  const seen: TransferProgress[] = [];
+  for (let polls = 0; polls < 3_000; polls++) {
+    await scenario.world.settle(members.surveyProgress());
+    const { moves, rebuilds } = members.progress;
+    const progress = moves ?? rebuilds[0];
+    if (progress !== undefined) seen.push(progress);
+    else if (seen.length > 0) return seen;
+    await scenario.world.runFor(20);
+  }
+  throw new Error(`${name} has reported ${seen.length} times, and seen no end`);
+}
+
+/** The estimates include the overhead of memtables, and released slots until they are reclaimed. */
+function assertBytesOf(keys: number, bytes: number | undefined): void {
+  const ratio = (bytes ?? 0) / (keys * VALUE_BYTES);
+  ok(ratio > 0.8 && ratio < 1.8, `${bytes} bytes for ${keys} keys`);
+}
+
+test('any node reports the bytes of each kind of migration', async () => {
+  const scenario = await startFilled(3);
+  const { cluster, world } = scenario;
+  const { members } = scenario.node();
+  const changes = [
+    () => world.settle(cluster.join('n4')),
+    () => scenario.alter('default', { n: 4 }),
+    () => scenario.alter('default', { n: 3, r: 2, w: 2 }, true),
+    () => world.settle(members.setPartition('default', 'none')),
+    () => world.settle(members.setPartition('default', 'slots')),
+    () => world.settle(members.leave('n2', { isLost: false })),
+  ];
+  for (const [index, change] of changes.entries()) {
+    const before = scenario.copiesOf(LATEST);
+    await change();
+    // The new node has no slots at first, and holds nothing of the gathered keyspace.
+    const seen = await watch(scenario, 'n4');
+    await world.runFor(3_000);
+    const gains = scenario.copiesOf(LATEST).map((keys, at) => keys - (before[at] ?? 0));
+    const copied = gains.reduce((sum, keys) => sum + Math.max(0, keys), 0);
+    const finished = seen.find(({ bytesLeft }) => bytesLeft === 0);
+    ok(finished !== undefined, `change ${index}`);
+    if (copied === 0) continue;
+    assertBytesOf(copied, seen[0]?.bytesLeft);
+    assertBytesOf(copied, finished.bytesDone);
+  }
+});
+
+test('any node reports the rebuild of a lost disk, and nothing afterwards', async () => {
+  const scenario = await startFilled(3);
+  const { cluster, world } = scenario;
+  // The nodes of a new cluster rebuild too quickly to be watched.
+  await world.runFor(3_000);
+  cluster.crash('n3');
+  world.node('n3').wipeDisk();
+  await world.settle(cluster.start('n3'));
+  const seen = await watch(scenario, 'n1');
+  assertBytesOf(KEYS, seen.at(-1)?.bytesDone);
+  ok(seen.some(({ bytesPerSecond = 0 }) => bytesPerSecond > 0));
+  await world.runFor(1_000);
+  for (const { members } of cluster.running()) {
+    deepEqual(members.progress, { moves: undefined, rebuilds: [] });
+  }
+});
+
+test('beside an earlier release, a node estimates from its own slots', async () => {
+  const scenario = await startFilled(3, OWN_RELEASE - 1);
+  await scenario.world.settle(scenario.cluster.join('n4'));
+  const [first] = await watch(scenario, 'n1');
+  assertBytesOf(0.75 * KEYS, first?.bytesLeft);
+});
+
+test('each tranche takes one topology, and waits for no timeout', async (t) => {
+  t.mock.getter(MoveProgress.prototype, 'slotBytes', () => 1e9);
+  const scenario = await KeyspaceScenario.start(3, { requestMs: 3_000, antiEntropyMs: 60_000 });
+  const { cluster, world } = scenario;
+  await scenario.send('n1', 'SET', 'key', 'value');
+  await world.settle(cluster.join('n4'));
+  const { epoch } = cluster.topology;
+  const startMs = world.nowMs;
+  await watch(scenario, 'n1');
+  // The plan, the start of 16 tranches, two steps of the last, and the end.
+  equal(cluster.topology.epoch - epoch, 20);
+  // A new node waits once for the requests from before its start. The time is simulated.
+  ok(world.nowMs - startMs < 2 * 3_000, `${world.nowMs - startMs} ms`);
+});

@@ -1,0 +1,261 @@
+// Tests that copies of disks, and clusters at each other's addresses, never change a cluster.
+
+import { deepEqual, equal, match, notEqual, ok, rejects } from 'node:assert/strict';
+import { test } from 'node:test';
+import type { Address } from '../../../../../src/base/ids.ts';
+import { AddressScenario, memberOn } from '../../../../scenarios/test-address-scenario.ts';
+
+/** Restarts production one by one and all at once, flushes the copies each time, and checks. */
+async function expectProductionUnharmed(s: AddressScenario, copies: string): Promise<void> {
+  for (const machines of ['a', 'b', 'a b c']) {
+    s.crash(...machines.split(' '));
+    await s.world.runFor(4_000);
+    await s.flush(copies);
+    await s.startAll('a b c', machines);
+    await s.waitUntilWhole('a b c');
+  }
+  await s.expectCluster('a b c');
+}
+
+test('a copy beside its original is refused for good, and reported for a while', async () => {
+  const s = await AddressScenario.begin();
+  s.copy('a', 'x');
+  await s.start('x', 'x b c');
+  await s.world.runFor(2_000);
+  match(s.refusals.get('x') ?? '', /copy of n1: its original runs at a:9000/);
+  for (const machine of ['a', 'b', 'c']) {
+    match(s.warningsOf(machine), /^copied-disk: .*n1 was started at x:9000.*kvorum clone/);
+  }
+  s.crash('a');
+  await s.world.runFor(5_000);
+  await s.start('x', 'x b c');
+  match(s.refusals.get('x') ?? '', /copy of n1/);
+  await s.start('a', 'a b c');
+  await s.expectCluster('a b c');
+  await s.world.runFor(120_000);
+  equal(s.warningsOf('b'), '');
+});
+
+test('copies with a new list do not replace an original that is down', async () => {
+  const s = await AddressScenario.begin();
+  s.crash('a');
+  s.copy('a b', 'x y');
+  await s.world.runFor(5_000);
+  for (const _start of [1, 2]) {
+    s.crash('x');
+    await s.startAll('x y z', 'x y');
+    await s.world.runFor(25_000);
+    match(s.refusals.get('y') ?? '', /copy of n2/);
+    match(s.warningsOf('x'), /n1 serves no clients.*its member list has n. at .:9000, but/);
+    ok(s.node('x').addressGuard.delaysStart);
+    equal(s.node('x').served().writes, 'none');
+    match(s.warningsOf('c'), /n1 was started at x:9000/);
+  }
+  await s.start('a', 'a b c');
+  await s.world.runFor(2_000);
+  match(s.refusals.get('x') ?? '', /its original runs at a:9000/);
+  await s.expectCluster('a b c');
+});
+
+test('an outdated copy waits for an original that restarts', async () => {
+  const s = await AddressScenario.begin();
+  s.copy('a', 'x');
+  await s.write('a', 'sent');
+  s.crash('a');
+  await s.start('x', 'x b c');
+  await s.world.runFor(15_000);
+  await s.flush('x');
+  await s.start('a', 'a b c');
+  await s.expectCluster('a b c');
+  match(s.refusals.get('x') ?? '', /copy of n1/);
+});
+
+test('a copy that cannot reach its original is refused while the others do', async () => {
+  const s = await AddressScenario.begin();
+  s.copy('a', 'x');
+  s.world.network.partition(['x'], ['a']);
+  await s.start('x', 'x b c');
+  await s.world.runFor(25_000);
+  match(s.refusals.get('x') ?? '', /the other members still reach its original at a:9000/);
+  await s.expectCluster('a b c');
+});
+
+test('a copy whose only seed is no running member is not admitted', async () => {
+  const s = await AddressScenario.begin();
+  s.move('b', 'y');
+  const contacts = { listed: [], seeds: ['x:7000' as Address] };
+  await s.startAs('y', memberOn('n2', 'y'), { contacts });
+  await s.world.runFor(25_000);
+  match(s.warningsOf('y'), /--join names none of the running members/);
+  s.node('y').addressGuard.move?.confirmSeed();
+  await s.expectCluster('a y c');
+});
+
+async function connectIsolatedCopies(copies: string): Promise<void> {
+  const s = await AddressScenario.begin();
+  s.copy('a b c', 'x y z');
+  s.world.network.partition(['a', 'b', 'c'], ['x', 'y', 'z']);
+  await s.startAll('x y z', copies);
+  await s.world.pollUntil(() => s.node('y').served().hasQuorum, 20_000);
+  await s.world.runFor(5_000);
+  await s.flush('y');
+  s.world.network.healAll();
+  await expectProductionUnharmed(s, copies);
+  equal(await s.world.settle(s.node('x').countKeys(s.node('x').keyspaces[0]!.number)), 0);
+
+  // While n1 is down, n2 gets the address at which the copy of n1 looks for the copy of n2.
+  s.crash('a', 'y');
+  s.move('b', 'y');
+  await s.start('y', 'a y c');
+  await s.world.runFor(10_000);
+  // Then the copy of n1 even gets the configuration of production.
+  s.move('x', 'w');
+  await s.start('w', 'w y c');
+  await s.world.runFor(25_000);
+  await s.start('a', 'a b c');
+  await s.expectCluster('a y c');
+}
+
+test('two copies that have worked in isolation stay apart when connected', () => {
+  return connectIsolatedCopies('x y');
+});
+
+test('three copies that have worked in isolation stay apart when connected', () => {
+  return connectIsolatedCopies('x y z');
+});
+
+test('a node that has joined the copies does not suspend a member that they lack', async () => {
+  const s = await AddressScenario.begin();
+  s.copy('a b', 'x y');
+  s.world.network.partition(['a', 'b', 'c'], ['x', 'y', 'w']);
+  await s.startAll('x y z', 'x y');
+  await s.world.runFor(15_000);
+  await s.join('n4', 'w', 'x');
+  s.world.network.healAll();
+  await s.world.runFor(15_000);
+  match(s.warningsOf('c'), /w:9000 has the same origin as n3/);
+  await s.expectCluster('a b c');
+});
+
+test('a minority of copies does not go on by itself', async () => {
+  const s = await AddressScenario.begin();
+  s.copy('a', 'x');
+  s.world.network.isolate('x');
+  await s.start('x', 'x y z');
+  await s.world.runFor(15_000);
+  match(s.warningsOf('x'), /most members have not started/);
+});
+
+test('a disk that has worked with copies at the same addresses is refused', async () => {
+  const s = await AddressScenario.begin();
+  s.move('a b c', 'p q r');
+  await s.startAll('a b c');
+  await s.waitUntilWhole('a b c');
+  await s.flush('a');
+  s.move('a b c', 'x y z');
+  s.copy('p q r', 'a b c');
+  await s.startAll('a b c');
+  await s.expectCluster('a b c');
+  s.crash('a');
+  await s.start('x', 'x b c');
+  await s.world.runFor(25_000);
+  match(s.refusals.get('x') ?? '', /it has worked with copies of the other members/);
+});
+
+test('a cloned machine that claims the address of its original is suspended', async () => {
+  const s = await AddressScenario.begin();
+  s.copy('a', 'x');
+  await s.startAs('x', memberOn('n1', 'a'), {});
+  await s.world.runFor(8_000);
+  match(s.warningsOf('x'), /another process answers at its address a:9000/);
+  match(s.warningsOf('a'), /a copy of the disk of n1 was started at x,/);
+  await expectProductionUnharmed(s, 'x');
+  ok(s.node('x').foreignClusters.isSuspended);
+});
+
+test('an old machine waits while its restored disk runs elsewhere', async () => {
+  const s = await AddressScenario.begin();
+  s.move('a', 'x');
+  await s.start('x', 'x b c');
+  await s.expectCluster('x b c');
+  await s.start('a', 'a b c');
+  await s.world.runFor(5_000);
+  match(s.warningsOf('a'), /the cluster reaches another process as n1 at x:9000/);
+  await s.expectCluster('x b c');
+  s.crash('x');
+  await s.expectCluster('a b c');
+  equal(s.warningsOf('a'), '');
+});
+
+async function reuseAddress(order: string): Promise<void> {
+  const s = await AddressScenario.begin();
+  await s.join('n4', 'd', 'a');
+  await s.waitUntilWhole('a b c d');
+  s.crash('c');
+  s.world.node('c').wipeDisk();
+  for (const machine of order.split(' ')) {
+    await s.start(machine, 'x y c');
+    await s.world.runFor(6_000);
+  }
+  await s.expectCluster('x y c', 0);
+  notEqual(s.uuidOf('c'), s.uuidOf('a'));
+  match(s.warningsOf('a'), /another cluster has the address of n3, c:9000/);
+  match(s.warningsOf('c'), /other-cluster: the node at a:9000/);
+  deepEqual([...s.refusals], []);
+}
+
+test('a new cluster starts first at the address of a dead member of another', () => {
+  return reuseAddress('c x y');
+});
+
+test('a new cluster starts last at the address of a dead member of another', () => {
+  return reuseAddress('x y c');
+});
+
+test('a new node does not replace a dead member of a cluster at a listed address', async () => {
+  const s = await AddressScenario.begin();
+  s.crash('a');
+  await s.start('x', 'x y c');
+  await s.world.runFor(10_000);
+  equal(s.uuidOf('x'), undefined);
+  match(s.warningsOf('x'), /other addresses than the member list of n1.*--join/);
+});
+
+async function cloneSnapshots(list: string): Promise<void> {
+  const s = await AddressScenario.begin();
+  for (const [index, machine] of list.split(' ').entries()) {
+    s.copy('abc'[index] as string, machine);
+    await s.write('a', `state ${index}`);
+    await s.clone(machine, list);
+  }
+  await s.clone('x', list);
+  await s.startAll(list);
+  await s.expectCluster(list);
+  notEqual(s.uuidOf('x'), s.uuidOf('a'));
+  ok(s.node('x').topology.voters.every(({ birth }) => birth > 0));
+  await s.join('n9', 'w', 'x');
+  await s.flush('x');
+  await s.expectCluster(`${list} w`, 0);
+  await s.expectCluster('a b c');
+  equal(s.warningsOf('a'), '');
+}
+
+test('a clone from three snapshots of different instants is independent', () => {
+  return cloneSnapshots('x y z');
+});
+
+test('a clone from two of three snapshots is independent', () => {
+  return cloneSnapshots('x y');
+});
+
+test('a clone needs its own member in the list, and a copy of each slot', async () => {
+  const s = await AddressScenario.begin();
+  s.copy('c', 'z');
+  await rejects(s.clone('z', 'x y'), /belongs to n3, which --cluster does not list/);
+  await rejects(s.clone('z', 'x y z w'), /has no member "n4"/);
+  await s.join('n4', 'd', 'a');
+  await s.world.runFor(2_000);
+  await s.waitUntilWhole('a b c d');
+  s.copy('a', 'x');
+  await rejects(s.clone('x', 'x'), /slots of the keyspace default have no copy/);
+});

@@ -1,0 +1,191 @@
+// A node is frozen for a little more than the timeout of a client (src/dynamo/replication/load/
+// pause-detector.ts). The freeze begins at various stages of a write, on each node that takes part.
+
+import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import { DEFAULT_KEYSPACE } from '../../../../../src/dynamo/protocol/keyspace.ts';
+import { isThorough } from '../../../../../test/support/inputs/test-repeats.ts';
+import { CONNECTION_LOST, ReplyError, type Value } from '../../../../cluster/redis-client.ts';
+import type { RedisClusterOptions } from '../../../../cluster/redis-cluster.ts';
+import { QueueScenario } from '../../../../scenarios/test-queue-scenario.ts';
+
+const TIMEOUT_MS = 1_000;
+const FREEZE_MS = 1_100;
+/** The times from the sending of a command to the freeze. A write takes about a millisecond. */
+const DELAYS_MS = isThorough ? [0, 0.1, 0.2, 0.3, 0.4, 0.6, 0.8, 1.2] : [0, 0.1];
+
+const WRITES = {
+  put: 'SET KEY old',
+  'conditional put': 'SET KEY old XX',
+  delete: 'DEL KEY',
+  'write of two keys': 'MSET KEY old other old',
+  script: "EVAL redis.call('SET',KEYS[1],'old') 1 KEY",
+};
+
+interface Trial {
+  readonly command: string;
+  /** Indexes among the primaries of the key, which are followed by the other nodes. */
+  readonly entry: number;
+  readonly frozen: number;
+  readonly delayMs: number;
+}
+
+async function start(size: number, options: RedisClusterOptions = {}): Promise<QueueScenario> {
+  const s = await QueueScenario.start(size, { requestMs: 3_000, ...options });
+  await s.world.runFor(6_000);
+  return s;
+}
+
+/** Sends the command, and freezes a node. Returns the client, and a node that keeps running. */
+async function freezeDuring(s: QueueScenario, { command, delayMs, entry, frozen }: Trial) {
+  await s.run('n1', 'SET k first');
+  await s.run('n1', 'APPEND k !');
+  await s.world.runFor(100);
+  const names = [...new Set([...s.cluster.holders('0/k'), ...s.cluster.names])];
+  const client = await s.connect(names[entry]!, 'APPEND k !');
+  const reply = client.send(...command.replace('KEY', 'k').split(' '));
+  await s.world.runFor(delayMs);
+  const machine = s.world.node(names[frozen]!);
+  machine.pause();
+  s.world.after(FREEZE_MS, 'the freeze ends', () => machine.resume());
+  return { client, reply, elsewhere: names[(frozen + 1) % 3]! };
+}
+
+/** Returns the final value after the client has timed out, and has written `new` elsewhere. */
+async function abandon(s: QueueScenario, trial: Trial): Promise<Value> {
+  const { client, elsewhere } = await freezeDuring(s, trial);
+  await s.world.runFor(TIMEOUT_MS);
+  client.close();
+  await s.world.runFor(5);
+  equal(await s.run(elsewhere, 'SET k new'), 'OK');
+  await s.world.runFor(2_500);
+  return await s.run(elsewhere, 'GET k');
+}
+
+const ROLES = {
+  3: [
+    { entry: 0, frozen: 0 },
+    { entry: 1, frozen: 1 },
+    { entry: 1, frozen: 0 },
+  ],
+  5: [{ entry: 4, frozen: 4 }, ...[0, 1, 2].map((frozen) => ({ entry: 4, frozen }))],
+};
+
+for (const [size, roles] of Object.entries(ROLES)) {
+  let s: QueueScenario | undefined;
+  for (const [name, command] of Object.entries(WRITES)) {
+    test(`an abandoned ${name} overwrites no newer value on ${size} nodes`, async () => {
+      s ??= await start(Number(size));
+      const overwritten: Trial[] = [];
+      for (const role of roles) {
+        for (const delayMs of DELAYS_MS) {
+          const trial = { ...role, command, delayMs };
+          if ((await abandon(s, trial)) !== 'new') overwritten.push(trial);
+        }
+      }
+      deepEqual(overwritten, []);
+    });
+  }
+
+  test(`a client that waits through a freeze is served on ${size} nodes`, async () => {
+    s ??= await start(Number(size));
+    for (const role of roles) {
+      for (const command of [WRITES.put, WRITES['conditional put']]) {
+        const { reply, elsewhere } = await freezeDuring(s, { ...role, command, delayMs: 0 });
+        equal(await s.world.settle(reply), 'OK', JSON.stringify({ ...role, command }));
+        await s.world.runFor(2_500);
+        equal(await s.run(elsewhere, 'GET k'), 'old');
+      }
+    }
+  });
+}
+
+test('a client that closes its side is served, but told if its writes are dropped', async () => {
+  const s = await start(3);
+  const sendAndEnd = async (pauseMs: number) => {
+    const client = await s.connect('n2', 'SET k first');
+    s.world.node('n2').pause();
+    const replies = client.sendTogether([
+      ['SET', 'k', 'last'],
+      ['INCR', 'n'],
+      ['GET', 'k'],
+    ]);
+    client.endInput();
+    await s.world.runFor(pauseMs);
+    s.world.node('n2').resume();
+    return await s.world.settle(replies);
+  };
+  deepEqual(await sendAndEnd(350), ['OK', 1, 'last']);
+  const [set, increment, read] = await sendAndEnd(FREEZE_MS);
+  for (const reply of [set, increment]) {
+    ok(reply instanceof ReplyError);
+    match(reply.text, /may be stale; nothing was done/);
+  }
+  equal(read, 'first');
+  deepEqual(await sendAndEnd(0), ['OK', 2, 'last']);
+});
+
+test('an abandoned write in the middle of its batch overwrites no newer value', async () => {
+  const s = await start(3);
+  await s.run('n1', 'SET k first');
+  const client = await s.connect('n2', 'APPEND k !');
+  // With this preset, the leader is not replaced during the freeze.
+  for (const node of s.cluster.running()) node.setGossipPreset('wan');
+  for (const to of ['n2', 'n3']) s.world.network.setLink('n1', to, { delayMsMin: 1_050 });
+  void client.send('SET', 'k', 'old', 'XX');
+  await s.world.runFor(5);
+  for (const to of ['n2', 'n3']) s.world.network.setLink('n1', to, { delayMsMin: 0.1 });
+  s.world.node('n1').pause();
+  await s.world.runFor(TIMEOUT_MS);
+  client.close();
+  equal(await s.run('n3', 'SET k new'), 'OK');
+  await s.world.runFor(100);
+  s.world.node('n1').resume();
+  await s.world.runFor(2_500);
+  equal(await s.run('n2', 'GET k'), 'new');
+});
+
+test('an abandoned write that has waited for an election overwrites no newer value', async () => {
+  const s = await start(3);
+  await s.run('n1', 'SET k first');
+  const clients = [await s.connect('n2', 'APPEND k !'), await s.connect('n3', 'APPEND k !')];
+  const setSyncMs = (syncMs: number) => {
+    for (const name of ['n2', 'n3']) s.world.node(name).directory.setPace({ syncMs, readMs: 0 });
+  };
+  // Slow disks prolong the election beyond the timeout. One node forwards to the candidate.
+  setSyncMs(600);
+  s.cluster.crash('n1');
+  await s.world.runFor(20);
+  const replies = clients.map((client) => client.send('MSET', 'k', 'old'));
+  await s.world.runFor(TIMEOUT_MS);
+  for (const client of clients) client.close();
+  deepEqual(await Promise.all(replies), [CONNECTION_LOST, CONNECTION_LOST]);
+  setSyncMs(1);
+  await s.world.runFor(5);
+  equal(await s.run('n2', 'SET k new'), 'OK');
+  await s.world.runFor(4_000);
+  equal(await s.run('n2', 'GET k'), 'new');
+});
+
+test('a put that a frozen peer outranks is repeated only for a client that waits', async () => {
+  const s = await start(3, { keyspaces: [{ ...DEFAULT_KEYSPACE, w: 3 }] });
+  for (const isAbandoned of [true, false]) {
+    const client = await s.connect('n1', 'SET k first');
+    s.world.node('n3').pause();
+    // The first put reaches n3 after the second put.
+    s.world.network.setLink('n1', 'n3', { delayMsMin: FREEZE_MS + 50 });
+    const reply = client.send('SET', 'k', 'old');
+    if (!isAbandoned) client.endInput();
+    await s.world.runFor(5);
+    s.world.network.setLink('n1', 'n3', { delayMsMin: 0.1 });
+    await s.world.runFor(TIMEOUT_MS);
+    if (isAbandoned) client.close();
+    const newer = s.startPipeline('n2', 'SET k new');
+    await s.world.runFor(FREEZE_MS - TIMEOUT_MS);
+    s.world.node('n3').resume();
+    deepEqual(await s.world.settle(newer), ['OK']);
+    await s.world.runFor(2_500);
+    if (isAbandoned) equal(await s.run('n2', 'GET k'), 'new');
+    else equal(await reply, 'OK');
+  }
+});

@@ -1,0 +1,341 @@
+// Tests that a subscriber either gets every message or is disconnected, and that it is not
+// disconnected if it cannot have missed one.
+
+import { deepEqual, equal, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import { DETOUR_MS } from '../../../../../src/redis/services/pubsub/detours.ts';
+import { BACKLOG_BYTES_MAX } from '../../../../../src/redis/services/pubsub/outgoing-stream.ts';
+import { MINORITY_MS } from '../../../../../src/redis/services/pubsub/sources.ts';
+import { type RedisClient, ReplyError } from '../../../../cluster/redis-client.ts';
+import { QueueScenario } from '../../../../scenarios/test-queue-scenario.ts';
+import { RedisScenario } from '../../../../scenarios/test-scenario.ts';
+
+const COUNT = "local n = redis.call('INCR', KEYS[1]) redis.call('PUBLISH', 'news', n) return n";
+const WITH_EVENTS = { server: { notifyKeyspaceEvents: 'KA' } };
+/** Long enough for the nodes to notice a failure, and to get over it. */
+const RECOVERY_MS = 10_000;
+
+function textsOf({ pushes }: RedisClient): string[] {
+  return pushes.map((push) => String(push.at(-1)));
+}
+
+function countUpTo(count: number): string[] {
+  return Array.from({ length: count }, (_, index) => String(index + 1));
+}
+
+function expectAll(subscriber: RedisClient, texts: readonly string[]): void {
+  deepEqual([subscriber.isClosed, textsOf(subscriber)], [false, texts]);
+}
+
+/** Publishes the next number of a counter through a node, until the connection is closed. */
+function keepCounting(s: RedisScenario, node: string): RedisClient {
+  const client = s.cluster.connect(node);
+  void (async () => {
+    while (!client.isClosed) {
+      await client.send('EVAL', COUNT, 1, 'counter');
+      await s.world.sleep(60);
+    }
+  })();
+  return client;
+}
+
+for (const how of ['both ways', 'one way']) {
+  test(`messages take a detour around a link that is cut ${how}`, async () => {
+    const s = await RedisScenario.begin();
+    const subscriber = await s.connect('n2', 'SUBSCRIBE news');
+    const client = await s.connect('n1');
+    const counts = [];
+    for (const text of countUpTo(60)) {
+      if (text === '5') s.world.network.cut('n1', 'n2');
+      if (text === '5' && how === 'both ways') s.world.network.cut('n2', 'n1');
+      if (text === '40') s.world.network.healAll();
+      counts.push(await s.send(client, 'PUBLISH', 'news', text));
+      await s.world.runFor(200);
+    }
+    expectAll(subscriber, countUpTo(60));
+    deepEqual(counts.slice(20), Array(40).fill(1));
+  });
+}
+
+test('scripts on both ends of a cut link keep their order', async () => {
+  const s = await RedisScenario.begin();
+  const subscriber = await s.connect('n3', 'SUBSCRIBE news');
+  const clients = [keepCounting(s, 'n2'), keepCounting(s, 'n3')];
+  await s.world.runFor(200);
+  s.world.network.partition(['n2'], ['n3']);
+  await s.world.runFor(RECOVERY_MS);
+  for (const client of clients) client.close();
+  await s.world.runFor(1_000);
+  expectAll(subscriber, countUpTo(Number(await s.send('n1', 'GET', 'counter'))));
+});
+
+test('lost, repeated and reordered frames change nothing for a subscriber', async () => {
+  const s = await RedisScenario.begin();
+  const subscriber = await s.connect('n2', 'SUBSCRIBE news');
+  const quality = { delayMsMean: 5, lossChance: 0.05, duplicateChance: 0.2, reorderChance: 0.3 };
+  s.world.network.setLink('n1', 'n2', quality);
+  s.world.network.setLink('n2', 'n1', quality);
+  const client = s.cluster.connect('n1');
+  for (const text of countUpTo(200)) {
+    void client.send('PUBLISH', 'news', text);
+    await s.world.runFor(2);
+  }
+  await s.world.runFor(3 * RECOVERY_MS);
+  expectAll(subscriber, countUpTo(200));
+});
+
+test('a node that was frozen gets its messages late, or disconnects its subscribers', async () => {
+  for (const bytes of [1, BACKLOG_BYTES_MAX / 2]) {
+    const s = await RedisScenario.begin();
+    const frozen = await s.connect('n3', 'SUBSCRIBE news');
+    const other = await s.connect('n2', 'SUBSCRIBE news');
+    const texts = ['a', 'b', 'c'].map((letter) => letter.repeat(bytes));
+    s.world.node('n3').pause();
+    await s.world.runUntil(() => !s.cluster.wouldSendTo('n1', 'n3'));
+    for (const text of texts) equal(await s.send('n1', 'PUBLISH', 'news', text), 1);
+    await s.world.runFor(RECOVERY_MS);
+    s.world.node('n3').resume();
+    await s.world.runFor(RECOVERY_MS);
+    expectAll(other, texts);
+    if (bytes === 1) expectAll(frozen, texts);
+    else ok(frozen.isClosed);
+  }
+});
+
+test('a node that is cut off from the majority disconnects its subscribers', async () => {
+  const s = await RedisScenario.begin();
+  const cutOff = await s.connect('n3', 'SUBSCRIBE news');
+  const other = await s.connect('n2', 'SUBSCRIBE news');
+  s.world.network.isolate('n3');
+  await s.world.runFor(MINORITY_MS + RECOVERY_MS);
+  deepEqual([cutOff.isClosed, other.isClosed], [true, false]);
+});
+
+test('a subscriber gets no message after one that has died with its node', async () => {
+  const s = await RedisScenario.begin(WITH_EVENTS);
+  await s.send('n1', 'EVAL', COUNT, 1, 'counter');
+  const subscriber = await s.connect('n3', 'SUBSCRIBE news');
+  await s.world.runFor(RECOVERY_MS);
+  s.world.network.setLink('n1', 'n2', { delayMsMin: 100 });
+  void s.cluster.connect('n2').send('EVAL', COUNT, 1, 'counter');
+  // The script counts the subscribers of n2, and is committed. Its result is then on its way.
+  await s.world.runFor(150);
+  s.cluster.crash('n2');
+  equal(await s.send('n1', 'EVAL', COUNT, 1, 'counter'), 3);
+  await s.world.runFor(RECOVERY_MS);
+  deepEqual([subscriber.isClosed, textsOf(subscriber)], [true, []]);
+});
+
+for (const end of ['dies', 'restarts']) {
+  test(`a writing node that ${end} disconnects only the subscribers of events`, async () => {
+    const s = await RedisScenario.begin(WITH_EVENTS);
+    const commands = ['PSUBSCRIBE __keyspace@*', 'PSUBSCRIBE *', 'PSUBSCRIBE n*', 'SUBSCRIBE news'];
+    const subscribers: RedisClient[] = [];
+    for (const command of commands) subscribers.push(await s.connect('n3', command));
+    await s.send('n2', 'SET', 'key', 1);
+    if (end === 'restarts') await s.restart('n2');
+    else s.cluster.crash('n2');
+    await s.world.runFor(RECOVERY_MS);
+    deepEqual(
+      subscribers.map(({ isClosed }) => isClosed),
+      [true, true, false, false],
+    );
+  });
+}
+
+test('a node that dies just before an expiry disconnects the subscribers of events', async () => {
+  const s = await RedisScenario.begin(WITH_EVENTS);
+  const subscriber = await s.connect('n3', 'PSUBSCRIBE __keyspace@*');
+  for (const key of countUpTo(20)) await s.send('n3', 'SET', key, 1, 'PX', 3_000);
+  await s.world.runFor(2_900);
+  s.cluster.crash('n1');
+  await s.world.runFor(RECOVERY_MS);
+  ok(subscriber.isClosed);
+});
+
+test('a cut link between two primaries repeats no expiry', async () => {
+  const s = await RedisScenario.begin(WITH_EVENTS);
+  const subscriber = await s.connect('n3', 'PSUBSCRIBE __keyspace@*');
+  for (const key of countUpTo(30)) await s.send('n3', 'SET', key, 1, 'PX', RECOVERY_MS);
+  s.world.network.cut('n1', 'n2');
+  s.world.network.cut('n2', 'n1');
+  await s.world.runFor(2 * RECOVERY_MS);
+  equal(textsOf(subscriber).filter((text) => text === 'expired').length, 30);
+  equal(subscriber.isClosed, false);
+});
+
+test('an expiry that a frozen node reports after the next SET is not lost silently', async () => {
+  const s = await RedisScenario.begin(WITH_EVENTS);
+  const subscriber = await s.connect('n3', 'PSUBSCRIBE __keyspace@*');
+  for (const key of countUpTo(20)) await s.send('n3', 'SET', key, 1, 'PX', 200);
+  await s.world.runFor(50);
+  s.world.node('n1').pause();
+  await s.world.runFor(200);
+  for (const key of countUpTo(20)) await s.send('n3', 'SET', key, 2);
+  await s.world.runFor(1_300);
+  s.world.node('n1').resume();
+  await s.world.runFor(RECOVERY_MS);
+  const expiries = textsOf(subscriber).filter((text) => text === 'expired').length;
+  ok(subscriber.isClosed || expiries === 20, `${expiries} expiries arrived`);
+});
+
+test('the death of a node that is not publishing disconnects nobody', async () => {
+  const s = await RedisScenario.begin(WITH_EVENTS);
+  const subscriber = await s.connect('n3', 'SUBSCRIBE news');
+  await s.send('n1', 'EVAL', COUNT, 1, 'counter');
+  await s.world.runFor(2_000);
+  const client = keepCounting(s, 'n2');
+  await s.world.runFor(500);
+  s.cluster.crash('n1');
+  await s.world.runFor(RECOVERY_MS);
+  await s.world.settle(s.cluster.start('n1'));
+  await s.world.runFor(2_000);
+  client.close();
+  await s.world.runFor(1_000);
+  expectAll(subscriber, countUpTo(Number(await s.send('n2', 'GET', 'counter'))));
+});
+
+test('a graceful restart of a publishing node disconnects nobody', async () => {
+  const s = await RedisScenario.begin(WITH_EVENTS);
+  const subscriber = await s.connect('n3', 'SUBSCRIBE news');
+  const listener = await s.connect('n3', 'PSUBSCRIBE __keyspace@*');
+  const clients = [keepCounting(s, 'n3')];
+  for (const node of ['n1', 'n2']) {
+    keepCounting(s, node);
+    await s.world.runFor(300);
+    await s.world.settle(s.cluster.stop(node));
+    await s.world.runFor(2_000);
+    await s.world.settle(s.cluster.start(node));
+    await s.world.runUntil(() => s.cluster.wouldSendTo(node, 'n3'));
+    await s.world.settle(s.cluster.node(node)?.servers.untilSeenAlive());
+    clients.push(keepCounting(s, node));
+    await s.world.runFor(2_000);
+  }
+  for (const client of clients) client.close();
+  await s.world.runFor(1_000);
+  const count = Number(await s.send('n3', 'GET', 'counter'));
+  expectAll(subscriber, countUpTo(count));
+  expectAll(listener, Array(count).fill('incrby'));
+});
+
+test('a restarted node does not deliver the messages from before its subscribers', async () => {
+  const s = await RedisScenario.begin();
+  s.cluster.crash('n3');
+  await s.send('n1', 'PUBLISH', 'news', 'old');
+  await s.world.runFor(RECOVERY_MS);
+  s.world.network.isolate('n1');
+  await s.world.settle(s.cluster.start('n3'));
+  const subscriber = await s.connect('n3', 'SUBSCRIBE news');
+  s.world.network.rejoin('n1');
+  await s.world.runFor(RECOVERY_MS);
+  await s.send('n1', 'PUBLISH', 'news', 'new');
+  expectAll(subscriber, ['new']);
+});
+
+test('an event that arrives after its successor disconnects the subscribers', async () => {
+  const s = await RedisScenario.begin(WITH_EVENTS);
+  await s.send('n1', 'DEL', 'key');
+  const subscriber = await s.connect('n3', 'SUBSCRIBE __keyspace@0__:key');
+  await s.world.runFor(2_000);
+  // The write reaches n1, but n2 freezes before n3 hears of it.
+  s.world.network.cut('n2', 'n3');
+  const reply = s.cluster.connect('n2').send('SET', 'key', 1);
+  equal(await s.world.settle(reply), 'OK');
+  s.world.node('n2').pause();
+  equal(await s.send('n1', 'DEL', 'key'), 1);
+  await s.world.runUntil(() => subscriber.pushes.length > 0);
+  s.world.network.healAll();
+  s.world.node('n2').resume();
+  await s.world.runFor(RECOVERY_MS);
+  deepEqual([subscriber.isClosed, textsOf(subscriber)], [true, ['del']]);
+});
+
+test('a write with an unknown outcome disconnects the subscribers of events', async () => {
+  const s = await RedisScenario.begin(WITH_EVENTS);
+  const subscribers = [
+    await s.connect('n2', 'PSUBSCRIBE __keyspace@*'),
+    await s.connect('n3', 'PSUBSCRIBE __keyspace@*'),
+  ];
+  await s.send('n2', 'SET', 'key', 0);
+  for (const node of ['n1', 'n3']) s.world.network.cut(node, 'n2');
+  const reply = await s.send('n2', 'SET', 'key', 1);
+  ok(reply instanceof ReplyError && reply.text.includes('INDETERMINATE'), JSON.stringify(reply));
+  await s.world.runFor(10);
+  ok(subscribers[0]?.isClosed);
+  s.world.network.healAll();
+  await s.world.runFor(RECOVERY_MS);
+  ok(subscribers[1]?.isClosed);
+});
+
+test('a node that dies during a transaction with a publishing script disconnects', async () => {
+  const silent = "return redis.call('INCR', KEYS[1])";
+  for (const name of ['EVAL', 'EVALSHA', 'FCALL']) {
+    for (const text of [COUNT, silent]) {
+      const s = await RedisScenario.begin();
+      const library = `redis.register_function('count', function(KEYS) ${text} end)`;
+      await s.send('n1', 'FUNCTION', 'LOAD', `#!lua name=lib\n${library}`);
+      const sha = String(await s.send('n2', 'SCRIPT', 'LOAD', text));
+      await s.send('n1', 'EVAL', text, 1, 'counter');
+      await s.send('n2', 'FCALL', 'count', 1, 'counter');
+      await s.world.runFor(2_000);
+      const subscriber = await s.connect('n3', 'SUBSCRIBE news');
+      s.world.network.setLink('n1', 'n2', { delayMsMin: 300 });
+      const script = { EVAL: text, EVALSHA: sha }[name] ?? 'count';
+      const commands = [['MULTI'], [name, script, 1, 'counter'], ['EXEC']];
+      void s.cluster.connect('n2').sendTogether(commands);
+      while ((await s.send('n1', 'GET', 'counter')) !== '3') await s.world.runFor(20);
+      s.cluster.crash('n2');
+      await s.world.runFor(RECOVERY_MS);
+      equal(subscriber.isClosed, text === COUNT, `${name} ${text}`);
+    }
+  }
+});
+
+test('a detour leads through a third data center, and lasts until the link works', async () => {
+  const s = await QueueScenario.start(5, { dataCenters: ['a', 'a', 'b', 'b', 'c'] });
+  const subscriber = await s.connect('n3', 'SUBSCRIBE news');
+  const publish = () => s.run('n1', 'PUBLISH news text');
+  s.world.network.partition(['n1', 'n2'], ['n3', 'n4']);
+  await s.world.runFor(RECOVERY_MS);
+  // The direct link may be tried first.
+  await publish();
+  for (let count = 0; count < 4; count++) {
+    await s.world.runFor(count === 0 ? 100 : DETOUR_MS / 2);
+    equal(await publish(), 1);
+  }
+  s.world.network.healAll();
+  await s.world.runFor(DETOUR_MS);
+  await publish();
+  await s.world.runFor(100);
+  s.world.network.isolate('n5');
+  equal(await publish(), 1);
+  expectAll(subscriber, Array(7).fill('text'));
+});
+
+for (const separation of ['frozen', 'cut off']) {
+  for (const end of ['restarts', 'stops', 'has stopped before']) {
+    test(`a node is ${separation} for a short time, and the publishing node ${end}`, async () => {
+      const s = await RedisScenario.begin();
+      const subscriber = await s.connect('n2', 'SUBSCRIBE news');
+      const other = await s.connect('n3', 'SUBSCRIBE news');
+      const isLost = end !== 'has stopped before';
+      if (!isLost) await s.world.settle(s.cluster.stop('n1'));
+      await s.world.runFor(100);
+      if (separation === 'frozen') s.world.node('n2').pause();
+      s.world.network.isolate('n2');
+      await s.world.runUntil(() => !s.cluster.wouldSendTo('n3', 'n2'));
+      if (isLost) {
+        equal(await s.send('n1', 'PUBLISH', 'news', 'lost'), 1);
+        await s.world.settle(s.cluster.stop('n1'));
+      }
+      if (end !== 'stops') await s.world.settle(s.cluster.start('n1'));
+      await s.world.runFor(1_000);
+      ok(!subscriber.isClosed, 'the separation alone is too short to disconnect');
+      if (separation === 'frozen') s.world.node('n2').resume();
+      s.world.network.rejoin('n2');
+      await s.world.runFor(RECOVERY_MS);
+      deepEqual([subscriber.isClosed, textsOf(subscriber)], [isLost, []]);
+      expectAll(other, isLost ? ['lost'] : []);
+    });
+  }
+}

@@ -1,0 +1,27 @@
+import { ok } from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { test } from 'node:test';
+import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
+
+const PROGRAM = fileURLToPath(
+  new URL('../../../test/support/host/test-garbage.ts', import.meta.url),
+);
+const IDLE_PROGRAM = fileURLToPath(
+  new URL('../../../test/support/host/test-idle-heap.ts', import.meta.url),
+);
+
+async function measureGrowthMib(mode: string): Promise<number> {
+  return Number((await promisify(execFile)(process.execPath, [PROGRAM, mode])).stdout);
+}
+
+test('the heap governor frees unused buffers sooner than V8 does on its own', async () => {
+  const [governed, alone] = [await measureGrowthMib('governed'), await measureGrowthMib('alone')];
+  ok(governed < 0.75 * alone, `${governed} MiB with the governor, ${alone} MiB without it`);
+});
+
+test('the heap is shrunk when a node has become idle, and never under a light load', async () => {
+  const { stdout } = await promisify(execFile)(process.execPath, [IDLE_PROGRAM]);
+  const { atStart, underLoad, idle } = JSON.parse(stdout);
+  ok(underLoad > 0.75 * atStart && idle <= 0.5 * atStart, stdout);
+});

@@ -1,0 +1,81 @@
+import { deepEqual, equal } from 'node:assert/strict';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
+import { after, type TestContext, test } from 'node:test';
+import { connect as connectTls } from 'node:tls';
+import { TestAuthority } from '../../../../test/support/host/test-certificates.ts';
+import { ConnectionBudget } from './connection-budget.ts';
+import { addTlsListener, HANDSHAKE_MS_MAX, type TlsListenerOptions } from './tls-listener.ts';
+
+const authority = new TestAuthority();
+after(() => authority.remove());
+const issued = authority.issue('n1');
+const content = { cert: readFileSync(issued.cert), key: readFileSync(issued.key) };
+const credentials = {
+  content,
+  onChange: () => undefined,
+} as unknown as TlsListenerOptions['credentials'];
+
+/**
+ * Starts an echo server behind the TLS listener, with mocked timers so that the test controls the
+ * handshake deadline.
+ */
+async function startServer(
+  t: TestContext,
+  plainRefusal: string | undefined,
+  budget?: ConnectionBudget,
+) {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const refusals: string[] = [];
+  const server = createServer((socket) => socket.on('error', () => undefined).pipe(socket));
+  const onRefused = (_: string, why: string) => refusals.push(why);
+  addTlsListener(server, { budget, credentials, plainRefusal, onRefused });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => server.close());
+  const { port } = server.address() as AddressInfo;
+  const open = async () => {
+    const client = connect(port, '127.0.0.1').on('error', () => undefined);
+    t.after(() => client.destroy());
+    const [accepted] = (await once(server, 'connection')) as [Socket];
+    return { client, accepted };
+  };
+  return { open, refusals };
+}
+
+async function echo(socket: Socket): Promise<string> {
+  socket.write('hello');
+  return String((await once(socket, 'data'))[0]);
+}
+
+test('the deadline closes silent and trickling connections, and no others', async (t) => {
+  const { open, refusals } = await startServer(t, 'TLS, please');
+  const [silent, trickling] = [await open(), await open()];
+  const established = connectTls({ socket: (await open()).client, rejectUnauthorized: false });
+  equal(await echo(established), 'hello');
+  t.mock.timers.tick(HANDSHAKE_MS_MAX - 1);
+  trickling.client.write(Buffer.from([0x16, 3, 1]));
+  await once(trickling.accepted, 'data');
+  t.mock.timers.tick(1);
+  await Promise.all([silent, trickling].map(({ client }) => once(client.resume(), 'close')));
+  deepEqual(refusals, Array(2).fill('it did not complete a TLS handshake in 10000 ms'));
+  equal(await echo(established), 'hello');
+});
+
+test('with optional TLS, a silent connection is plaintext at the deadline', async (t) => {
+  const { open, refusals } = await startServer(t, undefined);
+  const { client } = await open();
+  t.mock.timers.tick(HANDSHAKE_MS_MAX);
+  equal(await echo(client), 'hello');
+  deepEqual(refusals, []);
+});
+
+test('unfinished handshakes count towards the connection budget', async (t) => {
+  const budget = new ConnectionBudget();
+  budget.resize(5);
+  const { open } = await startServer(t, 'TLS, please', budget);
+  const connections = [];
+  for (let count = 0; count < 7; count++) connections.push(await open());
+  const closed = connections.map(({ accepted }) => accepted.destroyed);
+  deepEqual(closed, [true, true, false, false, false, false, false]);
+});

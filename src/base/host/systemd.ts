@@ -1,0 +1,81 @@
+// What a process tells systemd: its progress, and the priorities of its lines in the journal.
+//
+// Node.js cannot send datagrams to a Unix socket, so notifications go through the program
+// systemd-notify. The unit therefore needs NotifyAccess=all.
+
+import { execFile } from 'node:child_process';
+import { fstatSync } from 'node:fs';
+import { promisify } from 'node:util';
+import { messageOf } from '../errors.ts';
+import { errnoOf } from './disk/node-disk-file.ts';
+import { type Clock, type Log, sleep } from './host.ts';
+
+/** The priorities of syslog. The journal gives `info` to lines without a priority. */
+const PRIORITIES = { error: 3, warn: 4, info: 6, debug: 7 } as const;
+const RETRY_MS = 1_000;
+const ATTEMPTS_MAX = 60;
+
+export type Priority = keyof typeof PRIORITIES;
+
+/** The variable alone proves nothing, because children with other streams inherit it. */
+export function isJournal(descriptor: number): boolean {
+  if (process.env.JOURNAL_STREAM === undefined) return false;
+  const { dev, ino } = fstatSync(descriptor, { bigint: true });
+  return process.env.JOURNAL_STREAM === `${dev}:${ino}`;
+}
+
+/** Whether this process runs as a service of systemd. */
+export function isService(): boolean {
+  return process.env.SYSTEMD_EXEC_PID === String(process.pid) || isJournal(2);
+}
+
+/** Begins each line with the prefix that the journal removes, and takes for its priority. */
+export function addPriority(text: string, priority: Priority): string {
+  return text.replace(/^(?=.)/gm, `<${PRIORITIES[priority]}>`);
+}
+
+/** Sends notifications in order. It does nothing unless the unit has Type=notify. */
+export class ServiceNotifier {
+  readonly #socket = process.env.NOTIFY_SOCKET;
+  readonly #clock: Clock;
+  readonly #log: Log;
+  #sent: Promise<void> = Promise.resolve();
+
+  constructor({ clock, log }: { readonly clock: Clock; readonly log: Log }) {
+    this.#clock = clock;
+    this.#log = log;
+    // The programs that a node starts must not speak for the service.
+    delete process.env.NOTIFY_SOCKET;
+  }
+
+  /** Sets the line that `systemctl status` shows. */
+  showStatus(status: string): Promise<void> {
+    return this.#notify([`--status=${status}`]);
+  }
+
+  /** Lets `systemctl start` return, and clears the status. */
+  reportStarted(): Promise<void> {
+    return this.#notify(['--ready', '--status=']);
+  }
+
+  #notify(flags: readonly string[]): Promise<void> {
+    if (this.#socket !== undefined) this.#sent = this.#sent.then(() => this.#send(flags));
+    return this.#sent;
+  }
+
+  /** A busy machine may fail to start the program, or to confirm the message in time. */
+  async #send(flags: readonly string[]): Promise<void> {
+    const env = { PATH: `${process.env.PATH}:/usr/bin:/bin`, NOTIFY_SOCKET: this.#socket };
+    for (let attempt = 1; attempt <= ATTEMPTS_MAX; attempt++) {
+      try {
+        await promisify(execFile)('systemd-notify', flags, { env });
+        return;
+      } catch (error) {
+        const fix = 'Install systemd-notify, or remove Type=notify from the unit.';
+        this.#log.warn('systemd not notified', { why: messageOf(error), fix });
+        if (errnoOf(error) === 'ENOENT') return;
+        await sleep(this.#clock, RETRY_MS);
+      }
+    }
+  }
+}

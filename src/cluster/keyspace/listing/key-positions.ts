@@ -1,0 +1,37 @@
+// Compares the positions of a listing with each other and with keys. KeyPosition in
+// protocol/request.ts defines which keys a position has passed.
+
+import type { Slot } from '../../../base/ids.ts';
+import type { KeyPosition } from '../../../dynamo/protocol/request.ts';
+import { keyBefore } from '../../../dynamo/replication/replica/client-keys.ts';
+import { slotOf } from '../../../dynamo/ring/slot.ts';
+
+export function startOfSlot(slot: number): KeyPosition {
+  return { slot: slot as Slot };
+}
+
+/** Returns a position shortly before the key. */
+export function positionBefore(key: Buffer): KeyPosition {
+  return { slot: slotOf(key), after: keyBefore(key) };
+}
+
+/** Compares two positions of the same listing. */
+export function isBefore(a: KeyPosition, b: KeyPosition): boolean {
+  if (a.slot !== b.slot) return a.slot < b.slot;
+  return b.after !== undefined && (a.after === undefined || a.after.compare(b.after) < 0);
+}
+
+/** The positions between which a page lies. `next` is undefined if the page is the last. */
+export interface PageBounds {
+  readonly from: KeyPosition;
+  readonly next: KeyPosition | undefined;
+}
+
+export function isOnPage({ from, next }: PageBounds, slot: Slot, key: Buffer): boolean {
+  return !hasPassed(from, slot, key) && (next === undefined || hasPassed(next, slot, key));
+}
+
+function hasPassed(position: KeyPosition, slot: Slot, key: Buffer): boolean {
+  if (slot !== position.slot) return slot < position.slot;
+  return position.after !== undefined && key.compare(position.after) <= 0;
+}

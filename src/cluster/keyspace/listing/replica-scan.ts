@@ -1,0 +1,194 @@
+// Lists one result page of the keys that this node stores, in the order of the engine: by slot,
+// then by key. The work for a page is bounded, and does not depend on the size of the slot.
+//
+// The replica applies the filter, so the count is a number of matching keys. In each slot the scan
+// skips the keys that lack the literal prefix of the pattern. A page ends at the end of a slot if
+// it can, because the cursor of that position needs no saved state (saved-cursors.ts).
+
+import { ByteReader } from '../../../base/bytes.ts';
+import type { ValueType } from '../../../base/data-types.ts';
+import { Glob, literalPrefix } from '../../../base/glob.ts';
+import { sleep } from '../../../base/host/host.ts';
+import type { Slot } from '../../../base/ids.ts';
+import { decodeObject, readVersion } from '../../../dynamo/causality/object-format.ts';
+import { hasLiveSibling, type ObjectVersion } from '../../../dynamo/causality/siblings.ts';
+import type { Sibling } from '../../../dynamo/causality/stored-object.ts';
+import type {
+  ScanKeysRequest,
+  ScannedKey,
+  ScannedKeys,
+} from '../../../dynamo/protocol/messages/listing-messages.ts';
+import { keyAfterPages } from '../../../dynamo/protocol/page-keys.ts';
+import type { KeyPosition } from '../../../dynamo/protocol/request.ts';
+import { keyBefore } from '../../../dynamo/replication/replica/client-keys.ts';
+import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
+import { scanLiveKeys } from '../../../dynamo/replication/replica/live-index/live-scan.ts';
+import { typeOfValue } from '../../../parts/datatypes/envelope.ts';
+import type { Entry, ScanRange } from '../../../parts/storage/engine.ts';
+import { startOfSlot } from './key-positions.ts';
+
+/** Limits of one reply, whatever the count, because it must fit into one inter-node frame. */
+const COUNT_MAX = 10_000;
+const KEY_BYTES_MAX = 1024 * 1024;
+
+/**
+ * Listing this many keys costs about as much as the round trips of a page. So a page with fewer
+ * keys goes beyond its count: it covers at least SLOTS_MIN slots, and does not end within a slot.
+ */
+const KEYS_MIN = 100;
+const SLOTS_MIN = 64;
+
+/** A page examines about this many entries more than its count, which takes a few milliseconds. */
+export const SKIPPED_ENTRIES_MAX = 4_000;
+/** Starting a read of the engine costs as much as examining this many entries. */
+const SEEK_ENTRIES = 64;
+/** Each read of the engine is twice as large as the read before it, within these limits. */
+const READ_ENTRIES = { min: 8, max: 512 };
+const READ_OPTIONS = { bytesMax: 512 * 1024, isPrefixEnough: true, copiesLazily: true };
+/** The scan yields to the event loop after this many milliseconds. */
+const STEP_MS = 4;
+
+/** Rejects if Engine.scan does. */
+export async function scanReplica(
+  context: ReplicationContext,
+  request: ScanKeysRequest,
+): Promise<ScannedKeys> {
+  const scan = new ReplicaScan(context, request);
+  const next = await scan.run();
+  const reply = {
+    kind: 'scanned-keys',
+    entries: scan.entries,
+    examined: scan.examined,
+    next,
+  } as const;
+  const listed = { fromSlot: request.from.slot, toSlot: next?.slot ?? request.toSlot };
+  const isRebuilding = context.rebuild.slotsIn(request.keyspace).within(listed).size > 0;
+  return isRebuilding ? { ...reply, isRebuilding } : reply;
+}
+
+class ReplicaScan {
+  readonly entries: ScannedKey[] = [];
+  examined = 0;
+  readonly #context: ReplicationContext;
+  readonly #request: ScanKeysRequest;
+  readonly #count: number;
+  readonly #glob: Glob | undefined;
+  readonly #prefix: Buffer;
+  readonly #nowMs: number;
+  #lastExamined: Entry | undefined;
+  #liveKeys = 0;
+  #liveKeysInSlot = 0;
+  #keyBytes = 0;
+  /** Whether the page has used up its work, and reads on only to reach the end of a slot. */
+  #isLastRead = false;
+
+  constructor(context: ReplicationContext, request: ScanKeysRequest) {
+    this.#context = context;
+    this.#request = request;
+    this.#count = Math.max(1, Math.min(request.count, COUNT_MAX));
+    this.#glob = request.pattern && new Glob(request.pattern);
+    this.#prefix = literalPrefix(request.pattern ?? Buffer.alloc(0));
+    this.#nowMs = context.view.wallMs();
+  }
+
+  /** Fills `entries`, and returns where the next page begins. */
+  async run(): Promise<KeyPosition | undefined> {
+    const { clock, engine } = this.#context;
+    const { from, keyspace, toSlot } = this.#request;
+    const start = { keyspace, fromSlot: from.slot, toSlot };
+    let range = this.#skipToPrefix(from.after ? { ...start, after: from.after } : start);
+    let entriesMax = Math.min(this.#firstReadEntries(), READ_ENTRIES.max);
+    let work = 0;
+    let steppedMs = clock.monotonicMs();
+    while (range !== undefined) {
+      if (this.#isLastRead) return { slot: range.fromSlot, after: range.after };
+      this.#isLastRead = work >= this.#count + SKIPPED_ENTRIES_MAX;
+      const { entries, next } = await scanLiveKeys(this.#context, range, {
+        ...READ_OPTIONS,
+        entriesMax,
+      });
+      for (const entry of entries) {
+        const end = this.#findEndBefore(entry);
+        if (end !== undefined) return end;
+        this.#examine(entry);
+      }
+      work += SEEK_ENTRIES + entriesMax;
+      range = next && this.#skipToPrefix(next);
+      // After a long skip the next skip is probably near, so a large read would be wasted.
+      const skipsKeys =
+        next && range !== next && engine.countOf(keyspace, next.fromSlot) > SEEK_ENTRIES;
+      const skipsPages =
+        next?.after?.equals(keyAfterPages(next.fromSlot)) && entries.length <= entriesMax / 4;
+      entriesMax =
+        skipsKeys || skipsPages ? READ_ENTRIES.min : Math.min(2 * entriesMax, READ_ENTRIES.max);
+      if (clock.monotonicMs() - steppedMs < STEP_MS) continue;
+      await sleep(clock, 0);
+      steppedMs = clock.monotonicMs();
+    }
+    return undefined;
+  }
+
+  /** Estimates the size of a page without a filter, so that one read of the engine is enough. */
+  #firstReadEntries(): number {
+    const { from, keyspace, toSlot } = this.#request;
+    const lastSlot = Math.min(toSlot, from.slot + SLOTS_MIN - 1);
+    let keys = 0;
+    for (let slot = from.slot; slot <= lastSlot && keys < KEYS_MIN; slot++) {
+      keys += Math.min(KEYS_MIN, this.#context.engine.countOf(keyspace, slot));
+    }
+    return Math.max(keys, this.#count) + READ_ENTRIES.min;
+  }
+
+  /** Returns the range from the next key that may have the prefix, or undefined if none is left. */
+  #skipToPrefix(range: ScanRange): ScanRange | undefined {
+    const prefix = this.#prefix;
+    const after = keyBefore(prefix);
+    if (after === undefined) return range;
+    if (range.after === undefined || range.after.compare(after) < 0) return { ...range, after };
+    if (range.after.subarray(0, prefix.length).compare(prefix) <= 0) return range;
+    if (range.fromSlot >= range.toSlot) return undefined;
+    return { ...range, fromSlot: (range.fromSlot + 1) as Slot, after };
+  }
+
+  /** Returns the position at which the page ends, if the entry belongs to the next page. */
+  #findEndBefore({ slot }: Entry): KeyPosition | undefined {
+    const last = this.#lastExamined;
+    if (last === undefined) return undefined;
+    const hasCount = this.#liveKeys >= this.#count;
+    const isFull = this.#keyBytes >= KEY_BYTES_MAX || this.#liveKeys >= COUNT_MAX;
+    if (slot === last.slot) {
+      const endsInSlot = isFull || (hasCount && this.#liveKeysInSlot >= KEYS_MIN);
+      return endsInSlot ? { slot, after: last.key } : undefined;
+    }
+    const hasMinimum = this.#liveKeys >= KEYS_MIN || slot - this.#request.from.slot >= SLOTS_MIN;
+    return isFull || this.#isLastRead || (hasCount && hasMinimum) ? startOfSlot(slot) : undefined;
+  }
+
+  #examine(entry: Entry): void {
+    const { slot, key, value } = entry;
+    if (slot !== this.#lastExamined?.slot) this.#liveKeysInSlot = 0;
+    this.#lastExamined = entry;
+    this.examined += 1;
+    if (this.#glob?.matches(key) === false) return;
+    const version = readVersion(new ByteReader(value));
+    const isAlive = hasLiveSibling(version, this.#nowMs);
+    const wanted = this.#request.type;
+    const type = wanted !== undefined && isAlive ? typeOfCopy(value, version) : undefined;
+    if (type !== undefined && type !== wanted) return;
+    this.entries.push({ slot, key, version, hasType: type !== undefined });
+    this.#keyBytes += key.length;
+    if (!isAlive) return;
+    this.#liveKeys += 1;
+    this.#liveKeysInSlot += 1;
+  }
+}
+
+/** Returns the type of a live copy, or undefined if only a read can choose among its siblings. */
+function typeOfCopy(object: Buffer, { siblings }: ObjectVersion): ValueType | undefined {
+  if (siblings.length > 1) return undefined;
+  if (!siblings[0]?.isCollection) return 'string';
+  // The engine keeps no prefix of a collection, so the object is complete.
+  const head = decodeObject(object).siblings[0] as Sibling;
+  // A head that was stripped at its expiry seems live again if the clock goes back.
+  return head.value.length === 0 ? undefined : typeOfValue(head);
+}

@@ -1,0 +1,52 @@
+// Lists the objects of a range of slots for a backup or an export. A node of release 0.4.0 also
+// fills its slots with these requests.
+
+import { BatchItems } from '../../../dynamo/protocol/messages/batch-items.ts';
+import type { CopiesReply, CopyRequest } from '../../../dynamo/protocol/messages/messages.ts';
+import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
+import { KeySpan, type Reader, type ScanRange } from '../../../parts/storage/engine.ts';
+
+/** Maximum size of a response, excluding its last object. */
+const RESPONSE_BYTES = 1024 * 1024;
+/** Number of entries read from the engine at a time, which takes a fraction of a millisecond. */
+const SCAN_ENTRIES = 64;
+/**
+ * A response ends after this many portions that removed keys have cut short. Otherwise a request
+ * would pass over all purged keys of a large slot, and time out.
+ */
+const SHORT_PORTIONS_MAX = 8;
+
+/** Handles a `copy-slots` request. Rejects with the errors of Engine.scan. */
+export async function listCopies(
+  { budget, engine, view }: ReplicationContext,
+  { keyspace, from, toSlot }: Omit<CopyRequest, 'kind'>,
+  reader: Reader = engine,
+): Promise<CopiesReply> {
+  const items = new BatchItems();
+  const key = new KeySpan();
+  const { slot: fromSlot, after } = from;
+  let range: ScanRange | undefined = { keyspace, fromSlot, toSlot, ...(after && { after }) };
+  let last = 0;
+  let shortPortions = 0;
+  while (
+    range !== undefined &&
+    items.length < RESPONSE_BYTES &&
+    shortPortions < SHORT_PORTIONS_MAX
+  ) {
+    await budget.turn('backup');
+    const limits = { entriesMax: SCAN_ENTRIES, bytesMax: RESPONSE_BYTES - items.length };
+    const portion = await reader.scan(range, limits);
+    for (const entry of portion.entries) {
+      const { length } = entry.value;
+      const at = items.begin(key.of(entry), length);
+      entry.value.copy(items.buffer, at);
+      items.end(at, at + length);
+      last = Math.max(last, entry.sequence);
+    }
+    if (portion.entries.length < SCAN_ENTRIES) shortPortions += 1;
+    range = portion.next;
+  }
+  if (view.keyspace(keyspace).durability === 'fsync') await engine.whenDurable(last);
+  const next = range && { slot: range.fromSlot, after: range.after };
+  return { kind: 'copies', items: items.view(), next };
+}

@@ -1,0 +1,67 @@
+// Inspects the parts of a backup, for exports, and for decisions that the CLI makes before it
+// changes anything.
+
+import { ByteReader } from '../../../base/bytes.ts';
+import type { KeyspaceNumber } from '../../../base/ids.ts';
+import { decodeObject } from '../../../dynamo/causality/object-format.ts';
+import { liveSiblings } from '../../../dynamo/causality/siblings.ts';
+import { ItemReader } from '../../../dynamo/protocol/messages/batch-items.ts';
+import {
+  type Chunk,
+  type ChunkValue,
+  readChunk,
+} from '../../../dynamo/protocol/messages/collection-chunks.ts';
+import { isPageSpan } from '../../../dynamo/protocol/page-keys.ts';
+import { idOf } from '../../../log/leader/pages/anchor.ts';
+import { NO_PAGES } from '../../../parts/datatypes/envelope.ts';
+import { readPart } from './slot-part.ts';
+
+export interface SavedCopy {
+  readonly key: Buffer;
+  /** The encoded object: its values, and which node wrote them when. */
+  readonly object: Buffer;
+}
+
+/** The copies in a sequence of encoded parts, as views of `parts`. Throws BAD_BYTES. */
+export function* readCopies(keyspace: KeyspaceNumber, parts: Buffer): Generator<SavedCopy> {
+  const reader = new ByteReader(parts);
+  while (reader.left > 0) {
+    const part = readPart(reader);
+    if (part.isChunk) continue;
+    for (const items = new ItemReader(keyspace, part.items); items.next(); ) {
+      if (!isPageSpan(items.key)) yield { key: items.key.view(), object: items.value.view() };
+    }
+  }
+}
+
+/** The number of siblings that are neither deleted nor expired. Throws BAD_BYTES. */
+export function countValues({ object }: SavedCopy, wallMs: number): number {
+  return liveSiblings(decodeObject(object), wallMs).length;
+}
+
+/** A key that needs no pages, with its values, newest first. */
+export interface InlineKey {
+  readonly key: Buffer;
+  readonly values: readonly ChunkValue[];
+}
+
+/** Yields the chunks in the parts, and the other keys that had a value at `nowMs`. */
+export function* readContents(
+  keyspace: KeyspaceNumber,
+  parts: Buffer,
+  nowMs: number,
+): Generator<Chunk | InlineKey, void> {
+  for (const r = new ByteReader(parts); r.left > 0; ) {
+    const { isChunk, items } = readPart(r);
+    if (isChunk) {
+      yield readChunk(new ByteReader(items));
+      continue;
+    }
+    for (const item = new ItemReader(keyspace, items); item.next(); ) {
+      if (isPageSpan(item.key)) continue;
+      const values = liveSiblings(decodeObject(item.value.view()), nowMs);
+      const [newest] = values;
+      if (newest !== undefined && idOf(newest) === NO_PAGES) yield { key: item.key.view(), values };
+    }
+  }
+}

@@ -1,0 +1,37 @@
+// Replaces the heads of paged strings with their bytes, for exports and restores.
+
+import { liveSiblings } from '../../../dynamo/causality/siblings.ts';
+import type { Sibling, StoredObject } from '../../../dynamo/causality/stored-object.ts';
+import { decodeEnvelope, isPagedString, typeOfValue } from '../../../parts/datatypes/envelope.ts';
+import { PagedString } from '../../../parts/datatypes/strings/paged-string.ts';
+
+/** Returns a key's live strings, newest first, if one is paged and no collection hides them. */
+export function findPagedStrings(object: StoredObject, nowMs: number): Sibling[] | undefined {
+  if (!object.siblings.some(isPagedString)) return undefined;
+  const live = liveSiblings(object, nowMs);
+  const strings = live.filter((sibling) => typeOfValue(sibling) === 'string');
+  return strings[0] === live[0] && strings.some(isPagedString) ? strings : undefined;
+}
+
+/** A chunk has only the newest value of its key, so such a key cannot be read in chunks. */
+export function hasPagedSibling(object: StoredObject, nowMs: number): boolean {
+  return (findPagedStrings(object, nowMs)?.length ?? 0) > 1;
+}
+
+/** Returns the object with only its live strings. `read` returns undefined to omit a string. */
+export async function withWholeStrings(
+  object: StoredObject,
+  nowMs: number,
+  read: (head: Sibling, string: PagedString) => Promise<Buffer | undefined>,
+): Promise<StoredObject> {
+  const strings = findPagedStrings(object, nowMs);
+  if (strings === undefined) return object;
+  const siblings: Sibling[] = [];
+  for (const sibling of object.siblings.filter((each) => strings.includes(each))) {
+    const value = isPagedString(sibling)
+      ? await read(sibling, new PagedString(decodeEnvelope(sibling.value).head))
+      : sibling.value;
+    if (value !== undefined) siblings.push({ ...sibling, value, isCollection: undefined });
+  }
+  return { context: object.context, siblings };
+}

@@ -1,0 +1,48 @@
+// Applies the merge function of a keyspace to the objects in a portion of a snapshot. An export has
+// the values that clients read, and only the nodes can run a merge module.
+
+import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
+import { decodeObject, encodeObject } from '../../../dynamo/causality/object-format.ts';
+import { liveSiblings } from '../../../dynamo/causality/siblings.ts';
+import type { Merger } from '../../../dynamo/merge/merger.ts';
+import type { KeyAt } from '../../../dynamo/protocol/addressing.ts';
+import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
+import { BatchItems, ItemReader } from '../../../dynamo/protocol/messages/batch-items.ts';
+import { isPage } from '../../../dynamo/protocol/page-keys.ts';
+import { mergedValues } from '../../../dynamo/replication/quorum/merged-values.ts';
+import { readPart, writePart } from '../slot-reads/slot-part.ts';
+
+export interface MergeSetting {
+  readonly keyspace: Keyspace;
+  readonly merger: Merger;
+  readonly nowMs: number;
+}
+
+/** Returns the parts with one value for each key. Siblings that cannot be merged stay. */
+export async function withMergedValues(parts: Buffer, setting: MergeSetting): Promise<Buffer> {
+  const keyspace = setting.keyspace.number;
+  const w = new ByteWriter(parts.length);
+  for (const r = new ByteReader(parts); r.left > 0; ) {
+    const part = readPart(r);
+    const items = BatchItems.take();
+    for (const item = new ItemReader(keyspace, part.items); item.next(); ) {
+      const at = { keyspace, slot: part.slot, key: item.key.view() };
+      const object = await mergeObject(at, item.value.view(), setting);
+      const from = items.begin(item.key, object.length);
+      items.end(from, from + object.copy(items.buffer, from));
+    }
+    writePart(w, { ...part, items: items.view() });
+    items.release();
+  }
+  return w.view();
+}
+
+async function mergeObject(at: KeyAt, encoded: Buffer, setting: MergeSetting): Promise<Buffer> {
+  const object = decodeObject(encoded);
+  const live = liveSiblings(object, setting.nowMs);
+  if (isPage(at) || live.length === 0 || live.some((each) => each.isCollection)) return encoded;
+  const { values } = await mergedValues(setting.merger, setting.keyspace, at, live);
+  if (values === live) return encoded;
+  const siblings = values.map((value) => ({ ...value, isTombstone: false }));
+  return encodeObject({ context: object.context, siblings });
+}

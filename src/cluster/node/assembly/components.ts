@@ -1,0 +1,474 @@
+// Constructs the components of a node, and connects their events. No other file knows how they
+// depend on each other:
+//
+//   servers → store (node.ts) → coordinator → replica → engine
+//                                    └→ remote peers → network → responder there → replica
+
+import type { Host } from '../../../base/host/host.ts';
+import { Merger } from '../../../dynamo/merge/merger.ts';
+import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
+import { callPeer, type Peers } from '../../../dynamo/protocol/cluster-view.ts';
+import type { Transactions } from '../../../dynamo/protocol/execution.ts';
+import type { RunOnPages } from '../../../dynamo/protocol/messages/page-commands.ts';
+import { Coordinator } from '../../../dynamo/replication/coordinator/coordinator.ts';
+import { FastPath } from '../../../dynamo/replication/fast-path/fast-path.ts';
+import { Admission } from '../../../dynamo/replication/load/admission.ts';
+import { SlotTraffic } from '../../../dynamo/replication/load/slot-traffic.ts';
+import { WriteStalls } from '../../../dynamo/replication/load/write-stalls.ts';
+import { LeaderClocks } from '../../../dynamo/replication/quorum/leader-clocks.ts';
+import { CorruptionRepairer } from '../../../dynamo/replication/repair/corruption-repair.ts';
+import { HintDelivery } from '../../../dynamo/replication/repair/hint-delivery.ts';
+import { PrimarySwitch } from '../../../dynamo/replication/replica/primary-switch.ts';
+import { FirstContacts } from '../../../dynamo/replication/replica/recovery/first-contacts.ts';
+import { Replica } from '../../../dynamo/replication/replica/replica.ts';
+import type { SendRequest } from '../../../dynamo/replication/tombstone-gc/purge.ts';
+import { PurgeMember } from '../../../dynamo/replication/tombstone-gc/purge-member.ts';
+import { TombstoneCollector } from '../../../dynamo/replication/tombstone-gc/tombstone-collector.ts';
+import { ClientTransactions } from '../../../log/leader/client-transactions.ts';
+import type { LoadedContext, LogContext } from '../../../log/leader/log/log-context.ts';
+import { Sweeper } from '../../../log/leader/maintenance/sweeper.ts';
+import { ReplicaReader } from '../../../log/leader/replica-reads/replica-reader.ts';
+import { ReplicatedLog } from '../../../log/leader/replicated-log.ts';
+import { Acceptor } from '../../consensus/acceptor.ts';
+import { SizeLimits } from '../../keyspace/eviction/size-limits.ts';
+import { hasCopies } from '../../keyspace/flush/erase-copies.ts';
+import { FlushMember } from '../../keyspace/flush/flush-keyspace.ts';
+import { SavedCursors } from '../../keyspace/listing/saved-cursors.ts';
+import { SnapshotMember } from '../../keyspace/snapshot/snapshot-member.ts';
+import { Snapshots } from '../../keyspace/snapshot/snapshots.ts';
+import type { PlacedTopology } from '../../topology/placed-topology.ts';
+import type { AgreedTopology } from '../../topology/topology.ts';
+import { Backup } from '../backup.ts';
+import { LiveClusterInfo } from '../cluster-info.ts';
+import type { ClusterMap } from '../cluster-map.ts';
+import { ConditionList } from '../conditions/condition-list.ts';
+import { OwnConditions } from '../conditions/own-conditions.ts';
+import { ControlPlane } from '../control/control-plane.ts';
+import type { Outcome } from '../control/decisions/controller.ts';
+import { FirstDecision } from '../control/decisions/first-decision.ts';
+import { TopologyLearner } from '../control/decisions/topology-learner.ts';
+import { DatabaseSwapper } from '../control/keyspaces/database-swapper.ts';
+import { KeyspaceChanges } from '../control/keyspaces/keyspace-changes.ts';
+import { KeyspaceEraser } from '../control/keyspaces/keyspace-eraser.ts';
+import { KeyspaceSizes } from '../control/keyspaces/keyspace-sizes.ts';
+import { GATHER_BYTES_MAX, Partitioner } from '../control/keyspaces/partitioner.ts';
+import { StopReservations } from '../control/members/stop-reservations.ts';
+import { startExpiryHorizon } from '../expiry/expiry-horizon.ts';
+import { ChangeFeed } from '../feed/change-feed.ts';
+import { GossipAgent, type LoadFigures } from '../gossip-agent.ts';
+import { AddressGuard } from '../identity/address-guard.ts';
+import type { ClusterIdentity } from '../identity/cluster-identity.ts';
+import { ForeignClusters } from '../identity/foreign-clusters.ts';
+import type { LastAddress } from '../identity/last-address.ts';
+import { IntentUpgrade } from '../intent-upgrade.ts';
+import { KeyRequests } from '../key-requests.ts';
+import { KeyspaceRequests } from '../keyspace-requests.ts';
+import { collectLoadFigures, describeDemand } from '../load-figures.ts';
+import type { NodeOptions } from '../node-options.ts';
+import { RepairScheduler } from '../repair-scheduler.ts';
+import type { ServedRequests } from '../served-requests.ts';
+import type { ServerLink } from '../server-link.ts';
+import { StartProgress } from '../start-progress.ts';
+import type { ClusterInfo } from '../status.ts';
+import type { Store } from '../store.ts';
+import { RemotePeers } from '../transport/remote-peers.ts';
+import { Responder } from '../transport/responder.ts';
+
+const PURGE_PAUSE_MS = 5_000;
+/**
+ * Purges get this multiple of the request timeout, because a slot may hold very many keys.
+ */
+const PURGE_TIMEOUT_FACTOR = 3;
+const ANTI_ENTROPY_INTERVAL_MS = 10_000;
+
+export interface LoadedState {
+  readonly map: ClusterMap;
+  readonly identity: ClusterIdentity;
+  readonly lastAddress: LastAddress;
+  readonly loaded: LoadedContext;
+  readonly servers: ServerLink;
+}
+
+/** The requests that components make like a client. They make none before they are started. */
+interface OwnStore extends Pick<Store, 'write' | 'countKeys'> {
+  served(): ServedRequests;
+}
+
+export class Components {
+  readonly addressGuard: AddressGuard;
+  readonly foreignClusters: ForeignClusters;
+  readonly cluster: ClusterInfo;
+  readonly repairScheduler: RepairScheduler;
+  readonly keyspaceChanges: KeyspaceChanges;
+  readonly firstDecision: FirstDecision;
+  readonly startProgress: StartProgress;
+  readonly partitioning: Partitioner;
+  readonly plain: FastPath;
+  readonly replicaReads: ReplicaReader;
+  readonly transactions: Transactions;
+  readonly backup: Backup;
+  readonly snapshots: Snapshots;
+  readonly feed: ChangeFeed;
+  readonly limits: SizeLimits;
+  readonly servers: ServerLink;
+  readonly host: Host;
+  readonly map: ClusterMap;
+  readonly identity: ClusterIdentity;
+  readonly context: LogContext;
+  readonly peers: RemotePeers;
+  readonly merger: Merger;
+  readonly coordinator: Coordinator;
+  readonly log: ReplicatedLog;
+  readonly cursors: SavedCursors;
+  readonly responder: Responder;
+  readonly delivery: HintDelivery;
+  readonly purges: PurgeMember;
+  readonly corruptionRepairer: CorruptionRepairer;
+  readonly tombstoneCollector: TombstoneCollector;
+  readonly intents: IntentUpgrade;
+  readonly sweeper: Sweeper;
+  readonly snapshotMember: SnapshotMember;
+  readonly keyRequests: KeyRequests;
+  readonly keyspaceRequests: KeyspaceRequests;
+  readonly gossip: GossipAgent;
+  readonly ownConditions: OwnConditions;
+  readonly conditions: ConditionList;
+  readonly learner: TopologyLearner;
+  readonly control: ControlPlane;
+  readonly keyspaceEraser: KeyspaceEraser;
+  readonly swapper: DatabaseSwapper;
+  readonly onUsers: NodeOptions['onUsers'];
+
+  /** Each component receives only fully constructed components. lifecycle.ts starts them. */
+  constructor(host: Host, options: NodeOptions, state: LoadedState, store: OwnStore) {
+    const { map, identity, loaded, servers } = state;
+    const { budget, clock, engine, random, rollback } = loaded;
+    this.host = host;
+    this.map = map;
+    this.identity = identity;
+    this.onUsers = options.onUsers;
+    const admission = new Admission(clock, engine);
+    budget.protect(() => describeDemand(map, { admission, engine }));
+    const stalls = new WriteStalls(loaded);
+    const replica = new Replica(loaded);
+    const peers = new RemotePeers({ ...loaded, map, identity, replica, pauses: admission.pauses });
+    this.servers = servers;
+    const bytesMax = options.gatherBytesMax ?? GATHER_BYTES_MAX;
+    const sizes = new KeyspaceSizes({ map, budget, clock, engine, bytesMax });
+    const change = this.changeTopology.bind(this);
+    this.partitioning = new Partitioner({ ...loaded, map, change });
+    const traffic = new SlotTraffic();
+    const contacts = new FirstContacts(loaded, peers);
+    const runOnPages: RunOnPages = (keyspace, task) => this.log.runOnPages(keyspace, task);
+    const intents = new IntentUpgrade(loaded, this.servers, runOnPages);
+    this.intents = intents;
+    const services = { replica, peers, contacts, intents, admission, stalls, traffic };
+    const context = this.#createContext(loaded, services);
+    this.context = context;
+    this.peers = peers;
+    this.addressGuard = this.#createAddressGuard(state, options);
+    this.foreignClusters = this.#createForeignClusters(options);
+    this.merger = new Merger(host);
+    const clocks = new LeaderClocks(context);
+    this.log = new ReplicatedLog(context, { clocks, merger: this.merger }, options);
+    const coordinator = new Coordinator(context, { clocks, log: this.log, merger: this.merger });
+    this.coordinator = coordinator;
+    this.keyRequests = new KeyRequests(context, map, coordinator);
+    this.transactions = this.#createTransactions();
+    const { meters } = this.keyRequests;
+    this.plain = new FastPath(context, coordinator, meters);
+    this.replicaReads = new ReplicaReader(context, this.plain, meters);
+    this.delivery = new HintDelivery(context);
+    this.repairScheduler = new RepairScheduler(context, map, {
+      periodMs: options.antiEntropyMs ?? ANTI_ENTROPY_INTERVAL_MS,
+      transferEntriesMin: options.transferEntriesMin,
+    });
+    this.purges = new PurgeMember(context, this.log);
+    this.corruptionRepairer = new CorruptionRepairer(context, this.purges);
+    this.learner = this.#createLearner();
+    this.servers.open({ map, peers, observers: replica.observers, ended: loaded.expiring.ended });
+    this.limits = new SizeLimits(context, {
+      coordinator,
+      settings: servers.settings,
+      configured: options.sizeLimit,
+      onEvicted: (keyspace, key, rank) => this.servers.onEvicted?.(keyspace, key, rank),
+    });
+    const voter = new Acceptor(engine, random, this.learner);
+    const ownBacklog = () => this.#loadFigures();
+    const reservations = new StopReservations({ map, clock, random, peers, ownBacklog });
+    const flushes = new FlushMember(context);
+    this.feed = new ChangeFeed(context, { map, merger: this.merger, flushes, node: this });
+    this.corruptionRepairer.retainsRemovals = ({ number }) =>
+      this.feed.retention.retainedSince(number) !== undefined;
+    this.repairScheduler.comparison.beforeRebuilt = (rebuilt) => this.feed.copyRemovals(rebuilt);
+    this.snapshotMember = this.#createSnapshotMember(flushes);
+    this.cursors = new SavedCursors(context);
+    this.responder = this.#createResponder(voter, reservations, flushes);
+    const requestWithin = (budgetMs: number) => {
+      return requestSender(map.self, this.responder, peers, budgetMs);
+    };
+    this.control = new ControlPlane(options, {
+      context,
+      map,
+      identity,
+      voter,
+      sizes,
+      reservations,
+      requestWithin,
+      learner: this.learner,
+      servers: this.servers,
+      readTransfer: () => this.repairScheduler.transfer,
+    });
+    this.keyspaceChanges = this.#createKeyspaceChanges(store);
+    this.firstDecision = new FirstDecision(context, map, this.control.controller);
+    this.keyspaceEraser = this.#createKeyspaceEraser();
+    this.swapper = this.#createSwapper();
+    const servesReads = () => store.served().reads !== 'none';
+    const yieldsClients = () => this.conditions.findReasonToYield() !== undefined;
+    this.cluster = new LiveClusterInfo({ map, identity, servesReads, yieldsClients });
+    const sendRequest = requestWithin(PURGE_TIMEOUT_FACTOR * loaded.requestMs);
+    this.keyspaceRequests = new KeyspaceRequests(context, { map, coordinator, sendRequest });
+    this.backup = new Backup(context, sendRequest, {
+      write: (request) => store.write(request),
+      runOnPages,
+    });
+    this.snapshots = this.#createSnapshots(requestWithin);
+    this.tombstoneCollector = new TombstoneCollector(context, {
+      sendRequest,
+      member: this.purges,
+      baselines: this.repairScheduler.comparison.baselines,
+      restMs: options.purgePauseMs ?? PURGE_PAUSE_MS,
+    });
+    this.sweeper = new Sweeper(context, runOnPages);
+    startExpiryHorizon(context, map.time, options.expiryGraceMs);
+    rollback.onRollback = () => this.#distrustDirectory(voter);
+    this.ownConditions = this.#createOwnConditions(options);
+    this.conditions = this.#createConditionList(store);
+    this.gossip = this.#createGossipAgent();
+    this.startProgress = new StartProgress({ map, context, gossip: this.gossip, node: this });
+  }
+
+  #createContext(
+    loaded: LoadedContext,
+    services: Omit<LogContext, keyof LoadedContext | 'partitioning' | 'primarySwitch'>,
+  ): LogContext {
+    const primarySwitch = new PrimarySwitch(loaded);
+    return { ...loaded, ...services, partitioning: this.partitioning, primarySwitch };
+  }
+
+  #createAddressGuard({ loaded, ...state }: LoadedState, { onRefused }: NodeOptions): AddressGuard {
+    const send = this.peers.sendIntroduction.bind(this.peers);
+    return new AddressGuard({ ...loaded, ...state, send, onRefused });
+  }
+
+  #createForeignClusters({ onRejoin }: NodeOptions): ForeignClusters {
+    const { clock, engine, log } = this.context;
+    return new ForeignClusters({
+      map: this.map,
+      identity: this.identity,
+      addressGuard: this.addressGuard,
+      clock,
+      log,
+      engine,
+      onRejoin,
+      requestTopology: (address) => this.peers.requestForeignTopology(address),
+    });
+  }
+
+  #createLearner(): TopologyLearner {
+    const { comparison } = this.repairScheduler;
+    return new TopologyLearner({
+      map: this.map,
+      host: this.host,
+      context: this.context,
+      purges: this.purges,
+      onSwap: { before: () => this.plain.renew(), after: (old) => this.#followTopology(old) },
+      handedOver: () => comparison.handOver.handedOver(),
+      onSettled: () => this.repairScheduler.settle(),
+      announce: () => this.gossip.announce(),
+      passBarriers: async () => this.intents.isFinished && this.log.passBarriers(),
+      passFormerBarriers: () => this.log.passFormerBarriers(),
+    });
+  }
+
+  #createResponder(
+    voter: Acceptor,
+    reservations: StopReservations,
+    flushes: FlushMember,
+  ): Responder {
+    return new Responder(this.context, {
+      cursors: this.cursors,
+      feed: this.feed.member,
+      reservations,
+      servers: this.servers,
+      limits: this.limits,
+      coordinator: this.coordinator,
+      log: this.log,
+      forwarded: this.plain.forwarded,
+      comparison: this.repairScheduler.comparison,
+      tables: this.repairScheduler.tableSender,
+      purges: this.purges,
+      flushes,
+      snapshots: this.snapshotMember,
+      topologies: this.learner,
+      voter,
+    });
+  }
+
+  #createOwnConditions({ listProcessConditions }: NodeOptions): OwnConditions {
+    return new OwnConditions({
+      map: this.map,
+      engine: this.context.engine,
+      listOthers: () => [
+        ...this.foreignClusters.listConditions(),
+        ...(listProcessConditions?.() ?? []),
+      ],
+    });
+  }
+
+  #createConditionList(store: OwnStore): ConditionList {
+    return new ConditionList({
+      map: this.map,
+      log: this.context.log,
+      own: this.ownConditions,
+      served: () => store.served(),
+      listAdvice: () => this.control.listAdvice(),
+    });
+  }
+
+  #createGossipAgent(): GossipAgent {
+    return new GossipAgent({
+      map: this.map,
+      clock: this.context.clock,
+      log: this.context.log,
+      send: (outgoing) => this.peers.gossip(outgoing),
+      loadFigures: () => this.#loadFigures(),
+      onTick: (nowMs) => this.#tick(nowMs),
+    });
+  }
+
+  #tick(nowMs: number): void {
+    this.context.admission.pauses.recordTick(nowMs, { hasPeers: this.map.members.length > 1 });
+    this.peers.tick(nowMs);
+    this.control.tick(nowMs);
+    this.identity.tick(nowMs);
+    this.conditions.tick(nowMs);
+    this.feed.consumers.tick(nowMs);
+    this.context.rollback.save();
+  }
+
+  /**
+   * Treats the data directory like a new one, because it was rolled back: the node gives up its
+   * vote on topologies, and counts in no read quorum and no replica group until it has caught up.
+   */
+  async #distrustDirectory(voter: Acceptor): Promise<void> {
+    const { actor, rebuild } = this.context;
+    actor.retire();
+    const distrustCopies = async () => rebuild.distrust();
+    await Promise.all([voter.replaceDiskId(), distrustCopies()]);
+    this.control.controller.reclaimVote();
+  }
+
+  #createTransactions(): Transactions {
+    const log = this.log;
+    const { meters } = this.keyRequests;
+    const transactions = new ClientTransactions(this.context, log, meters);
+    return {
+      setRunner: (runner) => log.setRunner(runner),
+      submit: (request) => transactions.submit(request),
+      wait: (request) => log.wait(request),
+      countCopies: (request) => log.countCopies(request),
+    };
+  }
+
+  #createSnapshotMember(flushes: FlushMember): SnapshotMember {
+    return new SnapshotMember(this.context, {
+      replicatedLog: this.log,
+      servers: this.servers,
+      flushes,
+      isOtherKeyspace: (keyspace, epoch) => this.map.isOtherKeyspace(keyspace, epoch),
+      retainedSince: (keyspace) => this.feed.retention.retainedSince(keyspace),
+      getPlacement: () => this.map.topology,
+    });
+  }
+
+  #createSnapshots(requestWithin: (budgetMs: number) => SendRequest): Snapshots {
+    return new Snapshots({
+      context: this.context,
+      member: this.snapshotMember,
+      merger: this.merger,
+      requestWithin,
+      settleLog: (group) => this.log.settle(group),
+      listKeyspaces: () => this.map.topology.served,
+    });
+  }
+
+  #createKeyspaceChanges(store: OwnStore): KeyspaceChanges {
+    return new KeyspaceChanges({
+      map: this.map,
+      members: this.control.members,
+      countKeys: (keyspace) => store.countKeys(keyspace),
+      hasCopies: (keyspace) => hasCopies(this.context.engine, keyspace),
+    });
+  }
+
+  #createSwapper(): DatabaseSwapper {
+    return new DatabaseSwapper({
+      host: this.host,
+      map: this.map,
+      controller: this.control.controller,
+      learner: this.learner,
+      servers: this.servers,
+    });
+  }
+
+  #createKeyspaceEraser(): KeyspaceEraser {
+    return new KeyspaceEraser({
+      context: this.context,
+      map: this.map,
+      controller: this.control.controller,
+      flush: (keyspace, isWanted) => this.keyspaceRequests.flushDropped(keyspace, isWanted),
+    });
+  }
+
+  /** Updates the components after routing has switched to a new topology. */
+  #followTopology(before: PlacedTopology): void {
+    this.feed.retention.follow();
+    this.repairScheduler.comparison.follow();
+    this.coordinator.extend();
+    this.log.followTopology();
+    this.context.expiring.followTopology(before);
+    this.limits.followTopology();
+    this.keyspaceEraser.follow();
+    this.swapper.follow();
+    this.servers.databaseUsers?.follow();
+    this.control.followTopology();
+    this.onUsers?.(this.map.topology.users);
+  }
+
+  #loadFigures(): LoadFigures {
+    const { gets, puts } = this.keyRequests.meters;
+    const outcomes = [gets.counts, puts.counts];
+    const hints = this.delivery.deliverable;
+    const { stalledGroups } = this.log.counters;
+    const report = this.ownConditions.report();
+    return collectLoadFigures(this.context, outcomes, { hints, report, stalledGroups });
+  }
+
+  changeTopology(change: (topology: AgreedTopology) => AgreedTopology): Promise<Outcome> {
+    return this.control.controller.change(change);
+  }
+}
+
+/** Returns a function that sends a request to any member, including this node. */
+function requestSender(
+  self: MemberIndex,
+  responder: Responder,
+  peers: Peers,
+  budgetMs: number,
+): SendRequest {
+  return (member, request) => {
+    if (member !== self) return callPeer(peers, member, request, budgetMs);
+    return new Promise((resolve) => responder.respond(request, resolve));
+  };
+}

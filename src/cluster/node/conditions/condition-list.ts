@@ -1,0 +1,155 @@
+// Collects the conditions that one node knows of (condition.ts), and logs when they begin and end.
+
+import type { Log } from '../../../base/host/host.ts';
+import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
+import type { ClusterMap } from '../cluster-map.ts';
+import { findMissingMembers, isInMinority } from '../reachability.ts';
+import type { ServedRequests } from '../served-requests.ts';
+import { findBrokenLinks } from './broken-links.ts';
+import { findClusterConditions } from './cluster-conditions.ts';
+import {
+  CONDITION_RULES,
+  type ConditionKind,
+  formatCondition,
+  type HealthCondition,
+  sortConditions,
+} from './condition.ts';
+import type { OwnConditions } from './own-conditions.ts';
+import { describeReported, findReported, listReported } from './reported-conditions.ts';
+
+const LOG_INTERVAL_MS = 5_000;
+
+/** The event with which each kind is logged. The other kinds are logged where they arise. */
+const LOG_EVENTS: Partial<Record<ConditionKind, string>> = {
+  'broken-link': 'link broken',
+  clock: 'clock differs',
+  copies: 'copies missing',
+  'copies-given-up': 'copies missing',
+  'disk-failing': 'disk unusable',
+  'disk-frozen': 'disk unusable',
+  'disk-read-only': 'disk unusable',
+  keyspace: 'keyspace differs',
+  'lost-node': 'lost node runs',
+  'missing-process': 'process missing',
+  'no-descriptors': 'disk unusable',
+  overloaded: 'node overloaded',
+  rebuilding: 'node rebuilding',
+  'stalled-leader': 'leader stalled',
+};
+
+export interface ConditionSources {
+  readonly map: ClusterMap;
+  readonly log: Log;
+  readonly own: OwnConditions;
+  readonly served: () => ServedRequests;
+  /** Returns the notes on order, placement and scaling. */
+  readonly listAdvice: () => readonly HealthCondition[];
+}
+
+export class ConditionList {
+  readonly #sources: ConditionSources;
+  /** The logged conditions that still apply, by kind and name. */
+  #logged = new Map<string, HealthCondition>();
+  #loggedMs: number;
+
+  constructor(sources: ConditionSources) {
+    this.#sources = sources;
+    this.#loggedMs = sources.map.clock.monotonicMs();
+  }
+
+  /** Returns all conditions, the worst first. */
+  list(): HealthCondition[] {
+    const { map, listAdvice, served } = this.#sources;
+    return sortConditions([
+      ...findRefusals(map, served()),
+      ...findMissingMembers(map),
+      ...this.#listOfRunningMembers(),
+      ...listAdvice(),
+    ]);
+  }
+
+  /**
+   * Returns the condition because of which clients should leave this machine. There is none if no
+   * other machine of its data center is ready for them, because the clients of a local load
+   * balancer would then lose what still works.
+   */
+  findReasonToYield(): HealthCondition | undefined {
+    const { map } = this.#sources;
+    const findOn = (member: MemberIndex) => {
+      const kind = findReported(map.gossip.heartbeat(member).load, 'yieldsClients');
+      return kind && describeReported(kind, map.nameOf(member));
+    };
+    const home = map.dataCenterOf(map.self);
+    const live = map.present.filter((each) => map.isAlive(each) && map.dataCenterOf(each) === home);
+    const processes = map.processesOf(map.self).filter((member) => live.includes(member));
+    const [reason] = processes.flatMap((member) => findOn(member) ?? []);
+    if (reason === undefined) return undefined;
+    const isReady = (member: MemberIndex) => {
+      const isStarting = listReported(map.gossip.heartbeat(member).load).includes('starting');
+      return !isStarting && findOn(member) === undefined;
+    };
+    const isFit = (member: MemberIndex) => map.processesOf(member).every(isReady);
+    return live.some(isFit) ? reason : undefined;
+  }
+
+  tick(nowMs: number): void {
+    if (nowMs - this.#loggedMs < LOG_INTERVAL_MS) return;
+    this.#loggedMs = nowMs;
+    const { log } = this.#sources;
+    const current = new Map<string, HealthCondition>();
+    for (const condition of this.#listOfRunningMembers()) {
+      const { kind, name } = condition;
+      const event = LOG_EVENTS[kind];
+      if (event === undefined) continue;
+      const id = `${kind} ${name}`;
+      const level = CONDITION_RULES[kind].severity === 'note' ? 'info' : 'warn';
+      const isNew = !this.#logged.has(id) && !current.has(id);
+      if (isNew) log[level](event, { of: name, message: formatCondition(condition) });
+      current.set(id, condition);
+    }
+    for (const [id, { kind, name }] of this.#logged) {
+      if (!current.has(id)) log.info(`${kind} warning ended`, { of: name });
+    }
+    this.#logged = current;
+  }
+
+  #listOfRunningMembers(): HealthCondition[] {
+    const { map, own } = this.#sources;
+    const others = map.present.filter((member) => member !== map.self && map.isRunning(member));
+    return [
+      ...own.list(),
+      ...others.flatMap((member) => readReport(map, member)),
+      ...findBrokenLinks(map),
+      ...findClusterConditions(map),
+    ];
+  }
+}
+
+/** A member that says nothing about its disk and its links cannot be called healthy. */
+function readReport(map: ClusterMap, member: MemberIndex): HealthCondition[] {
+  const name = map.nameOf(member);
+  const { load } = map.gossip.heartbeat(member);
+  const reported = listReported(load).map((kind) => describeReported(kind, name));
+  if (load.report !== undefined) return reported;
+  const problem = `${name} has not reported whether its disk and its links work`;
+  const advice = 'if it runs an earlier release, upgrade it';
+  return [...reported, { kind: 'unreported', name, problem, advice }];
+}
+
+function findRefusals(
+  map: ClusterMap,
+  { reads, writes, hasQuorum }: ServedRequests,
+): HealthCondition[] {
+  const refusals = Object.entries({ reads, writes }).flatMap(([requests, extent]) => {
+    return extent === 'all' ? [] : `${requests} of ${extent === 'none' ? 'all' : 'some'} keys`;
+  });
+  if (refusals.length === 0) return [];
+  const name = map.nameOf(map.self);
+  const problem = `${name} rejects ${refusals.join(' and ')}`;
+  return [{ kind: 'requests-refused', name, problem, advice: adviseOnRefusals(map, hasQuorum) }];
+}
+
+function adviseOnRefusals(map: ClusterMap, hasQuorum: boolean): string {
+  if (isInMinority(map)) return 'if another node serves, send the clients there';
+  return hasQuorum ? 'make the disks of more nodes work' : 'bring the missing nodes back';
+}

@@ -1,0 +1,199 @@
+// The components of a node that change the topology: the proposer, the controller, and everything
+// that requests changes from the controller. No client request passes through them.
+
+import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
+import type { SendRequest } from '../../../dynamo/replication/tombstone-gc/purge.ts';
+import type { Acceptor } from '../../consensus/acceptor.ts';
+import { Proposer } from '../../consensus/proposer.ts';
+import type { ClusterMap } from '../cluster-map.ts';
+import type { HealthCondition } from '../conditions/condition.ts';
+import type { ClusterIdentity } from '../identity/cluster-identity.ts';
+import type { NodeOptions } from '../node-options.ts';
+import type { RepairScheduler } from '../repair-scheduler.ts';
+import type { ServerLink } from '../server-link.ts';
+import { Controller } from './decisions/controller.ts';
+import { createEmptyClusterCheck } from './decisions/empty-cluster.ts';
+import { ReleaseRecorder } from './decisions/release-recorder.ts';
+import type { TopologyLearner } from './decisions/topology-learner.ts';
+import type { KeyspaceSizes } from './keyspaces/keyspace-sizes.ts';
+import { KeyspaceSurvey } from './keyspaces/keyspace-survey.ts';
+import { LoadAdvice } from './keyspaces/load-advice.ts';
+import { PartitionPolicy } from './keyspaces/partition-policy.ts';
+import { AddressUpdater } from './members/address-updater.ts';
+import { MemberChanges } from './members/member-changes.ts';
+import { MoveProgress } from './members/move-progress.ts';
+import { adviseConversion } from './members/placement-advice.ts';
+import type { StopReservations } from './members/stop-reservations.ts';
+import { TransferSurvey } from './members/transfer-survey.ts';
+import { HotNodeDetector } from './scaling/hot-node-detector.ts';
+import { ScaleExchange } from './scaling/scale-exchange.ts';
+import { type NodeRange, type ScaleReport, Scaler, scaleOf } from './scaling/scaler.ts';
+
+export interface ControlPlaneDependencies {
+  readonly context: ReplicationContext;
+  readonly map: ClusterMap;
+  readonly identity: ClusterIdentity;
+  readonly voter: Acceptor;
+  readonly sizes: KeyspaceSizes;
+  readonly learner: TopologyLearner;
+  readonly reservations: StopReservations;
+  readonly servers: ServerLink;
+  readonly readTransfer: () => RepairScheduler['transfer'];
+  /** Returns a function that sends requests to any member, this node included, with a timeout. */
+  requestWithin(budgetMs: number): SendRequest;
+}
+
+/**
+ * Default delay before hot-node rebalancing. It outlasts most load peaks, because moving slots away
+ * and back costs more than it saves.
+ */
+const REBALANCE_HOT_NODE_AFTER_MS = 10 * 60_000;
+
+export class ControlPlane {
+  readonly proposer: Proposer;
+  readonly controller: Controller;
+  readonly members: MemberChanges;
+  readonly partitionPolicy: PartitionPolicy;
+  readonly #map: ClusterMap;
+  readonly #releaseRecorder: ReleaseRecorder;
+  readonly #loadAdvice: LoadAdvice;
+  readonly #transfers: TransferSurvey;
+  readonly #moves: MoveProgress;
+  /** The autoscaler; undefined without autoscaling. */
+  readonly #scaler: Scaler | undefined;
+  readonly #hotNodeDetector: HotNodeDetector | undefined;
+  readonly #addressUpdater: AddressUpdater | undefined;
+
+  constructor(options: NodeOptions, dependencies: ControlPlaneDependencies) {
+    const { context, map, identity, voter, learner, reservations, requestWithin } = dependencies;
+    const { clock, engine, log, random, requestMs, traffic } = context;
+    this.#map = map;
+    this.proposer = new Proposer({
+      clock,
+      random,
+      number: map.selfNumber,
+      answerMs: requestMs,
+      sendRequest: (member, request, budgetMs) => requestWithin(budgetMs)(member, request),
+    });
+    const controller = new Controller({
+      map,
+      clock,
+      log,
+      learner,
+      proposer: this.proposer,
+      sendRequest: requestWithin(requestMs),
+      vote: () => voter.vote(),
+      planTranches: () => this.#moves.planTranches(),
+      checkPlan: (current, plan) => this.partitionPolicy.checkPlan(current, plan),
+      isEmpty: createEmptyClusterCheck({ map, engine, servers: dependencies.servers }),
+    });
+    this.controller = controller;
+    this.#releaseRecorder = new ReleaseRecorder(map, controller, log);
+    const { addresses, scaling, relieveAfterMs: afterMs = REBALANCE_HOT_NODE_AFTER_MS } = options;
+    if (Number.isFinite(afterMs)) {
+      this.#hotNodeDetector = new HotNodeDetector({
+        map,
+        clock,
+        log,
+        controller,
+        traffic,
+        afterMs,
+      });
+    }
+    const { hostName: host } = options;
+    this.#addressUpdater =
+      addresses && new AddressUpdater({ map, clock, log, controller, addresses, host });
+    const bytesPerSecondMax = options.moveBytesPerSecond;
+    this.#transfers = new TransferSurvey({ ...dependencies, bytesPerSecondMax });
+    this.#moves = new MoveProgress(map, clock, this.#transfers);
+    this.members = new MemberChanges({
+      map,
+      identity,
+      reservations,
+      controller,
+      progress: this.#moves,
+      checkPlan: (current, plan) => this.partitionPolicy.checkPlan(current, plan),
+    });
+    const advice = new LoadAdvice({ clock, map, servers: dependencies.servers });
+    this.#loadAdvice = advice;
+    this.partitionPolicy = createPartitionPolicy(options, dependencies, {
+      controller,
+      advice,
+    });
+    if (scaling !== undefined) {
+      const exchange = new ScaleExchange({ clock, servers: dependencies.servers, traffic });
+      this.#scaler = new Scaler({
+        map,
+        clock,
+        log,
+        controller,
+        exchange,
+        options: scaling,
+        outlook: this.partitionPolicy,
+      });
+    }
+  }
+
+  /** The current and the target number of nodes. */
+  get scale(): ScaleReport {
+    return this.#scaler?.report ?? scaleOf(this.#map);
+  }
+
+  listAdvice(): HealthCondition[] {
+    const advice = adviseConversion(this.#map.topology);
+    return [...advice, ...this.#loadAdvice.listAdvice(), ...(this.#scaler?.listAdvice() ?? [])];
+  }
+
+  setScaleRange(range: NodeRange): void {
+    if (this.#scaler !== undefined) this.#scaler.range = range;
+  }
+
+  start(): void {
+    this.controller.follow();
+    this.#addressUpdater?.start();
+    this.#hotNodeDetector?.start();
+    this.#scaler?.start();
+  }
+
+  tick(nowMs: number): void {
+    this.controller.tick(nowMs);
+    this.#transfers.tick(nowMs);
+    this.#releaseRecorder.tick();
+  }
+
+  /**
+   * Notifies the control plane of a new topology. Must be called after the cluster map has switched
+   * to it.
+   */
+  followTopology(): void {
+    this.#moves.follow();
+    this.#addressUpdater?.follow();
+    this.controller.follow();
+  }
+
+  async close(): Promise<void> {
+    this.controller.close();
+    this.partitionPolicy.close();
+    this.#addressUpdater?.close();
+    this.#hotNodeDetector?.close();
+    await this.#scaler?.close();
+  }
+}
+
+function createPartitionPolicy(
+  { scaling }: NodeOptions,
+  { context, map, servers, sizes }: ControlPlaneDependencies,
+  { controller, advice }: { controller: Controller; advice: LoadAdvice },
+): PartitionPolicy {
+  const { clock, engine, log, traffic } = context;
+  return new PartitionPolicy({
+    map,
+    clock,
+    log,
+    controller,
+    advice,
+    survey: new KeyspaceSurvey({ map, clock, engine, servers, sizes, counts: traffic.keyspaces }),
+    bytesMax: sizes.bytesMax,
+    scaleRules: scaling?.rules,
+  });
+}

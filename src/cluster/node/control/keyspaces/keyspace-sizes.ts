@@ -1,0 +1,139 @@
+// Measures a keyspace that may be gathered or spread (partition-policy.ts). The
+// storage engine knows no size by keyspace, and a count of keys says nothing about large values and
+// collections. So every live node scans its copies, and stops when they alone exceed a limit.
+
+import type { Clock } from '../../../../base/host/host.ts';
+import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../../base/ids.ts';
+import type { BackgroundBudget } from '../../../../dynamo/replication/load/background-budget.ts';
+import type { Engine, ScanPortion, ScanRange } from '../../../../parts/storage/engine.ts';
+import type { ClusterMap } from '../../cluster-map.ts';
+
+/** Enough for a busy node to scan a million small keys. */
+const SCAN_MS_MAX = 10_000;
+const SCAN_LIMITS = { entriesMax: 1_000, bytesMax: 1024 * 1024, skipsCorrupt: true };
+/** A result is reused for this multiple of the time that its scan took, which bounds the cost. */
+const REUSE_FACTOR = 30;
+/**
+ * A size is measured again after this time if anything was written, which may have been deletes.
+ */
+const SIZE_AGE_MS_MAX = 10 * 60_000;
+/**
+ * A scan goes on up to this multiple of a small size. Beyond that, the size of all data on the
+ * nodes serves as an upper bound.
+ */
+const SCAN_LIMIT_FACTOR = 8;
+
+interface KeyspaceSizesDependencies {
+  readonly map: ClusterMap;
+  readonly clock: Clock;
+  readonly engine: Engine;
+  readonly budget: BackgroundBudget;
+  /** The size up to which a keyspace is small. */
+  readonly bytesMax: number;
+}
+
+/** The copies that one node has of a keyspace. */
+export interface LocalSize {
+  readonly bytes: number;
+  readonly slots: number;
+  /** Whether the scan has stopped at its limit. */
+  readonly isPartial?: boolean;
+}
+
+interface Scan {
+  readonly size: Promise<LocalSize>;
+  /** The monotonic time until which the result is reused. */
+  validUntilMs: number;
+}
+
+interface KnownSize {
+  readonly size: LocalSize;
+  /** The monotonic time at the end of the scan. */
+  readonly atMs: number;
+  /** The epoch and the bytes written to the log, at the start of the scan. */
+  readonly epoch: number;
+  readonly writtenBytes: number;
+}
+
+export class KeyspaceSizes {
+  readonly #dependencies: KeyspaceSizesDependencies;
+  readonly #scans = new Map<KeyspaceNumber, Scan>();
+  readonly #known = new Map<KeyspaceNumber, KnownSize>();
+
+  constructor(dependencies: KeyspaceSizesDependencies) {
+    this.#dependencies = dependencies;
+  }
+
+  get bytesMax(): number {
+    return this.#dependencies.bytesMax;
+  }
+
+  /**
+   * Returns the last local size without waiting. If the keyspace may have crossed the limit since,
+   * this returns undefined and starts a scan. An idle node therefore scans nothing. A new epoch
+   * also starts a scan, but the last size serves meanwhile.
+   */
+  peek(keyspace: KeyspaceNumber): LocalSize | undefined {
+    const known = this.#known.get(keyspace);
+    const size = known !== undefined && this.#isCurrent(known) ? known.size : undefined;
+    if (size !== undefined && known?.epoch === this.#dependencies.map.epoch) return size;
+    // A failed scan leaves the size unknown. The engine reports its own errors.
+    this.#measureLocally(keyspace).catch(() => undefined);
+    return size;
+  }
+
+  #isCurrent({ atMs, size, writtenBytes }: KnownSize): boolean {
+    const { bytesMax, clock, engine } = this.#dependencies;
+    const addedBytes = engine.stats().logBytesWritten - writtenBytes;
+    const ageMs = clock.monotonicMs() - atMs;
+    if (addedBytes > 0 && ageMs > SIZE_AGE_MS_MAX) return false;
+    if (ageMs < SCAN_MS_MAX || size.slots === 0 || size.isPartial) return true;
+    return addedBytes < Math.max(bytesMax - size.bytes, bytesMax / 4, size.bytes / 4);
+  }
+
+  #measureLocally(keyspace: KeyspaceNumber): Promise<LocalSize> {
+    const { clock } = this.#dependencies;
+    const startMs = clock.monotonicMs();
+    const known = this.#scans.get(keyspace);
+    if (known !== undefined && startMs < known.validUntilMs) return known.size;
+    const size = this.#scan(keyspace).finally(() => {
+      const endMs = clock.monotonicMs();
+      scan.validUntilMs = endMs + REUSE_FACTOR * (endMs - startMs);
+    });
+    const scan: Scan = { size, validUntilMs: Number.POSITIVE_INFINITY };
+    this.#scans.set(keyspace, scan);
+    return size;
+  }
+
+  async #scan(keyspace: KeyspaceNumber): Promise<LocalSize> {
+    const { budget, bytesMax, clock, engine, map } = this.#dependencies;
+    const slots = map.topology.heldBy(map.keyspace(keyspace), map.self).size;
+    const toSlot = (SLOT_COUNT - 1) as Slot;
+    let range: ScanRange | undefined = { keyspace, fromSlot: 0 as Slot, toSlot };
+    const writtenBytes = engine.stats().logBytesWritten;
+    const start = { epoch: map.epoch, writtenBytes };
+    let bytes = 0;
+    while (range !== undefined && bytes <= SCAN_LIMIT_FACTOR * bytesMax) {
+      const portion: ScanPortion = await engine.scan(range, SCAN_LIMITS);
+      for (const { key, value } of portion.entries) bytes += key.length + value.length;
+      range = portion.next;
+      if (range !== undefined) await budget.turn('scan');
+    }
+    const size = { bytes, slots, isPartial: range !== undefined };
+    this.#known.set(keyspace, { ...start, atMs: clock.monotonicMs(), size });
+    return size;
+  }
+}
+
+/**
+ * Returns the size of one copy: Infinity if it is too large to be measured, and undefined if none
+ * of the nodes has slots of the keyspace.
+ */
+export function estimateSize(localSizes: readonly LocalSize[]): number | undefined {
+  const sizes = localSizes.filter(({ slots }) => slots > 0);
+  if (sizes.length === 0) return undefined;
+  if (sizes.some(({ isPartial }) => isPartial)) return Infinity;
+  const bytes = sizes.map((size) => size.bytes);
+  const copies = sizes.reduce((sum, { slots }) => sum + slots, 0) / SLOT_COUNT;
+  return Math.max(...bytes, bytes.reduce((sum, each) => sum + each) / copies);
+}

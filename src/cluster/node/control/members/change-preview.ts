@@ -1,0 +1,92 @@
+// Computes the effect of a membership change without making it.
+
+import { type Address, asNodeId } from '../../../../base/ids.ts';
+import type { Keyspace } from '../../../../dynamo/protocol/keyspace.ts';
+import { needsPlan, withPlan } from '../../../topology/partitions.ts';
+import { PlacedTopology } from '../../../topology/placed-topology.ts';
+import {
+  assignContiguousOwners,
+  finalPlacement,
+  isBalanced,
+  withChangedMember,
+  withJoinedMember,
+} from '../../../topology/steps.ts';
+import { type AgreedTopology, type ClusterMember, isPresent } from '../../../topology/topology.ts';
+
+/**
+ * A change that an operator is considering: adding a node, removing one, new capacities by name,
+ * gathering or spreading a keyspace, or placing the slots in copysets.
+ */
+export interface ProposedChange {
+  readonly add?: Pick<ClusterMember, 'name' | 'host' | 'rack' | 'dataCenter'>;
+  readonly remove?: string;
+  readonly capacity?: Readonly<Record<string, number>>;
+  readonly gather?: string;
+  readonly spread?: string;
+  readonly copysets?: boolean;
+}
+
+/** Placeholders for a node that has not joined yet. Plans depend on neither ids nor addresses. */
+const NEWCOMER_ID = asNodeId('0'.repeat(40));
+const PLACEHOLDER_ADDRESS = 'nowhere:1' as Address;
+
+/**
+ * Returns the topology with these changes of members, before any slot moves. Throws like joined()
+ * and changed().
+ */
+export function withProposedChange(
+  topology: AgreedTopology,
+  { add, remove, capacity = {} }: ProposedChange,
+): AgreedTopology {
+  let next = topology;
+  const findMember = (name: string | undefined) => next.members.find((each) => each.name === name);
+  if (add !== undefined) {
+    const known = findMember(add.name);
+    const id = known === undefined || isPresent(known) ? NEWCOMER_ID : known.id;
+    const addresses = {
+      clientAddress: PLACEHOLDER_ADDRESS,
+      httpAddress: PLACEHOLDER_ADDRESS,
+      peerAddress: PLACEHOLDER_ADDRESS,
+    };
+    next = withJoinedMember(next, { ...add, ...addresses, id, capacity: 1 });
+  }
+  const leaver = findMember(remove);
+  if (leaver !== undefined && isPresent(leaver)) {
+    next = withChangedMember(next, leaver.id, { membership: 'leaving' });
+  }
+  for (const [name, share] of Object.entries(capacity)) {
+    const known = findMember(name);
+    if (known !== undefined) next = withChangedMember(next, known.id, { capacity: share });
+  }
+  return next;
+}
+
+/**
+ * Returns the topology with the plan that would follow once the current migration has finished.
+ * Takes up to a second of CPU time. Throws PLACEMENT_IMPOSSIBLE or LEVEL_IMPOSSIBLE.
+ */
+export function withNextPlan(
+  topology: AgreedTopology,
+  keyspaces: readonly Keyspace[],
+): PlacedTopology {
+  const afterMigration = { ...topology, placement: finalPlacement(topology) };
+  const next = needsPlan(afterMigration, keyspaces)
+    ? withPlan(afterMigration, keyspaces)
+    : afterMigration;
+  return new PlacedTopology({ ...next, keyspaces });
+}
+
+/**
+ * Throws the errors of withNextPlan() without the cost of planning. This works because whether the
+ * members can serve the keyspaces does not depend on which slots each owns.
+ */
+export function checkPlacementPossible(
+  topology: AgreedTopology,
+  keyspaces: readonly Keyspace[],
+): void {
+  const afterMigration = { ...topology, placement: finalPlacement(topology) };
+  const owners = isBalanced(afterMigration)
+    ? afterMigration.placement.owners
+    : assignContiguousOwners(topology.members);
+  new PlacedTopology({ ...topology, placement: { owners }, keyspaces });
+}

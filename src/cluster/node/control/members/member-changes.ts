@@ -1,0 +1,620 @@
+// The membership API for the servers of a node: a readable report of the topology, and the changes
+// that operators and joining nodes request.
+//
+// Every node accepts these requests, because any node may propose a topology (see the controller's
+// change()). Impossible changes are rejected before they are proposed, because a decided topology
+// must be valid on every node. Changes that discard replicas are rejected unless they are confirmed
+// (copy-guard.ts).
+
+import { KvorumError } from '../../../../base/errors.ts';
+import type { ClusterId, ClusterUuid } from '../../../../base/ids.ts';
+import { ASK_OTHER_NODES } from '../../../../base/link-fault.ts';
+import { isFirstProcess, machineOf } from '../../../../base/process-names.ts';
+import { explainOldRelease, isTooOld } from '../../../../base/release.ts';
+import type { MemberIndex } from '../../../../dynamo/protocol/addressing.ts';
+import { findKeyspace } from '../../../../dynamo/protocol/keyspace.ts';
+import type { UserRecord } from '../../../../parts/access/user.ts';
+import { UNKNOWN_DISK_ID } from '../../../consensus/acceptor.ts';
+import { quorumOf } from '../../../consensus/proposer.ts';
+import { checkReplicationFactors, type KeyspaceCopies } from '../../../topology/keyspace-copies.ts';
+import type { Layout } from '../../../topology/layout.ts';
+import {
+  refuseAgainstConfiguration,
+  withChoice,
+  withCopysets,
+} from '../../../topology/partitions.ts';
+import { PlacedTopology } from '../../../topology/placed-topology.ts';
+import {
+  finalPlacement,
+  isBalanced,
+  withCancelledMigration,
+  withCapacity,
+  withChangedMember,
+  withDownMembers,
+  withJoinedMember,
+  withKnownPlacement,
+  withLibraries,
+  withNextEpoch,
+  withRecovery,
+  withReplacedMember,
+  withUsers,
+} from '../../../topology/steps.ts';
+import {
+  type AgreedTopology,
+  type ClusterMember,
+  isPresent,
+  type PartitionChoice,
+} from '../../../topology/topology.ts';
+import { encodeTopology } from '../../../topology/topology-codec.ts';
+import { standingOf } from '../../cluster-info.ts';
+import type { ClusterMap } from '../../cluster-map.ts';
+import { findShortKeyspaces } from '../../conditions/cluster-conditions.ts';
+import { formatCondition } from '../../conditions/condition.ts';
+import type { ClusterIdentity } from '../../identity/cluster-identity.ts';
+import { isInMinority } from '../../reachability.ts';
+import type { Standing } from '../../status.ts';
+import { type Controller, decidersOf } from '../decisions/controller.ts';
+import {
+  checkPlacementPossible,
+  type ProposedChange,
+  withNextPlan,
+  withProposedChange,
+} from './change-preview.ts';
+import { describeCopyLoss, refuseCopyLoss } from './copy-guard.ts';
+import type {
+  MigrationProgress,
+  MovePreview,
+  MoveProgress,
+  RebuildProgress,
+} from './move-progress.ts';
+import { listKeyspacesOn, type PartitionReport, reportPartitions } from './partition-report.ts';
+import { type StopAdvice, type StopReports, stopAdvice } from './stop-advice.ts';
+import type { StopReservations } from './stop-reservations.ts';
+
+export interface TopologyReport {
+  readonly clusterId: ClusterId;
+  readonly clusterUuid?: ClusterUuid | undefined;
+  readonly epoch: number;
+  /** The lowest release that all members have run. */
+  readonly release: number;
+  /** All members that have ever belonged to the cluster. */
+  readonly members: readonly MemberReport[];
+  /** Names of the members that decide the next topology. */
+  readonly voters: readonly string[];
+  /** Whether the reporting node reaches no majority, so that it may be cut off. */
+  readonly isInMinority: boolean;
+  /** The progress of slot migration; undefined if no slot is migrating. */
+  readonly moves: MigrationProgress | undefined;
+  readonly partitions: readonly PartitionReport[];
+}
+
+export interface ClusterProgress extends Pick<TopologyReport, 'moves'> {
+  readonly rebuilds: readonly RebuildProgress[];
+}
+
+type MemberDescription = Omit<
+  ClusterMember,
+  | 'awayIn'
+  | 'configuredCapacity'
+  | 'number'
+  | 'membership'
+  | 'lastIncarnation'
+  | 'relief'
+  | 'historyStart'
+  | 'historyLostIn'
+>;
+
+export interface MemberReport extends MemberDescription {
+  readonly state: Standing;
+  /** Number of slots for which the member is the first primary. */
+  readonly slots: number;
+}
+
+/** The description that a node sends of itself when it joins. */
+export interface JoiningNode extends MemberDescription {
+  /** The cluster to which the node's directory belongs; undefined if the directory is empty. */
+  readonly clusterId?: ClusterId | undefined;
+  /** The cluster UUID that the node's directory records, if any. */
+  readonly clusterUuid?: ClusterUuid | undefined;
+  readonly keyspaces: readonly KeyspaceCopies[];
+  /** The node's release; undefined if a script or a process of this machine sends the request. */
+  readonly release?: number | undefined;
+  /** Name of the member that the joining node replaces. */
+  readonly replace?: string | undefined;
+}
+
+interface KnownAddresses extends Pick<TopologyReport, 'clusterId' | 'clusterUuid'> {
+  readonly members: readonly Pick<ClusterMember, 'id' | 'peerAddress'>[];
+}
+
+export type ChangeOutcome =
+  /** The topology that contains the change, as encodeTopology() writes it. */
+  | { readonly kind: 'decided'; readonly topology: Buffer }
+  /** Fewer than `needed` of these nodes agreed in time. The change may still be decided. */
+  | { readonly kind: 'no-majority'; readonly voters: readonly string[]; readonly needed: number };
+
+export interface Confirmation {
+  /** Whether the operator accepts that replicas of keys are discarded. */
+  readonly isConfirmed?: boolean;
+}
+
+interface MemberChangesDependencies {
+  readonly map: ClusterMap;
+  readonly identity: ClusterIdentity;
+  readonly reservations: StopReservations;
+  readonly controller: Controller;
+  readonly progress: MoveProgress;
+  /** Resolves with the plan if the disks have room for it. */
+  readonly checkPlan: (
+    current: PlacedTopology,
+    plan: AgreedTopology,
+  ) => Promise<AgreedTopology | undefined>;
+}
+
+export class MemberChanges {
+  readonly #map: ClusterMap;
+  readonly #identity: ClusterIdentity;
+  readonly #controller: Controller;
+  readonly #progress: MoveProgress;
+  readonly #reservations: StopReservations;
+  readonly #checkPlan: MemberChangesDependencies['checkPlan'];
+
+  constructor(dependencies: MemberChangesDependencies) {
+    const { map, identity, reservations, controller, progress } = dependencies;
+    this.#map = map;
+    this.#identity = identity;
+    this.#controller = controller;
+    this.#progress = progress;
+    this.#reservations = reservations;
+    this.#checkPlan = dependencies.checkPlan;
+  }
+
+  report(): TopologyReport {
+    const { clusterId, epoch, slotCounts, voters } = this.#map.topology;
+    const described = this.#map.members.map((known, index): MemberReport => {
+      const {
+        awayIn,
+        configuredCapacity,
+        number,
+        membership,
+        lastIncarnation,
+        relief,
+        historyStart,
+        historyLostIn,
+        ...member
+      } = known;
+      return { ...member, state: standingOf(this.#map, index), slots: slotCounts[index] as number };
+    });
+    const names = voters.map(({ member }) => this.#nameOf(member));
+    const clusterUuid = this.#identity.uuid;
+    return {
+      clusterId,
+      clusterUuid,
+      epoch,
+      release: this.#map.release,
+      members: described,
+      voters: names,
+      isInMinority: this.isInMinority,
+      moves: this.#progress.moves,
+      partitions: reportPartitions(this.#map.topology),
+    };
+  }
+
+  /** The progress of the migration and of rebuilds. Call surveyProgress() first. */
+  get progress(): ClusterProgress {
+    if (!this.#isTransferring) return { moves: undefined, rebuilds: [] };
+    return { moves: this.#progress.moves, rebuilds: this.#progress.rebuilds };
+  }
+
+  /** Asks all nodes for their progress, if any data is moving. */
+  async surveyProgress(): Promise<void> {
+    if (this.#isTransferring) await this.surveySizes();
+  }
+
+  get #isTransferring(): boolean {
+    const map = this.#map;
+    const isRebuilding = (member: MemberIndex) =>
+      map.isAlive(member) && map.gossip.heartbeat(member).load.isRebuilding;
+    return map.isMigrating || map.present.some(isRebuilding);
+  }
+
+  /** Collects the sizes and rates of all nodes for previewTopology(). */
+  surveySizes(): Promise<void> {
+    return this.#progress.refresh();
+  }
+
+  /** Whether any member is unreachable, perhaps because its address has changed. */
+  get isAnyMissing(): boolean {
+    return this.#map.present.some((member) => !this.#map.isAlive(member));
+  }
+
+  get isInMinority(): boolean {
+    return isInMinority(this.#map);
+  }
+
+  /** Learns the new addresses of members from another node's topology report, or a member list. */
+  learnAddresses({ clusterId, clusterUuid, members }: KnownAddresses): void {
+    const { topology } = this.#map;
+    if (clusterId !== topology.clusterId || this.#isOtherUuid(clusterUuid)) return;
+    for (const { id, peerAddress } of members) {
+      const index = topology.members.findIndex((member) => member.id === id);
+      // An address that matches the topology is not new: this node has already tried it.
+      const isNewAddress = topology.members[index]?.peerAddress !== peerAddress;
+      if (isNewAddress && index !== this.#map.self)
+        this.#map.recordAddresses(index, { peerAddress });
+    }
+  }
+
+  /**
+   * Adds a node as a member, or updates the addresses of an existing member. The request is
+   * idempotent: an existing member replaces nobody. A replaced member hands over its slots, or is
+   * declared lost if no node can reach it. Rejects with BAD_OPTION, CONFIRMATION_REQUIRED,
+   * FOREIGN_DIRECTORY, NO_ANSWER, PLACEMENT_IMPOSSIBLE or LEVEL_IMPOSSIBLE.
+   */
+  async join(request: JoiningNode): Promise<ChangeOutcome> {
+    const { clusterId, clusterUuid, keyspaces, release, replace, ...newcomer } = request;
+    const { members, topology } = this.#map;
+    if (clusterId !== undefined && clusterId !== topology.clusterId) {
+      const why = `the directory of "${newcomer.name}" belongs to another cluster (${clusterId})`;
+      throw new KvorumError('BAD_OPTION', why, OTHER_DIRECTORY_FIX);
+    }
+    checkReplicationFactors(topology.copies, keyspaces, topology.definitions);
+    const index = members.findIndex(({ name }) => name === newcomer.name);
+    const known = members[index];
+    if (clusterId !== undefined && (known === undefined || this.#isOtherUuid(clusterUuid))) {
+      // An existing member starts despite this error and then contacts this node, because it may be
+      // this node that has lost its disk.
+      const why = `the directory of "${newcomer.name}" belongs to another, same-named cluster`;
+      throw new KvorumError('FOREIGN_DIRECTORY', why, OTHER_DIRECTORY_FIX);
+    }
+    this.#checkRelease(request);
+    // A node with an empty directory may be a member that has lost its disk, and so keeps its id.
+    const id = clusterId === undefined ? (known?.id ?? newcomer.id) : newcomer.id;
+    const member = { ...newcomer, id };
+    const isMember = known !== undefined && isPresent(known);
+    if (isMember) {
+      if (isSame(known, withKnownPlacement(topology, member))) return this.#unchanged();
+      if (this.#map.isRunning(index) && known.peerAddress !== member.peerAddress) {
+        throw nameTaken(known);
+      }
+    }
+    const replacedIndex = replace === undefined ? index : this.#indexOfMachine(replace);
+    if (isMember || replacedIndex === index || !this.#map.isPresent(replacedIndex)) {
+      return await this.#change((latest) => {
+        this.#checkRelease(request);
+        return withJoinedMember(latest, member);
+      });
+    }
+    const to = (await this.#isMachineSilent(replacedIndex)) ? 'lost' : 'leaving';
+    const left = { id: (members[replacedIndex] as ClusterMember).id, to } as const;
+    return await this.#change((latest) => {
+      this.#checkRelease(request);
+      const old = latest.members.find((each) => each.id === left.id);
+      return old !== undefined && isPresent(old)
+        ? withReplacedMember(latest, member, left)
+        : withJoinedMember(latest, member);
+    });
+  }
+
+  /** Runs before each attempt of a join, because a concurrent decision may raise the release. */
+  #checkRelease({ name, release }: JoiningNode): void {
+    if (release === undefined || !isTooOld(release, this.#map.release)) return;
+    const { why, fix } = explainOldRelease(`"${name}"`, this.#map.release);
+    throw new KvorumError('BAD_OPTION', why, fix);
+  }
+
+  /**
+   * Removes a member with all its processes: its slots migrate to the others, and then it is gone.
+   * With `isLost` it is declared dead, and the cluster neither waits for it nor accepts its
+   * messages. Rejects like join().
+   */
+  async leave(
+    name: string,
+    { isLost, ...confirmation }: { readonly isLost: boolean } & Confirmation,
+  ): Promise<ChangeOutcome> {
+    const { members } = this.#map;
+    const index = this.#indexOfMachine(name);
+    const { id } = members[index] as ClusterMember;
+    const to = isLost ? 'lost' : 'leaving';
+    const processes = this.#map.processesOf(index);
+    if (processes.every((each) => members[each]?.membership === to)) return this.#unchanged();
+    if (isLost && !(await this.#isMachineSilent(index))) {
+      const fix = `Stop it first, or remove it gracefully: kvorum leave ${name}`;
+      throw new KvorumError('BAD_OPTION', `${name} is alive, so it cannot be declared lost`, fix);
+    }
+    return await this.#change(
+      (latest) => withChangedMember(latest, id, { membership: to }),
+      confirmation,
+    );
+  }
+
+  /** Lets this process leave while the rest of its machine stays. Rejects like join(). */
+  async retireProcess(): Promise<ChangeOutcome> {
+    const { self } = this.#map;
+    return await this.#change((latest) => {
+      const { id, membership = 'in' } = latest.members[self] as ClusterMember;
+      return membership === 'in'
+        ? withChangedMember(latest, id, { membership: 'leaving' })
+        : latest;
+    });
+  }
+
+  /** Decides a topology without a change, so that no earlier request can still take effect. */
+  async settleRequests(): Promise<ChangeOutcome> {
+    return await this.#change(withNextEpoch);
+  }
+
+  /**
+   * Appoints new voters and declares these members lost, when too few voters are left for a regular
+   * decision because the others are dead or have lost their disks. Rejects with BAD_OPTION while
+   * enough voters can vote, and with CONFIRMATION_REQUIRED.
+   */
+  async recover(names: readonly string[], { isConfirmed }: Confirmation = {}): Promise<void> {
+    const { members, topology } = this.#map;
+    const machines = names.map((name) => this.#indexOfMachine(name));
+    for (const index of machines) {
+      if (await this.#isMachineSilent(index)) continue;
+      const why = `${this.#nameOf(index)} is alive, so it cannot be declared lost`;
+      throw new KvorumError('BAD_OPTION', why, 'Name only nodes that will never come back.');
+    }
+    const indices = machines.flatMap((index) => [index, ...this.#map.processesOf(index)]);
+    const ids = new Set(indices.map((index) => (members[index] as ClusterMember).id));
+    const next = withRecovery(topology, ids);
+    const deciders = decidersOf(topology, next);
+    const wiped = await this.#controller.findVotersWithoutVote(deciders);
+    const intact = deciders.filter((voter) => !wiped.includes(voter));
+    // A voter whose link with this node is stalled may still decide with the other voters.
+    const down = intact.filter(({ member }) => !this.#map.isRunning(member));
+    if (intact.length - down.length >= quorumOf(deciders)) {
+      const leaves = names.map((name) => `kvorum leave ${name} --lost`).join(', ');
+      const fix = leaves || 'No recovery is needed.';
+      throw new KvorumError(
+        'BAD_OPTION',
+        'recovery refused: enough voters are responding for a regular decision',
+        fix,
+      );
+    }
+    if (names.length === 0 && intact.length >= quorumOf(deciders)) {
+      const absent = down.map(({ member }) => machineOf(this.#nameOf(member))).join(',');
+      const fix =
+        `${ASK_OTHER_NODES} Start the voters that are down. If they are permanently dead: ` +
+        `kvorum recover --lost ${absent}`;
+      throw new KvorumError(
+        'BAD_OPTION',
+        `recovery refused: these voters do not respond but have not been declared lost: ${absent}`,
+        fix,
+      );
+    }
+    checkPlacementPossible(next, topology.configured);
+    await this.#controller.recover((latest) => {
+      const without = withRecovery(latest, ids);
+      if (!isConfirmed) refuseCopyLoss(this.#map, without);
+      return without;
+    });
+  }
+
+  /** Changes a member's capacity, which is its share of the keys. Rejects like join(). */
+  async setCapacity(name: string, capacity: number): Promise<ChangeOutcome> {
+    const known = this.#map.members[this.#indexOfMachine(name)] as ClusterMember;
+    if (known.capacity === capacity) return this.#unchanged();
+    return await this.#change((latest) => withCapacity(latest, known.id, capacity));
+  }
+
+  /** Gathers (`none`) or spreads a keyspace. Rejects with NO_SUCH_KEYSPACE or BAD_OPTION. */
+  async setPartition(
+    name: string,
+    partition: PartitionChoice['partition'],
+  ): Promise<ChangeOutcome> {
+    return await this.#change(this.#choose(name, partition));
+  }
+
+  /** Returns the change for an operator's choice. Throws like setPartition(). */
+  #choose(name: string, partition: PartitionChoice['partition']) {
+    const { configured } = this.#map.topology;
+    const keyspace = findKeyspace(configured, name);
+    refuseAgainstConfiguration(keyspace, partition);
+    const atMs = this.#map.wallMs();
+    const choice = { keyspace: keyspace.number, partition, by: 'operator', atMs } as const;
+    return (latest: AgreedTopology) => withChoice(latest, choice, configured);
+  }
+
+  /** Places the slots as in a new cluster. Rejects like join(). */
+  async placeInCopysets(): Promise<ChangeOutcome> {
+    const { topology } = this.#map;
+    const plan = this.#planCopysets(topology);
+    if (plan !== undefined && (await this.#checkPlan(topology, plan)) !== plan) {
+      const why = 'the plan would move a gathered keyspace to a node that may have no room for it';
+      const fix =
+        'Try again in a minute, when the keyspace has been measured. If the error remains, ' +
+        'add disk space or run kvorum keyspace spread NAME.';
+      throw new KvorumError('BAD_OPTION', why, fix);
+    }
+    return await this.#change((latest) => {
+      return (latest === topology ? plan : this.#planCopysets(latest)) ?? latest;
+    });
+  }
+
+  #planCopysets(topology: AgreedTopology): AgreedTopology | undefined {
+    return withCopysets(topology, this.#map.topology.configured);
+  }
+
+  /** Changes the cluster's users. Rejects with any error that `change` throws. */
+  async changeUsers(
+    change: (users: readonly UserRecord[]) => readonly UserRecord[],
+  ): Promise<ChangeOutcome> {
+    return await this.#change((latest) => withUsers(latest, change));
+  }
+
+  /**
+   * Changes the keyspace records. Rejects with PLACEMENT_IMPOSSIBLE, LEVEL_IMPOSSIBLE, or any error
+   * that `change` throws.
+   */
+  async changeKeyspaces(
+    change: (latest: PlacedTopology) => AgreedTopology,
+  ): Promise<ChangeOutcome> {
+    const map = this.#map;
+    return await this.#change(() => {
+      const next = change(map.topology);
+      // The layouts of a migration in progress must be possible too.
+      new PlacedTopology({ ...next, keyspaces: map.topology.local }, map.topology);
+      return next;
+    });
+  }
+
+  /** Changes the function libraries. Rejects with any error that `change` throws. */
+  async changeLibraries(
+    change: (libraries: readonly string[]) => readonly string[],
+  ): Promise<ChangeOutcome> {
+    return await this.#change((latest) => withLibraries(latest, change));
+  }
+
+  /**
+   * Cancels the migration and returns the slots to their previous owners. Rejects with BAD_OPTION.
+   */
+  async cancelPlan(): Promise<ChangeOutcome> {
+    return await this.#change(withCancelledMigration);
+  }
+
+  /**
+   * Estimates what a change would migrate after the current migration. Rejects like join().
+   */
+  async preview(proposal: ProposedChange): Promise<MovePreview> {
+    await this.surveySizes();
+    let next = withProposedChange(this.#map.topology, proposal);
+    if (proposal.add !== undefined && proposal.remove !== undefined) {
+      const index = this.#indexOf(proposal.remove);
+      const membership = this.#map.isRunning(index) ? 'leaving' : 'lost';
+      next = withChangedMember(next, (this.#map.members[index] as ClusterMember).id, {
+        membership,
+      });
+    }
+    if (proposal.gather !== undefined) next = this.#choose(proposal.gather, 'none')(next);
+    if (proposal.spread !== undefined) next = this.#choose(proposal.spread, 'slots')(next);
+    if (proposal.copysets) {
+      return this.previewTopology(next, this.#planCopysets(next));
+    }
+    const idle = { ...next, placement: finalPlacement(next) };
+    const inCopysets = isBalanced(idle) ? undefined : await this.#controller.planIfEmpty(idle);
+    return this.previewTopology(next, inCopysets, proposal.add?.name);
+  }
+
+  /** Like preview(), for the topology that a change would produce, and its plan if it has any. */
+  previewTopology(next: AgreedTopology, plan?: AgreedTopology, newNode?: string): MovePreview {
+    const { present, topology } = this.#map;
+    const down = new Set(present.filter((member) => !this.#map.isAlive(member)));
+    const { configured } = topology;
+    const marked = withDownMembers(plan ?? next, down);
+    const planned =
+      plan === undefined
+        ? withNextPlan(marked, configured)
+        : new PlacedTopology({ ...marked, keyspaces: configured });
+    const { keyspaces } = planned.layouts.at(-1) as Layout;
+    const known = findShortKeyspaces(topology).map(formatCondition);
+    const warnings = findShortKeyspaces({ configured: planned.configured, keyspaces })
+      .map(formatCondition)
+      .filter((message) => !known.includes(message));
+    const copyLoss = describeCopyLoss(topology, next);
+    const partitions = reportPartitions(planned);
+    const preview = { ...this.#progress.previewOf(planned), warnings, copyLoss, partitions };
+    if (newNode === undefined) return preview;
+    return { ...preview, keyspacesOnNewNode: listKeyspacesOn(planned, newNode) };
+  }
+
+  /** Returns whether a member may stop temporarily, given the reserved stops. Throws BAD_OPTION. */
+  adviceToStop(
+    name: string,
+    reports: StopReports = { reserved: this.#reservations.reserved },
+  ): StopAdvice {
+    const isMoving = this.#controller.hasWork;
+    return stopAdvice(this.#map, this.#indexOf(name), { isMoving, ...reports });
+  }
+
+  /** Like adviceToStop(), but a member that may stop counts as down for other requests. */
+  async reserveStop(name: string): Promise<StopAdvice> {
+    const index = this.#indexOf(name);
+    // The reservation of any process counts for its machine, but only a live process gets one.
+    const holder = this.#map.processesOf(index).find((each) => this.#map.isRunning(each)) ?? index;
+    return await this.#reservations.reserve(holder, (reports) => {
+      return this.adviceToStop(name, reports);
+    });
+  }
+
+  /** Whether the cluster has, or had, a member of that name. */
+  isKnown(name: string): boolean {
+    return this.#map.members.some((member) => member.name === name);
+  }
+
+  async #change(
+    change: (latest: AgreedTopology) => AgreedTopology,
+    { isConfirmed }: Confirmation = {},
+  ): Promise<ChangeOutcome> {
+    const { configured } = this.#map.topology;
+    let { voters } = this.#map.topology;
+    const outcome = await this.#controller.change((latest) => {
+      const next = change(latest);
+      voters = decidersOf(latest, next);
+      checkPlacementPossible(next, configured);
+      if (!isConfirmed) refuseCopyLoss(this.#map, next);
+      return next;
+    });
+    if (outcome.kind === 'decided') {
+      return { kind: 'decided', topology: encodeTopology(outcome.topology) };
+    }
+    const isFirst = voters.some(({ birth }) => birth === UNKNOWN_DISK_ID);
+    const needed = isFirst ? voters.length : Math.floor(voters.length / 2) + 1;
+    const names = voters.map(({ member }) => this.#nameOf(member));
+    return { kind: 'no-majority', voters: names, needed };
+  }
+
+  /** Returns the outcome of a change that is already in effect. */
+  #unchanged(): ChangeOutcome {
+    return { kind: 'decided', topology: encodeTopology(this.#map.topology) };
+  }
+
+  #isOtherUuid(uuid: ClusterUuid | undefined): boolean {
+    const own = this.#identity.uuid;
+    return uuid !== undefined && own !== undefined && uuid !== own;
+  }
+
+  async #isMachineSilent(first: MemberIndex): Promise<boolean> {
+    const processes = [...new Set([first, ...this.#map.processesOf(first)])];
+    const verdicts = await Promise.all(processes.map((each) => this.#controller.isSilent(each)));
+    return !verdicts.includes(false);
+  }
+
+  /** Like #indexOf(), but rejects a further process, which only its machine's settings control. */
+  #indexOfMachine(name: string): number {
+    const index = this.#indexOf(name);
+    if (isFirstProcess({ name })) return index;
+    const machine = machineOf(name);
+    const fix = `Name ${machine} for the whole machine, or restart it with other --processes.`;
+    throw new KvorumError('BAD_OPTION', `${name} is only a process of ${machine}`, fix);
+  }
+
+  #indexOf(name: string): number {
+    const { members, present } = this.#map;
+    const index = members.findIndex((member) => member.name === name);
+    if (index >= 0) return index;
+    const fix = `Its members are ${present.map((each) => this.#nameOf(each)).join(', ')}.`;
+    throw new KvorumError('BAD_OPTION', `the cluster has no node "${name}"`, fix);
+  }
+
+  #nameOf(index: number): string {
+    return this.#map.members[index]?.name ?? '';
+  }
+}
+
+const OTHER_DIRECTORY_FIX =
+  'Keep that directory: it may hold the only copy of its keys. Check the address in --join, or ' +
+  'name a new directory with --data.';
+
+function isSame(known: ClusterMember, member: Partial<ClusterMember>): boolean {
+  const names = Object.keys(member) as (keyof ClusterMember)[];
+  return names.every((name) => known[name] === member[name]);
+}
+
+function nameTaken({ name, peerAddress }: ClusterMember): KvorumError {
+  const why = `the cluster already has a node "${name}", alive at ${peerAddress}`;
+  const fix = 'Give this node another name with --node-id. For a copied disk, run kvorum clone.';
+  return new KvorumError('BAD_OPTION', why, fix);
+}

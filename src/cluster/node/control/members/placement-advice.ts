@@ -1,0 +1,28 @@
+// Tells an operator what a scattered ring costs, because its conversion moves data and therefore
+// needs the operator's decision.
+
+import { nameGroup, type PreferenceTable } from '../../../../dynamo/ring/preference-list.ts';
+import type { Layout } from '../../../topology/layout.ts';
+import type { PlacedTopology } from '../../../topology/placed-topology.ts';
+import type { HealthCondition } from '../../conditions/condition.ts';
+
+/** Returns no advice during a migration, or before the first decision of a new cluster. */
+export function adviseConversion(topology: PlacedTopology): HealthCondition[] {
+  const { definitions, layouts, placement, served, slotHolders } = topology;
+  if (placement.copysets || placement.moving || definitions === undefined) return [];
+  const layout = layouts[0] as Layout;
+  const keyspace = served.find((each) => hasOwnerInSeveralGroups(layout.tableOf(each)));
+  if (keyspace === undefined) return [];
+  const groups = layout.tableOf(keyspace).countGroups();
+  const nodes = slotHolders.length;
+  const what = `the slots of ${nodes} nodes are scattered over ${groups} replica groups`;
+  const cost = 'batches are small and many commands are forwarded';
+  const advice = 'preview the conversion with kvorum plan --copysets, and start it with --yes';
+  return [{ kind: 'placement', name: keyspace.name, problem: `${what}, so ${cost}`, advice }];
+}
+
+function hasOwnerInSeveralGroups({ lists }: PreferenceTable): boolean {
+  const owners = new Set(lists.map(({ primaries }) => primaries[0]));
+  const pairs = new Set(lists.map(({ primaries }) => `${primaries[0]} ${nameGroup(primaries)}`));
+  return pairs.size > owners.size;
+}

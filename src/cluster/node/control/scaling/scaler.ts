@@ -1,0 +1,222 @@
+// The autoscaler. Once a second the controller checks the load of all members, decides the target
+// number of nodes (topology/scaling.ts), and writes that number into the topology, where every node
+// can read it. Then it passes the target to the machine provider, and removes a member if there are
+// too many.
+//
+// The nodes on newly started machines join on their own. A tool that starts and stops machines
+// without being notified, such as `kvorum dev`, polls the target (GET /v1/scale).
+
+import { messageOf } from '../../../../base/errors.ts';
+import type { Clock, Log, Timer } from '../../../../base/host/host.ts';
+import { isFirstProcess } from '../../../../base/process-names.ts';
+import type { Load } from '../../../../dynamo/membership/gossip-message.ts';
+import {
+  decideScale,
+  NO_CHANGE,
+  nodesNeeded,
+  type ScaleDecision,
+  type ScaleState,
+} from '../../../topology/scaling.ts';
+import { withSurplusMemberLeaving, withWantedNodeCount } from '../../../topology/steps.ts';
+import type { ClusterMember } from '../../../topology/topology.ts';
+import type { ClusterMap } from '../../cluster-map.ts';
+import type { HealthCondition } from '../../conditions/condition.ts';
+import type { Controller } from '../decisions/controller.ts';
+import { withNextPlan } from '../members/change-preview.ts';
+import { refuseCopyLoss } from '../members/copy-guard.ts';
+import { findHotspot, holdsUnpartitioned, type KeyspaceOutlook } from './hotspot.ts';
+import { machineTarget, type ScalingOptions } from './machines.ts';
+import type { ScaleExchange, ScaleSummary } from './scale-exchange.ts';
+
+const TICK_MS = 1_000;
+
+interface ScalerDependencies {
+  readonly map: ClusterMap;
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly controller: Controller;
+  readonly exchange: ScaleExchange;
+  readonly options: ScalingOptions;
+  readonly outlook: KeyspaceOutlook;
+}
+
+export interface NodeRange {
+  readonly min: number;
+  readonly max: number;
+}
+
+/** The current and the target number of nodes. */
+export interface ScaleReport extends ScaleSummary {
+  readonly nodes: number;
+  readonly wanted: number;
+  /** Absent without autoscaling. */
+  readonly range?: NodeRange;
+}
+
+export class Scaler {
+  /** The range of nodes that a command has set, which overrides the configured range. */
+  range: NodeRange | undefined;
+  readonly #dependencies: ScalerDependencies;
+  #memory: ScaleState | undefined;
+  /** The epoch in which removing the next member was found to be impossible. */
+  #blockedInEpoch: number | undefined;
+  #timer: Timer | undefined;
+  #isClosed = false;
+
+  constructor(dependencies: ScalerDependencies) {
+    this.#dependencies = dependencies;
+  }
+
+  start(): void {
+    if (!this.#isClosed) this.#timer = this.#dependencies.clock.about(TICK_MS, () => this.#run());
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    this.#timer?.cancel();
+    await this.#dependencies.options.machines?.close();
+  }
+
+  get report(): ScaleReport {
+    const { exchange, map, options } = this.#dependencies;
+    const { min, max } = this.range ?? options.rules;
+    const report = { ...scaleOf(map), ...exchange.summary, range: { min, max } };
+    // Gossip is faster than the controller's next decision.
+    const isOutdated = report.why?.endsWith(NO_CHANGE) && isAnyRejecting(map);
+    return isOutdated ? { ...report, why: 'requests are being rejected' } : report;
+  }
+
+  /** Says why more nodes do not help, as the controller has reported it. */
+  listAdvice(): HealthCondition[] {
+    const { advice } = this.#dependencies.exchange;
+    if (advice === undefined) return [];
+    return [{ kind: 'scaling', name: advice.name, problem: advice.problem, advice: advice.remedy }];
+  }
+
+  async #run(): Promise<void> {
+    const { log, options, controller } = this.#dependencies;
+    try {
+      if (controller.isController) await this.#decide();
+      else {
+        this.#memory = undefined;
+        options.machines?.reconcile(undefined, () => Promise.resolve(false));
+      }
+    } catch (error) {
+      log.warn('number of nodes not changed', { why: messageOf(error) });
+    }
+    this.start();
+  }
+
+  async #decide(): Promise<void> {
+    const { clock, exchange, log, map, options, controller, outlook } = this.#dependencies;
+    const traffic = await exchange.run();
+    if (this.#isClosed || !controller.isController) return;
+    const nowMs = clock.monotonicMs();
+    const { members, topology } = map;
+    const processes = map.present.filter((member) => isStaying(members[member]));
+    const staying = listStayingMachines(map);
+    const { wanted } = scaleOf(map);
+    const decision = decideScale(
+      { changedMs: nowMs, ...this.#memory, ...exchange.findings },
+      {
+        nowMs,
+        hotspot: findHotspot(topology, traffic, outlook),
+        lacksLeaders: outlook.lacksLeaders(),
+        members: processes.map((member) => ({
+          name: members[member]?.name ?? '',
+          isAlive: map.isAlive(member),
+          holdsUnpartitioned: holdsUnpartitioned(topology, member, outlook),
+          load: readLoad(map, member),
+        })),
+        wanted,
+        needed: nodesNeeded(
+          staying.map((member) => members[member] as ClusterMember),
+          topology.configured,
+          this.#chooseLeaver(staying) ?? members[staying.at(-1) as number],
+        ),
+        isMoving: controller.hasWork,
+      },
+      { ...options.rules, ...this.range },
+    );
+    exchange.setSummary({ why: decision.why, problem: options.machines?.problem });
+    if (decision.wanted !== topology.wanted) {
+      const change = { from: topology.wanted, to: decision.wanted };
+      const outcome = await controller.change((latest) => withWantedNodeCount(latest, change));
+      if (outcome.kind !== 'decided' || outcome.topology.wanted !== decision.wanted) return;
+      const { why } = decision;
+      if (decision.wanted !== wanted) log.info('nodes wanted', { nodes: decision.wanted, why });
+    }
+    this.#memory = decision.memory;
+    this.#announce(decision);
+    if (options.machines === undefined) return;
+    if (decision.isCalm && staying.length > decision.wanted) await this.#removeOneMember(staying);
+    const described = members.map(({ name, membership: state = 'in' }) => ({ name, state }));
+    const target = machineTarget(described, decision.wanted);
+    options.machines.reconcile(target, () => controller.isCurrentWithMajority());
+  }
+
+  #announce({ advice, isAtMaximum, isCalm, memory }: ScaleDecision): void {
+    const { nodeRateMax, step } = memory;
+    const { exchange, log } = this.#dependencies;
+    if (advice !== undefined && advice.name !== exchange.advice?.name) {
+      const event = isAtMaximum ? 'maximum of nodes reached' : 'more nodes do not help';
+      log.warn(event, { why: advice.problem, fix: advice.remedy });
+    }
+    // A node that has not reached all members may be missing a step, and must not erase it.
+    if (isCalm || step !== undefined) exchange.setNotice({ advice, step, nodeRateMax });
+  }
+
+  async #removeOneMember(staying: readonly number[]): Promise<void> {
+    const { map, controller } = this.#dependencies;
+    const leaver = this.#chooseLeaver(staying);
+    if (leaver === undefined || this.#blockedInEpoch === map.epoch) return;
+    // Check first that a plan without the member exists, because otherwise it would never finish
+    // leaving.
+    this.#blockedInEpoch = map.epoch;
+    await controller.change((latest) => {
+      const next = withSurplusMemberLeaving(latest, leaver.id);
+      if (next === latest) return next;
+      refuseCopyLoss(map, next);
+      withNextPlan(next, map.topology.configured);
+      return next;
+    });
+    this.#blockedInEpoch = undefined;
+  }
+
+  #chooseLeaver(staying: readonly number[]): ClusterMember | undefined {
+    const { map, options } = this.#dependencies;
+    const names = staying.map((member) => map.members[member]?.name ?? '');
+    const name = options.machines?.chooseLeaver(names);
+    return map.members.find((member) => member.name === name && isStaying(member));
+  }
+}
+
+/** Returns the scale report of a cluster without autoscaling. */
+export function scaleOf(map: ClusterMap): ScaleReport {
+  const nodes = listStayingMachines(map).length;
+  return { nodes, wanted: map.topology.wanted ?? nodes };
+}
+
+function isAnyRejecting(map: ClusterMap): boolean {
+  return map.present.some((member) => {
+    return map.isAlive(member) && map.gossip.heartbeat(member).load.refusedPerSecond > 0;
+  });
+}
+
+/** Returns the first process of each machine that is not leaving. */
+function listStayingMachines({ members, present }: ClusterMap): number[] {
+  return present.filter((index) => {
+    return isStaying(members[index]) && isFirstProcess(members[index] as ClusterMember);
+  });
+}
+
+/** Returns a member's load, with the data of all processes that share its disk. */
+export function readLoad(map: ClusterMap, member: number): Load {
+  const loadOf = (each: number) => map.gossip.heartbeat(each).load;
+  const shares = map.processesOf(member).map((each) => loadOf(each).dataPercent);
+  return { ...loadOf(member), dataPercent: shares.reduce((sum, share) => sum + share, 0) };
+}
+
+function isStaying(member: ClusterMember | undefined): boolean {
+  return member !== undefined && (member.membership ?? 'in') === 'in';
+}

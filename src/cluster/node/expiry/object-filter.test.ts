@@ -1,0 +1,48 @@
+import { deepEqual, equal } from 'node:assert/strict';
+import { test } from 'node:test';
+import fc from 'fast-check';
+import type { KeyspaceNumber } from '../../../base/ids.ts';
+import { actorOf } from '../../../dynamo/causality/dot.ts';
+import { firstStrippableMs, stripExpired } from '../../../dynamo/causality/expired-values.ts';
+import { encodeObject } from '../../../dynamo/causality/object-format.ts';
+import { EMPTY_OBJECT, writeSibling } from '../../../dynamo/causality/siblings.ts';
+import { HINTS_KEYSPACE } from '../../../dynamo/replication/replica/hint-store.ts';
+import { NEVER } from '../../../parts/storage/expiry-filter.ts';
+import { OBJECT_FILTER } from './object-filter.ts';
+
+const KEYSPACE = 0 as KeyspaceNumber;
+const times = fc.constantFrom(0, 1, 2, 127, 128, 1_800_000_000_000, Number.MAX_SAFE_INTEGER);
+const siblings = fc.record({
+  expiresAt: times,
+  text: fc.constantFrom('', '42', 'short', '7'.repeat(40), 'long'.repeat(50)),
+  hasOrigin: fc.boolean(),
+});
+const objects = fc.array(siblings, { maxLength: 2 }).map((all) => {
+  return all.reduce((known, { expiresAt, text, hasOrigin }, index) => {
+    const dot = { actor: actorOf(index + 1, 1), counter: 300 };
+    const sibling = { dot, time: 9, expiresAt, isTombstone: false, value: Buffer.from(text) };
+    const origin = hasOrigin ? { time: 5, node: 1 } : undefined;
+    return writeSibling(known, [], { ...sibling, origin });
+  }, EMPTY_OBJECT);
+});
+
+test('the filter on encoded bytes matches stripExpired() on objects', () => {
+  const property = fc.property(objects, times, (object, horizonMs) => {
+    const bytes = encodeObject(object);
+    equal(OBJECT_FILTER.expiryOf(KEYSPACE, bytes), firstStrippableMs(object));
+    const stripped = encodeObject(stripExpired(object, horizonMs));
+    deepEqual(OBJECT_FILTER.strip(KEYSPACE, bytes, horizonMs), stripped);
+    equal(OBJECT_FILTER.expiryOf(HINTS_KEYSPACE, bytes), NEVER);
+  });
+  fc.assert(property, { numRuns: 400 });
+});
+
+test('a corrupt object never makes the filter throw or grow a value', () => {
+  const property = fc.property(objects, fc.nat(40), fc.nat(255), (object, at, byte) => {
+    const bytes = encodeObject(object);
+    bytes[at % bytes.length] = byte;
+    const { length } = OBJECT_FILTER.strip(KEYSPACE, bytes, Number.MAX_SAFE_INTEGER);
+    equal(length <= bytes.length, true);
+  });
+  fc.assert(property, { numRuns: 400 });
+});

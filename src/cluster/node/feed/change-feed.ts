@@ -1,0 +1,206 @@
+// The change feed of a node. docs/internals/data-transfer.md#the-change-feed explains the design.
+//
+//   read()  ──► feed-step.ts ──► change-listing.ts ──► feed-member.ts on each member
+//                            └─► monotonic-read.ts ──► feed-member.ts, then key-events.ts
+//   consumers.ts ──► retention.ts ──► the engine retains removals ──► removal-copy.ts
+
+import { crc32 } from '../../../base/checksum.ts';
+import { badOption, hasCode, KvorumError } from '../../../base/errors.ts';
+import { sleep } from '../../../base/host/host.ts';
+import type { KeyspaceNumber } from '../../../base/ids.ts';
+import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
+import { callPeer, type PeerResponse } from '../../../dynamo/protocol/cluster-view.ts';
+import type { FeedRequest } from '../../../dynamo/protocol/messages/feed-messages.ts';
+import type { RebuiltSlots } from '../../../dynamo/replication/repair/comparison.ts';
+import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
+import { refuseAfterFailure } from '../transport/responder.ts';
+import { Consumers, type Registration } from './consumers.ts';
+import { type Cursor, formatCursor, parseCursor } from './cursor.ts';
+import type { FeedContext, FeedDependencies } from './feed-context.ts';
+import { FeedMember, TOPOLOGY_CHANGING } from './feed-member.ts';
+import { FeedStep, type Selection, type StepEvent } from './feed-step.ts';
+import { copyRemovals } from './removal-copy.ts';
+import { Retention } from './retention.ts';
+
+/** The passes of a consumer begin at least this far apart, so that their changes form batches. */
+const PASS_INTERVAL_MS = 50;
+/** The interval of a waiting request doubles up to this time. */
+const IDLE_INTERVAL_MS = 250;
+/** A page ends after this time although it is empty, so that the consumer can store its cursor. */
+const EMPTY_PAGE_MS = 1_000;
+const ACKNOWLEDGEMENT_INTERVAL_MS = 1_000;
+/** Each request may hold megabytes. A consumer needs one, beside those that it has abandoned. */
+const REQUESTS_PER_CONSUMER_MAX = 4;
+
+const TOO_MANY_REQUESTS = new KvorumError(
+  'OVERLOADED',
+  `the consumer has ${REQUESTS_PER_CONSUMER_MAX} unfinished requests on this node`,
+  'Send one request at a time, and give each reader its own consumer name.',
+);
+
+export interface FeedRead extends Selection, Omit<Registration, 'database'> {
+  /** Undefined to make the consumer start over. */
+  readonly cursor: string | undefined;
+  readonly from: 'copy' | 'now';
+  readonly waitMs: number;
+  /** Whether the request should end, because its client is gone or the node is stopping. */
+  isCancelled(): boolean;
+}
+
+export type FeedEvent =
+  | StepEvent
+  | { readonly kind: 'cursor'; readonly cursor: string; readonly isCaughtUp: boolean };
+
+interface StepResult {
+  readonly cursor: Cursor;
+  readonly hasEvents: boolean;
+}
+
+export class ChangeFeed {
+  readonly consumers: Consumers;
+  readonly member: FeedMember;
+  readonly retention: Retention;
+  readonly #context: FeedContext;
+  readonly #running = new Set<FeedRead>();
+
+  constructor(context: ReplicationContext, dependencies: FeedDependencies) {
+    this.#context = {
+      ...context,
+      ...dependencies,
+      timedOutMs: new Map(),
+      send: (member, request) => this.#send(member, request),
+    };
+    this.retention = new Retention(this.#context);
+    this.consumers = new Consumers(this.#context, this.retention);
+    this.member = new FeedMember(this.#context, this.retention);
+  }
+
+  /**
+   * Yields one result page, whose last event is the next cursor. Rejects with BAD_OPTION,
+   * CURSOR_EXPIRED, NO_SUCH_KEYSPACE, NO_ANSWER, OVERLOADED, and like Consumers.register().
+   */
+  async *read(request: FeedRead): AsyncGenerator<FeedEvent> {
+    const own = [...this.#running].filter(
+      ({ name, user }) => name === request.name && user === request.user,
+    );
+    if (own.length >= REQUESTS_PER_CONSUMER_MAX) throw TOO_MANY_REQUESTS;
+    this.#running.add(request);
+    try {
+      const cursor = yield* request.cursor === undefined
+        ? this.#start(request)
+        : this.#resume(request, parseCursor(request.cursor));
+      const isCaughtUp = cursor.pass === undefined && !cursor.awaitsCollections;
+      yield { kind: 'cursor', cursor: formatCursor(cursor), isCaughtUp };
+    } finally {
+      this.#running.delete(request);
+    }
+  }
+
+  /** See Comparison.beforeRebuilt. */
+  copyRemovals(rebuilt: RebuiltSlots): Promise<boolean> | undefined {
+    if (this.retention.retainedSince(rebuilt.keyspace) === undefined) return undefined;
+    return copyRemovals(this.#context, this.retention, rebuilt);
+  }
+
+  async *#start(request: FeedRead): AsyncGenerator<StepEvent, Cursor> {
+    const { id } = await this.consumers.register(request);
+    const { cursor } = yield* this.#runStep(request, {
+      consumer: id,
+      prefixChecksum: crc32(request.prefix),
+      keyspace: 0 as KeyspaceNumber,
+      definedIn: 0,
+      flushed: [],
+      atMs: 0,
+      positions: new Map(),
+      lostMembers: [],
+      epoch: 0,
+      pass: undefined,
+      paced: [],
+      awaitsCollections: false,
+    });
+    this.#acknowledge(cursor, cursor.atMs);
+    return cursor;
+  }
+
+  async *#resume(request: FeedRead, presented: Cursor): AsyncGenerator<StepEvent, Cursor> {
+    const { clock, view } = this.#context;
+    await this.consumers.resume(presented.consumer, request);
+    if (presented.prefixChecksum !== crc32(request.prefix)) {
+      throw badOption(
+        'the cursor belongs to another prefix',
+        'Use that prefix, or start without a cursor.',
+      );
+    }
+    const beganMs = clock.monotonicMs();
+    let cursor = presented;
+    this.#acknowledge(presented, presented.atMs);
+    for (
+      let intervalMs = PASS_INTERVAL_MS;
+      ;
+      intervalMs = Math.min(2 * intervalMs, IDLE_INTERVAL_MS)
+    ) {
+      const pauseMs = Math.min(intervalMs, cursor.atMs + intervalMs - view.wallMs());
+      if (cursor.pass === undefined && pauseMs > 0) await sleep(clock, pauseMs);
+      const step = yield* this.#runStep(request, cursor);
+      cursor = step.cursor;
+      // The end of a long pass is news, because the consumer has then caught up.
+      const waitMs = presented.pass === undefined ? request.waitMs : 0;
+      const isOver = clock.monotonicMs() - beganMs >= (cursor.pass ? EMPTY_PAGE_MS : waitMs);
+      if (step.hasEvents || isOver || request.isCancelled()) return cursor;
+      const { currentMs } = this.retention.progressOf(cursor.consumer);
+      if (cursor.atMs - currentMs >= ACKNOWLEDGEMENT_INTERVAL_MS)
+        this.#acknowledge(presented, cursor.atMs);
+    }
+  }
+
+  /** Runs a step. Until its first event, a step that has no majority is tried again. */
+  async *#runStep(request: FeedRead, cursor: Cursor): AsyncGenerator<StepEvent, StepResult> {
+    const { budget, clock, requestMs, view } = this.#context;
+    await budget.turn('feed');
+    const endMs = clock.monotonicMs() + requestMs;
+    const isStart = request.cursor === undefined;
+    for (let hasEvents = false; ; await sleep(clock, PASS_INTERVAL_MS)) {
+      try {
+        // The members accept only this epoch, so they all retain removals for the consumer.
+        const { epoch } = view;
+        await this.consumers.resume(cursor.consumer, request);
+        if (view.epoch !== epoch || epoch < cursor.consumer) throw TOPOLOGY_CHANGING;
+        const step = new FeedStep(this.#context, request, cursor);
+        if (isStart && request.from === 'now') await step.skipToNow();
+        else {
+          for await (const event of step.run(isStart)) {
+            hasEvents = true;
+            yield event;
+          }
+        }
+        return { cursor: step.cursor, hasEvents };
+      } catch (error) {
+        // The majority may need the members that were left out.
+        this.#context.timedOutMs.clear();
+        if (hasEvents || !hasCode(error, 'NO_ANSWER') || clock.monotonicMs() >= endMs) throw error;
+      }
+    }
+  }
+
+  /** A consumer that is copying all keys needs no removal from before the copy. */
+  #acknowledge({ atMs, consumer, pass, positions }: Cursor, currentMs: number): void {
+    void this.consumers.acknowledge(consumer, {
+      atMs,
+      currentMs,
+      positions: pass?.isCopy ? pass.positions : positions,
+    });
+  }
+
+  async #send(member: MemberIndex, request: FeedRequest): Promise<PeerResponse> {
+    const { clock, log, peers, requestMs, view } = this.#context;
+    if (member !== view.self)
+      return await callPeer(peers, member, request, requestMs, { endsOnSilence: true });
+    const { promise, resolve } = Promise.withResolvers<PeerResponse>();
+    // The local disk may hang.
+    const timer = clock.after(requestMs, () => resolve({ kind: 'lost', wasSent: true }));
+    this.member
+      .respond(request, view.nodeNumber(member))
+      .then(resolve, (error) => resolve(refuseAfterFailure(error, log)));
+    return await promise.finally(() => timer.cancel());
+  }
+}

@@ -1,0 +1,35 @@
+// What the parts of the change feed share, and how they reach the members.
+
+import type { KeyspaceNumber } from '../../../base/ids.ts';
+import type { Merger } from '../../../dynamo/merge/merger.ts';
+import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
+import type { PeerResponse } from '../../../dynamo/protocol/cluster-view.ts';
+import type { FeedRequest } from '../../../dynamo/protocol/messages/feed-messages.ts';
+import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
+import type { FlushMember } from '../../keyspace/flush/flush-keyspace.ts';
+import type { ChunkPortion } from '../../keyspace/slot-reads/collection-parts.ts';
+import type { ClusterMap } from '../cluster-map.ts';
+import type { Controller } from '../control/decisions/controller.ts';
+
+export interface FeedDependencies {
+  readonly map: ClusterMap;
+  readonly merger: Merger;
+  readonly flushes: FlushMember;
+  /** The node, which is not fully constructed before it opens. */
+  readonly node: {
+    readonly changeTopology: Controller['change'];
+    readonly backup: { chunk(keyspace: KeyspaceNumber, cursor: Buffer): Promise<ChunkPortion> };
+  };
+}
+
+export interface FeedContext extends ReplicationContext, FeedDependencies {
+  /** The monotonic time at which each member has last let a request time out. */
+  readonly timedOutMs: Map<MemberIndex, number>;
+  /** Sends a request to any member, including this node. Never rejects. */
+  send(member: MemberIndex, request: FeedRequest): Promise<PeerResponse>;
+}
+
+/** Returns this node and the other live members. */
+export function listReachable({ map }: FeedContext): MemberIndex[] {
+  return map.present.filter((member) => member === map.self || map.isAlive(member));
+}

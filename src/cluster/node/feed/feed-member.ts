@@ -1,0 +1,155 @@
+// Responds to the requests of the node that reads a page of the change feed.
+//
+// Invariants: a reply has only durable data, whatever the durability of the keyspace, so that no
+// power cut takes back what a consumer has seen. Keys are listed and read only in the topology of
+// the sender. They are not read during a flush, which drops keys without a removal.
+
+import { KvorumError } from '../../../base/errors.ts';
+import { fanOut } from '../../../base/fan-out.ts';
+import { encodeObject } from '../../../dynamo/causality/object-format.ts';
+import { EMPTY_OBJECT } from '../../../dynamo/causality/siblings.ts';
+import type { KeyAt, MemberIndex } from '../../../dynamo/protocol/addressing.ts';
+import type {
+  FeedReply,
+  FeedRequest,
+  InKeyspace,
+  ListChanges,
+  ListRemovals,
+  ReadStates,
+  ReplicaState,
+  ShareProgress,
+  StoreStates,
+} from '../../../dynamo/protocol/messages/feed-messages.ts';
+import type { FeedContext } from './feed-context.ts';
+import { listChangedKeys, listRemovedKeys } from './local-changes.ts';
+import type { Retention } from './retention.ts';
+
+/** A reply takes no further object once it has this size. */
+export const OBJECTS_BYTES = 1024 * 1024;
+const WRITE_CONCURRENCY = 32;
+
+export const TOPOLOGY_CHANGING = new KvorumError(
+  'NO_ANSWER',
+  'the topology is changing',
+  'Try again.',
+);
+const FLUSHING = new KvorumError('NO_ANSWER', 'the keyspace is being flushed', 'Try again.');
+
+export class FeedMember {
+  readonly #context: FeedContext;
+  readonly #retention: Retention;
+
+  constructor(context: FeedContext, retention: Retention) {
+    this.#context = context;
+    this.#retention = retention;
+  }
+
+  /** Rejects with NO_ANSWER, OVERLOADED, or the errors of the engine. */
+  async respond(request: FeedRequest, senderNode: number): Promise<FeedReply> {
+    if (request.kind === 'feed-share') return this.#share(request);
+    const { admission, clock, engine, flushes, view } = this.#context;
+    const sender = view.memberNumbered(senderNode);
+    const beganMs = clock.monotonicMs();
+    this.#checkEpoch(request);
+    const reply = await admission.run('scan', 0, () => this.#run(request, sender));
+    await engine.whenDurable(engine.lastSequence());
+    this.#checkEpoch(request);
+    if (flushes.wasActiveSince(request.keyspace, beganMs)) throw FLUSHING;
+    return reply;
+  }
+
+  #checkEpoch({ epoch }: InKeyspace): void {
+    if (epoch !== this.#context.view.epoch) throw TOPOLOGY_CHANGING;
+  }
+
+  #run(
+    request: Exclude<FeedRequest, ShareProgress>,
+    sender: MemberIndex | undefined,
+  ): Promise<FeedReply> {
+    switch (request.kind) {
+      case 'feed-list':
+        return this.#list(request, sender);
+      case 'feed-read':
+        return this.#read(request, sender);
+      case 'feed-store':
+        return this.#store(request);
+      case 'feed-list-removals':
+        return this.#listRemovals(request);
+    }
+  }
+
+  async #list(request: ListChanges, sender: MemberIndex | undefined): Promise<FeedReply> {
+    const { engine, rebuild, replica, rollback, watermarks } = this.#context;
+    const { keyspace } = request;
+    await replica.marks.whenAllApplied(keyspace, { sender });
+    const { state } = rollback;
+    const rebuilding = rebuild.slotsIn(keyspace).spans();
+    const since = request.since === undefined ? 0 : rollback.sequenceOf(request.since);
+    const listed = await listChangedKeys(
+      this.#context,
+      request,
+      engine.transfers.rewind(since ?? 0),
+    );
+    return {
+      kind: 'feed-listed',
+      ...listed,
+      state,
+      hasLostDisk: since === undefined,
+      historyStart: rollback.historyStart,
+      flushed: watermarks.keyspaceWatermarkOf(keyspace),
+      releasedMs: this.#retention.progressOf(request.consumer).releasedMs,
+      rebuilding,
+    };
+  }
+
+  async #read({ keyspace, keys }: ReadStates, sender: MemberIndex | undefined): Promise<FeedReply> {
+    const { clock, replica, requestMs } = this.#context;
+    const endMs = clock.monotonicMs() + requestMs / 4;
+    await replica.marks.whenAllApplied(keyspace, { sender });
+    const states: ReplicaState[] = [];
+    let bytes = 0;
+    for (const { slot, key } of keys) {
+      const state = await this.#readState({ keyspace, slot, key });
+      states.push(state);
+      bytes += state.object.length;
+      if (bytes >= OBJECTS_BYTES || clock.monotonicMs() >= endMs) break;
+    }
+    return { kind: 'feed-states', states };
+  }
+
+  async #readState(at: KeyAt): Promise<ReplicaState> {
+    const { engine, rebuild, replica, view } = this.#context;
+    const isComplete = !rebuild.isRebuilding(at) && !replica.marks.isDropped(at);
+    const isHolder = view.holders(view.keyspace(at.keyspace), at.slot).includes(view.self);
+    // The watermark is read first, because it may rise over a write that arrives during the read.
+    const absent = isHolder ? replica.objectOf(at, undefined) : EMPTY_OBJECT;
+    const stored = await engine.get(at);
+    return { object: stored?.value ?? encodeObject(absent), isComplete };
+  }
+
+  async #store({ keyspace, objects }: StoreStates): Promise<FeedReply> {
+    const { replica, stalls, view } = this.#context;
+    await fanOut(objects, WRITE_CONCURRENCY, async ({ slot, key, object }) => {
+      const merge = () => replica.merge(view.keyspace(keyspace), { keyspace, slot, key }, object);
+      await stalls.run(object.length, merge);
+    });
+    return { kind: 'feed-stored' };
+  }
+
+  async #listRemovals(request: ListRemovals): Promise<FeedReply> {
+    const since = this.#retention.retainedSince(request.keyspace) ?? 0;
+    const listed = await listRemovedKeys(this.#context, request, since);
+    const flushed = this.#context.watermarks.keyspaceWatermarkOf(request.keyspace);
+    return { kind: 'feed-removals', ...listed, flushed, progress: this.#retention.listProgress() };
+  }
+
+  #share({ progress, acknowledged }: ShareProgress): FeedReply {
+    this.#retention.learn(progress);
+    if (acknowledged !== undefined) this.#retention.acknowledge(acknowledged);
+    return {
+      kind: 'feed-shared',
+      historyStart: this.#context.rollback.historyStart,
+      progress: progress.map(({ id }) => this.#retention.progressOf(id)),
+    };
+  }
+}

@@ -1,0 +1,195 @@
+// One step of the change feed: it lists changed keys, reads them, and advances the cursor.
+//
+//   list ──► is the copy void? ──no──► read and emit ──► next cursor
+//                  └─ yes: list all keys, emit a reset ──┘
+//
+// A step that fails changes no cursor. Its events are valid states, and will be sent again.
+
+import { descends } from '../../../dynamo/causality/version-vector.ts';
+import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
+import { majority } from '../../../dynamo/protocol/consistency-level.ts';
+import { findKeyspace } from '../../../dynamo/protocol/keyspace.ts';
+import type { ListedChanges, SlotKey } from '../../../dynamo/protocol/messages/feed-messages.ts';
+import { slotOf } from '../../../dynamo/ring/slot.ts';
+import { mayHaveLostHistory } from '../../topology/disk-histories.ts';
+import { findRecord } from '../../topology/keyspace-records.ts';
+import { type ChangedKey, type ChangeListing, listChanges, START } from './change-listing.ts';
+import { CollectionPace } from './collection-pace.ts';
+import { cursorExpired } from './consumers.ts';
+import { type Cursor, type Membership, type Pass, withFinishedPass } from './cursor.ts';
+import type { FeedContext } from './feed-context.ts';
+import { type KeyEvent, KeyEvents } from './key-events.ts';
+import { readMonotonically } from './monotonic-read.ts';
+import { Participants } from './participants.ts';
+
+/** Each member lists at most this many keys in a step. */
+const LISTED_KEYS_MAX = 1_000;
+/** A step takes no further key once its events have this size. */
+const STEP_BYTES = 4 * 1024 * 1024;
+/** The keys of the first read of a step. Their values may be large, so later reads adapt. */
+const FIRST_READ_KEYS = 256;
+
+export type ResetReason = 'start' | 'flush' | 'swap' | 'data-loss';
+export type StepEvent = KeyEvent | { readonly kind: 'reset'; readonly reason: ResetReason };
+
+/** What a consumer wants to see. */
+export interface Selection {
+  readonly database: number;
+  readonly prefix: Buffer;
+  readonly hasValues: boolean;
+  mayRead(key: Buffer): boolean;
+}
+
+export class FeedStep {
+  /** After run() or skipToNow() has ended, the cursor for the next step. */
+  cursor: Cursor;
+  readonly #participants: Participants;
+  readonly #selection: Selection;
+  readonly #beganMs: number;
+  readonly #isSwapped: boolean;
+  /** The topology may change while the events are sent. Only the next step judges that change. */
+  readonly #membership: Membership;
+
+  /** Throws NO_SUCH_KEYSPACE. */
+  constructor(context: FeedContext, selection: Selection, cursor: Cursor) {
+    const { definitions, served } = context.map.topology;
+    const keyspace = findKeyspace(served, String(selection.database)).number;
+    const definedIn = findRecord(definitions, keyspace)?.since ?? 0;
+    this.#participants = new Participants(context, keyspace, cursor.pass);
+    this.#selection = selection;
+    this.#beganMs = Math.floor(context.view.wallMs());
+    this.#isSwapped = keyspace !== cursor.keyspace || definedIn !== cursor.definedIn;
+    const { epoch, members, present } = context.map;
+    const lostMembers = members.flatMap(({ membership }, member) =>
+      membership === 'lost' ? [member] : [],
+    );
+    this.#membership = { epoch, present, lostMembers };
+    this.cursor = { ...cursor, keyspace, definedIn };
+  }
+
+  /** Moves a new cursor past all existing keys. Rejects like run(). */
+  async skipToNow(): Promise<void> {
+    const listing = await this.#listFromScratch(0);
+    this.#finishPass(this.#beginPass(listing, false));
+  }
+
+  /** Rejects with CURSOR_EXPIRED, NO_ANSWER, or the error of a leader. */
+  async *run(isStart: boolean): AsyncGenerator<StepEvent> {
+    const { listing, reason } = await this.#listOrReset(isStart);
+    if (reason !== undefined) yield { kind: 'reset', reason };
+    const pass = this.cursor.pass ?? this.#beginPass(listing, reason !== undefined);
+    const { hasValues, mayRead } = this.#selection;
+    const pace = new CollectionPace(this.cursor.paced, this.#beganMs);
+    const createEvents = () =>
+      new KeyEvents(this.#participants, { hasValues, hasDeletes: !pass.isCopy, pace });
+    const stop = yield* this.#emit(
+      createEvents(),
+      listing.keys.filter(({ key }) => mayRead(key)),
+    );
+    for (const key of pace.listDue()) if (!mayRead(key)) pace.forget(key);
+    const due = pace.listDue().map((key) => ({ slot: slotOf(key), key, reporters: [] }));
+    yield* this.#emit(createEvents(), due);
+
+    const { members } = this.#participants;
+    const positions = new Map([...pass.positions].filter(([member]) => members.has(member)));
+    const next = stop === undefined ? listing.next : { slot: stop.slot, after: stop.key };
+    this.cursor = { ...this.cursor, paced: pace.list() };
+    if (next === undefined) return this.#finishPass({ ...pass, positions });
+    // Members with later slots would otherwise list the same keys in vain for each step.
+    const slotsAhead = 2 * (next.slot - pass.next.slot);
+    this.cursor = { ...this.cursor, pass: { ...pass, positions, next, slotsAhead } };
+  }
+
+  async #listOrReset(isStart: boolean): Promise<{ listing: ChangeListing; reason?: ResetReason }> {
+    const reset = async (reason: ResetReason) => ({
+      reason,
+      listing: await this.#listFromScratch(LISTED_KEYS_MAX),
+    });
+    if (isStart) return await reset('start');
+    if (this.#isSwapped) return await reset('swap');
+    const listing = await this.#list(LISTED_KEYS_MAX);
+    if (this.cursor.atMs < releasedMsOf(listing)) {
+      throw cursorExpired('its consumer has acknowledged a later cursor');
+    }
+    if (!descends(this.cursor.flushed, listing.flushed)) return await reset('flush');
+    if (this.#mayHaveLostData(listing)) return await reset('data-loss');
+    return { listing };
+  }
+
+  #list(count: number): Promise<ChangeListing> {
+    return listChanges(this.#participants, this.cursor, { prefix: this.#selection.prefix, count });
+  }
+
+  async #listFromScratch(count: number): Promise<ChangeListing> {
+    const flushed = this.#isSwapped ? [] : this.cursor.flushed;
+    this.cursor = {
+      ...this.cursor,
+      flushed,
+      positions: new Map(),
+      lostMembers: this.#membership.lostMembers,
+      epoch: this.#membership.epoch,
+      pass: undefined,
+      paced: [],
+      awaitsCollections: false,
+    };
+    const listing = await this.#list(count);
+    const atMs = Math.max(this.cursor.atMs + 1, this.#beganMs, releasedMsOf(listing));
+    this.cursor = { ...this.cursor, atMs, flushed: listing.flushed };
+    return listing;
+  }
+
+  /** A delivered state was on a majority, so it survives the loss of fewer hosts. */
+  #mayHaveLostData({ replies }: ChangeListing): boolean {
+    const { map } = this.#participants.context;
+    const { keyspace, lostMembers } = this.cursor;
+    const lost = [
+      ...map.members.keys().filter((member) => this.#mayHaveLostDisk(member, replies.get(member))),
+      ...this.#membership.lostMembers.filter((member) => !lostMembers.includes(member)),
+    ];
+    const hosts = new Set(lost.map((member) => map.members[member]?.host));
+    return hosts.size >= majority(map.keyspace(keyspace).n);
+  }
+
+  #mayHaveLostDisk(member: MemberIndex, reply: ListedChanges | undefined): boolean {
+    const { topology } = this.#participants.context.map;
+    const { epoch, pass, positions } = this.cursor;
+    const { historyLostIn = 0, historyStart, membership } = topology.members[member]!;
+    const position = (pass?.isCopy ? pass.positions : positions).get(member);
+    if (position === undefined) {
+      if (historyLostIn > epoch) return true;
+      return reply !== undefined && mayHaveLostHistory(topology, member, reply.historyStart);
+    }
+    if (membership !== 'gone' || historyStart === undefined) return reply?.hasLostDisk === true;
+    return position.run < historyStart.run || position.sequence < historyStart.sequence;
+  }
+
+  #beginPass({ replies }: ChangeListing, isCopy: boolean): Pass {
+    const positions = new Map(Array.from(replies, ([member, { state }]) => [member, state]));
+    return { beganMs: this.#beganMs, isCopy, positions, next: START, slotsAhead: 0 };
+  }
+
+  #finishPass(pass: Pass): void {
+    this.cursor = withFinishedPass(this.cursor, pass, this.#membership);
+  }
+
+  /** Yields the events of the keys. Returns the last key if the step is full before their end. */
+  async *#emit(
+    events: KeyEvents,
+    keys: readonly ChangedKey[],
+  ): AsyncGenerator<KeyEvent, SlotKey | undefined> {
+    for (let done = 0, count = FIRST_READ_KEYS; done < keys.length; ) {
+      const states = await readMonotonically(this.#participants, keys.slice(done, done + count));
+      for (const [index, state] of states.entries()) {
+        yield* events.of(states, index);
+        done += 1;
+        if (events.bytes >= STEP_BYTES) return state;
+      }
+      count = Math.min(2 * states.length, LISTED_KEYS_MAX);
+    }
+    return undefined;
+  }
+}
+
+function releasedMsOf({ replies }: ChangeListing): number {
+  return Math.max(...replies.values().map(({ releasedMs }) => releasedMs));
+}

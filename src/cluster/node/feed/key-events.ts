@@ -1,0 +1,169 @@
+// Turns the states of keys into the events of the feed. The pages of a collection are read from its
+// leader, which shows them at one position of the log (leader/maintenance/chunks.ts).
+
+import { ByteReader } from '../../../base/bytes.ts';
+import { KvorumError } from '../../../base/errors.ts';
+import { STUB_EXPIRY } from '../../../dynamo/causality/stub.ts';
+import { descends } from '../../../dynamo/causality/version-vector.ts';
+import {
+  type Chunk,
+  type ChunkValue,
+  encodeCursor,
+  readChunk,
+} from '../../../dynamo/protocol/messages/collection-chunks.ts';
+import { mergedValues } from '../../../dynamo/replication/quorum/merged-values.ts';
+import { visibleSiblings } from '../../../dynamo/replication/replica/expiry/expiring-head.ts';
+import { StringAssembly } from '../../../dynamo/replication/strings/string-assembly.ts';
+import { idOf } from '../../../log/leader/pages/anchor.ts';
+import { isPagedString, NO_PAGES, sizeOfValue } from '../../../parts/datatypes/envelope.ts';
+import type { ChunkPortion } from '../../keyspace/slot-reads/collection-parts.ts';
+import { readPart } from '../../keyspace/slot-reads/slot-part.ts';
+import { hasPagedSibling } from '../../keyspace/slot-reads/whole-strings.ts';
+import type { CollectionPace } from './collection-pace.ts';
+import { type KeyState, readMonotonically } from './monotonic-read.ts';
+import type { Participants } from './participants.ts';
+
+export type KeyEvent =
+  /**
+   * The values of a key, newest first; none if it does not exist. A collection is a single value.
+   */
+  | { readonly kind: 'key'; readonly key: Buffer; readonly values: readonly ChunkValue[] }
+  /** Pages of the collection in the next `key` event. */
+  | { readonly kind: 'pages'; readonly pages: Chunk['pages'] };
+
+/** Number of collections whose first chunks are fetched at once. Most have no further chunk. */
+const FETCHED_AT_ONCE = 16;
+
+const INTERRUPTED = new KvorumError(
+  'NO_ANSWER',
+  'the leader of a collection changed while the collection was read',
+  'Try again with the same cursor.',
+);
+
+const NOT_ASSEMBLED = new KvorumError(
+  'NO_ANSWER',
+  'a large string changed while it was read, or no reachable replica has all its pages',
+  'Try again with the same cursor.',
+);
+
+export interface EventOptions {
+  readonly hasValues: boolean;
+  readonly hasDeletes: boolean;
+  readonly pace: CollectionPace;
+}
+
+export class KeyEvents {
+  /** The size of the keys, values and pages of all events so far. */
+  bytes = 0;
+  readonly #participants: Participants;
+  readonly #options: EventOptions;
+  readonly #nowMs: number;
+  readonly #firstChunks = new Map<KeyState, ChunkPortion>();
+
+  constructor(participants: Participants, options: EventOptions) {
+    this.#participants = participants;
+    this.#options = options;
+    // A wrong expiry would never be corrected, so the clock of one node does not decide it.
+    this.#nowMs = Math.max(STUB_EXPIRY + 1, participants.context.view.erasableMs());
+  }
+
+  /** Yields the events of `states[index]`. Rejects with NO_ANSWER, or the error of a leader. */
+  async *of(states: readonly KeyState[], index: number): AsyncGenerator<KeyEvent> {
+    const state = states[index] as KeyState;
+    if (!this.#needsPages(state)) {
+      yield* this.#finish(state.key, await this.#valuesOf(state), 0);
+    } else if (!this.#options.pace.defer(state.key)) {
+      if (!this.#firstChunks.has(state)) await this.#fetchFirstChunks(states.slice(index));
+      yield* this.#readCollection(state);
+    }
+  }
+
+  #needsPages({ object }: KeyState): boolean {
+    if (hasPagedSibling(object, this.#nowMs)) return false;
+    const [newest] = visibleSiblings(object, this.#nowMs);
+    return this.#options.hasValues && newest !== undefined && idOf(newest) !== NO_PAGES;
+  }
+
+  /** Returns the object with the bytes of its paged strings. */
+  async #assemble({ slot, key, object }: KeyState) {
+    const { context, scope } = this.#participants;
+    const whole = await new StringAssembly(context, object, {
+      keyspace: context.view.keyspace(scope.keyspace, slot),
+      at: { keyspace: scope.keyspace, slot, key },
+      deadlineMs: context.clock.monotonicMs() + context.requestMs,
+    }).run();
+    // A newer object may be on one replica only, and the feed must never take a state back.
+    if (whole === undefined || !descends(object.context, whole.context)) throw NOT_ASSEMBLED;
+    return whole;
+  }
+
+  async #valuesOf(state: KeyState): Promise<readonly ChunkValue[]> {
+    const { slot, key } = state;
+    const needsAssembly = this.#options.hasValues && hasPagedSibling(state.object, this.#nowMs);
+    const object = needsAssembly ? await this.#assemble(state) : state.object;
+    const { context, scope } = this.#participants;
+    const live = visibleSiblings(object, this.#nowMs);
+    if (live.length === 0 || live[0]?.isCollection) return live.slice(0, 1);
+    const strings = live.filter(({ isCollection }) => !isCollection);
+    const at = { keyspace: scope.keyspace, slot, key };
+    return (await mergedValues(context.merger, context.view.keyspace(at.keyspace), at, strings))
+      .values;
+  }
+
+  async #fetchFirstChunks(states: readonly KeyState[]): Promise<void> {
+    const wanted = states
+      .values()
+      .filter((state) => this.#needsPages(state) && !this.#options.pace.defer(state.key));
+    const fetches = wanted.take(FETCHED_AT_ONCE).map(async (state) => {
+      const start = encodeCursor({ key: state.key, token: 0, unread: [] });
+      this.#firstChunks.set(state, await this.#fetchChunk(start));
+    });
+    await Promise.all(fetches);
+  }
+
+  #fetchChunk(cursor: Buffer): Promise<ChunkPortion> {
+    const { context, scope } = this.#participants;
+    return context.node.backup.chunk(scope.keyspace, cursor);
+  }
+
+  async *#readCollection(state: KeyState): AsyncGenerator<KeyEvent> {
+    let fetched = this.#firstChunks.get(state) as ChunkPortion;
+    this.#firstChunks.delete(state);
+    let pageBytes = 0;
+    for (;;) {
+      if (fetched.parts.length === 0) throw INTERRUPTED;
+      const { pages, value } = readChunk(
+        new ByteReader(readPart(new ByteReader(fetched.parts)).items),
+      );
+      if (pages.length > 0) yield { kind: 'pages', pages };
+      pageBytes += fetched.parts.length;
+      if (value !== undefined && isPagedString(value)) {
+        // Like any string, it never pauses. The consumer also gets the zeros that no page has.
+        this.bytes += sizeOfValue(value);
+        return yield* this.#finish(state.key, [value], 0);
+      }
+      if (value?.isCollection) return yield* this.#finish(state.key, [value], pageBytes);
+      if (fetched.next === undefined) return yield* this.#readReplaced(state, value);
+      fetched = await this.#fetchChunk(fetched.next);
+    }
+  }
+
+  /**
+   * Handles a key in which the leader has found no collection. The leader may have seen a plain
+   * write that no majority has, so the key is read again. If it is unchanged, the collection has
+   * expired or has lost its pages to a flush.
+   */
+  async *#readReplaced(before: KeyState, found: ChunkValue | undefined): AsyncGenerator<KeyEvent> {
+    const [state] = (await readMonotonically(this.#participants, [before])) as [KeyState];
+    if (!descends(before.object.context, state.object.context)) yield* this.of([state], 0);
+    else if (found === undefined) yield* this.#finish(state.key, [], 0);
+    else throw INTERRUPTED;
+  }
+
+  *#finish(key: Buffer, values: readonly ChunkValue[], pageBytes: number): Generator<KeyEvent> {
+    const { hasDeletes, pace } = this.#options;
+    this.bytes += values.reduce((sum, { value }) => sum + value.length, key.length + pageBytes);
+    if (values.length > 0 || hasDeletes) yield { kind: 'key', key, values };
+    pace.noteSent(key, { pageBytes, sentMs: Math.floor(this.#participants.context.view.wallMs()) });
+  }
+}

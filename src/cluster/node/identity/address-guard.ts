@@ -1,0 +1,427 @@
+// Keeps copies of a disk, and nodes of other clusters, from taking a member's place. A directory
+// says which member it is, but not which copy of it, so the guard goes by addresses:
+//
+// - A node that starts at a new address must be admitted before it takes part (own-move.ts).
+// - A member that responds at one address is not accepted at another.
+// - A node without a UUID takes one only from the cluster that its list describes.
+// - A node whose place or address another process has serves no clients.
+//
+// The guard asks and answers with introductions (protocol/wire/introduction.ts), whose frames have
+// no other effect on this release. Release 0.4.0 sees only the request for its clock that follows a
+// question. Its reply reaches the asker only if it has accepted the asker's address.
+
+import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
+import { type KvorumError, messageOf } from '../../../base/errors.ts';
+import type { Host, Sender, Timer } from '../../../base/host/host.ts';
+import { type Address, uuidFromBytes, uuidToBytes } from '../../../base/ids.ts';
+import { INTRODUCTIONS_RELEASE } from '../../../base/release.ts';
+import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
+import { NO_DISK_STATE } from '../../../dynamo/protocol/disk-state.ts';
+import {
+  decodeIntroduction,
+  encodeIntroduction,
+  type Introduction,
+  type Standing,
+} from '../../../dynamo/protocol/wire/introduction.ts';
+import {
+  type FrameHeader,
+  readHeader,
+  readMessage,
+  writeHeader,
+  writeMessage,
+} from '../../../dynamo/protocol/wire/wire.ts';
+import type { RollbackDetector } from '../../../dynamo/replication/replica/recovery/rollback-detector.ts';
+import type { ClusterMap } from '../cluster-map.ts';
+import { type ConditionText, formatCondition } from '../conditions/condition.ts';
+import type { OwnCondition } from '../conditions/reported-conditions.ts';
+import type { ClusterIdentity } from './cluster-identity.ts';
+import {
+  describeCopy,
+  describeLostAddress,
+  describeMove,
+  describeTakenAddress,
+  describeTwin,
+  describeUnlistedCluster,
+  refusedCopyError,
+} from './copy-advice.ts';
+import type { LastAddress } from './last-address.ts';
+import { isListedCluster } from './listed-cluster.ts';
+import type { MoveVerdict } from './move-verdict.ts';
+import { OwnAddress } from './own-address.ts';
+import { OwnMove } from './own-move.ts';
+import { RefusedNodes } from './refused-nodes.ts';
+
+/** The interval of questions, and of notices to one address. */
+const ROUND_MS = 250;
+/** An ordinary move takes less time, and is not worth a warning in the log. */
+const USUAL_MOVE_MS = 5_000;
+/** A process that has this node's place counts as gone after this much silence. */
+const TWIN_MS = 2_000;
+
+export interface AddressGuardDependencies extends Pick<Host, 'clock' | 'log'> {
+  readonly map: ClusterMap;
+  readonly identity: ClusterIdentity;
+  readonly lastAddress: LastAddress;
+  readonly rollback: RollbackDetector;
+  readonly send: (to: Address, frame: Buffer) => void;
+  /** Called at most once, if the directory is a copy. The node must be closed. */
+  readonly onRefused: ((error: KvorumError) => void) | undefined;
+}
+
+export class AddressGuard {
+  readonly #dependencies: AddressGuardDependencies;
+  readonly #refused: RefusedNodes;
+  readonly #ownAddress = new OwnAddress();
+  /** The address from which the latest accepted frame of each member came. */
+  readonly #acceptedAddresses: Address[] = [];
+  readonly #noticeMs = new Map<number, number>();
+  /** Undefined if this node has kept its address, or has been admitted. */
+  #move: OwnMove | undefined;
+  #verdict: MoveVerdict = { kind: 'wait', why: 'no member has answered' };
+  #twin: { readonly address: Address; readonly atMs: number } | undefined;
+  #loggedSuspension: string | undefined;
+  #timer: Timer | undefined;
+  #ending: Promise<void> | undefined;
+  #isClosed = false;
+  readonly #admitted = Promise.withResolvers<void>();
+  /** The address at which this process listens, which a topology cannot change. */
+  readonly #address: Address;
+  /** Tells this process from other starts of the same directory, which have other runs. */
+  readonly #process: number;
+
+  constructor(dependencies: AddressGuardDependencies) {
+    const { identity, lastAddress, log, map, rollback } = dependencies;
+    this.#dependencies = dependencies;
+    this.#refused = new RefusedNodes(map, log);
+    this.#address = lastAddress.current;
+    this.#process = rollback.state.run % 2 ** 32;
+    const { contacts, movedFrom: previous } = lastAddress;
+    if (previous === undefined) this.#admitted.resolve();
+    else this.#move = new OwnMove({ map, identity, rollback }, { ...contacts, previous });
+  }
+
+  /** The move of this node, until it is admitted. */
+  get move(): Pick<OwnMove, 'addCandidates' | 'confirmSeed'> | undefined {
+    return this.#move;
+  }
+
+  get whenAdmitted(): Promise<void> {
+    return this.#admitted.promise;
+  }
+
+  /** Whether this node must send no gossip, so that no member takes it for alive. */
+  get isMuted(): boolean {
+    return this.#move !== undefined || this.#ownAddress.isTaken;
+  }
+
+  get isSuspended(): boolean {
+    return this.isMuted || this.#hasTwin;
+  }
+
+  /**
+   * Whether this node may be a copy beside its running cluster, and must not announce that it has
+   * started. A moved node that finds nobody starts like any node without a quorum.
+   */
+  get delaysStart(): boolean {
+    if (this.#move !== undefined) return this.#move.hasFoundMembers;
+    return this.isSuspended || this.#ownAddress.isInDoubt;
+  }
+
+  /** Why this node serves no clients, and what to do; undefined if it serves them. */
+  get suspension(): ConditionText | undefined {
+    const name = this.#name;
+    if (this.#move !== undefined) {
+      const verdict = this.#verdict;
+      return describeMove(name, 'why' in verdict ? verdict.why : 'it is being admitted');
+    }
+    if (this.#ownAddress.isTaken) return describeTakenAddress(name, this.#address);
+    return this.#twin && this.#hasTwin ? describeTwin(name, this.#twin.address) : undefined;
+  }
+
+  /** The suspension of this node, and the nodes that it has refused lately. */
+  listConditions(): OwnCondition[] {
+    const { suspension } = this;
+    const refused = this.#refused.list();
+    if (suspension === undefined) return refused;
+    return [{ kind: 'copied-disk', name: this.#name, ...suspension }, ...refused];
+  }
+
+  start(): void {
+    if (this.#dependencies.map.present.length > 1) this.#runRound();
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    this.#timer?.cancel();
+    await this.#ending;
+  }
+
+  recordFailure(address: Address): void {
+    this.#move?.recordFailure(address);
+    if (address === this.#address) this.#ownAddress.recordFailure();
+  }
+
+  /** Sees every frame first, and returns whether it has no further effect. Throws BAD_BYTES. */
+  intercept(header: FrameHeader, messages: ByteReader, from: Sender): boolean {
+    this.#ownAddress.isReachable = true;
+    if (header.suffix === undefined && this.#move === undefined) return false;
+    const { map } = this.#dependencies;
+    if (header.clusterTag !== map.clusterTag) return false;
+    const introduction = header.suffix && decodeIntroduction(header.suffix);
+    if (introduction === undefined) {
+      if (this.#move === undefined) return false;
+      if (header.release < INTRODUCTIONS_RELEASE) this.#readOldReply(header, messages, from);
+      return true;
+    }
+    const isOwn = header.sender === map.selfNumber && introduction.process === this.#process;
+    if (!isOwn) this.#handle(header, introduction, from);
+    return true;
+  }
+
+  /** Whether a frame with a member's number comes from that member. Throws BAD_BYTES. */
+  accepts(member: MemberIndex, frame: Buffer, from: Sender): boolean {
+    if (this.#acceptedAddresses[member] === from.address) return true;
+    const { identity, map } = this.#dependencies;
+    if (map.members[member]?.peerAddress !== from.address) {
+      const messages = new ByteReader(frame);
+      const header = readHeader(messages);
+      const hasUuid = header.clusterUuid !== undefined;
+      // An answer to this node's gossip comes from the listed address, under another name for it.
+      if (hasUuid && identity.bytes === undefined && !isGossipAnswer(messages)) {
+        this.#refuseUnlisted(header, from);
+        return false;
+      }
+      // An empty node gets the addresses of the members, and takes the UUID if they fit its list.
+      const isEmpty = !hasUuid && identity.bytes !== undefined && this.#understands(header);
+      if (isEmpty || map.isRunning(member)) {
+        this.#notify(header, from.address, 'member');
+        return false;
+      }
+    }
+    this.#acceptedAddresses[member] = from.address;
+    return true;
+  }
+
+  /** Tells a node of another cluster that it has reached the wrong node. */
+  notifyStranger(header: FrameHeader, address: Address): void {
+    this.#notify(header, address, 'stranger');
+  }
+
+  get #name(): string {
+    const { map } = this.#dependencies;
+    return map.nameOf(map.self);
+  }
+
+  get #hasTwin(): boolean {
+    if (this.#twin === undefined) return false;
+    const { clock, map } = this.#dependencies;
+    if (clock.monotonicMs() - this.#twin.atMs > TWIN_MS) return false;
+    return !map.present.some((member) => member !== map.self && map.isRunning(member));
+  }
+
+  get #standing(): Standing {
+    if (this.#move === undefined) return this.isSuspended ? 'copy' : 'member';
+    return this.#verdict.kind === 'hold' || this.#verdict.kind === 'refuse' ? 'copy' : 'moving';
+  }
+
+  #runRound(): void {
+    const move = this.#move;
+    if (move !== undefined) {
+      this.#judge(move);
+      for (const address of move.candidates) this.#ask(address);
+    } else if (this.#ownAddress.check()) this.#ask(this.#address);
+    this.#logSuspension();
+    const isOver = move === undefined ? this.#ownAddress.isReachable : this.#isRefused;
+    if (!isOver) this.#timer = this.#dependencies.clock.after(ROUND_MS, () => this.#runRound());
+  }
+
+  get #isRefused(): boolean {
+    return this.#verdict.kind === 'refuse';
+  }
+
+  #logSuspension(): void {
+    const { clock, log, map } = this.#dependencies;
+    const { suspension } = this;
+    const why = suspension && formatCondition(suspension);
+    if (why === this.#loggedSuspension || this.#isRefused) return;
+    if (this.#standing === 'moving' && clock.monotonicMs() - map.startMs < USUAL_MOVE_MS) return;
+    this.#loggedSuspension = why;
+    if (why !== undefined) log.warn('suspended', { why });
+  }
+
+  #judge(move: OwnMove): void {
+    if (this.#ending !== undefined || this.#isClosed) return;
+    const verdict = move.judge();
+    this.#verdict = verdict;
+    if (verdict.kind === 'refuse') this.#ending = this.#refuse(verdict.why);
+    else if (verdict.kind === 'join' || verdict.kind === 'branch') {
+      this.#ending = this.#admit(move, verdict.kind);
+    }
+  }
+
+  async #refuse(why: string): Promise<void> {
+    const { lastAddress, log, onRefused } = this.#dependencies;
+    await lastAddress.recordRefusal(why);
+    log.error('data directory is a copy', { why });
+    onRefused?.(refusedCopyError(this.#name, why));
+  }
+
+  async #admit(move: OwnMove, how: 'join' | 'branch'): Promise<void> {
+    const { identity, lastAddress, log } = this.#dependencies;
+    const uuid = how === 'branch' ? identity.generateBranch() : move.uuid;
+    try {
+      await lastAddress.recordAdmission(uuid && uuidFromBytes(uuid));
+    } catch (error) {
+      log.warn('address not recorded', { why: messageOf(error) });
+      this.#ending = undefined;
+      return;
+    }
+    move.finish();
+    this.#move = undefined;
+    this.#ownAddress.isReachable = true;
+    log.info('admitted at a new address', { peer: this.#address, uuid: identity.uuid });
+    this.#admitted.resolve();
+  }
+
+  #handle(header: FrameHeader, introduction: Introduction, from: Sender): void {
+    const { identity, lastAddress, map } = this.#dependencies;
+    if (introduction.standing === 'stranger') {
+      this.#reportLostAddress(from.address);
+      return;
+    }
+    // A member that was down while all others moved follows them when it has moved too.
+    const isBranch = this.#move !== undefined && isSame(introduction.parent, identity.bytes);
+    const parent = lastAddress.parent && uuidToBytes(lastAddress.parent);
+    const isLate = introduction.standing !== 'member' && isSame(parent, header.clusterUuid);
+    if (identity.conflictsWith(header.clusterUuid) && !isBranch && !isLate) return;
+    if (this.#move !== undefined) this.#move.recordIntroduction(header, introduction, from.address);
+    else if (identity.bytes === undefined) {
+      // A node without a UUID knows nothing of its cluster yet, so it cannot admit anybody.
+      if (introduction.standing === 'member') this.#considerCluster(header, introduction, from);
+      return;
+    } else this.#observe(header, introduction, from);
+    if (introduction.isQuestion && from.address !== this.#address) {
+      const seen = introduction.members.find(({ number }) => number === map.selfNumber)?.seen;
+      const lacksRun = !this.#dependencies.rollback.contains({ run: seen?.run ?? 0, sequence: 0 });
+      this.#send(from.address, { standing: this.#standing, hasDiverged: lacksRun });
+    }
+    // A refusal waits for the next round, which tells the others of it.
+    if (this.#move?.judge().kind === 'join') this.#judge(this.#move);
+  }
+
+  /** Handles an introduction to this node while it is a member. */
+  #observe(header: FrameHeader, introduction: Introduction, from: Sender): void {
+    const { clock, map } = this.#dependencies;
+    const { isQuestion, members, standing } = introduction;
+    const isOwnName = header.sender === map.selfNumber;
+    if (standing === 'copy' || (isOwnName && isQuestion)) {
+      this.#reportCopy(header.sender, from.address === this.#address ? from.machine : from.address);
+    } else if (isOwnName && standing === 'member') {
+      this.#twin = { address: from.address, atMs: clock.monotonicMs() };
+      this.#logSuspension();
+    } else if (standing === 'member' && !isQuestion) {
+      const own = members.find(({ number }) => number === map.selfNumber);
+      if (!own?.isUp || own.peerAddress === this.#address) return;
+      this.#ask(own.peerAddress);
+      if (this.#hasTwin) this.#send(from.address, { standing: 'copy' });
+    }
+  }
+
+  /** Handles the notice with which a member has refused this node, which has no UUID. */
+  #considerCluster(header: FrameHeader, { isQuestion, members }: Introduction, from: Sender): void {
+    const { identity, map } = this.#dependencies;
+    const member = map.memberNumbered(header.sender);
+    if (isQuestion || member === undefined || header.clusterUuid === undefined) return;
+    if (isListedCluster(map, members)) identity.observeHeader(member, header);
+    else this.#refuseUnlisted(header, from);
+  }
+
+  #readOldReply(header: FrameHeader, messages: ByteReader, { address }: Sender): void {
+    if (messages.left === 0 || this.#dependencies.identity.conflictsWith(header.clusterUuid))
+      return;
+    const { kind, requestId } = readMessage(messages);
+    if (kind !== 'reply' || requestId !== this.#process) return;
+    const seen = header.diskStates?.receiver ?? NO_DISK_STATE;
+    this.#move?.recordMember(header, { address, seen, takenAt: undefined, hasDiverged: false });
+  }
+
+  #refuseUnlisted(header: FrameHeader, { address }: Sender): void {
+    const text = describeUnlistedCluster(this.#name, address);
+    this.#refused.record({ kind: 'other-cluster', name: address, address, ...text });
+    this.notifyStranger(header, address);
+  }
+
+  #reportLostAddress(address: Address): void {
+    const { map } = this.#dependencies;
+    const member = map.memberAt(address);
+    if (member === undefined) return;
+    const name = map.nameOf(member);
+    const text = describeLostAddress(name, address);
+    this.#refused.record({ kind: 'other-cluster', name, address, ...text });
+  }
+
+  #reportCopy(number: number, address: string): void {
+    const { map } = this.#dependencies;
+    const member = map.memberNumbered(number);
+    if (member === undefined) return;
+    const name = map.nameOf(member);
+    const text = describeCopy(name, address);
+    this.#refused.record({ kind: 'copied-disk', name, address, ...text });
+  }
+
+  #understands({ release }: FrameHeader): boolean {
+    return release >= INTRODUCTIONS_RELEASE;
+  }
+
+  /** Responds to a refused frame. */
+  #notify(header: FrameHeader, address: Address, standing: Standing): void {
+    const { clock, map } = this.#dependencies;
+    const nowMs = clock.monotonicMs();
+    const key = map.memberNumbered(header.sender) ?? -1;
+    const isDue = nowMs - (this.#noticeMs.get(key) ?? Number.NEGATIVE_INFINITY) >= ROUND_MS;
+    if (!isDue || !this.#understands(header)) return;
+    this.#noticeMs.set(key, nowMs);
+    this.#send(address, { standing });
+  }
+
+  #ask(address: Address): void {
+    this.#send(address, { standing: this.#standing, isQuestion: true });
+  }
+
+  #send(to: Address, parts: Pick<Introduction, 'standing'> & Partial<Introduction>): void {
+    const { identity, lastAddress, map, rollback, send } = this.#dependencies;
+    const members = map.members.map(({ peerAddress }, member) => ({
+      number: map.nodeNumber(member),
+      peerAddress,
+      isUp: map.isRunning(member) || map.isUnknown(member),
+      seen: rollback.stateOf(member),
+    }));
+    const suffix = encodeIntroduction({
+      isQuestion: false,
+      process: this.#process,
+      hasDiverged: false,
+      parent: lastAddress.parent && uuidToBytes(lastAddress.parent),
+      members: parts.standing === 'stranger' ? [] : members,
+      ...parts,
+    });
+    const w = new ByteWriter();
+    const sender = {
+      clusterTag: map.clusterTag,
+      sender: map.selfNumber,
+      release: map.releases.own,
+    };
+    writeHeader(w, { ...sender, epoch: 0, clusterUuid: identity.bytes, suffix });
+    const request = { kind: 'read-clock' } as const;
+    if (parts.isQuestion) writeMessage(w, { kind: 'request', requestId: this.#process, request });
+    send(to, w.view());
+  }
+}
+
+function isGossipAnswer(messages: ByteReader): boolean {
+  const message = messages.left > 0 ? readMessage(messages) : undefined;
+  return message?.kind === 'gossip' && message.gossip.kind === 'answer';
+}
+
+function isSame(one: Buffer | undefined, other: Buffer | undefined): boolean {
+  return one !== undefined && other !== undefined && one.equals(other);
+}

@@ -1,0 +1,245 @@
+// Collects the facts by which a node at a new address decides whether it may take part
+// (move-verdict.ts). They come from the introductions of every process at an address that the node
+// has heard of.
+
+import type { Address } from '../../../base/ids.ts';
+import { isFirstProcess, machineOf } from '../../../base/process-names.ts';
+import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
+import { type DiskState, NO_DISK_STATE } from '../../../dynamo/protocol/disk-state.ts';
+import type { Introduction } from '../../../dynamo/protocol/wire/introduction.ts';
+import type { FrameHeader } from '../../../dynamo/protocol/wire/wire.ts';
+import type { RollbackDetector } from '../../../dynamo/replication/replica/recovery/rollback-detector.ts';
+import type { AddressRecord } from '../../../parts/storage/open-engine.ts';
+import { type ClusterMember, numberOf } from '../../topology/topology.ts';
+import type { ClusterMap } from '../cluster-map.ts';
+import type { ClusterIdentity } from './cluster-identity.ts';
+import { type Answer, judgeMove, type MoveVerdict } from './move-verdict.ts';
+
+/** A process that has not introduced itself for this long is gone. */
+const FRESH_MS = 2_000;
+
+/** The other nodes that the configuration names. */
+export interface Contacts {
+  readonly listed: readonly ClusterMember[];
+  /** The Redis or HTTP addresses of `--join`. */
+  readonly seeds: readonly Address[];
+}
+
+interface Heard {
+  readonly address: Address;
+  readonly atMs: number;
+  /** What the process has seen of this node's disk. */
+  readonly seen: DiskState;
+}
+
+interface HeardMember extends Heard, Answer {
+  readonly uuid: Buffer | undefined;
+}
+
+interface OwnMoveDependencies {
+  readonly map: ClusterMap;
+  readonly identity: ClusterIdentity;
+  readonly rollback: RollbackDetector;
+}
+
+export class OwnMove {
+  readonly #map: ClusterMap;
+  readonly #identity: ClusterIdentity;
+  readonly #rollback: RollbackDetector;
+  readonly #previousAddress: Address;
+  readonly #candidates = new Set<Address>();
+  /** The addresses that have answered or have refused a connection. */
+  readonly #tried = new Set<Address>();
+  /** The addresses that are new in the member list. All these maps have node numbers as keys. */
+  readonly #expected = new Map<number, Address>();
+  readonly #misplaced = new Map<number, string>();
+  readonly #members = new Map<number, HeardMember>();
+  readonly #movers = new Map<number, Heard>();
+  #originalAt: Address | undefined;
+  #hasUnknownSeeds: boolean;
+  #place = { state: 'unknown', sinceMs: 0 };
+  #steady = { movers: '', sinceMs: 0 };
+
+  constructor(
+    { identity, map, rollback }: OwnMoveDependencies,
+    { listed, seeds, previous }: Contacts & { readonly previous: AddressRecord },
+  ) {
+    this.#map = map;
+    this.#identity = identity;
+    this.#rollback = rollback;
+    this.#previousAddress = previous.peerAddress;
+    const { members } = map.topology;
+    for (const { name, peerAddress } of listed) {
+      const known = members.find((member) => member.name === name);
+      const isNew =
+        known?.peerAddress !== peerAddress && !previous.configured.includes(peerAddress);
+      if (known !== undefined && isNew) this.#expected.set(numberOf(known), peerAddress);
+    }
+    const usual = members.flatMap(({ clientAddress, httpAddress }) => [clientAddress, httpAddress]);
+    const isKnown = (seed: Address) => usual.includes(seed) || previous.configured.includes(seed);
+    this.#hasUnknownSeeds = listed.length === 0 && seeds.length > 0 && !seeds.some(isKnown);
+    const stored = map.present.map((member) => members[member] as ClusterMember);
+    this.addCandidates([previous, ...stored, ...listed]);
+  }
+
+  /** The addresses to ask. */
+  get candidates(): Address[] {
+    const own = this.#map.members[this.#map.self]?.peerAddress;
+    return [...this.#candidates].filter((address) => address !== own);
+  }
+
+  /** Whether a running member has answered. */
+  get hasFoundMembers(): boolean {
+    return this.#members.size > 0;
+  }
+
+  /** The UUID of the members to join. Those that have moved with this node come first. */
+  get uuid(): Buffer | undefined {
+    const members = this.#listFresh(this.#members).map(([, member]) => member);
+    const chosen =
+      members.find(({ isFellow }) => isFellow) ??
+      members.find(({ uuid }) => this.#hasOwnUuid(uuid)) ??
+      members[0];
+    return chosen?.uuid;
+  }
+
+  addCandidates(members: readonly { readonly peerAddress: Address }[]): void {
+    for (const { peerAddress } of members) this.#candidates.add(peerAddress);
+  }
+
+  /** Records that a seed is a running member. */
+  confirmSeed(): void {
+    this.#hasUnknownSeeds = false;
+  }
+
+  recordFailure(address: Address): void {
+    this.#tried.add(address);
+  }
+
+  /** Records the introduction of a process with data of this node's cluster. */
+  recordIntroduction(header: FrameHeader, introduction: Introduction, address: Address): void {
+    const map = this.#map;
+    const { hasDiverged, members, standing } = introduction;
+    const own = members.find(({ number }) => number === map.selfNumber);
+    const seen = own?.seen ?? NO_DISK_STATE;
+    this.#tried.add(address);
+    if (standing === 'member') {
+      const isTaken = own?.isUp && own.peerAddress !== map.members[map.self]?.peerAddress;
+      const takenAt = isTaken ? own.peerAddress : undefined;
+      this.recordMember(header, { address, seen, takenAt, hasDiverged });
+    } else if (header.sender !== map.selfNumber) this.#recordMover(header.sender, address, seen);
+    this.addCandidates(members.filter(({ number }) => this.#mayBePresent(number)));
+  }
+
+  /** Records the answer of a running member. */
+  recordMember(
+    { clusterUuid: uuid, sender }: FrameHeader,
+    answer: Pick<HeardMember, 'address' | 'seen' | 'takenAt' | 'hasDiverged'>,
+  ): void {
+    const map = this.#map;
+    const { address, seen } = answer;
+    this.#tried.add(address);
+    if (sender === map.selfNumber) {
+      this.#originalAt = address;
+      return;
+    }
+    this.#members.set(sender, {
+      ...answer,
+      uuid,
+      atMs: map.clock.monotonicMs(),
+      isAhead: !this.#rollback.contains(seen),
+      isFellow: this.#movers.get(sender)?.address === address && !this.#hasOwnUuid(uuid),
+    });
+    const expected = this.#expected.get(sender) ?? address;
+    if (expected === address) this.#misplaced.delete(sender);
+    else {
+      const name = map.nameOf(map.memberNumbered(sender) as MemberIndex);
+      const why = `its member list has ${name} at ${expected}, but ${name} runs at ${address}`;
+      this.#misplaced.set(sender, why);
+    }
+  }
+
+  judge(): MoveVerdict {
+    const map = this.#map;
+    const nowMs = map.clock.monotonicMs();
+    const members = new Map(this.#listFresh(this.#members));
+    const movers = new Map(this.#listFresh(this.#movers));
+    const isMoving = (member: MemberIndex) => {
+      return member === map.self || movers.has(map.nodeNumber(member));
+    };
+    const machines = map.present.filter((member) => isFirstProcess({ name: map.nameOf(member) }));
+    const moving = machines.filter(isMoving);
+    if (moving.join() !== this.#steady.movers) {
+      this.#steady = { movers: moving.join(), sinceMs: nowMs };
+    }
+    const isTaken = members.values().some(({ takenAt }) => takenAt !== undefined);
+    const state = isTaken ? 'taken' : members.size > 0 ? 'free' : 'unknown';
+    if (state !== this.#place.state) this.#place = { state, sinceMs: nowMs };
+    const hasOriginals = members.values().some(({ uuid }) => !this.#identity.conflictsWith(uuid));
+    const silent = map.present.filter((member) => {
+      return !isMoving(member) && !members.has(map.nodeNumber(member));
+    });
+    const awaited = silent.map((member) => (map.members[member] as ClusterMember).peerAddress);
+    const first = machines.find((each) => map.nameOf(each) === machineOf(map.nameOf(map.self)));
+    return judgeMove({
+      answeredMs: nowMs - this.#place.sinceMs,
+      originalAt: this.#originalAt,
+      misplaced: this.#misplaced.values().next().value,
+      answers: [...members.values()],
+      isAnswerDue: [this.#previousAddress, ...awaited].some((each) => !this.#tried.has(each)),
+      hasUnknownSeeds: this.#hasUnknownSeeds && hasOriginals,
+      awaitsFirstProcess:
+        first !== undefined && first !== map.self && !members.has(map.nodeNumber(first)),
+      machines: machines.length,
+      moving: moving.length,
+      missing: machines
+        .filter((member) => !isMoving(member) && !this.#expected.has(map.nodeNumber(member)))
+        .map((member) => map.nameOf(member)),
+      isFirst: moving[0] === map.self,
+      steadyMs: nowMs - this.#steady.sinceMs,
+    });
+  }
+
+  /**
+   * Passes on where the other members are, and what they have seen of this node's disk. The node
+   * has taken them for down meanwhile, so it would not wait for them before it votes.
+   */
+  finish(): void {
+    const map = this.#map;
+    const members = this.#listFresh(this.#members).filter(([, { uuid }]) => this.#hasOwnUuid(uuid));
+    const heard = [...this.#listFresh(this.#movers), ...members];
+    for (const [number, { address, seen }] of heard) {
+      const member = map.memberNumbered(number);
+      if (member === undefined) continue;
+      map.recordAddresses(member, { peerAddress: address });
+      this.#rollback.observe(member, { sender: NO_DISK_STATE, receiver: seen });
+    }
+  }
+
+  #recordMover(sender: number, address: Address, seen: DiskState): void {
+    const map = this.#map;
+    const member = map.memberNumbered(sender);
+    if (member === undefined) return;
+    this.#movers.set(sender, { address, seen, atMs: map.clock.monotonicMs() });
+    this.#candidates.add(address);
+    // The introductions of this node pass the address on to the other moved members.
+    map.recordAddresses(member, { peerAddress: address });
+    // The member has followed the list, unless this is another copy beside its running original.
+    const isStillRunning = this.#listFresh(this.#members).some(([number]) => number === sender);
+    if (this.#expected.get(sender) === address && !isStillRunning) this.#misplaced.delete(sender);
+  }
+
+  #hasOwnUuid(uuid: Buffer | undefined): boolean {
+    return uuid !== undefined && this.#identity.bytes?.equals(uuid) === true;
+  }
+
+  #mayBePresent(number: number): boolean {
+    const member = this.#map.memberNumbered(number);
+    return member === undefined || this.#map.isPresent(member);
+  }
+
+  #listFresh<Each extends Heard>(heard: ReadonlyMap<number, Each>): [number, Each][] {
+    const sinceMs = this.#map.clock.monotonicMs() - FRESH_MS;
+    return [...heard].filter(([, { atMs }]) => atMs >= sinceMs);
+  }
+}

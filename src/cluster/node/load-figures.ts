@@ -1,0 +1,50 @@
+// Collects the figures on disk space and load that a node tells the other members.
+
+import type { DiskSpace } from '../../base/host/host.ts';
+import type { Demand } from '../../dynamo/replication/load/client-weight.ts';
+import type { ReplicationContext } from '../../dynamo/replication/replica/context.ts';
+import type { ClusterMap } from './cluster-map.ts';
+import type { LoadFigures } from './gossip-agent.ts';
+
+/** `outcomes` counts the finished requests of clients, and `hints` the deliverable hints. */
+export function collectLoadFigures(
+  { engine, admission, rebuild, stalls }: ReplicationContext,
+  outcomes: readonly Readonly<Record<string, number>>[],
+  { hints, report, stalledGroups }: Pick<LoadFigures, 'hints' | 'report' | 'stalledGroups'>,
+): LoadFigures {
+  const { state, disk, dataBytes } = engine.condition();
+  return {
+    rejectsWrites: state !== 'open',
+    freePercent: disk === undefined ? 255 : percentOf(disk.freeBytes, disk),
+    dataPercent: disk === undefined ? 0 : percentOf(dataBytes, disk),
+    isRebuilding: rebuild.slotsWaiting > 0,
+    hints,
+    stalledGroups,
+    report,
+    requests: outcomes.reduce((sum, counts) => sum + totalOf(counts), 0),
+    refused: admission.refusedForLoad + stalls.refused,
+  };
+}
+
+/** Describes the clients that the budget for background work protects. */
+export function describeDemand(
+  map: ClusterMap,
+  { admission, engine }: Pick<ReplicationContext, 'admission' | 'engine'>,
+): Demand {
+  const live = map.present.filter((member) => map.isAlive(member));
+  const rates = live.map((member) => map.gossip.heartbeat(member).load.requestsPerSecond);
+  const isGathering = map.keyspaces.some(({ number }) => map.isGatheringForClients(number));
+  return {
+    requestsPerSecond: Math.max(0, ...rates),
+    isRejecting: admission.isRejecting,
+    needsBackgroundWork: isGathering || engine.condition().state === 'disk-full',
+  };
+}
+
+function percentOf(bytes: number, { totalBytes }: DiskSpace): number {
+  return totalBytes === 0 ? 0 : Math.round((100 * bytes) / totalBytes);
+}
+
+function totalOf(counts: Readonly<Record<string, number>>): number {
+  return Object.values(counts).reduce((sum, count) => sum + count, 0);
+}

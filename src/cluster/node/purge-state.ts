@@ -1,0 +1,92 @@
+// Loads the records that a node stores in the keyspace of its purge watermarks, and hands each
+// record to its owner.
+
+import type { Slot } from '../../base/ids.ts';
+import type { SlotAt } from '../../dynamo/protocol/addressing.ts';
+import { fallbackCoordinators } from '../../dynamo/protocol/cluster-view.ts';
+import { PURGE_KEYSPACE } from '../../dynamo/protocol/keyspace.ts';
+import type { BaseContext } from '../../dynamo/replication/replica/base-context.ts';
+import { DeadSlots } from '../../dynamo/replication/replica/expiry/dead-slots.ts';
+import { ExpiringKeys } from '../../dynamo/replication/replica/expiry/expiring-keys.ts';
+import { FieldExpirer } from '../../dynamo/replication/replica/expiry/field-expirer.ts';
+import { LiveIndex } from '../../dynamo/replication/replica/live-index/live-index.ts';
+import {
+  type BystandersOf,
+  PurgeWatermarks,
+  readPurgeRecord,
+} from '../../dynamo/replication/replica/purge-watermarks.ts';
+import { readableEntries } from '../../dynamo/replication/replica/readable-entries.ts';
+import { RollbackDetector } from '../../dynamo/replication/replica/recovery/rollback-detector.ts';
+import { SyncPoints } from '../../dynamo/replication/replica/sync-points.ts';
+import { LogStore } from '../../log/leader/log/log-store.ts';
+
+/** The purge state that a node loads at startup: its watermarks and the slots with dead data. */
+export interface PurgeState {
+  readonly watermarks: PurgeWatermarks;
+  readonly dead: DeadSlots;
+  readonly liveIndex: LiveIndex;
+  readonly expiring: ExpiringKeys;
+  readonly fieldExpirer: FieldExpirer;
+  /** The replicated logs and the disk states are stored in the keyspace of the purge records. */
+  readonly logs: LogStore;
+  readonly rollback: RollbackDetector;
+  readonly syncPoints: SyncPoints;
+  /** The slots for which some of this state is unreadable. */
+  readonly unreadable: ReadonlySet<Slot>;
+}
+
+const NO_MEMBERS: readonly number[] = [];
+
+/**
+ * Loads the purge state. Must be called once, before anything is read or written. Rejects with the
+ * errors of Engine.scan.
+ */
+export async function loadPurgeState(context: BaseContext): Promise<PurgeState> {
+  const { engine } = context;
+  const unreadable = new Set<Slot>();
+  const watermarks = new PurgeWatermarks(engine, bystandersOf(context), unreadable);
+  const dead = new DeadSlots(context);
+  const fieldExpirer = new FieldExpirer(context);
+  const logs = new LogStore(engine);
+  const rollback = new RollbackDetector(context);
+  const syncPoints = new SyncPoints(context, rollback);
+  const owners = { fieldExpirer, logs, rollback, syncPoints };
+  for await (const entry of readableEntries(engine, PURGE_KEYSPACE, unreadable)) {
+    const record = readPurgeRecord(entry);
+    if (record === undefined) for (const owner of Object.values(owners)) owner.load(entry);
+    else if (record.kind === 'watermark') watermarks.load(record, record.watermark);
+    else if (record.kind === 'flag') dead.load(record, record.sinceMs);
+    else watermarks.loadKeyspace(record.keyspace, record.watermark);
+  }
+  const expiring = new ExpiringKeys(context, dead);
+  const liveIndex = new LiveIndex(context);
+  return { watermarks, dead, liveIndex, expiring, ...owners, unreadable };
+}
+
+/**
+ * Returns a function that lists the nodes that never create dots in a slot. That function returns
+ * undefined for keyspaces that have been removed from the configuration.
+ */
+function bystandersOf({ view }: BaseContext): BystandersOf {
+  // The cache is keyed by the array of replicas, which all slots of one preference list share.
+  const known = new Map(
+    view.keyspaces.map((each) => [each, new WeakMap<object, readonly number[]>()]),
+  );
+  return ({ keyspace, slot }: SlotAt) => {
+    const configured = view.keyspaces.find(({ number }) => number === keyspace);
+    if (configured === undefined) return undefined;
+    const holders = view.holders(configured, slot);
+    if (!holders.includes(view.self)) return undefined;
+    // After slots have moved, former primaries may have created dots too.
+    if (view.epoch > 1) return NO_MEMBERS;
+    let numbers = known.get(configured)?.get(holders);
+    if (numbers === undefined) {
+      const writers = [...holders, ...fallbackCoordinators(view, configured, slot)];
+      const members = Array.from({ length: view.memberCount }, (_, member) => member);
+      const others = members.filter((member) => !writers.includes(member));
+      numbers = others.map((member) => view.nodeNumber(member));
+      known.get(configured)?.set(holders, numbers);
+    }
+    return numbers;
+  };
+}

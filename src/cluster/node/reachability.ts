@@ -1,0 +1,96 @@
+// Separates what a node knows about the members that do not respond from what it cannot know.
+//
+// Silence looks the same from both sides of a partition. So a member is reported as down only if
+// it has announced its stop, if its machine refuses connections, or if this node reaches a majority
+// and has no sign that the member is running. Otherwise the member is reported as unreachable.
+
+import { isMismatch, LINK_FIXES, type LinkFault, NO_RESPONSE } from '../../base/link-fault.ts';
+import { machineOf } from '../../base/process-names.ts';
+import type { MemberIndex } from '../../dynamo/protocol/addressing.ts';
+import type { ClusterMember } from '../topology/topology.ts';
+import type { ClusterMap } from './cluster-map.ts';
+import type { HealthCondition } from './conditions/condition.ts';
+import type { MemberStatus, Outage } from './status.ts';
+
+/** A fault that lasts recurs with each attempt to gossip, which is more frequent than this. */
+const FAULT_LIFETIME_MS = 30_000;
+/** The number of other nodes to which a node in a minority refers the operator. */
+const REFERRALS_MAX = 3;
+
+const STALLED: Outage = { state: 'unreachable', cause: 'mtu', why: 'large packets are lost' };
+
+/** Whether this node reaches at most half of the machines, including its own. */
+export function isInMinority(map: ClusterMap): boolean {
+  const countMachines = (members: readonly MemberIndex[]) => {
+    return new Set(members.map((member) => machineOf(map.nameOf(member)))).size;
+  };
+  const reached = map.present.filter((member) => map.isAlive(member));
+  return 2 * countMachines(reached) <= countMachines(map.present);
+}
+
+/** Returns what is known about a member that does not respond; undefined for any other member. */
+export function findOutage(map: ClusterMap, member: MemberIndex): Outage | undefined {
+  if (map.isAlive(member)) return undefined;
+  if (map.isStalled(member)) return STALLED;
+  const { detector } = map.gossip;
+  const nowMs = map.clock.monotonicMs();
+  const recorded = map.linkFaults.get(member);
+  const isRecent = recorded !== undefined && nowMs - recorded.atMs < FAULT_LIFETIME_MS;
+  const fault: LinkFault = isRecent ? recorded.fault : NO_RESPONSE;
+  if (isMismatch(fault.cause)) return { state: 'unreachable', ...fault };
+  if (detector.isHeardWhileDown(member, nowMs)) {
+    const why = `${fault.why}, although gossip shows that it is running`;
+    return { state: 'unreachable', cause: fault.cause, why };
+  }
+  if (fault.cause === 'handshake') return { state: 'unreachable', ...fault };
+  const hasStopped = fault.cause === 'closed-port' || detector.state(member) === 'left';
+  return { state: hasStopped || !isInMinority(map) ? 'down' : 'unreachable', ...fault };
+}
+
+/** Says whether this node may be cut off, and why it does not reach each missing machine. */
+export function findMissingMembers(map: ClusterMap): HealthCondition[] {
+  const self = map.nameOf(map.self);
+  const missing = map.present.flatMap((member) => {
+    const outage = findOutage(map, member);
+    return outage === undefined ? [] : { ...(map.members[member] as ClusterMember), outage };
+  });
+  // The first process of a machine stands for the other processes.
+  const names = new Set(missing.map(({ name }) => name));
+  const listed = missing
+    .filter(({ name }) => name === machineOf(name) || !names.has(machineOf(name)))
+    .sort((a, b) => (a.name < b.name ? -1 : 1));
+  const isCutOff = isInMinority(map);
+  // A stalled link is a condition of both its ends (conditions/broken-links.ts).
+  const silent = listed.filter(({ outage }) => outage !== STALLED);
+  const conditions = silent.map(({ name, peerAddress, outage }): HealthCondition => {
+    const problem = `${self} cannot reach ${name} at ${peerAddress}, because ${outage.why}`;
+    const fix = LINK_FIXES[outage.cause];
+    if (isCutOff || outage.state === 'unreachable') {
+      return { kind: 'unreachable', name, problem, advice: fix };
+    }
+    return {
+      kind: 'down',
+      name,
+      problem: `${name} is down; ${problem}`,
+      advice: advise(name, fix),
+    };
+  });
+  return isCutOff ? [describeMinority(self, listed), ...conditions] : conditions;
+}
+
+/** Only a node that reaches a majority may advise giving up a member. */
+function advise(name: string, fix: string): string {
+  const machine = machineOf(name);
+  if (name !== machine) return `wait until ${machine} has restarted this process, and read its log`;
+  return `${fix}; if its machine is lost, start another node with --join and --replace ${name}`;
+}
+
+function describeMinority(
+  name: string,
+  missing: readonly Pick<MemberStatus, 'clientAddress'>[],
+): HealthCondition {
+  const flags = missing.slice(0, REFERRALS_MAX).map((each) => `--url ${each.clientAddress}`);
+  const problem = `${name} reaches no majority, so it may be cut off while the other nodes serve`;
+  const advice = `first ask another node, with kvorum status ${flags.join(' or ')}`;
+  return { kind: 'minority', name, problem, advice };
+}

@@ -1,0 +1,68 @@
+// Detects a forwarded write that was delayed in transit, or here while this process was paused. Its
+// client may have given up, and applying it would overwrite newer writes. The sender repeats a
+// rejected write if its client still waits.
+//
+// The sender states the time by the monotonic clock of this node, which it has read before
+// (replication/quorum/leader-clocks.ts), so a step of a wall clock is never taken for delay.
+
+import type { Clock } from '../../../base/host/host.ts';
+import type { Reply, Request, Sent } from '../../../dynamo/protocol/messages/messages.ts';
+import { transferMs } from '../../../dynamo/replication/load/admission.ts';
+import {
+  CLIENT_PATIENCE_MS,
+  type PauseDetector,
+} from '../../../dynamo/replication/load/pause-detector.ts';
+
+/** After a restart, the clock that other nodes read differs by a random multiple of this step. */
+const CLOCK_STEP_MS = 100_000;
+
+export interface LateWritesDependencies {
+  readonly clock: Clock;
+  /** The request timeout in milliseconds, after which the sender of a write has given up. */
+  readonly requestMs: number;
+  readonly pauses: Pick<PauseDetector, 'hasPausedSince'>;
+}
+
+export interface Arrival {
+  /** The age of the write. Meaningless if its sender read the clock before this node restarted. */
+  readonly lateMs: number;
+  /** The rejection to send if the write must not run. */
+  readonly refusal?: Reply;
+}
+
+export class LateWrites {
+  readonly #dependencies: LateWritesDependencies;
+  readonly #clockStartMs: number;
+
+  /** `startNumber` is a random 32-bit number, generated at each start of the node. */
+  constructor(dependencies: LateWritesDependencies, startNumber: number) {
+    this.#dependencies = dependencies;
+    this.#clockStartMs = (1 + startNumber) * CLOCK_STEP_MS;
+  }
+
+  /** Returns the clock value that other nodes read. */
+  clockMs(): number {
+    return this.#clockStartMs + this.#dependencies.clock.monotonicMs();
+  }
+
+  /**
+   * Decides whether a write that has just arrived may still run. The rejection carries this node's
+   * clock, because the sender may have read the clock before this node restarted.
+   */
+  judge(request: Request & Sent): Arrival {
+    const nowMs = this.clockMs();
+    const lateMs = nowMs - request.sentMs;
+    const isInTime = lateMs >= 0 && lateMs <= this.#dependencies.requestMs;
+    if (isInTime && !this.#mayBeAbandoned(request, lateMs)) return { lateMs };
+    return { lateMs, refusal: { kind: 'clock', ms: Math.floor(nowMs) } };
+  }
+
+  /** The commands of the log have their own such rules (leader/execution/batch-admission.ts). */
+  #mayBeAbandoned(request: Request & Sent, lateMs: number): boolean {
+    if (request.kind !== 'coordinate-write' && request.kind !== 'coordinate-many') return false;
+    if (this.#dependencies.pauses.hasPausedSince(request.sentMs - this.#clockStartMs)) return true;
+    // The sender may have been paused too. It repeats the writes of a batch with a new time.
+    if (request.kind !== 'coordinate-many') return false;
+    return lateMs >= CLIENT_PATIENCE_MS + transferMs(request.items.length);
+  }
+}

@@ -1,0 +1,730 @@
+// Sends requests to other nodes over the network, and replies to their requests.
+//
+// All messages for one node in one event-loop tick are sent in one frame (`Outbox`). A reply is
+// matched to its request by an id. A request without a reply is reported as lost: immediately if
+// the connection breaks, otherwise when its time budget is spent. One sweep every SWEEP_INTERVAL_MS
+// checks the budgets, which is cheaper than a timer for each request.
+//
+// A request for several nodes of another data center crosses the slow link once: one of them, the
+// delegate, relays it to the others there (docs/internals/replication.md).
+
+import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
+import { messageOf } from '../../../base/errors.ts';
+import type {
+  Clock,
+  Endpoint,
+  Log,
+  Network,
+  Random,
+  Receiver,
+  Sender,
+} from '../../../base/host/host.ts';
+import type { Address } from '../../../base/ids.ts';
+import type { LinkFault } from '../../../base/link-fault.ts';
+import { explainOldRelease, isTooOld } from '../../../base/release.ts';
+import { prepareLastInTick, WorkList } from '../../../base/tick-end-queue.ts';
+import type { Outgoing } from '../../../dynamo/membership/gossip.ts';
+import type { GossipMessage } from '../../../dynamo/membership/gossip-message.ts';
+import { OwnPauses } from '../../../dynamo/membership/own-pauses.ts';
+import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
+import type {
+  PeerCall,
+  PeerResponse,
+  Peers,
+  RelayableCall,
+} from '../../../dynamo/protocol/cluster-view.ts';
+import { reserveDiskStates, setDiskStates } from '../../../dynamo/protocol/disk-state.ts';
+import { COPIES_MAX } from '../../../dynamo/protocol/keyspace.ts';
+import type { Reply, Request } from '../../../dynamo/protocol/messages/messages.ts';
+import {
+  type FrameHeader,
+  isBatchAt,
+  type Message,
+  type Relay,
+  readHeader,
+  readMessage,
+  reserveClusterTime,
+  type SenderIdentity,
+  setClusterTime,
+  setTime,
+  writeHeader,
+  writeMessage,
+} from '../../../dynamo/protocol/wire/wire.ts';
+import type { PauseDetector } from '../../../dynamo/replication/load/pause-detector.ts';
+import type { RollbackDetector } from '../../../dynamo/replication/replica/recovery/rollback-detector.ts';
+import type { Replica } from '../../../dynamo/replication/replica/replica.ts';
+import type { ClusterMember } from '../../topology/topology.ts';
+import type { ClusterMap } from '../cluster-map.ts';
+import type { TopologyLearner } from '../control/decisions/topology-learner.ts';
+import type { GossipAgent } from '../gossip-agent.ts';
+import type { AddressGuard } from '../identity/address-guard.ts';
+import type { ClusterIdentity } from '../identity/cluster-identity.ts';
+import type { ForeignClusters } from '../identity/foreign-clusters.ts';
+import { LateWrites } from './late-writes.ts';
+import { LATE_REQUEST_MS, LinkProbes } from './link-probes.ts';
+import { MESSAGE_BYTES_MAX, Outbox } from './outbox.ts';
+import { isWaitingFor, type PendingRequest, PendingRequests } from './pending-requests.ts';
+import { RequestDeduplicator } from './request-deduplicator.ts';
+import type { Responder } from './responder.ts';
+import { SilentPeers } from './silent-peers.ts';
+import { checkLinearizable, checkTopology, isForOtherKeyspace } from './topology-checks.ts';
+import { UnknownMembers } from './unknown-members.ts';
+
+const SWEEP_INTERVAL_MS = 20;
+/** A longer gap between two sweeps is a stall of this process, which may have unread responses. */
+const OWN_STALL_MS = 200;
+/** A member for which a request with `endsOnSilence` waits is probed at this interval. */
+const PROBE_MS = 100;
+/** The response to the first probe is due after this time and a round trip. */
+const UNANSWERED_MS = PROBE_MS + 2 * SWEEP_INTERVAL_MS;
+/**
+ * Only a request with such a time limit gives its member up early. A shorter limit may end during
+ * the election, with an unknown outcome. A longer limit belongs to a large value or a slow command.
+ */
+const USUAL_BUDGET_MS = { min: 2_000, max: 4_000 };
+/** How long a node that gossip reports as down may still respond, because it may be stopping. */
+const FAREWELL_MS = 500;
+
+/**
+ * How long to wait for the replies to a relayed request before contacting the members directly:
+ * this multiple of the delegate's typical response time, but at least RELAY_MS_MIN.
+ */
+const RELAY_TIMEOUT_FACTOR = 4;
+const RELAY_MS_MIN = 40;
+/** The relay timeout while the delegate's typical response time is unknown. */
+const RELAY_MS_UNKNOWN = 400;
+
+const OTHER_CLUSTER =
+  'the sender belongs to another cluster: the same cluster-name, members and copies must be ' +
+  'set on all nodes';
+
+const NO_MEMBER = 'the sender is not in the list of members';
+const LOST = 'the sender was declared lost';
+
+const OTHER_CLUSTER_FAULT: LinkFault = {
+  cause: 'cluster-name',
+  why: 'it has a different cluster name, member list or number of copies',
+};
+const OTHER_UUID_FAULT: LinkFault = {
+  cause: 'cluster-name',
+  why: 'its data belongs to another cluster with the same cluster name',
+};
+const OLD_RELEASE_FAULT: LinkFault = {
+  cause: 'release',
+  why: 'it runs a release that is too old for this cluster',
+};
+
+export interface RemotePeersDependencies {
+  readonly map: ClusterMap;
+  readonly identity: ClusterIdentity;
+  readonly clock: Clock;
+  /**
+   * A forwarded write that arrives later than this is rejected, because its sender has given up on
+   * it.
+   */
+  readonly requestMs: number;
+  readonly pauses: PauseDetector;
+  readonly random: Random;
+  readonly log: Log;
+  /** The replica's hybrid time is sent with every frame, and advanced by the frames that arrive. */
+  readonly replica: Pick<Replica, 'time' | 'hybridClock'>;
+  readonly rollback: Pick<RollbackDetector, 'observe' | 'stateOf' | 'statesFor'>;
+}
+
+/** The handlers for messages from other nodes. */
+export interface MessageHandlers {
+  readonly responder: Pick<Responder, 'respond'>;
+  readonly gossip: Pick<GossipAgent, 'receive'>;
+  readonly topology: Pick<TopologyLearner, 'observeEpoch' | 'adopt'>;
+  readonly foreignClusters: Pick<ForeignClusters, 'handleFrame'>;
+  readonly addressGuard: AddressGuard;
+}
+
+export interface PeerCounters {
+  framesSent: number;
+  framesReceived: number;
+  framesRefused: number;
+  /** Number of requests that carried the fast-path reads or writes of one tick. */
+  batchesSent: number;
+  requestsLost: number;
+  /** Number of relayed requests that had to be resent directly. */
+  relaysRepeated: number;
+  gossipBytesSent: number;
+  gossipBytesReceived: number;
+}
+
+export class RemotePeers implements Peers, Receiver {
+  readonly counters: PeerCounters = {
+    framesSent: 0,
+    framesReceived: 0,
+    framesRefused: 0,
+    batchesSent: 0,
+    requestsLost: 0,
+    relaysRepeated: 0,
+    gossipBytesSent: 0,
+    gossipBytesReceived: 0,
+  };
+  readonly #dependencies: RemotePeersDependencies;
+  readonly #message = new ByteWriter(4096);
+  /** The outbox of each member, created with the first message to it. */
+  readonly #outboxes: Outbox[] = [];
+  /** The members whose outboxes have received a message in this tick. */
+  readonly #addressed = new WorkList<MemberIndex>();
+  readonly #flushAtTickEnd: () => void;
+  readonly #pendingRequests: PendingRequests;
+  readonly #deduplicator = new RequestDeduplicator();
+  readonly #lateWrites: LateWrites;
+  readonly #silentPeers = new SilentPeers();
+  readonly #linkProbes: LinkProbes;
+  readonly #unknownMembers: UnknownMembers;
+  readonly #sender: SenderIdentity;
+  /** The message handlers; undefined until open() is called. No frame arrives before that call. */
+  #handlers: MessageHandlers | undefined;
+  #endpoint: Endpoint | undefined;
+  #isSweeping = false;
+  readonly #stalls = new OwnPauses();
+  /** The monotonic time of the last probe, by member. */
+  readonly #probedMs: number[] = [];
+
+  constructor(dependencies: RemotePeersDependencies) {
+    this.#dependencies = dependencies;
+    const { map } = dependencies;
+    const { clusterTag, selfNumber: sender } = map;
+    this.#sender = {
+      clusterTag,
+      sender,
+      release: map.releases.own,
+      get epoch() {
+        return map.epoch;
+      },
+      get clusterUuid() {
+        return dependencies.identity.bytes;
+      },
+    };
+    const start = dependencies.random.u32();
+    this.#pendingRequests = new PendingRequests(start);
+    this.#lateWrites = new LateWrites(dependencies, start);
+    // The frames leave after all other work at the end of the tick, which adds messages to them.
+    const flush = (member: MemberIndex) => this.#flush(member);
+    this.#flushAtTickEnd = prepareLastInTick(dependencies.clock, () =>
+      this.#addressed.drain(flush),
+    );
+    this.#unknownMembers = new UnknownMembers({
+      ...dependencies,
+      send: (to, message) => this.#endpoint?.send(to, this.#frameOf(message)),
+      take: (topology) => this.#handlers?.topology.adopt(topology),
+    });
+    this.#linkProbes = new LinkProbes({
+      ...dependencies,
+      getEndpoint: () => this.#endpoint,
+      frameOf: (message) => this.#frameOf(message),
+      nextRequestId: () => this.#pendingRequests.nextId(),
+      onStalled: (member) => this.#giveUpRequestsTo(member),
+    });
+  }
+
+  /**
+   * Starts listening, at `bind` if that differs from the address in the topology. Until then every
+   * request is lost. Rejects with the errors of Network.open.
+   */
+  async open(network: Network, handlers: MessageHandlers, bind?: Address): Promise<void> {
+    const { map } = this.#dependencies;
+    this.#handlers = handlers;
+    const { peerAddress } = map.members[map.self] as ClusterMember;
+    this.#endpoint = await network.open(peerAddress, this, bind);
+  }
+
+  /** Reports all pending requests as lost and closes the endpoint. */
+  async close(): Promise<void> {
+    const endpoint = this.#endpoint;
+    this.#endpoint = undefined;
+    for (const { id, members } of this.#pendingRequests.list()) this.#reportAllLost(id, members);
+    await endpoint?.close();
+  }
+
+  /** Call it at every tick of gossip. */
+  tick(nowMs: number): void {
+    this.#linkProbes.tick(nowMs);
+  }
+
+  sendRequest(members: readonly MemberIndex[], call: PeerCall): void {
+    if (members.length > COPIES_MAX) {
+      // A pending request tracks only so many recipients, and a broadcast may have more.
+      this.sendRequest(members.slice(0, COPIES_MAX), call);
+      this.sendRequest(members.slice(COPIES_MAX), call);
+      return;
+    }
+    const { map, clock } = this.#dependencies;
+    const { id } = this.#pendingRequests.open(members, call, clock.monotonicMs());
+    this.#message.clear();
+    const { request } = call;
+    writeMessage(this.#message, { kind: 'request', requestId: id, request });
+    const { length } = this.#message;
+    const isBatch = BATCHES.has(request.kind);
+    for (const member of members) {
+      const isReachable = this.#endpoint !== undefined && map.isAlive(member);
+      if (isReachable && member === map.self) this.#sendToSelf(id, request);
+      else if (isReachable && length <= MESSAGE_BYTES_MAX) {
+        if (isBatch) this.counters.batchesSent += 1;
+        this.#enqueue(member);
+        if (call.leavesAtOnce) this.#flush(member);
+      } else this.#settleSoon(id, member, isReachable ? tooLarge(length) : LOST_UNSENT);
+    }
+    call.onOpen?.(this.#reportAllLost.bind(this, id, members));
+    this.#sweepSoon();
+  }
+
+  /**
+   * Handles a request to this node locally. It cannot use the network, because frames from this
+   * node that come back are dropped as meant for a previous owner of its address.
+   */
+  #sendToSelf(id: number, request: Request): void {
+    const { self } = this.#dependencies.map;
+    queueMicrotask(() => {
+      this.#handlers?.responder.respond(request, (reply) => this.#settle(id, self, reply));
+    });
+  }
+
+  clockMs(): number {
+    return this.#lateWrites.clockMs();
+  }
+
+  requestThrough(members: readonly MemberIndex[], call: RelayableCall): void {
+    if (members.length > COPIES_MAX) {
+      // A migrating slot has its old and its new primaries.
+      this.requestThrough(members.slice(0, COPIES_MAX), call);
+      this.requestThrough(members.slice(COPIES_MAX), call);
+      return;
+    }
+    const { map, clock } = this.#dependencies;
+    const alive = members.filter((member) => map.isAlive(member));
+    const { detector } = map.gossip;
+    const delegate = alive.find((member) => !detector.isSlow(member)) ?? alive[0];
+    if (delegate === undefined || alive.length === 1) {
+      this.sendRequest(members, call);
+      return;
+    }
+    const nowMs = clock.monotonicMs();
+    const typicalMs = detector.answerMs(delegate);
+    const waitMs = typicalMs === undefined ? RELAY_MS_UNKNOWN : RELAY_TIMEOUT_FACTOR * typicalMs;
+    const relay = { delegate, call, untilMs: nowMs + Math.max(RELAY_MS_MIN, waitMs) };
+    const { id } = this.#pendingRequests.open(members, call, nowMs, relay);
+    const others = alive.filter((member) => member !== delegate);
+    const targets = others.map((member) => map.nodeNumber(member));
+    this.#message.clear();
+    const { request } = call;
+    writeMessage(this.#message, { kind: 'relay', requestId: id, targets, request });
+    const isSendable = this.#message.length <= MESSAGE_BYTES_MAX && this.#endpoint !== undefined;
+    if (isSendable) this.#enqueue(delegate);
+    if (isSendable && BATCHES.has(request.kind)) this.counters.batchesSent += 1;
+    const unsent = isSendable ? members.filter((member) => !alive.includes(member)) : members;
+    for (const member of unsent) this.#settleSoon(id, member, LOST_UNSENT);
+    this.#sweepSoon();
+  }
+
+  /** Gossip travels in its own frames on its own connection, so it never waits behind data. */
+  gossip({ to, exchange, message }: Outgoing): void {
+    const address = this.#dependencies.map.members[to]?.peerAddress;
+    if (address === undefined || this.#endpoint === undefined) return;
+    if (this.#handlers?.addressGuard.isMuted) return;
+    const nowMs = this.#dependencies.clock.monotonicMs();
+    if (message.kind === 'digest')
+      this.#silentPeers.beforeGossip(this.#endpoint, to, address, nowMs);
+    // Disk states and cluster time are left to the response, which keeps a digest small.
+    const receiver = message.kind === 'digest' ? undefined : to;
+    const frame = this.#frameOf({ kind: 'gossip', requestId: exchange, gossip: message }, receiver);
+    this.counters.gossipBytesSent += frame.length;
+    this.#endpoint.send(address, frame, 'gossip');
+  }
+
+  /** Sends a frame of identity/address-guard.ts. */
+  sendIntroduction(address: Address, frame: Buffer): void {
+    this.#endpoint?.send(address, frame, 'gossip');
+  }
+
+  /**
+   * Requests the topology from a node of another cluster. The frame has no UUID and epoch 0, so
+   * that node responds as it would to a member with an empty directory, and learns nothing from it.
+   */
+  requestForeignTopology(address: Address): void {
+    const w = new ByteWriter();
+    writeHeader(w, { ...this.#sender, epoch: 0, clusterUuid: undefined });
+    const request = { kind: 'exchange-topology', epoch: 0 } as const;
+    writeMessage(w, { kind: 'request', requestId: 0, request });
+    this.#endpoint?.send(address, w.view());
+  }
+
+  /**
+   * Returns a frame with only this message, valid until the next message is written. Without a
+   * `receiver`, the frame has no disk states and no cluster time.
+   */
+  #frameOf(message: Message, receiver?: MemberIndex): Buffer {
+    const { map, replica, rollback } = this.#dependencies;
+    const w = this.#message;
+    w.clear();
+    writeHeader(w, this.#sender);
+    const at = receiver === undefined ? 0 : reserveDiskStates(w);
+    const timeAt = receiver === undefined ? 0 : reserveClusterTime(w);
+    setTime(w, replica.time);
+    writeMessage(w, message);
+    const frame = w.view();
+    if (receiver !== undefined) setDiskStates(frame, at, rollback.statesFor(receiver));
+    if (receiver !== undefined) setClusterTime(frame, timeAt, map.erasableMs());
+    return frame;
+  }
+
+  /**
+   * Handles a received frame. If it turns out to be malformed, its earlier messages have taken
+   * effect.
+   */
+  onFrame(frame: Buffer, from: Sender): void {
+    this.counters.framesReceived += 1;
+    try {
+      const r = new ByteReader(frame);
+      let isDetached = false;
+      const header = readHeader(r);
+      const guard = this.#handlers?.addressGuard;
+      if (guard === undefined || guard.intercept(header, r, from)) return;
+      const member = this.#memberOf(header, from);
+      if (member === 'unknown' && this.#unknownMembers.handleFrame(header, r, from)) return;
+      if (typeof member === 'string')
+        this.#handlers?.foreignClusters.handleFrame(header, r, from.address);
+      if (typeof member !== 'number' || !guard.accepts(member, frame, from)) return;
+      this.#dependencies.identity.observeHeader(member, header);
+      this.#dependencies.map.releases.record(member, header.release);
+      if (header.diskStates) this.#dependencies.rollback.observe(member, header.diskStates);
+      if (this.#dependencies.map.members[member]?.peerAddress !== from.address) {
+        this.#dependencies.map.recordAddresses(member, { peerAddress: from.address });
+      }
+      if (header.epoch > this.#dependencies.map.epoch)
+        this.#handlers?.topology.observeEpoch(member, header.epoch);
+      this.#dependencies.replica.hybridClock.observe(header.time);
+      this.#dependencies.map.time.observe(header.clusterMs ?? 0);
+      let hasUnrelayedReply = false;
+      while (r.left > 0) {
+        if (!isDetached && !isBatchAt(frame, r.at)) {
+          // Keys and values are views of the frame, and may have to wait for the disk.
+          r.detachViews();
+          isDetached = true;
+        }
+        const message = readMessage(r);
+        if (this.#linkProbes.handle(member, message)) continue;
+        if (!hasUnrelayedReply && this.#isUnrelayedReply(message, member)) {
+          this.#recordReply(member);
+          hasUnrelayedReply = true;
+        }
+        this.#handleMessage(member, header, message);
+        if (message.kind === 'gossip') this.counters.gossipBytesReceived += frame.length;
+      }
+    } catch (error) {
+      this.counters.framesRefused += 1;
+      this.#dependencies.log.warn('frame refused', {
+        ...this.#nameOf(from),
+        why: messageOf(error),
+      });
+    }
+  }
+
+  onLost(peer: Address, fault?: LinkFault): void {
+    const { map, clock } = this.#dependencies;
+    this.#handlers?.addressGuard.recordFailure(peer);
+    const member = map.memberAt(peer);
+    if (member === undefined) return;
+    if (fault !== undefined) map.recordLinkFault(peer, fault);
+    // On a stalled link, every TLS handshake may fail while the old gossip connection works.
+    if (!map.isStalled(member)) map.gossip.detector.recordDisconnect(member, clock.monotonicMs());
+    this.#giveUpRequestsTo(member);
+  }
+
+  #giveUpRequestsTo(member: MemberIndex): void {
+    for (const open of this.#pendingRequests.list()) {
+      if (open.relay?.delegate === member) this.#resendWithoutRelay(open);
+      if (!open.call.waitsForDeadline)
+        this.#settle(open.id, member, { kind: 'lost', wasSent: true });
+      else if (isWaitingFor(open, member)) open.slowMs = 0;
+    }
+  }
+
+  /**
+   * Returns the member that sent a frame: `unknown` if it joined in a later epoch, `foreign` if it
+   * has this cluster's id but another UUID, and undefined if the frame is rejected for another
+   * reason.
+   */
+  #memberOf(
+    { sender, clusterTag, clusterUuid, epoch, release }: FrameHeader,
+    from: Sender,
+  ): MemberIndex | 'unknown' | 'foreign' | undefined {
+    const { identity, map, log } = this.#dependencies;
+    const member = map.memberNumbered(sender);
+    const isSameCluster = clusterTag === map.clusterTag;
+    if (isSameCluster && identity.conflictsWith(clusterUuid)) {
+      this.counters.framesRefused += 1;
+      map.recordLinkFault(from.address, OTHER_UUID_FAULT);
+      return 'foreign';
+    }
+    // A frame from this node itself was meant for a node that previously had this address.
+    if (isSameCluster && member === map.self) return undefined;
+    const isLost = member !== undefined && map.isLost(member);
+    const isOld = isTooOld(release, map.topology.release);
+    if (isSameCluster && member !== undefined && !isLost && !isOld) return member;
+    this.counters.framesRefused += 1;
+    if (isSameCluster && isLost) map.recordLostMemberContact(member);
+    if (isSameCluster && !isLost && !isOld && epoch > map.epoch) return 'unknown';
+    if (!isSameCluster) map.recordLinkFault(from.address, OTHER_CLUSTER_FAULT);
+    else if (isOld && !isLost) map.recordLinkFault(from.address, OLD_RELEASE_FAULT);
+    const reason =
+      isSameCluster && isOld && !isLost
+        ? explainOldRelease('the sender', map.topology.release)
+        : { why: isLost ? LOST : isSameCluster ? NO_MEMBER : OTHER_CLUSTER };
+    log.warn('frame of a stranger refused', { ...this.#nameOf(from), sender, ...reason });
+    return undefined;
+  }
+
+  /** Identifies the sender in the log. */
+  #nameOf({ address, machine }: Sender) {
+    const { map } = this.#dependencies;
+    const index = map.memberAt(address);
+    const member = index === undefined ? undefined : map.members[index]?.name;
+    return { member, peer: address, machine };
+  }
+
+  #handleMessage(member: MemberIndex, header: FrameHeader, message: Message): void {
+    const { requestId } = message;
+    if (message.kind === 'reply') this.#settle(requestId, member, message.reply);
+    else if (message.kind === 'gossip') this.#handleGossip(member, requestId, message.gossip);
+    else this.#handleRequest(member, header, message);
+  }
+
+  #handleRequest(
+    member: MemberIndex,
+    { sender, epoch }: FrameHeader,
+    message: Extract<Message, { request: unknown }>,
+  ): void {
+    const { map } = this.#dependencies;
+    const { request, requestId } = message;
+    if (message.kind === 'relay' && !map.isOutdated(member, epoch)) {
+      if (!isForOtherKeyspace(map, request, epoch)) this.#relay(message, sender);
+    }
+    const isWrite = 'sentMs' in request;
+    const arrival = isWrite ? this.#lateWrites.judge(request) : undefined;
+    const lateMs = arrival?.lateMs ?? 0;
+    // The reply to a relayed request goes to the original requester, not to the delegate.
+    const requester = message.kind === 'relayed' ? map.memberNumbered(message.requester) : member;
+    const refused =
+      checkTopology(map, member, request, epoch) ??
+      arrival?.refusal ??
+      checkLinearizable(map, requester, request);
+    if (isWrite && !this.#deduplicator.isFirst(sender, requestId)) return;
+    if (requester === undefined || requester === map.self) return;
+    const reply = (response: Reply) => this.#reply(requester, requestId, response);
+    if (refused === undefined) this.#handlers?.responder.respond(request, reply, lateMs, sender);
+    else reply(refused);
+  }
+
+  /** Relays a request to members that are nearer to this node than to the requester. */
+  #relay({ requestId, targets, request }: Relay, requester: number): void {
+    const { map } = this.#dependencies;
+    this.#message.clear();
+    writeMessage(this.#message, { kind: 'relayed', requestId, requester, request });
+    for (const target of targets) {
+      const member = map.memberNumbered(target);
+      if (member === undefined || member === map.self || !map.isAlive(member)) continue;
+      if (this.#message.length <= MESSAGE_BYTES_MAX) this.#enqueue(member);
+    }
+  }
+
+  /**
+   * Resends a relayed request directly to the members that have not replied and may not have
+   * received it.
+   */
+  #resendWithoutRelay(open: PendingRequest): void {
+    const { id, relay, members } = open;
+    if (relay === undefined) return;
+    open.relay = undefined;
+    this.counters.relaysRepeated += 1;
+    this.#message.clear();
+    const { request } = relay.call;
+    writeMessage(this.#message, { kind: 'request', requestId: id, request });
+    for (const member of members) {
+      if (!isWaitingFor(open, member)) continue;
+      const fits = this.#message.length <= MESSAGE_BYTES_MAX;
+      if (fits && this.#dependencies.map.isAlive(member)) this.#enqueue(member);
+      // Settle later, because the callback may immediately send to a fallback and overwrite
+      // `#message`.
+      else this.#settleSoon(id, member, { kind: 'lost', wasSent: true });
+    }
+  }
+
+  /**
+   * Whether the message proves that this node's own messages reach the member. The reply to a
+   * relayed request does not, because the request went through the delegate.
+   */
+  #isUnrelayedReply({ kind, requestId }: Message, member: MemberIndex): boolean {
+    return kind === 'reply' && !this.#pendingRequests.isRelayed(requestId, member);
+  }
+
+  /** Clears a member of suspicion. This requires a reply, which shows that both directions work. */
+  #recordReply(member: MemberIndex): void {
+    const { map, clock } = this.#dependencies;
+    map.gossip.detector.recordResponse(member, clock.monotonicMs());
+    this.#silentPeers.recordResponse(member, 'data');
+  }
+
+  #handleGossip(member: MemberIndex, exchange: number, message: GossipMessage): void {
+    const { map } = this.#dependencies;
+    if (message.kind === 'digest') {
+      map.time.recordReading(map.machineOf(member), message.sentMs);
+      map.fingerprints.recordDigest(member, message.stamps);
+    } else {
+      map.time.synchronizeByClocks();
+      this.#silentPeers.recordResponse(member, 'gossip');
+      map.linkFaults.delete(member);
+    }
+    this.#handlers?.gossip.receive(member, exchange, message);
+  }
+
+  #reply(member: MemberIndex, requestId: number, reply: Reply): void {
+    this.#message.clear();
+    writeMessage(this.#message, { kind: 'reply', requestId, reply });
+    if (this.#message.length <= MESSAGE_BYTES_MAX) this.#enqueue(member);
+    else this.#reply(member, requestId, tooLarge(this.#message.length));
+  }
+
+  /** Adds `#message` to the frame for `member`. */
+  #enqueue(member: MemberIndex): void {
+    const outbox = this.#outboxes[member] ?? this.#outboxTo(member);
+    if (this.#addressed.isEmpty) this.#flushAtTickEnd();
+    if (outbox.isEmpty) this.#addressed.add(member);
+    outbox.add(this.#message);
+    if (outbox.isFull) this.#flush(member);
+  }
+
+  #outboxTo(member: MemberIndex): Outbox {
+    const outbox = new Outbox(this.#sender, this.#dependencies.map);
+    this.#outboxes[member] = outbox;
+    return outbox;
+  }
+
+  #flush(member: MemberIndex): void {
+    const outbox = this.#outboxes[member];
+    const address = this.#dependencies.map.members[member]?.peerAddress;
+    if (outbox === undefined || outbox.isEmpty || address === undefined) return;
+    const { replica, rollback } = this.#dependencies;
+    const frame = outbox.take(replica.time, rollback.statesFor(member));
+    this.counters.framesSent += 1;
+    this.#endpoint?.send(address, frame);
+  }
+
+  #settle(id: number, member: MemberIndex, response: PeerResponse): void {
+    const call = this.#pendingRequests.settle(id, member);
+    if (call === undefined) return;
+    if (response.kind === 'lost') this.counters.requestsLost += 1;
+    call.onResponse(member, response);
+  }
+
+  #settleSoon(id: number, member: MemberIndex, response: PeerResponse): void {
+    queueMicrotask(() => this.#settle(id, member, response));
+  }
+
+  #reportAllLost(id: number, members: readonly MemberIndex[]): void {
+    for (const member of members) this.#settle(id, member, { kind: 'lost', wasSent: true });
+  }
+
+  #sweepSoon(): void {
+    if (!this.#isSweeping) this.#scheduleSweep();
+  }
+
+  #scheduleSweep(): void {
+    this.#isSweeping = true;
+    const { clock } = this.#dependencies;
+    const fromMs = clock.monotonicMs();
+    clock.after(SWEEP_INTERVAL_MS, () => {
+      this.#isSweeping = false;
+      if (clock.monotonicMs() - fromMs > OWN_STALL_MS) this.#stalls.add(clock.monotonicMs());
+      this.#sweep();
+      if (this.#pendingRequests.size > 0) this.#sweepSoon();
+    });
+  }
+
+  #sweep(): void {
+    const nowMs = this.#dependencies.clock.monotonicMs();
+    for (const open of this.#pendingRequests.listWithDeadline()) {
+      if (open.call.endsOnSilence) this.#watch(open, nowMs);
+      if (nowMs - open.sentMs >= LATE_REQUEST_MS) this.#hastenProbes(open);
+      if (open.slowMs <= nowMs) {
+        open.slowMs = Number.POSITIVE_INFINITY;
+        open.call.onSlow?.();
+      }
+      if (open.relay !== undefined && open.relay.untilMs <= nowMs) this.#resendWithoutRelay(open);
+      if (open.deadlineMs > nowMs) continue;
+      this.#reportTimeouts(open, nowMs);
+      this.#reportAllLost(open.id, open.members);
+    }
+  }
+
+  #hastenProbes(open: PendingRequest): void {
+    for (const member of open.members) {
+      if (isWaitingFor(open, member)) this.#linkProbes.hasten(member);
+    }
+  }
+
+  /** Probes the member of a late request, and ends the request if the member is down or silent. */
+  #watch({ call, id, members, sentMs }: PendingRequest, nowMs: number): void {
+    const { map } = this.#dependencies;
+    const member = members[0] as MemberIndex;
+    const isUsual = call.budgetMs >= USUAL_BUDGET_MS.min && call.budgetMs <= USUAL_BUDGET_MS.max;
+    const isPatient = !isUsual || !this.#isEasilyReplaced(member);
+    const wait = { sentMs, stalls: this.#stalls, isPatient };
+    const unansweredMs = map.gossip.detector.recordWait(member, wait, nowMs);
+    const dueMs = UNANSWERED_MS + (map.gossip.detector.answerMs(member) ?? 0);
+    if (unansweredMs >= dueMs && isUsual) call.onUnanswered?.();
+    const isDown = !map.isAlive(member) && nowMs - sentMs >= FAREWELL_MS;
+    if (isDown || map.isSilent(member)) this.#reportAllLost(id, members);
+    else if (unansweredMs >= PROBE_MS && nowMs - (this.#probedMs[member] ?? 0) >= PROBE_MS) {
+      this.#probedMs[member] = nowMs;
+      // Every reply counts as a response, so the probe need not be a pending request.
+      const requestId = this.#pendingRequests.nextId();
+      this.#message.clear();
+      writeMessage(this.#message, { kind: 'request', requestId, request: { kind: 'read-clock' } });
+      this.#enqueue(member);
+    }
+  }
+
+  /** Whether the member is nearby, and the other members all respond and can elect a leader. */
+  #isEasilyReplaced(member: MemberIndex): boolean {
+    const { map } = this.#dependencies;
+    if (map.dataCenterOf(member) !== map.dataCenterOf(map.self)) return false;
+    const isAvailable = (each: MemberIndex) => map.isAlive(each) && !map.isSilent(each);
+    return (
+      map.present.length > 2 && map.present.every((each) => each === member || isAvailable(each))
+    );
+  }
+
+  /** Reports to the failure detector the members that let a request time out. */
+  #reportTimeouts(open: PendingRequest, nowMs: number): void {
+    const { detector } = this.#dependencies.map.gossip;
+    const { sentMs } = open;
+    const recipients = open.relay === undefined ? open.members : [open.relay.delegate];
+    for (const member of recipients) {
+      if (!isWaitingFor(open, member)) continue;
+      detector.recordTimeout(member, sentMs, nowMs);
+      this.#silentPeers.recordSent(member, 'data', sentMs);
+    }
+  }
+}
+
+const BATCHES: ReadonlySet<Request['kind']> = new Set([
+  'store-many',
+  'compare-many',
+  'coordinate-many',
+  'read-many',
+  'store-hints',
+]);
+
+const LOST_UNSENT: PeerResponse = { kind: 'lost', wasSent: false };
+
+function tooLarge(bytes: number): Reply {
+  const why = `a message of ${bytes} bytes exceeds the limit of the other node`;
+  const fix = 'Request less at a time, or split the value over several keys.';
+  return { kind: 'refused', code: 'VALUE_TOO_LARGE', why, fix };
+}

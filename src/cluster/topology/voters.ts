@@ -1,0 +1,62 @@
+// Chooses the members that decide the next topology (consensus/).
+
+import { assert } from '../../base/assert.ts';
+import { countMachines, machineOf } from '../../base/process-names.ts';
+import type { MemberIndex } from '../../dynamo/protocol/addressing.ts';
+import { type ClusterMember, isPresent } from './topology.ts';
+
+const VOTERS_MAX = 5;
+
+/**
+ * Chooses the voters for the next topology: an odd number, at most five. They are spread over data
+ * centers, racks and hosts as far as possible, so that no single failure takes out a majority.
+ * Leaving members are chosen only if too few others are eligible. A machine with several processes
+ * has one vote, because its processes fail together.
+ */
+export function chooseVoters(
+  members: readonly ClusterMember[],
+  isEligible: (member: MemberIndex) => boolean = () => true,
+): readonly MemberIndex[] {
+  const able = members.flatMap((member, index) => {
+    return isPresent(member) && isEligible(index) ? [{ member, index }] : [];
+  });
+  const byMachine = Map.groupBy(able, ({ member }) => machineOf(member.name));
+  const eligible = [...byMachine.values()].flatMap((processes) => processes.slice(0, 1));
+  assert(eligible.length > 0, 'a cluster must have at least one member that can vote');
+  const staying = members.filter((member) => !isLeaving(member) && isPresent(member));
+  const most = Math.max(1, Math.min(VOTERS_MAX, countMachines(staying), eligible.length));
+  const count = most - (most % 2 === 0 ? 1 : 0);
+  const voters: MemberIndex[] = [];
+  const seen = new Map<string, number>();
+  const penalties = (member: ClusterMember) => {
+    const { dataCenter, rack, host } = member;
+    const locations = [dataCenter, `${dataCenter}\n${rack}`, `${dataCenter}\n${rack}\n${host}`];
+    return [isLeaving(member) ? 1 : 0, ...locations.map((location) => seen.get(location) ?? 0)];
+  };
+  while (voters.length < count) {
+    const open = eligible.filter(({ index }) => !voters.includes(index));
+    const next = open.reduce((a, b) => {
+      return isLess(penalties(b.member), penalties(a.member)) ? b : a;
+    });
+    voters.push(next.index);
+    const { dataCenter, rack, host } = next.member;
+    for (const location of [
+      dataCenter,
+      `${dataCenter}\n${rack}`,
+      `${dataCenter}\n${rack}\n${host}`,
+    ]) {
+      seen.set(location, (seen.get(location) ?? 0) + 1);
+    }
+  }
+  return voters.sort((a, b) => a - b);
+}
+
+function isLeaving({ membership }: ClusterMember): boolean {
+  return membership === 'leaving';
+}
+
+/** Compares lists of numbers by their first difference. */
+function isLess(a: readonly number[], b: readonly number[]): boolean {
+  const at = a.findIndex((value, index) => value !== b[index]);
+  return at >= 0 && (a[at] as number) < (b[at] as number);
+}

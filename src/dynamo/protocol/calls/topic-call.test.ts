@@ -1,0 +1,31 @@
+import { equal, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import fc from 'fast-check';
+import { mutants, readOrExpectedError } from '../../../../test/support/inputs/test-fuzz.ts';
+import { ServerLink } from '../../../cluster/node/server-link.ts';
+import { TopicCall } from './topic-call.ts';
+
+const topics = { join: (words: readonly string[]) => words.join('+') };
+const call = new TopicCall<typeof topics>('machine');
+const servers = new ServerLink();
+servers.handle(call, call.dispatchTo(topics));
+
+function respond(json: Buffer | string): string {
+  return String(servers.respond(Buffer.concat([Buffer.of(call.kind), Buffer.from(json)])));
+}
+
+test('an unknown topic or argument gets an empty response', () => {
+  equal(respond('["join",["a","b"]]'), '"a+b"');
+  for (const json of ['["later"]', '["toString"]', '["join",7]', 'null', '']) {
+    equal(respond(json), '', json);
+  }
+});
+
+test('a damaged request is refused, or gets a result or an empty response', () => {
+  fc.assert(
+    fc.property(mutants([Buffer.from('["join",["a","b"]]')]), (bytes) => {
+      const response = readOrExpectedError(() => respond(bytes), ['BAD_BYTES']) ?? '';
+      ok(response === '' || typeof JSON.parse(response) === 'string');
+    }),
+  );
+});

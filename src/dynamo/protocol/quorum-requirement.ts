@@ -1,0 +1,237 @@
+// Turns a consistency level into a quorum requirement, which defines the responses that a request
+// waits for. A requirement consists of clauses. Each clause is a number of responses, either from
+// all replicas of the key or from the replicas in one data center. The requirement is met when
+// every clause is met.
+//
+//   copies: east 3, west 2    R or W          clauses
+//                             2               2 of all
+//                             quorum          3 of all
+//                             local-quorum    2 of east, if the client asked a node in east
+//                             each-quorum     2 of east and 2 of west
+//
+// A read sees every acknowledged write if each set of replicas that meets the requirement of the
+// read intersects each set that meets the requirement of the write. quorum-requirement.test.ts
+// checks this by enumeration.
+
+import { KvorumError } from '../../base/errors.ts';
+import type { MemberIndex } from './addressing.ts';
+import { type ConsistencyLevel, LEVEL_NAMES, majority } from './consistency-level.ts';
+import type { Keyspace } from './keyspace.ts';
+
+export interface Clause {
+  /** The data center whose responses count. If absent, responses from any data center count. */
+  readonly dataCenter?: string;
+  /** The members whose responses count. If absent, responses from any replica of the key count. */
+  readonly among?: readonly MemberIndex[];
+  /** Number of responses to wait for, at least 1. */
+  readonly needed: number;
+}
+
+/**
+ * A requirement has at least one clause, and at most one per data center. A write to a migrating
+ * slot needs the clauses of both the old and the new replica set, each limited to the primaries of
+ * that set.
+ */
+export type QuorumRequirement = readonly Clause[];
+
+/** Looks up the data center of a member. */
+export interface MemberLocations {
+  dataCenterOf(member: MemberIndex): string;
+}
+
+/**
+ * Progress of a request: the counts of its first unmet clause, or of the first clause if all are
+ * met.
+ */
+export interface Progress {
+  readonly needed: number;
+  readonly got: number;
+  /** Data center whose replicas were counted; if absent, all replicas were. */
+  readonly dataCenter?: string | undefined;
+}
+
+/** A consistency level, with the inputs that are needed to compute its replica counts. */
+export interface RequestedLevel {
+  readonly letter: 'R' | 'W';
+  readonly level: ConsistencyLevel;
+  /**
+   * Data center of the node that received the client's request. It defines `local` in
+   * `local-quorum`.
+   */
+  readonly home: string;
+}
+
+type ReplicaCounts = Pick<Keyspace, 'name' | 'n' | 'copies'>;
+
+/**
+ * Returns the quorum requirement for a level. Throws BAD_OPTION for an impossible number, and
+ * LEVEL_IMPOSSIBLE for an impossible named level.
+ */
+export function requirementOf(
+  keyspace: ReplicaCounts,
+  { letter, level, home }: RequestedLevel,
+): QuorumRequirement {
+  const { n } = keyspace;
+  switch (level) {
+    case 'one':
+      return fromAny(1);
+    case 'quorum':
+      return fromAny(majority(n));
+    case 'all':
+      return fromAny(n);
+    case 'local-quorum':
+      return [clauseOf(home, localCopies(keyspace, home))];
+    case 'each-quorum': {
+      const copies = countedCopies(keyspace, level);
+      return Object.entries(copies).map(([name, count]) => clauseOf(name, count));
+    }
+  }
+  if (level >= 1 && level <= n) return fromAny(level);
+  throw new KvorumError(
+    'BAD_OPTION',
+    `${letter}=${level} is impossible in keyspace "${keyspace.name}" with N=${n}`,
+    `Use a number from 1 to ${n}.`,
+  );
+}
+
+/**
+ * Returns the requirement for reads (R) or writes (W) that specify no level. Returns undefined if
+ * the default level is `local-quorum` and the data center `home` has no replicas.
+ */
+export function defaultRequirement(
+  keyspace: ReplicaCounts & Pick<Keyspace, 'r' | 'w'>,
+  letter: RequestedLevel['letter'],
+  home: string,
+): QuorumRequirement | undefined {
+  const { r, w, copies } = keyspace;
+  const level = letter === 'R' ? r : w;
+  const hasNoLocalReplicas = copies !== undefined && copies[home] === undefined;
+  if (hasNoLocalReplicas && level === 'local-quorum') return undefined;
+  return requirementOf(keyspace, { letter, level, home });
+}
+
+/** Whether a response from `member` counts toward the clause. */
+export function countsTowardClause(
+  { dataCenter, among }: Clause,
+  locations: MemberLocations,
+  member: MemberIndex,
+): boolean {
+  if (among !== undefined && !among.includes(member)) return false;
+  return dataCenter === undefined || locations.dataCenterOf(member) === dataCenter;
+}
+
+/** Returns a copy of the requirement that counts only responses from the given members. */
+export function restrictToMembers(
+  need: QuorumRequirement,
+  among: readonly MemberIndex[],
+): QuorumRequirement {
+  return need.map((clause) => ({ ...clause, among }));
+}
+
+/**
+ * Returns `need` with each clause capped at the number that `count` returns for it. Clauses of 0
+ * are dropped; if no clause remains, one response from any replica is required.
+ */
+export function limitedTo(
+  need: QuorumRequirement,
+  count: (clause: Clause) => number,
+): QuorumRequirement {
+  const within = need
+    .map((clause) => ({ ...clause, needed: Math.min(clause.needed, count(clause)) }))
+    .filter(({ needed }) => needed > 0);
+  return within.length > 0 ? within : fromAny(1);
+}
+
+/** Whether each set of replicas that meets `a` intersects each set that meets `b`. */
+export function intersects(
+  a: QuorumRequirement,
+  b: QuorumRequirement,
+  { n, copies }: Pick<Keyspace, 'n' | 'copies'>,
+): boolean {
+  const isLimited = a.some(({ among }) => among !== undefined);
+  if (!isLimited && totalOf(a) + totalOf(b) > n) return true;
+  return a.some(({ dataCenter, among, needed }) => {
+    const there = b.find((clause) => clause.dataCenter === dataCenter && clause.among === among);
+    const all = dataCenter === undefined ? (among?.length ?? n) : (copies?.[dataCenter] ?? n);
+    return there !== undefined && needed + there.needed > all;
+  });
+}
+
+export function totalOf(need: QuorumRequirement): number {
+  let total = 0;
+  for (let index = 0; index < need.length; index++) total += need[index]!.needed;
+  return total;
+}
+
+/** Returns the progress of a request to which no replica has responded. */
+export function noProgress(need: QuorumRequirement): Progress {
+  return { ...(need[0] as Clause), got: 0 };
+}
+
+/**
+ * Whether responses from rebuilding replicas may count when no other replica responds. Normally
+ * they do not count, because a rebuilding replica may be missing writes that it once acknowledged.
+ * They count once at least W replicas, and a majority of the N replicas, are rebuilding. In that
+ * case every copy of a write may have been lost, which is more than W promises to survive, so
+ * waiting is pointless. Usually this is a new cluster in which one node has not started yet.
+ */
+export function mayCountRebuilding(
+  rebuilding: number,
+  { n, w }: Pick<Keyspace, 'n' | 'w'>,
+): boolean {
+  const copies = typeof w === 'number' ? w : w === 'all' ? n : 1;
+  return rebuilding >= Math.max(copies, majority(n));
+}
+
+/** Cache for fromAny(), because nearly every request uses such a requirement. */
+const FROM_ANY: QuorumRequirement[] = [];
+
+/** Returns the requirement of `needed` responses from any replicas. */
+export function fromAny(needed: number): QuorumRequirement {
+  FROM_ANY[needed] ??= [{ needed }];
+  return FROM_ANY[needed];
+}
+
+function clauseOf(dataCenter: string, copies: number): Clause {
+  return { dataCenter, needed: majority(copies) };
+}
+
+function localCopies(keyspace: ReplicaCounts, home: string): number {
+  const copies = countedCopies(keyspace, 'local-quorum');
+  const here = copies[home];
+  if (here !== undefined) return here;
+  const why = `data center "${home}" has no replicas of keyspace "${keyspace.name}"`;
+  const fix =
+    `Send the request to a node in ${Object.keys(copies).join(' or ')}, or use another ` +
+    'consistency level.';
+  throw new KvorumError('LEVEL_IMPOSSIBLE', `local-quorum is impossible: ${why}`, fix);
+}
+
+function countedCopies({ name, n, copies }: ReplicaCounts, level: string) {
+  if (copies !== undefined) return copies;
+  const why = `keyspace "${name}" has N=${n} in total, not a replica count per data center`;
+  const fix = 'Set a count per data center, as in n = { east = 3, west = 3 }, or use quorum.';
+  throw new KvorumError('LEVEL_IMPOSSIBLE', `${level} is impossible: ${why}`, fix);
+}
+
+/**
+ * Upper bound for a numeric level, larger than any N. Only the coordinator knows the keyspace's N
+ * and checks against it.
+ */
+const NUMBER_MAX = 255;
+const DIGITS = /^[0-9]{1,3}$/;
+
+/**
+ * Parses a positive number or a case-insensitive level name. Returns undefined if `text` is
+ * neither.
+ */
+export function parseConsistencyLevel(text: string): ConsistencyLevel | undefined {
+  if (!DIGITS.test(text)) return LEVEL_NAMES.find((name) => name === text.toLowerCase());
+  const number = Number(text);
+  return number >= 1 && number <= NUMBER_MAX ? number : undefined;
+}
+
+/** Describes the accepted values of the option `letter`, for an error message. */
+export function describeValidLevels(letter: string): string {
+  return `${letter} is a whole number from 1 to ${NUMBER_MAX}, or ${LEVEL_NAMES.join(', ')}`;
+}

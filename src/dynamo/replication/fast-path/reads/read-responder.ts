@@ -1,0 +1,215 @@
+// Responds to the reads of other nodes from the local copies: it compares a batch of versions,
+// serves a batch of remote reads, or returns a single version. Like every read, these expose only
+// durable data. A version is read without its value.
+
+import { ByteReader, ByteSpan, ByteWriter } from '../../../../base/bytes.ts';
+import { KvorumError } from '../../../../base/errors.ts';
+import { type MaybePromise, thenOrNow } from '../../../../base/maybe-promise.ts';
+import { KeySpan, StoredSpan } from '../../../../parts/storage/engine.ts';
+import { readVersion } from '../../../causality/object-format.ts';
+import { PlainObject } from '../../../causality/plain-object.ts';
+import { writeVector } from '../../../causality/vector-format.ts';
+import type { KeyAt, SlotAt } from '../../../protocol/addressing.ts';
+import type { ItemsRequest, Reply } from '../../../protocol/messages/messages.ts';
+import {
+  isStringWanted,
+  isValueWanted,
+  knownVersionOf,
+  writeEntry,
+} from '../../../protocol/messages/read-items.ts';
+import { hasVersion } from '../../hot-keys/hot-key-cache.ts';
+import type { ReplicationContext } from '../../replica/context.ts';
+import { PagedCopy } from '../../strings/paged-copy.ts';
+import { KeyLoads, serveItems } from '../key-loads.ts';
+import { mayVouchFor } from './vouching.ts';
+
+/** Values that would make the response longer than this limit are omitted. */
+const REPLY_BYTES_MAX = 1024 * 1024;
+/** Initial size of the response buffer, small enough for the Node.js buffer pool. */
+const INITIAL_BUFFER_BYTES = 2048;
+
+/** Scratch objects that are reused for each item. */
+const found = new StoredSpan();
+const singleKey = new KeySpan();
+const copy = new PlainObject();
+const content = new ByteSpan();
+const watermark = new ByteWriter();
+
+/**
+ * Lists the items whose versions this node does not confirm. Their sender reads those keys again,
+ * and then learns of an unreadable copy. Throws BAD_BYTES.
+ */
+export function compareVersions(
+  context: ReplicationContext,
+  request: ItemsRequest,
+): MaybePromise<Reply> {
+  const { engine, replica, view } = context;
+  const differing: number[] = [];
+  let sequence = 0;
+  const loading = serveItems(context, request, {
+    serve: ({ index, key, value }) => {
+      const peeked = engine.peekPrefix(key, found);
+      if (peeked === 'on-disk') return false;
+      const own = peeked === 'found' ? found : undefined;
+      if (!mayVouchFor(context, key, own) || !isVersionOf(own, value)) differing.push(index);
+      else if (own !== undefined) sequence = Math.max(sequence, own.sequence);
+      return true;
+    },
+    giveUp: (item) => differing.push(item.index),
+  });
+  return thenOrNow(loading, () => {
+    const reply = { kind: 'compared-many', differing: differing.sort((a, b) => a - b) } as const;
+    return thenOrNow(replica.whenKept(view.keyspace(request.keyspace), { sequence }), () => reply);
+  });
+}
+
+/** An object begins with its version, and no version is a prefix of another version. */
+function isVersionOf(object: ByteSpan | undefined, { bytes, from, length }: ByteSpan): boolean {
+  if (object === undefined) return length === 0;
+  return length > 0 && object.startsWith(bytes, from, length);
+}
+
+/** Handles a batch of remote reads. Throws BAD_BYTES. */
+export function handleRemoteReads(
+  context: ReplicationContext,
+  request: ItemsRequest,
+): MaybePromise<Reply> {
+  const { engine, traffic } = context;
+  const { keyspace } = request;
+  const reply = new ReadReply(context, request);
+  // Each string whose pages are on disk would cost a buffer in vain.
+  let hasMissedPage = false;
+  const largeReads: Promise<void>[] = [];
+  const loading = serveItems(context, request, {
+    serve: ({ index, key, value }) => {
+      const known = knownVersionOf(value);
+      const wantsValue = known !== undefined || isValueWanted(value);
+      const peeked = engine.peekPrefix(key, found);
+      if (peeked === 'on-disk') return false;
+      if (!reply.mayServe(key, peeked === 'found' ? found : undefined)) return true;
+      if (wantsValue) traffic.note(keyspace, key.slot);
+      const length = found.length + found.omittedBytes;
+      const paged = peeked === 'found' ? PagedCopy.decodeStored(found) : undefined;
+      if (paged?.mayBeFlushed(context, key)) return true;
+      if (peeked === 'absent') reply.addAbsent(index, key, wantsValue);
+      else if (known !== undefined && (hasVersion(found, known) || !reply.hasRoomFor(length))) {
+        reply.addCopy(index, found, length, false);
+      } else if (paged !== undefined && isStringWanted(value)) {
+        const fits = !hasMissedPage && reply.hasRoomFor(paged.completeLength);
+        const complete = fits ? paged.complete(engine, key) : undefined;
+        hasMissedPage ||= fits && complete === undefined;
+        found.pointAt(complete ?? paged.stored);
+        reply.addCopy(index, found, found.length, true);
+      } else if (!wantsValue || found.omittedBytes === 0) {
+        reply.addCopy(index, found, length, wantsValue);
+      } else if (reply.reserve(length)) {
+        // The key is copied, because the frame buffer is reused during the disk read.
+        const at = { keyspace, slot: key.slot, key: Buffer.from(key.view()) };
+        largeReads.push(reply.addLarge(index, at, length));
+      }
+      return true;
+    },
+    // The sender forwards a read that has no entry, and then learns of an unreadable copy.
+    giveUp: () => undefined,
+  });
+  return thenOrNow(loading, () => {
+    if (largeReads.length === 0) return reply.whenDurable();
+    return Promise.all(largeReads).then(() => reply.whenDurable());
+  });
+}
+
+/** Like Replica.read(), but a large object may end after its version. */
+export function readVersionBytes(
+  context: ReplicationContext,
+  at: KeyAt,
+  mayLoad = true,
+): MaybePromise<Buffer | undefined> {
+  const { engine, replica, view } = context;
+  const keyspace = view.keyspace(at.keyspace);
+  const peeked = engine.peekPrefix(singleKey.of(at), found);
+  if (peeked === 'on-disk' && mayLoad) {
+    const loads = new KeyLoads(context);
+    if (loads.add(singleKey))
+      return loads.whenLoaded().then(() => readVersionBytes(context, at, false));
+  }
+  if (peeked !== 'found' || found.omittedBytes === 0) return replica.read(keyspace, at);
+  const prefix = Buffer.from(found.view());
+  return thenOrNow(replica.whenKept(keyspace, { sequence: found.sequence }), () => prefix);
+}
+
+export function lengthOfVersion(object: Buffer): number {
+  const r = new ByteReader(object);
+  readVersion(r);
+  return r.at;
+}
+
+class ReadReply {
+  readonly #context: ReplicationContext;
+  readonly #keyspace: ItemsRequest['keyspace'];
+  readonly #entries = new ByteWriter(INITIAL_BUFFER_BYTES);
+  #lastSequence = 0;
+  /** Total length of the large objects that are being read for this reply. */
+  #reservedBytes = 0;
+
+  constructor(context: ReplicationContext, { keyspace }: ItemsRequest) {
+    this.#context = context;
+    this.#keyspace = keyspace;
+  }
+
+  mayServe(key: KeySpan, own: ByteSpan | undefined): boolean {
+    const { view } = this.#context;
+    const primaries = view.primaries(view.keyspace(this.#keyspace, key.slot), key.slot);
+    return primaries.includes(view.self) && mayVouchFor(this.#context, key, own);
+  }
+
+  addAbsent(index: number, at: SlotAt, wantsValue: boolean): void {
+    watermark.clear();
+    if (wantsValue) writeVector(watermark, this.#context.watermarks.objectAt(at).context);
+    content.pointAt(watermark.reserve(0), 0, watermark.length);
+    writeEntry(this.#entries, index, 0, content);
+  }
+
+  /** `length` is that of the whole object. `object` may lack the value if that is not wanted. */
+  addCopy(index: number, object: StoredSpan, length: number, wantsValue: boolean): void {
+    const { bytes, from, sequence } = object;
+    if (wantsValue && !this.hasRoomFor(length)) return;
+    const isPlain = copy.read(bytes, from, length);
+    const versionLength = isPlain ? copy.versionEnd - from : lengthOfVersion(object.view());
+    content.pointAt(bytes, from, wantsValue ? length : versionLength);
+    writeEntry(this.#entries, index, versionLength, content);
+    if (sequence > this.#lastSequence) this.#lastSequence = sequence;
+  }
+
+  /** Makes room for addLarge(). Returns false if the object would not fit, and need not be read. */
+  reserve(length: number): boolean {
+    if (!this.hasRoomFor(length)) return false;
+    this.#reservedBytes += length;
+    return true;
+  }
+
+  /** An unreadable copy gets no entry. The retried read reports the error. */
+  async addLarge(index: number, at: KeyAt, reservedBytes: number): Promise<void> {
+    try {
+      const stored = await this.#context.engine.get(at);
+      this.#reservedBytes -= reservedBytes;
+      if (stored === undefined) return;
+      found.pointAt(stored.value);
+      found.sequence = stored.sequence;
+      if (this.mayServe(singleKey.of(at), found)) this.addCopy(index, found, found.length, true);
+    } catch (error) {
+      if (!(error instanceof KvorumError)) throw error;
+    }
+  }
+
+  whenDurable(): MaybePromise<Reply> {
+    const { replica, view } = this.#context;
+    const reply = { kind: 'read-copies', entries: this.#entries.view() } as const;
+    const sequence = this.#lastSequence;
+    const durable = replica.whenKept(view.keyspace(this.#keyspace), { sequence });
+    return durable === undefined ? reply : durable.then(() => reply);
+  }
+
+  hasRoomFor(length: number): boolean {
+    return this.#entries.length + this.#reservedBytes + length <= REPLY_BYTES_MAX;
+  }
+}

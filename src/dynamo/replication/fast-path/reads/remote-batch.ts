@@ -1,0 +1,142 @@
+// The items that the remote reads of one tick (remote-read.ts) send to one primary, in one request.
+//
+//   filling ──► sent ──── a response or a loss ────► answered
+//                │                                      ▲
+//                └── the primary is late ──► hedged ────┘
+
+import { assert } from '../../../../base/assert.ts';
+import { KvorumError } from '../../../../base/errors.ts';
+import type { Timer } from '../../../../base/host/host.ts';
+import type { MemberIndex } from '../../../protocol/addressing.ts';
+import type { PeerResponse } from '../../../protocol/cluster-view.ts';
+import { BATCH_BYTES_MAX, BatchItems, ItemReader } from '../../../protocol/messages/batch-items.ts';
+import type { Request } from '../../../protocol/messages/messages.ts';
+import { EntryReader } from '../../../protocol/messages/read-items.ts';
+import type { ForwardedReads } from '../../quorum/forwarder.ts';
+import type { BatchDependencies } from '../batch-dependencies.ts';
+import type { Rules } from '../replica-sets.ts';
+import { ReadTally } from './read-tally.ts';
+import type { RemoteRead, RequestBatch } from './remote-read.ts';
+
+/** How long remote reads wait for a slow primary if no other primary answers in its place. */
+const SLOW_MS_MAX = 500;
+
+type State =
+  | 'filling'
+  /** The reads count against the send window. */
+  | 'sent'
+  /** The reads have asked other primaries, and have left the send window. */
+  | 'hedged'
+  | 'answered';
+
+export class RemoteBatch implements ForwardedReads, RequestBatch {
+  readonly items = BatchItems.take();
+  readonly reads: RemoteRead[] = [];
+  readonly startMs: number;
+  readonly askedMs: number;
+  readonly budgetMs: number;
+  readonly #dependencies: BatchDependencies;
+  readonly #rules: Rules;
+  readonly #member: MemberIndex;
+  #state: State = 'filling';
+  /** Number of reads in the sent batch, of which several may share an item. */
+  #readCount = 0;
+  #timer: Timer | undefined;
+
+  constructor(dependencies: BatchDependencies, rules: Rules, member: MemberIndex) {
+    const { clock, requestMs, view } = dependencies.context;
+    this.#dependencies = dependencies;
+    this.#rules = rules;
+    this.#member = member;
+    this.startMs = clock.monotonicMs();
+    this.askedMs = view.wallMs();
+    this.budgetMs = requestMs;
+  }
+
+  get hasRoom(): boolean {
+    return this.#state === 'filling' && this.items.length < BATCH_BYTES_MAX;
+  }
+
+  get wasHedged(): boolean {
+    return this.#state === 'hedged';
+  }
+
+  get isFinished(): boolean {
+    return this.#state === 'answered';
+  }
+
+  get request(): Request {
+    return { kind: 'read-many', keyspace: this.#rules.keyspace.number, items: this.items.view() };
+  }
+
+  send(): void {
+    assert(this.#state === 'filling', 'a batch is sent once');
+    this.#state = 'sent';
+    for (const read of this.reads) {
+      read.close();
+      this.#readCount += read.readers.length;
+    }
+    this.#rules.window.getsInFlight += this.#readCount;
+    this.#dependencies.coordinator.forwarder.sendReads(this.#member, this);
+  }
+
+  onResponse(_: MemberIndex, reply: PeerResponse): void {
+    const previous = this.#state;
+    assert(previous === 'sent' || previous === 'hedged', 'a sent batch is answered once');
+    this.#state = 'answered';
+    this.#timer?.cancel();
+    if (previous === 'sent') this.#dependencies.scheduler.endGets(this.#rules, this.#readCount);
+    if (reply.kind === 'read-copies') this.#addEntries(reply.entries);
+    else {
+      this.#forEachRead((read, { key }) => {
+        if (read.isOpen && !read.askAnother(key)) read.fallBack(key, false);
+      });
+    }
+    this.items.release();
+  }
+
+  onSlow(): void {
+    this.hedge();
+    this.#timer ??= this.#dependencies.context.clock.after(SLOW_MS_MAX, () => {
+      this.#forEachRead((read, { key }) => read.isOpen && read.fallBack(key, false));
+    });
+  }
+
+  hedge(): boolean {
+    if (this.isFinished || this.wasHedged) return false;
+    assert(this.#state === 'sent', 'only a sent batch is hedged');
+    this.#state = 'hedged';
+    // A member that hangs must not hold back the next batches.
+    this.#dependencies.scheduler.endGets(this.#rules, this.#readCount);
+    this.#forEachRead((read, { key }) => read.isOpen && read.askAnother(key));
+    return true;
+  }
+
+  /**
+   * Passes each entry to its remote read. An open remote read without a usable entry falls back.
+   */
+  #addEntries(entries: Buffer): void {
+    const { context, meters } = this.#dependencies;
+    const answeredMs = context.view.wallMs();
+    const tally = new ReadTally(meters);
+    const needsEntry = this.reads.map((read) => read.isOpen);
+    try {
+      for (const entry = new EntryReader(entries); entry.next(); ) {
+        const { index } = entry;
+        // A malformed response may repeat an index.
+        if (!needsEntry[index] || !this.reads[index]!.isOpen) continue;
+        needsEntry[index] = !this.reads[index]!.addEntry(this.#member, entry, answeredMs, tally);
+      }
+    } catch (error) {
+      if (!(error instanceof KvorumError)) throw error;
+    }
+    tally.flush();
+    if (!needsEntry.includes(true)) return;
+    this.#forEachRead((read, { index, key }) => needsEntry[index] && read.fallBack(key, true));
+  }
+
+  #forEachRead(visit: (read: RemoteRead, item: ItemReader) => void): void {
+    const item = new ItemReader(this.#rules.keyspace.number, this.items.view());
+    while (item.next()) visit(this.reads[item.index] as RemoteRead, item);
+  }
+}

@@ -1,0 +1,202 @@
+// Anti-entropy: periodically compares this node with every other replica of its slots and repairs
+// the differences. Members that are needed to rebuild lost slots (rebuild-state.ts) are compared
+// without waiting for the next period. Such slots are first fetched as tables
+// (transfer/slot-transfer.ts).
+
+import { messageOf } from '../../../base/errors.ts';
+import { fanOut } from '../../../base/fan-out.ts';
+import type { Timer } from '../../../base/host/host.ts';
+import { ALL_SLOTS } from '../../../base/ids.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import { isPlainDatabase, type Keyspace } from '../../protocol/keyspace.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import { SlotTransfer, type TransferOptions } from '../transfer/slot-transfer.ts';
+import type { Comparison } from './comparison.ts';
+
+/** The sync status between another member's replicas and this node's replicas. */
+export interface SyncState {
+  /** The time at which all shared slots were last equal, in ms since 1970; 0 if they never were. */
+  readonly inSyncMs: number;
+  /** Number of slots that differed in the latest comparison, over all keyspaces. */
+  readonly slotsDiffering: number;
+  /**
+   * The time at which the least recently compared slot was last in sync, in ms since 1970; 0 if
+   * some slot has never been in sync.
+   */
+  readonly oldestSlotMs: number;
+}
+
+export interface AntiEntropyOptions extends TransferOptions {
+  /** Milliseconds between two comparisons with all members. */
+  readonly periodMs: number;
+}
+
+/** Interval between checks for a due comparison. */
+const CHECK_INTERVAL_MS = 1_000;
+
+/**
+ * First pause between attempts to rebuild slots. It doubles after each attempt without progress.
+ */
+const REBUILD_PAUSE_MS = 200;
+
+/** Under writes a comparison mostly waits between its two passes, so several can overlap. */
+const HANDOVER_CONCURRENCY = 8;
+/** Each keyspace costs a handover two round trips even if it is empty, as most databases are. */
+const KEYSPACE_CONCURRENCY = 16;
+
+export class AntiEntropy {
+  readonly transfer: SlotTransfer;
+  readonly #context: ReplicationContext;
+  readonly #comparison: Comparison;
+  /** Milliseconds between two comparisons with all members. */
+  readonly #periodMs: number;
+  readonly #states = new Map<MemberIndex, SyncState>();
+  /** The monotonic time at which the next comparison with all members is due. */
+  #dueMs = 0;
+  #rebuildPauseMs = REBUILD_PAUSE_MS;
+  /** Number of slots rebuilt during this pass. */
+  #slotsRecovered = 0;
+  /** Undefined during a pass. */
+  #timer: Timer | undefined;
+  /** Whether the next pass follows the running pass without a pause. */
+  #isWoken = false;
+
+  constructor(context: ReplicationContext, comparison: Comparison, pace: AntiEntropyOptions) {
+    this.#context = context;
+    this.#comparison = comparison;
+    this.#periodMs = pace.periodMs;
+    this.transfer = new SlotTransfer(context, pace);
+  }
+
+  /**
+   * Maps a member to its sync state. Includes only members that share slots with this node and have
+   * been compared.
+   */
+  get states(): ReadonlyMap<MemberIndex, SyncState> {
+    return this.#states;
+  }
+
+  start(): void {
+    this.#dueMs = this.#context.clock.monotonicMs() + this.#periodMs;
+    this.#scheduleNextPass();
+  }
+
+  close(): void {
+    this.#timer?.cancel();
+    this.transfer.close();
+    this.#comparison.close();
+  }
+
+  /** Ends the pause before the next pass. Returns false if a pass is in progress. */
+  runPassEarly(): boolean {
+    if (this.#timer === undefined || this.#comparison.isClosed) return false;
+    this.#timer.cancel();
+    this.#rebuildPauseMs = REBUILD_PAUSE_MS;
+    this.#timer = this.#context.clock.after(0, () => this.#run());
+    return true;
+  }
+
+  /** Begins a pass as soon as possible, because a migration waits for it. */
+  wake(): void {
+    this.#isWoken = !this.runPassEarly();
+  }
+
+  #scheduleNextPass(): void {
+    const { clock, rebuild } = this.#context;
+    const isUrgent = rebuild.slotsWaiting > 0 || this.#comparison.handOver.isWaiting;
+    const pauseMs = isUrgent ? this.#rebuildPauseMs : CHECK_INTERVAL_MS;
+    this.#timer = clock.about(Math.min(pauseMs, this.#periodMs), () => this.#run());
+    if (this.#isWoken) this.wake();
+  }
+
+  /**
+   * Runs one pass: compares with all members if the period has elapsed, otherwise only with the
+   * members needed for a rebuild.
+   */
+  async #run(): Promise<void> {
+    this.#timer = undefined;
+    const { clock, rebuild, view } = this.#context;
+    const comparison = this.#comparison;
+    const isDue = clock.monotonicMs() >= this.#dueMs;
+    if (isDue) this.#dueMs = clock.monotonicMs() + this.#periodMs;
+    this.#slotsRecovered = 0;
+    let wasIdle = true;
+    await this.transfer.run();
+    const running: Promise<void>[] = [];
+    for (let member = 0; member < view.memberCount && !comparison.isClosed; member++) {
+      if (member === view.self || !view.isAlive(member)) continue;
+      const isHandover = comparison.handOver.needsMember(member);
+      if (!isDue && !isHandover && !rebuild.needsMember(member)) continue;
+      wasIdle = false;
+      // This node may have gained slots, and the comparison would fetch their keys one by one.
+      await this.transfer.run();
+      running.push(this.#tryToCompareWith(member));
+      const limit = isHandover ? HANDOVER_CONCURRENCY : 1;
+      while (running.length >= limit) await running.shift();
+    }
+    for (const comparing of running) await comparing;
+    this.#context.syncPoints.save();
+    const isWorthwhile = wasIdle || this.#slotsRecovered > 0;
+    this.#rebuildPauseMs = isWorthwhile ? REBUILD_PAUSE_MS : 2 * this.#rebuildPauseMs;
+    if (!comparison.isClosed) this.#scheduleNextPass();
+  }
+
+  async #tryToCompareWith(member: MemberIndex): Promise<void> {
+    try {
+      await this.#compareWith(member);
+    } catch (error) {
+      // The local disk failed. Client requests report the failure too, and the next pass retries.
+      this.#context.log.warn('not compared', { member, why: messageOf(error) });
+    }
+  }
+
+  async #compareWith(member: MemberIndex): Promise<void> {
+    const { clock, view } = this.#context;
+    const { epoch } = view;
+    const startedMs = clock.wallMs();
+    const shared = this.#keyspacesFor(member);
+    let slotsDiffering = 0;
+    let isComplete = shared.length > 0;
+    const limit = this.#comparison.handOver.needsMember(member) ? KEYSPACE_CONCURRENCY : 1;
+    await fanOut(shared, limit, async (keyspace) => {
+      // Slots that this node has gained meanwhile are fetched as tables first.
+      if (!view.isAlive(member) || view.epoch !== epoch) {
+        isComplete = false;
+        return;
+      }
+      const differing = await this.#compareIn(keyspace, member);
+      // A keyspace that the peer does not know or cannot read must not stop the comparison of the
+      // other keyspaces. A peer that does not have a numbered database has no data in it.
+      if (differing !== undefined) slotsDiffering += differing;
+      else if (!isPlainDatabase(keyspace)) isComplete = false;
+    });
+    if (!isComplete) return;
+    const inSyncMs = slotsDiffering === 0 ? startedMs : (this.#states.get(member)?.inSyncMs ?? 0);
+    const oldestSlotMs = this.#comparison.syncTimes.oldestMs(shared, member);
+    this.#states.set(member, { inSyncMs, slotsDiffering, oldestSlotMs });
+  }
+
+  /**
+   * Returns the keyspaces to compare with the member. Databases without a configuration are skipped
+   * while this node holds no data in them and is not rebuilding them: if the other member holds
+   * data, it starts the comparison itself.
+   */
+  #keyspacesFor(member: MemberIndex): Keyspace[] {
+    const { engine, rebuild, view } = this.#context;
+    const used = view.keyspaces.filter((keyspace) => {
+      if (!isPlainDatabase(keyspace) || rebuild.needsMemberIn(keyspace, member)) return true;
+      if (this.#comparison.handOver.needsMemberIn(keyspace, member)) return true;
+      return engine.digests(keyspace.number) !== undefined;
+    });
+    return used.filter(
+      (keyspace) => this.#comparison.sharing.with(member, keyspace).slots.size > 0,
+    );
+  }
+
+  /** Returns the number of slots that differed, or undefined if the comparison was incomplete. */
+  async #compareIn(keyspace: Keyspace, member: MemberIndex) {
+    const result = await this.#comparison.run({ member, keyspace, ...ALL_SLOTS });
+    this.#slotsRecovered += result?.recovered ?? 0;
+    return result?.isComplete ? result.differing : undefined;
+  }
+}

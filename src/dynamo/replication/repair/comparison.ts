@@ -1,0 +1,499 @@
+// Compares this node with another member over a range of slots of one keyspace. Both sides descend
+// a hash tree to find the slots whose digests differ, then `IncrementalRepair` exchanges the
+// objects that differ. If all shared slots are equal, the cost is one 300-byte request and a
+// response of a few bytes. The slots that end equal get a new sync point for their next repair.
+//
+// A write in flight also makes digests differ for a moment. Each slot is therefore compared twice,
+// and only slots that differ both times are repaired. A continuously written slot always differs,
+// so the keys with writes in flight are first subtracted from its digests (baseline-comparison.ts).
+//
+// Digests can differ permanently although no key does, because the two sides pruned their contexts
+// at different points. Such a pair of digests is remembered, and the slot is skipped until either
+// digest changes.
+
+import { assert } from '../../../base/assert.ts';
+import { sleep } from '../../../base/host/host.ts';
+import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
+import type { MaybePromise } from '../../../base/maybe-promise.ts';
+import { SYNC_POINTS_RELEASE } from '../../../base/release.ts';
+import { SlotSet } from '../../../base/slot-set.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import { callPeer } from '../../protocol/cluster-view.ts';
+import {
+  DIGEST_BYTES,
+  findDifferingIndexes,
+  firstChildOf,
+  isLeaf,
+  leafOf,
+  type NodeDigests,
+  ROOT,
+  slotOfLeaf,
+  type TreeNode,
+} from '../../protocol/hash-tree.ts';
+import { isPlainDatabase } from '../../protocol/keyspace.ts';
+import type { CompareRequest, Reply } from '../../protocol/messages/messages.ts';
+import type {
+  ChangedRangesRequest,
+  RangeBucketsRequest,
+  RangesRequest,
+  SyncPointsRequest,
+} from '../../protocol/messages/range-messages.ts';
+import { PacedWindow } from '../load/paced-window.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import { findLargeSlots } from '../replica/local-pages.ts';
+import { BaselineComparison, LARGE_SLOT_KEYS } from './baseline-comparison.ts';
+import { DigestBaselines } from './digest-baselines.ts';
+import { Handover } from './handover.ts';
+import { IncrementalRepair, SLOTS_PER_REPAIR } from './incremental-repair.ts';
+import { groupsOf, respondToRangeBuckets, respondToRanges } from './key-ranges.ts';
+import { type ComparedSlots, SlotSharing, SyncTimes } from './shared-slots.ts';
+import { type ExchangeCounters, SlotRepair, type SlotRepairOutcome } from './slot-repair.ts';
+
+type ComparisonRequest =
+  | CompareRequest
+  | RangeBucketsRequest
+  | RangesRequest
+  | ChangedRangesRequest
+  | SyncPointsRequest;
+
+export interface ComparisonCounters extends ExchangeCounters {
+  readonly exchanges: number;
+  readonly slotsRepaired: number;
+}
+
+/** The scope of a comparison: the slots in this range that both nodes replicate. */
+export interface ComparisonScope extends ComparedSlots {
+  /** Reports progress: called whenever some slots are finished. */
+  readonly onSlots?: (done: SlotsDone) => void;
+}
+
+export interface SlotsDone {
+  readonly slots: number;
+  /**
+   * Number of keys that differed, and size of the objects exchanged for them in both directions.
+   */
+  readonly keys: number;
+  readonly bytes: number;
+}
+
+export interface ComparisonResult {
+  /** Number of slots in which at least one key differed. */
+  readonly differing: number;
+  /** Slots in which the peer may hold data that is missing on this node. */
+  readonly slotsMissingData: ReadonlySet<Slot>;
+  /** Slots in which the two copies may still differ. */
+  readonly outOfSync: ReadonlySet<Slot>;
+  /** Slots that are in sync, but whose digests may differ. */
+  readonly unequal: ReadonlySet<Slot>;
+  /** Whether the peer responded to every request. */
+  readonly isComplete: boolean;
+}
+
+/**
+ * A comparison result plus the number of rebuilding slots that were in sync with the member for the
+ * first time.
+ */
+export interface RecordedResult extends ComparisonResult {
+  readonly recovered: number;
+}
+
+/** Pause between the two comparisons: a write in flight reaches all replicas in this time. */
+const RECHECK_DELAY_MS = 500;
+
+/**
+ * Maximum number of slots covered by one request. If all of them differ, each side spends a
+ * millisecond or two on the request, during which client requests wait.
+ */
+const SLOTS_PER_REQUEST_MAX = 1_024;
+/**
+ * Number of such requests that are sent together if a migration waits for them. A round trip
+ * between overloaded nodes takes a quarter of a second.
+ */
+const AWAITED_REQUESTS_MAX = 4;
+
+/** Maps each differing slot to its two digests, in the form `ours theirs`. */
+type Differing = ReadonlyMap<Slot, string>;
+
+const NO_SLOTS: ReadonlySet<Slot> = new Set();
+const NO_OUTCOMES: ReadonlyMap<Slot, SlotRepairOutcome> = new Map();
+const IN_SYNC: ComparisonResult = {
+  differing: 0,
+  slotsMissingData: NO_SLOTS,
+  outOfSync: NO_SLOTS,
+  unequal: NO_SLOTS,
+  isComplete: true,
+};
+/**
+ * The result when the peer does not have this database, because only this node was configured with
+ * it. The peer has no data in the database, so a rebuild must not wait for it.
+ */
+const DATABASE_MISSING: ComparisonResult = { ...IN_SYNC, isComplete: false };
+
+/** Slots that this node is rebuilding, and in which it has all keys of the member. */
+export interface RebuiltSlots {
+  readonly member: MemberIndex;
+  readonly keyspace: KeyspaceNumber;
+  readonly slots: SlotSet;
+}
+
+export class Comparison {
+  /** May copy further state of the slots. If it resolves with false, they are compared again. */
+  beforeRebuilt: ((rebuilt: RebuiltSlots) => Promise<boolean> | undefined) | undefined;
+  readonly sharing: SlotSharing;
+  readonly syncTimes: SyncTimes;
+  readonly handOver: Handover;
+  readonly baselines: DigestBaselines;
+  readonly #context: ReplicationContext;
+  readonly #window = new PacedWindow();
+  readonly #repair: SlotRepair;
+  readonly #incremental: IncrementalRepair;
+  /** Pairs of digests that differ although no key does, keyed by member, keyspace and slot. */
+  readonly #ignoredDigests = new Map<string, string>();
+  #exchanges = 0;
+  #slotsRepaired = 0;
+  #isClosed = false;
+
+  constructor(context: ReplicationContext) {
+    this.#context = context;
+    this.sharing = new SlotSharing(context.view);
+    this.syncTimes = new SyncTimes(context.view, this.sharing);
+    this.#repair = new SlotRepair(context, this.#window);
+    this.handOver = new Handover(context);
+    this.baselines = new DigestBaselines(context);
+    this.#incremental = new IncrementalRepair({
+      context,
+      baselines: this.baselines,
+      repair: this.#repair,
+    });
+    context.replica.onWidened = (at) => this.baselines.noteWidened(at);
+  }
+
+  get counters(): ComparisonCounters {
+    const exchanges = this.#exchanges;
+    const slotsRepaired = this.#slotsRepaired;
+    return { ...this.#repair.counters, exchanges, slotsRepaired };
+  }
+
+  get isClosed(): boolean {
+    return this.#isClosed;
+  }
+
+  /**
+   * Adapts the comparison state to the current topology. Call this when the topology has changed.
+   */
+  follow(): void {
+    this.syncTimes.forget();
+    this.#ignoredDigests.clear();
+    this.handOver.follow();
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#window.close();
+    this.baselines.close();
+  }
+
+  /** Responds to a member that compares itself with this node. Rejects if the local disk fails. */
+  respond(request: ComparisonRequest): MaybePromise<Reply> {
+    const { engine, syncPoints, view } = this.#context;
+    if (request.kind === 'compare-range-buckets') {
+      return respondToRangeBuckets(this.#context, request);
+    }
+    if (request.kind === 'compare-ranges' || request.kind === 'compare-changes') {
+      return respondToRanges(this.#context, request);
+    }
+    const { keyspace, from } = request;
+    const member = view.memberNumbered(from);
+    if (request.kind === 'read-sync-points') {
+      // The request may name a third member, which this node does not know yet.
+      const points = member === undefined ? [] : syncPoints.find(member, keyspace, request.slots);
+      return { kind: 'sync-points', points };
+    }
+    assert(member !== undefined, 'frames are accepted from members only');
+    const shared = this.sharing.with(member, view.keyspace(keyspace));
+    shared.refresh(engine);
+    return { kind: 'digests', nodes: respondToDigests(shared, request.nodes) };
+  }
+
+  /**
+   * Compares and repairs, and records which slots are in sync. Resolves to undefined if the peer
+   * did not respond, the topology changed, or this comparison was closed. Rejects if the local disk
+   * fails.
+   */
+  async run(compared: ComparisonScope): Promise<RecordedResult | undefined> {
+    const { clock, rebuild, syncPoints, view } = this.#context;
+    const { member, keyspace, fromSlot, toSlot } = compared;
+    const { epoch } = view;
+    const watermarks = await this.handOver.begin(compared);
+    const startedMs = clock.wallMs();
+    const fromMs = clock.monotonicMs();
+    const start = syncPoints.begin(member, keyspace.number);
+    const result = await this.#compare(compared);
+    // Discard the result if the topology changed, because the topology determines which slots were
+    // compared.
+    if (result === undefined || this.#isClosed || view.epoch !== epoch) return undefined;
+    // A later repair must list the unequal keys again, so their slots keep the earlier sync point.
+    const differing = SlotSet.of([...result.outOfSync, ...result.unequal]);
+    const shared = this.sharing.with(member, keyspace).slots.within(compared);
+    if (result !== DATABASE_MISSING) syncPoints.noteInSync(start, shared.without(differing));
+    if (watermarks !== undefined)
+      await this.handOver.end(compared, watermarks, result.slotsMissingData);
+    const inSync = { except: result.slotsMissingData, fromMs, fromSlot, toSlot };
+    const slots = rebuild.slotsGainedBy(keyspace, member, inSync);
+    const copying =
+      slots.size > 0 && this.beforeRebuilt?.({ member, keyspace: keyspace.number, slots });
+    if (copying && !(await copying)) return undefined;
+    const recovered = rebuild.noteInSync(keyspace, member, inSync);
+    if (result !== DATABASE_MISSING) this.syncTimes.note(compared, result.outOfSync, startedMs);
+    return { ...result, recovered };
+  }
+
+  async #compare(compared: ComparisonScope): Promise<ComparisonResult | undefined> {
+    const { clock } = this.#context;
+    const { member, keyspace, fromSlot, toSlot, onSlots } = compared;
+    this.#exchanges += 1;
+    const first = await this.#findDifferingSlots(compared, [ROOT]);
+    if (first === 'not-there') return DATABASE_MISSING;
+    if (first === undefined) return undefined;
+    const slots = this.sharing.with(member, keyspace).slots.within({ fromSlot, toSlot }).size;
+    onSlots?.({ slots: slots - first.size, keys: 0, bytes: 0 });
+    if (first.size === 0) return IN_SYNC;
+    await sleep(clock, RECHECK_DELAY_MS);
+    const second = await this.#findDifferingSlots(compared, [...first.keys()].map(leafOf));
+    if (second === undefined || second === 'not-there' || this.#isClosed) return undefined;
+    const confirmed = [...second].filter(([slot, digests]) => {
+      return this.#ignoredDigests.get(nameOf(compared, slot)) !== digests;
+    });
+    onSlots?.({ slots: first.size - confirmed.length, keys: 0, bytes: 0 });
+    const left = await this.#slotsRebuiltBy(compared, confirmed);
+    const toRepair = confirmed.filter(([slot]) => !left.has(slot));
+    const agreed = await this.#findInSyncDespiteWrites(compared, toRepair, first);
+    if (agreed.size > 0) onSlots?.({ slots: agreed.size, keys: 0, bytes: 0 });
+    const rest = toRepair.filter(([slot]) => !agreed.has(slot));
+    const result = await this.#repairAll(compared, rest, left);
+    const ignored = new Set(second.keys()).difference(new Map(confirmed));
+    return { ...result, unequal: result.unequal.union(ignored) };
+  }
+
+  /**
+   * Returns the slots that differ only by writes in flight. Examines the slots written since the
+   * `first` comparison, and the large slots that a repair would have to read whole.
+   */
+  async #findInSyncDespiteWrites(
+    { keyspace, member }: ComparisonScope,
+    differing: readonly [Slot, string][],
+    first: Differing,
+  ): Promise<ReadonlySet<Slot>> {
+    const context = this.#context;
+    const agreed = new Set<Slot>();
+    const slots: Slot[] = [];
+    const unwritten: Slot[] = [];
+    for (const [slot, digests] of differing) {
+      if (first.get(slot) === digests) unwritten.push(slot);
+      else slots.push(slot);
+    }
+    const search = { keyspace: keyspace.number, slots: unwritten, keysMax: LARGE_SLOT_KEYS };
+    if (!context.view.hasRelease(SYNC_POINTS_RELEASE)) {
+      for await (const slot of findLargeSlots(context, search)) slots.push(slot);
+    }
+    slots.sort((a, b) => a - b);
+    const dependencies = { context, baselines: this.baselines, repair: this.#repair };
+    for (const batch of groupsOf(slots, SLOTS_PER_REQUEST_MAX)) {
+      if (this.#isClosed) break;
+      const comparison = new BaselineComparison(dependencies, keyspace, [member]);
+      for (const slot of await comparison.run(batch)) agreed.add(slot);
+    }
+    return agreed;
+  }
+
+  /**
+   * Returns the slots that the member is rebuilding and this node is not. The member fetches
+   * these slots as tables (transfer/) and then compares them itself. Sending them key by key
+   * would cost both nodes several times as much.
+   */
+  async #slotsRebuiltBy(
+    { keyspace: { number: keyspace }, member }: ComparisonScope,
+    differing: readonly [Slot, string][],
+  ): Promise<ReadonlySet<Slot>> {
+    const { peers, rebuild, requestMs } = this.#context;
+    const slots = differing.map(([slot]) => slot);
+    const complete = SlotSet.of(slots).without(rebuild.slotsIn(keyspace));
+    if (complete.size === 0) return NO_SLOTS;
+    const request = { kind: 'read-watermarks', keyspace, slots: complete.toBits() } as const;
+    const response = await callPeer(peers, member, request, requestMs);
+    return response.kind === 'watermarks' ? new Set(response.rebuilding) : NO_SLOTS;
+  }
+
+  /**
+   * Repairs the differing slots. `left` contains slots that also differ but are left for the peer
+   * to repair.
+   */
+  async #repairAll(
+    compared: ComparisonScope,
+    slots: readonly [Slot, string][],
+    left: ReadonlySet<Slot>,
+  ): Promise<ComparisonResult> {
+    const slotsMissingData = new Set(left);
+    const outOfSync = new Set(left);
+    const unequal = new Set<Slot>();
+    let differing = left.size;
+    let isComplete = true;
+    for (const group of groupsOf(slots, SLOTS_PER_REPAIR)) {
+      const outcomes = await this.#repairGroup(compared, group);
+      for (const [slot] of group) {
+        const exchanged = outcomes.get(slot);
+        if (exchanged?.keys !== 0) differing += 1;
+        if (exchanged?.hasAll !== true) slotsMissingData.add(slot);
+        if (exchanged?.isInSync !== true) outOfSync.add(slot);
+        if (exchanged?.hasUnequalKeys) unequal.add(slot);
+        if (exchanged === undefined) isComplete = false;
+        else compared.onSlots?.({ slots: 1, keys: exchanged.keys, bytes: exchanged.bytes });
+      }
+    }
+    return { differing, slotsMissingData, outOfSync, unequal, isComplete };
+  }
+
+  /**
+   * Repairs a group of slots. The result omits slots that could not be compared completely, and is
+   * empty once this comparison is closed.
+   */
+  async #repairGroup(
+    compared: ComparisonScope,
+    group: readonly [Slot, string][],
+  ): Promise<ReadonlyMap<Slot, SlotRepairOutcome>> {
+    if (this.#isClosed) return NO_OUTCOMES;
+    const slots = group.map(([slot]) => slot);
+    const { member, keyspace } = compared;
+    const needsAll = this.#isAwaited(compared);
+    const outcomes = await this.#incremental.run({ member, keyspace, slots, needsAll });
+    for (const [slot, digests] of group) {
+      const repaired = outcomes.get(slot);
+      if (repaired?.keys === 0) this.#ignoredDigests.set(nameOf(compared, slot), digests);
+      else if (repaired !== undefined) this.#slotsRepaired += 1;
+    }
+    return this.#isClosed ? NO_OUTCOMES : outcomes;
+  }
+
+  /** Whether a rebuild or a handover waits for the comparison. */
+  #isAwaited({ keyspace, member }: ComparisonScope): boolean {
+    const isRebuilding = this.#context.rebuild.needsMemberIn(keyspace, member);
+    return isRebuilding || this.handOver.needsMemberIn(keyspace, member);
+  }
+
+  /**
+   * Returns the slots under these tree nodes whose digests differ. Returns undefined if the peer
+   * did not respond, and `not-there` if the peer does not have this database.
+   */
+  async #findDifferingSlots(
+    compared: ComparisonScope,
+    nodes: readonly TreeNode[],
+  ): Promise<Differing | 'not-there' | undefined> {
+    const { engine, peers, view, requestMs } = this.#context;
+    const { member, keyspace, fromSlot, toSlot } = compared;
+    const shared = this.sharing.with(member, keyspace);
+    const from = view.nodeNumber(view.self);
+    const baseRequest = { kind: 'compare-digests', keyspace: keyspace.number, from } as const;
+    const send = (batch: readonly TreeNode[]) => {
+      shared.refresh(engine);
+      const request = { ...baseRequest, nodes: batch.map((node) => shared.digestsOf(node)) };
+      return callPeer(peers, member, request, requestMs);
+    };
+    const concurrency = this.#isAwaited(compared) ? AWAITED_REQUESTS_MAX : 1;
+    const all = new Map<Slot, string>();
+    let treeNodes = nodes;
+    for (let roundTrip = 0; roundTrip < ROUND_TRIPS_MAX && treeNodes.length > 0; roundTrip++) {
+      const below: TreeNode[] = [];
+      for (const batches of groupsOf(splitIntoRequests(treeNodes), concurrency)) {
+        for (const responding of batches.map(send)) {
+          const response = await responding;
+          const isUnknown = response.kind === 'refused' && response.code === 'NO_SUCH_KEYSPACE';
+          if (isUnknown && isPlainDatabase(keyspace)) return 'not-there';
+          if (response.kind !== 'digests') return undefined;
+          shared.refresh(engine);
+          const { next, differing } = treeDiffOf(shared, response.nodes);
+          for (const [slot, digests] of differing) {
+            if (slot >= fromSlot && slot <= toSlot) all.set(slot, digests);
+          }
+          below.push(...next);
+        }
+      }
+      treeNodes = below;
+    }
+    return treeNodes.length === 0 ? all : undefined;
+  }
+}
+
+/**
+ * Splits the tree nodes of one level (leaves, or nodes covering 64 slots each) into one batch per
+ * request.
+ */
+function splitIntoRequests(nodes: readonly TreeNode[]): TreeNode[][] {
+  return groupsOf(
+    nodes,
+    isLeaf(nodes[0] as TreeNode) ? SLOTS_PER_REQUEST_MAX : SLOTS_PER_REQUEST_MAX / 64,
+  );
+}
+
+function nameOf({ member, keyspace }: ComparisonScope, slot: Slot): string {
+  return `${member} ${keyspace.number} ${slot}`;
+}
+
+// The tree exchange. The requester sends its digests of some tree nodes, and the responder returns
+// its own digests of the children that differ. The requester then continues with the differences in
+// that response, so each round trip descends two levels.
+//
+// Neither side keeps state between messages, so the data may change meanwhile. A difference that
+// exists throughout the exchange is found; a difference caused by a write in flight may be missed.
+
+export interface HashTree {
+  digestsOf(node: TreeNode): NodeDigests;
+}
+
+/** The differences that the requester derives from a response. */
+export interface TreeDiff {
+  /** Tree nodes whose digests are to be sent in the next round trip; empty at the end. */
+  readonly next: TreeNode[];
+  /** The slots that differ, each with its two digests in hexadecimal: `ours theirs`. */
+  readonly differing: Map<Slot, string>;
+}
+
+/** Number of round trips from the root to the leaves. */
+export const ROUND_TRIPS_MAX = 2;
+
+/** Returns the responder's digests of all children that differ from the requester's digests. */
+export function respondToDigests(tree: HashTree, treeNodes: readonly NodeDigests[]): NodeDigests[] {
+  const response: NodeDigests[] = [];
+  for (const { node, digests } of treeNodes) {
+    const ours = tree.digestsOf(node).digests;
+    for (const index of findDifferingIndexes(ours, digests)) {
+      response.push(tree.digestsOf(nodeAt(node, index)));
+    }
+  }
+  return response;
+}
+
+/** Returns the differences between the response and the requester's own tree. */
+export function treeDiffOf(tree: HashTree, response: readonly NodeDigests[]): TreeDiff {
+  const next: TreeNode[] = [];
+  const differing = new Map<Slot, string>();
+  for (const { node, digests } of response) {
+    const ours = tree.digestsOf(node).digests;
+    for (const index of findDifferingIndexes(ours, digests)) {
+      const each = nodeAt(node, index);
+      if (isLeaf(each)) differing.set(slotOfLeaf(each), formatDigestPair(index, ours, digests));
+      else next.push(each);
+    }
+  }
+  return { next, differing };
+}
+
+/** Returns the tree node whose digest is at `index` in the digests sent for `node`. */
+function nodeAt(node: TreeNode, index: number): TreeNode {
+  return isLeaf(node) ? node : firstChildOf(node) + index;
+}
+
+function formatDigestPair(index: number, ours: Buffer, theirs: Buffer): string {
+  const from = index * DIGEST_BYTES;
+  const end = (index + 1) * DIGEST_BYTES;
+  return `${ours.toString('hex', from, end)} ${theirs.toString('hex', from, end)}`;
+}

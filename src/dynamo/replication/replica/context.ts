@@ -1,0 +1,36 @@
+// The dependencies that all replication components on one node share. Startup builds them in three
+// steps. Each interface lists what exists after one step, and no step depends on a later step.
+
+import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import type { Peers } from '../../protocol/cluster-view.ts';
+import type { Partitioning } from '../../protocol/partitioning.ts';
+import type { Admission } from '../load/admission.ts';
+import type { SlotTraffic } from '../load/slot-traffic.ts';
+import type { WriteStalls } from '../load/write-stalls.ts';
+import type { PrimarySwitch } from './primary-switch.ts';
+import type { FirstContacts } from './recovery/first-contacts.ts';
+import type { Replica } from './replica.ts';
+import type { ReplicaContext } from './replica-context.ts';
+
+/** Startup step 3: adds the local replica and the connections to the other nodes. */
+export interface ReplicationContext extends ReplicaContext {
+  readonly replica: Replica;
+  readonly peers: Peers;
+  readonly contacts: FirstContacts;
+  readonly primarySwitch: PrimarySwitch;
+  readonly intents: PendingIntents;
+  readonly admission: Admission;
+  readonly partitioning: Partitioning;
+  readonly stalls: WriteStalls;
+  readonly traffic: SlotTraffic;
+}
+
+/** The slots that may have an unfinished transaction of 967a4e78 (node/intent-upgrade.ts). */
+export interface PendingIntents {
+  isPending(keyspace: KeyspaceNumber, slot: Slot): boolean;
+  /**
+   * Resolves when the candidate knows the pending slots, if there are any. Rejects with NO_ANSWER.
+   */
+  reportTo(candidate: MemberIndex, keyspace: KeyspaceNumber): Promise<void> | undefined;
+}

@@ -1,0 +1,264 @@
+// Fetches the slots that this node is rebuilding as tables, after it has gained them or lost its
+// disk. It divides the slots among their primaries, and their ranges into parts of about one table.
+//
+// A comparison with every primary follows (repair/anti-entropy.ts), and only that completes a slot.
+// It fetches single keys: the writes that this node has missed, ranges that are too small for a
+// table, and everything if no transfer succeeds. So no guarantee depends on this file.
+//
+// No progress is stored. After a restart, this node recognizes the parts that it has by their size.
+
+import { hasCode, KvorumError } from '../../../base/errors.ts';
+import { sleep } from '../../../base/host/host.ts';
+import type { KeyspaceNumber } from '../../../base/ids.ts';
+import { TABLE_TRANSFER_RELEASE } from '../../../base/release.ts';
+import { SlotSet } from '../../../base/slot-set.ts';
+import {
+  type RangeSize,
+  rangeAfterPart,
+  type TransferRange,
+} from '../../../parts/storage/table-transfer.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import { PacedWindow } from '../load/paced-window.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import { canSendTables, type FetchObserver, TableFetcher } from './table-fetcher.ts';
+import { TABLES_PER_RECEIVER } from './table-sender.ts';
+
+export interface TransferOptions {
+  /** A range with fewer entries is left to the comparison, unless they are large. */
+  readonly transferEntriesMin?: number | undefined;
+}
+
+const ENTRIES_MIN = 500;
+const BYTES_PER_ENTRY = 512;
+/**
+ * A part is left to the comparison if this node has these shares of it. The sender's figures
+ * include replaced versions and uncompressed tables, so a complete copy may seem much smaller.
+ */
+const PRESENT_SHARE = { entries: 1 / 3, bytes: 1 / 6 };
+/** The pause after a round that has failed. It doubles until a table is added. */
+const RETRY_MS = { first: 250, last: 8_000 };
+/** A repetition would fail in the same way. */
+const LASTING_ERRORS = ['CORRUPTION', 'NO_SUCH_KEYSPACE'] as const;
+
+/** The slots of a keyspace that one member is to send. */
+interface Assignment {
+  readonly keyspace: KeyspaceNumber;
+  readonly member: MemberIndex;
+  readonly slots: SlotSet;
+}
+
+/** Maps each member to the slots that it need not send, or cannot send. */
+type Exclusions = Map<MemberIndex | 'all', SlotSet>;
+
+export class SlotTransfer {
+  /** What this node has received since its start. */
+  readonly counters = { slots: 0, keys: 0, bytes: 0, tables: 0 };
+  readonly #context: ReplicationContext;
+  readonly #entriesMin: number;
+  readonly #window = new PacedWindow({ atStart: TABLES_PER_RECEIVER, max: TABLES_PER_RECEIVER });
+  readonly #exclusions = new Map<KeyspaceNumber, Exclusions>();
+  readonly #bytesLeft = new Map<Assignment, number>();
+  #round = 0;
+
+  constructor(context: ReplicationContext, options: TransferOptions = {}) {
+    this.#context = context;
+    this.#entriesMin = options.transferEntriesMin ?? ENTRIES_MIN;
+  }
+
+  /** The senders' estimate of what is still to come. */
+  get bytesLeft(): number {
+    return this.#bytesLeft.values().reduce((sum, bytes) => sum + Math.max(0, bytes), 0);
+  }
+
+  close(): void {
+    this.#window.close();
+  }
+
+  /** Resolves when no live member has slots left to send, or many rounds in a row have failed. */
+  async run(): Promise<void> {
+    const { clock, log, view } = this.#context;
+    for (let pauseMs = RETRY_MS.first; pauseMs <= RETRY_MS.last; ) {
+      if (this.#window.isClosed || !view.hasRelease(TABLE_TRANSFER_RELEASE)) return;
+      const assignments = view.keyspaces.flatMap(({ number }) => this.#assign(number));
+      if (assignments.length === 0) return;
+      const { tables } = this.counters;
+      const results = await Promise.all(assignments.map((each) => this.#fetchAll(each)));
+      if (this.counters.tables > tables) pauseMs = RETRY_MS.first;
+      if (results.every((isDone) => isDone)) continue;
+      this.#round += 1;
+      await sleep(clock, pauseMs);
+      pauseMs *= 2;
+    }
+    log.warn('tables not received', { message: 'the slots are filled key by key, which is slow' });
+  }
+
+  /** Gives the live primaries equal shares, those in this data center first. */
+  #assign(keyspace: KeyspaceNumber): Assignment[] {
+    const { rebuild, view } = this.#context;
+    const rebuilding = rebuild.slotsIn(keyspace);
+    if (rebuilding.size === 0) {
+      this.#exclusions.delete(keyspace);
+      return [];
+    }
+    const exclusions: Exclusions = this.#exclusions.get(keyspace) ?? new Map();
+    this.#exclusions.set(keyspace, exclusions);
+    for (const [member, slots] of exclusions)
+      exclusions.set(member, slots.intersection(rebuilding));
+    let left = rebuilding.without(exclusions.get('all') ?? SlotSet.NONE);
+    const assigned = new Map<MemberIndex, SlotSet>();
+    for (const members of left.size === 0 ? [] : this.#listSenders()) {
+      const offered = members.map((member) => {
+        const served = view.slotsWhere((slot) => {
+          return view.primaries(view.keyspace(keyspace, slot), slot).includes(member);
+        });
+        return { member, slots: served.without(exclusions.get(member) ?? SlotSet.NONE) };
+      });
+      const useful = offered.filter(({ slots }) => slots.intersection(left).size > 0);
+      for (const share of [Math.ceil(left.size / useful.length), left.size]) {
+        for (const { member, slots } of useful) {
+          const taken = left.intersection(slots).first(share);
+          if (taken.size > 0) assigned.set(member, taken.union(assigned.get(member) ?? taken));
+          left = left.without(taken);
+        }
+      }
+    }
+    return [...assigned].map(([member, slots]) => ({ keyspace, member, slots }));
+  }
+
+  /** Returns groups of live members, by preference. A failure changes their order. */
+  #listSenders(): MemberIndex[][] {
+    const { view } = this.#context;
+    const live = Array.from({ length: view.memberCount }, (_, at) => {
+      return (at + this.#round) % view.memberCount;
+    }).filter((member) => member !== view.self && canSendTables(view, member));
+    const isNear = (member: MemberIndex) => {
+      return view.dataCenterOf(member) === view.dataCenterOf(view.self);
+    };
+    return [live.filter(isNear), live.filter((member) => !isNear(member))];
+  }
+
+  /** Resolves with false if some slots must be tried again. Rejects only because of a bug. */
+  async #fetchAll(assignment: Assignment): Promise<boolean> {
+    const { keyspace, member, slots } = assignment;
+    const fetcher = new TableFetcher(this.#context, member, this.#observerOf(assignment));
+    const errors: unknown[] = [];
+    let isSenderComplete = false;
+    try {
+      const request = { kind: 'transfer-survey', keyspace, slots: slots.toBits() } as const;
+      const survey = await fetcher.ask(request, 'transfer-surveyed');
+      isSenderComplete = !survey.isRebuilding;
+      this.#bytesLeft.set(assignment, survey.bytes);
+      if (this.#isWorthATable({ entries: survey.keys, bytes: survey.bytes })) {
+        await this.#fetchParts(assignment, fetcher, survey.sequence, errors);
+      }
+    } catch (error) {
+      errors.push(error);
+    }
+    this.#bytesLeft.delete(assignment);
+    if (errors.length > 0) return this.#noteFailure(assignment, errors[0]);
+    const skipped = this.#exclusions.get(keyspace)?.get(member) ?? SlotSet.NONE;
+    this.#exclude(isSenderComplete ? 'all' : member, {
+      ...assignment,
+      slots: slots.without(skipped),
+    });
+    return true;
+  }
+
+  /** A failed part adds its error to `errors`, which ends the work. A damaged part is skipped. */
+  async #fetchParts(
+    assignment: Assignment,
+    fetcher: TableFetcher,
+    sequence: number,
+    errors: unknown[],
+  ): Promise<void> {
+    const { engine } = this.#context;
+    const { keyspace, slots } = assignment;
+    const running: Promise<unknown>[] = [];
+    try {
+      for (const span of slots.spans()) {
+        let rest: TransferRange | undefined = { keyspace, ...span };
+        while (rest !== undefined && errors.length === 0) {
+          const request = { kind: 'transfer-plan', range: rest, sequence } as const;
+          const part = await fetcher.ask(request, 'transfer-planned');
+          const { toSlot, last } = part.range;
+          const range: TransferRange = { ...rest, toSlot, last: last && Buffer.from(last) };
+          rest = rangeAfterPart(rest, range);
+          const own = await engine.transfers.measureSinceDrop(range);
+          if (!this.#isWorthATable(part) || isPresent(own, part)) {
+            this.#countBytesLeft(assignment, part.bytes);
+            continue;
+          }
+          await this.#window.begin(() => {
+            const fetching = fetcher.fetchPart(range).catch((error) => {
+              if (!hasCode(error, 'CORRUPTION')) errors.push(error);
+              else this.#noteFailure({ ...assignment, slots: SlotSet.ofSpans([range]) }, error);
+            });
+            running.push(fetching);
+            return fetching;
+          });
+        }
+      }
+    } finally {
+      await Promise.all(running);
+    }
+  }
+
+  #isWorthATable({ bytes, entries }: RangeSize): boolean {
+    return entries >= this.#entriesMin || bytes >= this.#entriesMin * BYTES_PER_ENTRY;
+  }
+
+  #observerOf(assignment: Assignment): FetchObserver {
+    const { counters } = this;
+    const window = this.#window;
+    const { syncPoints } = this.#context;
+    const peerSequences = syncPoints.peerSequences();
+    return {
+      get isClosed() {
+        return window.isClosed;
+      },
+      onBytes: (count) => {
+        counters.bytes += count;
+        this.#countBytesLeft(assignment, count);
+      },
+      onAdded: ({ contents, range, sequence }) => {
+        const keys = contents.slots.reduce((sum, { count }) => sum + count, 0);
+        counters.tables += 1;
+        counters.slots += contents.slots.length;
+        counters.keys += keys;
+        const { keyspace, member } = assignment;
+        const { fromSlot, toSlot } = range;
+        const sender = this.#context.view.nameOf(member);
+        this.#context.log.info('table received', { member: sender, fromSlot, toSlot, keys });
+        const slots = SlotSet.ofSpans([range]);
+        syncPoints.noteTransferred({ keyspace, slots, sequence, peerSequences });
+      },
+    };
+  }
+
+  #countBytesLeft(assignment: Assignment, done: number): void {
+    this.#bytesLeft.set(assignment, (this.#bytesLeft.get(assignment) ?? 0) - done);
+  }
+
+  /** Returns whether the slots are left to other members or to the comparison. */
+  #noteFailure(assignment: Assignment, error: unknown): boolean {
+    if (!(error instanceof KvorumError)) throw error;
+    const { log, view } = this.#context;
+    const { member } = assignment;
+    const isLasting = LASTING_ERRORS.some((code) => hasCode(error, code));
+    if (isLasting) this.#exclude(member, assignment);
+    const isOrdinary = hasCode(error, 'NO_SUCH_KEYSPACE') || hasCode(error, 'CLOSED');
+    const fields = { member: view.nameOf(member), why: error.message };
+    log[isOrdinary ? 'debug' : 'info']('transfer interrupted', fields);
+    return isLasting;
+  }
+
+  #exclude(member: MemberIndex | 'all', { keyspace, slots }: Assignment): void {
+    const exclusions = this.#exclusions.get(keyspace);
+    exclusions?.set(member, slots.union(exclusions.get(member) ?? SlotSet.NONE));
+  }
+}
+
+function isPresent(own: RangeSize, part: RangeSize): boolean {
+  const { bytes, entries } = PRESENT_SHARE;
+  return own.entries >= entries * part.entries && own.bytes >= bytes * part.bytes;
+}

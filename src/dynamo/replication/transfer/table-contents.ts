@@ -1,0 +1,147 @@
+// What the jobs of a transfer must know about objects. They run on the job thread, so their rules
+// and results are plain data.
+
+import { ByteReader, ByteSpan } from '../../../base/bytes.ts';
+import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
+import { TABLE_KEY_PREFIX_BYTES } from '../../../parts/storage/engine.ts';
+import { type Actor, compareDots, type Dot, nodeNumberOf } from '../../causality/dot.ts';
+import type { HybridTime } from '../../causality/hybrid-clock.ts';
+import { mergeLinearizable } from '../../causality/linearizable-merge.ts';
+import { decodeObject, encodeObject, readVersion } from '../../causality/object-format.ts';
+import { isReplacedBy, PlainObject } from '../../causality/plain-object.ts';
+import { mergeObjects } from '../../causality/siblings.ts';
+import { DigestSum } from '../../protocol/key-digest.ts';
+import type { SlotWatermark } from '../../protocol/messages/purge-messages.ts';
+import { marksOfKey, marksOfObject, PAGE_MARK } from '../replica/entry-marks.ts';
+import { deadFrom } from '../replica/purge-watermarks.ts';
+
+const NEVER = Number.POSITIVE_INFINITY;
+
+export interface SendRules {
+  readonly watermarks: readonly SlotWatermark[];
+  readonly isLinearizable: boolean;
+}
+
+/**
+ * Returns a function that merges an object into the absent key of the receiver, as the receiver
+ * would. It returns undefined for an object that a purge or a flush has made obsolete there.
+ */
+export function mergeWithAbsent({ isLinearizable, watermarks }: SendRules) {
+  const bySlot = new Map(watermarks.map(({ slot, watermark }) => [slot as number, watermark]));
+  const merge = isLinearizable ? mergeLinearizable : mergeObjects;
+  const absent = new PlainObject();
+  const plain = new PlainObject();
+  let lastSlot = -1;
+  let isAbsentPlain = false;
+  return (tableKey: Buffer, object: Buffer): Buffer | undefined => {
+    const slot = slotOf(tableKey);
+    const context = bySlot.get(slot);
+    if (context === undefined) return object;
+    if (slot !== lastSlot) isAbsentPlain = absent.readAbsent(context);
+    lastSlot = slot;
+    const isPlain = isAbsentPlain && plain.readAnyType(object, 0, object.length);
+    if (isPlain && isReplacedBy(absent, plain)) return object;
+    const theirs = decodeObject(object);
+    const merged = merge({ context, siblings: [] }, theirs);
+    if (merged.siblings.length === 0) return undefined;
+    return merged === theirs ? object : encodeObject(merged);
+  };
+}
+
+export interface ReceiveRules {
+  readonly digestSeed: number;
+  /** The number of the receiving node. */
+  readonly nodeNumber: number;
+}
+
+/** The sums over the objects of one slot. */
+export interface SlotContents {
+  readonly slot: Slot;
+  /** The live keys, and the two halves of the digest. */
+  count: number;
+  high: number;
+  low: number;
+  /** The objects that are deleted or expire, and the time at which the first is dead. */
+  dyingCount: number;
+  deadFromMs: number;
+  /** Whether the slot has pages, and hashes with expiring fields (entry-marks.ts). */
+  marks: number;
+}
+
+export interface TableContents {
+  readonly slots: readonly SlotContents[];
+  /** The time of the latest write. */
+  readonly time: HybridTime;
+  /** The latest dot of the receiving node in any context. */
+  readonly ownDot: Dot | undefined;
+}
+
+/** Sums up what the replica would have noted if it had stored the objects one by one. */
+export class ContentsCounter {
+  readonly #rules: ReceiveRules;
+  readonly #slots = new Map<number, SlotContents>();
+  readonly #plain = new PlainObject();
+  readonly #key = new ByteSpan();
+  readonly #digest = new DigestSum();
+  #time: HybridTime = 0;
+  #ownDot: Dot | undefined;
+
+  constructor(rules: ReceiveRules) {
+    this.#rules = rules;
+  }
+
+  get contents(): TableContents {
+    return { slots: [...this.#slots.values()], time: this.#time, ownDot: this.#ownDot };
+  }
+
+  /** With `isPrefix`, `object` is only the version of an object. Throws BAD_BYTES. */
+  add(tableKey: Buffer, object: Buffer, isPrefix: boolean): void {
+    const sums = this.#sumsOf(slotOf(tableKey) as Slot);
+    const isPlain = !isPrefix && this.#plain.read(object, 0, object.length);
+    const deadFromMs = isPlain ? this.#notePlain() : this.#noteVersion(object);
+    const keyMarks = marksOfKey(sums.slot, tableKey, TABLE_KEY_PREFIX_BYTES);
+    sums.marks |= keyMarks | (isPlain ? 0 : marksOfObject(object, isPrefix));
+    if (deadFromMs > 0 && keyMarks !== PAGE_MARK) sums.count += 1;
+    if (deadFromMs !== NEVER) sums.dyingCount += 1;
+    sums.deadFromMs = Math.min(sums.deadFromMs, deadFromMs);
+    this.#key.pointAt(tableKey, TABLE_KEY_PREFIX_BYTES, tableKey.length - TABLE_KEY_PREFIX_BYTES);
+    this.#digest.begin(this.#rules.digestSeed, tableKey[0] as KeyspaceNumber, this.#key);
+    this.#digest.add(object, 0);
+    sums.high ^= this.#digest.high;
+    sums.low ^= this.#digest.low;
+  }
+
+  #sumsOf(slot: Slot): SlotContents {
+    let sums = this.#slots.get(slot);
+    if (sums === undefined) {
+      sums = { slot, count: 0, high: 0, low: 0, dyingCount: 0, deadFromMs: NEVER, marks: 0 };
+      this.#slots.set(slot, sums);
+    }
+    return sums;
+  }
+
+  /** Notes the time and the context of the plain object, and returns its deadFrom(). */
+  #notePlain(): number {
+    const { actors, counters, entryCount, expiresAt, isTombstone, time } = this.#plain;
+    this.#time = Math.max(this.#time, time);
+    for (let at = 0; at < entryCount; at++) this.#noteDot(actors[at] as Actor, counters[at]!);
+    return isTombstone ? 0 : expiresAt || NEVER;
+  }
+
+  #noteVersion(object: Buffer): number {
+    const version = readVersion(new ByteReader(object));
+    for (const { time } of version.siblings) this.#time = Math.max(this.#time, time);
+    for (const { actor, counter } of version.context) this.#noteDot(actor, counter);
+    return deadFrom(version);
+  }
+
+  #noteDot(actor: Actor, counter: number): void {
+    if (nodeNumberOf(actor) !== this.#rules.nodeNumber) return;
+    const dot = { actor, counter };
+    if (this.#ownDot === undefined || compareDots(dot, this.#ownDot) > 0) this.#ownDot = dot;
+  }
+}
+
+function slotOf(tableKey: Buffer): number {
+  return ((tableKey[1] as number) << 8) | (tableKey[2] as number);
+}

@@ -1,0 +1,177 @@
+// Fetches a part of a range from one member, a table at a time: orders the table, copies its files
+// in chunks, has them verified, and adds the table to the local replica.
+
+import { hasCode, KvorumError, messageOf } from '../../../base/errors.ts';
+import {
+  type IncomingTable,
+  rangeAfterPart,
+  type TableFiles,
+  TRANSFER_FILES,
+  type TransferRange,
+} from '../../../parts/storage/table-transfer.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import { type ClusterView, callPeer } from '../../protocol/cluster-view.ts';
+import type {
+  ReadRequest,
+  TransferReply,
+  TransferRequest,
+} from '../../protocol/messages/transfer-messages.ts';
+import { PacedWindow } from '../load/paced-window.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import type { ReceiveRules, TableContents } from './table-contents.ts';
+import { listWatermarks, TableIngestion } from './table-ingestion.ts';
+
+const CHUNK_BYTES = 512 * 1024;
+/** The requests of clients wait behind these chunks, but a long link needs more of them. */
+const CHUNKS_IN_FLIGHT = { local: 4, remote: 12 };
+/** If a chunk takes longer, the link is full, and fewer chunks are requested at once. */
+const SLOW_CHUNK_MS = 400;
+/** The sender may wait for one request timeout before it responds, and chunks are large. */
+const TIMEOUT_FACTOR = 3;
+const LOSSES_MAX = 3;
+/** A flush or a job that takes longer than this is stuck. */
+const PENDING_MS_MAX = 300_000;
+
+const NOT_ADDED = new KvorumError(
+  'OVERLOADED',
+  'the slots were emptied, purged or damaged during the transfer, or compaction is behind',
+  'The table is fetched again.',
+);
+const NOT_WANTED = new KvorumError(
+  'CLOSED',
+  'this node is stopping, or does not need the slots',
+  'No action is needed.',
+);
+
+export interface FetchObserver {
+  readonly isClosed: boolean;
+  onBytes(count: number): void;
+  /** `sequence` is at least that of every entry that the table has added or changed. */
+  onAdded(added: { range: TransferRange; contents: TableContents; sequence: number }): void;
+}
+
+/** A sender flushes and writes the tables, so its disk must be neither full nor failing. */
+export function canSendTables(view: ClusterView, member: MemberIndex): boolean {
+  return view.isAlive(member) && !view.rejectsWrites(member);
+}
+
+export class TableFetcher {
+  readonly #context: ReplicationContext;
+  readonly #member: MemberIndex;
+  readonly #observer: FetchObserver;
+  readonly #chunksMax: number;
+  /** All tables from the member share it. */
+  readonly #chunks: PacedWindow;
+
+  constructor(context: ReplicationContext, member: MemberIndex, observer: FetchObserver) {
+    this.#context = context;
+    this.#member = member;
+    this.#observer = observer;
+    const { view } = context;
+    const isLocal = view.dataCenterOf(member) === view.dataCenterOf(view.self);
+    this.#chunksMax = CHUNKS_IN_FLIGHT[isLocal ? 'local' : 'remote'];
+    this.#chunks = new PacedWindow({ atStart: 1, max: this.#chunksMax });
+  }
+
+  /**
+   * Sends a request until it has a final reply. Rejects with the member's refusal, with NO_ANSWER,
+   * or with CLOSED.
+   */
+  async ask<Kind extends TransferReply['kind']>(
+    request: TransferRequest,
+    kind: Kind,
+  ): Promise<Extract<TransferReply, { kind: Kind }>> {
+    const { clock, peers, requestMs, view } = this.#context;
+    const endMs = clock.monotonicMs() + PENDING_MS_MAX;
+    for (let losses = 0; losses < LOSSES_MAX && clock.monotonicMs() < endMs; ) {
+      if (this.#observer.isClosed) throw NOT_WANTED;
+      if (!canSendTables(view, this.#member)) break;
+      const reply = await callPeer(peers, this.#member, request, TIMEOUT_FACTOR * requestMs);
+      if (reply.kind === kind) return reply as Extract<TransferReply, { kind: Kind }>;
+      if (reply.kind === 'refused') throw new KvorumError(reply.code, reply.why, reply.fix);
+      losses = reply.kind === 'transfer-pending' ? 0 : losses + 1;
+    }
+    const why = `${view.nameOf(this.#member)} did not respond`;
+    throw new KvorumError('NO_ANSWER', why, 'The transfer is tried again.');
+  }
+
+  /** Rejects like ask(), and with the errors of the engine. */
+  async fetchPart(part: TransferRange): Promise<void> {
+    const { engine, peers, random, requestMs } = this.#context;
+    for (let rest: TransferRange | undefined = part; rest !== undefined; ) {
+      if (!this.#isWanted(rest)) throw NOT_WANTED;
+      const table = engine.transfers.receive(rest);
+      const id = random.u32();
+      const end = () => callPeer(peers, this.#member, { kind: 'transfer-end', id }, requestMs);
+      try {
+        rest = rangeAfterPart(rest, await this.#fetchTable(id, rest, table));
+      } finally {
+        if (!this.#observer.isClosed) void end();
+        await table.discard();
+      }
+    }
+  }
+
+  /** Resolves with the beginning of the range that the table covers. */
+  async #fetchTable(id: number, rest: TransferRange, table: IncomingTable): Promise<TransferRange> {
+    const { digestSeed, engine, view } = this.#context;
+    const watermarks = listWatermarks(this.#context, rest);
+    const ordered = { id, range: rest, order: table.order, watermarks };
+    const files = await this.ask({ kind: 'transfer-write', ...ordered }, 'transfer-written');
+    const { end } = files;
+    const range = end ? { ...rest, toSlot: end.slot, last: Buffer.from(end.key) } : rest;
+    if (files.table === 0) return range;
+    await this.#copyFiles(id, files, table);
+    const rules: ReceiveRules = { digestSeed, nodeNumber: view.nodeNumber(view.self) };
+    const contents = (await table.verify(range, rules).catch(throwAsTransient)) as TableContents;
+    const isWanted = () => this.#isWanted(range);
+    const received = { table, range, contents, watermarks, isWanted };
+    if (!(await new TableIngestion(this.#context, received).run())) throw NOT_ADDED;
+    this.#observer.onAdded({ range, contents, sequence: engine.lastSequence() });
+    return range;
+  }
+
+  async #copyFiles(id: number, files: TableFiles, table: IncomingTable): Promise<void> {
+    for (const file of TRANSFER_FILES) {
+      const requested: Promise<Buffer>[] = [];
+      const storeOldest = async () => {
+        const bytes = await (requested.shift() as Promise<Buffer>);
+        await table.append(file, bytes);
+        this.#observer.onBytes(bytes.length);
+      };
+      for (let offset = 0; offset < files[file]; offset += CHUNK_BYTES) {
+        if (requested.length === this.#chunksMax) await storeOldest();
+        const length = Math.min(CHUNK_BYTES, files[file] - offset);
+        await this.#context.budget.turn('transfer', length);
+        await this.#chunks.begin(() => {
+          const chunk = this.#readChunk({ kind: 'transfer-read', id, file, offset, length });
+          requested.push(chunk);
+          // storeOldest() reports the error.
+          return chunk.catch(() => undefined);
+        });
+      }
+      while (requested.length > 0) await storeOldest();
+    }
+  }
+
+  async #readChunk(request: ReadRequest): Promise<Buffer> {
+    const { clock } = this.#context;
+    const sentMs = clock.monotonicMs();
+    const { bytes } = await this.ask(request, 'transfer-bytes');
+    this.#chunks.adapt(clock.monotonicMs() - sentMs < SLOW_CHUNK_MS);
+    return bytes;
+  }
+
+  /** A slot that this node gives up is dropped, and must stay empty afterwards. */
+  #isWanted({ keyspace, fromSlot, toSlot }: TransferRange): boolean {
+    const rebuilding = this.#context.rebuild.slotsIn(keyspace).within({ fromSlot, toSlot });
+    return !this.#observer.isClosed && rebuilding.size === toSlot + 1 - fromSlot;
+  }
+}
+
+/** The sender has verified what it has read, so another attempt may succeed. */
+function throwAsTransient(error: unknown): never {
+  if (!hasCode(error, 'CORRUPTION')) throw error;
+  const why = `a table was damaged during its transfer: ${messageOf(error)}`;
+  throw new KvorumError('IO_ERROR', why, 'If this repeats, check the disks of both nodes.');
+}

@@ -1,0 +1,137 @@
+// The objects that a view reads from the local replica. A follower may have skipped entries, so a
+// current head does not prove that its pages are current: each object from here is compared.
+
+import { KvorumError } from '../../../base/errors.ts';
+import type { KeyspaceNumber } from '../../../base/ids.ts';
+import type { PlainObject } from '../../../dynamo/causality/plain-object.ts';
+import { LOG } from '../../../dynamo/causality/position.ts';
+import type { KeyAt } from '../../../dynamo/protocol/addressing.ts';
+import { BatchItems, ItemReader } from '../../../dynamo/protocol/messages/batch-items.ts';
+import { KeyLoads } from '../../../dynamo/replication/fast-path/key-loads.ts';
+import type { Fallback, Reader } from '../../../dynamo/replication/fast-path/reads/client-read.ts';
+import { mayVouchFor } from '../../../dynamo/replication/fast-path/reads/vouching.ts';
+import { KeySpan, StoredSpan } from '../../../parts/storage/engine.ts';
+import type { Stored } from '../../../parts/storage/engine-key.ts';
+import { nameOfSlotKey } from '../write-set/batch-record.ts';
+import {
+  type LookProgress,
+  type LookSource,
+  type Lookup,
+  READ_BYTES_MAX,
+  type ViewDependencies,
+} from './look-source.ts';
+
+interface PendingCopy {
+  readonly at: KeyAt;
+  readonly index: number;
+  /** Whether only the value is missing, which is in a value file. */
+  readonly isLarge: boolean;
+}
+
+/** Scratch objects that are reused for each look-up. */
+const stored = new StoredSpan();
+const pendingKey = new KeySpan();
+
+export class OwnCopies implements LookSource, Reader<number> {
+  /** The latest plain write among the copies. A write of the log is durable already. */
+  #sequence = 0;
+  readonly #dependencies: ViewDependencies;
+  readonly #keyspace: KeyspaceNumber;
+  readonly #progress: LookProgress;
+  /** The versions that this look has read, and the index of the read for each version. */
+  #versions: BatchItems | undefined;
+  #indexes: number[] = [];
+  #pending: PendingCopy[] | undefined;
+  #largeObjects: Map<string, Stored> | undefined;
+
+  constructor(dependencies: ViewDependencies, keyspace: KeyspaceNumber, progress: LookProgress) {
+    this.#dependencies = dependencies;
+    this.#keyspace = keyspace;
+    this.#progress = progress;
+  }
+
+  find(key: KeySpan, index: number, copy: PlainObject): Lookup {
+    const { context } = this.#dependencies;
+    const peeked = context.engine.peekPrefix(key, stored);
+    if (peeked === 'on-disk') return this.#defer(key, index, false);
+    if (!mayVouchFor(context, key, peeked === 'found' ? stored : undefined)) return 'unusable';
+    if (peeked === 'absent') {
+      this.#addVersion(key, index, 0);
+      return 'absent';
+    }
+    if (stored.length + stored.omittedBytes > READ_BYTES_MAX) return 'unusable';
+    if (stored.omittedBytes > 0) {
+      const whole = this.#largeObjects?.get(nameOfSlotKey({ slot: key.slot, key: key.view() }));
+      if (whole?.sequence !== stored.sequence) return this.#defer(key, index, true);
+      stored.pointAt(whole.value);
+    }
+    if (!copy.readAnyType(stored.bytes, stored.from, stored.length)) return 'unusable';
+    if (copy.dotActor !== LOG) this.#sequence = Math.max(this.#sequence, stored.sequence);
+    this.#addVersion(key, index, copy.versionEnd - copy.from);
+    return 'found';
+  }
+
+  /** The version is the first `length` bytes of the object that was just found. */
+  #addVersion(key: KeySpan, index: number, length: number): void {
+    (this.#versions ??= BatchItems.take()).addPrefix(key, stored, length);
+    this.#indexes.push(index);
+  }
+
+  #defer(key: KeySpan, index: number, isLarge: boolean): 'pending' {
+    const at = { keyspace: key.keyspace, slot: key.slot, key: Buffer.from(key.view()) };
+    (this.#pending ??= []).push({ at, index, isLarge });
+    return 'pending';
+  }
+
+  load(): void {
+    const pending = this.#pending;
+    if (pending === undefined) return;
+    const loads = new KeyLoads(this.#dependencies.context);
+    for (const { at, isLarge } of pending) {
+      if (isLarge) loads.addWork(this.#loadLarge(at), () => undefined);
+      else loads.add(pendingKey.of(at));
+    }
+    this.#progress.beginRequest();
+    void loads.whenLoaded().then(() => {
+      // The leader may have a faster disk.
+      if (loads.isPending) this.#progress.refuse((pending[0] as PendingCopy).index);
+      this.#progress.endRequest();
+    });
+  }
+
+  /** An unreadable copy stays pending, until the view leaves its read to the leader. */
+  async #loadLarge(at: KeyAt): Promise<void> {
+    try {
+      const whole = await this.#dependencies.context.engine.get(at);
+      if (whole !== undefined) (this.#largeObjects ??= new Map()).set(nameOfSlotKey(at), whole);
+    } catch (error) {
+      if (!(error instanceof KvorumError)) throw error;
+    }
+  }
+
+  confirmAll(): void {
+    this.#largeObjects = undefined;
+    if (this.#versions === undefined) return;
+    for (const item = new ItemReader(this.#keyspace, this.#versions.view()); item.next(); ) {
+      const index = this.#indexes[item.index] as number;
+      this.#progress.beginRequest();
+      this.#dependencies.plain.localReads.compare(item, this.#sequence, this, index);
+    }
+  }
+
+  confirm(): void {
+    this.#progress.endRequest();
+  }
+
+  onUnconfirmed(_: Fallback, index: number): void {
+    this.#progress.refuse(index);
+    this.#progress.endRequest();
+  }
+
+  endLook(): void {
+    this.#versions?.release();
+    this.#versions = undefined;
+    this.#indexes = [];
+    this.#pending = undefined;
+  }
+}

@@ -1,7 +1,0 @@
-// A node's background flush job: the engine's flush with the expiry filter for objects.
-
-import type { JobBody } from '../../host/host.ts';
-import { runJob as flush } from '../../storage/flush-job.ts';
-import { OBJECT_FILTER } from './object-filter.ts';
-
-export const runJob: JobBody = (disk, request, pace) => flush(disk, request, pace, OBJECT_FILTER);

@@ -1,0 +1,92 @@
+// The memory budget of a node (`--memory`). Every component whose size grows with the data reports
+// its usage here, and so do the heaps of the threads. The block cache gets the remainder:
+//
+//   ┌─────── memtables ───────┬ heap ┬ jobs ┬ tables ┬ other indexes ┬ hot pages ┬ block cache ┐
+//   └─────────────────────────┴──────┴──────┴────────┴───────────────┴───────────┴─◄ shrinks ──┘
+//
+// The budget never rejects an allocation, because each component limits its own size. Only the list
+// of tables cannot, with the filters and indexes of those that have an earlier format. So the
+// budget logs a warning when they leave no room for the cache.
+
+import type { Log } from '../../base/host/host.ts';
+import type { BlockCache } from './sstable/block-cache.ts';
+
+const MIB = 1024 * 1024;
+
+/**
+ * Fraction of the budget that each index outside the engine may use. Four such indexes leave a
+ * twelfth of the budget for the list of tables and the block cache.
+ */
+const INDEX_SHARE = 1 / 16;
+/** The cache always gets this fraction, because every lookup needs filters and indexes. */
+const CACHE_SHARE_MIN = 1 / 32;
+
+/**
+ * Jobs are charged at most this fraction of the budget beyond SMALL_BUDGET_BYTES. Otherwise a small
+ * node would have no block cache.
+ */
+const JOBS_SHARE_MAX = 1 / 4;
+const SMALL_BUDGET_BYTES = 64 * MIB;
+
+/** The hot pages of collections always get this fraction of the budget. */
+const HOT_PAGES_SHARE_MIN = 1 / 64;
+/** They share the free memory beyond this size equally with the block cache. */
+const SMALL_CACHE_BYTES = 32 * MIB;
+/** Hot pages are objects on the heap, so more of them would prolong each full collection. */
+const HOT_PAGES_BYTES_MAX = 256 * MIB;
+
+export class MemoryBudget {
+  readonly totalBytes: number;
+  readonly #cache: BlockCache;
+  readonly #usage = new Map<string, number>();
+  #usedBytes = 0;
+  #hasWarned = false;
+
+  constructor(totalBytes: number, cache: BlockCache) {
+    this.totalBytes = totalBytes;
+    this.#cache = cache;
+  }
+
+  /** The maximum size of each in-memory index that is kept outside the engine. */
+  get indexBytesMax(): number {
+    return Math.floor(this.totalBytes * INDEX_SHARE);
+  }
+
+  /** The maximum size of the part `page-cache`. It shrinks when other parts grow. */
+  get hotPagesBytesMax(): number {
+    const freeBytes = this.totalBytes - this.#usedBytes + (this.#usage.get('page-cache') ?? 0);
+    const sharedBytes = Math.min((freeBytes - SMALL_CACHE_BYTES) / 2, HOT_PAGES_BYTES_MAX);
+    return Math.floor(Math.max(this.totalBytes * HOT_PAGES_SHARE_MIN, sharedBytes));
+  }
+
+  /**
+   * Records how much memory the component `part` has allocated. Its name is used as a metric label.
+   */
+  setUsage(part: string, bytes: number): void {
+    this.#usedBytes += bytes - (this.#usage.get(part) ?? 0);
+    this.#usage.set(part, bytes);
+    const freeBytes = this.totalBytes - this.#usedBytes;
+    this.#cache.limitTo(Math.max(freeBytes, CACHE_SHARE_MIN * this.totalBytes));
+  }
+
+  /** Counts the heap and the buffers of the job thread against the budget. */
+  reserveForJobs(bytes: number): void {
+    const bytesMax = Math.floor(JOBS_SHARE_MAX * (this.totalBytes - SMALL_BUDGET_BYTES));
+    this.setUsage('jobs', Math.max(0, Math.min(bytes, bytesMax)));
+  }
+
+  /** Logs a warning the first time that the components exceed the budget. */
+  warnIfExceeded(log: Log): void {
+    if (this.#hasWarned || this.#usedBytes <= this.totalBytes) return;
+    this.#hasWarned = true;
+    log.warn('memory-too-small', {
+      why: `memtables, tables and indexes need ${this.#usedBytes} bytes, leaving no block cache`,
+      fix: `Raise --memory (currently ${this.totalBytes} bytes) or add nodes.`,
+    });
+  }
+
+  /** Returns the allocated bytes of each component, including the block cache. */
+  usage(): Record<string, number> {
+    return { ...Object.fromEntries(this.#usage), 'block-cache': this.#cache.allocatedBytes };
+  }
+}

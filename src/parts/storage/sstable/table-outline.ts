@@ -1,0 +1,112 @@
+// Reads the end of a table, which says where its filter and its directories are. These few numbers
+// are all that stays in memory of a table of the current format.
+
+import type { DiskFile } from '../../../base/host/host.ts';
+import type { TableFile } from '../table-entry.ts';
+import type { Extent } from './block-index.ts';
+import { convertIndex, splitFilter } from './earlier-table.ts';
+import {
+  decodeFooter,
+  decodeOrThrowCorruption,
+  decodeProperties,
+  FOOTER_BYTES,
+  type Layout,
+  payloadOf,
+  TABLE_FORMAT,
+  tableCorruption,
+} from './sstable-format.ts';
+
+export interface TableOutline {
+  readonly fileBytes: number;
+  /** Partition p of the filter is at `filtersOffset` + p × `filterBytes`. */
+  readonly filtersOffset: number;
+  readonly filterBytes: number;
+  readonly filters: number;
+  readonly directory: Extent;
+  readonly copies: Extent | undefined;
+  readonly properties: Extent;
+  /**
+   * The converted pieces of a table of an earlier format. Element i has the offset `fileBytes` + i
+   * and the length 1.
+   */
+  readonly converted: readonly Buffer[] | undefined;
+}
+
+export interface TableEnd {
+  readonly info: TableFile;
+  readonly outline: TableOutline;
+}
+
+/** Rejects with CORRUPTION, NEWER_FORMAT, OLDER_FORMAT or IO_ERROR. */
+export async function readTableEnd(file: DiskFile, number: number): Promise<TableEnd> {
+  const fileBytes = file.size();
+  const footer = await file.read(Math.max(0, fileBytes - FOOTER_BYTES), FOOTER_BYTES);
+  const layout = decodeFooter(footer, number, fileBytes);
+  const { blocksBytes, filterBytes, format, indexBytes, propertiesBytes } = layout;
+  const indexOffset = blocksBytes + filterBytes;
+  const properties = { offset: indexOffset + indexBytes, length: propertiesBytes };
+  const { rawBytes, sample, filters, copiesBytes, ...about } = await readPiece(
+    { file, number, extent: properties },
+    (payload) => decodeProperties(payload, format),
+  );
+  const info = { number, bytes: fileBytes, ...about };
+  if (format !== TABLE_FORMAT) {
+    return { info, outline: await convert(file, number, layout, properties) };
+  }
+  if (filterBytes % filters !== 0 || copiesBytes >= indexBytes) {
+    throw tableCorruption(number, properties.offset, 'the properties do not match the footer');
+  }
+  const copies = { offset: properties.offset - copiesBytes, length: copiesBytes };
+  const outline = {
+    fileBytes,
+    filtersOffset: blocksBytes,
+    filterBytes: filterBytes / filters,
+    filters,
+    directory: { offset: indexOffset, length: indexBytes - copiesBytes },
+    copies: copiesBytes === 0 ? undefined : copies,
+    properties,
+    converted: undefined,
+  };
+  return { info, outline };
+}
+
+async function convert(
+  file: DiskFile,
+  number: number,
+  { blocksBytes, filterBytes, indexBytes }: Layout,
+  properties: Extent,
+): Promise<TableOutline> {
+  const fileBytes = file.size();
+  const filter = { offset: blocksBytes, length: filterBytes };
+  const index = { offset: blocksBytes + filterBytes, length: indexBytes };
+  const converted = await readPiece({ file, number, extent: filter }, splitFilter);
+  const filters = converted.length;
+  const store = (piece: Buffer) => ({ offset: fileBytes + converted.push(piece) - 1, length: 1 });
+  const directory = await readPiece({ file, number, extent: index }, (payload) => {
+    return convertIndex(payload, blocksBytes, store);
+  });
+  return {
+    fileBytes,
+    filtersOffset: fileBytes,
+    filterBytes: 1,
+    filters,
+    directory,
+    copies: undefined,
+    properties,
+    converted,
+  };
+}
+
+interface PieceInFile {
+  readonly file: DiskFile;
+  readonly number: number;
+  readonly extent: Extent;
+}
+
+async function readPiece<T>(
+  { file, number, extent: { offset, length } }: PieceInFile,
+  decode: (payload: Buffer) => T,
+): Promise<T> {
+  const payload = payloadOf(await file.read(offset, length), number, offset);
+  return decodeOrThrowCorruption(number, offset, () => decode(payload));
+}

@@ -1,0 +1,131 @@
+// Chooses what a scan reads from the tables. Each table of level 0 is a source of the merge, and so
+// is each other level. The cost does not depend on the number of tables outside the scan's range.
+//
+// A scan for marks reads only the blocks with such entries and the copies of the other marked
+// entries (sstable-format.ts). The merge therefore does not see an unmarked entry that has replaced
+// a marked entry. So each entry that was read is looked up in the newer tables, where the filters
+// usually rule it out. Memtables are merged completely. A suspect may be newer or older than any
+// other table, so a scan that reaches one reads everything.
+
+import { type MaybePromise, mapInTurn, someInTurn, thenOrNow } from '../../base/maybe-promise.ts';
+import { type EntrySource, type KeyBounds, TableSource } from './scan-merge.ts';
+import { hashOfTableKey } from './sstable/filter.ts';
+import type { CursorOptions, EntryBlocks } from './sstable/table-cursor.ts';
+import { damageOf, type Table } from './sstable/table-reader.ts';
+import { ALL_MARKS, REMOVAL, type TableEntry, type TableKey } from './table-entry.ts';
+import type { LiveTable, TableSet } from './tables/table-set.ts';
+
+/** Tables that do not overlap, in the order of their keys. */
+type Run = readonly LiveTable[];
+
+export interface TableScan {
+  readonly bounds: KeyBounds;
+  /** See ScanLimits.marks. */
+  readonly marks: number | undefined;
+  /** See ScanLimits.changedSince. */
+  readonly changedSince: number | undefined;
+  /** The suspects that the scan reaches. */
+  readonly suspects: readonly LiveTable[];
+  /** Whether the entry's slot has abandoned the suspect. */
+  readonly isAbandoned: (suspect: LiveTable, entry: TableEntry) => boolean;
+  /** Whether a table within the bounds may have an entry for the scan. */
+  readonly reaches: (table: LiveTable) => boolean;
+}
+
+export function sourcesOfTables(set: TableSet, scan: TableScan): EntrySource[] {
+  const { marks, suspects } = scan;
+  const runs = [...set.level0.map((table) => [table]), ...set.levels];
+  if (marks === undefined || suspects.length > 0) {
+    const readable = suspects.filter(({ content }) => damageOf(content) === undefined);
+    return [
+      ...runs.map((run) => new TableSource(cursorsOf(run, scan, {}))),
+      ...readable.map((table) => new TableSource(cursorsOfSuspect(table, scan))),
+    ];
+  }
+  const sources: EntrySource[] = [];
+  for (const [index, run] of runs.entries()) {
+    const newer = runs.slice(0, index);
+    for (const readsCopies of [false, true]) {
+      sources.push(new TableSource(cursorsOf(run, scan, { marks, readsCopies }, newer)));
+    }
+  }
+  return sources;
+}
+
+/** Yields the tables of the run that overlap the bounds. */
+export function* tablesWithin(run: Run, { from, to }: KeyBounds): Generator<LiveTable, void> {
+  for (let at = firstEndingFrom(run, from); at < run.length; at++) {
+    const table = run[at] as LiveTable;
+    if (table.info.firstKey.compare(to) >= 0) return;
+    yield table;
+  }
+}
+
+/** Returns the index of the first table whose last key is not before `key`. */
+function firstEndingFrom(run: Run, key: TableKey): number {
+  let low = 0;
+  for (let high = run.length; low < high; ) {
+    const middle = (low + high) >>> 1;
+    if ((run[middle] as LiveTable).info.lastKey.compare(key) < 0) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+/** Entries whose keys are also in one of the runs `newer` are returned as removals. */
+function* cursorsOf(
+  run: Run,
+  { bounds, changedSince, reaches }: TableScan,
+  options: CursorOptions,
+  newer: readonly Run[] = [],
+): Generator<EntryBlocks, void> {
+  for (const table of tablesWithin(run, bounds)) {
+    const hasMarks = ((table.info.marks ?? ALL_MARKS) & (options.marks ?? 0)) !== 0;
+    if ((options.marks !== undefined && !hasMarks) || !reaches(table)) continue;
+    const cursor = (table.content as Table).cursor(bounds.from, bounds.to, {
+      ...options,
+      changedSince,
+    });
+    if (newer.length === 0) yield cursor;
+    else
+      yield {
+        nextBlock: () =>
+          thenOrNow(cursor.nextBlock(), (block) => block && hideReplaced(block, newer)),
+      };
+  }
+}
+
+function* cursorsOfSuspect(suspect: LiveTable, scan: TableScan): Generator<EntryBlocks, void> {
+  const withoutAbandoned = (block: readonly TableEntry[] | undefined) => {
+    return block?.filter((entry) => !scan.isAbandoned(suspect, entry));
+  };
+  for (const cursor of cursorsOf([suspect], scan, {})) {
+    yield { nextBlock: () => thenOrNow(cursor.nextBlock(), withoutAbandoned) };
+  }
+}
+
+/** Removals take the place of replaced entries, because the merge limits how many it passes. */
+function hideReplaced(
+  entries: readonly TableEntry[],
+  newer: readonly Run[],
+): MaybePromise<TableEntry[]> {
+  return mapInTurn(entries, (entry) => {
+    const hash = hashOfTableKey(entry.key);
+    const isReplaced = someInTurn(newer, (run) => hasLaterEntry(run, entry, hash));
+    return thenOrNow(isReplaced, (is): TableEntry => (is ? { ...entry, kind: REMOVAL } : entry));
+  });
+}
+
+/** A newer run may have a dropped entry above an entry of a received table. */
+function hasLaterEntry(
+  run: Run,
+  { key, sequence }: TableEntry,
+  hash: number,
+): MaybePromise<boolean> {
+  const table = run.length === 1 ? run[0] : run[firstEndingFrom(run, key)];
+  if (!table?.covers(key)) return false;
+  return thenOrNow(
+    (table.content as Table).get(key, hash),
+    (found) => (found?.sequence ?? 0) > sequence,
+  );
+}

@@ -1,0 +1,51 @@
+// The users in a node's settings, and the changes to those settings that have not yet been
+// published to the cluster. access/user-precedence.ts explains the precedence rule.
+
+import type { User, UserRecord } from '../../parts/access/user.ts';
+import { changedSettings, toRecord } from '../../parts/access/user-precedence.ts';
+
+export interface LoadedUsers {
+  readonly users: readonly User[];
+  /** Makes the other nodes apply the users. Rejects unless all processes of this machine do. */
+  distribute(): Promise<void>;
+}
+
+export interface UserSettingsSource {
+  /** Whether the node has an ACL file or a password file that it can reload. */
+  readonly hasFiles: boolean;
+  /**
+   * Reads the files. A password that matches a hash of the same user in `known` keeps that hash,
+   * so an unchanged user has the same rules as before. Rejects with BAD_OPTION.
+   */
+  load(known: readonly UserRecord[]): Promise<LoadedUsers>;
+  /** Throws BAD_OPTION if this node must not accept clients without a password. */
+  refuseOpenAccess(): void;
+  /** Stores the users for the comparison at the next start. */
+  save(users: readonly UserRecord[]): Promise<void>;
+}
+
+/** One version of the user settings. */
+export interface UserSettings {
+  readonly users: readonly User[];
+  /**
+   * The users of the last version that was published to the cluster; undefined if there was none.
+   */
+  readonly saved: readonly UserRecord[] | undefined;
+  /** Records that must overwrite the cluster's records. They apply on this node immediately. */
+  readonly changes: readonly UserRecord[];
+}
+
+/** Returns the settings at startup. Only differences from the previous start count as changes. */
+export function settingsAtStart(
+  users: readonly User[],
+  saved: readonly UserRecord[] | undefined,
+): UserSettings {
+  const changes = saved === undefined ? [] : changedSettings(saved, users.map(toRecord));
+  return { users, saved, changes };
+}
+
+/** Returns the settings after ACL LOAD. Every listed or removed user counts as changed. */
+export function reloadedSettings(users: readonly User[], before: UserSettings): UserSettings {
+  const known = [...(before.saved ?? []), ...before.users].map(({ name }) => ({ name }));
+  return { users, saved: before.saved, changes: changedSettings(known, users.map(toRecord)) };
+}

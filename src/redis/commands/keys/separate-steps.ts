@@ -1,0 +1,244 @@
+// RENAME, COPY, MOVE and BITOP where they cannot be a transaction: across slots where a transaction
+// must stay in one slot, across keyspaces, and without a majority. They then consist of separate
+// writes.
+//
+// RENAME and MOVE first write the target and then delete the source, so for a moment both exist,
+// and both remain if the delete fails. A write to the source in between is moved as well. If the
+// source keeps changing, the command takes its write of the target back: to delete the source first
+// would lose acknowledged writes in a crash. Within a keyspace a collection still needs a leader;
+// between keyspaces it travels as the payload of DUMP.
+
+import { assert } from '../../../base/assert.ts';
+import { hasExpired } from '../../../base/expiry.ts';
+import type { KeyspaceNumber } from '../../../base/ids.ts';
+import type { VersionVector } from '../../../dynamo/causality/version-vector.ts';
+import { consistentReadLevel, findKeyspaceByNumber } from '../../../dynamo/protocol/keyspace.ts';
+import type { Change, LiveValue, Receipt } from '../../../dynamo/protocol/request.ts';
+import { type CollectionKeys, runAtomically } from '../access/collection-keys.ts';
+import { KeyAccess } from '../access/key-access.ts';
+import { stringOf, writtenCount } from '../access/outcome-replies.ts';
+import type { Call } from '../call.ts';
+import { describeFailedWrite, isFailedWrite, writeFailedReply } from '../replies/error-replies.ts';
+import { error, isError, OK, type Reply } from '../replies/reply.ts';
+import type { FailedWrite } from '../replies/write-failure.ts';
+import { callOf, dumpKey, readNewest } from './dump.ts';
+
+const NOT_UNDONE = error(
+  'ERR indeterminate: another client changed the source meanwhile, and the target may have its ' +
+    'value; read the target before writing again [INDETERMINATE]',
+);
+export const NO_SUCH_KEY = error('ERR no such key');
+const IN_TRANSACTION = error(
+  'ERR a transaction or script cannot use a key of another database (Send this command ' +
+    'separately.) [BAD_OPTION]',
+);
+const TOO_BUSY = error('TRYAGAIN the key changes too often: it was not moved');
+/** Maximum number of attempts to move a source key that keeps changing. */
+const ATTEMPTS_MAX = 100;
+
+/** Runs the command as a transaction if that is possible, and otherwise runs `inSteps`. */
+export function runAtomicallyOr(call: Call, inSteps: () => Promise<Reply>): Promise<Reply> {
+  assert(call.keys.runAtomically !== undefined, 'transactions are not nested');
+  return call.keys.runAtomically(call, inSteps);
+}
+
+/** The write of the target of a RENAME, and the value that the target had before the command. */
+interface TargetWrite {
+  readonly context: VersionVector;
+  readonly original: LiveValue | undefined;
+}
+
+/**
+ * The conditional delete of the source decides: if another client has changed the source, the
+ * target is written again.
+ */
+export async function renameInSteps(call: Call, onlyIfAbsent: boolean): Promise<Reply> {
+  const [, from, to] = call.args as readonly [Buffer, Buffer, Buffer];
+  const keys = new KeyAccess(call, 'none');
+  let written: TargetWrite | undefined;
+  for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+    const live = await readNewest(keys, from);
+    if (live !== undefined && 'reply' in live) return live.reply;
+    if (live !== undefined && from.equals(to)) return onlyIfAbsent ? 0 : OK;
+    if (live === undefined || live.isCollection) {
+      if (written !== undefined && !(await undo(keys, to, written))) return NOT_UNDONE;
+      return live === undefined ? NO_SUCH_KEY : runAtomically(call);
+    }
+    const refusal = written ? undefined : await probeSource(keys, from, live.receipt);
+    if (refusal !== undefined) return refusal;
+    const { value, expiresAt, context } = live;
+    const condition = written === undefined ? 'absent' : 'unchanged';
+    const put = await keys.write(
+      to,
+      { kind: 'put', value, expiresAt },
+      onlyIfAbsent || written ? { condition, context: written?.context } : { returnPrevious: true },
+    );
+    if (isFailedWrite(put)) return writeFailedReply(put);
+    if (put.kind === 'condition-failed' && written && !onlyIfAbsent) {
+      // Another client has written the target, so an undo must restore that value.
+      written = undefined;
+      continue;
+    }
+    if (put.kind === 'condition-failed') return onlyIfAbsent ? 0 : runAtomically(call);
+    written = { context: put.context, original: written ? written.original : put.previous };
+    const deletion = await keys.write(
+      from,
+      { kind: 'delete' },
+      { condition: 'unchanged', context },
+    );
+    if (isFailedWrite(deletion)) return sourceRemainsReply(deletion);
+    if (deletion.kind !== 'ok') continue;
+    publishRename(keys, call);
+    return onlyIfAbsent ? 1 : OK;
+  }
+  return written === undefined || (await undo(keys, to, written)) ? TOO_BUSY : NOT_UNDONE;
+}
+
+/**
+ * Returns the error that the conditional delete of the source would get on the minority side of a
+ * split, so that the target stays untouched. A delete of a key that must be absent changes nothing.
+ */
+async function probeSource(
+  keys: KeyAccess,
+  key: Buffer,
+  read: Receipt,
+): Promise<Reply | undefined> {
+  if (read.fallbacks.length === 0) return undefined;
+  const probe = await keys.write(key, { kind: 'delete' }, { condition: 'absent' });
+  return isFailedWrite(probe) ? writeFailedReply(probe) : undefined;
+}
+
+/** The error of the delete itself might claim that the command has written nothing. */
+function sourceRemainsReply(deletion: FailedWrite): Reply {
+  return error(
+    'ERR indeterminate: the target was written, but the delete of the source failed with ' +
+      `${describeFailedWrite(deletion).code}; read both keys before writing again [INDETERMINATE]`,
+  );
+}
+
+export function publishRename(keys: KeyAccess | CollectionKeys, { args }: Call): void {
+  const [, from, to] = args as readonly [Buffer, Buffer, Buffer];
+  keys.publish('new', to);
+  keys.publish('rename_from', from);
+  keys.publish('rename_to', to);
+}
+
+/** Restores the target of a RENAME that gives up. Returns false on a failure. */
+async function undo(keys: KeyAccess, to: Buffer, written: TargetWrite): Promise<boolean> {
+  const { context, original } = written;
+  const change = original
+    ? ({ kind: 'put', value: original.value, expiresAt: original.expiresAt } as const)
+    : ({ kind: 'delete' } as const);
+  const undone = await keys.write(to, change, { condition: 'unchanged', context });
+  return !isFailedWrite(undone);
+}
+
+export async function copyInSteps(call: Call, target: Target): Promise<Reply> {
+  const { key, keyspace } = target;
+  const live = await readNewest(new KeyAccess(call), call.args[1] as Buffer);
+  if (live === undefined) return 0;
+  if ('reply' in live) return live.reply;
+  if (live.isCollection && keyspace === call.keyspace) return runAtomically(call);
+  const copy = await writeCopy(call, live, target);
+  if ('reply' in copy) return copy.reply;
+  call.effects.events.publish('copy_to', keyspace, key);
+  return 1;
+}
+
+interface Target {
+  readonly keyspace: KeyspaceNumber;
+  readonly key: Buffer;
+  readonly replaces: boolean;
+}
+
+interface WrittenCopy {
+  readonly expiresAt: number;
+  /** Undefined if nothing was written, because the value had expired. */
+  readonly context: VersionVector | undefined;
+}
+
+/** Copies the command's first key, whose value is `live`. Otherwise the reply is 0 or an error. */
+async function writeCopy(
+  call: Call,
+  live: LiveValue,
+  target: Target,
+): Promise<WrittenCopy | { readonly reply: Reply }> {
+  const { keyspace, key, replaces } = target;
+  const { value, expiresAt } = live;
+  if (call.transaction !== undefined && keyspace !== call.keyspace)
+    return { reply: IN_TRANSACTION };
+  if (!live.isCollection) {
+    const keys = new KeyAccess({ ...call, keyspace }, 'none');
+    const options = replaces ? {} : ({ condition: 'absent' } as const);
+    const put = await keys.write(key, { kind: 'put', value, expiresAt }, options);
+    if (put.kind !== 'ok') return { reply: writtenCount(put) };
+    keys.publish('new', key);
+    return { expiresAt, context: put.context };
+  }
+  const payload = await dumpKey(call, call.args[1] as Buffer);
+  if (!Buffer.isBuffer(payload)) return { reply: payload ?? 0 };
+  const words = [key, String(expiresAt), payload, 'ABSTTL', ...(replaces ? ['REPLACE'] : [])];
+  assert(call.keys.runWrite !== undefined, 'a transaction uses only one keyspace');
+  const { reply, dot } = await call.keys.runWrite(callOf({ ...call, keyspace }, 'restore', words));
+  if (!isError(reply)) return { expiresAt, context: dot && [dot] };
+  return { reply: reply.text.startsWith('BUSYKEY') ? 0 : reply };
+}
+
+/** Each attempt either moves the key or takes its copy back, and never overwrites the target. */
+export async function moveInSteps(call: Call, keyspace: KeyspaceNumber): Promise<Reply> {
+  const key = call.args[1] as Buffer;
+  const source = new KeyAccess(call, 'none');
+  const targetCall = { ...call, keyspace };
+  for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+    const live = await readNewest(source, key);
+    if (live === undefined) return 0;
+    if ('reply' in live) return live.reply;
+    const refusal = await probeSource(source, key, live.receipt);
+    if (refusal !== undefined) return refusal;
+    const copy = await writeCopy(call, live, { keyspace, key, replaces: false });
+    if ('reply' in copy) return copy.reply;
+    const unchanged = { condition: 'unchanged', context: live.context } as const;
+    const deletion = await source.write(key, { kind: 'delete' }, unchanged);
+    if (isFailedWrite(deletion)) return sourceRemainsReply(deletion);
+    if (deletion.kind === 'ok') {
+      source.publish('move_from', key);
+      new KeyAccess(targetCall, 'none').publish('move_to', key);
+      return 1;
+    }
+    if (!(await deleteCopy(targetCall, key, copy))) return NOT_UNDONE;
+  }
+  return TOO_BUSY;
+}
+
+/** Returns false if another client has written or removed the copy, or if the delete fails. */
+async function deleteCopy(call: Call, key: Buffer, copy: WrittenCopy): Promise<boolean> {
+  const { context, expiresAt } = copy;
+  if (context === undefined) return true;
+  const keys = new KeyAccess(call, 'none');
+  const deletion = await keys.write(key, { kind: 'delete' }, { condition: 'unchanged', context });
+  if (deletion.kind !== 'condition-failed') return deletion.kind === 'ok';
+  return hasExpired(expiresAt, call.keys.nowMs()) && (await readNewest(keys, key)) === undefined;
+}
+
+/** Replaces the target of a BITOP that is also a source, and returns its new length. */
+export async function combineInSteps(call: Call, combine: (old: Buffer) => Change): Promise<Reply> {
+  const { clock, limits, node } = call.environment;
+  const target = call.args[2] as Buffer;
+  const keys = new KeyAccess(call);
+  const r = consistentReadLevel(findKeyspaceByNumber(node.keyspaces, call.keyspace));
+  const endMs = clock.monotonicMs() + limits.silentWaitMsMax;
+  do {
+    const read = await keys.read(target, { r });
+    const old = stringOf(read);
+    if (!Buffer.isBuffer(old) || read.kind === 'no-answer') return old;
+    const change = combine(old);
+    if (change.kind === 'delete' && read.kind === 'missing') return 0;
+    const outcome = await keys.write(target, change, {
+      condition: 'unchanged',
+      context: read.context,
+    });
+    if (isFailedWrite(outcome)) return writeFailedReply(outcome);
+    if (outcome.kind === 'ok') return change.kind === 'put' ? change.value.length : 0;
+  } while (clock.monotonicMs() < endMs);
+  return error('TRYAGAIN the key changes too often: nothing was written');
+}

@@ -1,0 +1,282 @@
+// The subscriptions of the clients of this node. Names are kept as latin1 strings, which hold any
+// bytes. Sharded channels (SSUBSCRIBE) are a separate set of names.
+//
+// A message is compared with every pattern, and neither a message from another node nor a keyspace
+// event can be rejected. So the work per message is bounded at the time a pattern is subscribed to.
+
+import { KvorumError } from '../../../base/errors.ts';
+import { type Glob, parseClientGlob } from '../../../base/glob.ts';
+import { keyspaceOfEventChannel } from '../../commands/keyspace-events.ts';
+import type { Reply } from '../../commands/replies/reply.ts';
+import { fitToHeap } from '../../sessions/limits.ts';
+import { countOf, type Listener, SCOPES, type Scope } from '../../sessions/listener.ts';
+import { type SubscriberChange, SummaryBuilder } from './subscription-summary.ts';
+
+export const LISTENING_COMMANDS: Readonly<Record<Scope, string>> = {
+  channels: 'subscribe',
+  patterns: 'psubscribe',
+  shardChannels: 'ssubscribe',
+};
+
+/** A number of subscriptions or patterns, and the bytes of their names. */
+interface Usage {
+  count: number;
+  bytes: number;
+}
+
+export interface SubscriptionLimits {
+  readonly connection: Readonly<Usage>;
+  readonly node: Readonly<Usage>;
+  /** Limits for the distinct patterns on this node. */
+  readonly patterns: Readonly<Usage>;
+  /** Maximum sum of Glob.stepsPerByte over the distinct patterns. */
+  readonly stepsPerByteMax: number;
+}
+
+const MIB = 1024 * 1024;
+/** Heap used by a subscription in addition to its name, rounded up. */
+const SUBSCRIPTION_OVERHEAD_BYTES = 160;
+/** Maximum length of a channel name; enough for the keyspace events of the longest key. */
+export const CHANNEL_BYTES_MAX = 17 * 1024;
+
+export const DEFAULT_SUBSCRIPTION_LIMITS: SubscriptionLimits = {
+  connection: { count: 100_000, bytes: 8 * MIB },
+  // All names must fit into the single frame in which another node receives them for PUBSUB
+  // CHANNELS.
+  node: {
+    count: Math.floor(
+      fitToHeap(500_000 * SUBSCRIPTION_OVERHEAD_BYTES) / SUBSCRIPTION_OVERHEAD_BYTES,
+    ),
+    bytes: 16 * MIB,
+  },
+  // The pattern limit: matching a message against this many patterns takes a millisecond or two.
+  patterns: { count: 25_000, bytes: MIB },
+  // With this limit the longest channel name takes 35 million steps, and a typical name 100,000.
+  stepsPerByteMax: 2_000,
+};
+
+/**
+ * A single subscriber is stored directly, because most names have one and a Set would double their
+ * memory.
+ */
+type Subscribers = Listener | Set<Listener>;
+
+interface Pattern {
+  readonly key: string;
+  readonly name: Buffer;
+  readonly glob: Glob;
+}
+
+export class Channels {
+  /** Called whenever the result of summary() has changed. */
+  onSummaryChange: (() => void) | undefined;
+  /** Called after the first subscription of this node, and after the end of its last. */
+  onListeningChange: ((isListening: boolean) => void) | undefined;
+  readonly #limits: SubscriptionLimits;
+  readonly #subscribers: Readonly<Record<Scope, Map<string, Subscribers>>> = {
+    channels: new Map(),
+    patterns: new Map(),
+    shardChannels: new Map(),
+  };
+  /** The compiled patterns. Invariant: has the same keys as `#subscribers.patterns`. */
+  readonly #patterns = new Map<string, Pattern>();
+  /**
+   * The usage of each listener. Invariant: every count is above 0, and they add up to `#nodeUsage`.
+   */
+  readonly #usages = new Map<Listener, Usage>();
+  readonly #nodeUsage: Usage = { count: 0, bytes: 0 };
+  readonly #patternUsage: Usage = { count: 0, bytes: 0 };
+  #stepsPerByte = 0;
+  readonly #summary = new SummaryBuilder();
+
+  constructor(limits = DEFAULT_SUBSCRIPTION_LIMITS) {
+    this.#limits = limits;
+  }
+
+  /**
+   * Subscribes to all names, and returns countOf() after each. If a limit is exceeded it subscribes
+   * to none, and throws VALUE_TOO_LARGE.
+   */
+  joinAll(listener: Listener, scope: Scope, names: readonly Buffer[]): number[] {
+    const added: Buffer[] = [];
+    try {
+      return names.map((name) => {
+        if (this.join(listener, scope, name)) added.push(name);
+        return countOf(listener, scope);
+      });
+    } catch (thrown) {
+      for (const name of added) this.leave(listener, scope, name);
+      throw thrown;
+    }
+  }
+
+  /**
+   * Subscribes and returns whether the subscription is new. Throws VALUE_TOO_LARGE without changing
+   * anything.
+   */
+  join(listener: Listener, scope: Scope, name: Buffer): boolean {
+    checkChannelName(name);
+    const key = name.toString('latin1');
+    if (listener.listening?.[scope].has(key)) return false;
+    const usage = this.#usages.get(listener) ?? { count: 0, bytes: 0 };
+    checkRoom(usage, key, this.#limits.connection, 'subscriptions of a connection');
+    checkRoom(this.#nodeUsage, key, this.#limits.node, 'subscriptions on a node');
+    const subscribers = this.#subscribers[scope].get(key);
+    if (subscribers === undefined && scope === 'patterns') this.#addPattern(key);
+    if (subscribers instanceof Set) subscribers.add(listener);
+    else
+      this.#subscribers[scope].set(key, subscribers ? new Set([subscribers, listener]) : listener);
+    listener.listening ??= { channels: new Set(), patterns: new Set(), shardChannels: new Set() };
+    listener.listening[scope].add(key);
+    this.#usages.set(listener, usage);
+    account(usage, key, 1);
+    account(this.#nodeUsage, key, 1);
+    if (this.#nodeUsage.count === 1) this.onListeningChange?.(true);
+    this.#updateSummary(scope, key, { change: 1, count: this.#countByKey(scope, key) });
+    return true;
+  }
+
+  leave(listener: Listener, scope: Scope, name: Buffer): void {
+    this.#leave(listener, scope, name.toString('latin1'));
+  }
+
+  /** Removes all subscriptions of a listener. Called when its connection is closed or reset. */
+  leaveAll(listener: Listener): void {
+    const { listening } = listener;
+    if (listening === undefined) return;
+    for (const scope of SCOPES) {
+      for (const key of listening[scope]) this.#leave(listener, scope, key);
+    }
+  }
+
+  /** Returns all listeners that have a subscription on this node. */
+  listeners(): ReadonlySet<Listener> {
+    return new Set(this.#usages.keys());
+  }
+
+  /** Sends a message to the subscribers on this node and returns the number of deliveries. */
+  publish(scope: 'channels' | 'shardChannels', channel: Buffer, message: Buffer): number {
+    const kind = scope === 'channels' ? 'message' : 'smessage';
+    const text = channel.toString('latin1');
+    const keyspace = keyspaceOfEventChannel(text);
+    let count = this.#send(scope, text, [kind, channel, message], keyspace);
+    for (const { key, name } of this.#matchingPatterns(scope, channel)) {
+      count += this.#send('patterns', key, ['pmessage', name, channel, message], keyspace);
+    }
+    return count;
+  }
+
+  /** Returns the number of deliveries that publish() would make. */
+  reach(scope: 'channels' | 'shardChannels', channel: Buffer): number {
+    let count = this.count(scope, channel);
+    for (const { name } of this.#matchingPatterns(scope, channel)) {
+      count += this.count('patterns', name);
+    }
+    return count;
+  }
+
+  get isEmpty(): boolean {
+    return this.#nodeUsage.count === 0;
+  }
+
+  /** Returns the encoded summary of the subscriptions (subscription-summary.ts). */
+  summary(): Buffer {
+    return this.#summary.encode();
+  }
+
+  #updateSummary(scope: Scope, key: string, update: SubscriberChange): void {
+    if (this.#summary.update(scope, key, update)) this.onSummaryChange?.();
+  }
+
+  /** Returns the names that have a subscriber, as latin1 strings. */
+  names(scope: Scope): string[] {
+    return [...this.#subscribers[scope].keys()];
+  }
+
+  /** Returns the number of names that have a subscriber. */
+  size(scope: Scope): number {
+    return this.#subscribers[scope].size;
+  }
+
+  /** Returns the number of subscribers of this name. */
+  count(scope: Scope, name: Buffer): number {
+    return this.#countByKey(scope, name.toString('latin1'));
+  }
+
+  #countByKey(scope: Scope, key: string): number {
+    const subscribers = this.#subscribers[scope].get(key);
+    return subscribers instanceof Set ? subscribers.size : Number(subscribers !== undefined);
+  }
+
+  #matchingPatterns(scope: Scope, channel: Buffer): Pattern[] {
+    const matching: Pattern[] = [];
+    if (scope === 'shardChannels') return matching;
+    for (const pattern of this.#patterns.values()) {
+      if (pattern.glob.matches(channel)) matching.push(pattern);
+    }
+    return matching;
+  }
+
+  #send(scope: Scope, key: string, message: readonly Reply[], keyspace?: number): number {
+    const subscribers = this.#subscribers[scope].get(key);
+    if (subscribers === undefined) return 0;
+    let all = subscribers instanceof Set ? [...subscribers] : [subscribers];
+    if (keyspace !== undefined) {
+      const use = { command: LISTENING_COMMANDS[scope], keyspaces: [keyspace] };
+      all = all.filter((listener) => listener.account?.rights.denial(use) === undefined);
+    }
+    for (const listener of all) listener.push(message);
+    return all.length;
+  }
+
+  #addPattern(key: string): void {
+    checkRoom(this.#patternUsage, key, this.#limits.patterns, 'distinct patterns on a node');
+    const name = Buffer.from(key, 'latin1');
+    const glob = parseClientGlob(name);
+    const { stepsPerByteMax } = this.#limits;
+    if (this.#stepsPerByte + glob.stepsPerByte > stepsPerByteMax) {
+      const what = `a node accepts at most ${stepsPerByteMax} patterns with text between two stars`;
+      const fix = 'Nothing was subscribed to. Use patterns with a single star.';
+      throw new KvorumError('VALUE_TOO_LARGE', `${what}, and fewer if that text is long`, fix);
+    }
+    this.#patterns.set(key, { key, name, glob });
+    this.#stepsPerByte += glob.stepsPerByte;
+    account(this.#patternUsage, key, 1);
+  }
+
+  #leave(listener: Listener, scope: Scope, key: string): void {
+    if (!listener.listening?.[scope].delete(key)) return;
+    const usage = this.#usages.get(listener) as Usage;
+    account(usage, key, -1);
+    account(this.#nodeUsage, key, -1);
+    if (this.isEmpty) this.onListeningChange?.(false);
+    this.#updateSummary(scope, key, { change: -1, count: this.#countByKey(scope, key) - 1 });
+    if (usage.count === 0) this.#usages.delete(listener);
+    const subscribers = this.#subscribers[scope].get(key);
+    if (subscribers instanceof Set && subscribers.delete(listener) && subscribers.size > 0) return;
+    this.#subscribers[scope].delete(key);
+    if (scope !== 'patterns') return;
+    this.#stepsPerByte -= (this.#patterns.get(key) as Pattern).glob.stepsPerByte;
+    this.#patterns.delete(key);
+    account(this.#patternUsage, key, -1);
+  }
+}
+
+function account(usage: Usage, key: string, sign: 1 | -1): void {
+  usage.count += sign;
+  usage.bytes += sign * key.length;
+}
+
+function checkRoom(usage: Usage, key: string, limit: Readonly<Usage>, what: string): void {
+  if (usage.count < limit.count && usage.bytes + key.length <= limit.bytes) return;
+  const message = `the ${what} are limited to ${limit.count}, with ${limit.bytes} bytes of names`;
+  const fix = 'Nothing was subscribed to. Unsubscribe first, or use another node.';
+  throw new KvorumError('VALUE_TOO_LARGE', message, fix);
+}
+
+/** Throws VALUE_TOO_LARGE if the name of a channel or a pattern is too long. */
+export function checkChannelName({ length }: Buffer): void {
+  if (length <= CHANNEL_BYTES_MAX) return;
+  const message = `the channel name has ${length} bytes; the maximum is ${CHANNEL_BYTES_MAX}`;
+  throw new KvorumError('VALUE_TOO_LARGE', message, 'Use a shorter name.');
+}

@@ -1,0 +1,53 @@
+// Remembers the rank of the last publication of recently delivered keys, to recognize a publication
+// that arrives after its successor. The table has a fixed size, and a key displaces any other key
+// with the same index.
+
+import { compareRanks } from '../../../dynamo/causality/rank.ts';
+import type { KeyRank } from '../../commands/key-rank.ts';
+
+/** A prime number, so that the index depends on the slot and on the hash of a key. */
+const ROW_COUNT = 65_521;
+const COLUMN = { keyId: 0, originTime: 1, originNode: 2, time: 3, wasUncertain: 4 } as const;
+const ROW_LENGTH = 5;
+
+export class DeliveredRanks {
+  /** Allocated on first use, because most nodes deliver nothing. */
+  #rows: Float64Array | undefined;
+
+  /** `isUncertain` means that some node has not confirmed that it has sent all predecessors. */
+  record({ keyId, rank }: KeyRank, isUncertain: boolean): void {
+    const rows = (this.#rows ??= new Float64Array(ROW_COUNT * ROW_LENGTH));
+    const at = offsetOf(keyId);
+    const wasUncertain = rows[at + COLUMN.keyId] === keyId && rows[at + COLUMN.wasUncertain] === 1;
+    rows[at + COLUMN.keyId] = keyId;
+    rows[at + COLUMN.originTime] = rank.originTime;
+    rows[at + COLUMN.originNode] = rank.originNode;
+    rows[at + COLUMN.time] = rank.time;
+    rows[at + COLUMN.wasUncertain] = Number(isUncertain || wasUncertain);
+  }
+
+  /** Returns how a successor was delivered, or undefined if none is known. */
+  findSuccessor({ keyId, rank }: KeyRank): 'confirmed' | 'uncertain' | undefined {
+    const rows = this.#rows;
+    const at = offsetOf(keyId);
+    // A key whose tombstone has been purged has the lowest rank again.
+    if (rows?.[at + COLUMN.keyId] !== keyId || rank.originTime === 0) return undefined;
+    const delivered = {
+      originTime: rows[at + COLUMN.originTime] as number,
+      originNode: rows[at + COLUMN.originNode] as number,
+      time: rows[at + COLUMN.time] as number,
+      isRead: false,
+    };
+    if (compareRanks(rank, delivered) >= 0) return undefined;
+    return rows[at + COLUMN.wasUncertain] === 1 ? 'uncertain' : 'confirmed';
+  }
+
+  forget({ keyId }: KeyRank): void {
+    const at = offsetOf(keyId);
+    this.#rows?.fill(0, at, at + ROW_LENGTH);
+  }
+}
+
+function offsetOf(keyId: number): number {
+  return (keyId % ROW_COUNT) * ROW_LENGTH;
+}

@@ -1,0 +1,206 @@
+// Delivers the publications of all nodes to the subscribers of this node, in the order of their
+// commits (commit-order.ts).
+//
+// The node of a client publishes when it learns of the commit, so a publication can overtake its
+// predecessor. But the command of a predecessor has begun before the publication arrives. So this
+// node asks all nodes to confirm that the commands which are open in the same slots have published.
+// One such _round_ serves all publications that have arrived before it.
+//
+// A round ends without the nodes that do not respond. If a predecessor arrives from them later, its
+// subscribers have seen a gap, and are disconnected.
+
+import { assert } from '../../../base/assert.ts';
+import { type Clock, type Log, sleep } from '../../../base/host/host.ts';
+import type { ServerLink } from '../../../cluster/node/server-link.ts';
+import type { Listener } from '../../sessions/listener.ts';
+import type { Channels } from './channels.ts';
+import { CommitOrder } from './commit-order.ts';
+import { DeliveredRanks } from './delivered-ranks.ts';
+import type { Detours } from './detours.ts';
+import type { OpenCommands } from './open-commands.ts';
+import { type Message, NO_CONNECTION, NO_RANKS, type Publication } from './publication.ts';
+import { ReportedExpiries } from './reported-expiries.ts';
+import { type SourceListener, Sources } from './sources.ts';
+import { ALL_TOPICS, findTopicsOf, TOPIC } from './topics.ts';
+
+/** The time from the start of a round to the start of the next, for each node that it asks. */
+const ROUND_MS_PER_NODE = 2;
+/** Under a steady load, that time grows until the rounds cost little beside the commands. */
+const EXTRA_MS = { step: 0.5, max: 12 };
+/** With more waiting publications, the node does not wait for the end of the round. */
+const WAITING_BYTES_MAX = 32 * 1024 * 1024;
+/** The memory of a waiting publication in addition to its message, and of each of its ranks. */
+const OVERHEAD_BYTES = 300;
+
+export interface InboxDependencies {
+  readonly channels: Channels;
+  readonly clock: Clock;
+  readonly detours: Detours;
+  readonly log: Log;
+  readonly openCommands: OpenCommands;
+  readonly servers: ServerLink;
+  disconnect(listener: Listener): void;
+}
+
+interface Waiting extends Publication {
+  readonly onDelivered?: () => void;
+}
+
+export class Inbox implements SourceListener {
+  readonly #dependencies: InboxDependencies;
+  readonly #sources: Sources;
+  readonly #order = new CommitOrder<Waiting>();
+  readonly #delivered = new DeliveredRanks();
+  readonly #expiries = new ReportedExpiries();
+  #waitingBytes = 0;
+  #isInRound = false;
+  /** Resolves with whether all nodes have confirmed the current round. */
+  #round: PromiseWithResolvers<boolean> | undefined;
+  /** Whether a waiting publication may belong to a round that some node has not confirmed. */
+  #isUncertain = false;
+  #nextRoundMs = 0;
+  #extraMs = 0;
+
+  constructor(dependencies: InboxDependencies) {
+    this.#dependencies = dependencies;
+    this.#sources = new Sources(dependencies, this);
+    dependencies.channels.onListeningChange = (isListening) => {
+      this.#sources.isListening = isListening;
+    };
+  }
+
+  /** Takes a publication whose buffers are reused. Returns the number of its receivers. */
+  addLocal(publication: Publication): number {
+    const { message } = publication;
+    if (message === undefined || this.#isDue(publication)) return this.onPublication(publication);
+    const { channel, scope, text } = message;
+    const copy = { scope, channel: Buffer.from(channel), text: Buffer.from(text) };
+    return this.onPublication({ ...publication, message: copy });
+  }
+
+  /** Like addLocal(), for a message in the form of an earlier release. */
+  addUnordered(message: Message): number {
+    return this.addLocal({ connection: NO_CONNECTION, ranks: NO_RANKS, message, isCounted: true });
+  }
+
+  onPublication(publication: Publication): number {
+    if (this.#isDue(publication)) return this.#publish(publication);
+    if (isExpiry(publication) && !this.#expiries.add(publication)) return 0;
+    if (this.#isOvertaken(publication)) return 0;
+    const count = this.countReceivers(publication);
+    this.#add(publication);
+    return count;
+  }
+
+  countReceivers({ isCounted, message }: Publication): number {
+    if (!isCounted || message === undefined) return 0;
+    return this.#dependencies.channels.reach(message.scope, message.channel);
+  }
+
+  onLoss(topics: number, why: string): void {
+    const { channels, disconnect, log } = this.#dependencies;
+    const affected = [...channels.listeners()].filter((each) => findTopicsOf(each) & topics);
+    if (affected.length === 0) return;
+    log.warn('subscribers disconnected', { count: affected.length, why });
+    for (const listener of affected) disconnect(listener);
+  }
+
+  /** Whether all that has arrived is delivered. */
+  get isEmpty(): boolean {
+    return this.#order.isEmpty;
+  }
+
+  /** Calls `onDelivered` right after the last publication that waits. The inbox is not empty. */
+  afterDelivery(onDelivered: () => void): void {
+    assert(!this.isEmpty, 'a round is about to deliver publications');
+    const empty = { ranks: NO_RANKS, message: undefined, isCounted: false };
+    this.#add({ ...empty, connection: NO_CONNECTION, onDelivered });
+  }
+
+  close(): void {
+    this.#sources.isListening = false;
+  }
+
+  #isDue({ ranks }: Publication): boolean {
+    return ranks.length === 0 && this.#order.isEmpty;
+  }
+
+  /** Returns whether the publication must be dropped, because a successor has been delivered. */
+  #isOvertaken(publication: Publication): boolean {
+    for (const keyRank of publication.ranks) {
+      const successor = this.#delivered.findSuccessor(keyRank);
+      if (successor === undefined) continue;
+      if (isExpiry(publication)) {
+        // After a confirmation, the reporter has merely missed the write that came in time.
+        if (successor === 'uncertain') this.onLoss(TOPIC.events, 'an expiry was reported late');
+        return true;
+      }
+      if (successor === 'confirmed') continue;
+      this.#delivered.forget(keyRank);
+      // The further messages of a transaction follow without ranks, and may have any topic.
+      this.onLoss(ALL_TOPICS, 'a message has arrived after a later message of its key');
+      return true;
+    }
+    return false;
+  }
+
+  #add(waiting: Waiting): void {
+    this.#order.add(waiting);
+    this.#waitingBytes += sizeOf(waiting);
+    if (this.#waitingBytes > WAITING_BYTES_MAX) this.#round?.resolve(false);
+    if (!this.#isInRound) void this.#runRounds();
+  }
+
+  async #runRounds(): Promise<void> {
+    const { openCommands } = this.#dependencies;
+    this.#isInRound = true;
+    while (this.#order.hasUnconfirmed) {
+      await this.#awaitTurn();
+      const { number, slotIds } = this.#order.takeUnconfirmed();
+      const round = Promise.withResolvers<boolean>();
+      const confirmations = [openCommands.whenPublished(slotIds), this.#sources.confirm(slotIds)];
+      void Promise.all(confirmations).then((all) => round.resolve(!all.includes(false)));
+      this.#round = round;
+      if (!(await round.promise)) this.#isUncertain = true;
+      this.#release(number);
+    }
+    this.#isInRound = false;
+  }
+
+  /** Spaces the rounds, further apart while that lets more publications share each of them. */
+  async #awaitTurn(): Promise<void> {
+    const { clock, servers } = this.#dependencies;
+    await new Promise<void>((resolve) => clock.atTickEnd(resolve));
+    const bytesBefore = this.#waitingBytes;
+    const pauseMs = this.#nextRoundMs - clock.monotonicMs();
+    if (pauseMs > 0) await sleep(clock, pauseMs);
+    const hasGained = this.#waitingBytes > bytesBefore;
+    this.#extraMs = hasGained ? Math.min(this.#extraMs + EXTRA_MS.step, EXTRA_MS.max) : 0;
+    const intervalMs = ROUND_MS_PER_NODE * servers.others.length + this.#extraMs;
+    this.#nextRoundMs = clock.monotonicMs() + intervalMs;
+  }
+
+  #release(number: number): void {
+    this.#order.release(number, (waiting) => {
+      this.#waitingBytes -= sizeOf(waiting);
+      for (const keyRank of waiting.ranks) this.#delivered.record(keyRank, this.#isUncertain);
+      this.#publish(waiting);
+      waiting.onDelivered?.();
+    });
+    if (this.#order.isEmpty) this.#isUncertain = false;
+  }
+
+  #publish({ message }: Publication): number {
+    if (message === undefined) return 0;
+    return this.#dependencies.channels.publish(message.scope, message.channel, message.text);
+  }
+}
+
+function isExpiry({ connection, ranks }: Publication): boolean {
+  return connection === NO_CONNECTION && ranks[0]?.rank.isRead === true;
+}
+
+function sizeOf({ message, ranks }: Publication): number {
+  const bytes = message === undefined ? 0 : message.channel.length + message.text.length;
+  return bytes + OVERHEAD_BYTES * (1 + ranks.length);
+}

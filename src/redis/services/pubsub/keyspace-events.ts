@@ -1,0 +1,97 @@
+// Publishes keyspace notifications for the changes that commands make, as Redis does:
+//
+//   __keyspace@0__:mykey   set            __keyevent@0__:set   mykey
+//
+// The node that received the command publishes the event once the write is acknowledged, to
+// subscribers on all nodes.
+
+import type { KeyspaceNumber } from '../../../base/ids.ts';
+import type { Store } from '../../../cluster/node/store.ts';
+import type { Rank } from '../../../dynamo/causality/rank.ts';
+import { databaseAt } from '../../../dynamo/protocol/keyspace.ts';
+import { slotOf } from '../../../dynamo/ring/slot.ts';
+import { toKeyId, toSlotId } from '../../commands/key-rank.ts';
+import {
+  type EventName,
+  type EventSink,
+  isEventEnabled,
+  publishFieldExpiry,
+} from '../../commands/keyspace-events.ts';
+import { NO_CONNECTION, NO_RANKS } from './publication.ts';
+import type { Publisher } from './publisher.ts';
+
+interface KeyEvent {
+  readonly event: EventName;
+  readonly keyspace: KeyspaceNumber;
+  readonly key: Buffer;
+  readonly rank: Rank | undefined;
+}
+
+export class KeyspaceEvents implements EventSink {
+  readonly #publisher: Publisher;
+  readonly #store: Pick<Store, 'keyspaces' | 'servers'>;
+  #classes = '';
+  #isOn = false;
+
+  constructor(publisher: Publisher, store: Pick<Store, 'keyspaces' | 'servers'>) {
+    this.#publisher = publisher;
+    this.#store = store;
+    store.servers.onFieldExpiry = (at, expiry, rank) => publishFieldExpiry(this, at, expiry, rank);
+  }
+
+  get isOn(): boolean {
+    return this.#isOn;
+  }
+
+  /** The enabled event classes, as normalized by parseEventClasses(). */
+  get classes(): string {
+    return this.#classes;
+  }
+
+  set classes(classes: string) {
+    this.#classes = classes;
+    this.#isOn = /[KE]/.test(classes) && /[^KE]/.test(classes);
+    this.#store.servers.hasKeyspaceEvents = this.#isOn;
+    const publishExpired = (keyspace: KeyspaceNumber, key: Buffer, rank: Rank) => {
+      this.publish('expired', keyspace, key, rank);
+    };
+    this.#store.servers.setExpiryListener(this.wants('expired') ? publishExpired : undefined);
+    this.#publisher.openCommands.reportsExpiries = this.wants('expired');
+  }
+
+  wants(event: EventName): boolean {
+    return this.#isOn && isEventEnabled(this.#classes, event);
+  }
+
+  /** Publishes an event that belongs to no connection. */
+  publish(event: EventName, keyspace: KeyspaceNumber, key: Buffer, rank?: Rank): void {
+    this.#send(NO_CONNECTION, { event, keyspace, key, rank });
+  }
+
+  /** Returns the sink for a connection, whose events and messages keep their order. */
+  sinkOf(connection: number): EventSink {
+    return {
+      isOn: this.#isOn,
+      wants: (event) => this.wants(event),
+      publish: (event, keyspace, key, rank) =>
+        this.#send(connection, { event, keyspace, key, rank }),
+    };
+  }
+
+  #send(connection: number, { event, key, keyspace, rank }: KeyEvent): void {
+    if (!this.wants(event)) return;
+    const database = databaseAt(this.#store.keyspaces, keyspace);
+    const ranks = rank
+      ? [{ keyId: toKeyId(toSlotId(keyspace, slotOf(key)), key), rank }]
+      : NO_RANKS;
+    if (this.#classes.includes('K')) {
+      const channel = Buffer.concat([Buffer.from(`__keyspace@${database}__:`), key]);
+      const text = Buffer.from(event);
+      this.#publisher.send(connection, { scope: 'channels', channel, text }, ranks);
+    }
+    if (this.#classes.includes('E')) {
+      const channel = Buffer.from(`__keyevent@${database}__:${event}`);
+      this.#publisher.send(connection, { scope: 'channels', channel, text: key }, ranks);
+    }
+  }
+}

@@ -1,0 +1,213 @@
+// The commands of this node's clients that may have been committed, but have not published yet.
+// Other nodes depend on them in two ways:
+//
+// - They deliver a publication only after the commands that were open in its slots (inbox.ts).
+// - If this node dies, the messages of these commands are lost. So each batch names the topics that
+//   are _active_ here, and the subscribers of other topics stay connected (sources.ts).
+
+import type { Clock, Timer } from '../../../base/host/host.ts';
+import type { KeyspaceNumber } from '../../../base/ids.ts';
+import { callAsPromise, type MaybePromise } from '../../../base/maybe-promise.ts';
+import type { Store } from '../../../cluster/node/store.ts';
+import { slotOf } from '../../../dynamo/ring/slot.ts';
+import { toSlotId } from '../../commands/key-rank.ts';
+import { TOPIC } from './topics.ts';
+
+export interface OpenCommand {
+  readonly keyspace: KeyspaceNumber;
+  /** The topics on which the command is expected to publish. */
+  readonly topics: number;
+  /** Whether the command may use keys that it has not declared. */
+  readonly computesKeys: boolean;
+  /** Whether the command waits on its leader for an element, which may take forever. */
+  readonly isBlocked: boolean;
+  listKeys(): Iterable<Buffer>;
+}
+
+/** A slower command must not hold up the messages of all other commands. */
+export const COMMAND_WAIT_MS = 1_000;
+/** The same, for a script that has not declared the slot and is not expected to publish. */
+const UNLIKELY_WAIT_MS = 100;
+/** Later confirmations wait for a command again, for longer than an election takes. */
+const OVERDUE_MS = 5_000;
+/** A topic stays active for one to two of these periods after its last use. */
+const REVIEW_MS = 500;
+/** The time within which the other nodes take over the reports of expired keys. */
+const TAKEOVER_MS = { death: 5_000, stop: 500 };
+
+interface Progress {
+  /** Maps the declared slots to one of their keys. It is computed on first use. */
+  keys: Map<number, Buffer> | undefined;
+  awaitedSinceMs: number | undefined;
+  closed: PromiseWithResolvers<void> | undefined;
+}
+
+export class OpenCommands {
+  activeTopics = 0;
+  readonly #store: Pick<Store, 'get' | 'servers'>;
+  readonly #clock: Clock;
+  readonly #onActivity: () => void;
+  readonly #commands = new Map<OpenCommand, Progress | undefined>();
+  /** The topics that have been used since the last review. */
+  #usedTopics = 0;
+  #timer: Timer | undefined;
+  #reportsExpiries = false;
+  #isStopped = false;
+
+  /** `onActivity` is called when `activeTopics` has changed. */
+  constructor(store: Pick<Store, 'get' | 'servers'>, clock: Clock, onActivity: () => void) {
+    this.#store = store;
+    this.#clock = clock;
+    this.#onActivity = onActivity;
+  }
+
+  set reportsExpiries(isOn: boolean) {
+    this.#reportsExpiries = isOn;
+    if (isOn) this.#reviewLater();
+  }
+
+  open(command: OpenCommand): void {
+    this.#commands.set(command, undefined);
+    this.noteUse(command.topics);
+  }
+
+  close(command: OpenCommand): void {
+    this.#commands.get(command)?.closed?.resolve();
+    this.#commands.delete(command);
+    if (this.#isStopped && this.#commands.size === 0) this.stop();
+  }
+
+  noteUse(topics: number): void {
+    this.#usedTopics |= topics;
+    if ((this.activeTopics & topics) === topics || this.#isStopped) return;
+    this.#setActive(this.activeTopics | topics);
+    this.#reviewLater();
+  }
+
+  /** Leaves only the topics active on which the stop of this node can lose a message. */
+  stop(): void {
+    this.#isStopped = true;
+    this.#timer?.cancel();
+    this.#setActive(this.#findOpenTopics(TAKEOVER_MS.stop));
+  }
+
+  /**
+   * Resolves when the commands that are open in these slots have published, and so have the keys
+   * that have expired there. Resolves with false if that takes too long.
+   */
+  async whenPublished(slotIds: readonly number[]): Promise<boolean> {
+    const wanted = new Set(slotIds);
+    const { expiries } = this.#store.servers;
+    const likely: Promise<unknown>[] = slotIds.flatMap((id) => expiries?.reportDue(id) ?? []);
+    const unlikely: Promise<void>[] = [];
+    const reads = new Map<number, Promise<void>>();
+    let hasSkipped = false;
+    for (const command of this.#commands.keys()) {
+      const slotId = this.#findDeclaredSlot(command, wanted);
+      if (slotId === undefined && !command.computesKeys) continue;
+      const isLikely = slotId !== undefined || command.topics !== 0;
+      const waitMs = isLikely ? COMMAND_WAIT_MS : UNLIKELY_WAIT_MS;
+      if (slotId !== undefined && command.isBlocked) {
+        likely.push(this.#whenBlockedOrClosed(command, slotId, reads));
+      } else if (this.#isOverdue(command, slotId === undefined ? waitMs : OVERDUE_MS)) {
+        hasSkipped = true;
+      } else (isLikely ? likely : unlikely).push(this.#whenClosed(command));
+    }
+    const results = await Promise.all([
+      this.#awaitAll(likely, COMMAND_WAIT_MS),
+      this.#awaitAll(unlikely, UNLIKELY_WAIT_MS),
+    ]);
+    // A plain write publishes in a promise job after its outcome.
+    await this.#whenTickEnds();
+    return !hasSkipped && !results.includes(false);
+  }
+
+  /** Whether the first wait for the command has begun longer ago than `limitMs`. */
+  #isOverdue(command: OpenCommand, limitMs: number): boolean {
+    const nowMs = this.#clock.monotonicMs();
+    const progress = this.#progressOf(command);
+    progress.awaitedSinceMs ??= nowMs;
+    return nowMs - progress.awaitedSinceMs >= limitMs;
+  }
+
+  #findDeclaredSlot(command: OpenCommand, wanted: ReadonlySet<number>): number | undefined {
+    const progress = this.#progressOf(command);
+    if (progress.keys === undefined) {
+      progress.keys = new Map();
+      for (const key of command.listKeys()) {
+        progress.keys.set(toSlotId(command.keyspace, slotOf(key)), key);
+      }
+    }
+    for (const slotId of progress.keys.keys()) if (wanted.has(slotId)) return slotId;
+    return undefined;
+  }
+
+  #progressOf(command: OpenCommand): Progress {
+    let progress = this.#commands.get(command);
+    if (progress === undefined) {
+      progress = { keys: undefined, awaitedSinceMs: undefined, closed: undefined };
+      this.#commands.set(command, progress);
+    }
+    return progress;
+  }
+
+  #whenClosed(command: OpenCommand): Promise<void> {
+    return (this.#progressOf(command).closed ??= Promise.withResolvers()).promise;
+  }
+
+  /** If the leader has served the command, its result arrives before that of a later read. */
+  async #whenBlockedOrClosed(
+    command: OpenCommand,
+    slotId: number,
+    reads: Map<number, Promise<void>>,
+  ): Promise<void> {
+    const key = this.#progressOf(command).keys?.get(slotId) as Buffer;
+    if (!reads.has(slotId)) reads.set(slotId, this.#readOnLeader(command.keyspace, key));
+    await reads.get(slotId);
+    if (this.#commands.has(command) && !command.isBlocked) await this.#whenClosed(command);
+  }
+
+  async #readOnLeader(keyspace: KeyspaceNumber, key: Buffer): Promise<void> {
+    const request = { keyspace, key: Buffer.from(key), ranges: [], stream: {} };
+    await callAsPromise(() => this.#store.get(request));
+    await this.#whenTickEnds();
+  }
+
+  /** Resolves with whether all promises are fulfilled in time. */
+  #awaitAll(promises: readonly Promise<unknown>[], limitMs: number): MaybePromise<boolean> {
+    if (promises.length === 0) return true;
+    return new Promise((resolve) => {
+      const timer = this.#clock.after(limitMs, () => resolve(false));
+      void Promise.allSettled(promises).then((results) => {
+        timer.cancel();
+        resolve(results.every(({ status }) => status === 'fulfilled'));
+      });
+    });
+  }
+
+  #whenTickEnds(): Promise<void> {
+    return new Promise((resolve) => this.#clock.atTickEnd(resolve));
+  }
+
+  /** Returns the topics of the open commands, and of the keys that expire within `takeoverMs`. */
+  #findOpenTopics(takeoverMs: number): number {
+    const ofExpiries = this.#store.servers.expiries?.expectsExpiry(takeoverMs) ? TOPIC.events : 0;
+    return this.#commands.keys().reduce((topics, command) => topics | command.topics, ofExpiries);
+  }
+
+  #reviewLater(): void {
+    if (this.#timer !== undefined || this.#isStopped) return;
+    this.#timer = this.#clock.after(REVIEW_MS, () => {
+      this.#timer = undefined;
+      this.#setActive(this.#usedTopics | this.#findOpenTopics(TAKEOVER_MS.death));
+      this.#usedTopics = 0;
+      if (this.activeTopics !== 0 || this.#reportsExpiries) this.#reviewLater();
+    });
+  }
+
+  #setActive(topics: number): void {
+    if (topics === this.activeTopics) return;
+    this.activeTopics = topics;
+    this.#onActivity();
+  }
+}

@@ -1,0 +1,60 @@
+// A message on its way to the subscribers, with what is needed to put it in order.
+//
+//   publication   u8 kind │ varint connection │ varint count │ (varint key id │ rank)* │ message
+//   kind          0 no message, 1 channel, 2 sharded channel; plus 4 if the receivers are counted
+//   message       bytes channel │ bytes text
+
+import { type Codec, list, oneOf, RANK, VARINT } from '../../../dynamo/protocol/field-codec.ts';
+import type { KeyRank } from '../../commands/key-rank.ts';
+import type { ChannelScope } from '../../sessions/listener.ts';
+
+export interface Message {
+  readonly scope: ChannelScope;
+  readonly channel: Buffer;
+  readonly text: Buffer;
+}
+
+export interface Publication {
+  /** The id of the client, whose publications keep their order, or NO_CONNECTION. */
+  readonly connection: number;
+  /** The versions that the command has written or read. Empty if no key orders the publication. */
+  readonly ranks: readonly KeyRank[];
+  /** Undefined in the publication that follows the several messages of a transaction. */
+  readonly message: Message | undefined;
+  /** Whether the publisher waits for the number of receivers. */
+  readonly isCounted: boolean;
+}
+
+/** The connection of an event that no client has caused. */
+export const NO_CONNECTION = 0;
+export const NO_RANKS: readonly KeyRank[] = [];
+
+const KINDS = [undefined, 'channels', 'shardChannels'] as const;
+const IS_COUNTED = 4;
+
+const KEY_RANKS = list<KeyRank>({
+  write(w, { keyId, rank }) {
+    w.varint(keyId);
+    RANK.write(w, rank);
+  },
+  read: (r) => ({ keyId: VARINT.read(r), rank: RANK.read(r) }),
+});
+
+export const PUBLICATION: Codec<Publication> = {
+  write(w, { connection, isCounted, message, ranks }) {
+    w.u8(KINDS.indexOf(message?.scope) | (isCounted ? IS_COUNTED : 0));
+    w.varint(connection);
+    KEY_RANKS.write(w, ranks);
+    if (message === undefined) return;
+    w.bytes(message.channel);
+    w.bytes(message.text);
+  },
+  read(r) {
+    const kind = r.u8();
+    const scope = oneOf(KINDS, kind & ~IS_COUNTED, 'publication');
+    const connection = r.varint();
+    const ranks = KEY_RANKS.read(r);
+    const message = scope && { scope, channel: r.bytes(), text: r.bytes() };
+    return { connection, ranks, message, isCounted: (kind & IS_COUNTED) !== 0 };
+  },
+};

@@ -1,0 +1,88 @@
+import assert from 'node:assert/strict';
+import { it } from 'node:test';
+import fc from 'fast-check';
+import { mutants, readOrExpectedError } from '../../../../test/support/inputs/test-fuzz.ts';
+import { casesOf } from '../../../../test/support/inputs/test-repeats.ts';
+import { callLink } from '../../../../test/support/server/test-peer-call.ts';
+import { ServerLink } from '../../../cluster/node/server-link.ts';
+import type { Reply } from '../../commands/replies/reply.ts';
+import type { Listener, Scope } from '../../sessions/listener.ts';
+import { Channels } from './channels.ts';
+import {
+  allNames,
+  COUNT_SUBSCRIBERS,
+  handleChannelCalls,
+  LIST_SUBSCRIPTIONS,
+  PUBLISH,
+  PUBLISH_EVENTS,
+  sumOf,
+} from './server-requests.ts';
+
+const news = Buffer.from('news');
+const other = Buffer.from([255, 0]);
+
+class RecordingListener implements Listener {
+  listening: Listener['listening'];
+  readonly received: (readonly Reply[])[] = [];
+
+  push(message: readonly Reply[]): void {
+    this.received.push(message);
+  }
+}
+
+function listening(...topics: readonly (readonly [Scope, Buffer])[]) {
+  const channels = new Channels();
+  const listener = new RecordingListener();
+  for (const [scope, name] of topics) channels.join(listener, scope, name);
+  const link = new ServerLink();
+  handleChannelCalls(link, channels, {
+    addUnordered: ({ channel, scope, text }) => channels.publish(scope, channel, text),
+  });
+  return { link, channels, listener };
+}
+
+const REQUESTS = {
+  publish: PUBLISH.encode({ scope: 'channels', channel: news, message: other }),
+  sharded: PUBLISH.encode({ scope: 'shardChannels', channel: other, message: news }),
+  count: COUNT_SUBSCRIBERS.encode({ scope: 'channels', names: [other, news] }),
+  names: LIST_SUBSCRIPTIONS.encode('patterns'),
+  events: PUBLISH_EVENTS.encode([{ channel: news, message: other }]),
+};
+
+it('a message is delivered for each channel and pattern that it matches', () => {
+  const { link, channels, listener } = listening(
+    ['channels', news],
+    ['patterns', Buffer.from('n*')],
+  );
+  assert.equal(callLink(link, REQUESTS.publish), 2);
+  assert.deepEqual(listener.received, [
+    ['message', news, other],
+    ['pmessage', Buffer.from('n*'), news, other],
+  ]);
+  channels.leaveAll(listener);
+  assert.equal(channels.publish('channels', news, other), 0);
+});
+
+it('counts are added up, and names are collected', () => {
+  const { link } = listening(['channels', news], ['patterns', other]);
+  const counts = callLink(link, REQUESTS.count);
+  const names = callLink(link, REQUESTS.names);
+  assert.equal(names.toString('hex'), '0102ff00');
+  assert.deepEqual(sumOf([1, 1], [counts, counts]), [1, 3]);
+  assert.deepEqual([...allNames(['news'], [names, names])], [news, other, other]);
+});
+
+it('events are delivered', () => {
+  const { link, listener } = listening(['channels', news]);
+  callLink(link, REQUESTS.events);
+  assert.deepEqual(listener.received, [['message', news, other]]);
+});
+
+it('a malformed request is rejected', () => {
+  const samples = Object.values(REQUESTS).map(({ bytes }) => bytes);
+  const property = fc.property(mutants(samples), (request) => {
+    const { link } = listening(['channels', news]);
+    readOrExpectedError(() => link.respond(request), ['BAD_BYTES']);
+  });
+  fc.assert(property, casesOf(1_000));
+});

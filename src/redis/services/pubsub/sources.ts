@@ -1,0 +1,281 @@
+// The other nodes as the senders of publications. This file accepts their batches once and in order
+// (outgoing-stream.ts), asks them for confirmations, and notices when a message may be lost:
+//
+// - A sender has given up batches, or does not know whether a command was committed.
+// - A sender has restarted or become unreachable while a topic was active there.
+// - A sender has ended while this node was frozen or cut off, so batches may have waited there.
+// - This node has reached fewer than half of the members for a while.
+
+import { ByteReader } from '../../../base/bytes.ts';
+import { type Clock, sleep, type Timer } from '../../../base/host/host.ts';
+import type { MaybePromise } from '../../../base/maybe-promise.ts';
+import { ORDERED_MESSAGES_RELEASE } from '../../../base/release.ts';
+import type { ServerLink } from '../../../cluster/node/server-link.ts';
+import { type Batch, CONFIRM, type Confirmation, DELIVER } from './delivery-calls.ts';
+import { ATTEMPTS_MAX, type Detours } from './detours.ts';
+import { COMMAND_WAIT_MS } from './open-commands.ts';
+import { PUBLICATION, type Publication } from './publication.ts';
+import { ALL_TOPICS } from './topics.ts';
+
+export interface SourceListener {
+  /** Returns the number of receivers, if the publication is counted. */
+  onPublication(publication: Publication): number;
+  countReceivers(publication: Publication): number;
+  onLoss(topics: number, why: string): void;
+}
+
+interface Source {
+  /** Undefined until a batch has arrived. */
+  run: number | undefined;
+  acceptedNumber: number;
+  activeTopics: number;
+  heardMs: number;
+  /** All batches from before this time have arrived. */
+  confirmedMs: number;
+  /** Whether the end of the run can lose nothing further, because it was announced or reported. */
+  hasEnded: boolean;
+  /**
+   * Set if the last confirmation has not come in time, to how the node was seen then. Nothing waits
+   * for such a node, unless it was down and has returned.
+   */
+  silence: 'alive' | 'down' | undefined;
+  openRequestCount: number;
+}
+
+const WATCH_MS = 500;
+/** A longer time between two watches means that this node was frozen. */
+const FROZEN_MS = WATCH_MS + 1_000;
+/** A node from which nothing has arrived for this long is asked. */
+const QUIET_MS = 1_000;
+/** How long a confirmation is awaited from a node without active topics. */
+const INACTIVE_WAIT_MS = COMMAND_WAIT_MS + 200;
+/** How long the batches are awaited that a confirmation has overtaken. */
+const BATCH_WAIT_MS = 1_000;
+const BATCH_POLL_MS = 2;
+/** After a shorter separation, the subscribers get their messages late instead. */
+export const MINORITY_MS = 5_000;
+
+export class Sources {
+  readonly #servers: ServerLink;
+  readonly #clock: Clock;
+  readonly #detours: Detours;
+  readonly #listener: SourceListener;
+  readonly #sources = new Map<number, Source>();
+  /** Since when this node has had subscribers without interruption; undefined while it has none. */
+  #listeningSinceMs: number | undefined;
+  /** When the subscribers are disconnected unless this node reaches half of the members. */
+  #minorityEndMs: number | undefined;
+  #watchedMs = 0;
+  /** When this node was last found to be frozen, or without a majority. */
+  #separatedMs = Number.NEGATIVE_INFINITY;
+  #timer: Timer | undefined;
+
+  constructor(
+    { clock, detours, servers }: { clock: Clock; detours: Detours; servers: ServerLink },
+    listener: SourceListener,
+  ) {
+    this.#servers = servers;
+    this.#clock = clock;
+    this.#detours = detours;
+    this.#listener = listener;
+    servers.handle(DELIVER, (batch) => this.#receive(batch));
+  }
+
+  set isListening(isListening: boolean) {
+    this.#timer?.cancel();
+    this.#listeningSinceMs = isListening ? this.#clock.monotonicMs() : undefined;
+    this.#separatedMs = Number.NEGATIVE_INFINITY;
+    if (!isListening) return;
+    this.#watchLater();
+    this.#askQuietNodes();
+  }
+
+  /**
+   * Resolves when all publications of the commands that are open in these slots on other nodes have
+   * arrived. Resolves with false if some node has not confirmed that.
+   */
+  async confirm(slotIds: readonly number[]): Promise<boolean> {
+    const confirmations = this.#servers.others.map((node) => this.#confirmWith(node, slotIds));
+    return (await Promise.all(confirmations)).every((isComplete) => isComplete);
+  }
+
+  #sourceOf(node: number): Source {
+    let source = this.#sources.get(node);
+    if (source === undefined) {
+      source = {
+        run: undefined,
+        acceptedNumber: 0,
+        activeTopics: 0,
+        heardMs: Number.NEGATIVE_INFINITY,
+        confirmedMs: Number.NEGATIVE_INFINITY,
+        hasEnded: false,
+        silence: undefined,
+        openRequestCount: 0,
+      };
+      this.#sources.set(node, source);
+    }
+    return source;
+  }
+
+  /** Throws BAD_BYTES. */
+  #receive(batch: Batch) {
+    const publications: Publication[] = [];
+    // The publications may have to wait, and the bytes of a request are reused.
+    for (const r = new ByteReader(Buffer.from(batch.publications)); r.left > 0; ) {
+      publications.push(PUBLICATION.read(r));
+    }
+    const source = this.#sourceOf(batch.sender);
+    this.#noteRun(source, batch.run);
+    if (batch.firstKept > source.acceptedNumber + 1) {
+      source.acceptedNumber = batch.firstKept - 1;
+      if (batch.lostAgeMs !== undefined && this.#wasListening(batch.lostAgeMs)) {
+        this.#listener.onLoss(ALL_TOPICS, 'another node has given up messages for this node');
+      }
+    }
+    const isNext = batch.number === source.acceptedNumber + 1;
+    if (isNext) {
+      source.acceptedNumber = batch.number;
+      source.activeTopics = batch.activeTopics;
+      source.hasEnded = batch.isLast;
+      if (batch.lostTopics !== 0 && this.#wasListening(batch.ageMs)) {
+        this.#listener.onLoss(batch.lostTopics, 'the outcome of a write is unknown');
+      }
+    }
+    const isWanted = isNext && this.#wasListening(batch.ageMs);
+    const counts: number[] = [];
+    for (const publication of publications) {
+      const count = isWanted
+        ? this.#listener.onPublication(publication)
+        : this.#listener.countReceivers(publication);
+      if (publication.isCounted) counts.push(count);
+    }
+    return { isAccepted: batch.number <= source.acceptedNumber, counts };
+  }
+
+  /** Whether a current subscriber may have subscribed before this time ago. */
+  #wasListening(ageMs: number): boolean {
+    const sinceMs = this.#listeningSinceMs;
+    return sinceMs !== undefined && sinceMs <= this.#clock.monotonicMs() - ageMs;
+  }
+
+  #noteRun(source: Source, run: number): void {
+    if (source.run !== run) {
+      this.#noteFreeze();
+      this.#reportBacklog(source);
+      this.#noteEnd(source, 'another node has restarted while it was publishing');
+      source.run = run;
+      source.acceptedNumber = 0;
+      source.hasEnded = false;
+    } else if (source.silence !== undefined) source.hasEnded = false;
+    source.heardMs = this.#clock.monotonicMs();
+    source.silence = undefined;
+  }
+
+  #noteEnd(source: Source, why: string): void {
+    const topics = source.activeTopics;
+    source.activeTopics = 0;
+    // Each node is asked regularly, so an older state is from before the subscribers.
+    const quietMs = this.#clock.monotonicMs() - source.heardMs;
+    if (topics !== 0 && this.#wasListening(quietMs - QUIET_MS)) this.#listener.onLoss(topics, why);
+  }
+
+  /** Reports the batches that may have waited for this node in a run that has ended. */
+  #reportBacklog(source: Source): void {
+    if (source.run === undefined || !this.#mayHaveBacklog(source)) return;
+    source.hasEnded = true;
+    this.#listener.onLoss(ALL_TOPICS, 'another node has ended while this node was unreachable');
+  }
+
+  #mayHaveBacklog({ confirmedMs, hasEnded }: Source): boolean {
+    return !hasEnded && confirmedMs < this.#separatedMs;
+  }
+
+  /** After a freeze, a batch may be handled before the next watch. */
+  #noteFreeze(): void {
+    const nowMs = this.#clock.monotonicMs();
+    if (nowMs - this.#watchedMs > FROZEN_MS) this.#separatedMs = nowMs;
+  }
+
+  /** An active node is awaited until it fails, so that no subscriber sees a message after a gap. */
+  #confirmWith(node: number, slotIds: readonly number[]): MaybePromise<boolean> {
+    const source = this.#sourceOf(node);
+    if (source.silence === 'down' && this.#findState(node) === 'alive') source.silence = undefined;
+    if (source.silence !== undefined && source.activeTopics === 0) return false;
+    return new Promise((resolve) => {
+      const timer = this.#clock.after(INACTIVE_WAIT_MS, () => {
+        if (source.activeTopics !== 0) return;
+        source.silence = this.#findState(node);
+        resolve(false);
+      });
+      void this.#ask(node, source, slotIds).then((isComplete) => {
+        timer.cancel();
+        resolve(isComplete);
+      });
+    });
+  }
+
+  #findState(node: number): 'alive' | 'down' {
+    return this.#servers.reachable.includes(node) ? 'alive' : 'down';
+  }
+
+  async #ask(node: number, source: Source, slotIds: readonly number[]): Promise<boolean> {
+    const request = CONFIRM.encode({ requester: this.#servers.number, slotIds });
+    const startMs = this.#clock.monotonicMs();
+    let confirmation: Confirmation | undefined;
+    source.openRequestCount += 1;
+    for (let count = 0; confirmation === undefined && count < ATTEMPTS_MAX; count++) {
+      confirmation = await this.#detours.request(node, request);
+    }
+    source.openRequestCount -= 1;
+    if (confirmation === undefined) {
+      source.silence = this.#findState(node);
+      if (startMs > this.#separatedMs) this.#reportBacklog(source);
+      this.#noteEnd(source, 'another node has become unreachable while it was publishing');
+      return false;
+    }
+    this.#noteRun(source, confirmation.run);
+    const endMs = this.#clock.monotonicMs() + BATCH_WAIT_MS;
+    while (source.acceptedNumber < confirmation.number) {
+      if (this.#clock.monotonicMs() >= endMs) return false;
+      await sleep(this.#clock, BATCH_POLL_MS);
+    }
+    source.confirmedMs = Math.max(source.confirmedMs, startMs);
+    return confirmation.isComplete;
+  }
+
+  #watchLater(): void {
+    this.#watchedMs = this.#clock.monotonicMs();
+    this.#timer = this.#clock.after(WATCH_MS, () => {
+      this.#noteFreeze();
+      this.#watchLater();
+      this.#checkMajority();
+      this.#askQuietNodes();
+    });
+  }
+
+  #askQuietNodes(): void {
+    if (!this.#servers.hasRelease(ORDERED_MESSAGES_RELEASE)) return;
+    for (const node of this.#servers.others) this.#sourceOf(node);
+    const quietSinceMs = this.#clock.monotonicMs() - QUIET_MS;
+    for (const [node, source] of this.#sources) {
+      const isDue = source.heardMs <= quietSinceMs || this.#mayHaveBacklog(source);
+      if (source.activeTopics === 0 && !this.#servers.others.includes(node)) {
+        this.#sources.delete(node);
+      } else if (isDue && source.openRequestCount === 0) {
+        void this.#ask(node, source, []);
+      }
+    }
+  }
+
+  #checkMajority(): void {
+    const nowMs = this.#clock.monotonicMs();
+    const { others, reachable } = this.#servers;
+    if (2 * (reachable.length + 1) <= others.length + 1) this.#separatedMs = nowMs;
+    if (2 * (reachable.length + 1) >= others.length + 1) this.#minorityEndMs = undefined;
+    else if (nowMs >= (this.#minorityEndMs ??= nowMs + MINORITY_MS)) {
+      // The clients that connect again get what they have missed later, or are disconnected then.
+      this.#minorityEndMs = Number.POSITIVE_INFINITY;
+      this.#listener.onLoss(ALL_TOPICS, 'this node reaches fewer than half of the members');
+    }
+  }
+}

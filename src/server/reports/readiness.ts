@@ -1,0 +1,54 @@
+// Determines whether clients should send requests to this node, for /readyz and the metric
+// kvorum_serving.
+
+import type { ServedRequests } from '../../cluster/node/served-requests.ts';
+import type { ReadinessResponse } from '../api/status.ts';
+import type { ObservedNode, ProcessView } from './process-view.ts';
+
+/** The values of `for` in /readyz?for=. If it is omitted, either kind is enough. */
+export const REQUEST_KINDS = ['reads', 'writes'] as const;
+
+type RequestKind = (typeof REQUEST_KINDS)[number];
+
+const NOTHING_SERVED = { reads: 'none', writes: 'none', hasQuorum: false } as const;
+
+/**
+ * A node is ready if it serves at least some requests. All other nodes reject the same requests, so
+ * removing them all from a load balancer would only stop what still works: with full disks, the
+ * reads and the deletes that free space. For the same reason a node with an unusable disk gives up
+ * its clients only to a machine in a better state. A machine is starting until all its processes
+ * have begun to serve, so that a rolling restart waits for them.
+ */
+export function readinessOf(
+  view: ProcessView,
+  kinds: readonly RequestKind[] = REQUEST_KINDS,
+): ReadinessResponse {
+  const own = view.stage();
+  const stage = own === 'serving' && view.machine?.isStarting ? 'starting' : own;
+  const node = view.running();
+  const served = node?.served() ?? NOTHING_SERVED;
+  const reason =
+    node === undefined || stage !== 'serving'
+      ? `this node is ${stage}`
+      : findReasonToRefuse(node, served, kinds);
+  const { hasQuorum, reads, writes } = served;
+  return { isReady: reason === undefined, stage, hasQuorum, reads, writes, reason };
+}
+
+function findReasonToRefuse(
+  node: ObservedNode,
+  served: ServedRequests,
+  kinds: readonly RequestKind[],
+): string | undefined {
+  if (kinds.some((kind) => served[kind] !== 'none')) return node.findReasonToYield()?.problem;
+  const why = served.hasQuorum
+    ? 'the disks of too many nodes are full or unusable'
+    : explainMissingQuorum(node);
+  return `${kinds.join(' and ')} are refused: ${why}`;
+}
+
+function explainMissingQuorum({ cluster }: ObservedNode): string {
+  return cluster.status().members.some(({ outage }) => outage?.state === 'unreachable')
+    ? 'this node reaches too few nodes, and may be cut off'
+    : 'too few nodes are alive';
+}

@@ -1,0 +1,55 @@
+// The parts through which a snapshot and a stream change the copy in the cluster.
+
+import { badOption, hasCode } from '../../../../base/errors.ts';
+import type { SourceContent } from '../../entries/source-content.ts';
+import { writeLibraries } from '../target/library-writer.ts';
+import type { BatchWriter } from './batch-writer.ts';
+import type { ExpirySchedule } from './expiry-schedule.ts';
+import { FENCE_KEY, type FencedTarget } from './fenced-target.ts';
+import type { KeyspaceClaims } from './keyspace-claims.ts';
+
+export interface Copy {
+  readonly target: FencedTarget;
+  readonly claims: KeyspaceClaims;
+  readonly schedule: ExpirySchedule;
+  readonly writer: BatchWriter;
+  /** The keys of the snapshot until they are loaded, and the source's current libraries. */
+  readonly content: SourceContent;
+}
+
+/**
+ * Loads the source's function libraries, and deletes the libraries that it had earlier. All
+ * keyspaces share the libraries, so those of other applications are left alone.
+ */
+export async function copyLibraries({ target, claims, content }: Copy): Promise<void> {
+  const { libraries, omissions } = content;
+  const recordNames = async () => {
+    const words = ['HSET', FENCE_KEY, 'libraries', [...claims.libraries].join(' ')];
+    for (const keyspace of target.keyspaces) await target.commit(keyspace, [words]);
+  };
+  for (const name of libraries.keys()) claims.libraries.add(name);
+  await recordNames();
+  for (const name of claims.libraries) {
+    if (libraries.has(name)) continue;
+    const request = { words: ['FUNCTION', 'DELETE', name], isRead: false };
+    try {
+      await target.retry(() => target.clients.sendToAny(request));
+    } catch (error) {
+      if (!hasCode(error, 'BAD_OPTION') || !/not found/i.test(error.message)) throw error;
+    }
+    claims.libraries.delete(name);
+    await recordNames();
+  }
+  const options = { overwrites: true, omissions };
+  await target.retry(() => writeLibraries(libraries, target.clients, options));
+  refuseOmissions(content);
+}
+
+export function refuseOmissions({ omissions }: SourceContent): void {
+  if (omissions.count === 0) return;
+  throw badOption(
+    `the source has data that Kvorum cannot store: ${omissions.lines().join(', ')}`,
+    'Move it to another server and start again. To leave it out, stop the writers and import ' +
+      'with --mirror --skip-unsupported instead of --follow.',
+  );
+}

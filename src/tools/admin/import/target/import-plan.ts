@@ -1,0 +1,162 @@
+// Decides, before the first write, where each key of a source goes and which keys are left out.
+
+import { badOption, hasCode, KvorumError } from '../../../../base/errors.ts';
+import { hasExpired } from '../../../../base/expiry.ts';
+import {
+  isEntry,
+  isUnsupportedKey,
+  KEY_BYTES_MAX,
+  LONG_KEY,
+  type SourceItem,
+  type StagedCollection,
+} from '../../entries/entry.ts';
+import { excerpt, Omissions } from '../../entries/omissions.ts';
+import type { SourceContent } from '../../entries/source-content.ts';
+import type { ListedKeyspace } from '../../listed-keyspaces.ts';
+import { formatInteger } from '../../progress.ts';
+import { prepareCollection } from './collection-writer.ts';
+import type { ImportTarget } from './import-target.ts';
+import { TargetFeatures } from './target-features.ts';
+
+export interface PlanOptions {
+  /** The target keyspace for all keys; undefined if each key goes to the keyspace that it names. */
+  readonly keyspace: string | undefined;
+  /** Whether the keyspaces of the target will be compared with the source. */
+  readonly compares: boolean;
+}
+
+export class ImportPlan {
+  /** Maps each target keyspace to the source keyspaces that are imported into it. */
+  readonly sources = new Map<string, string[]>();
+  /** The keyspaces of the target; undefined if they are not needed, or cannot be listed. */
+  targetKeyspaces: readonly ListedKeyspace[] | undefined;
+  /** Maps each source keyspace to its number of importable keys. */
+  readonly counts = new Map<string, number>();
+  /** The keys that cannot be imported. */
+  readonly unsupportedKeys = new Omissions();
+  /** The importable keys that would lose a detail; filled by findPartialKeys(). */
+  readonly partialKeys = new Omissions();
+  /** Maps each source keyspace to its target keyspace, if it has one. */
+  readonly #destinations = new Map<string, string>();
+  #isKeyspaceMissing = false;
+
+  /**
+   * Builds the plan and opens the target keyspaces. Rejects with BAD_OPTION, or if the target is
+   * unreachable.
+   */
+  static async make(
+    content: SourceContent,
+    target: ImportTarget,
+    options: PlanOptions,
+  ): Promise<ImportPlan> {
+    const plan = new ImportPlan();
+    await plan.#route(content, target, options);
+    plan.#refuseCollisions(content);
+    const nowMs = Date.now();
+    for (const found of content.keys.all({ hasValues: false })) {
+      const { keyspace, key } = found;
+      const reason = plan.reasonToSkip(found);
+      if (reason === undefined) plan.counts.set(keyspace, (plan.counts.get(keyspace) ?? 0) + 1);
+      else if (!isExpiredKey(found, nowMs)) plan.unsupportedKeys.add(reason, key);
+    }
+    return plan;
+  }
+
+  get importable(): number {
+    return [...this.counts.values()].reduce((sum, count) => sum + count, 0);
+  }
+
+  destinationOf(keyspace: string): string | undefined {
+    return this.#destinations.get(keyspace);
+  }
+
+  /** Returns why a key cannot be imported, or undefined if it can. */
+  reasonToSkip(found: SourceItem): string | undefined {
+    if (isUnsupportedKey(found))
+      return `${found.misfit}${found.mayBeEmpty ? ', possibly empty' : ''}`;
+    if (found.key.length > KEY_BYTES_MAX) return LONG_KEY;
+    if (this.#destinations.has(found.keyspace)) return undefined;
+    return `key for keyspace ${found.keyspace}, which does not exist`;
+  }
+
+  /** Finds the collections that use a feature which the target lacks. */
+  async findPartialKeys({ keys }: SourceContent, target: ImportTarget): Promise<void> {
+    const features = new TargetFeatures(target);
+    for (const found of keys.all({ hasValues: false })) {
+      if (!('envelope' in found) || (await features.supportsFully(found.type))) continue;
+      if (this.reasonToSkip(found) !== undefined || isExpiredKey(found, Date.now())) continue;
+      const staged = keys.get(found.keyspace, found.key) as StagedCollection;
+      const { loss } = await features.adapt(prepareCollection(keys, staged));
+      if (loss !== undefined) this.partialKeys.add(loss, found.key);
+    }
+  }
+
+  /** Throws unless everything in the source can be imported. */
+  refuseOmissions({ name, omissions }: SourceContent): void {
+    const lines = [this.unsupportedKeys, this.partialKeys, omissions].flatMap((each) =>
+      each.lines(),
+    );
+    if (lines.length === 0) return;
+    const others =
+      this.partialKeys.count > 0
+        ? 'imports the rest'
+        : `imports the other ${formatInteger(this.importable)}`;
+    const define = this.#isKeyspaceMissing
+      ? ' Or define the keyspace, or choose one: --keyspace.'
+      : '';
+    const fix = `Nothing was written. --skip-unsupported skips them and ${others}.${define}`;
+    const code = this.#isKeyspaceMissing ? 'NO_SUCH_KEYSPACE' : 'BAD_OPTION';
+    throw new KvorumError(
+      code,
+      `${name} contains data that the target cannot store: ${lines.join(', ')}`,
+      fix,
+    );
+  }
+
+  async #route(content: SourceContent, target: ImportTarget, options: PlanOptions): Promise<void> {
+    const { keyspace: chosen, compares } = options;
+    const named = content.database === undefined ? content.keys.keyspaces() : [content.database];
+    if (chosen !== undefined) await target.open(chosen);
+    for (const keyspace of named) {
+      try {
+        await target.open(chosen ?? keyspace);
+        this.#destinations.set(keyspace, chosen ?? keyspace);
+      } catch (error) {
+        if (!hasCode(error, 'NO_SUCH_KEYSPACE')) throw error;
+        this.#isKeyspaceMissing = true;
+      }
+    }
+    if (chosen === undefined && this.#destinations.size === 0) await target.open('0');
+    // A keyspace has a name and a number, and a JSON file may use both.
+    const mayHaveAliases = named.length > 1 && named.some((keyspace) => !/^\d+$/.test(keyspace));
+    if (compares || mayHaveAliases) this.targetKeyspaces = await target.listKeyspaces();
+    const nameOf = (nameOrNumber: string) => {
+      const matches = ({ name, number }: ListedKeyspace) =>
+        nameOrNumber === name || nameOrNumber === String(number);
+      return this.targetKeyspaces?.find(matches)?.name ?? nameOrNumber;
+    };
+    if (chosen !== undefined) this.sources.set(nameOf(chosen), []);
+    for (const [keyspace, destination] of this.#destinations) {
+      const name = nameOf(destination);
+      this.sources.set(name, [...(this.sources.get(name) ?? []), keyspace]);
+    }
+  }
+
+  #refuseCollisions(content: SourceContent): void {
+    for (const [name, sources] of this.sources) {
+      const key = sources.length > 1 ? content.keys.findSharedKey(sources, Date.now()) : undefined;
+      if (key === undefined) continue;
+      const containing = sources.filter((keyspace) => content.keys.peek(keyspace, key));
+      const what = `the key ${excerpt(key)} is in the keyspaces ${containing.join(' and ')}`;
+      const fix = 'Nothing was written. Give each its own keyspace, or remove one of the keys.';
+      throw badOption(`${what} of ${content.name}, which all go to keyspace ${name}`, fix);
+    }
+  }
+}
+
+/** Returns whether all values of the key have expired. */
+export function isExpiredKey(found: SourceItem, nowMs: number): boolean {
+  return (isEntry(found) ? found.values : [found]).every((each) =>
+    hasExpired(each.expiresAt, nowMs),
+  );
+}

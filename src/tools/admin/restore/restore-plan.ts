@@ -1,0 +1,268 @@
+// Decides which keyspaces a restore defines and writes, and checks that it may do so. Nothing here
+// changes the cluster, so a refused restore has no effect. Keyspaces are matched by name.
+
+import { printable } from '../../../base/byte-text.ts';
+import { badOption, KvorumError } from '../../../base/errors.ts';
+import { type Glob, parseClientGlob } from '../../../base/glob.ts';
+import type { RestoreExtent } from '../../../cluster/keyspace/restore/restorer.ts';
+import { countValues } from '../../../cluster/keyspace/slot-reads/part-contents.ts';
+import { isPage } from '../../../cluster/node/backup-format.ts';
+import type { Manifest, SavedKeyspace } from '../backup/backup-directory.ts';
+import type { BackupStore } from '../backup/backup-store.ts';
+import type { ClusterCopies, ClusterKeyspace } from '../backup/cluster-copies.ts';
+import { LayerReader, sortSlots } from '../backup/layer-reader.ts';
+import { SavedSlots } from '../backup/saved-slots.ts';
+import { type KeyspaceStep, planKeyspaces } from './recreate-keyspaces.ts';
+import { renameKeyspace } from './restore-beside.ts';
+
+export interface RestoreRequest {
+  readonly store: BackupStore;
+  readonly manifest: Manifest;
+  readonly cluster: ClusterCopies;
+  /** Which keys to restore. If undefined, the cluster must have none of the selected keys. */
+  readonly extent: RestoreExtent | undefined;
+  /** The only keyspace to restore; see findSavedKeyspace(). */
+  readonly keyspace?: SavedKeyspace | undefined;
+  /** The name or database number of another keyspace that gets the keys. */
+  readonly into?: string | undefined;
+  /** A glob that selects the keys. Only the missing keyspaces of these keys are defined. */
+  readonly match?: string | undefined;
+  /** Whether no keyspace may be defined. */
+  readonly isKeysOnly?: boolean | undefined;
+  /** Whether a keyspace with the conflict rule `latest` may keep only the newest sibling. */
+  readonly mayDropSiblings?: boolean | undefined;
+  readonly isDryRun?: boolean | undefined;
+}
+
+/** The siblings that a keyspace with the conflict rule `latest` cannot keep. */
+export interface DroppedSiblings {
+  readonly keys: number;
+  readonly values: number;
+  /** The first few affected keys, in printable form. */
+  readonly examples: readonly string[];
+}
+
+/** The keys that a restore reads. */
+interface Selection {
+  readonly request: RestoreRequest;
+  readonly slots: SavedSlots;
+  readonly glob: Glob | undefined;
+}
+
+/** A restore that has passed all checks. */
+export interface RestorePlan extends Selection {
+  /** The keyspaces to define before the keys are written. */
+  readonly steps: readonly KeyspaceStep[];
+  readonly keyspaces: readonly PlannedKeyspace[];
+  /** The keyspaces that a restore of everything cannot reset, because the backup lacks them. */
+  readonly untouched: readonly string[];
+}
+
+export interface PlannedKeyspace {
+  /** The keyspace of the backup, with the name of its target in the cluster. */
+  readonly saved: SavedKeyspace;
+  readonly dropped: DroppedSiblings | undefined;
+  /** Whether a step defines the keyspace, which therefore has no keys. */
+  readonly isNew: boolean;
+}
+
+/** Number of keys that a message names. */
+export const EXAMPLES = 3;
+const EXAMPLE_BYTES_MAX = 80;
+
+/** Finds a keyspace by its name or database number at the time of the backup. Throws BAD_OPTION. */
+export function findSavedKeyspace(manifest: Manifest, nameOrNumber: string): SavedKeyspace {
+  const all = [...manifest.keyspaces, ...listUnusedKeyspaces(manifest)];
+  const found = all.find(({ name, number }) => [name, String(number)].includes(nameOrNumber));
+  if (found !== undefined) return found;
+  const names = all.map(({ name }) => name).join(', ');
+  throw badOption(`the backup has no keyspace "${nameOrNumber}"`, `It has: ${names || 'none'}.`);
+}
+
+/**
+ * Returns the keyspaces that the backup has read without finding data. A backup without definitions
+ * does not tell which keyspaces it has read.
+ */
+function listUnusedKeyspaces({ definitions, keyspaces }: Manifest): SavedKeyspace[] {
+  return (definitions?.keyspaces ?? [])
+    .filter(({ name }) => !includesName(keyspaces, name))
+    .map(({ number, name, conflictRule }) => ({ number, name, conflictRule, keys: 0, bytes: 0 }));
+}
+
+/**
+ * Rejects with NO_SUCH_KEYSPACE, with NOT_UPGRADED if the node lacks an option, or with BAD_OPTION
+ * if a keyspace has keys or would lose siblings.
+ */
+export async function planRestore(request: RestoreRequest): Promise<RestorePlan> {
+  const { cluster, extent, isDryRun, manifest, match, store } = request;
+  const glob = match === undefined ? undefined : parseClientGlob(Buffer.from(match));
+  const current = await cluster.keyspaces();
+  if (isDryRun || match !== undefined) {
+    await cluster.requireRestoreOptions((current[0] as ClusterKeyspace).name, match);
+  }
+  const files = manifest.files.map(({ name }) => name);
+  const selection = { request, glob, slots: await SavedSlots.read(store, files) };
+  const { chosen, steps } = await chooseKeyspaces(selection, current);
+  const planned = steps.map((step) => step.saved);
+  const targets = [...planned, ...current];
+  const missing = chosen.filter(({ name }) => !includesName(targets, name));
+  await refuseMissing(selection, missing);
+  const keyspaces: PlannedKeyspace[] = [];
+  for (const saved of chosen) {
+    const target = targets.find(({ name }) => name === saved.name);
+    if (target === undefined) continue;
+    const isNarrower = target.conflictRule === 'latest' && saved.conflictRule !== 'latest';
+    const dropped = isNarrower ? await countSiblings(selection, saved) : undefined;
+    if (dropped !== undefined && !request.mayDropSiblings) throw siblingLossError(saved, dropped);
+    const isNew = planned.includes(target);
+    if (extent === undefined && !isNew) await refuseKeys(selection, saved);
+    keyspaces.push({ saved, dropped, isNew });
+  }
+  const untouched: string[] = [];
+  for (const { name } of isReplacingAll(request) ? current : []) {
+    if (!includesName(chosen, name) && (await hasObjects(cluster, name))) untouched.push(name);
+  }
+  return { ...selection, steps, keyspaces, untouched };
+}
+
+/** Returns the keyspaces to restore under their names in the cluster, and what to define first. */
+async function chooseKeyspaces(selection: Selection, current: readonly ClusterKeyspace[]) {
+  const { request } = selection;
+  const { into, isKeysOnly, keyspace, manifest } = request;
+  if (into !== undefined) {
+    const { saved, steps } = renameKeyspace(manifest, { from: keyspace, into }, current);
+    return { chosen: [saved], steps: isKeysOnly ? [] : steps };
+  }
+  const steps = isKeysOnly ? [] : await chooseSteps(selection, current);
+  if (keyspace !== undefined) return { chosen: [keyspace], steps };
+  const unused = isReplacingAll(request) ? listUnusedKeyspaces(manifest) : [];
+  const existing = unused.filter(({ name }) => includesName(current, name));
+  return { chosen: [...manifest.keyspaces, ...existing], steps };
+}
+
+async function chooseSteps(selection: Selection, current: readonly ClusterKeyspace[]) {
+  const { cluster, keyspace, manifest, match } = selection.request;
+  const steps = await planKeyspaces(cluster, manifest.definitions?.keyspaces ?? [], keyspace?.name);
+  if (match === undefined) return steps;
+  const needed: KeyspaceStep[] = [];
+  for (const step of steps) {
+    const isMissing = !includesName(current, step.saved.name);
+    if (isMissing && (await hasSelectedKey(selection, step.saved))) needed.push(step);
+  }
+  return needed;
+}
+
+function isReplacingAll({ extent, into, keyspace }: RestoreRequest): boolean {
+  return extent === 'all' && keyspace === undefined && into === undefined;
+}
+
+function includesName(keyspaces: readonly { readonly name: string }[], name: string): boolean {
+  return keyspaces.some((each) => each.name === name);
+}
+
+/** Rejects with NO_SUCH_KEYSPACE, naming all missing keyspaces that the restore needs. */
+async function refuseMissing(selection: Selection, missing: readonly SavedKeyspace[]) {
+  const { isKeysOnly, manifest, match } = selection.request;
+  const needed: SavedKeyspace[] = [];
+  for (const saved of missing) {
+    if (match === undefined || (await hasSelectedKey(selection, saved))) needed.push(saved);
+  }
+  if (needed.length === 0) return;
+  const names = needed.map(({ name, keys }) => `"${name}" (${keys} keys)`).join(', ');
+  const how =
+    isKeysOnly && manifest.definitions !== undefined
+      ? 'Restore without --keys-only, which creates it'
+      : 'Create it as in the cluster of the backup (kvorum keyspace create)';
+  const fix = `Nothing was changed. ${how}, or restore others with --keyspace.`;
+  throw new KvorumError('NO_SUCH_KEYSPACE', `there is no keyspace ${names}`, fix);
+}
+
+/** Rejects with BAD_OPTION if the restore would mix saved keys with existing selected keys. */
+async function refuseKeys(selection: Selection, saved: SavedKeyspace) {
+  const { cluster, match } = selection.request;
+  const { name } = saved;
+  if (!(await hasObjects(cluster, name)) || (await cluster.isEmpty(name, match))) return;
+  if (match !== undefined && !(await hasSelectedKey(selection, saved))) return;
+  const keys = match === undefined ? 'keys' : 'matching keys';
+  const fix =
+    'Nothing was changed. Add --missing to write only absent keys or to continue an ' +
+    `interrupted restore, or --replace to revert all ${keys} to the backup, which deletes ` +
+    'the keys created since. --dry-run shows the effect of either option.';
+  throw badOption(`the keyspace "${name}" has ${keys}`, fix);
+}
+
+/** Whether the keyspace has keys or tombstones. */
+async function hasObjects(cluster: ClusterCopies, name: string): Promise<boolean> {
+  return (await cluster.digests(name)).digests.some((byte) => byte !== 0);
+}
+
+/** Yields the selected keys of a saved keyspace, in batches. */
+async function* readSelectedKeys(
+  { glob, request, slots }: Selection,
+  { number }: Pick<SavedKeyspace, 'number'>,
+) {
+  const reader = new LayerReader(request.store, slots.of(number));
+  for (const [, layers] of sortSlots(slots.of(number))) {
+    for await (const items of reader.readItems(layers)) {
+      yield items.filter((item) => !isPage(item) && (glob?.matches(item.key) ?? true));
+    }
+  }
+}
+
+/** Whether the backup has a live value for any key that the restore selects. */
+export async function hasAnySelectedKey(plan: RestorePlan): Promise<boolean> {
+  for (const { saved } of plan.keyspaces) {
+    if (await hasSelectedKey(plan, saved)) return true;
+  }
+  return false;
+}
+
+async function hasSelectedKey(
+  selection: Selection,
+  saved: Pick<SavedKeyspace, 'number'>,
+): Promise<boolean> {
+  for await (const items of readSelectedKeys(selection, saved)) {
+    if (items.some((item) => countValues(item, Date.now()) > 0)) return true;
+  }
+  return false;
+}
+
+/** Counts the surplus siblings. Returns undefined if no selected key has several values. */
+async function countSiblings(
+  selection: Selection,
+  saved: SavedKeyspace,
+): Promise<DroppedSiblings | undefined> {
+  const dropped = { keys: 0, values: 0, examples: [] as string[] };
+  const nowMs = Date.now();
+  for await (const items of readSelectedKeys(selection, saved)) {
+    for (const item of items) {
+      const surplus = countValues(item, nowMs) - 1;
+      if (surplus <= 0) continue;
+      dropped.keys += 1;
+      dropped.values += surplus;
+      if (dropped.keys <= EXAMPLES) dropped.examples.push(formatKey(item.key));
+    }
+  }
+  return dropped.keys === 0 ? undefined : dropped;
+}
+
+export function describeDropped({ keys, values, examples }: DroppedSiblings): string {
+  const more = keys > examples.length ? ', …' : '';
+  return `${values} siblings of ${keys} keys (${examples.join(', ')}${more})`;
+}
+
+function siblingLossError(
+  { name, conflictRule }: SavedKeyspace,
+  dropped: DroppedSiblings,
+): KvorumError {
+  const rules = `has the conflict rule latest, and had ${conflictRule}`;
+  const message = `the keyspace "${name}" ${rules}: it would lose ${describeDropped(dropped)}`;
+  const fix =
+    'Nothing was changed. Give the keyspace its former rule, or keep only the newest value of ' +
+    'each key with --drop-siblings.';
+  return badOption(message, fix);
+}
+
+export function formatKey(key: Buffer): string {
+  return printable(key.toString('latin1', 0, EXAMPLE_BYTES_MAX));
+}

@@ -1,0 +1,108 @@
+// Turns the saved slots of a keyspace into the bodies of restore requests
+// (keyspace/restore/restorer.ts).
+
+import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
+import type { Glob } from '../../../base/glob.ts';
+import type { Slot } from '../../../base/ids.ts';
+import { type SlotPart, writePart } from '../../../cluster/keyspace/slot-reads/slot-part.ts';
+import {
+  filterItems,
+  hasPages,
+  isPage,
+  NO_DIGEST,
+  prepareForRestore,
+  readChunk,
+} from '../../../cluster/node/backup-format.ts';
+import { isPagedString } from '../../../parts/datatypes/envelope.ts';
+import type { BackupStore } from '../backup/backup-store.ts';
+import { LayerReader } from '../backup/layer-reader.ts';
+import type { SlotLayers } from '../backup/saved-slots.ts';
+
+/** A portion takes no further part once it has this size. */
+const PORTION_BYTES = 1024 * 1024;
+/** Limits the work of a request that deletes the keys of slots which the backup has few keys in. */
+const SLOTS_PER_PORTION = 256;
+
+export interface SavedContents {
+  readonly store: BackupStore;
+  readonly layers: ReadonlyMap<Slot, SlotLayers>;
+  /** Keys that do not match may be left out. The request must then have the same pattern. */
+  readonly match?: Glob | undefined;
+  /** See SavedSlot for this field and the next two. */
+  readonly savedAtMs: number;
+  readonly flushed: number;
+  onDamaged(key: Buffer): void;
+}
+
+export interface RestorePortion {
+  readonly parts: Buffer;
+  /** Whether the portion continues a collection, so that it must wait for the earlier portions. */
+  readonly isContinuation: boolean;
+  /** Number of slots that end in the portion. */
+  readonly slotCount: number;
+  readonly hasPagedString: boolean;
+}
+
+/** Yields the portions for these ascending slots. A slot that the backup lacks is sent as empty. */
+export async function* readRestorePortions(
+  contents: SavedContents,
+  slots: Iterable<Slot>,
+): AsyncGenerator<RestorePortion> {
+  const reader = new LayerReader(contents.store, contents.layers);
+  const w = new ByteWriter();
+  let isContinuation = false;
+  let slotCount = 0;
+  let hasPagedString = false;
+  for (const slot of slots) {
+    for await (const part of readSlot(contents, reader, slot)) {
+      writePart(w, part);
+      if (part.isChunk) {
+        const { isFirst, value } = readChunk(new ByteReader(part.items));
+        isContinuation ||= !isFirst;
+        hasPagedString ||= value !== undefined && isPagedString(value);
+      }
+      if (part.isLast) slotCount += 1;
+      if (w.length < PORTION_BYTES && slotCount < SLOTS_PER_PORTION) continue;
+      yield { parts: w.copy(), isContinuation, slotCount, hasPagedString };
+      w.clear();
+      isContinuation = false;
+      slotCount = 0;
+      hasPagedString = false;
+    }
+  }
+  if (w.length > 0) yield { parts: w.view(), isContinuation, slotCount, hasPagedString };
+}
+
+async function* readSlot(
+  contents: SavedContents,
+  reader: LayerReader,
+  slot: Slot,
+): AsyncGenerator<SlotPart> {
+  const layers = contents.layers.get(slot) ?? [];
+  const { match } = contents;
+  const [first] = layers;
+  if (first === undefined) {
+    yield {
+      slot,
+      after: undefined,
+      isLast: true,
+      keys: 0,
+      digest: NO_DIGEST,
+      items: Buffer.alloc(0),
+    };
+  } else if (first.kind === 'chunked') {
+    for (const part of layers) yield await reader.readPart(part);
+  } else if (match !== undefined) {
+    const read = () => {
+      return filterItems(
+        reader.readItems(layers),
+        (item) => isPage(item) || match.matches(item.key),
+      );
+    };
+    yield* prepareForRestore({ ...contents, slot, read });
+  } else {
+    const only = layers.length === 1 ? await reader.readPart(first) : undefined;
+    if (only !== undefined && !hasPages(only.items)) yield only;
+    else yield* prepareForRestore({ ...contents, slot, read: () => reader.readItems(layers) });
+  }
+}

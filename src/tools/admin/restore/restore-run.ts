@@ -1,0 +1,173 @@
+// Runs a planned restore (restore-plan.ts): sends the slots that differ from the cluster to a node.
+//
+// Slot digests identify identical slots, which are the majority when restoring into the original
+// cluster. The other slots are sent in portions (restore-portions.ts), several portions
+// concurrently. A dry run sends the same slots, and the node counts their keys instead of writing
+// them.
+
+import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
+import type { RestoreCounts } from '../../../cluster/keyspace/restore/restore-counts.ts';
+import { addCounts, countSavedKeys } from '../../../cluster/node/backup-format.ts';
+import { onlySlotOf } from '../../../redis/commands/keys/pattern-slot.ts';
+import { manifestName, type SavedKeyspace, timeOf } from '../backup/backup-directory.ts';
+import { hasSameUuid } from '../backup/backup-origin.ts';
+import { corruptionError } from '../backup/backup-store.ts';
+import { totalsOf } from '../backup/saved-slots.ts';
+import { Progress } from '../progress.ts';
+import {
+  type DroppedSiblings,
+  EXAMPLES,
+  formatKey,
+  type PlannedKeyspace,
+  type RestorePlan,
+} from './restore-plan.ts';
+import {
+  type RestorePortion,
+  readRestorePortions,
+  type SavedContents,
+} from './restore-portions.ts';
+
+export interface RestoredKeyspace extends RestoreCounts {
+  readonly name: string;
+  /** The siblings that the restore dropped; absent if there were none. */
+  readonly dropped?: DroppedSiblings;
+}
+
+/** A keyspace whose slots have been compared with the cluster. */
+interface ComparedKeyspace extends PlannedKeyspace {
+  readonly differing: readonly Slot[];
+  /** The saved slots that the cluster has unchanged. */
+  readonly unchanged: readonly Slot[];
+  restorePortion(portion: RestorePortion): Promise<RestoreCounts>;
+}
+
+const CONCURRENT_PORTIONS = 4;
+const DIGEST_BYTES = 8;
+
+/**
+ * Restores the keys. Rejects with CORRUPTION, after all other keys, if a collection lacks pages.
+ */
+export async function restoreKeys(plan: RestorePlan): Promise<RestoredKeyspace[]> {
+  const keyspaces: ComparedKeyspace[] = [];
+  for (const keyspace of plan.keyspaces) keyspaces.push(await compareSlots(plan, keyspace));
+  const total = keyspaces.reduce((sum, { differing }) => sum + differing.length, 0);
+  const done = { slots: 0, keys: 0, bytes: 0 };
+  const damaged: string[] = [];
+  const onDamaged = (key: Buffer) => damaged.push(formatKey(key));
+  const results: RestoredKeyspace[] = [];
+  const { isDryRun, manifest } = plan.request;
+  const progress = new Progress(isDryRun ? 'dry run' : 'restore');
+  try {
+    for (const keyspace of keyspaces) {
+      const { differing, dropped, saved } = keyspace;
+      const sum = await countUnchangedKeys(plan, keyspace);
+      const portions = readRestorePortions(selectContents(plan, saved, onDamaged), differing);
+      await sendPortions(portions, async (portion) => {
+        const counts = await keyspace.restorePortion(portion);
+        addCounts(sum, counts);
+        done.slots += portion.slotCount;
+        done.bytes += portion.parts.length;
+        done.keys += sumCounts(counts);
+        progress.show({ share: done.slots / total, keys: done.keys, bytes: done.bytes });
+      });
+      // Most clusters have a dozen databases that nobody uses.
+      const isUnused = plan.slots.of(saved.number).size === 0 && sumCounts(sum) === 0;
+      if (isUnused && keyspaces.length > 1) continue;
+      results.push({ name: saved.name, ...sum, ...(dropped && { dropped }) });
+    }
+  } finally {
+    progress.end();
+  }
+  if (damaged.length === 0) return results;
+  const examples = damaged.slice(0, EXAMPLES).join(', ');
+  const what = `${damaged.length} collections lack pages (${examples})`;
+  const others = `all other keys ${isDryRun ? 'would be' : 'were'} restored`;
+  throw corruptionError(manifestName(manifest.number), `${what}; ${others}`);
+}
+
+function sumCounts({ written, deleted, left }: RestoreCounts): number {
+  return written + deleted + left;
+}
+
+async function compareSlots(
+  plan: RestorePlan,
+  keyspace: PlannedKeyspace,
+): Promise<ComparedKeyspace> {
+  const { cluster, extent = 'missing', isDryRun, manifest, match } = plan.request;
+  const { name, number } = keyspace.saved;
+  const isSaved = (slot: Slot) => plan.slots.of(number).has(slot);
+  const slots = listMatchingSlots(match);
+  if (isDryRun && keyspace.isNew) {
+    // No node can count the keys, because a dry run does not define the keyspace.
+    const restorePortion = async ({ parts }: RestorePortion) => {
+      return countSavedKeys(parts, { outcome: 'written', match: plan.glob, nowMs: Date.now() });
+    };
+    return { ...keyspace, differing: slots.filter(isSaved), unchanged: [], restorePortion };
+  }
+  const { digests, time } = await cluster.digests(name);
+  // A digest covers keys and versions but not values, and two clusters may have identical versions.
+  const trustsDigests = hasSameUuid(manifest, cluster);
+  const isUnchanged = (slot: Slot) => {
+    const digest = digests.readBigUInt64BE(slot * DIGEST_BYTES);
+    return digest === plan.slots.digestOf(number, slot) && (trustsDigests || digest === 0n);
+  };
+  return {
+    ...keyspace,
+    differing: slots.filter((slot) => (extent === 'all' || isSaved(slot)) && !isUnchanged(slot)),
+    unchanged: slots.filter((slot) => isSaved(slot) && isUnchanged(slot)),
+    restorePortion: ({ hasPagedString, parts }) => {
+      const options = { extent, time, match, dryRun: isDryRun, hasPagedString };
+      return cluster.restore(name, options, parts);
+    },
+  };
+}
+
+/** Returns the slots that can have a key which matches the pattern. */
+function listMatchingSlots(pattern: string | undefined): Slot[] {
+  const only = pattern === undefined ? undefined : onlySlotOf(Buffer.from(pattern));
+  return only === undefined ? Array.from({ length: SLOT_COUNT }, (_, at) => at as Slot) : [only];
+}
+
+function selectContents(
+  { glob, request, slots }: RestorePlan,
+  { flushed = 0, number }: SavedKeyspace,
+  onDamaged: SavedContents['onDamaged'],
+): SavedContents {
+  const { manifest, store } = request;
+  const layers = slots.of(number);
+  return { store, layers, savedAtMs: timeOf(manifest), flushed, match: glob, onDamaged };
+}
+
+async function countUnchangedKeys(
+  plan: RestorePlan,
+  { saved, unchanged }: ComparedKeyspace,
+): Promise<RestoreCounts> {
+  const sum = { written: 0, deleted: 0, left: 0 };
+  // These slots are not restored, so their damage does not matter.
+  const contents = selectContents(plan, saved, () => undefined);
+  const { layers, match } = contents;
+  if (match === undefined) {
+    for (const slot of unchanged) sum.left += totalsOf(layers.get(slot) ?? []).keys;
+    return sum;
+  }
+  for await (const { parts } of readRestorePortions(contents, unchanged)) {
+    addCounts(sum, countSavedKeys(parts, { outcome: 'left', match, nowMs: Date.now() }));
+  }
+  return sum;
+}
+
+async function sendPortions(
+  portions: AsyncIterable<RestorePortion>,
+  send: (portion: RestorePortion) => Promise<void>,
+): Promise<void> {
+  const pending: Promise<void>[] = [];
+  for await (const portion of portions) {
+    while (pending.length >= (portion.isContinuation ? 1 : CONCURRENT_PORTIONS))
+      await pending.shift();
+    const sending = send(portion);
+    // A failure is reported when the request is awaited.
+    sending.catch(() => undefined);
+    pending.push(sending);
+  }
+  await Promise.all(pending);
+}

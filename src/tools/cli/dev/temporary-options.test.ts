@@ -1,0 +1,45 @@
+// Tests the validation of the options of startCluster().
+
+import { deepEqual, throws } from 'node:assert/strict';
+import { resolve } from 'node:path';
+import { test } from 'node:test';
+import fc from 'fast-check';
+import { stringify } from 'smol-toml';
+import { readOrExpectedError } from '../../../../test/support/inputs/test-fuzz.ts';
+import { parseTemporaryOptions } from './temporary-options.ts';
+
+test('invalid options are explained', () => {
+  for (const [options, message] of [
+    [3, /is 3, not an object/],
+    [{ node: 3 }, /no option "node"/],
+    [{ nodes: 17 }, /"nodes" cannot be 17/],
+    [{ port: '6379' }, /"port" cannot be "6379"/],
+    [{ port: 65_000 }, /"port" cannot be 65000/],
+    [{ password: '' }, /"password" is empty/],
+    [{ keyspaces: ['locks'] }, /keyspaces\[0\] is "locks"/],
+    [{ settings: { nodeId: 'a' } }, /cannot set "nodeId"/],
+    [{ settings: { maxmemory: null } }, /"maxmemory" in "settings" cannot be null/],
+  ] as const) {
+    throws(() => parseTemporaryOptions(options), { code: 'BAD_OPTION', message });
+  }
+});
+
+test('a merge module is relative to the working directory', () => {
+  const { configuration } = parseTemporaryOptions({
+    keyspaces: [{ merge: './a.ts' }, { merge: 'max' }],
+  });
+  deepEqual(configuration.keyspaces, [{ merge: resolve('a.ts') }, { merge: 'max' }]);
+});
+
+test('any JSON gives a configuration file or a BAD_OPTION', () => {
+  const any = fc.jsonValue({ maxDepth: 2 });
+  const options = fc.record({ nodes: any, settings: any, keyspaces: any }, { requiredKeys: [] });
+  fc.assert(
+    fc.property(options, (input) => {
+      readOrExpectedError(
+        () => stringify(parseTemporaryOptions(input).configuration),
+        ['BAD_OPTION'],
+      );
+    }),
+  );
+});

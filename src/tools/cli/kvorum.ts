@@ -1,0 +1,309 @@
+// The entry point of the command line: `kvorum COMMAND …`. Each command is in a file of its own,
+// which is loaded only when the command is used, so that `kvorum --help` is fast.
+//
+// Each command's file exports `define…(command)`, which adds its options, help and action. A failed
+// action throws; the error is printed here and determines the exit code.
+
+import { enableCompileCache } from 'node:module';
+import { join } from 'node:path';
+import { Command, CommanderError } from 'commander';
+import { badOption, KvorumError } from '../../base/errors.ts';
+import { KVORUM_VERSION } from '../../base/versions.ts';
+import { adviseOnRedisSetting } from '../config/redis-settings.ts';
+import { PACKAGE_ROOT } from '../package-root.ts';
+import { EXIT, EXIT_CODES_HELP, exitCodeOf } from './terminal/exit-code.ts';
+import { printError } from './terminal/output.ts';
+import { adaptCommands } from './terminal/suggested-commands.ts';
+
+interface CommandRow {
+  readonly name: string;
+  readonly summary: string;
+  readonly load: () => Promise<(command: Command) => void>;
+}
+
+const COMMANDS: readonly CommandRow[] = [
+  {
+    name: 'dev',
+    summary: 'run a local cluster of real node processes (start here)',
+    load: async () => (await import('./dev/dev.ts')).defineDev,
+  },
+  {
+    name: 'init',
+    summary: 'prepare a cluster on servers: password, certificates, settings',
+    load: async () => (await import('./node/init.ts')).defineInit,
+  },
+  {
+    name: 'start',
+    summary: 'run one node',
+    load: async () => (await import('./node/start.ts')).defineStart,
+  },
+  {
+    name: 'status',
+    summary: 'show the health, load and data of all nodes',
+    load: async () => (await import('./cluster/status.ts')).defineStatus,
+  },
+  {
+    name: 'plan',
+    summary: 'preview the slot migration for a join, leave or capacity change',
+    load: async () => (await import('./cluster/plan.ts')).definePlan,
+  },
+  {
+    name: 'safe-to-stop',
+    summary: 'check whether a node may be restarted now',
+    load: async () => (await import('./cluster/safe-to-stop.ts')).defineSafeToStop,
+  },
+  {
+    name: 'leave',
+    summary: 'remove a node from its cluster',
+    load: async () => (await import('./cluster/leave.ts')).defineLeave,
+  },
+  {
+    name: 'recover',
+    summary: 'recover a cluster that has lost a majority of its voters',
+    load: async () => (await import('./cluster/recover.ts')).defineRecover,
+  },
+  {
+    name: 'keyspace',
+    summary: 'list, create, alter and drop the keyspaces of a cluster',
+    load: async () => (await import('./cluster/keyspace.ts')).defineKeyspace,
+  },
+  {
+    name: 'settings',
+    summary: 'show and change the settings of a cluster',
+    load: async () => (await import('./cluster/settings.ts')).defineSettings,
+  },
+  {
+    name: 'config',
+    summary: 'check a configuration file before a node starts with it',
+    load: async () => (await import('./node/config-check.ts')).defineConfig,
+  },
+  {
+    name: 'doctor',
+    summary: 'check the data directory of a stopped node',
+    load: async () => (await import('./node/doctor.ts')).defineDoctor,
+  },
+  {
+    name: 'repair',
+    summary: 'compare replicas now and repair differences',
+    load: async () => (await import('./cluster/repair.ts')).defineRepair,
+  },
+  {
+    name: 'backup',
+    summary: 'back up a running cluster to a directory or object storage',
+    load: async () => (await import('./backup/backup.ts')).defineBackup,
+  },
+  {
+    name: 'restore',
+    summary: 'restore keys from a backup',
+    load: async () => (await import('./backup/restore.ts')).defineRestore,
+  },
+  {
+    name: 'clone',
+    summary: 'turn copied data directories into an independent cluster',
+    load: async () => (await import('./node/clone.ts')).defineClone,
+  },
+  {
+    name: 'get',
+    summary: 'print the value of a key',
+    load: async () => (await import('./keys/get.ts')).defineGet,
+  },
+  {
+    name: 'put',
+    summary: 'store a value under a key',
+    load: async () => (await import('./keys/put.ts')).definePut,
+  },
+  {
+    name: 'del',
+    summary: 'delete keys',
+    load: async () => (await import('./keys/del.ts')).defineDel,
+  },
+  {
+    name: 'export',
+    summary: 'write all keys as JSON lines, or follow their changes',
+    load: async () => (await import('./export/export.ts')).defineExport,
+  },
+  {
+    name: 'import',
+    summary: 'import keys from Redis, an RDB file or an export',
+    load: async () => (await import('./import/import.ts')).defineImport,
+  },
+  {
+    name: 'consumer',
+    summary: 'list and remove the consumers of the change feed',
+    load: async () => (await import('./export/consumer.ts')).defineConsumer,
+  },
+  {
+    name: 'explain',
+    summary: 'show the state of a key on each replica, and why',
+    load: async () => (await import('./keys/explain.ts')).defineExplain,
+  },
+  {
+    name: 'docs',
+    summary: 'search the manual, or print a page, an example or a deployment file',
+    load: async () => (await import('./docs.ts')).defineDocs,
+  },
+  {
+    name: 'completion',
+    summary: 'print a script that completes commands in bash, zsh or fish',
+    load: async () => {
+      const { defineCompletion } = await import('./completion.ts');
+      return (command) => defineCompletion(command, buildFullProgram);
+    },
+  },
+];
+
+/** The commands with which Kvorum starts its own child processes. No help lists them. */
+const INTERNAL_COMMANDS: readonly CommandRow[] = [
+  {
+    name: 'dev-node',
+    summary: 'run a node of a development cluster',
+    load: async () => (await import('./dev/dev-node.ts')).defineDevNode,
+  },
+  {
+    name: 'dev-temporary',
+    summary: 'run a development cluster for kvorum/testing',
+    load: async () => (await import('./dev/temporary-cluster.ts')).defineTemporaryCluster,
+  },
+];
+
+/** Builds the program with every command loaded, including all options. */
+async function buildFullProgram(): Promise<Command> {
+  const root = new Command('kvorum');
+  for (const { name, summary, load } of COMMANDS) {
+    const define = await load();
+    define(root.command(name).description(summary));
+  }
+  return root;
+}
+
+/**
+ * Directory of the compile cache, which halves the startup time. It is under node_modules rather
+ * than /tmp, because its contents are executed.
+ */
+const COMPILE_CACHE = join(PACKAGE_ROOT, 'node_modules/.cache/kvorum');
+
+const HELP = `
+First steps:
+  $ kvorum dev                     three nodes on this machine; leave it running
+  $ kvorum put greeting hello      in another terminal
+  OK
+  $ kvorum get greeting --url redis://127.0.0.1:7003
+  hello
+  $ kvorum status
+  $ redis-cli -p 7001              any Redis client works
+
+--help shows the examples of a command. All commands except completion take --json.
+Messages cite files in docs/, examples/ and deploy/: kvorum docs FILE prints them.
+Settings: flags override KVORUM_… variables, which override the --config file.
+
+${EXIT_CODES_HELP}`;
+
+function program(): Command {
+  const root = new Command('kvorum')
+    .description('A distributed key-value store: any Redis client, no single point of failure.')
+    .version(KVORUM_VERSION, '-V, --version', 'print the version')
+    .configureHelp({ showGlobalOptions: false })
+    .helpCommand('help [command]', 'show the help of a command')
+    .addHelpText('after', HELP);
+  const rows = new Map<Command, CommandRow>();
+  for (const row of COMMANDS) rows.set(root.command(row.name).description(row.summary), row);
+  for (const row of INTERNAL_COMMANDS) {
+    rows.set(root.command(row.name, { hidden: true }).description(row.summary), row);
+  }
+  root.hook('preSubcommand', async (_, command) => {
+    const define = await rows.get(command)?.load();
+    define?.(command);
+  });
+  for (const command of [root, ...rows.keys()]) {
+    command.exitOverride().configureOutput({
+      outputError: () => undefined,
+      writeOut: (help) => process.stdout.write(adaptCommands(help)),
+      writeErr: (help) => process.stderr.write(adaptCommands(help)),
+    });
+  }
+  return root;
+}
+
+/** Maps command names known from other systems to advice on the Kvorum equivalent. */
+const COMMAND_ADVICE = new Map([
+  ['join', 'kvorum start --join HOST:PORT starts a node that joins.'],
+  ['replace', 'kvorum plan --add NEW --replace OLD shows how to replace a node with a new one.'],
+  ['remove', 'kvorum leave NODE removes a node.'],
+]);
+
+/** Commands that accept node settings as flags. */
+const NODE_COMMANDS = ['start', 'dev', 'config', 'doctor'];
+
+/** Returns advice if an unknown flag of a node is the name of a setting in other programs. */
+async function adviseOnNodeFlag(command: string, flag: string): Promise<string | undefined> {
+  if (!NODE_COMMANDS.includes(command)) return undefined;
+  const { translateSetting } = await import('../config/node-setting.ts');
+  // kvorum dev chooses the names and addresses of its nodes itself.
+  const meant = command === 'dev' ? undefined : translateSetting(flag.replace(/^-+|=.*/gs, ''));
+  if (meant === undefined) return adviseOnRedisSetting(flag);
+  return `Did you mean --${meant}${meant === 'listen' ? ' HOST:PORT' : ''}?`;
+}
+
+/** Converts a commander usage error to a BAD_OPTION error. */
+async function usageError(error: CommanderError): Promise<Error> {
+  const [what = '', suggestion] = error.message.replace(/^error: /, '').split('\n');
+  const command = COMMANDS.find(({ name }) => name === process.argv[2])?.name;
+  const help = ['kvorum', ...(command === undefined ? [] : [command]), '--help'].join(' ');
+  const unknownCommand = /^unknown command '(.*)'$/.exec(what)?.[1] ?? '';
+  const option = /^unknown option '(.*)'$/.exec(what)?.[1] ?? '';
+  const fix =
+    COMMAND_ADVICE.get(unknownCommand) ??
+    (await adviseOnNodeFlag(command ?? '', option)) ??
+    suggestion?.replace(/^\((.*)\)$/, '$1') ??
+    `See ${help} for usage.`;
+  return badOption(what, fix);
+}
+
+function handleOutputError(error: Error): void {
+  // The reader of the pipe has closed it (kvorum get big | head -1). That is not an error.
+  if ('code' in error && error.code === 'EPIPE') process.exit(EXIT.ok);
+  const fix = 'Free disk space, or write to another file.';
+  const failure = new KvorumError('IO_ERROR', 'cannot write to standard output', fix, error);
+  printError(failure, process.argv.includes('--json'));
+  process.exit(EXIT.failed);
+}
+
+/**
+ * Rejects arguments that are not valid UTF-8. Node.js replaces every invalid byte with U+FFFD, so
+ * the command would use a different key, value or file than intended.
+ */
+function rejectInvalidUtf8(words: readonly string[]): void {
+  const lost = words.find((word) => word.includes('\uFFFD'));
+  if (lost === undefined) return;
+  const fix =
+    'Use UTF-8. For other bytes, kvorum put KEY - reads a value from standard input, and ' +
+    'redis-cli accepts any key.';
+  throw badOption(`"${lost}" on the command line is not UTF-8`, fix);
+}
+
+async function main(): Promise<void> {
+  // The cache path is set in the environment so that child processes use the cache from their first
+  // module on.
+  process.env.NODE_COMPILE_CACHE ??= COMPILE_CACHE;
+  enableCompileCache(process.env.NODE_COMPILE_CACHE);
+  process.stdout.on('error', handleOutputError);
+  // An error that cannot be printed still determines the exit code.
+  process.stderr.on('error', () => undefined);
+  const root = program();
+  if (process.argv.length <= 2) {
+    root.outputHelp();
+    return;
+  }
+  try {
+    rejectInvalidUtf8(process.argv.slice(2));
+    await root.parseAsync();
+  } catch (error) {
+    // Commander reports --help and --version as errors with exit code 0.
+    if (error instanceof CommanderError && error.exitCode === 0) return;
+    const shown = error instanceof CommanderError ? await usageError(error) : error;
+    printError(shown, process.argv.includes('--json'));
+    process.exitCode = error instanceof CommanderError ? EXIT.usage : exitCodeOf(error);
+  }
+}
+
+await main();

@@ -1,0 +1,168 @@
+// Builds a node's access control from the users in its settings and the users that the cluster has
+// decided on.
+
+import { existsSync } from 'node:fs';
+import { dirname } from 'node:path';
+import { printable, toByteString } from '../../base/byte-text.ts';
+import { badOption, KvorumError, messageOf } from '../../base/errors.ts';
+import { openNodeDisk } from '../../base/host/disk/node-disk.ts';
+import type { Clock, Log } from '../../base/host/host.ts';
+import type { Node } from '../../cluster/node/node.ts';
+import { decodeTopology } from '../../cluster/topology/topology-codec.ts';
+import { DEFAULT_USER, type User, type UserRecord } from '../../parts/access/user.ts';
+import { readIdentity } from '../../parts/storage/open-engine.ts';
+import { AccessControl } from '../../redis/auth/access-control.ts';
+import { Passwords } from '../../redis/auth/passwords.ts';
+import { settingsAtStart } from '../../redis/auth/user-settings.ts';
+import { CATALOG } from '../../server/resp/command-table.ts';
+import { readConfiguredUsers } from '../config/configured-users.ts';
+import { type NodeConfig, refuseOpenClients } from '../config/node-config.ts';
+import { readSavedUsers, type SavedUsers } from '../config/saved-users.ts';
+import { readPassword } from '../config/user-sources.ts';
+import { findRecordedHashes, RetiredPasswords } from './retired-passwords.ts';
+import { UserFiles, type UserFilesParts } from './user-files.ts';
+
+const RETIRED = 'has a password that a rotation has retired';
+const RETIRED_FIX =
+  'Write the current password into it. To return to the retired password, first add it with ' +
+  'ACL SETUSER.';
+
+interface Dependencies extends Pick<UserFilesParts, 'link' | 'servers'> {
+  readonly clock: Clock;
+  readonly log: Log;
+  /** Returns the node, or undefined while it is still opening. */
+  readonly running: () => Node | undefined;
+}
+
+/**
+ * Creates the access control for the servers. They listen before the node is open, so the users are
+ * read from its data directory. Rejects with BAD_OPTION.
+ */
+export async function openAccessControl(
+  config: NodeConfig,
+  parts: Dependencies,
+): Promise<AccessControl> {
+  const directories = [config.dataDirectory];
+  // The first process of the machine knows the changes that a new or restarted process has missed.
+  if ((parts.link?.place.number ?? 1) > 1) directories.push(dirname(config.dataDirectory));
+  const decided = await readDecidedUsers(directories);
+  const saved = await readSavedUsers(config.dataDirectory).catch((error) => {
+    parts.log.warn('changes of users are not detected: send ACL LOAD', { why: messageOf(error) });
+    return undefined;
+  });
+  const access = await createAccessControl(config, parts, { decided, saved });
+  refuseOpenClients(config, access.initialAccount.mayAll);
+  return access;
+}
+
+/** The users stored in a data directory. */
+interface StoredUsers {
+  readonly decided: readonly UserRecord[];
+  /** The users from the settings, as the node last read them. */
+  readonly saved?: SavedUsers | undefined;
+}
+
+/** Creates the access control without reading a data directory. Rejects with BAD_OPTION. */
+export async function createAccessControl(
+  config: NodeConfig,
+  parts: Dependencies,
+  { decided, saved }: StoredUsers = { decided: [] },
+): Promise<AccessControl> {
+  const passwords = new Passwords();
+  const { clock, log, running } = parts;
+  const created = Promise.withResolvers<AccessControl>();
+  const retired = new RetiredPasswords({
+    configured: findRecordedHashes(saved?.users ?? []),
+    retired: saved?.retired ?? [],
+  });
+  const { passwordFile } = config.users;
+  const correct = (users: readonly User[], accepted: readonly string[]) => {
+    return passwordFile === undefined ? undefined : retired.correct(users, accepted);
+  };
+  const listAccepted = () => access.findUser(DEFAULT_USER)?.secrets ?? [];
+  const source = new UserFiles(config, {
+    ...parts,
+    passwords,
+    retired,
+    onLoad(users) {
+      const isOutdated = correct(users, listAccepted()) !== undefined;
+      if (isOutdated) throw badOption(`${passwordFile} ${RETIRED}`, RETIRED_FIX);
+      retired.observeLoad(users, listAccepted());
+    },
+    async adopt(users) {
+      const access = await created.promise;
+      retired.observeLoad(users, listAccepted());
+      // A node that is still opening saves its settings in applyUserSettings().
+      if (access.adopt(users) && running() !== undefined) await access.publishSettings();
+    },
+  });
+  const known = [...(saved?.users ?? []), ...decided, retired.record];
+  const read = await readConfiguredUsers(config.users, passwords, known);
+  const accepted = findRecordedHashes(decided);
+  const corrected = correct(read, accepted);
+  if (corrected !== undefined) {
+    log.warn('password file not applied', { why: `${passwordFile} ${RETIRED}`, fix: RETIRED_FIX });
+  }
+  const users = corrected ?? read;
+  retired.observeStart(users, accepted);
+  const password = toByteString(readPassword(config.users) ?? '');
+  const matchesFile = async (hashes: readonly string[]) => {
+    return (await passwords.findMatchingSecret(password, hashes)) !== undefined;
+  };
+  const access: AccessControl = new AccessControl({
+    catalog: CATALOG,
+    passwords,
+    clock,
+    log,
+    settings: settingsAtStart(users, saved?.users),
+    source,
+    async changeUsers(change) {
+      const node = running();
+      if (node === undefined) {
+        throw new KvorumError('UNREACHABLE', 'this node is starting', 'Try again in a second.');
+      }
+      let before: readonly UserRecord[] = [];
+      const outcome = await node.members.changeUsers((records) => {
+        before = records;
+        return change(records);
+      });
+      if (outcome.kind === 'decided') {
+        await retired.observePublication(findRecordedHashes(before), matchesFile);
+      }
+      return outcome;
+    },
+  });
+  access.follow(decided);
+  created.resolve(access);
+  return access;
+}
+
+/**
+ * Reads the users of the latest topology in the directories. If a directory is unreadable, all
+ * logins are denied; its node reports the cause when it opens the directory.
+ */
+async function readDecidedUsers(directories: readonly string[]): Promise<readonly UserRecord[]> {
+  try {
+    const topologies = [];
+    for (const directory of directories.filter((each) => existsSync(each))) {
+      const identity = await readIdentity(await openNodeDisk(directory));
+      if (identity?.topology) topologies.push(decodeTopology(identity.topology));
+    }
+    return topologies.sort((a, b) => b.epoch - a.epoch)[0]?.users ?? [];
+  } catch {
+    return [{ name: DEFAULT_USER }];
+  }
+}
+
+/**
+ * Publishes changed user settings and logs the settings that are overridden. Called once the node
+ * has opened.
+ */
+export function applyUserSettings(access: AccessControl, log: Log): void {
+  void access.publishSettings();
+  const { overruled } = access;
+  if (overruled.length === 0) return;
+  const why =
+    'the users were changed in the cluster more recently; ACL LOAD applies the settings again';
+  log.warn('users in the settings are not read', { users: printable(overruled.join(' ')), why });
+}

@@ -1,0 +1,139 @@
+// Keeps the connections of a node within its limit of open files. The process, the data directory
+// and the peers come first, and the rest is the capacity of the connection budget. The capacity
+// follows the limit and the data while the node runs.
+
+import { readdir } from 'node:fs/promises';
+import { messageOf } from '../../base/errors.ts';
+import { errnoOf } from '../../base/host/disk/node-disk-file.ts';
+import type { Clock, Log, Timer } from '../../base/host/host.ts';
+import { ConnectionBudget } from '../../base/host/network/connection-budget.ts';
+import { RAISE_LIMIT_FIX, readOpenFileLimit } from '../../base/host/open-file-limit.ts';
+import { OPEN_FILES_MAX } from '../../parts/storage/open-engine.ts';
+import { DEFAULT_RESP_LIMITS } from '../../redis/sessions/limits.ts';
+
+/** Node.js, the listeners and the log take about 30 files, and up to six threads take 4 each. */
+const PROCESS_FILES = 64;
+/** The engine keeps only so many files open for reads. Its log and its jobs need the others. */
+const STORAGE_FILES_MAX = OPEN_FILES_MAX + 128;
+/** Two channels in each direction, and one connection that is being replaced or probed. */
+const FILES_PER_MEMBER = 5;
+/** The reserve grows in steps, so that `maxclients` does not change with every table. */
+const STEP = { min: 16, max: 256, shareOfLimit: 1 / 32 };
+/** These steps are for compactions, and for the files that appear between two measurements. */
+const SPARE_STEPS = 2;
+/** Even a node whose data takes all files must let its operator in. */
+const CAPACITY_MIN = 16;
+const TICK_MS = 1_000;
+/** While less than half of the capacity is in use, the files are counted only at these ticks. */
+const TICKS_PER_MEASUREMENT = 10;
+const RECENT_MS = 60_000;
+
+export interface FileUse {
+  readonly limit: number;
+  /** The entries of the data directory, which the storage engine may keep open. */
+  readonly dataFiles: number;
+  readonly members: number;
+}
+
+/** Returns the number of files that are left for connections. */
+export function countConnectionFiles({ limit, dataFiles, members }: FileUse): number {
+  const step = Math.min(Math.max(Math.floor(limit * STEP.shareOfLimit), STEP.min), STEP.max);
+  const stored = Math.min(dataFiles, STORAGE_FILES_MAX);
+  const steps = Math.ceil((stored + members * FILES_PER_MEMBER) / step) + SPARE_STEPS;
+  const left = limit - PROCESS_FILES - steps * step;
+  return Math.min(Math.max(left, CAPACITY_MIN), Number.MAX_SAFE_INTEGER);
+}
+
+export interface OpenFilesOptions {
+  readonly dataDirectory: string;
+  readonly clock: Pick<Clock, 'about' | 'monotonicMs'>;
+  readonly log: Log;
+  countMembers(): number;
+  readLimit?(): number;
+}
+
+export class OpenFiles {
+  readonly budget = new ConnectionBudget(DEFAULT_RESP_LIMITS.connectionsMax);
+  readonly #options: OpenFilesOptions;
+  /** The limit of open files; Infinity if there is none. */
+  openFilesMax = Number.POSITIVE_INFINITY;
+  #dataFiles = 0;
+  #ticks = 0;
+  #refusals = { count: 0, atMs: Number.NEGATIVE_INFINITY };
+  #timer: Timer | undefined;
+  #measuring: Promise<void> | undefined;
+  #isClosed = false;
+
+  constructor(options: OpenFilesOptions) {
+    this.#options = options;
+  }
+
+  /** The value of `maxclients` for this process. */
+  get clientsMax(): number {
+    return this.budget.redisClientsMax;
+  }
+
+  /** Whether a limit of connections has turned clients away in the last minute. */
+  get hasRefusedRecently(): boolean {
+    return this.#options.clock.monotonicMs() - this.#refusals.atMs < RECENT_MS;
+  }
+
+  /** Sizes the budget, and keeps it up to date until close(). */
+  async start(): Promise<void> {
+    await this.measure();
+    this.#tickLater();
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#timer?.cancel();
+  }
+
+  /** Resizes the budget. If the data files cannot be counted, their last count applies. */
+  async measure(): Promise<void> {
+    const { countMembers, dataDirectory, log, readLimit = readOpenFileLimit } = this.#options;
+    this.openFilesMax = readLimit();
+    try {
+      this.#dataFiles = (await readdir(dataDirectory)).length;
+    } catch (error) {
+      // A new node has no directory yet.
+      if (errnoOf(error) !== 'ENOENT') log.info('files not counted', { why: messageOf(error) });
+    }
+    const before = this.clientsMax;
+    const use = { limit: this.openFilesMax, dataFiles: this.#dataFiles, members: countMembers() };
+    this.budget.resize(countConnectionFiles(use));
+    const fields = { maxclients: this.clientsMax, openFilesMax: this.openFilesMax };
+    if (this.clientsMax > before) log.info('maxclients raised', fields);
+    if (this.clientsMax >= before) return;
+    const why = 'the limit of open files must also cover the data files and the other nodes';
+    log.warn('maxclients lowered', { ...fields, why, fix: RAISE_LIMIT_FIX });
+  }
+
+  #tickLater(): void {
+    if (this.#isClosed) return;
+    this.#timer = this.#options.clock.about(TICK_MS, () => {
+      this.#tickLater();
+      this.#noteRefusals();
+      this.#ticks += 1;
+      const isTight = this.budget.used > this.budget.capacity / 2;
+      if (isTight || this.#ticks % TICKS_PER_MEASUREMENT === 0) this.#measureInBackground();
+    });
+  }
+
+  /** On a frozen disk, each further measurement would block another thread of the pool. */
+  #measureInBackground(): void {
+    this.#measuring ??= this.measure().finally(() => {
+      this.#measuring = undefined;
+    });
+  }
+
+  #noteRefusals(): void {
+    const { clock, log } = this.#options;
+    const { refusals: count } = this.budget;
+    if (count === this.#refusals.count) return;
+    if (!this.hasRefusedRecently) {
+      log.warn('clients refused', { why: 'too many connections', maxclients: this.clientsMax });
+    }
+    this.#refusals = { count, atMs: clock.monotonicMs() };
+  }
+}
