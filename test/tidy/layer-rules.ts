@@ -15,6 +15,18 @@ interface Layer {
   readonly why: string;
 }
 
+/** The folders of src/, from the top of the drawing to its bottom. */
+export const TOP_FOLDERS = [
+  'tools',
+  'server',
+  'redis',
+  'cluster',
+  'log',
+  'dynamo',
+  'parts',
+  'base',
+];
+
 const HOST_SEAM = ['src/base/host/host.ts'];
 const DATA_TYPES = ['src/base/data-types.ts'];
 const PACKAGE_ROOT = 'src/tools/package-root.ts';
@@ -412,7 +424,12 @@ function findViolation(from: string, imported: Import): string | undefined {
   if (isTestMaterial(from)) return undefined;
   if (!path.startsWith('src/')) return `src must not import ${path}, which is outside src`;
   if (isTestMaterial(path)) return `only tests may import ${path}`;
+  if (depthOf(path) < depthOf(from)) return `no import may point up, as to ${path}`;
   return findLayerViolation(from, path);
+}
+
+function depthOf(path: string): number {
+  return TOP_FOLDERS.findIndex((folder) => path.startsWith(`src/${folder}/`));
 }
 
 function findLayerViolation(from: string, path: string): string | undefined {

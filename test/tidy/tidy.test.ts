@@ -15,7 +15,7 @@ import { fileCycleFindings } from './file-cycles.ts';
 import { folderCycleFindings } from './folder-cycles.ts';
 import { guaranteeFindings } from './guarantee-rules.ts';
 import { GUARANTEE_TESTS } from './guarantee-tests.ts';
-import { layerFindings, undeclaredPackages } from './layer-rules.ts';
+import { layerFindings, TOP_FOLDERS, undeclaredPackages } from './layer-rules.ts';
 import { isPacked, referenceFindings } from './package-rules.ts';
 import { stalePathFindings } from './path-rules.ts';
 import { plainFormFindings } from './plain-form-rules.ts';
@@ -47,6 +47,15 @@ const texts = paths.filter((path) => TEXT.test(path)).map((path) => ({ path, tex
 const pages = texts.filter(({ path }) => path.endsWith('.md'));
 
 test('imports follow the layer rules', () => expectNone(layerFindings(files)));
+
+test('src/ has the folders of the drawing, each with a README', () => {
+  const folders = paths.flatMap((path) => /^src\/([^/]+)\//.exec(path)?.[1] ?? []);
+  deepEqual(new Set(folders), new Set(TOP_FOLDERS));
+  const drawn = [...read('ARCHITECTURE.md').matchAll(/^│ (\w+)\/ /gm)].map(([, folder]) => folder);
+  deepEqual(drawn, TOP_FOLDERS);
+  const described = TOP_FOLDERS.filter((folder) => paths.includes(`src/${folder}/README.md`));
+  deepEqual(described, TOP_FOLDERS);
+});
 
 test('no two files depend on each other', () => expectNone(fileCycleFindings(files)));
 
