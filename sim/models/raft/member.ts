@@ -6,7 +6,7 @@
 
 import type { KeyspaceNumber } from '../../../src/base/ids.ts';
 import type { LogEntry } from '../../../src/dynamo/protocol/messages/log-messages.ts';
-import { hasNews, mayExecute } from '../../../src/log/raft/leader.ts';
+import { hasUnsentMessages, mayExecute } from '../../../src/log/raft/leader.ts';
 import { EMPTY_LOG, entriesAfter, type LogState, lastOf } from '../../../src/log/raft/log-state.ts';
 import { mayOffer } from '../../../src/log/raft/offer.ts';
 import { createRaft, isTransient, paceOf, type step } from '../../../src/log/raft/raft.ts';
@@ -188,7 +188,7 @@ export function isPossible(member: Member, kind: PlainKind): boolean {
   const { applying, durable, raft, snapshot, syncs, written } = member;
   switch (kind) {
     case 'flush':
-      return raft.leader !== undefined && hasNews(raft, viewOf(member));
+      return raft.leader !== undefined && hasUnsentMessages(raft, viewOf(member));
     case 'apply':
     case 'fail-apply':
       return applying.length > 0;

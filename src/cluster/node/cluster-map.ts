@@ -429,7 +429,7 @@ export class ClusterMap implements ClusterView {
   }
 
   /** Returns the first live primary, or undefined if all primaries are down. */
-  leader(keyspace: Keyspace, slot: Slot): MemberIndex | undefined {
+  firstLivePrimary(keyspace: Keyspace, slot: Slot): MemberIndex | undefined {
     return this.primaries(keyspace, slot).find((member) => this.isAlive(member));
   }
 

@@ -127,7 +127,7 @@ export interface ClusterView {
   /** Whether the member has announced that it is fetching slots. Batches prefer other members. */
   isRebuilding(member: MemberIndex): boolean;
   /** The first primary that seems alive; undefined if none does. */
-  leader(keyspace: Keyspace, slot: Slot): MemberIndex | undefined;
+  firstLivePrimary(keyspace: Keyspace, slot: Slot): MemberIndex | undefined;
   nodeId(member: MemberIndex): NodeId;
   /** Returns the name under which operators know the member. */
   nameOf(member: MemberIndex): string;
@@ -207,7 +207,7 @@ export function coordinators(
   keyspace: Keyspace,
   slot: Slot,
 ): readonly MemberIndex[] {
-  const isOrphaned = view.leader(keyspace, slot) === undefined;
+  const isOrphaned = view.firstLivePrimary(keyspace, slot) === undefined;
   const others = isOrphaned ? fallbackCoordinators(view, keyspace, slot) : [];
   return others.length > 0 ? others : view.primaries(keyspace, slot);
 }

@@ -241,16 +241,16 @@ export function paceOfLeader(raft: Raft, { followers }: Leader, view: View): Pac
 }
 
 /** Whether a `flush` would send anything. */
-export function hasNews(raft: Raft, view: View): boolean {
+export function hasUnsentMessages(raft: Raft, view: View): boolean {
   if (raft.leader === undefined) return false;
   for (const each of raft.leader.followers) {
-    if (hasNewsFor(raft, each) && isReceptive(raft, each, view)) return true;
+    if (hasUnsentMessagesFor(raft, each) && isReceptive(raft, each, view)) return true;
   }
   return false;
 }
 
 /** A new settled position alone waits for the next entry or tick. */
-function hasNewsFor({ leader, log }: Raft, follower: Follower): boolean {
+function hasUnsentMessagesFor({ leader, log }: Raft, follower: Follower): boolean {
   return follower.sent < lastOf(log) || follower.sentCommitted < (leader as Leader).announced;
 }
 
@@ -274,7 +274,8 @@ function isWorthSending(raft: Raft, member: MemberIndex, view: View): boolean {
 export function flush(step: Step): void {
   const { raft, view } = step;
   for (const follower of raft.leader?.followers ?? []) {
-    while (hasNewsFor(raft, follower) && isReceptive(raft, follower, view)) send(step, follower);
+    while (hasUnsentMessagesFor(raft, follower) && isReceptive(raft, follower, view))
+      send(step, follower);
   }
 }
 

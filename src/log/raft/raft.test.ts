@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import { firstPositionOf } from '../../dynamo/causality/position.ts';
 import type { CommitRecord } from '../../dynamo/protocol/messages/commit-messages.ts';
-import { hasNews, mayExecute } from './leader.ts';
+import { hasUnsentMessages, mayExecute } from './leader.ts';
 import { EMPTY_LOG, lastOf } from './log-state.ts';
 import { createRaft, paceOf, step } from './raft.ts';
 import type { Action, Input, Raft, Send, View } from './state.ts';
@@ -216,7 +216,7 @@ test('a follower skips settled entries, and the group then needs no ticks', () =
   s.exchange(A, B, 2);
   s.step(A, { kind: 'release', position });
   for (const sent of s.take(A, 'send', C)) s.step(A, { kind: 'response', sent, reply: undefined });
-  equal(hasNews(s.at(A), VIEW), false);
+  equal(hasUnsentMessages(s.at(A), VIEW), false);
   s.step(A, { kind: 'tick', pace: 'fast' });
   s.exchange(A, C);
   deepEqual([s.take(C, 'skipped').length, s.at(C).log.base], [1, position]);

@@ -203,7 +203,7 @@ export type Input =
   | { readonly kind: 'trim' }
   /** The expected entry is late, so the commits that wait for it are applied and sent alone. */
   | { readonly kind: 'announce' }
-  /** Sends new entries and commits. It is due when hasNews() holds. */
+  /** Sends new entries and commits. It is due when hasUnsentMessages() holds. */
   | { readonly kind: 'flush' }
   /** Retries what has failed, and spreads the settled position. See paceOf(). */
   | { readonly kind: 'tick'; readonly pace: Pace }

@@ -236,7 +236,7 @@ function readDigest(reader: ByteReader, words: Int32Array, at: number): void {
 
 export type WriteWords = (writer: ByteWriter, words: Int32Array, at: number) => void;
 /** Reads the words of one slot. Throws BAD_BYTES if they are malformed or all 0. */
-export type ReadWords = (reader: ByteReader, words: Int32Array, at: number) => void;
+export type SlotWordsDecoder = (reader: ByteReader, words: Int32Array, at: number) => void;
 
 /**
  * A fixed number of 32-bit words for each slot of every keyspace that was ever written to. The
@@ -285,7 +285,11 @@ export class SlotTable {
   }
 
   /** Decodes a slot table. Throws BAD_BYTES if the input is malformed. */
-  static readFrom(reader: ByteReader, wordsPerSlot: number, readWords: ReadWords): SlotTable {
+  static readFrom(
+    reader: ByteReader,
+    wordsPerSlot: number,
+    readWords: SlotWordsDecoder,
+  ): SlotTable {
     const table = new SlotTable(wordsPerSlot);
     for (let left = reader.varint(); left > 0; left--) {
       table.#readSlots(reader, table.wordsToChange(reader.u8()), readWords);
@@ -304,7 +308,7 @@ export class SlotTable {
     }
   }
 
-  #readSlots(reader: ByteReader, words: Int32Array, readWords: ReadWords): void {
+  #readSlots(reader: ByteReader, words: Int32Array, readWords: SlotWordsDecoder): void {
     let next = 0;
     for (let left = reader.varint(); left > 0; left--) {
       const slot = next + reader.varint();

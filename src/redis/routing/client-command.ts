@@ -9,7 +9,7 @@ import { Proposal } from '../../log/leader/proposals/proposal.ts';
 import type { ReplyReceiver } from '../commands/command.ts';
 import type { Reply } from '../commands/replies/reply.ts';
 import type { ClientCall, ServerCommand } from '../server-state/client-call.ts';
-import type { Segment } from './segment.ts';
+import type { PipelineSection } from './pipeline-section.ts';
 
 export const NO_WORDS: readonly Buffer[] = [];
 export const SILENCE: Reply = { kind: 'silence' };
@@ -100,7 +100,7 @@ export class ClientCommand extends Proposal implements ReplyReceiver {
   waitsFor = 0;
 
   // These fields belong to deferred-commands.ts.
-  segment: Segment | undefined;
+  section: PipelineSection | undefined;
   hasPendingEffects = false;
   /** Whether the handler must still wait for earlier commands. */
   isDeferred = false;
@@ -149,11 +149,11 @@ export class ClientCommand extends Proposal implements ReplyReceiver {
 
   /** Also waits for the earlier deferred commands, which have no place in the client queue. */
   override whenFirst(): Promise<void> | undefined {
-    return this.segment?.isHeld ? this.#whenReleasedAndFirst(this.segment) : super.whenFirst();
+    return this.section?.isHeld ? this.#whenReleasedAndFirst(this.section) : super.whenFirst();
   }
 
-  async #whenReleasedAndFirst(segment: Segment): Promise<void> {
-    await new Promise<void>((resolve) => segment.afterRelease(resolve));
+  async #whenReleasedAndFirst(section: PipelineSection): Promise<void> {
+    await new Promise<void>((resolve) => section.afterRelease(resolve));
     await super.whenFirst();
   }
 

@@ -37,16 +37,16 @@ import { keyspaceOf } from '../sessions/open-transaction.ts';
 import { recordWrite } from '../sessions/session.ts';
 import type { ClientCommand } from './client-command.ts';
 import { runOnLeader } from './leader-call.ts';
+import type { PipelineSection } from './pipeline-section.ts';
 import { writeWithEvents } from './publishing-commands.ts';
-import type { Segment } from './segment.ts';
 
 /** A command as its connection has received it. */
 export interface ReceivedCommand
   extends Pick<ClientCall, 'command' | 'args' | 'session' | 'store' | 'server'> {
   /** Set if a pipeline runs the command. */
   readonly record?: ClientCommand | undefined;
-  /** The segment of a command that runs without its record. */
-  readonly segment?: Segment | undefined;
+  /** The section of a command that runs without its record. */
+  readonly section?: PipelineSection | undefined;
   /** Records the largest value that was read, so that the pipeline can limit its concurrency. */
   readonly usage?: { valueBytes: number } | undefined;
 }
@@ -87,11 +87,11 @@ class ClientKeys implements Keys, Effects {
     const { server, session } = this.#received;
     if (!server.events.isOn) return server.events;
     const events = (this.#ownEvents ??= server.events.sinkOf(session.id));
-    return this.#segment?.isHeld ? this.#segment.holdEvents(events) : events;
+    return this.#section?.isHeld ? this.#section.holdEvents(events) : events;
   }
 
-  get #segment(): Segment | undefined {
-    return this.#received.segment ?? this.#received.record?.segment;
+  get #section(): PipelineSection | undefined {
+    return this.#received.section ?? this.#received.record?.section;
   }
 
   get hits(): HitCounts {
@@ -118,7 +118,7 @@ class ClientKeys implements Keys, Effects {
     const { server, session, store } = this.#received;
     const ofClient = { ...request, client: session };
     if (!server.events.isOn) return writeBatched(store, ofClient);
-    return writeWithEvents({ server, store }, ofClient, this.#segment);
+    return writeWithEvents({ server, store }, ofClient, this.#section);
   }
 
   async runAtomically(call: Call, otherwise?: () => Promise<Reply>): Promise<Reply> {

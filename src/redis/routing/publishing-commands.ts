@@ -11,7 +11,7 @@ import type { ClientCall } from '../server-state/client-call.ts';
 import type { OpenCommand } from '../services/pubsub/open-commands.ts';
 import { TOPIC } from '../services/pubsub/topics.ts';
 import type { LeaderWork, QueuedWork } from './leader-work.ts';
-import type { Segment } from './segment.ts';
+import type { PipelineSection } from './pipeline-section.ts';
 
 const PUBLISH = /publish/i;
 
@@ -55,12 +55,12 @@ function mentionsPublish(script: Script): boolean {
 
 /**
  * Runs a write outside of a transaction. The caller must publish its events in the tick of the
- * outcome, or when `segment` is released.
+ * outcome, or when `section` is released.
  */
 export function writeWithEvents(
   { server: { publisher }, store }: Pick<ClientCall, 'server' | 'store'>,
   request: WriteRequest,
-  segment?: Segment,
+  section?: PipelineSection,
 ): MaybePromise<WriteOutcome> {
   const outcome = writeBatched(store, request);
   const command: OpenCommand = {
@@ -73,7 +73,7 @@ export function writeWithEvents(
   const close = () => publisher.openCommands.close(command);
   const finish = (kind?: WriteOutcome['kind']) => {
     if (kind === 'indeterminate') publisher.reportLoss(TOPIC.events);
-    if (segment?.isHeld) segment.afterRelease(close);
+    if (section?.isHeld) section.afterRelease(close);
     else close();
   };
   publisher.openCommands.open(command);

@@ -83,8 +83,8 @@ function runOnCollections(call: ClientCall, receiver?: ReplyReceiver): MaybeProm
 /** The log keeps the order of the connection meanwhile. */
 function runDirectly(call: ClientCall): MaybePromise<Reply> {
   const { args, command, server, session, store } = call;
-  const segment = call.proposal instanceof ClientCommand ? call.proposal.segment : undefined;
-  const direct = clientCall({ args, command, segment, server, session, store }, call.isTracked);
+  const section = call.proposal instanceof ClientCommand ? call.proposal.section : undefined;
+  const direct = clientCall({ args, command, section, server, session, store }, call.isTracked);
   return command.run?.({ ...direct, keyspace: call.keyspace }) ?? null;
 }
 

@@ -232,7 +232,7 @@ function viewOf(self: MemberIndex, clock: Clock): ClusterView {
     isRebuilding: () => false,
     wallMs: () => clock.wallMs(),
     erasableMs: () => clock.wallMs(),
-    leader: () => 0,
+    firstLivePrimary: () => 0,
     dataCenterOf: () => 'dc1',
     nodeId: (member) => `a${member}`.repeat(20) as NodeId,
     nodeNumber: (member) => member + 1,

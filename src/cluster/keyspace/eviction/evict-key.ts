@@ -70,7 +70,8 @@ export class KeyEvictor {
 
   #mayEvict(victim: Candidate, policy: EvictionPolicy, object: StoredObject): boolean {
     const { view } = this.#context;
-    if (view.leader(view.keyspace(victim.keyspace), victim.slot) !== view.self) return false;
+    if (view.firstLivePrimary(view.keyspace(victim.keyspace), victim.slot) !== view.self)
+      return false;
     // Another node has configured the keyspace as linearizable.
     if (view.isOverruled(victim.keyspace)) return false;
     // The transaction may be acknowledged, so this copy may not be the version of the key any more.

@@ -1,23 +1,23 @@
-// Counts the bytes of a slot that is too large to read at once, in segments (slot-segments.ts).
-// A segment is to this class what a slot is to the ledger (slot-ledger.ts): writes adjust its
+// Counts the bytes of a slot that is too large to read at once, in subranges (slot-subranges.ts).
+// A subrange is to this class what a slot is to the ledger (slot-ledger.ts): writes adjust its
 // counts, and it is measured again when a key in it has expired. It is also measured when it has
-// grown, which splits it, so that random segments are a fair sample of the keys.
+// grown, which splits it, so that random subranges are a fair sample of the keys.
 
 import { hasExpired } from '../../../base/expiry.ts';
 import type { SlotAt } from '../../../dynamo/protocol/addressing.ts';
 import { scanLiveKeys } from '../../../dynamo/replication/replica/live-index/live-scan.ts';
 import type { ReplicaContext } from '../../../dynamo/replication/replica/replica-context.ts';
 import {
-  replaceSegments,
-  type Segment,
-  segmentLimits,
-  segmentOf,
-} from '../../../dynamo/replication/replica/slot-segments.ts';
+  replaceSubranges,
+  type Subrange,
+  subrangeLimits,
+  subrangeOf,
+} from '../../../dynamo/replication/replica/slot-subranges.ts';
 import { hashKey } from './access-table.ts';
 import { KeyMetadata } from './key-lists.ts';
 import { describeStored, type KeyVisitor, SCAN_WORK, workOf } from './key-sizes.ts';
 
-interface CountedSegment extends Segment {
+interface CountedSubrange extends Subrange {
   bytes: number;
   volatileBytes: number;
   keys: number;
@@ -28,24 +28,24 @@ interface CountedSegment extends Segment {
 }
 
 type KeySize = Pick<KeyMetadata, 'bytes' | 'expiresAt'>;
-type Counts = Pick<CountedSegment, 'bytes' | 'volatileBytes' | 'measuredAt'>;
+type Counts = Pick<CountedSubrange, 'bytes' | 'volatileBytes' | 'measuredAt'>;
 
 const NEVER = Number.POSITIVE_INFINITY;
-/** Joining passes over all segments, which costs more than reading a portion. */
+/** Joining passes over all subranges, which costs more than reading a portion. */
 const PORTIONS_PER_JOIN = 64;
 
 export class LargeSlot {
   bytes: number;
   volatileBytes: number;
-  /** A lower bound for the `dueAt` of the segments. */
+  /** A lower bound for the `dueAt` of the subranges. */
   dueAt = 0;
   readonly #context: ReplicaContext;
   readonly #at: SlotAt;
-  readonly #segments: CountedSegment[];
+  readonly #subranges: CountedSubrange[];
   readonly #facts = new KeyMetadata();
-  /** A segment with more keys than this is split. */
+  /** A subrange with more keys than this is split. */
   #keysMax = NEVER;
-  /** The index at which the search for a due segment continues. */
+  /** The index at which the search for a due subrange continues. */
   #hand = 0;
   #portionsRead = 0;
   /**
@@ -59,59 +59,59 @@ export class LargeSlot {
     this.#at = at;
     this.bytes = bytes;
     this.volatileBytes = volatileBytes;
-    this.#segments = [{ after: undefined, bytes, volatileBytes, keys: 0, dueAt: 0, measuredAt }];
+    this.#subranges = [{ after: undefined, bytes, volatileBytes, keys: 0, dueAt: 0, measuredAt }];
   }
 
   recordWrite(before: KeyMetadata, after: KeyMetadata): void {
     const key = after.key.view();
-    const segment = segmentOf(this.#segments, key);
-    this.#count(segment, before, -1);
-    this.#count(segment, after, 1);
-    if (segment.keys > this.#keysMax) segment.dueAt = 0;
-    this.dueAt = Math.min(this.dueAt, segment.dueAt);
+    const subrange = subrangeOf(this.#subranges, key);
+    this.#count(subrange, before, -1);
+    this.#count(subrange, after, 1);
+    if (subrange.keys > this.#keysMax) subrange.dueAt = 0;
+    this.dueAt = Math.min(this.dueAt, subrange.dueAt);
     this.#concurrent?.set(key.toString('latin1'), {
       bytes: after.bytes,
       expiresAt: after.expiresAt,
     });
   }
 
-  /** Returns the index of the next segment that is due, if any. */
+  /** Returns the index of the next subrange that is due, if any. */
   nextDue(nowMs: number): number | undefined {
-    const segments = this.#segments;
-    for (let step = 0; step < segments.length; step++) {
-      const index = (this.#hand + step) % segments.length;
-      if ((segments[index] as CountedSegment).dueAt > nowMs) continue;
+    const subranges = this.#subranges;
+    for (let step = 0; step < subranges.length; step++) {
+      const index = (this.#hand + step) % subranges.length;
+      if ((subranges[index] as CountedSubrange).dueAt > nowMs) continue;
       this.#hand = index + 1;
       return index;
     }
-    this.#joinEmptySegments();
+    this.#joinEmptySubranges();
     return undefined;
   }
 
-  /** Returns the index of a random segment with keys, or with keys that expire. */
-  chooseSegment(isVolatileOnly: boolean): number | undefined {
-    const segments = this.#segments;
+  /** Returns the index of a random subrange with keys, or with keys that expire. */
+  chooseSubrange(isVolatileOnly: boolean): number | undefined {
+    const subranges = this.#subranges;
     const total = isVolatileOnly ? this.volatileBytes : this.bytes;
     let offset = (this.#context.random.u32() / 2 ** 32) * total;
-    for (let index = 0; index < segments.length; index++) {
-      const segment = segments[index] as CountedSegment;
-      offset -= isVolatileOnly ? segment.volatileBytes : segment.bytes;
+    for (let index = 0; index < subranges.length; index++) {
+      const subrange = subranges[index] as CountedSubrange;
+      offset -= isVolatileOnly ? subrange.volatileBytes : subrange.bytes;
       if (offset < 0) return index;
     }
     return undefined;
   }
 
   /**
-   * Recounts one portion from the start of a segment, and passes its live keys to `visit`. Only one
+   * Recounts one portion from the start of a subrange, and passes its live keys to `visit`. Only one
    * call may be in progress. Rejects if Engine.scan does.
    */
   async measure(index: number, visit: KeyVisitor | undefined) {
     const { engine, view } = this.#context;
     const { keyspace, slot } = this.#at;
-    const segments = this.#segments;
-    const { after } = segments[index] as CountedSegment;
+    const subranges = this.#subranges;
+    const { after } = subranges[index] as CountedSubrange;
     const range = { keyspace, fromSlot: slot, toSlot: slot, after };
-    const limits = { ...segmentLimits(engine, this.#at), skipsCorrupt: true };
+    const limits = { ...subrangeLimits(engine, this.#at), skipsCorrupt: true };
     this.#keysMax = 2 * limits.entriesMax;
     const concurrent = (this.#concurrent = new Map<string, KeySize>());
     try {
@@ -119,14 +119,14 @@ export class LargeSlot {
       const last = next?.after;
       const bytesBefore = this.bytes;
       const measuredAt = view.wallMs();
-      const segment = { after, bytes: 0, volatileBytes: 0, keys: 0, dueAt: NEVER, measuredAt };
+      const subrange = { after, bytes: 0, volatileBytes: 0, keys: 0, dueAt: NEVER, measuredAt };
       const facts = this.#facts;
       let work = SCAN_WORK;
       for (const entry of entries) {
         work += workOf(entry);
         if (concurrent.size > 0 && concurrent.has(entry.key.toString('latin1'))) continue;
         describeStored(facts, entry);
-        this.#move(entry.key, facts, segment);
+        this.#move(entry.key, facts, subrange);
         if (facts.bytes === 0 || hasExpired(facts.expiresAt, measuredAt)) continue;
         facts.hash = hashKey(keyspace, facts.key);
         visit?.(facts);
@@ -134,58 +134,58 @@ export class LargeSlot {
       for (const [name, size] of concurrent) {
         const key = Buffer.from(name, 'latin1');
         const isOutside = (after && key.compare(after) <= 0) || (last && key.compare(last) > 0);
-        if (!isOutside) this.#move(key, size, segment);
+        if (!isOutside) this.#move(key, size, subrange);
       }
-      for (const replaced of replaceSegments(segments, index, { segment, last })) {
+      for (const replaced of replaceSubranges(subranges, index, { subrange, last })) {
         this.bytes -= replaced.bytes;
         this.volatileBytes -= replaced.volatileBytes;
       }
-      this.dueAt = Math.min(this.dueAt, segment.dueAt);
+      this.dueAt = Math.min(this.dueAt, subrange.dueAt);
       this.#portionsRead += 1;
-      if (this.#portionsRead % PORTIONS_PER_JOIN === 0) this.#joinEmptySegments();
+      if (this.#portionsRead % PORTIONS_PER_JOIN === 0) this.#joinEmptySubranges();
       return { work, expiredBytes: Math.max(0, bytesBefore - this.bytes) };
     } finally {
       this.#concurrent = undefined;
     }
   }
 
-  #move(key: Buffer, size: KeySize, to: CountedSegment): void {
-    this.#count(segmentOf(this.#segments, key), size, -1);
+  #move(key: Buffer, size: KeySize, to: CountedSubrange): void {
+    this.#count(subrangeOf(this.#subranges, key), size, -1);
     this.#count(to, size, 1);
   }
 
-  /** Counts are clamped, because an unknown segment loses keys that it has not counted. */
-  #count(segment: CountedSegment, { bytes, expiresAt }: KeySize, sign: 1 | -1): void {
-    if (bytes === 0 || hasExpired(expiresAt, segment.measuredAt)) return;
-    const growth = Math.max(sign * bytes, -segment.bytes);
-    segment.keys = Math.max(0, segment.keys + sign);
-    segment.bytes += growth;
+  /** Counts are clamped, because an unknown subrange loses keys that it has not counted. */
+  #count(subrange: CountedSubrange, { bytes, expiresAt }: KeySize, sign: 1 | -1): void {
+    if (bytes === 0 || hasExpired(expiresAt, subrange.measuredAt)) return;
+    const growth = Math.max(sign * bytes, -subrange.bytes);
+    subrange.keys = Math.max(0, subrange.keys + sign);
+    subrange.bytes += growth;
     this.bytes += growth;
     if (expiresAt === 0) return;
-    const volatileGrowth = Math.max(sign * bytes, -segment.volatileBytes);
-    segment.volatileBytes += volatileGrowth;
+    const volatileGrowth = Math.max(sign * bytes, -subrange.volatileBytes);
+    subrange.volatileBytes += volatileGrowth;
     this.volatileBytes += volatileGrowth;
-    if (sign === 1) segment.dueAt = Math.min(segment.dueAt, expiresAt);
+    if (sign === 1) subrange.dueAt = Math.min(subrange.dueAt, expiresAt);
   }
 
   /** Joins neighbours that are known to have no keys, and updates `dueAt`. */
-  #joinEmptySegments(): void {
-    const segments = this.#segments;
+  #joinEmptySubranges(): void {
+    const subranges = this.#subranges;
     let kept = 0;
-    let previousEmpty: CountedSegment | undefined;
+    let previousEmpty: CountedSubrange | undefined;
     this.dueAt = NEVER;
-    for (const segment of segments) {
-      const isEmpty = segment.bytes === 0 && segment.volatileBytes === 0 && segment.dueAt !== 0;
+    for (const subrange of subranges) {
+      const isEmpty = subrange.bytes === 0 && subrange.volatileBytes === 0 && subrange.dueAt !== 0;
       if (isEmpty && previousEmpty !== undefined) {
-        previousEmpty.measuredAt = Math.max(previousEmpty.measuredAt, segment.measuredAt);
+        previousEmpty.measuredAt = Math.max(previousEmpty.measuredAt, subrange.measuredAt);
         if (kept < this.#hand) this.#hand -= 1;
         continue;
       }
-      if (isEmpty) segment.dueAt = NEVER;
-      previousEmpty = isEmpty ? segment : undefined;
-      this.dueAt = Math.min(this.dueAt, segment.dueAt);
-      segments[kept++] = segment;
+      if (isEmpty) subrange.dueAt = NEVER;
+      previousEmpty = isEmpty ? subrange : undefined;
+      this.dueAt = Math.min(this.dueAt, subrange.dueAt);
+      subranges[kept++] = subrange;
     }
-    segments.length = kept;
+    subranges.length = kept;
   }
 }

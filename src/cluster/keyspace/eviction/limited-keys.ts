@@ -199,7 +199,9 @@ export class LimitedKeys {
     // The average counts, because a node may lead no slot of an unpartitioned keyspace.
     const led = this.keyspaces.reduce((sum, number) => {
       const keyspace = view.keyspace(number);
-      return sum + view.slotsWhere((slot) => view.leader(keyspace, slot) === view.self).size;
+      return (
+        sum + view.slotsWhere((slot) => view.firstLivePrimary(keyspace, slot) === view.self).size
+      );
     }, 0);
     this.#ledSlots = Math.round(led / this.keyspaces.length);
     for (const ledger of this.#ledgers.values()) ledger.followLeaders();
@@ -342,7 +344,7 @@ export class LimitedKeys {
       if (!ledger.isDue(slot, nowMs)) continue;
       const isUnknown = ledger.isUnknown(slot);
       hasUnknown ||= isUnknown;
-      // A large slot that keeps growing always has an unknown segment beside its expired keys.
+      // A large slot that keeps growing always has an unknown subrange beside its expired keys.
       const showsExpiry = !isUnknown || ledger.largeSlots.has(slot);
       const expiredBefore = ledger.expiredBytes;
       const measured = ledger.measure(slot, showsExpiry ? countLive : undefined);

@@ -256,7 +256,7 @@ export class SizeLimits implements Limits, SizeListener {
     const { clock, view } = this.#context;
     if (this.#table === undefined) return withWrite(undefined, ageMs);
     const hash = hashKey(keyspace, { bytes: key, from: 0, length: key.length });
-    const leader = view.leader(view.keyspace(keyspace), slotOfBytes(key, 0, key.length));
+    const leader = view.firstLivePrimary(view.keyspace(keyspace), slotOfBytes(key, 0, key.length));
     if (leader !== undefined && leader !== view.self) {
       return withWrite((await this.#exchange.exchangeWith(leader, hash))?.probed, ageMs);
     }

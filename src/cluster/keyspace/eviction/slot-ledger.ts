@@ -5,7 +5,7 @@
 // - Keys predate the node's start, or whole slots are dropped or copied. The number of keys that
 //   the ledger expects then differs from the engine's count.
 //
-// A large slot is never read at once, but in segments (large-slot.ts).
+// A large slot is never read at once, but in subranges (large-slot.ts).
 //
 // Invariant: apart from expired keys, a slot that is waiting to be measured is never counted as
 // larger than it is. A restart or a flush therefore never causes an eviction.
@@ -25,7 +25,7 @@ import { LargeSlot } from './large-slot.ts';
 
 const NEVER = Number.POSITIVE_INFINITY;
 const SCAN_LIMITS = { entriesMax: 500, bytesMax: 1024 * 1024, skipsCorrupt: true };
-/** A slot with more keys, or whose scan has more portions, is counted in segments. */
+/** A slot with more keys, or whose scan has more portions, is counted in subranges. */
 const SMALL_SLOT_KEYS_MAX = 2_000;
 const SMALL_SLOT_PORTIONS_MAX = 4;
 /** Work of one call to measure() for a large slot, which takes a few milliseconds. */
@@ -153,7 +153,7 @@ export class SlotLedger {
     if (slot === this.#scanning.slot) this.#scanning.hasChanged = true;
     this.#reconciledChanges[Math.floor(slot / CHANGES_SLOTS)] = 0;
     const isEmpty = this.#expectedKeys[slot] === 0 && !this.isUnknown(slot);
-    if (isEmpty) this.#endSegments(slot);
+    if (isEmpty) this.#endSubranges(slot);
     if (isEmpty && this.isLed(slot) && slot !== this.#scanning.slot) this.#lists.begin(slot);
     (this.#expectedKeys[slot] as number) += Math.sign(after.bytes) - Math.sign(before.bytes);
     const large = this.#largeSlots.get(slot);
@@ -187,7 +187,7 @@ export class SlotLedger {
     const { view } = this.#context;
     const keyspace = view.keyspace(this.keyspace);
     const before = this.#ledSlots;
-    const led = view.slotsWhere((slot) => view.leader(keyspace, slot) === view.self);
+    const led = view.slotsWhere((slot) => view.firstLivePrimary(keyspace, slot) === view.self);
     this.#ledSlots = led;
     for (const { fromSlot, toSlot } of led.without(before).union(before.without(led)).spans()) {
       for (let slot = fromSlot; slot <= toSlot; slot++) this.#toggleLed(slot);
@@ -228,7 +228,7 @@ export class SlotLedger {
       this.#expectedKeys[slot] = keys;
       this.#setDue(slot, keys === 0 ? NEVER : 0);
       this.#lists.drop(slot);
-      this.#endSegments(slot);
+      this.#endSubranges(slot);
       hasFound = true;
     }
     return hasFound;
@@ -252,34 +252,34 @@ export class SlotLedger {
   }
 
   /**
-   * Recounts the slot, or some due segments of a large slot, and passes the live keys to `visit`.
-   * Returns the units of work used. Only one call of this method or of sampleSegment() may be in
+   * Recounts the slot, or some due subranges of a large slot, and passes the live keys to `visit`.
+   * Returns the units of work used. Only one call of this method or of sampleSubrange() may be in
    * progress. Never rejects because of a disk failure.
    */
   measure(slot: Slot, visit?: KeyVisitor): number | Promise<number> {
-    if (this.#largeSlots.has(slot)) return this.#measureDueSegments(slot, visit);
+    if (this.#largeSlots.has(slot)) return this.#measureDueSubranges(slot, visit);
     return this.#lists.has(slot) ? this.#readList(slot, visit) : this.#scan(slot, visit);
   }
 
-  /** Like measure(), for a random segment of a large slot. Returns 0 if it has read nothing. */
-  sampleSegment(slot: Slot, isVolatileOnly: boolean, visit: KeyVisitor): Promise<number> {
-    const index = this.#largeSlots.get(slot)?.chooseSegment(isVolatileOnly);
-    return this.#measureSegment(slot, index, visit);
+  /** Like measure(), for a random subrange of a large slot. Returns 0 if it has read nothing. */
+  sampleSubrange(slot: Slot, isVolatileOnly: boolean, visit: KeyVisitor): Promise<number> {
+    const index = this.#largeSlots.get(slot)?.chooseSubrange(isVolatileOnly);
+    return this.#measureSubrange(slot, index, visit);
   }
 
-  async #measureDueSegments(slot: Slot, visit: KeyVisitor | undefined): Promise<number> {
+  async #measureDueSubranges(slot: Slot, visit: KeyVisitor | undefined): Promise<number> {
     const nowMs = this.isLed(slot) ? this.#context.view.wallMs() : 0;
     let total = 0;
     while (total < LARGE_SLOT_WORK) {
       const index = this.#largeSlots.get(slot)?.nextDue(nowMs);
-      const work = await this.#measureSegment(slot, index, visit);
+      const work = await this.#measureSubrange(slot, index, visit);
       if (work === 0) break;
       total += work;
     }
     return total;
   }
 
-  async #measureSegment(slot: Slot, index: number | undefined, visit: KeyVisitor | undefined) {
+  async #measureSubrange(slot: Slot, index: number | undefined, visit: KeyVisitor | undefined) {
     const large = this.#largeSlots.get(slot);
     if (large === undefined) return 0;
     if (index === undefined) {
@@ -298,7 +298,7 @@ export class SlotLedger {
     }
   }
 
-  /** The leader divides a slot as it grows, so that the segments exist when eviction begins. */
+  /** The leader divides a slot as it grows, so that the subranges exist when eviction begins. */
   #divideIfLarge(slot: Slot): void {
     if ((this.#expectedKeys[slot] as number) <= SMALL_SLOT_KEYS_MAX || !this.isLed(slot)) return;
     if (slot !== this.#scanning.slot && !this.#largeSlots.has(slot)) this.#divide(slot);
@@ -316,7 +316,7 @@ export class SlotLedger {
     this.#copyCounts(slot, large);
   }
 
-  #endSegments(slot: Slot): void {
+  #endSubranges(slot: Slot): void {
     if (this.#largeSlots.delete(slot)) this.#measuredAt[slot] = this.#context.view.wallMs();
   }
 

@@ -3,7 +3,7 @@
 // the fraction 1 / `maxmemory-samples` with the lowest rank becomes eviction candidates, lowest
 // first.
 //
-// The hand skips large slots. They add random segments (large-slot.ts) to every sample instead, in
+// The hand skips large slots. They add random subranges (large-slot.ts) to every sample instead, in
 // proportion to their size, so that their keys compete with all others.
 
 import { sleep } from '../../../base/host/host.ts';
@@ -31,8 +31,8 @@ const SAMPLE_WORK = 16_384;
  * many tombstones.
  */
 const SAMPLE_KEYS_MIN = 256;
-/** The usual size of a segment of small keys. */
-const SEGMENT_BYTES = 16 * 1024;
+/** The usual size of a subrange of small keys. */
+const SUBRANGE_BYTES = 16 * 1024;
 const CUTOFF_MARGIN = 1.25;
 /** Maximum number of candidates. It bounds the memory of a sample. */
 const CANDIDATES_MAX = 4_096;
@@ -81,7 +81,7 @@ export class VictimSampler {
     let workAtPause = 0;
     const sources = this.#sourcesOf(ledgers, !policy.startsWith('allkeys'));
     // The first keys give a rank cutoff, so that later keys above the cutoff need not be copied.
-    // The keys of a segment are too similar for that.
+    // The keys of a subrange are too similar for that.
     const cutoffKeys = sources.length === 1 ? SAMPLE_KEYS_MIN : undefined;
     while (sources.length > 0 && (work < SAMPLE_WORK || keys < SAMPLE_KEYS_MIN)) {
       const source = sources.reduce(lessSampled);
@@ -124,10 +124,10 @@ export class VictimSampler {
         const source: Source = {
           bytes,
           // The head start decides which slots take part if the sample has no room for all.
-          sampledBytes: (random.u32() / 2 ** 32) * Math.min(bytes, SEGMENT_BYTES),
+          sampledBytes: (random.u32() / 2 ** 32) * Math.min(bytes, SUBRANGE_BYTES),
           read(visit) {
             if (source.sampledBytes >= bytes) return 0;
-            return ledger.sampleSegment(slot, isVolatileOnly, (facts) => visit(at, facts));
+            return ledger.sampleSubrange(slot, isVolatileOnly, (facts) => visit(at, facts));
           },
         };
         sources.push(source);

@@ -63,7 +63,7 @@ function ownFigures(context: ReplicationContext, keyspace: Keyspace): LocalKeyCo
   const { engine, expiring, view } = context;
   const { number } = keyspace;
   if (engine.digests(number) === undefined) return undefined;
-  const slots = view.slotsWhere((slot) => view.leader(keyspace, slot) === view.self);
+  const slots = view.slotsWhere((slot) => view.firstLivePrimary(keyspace, slot) === view.self);
   const keys = countLocalKeys(context, number, slots);
   const storedKeys = countLocalKeys(context, number, view.heldBy(keyspace, view.self));
   return { number, keys, storedKeys, expiring: expiring.expiringIn(number) };
@@ -78,7 +78,7 @@ function slotsByLeader(
   const keyspace = view.keyspace(number);
   const led = new Map<MemberIndex, SlotSet>();
   const ledBy = (member?: MemberIndex) =>
-    view.slotsWhere((slot) => view.leader(keyspace, slot) === member);
+    view.slotsWhere((slot) => view.firstLivePrimary(keyspace, slot) === member);
   const [leaderless] = ledBy(undefined);
   if (leaderless !== undefined) throw countError(`no node that holds slot ${leaderless} is alive`);
   for (let member = 0; member < view.memberCount; member++) {

@@ -390,7 +390,7 @@ class ResponseCollector implements PeerCall, PendingRead {
     // The slot's primaries have changed since the request arrived. If any new primary is alive,
     // only the new primaries count.
     const isFormer = !isPrimary && view.holders(keyspace, at.slot).includes(view.self);
-    if (isFormer && view.leader(keyspace, at.slot) !== undefined) return;
+    if (isFormer && view.firstLivePrimary(keyspace, at.slot) !== undefined) return;
     if (rebuild.isRebuilding(at)) quorum.addRebuilding(view.self, this.#own);
     else quorum.addVersion(view.self, this.#own);
   }

@@ -83,7 +83,7 @@ export class RequestPlacement {
   belongsToLeader(request: WriteRequest, located: LocatedKey): boolean {
     if (!needsRead(request) || !this.isPrimary(located)) return false;
     const { view } = this.#context;
-    return view.leader(located.keyspace, located.at.slot) !== view.self;
+    return view.firstLivePrimary(located.keyspace, located.at.slot) !== view.self;
   }
 
   /**

@@ -32,9 +32,9 @@ export interface Situation {
   readonly planned: MemberIndex | undefined;
 }
 
-export interface Choice {
+export interface LeaderChoice {
   readonly member: MemberIndex;
-  /** The criterion that has ruled out the deciding node, if any. */
+  /** Why this node was not chosen; undefined if it was. */
   readonly reason: Reason | undefined;
 }
 
@@ -68,7 +68,7 @@ export type Reason = (typeof CRITERIA)[number][0];
 export function chooseLeader(
   situation: Situation,
   isEligible: (member: MemberIndex) => boolean,
-): Choice | undefined {
+): LeaderChoice | undefined {
   const isSelf = ({ member }: Candidate) => member === situation.self;
   let rivals = situation.live.filter(({ member }) => isEligible(member));
   let reason: Reason | undefined;

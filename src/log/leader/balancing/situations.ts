@@ -48,7 +48,7 @@ export class Situations {
     const { view } = this.#context;
     const situation = this.describe(group);
     if (slot === undefined) return situation;
-    return { ...situation, planned: view.leader(view.keyspace(group.id.keyspace), slot) };
+    return { ...situation, planned: view.firstLivePrimary(view.keyspace(group.id.keyspace), slot) };
   }
 
   hasSlots(group: Group): boolean {

@@ -15,7 +15,7 @@ import { callPeer } from '../../../dynamo/protocol/cluster-view.ts';
 import type { AppendRequest, LogEntry } from '../../../dynamo/protocol/messages/log-messages.ts';
 import { transferMs } from '../../../dynamo/replication/load/admission.ts';
 import type { SpaceUse } from '../../../parts/storage/engine-key.ts';
-import { hasNews, NO_ITEMS } from '../../raft/leader.ts';
+import { hasUnsentMessages, NO_ITEMS } from '../../raft/leader.ts';
 import { bytesOf, lastOf } from '../../raft/log-state.ts';
 import { isOpenOffer } from '../../raft/offer.ts';
 import { isTransient, paceOf, step, stepInPlace } from '../../raft/raft.ts';
@@ -373,7 +373,7 @@ export class Driver {
 
   #schedule(group: Group): void {
     const { raft, view } = group;
-    if (hasNews(raft, view)) {
+    if (hasUnsentMessages(raft, view)) {
       if (this.#sending.size === 0) this.#context.clock.atTickEnd(this.#flush);
       this.#sending.add(group);
     }

@@ -72,7 +72,7 @@ export class Group {
   replicatedMs = Number.NEGATIVE_INFINITY;
   /** The monotonic time since which this node has waited for a sync of its vote or its entries. */
   syncingSinceMs = Number.POSITIVE_INFINITY;
-  /** The latest such sync, and the input that its end gives to the core. */
+  /** This node's latest sync of a vote or entries, and the event that Raft gets when it ends. */
   ownSync: { readonly durable: Promise<void>; input: OwnSynced } | undefined;
   /** The monotonic time since which this node has had a committed entry to apply. */
   applyingSinceMs = Number.POSITIVE_INFINITY;

@@ -3,7 +3,7 @@
 //
 // 1. Both sides. While a slot migrates, the leader sends its committed objects to the group on the
 //    other side. Until a majority there has stored them, they are not replied to, the log keeps
-//    them (pending-copies.ts), and the group passes no barrier.
+//    them (unmigrated-entries.ts), and the group passes no barrier.
 // 2. Barrier before use. A leader executes nothing in a slot that it has gained until the former
 //    group has passed a barrier in the new topology. That group then has no unsettled write of the
 //    slot and will log no more. The leader's term must be later than that of the barrier.

@@ -1,6 +1,6 @@
 // The log as its leader uses it. The Raft core replicates the entries. This file decides when the
 // log is too long, and releases an applied entry for trimming once its objects have reached the
-// other side of a migration or are also in a later committed entry (pending-copies.ts), and once
+// other side of a migration or are also in a later committed entry (unmigrated-entries.ts), and once
 // its records have ended or are also in a later entry (record-repeater.ts).
 
 import { KvorumError } from '../../../base/errors.ts';
@@ -17,9 +17,9 @@ import type { Driver } from './driver.ts';
 import type { Group } from './group.ts';
 import type { HandOver } from './hand-over.ts';
 import type { LogContext } from './log-context.ts';
-import { PendingCopies } from './pending-copies.ts';
 import { RecordRepeater } from './record-repeater.ts';
 import { RetainedEntries } from './retention.ts';
+import { UnmigratedEntries } from './unmigrated-entries.ts';
 
 /** Number of unsettled entries beyond which the leader waits. */
 const UNSETTLED_MAX = 512;
@@ -34,7 +34,7 @@ export interface LeaderLogDependencies {
 }
 
 export class LeaderLog {
-  readonly copies: PendingCopies;
+  readonly copies: UnmigratedEntries;
   readonly retained: RetainedEntries;
   /** The entries up to here are visible, as of the last call of settle(). */
   visible: number;
@@ -59,7 +59,7 @@ export class LeaderLog {
     this.#context = context;
     this.#driver = driver;
     this.#group = group;
-    this.copies = new PendingCopies(group, handOver, onCopied);
+    this.copies = new UnmigratedEntries(group, handOver, onCopied);
     this.retained = new RetainedEntries(context.logs.retention, group.log);
     this.visible = group.raft.settled;
     this.finished = group.raft.settled;

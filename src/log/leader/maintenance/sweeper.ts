@@ -128,7 +128,9 @@ export class Sweeper implements PageListener {
 
   #isResponsible({ keyspace, slot }: SlotAt): boolean {
     const { view } = this.#context;
-    return !this.#isClosed && view.leader(view.keyspace(keyspace, slot), slot) === view.self;
+    return (
+      !this.#isClosed && view.firstLivePrimary(view.keyspace(keyspace, slot), slot) === view.self
+    );
   }
 
   async #work(): Promise<void> {

@@ -40,7 +40,7 @@ interface ReplayedValue {
 export class ReplayWindow {
   readonly #values: ReplayedValue[] = [];
   #count = 0;
-  /** These views keep the read buffers and shared values alive: at most twice the segment. */
+  /** Large values that later records may refer to. They retain at most twice the segment's size. */
   readonly #largeValues = new Map<string, Buffer>();
 
   /** `end` is the value, or the suffix that it shares. */

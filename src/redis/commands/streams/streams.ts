@@ -100,9 +100,14 @@ function parseOptions({ args, environment }: Call, isAdd: boolean): AddOptions {
   checkTrim({ hasThreshold: keep !== undefined, isAdd, isApproximate, limit });
   const entries = TRIMMED_BLOCKS * environment.settings.encodingLimits.streamNodeEntries;
   const usual = Math.min(entries || TRIMMED_ENTRIES_WITHOUT_BLOCKS, TRIMMED_ENTRIES_MAX);
-  const most = (isApproximate && (limit ?? usual)) || Number.POSITIVE_INFINITY;
-  const trim = keep && { keep, isApproximate, limit: most };
+  const trim = keep && { keep, isApproximate, limit: findTrimLimit(isApproximate, limit ?? usual) };
   return { trim, policy, producer, creates, wanted, fieldsAt: at + 1 };
+}
+
+/** Returns the most entries that one command trims. `LIMIT 0` lifts the limit. */
+function findTrimLimit(isApproximate: boolean, limit: number): number {
+  if (!isApproximate || limit === 0) return Number.POSITIVE_INFINITY;
+  return limit;
 }
 
 function checkTrim(options: {

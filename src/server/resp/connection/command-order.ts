@@ -181,14 +181,14 @@ export class CommandOrder {
     return ready;
   }
 
-  #isAdmissible({ claim, isBehindFastPath, segment }: ClientCommand): boolean {
+  #isAdmissible({ claim, isBehindFastPath, section }: ClientCommand): boolean {
     if (this.#isBarrierRunning || this.#modified !== undefined) return false;
     if (claim === 'deferred') return true;
     const onAnyKey = this.#admittedTransactions + this.#admittedSequenced;
     if (isKeyed(claim)) return claim === 'ordered' || onAnyKey === 0;
     if (isBehindFastPath || this.#waiting > 0) return false;
     if (hasPlace(claim)) return this.#unordered === 0;
-    if (claim === 'free') return this.#admittedTransactions === 0 && !segment?.isHeld;
+    if (claim === 'free') return this.#admittedTransactions === 0 && !section?.isHeld;
     if (claim === 'observer') return onAnyKey + this.#keyed === 0;
     return claim === 'queued' || claim === 'modifier' || this.#unfinished === 0;
   }

@@ -3,18 +3,18 @@
 // session of that moment. Only its handler runs later.
 //
 //   SET a   INCR b   PUBLISH   SET c   PUBLISH   SET d
-//   └── segment ─┘             └─────┘           └─────┘
+//   └── section ─┘             └─────┘           └─────┘
 //
-// The deferred commands divide the other commands into segments. A handler runs when all earlier
-// segments have had their effects, so a subscriber finds the writes that a message announces. The
-// next segment then publishes its own events and messages, which it has held back until then.
+// The deferred commands divide the other commands into sections. A handler runs when all earlier
+// sections have had their effects, so a subscriber finds the writes that a message announces. The
+// next section then publishes its own events and messages, which it has held back until then.
 
 import type { Clock } from '../../../base/host/host.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { Reply } from '../../../redis/commands/replies/reply.ts';
 import { SLICE_MS } from '../../../redis/commands/time-slices.ts';
 import { type ClientCommand, SILENCE } from '../../../redis/routing/client-command.ts';
-import { Segment } from '../../../redis/routing/segment.ts';
+import { PipelineSection } from '../../../redis/routing/pipeline-section.ts';
 import type { FastPathReplies } from './fast-path-replies.ts';
 
 interface DeferredDependencies {
@@ -28,8 +28,8 @@ interface DeferredDependencies {
 
 interface Entry {
   readonly command: ClientCommand;
-  readonly before: Segment;
-  readonly after: Segment;
+  readonly before: PipelineSection;
+  readonly after: PipelineSection;
 }
 
 /** A closed connection is not told when its fast-path requests end, so it checks this often. */
@@ -38,7 +38,7 @@ const CLOSED_POLL_MS = 10;
 export class DeferredCommands {
   readonly #dependencies: DeferredDependencies;
   readonly #entries: Entry[] = [];
-  #lastSegment = new Segment();
+  #lastSection = new PipelineSection();
   /** The arrival number of the first command that was dropped with its connection. */
   #firstDropped = Number.POSITIVE_INFINITY;
   /** Whether handlers are running, or pause after a time slice. */
@@ -47,27 +47,27 @@ export class DeferredCommands {
 
   constructor(dependencies: DeferredDependencies) {
     this.#dependencies = dependencies;
-    this.#lastSegment.release();
+    this.#lastSection.release();
   }
 
   /** Registers each command when it arrives. */
   add(command: ClientCommand): void {
     const { claim } = command;
-    const before = this.#lastSegment;
-    command.segment = before;
+    const before = this.#lastSection;
+    command.section = before;
     if (claim !== 'deferred') {
       command.hasPendingEffects = claim !== 'free' && claim !== 'queued' && claim !== 'modifier';
       if (command.hasPendingEffects) before.pendingCount += 1;
     } else if (!this.#isDue(command, before)) {
       command.isDeferred = true;
-      this.#lastSegment = new Segment();
-      this.#entries.push({ command, before, after: this.#lastSegment });
+      this.#lastSection = new PipelineSection();
+      this.#entries.push({ command, before, after: this.#lastSection });
     }
   }
 
   /** Records that a command will have no further effects. */
   noteEffects(command: ClientCommand): void {
-    if (command.hasPendingEffects) (command.segment as Segment).pendingCount -= 1;
+    if (command.hasPendingEffects) (command.section as PipelineSection).pendingCount -= 1;
     command.hasPendingEffects = false;
   }
 
@@ -114,7 +114,7 @@ export class DeferredCommands {
     return this.#isDue(command, before);
   }
 
-  #isDue({ fastPathEnd }: ClientCommand, before: Segment): boolean {
+  #isDue({ fastPathEnd }: ClientCommand, before: PipelineSection): boolean {
     if (before.isHeld || before.pendingCount > 0) return false;
     return this.#dependencies.fastPath.firstOpenNumber() >= fastPathEnd;
   }

@@ -114,7 +114,7 @@ export class OrderedReplies {
   }
 
   #noteStartedAfterRelease(command: ClientCommand): void {
-    command.segment?.afterRelease(() => {
+    command.section?.afterRelease(() => {
       // Behind a deferred command that has failed its checks, the reply may be written already.
       const isListed = command.nextReply !== undefined || command === this.#last;
       if (isListed) this.#setLastStarted(command);

@@ -77,20 +77,24 @@ export function loadAwsProfile(env: Environment, { isOptional = false } = {}): A
     inConfigFile: inConfigFile ?? EMPTY,
     checkSdkAgrees: () => checkSdkAgrees(files, name, settingsOf),
     missingConfigFile: env.AWS_CONFIG_FILE && config === undefined ? configPath : undefined,
-    findServices() {
-      const wanted = settings.get('services');
-      if (wanted === undefined) return new Map();
-      const services = config?.get(`services ${wanted}`) ?? EMPTY;
-      if (services.size > 0 && !services.has('s3') && !services.has('endpoint_url'))
-        return services;
-      const fault =
-        services.size > 0 ? 'has a setting that is not indented' : 'is missing or empty';
-      throw badOption(
-        `the profile "${name}" refers to [services ${wanted}], which ${fault} in ${configPath}`,
-        'That section needs the line "s3 =", and below it an indented "endpoint_url = URL".',
-      );
-    },
+    findServices: () => findServices(config, { name, settings, configPath }),
   };
+}
+
+/** Returns the section to which the profile's setting `services` refers. Throws BAD_OPTION. */
+function findServices(
+  config: Sections | undefined,
+  { configPath, name, settings }: { configPath: string; name: string; settings: Section },
+): Section {
+  const wanted = settings.get('services');
+  if (wanted === undefined) return EMPTY;
+  const services = config?.get(`services ${wanted}`) ?? EMPTY;
+  if (services.size > 0 && !services.has('s3') && !services.has('endpoint_url')) return services;
+  const fault = services.size > 0 ? 'has a setting that is not indented' : 'is missing or empty';
+  throw badOption(
+    `the profile "${name}" refers to [services ${wanted}], which ${fault} in ${configPath}`,
+    'That section needs the line "s3 =", and below it an indented "endpoint_url = URL".',
+  );
 }
 
 /** The later of `[default]` and `[profile default]` counts. Other names may lack `profile` too. */

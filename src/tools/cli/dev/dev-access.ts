@@ -6,7 +6,7 @@ import { DEFAULT_USER } from '../../../parts/access/user.ts';
 import { readConfiguration } from '../../config/node-config.ts';
 
 interface DevAccess {
-  /** The files become flags, so that the printed command for a restart has them too. */
+  /** The configured files as flags, so that the printed restart command includes them. */
   readonly flags: Readonly<Record<string, string | undefined>>;
   readonly password: string | undefined;
 }

@@ -237,7 +237,7 @@ export class ExpiringKeys {
 
   #leads(number: KeyspaceNumber, { slot }: ExpiryGroup): boolean {
     const { view } = this.#context;
-    return view.leader(view.keyspace(number), slot) === view.self;
+    return view.firstLivePrimary(view.keyspace(number), slot) === view.self;
   }
 
   /**

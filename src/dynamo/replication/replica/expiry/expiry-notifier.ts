@@ -2,7 +2,7 @@
 // listener. Nothing is written when a key expires, so expiry has to be polled. For each slot, this
 // file tracks when the next key expires, and then reads the keys that the slot's index lists for
 // that time (dead-slots.ts). If the index is incomplete, as after startup, it reads the
-// segments of the slot that are due (expiry-schedule.ts).
+// subranges of the slot that are due (expiry-schedule.ts).
 //
 // Client-side caching needs the expiry of every local copy, so that no expiry is missed when the
 // leader changes. While client caches are listening, a node also reads the slots that it does not
@@ -190,7 +190,7 @@ export class ExpiryNotifier {
   #leads({ keyspace: number, slot }: SlotAt): boolean {
     const { view } = this.#context;
     const isConfigured = view.keyspaces.some((keyspace) => keyspace.number === number);
-    return isConfigured && view.leader(view.keyspace(number), slot) === view.self;
+    return isConfigured && view.firstLivePrimary(view.keyspace(number), slot) === view.self;
   }
 
   #scheduleCheck(ms: number): void {

@@ -1,8 +1,8 @@
 // Finds the keys of a slot that are due, when the index of expiring keys has no room for them. It
-// knows the earliest time in each segment of the slot (slot-segments.ts). After one pass over the
+// knows the earliest time in each subrange of the slot (slot-subranges.ts). After one pass over the
 // slot, an expiry therefore costs one portion, however many keys the slot has.
 //
-// Invariant: the time of a segment is no later than any time noted for its keys since it was read.
+// Invariant: the time of a subrange is no later than any time noted for its keys since it was read.
 
 import {
   type Entry,
@@ -13,9 +13,9 @@ import {
 import type { SlotAt } from '../../../protocol/addressing.ts';
 import type { BaseContext } from '../base-context.ts';
 import { scanClientKeys } from '../client-keys.ts';
-import { replaceSegments, type Segment, segmentLimits, segmentOf } from '../slot-segments.ts';
+import { replaceSubranges, type Subrange, subrangeLimits, subrangeOf } from '../slot-subranges.ts';
 
-interface TimedSegment extends Segment {
+interface TimedSubrange extends Subrange {
   dueMs: number;
 }
 
@@ -27,9 +27,9 @@ export class ExpirySchedule {
   readonly #context: BaseContext;
   readonly #at: SlotAt;
   readonly #wanted: WantedEntries;
-  #segments: TimedSegment[] = [{ after: undefined, dueMs: 0 }];
-  /** Segments whose keys are gone are never due. At this number, a new pass removes them. */
-  #segmentsMax = NEVER;
+  #subranges: TimedSubrange[] = [{ after: undefined, dueMs: 0 }];
+  /** Subranges whose keys are gone are never due. At this number, a new pass removes them. */
+  #subrangesMax = NEVER;
   /** The notes since the current portion was requested, which the portion may not reflect. */
   #concurrent: { readonly key: Buffer; readonly dueMs: number }[] | undefined;
 
@@ -41,27 +41,27 @@ export class ExpirySchedule {
 
   /** A lower bound for the times of all keys. */
   get nextMs(): number {
-    return this.#segments.reduce((ms, { dueMs }) => Math.min(ms, dueMs), NEVER);
+    return this.#subranges.reduce((ms, { dueMs }) => Math.min(ms, dueMs), NEVER);
   }
 
   note(key: Buffer, dueMs: number): void {
-    const segment = segmentOf(this.#segments, key);
-    segment.dueMs = Math.min(segment.dueMs, dueMs);
+    const subrange = subrangeOf(this.#subranges, key);
+    subrange.dueMs = Math.min(subrange.dueMs, dueMs);
     this.#concurrent?.push({ key: Buffer.from(key), dueMs });
   }
 
   /**
-   * Reads the segments that are due at `nowMs`, in the order of their keys. `visit` must note the
+   * Reads the subranges that are due at `nowMs`, in the order of their keys. `visit` must note the
    * keys that it needs to see again. Only one call may be in progress. Rejects if Engine.scan does.
    */
   async readDue(nowMs: number, visit: (entries: readonly Entry[]) => void): Promise<void> {
     const { budget } = this.#context;
-    if (this.#segments.length > this.#segmentsMax)
-      this.#segments = [{ after: undefined, dueMs: 0 }];
-    const segments = this.#segments;
-    const isFullPass = segments.length === 1;
-    for (let index = 0; index < segments.length; index++) {
-      const { after, dueMs } = segments[index] as TimedSegment;
+    if (this.#subranges.length > this.#subrangesMax)
+      this.#subranges = [{ after: undefined, dueMs: 0 }];
+    const subranges = this.#subranges;
+    const isFullPass = subranges.length === 1;
+    for (let index = 0; index < subranges.length; index++) {
+      const { after, dueMs } = subranges[index] as TimedSubrange;
       if (dueMs > nowMs) continue;
       const concurrent = (this.#concurrent = []);
       let portion: ScanPortion;
@@ -70,22 +70,22 @@ export class ExpirySchedule {
       } finally {
         this.#concurrent = undefined;
       }
-      replaceSegments(segments, index, {
-        segment: { after, dueMs: NEVER },
+      replaceSubranges(subranges, index, {
+        subrange: { after, dueMs: NEVER },
         last: portion.next?.after,
       });
       for (const { key, dueMs: notedMs } of concurrent) this.note(key, notedMs);
       visit(portion.entries);
       await budget.turn('expiry');
     }
-    if (isFullPass) this.#segmentsMax = 4 * segments.length;
+    if (isFullPass) this.#subrangesMax = 4 * subranges.length;
   }
 
   async #readPortion(after: Buffer | undefined): Promise<ScanPortion> {
     const { engine } = this.#context;
     const { keyspace, slot } = this.#at;
     const range = { keyspace, fromSlot: slot, toSlot: slot, after };
-    const limits = { ...segmentLimits(engine, this.#at), ...this.#wanted };
+    const limits = { ...subrangeLimits(engine, this.#at), ...this.#wanted };
     try {
       return await scanClientKeys(engine, range, limits);
     } catch (error) {

@@ -5,7 +5,7 @@
 // Each write of a head with expiring fields puts its key and its next time into the index of its
 // slot. The index is bounded, and empty after a start. So the engine stores a flag for each slot
 // with such a head, and a slot is scanned when a key that is missing from its index may be due.
-// Later scans read only the segments with such keys (expiry/expiry-schedule.ts).
+// Later scans read only the subranges with such keys (expiry/expiry-schedule.ts).
 //
 //   flag   key u8 16 │ u8 keyspace      value empty      in the purge keyspace
 //
@@ -223,7 +223,7 @@ export class FieldExpirer {
     const { view } = this.#context;
     const { key, keyspace, slot } = at;
     const leader = this.#leader;
-    const isResponsible = view.leader(view.keyspace(keyspace, slot), slot) === view.self;
+    const isResponsible = view.firstLivePrimary(view.keyspace(keyspace, slot), slot) === view.self;
     if (leader === undefined || !isResponsible) return false;
     const command = { kind: 'pages', slot, task: { kind: 'expire', key } } as const;
     const [result] = await leader.submit(keyspace, command);

@@ -3,7 +3,7 @@
 
 import type { EventSink } from '../commands/keyspace-events.ts';
 
-export class Segment {
+export class PipelineSection {
   /** The number of commands that may still have effects. */
   pendingCount = 0;
   #heldActions: (() => void)[] | undefined = [];
@@ -18,7 +18,7 @@ export class Segment {
     for (const action of actions) action();
   }
 
-  /** Calls `action` at once if the segment has been released. */
+  /** Calls `action` at once if the section has been released. */
   afterRelease(action: () => void): void {
     if (this.#heldActions === undefined) action();
     else this.#heldActions.push(action);

@@ -35,7 +35,7 @@ interface Copy {
   isInFlight: boolean;
 }
 
-export class PendingCopies {
+export class UnmigratedEntries {
   readonly #group: Group;
   readonly #handOver: HandOver;
   readonly #onProgress: () => void;
