@@ -1,11 +1,13 @@
-// Plays each part of the tour in ARCHITECTURE.md on simulated nodes, and checks with V8's coverage
-// that the functions which the part names have run.
+// Plays the tour of ARCHITECTURE.md on simulated nodes. It compares the trace with the messages of
+// the nodes, and checks with V8's coverage that the functions which each stop names have run.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { globSync, readFileSync } from 'node:fs';
 import { Session } from 'node:inspector/promises';
 import { test } from 'node:test';
 import { SETTLE_MS, SplitScenario } from '../../sim/scenarios/test-split-scenario.ts';
+import { ByteReader } from '../../src/base/bytes.ts';
+import { readHeader, readMessage } from '../../src/dynamo/protocol/wire/wire.ts';
 import { ROOT } from './source-file.ts';
 
 /** A student reads about ten lines a minute. */
@@ -16,6 +18,8 @@ interface Reading {
   readonly functions: readonly string[];
 }
 
+const SECTIONS = readFileSync(`${ROOT}/ARCHITECTURE.md`, 'utf8').split(/^## /m);
+const SECTION = SECTIONS.find((section) => section.startsWith('A tour')) ?? '';
 const TOUR = readTour();
 
 test('the tour takes about an hour', (t) => {
@@ -24,47 +28,72 @@ test('the tour takes about an hour', (t) => {
   ok(lines <= LINES_MAX, `the tour asks for ${lines} lines`);
 });
 
+test('the tour begins with the messages of a SET and a GET', async () => {
+  const scenario = await SplitScenario.start();
+  const { cluster, primaries, world } = scenario;
+  const [coordinator] = primaries;
+  const client = cluster.connect(coordinator);
+  await scenario.send(client, 'SET', '{a}other', 'v');
+  await world.runFor(50);
+  // The slower link decides which reply comes last.
+  world.network.setLink(coordinator, primaries[2], { delayMsMin: 5 });
+  const lines: string[] = [];
+  const print = (from: string, to: string, text: string) => {
+    lines.push(`${from.padEnd(6)} ──► ${to.padEnd(6)}  ${text}`);
+  };
+  world.network.onFrame = (from, to, frame) => {
+    for (const kind of listMessageKinds(frame)) print(from, to, kind);
+  };
+  for (const command of ['SET {a}k v', 'GET {a}k']) {
+    print('client', coordinator, command);
+    print(coordinator, 'client', String(await scenario.send(client, ...command.split(' '))));
+    await world.runFor(20);
+  }
+  const printed = /```\n(.*?)\n```/s.exec(SECTION)?.[1] ?? '';
+  const withoutComments = printed.split('\n').map((line) => line.replace(/ *#.*/, ''));
+  deepEqual(withoutComments, lines);
+});
+
 test('the functions of the tour run where it says', async (t) => {
   const inspector = new Session();
   inspector.connect();
   t.after(() => inspector.disconnect());
   await inspector.post('Profiler.enable');
   await inspector.post('Profiler.startPreciseCoverage', { callCount: true });
-  const checked: string[] = [];
-  /** Checks the calls since the previous part, because taking the coverage resets its counts. */
-  const checkPart = async (title: string) => {
+  const checked: number[] = [];
+  /** Checks the calls since the previous check, because taking the coverage resets its counts. */
+  const checkStops = async (...stops: number[]) => {
     const { result } = await inspector.post('Profiler.takePreciseCoverage');
-    for (const { file, functions } of TOUR.get(title) ?? []) {
+    for (const { file, functions } of stops.flatMap((stop) => TOUR.get(stop) ?? [])) {
       const script = result.find(({ url }) => url.endsWith(`/${file}`));
       const called = script?.functions.filter(({ ranges }) => ranges[0]?.count) ?? [];
       const idle = functions.filter((name) => !called.some((each) => each.functionName === name));
-      deepEqual(idle, [], `"${title}" does not run ${idle} of ${file}`);
+      deepEqual(idle, [], `stop ${stops} does not run ${idle} of ${file}`);
     }
-    checked.push(title);
+    checked.push(...stops);
   };
 
   const scenario = await SplitScenario.start();
   const { cluster, fallbacks, primaries, world } = scenario;
   const [first, second, third] = primaries;
-  await checkPart('Where a key lives');
-
-  equal(await scenario.run(first, 'SET {a}k v'), 'OK');
-  await world.runFor(50);
-  await checkPart('A SET');
-
-  equal(await scenario.run(first, 'GET {a}k'), 'v');
-  await checkPart('A GET');
+  await checkStops(1, 2);
 
   const racing = [first, second].map((name) => cluster.connect(name).send('SET', '{a}k', name));
   deepEqual(await world.settle(Promise.all(racing)), ['OK', 'OK']);
-  await checkPart('Two SETs at once');
+  equal(await scenario.run(first, 'SET {a}k v XX'), 'OK');
+  await checkStops(3, 4, 8);
+
+  cluster.crash(third);
+  equal(await scenario.run(first, 'SET {a}k hinted'), 'OK');
+  await world.runFor(SETTLE_MS);
+  await world.settle(cluster.start(third));
+  await world.runFor(SETTLE_MS);
+  await checkStops(5, 6);
 
   cluster.crash(third);
   equal(await scenario.run(first, 'SET {a}k new'), 'OK');
   equal(await scenario.run(first, 'SET {a}unread new'), 'OK');
   await world.runFor(SETTLE_MS);
-  await checkPart('A primary fails');
-
   for (const name of fallbacks) cluster.crash(name);
   await world.settle(cluster.start(third));
   await world.runUntil(() => cluster.wouldSendTo(third, first), SETTLE_MS);
@@ -73,24 +102,35 @@ test('the functions of the tour run where it says', async (t) => {
   const metrics = cluster.running().map((node) => node.metrics());
   ok(metrics.some(({ reads }) => reads.repairsSent > 0));
   ok(metrics.some(({ antiEntropy }) => antiEntropy.slotsRepaired > 0));
-  await checkPart('The primary returns with old copies');
+  equal(await scenario.run(first, 'GET {a}k'), 'new');
+  await checkStops(7, 9);
 
-  deepEqual(checked, [...TOUR.keys()]);
+  deepEqual(new Set(checked), new Set(TOUR.keys()));
 });
 
-/** Maps the title of each part to the files and functions in its lists. */
-function readTour(): Map<string, Reading[]> {
-  const sections = readFileSync(`${ROOT}/ARCHITECTURE.md`, 'utf8').split(/^## /m);
-  const tour = sections.find((section) => section.startsWith('A tour')) ?? '';
-  const parts = new Map<string, Reading[]>();
-  for (const part of tour.split(/^### /m).slice(1)) {
-    const readings = [...part.matchAll(/^ +- `(.+?)`(.*)/gm)].map(([, file = '', rest = '']) => {
+/** Leaves out gossip, which goes on regardless of commands. */
+function listMessageKinds(frame: Buffer): string[] {
+  const reader = new ByteReader(frame);
+  const kinds: string[] = [];
+  for (readHeader(reader); reader.left > 0; ) {
+    const message = readMessage(reader);
+    if (message.kind === 'reply') kinds.push(message.reply.kind);
+    else if (message.kind !== 'gossip') kinds.push(message.request.kind);
+  }
+  return kinds;
+}
+
+/** Maps the number of each stop to the files and functions in its list. */
+function readTour(): Map<number, Reading[]> {
+  const stops = new Map<number, Reading[]>();
+  for (const stop of SECTION.split(/^### /m).slice(1)) {
+    const readings = [...stop.matchAll(/^- `(.+?)`(.*)/gm)].map(([, file = '', rest = '']) => {
       return { file, functions: rest.match(/#?\w+(?=\(\))/g) ?? [] };
     });
-    ok(readings.length > 0, `a part of the tour lists no file: ${part}`);
-    parts.set(part.slice(0, part.indexOf('\n')), readings);
+    ok(readings.length > 0, `a stop of the tour lists no file: ${stop}`);
+    stops.set(Number.parseInt(stop, 10), readings);
   }
-  return parts;
+  return stops;
 }
 
 /** Counts the lines of the header and of the functions. */
