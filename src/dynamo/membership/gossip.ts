@@ -8,7 +8,8 @@
 //           ── closing: here are A7 and C5 ───────►
 //
 // B has learned that C is alive without hearing from C. News reaches n members in O(log n) rounds.
-// Each node decides by itself when a silent member counts as down (failure-detector.ts).
+// A member whose heartbeat has not risen for unusually long counts as down. Each node decides that
+// by itself (failure-detector.ts).
 //
 // A digest contains only stamps, which are the versions of heartbeats (gossip-message.ts). A
 // version includes a generation, which grows with each restart, so that the counter can start

@@ -8,9 +8,10 @@
 //   host   a         b         b         c         d
 //   role   primary   primary   skipped   primary   fallback
 //
-// The walk visits the slot's copyset (ring.ts), and then all members in a fixed circular order
-// (cycle.ts). In a ring without copysets, it visits the owners of the following slots, as Dynamo
-// does. The lists are computed once for each ring, so a request needs only an array look-up.
+// The walk first visits the slot's _copyset_, a small group of members that store the same slots,
+// and then all members in a fixed circular order (cycle.ts). In a ring without copysets, it visits
+// the owners of the following slots, as Dynamo does. The lists are computed once for each ring, so
+// a request needs only an array look-up.
 //
 // Source: DeCandia et al.: "Dynamo" (SOSP 2007), sections 4.3 and 4.6.
 //

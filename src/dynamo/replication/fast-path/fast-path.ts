@@ -6,9 +6,9 @@
 //   it is not                a put is forwarded to a primary, and a read asks R primaries (reads/)
 //   it needs a leader        passed to the replicated log (logged-requests.ts)
 //
-// A request that does not fit the fast path is declined and goes to the coordinator, for example if
-// the key has several siblings or too few replicas are alive. The fast path makes none of the
-// coordinator's decisions: a batch only recognizes that the replicas agree, and any item that
+// A request that does not fit the fast path is declined, and takes this node's _general path_
+// (coordinator/), for example if the key has several siblings or too few replicas are alive. The
+// fast path decides no conflict: a batch only recognizes that the replicas agree, and any item that
 // differs becomes an individual request.
 //
 // The fast path has no queue for a client: a request starts at once or is declined. Puts of a key

@@ -21,8 +21,9 @@ export class PlainWrites {
   }
 
   /**
-   * Implements FastPathRequests.put() on a replica of the key. The keyspace of the set must have a
-   * write requirement. Nothing has happened unless the result is `started`.
+   * Stores a put on this primary, and adds it to the batch for `set`, the replicas of its key.
+   * Nothing has happened unless the result is `started`. With `on-disk`, the old copy must be
+   * loaded first.
    */
   put(
     set: ReplicaSet,

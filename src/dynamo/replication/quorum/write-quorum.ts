@@ -71,7 +71,8 @@ export class WriteQuorum {
 
   /**
    * `reached`: every clause is met, and a primary has a copy if one must. `impossible`: a clause
-   * can no longer be met.
+   * cannot be met, or all responses have arrived without success. A _stored_ copy is on a
+   * primary, and a _durable_ copy on a primary or a fallback.
    */
   state(): 'waiting' | 'reached' | 'impossible' {
     let isReached = this.#copies.some(isStored) || !this.#needsPrimary;

@@ -1,9 +1,10 @@
 // The rules that make a put take effect once, without a leader. With read-rules.ts and
 // expiry-rules.ts they make one key an atomic register; sim/models/register/ checks all three.
 //
-// A put must outrank every write that a client saw before the put began. The classic protocol first
-// asks a majority for its versions. Here the coordinator guesses a time, and stores the put at
-// once. Each replica then reports whether it has a version that outranks the put:
+// Of two concurrent versions, the one with the later time _outranks_ the other. A put must outrank
+// every write that a client saw before the put began. The classic protocol first asks a majority
+// for its versions. Here the coordinator guesses a time, and stores the put at once. Each replica
+// then gives its _verdict_, which says whether it has a version that outranks the put:
 //
 //   a replica accepts the put    With the coordinator, that is two of three, and one of them had
 //                                each earlier write. The guess was right, and the put is settled.
@@ -15,9 +16,9 @@
 // the put (replica/tentative-puts.ts). A value that is not tentative is on a majority, so no later
 // read goes back behind it.
 //
-// Under the rule `siblings`, these rules apply to exclusive puts (causality/siblings.ts). Such a
-// put is written again as an ordinary sibling if it reaches W only with fallbacks, and loses its
-// mark if it ends without W.
+// A first reading can stop here. In a keyspace that returns all siblings, these rules apply only to
+// exclusive puts (causality/siblings.ts). Such a put is written again as an ordinary sibling if it
+// reaches W only with fallbacks, and ceases to be exclusive if it ends without W.
 //
 // Source: Attiya, Bar-Noy, Dolev: "Sharing Memory Robustly in Message-Passing Systems" (JACM 1995).
 
@@ -112,7 +113,11 @@ export function combineVerdicts(one: Verdict, other: Verdict): Verdict {
   return one === undefined || other === undefined ? undefined : Math.max(one, other);
 }
 
-/** `read-missed`: the coordinator must fetch the writes that it has missed; see planRepeat(). */
+/**
+ * Decides what follows the verdicts so far. `isSettledByOnePeer` means that two copies are a
+ * majority, as with N = 3. The verdict is undefined if no later time would outrank a replica's
+ * copy. The coordinator then fetches the writes that it has missed; see planRepeat().
+ */
 export function decidePut(progress: PutProgress): 'settled' | 'wait' | 'repeat' | 'read-missed' {
   const { awaitsVerdict, isAccepted, isSettledByOnePeer, verdict } = progress;
   if (verdict === ACCEPTED) return 'settled';

@@ -27,7 +27,10 @@ export interface CopyState {
   readonly isExpiryUndecided: boolean;
 }
 
-/** Whether a primary may confirm the version of its copy without waiting for anything. */
+/**
+ * Whether a primary may confirm the version of its copy at once: it has lost no data, and no write
+ * or extension of the key's life is on its way through the replicated log.
+ */
 export function mayVouch({ isExpiryUndecided, isMarked, isTrusted }: CopyState): boolean {
   return isTrusted && !isMarked && !isExpiryUndecided;
 }

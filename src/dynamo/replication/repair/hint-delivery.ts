@@ -130,6 +130,7 @@ export class HintDelivery {
     try {
       const keyspace = view.keyspace(at.keyspace, at.slot);
       await replica.hinted.beginHintDelivery(hint);
+      // A put of the key that this node coordinates may still be repeated, and must end first.
       const object = await replica.tentative.settle(at, replica.read(keyspace, at));
       if (object === undefined) {
         await replica.hinted.removeDeliveredHint(hint, [EMPTY_VECTOR], undefined);
