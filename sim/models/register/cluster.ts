@@ -43,8 +43,8 @@ export class Cluster {
   readonly rules: Rules;
   readonly waiting: WaitingTask[] = [];
   readonly abandonedPuts: Put[] = [];
-  /** Whether a reader has taken the value of an abandoned put that only one replica had. */
-  hasShownAbandonedPut = false;
+  /** The abandoned puts that a task has taken while only one replica had them. */
+  readonly #takenPuts: { readonly taskName: string; readonly put: Put }[] = [];
   #runningName = '';
 
   constructor(clocksMs: readonly number[], rules: Rules) {
@@ -94,11 +94,23 @@ export class Cluster {
       yield* waitUntil(node, 'has the outcome of its put', () => lastPut.state !== 'tentative');
       copy = merge(copy, lastPut.object);
     }
-    this.hasShownAbandonedPut ||= this.abandonedPuts.some(({ object }) => {
-      if (this.peersOf(node).some((peer) => subsumes(peer.copy, object))) return false;
+    const put = this.abandonedPuts.find(({ object }) => {
       return copy.siblings.some(({ dot }) => isSameDot(dot, object.siblings[0]!.dot));
     });
-    return copy;
+    if (put === undefined || this.#isOnMajority(put)) return copy;
+    this.#takenPuts.push({ taskName: this.#runningName, put });
+    return this.rules.showAbandonedPut(copy);
+  }
+
+  /** Returns the abandoned puts that the running task has taken, and that no peer has yet. */
+  listTakenPuts(): Put[] {
+    return this.#takenPuts
+      .filter(({ put, taskName }) => taskName === this.#runningName && !this.#isOnMajority(put))
+      .map(({ put }) => put);
+  }
+
+  #isOnMajority({ object }: Put): boolean {
+    return this.replicas.filter(({ copy }) => subsumes(copy, object)).length >= 2;
   }
 }
 

@@ -46,6 +46,10 @@ export class ModelLeader {
     this.#node = node;
   }
 
+  get entries(): readonly StoredObject[] {
+    return this.#entries;
+  }
+
   *run(command: KeyCommand, sender: ModelNode): Task<KeyReply> {
     const node = this.#node;
     yield* send([sender, node], 'the command');

@@ -3,7 +3,7 @@
 import type { ClusterTime } from '../../../src/cluster/node/time/cluster-time.ts';
 import { actorOf, type Dot } from '../../../src/dynamo/causality/dot.ts';
 import { type HybridTime, tick } from '../../../src/dynamo/causality/hybrid-clock.ts';
-import { EMPTY_OBJECT } from '../../../src/dynamo/causality/siblings.ts';
+import { EMPTY_OBJECT, newestLive } from '../../../src/dynamo/causality/siblings.ts';
 import type { StoredObject } from '../../../src/dynamo/causality/stored-object.ts';
 import { DEFAULT_KEYSPACE, mergeCopies } from '../../../src/dynamo/protocol/keyspace.ts';
 import {
@@ -95,7 +95,7 @@ export class ModelNode {
   }
 
   store(object: StoredObject): void {
-    this.copy = merge(this.copy, object);
+    this.copy = this.#rules.mergeIntoCopy(this.copy, object);
   }
 
   nextDot(): Dot {
@@ -111,6 +111,11 @@ export class ModelNode {
 
 export function merge(one: StoredObject, other: StoredObject): StoredObject {
   return mergeCopies(DEFAULT_KEYSPACE, one, other);
+}
+
+export function readValue(object: StoredObject, nowMs: number): number | null {
+  const live = newestLive(object, nowMs);
+  return live === undefined ? null : Number(live.value);
 }
 
 export function expiryOf({ siblings }: StoredObject): number {

@@ -1,10 +1,10 @@
 // A plain GET in the model: a confirmed copy if possible, then a quorum read, and then the leader.
 
-import { EMPTY_OBJECT, newestLive, subsumes } from '../../../src/dynamo/causality/siblings.ts';
+import { EMPTY_OBJECT, subsumes } from '../../../src/dynamo/causality/siblings.ts';
 import type { StoredObject } from '../../../src/dynamo/causality/stored-object.ts';
 import { judgeObject } from '../../../src/dynamo/replication/register/expiry-rules.ts';
 import { type Cluster, send, type Task, waitForMarks, waitUntil } from './cluster.ts';
-import { type ModelNode, merge } from './node.ts';
+import { type ModelNode, merge, readValue } from './node.ts';
 
 interface Found {
   readonly object: StoredObject;
@@ -36,8 +36,7 @@ export class ModelRead {
     const verdict = judgeObject(object, { askedMs, answeredMs, hasExpiryMark });
     if (verdict === 'read-again') return yield* this.run(false);
     if (verdict === 'ask-leader') return verdict;
-    const live = newestLive(object, answeredMs);
-    return live === undefined ? null : Number(live.value);
+    return readValue(object, answeredMs);
   }
 
   *#confirm(): Task<Found | undefined> {

@@ -1,23 +1,50 @@
 // Runs the model checker on the rules of one key (replication/register/) and on cluster time.
 
 import { equal, fail, match, ok } from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { isThorough, seedsFrom } from '../../../test/support/inputs/test-repeats.ts';
-import { CANARIES } from './rules.ts';
-import { EXCEPTIONS } from './scenario.ts';
+import { EXCEPTIONS, type Exception, findViolation, type Observations } from './judgement.ts';
+import { CANARIES, FAULT_CANARIES } from './rules.ts';
 import { type SearchOptions, searchRandomly } from './search.ts';
 
 const SEEDS = seedsFrom(1, isThorough ? 10_000 : 2_000);
 /** Each canary is detected within far fewer seeds. */
 const CANARY_SEEDS_MAX = 10_000;
 const HEALTHY: SearchOptions = { hasFaults: false, exceptions: [] };
+const ALL_EXCEPTIONS = Object.keys(EXCEPTIONS) as Exception[];
+const FAULTY: SearchOptions = { hasFaults: true, exceptions: ALL_EXCEPTIONS };
+
+/** Returns the first run whose report begins with `expected`. */
+function findViolatingRun(options: SearchOptions, expected: string) {
+  for (let seed = 1; seed <= CANARY_SEEDS_MAX; seed++) {
+    const run = searchRandomly(seed, options);
+    if (run.violation?.startsWith(expected)) return run;
+  }
+  return fail(`no seed up to ${CANARY_SEEDS_MAX} has the violation "${expected}"`);
+}
 
 function findCounterexample(options: SearchOptions): string {
-  for (let seed = 1; seed <= CANARY_SEEDS_MAX; seed++) {
-    const { explain } = searchRandomly(seed, options);
-    if (explain !== undefined) return explain();
-  }
-  return `no seed up to ${CANARY_SEEDS_MAX} has an anomaly`;
+  return findViolatingRun(options, 'not linearizable').explain!();
+}
+
+/** Names the fewest exceptions with which a run passes. */
+function classify(observations: Observations): string {
+  const passesWith = (...exceptions: Exception[]) => !findViolation(observations, exceptions);
+  if (passesWith()) return 'linearizable';
+  return ALL_EXCEPTIONS.find((exception) => passesWith(exception)) ?? 'both exceptions';
+}
+
+/** Gives one command a reply that no write explains. A reader of an abandoned put is preferred. */
+function forgeReply({ finalReads, operations }: Observations): Observations {
+  const all = [...operations, finalReads[0]!];
+  const forged =
+    operations.find(({ abandonedPuts = [] }) => abandonedPuts.length > 0) ??
+    all.find(({ reply }) => reply !== undefined);
+  return {
+    finalReads,
+    operations: all.map((each) => (each === forged ? { ...each, reply: -1 } : each)),
+  };
 }
 
 test('without faults, every command ends, and the key is linearizable', (t) => {
@@ -33,20 +60,25 @@ test('without faults, every command ends, and the key is linearizable', (t) => {
   ok(Math.min(...Object.values(counts)) > SEEDS.length / 10, 'the schedules reach too little');
 });
 
-test('lost messages, timeouts and a crash cause only the two exceptions', (t) => {
-  let uncheckedCount = 0;
+test('with lost messages, timeouts and a crash, every schedule is judged and passes', (t) => {
+  const counts: Record<string, number> = {};
   for (const seed of SEEDS) {
-    const { explain, scenario } = searchRandomly(seed, { hasFaults: true, exceptions: EXCEPTIONS });
+    const { explain, scenario } = searchRandomly(seed, FAULTY);
     if (explain !== undefined) fail(explain());
-    if (scenario.cluster.hasShownAbandonedPut) uncheckedCount += 1;
+    const observations = scenario.observe();
+    ok(findViolation(forgeReply(observations), ALL_EXCEPTIONS), `seed ${seed} is not judged`);
+    const kind = classify(observations);
+    counts[kind] = (counts[kind] ?? 0) + 1;
   }
-  t.diagnostic(`${uncheckedCount} of ${SEEDS.length} schedules show an abandoned put`);
-  ok(uncheckedCount < SEEDS.length / 3, 'the exceptions hide too many schedules');
+  t.diagnostic(`${SEEDS.length} schedules, none skipped: ${JSON.stringify(counts)}`);
 });
 
-for (const exception of EXCEPTIONS) {
-  test(`the exception "${exception}" is needed`, () => {
-    const exceptions = EXCEPTIONS.filter((other) => other !== exception);
+for (const exception of ALL_EXCEPTIONS) {
+  test(`the exception "${exception}" is documented and needed`, () => {
+    const page = new URL('../../../docs/reference/edge-cases.md', import.meta.url);
+    const text = readFileSync(page, 'utf8').replaceAll(/\s+/g, ' ');
+    ok(text.includes(EXCEPTIONS[exception]), `edge-cases.md lacks "${EXCEPTIONS[exception]}"`);
+    const exceptions = ALL_EXCEPTIONS.filter((other) => other !== exception);
     match(findCounterexample({ hasFaults: true, exceptions }), /not linearizable.*times out/s);
   });
 }
@@ -54,5 +86,11 @@ for (const exception of EXCEPTIONS) {
 for (const [name, rules] of Object.entries(CANARIES)) {
   test(`the model detects its canary: ${name}`, () => {
     match(findCounterexample({ ...HEALTHY, rules }), /not linearizable/);
+  });
+}
+
+for (const [name, { rules, violation }] of Object.entries(FAULT_CANARIES)) {
+  test(`the exceptions do not hide the canary: ${name}`, () => {
+    ok(findViolatingRun({ ...FAULTY, rules }, violation));
   });
 }

@@ -6,6 +6,9 @@ import {
   isClockOff,
   type TimeSource,
 } from '../../../src/cluster/node/time/cluster-time.ts';
+import { subsumes } from '../../../src/dynamo/causality/siblings.ts';
+import type { Sibling, StoredObject } from '../../../src/dynamo/causality/stored-object.ts';
+import { DEFAULT_KEYSPACE, mergeCopies } from '../../../src/dynamo/protocol/keyspace.ts';
 import {
   mayConfirmRun,
   needsExpiryMark,
@@ -19,6 +22,10 @@ export const PRODUCT_RULES = {
   needsExpiryMark,
   awaitsTentativePuts: true,
   adoptsTimeAtStart: true,
+  mergeIntoCopy: (copy: StoredObject, other: StoredObject) =>
+    mergeCopies(DEFAULT_KEYSPACE, copy, other),
+  /** Returns what a reader gets of a copy whose put has timed out, and is on no other replica. */
+  showAbandonedPut: (copy: StoredObject) => copy,
 };
 
 export type Rules = Readonly<typeof PRODUCT_RULES>;
@@ -62,3 +69,41 @@ export const CANARIES: Readonly<Record<string, Partial<Rules>>> = {
     adoptsTimeAtStart: false,
   },
 };
+
+interface FaultCanary {
+  readonly rules: Partial<Rules>;
+  /** The beginning of the report of the check that must detect the canary. */
+  readonly violation: string;
+}
+
+/** These canaries run with faults and with all exceptions, which must not hide them. */
+export const FAULT_CANARIES: Readonly<Record<string, FaultCanary>> = {
+  'a read of an abandoned put invents a value': {
+    rules: { showAbandonedPut: (copy) => changeSiblings(copy, { value: Buffer.from('-1') }) },
+    violation: 'not linearizable',
+  },
+  'the time to live of an abandoned put ends early': {
+    rules: {
+      showAbandonedPut(copy) {
+        return copy.siblings[0]!.expiresAt === 0 ? copy : changeSiblings(copy, { expiresAt: 1 });
+      },
+    },
+    violation: 'not linearizable',
+  },
+  'an abandoned put hides the acknowledged write that it has replaced': {
+    rules: { showAbandonedPut: (copy) => ({ ...copy, siblings: [] }) },
+    violation: 'not linearizable',
+  },
+  'a replica ignores a concurrent write': {
+    rules: { mergeIntoCopy: (copy, other) => (subsumes(other, copy) ? other : copy) },
+    violation: 'no convergence',
+  },
+  'an outranked SET is acknowledged, and no client reads the key afterwards': {
+    rules: { decidePut: () => 'settled' },
+    violation: 'lost write',
+  },
+};
+
+function changeSiblings(copy: StoredObject, change: Partial<Sibling>): StoredObject {
+  return { ...copy, siblings: copy.siblings.map((sibling) => ({ ...sibling, ...change })) };
+}

@@ -7,7 +7,6 @@
 import { SLEW_RATE } from '../../../src/cluster/node/time/cluster-time.ts';
 import {
   END_OF_TIME,
-  findAnomaly,
   formatCommand,
   type Instant,
   type KeyCommand,
@@ -15,7 +14,9 @@ import {
   type KeyReply,
 } from '../../../test/support/key-races/key-history.ts';
 import { Cluster, type Task } from './cluster.ts';
+import type { Observations, ObservedOperation } from './judgement.ts';
 import { ModelLeader } from './leader.ts';
+import { type Put, readValue } from './node.ts';
 import { ModelPut } from './put.ts';
 import { ModelRead } from './read.ts';
 import type { Rules } from './rules.ts';
@@ -50,27 +51,16 @@ export interface Setup {
   readonly requests: readonly Request[];
 }
 
-/**
- * The two faults after which a history need not be linearizable.
- *
- * - `missed acceptance`: one peer outranks a put, and the other accepts it, but its verdict is lost
- *   or overdue. This put may take effect twice, and nothing else may go wrong.
- * - `abandoned put`: a put times out, and a reader takes its value before any peer has stored it.
- */
-export const EXCEPTIONS = ['missed acceptance', 'abandoned put'] as const;
-
-export type Exception = (typeof EXCEPTIONS)[number];
-
 /** The ticks add up to a request timeout, so that no batch outlives its expiry marks. */
 export const TICK_MS = 1_000;
 const TICKS = 3;
 
 export class Scenario {
   readonly cluster: Cluster;
-  readonly operations = new Map<Request, KeyOperation>();
   readonly puts = new Map<Request, ModelPut>();
   readsSentToLeader = 0;
   openCount = 0;
+  readonly #operations = new Map<Request, ObservedOperation>();
   readonly #leader: ModelLeader;
   readonly #startClocksMs: readonly number[];
   #order = 0;
@@ -100,16 +90,23 @@ export class Scenario {
     cluster.run(this.#crash(victim), 'fault');
   }
 
-  findViolation(exceptions: readonly Exception[]): string | undefined {
-    if (exceptions.includes('abandoned put') && this.cluster.hasShownAbandonedPut) return undefined;
-    const operations = [...this.operations.values()].filter(({ command, reply }) => {
-      return command.name !== 'GET' || reply !== undefined;
+  observe(): Observations {
+    const operations = [...this.#operations].map(([request, operation]) => {
+      return { ...operation, hasMissedAcceptance: this.puts.get(request)?.hasMissedAcceptance };
     });
-    for (const [request, put] of this.puts) {
-      if (!exceptions.includes('missed acceptance') || !put.hasMissedAcceptance) continue;
-      operations.push(this.operations.get(request)!);
-    }
-    return findAnomaly(operations.map((operation) => [operation]));
+    return { operations, finalReads: this.#readRepairedCopies() };
+  }
+
+  /** Reads each replica as if all faults had ended, and it had all entries and all other copies. */
+  #readRepairedCopies(): KeyOperation[] {
+    const { nodes, replicas, rules } = this.cluster;
+    const objects = [...this.#leader.entries, ...replicas.map(({ copy }) => copy)];
+    const nowMs = Math.max(...nodes.map((node) => node.nowMs));
+    const sent = this.#now();
+    return replicas.map(({ copy }) => {
+      const reply = readValue(objects.reduce(rules.mergeIntoCopy, copy), nowMs);
+      return { command: { name: 'GET', value: 0 }, sent, replied: sent, reply };
+    });
   }
 
   #runAlone(request: Request): void {
@@ -123,12 +120,19 @@ export class Scenario {
     const node = this.cluster.nodes[command.node]!;
     yield { kind: 'command', text: `${node.name} begins it (${command.path})`, node };
     const sent = this.#now();
-    this.operations.set(command, { command, sent, replied: END_OF_TIME, reply: undefined });
+    this.#operations.set(command, { command, sent, replied: END_OF_TIME, reply: undefined });
     this.openCount += 1;
     const reply = yield* this.#serve(command);
     this.openCount -= 1;
     if (reply === undefined) return;
-    this.operations.set(command, { command, sent, replied: this.#now(), reply });
+    const abandonedPuts = this.#listOperationsOf(this.cluster.listTakenPuts());
+    this.#operations.set(command, { command, sent, replied: this.#now(), reply, abandonedPuts });
+  }
+
+  #listOperationsOf(puts: readonly Put[]): KeyOperation[] {
+    return [...this.puts]
+      .filter(([, put]) => puts.includes(put))
+      .map(([request]) => this.#operations.get(request)!);
   }
 
   *#serve(request: Request): Task<KeyReply | undefined> {

@@ -1,4 +1,4 @@
-// Draws a setup and a schedule from a seed, and shrinks a schedule that is not linearizable.
+// Draws a setup and a schedule from a seed, and shrinks a schedule that violates a guarantee.
 //
 // An anomaly needs a message that is under way while whole commands begin and end. A uniform choice
 // of the next step almost never gives that, so each step gets a delay from a very wide range.
@@ -7,8 +7,9 @@ import { formatCommand } from '../../../test/support/key-races/key-history.ts';
 import { SimRandom } from '../../world/sim-random.ts';
 import { formatCounterexample, type Model, shrink } from '../model-search.ts';
 import type { Step, WaitingTask } from './cluster.ts';
+import { type Exception, findViolation } from './judgement.ts';
 import { PRODUCT_RULES, type Rules } from './rules.ts';
-import { type Exception, type Request, Scenario, type Setup, TICK_MS } from './scenario.ts';
+import { type Request, Scenario, type Setup, TICK_MS } from './scenario.ts';
 
 export interface SearchOptions {
   /** Whether messages are lost, puts time out, and a replica crashes. */
@@ -44,16 +45,16 @@ const EXPIRY_MIXES: readonly Mix[] = [
   RACE_MIXES.at(-1)!,
 ];
 
-/** `explain` is defined if the history is not linearizable, and returns a short schedule for it. */
+/** If the run violates a guarantee, `explain` returns a short schedule with that violation. */
 export function searchRandomly(
   seed: number,
   { exceptions, hasFaults, rules }: SearchOptions,
-): { scenario: Scenario; explain?: () => string } {
+): { scenario: Scenario; violation?: string; explain?: () => string } {
   const random = new SimRandom(seed);
   const setup = drawSetup(random, { ...PRODUCT_RULES, ...rules });
   const scenario = new Scenario(setup);
   const schedule = runSchedule(scenario, drawDelays(random, hasFaults));
-  const violation = scenario.findViolation(exceptions);
+  const violation = findViolation(scenario.observe(), exceptions);
   if (violation === undefined) return { scenario };
   const explain = () => {
     const found = { violation, trace: schedule.map(describe) };
@@ -62,7 +63,7 @@ export function searchRandomly(
     const prelude = `[${setup.prelude.map(formatCommand)}] and ${setup.pauseMs} ms`;
     return `seed ${seed}, clocks ${offsetsMs}, after ${prelude}: ${formatCounterexample(shortest)}`;
   };
-  return { scenario, explain };
+  return { scenario, violation, explain };
 }
 
 function drawSetup(random: SimRandom, rules: Rules): Setup {
@@ -172,7 +173,7 @@ function modelOf(
       return scenario;
     },
     check(scenario) {
-      const violation = scenario?.findViolation(exceptions);
+      const violation = scenario && findViolation(scenario.observe(), exceptions);
       if (violation !== undefined) throw new Error(violation);
     },
     describe: (event) => event,
