@@ -2,7 +2,7 @@
 
 import type { ClusterTime } from '../../../src/cluster/node/time/cluster-time.ts';
 import { actorOf, type Dot } from '../../../src/dynamo/causality/dot.ts';
-import { type HybridTime, tick } from '../../../src/dynamo/causality/hybrid-clock.ts';
+import { type HybridTime, limitLag, tick } from '../../../src/dynamo/causality/hybrid-clock.ts';
 import { EMPTY_OBJECT, newestLive } from '../../../src/dynamo/causality/siblings.ts';
 import type { StoredObject } from '../../../src/dynamo/causality/stored-object.ts';
 import { DEFAULT_KEYSPACE, mergeCopies } from '../../../src/dynamo/protocol/keyspace.ts';
@@ -104,7 +104,7 @@ export class ModelNode {
 
   /** It ignores the times of other nodes, which makes a wrong guess as likely as possible. */
   nextTime(): HybridTime {
-    this.#time = tick(this.#time, this.clockMs);
+    this.#time = tick(this.#time, limitLag(this.clockMs, this.nowMs));
     return this.#time;
   }
 }

@@ -9,6 +9,8 @@ import { CANARIES, FAULT_CANARIES } from './rules.ts';
 import { type SearchOptions, searchRandomly } from './search.ts';
 
 const SEEDS = seedsFrom(1, isThorough ? 10_000 : 2_000);
+/** A node whose clock has stepped back by an hour races an increment. */
+const SLOW_CLOCK_SEED = 5_893;
 /** Each canary is detected within far fewer seeds. */
 const CANARY_SEEDS_MAX = 10_000;
 const HEALTHY: SearchOptions = { hasFaults: false, exceptions: [] };
@@ -49,7 +51,7 @@ function forgeReply({ finalReads, operations }: Observations): Observations {
 
 test('without faults, every command ends, and the key is linearizable', (t) => {
   const counts = { repeatedPuts: 0, readsSentToLeader: 0 };
-  for (const seed of SEEDS) {
+  for (const seed of [SLOW_CLOCK_SEED, ...SEEDS]) {
     const { explain, scenario } = searchRandomly(seed, HEALTHY);
     if (explain !== undefined) fail(explain());
     equal(scenario.openCount, 0, `seed ${seed}: a command waits for ever`);

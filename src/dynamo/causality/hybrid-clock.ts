@@ -26,8 +26,19 @@ export type HybridTime = number;
  */
 export const MAX_AHEAD_MS = 60_000;
 
+/**
+ * The most by which the clock of hybrid time lags behind cluster time. A write with a much earlier
+ * time would lose a race that it should win (RACE_WINDOW_MS in origin.ts).
+ */
+const LAG_MS_MAX = 3_000;
+
 const EVENTS_PER_MS = 2048;
 const MILLIS_MAX = 2 ** 42 - 1;
+
+/** Returns the wall clock for tick() and observe(), which corrects a clock that is far behind. */
+export function limitLag(ownMs: number, clusterMs: number): number {
+  return Math.max(ownMs, clusterMs - LAG_MS_MAX);
+}
 
 /** Returns the time of a new event: greater than `previous`, and not before the wall clock. */
 export function tick(previous: HybridTime, wallMs: number): HybridTime {

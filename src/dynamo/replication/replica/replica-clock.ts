@@ -2,16 +2,18 @@
 // copies, so that a new write follows everything that the node has seen.
 
 import type { Clock } from '../../../base/host/host.ts';
-import { type HybridTime, observe, tick } from '../../causality/hybrid-clock.ts';
+import { type HybridTime, limitLag, observe, tick } from '../../causality/hybrid-clock.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { BaseContext } from './base-context.ts';
 
 export class ReplicaClock {
   readonly #clock: Clock;
+  readonly #view: BaseContext['view'];
   #time: HybridTime = 0;
 
-  constructor({ clock, engine }: BaseContext) {
+  constructor({ clock, engine, view }: BaseContext) {
     this.#clock = clock;
+    this.#view = view;
     this.observe(engine.newestTime());
   }
 
@@ -20,7 +22,7 @@ export class ReplicaClock {
   }
 
   observe(remote: HybridTime): void {
-    if (remote > this.#time) this.#time = observe(this.#time, remote, this.#clock.wallMs());
+    if (remote > this.#time) this.#time = observe(this.#time, remote, this.#wallMs());
   }
 
   /**
@@ -34,7 +36,11 @@ export class ReplicaClock {
 
   /** Returns the timestamp for a new write by this node. */
   next(): HybridTime {
-    this.#time = tick(this.#time, this.#clock.wallMs());
+    this.#time = tick(this.#time, this.#wallMs());
     return this.#time;
+  }
+
+  #wallMs(): number {
+    return limitLag(this.#clock.wallMs(), this.#view.wallMs());
   }
 }
