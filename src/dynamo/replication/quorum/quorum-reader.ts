@@ -18,12 +18,7 @@ import { EMPTY_OBJECT, mergeObjects } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import type { VersionVector } from '../../causality/version-vector.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
-import {
-  availableFallbacks,
-  callPeer,
-  type PeerCall,
-  type PeerResponse,
-} from '../../protocol/cluster-view.ts';
+import { availableFallbacks, callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
 import { applyConflictRule, type Keyspace } from '../../protocol/keyspace.ts';
 import type { Request } from '../../protocol/messages/messages.ts';
 import {
@@ -36,9 +31,10 @@ import type { NoResponse } from '../../protocol/request.ts';
 import { reportsUndecided, UNDECIDED_TRANSACTION } from '../../protocol/undecided.ts';
 import { isMajorityRead } from '../register/read-rules.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { DISK_SLOW_MS, type HedgeCounters, Hedger, type PendingRead } from './hedger.ts';
+import { DISK_SLOW_MS, type HedgeCounters, Hedger } from './hedger.ts';
 import { takeFallback } from './located-key.ts';
 import { ReadQuorum } from './read-quorum.ts';
+import { type MemberFilter, ResponseCollector } from './response-collector.ts';
 
 /**
  * Maximum number of concurrent read repairs. Beyond this limit, a repair is left to a later read.
@@ -101,7 +97,7 @@ export class QuorumReader {
       deadlineMs: options.deadlineMs,
       rotation: this.nextRotation(),
     };
-    const collector = new ResponseCollector(this.#context, this.hedger, task);
+    const collector = new VersionCollector(this.#context, this.hedger, task);
     collector.readLocal();
     return this.#finish(collector);
   }
@@ -116,12 +112,12 @@ export class QuorumReader {
   }
 
   /** Collects the missing responses, merges them with the local copy, and returns the result. */
-  #finish(collector: ResponseCollector): MaybePromise<ReadResult> {
+  #finish(collector: VersionCollector): MaybePromise<ReadResult> {
     if (collector.task.quorum.isDecided()) return this.#complete(collector);
     return collector.run().then(() => this.#complete(collector));
   }
 
-  #complete(collector: ResponseCollector): MaybePromise<ReadResult> {
+  #complete(collector: VersionCollector): MaybePromise<ReadResult> {
     const { at, options, quorum, keyspace } = collector.task;
     if (!quorum.isDecided()) {
       const failure = quorum.noResponse();
@@ -136,7 +132,7 @@ export class QuorumReader {
 
   /** Completes the local copy with the values of other replicas. */
   async #fetchAll(
-    collector: ResponseCollector,
+    collector: VersionCollector,
     own: StoredObject,
     sources: readonly MemberIndex[],
   ): Promise<ReadResult> {
@@ -158,7 +154,7 @@ export class QuorumReader {
     return this.#buildResult(collector, applyConflictRule(task.keyspace, object));
   }
 
-  #buildResult({ hasExpiryMark, own, task }: ResponseCollector, object: StoredObject): ReadResult {
+  #buildResult({ hasExpiryMark, own, task }: VersionCollector, object: StoredObject): ReadResult {
     const { quorum } = task;
     // A new head would leave a replica unable to serve the string whose older pages it has. The log
     // has put the head on a majority, so no later quorum needs the repair.
@@ -212,12 +208,6 @@ export class QuorumReader {
   }
 }
 
-/**
- * A filter for selecting members. `quick` means that the member appears alive and has not been late
- * recently.
- */
-type MemberFilter = 'quick' | 'alive' | 'any';
-
 const QUICK: readonly MemberFilter[] = ['quick'];
 const ALIVE: readonly MemberFilter[] = ['quick', 'alive'];
 const ANY_MEMBER: readonly MemberFilter[] = ['quick', 'alive', 'any'];
@@ -236,21 +226,10 @@ interface ReadTask {
  * Collects the responses of one quorum read: the local copy and the versions of other replicas. It
  * initially contacts only as many replicas as the quorum still needs, prefers the local data
  * center, and skips data centers that the read does not need. Replicas that were late recently
- * (hedger.ts) are contacted last.
- *
- * An unreachable replica is replaced immediately. If a response takes longer than usual, an
- * additional replica is contacted, within the hedge budget. If it takes longer than any healthy
- * node needs, an additional replica is contacted regardless of the budget, so that no read depends
- * on a hung node. The same rule applies to the local disk.
- *
- * ResponseCollector implements PeerCall itself, so that a read allocates one object instead of
- * several closures.
+ * (hedger.ts) are contacted last. A slow local disk is treated like a slow replica.
  */
-class ResponseCollector implements PeerCall, PendingRead {
+class VersionCollector extends ResponseCollector {
   readonly request: Request;
-  slowAfterMs = 0;
-  budgetMs = 0;
-  lateAtMs = 0;
   /**
    * Whether the local mark was dropped during the wait. The other replicas may have responded
    * before they had its entry, so the read must begin again.
@@ -260,37 +239,23 @@ class ResponseCollector implements PeerCall, PendingRead {
   hasMetIntent = false;
   hasExpiryMark = false;
   readonly task: ReadTask;
-  readonly #context: ReplicationContext;
-  readonly #hedger: Hedger;
-  readonly #primaries: readonly MemberIndex[];
   #own: StoredObject = EMPTY_OBJECT;
   /** Pending read of the local copy from disk. Never rejects. */
   #pendingLocal: Promise<void> | undefined;
-  /** Bit mask of the primaries that have been contacted, indexed like #primaries. */
-  #contacted = 0;
   /**
    * The fallbacks that have been contacted. Allocated on first use, because few reads need
    * fallbacks.
    */
   #contactedFallbacks: MemberIndex[] | undefined;
-  /**
-   * Bit mask of the primaries that were contacted at the start. Their response times are measured.
-   */
-  #measured = 0;
-  #requestedMs = 0;
-  #hedge: MemberIndex | undefined;
-  /** Members whose responses may still arrive. */
-  readonly #outstanding: MemberIndex[] = [];
   /** Resolves run(). Undefined before the read starts waiting and after it has finished. */
   #resolve: (() => void) | undefined;
 
   constructor(context: ReplicationContext, hedger: Hedger, task: ReadTask) {
     const { keyspace, slot, key } = task.at;
-    this.#context = context;
-    this.#hedger = hedger;
+    super(context, hedger, context.view.primaries(task.keyspace, slot));
+    this.rotation = task.rotation;
     this.task = task;
     this.request = { kind: 'read-version', keyspace, slot, key };
-    this.#primaries = context.view.primaries(task.keyspace, slot);
   }
 
   /**
@@ -298,7 +263,7 @@ class ResponseCollector implements PeerCall, PendingRead {
    * and not marked, otherwise after the wait.
    */
   readLocal(): void {
-    const { replica } = this.#context;
+    const { replica } = this.context;
     try {
       const { at, keyspace, options } = this.task;
       const isWeak = !isMajorityRead(keyspace, options.need);
@@ -315,7 +280,7 @@ class ResponseCollector implements PeerCall, PendingRead {
         this.#acceptLocal(bytes);
         return;
       }
-      this.#outstanding.push(this.#context.view.self);
+      this.outstanding.push(this.context.view.self);
       this.#pendingLocal = bytes
         .then((found) => this.#acceptLocal(found))
         .catch((error) => {
@@ -339,8 +304,10 @@ class ResponseCollector implements PeerCall, PendingRead {
     return new Promise((resolve) => {
       this.#resolve = resolve;
       if (this.#pendingLocal !== undefined) this.#awaitLocal(this.#pendingLocal);
-      this.#contactInitial();
-      if (this.#outstanding.length === 0) this.#end();
+      this.#contactMissing();
+      this.watch();
+      for (const { dataCenter } of this.task.quorum.need) this.probe(dataCenter);
+      if (this.outstanding.length === 0) this.#end();
     });
   }
 
@@ -348,42 +315,41 @@ class ResponseCollector implements PeerCall, PendingRead {
     return this.#resolve === undefined;
   }
 
-  onResponse(member: MemberIndex, response: PeerResponse): void {
+  protected budgetAt(nowMs: number): number {
+    return this.task.deadlineMs - nowMs;
+  }
+
+  protected addResponse(member: MemberIndex, response: PeerResponse): boolean {
     const { quorum } = this.task;
-    this.#recordResponseTime(member, response);
     this.hasMetIntent ||= reportsUndecided(response);
     this.hasExpiryMark ||= response.kind === 'version' && response.hasExpiryMark === true;
     if (response.kind !== 'version') quorum.addFailure(member);
-    else if (!this.#primaries.includes(member)) {
-      const copy = { n: this.#primaries.length, reachesPrimaries: response.isRebuilding === true };
+    else if (!this.candidates.includes(member)) {
+      const copy = { n: this.candidates.length, reachesPrimaries: response.isRebuilding === true };
       quorum.addFallback(member, response.version, copy);
     } else if (response.isRebuilding) quorum.addRebuilding(member, response.version);
     else quorum.addVersion(member, response.version);
     const wasFinished = this.isFinished;
-    this.#conclude(member);
-    const hasDecided = this.isFinished && !wasFinished;
-    if (hasDecided && member === this.#hedge) this.#hedger.counters.hedgeWins += 1;
+    this.#conclude();
+    return this.isFinished && !wasFinished;
   }
 
-  /** Contacts an additional primary. Fallbacks only replace unreachable members. */
-  onSlow(): void {
-    if (this.isFinished) return;
-    const member = this.#nextExtraMember(ALIVE);
-    if (member !== undefined) this.#contactMember(member);
-  }
-
-  hedge(): boolean {
-    const member = this.#nextExtraMember(QUICK);
-    if (member === undefined) return false;
-    this.#hedge = member;
-    this.#contactMember(member);
-    return true;
+  /** Returns a primary for an unmet quorum clause. Fallbacks only replace unreachable members. */
+  protected override chooseAnother({ isHedge = false } = {}): MemberIndex | undefined {
+    const { quorum } = this.task;
+    const filters = isHedge ? QUICK : ALIVE;
+    for (const clause of quorum.need) {
+      if (quorum.missingResponses(clause) === 0) continue;
+      const member = this.#nextPrimary(clause.dataCenter, filters);
+      if (member !== undefined) return member;
+    }
+    return quorum.isFull() ? this.#nextPrimary(undefined, filters) : undefined;
   }
 
   #acceptLocal(bytes: Buffer | undefined): void {
     const { keyspace, quorum, at } = this.task;
-    const { rebuild, replica, view } = this.#context;
-    const isPrimary = this.#primaries.includes(view.self);
+    const { rebuild, replica, view } = this.context;
+    const isPrimary = this.candidates.includes(view.self);
     // A fallback without a copy does not count as a response.
     if (bytes === undefined && !isPrimary) return;
     this.#own = replica.objectOf(at, bytes);
@@ -400,35 +366,32 @@ class ResponseCollector implements PeerCall, PendingRead {
    * instead.
    */
   #failLocal(): void {
-    this.task.quorum.addFailure(this.#context.view.self);
+    this.task.quorum.addFailure(this.context.view.self);
   }
 
   #awaitLocal(pending: Promise<void>): void {
-    const { clock } = this.#context;
+    const { clock } = this.context;
     const slow = clock.after(DISK_SLOW_MS, () => this.onSlow());
     const late = clock.after(this.task.deadlineMs - clock.monotonicMs(), () => this.#end());
     this.#pendingLocal = undefined;
     pending.then(() => {
       slow.cancel();
       late.cancel();
-      this.#conclude(this.#context.view.self);
+      this.endWaitFor(this.context.view.self);
+      this.#conclude();
     });
   }
 
-  /** Handles a finished request: `member` has responded or is unreachable. */
-  #conclude(member: MemberIndex): void {
-    const outstanding = this.#outstanding;
-    const index = outstanding.indexOf(member);
-    outstanding[index] = outstanding[outstanding.length - 1] as MemberIndex;
-    outstanding.length -= 1;
-    if (this.#contactMissing() || outstanding.length === 0) this.#end();
+  /** Replaces the members that have failed, or finishes the read. */
+  #conclude(): void {
+    if (this.#contactMissing() || this.outstanding.length === 0) this.#end();
   }
 
   /** Finishes the read, because it is decided or no member is left to contact. */
   #end(): void {
     const { quorum, keyspace } = this.task;
     if (quorum.rebuilding > 0 && !quorum.isFull()) {
-      const others = this.#primaries.filter((member) => !quorum.answered.includes(member));
+      const others = this.candidates.filter((member) => !quorum.answered.includes(member));
       const areAllHere = !others.some((member) => this.#isInClause(member));
       if (areAllHere || mayCountRebuilding(quorum.rebuilding, keyspace)) quorum.countRebuilding();
     }
@@ -436,64 +399,10 @@ class ResponseCollector implements PeerCall, PendingRead {
     this.#resolve = undefined;
   }
 
-  /**
-   * Contacts the initial members and measures their response times. The read is hedged when the
-   * slowest of them is late.
-   */
-  #contactInitial(): void {
-    const hedger = this.#hedger;
-    this.#requestedMs = this.#context.clock.monotonicMs();
-    this.#contactMissing();
-    let slowest: MemberIndex | undefined;
-    for (let index = 0; index < this.#primaries.length; index++) {
-      if ((this.#contacted & (1 << index)) === 0) continue;
-      const member = this.#primaries[index] as MemberIndex;
-      hedger.times.recordRequest(member, this.#requestedMs);
-      const lateAtMs = this.#requestedMs + hedger.times.hedgeAfterMs(member);
-      if (lateAtMs <= this.lateAtMs) continue;
-      this.lateAtMs = lateAtMs;
-      slowest = member;
-    }
-    if (slowest !== undefined) hedger.watch(slowest, this);
-    this.#probe();
-    this.#measured = this.#contacted;
-  }
-
-  /** Also sends the read to avoided members to detect their recovery, without waiting for them. */
-  #probe(): void {
-    const hedger = this.#hedger;
-    const { view } = this.#context;
-    for (let index = 0; index < this.#primaries.length; index++) {
-      const member = this.#primaries[index] as MemberIndex;
-      if ((this.#contacted & (1 << index)) !== 0 || member === view.self) continue;
-      if (!this.#isWanted(member) || !hedger.maybeProbe(member, this.#requestedMs)) continue;
-      this.#contacted |= 1 << index;
-      hedger.times.recordRequest(member, this.#requestedMs);
-      this.#contactMember(member);
-    }
-  }
-
   #isInClause(member: MemberIndex): boolean {
     return this.task.quorum.need.some((clause) =>
-      countsTowardClause(clause, this.#context.view, member),
+      countsTowardClause(clause, this.context.view, member),
     );
-  }
-
-  /** Whether the member is in a data center that the read needs. */
-  #isWanted(member: MemberIndex): boolean {
-    const where = this.#context.view.dataCenterOf(member);
-    return this.task.quorum.need.some(({ dataCenter = this.#home }) => dataCenter === where);
-  }
-
-  #recordResponseTime(member: MemberIndex, response: PeerResponse): void {
-    if ((this.#measured & (1 << this.#primaries.indexOf(member))) === 0) return;
-    const hedger = this.#hedger;
-    if (response.kind === 'lost') {
-      hedger.times.recordLoss(member);
-    } else {
-      const tookMs = this.#context.clock.monotonicMs() - this.#requestedMs;
-      hedger.times.recordResponse(member, tookMs, this.#hedge !== undefined);
-    }
   }
 
   /**
@@ -511,14 +420,14 @@ class ResponseCollector implements PeerCall, PendingRead {
     // If the responses do not cover what the client has seen, another replica may have the missing
     // writes.
     const isBehind = quorum.isBehind();
-    if (isBehind && this.#outstanding.length === 0) this.#contact(1, undefined);
+    if (isBehind && this.outstanding.length === 0) this.#contact(1, undefined);
     return !isBehind;
   }
 
   #outstandingIn(clause: Clause): number {
     let count = 0;
-    for (const member of this.#outstanding)
-      if (countsTowardClause(clause, this.#context.view, member)) count += 1;
+    for (const member of this.outstanding)
+      if (countsTowardClause(clause, this.context.view, member)) count += 1;
     return count;
   }
 
@@ -526,16 +435,8 @@ class ResponseCollector implements PeerCall, PendingRead {
     for (let i = 0; i < count; i++) {
       const member = this.#nextPrimary(dataCenter, ANY_MEMBER) ?? this.#nextFallback(dataCenter);
       if (member === undefined) return;
-      this.#contactMember(member);
+      this.ask(member);
     }
-  }
-
-  #contactMember(member: MemberIndex): void {
-    const { clock, peers } = this.#context;
-    this.#outstanding.push(member);
-    this.budgetMs = this.task.deadlineMs - clock.monotonicMs();
-    this.slowAfterMs = this.#hedger.slowAfterMs(member);
-    peers.sendRequest([member], this);
   }
 
   /**
@@ -545,19 +446,8 @@ class ResponseCollector implements PeerCall, PendingRead {
   #nextFallback(dataCenter: string | undefined): MemberIndex | undefined {
     if (this.hasMetIntent) return undefined;
     const { keyspace, at } = this.task;
-    const fallbacks = availableFallbacks(this.#context.view, keyspace, at.slot, dataCenter);
+    const fallbacks = availableFallbacks(this.context.view, keyspace, at.slot, dataCenter);
     return takeFallback(fallbacks, (this.#contactedFallbacks ??= []));
-  }
-
-  /** Returns an additional, uncontacted member that could fill an unmet quorum clause. */
-  #nextExtraMember(fitness: readonly MemberFilter[]): MemberIndex | undefined {
-    const { quorum } = this.task;
-    for (const clause of quorum.need) {
-      if (quorum.missingResponses(clause) === 0) continue;
-      const member = this.#nextPrimary(clause.dataCenter, fitness);
-      if (member !== undefined) return member;
-    }
-    return quorum.isFull() ? this.#nextPrimary(undefined, fitness) : undefined;
   }
 
   /**
@@ -566,38 +456,12 @@ class ResponseCollector implements PeerCall, PendingRead {
    */
   #nextPrimary(
     dataCenter: string | undefined,
-    fitness: readonly MemberFilter[],
+    filters: readonly MemberFilter[],
   ): MemberIndex | undefined {
-    for (const wanted of fitness) {
-      const near = this.#nextInRotation(dataCenter ?? this.#home, wanted);
-      const member = near ?? this.#nextInRotation(dataCenter, wanted);
+    for (const filter of filters) {
+      const near = this.takeCandidate(filter, dataCenter ?? this.home);
+      const member = near ?? this.takeCandidate(filter, dataCenter);
       if (member !== undefined) return member;
-    }
-    return undefined;
-  }
-
-  get #home(): string {
-    const { view } = this.#context;
-    return view.dataCenterOf(view.self);
-  }
-
-  /** Returns the next uncontacted primary in the rotation, excluding this node. */
-  #nextInRotation(dataCenter: string | undefined, wanted: MemberFilter): MemberIndex | undefined {
-    const hedger = this.#hedger;
-    const { view } = this.#context;
-    const count = this.#primaries.length;
-    const self = this.#primaries.indexOf(view.self);
-    const others = self < 0 ? count : count - 1;
-    for (let i = 0; i < others; i++) {
-      const index = (self + 1 + ((this.task.rotation + i) % others)) % count;
-      const member = this.#primaries[index] as MemberIndex;
-      const bit = 1 << index;
-      if ((this.#contacted & bit) !== 0) continue;
-      if (dataCenter !== undefined && view.dataCenterOf(member) !== dataCenter) continue;
-      if (wanted !== 'any' && !view.isAlive(member)) continue;
-      if (wanted === 'quick' && hedger.isLate(member, this.#requestedMs)) continue;
-      this.#contacted |= bit;
-      return member;
     }
     return undefined;
   }

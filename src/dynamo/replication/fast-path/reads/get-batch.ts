@@ -12,13 +12,14 @@ import { assert } from '../../../../base/assert.ts';
 import type { ByteSpan } from '../../../../base/bytes.ts';
 import type { KeySpan } from '../../../../parts/storage/engine.ts';
 import type { MemberIndex } from '../../../protocol/addressing.ts';
-import type { PeerCall, PeerResponse } from '../../../protocol/cluster-view.ts';
+import type { PeerResponse } from '../../../protocol/cluster-view.ts';
 import { BatchItems, ItemReader } from '../../../protocol/messages/batch-items.ts';
 import type { Request } from '../../../protocol/messages/messages.ts';
 import type { PreparedReplies } from '../../../protocol/request.ts';
 import type { RepeatedItems } from '../../hot-keys/repeated-items.ts';
 import type { PendingWrite } from '../../quorum/deadline-sweep.ts';
-import { DISK_SLOW_MS, type PendingRead } from '../../quorum/hedger.ts';
+import { DISK_SLOW_MS } from '../../quorum/hedger.ts';
+import { ResponseCollector } from '../../quorum/response-collector.ts';
 import { expiresSoon } from '../../register/expiry-rules.ts';
 import type { BatchDependencies } from '../batch-dependencies.ts';
 import type { MergedRequests } from '../merged-requests.ts';
@@ -39,22 +40,17 @@ type State =
   /** All reads have fallen back. */
   | 'abandoned';
 
-export class GetBatch implements PeerCall, PendingRead, PendingWrite {
+export class GetBatch extends ResponseCollector implements PendingWrite {
   readonly items = BatchItems.take();
   readonly receipt: ReadReceipt;
   /** Set by send(). */
   request!: Request;
-  budgetMs = 0;
-  slowAfterMs = 0;
-  lateAtMs = 0;
   leavesAtOnce = false;
   deadlineMs: number;
   /** Sequence number of the latest copy that was read. It must be durable before clients see it. */
   lastSequence = 0;
   readonly #dependencies: GetBatchDependencies;
   readonly #set: ReplicaSet;
-  /** The other primaries, in the order in which they are contacted. */
-  readonly #others: readonly MemberIndex[];
   readonly #startMs: number;
   readonly #batchNumber: number;
   /** For each read, its reader and the number by which the reader knows it. */
@@ -68,19 +64,17 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
   readonly #permits = { found: 0, missing: 0, forwarded: 0 };
   #state: State = 'filling';
   #isLocalDurable = true;
-  #sentCount = 0;
-  #hedge: MemberIndex | undefined;
   /** Indexes of the items whose reads have fallen back. */
   #unconfirmed: Set<number> | undefined;
 
   constructor(dependencies: GetBatchDependencies, set: ReplicaSet) {
-    const { clock, view } = dependencies.context;
+    const { context, coordinator, sets } = dependencies;
+    super(context, coordinator.reader.hedger, sets.readableOf(set));
     this.#dependencies = dependencies;
     this.#set = set;
-    this.#others = dependencies.sets.readableOf(set);
     this.#batchNumber = dependencies.repeatedItems.beginBatch();
-    this.receipt = new ReadReceipt(view, set.rules.keyspace);
-    this.#startMs = clock.monotonicMs();
+    this.receipt = new ReadReceipt(context.view, set.rules.keyspace);
+    this.#startMs = context.clock.monotonicMs();
     this.deadlineMs = this.#startMs + DISK_SLOW_MS;
   }
 
@@ -130,42 +124,29 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
     assert(this.#state === 'filling', 'a batch is sent once');
     this.#state = 'sent';
     const { keyspace } = this.#set.rules;
-    const { replica } = this.#dependencies.context;
     this.request = { kind: 'compare-many', keyspace: keyspace.number, items: this.items.view() };
-    const kept = replica.whenKept(keyspace, { sequence: this.lastSequence });
+    const kept = this.context.replica.whenKept(keyspace, { sequence: this.lastSequence });
     if (kept !== undefined) void this.#awaitLocalDurability(kept);
-    for (let i = 1; i < this.#set.r; i++) this.#sendToNext(via);
+    for (let i = 1; i < this.#set.r; i++) this.askAnother(via);
+    this.watch(this.#startMs);
     this.#conclude();
   }
 
-  onResponse(member: MemberIndex, reply: PeerResponse): void {
+  protected budgetAt(nowMs: number): number {
+    return this.#startMs + this.context.requestMs - nowMs;
+  }
+
+  protected addResponse(member: MemberIndex, reply: PeerResponse): boolean {
     assert(this.#state !== 'filling', 'only a sent batch gets responses');
-    const { context, coordinator } = this.#dependencies;
-    const { hedger } = coordinator.reader;
-    if (reply.kind === 'lost') hedger.times.recordLoss(member);
+    if (this.isFinished) return false;
     if (reply.kind !== 'compared-many') {
-      if (!this.isFinished && !this.#sendToNext()) this.giveUp();
-      return;
+      if (!this.askAnother()) this.giveUp();
+      return false;
     }
-    const tookMs = context.clock.monotonicMs() - this.#startMs;
-    if (member !== this.#hedge)
-      hedger.times.recordResponse(member, tookMs, this.#hedge !== undefined);
-    if (this.isFinished) return;
     this.receipt.members.push(member);
     if (reply.differing.length > 0) this.#fallBack(reply.differing, { isDiffering: true });
     this.#conclude();
-    if (this.isFinished && member === this.#hedge) hedger.counters.hedgeWins += 1;
-  }
-
-  onSlow(): void {
-    if (!this.isFinished) this.#sendToNext();
-  }
-
-  hedge(): boolean {
-    const next = this.#sentCount;
-    if (!this.#sendToNext()) return false;
-    this.#hedge = this.#others[next];
-    return true;
+    return this.isFinished;
   }
 
   /** Has all reads fall back, because the local disk is slow or too few members respond. */
@@ -184,27 +165,6 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
     ownDisk.delete(this);
     this.#isLocalDurable = true;
     this.#conclude();
-  }
-
-  /**
-   * Sends the batch to the next member that has not been contacted. Returns false if none is left.
-   */
-  #sendToNext(via?: MergedRequests): boolean {
-    const { context, coordinator } = this.#dependencies;
-    const { hedger } = coordinator.reader;
-    const member = this.#others[this.#sentCount];
-    if (member === undefined) return false;
-    const nowMs = context.clock.monotonicMs();
-    this.#sentCount += 1;
-    this.budgetMs = this.#startMs + context.requestMs - nowMs;
-    this.slowAfterMs = hedger.slowAfterMs(member);
-    hedger.times.recordRequest(member, nowMs);
-    if (this.#sentCount < this.#set.r) {
-      this.lateAtMs = nowMs + hedger.times.hedgeAfterMs(member);
-      hedger.watch(member, this);
-    }
-    (via ?? context.peers).sendRequest([member], this);
-    return true;
   }
 
   #conclude(): void {
@@ -231,7 +191,7 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
   }
 
   #dropExpired(expiries: readonly number[]): void {
-    const answeredMs = this.#dependencies.context.view.wallMs();
+    const answeredMs = this.context.view.wallMs();
     const expired: number[] = [];
     expiries.forEach((expiresAt, read) => {
       if (!isStillLive(expiresAt, answeredMs)) expired.push(this.#itemOf(read));

@@ -1,4 +1,6 @@
 // The items that the remote reads of one tick (remote-read.ts) send to one primary, in one request.
+// If that primary fails or is late, each read chooses its own further primary, because the keys
+// belong to different replica sets.
 //
 //   filling ──► sent ──── a response or a loss ────► answered
 //                │                                      ▲
@@ -12,7 +14,7 @@ import type { PeerResponse } from '../../../protocol/cluster-view.ts';
 import { BATCH_BYTES_MAX, BatchItems, ItemReader } from '../../../protocol/messages/batch-items.ts';
 import type { Request } from '../../../protocol/messages/messages.ts';
 import { EntryReader } from '../../../protocol/messages/read-items.ts';
-import type { ForwardedReads } from '../../quorum/forwarder.ts';
+import { ResponseCollector } from '../../quorum/response-collector.ts';
 import type { BatchDependencies } from '../batch-dependencies.ts';
 import type { Rules } from '../replica-sets.ts';
 import { ReadTally } from './read-tally.ts';
@@ -29,44 +31,35 @@ type State =
   | 'hedged'
   | 'answered';
 
-export class RemoteBatch implements ForwardedReads, RequestBatch {
+export class RemoteBatch extends ResponseCollector implements RequestBatch {
   readonly items = BatchItems.take();
   readonly reads: RemoteRead[] = [];
   readonly startMs: number;
   readonly askedMs: number;
-  readonly budgetMs: number;
+  /** Set by send(). */
+  request!: Request;
   readonly #dependencies: BatchDependencies;
   readonly #rules: Rules;
-  readonly #member: MemberIndex;
   #state: State = 'filling';
   /** Number of reads in the sent batch, of which several may share an item. */
   #readCount = 0;
   #timer: Timer | undefined;
 
   constructor(dependencies: BatchDependencies, rules: Rules, member: MemberIndex) {
-    const { clock, requestMs, view } = dependencies.context;
+    const { clock, view } = dependencies.context;
+    super(dependencies.context, dependencies.coordinator.forwarder.hedger, [member]);
     this.#dependencies = dependencies;
     this.#rules = rules;
-    this.#member = member;
     this.startMs = clock.monotonicMs();
     this.askedMs = view.wallMs();
-    this.budgetMs = requestMs;
   }
 
   get hasRoom(): boolean {
     return this.#state === 'filling' && this.items.length < BATCH_BYTES_MAX;
   }
 
-  get wasHedged(): boolean {
-    return this.#state === 'hedged';
-  }
-
   get isFinished(): boolean {
     return this.#state === 'answered';
-  }
-
-  get request(): Request {
-    return { kind: 'read-many', keyspace: this.#rules.keyspace.number, items: this.items.view() };
   }
 
   send(): void {
@@ -77,35 +70,45 @@ export class RemoteBatch implements ForwardedReads, RequestBatch {
       this.#readCount += read.readers.length;
     }
     this.#rules.window.getsInFlight += this.#readCount;
-    this.#dependencies.coordinator.forwarder.sendReads(this.#member, this);
+    const keyspace = this.#rules.keyspace.number;
+    this.request = { kind: 'read-many', keyspace, items: this.items.view() };
+    this.askAnother();
+    this.watch();
   }
 
-  onResponse(_: MemberIndex, reply: PeerResponse): void {
+  protected budgetAt(): number {
+    return this.context.requestMs;
+  }
+
+  protected addResponse(member: MemberIndex, reply: PeerResponse): boolean {
     const previous = this.#state;
     assert(previous === 'sent' || previous === 'hedged', 'a sent batch is answered once');
     this.#state = 'answered';
     this.#timer?.cancel();
     if (previous === 'sent') this.#dependencies.scheduler.endGets(this.#rules, this.#readCount);
-    if (reply.kind === 'read-copies') this.#addEntries(reply.entries);
+    if (reply.kind === 'read-copies') this.#addEntries(member, reply.entries);
     else {
       this.#forEachRead((read, { key }) => {
         if (read.isOpen && !read.askAnother(key)) read.fallBack(key, false);
       });
     }
     this.items.release();
+    return reply.kind === 'read-copies';
   }
 
-  onSlow(): void {
+  override onSlow(): void {
+    if (this.isFinished) return;
     this.hedge();
-    this.#timer ??= this.#dependencies.context.clock.after(SLOW_MS_MAX, () => {
+    this.#timer ??= this.context.clock.after(SLOW_MS_MAX, () => {
       this.#forEachRead((read, { key }) => read.isOpen && read.fallBack(key, false));
     });
   }
 
-  hedge(): boolean {
+  override hedge(): boolean {
     if (this.isFinished || this.wasHedged) return false;
     assert(this.#state === 'sent', 'only a sent batch is hedged');
     this.#state = 'hedged';
+    this.wasHedged = true;
     // A member that hangs must not hold back the next batches.
     this.#dependencies.scheduler.endGets(this.#rules, this.#readCount);
     this.#forEachRead((read, { key }) => read.isOpen && read.askAnother(key));
@@ -115,7 +118,7 @@ export class RemoteBatch implements ForwardedReads, RequestBatch {
   /**
    * Passes each entry to its remote read. An open remote read without a usable entry falls back.
    */
-  #addEntries(entries: Buffer): void {
+  #addEntries(member: MemberIndex, entries: Buffer): void {
     const { context, meters } = this.#dependencies;
     const answeredMs = context.view.wallMs();
     const tally = new ReadTally(meters);
@@ -125,7 +128,7 @@ export class RemoteBatch implements ForwardedReads, RequestBatch {
         const { index } = entry;
         // A malformed response may repeat an index.
         if (!needsEntry[index] || !this.reads[index]!.isOpen) continue;
-        needsEntry[index] = !this.reads[index]!.addEntry(this.#member, entry, answeredMs, tally);
+        needsEntry[index] = !this.reads[index]!.addEntry(member, entry, answeredMs, tally);
       }
     } catch (error) {
       if (!(error instanceof KvorumError)) throw error;
