@@ -38,8 +38,8 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
   {
     name: 'a replica that has lost a batch counts as a copy',
     file: 'src/dynamo/replication/fast-path/put-batch.ts',
-    text: '} else this.#replace(member, response);',
-    becomes: '} else this.#quorum.addAck(member);',
+    text: 'const isPerPut =',
+    becomes: 'return this.quorum.addAck(primary);\n    const isPerPut =',
     load: MANY_PIPELINES,
   },
   {

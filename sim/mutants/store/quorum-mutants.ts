@@ -21,8 +21,8 @@ export const QUORUM_MUTANTS: readonly Mutant[] = [
   {
     name: 'a replica that does not answer counts as a copy',
     file: 'src/dynamo/replication/quorum/replicated-write.ts',
-    text: 'this.#sendToFallbackFor(member);',
-    becomes: 'this.#count(member, true);',
+    text: 'this.sendToFallbackFor(primary);',
+    becomes: 'this.quorum.addAck(primary);',
   },
   {
     name: 'a put is not repeated if an older write has a later time',
@@ -36,8 +36,8 @@ export const QUORUM_MUTANTS: readonly Mutant[] = [
   {
     name: 'the copy of the coordinator counts before it is durable',
     file: 'src/dynamo/replication/quorum/replicated-write.ts',
-    text: 'this.#localWrite.durable.then(',
-    becomes: 'Promise.resolve().then(',
+    text: 'this.awaitLocalCopy(this.#localWrite.durable);',
+    becomes: 'this.awaitLocalCopy(Promise.resolve());',
   },
   {
     name: 'a replica confirms before its copy is durable',

@@ -294,7 +294,7 @@ export const REGISTER_MUTANTS: readonly Mutant[] = [
   {
     name: 'a put on the minority side stays exclusive',
     file: 'src/dynamo/replication/quorum/replicated-write.ts',
-    text: '&& this.#quorum.needsFallbacks',
+    text: '&& this.quorum.needsFallbacks',
     becomes: '&& false',
   },
   {
@@ -306,7 +306,7 @@ export const REGISTER_MUTANTS: readonly Mutant[] = [
   {
     name: 'a batch on the minority side stays exclusive',
     file: 'src/dynamo/replication/fast-path/put-batch.ts',
-    text: '&& this.#quorum.needsFallbacks',
+    text: '&& this.quorum.needsFallbacks',
     becomes: '&& false',
   },
 ];

@@ -57,6 +57,7 @@ export class KeyEvictor {
     const write = new ReplicatedWrite(this.#context, applied, {
       keyspace,
       at,
+      slot: at.slot,
       holders,
       own: view.self,
       ownDisk,

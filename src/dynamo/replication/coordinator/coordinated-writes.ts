@@ -518,8 +518,8 @@ export class CoordinatedWrites {
     const own = this.#placement.countedAs(located);
     const ownDisk = this.#ownDisk;
     const batches = this.#stores;
-    const put = { firstAttempt, isExclusive };
-    return { keyspace, at, holders, own, need, deadlineMs, ownDisk, batches, ...put };
+    const quorum = { keyspace, slot: at.slot, holders, own, need, ownDisk };
+    return { at, deadlineMs, batches, firstAttempt, isExclusive, ...quorum };
   }
 }
 

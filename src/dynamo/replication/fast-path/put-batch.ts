@@ -1,7 +1,7 @@
 // A batch of the fast-path puts from one event-loop tick whose keys have the same replicas. The
 // puts are already in the log and the memtable of this node, and are sent to the other replicas in
 // one request. For a replica that is known to be down, a fallback receives all of them in one
-// request, with hints.
+// request, with hints (quorum/sloppy-quorum-write.ts).
 //
 // As long as the responses accept every object, the batch is tracked as one write. Other
 // responses affect individual puts: a replica may outrank a put, or may fail unexpectedly,
@@ -10,53 +10,34 @@
 // pending, the last of them continues (pending-puts.ts).
 //
 //   filling ──► sent ──── W copies are durable ────► confirmed
-//                │                                      ▲
-//                └── all puts have left ──► dissolved ──┘
+//                │
+//                └── all puts have left ──────────► dissolved
 //
 // Responses keep arriving in the last two states, and lead to hints or shorter contexts.
 
 import { assert } from '../../../base/assert.ts';
-import type { Timer } from '../../../base/host/host.ts';
 import type { Slot } from '../../../base/ids.ts';
 import type { Actor, Dot } from '../../causality/dot.ts';
 import { decodeObject } from '../../causality/object-format.ts';
 import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
-import {
-  areLocal,
-  availableFallbacks,
-  fallbackDataCenter,
-  hasFallback,
-  type PeerResponse,
-  type RelayableCall,
-} from '../../protocol/cluster-view.ts';
+import { hasFallback, type PeerResponse } from '../../protocol/cluster-view.ts';
 import type { FastPathCounters } from '../../protocol/fast-path-counters.ts';
-import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { BatchItems } from '../../protocol/messages/batch-items.ts';
 import { ItemReader } from '../../protocol/messages/batch-items.ts';
 import type { OtherCopy, StoreManyRequest } from '../../protocol/messages/messages.ts';
-import type { QuorumRequirement } from '../../protocol/quorum-requirement.ts';
 import {
   type Change,
   type Failure,
   type PreparedReplies,
   SMALL_PART_BYTES_MAX,
   type WriteOutcome,
-  type WriteReceipt,
 } from '../../protocol/request.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
 import { transferMs } from '../load/admission.ts';
-import type { PendingWrite } from '../quorum/deadline-sweep.ts';
-import { GrowingReceipt } from '../quorum/growing-receipt.ts';
-import { takeFallback } from '../quorum/located-key.ts';
-import {
-  awaitPrimaries,
-  type ReplicatedWrite,
-  rankOfWritten,
-  sendAcrossDataCenters,
-} from '../quorum/replicated-write.ts';
+import { type ReplicatedWrite, rankOfWritten } from '../quorum/replicated-write.ts';
+import { type SloppyQuorumOptions, SloppyQuorumWrite } from '../quorum/sloppy-quorum-write.ts';
 import { splitStoreReplies } from '../quorum/store-batches.ts';
-import { WriteQuorum } from '../quorum/write-quorum.ts';
 import { decidePut, isSettledByOnePeer } from '../register/put-rules.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { FastPathCopies } from '../replica/fast-path-copies.ts';
@@ -106,10 +87,7 @@ export interface PutListener {
   onFinished(): void;
 }
 
-export interface PutBatchOptions {
-  readonly keyspace: Keyspace;
-  /** The primaries, including both old and new primaries during a slot migration. */
-  readonly holders: readonly MemberIndex[];
+export interface PutBatchOptions extends SloppyQuorumOptions {
   /** The replicas that serve reads. */
   readonly primaries: readonly MemberIndex[];
   /**
@@ -117,9 +95,6 @@ export interface PutBatchOptions {
    * batch.
    */
   readonly absent: readonly MemberIndex[];
-  /** Any one of the batch's slots. */
-  readonly slot: Slot;
-  readonly need: QuorumRequirement;
   /** See isExclusivePut(). */
   readonly isExclusive: boolean;
 }
@@ -133,9 +108,12 @@ type State =
   /** The puts that were still in the batch are acknowledged, and are never repeated. */
   | 'confirmed';
 
-export class PutBatch implements RelayableCall, PendingWrite {
+interface BatchReport {
+  readonly others: readonly OtherCopy[];
+}
+
+export class PutBatch extends SloppyQuorumWrite<BatchReport> {
   readonly items: BatchItems;
-  readonly receipt: WriteReceipt;
   /** Both grow with each large value. */
   deadlineMs: number;
   budgetMs: number;
@@ -143,8 +121,6 @@ export class PutBatch implements RelayableCall, PendingWrite {
   readonly #dependencies: PutBatchDependencies;
   readonly #options: PutBatchOptions;
   readonly #startMs: number;
-  readonly #quorum: WriteQuorum;
-  readonly #growingReceipt: GrowingReceipt;
   /**
    * For each item index, the client's pending replies and the number of the item's reply among
    * them.
@@ -177,10 +153,6 @@ export class PutBatch implements RelayableCall, PendingWrite {
   #outcomes: Map<number, Promise<WriteOutcome>> | undefined;
   /** The index of each key's last put among the first `count` puts. Few batches need it. */
   #lastPuts: { count: number; readonly indexes: Map<string, number> } | undefined;
-  /** The fallbacks contacted so far. Allocated on first use, because few batches need fallbacks. */
-  #triedFallbacks: MemberIndex[] | undefined;
-  /** Ends the wait for primaries when the quorum is reached only with fallbacks. */
-  #primariesTimer: Timer | undefined;
   #state: State = 'filling';
   /**
    * The promise of whenFinished(). Allocated on first use, because few callers wait for a batch.
@@ -193,7 +165,8 @@ export class PutBatch implements RelayableCall, PendingWrite {
     items: BatchItems,
     listener: PutListener,
   ) {
-    const { clock, requestMs, view } = dependencies.context;
+    super(dependencies.context, options);
+    const { clock, requestMs } = dependencies.context;
     this.#dependencies = dependencies;
     this.#options = options;
     this.items = items;
@@ -201,11 +174,7 @@ export class PutBatch implements RelayableCall, PendingWrite {
     this.#startMs = clock.monotonicMs();
     this.budgetMs = requestMs;
     this.deadlineMs = this.#startMs + requestMs;
-    const { keyspace, need, holders } = options;
-    this.request = { kind: 'store-many', keyspace: keyspace.number, items: items.view() };
-    this.#quorum = new WriteQuorum(need, holders, view, true);
-    this.#growingReceipt = new GrowingReceipt(this.#quorum, keyspace.durability, view);
-    this.receipt = this.#growingReceipt;
+    this.request = { kind: 'store-many', keyspace: options.keyspace.number, items: items.view() };
   }
 
   /** Number of puts in the batch. */
@@ -227,7 +196,7 @@ export class PutBatch implements RelayableCall, PendingWrite {
     return this.#state === 'confirmed';
   }
 
-  get #isFinished(): boolean {
+  protected isDecided(): boolean {
     return this.#state === 'confirmed' || this.#state === 'dissolved';
   }
 
@@ -246,7 +215,7 @@ export class PutBatch implements RelayableCall, PendingWrite {
   /** Resolves when each put has its outcome, or has left the batch. */
   whenFinished(): Promise<void> {
     this.#finished ??= Promise.withResolvers();
-    if (this.#isFinished) this.#finished.resolve();
+    if (this.isDecided()) this.#finished.resolve();
     return this.#finished.promise;
   }
 
@@ -298,22 +267,17 @@ export class PutBatch implements RelayableCall, PendingWrite {
   send(via: MergedRequests): void {
     assert(this.#state === 'filling', 'a batch is sent once');
     this.#state = 'sent';
-    const { context, coordinator } = this.#dependencies;
+    const { context } = this;
     const { view } = context;
     const { absent, holders, keyspace, primaries } = this.#options;
     const down = absent.length === 0 ? absent : absent.filter((member) => !view.isAlive(member));
     const others = holders.filter((member) => member !== view.self && !down.includes(member));
     this.request = { kind: 'store-many', keyspace: keyspace.number, items: this.items.view() };
-    if (others.length === 0) coordinator.ownDisk.add(this);
-    else if (areLocal(view, others)) via.sendRequest(others, this);
-    else sendAcrossDataCenters(context, others, this);
+    this.sendToPrimaries(others, via);
     context.rollback.shareSync();
     if (holders !== primaries) context.primarySwitch.addWrite(this.#whenAllEnded());
     this.#durable = this.#whenDurable();
-    this.#durable.then(
-      () => this.#recordLocalResult(true),
-      () => this.#recordLocalResult(false),
-    );
+    this.awaitLocalCopy(this.#durable);
     // Contact the fallbacks of down replicas immediately, so that these requests share frames with
     // the other requests.
     for (const member of down) this.onResponse(member, { kind: 'lost', wasSent: false });
@@ -337,15 +301,26 @@ export class PutBatch implements RelayableCall, PendingWrite {
     return last.keys();
   }
 
-  onResponse(member: MemberIndex, response: PeerResponse): void {
+  protected listKeys(): readonly KeyAt[] {
+    const keys: KeyAt[] = [];
+    for (const item = this.#readItems(); item.next(); ) {
+      const { key } = item;
+      keys.push({ keyspace: key.keyspace, slot: key.slot, key: Buffer.from(key.view()) });
+    }
+    return keys;
+  }
+
+  protected readPrimaryReport(primary: MemberIndex, { others }: BatchReport): boolean {
     assert(this.#state !== 'filling', 'only a sent batch gets responses');
-    if (response.kind === 'stored-many') {
-      this.#handleOtherWrites(response.others);
-      if (this.#unbatched !== undefined) this.#passToUnbatched(member, response.others);
-      this.#confirmed.push(member);
-      this.#quorum.addAck(member);
-    } else this.#replace(member, response);
-    this.#conclude();
+    this.#handleOtherWrites(others);
+    if (this.#unbatched !== undefined) this.#passToUnbatched(primary, others);
+    this.#confirmed.push(primary);
+    return true;
+  }
+
+  protected readFallbackReport(_: MemberIndex, { others }: BatchReport): boolean {
+    this.#handleOtherWrites(others);
+    return true;
   }
 
   #passToUnbatched(member: MemberIndex, others: readonly OtherCopy[]): void {
@@ -353,46 +328,16 @@ export class PutBatch implements RelayableCall, PendingWrite {
     for (const [index, write] of this.#unbatched ?? []) write?.onResponse(member, replyTo(index));
   }
 
-  /** Lets a fallback store the puts that `member` did not store, or keeps hints for it. */
-  #replace(member: MemberIndex, response: PeerResponse): void {
-    const { view } = this.#dependencies.context;
+  /** Puts that have left the batch contact their own fallbacks. */
+  protected onAbsent(primary: MemberIndex, response: PeerResponse): void {
+    const { view } = this.context;
     const { absent, keyspace, slot } = this.#options;
-    const isPerPut = !absent.includes(member) && hasFallback(view, keyspace, slot, member);
+    const isPerPut = !absent.includes(primary) && hasFallback(view, keyspace, slot, primary);
     if (isPerPut) this.#unbatch(this.#numbers.keys());
-    for (const write of this.#unbatched?.values() ?? []) write?.onResponse(member, response);
-    this.#lost.push(member);
-    this.#quorum.recordAbsent(member);
-    if (isPerPut) this.#quorum.addFailure(member);
-    else this.#sendToFallback(member);
-  }
-
-  /**
-   * Sends the batch to the next fallback for `holder`. Puts that have left the batch contact their
-   * own fallbacks.
-   */
-  #sendToFallback(holder: MemberIndex): void {
-    const { clock, peers, replica, requestMs, view } = this.#dependencies.context;
-    const { keyspace, slot } = this.#options;
-    const tried = (this.#triedFallbacks ??= []);
-    const where = fallbackDataCenter(view, keyspace, holder);
-    const fallback = takeFallback(availableFallbacks(view, keyspace, slot, where), tried);
-    const target = view.nodeNumber(holder);
-    // Once the outcome is known, no client is waiting, so the fallback gets a full timeout.
-    const budgetMs = this.#isFinished ? requestMs : this.deadlineMs - clock.monotonicMs();
-    if (fallback === undefined || budgetMs <= 0) {
-      replica.hinted.addHints(target, keysIn(this.#readItems()));
-      this.#quorum.addFailure(holder);
-      return;
-    }
-    const onResponse = (_: MemberIndex, response: PeerResponse) => {
-      if (response.kind === 'stored-many') {
-        this.#handleOtherWrites(response.others);
-        this.#quorum.addFallback(holder, fallback);
-      } else this.#sendToFallback(holder);
-      this.#conclude();
-    };
-    const request = { ...this.request, kind: 'store-hints', target } as const;
-    peers.sendRequest([fallback], { request, budgetMs, onResponse });
+    for (const write of this.#unbatched?.values() ?? []) write?.onResponse(primary, response);
+    this.#lost.push(primary);
+    if (isPerPut) this.quorum.addFailure(primary);
+    else this.sendToFallbackFor(primary);
   }
 
   /** Removes from the batch the puts that are not settled, given a node's other writes. */
@@ -406,48 +351,33 @@ export class PutBatch implements RelayableCall, PendingWrite {
     };
     const leaving: number[] = [];
     for (const { context, index, verdict } of others) {
-      const isRolledBack = this.#dependencies.context.replica.learnContext(context);
+      const isRolledBack = this.context.replica.learnContext(context);
       if (isRolledBack || decidePut({ ...progress, verdict }) !== 'settled') leaving.push(index);
       this.#closable?.delete(index);
     }
     if (!this.#isConfirmed) this.#unbatch(leaving);
   }
 
-  /**
-   * Stops waiting when the local disk has not responded in time. Each put then reports its own
-   * progress.
-   */
+  /** Each put reports its own progress. */
   giveUp(): void {
     this.#unbatch(this.#numbers.keys());
     for (const write of this.#unbatched?.values() ?? []) write?.giveUp();
   }
 
-  #recordLocalResult(isDurable: boolean): void {
-    const { context, coordinator } = this.#dependencies;
-    coordinator.ownDisk.delete(this);
+  protected override countLocalCopy(isDurable: boolean): void {
     this.#listener.onLogged();
-    if (isDurable) {
-      this.#quorum.addAck(context.view.self);
-    } else {
-      this.#unbatch(this.#numbers.keys());
-      this.#quorum.addFailure(context.view.self);
-    }
-    this.#conclude();
+    if (!isDurable) this.#unbatch(this.#numbers.keys());
+    super.countLocalCopy(isDurable);
   }
 
-  #conclude(): void {
-    const quorum = this.#quorum;
-    const { clock, view } = this.#dependencies.context;
-    const state = this.#isConfirmed ? 'reached' : quorum.state();
-    if (state === 'impossible') this.#unbatch(this.#numbers.keys());
-    if (!this.#isConfirmed && state === 'reached') {
-      if (!quorum.canSucceedWithoutFallbacks()) this.#confirm();
-      else this.#primariesTimer ??= awaitPrimaries(clock, this.deadlineMs, () => this.#confirm());
-    } else if (quorum.waitsOnlyFor(view.self)) this.#dependencies.coordinator.ownDisk.add(this);
-    if (!quorum.isComplete()) return;
-    this.#growingReceipt.settle();
+  /** An individual write may still succeed, with the fallbacks of its own slot. */
+  protected onImpossible(): void {
+    this.#unbatch(this.#numbers.keys());
+  }
+
+  protected onComplete(): void {
     // An individual write shortens its context once every replica has confirmed it.
-    if (this.#closable !== undefined && quorum.isEverywhere()) this.#unbatch(this.#closable);
+    if (this.#closable !== undefined && this.quorum.isEverywhere()) this.#unbatch(this.#closable);
     this.items.release();
   }
 
@@ -459,16 +389,16 @@ export class PutBatch implements RelayableCall, PendingWrite {
   }
 
   /** Acknowledges all puts that are still in the batch, once W copies of them are durable. */
-  #confirm(): void {
-    // Each put is written again as an ordinary sibling (register/put-rules.ts).
-    if (this.#options.isExclusive && this.#quorum.needsFallbacks)
+  protected onReached(): void {
+    assert(this.#state === 'sent', 'a sent batch is confirmed once');
+    if (this.#options.isExclusive && this.quorum.needsFallbacks) {
+      // Each put is written again as an ordinary sibling (register/put-rules.ts).
       this.#unbatch(this.#numbers.keys());
-    const previous = this.#state;
-    assert(previous === 'sent' || previous === 'dissolved', 'a sent batch is confirmed once');
+      return;
+    }
     this.#state = 'confirmed';
-    this.#primariesTimer?.cancel();
     if (this.#dependencies.openPuts.hasOpenBefore(this)) this.#recordOvertaking();
-    if (previous === 'sent') this.#end();
+    this.#end();
     const unbatched = this.#unbatched;
     const count = this.#numbers.length;
     let forwarded = 0;
@@ -490,7 +420,7 @@ export class PutBatch implements RelayableCall, PendingWrite {
       const object = Buffer.from(value.view());
       const decoded = decodeObject(object);
       const { context } = decoded;
-      const rank = rankOfWritten(this.#dependencies.context.view, object);
+      const rank = rankOfWritten(this.context.view, object);
       const known = { dot: firstSibling(decoded).dot, context, previous: undefined, object, rank };
       const outcome = Promise.resolve({ kind: 'ok', ...known, receipt: this.receipt } as const);
       this.#dependencies.openPuts.recordFinished(nameOf(key), { dot: known.dot, outcome });
@@ -590,7 +520,7 @@ export class PutBatch implements RelayableCall, PendingWrite {
 
   /** Resolves when the puts that were added so far are as durable as the keyspace requires. */
   #whenDurable(): Promise<void> {
-    const { replica } = this.#dependencies.context;
+    const { replica } = this.context;
     const durable = replica.whenKept(this.#options.keyspace, { sequence: this.#sequence });
     if (this.#delayed === undefined) return Promise.resolve(durable);
     return Promise.all([durable, this.#delayed]).then(() => undefined);
@@ -610,15 +540,6 @@ export class PutBatch implements RelayableCall, PendingWrite {
       replies.correct(number, { kind: 'failed', error });
     }
   }
-}
-
-function keysIn(reader: ItemReader): readonly KeyAt[] {
-  const keys: KeyAt[] = [];
-  while (reader.next()) {
-    const { key } = reader;
-    keys.push({ keyspace: key.keyspace, slot: key.slot, key: Buffer.from(key.view()) });
-  }
-  return keys;
 }
 
 const NO_DOT: Dot = { actor: 0 as Actor, counter: Number.POSITIVE_INFINITY };

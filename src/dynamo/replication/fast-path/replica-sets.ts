@@ -241,6 +241,8 @@ export class ReplicaSets {
       primaries,
       holders,
       absent,
+      own: view.self,
+      ownDisk: this.#coordinator.ownDisk,
       need,
       isExclusive: this.#coordinator.isExclusivePut({ holders, keyspace }, need),
       r: clause.needed,

@@ -1,5 +1,9 @@
 // Batches the objects of all writes in one event-loop tick for the other primaries. Writes with the
 // same primaries share one request and one response, which is split among the writes.
+//
+// These objects come from individual writes and from repair, and each has its own deadline. The
+// fast path does not batch here, because that would cost a buffer and a call object for each put.
+// It encodes its puts directly into their request (fast-path/put-batch.ts).
 
 import { KeySpan } from '../../../parts/storage/engine.ts';
 import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
