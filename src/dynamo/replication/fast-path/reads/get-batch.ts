@@ -1,9 +1,9 @@
 // A batch of the fast-path reads from one event-loop tick whose keys have the same primaries. This
 // node has read its local copies, and asks R − 1 other primaries which of their versions differ.
-// Usually none differs, and the reads are confirmed. A read falls back if its versions differ, if
-// its value has expired meanwhile, or if too few members respond.
+// Usually none differs, and the reads are confirmed. A read becomes a quorum read if its versions
+// differ, if its value has expired meanwhile, or if too few members respond.
 //
-// Reads that have found the same version of a key share one item, and one fallback.
+// Reads that have found the same version of a key share one item, and one quorum read.
 //
 //   filling ──► sent ─┬─ R have compared, and the local copies are durable ──► confirmed
 //                     └─ too few respond, or the local disk is slow ─────────► abandoned
