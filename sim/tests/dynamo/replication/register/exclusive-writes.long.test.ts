@@ -170,7 +170,11 @@ test('a batch that reaches W with a fallback leaves a sibling', async () => {
   await split.split(side, [absent]);
   split.world.network.partition(side, [silent, absent]);
   equal(await split.run(minority, 'SET {a}gradual minority'), 'OK');
+  // The coordinator gets no chance to correct the put after its reply.
+  split.cluster.crash(minority);
+  await split.world.runFor(SETTLE_MS);
   equal(await split.run(silent, 'SET {a}gradual majority'), 'OK');
+  await split.world.settle(split.cluster.start(minority));
   await split.heal();
   const values = ['minority', 'majority'];
   deepEqual(findValues(await split.run(minority, 'KV.GET {a}gradual'), values), values);
