@@ -53,35 +53,22 @@ export async function* readFeed(
   consumer: string,
   options: ChangesOptions,
 ): AsyncGenerator<FeedPart, void> {
-  const { fields, retentionSeconds } = checkFeedOptions(consumer, options);
+  const position = new FeedPosition(consumer, options);
   const { signal } = options;
   const path = `/v1/keyspaces/${encodeURIComponent(cluster.options.keyspace)}/changes`;
   const tunnel = new HttpTunnel(cluster);
-  let { cursor, from } = options;
   // A feed that cannot start fails like any request. After that it waits for the cluster.
   let giveUpAtMs = performance.now() + cluster.options.timeoutMs;
   let pauseMs = RETRY_PAUSE_MS.min;
-  // The first pass over the keyspace may have begun before this call, and so lack recent writes.
-  let passesLeft = options.untilCaughtUp ? 2 : Number.POSITIVE_INFINITY;
   try {
-    while (passesLeft > 0) {
+    while (!position.isAtEnd) {
       signal?.throwIfAborted();
-      const body = {
-        ...fields,
-        ...(cursor === undefined ? { from, retentionSeconds, waitMs: 0 } : { cursor }),
-      };
       try {
+        const body = position.toRequestBody();
         const response = tunnel.send({ method: 'POST', path, body, waitMs: 2 * WAIT_MS, signal });
         for await (const part of splitPage(response)) {
           giveUpAtMs = Number.POSITIVE_INFINITY;
-          if (part.kind === 'reset') {
-            // The old cursor describes the copy that the caller now discards.
-            cursor = undefined;
-            from = 'copy';
-          } else if (part.kind === 'cursor') {
-            cursor = part.cursor;
-            if (part.isCaughtUp) passesLeft -= 1;
-          }
+          position.advance(part);
           yield part;
         }
         pauseMs = RETRY_PAUSE_MS.min;
@@ -97,6 +84,43 @@ export async function* readFeed(
     }
   } finally {
     tunnel.disconnect();
+  }
+}
+
+/** The place in the feed at which the next request continues. */
+class FeedPosition {
+  readonly #checked: ReturnType<typeof checkFeedOptions>;
+  #cursor: ChangesOptions['cursor'];
+  #from: ChangesOptions['from'];
+  #passesLeft: number;
+
+  constructor(consumer: string, options: ChangesOptions) {
+    this.#checked = checkFeedOptions(consumer, options);
+    this.#cursor = options.cursor;
+    this.#from = options.from;
+    // The first pass over the keyspace may have begun before this call, and so lack recent writes.
+    this.#passesLeft = options.untilCaughtUp ? 2 : Number.POSITIVE_INFINITY;
+  }
+
+  get isAtEnd(): boolean {
+    return this.#passesLeft <= 0;
+  }
+
+  toRequestBody() {
+    const { fields, retentionSeconds } = this.#checked;
+    if (this.#cursor !== undefined) return { ...fields, cursor: this.#cursor };
+    return { ...fields, from: this.#from, retentionSeconds, waitMs: 0 };
+  }
+
+  advance(part: FeedPart): void {
+    if (part.kind === 'reset') {
+      // The old cursor describes the copy that the caller discards.
+      this.#cursor = undefined;
+      this.#from = 'copy';
+    } else if (part.kind === 'cursor') {
+      this.#cursor = part.cursor;
+      if (part.isCaughtUp) this.#passesLeft -= 1;
+    }
   }
 }
 
