@@ -105,7 +105,7 @@ export abstract class SloppyQuorumWrite<Report> implements RelayableCall, Pendin
 
   /** Counts a primary's copy, or turns to a fallback if the primary has not stored it. */
   onResponse(primary: MemberIndex, response: PeerResponse): void {
-    if (!confirmsCopy(response)) {
+    if (!confirmsCopy(response, this.request)) {
       this.quorum.recordAbsent(primary);
       this.onAbsent(primary, response);
     } else if (this.readPrimaryReport(primary, response as Report)) this.quorum.addAck(primary);
@@ -130,7 +130,7 @@ export abstract class SloppyQuorumWrite<Report> implements RelayableCall, Pendin
       return;
     }
     const onResponse = (_: MemberIndex, response: PeerResponse) => {
-      if (!confirmsCopy(response)) this.sendToFallbackFor(primary);
+      if (!confirmsCopy(response, this.request)) this.sendToFallbackFor(primary);
       else if (this.readFallbackReport(fallback, response as Report))
         this.quorum.addFallback(primary, fallback);
       else this.quorum.addFailure(primary);
@@ -192,8 +192,8 @@ export abstract class SloppyQuorumWrite<Report> implements RelayableCall, Pendin
   }
 }
 
-function confirmsCopy({ kind }: PeerResponse): boolean {
-  return kind === 'stored' || kind === 'stored-many';
+function confirmsCopy({ kind }: PeerResponse, request: RelayableRequest): boolean {
+  return kind === (request.kind === 'store-copy' ? 'stored' : 'stored-many');
 }
 
 function withHint(request: RelayableRequest, target: number) {
