@@ -80,7 +80,7 @@ interface MemberRecord {
   respondedMs: number;
   /** Monotonic time since which a request has waited for any response; undefined if none has. */
   awaitedMs: number | undefined;
-  /** The waits for the member that have ended with a response. */
+  /** The recent maximum of the times that this node waited for the member's responses. */
   readonly delays: RecentMaximum;
   isSilent: boolean;
   isStalled: boolean;
@@ -174,7 +174,10 @@ export class FailureDetector {
     return this.#recordOf(member).isSilent;
   }
 
-  /** The verdict on the member's link. It outlasts responses, outages and restarts. */
+  /**
+   * Whether the link to the member is marked as stalled. Only setStalled() changes the mark;
+   * responses, outages and restarts of the member do not.
+   */
   isStalled(member: number): boolean {
     return this.#recordOf(member).isStalled;
   }
@@ -270,7 +273,7 @@ export class FailureDetector {
     if (record.state !== 'alive') this.#updateState(member, nowMs);
   }
 
-  /** An outage says nothing about the delays of a working member, so it does not count. */
+  /** Records how long this node waited for a response. Waits during an outage are ignored. */
   #recordDelay(record: MemberRecord, nowMs: number, tookMs = 0): void {
     const waitedMs = Math.max(tookMs, nowMs - (record.awaitedMs ?? nowMs));
     const delayMs = Math.min(waitedMs, nowMs - record.respondedMs);

@@ -524,7 +524,7 @@ export class LogStructuredEngine implements Engine {
     return this.#closing;
   }
 
-  /** Of several faults, the one that rejects writes comes first. */
+  /** The current disk fault, if any. A fault that rejects writes takes precedence. */
   get #diskFault(): DiskFault | undefined {
     if (this.#log.fault !== undefined) return this.#log.fault;
     if (this.state === 'disk-full') return 'full';

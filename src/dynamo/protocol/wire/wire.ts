@@ -44,7 +44,7 @@ const RELAY = 4;
 const RELAYED = 5;
 /** The byte that precedes the cluster UUID. No message begins with this byte. */
 const UUID_MARK = Buffer.of(6);
-/** The same for the cluster time. */
+/** The byte that precedes the cluster time. No message begins with this byte. */
 const CLUSTER_TIME_MARK = Buffer.of(8);
 const CLUSTER_TIME_BYTES = 6;
 const DIRECTIONS = {

@@ -381,7 +381,10 @@ export class CoordinatedWrites {
     return this.#writeAndReplicate(request, located, options);
   }
 
-  /** Such a string is from before a change of the conflict rule, or from a restore. */
+  /**
+   * Whether the write would add a sibling beside a paged string. A keyspace with siblings has paged
+   * strings only after a change of its conflict rule or a restore.
+   */
   #leavesPagedSibling(
     { condition, context }: WriteRequest,
     { keyspace }: LocatedKey,
@@ -393,7 +396,10 @@ export class CoordinatedWrites {
     return isPagedString(live) && !covers(context, live.dot);
   }
 
-  /** Siblings are compared, merged and saved whole, so the string is first rewritten. */
+  /**
+   * Rewrites a paged string as one value and then runs the write, because siblings are compared,
+   * merged and saved whole.
+   */
   async #writeBesidePages(
     request: WriteRequest,
     located: LocatedKey,

@@ -66,7 +66,10 @@ export class BatchedRequests implements KeyRequests, PreparedReplies {
   /** The request that is being offered to the fast path, and whether it needs no confirmation. */
   #index = 0;
   #isFinal = false;
-  /** Whether that request is the first attempt of a write. It waits for the disk only once. */
+  /**
+   * Whether the request being offered to the fast path is the first attempt of a write. Only the
+   * first attempt may wait for its key to be read from disk.
+   */
   #mayWaitForKey = false;
   /** The indexes of the reads that wait for their turn at the coordinator. */
   #waitingReads: number[] | undefined;

@@ -114,7 +114,7 @@ interface BatchReport {
 
 export class PutBatch extends SloppyQuorumWrite<BatchReport> {
   readonly items: BatchItems;
-  /** Both grow with each large value. */
+  /** The batch's monotonic deadline. It and `budgetMs` grow with each large value. */
   deadlineMs: number;
   budgetMs: number;
   request: StoreManyRequest;
@@ -149,7 +149,7 @@ export class PutBatch extends SloppyQuorumWrite<BatchReport> {
   readonly #lost: MemberIndex[] = [];
   /** The puts that have left the batch, by item index. */
   #unbatched: Map<number, UnbatchedPut> | undefined;
-  /** The outcomes of these puts. */
+  /** The outcomes of the puts that have left the batch, by item index. */
   #outcomes: Map<number, Promise<WriteOutcome>> | undefined;
   /** The index of each key's last put among the first `count` puts. Few batches need it. */
   #lastPuts: { count: number; readonly indexes: Map<string, number> } | undefined;
@@ -358,7 +358,7 @@ export class PutBatch extends SloppyQuorumWrite<BatchReport> {
     if (!this.#isConfirmed) this.#unbatch(leaving);
   }
 
-  /** Each put reports its own progress. */
+  /** Turns all puts into individual writes and gives up each, so each reports its own progress. */
   giveUp(): void {
     this.#unbatch(this.#numbers.keys());
     for (const write of this.#unbatched?.values() ?? []) write?.giveUp();
@@ -370,7 +370,10 @@ export class PutBatch extends SloppyQuorumWrite<BatchReport> {
     super.countLocalCopy(isDurable);
   }
 
-  /** An individual write may still succeed, with the fallbacks of its own slot. */
+  /**
+   * Called when the batch cannot reach its quorum. The puts continue as individual writes, which
+   * may still succeed with the fallbacks of their own slots.
+   */
   protected onImpossible(): void {
     this.#unbatch(this.#numbers.keys());
   }

@@ -67,7 +67,7 @@ const SLOW_BATCH_MS = 250;
 const HARD_LIMIT_FACTOR = 2;
 /** No further write is admitted while writes with this many bytes of values are in flight. */
 const BYTES_MAX = 64 * 1024 * 1024;
-/** The allowance for writes while the commit log is behind. It is small beside that backlog. */
+/** Maximum memory of the unsynced writes that are admitted while the commit log is behind. */
 const UNSYNCED_BYTES_MAX = 512 * 1024;
 /** Memory of an unsynced write in addition to its value. */
 const WRITE_BYTES = 1_024;
@@ -89,7 +89,10 @@ export interface Gate {
   readonly hasSparePermits?: boolean;
   /** Defined while writes pause for a snapshot, and resolves when they resume. */
   readonly writePause?: Promise<void> | undefined;
-  /** The monotonic time at which the last such pause ended. Earlier waiting is no overload. */
+  /**
+   * The monotonic time at which the last `writePause` ended. Time spent waiting before then does
+   * not count as overload.
+   */
   readonly resumedMs?: number;
   /**
    * Whether no permit is free for this request class. If so, requests that can wait should wait.
@@ -243,7 +246,10 @@ export class Admission implements Gate {
     return isShareUsed || this.#bytes >= BYTES_MAX || this.#isSyncBehind();
   }
 
-  /** While the result is true, each sync is treated like a permit that becomes free. */
+  /**
+   * Whether the commit log is behind and UNSYNCED_BYTES_MAX is used up. If so, waiting requests are
+   * notified after the next sync, as if a permit had become free.
+   */
   #isSyncBehind(): boolean {
     const engine = this.#engine;
     if (this.#unsyncedBytes < UNSYNCED_BYTES_MAX || !engine?.isSyncBehind) return false;
@@ -257,7 +263,10 @@ export class Admission implements Gate {
     return true;
   }
 
-  /** A write that finds the commit log behind uses the allowance until that backlog is synced. */
+  /**
+   * If the commit log is behind, counts a write against UNSYNCED_BYTES_MAX until the current
+   * backlog is synced.
+   */
   #countUnsynced(bytes: number): void {
     const engine = this.#engine;
     if (!engine?.isSyncBehind) return;

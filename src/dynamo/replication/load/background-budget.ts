@@ -13,7 +13,10 @@
 import { type Clock, type Job, sleep } from '../../../base/host/host.ts';
 import { CLIENT_WEIGHT_MAX, ClientWeight, type Demand } from './client-weight.ts';
 
-/** Beside the clients of an overloaded node, weights of 8, 4 and 2 get 33, 20 and 11 % of it. */
+/**
+ * The weight of each kind of background work. Competing with the clients of an overloaded node,
+ * weights of 8, 4 and 2 get 33, 20 and 11 % of the node's time.
+ */
 const WEIGHTS = {
   /** Moves slots to their new replicas, which may be what ends the overload. */
   transfer: 8,
@@ -83,7 +86,7 @@ class Account implements WorkTimes {
   jobMs = 0;
   /** The time charged, divided by the weight. The waiting kind with the least goes next. */
   virtualMs = 0;
-  /** The monotonic time at which its bytes are paid for, or its rest ends. */
+  /** The monotonic time until which the byte rate limit or restAfter() delays this kind. */
   allowedMs = 0;
   readonly waiting: (() => void)[] = [];
   readonly weight: number;

@@ -27,11 +27,14 @@ export const NO_DEMAND: Demand = {
 export const CLIENT_WEIGHT_MAX = 16;
 /** The weight after the first delay. */
 const WEIGHT_AT_FIRST = 2;
-/** Without delays, the weight falls from its maximum to zero in 1.6 seconds. */
+/**
+ * The factor by which the weight falls in each window without delays. It takes the weight from its
+ * maximum to zero in 1.6 seconds.
+ */
 const DECAY = 0.8;
 const WEIGHT_MIN = 0.5;
 
-/** The period of a CPU quota, and enough for ten probes. */
+/** The length of a measurement window: the period of a CPU quota, and enough for ten probes. */
 const WINDOW_MS = 100;
 const PROBE_MS = 10;
 /** Timers count whole milliseconds, and may wait for a slice of background work. */

@@ -88,7 +88,10 @@ export class PauseDetector {
     return sinceMs < this.#wokeMs;
   }
 
-  /** Every question calls this, because sockets may be read before the first tick after a pause. */
+  /**
+   * Records a pause if the process has not run for too long. Every query method calls this, because
+   * sockets may be read before the first tick after a pause.
+   */
   #detectPause(nowMs: number): void {
     const gapMs = nowMs - this.#awakeMs;
     if (gapMs > 0 && nowMs - this.#tickMs <= IDLE_TICK_MS) this.#awakeMs = nowMs;

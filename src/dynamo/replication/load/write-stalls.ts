@@ -128,7 +128,10 @@ export class WriteStalls {
     return stalled.promise as Promise<T>;
   }
 
-  /** Waiting is useless if the disk is full or has failed, because no flush will finish. */
+  /**
+   * Whether a write that failed with this error may wait and retry. It may not if the disk is full
+   * or has failed, because no flush will finish.
+   */
   #mayRetry(error: unknown): boolean {
     return hasCode(error, 'OVERLOADED') && this.#dependencies.engine.condition().state === 'open';
   }

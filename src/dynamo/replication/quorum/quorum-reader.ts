@@ -60,7 +60,10 @@ export interface QuorumReadOptions {
   /** A context that the result must cover. If necessary, every replica is queried. */
   readonly after?: VersionVector | undefined;
   readonly deadlineMs: number;
-  /** Such a read waits for no tentative put, because that put may be waiting for the read. */
+  /**
+   * Whether the read is part of a write. If so, it does not wait for tentative puts, because they
+   * may be waiting for this read.
+   */
   readonly isForWrite?: boolean;
 }
 

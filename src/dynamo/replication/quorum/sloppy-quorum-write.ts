@@ -85,7 +85,10 @@ export abstract class SloppyQuorumWrite<Report> implements RelayableCall, Pendin
   /** Whether no client waits for this write any more. */
   protected abstract isDecided(): boolean;
   protected abstract listKeys(): readonly KeyAt[];
-  /** These two read the report of a node that stored the write, and return whether it counts. */
+  /**
+   * Reads the report of a primary that stored the write. Returns whether its copy counts towards
+   * the quorum. readFallbackReport() does the same for a fallback.
+   */
   protected abstract readPrimaryReport(primary: MemberIndex, report: Report): boolean;
   protected abstract readFallbackReport(fallback: MemberIndex, report: Report): boolean;
   /** Must call sendToFallbackFor(), or record the failure of the primary. */

@@ -41,7 +41,10 @@ const PAUSES_MS = [2, 20, 150];
  */
 export const LARGE_SLOT_KEYS = 1_000;
 const LARGE_SLOT_PAUSE_MS = 800;
-/** If more slots differ, as after an outage, that wait is cheaper than a look at each slot. */
+/**
+ * If more slots differ, as after an outage, waiting LARGE_SLOT_PAUSE_MS is cheaper than checking
+ * the size of each slot.
+ */
 const EXAMINED_SLOTS_MAX = 256;
 
 /** The digest of a slot on each replica, in the order of the members. */

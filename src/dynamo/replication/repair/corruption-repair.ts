@@ -71,11 +71,11 @@ const CHECK_INTERVAL_MS = 1_000;
  * Number of slots checked concurrently. Each check makes another node read its copy of the slot.
  */
 const CHECK_CONCURRENCY = 8;
-/** Number of slots for which the actor is renewed once. */
+/** Maximum number of slots that are rebuilt together, after one switch to a new actor. */
 const BATCH_SLOTS = 256;
 /** The surveys of slots with this many keys end together, so that one record marks them all. */
 const GROUP_KEYS = 4_096;
-/** Each pass reads the ranges that were written during the previous pass. */
+/** Maximum number of passes that reread the ranges written during the previous pass. */
 const CATCH_UP_PASSES_MAX = 16;
 
 export class CorruptionRepairer {
@@ -163,7 +163,7 @@ export class CorruptionRepairer {
     return this.#corruptSlots(keyspace).length === 0;
   }
 
-  /** Takes steps 2 and 3. */
+  /** Repairs slots without other replicas (steps 2 and 3 in the file header). */
   async #repairLocally(keyspace: Keyspace, slots: readonly Slot[]): Promise<void> {
     const { clock, engine } = this.#context;
     await sleep(clock, 0);
@@ -189,7 +189,10 @@ export class CorruptionRepairer {
     });
   }
 
-  /** On a full disk, the later steps still work, because they write no values. */
+  /**
+   * Rewrites the readable entries of the slot (step 2). Returns false if the disk is full; the
+   * later steps still work then, because they write no values.
+   */
   async #salvage(keyspace: Keyspace, slot: Slot): Promise<boolean> {
     const at = { keyspace: keyspace.number, slot };
     try {

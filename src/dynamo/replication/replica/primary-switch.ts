@@ -16,7 +16,10 @@ import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { BaseContext } from './base-context.ts';
 
-/** The longest delay, in request timeouts. Requests go on even if an old primary hangs. */
+/**
+ * The longest wait for the old primaries, as a fraction of the request timeout. It lets requests
+ * continue even if an old primary hangs.
+ */
 const WAIT_TIMEOUTS = 1 / 3;
 
 /** Resolves when the member has finished its earlier writes, or is lost. It never rejects. */

@@ -128,7 +128,10 @@ export class Replica {
   readonly #writer: CopyWriter;
   readonly #builder: WriteBuilder;
   readonly #keyLocks = new KeyLocks();
-  /** Keeps the order of the writes that wait for a mark. The applying needs the key lock itself. */
+  /**
+   * Orders the writes that wait for a logged write of their key to be applied. They cannot wait
+   * under the key lock, because applying the logged write needs that lock.
+   */
   readonly #waitingWrites = new KeyLocks();
 
   constructor(context: ReplicaContext) {
@@ -506,7 +509,10 @@ export class Replica {
     return { context, verdict, sequence, durable };
   }
 
-  /** Large exclusive writes that race would add up to more than a frame can carry. */
+  /**
+   * Discards the hidden siblings of an object that exceeds the size limit. Otherwise concurrent
+   * large exclusive writes could add up to more than a frame can carry.
+   */
   #limitSize(keyspace: Keyspace, at: KeyAt, merged: StoredObject): StoredObject {
     if (merged.siblings.length <= 1) return merged;
     const bytes = merged.siblings.reduce((sum, { value }) => sum + value.length, 0);

@@ -29,7 +29,10 @@ import type { RollbackDetector } from './recovery/rollback-detector.ts';
 
 /** The kind of the records. */
 const SYNC_POINTS = 12;
-/** A terabyte arrives in 16,000 tables. They share their points, so that the records stay small. */
+/**
+ * Transferred slots join the previous group until it has this many slots. Sharing a sync point
+ * keeps the records small: a terabyte arrives in 16,000 tables.
+ */
 const GROUP_SLOTS_MIN = 64;
 
 /** The slots of one keyspace that have the same sync point with one member. */

@@ -224,7 +224,10 @@ export class Purge {
     return slots;
   }
 
-  /** Counting the pages of a slot reads them, which a repair from a sync point does not. */
+  /**
+   * Whether the slot is too large to repair during a purge. Pages are ignored if all other
+   * primaries have a sync point: counting would read them, and the repair would not.
+   */
   async #isTooLarge(at: DeadSlot): Promise<boolean> {
     const { budget, engine, syncPoints, view } = this.#dependencies.context;
     const hasPoint = (member: MemberIndex) => {

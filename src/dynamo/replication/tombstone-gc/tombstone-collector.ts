@@ -56,7 +56,10 @@ const RETRY_INTERVALS = 1;
 const CHECK_INTERVALS_MAX = 4;
 /** A slot whose dead keys have waited for this many purge intervals gets a live index. */
 const OVERDUE_INTERVALS = 2;
-/** Such a slot needs this many dying keys for each live key, which pay for its scan. */
+/**
+ * Minimum number of dead or expiring keys per live key for a slot to get a live index. With fewer,
+ * the index is not worth the scan that builds it.
+ */
 const DYING_RATIO_MIN = { blocked: 1 / 2, waiting: 4 };
 /** Number of purge intervals between two updates of the live index. */
 const INDEXING_INTERVALS = 1 / 2;

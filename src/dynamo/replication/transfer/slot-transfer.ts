@@ -37,7 +37,7 @@ const BYTES_PER_ENTRY = 512;
 const PRESENT_SHARE = { entries: 1 / 3, bytes: 1 / 6 };
 /** The pause after a round that has failed. It doubles until a table is added. */
 const RETRY_MS = { first: 250, last: 8_000 };
-/** A repetition would fail in the same way. */
+/** The error codes with which a retry would fail again. */
 const LASTING_ERRORS = ['CORRUPTION', 'NO_SUCH_KEYSPACE'] as const;
 
 /** The slots of a keyspace that one member is to send. */

@@ -22,11 +22,17 @@ import type { ReceiveRules, TableContents } from './table-contents.ts';
 import { listWatermarks, TableIngestion } from './table-ingestion.ts';
 
 const CHUNK_BYTES = 512 * 1024;
-/** The requests of clients wait behind these chunks, but a long link needs more of them. */
+/**
+ * Maximum number of chunks requested at once. Client requests wait behind the chunks, but a link to
+ * another data center needs more of them.
+ */
 const CHUNKS_IN_FLIGHT = { local: 4, remote: 12 };
 /** If a chunk takes longer, the link is full, and fewer chunks are requested at once. */
 const SLOW_CHUNK_MS = 400;
-/** The sender may wait for one request timeout before it responds, and chunks are large. */
+/**
+ * The timeout of a transfer request, as a multiple of the request timeout. The sender may wait for
+ * one request timeout before it responds, and chunks are large.
+ */
 const TIMEOUT_FACTOR = 3;
 const LOSSES_MAX = 3;
 /** A flush or a job that takes longer than this is stuck. */
@@ -60,7 +66,7 @@ export class TableFetcher {
   readonly #member: MemberIndex;
   readonly #observer: FetchObserver;
   readonly #chunksMax: number;
-  /** All tables from the member share it. */
+  /** Limits the chunk requests in flight, across all tables fetched from the member. */
   readonly #chunks: PacedWindow;
 
   constructor(context: ReplicationContext, member: MemberIndex, observer: FetchObserver) {
@@ -169,7 +175,10 @@ export class TableFetcher {
   }
 }
 
-/** The sender has verified what it has read, so another attempt may succeed. */
+/**
+ * Rethrows the error, turning CORRUPTION into IO_ERROR. The sender has verified the data that it
+ * read, so another attempt may succeed.
+ */
 function throwAsTransient(error: unknown): never {
   if (!hasCode(error, 'CORRUPTION')) throw error;
   const why = `a table was damaged during its transfer: ${messageOf(error)}`;

@@ -116,7 +116,10 @@ export class TableIngestion {
     }
   }
 
-  /** The keys of the last pass are merged afterwards. They are newer than the table already. */
+  /**
+   * Blocks writes to the range, runs the last pass and installs the table. Keys that the pass finds
+   * both locally and in the table are added to `late`, to be merged afterwards.
+   */
   async #install(late: SharedKey[]): Promise<boolean> {
     const { clock, replica } = this.#context;
     const { range, table } = this.#received;

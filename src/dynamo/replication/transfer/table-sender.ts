@@ -39,7 +39,7 @@ interface KeptTable {
 
 export class TableSender {
   readonly #context: ReplicationContext;
-  /** By the receiver's node number and its id of the table, oldest first. */
+  /** The outgoing tables, oldest first, keyed by the receiver's node number and table id. */
   readonly #tables = new Map<string, KeptTable>();
 
   constructor(context: ReplicationContext) {

@@ -62,7 +62,10 @@ export class BatchAdmission {
     return context.admission.pauses.hasPausedSince(departedMs);
   }
 
-  /** Tasks on pages do not wait for an intent, because such a task finishes it. */
+  /**
+   * Whether the command may run in its slot. A `pages` command does not wait for an open intent,
+   * because `pages` commands are what finishes the intent.
+   */
   #mayRun({ kind, slot }: Exclude<Command, Barrier>): boolean {
     // The requests of a transaction across groups are admitted key by key.
     if (kind === 'commit') return true;

@@ -187,7 +187,10 @@ export class Executor implements Leadership, PacedLeader, BatchScheduler, Watche
     return this.leader.locks.size;
   }
 
-  /** A leader that must step down may take its clients with it, so nobody waits for them. */
+  /**
+   * Returns the number of blocked commands that are expected to move to the next leader. It is 0
+   * unless the transfer is optional, because a leader that must step down may lose its clients.
+   */
   countReturningWaiters(): number {
     return this.#retirement?.isOptional ? this.leader.waiters.countPresent() : 0;
   }
@@ -273,7 +276,10 @@ export class Executor implements Leadership, PacedLeader, BatchScheduler, Watche
     } else for (const proposal of proposals) proposal.refuse();
   }
 
-  /** Other requests wait for a barrier, and for the locks of a transaction across groups. */
+  /**
+   * Tells the pacer about new proposals. Barriers and requests of transactions across groups are
+   * urgent, because other requests wait for them.
+   */
   #reportArrivals(proposals: readonly Proposal[]): void {
     const { pacer } = this.leader;
     for (const { command, queue } of proposals) {
@@ -282,7 +288,10 @@ export class Executor implements Leadership, PacedLeader, BatchScheduler, Watche
     }
   }
 
-  /** Gossip reports a node as alive although its disk hangs, so no other member would take over. */
+  /**
+   * Steps down if the local disk hangs. Gossip still reports this node as alive, so no other member
+   * would take over by itself.
+   */
   #stepDownIfHung(): void {
     const work = findHungWork(this.leader, this.#batch);
     if (work !== undefined) this.#stepDownForDisk(work);
@@ -299,7 +308,10 @@ export class Executor implements Leadership, PacedLeader, BatchScheduler, Watche
     else void this.retire('its disk hangs');
   }
 
-  /** No later entry could be committed either, so the queued commands need not wait. */
+  /**
+   * Fails the queued commands with DISK_FULL if the disks of too many followers refuse an entry,
+   * because no later entry could be committed either.
+   */
   #failCommandsIfHeldUp(): void {
     if (this.#queue.length === 0 || !isHeldUpByDisks(this.leader)) return;
     const commands = this.#queue.filter((each) => isCommand(each) && usesKeys(each.command));
@@ -652,7 +664,7 @@ function isCommand(proposal: Proposal): boolean {
   return !(proposal instanceof Wakeup);
 }
 
-/** Dropping a command whose time is up is no progress. */
+/** Whether the proposal is a command that has not been dropped for missing its deadline. */
 function isTimelyCommand(proposal: Proposal): boolean {
   return isCommand(proposal) && proposal.finalResult?.kind !== 'late';
 }

@@ -14,7 +14,10 @@ import { TICK_MS } from '../log/driver.ts';
 import { LINGER_MS_MAX, WAVE_MS_MAX } from '../pacing/pacer.ts';
 
 export const HELD_MS_MAX = {
-  /** The wait for the next command of a dense series, and of any while clients track keys. */
+  /**
+   * How long a commit waits for the next command if commands arrive in quick succession, or if any
+   * client tracks keys.
+   */
   dense: 5,
   /**
    * The longest wait for the next command, so a series begins at about ten commands a second. It is
@@ -42,7 +45,7 @@ export class HeldCommit {
   #score = 0;
   /** The mean time from a commit to the next command of a series. */
   #meanGapMs = 0;
-  /** Somebody waits until the entries up to here are applied. */
+  /** The log position up to which a request waits for entries to be applied. */
   #requested = 0;
   /** The last commit, and its monotonic time. */
   #committed = 0;
@@ -104,7 +107,10 @@ export class HeldCommit {
     this.#timer?.cancel();
   }
 
-  /** One timer serves many commits, so it may be early. */
+  /**
+   * Announces the commit if its wait is over, or else sets the timer again. The timer is shared by
+   * successive commits, so it may fire early.
+   */
   readonly #wait = (): void => {
     const { context, driver, group } = this.#leader;
     const commandMs = this.#commandWaitMs();

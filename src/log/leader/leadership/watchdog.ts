@@ -21,9 +21,15 @@ import { Proposal } from '../proposals/proposal.ts';
 
 /** The number of samples in a request timeout. */
 const SAMPLES_PER_TIMEOUT = 12;
-/** The limit if a command is at fault. The other commands then reach the next leader in time. */
+/**
+ * Number of samples without progress that count as a stall if one command is at fault. It is low
+ * enough for the other commands to reach the next leader in time.
+ */
 const COMMAND_SAMPLES_MAX = 8;
-/** The limit otherwise. A check, a commit and a read of the disk time out earlier by themselves. */
+/**
+ * Number of samples without progress that count as a stall if no command is at fault. Checks,
+ * commits and disk reads time out earlier by themselves.
+ */
 const SAMPLES_MAX = 16;
 /**
  * The limit while a batch waits for the local disk, and no sync ends. The other members may have
@@ -32,7 +38,7 @@ const SAMPLES_MAX = 16;
 const UNSYNCED_SAMPLES_MAX = 4;
 /** Loading keys counts as progress for this many runs. Only a blocked command can cause more. */
 const LOADING_RUNS_MAX = 64;
-/** A report outlasts its leadership for the time of an election, while gossip spreads it. */
+/** How long a stall stays reported after the leadership ends, so that gossip can spread it. */
 const ELECTION_MS = 1_500;
 
 /** No client retries this error code by itself. */
@@ -129,7 +135,10 @@ export class Watchdog {
     return batch.runs <= LOADING_RUNS_MAX && batch.reads.bytes > this.#previous.readBytes;
   }
 
-  /** While a finished run waits for the followers or the disk, no command is at work. */
+  /**
+   * Counts a sample against the command that occupies the batch. No command is blamed while a
+   * finished run waits for the followers or the disk.
+   */
   #inspect(batch: Batch): void {
     const run = batch.latestRun;
     const proposal = run?.running ?? (run === this.#previous?.run ? undefined : run?.fruitless);

@@ -108,7 +108,10 @@ export class Driver {
     marks.followIntents(group, markedIntentsOf(raft));
   }
 
-  /** The marks of skipped entries do not survive a restart, so a start must wait instead. */
+  /**
+   * Records on disk that entries were skipped. The key marks of skipped entries do not survive a
+   * restart, so a restarted node must wait instead.
+   */
   #recordSkip({ raft }: Group): void {
     const hasItems = markedEntriesOf(raft).some(({ items }) => items.length > 0);
     if (!hasItems && markedIntentsOf(raft).length === 0) return;
@@ -176,7 +179,10 @@ export class Driver {
     if (term > group.raft.seenTerm) this.step(group, { kind: 'term-seen', term });
   }
 
-  /** Of these inputs, only those of an election change the log. If that fails, another may lead. */
+  /**
+   * Passes the input to Raft. If that fails, as the log write of an election can, concedes so that
+   * another member may lead.
+   */
   #stepOrConcede(group: Group, input: Input): void {
     try {
       this.step(group, input);

@@ -49,11 +49,11 @@ const TICK_MS = 1_000;
 /** Time from a change of pages, or from the node's start, to the next walk over a slot. */
 const WALK_AFTER_MS = 30_000;
 const WALKS_MAX = 8;
-/** Number of collections that are examined at once, and that may wait for it. */
+/** Maximum number of collections that are examined at once. */
 const WORKERS_MAX = 32;
 const SUSPECTS_MAX = 65_536;
 const FREEING_STEP: ScanLimits = { entriesMax: 1_024, bytesMax: 1024 * 1024 };
-/** The step beside clients. */
+/** The limits of one step of freeing pages while the work is paced in favor of clients. */
 const PACED_STEP: ScanLimits = { entriesMax: 32, bytesMax: 128 * 1024 };
 const WALKING_STEP: ScanLimits = { entriesMax: 32, bytesMax: 64 * 1024 };
 

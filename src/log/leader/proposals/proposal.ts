@@ -111,7 +111,7 @@ export class Proposal {
   deadlineMs = 0;
   /** The monotonic time of the submission, or of the end of the last suspension. */
   activeSinceMs = 0;
-  /** The monotonic time at which it last left its client queue, whose node knows the client. */
+  /** The monotonic time at which the proposal last left the queue on its client's node. */
   departedMs = Number.POSITIVE_INFINITY;
   /** Whether the proposal travels alone and has more time; see refuseAsLarge(). */
   isLarge = false;

@@ -111,7 +111,10 @@ export class Router implements QueueRouter {
     return proposal;
   }
 
-  /** The commands of a pipeline are submitted consecutively, so one slot serves all queues. */
+  /**
+   * Counts an ordered command that uses another slot than the previous command. A pipeline's
+   * commands are submitted consecutively, so one `#lastSlot` is enough for all client queues.
+   */
   #countSlotChange(proposal: Proposal, slot: Slot): void {
     const { queue, request } = proposal;
     const isOrdered = queue.kind === 'connection' && !request.isOrderedByKey;
@@ -396,7 +399,7 @@ export class Router implements QueueRouter {
   };
 }
 
-/** The cancellation of a waiter has no keys, and ends at once. */
+/** Whether the proposal waits for keys. The cancellation of a wait has no keys, so it does not. */
 function isWaiter(proposal: Proposal): boolean {
   return (waitOf(proposal)?.keys.length ?? 0) > 0;
 }

@@ -63,7 +63,7 @@ import { BatchStrings } from './batch-strings.ts';
 import { encodedBytesMax } from './object-size.ts';
 import type { WriteSet } from './write-set.ts';
 
-/** The servers accept shorter keys. This is the limit of the format. */
+/** The maximum key size that the format allows. The servers enforce a lower limit. */
 export const KEY_BYTES_MAX = 2 ** 16 - 1;
 
 interface Quorums {
@@ -78,7 +78,7 @@ export class BatchKeys {
   readonly strings: BatchStrings;
   readonly #merger: Merger;
   readonly #quorums: Quorums;
-  /** A command usually reads and then writes one key, which it passes as the same buffer. */
+  /** Caches the last key looked up: a command usually reads and then writes the same key buffer. */
   #lastKey: Buffer | undefined;
   #last: KeyRecord | undefined;
 
@@ -422,7 +422,10 @@ export class BatchKeys {
   }
 }
 
-/** Whether a full disk rejects the write. A queue can be drained there. */
+/**
+ * Whether a full disk rejects the write. Deletes and writes that do not grow a collection are
+ * allowed, so that a queue can still be drained.
+ */
 function needsSpace(write: DecidedWrite): boolean {
   const { isCollection, isTombstone, previous } = write;
   if (!isCollection || previous === undefined) return !isTombstone;

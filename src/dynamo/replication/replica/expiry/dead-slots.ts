@@ -31,7 +31,10 @@ import { DyingKeys, type IndexMemory } from './dying-keys.ts';
 
 const NEVER = Number.POSITIVE_INFINITY;
 const BLOCK_SLOTS = 128;
-/** Until they are counted, all keys of a loaded slot count as dying, and this many tombstones. */
+/**
+ * Number of tombstones assumed for a slot that was loaded at startup and is not counted yet. All of
+ * its keys are also assumed to expire.
+ */
 const ASSUMED_TOMBSTONES = 8;
 
 /** The keys of a slot that are dead or will die. All times are wall-clock times. */
@@ -39,7 +42,7 @@ export class SlotIndex {
   readonly keys: DyingKeys;
   /** The earliest time at which a key that is missing from `keys` dies. */
   unindexedFromMs = NEVER;
-  /** The estimated number of such keys. */
+  /** The estimated number of dead or expiring keys that are missing from `keys`. */
   unindexedCount = 0;
   /** The part of `unindexedCount` that was assumed at the start, and that no scan has checked. */
   assumedCount = 0;

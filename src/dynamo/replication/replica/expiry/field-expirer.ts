@@ -54,7 +54,7 @@ interface FlaggedSlot extends SlotAt {
 
 export class FieldExpirer {
   readonly #context: BaseContext;
-  /** By numberOf() a slot. */
+  /** The slots that are flagged as having expiring hash fields, keyed by numberOf(slot). */
   readonly #slots = new Map<number, FlaggedSlot>();
   readonly #memory: IndexMemory = { bytes: 0, ampleBytes: 0 };
   readonly #key = new ByteSpan();
@@ -120,7 +120,7 @@ export class FieldExpirer {
     (this.#slots.get(numberOf(at)) ?? this.#flag(at)).expectsTable = true;
   }
 
-  /** Has the slot scanned, if it has expected a table. */
+  /** Ends the slot's wait for a transferred table, if any, and makes the slot due for a scan. */
   endExpecting(at: SlotAt): void {
     const slot = this.#slots.get(numberOf(at));
     if (!slot?.expectsTable) return;

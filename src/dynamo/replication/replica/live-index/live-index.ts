@@ -54,13 +54,16 @@ export class LiveIndex implements IndexState {
     this.#isClosed = true;
   }
 
-  /** A damaged engine is always read, because the read must fail where keys may be lost. */
+  /**
+   * Whether scans of the keyspace may use the index. They may not if the engine is damaged, because
+   * a scan must then fail where keys may be lost.
+   */
   isUsedFor(keyspace: KeyspaceNumber): boolean {
     if (!this.#slotCounts[keyspace]) return false;
     return !this.#context.engine.condition().isDamaged && !this.#hasClockGoneBack;
   }
 
-  /** The keys that the index has omitted as expired may then be live again. */
+  /** Whether the wall clock has gone back, so that keys omitted as expired may be live again. */
   get #hasClockGoneBack(): boolean {
     return this.#context.view.wallMs() < this.nowMs;
   }

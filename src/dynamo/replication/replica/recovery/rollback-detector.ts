@@ -74,7 +74,7 @@ export class RollbackDetector {
   /** The write that recorded the current run; Infinity while it is not recorded. */
   #runSequence = Number.POSITIVE_INFINITY;
   #hasHistoryRecord = false;
-  /** The changes since an earlier sequence cannot be listed; see invalidatePositions(). */
+  /** The earliest sequence since which changes can be listed; see invalidatePositions(). */
   #validFrom = 0;
   /** The highest run that a rollback has lost, until the rollback is recorded; otherwise 0. */
   #lostRun = 0;
