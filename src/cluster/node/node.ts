@@ -65,7 +65,7 @@ export class Node implements Store {
   readonly keyspaceChanges: KeyspaceChanges;
   /** Not started by open(): a node can run without it, at epoch 1. */
   readonly firstDecision: FirstDecision;
-  /** Not started by open() either. */
+  /** Not started by open(); the caller starts it separately. */
   readonly partitionPolicy: PartitionPolicy;
   readonly startProgress: StartProgress;
   readonly partitioning: Partitioner;

@@ -12,7 +12,7 @@ import type { ClusterMap } from './cluster-map.ts';
 import type { HealthCondition } from './conditions/condition.ts';
 import type { MemberStatus, Outage } from './status.ts';
 
-/** A fault that lasts recurs with each attempt to gossip, which is more frequent than this. */
+/** How long a recorded link fault stays valid. Gossip records a lasting fault more often. */
 const FAULT_LIFETIME_MS = 30_000;
 /** The number of other nodes to which a node in a minority refers the operator. */
 const REFERRALS_MAX = 3;
@@ -78,7 +78,7 @@ export function findMissingMembers(map: ClusterMap): HealthCondition[] {
   return isCutOff ? [describeMinority(self, listed), ...conditions] : conditions;
 }
 
-/** Only a node that reaches a majority may advise giving up a member. */
+/** Returns the advice for a missing member. Use it only on a node that reaches a majority. */
 function advise(name: string, fix: string): string {
   const machine = machineOf(name);
   if (name !== machine) return `wait until ${machine} has restarted this process, and read its log`;

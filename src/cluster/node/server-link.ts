@@ -65,7 +65,7 @@ type Handler<Request, Response> = (
 
 /** The clients of this node, as SWAPDB and snapshots see them. */
 interface DatabaseUsers extends ClientCommands {
-  /** Called whenever the keyspaces or the closing may have changed. */
+  /** Called whenever the keyspaces, or which of them SWAPDB has closed, may have changed. */
   follow(): void;
   /** Whether the keyspaces that SWAPDB has closed have finished all their running commands. */
   isDrained(): boolean;

@@ -33,7 +33,7 @@ export interface ScaleAdvice {
 
 export interface Bottleneck {
   readonly advice: ScaleAdvice;
-  /** Whether it causes so much of the load that the cluster must not grow for the rest. */
+  /** Whether the bottleneck causes so much of the load that the cluster must not grow. */
   readonly isDominant: boolean;
 }
 

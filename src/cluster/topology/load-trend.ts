@@ -24,11 +24,11 @@ export interface Hotspot {
   readonly keyspace: string;
   /** Undefined for a whole keyspace. */
   readonly slot: number | undefined;
-  /** Whether it is a whole keyspace that is spread. */
+  /** Whether the hotspot is a whole keyspace that is spread over the nodes. */
   readonly isSpread?: boolean;
-  /** Its fraction of all requests. */
+  /** The hotspot's fraction of all requests. */
   readonly share: number;
-  /** The names of its replicas. */
+  /** The names of the nodes that hold the hotspot's replicas. */
   readonly nodes: readonly string[];
 }
 
@@ -85,17 +85,17 @@ export interface MemberTrend {
   readonly requests: number;
 }
 
-/** A period of rejections. Its figures are means that leave out the time before it. */
+/** A period in which requests are rejected. Its figures are means over this period only. */
 export interface Overload {
   /** The times of the first and of the latest sample with rejections. */
   readonly sinceMs: number;
   readonly atMs: number;
   readonly sampleCount: number;
-  /** The members that rejected requests in the latest such sample. */
+  /** The members that rejected requests in the latest sample with rejections. */
   readonly names: readonly string[];
   /** The utilization of the rejecting members. */
   readonly rejectingBusy: number;
-  /** Like the figures of the trend. */
+  /** Trend.busy and Trend.requests, averaged over the overload only. */
   readonly busy: number;
   readonly requests: number;
   /** Requests per second that all members reject. */
@@ -212,7 +212,7 @@ export function timeUntilLasting({ atMs, sinceMs }: Overload, { upAfterMs }: Tre
   return sinceMs + OVERLOAD_DURATION * upAfterMs - atMs;
 }
 
-/** Whether the rejections are more than those of short bursts, and more processors end them. */
+/** Whether a significant share of the requests is rejected for lack of processor time. */
 export function rejectionsNeedNodes(trend: Trend): boolean {
   return rejectedShareOf(trend) >= REJECTED_SHARE_MIN && rejectsForProcessorTime(trend);
 }

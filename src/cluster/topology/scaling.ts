@@ -82,7 +82,7 @@ interface ShrinkStep {
   readonly nodes: number;
   /** Requests per second of the whole cluster before the step. */
   readonly requests: number;
-  /** Whether these requests have overloaded the remaining nodes. */
+  /** Whether the same load has overloaded the remaining nodes after the step. */
   readonly hasFailed?: boolean;
 }
 
@@ -142,7 +142,7 @@ interface CalmState extends ScaleState {
  * Cooldown after a change, in units of `upAfterMs`. It lets the load spread over the new members.
  */
 const COOLDOWN_FACTOR = 2.5;
-/** The limit also bounds the effect of clients that repeat their rejected requests at once. */
+/** Maximum growth factor of one step. It also bounds the effect of clients that retry at once. */
 export const GROWTH_MAX = 2;
 /**
  * A step has helped if it has brought this fraction of the ideal relief. It is small, because each
@@ -349,7 +349,7 @@ function estimateDemand(trend: Trend): number {
   return served / (1 - rejectedShareOf(trend));
 }
 
-/** Whether the load at which the cluster has shrunk has overloaded it soon afterwards. */
+/** Whether the load from before a recent shrink is overloading the remaining nodes. */
 function hasShrunkTooFar(
   shrink: ShrinkStep,
   trend: Trend,

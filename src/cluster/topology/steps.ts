@@ -75,7 +75,7 @@ const TRANCHE_BYTES = 1024 * 1024 * 1024;
 interface PlanSize {
   /** The number of slots whose replicas or quorums change. */
   readonly slots: number;
-  /** The average size of such a slot on one node. */
+  /** The average size on one node of a slot whose replicas or quorums change. */
   readonly slotBytes: number;
 }
 
@@ -109,7 +109,7 @@ export function nextMigrationStep(
   return next(topology, { placement: { ...topology.placement, moving: { ...moving, stages } } });
 }
 
-/** Both stages advance when the filling slots are ready, or the switching slots if none fills. */
+/** Returns the stages whose slots may advance, because enough slots have been handed over. */
 function listDueStages(stages: Uint8Array, progress: Progress): number[] {
   const filling = findActiveSlots(stages, FILLING, progress);
   const switching = findActiveSlots(stages, SWITCHING, progress);

@@ -9,7 +9,7 @@ import { engineClosed } from './storage-errors.ts';
 
 const RETRY_MS = 1_000;
 const RETRY_MS_MAX = 60_000;
-/** A single failure is no fault of the disk. */
+/** Number of consecutive failed steps after which a disk fault is reported. */
 const FAILURES_OF_FAULT = 2;
 
 export class BackgroundLoop {
@@ -23,7 +23,7 @@ export class BackgroundLoop {
   #lastFault: DiskFault | undefined;
   #failures = 0;
   #consecutiveFailures = 0;
-  /** The pause after the next failure that is not a shortage. */
+  /** The pause after the next failure, unless disk space or file descriptors have run out. */
   #backoffMs = RETRY_MS;
   #sleeping: { readonly timer: Timer; readonly wake: () => void } | undefined;
 

@@ -47,7 +47,7 @@ export class SharedValue {
   address = 0;
 }
 
-/** Says where the engine has the bytes of a put already. */
+/** Identifies bytes of a put that the engine already stores, so that it need not copy them. */
 export type Excerpt = SharedPart | CommonSuffix;
 
 /**
@@ -60,7 +60,9 @@ export interface SharedPart {
   readonly offset: number;
 }
 
-/** A shorter suffix is copied. The replay of the log depends on this number. */
+/**
+ * Minimum length of a suffix that is shared instead of copied. Log replay depends on this value.
+ */
 export const SUFFIX_BYTES_MIN = 16 * 1024;
 
 /**

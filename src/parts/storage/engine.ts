@@ -270,7 +270,9 @@ export interface Engine extends Reader {
    * free.
    */
   condition(): EngineCondition;
-  /** The state of condition(), which is cheap enough to ask for each batch. */
+  /**
+   * The `state` field of condition(). Unlike that call, it is cheap enough to read for each batch.
+   */
   readonly state: EngineCondition['state'];
   stats(): EngineStats;
   /** Makes all writes durable and records a clean shutdown. */

@@ -63,7 +63,9 @@ export class ExpiryStripper {
     return this.filter.expiryOf(key[0] as KeyspaceNumber, value);
   }
 
-  /** Returns what the pointer to the value of `entry` repeats. The value must be inline. */
+  /**
+   * Returns the expiry and prefix to store in a pointer to the entry's value, which must be inline.
+   */
   metadataOf(entry: TableEntry): ValueMetadata {
     const { key, value } = entry;
     const prefix = value.subarray(0, this.filter.prefixLengthOf(key[0] as KeyspaceNumber, value));

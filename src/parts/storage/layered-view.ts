@@ -164,7 +164,7 @@ export class LayeredView implements Reader {
     return await this.#runRead(() => sampleKeys(request, this.#memtables, tables));
   }
 
-  /** Returns the suspects that may have visible entries in the slot. */
+  /** Returns the damaged tables that may have visible entries in the slot. */
   suspectsIn({ keyspace, slot }: Omit<EngineKey, 'key'>): LiveTable[] {
     const range = { keyspace, fromSlot: slot, toSlot: slot };
     return this.tables.suspects

@@ -30,9 +30,9 @@ const SMALL_BUDGET_BYTES = 64 * MIB;
 
 /** The hot pages of collections always get this fraction of the budget. */
 const HOT_PAGES_SHARE_MIN = 1 / 64;
-/** They share the free memory beyond this size equally with the block cache. */
+/** Hot pages and the block cache share the free memory beyond this size equally. */
 const SMALL_CACHE_BYTES = 32 * MIB;
-/** Hot pages are objects on the heap, so more of them would prolong each full collection. */
+/** Maximum size of the hot pages. They are heap objects, which prolong full garbage collections. */
 const HOT_PAGES_BYTES_MAX = 256 * MIB;
 
 export class MemoryBudget {

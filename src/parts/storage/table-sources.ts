@@ -104,7 +104,7 @@ function* cursorsOfSuspect(suspect: LiveTable, scan: TableScan): Generator<Entry
   }
 }
 
-/** Removals take the place of replaced entries, because the merge limits how many it passes. */
+/** Turns entries that a newer run replaces into removals, which count towards the merge's limit. */
 function hideReplaced(
   entries: readonly TableEntry[],
   newer: readonly Run[],
@@ -116,7 +116,7 @@ function hideReplaced(
   });
 }
 
-/** A newer run may have a dropped entry above an entry of a received table. */
+/** Whether the run has a later entry of the key. A newer run may hold an older, dropped entry. */
 function hasLaterEntry(
   run: Run,
   { key, sequence }: TableEntry,

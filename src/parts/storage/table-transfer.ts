@@ -67,13 +67,13 @@ export interface TableTotals {
 }
 
 export interface Installation {
-  /** They must leave out the keys for which the engine has an entry, even a removal. */
+  /** The table's totals, without the keys for which the engine has an entry, even a removal. */
   readonly totals: TableTotals;
   /** Is asked just before the manifest is written. */
   isWanted(): boolean;
   /** Is called in the tick in which the table becomes visible. */
   onInstalled(): void;
-  /** Is called if the manifest cannot be written. install() rejects when that is possible again. */
+  /** Called if the manifest cannot be written. install() rejects once it can be written again. */
   onStuck(error: unknown): void;
 }
 

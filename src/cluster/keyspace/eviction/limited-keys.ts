@@ -156,7 +156,9 @@ export class LimitedKeys {
     return this.usedBytes > this.#ceilingBytes(1 / 4);
   }
 
-  /** Returns the limit plus a share of the overshoot that it tolerates. */
+  /**
+   * Returns the limit plus the fraction `share` of the tolerated overshoot; Infinity if unlimited.
+   */
   #ceilingBytes(share: number): number {
     const { bytes } = this.#limit;
     if (bytes === 0) return Number.POSITIVE_INFINITY;

@@ -25,7 +25,7 @@ import { LargeSlot } from './large-slot.ts';
 
 const NEVER = Number.POSITIVE_INFINITY;
 const SCAN_LIMITS = { entriesMax: 500, bytesMax: 1024 * 1024, skipsCorrupt: true };
-/** A slot with more keys, or whose scan has more portions, is counted in subranges. */
+/** A slot that exceeds this many keys, or this many scan portions, is counted in subranges. */
 const SMALL_SLOT_KEYS_MAX = 2_000;
 const SMALL_SLOT_PORTIONS_MAX = 4;
 /** Work of one call to measure() for a large slot, which takes a few milliseconds. */

@@ -16,13 +16,13 @@ import type { MemberStatus } from '../status.ts';
 import { isClockOff } from '../time/cluster-time.ts';
 import { formatNames, type HealthCondition } from './condition.ts';
 
-/** Nodes that start together have compared their replicas within this time. */
+/** Time after startup within which the nodes of a new cluster compare their replicas. */
 const FIRST_COMPARISON_MS = 10_000;
 /**
  * How long a message from a lost member causes a warning. Such a member sends more often than this.
  */
 const LOST_NODE_WARNING_MS = 30_000;
-/** A supervisor has restarted a process within this time. */
+/** Time allowed for a supervisor to restart a process before the process counts as missing. */
 const PROCESS_RESTART_MS = 20_000;
 
 export function findClusterConditions(map: ClusterMap): HealthCondition[] {
@@ -185,7 +185,7 @@ export function findShortKeyspaces(topology: Copies): HealthCondition[] {
   });
 }
 
-/** Replicas that are missing after members have left are a fault, not a choice. */
+/** Reports missing replicas as `copies-given-up`, for replicas lost because members have left. */
 function escalate(condition: HealthCondition): HealthCondition {
   return { ...condition, kind: 'copies-given-up' };
 }

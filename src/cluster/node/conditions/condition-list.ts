@@ -125,7 +125,7 @@ export class ConditionList {
   }
 }
 
-/** A member that says nothing about its disk and its links cannot be called healthy. */
+/** Returns the conditions that a member reports, plus `unreported` if it has sent no report. */
 function readReport(map: ClusterMap, member: MemberIndex): HealthCondition[] {
   const name = map.nameOf(member);
   const { load } = map.gossip.heartbeat(member);

@@ -51,11 +51,11 @@ import { OwnAddress } from './own-address.ts';
 import { OwnMove } from './own-move.ts';
 import { RefusedNodes } from './refused-nodes.ts';
 
-/** The interval of questions, and of notices to one address. */
+/** Interval between rounds of introductions, and minimum time between notices to one address. */
 const ROUND_MS = 250;
 /** An ordinary move takes less time, and is not worth a warning in the log. */
 const USUAL_MOVE_MS = 5_000;
-/** A process that has this node's place counts as gone after this much silence. */
+/** Silence after which another process with this node's identity counts as gone. */
 const TWIN_MS = 2_000;
 
 export interface AddressGuardDependencies extends Pick<Host, 'clock' | 'log'> {
@@ -86,7 +86,7 @@ export class AddressGuard {
   readonly #admitted = Promise.withResolvers<void>();
   /** The address at which this process listens, which a topology cannot change. */
   readonly #address: Address;
-  /** Tells this process from other starts of the same directory, which have other runs. */
+  /** Distinguishes this process from other processes started from the same data directory. */
   readonly #process: number;
 
   constructor(dependencies: AddressGuardDependencies) {

@@ -93,7 +93,7 @@ function findMachine(name: string, { machines }: CloneOptions) {
   return machines.find((machine) => machine.name === name);
 }
 
-/** The UUID keeps the time of its parent, because the machines have no other time in common. */
+/** Derives the clone's UUID. It keeps the parent's timestamp, so all machines agree. */
 function deriveUuid(parent: ClusterUuid | undefined, { machines }: CloneOptions): ClusterUuid {
   const bytes = parent === undefined ? Buffer.alloc(UUID_BYTES) : uuidToBytes(parent);
   const list = machines.map(({ name, peerAddress }) => `${name}=${peerAddress}`).sort();

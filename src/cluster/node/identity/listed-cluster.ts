@@ -27,7 +27,7 @@ export function isListedCluster(map: ClusterMap, members: readonly MemberAddress
   return others.length === 0 || (hasOwnAddress ? equal > 0 : 2 * equal > others.length);
 }
 
-/** The same for an encoded topology. Throws like decodeTopology(). */
+/** Like isListedCluster(), for an encoded topology. Throws like decodeTopology(). */
 export function isListedTopology(map: ClusterMap, topology: Buffer): boolean {
   const { members } = decodeTopology(topology);
   const addresses = members.map((member) => ({ ...member, number: numberOf(member) }));

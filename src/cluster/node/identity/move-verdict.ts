@@ -8,16 +8,16 @@
 
 /** Members that neither answer nor refuse the connection are awaited for this long. */
 const ANSWERS_MS = 1_500;
-/** An outdated disk waits this long for its original, which may be restarting. */
+/** How long a node with outdated data waits for the node it may be a copy of to restart. */
 const ORIGINAL_MS = 20_000;
-/** The members find a previous process of this node down in far less time. */
+/** How long members may still reach another process as this node before this node is refused. */
 const TAKEN_MS = 20_000;
-/** The moved nodes go on when none has appeared or vanished for this long. */
+/** How long the set of moved machines must be unchanged before they continue as a cluster. */
 const STEADY_MS = 2_000;
 
 /** The latest answer of a running member. */
 export interface Answer {
-  /** The address at which the member reaches another process as this node. */
+  /** The address at which the member reaches another process with this node's identity, if any. */
   readonly takenAt: string | undefined;
   /** Whether the member has seen writes of this node that the directory lacks. */
   readonly isAhead: boolean;
@@ -28,7 +28,7 @@ export interface Answer {
 }
 
 export interface MoveFacts {
-  /** For how long members have answered that this node's place is free, or that it is taken. */
+  /** Time since the members' answer last changed on whether another process acts as this node. */
   readonly answeredMs: number;
   /** The address of a running member with this node's name. */
   readonly originalAt: string | undefined;
@@ -46,7 +46,9 @@ export interface MoveFacts {
   readonly moving: number;
   /** The names of the silent machines that may still have their addresses. */
   readonly missing: readonly string[];
-  /** Whether this is the first of the moving machines, and since when they are the same. */
+  /**
+   * Whether this is the first of the moving machines, and how long their set has been unchanged.
+   */
   readonly isFirst: boolean;
   readonly steadyMs: number;
 }

@@ -3,9 +3,9 @@
 // nothing. A node that hears nothing therefore sends frames to its own address. If these neither
 // arrive nor fail, somebody else receives them.
 
-/** The checks before the first probe. A reachable member has responded by then. */
+/** Number of calls to check() before the first probe. A reachable member responds sooner. */
 const QUIET_CHECKS = 4;
-/** So many probes outlast the time limit for opening a connection. */
+/** Unanswered probes after which the address counts as taken. They outlast the connect timeout. */
 const PROBES_MAX = 16;
 
 export class OwnAddress {

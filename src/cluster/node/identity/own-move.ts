@@ -50,7 +50,7 @@ export class OwnMove {
   readonly #candidates = new Set<Address>();
   /** The addresses that have answered or have refused a connection. */
   readonly #tried = new Set<Address>();
-  /** The addresses that are new in the member list. All these maps have node numbers as keys. */
+  /** The addresses that are new in the member list, by node number. */
   readonly #expected = new Map<number, Address>();
   readonly #misplaced = new Map<number, string>();
   readonly #members = new Map<number, HeardMember>();

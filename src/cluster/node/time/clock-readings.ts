@@ -32,7 +32,7 @@ export class ClockReadings {
   /** The names of the other machines. */
   #machines: ReadonlySet<string> = new Set();
   readonly #readings = new Map<string, Reading>();
-  /** The two estimates of the known clocks, each in ascending order. */
+  /** The latest offset and the estimated offset of each known clock, both in ascending order. */
   #lastOffsets: readonly number[] = [];
   #offsets: readonly number[] = [];
 
@@ -138,7 +138,7 @@ function select(sorted: readonly number[], own: number, index: number): number {
   return index === sorted.length ? atLeast : Math.min(atLeast, sorted[index] as number);
 }
 
-/** Discards the readings from before a large backward step, which would last for two windows. */
+/** Detects a large, lasting backward step of a clock, and then discards its earlier readings. */
 function detectStepBack(reading: Reading, offset: number, receivedMs: number): void {
   const { stepBack } = reading;
   if (offset > offsetOf(reading) - WINDOW_MS) reading.stepBack = undefined;

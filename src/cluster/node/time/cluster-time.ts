@@ -21,7 +21,7 @@ import { ClockReadings } from './clock-readings.ts';
 /** The most by which cluster time runs faster or slower than the monotonic clock. */
 export const SLEW_RATE = 0.001;
 
-/** A clock that is further from the median is reported. A majority so far ahead causes a step. */
+/** Tolerated clock deviation. Beyond it, a clock is reported, or cluster time steps forward. */
 const CLOCK_TOLERANCE_MS = 3_000;
 
 /** A step back revives expired keys, so it takes a majority that is this far behind. */
@@ -36,7 +36,9 @@ const STEP_DELAY_MS = 2_000;
 /** The clock of a machine that has been silent for longer has no vote on a step. */
 const SILENCE_MS_MAX = 60_000;
 
-/** A reading is late by the delay of its digest. Our own clock replaces it within this distance. */
+/**
+ * Assumed maximum delay of a digest. Our own clock is preferred if it is at most this far ahead.
+ */
 const READING_DELAY_MS_MAX = 100;
 
 /** The wall clock has whole milliseconds. Within this distance, cluster time is that clock. */
@@ -54,7 +56,7 @@ export class ClusterTime {
   #offset: number | undefined;
   /** The monotonic time of the last adjustment of the offset. */
   #steeredMs = 0;
-  /** The monotonic times since which a step has been due, and a majority of clocks known. */
+  /** The monotonic times at which a step became due, and a majority of clocks became known. */
   #stepDueMs: number | undefined;
   #majorityKnownMs: number | undefined;
   /** The latest cluster time that this node has used or heard of. */

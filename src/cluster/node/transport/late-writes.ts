@@ -57,7 +57,10 @@ export class LateWrites {
     return { lateMs, refusal: { kind: 'clock', ms: Math.floor(nowMs) } };
   }
 
-  /** The commands of the log have their own such rules (leader/execution/batch-admission.ts). */
+  /**
+   * Whether the sender may have given up. For log commands, see
+   * leader/execution/batch-admission.ts.
+   */
   #mayBeAbandoned(request: Request & Sent, lateMs: number): boolean {
     if (request.kind !== 'coordinate-write' && request.kind !== 'coordinate-many') return false;
     if (this.#dependencies.pauses.hasPausedSince(request.sentMs - this.#clockStartMs)) return true;

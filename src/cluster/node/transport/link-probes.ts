@@ -38,7 +38,7 @@ const PROBES = {
 type ProbedChannel = keyof typeof PROBES;
 
 const INTERVAL_MS = 12_000;
-/** The later member of a pair probes only if the probe of the earlier member is this late. */
+/** Extra delay before the member with the higher index probes, so that one side usually probes. */
 const GRACE_MS = 1_000;
 /** Spreads the probes of a large cluster over its ticks. */
 const FIRST_PROBES_PER_TICK = 4;
@@ -68,7 +68,9 @@ export interface LinkProbesDependencies {
 interface Link {
   /** When the next probe is sent, unless one is awaited. */
   dueMs: number;
-  /** Whether the next probe has a reason, so that the member's probes do not replace it. */
+  /**
+   * Whether hasten() has requested the next probe, so that an incoming probe does not postpone it.
+   */
   isHastened: boolean;
   provenMs: number;
   /** Whether gossip showed the member as alive at the last tick. */
@@ -123,7 +125,7 @@ export class LinkProbes {
     this.#tickedMs = nowMs;
   }
 
-  /** Has a link probed soon, because something on it is late. */
+  /** Schedules an early probe of the link to `member`, because traffic on it is late. */
   hasten(member: MemberIndex): void {
     const link = this.#linkTo(member);
     link.isHastened = true;
@@ -189,7 +191,7 @@ export class LinkProbes {
     this.#repeat(member, awaited, nowMs);
   }
 
-  /** Probes again after a failed probe, and gives the verdict after too many. */
+  /** Repeats an unanswered probe, and marks the link as stalled after DOUBTS_MAX repeats. */
   #repeat(member: MemberIndex, awaited: AwaitedEcho, nowMs: number): void {
     const { map, log, onStalled } = this.#dependencies;
     const { detector } = map.gossip;

@@ -172,7 +172,7 @@ export class Responder {
     }
   }
 
-  /** Both sides of a comparison must have the same topology, also after the wait for marks. */
+  /** Waits for the keyspace's marks to be applied. Rejects if the topology changes meanwhile. */
   #whenComparable({ from, keyspace }: CompareRequest, sender: MemberIndex | undefined) {
     const { replica, view } = this.#context;
     const { epoch } = view;

@@ -354,7 +354,7 @@ export class TableStacks {
   readonly upperColumns: readonly RegionColumn[];
   /** The non-empty levels from 1 on, in ascending order. */
   readonly #levels: readonly Level[];
-  /** Those of them that are above the last level, oldest first. */
+  /** The non-empty levels between level 0 and the last level, oldest first. */
   readonly #upperLevels: readonly Level[];
   readonly #last: Level | undefined;
   readonly #lastLevel: number;
@@ -402,7 +402,9 @@ export class TableStacks {
     return column;
   }
 
-  /** Returns the deepest table above the last level whose region is this one of `upperColumns`. */
+  /**
+   * Returns the deepest table above the last level with exactly this region (see `upperColumns`).
+   */
   oldestAcross(region: Region): TableInfo {
     const table = this.#levels
       .filter(({ level }) => level < this.#lastLevel)

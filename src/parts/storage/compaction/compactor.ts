@@ -148,7 +148,9 @@ export class Compactor {
     });
   }
 
-  /** Later callers wait for the next step, so that compactions continue. */
+  /**
+   * Runs the queued work. Work queued meanwhile waits for the next step, so compactions continue.
+   */
   async #runWaitingWork(): Promise<void> {
     for (const run of this.#waitingWork.splice(0)) await run();
   }

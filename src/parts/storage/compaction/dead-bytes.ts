@@ -53,7 +53,7 @@ const NOTHING_DEAD: Sums = { expired: 0, obsolete: 0, unflushed: 0, nextExpiryMs
 
 /** With at most this many tables, every change renews the estimates. */
 const SMALL_STORE_TABLES_MAX = 16;
-/** The share of a table that may be replaced unnoticed. It is below the error of a sample. */
+/** Share of a table that may be replaced before it is estimated again; below the sampling error. */
 const UNNOTICED_SHARE = 1 / 32;
 
 export class DeadBytesEstimator {
@@ -242,7 +242,7 @@ export class DeadBytesEstimator {
   }
 }
 
-/** Returns the share of a table's bytes that so many entries replace if they hit large values. */
+/** Estimates the share of a table's bytes that `entries` newer entries replace, at worst. */
 function replaceableShareOf(info: TableInfo, entries: number): number {
   const values = info.values.reduce((sum, use) => sum + use.values, 0);
   const valueBytes = valueBytesOf([info]);

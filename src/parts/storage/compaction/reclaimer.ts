@@ -64,7 +64,7 @@ const FLUSHED_SHARE_MIN = 1 / 8;
  * again. So a steady load is flushed at most once an hour. A node's own limit is up to twice this.
  */
 const WINDOWS_IN_LOG = 360;
-/** Under steady writes, a node flushes its memtable between this fill and a full one. */
+/** Lowest fill ratio at which a memtable is flushed early under steady writes. */
 const EARLY_FILL_MIN = 0.8;
 /**
  * An early flush requires this many superseded bytes per logged byte. Ordinary overwrites supersede

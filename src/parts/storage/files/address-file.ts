@@ -26,7 +26,7 @@ const FRAME = { name: ADDRESS_NAME, magic: 'KVAD', format: 1 };
 
 export interface AddressRecord {
   readonly peerAddress: Address;
-  /** The addresses of other nodes that the member list and the seeds had then. */
+  /** The addresses of other nodes in the member list and the seeds when this record was written. */
   readonly configured: readonly Address[];
   /**
    * The latest change of the cluster's UUID. It is recorded here first, so that it takes effect
@@ -36,7 +36,7 @@ export interface AddressRecord {
   readonly parent?: ClusterUuid | undefined;
   /** The UUID that `kvorum clone` has given to the directory. */
   readonly clonedAs?: ClusterUuid | undefined;
-  /** Why the directory was found to be a copy. It starts at no other address then. */
+  /** Why the directory was found to be a copy. If set, the node starts at no other address. */
   readonly refusal?: string | undefined;
 }
 

@@ -18,7 +18,7 @@ export const JOB_OPEN_FILES_MAX = 16;
 export class OpenFiles {
   readonly disk: Disk;
   readonly #countMax: number;
-  /** The files that have a descriptor, in the order of their turns. */
+  /** The files that have a descriptor, in the order in which they are considered for closing. */
   readonly #open = new Set<ImmutableFile>();
   /** Number of descriptors, including those that are being opened or closed. */
   #count = 0;
@@ -72,7 +72,7 @@ export class OpenFiles {
   /** Number of descriptors that are being closed. */
   closingCount = 0;
 
-  /** If all files are busy, the first that becomes idle closes its descriptor. */
+  /** Closes the descriptor of one idle file, preferably not recently read. Busy files stay open. */
   #closeOne(): void {
     let turnsLeft = 2 * this.#open.size;
     for (const file of this.#open) {
@@ -88,7 +88,7 @@ export class OpenFiles {
   }
 }
 
-/** Its reads are those of DiskFile. They also fail with CORRUPTION if the file is missing. */
+/** A file that is read like a DiskFile. Reads also fail with CORRUPTION if the file is missing. */
 export class ImmutableFile {
   readonly name: string;
   wasRead = false;

@@ -27,14 +27,14 @@ export interface DiskMonitorDependencies {
 }
 
 const LOOK_INTERVAL_MS = 1_000;
-/** The longest interval of a punctual Clock.about(). */
+/** The longest gap between two checks when the timer (Clock.about()) fires on time. */
 const LOOK_GAP_MS_MAX = 1.5 * LOOK_INTERVAL_MS;
 const PROBE_INTERVAL_MS = 5_000;
 /** A disk is frozen if a small write takes this long, which is longer than a request may take. */
 const FROZEN_AFTER_MS = 5_000;
 /** A large write gets the additional time that it takes at this rate, 1 MB per second. */
 const SLOWEST_BYTES_PER_MS = 1_000;
-/** A single failure is no fault, so the probe is repeated at the next look. */
+/** Number of consecutive failed probes after which a disk fault is reported. */
 const FAILED_PROBES_MIN = 2;
 /** Reads are failing while FAILED_READS_MIN of them have failed within this time. */
 const READ_WINDOW_MS = 10_000;

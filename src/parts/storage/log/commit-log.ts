@@ -151,7 +151,9 @@ export class CommitLog {
     this.#firstReferableSequence = tail.lastSequence + 1;
   }
 
-  /** The writes from this sequence on share their segment with a next write that refers to them. */
+  /**
+   * The first sequence that the next write may refer to, because both are in the same log segment.
+   */
   get firstReferableSequence(): number {
     return this.#firstReferableSequence;
   }

@@ -47,7 +47,7 @@ export interface MemtableLimits {
 /** A memtable that accepts no more changes, with the summary of all writes up to its last write. */
 export interface SealedMemtable {
   readonly memtable: Memtable;
-  /** It is replaced when the engine receives a table. */
+  /** Replaced when the engine receives a table from another node. */
   summary: SealedSummary;
 }
 
@@ -193,7 +193,7 @@ export class MemtableStack implements ChangeTarget {
     this.summary.drop(range);
   }
 
-  /** Adds a received table to the summaries. `totalsAt` is called with the sequence of each. */
+  /** Adds a received table to all summaries. `totalsAt` gets the last sequence of each summary. */
   addTotals(totalsAt: (sequence: number) => TableTotals): void {
     for (const sealed of this.#sealed) {
       const totals = totalsAt(sealed.memtable.lastSequence);

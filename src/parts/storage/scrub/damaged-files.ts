@@ -35,7 +35,7 @@ export interface DamagedFilesDependencies {
 
 export class DamagedFiles implements DamageControl {
   readonly #dependencies: DamagedFilesDependencies;
-  /** The bytes of large values that have been written again, by suspect. */
+  /** For each damaged table, the bytes of its large values that have been written again. */
   readonly #copiedValueBytes = new WeakMap<TableFile, number>();
   #dropCount = 0;
 
@@ -68,7 +68,9 @@ export class DamagedFiles implements DamageControl {
     return dropCount === this.#dropCount && damagedFiles.isSubsetOf(files);
   }
 
-  /** A large value is copied to the log and to a value file, and the suspect keeps the original. */
+  /**
+   * Whether the disk has room to copy the remaining large values twice: to the log and to a file.
+   */
   get hasRoomForValues(): boolean {
     const { bytesMax, tables } = this.#dependencies;
     const bytesLeft = tables.set.infos.suspects.reduce((sum, info) => {

@@ -186,7 +186,7 @@ export class BlockCache {
     return segment;
   }
 
-  /** Evicts the blocks of a segment. With `keepsHits`, those with turns left move to its start. */
+  /** Evicts a segment's blocks. With `keepsHits`, blocks protected by find() move to its start. */
   #compact(segment: Segment, keepsHits: boolean): void {
     const { bytes, words } = segment;
     let end = 0;

@@ -171,7 +171,7 @@ export class BlockIndex {
     return low;
   }
 
-  /** `piece` must not be the first. */
+  /** Whether the separator of `piece` is at most `key`. `piece` must not be the first piece. */
   #isNotAbove(piece: number, key: TableKey): boolean {
     const bytes = this.#bytes;
     const endAt = this.#recordsAt + piece * RECORD_BYTES + END_AT;

@@ -37,7 +37,9 @@ export class KeySearch implements Extent {
     return this;
   }
 
-  /** Takes the piece, which is not a block. Returns false if the filter rules out the key. */
+  /**
+   * Moves on from the current filter, directory or index. Returns false if the key is filtered out.
+   */
   advance({ directory }: TableOutline, { bytes, from }: ByteSpan): boolean {
     if (this.kind === FILTER) {
       if (!mayContain(bytes, from, this.#hash)) return false;

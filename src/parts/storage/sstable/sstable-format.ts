@@ -151,7 +151,7 @@ export function encodeProperties(properties: TableProperties): Buffer {
 
 type Facts = Pick<TableFile, 'marks' | 'firstExpiryMs'>;
 
-/** Writes the facts that tables of earlier formats lack. The manifest repeats them. */
+/** Writes the marks and the first expiry, which earlier formats lack. The manifest repeats them. */
 export function writeFacts(writer: ByteWriter, { marks, firstExpiryMs }: Facts): void {
   assert(marks !== undefined && firstExpiryMs !== undefined, 'the table has the current format');
   writer.u8(marks);

@@ -34,7 +34,7 @@ export type PieceKind =
 const TURNS_AT_FIRST = [0, 1, 3, 3, 0];
 const TURNS_AFTER_HIT = [1, 3, 12, 12, 1];
 
-/** The cache knows a piece by its offset in these units. Every piece is longer. */
+/** Cache keys are piece offsets divided by this unit. No piece is shorter, so keys are unique. */
 const OFFSET_UNIT = 8;
 const FILE_BYTES_MAX = OFFSET_UNIT * 2 ** 32;
 

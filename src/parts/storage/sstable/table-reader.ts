@@ -70,7 +70,7 @@ export async function openTable(disk: Disk, number: number, cache: BlockCache): 
 /** Heap that the objects of a table take, in the table set and here, apart from its keys. */
 const OBJECT_BYTES = 1600;
 const VALUE_USE_BYTES = 56;
-/** A larger filter, as a share of the cache, is read only as lookups need it. */
+/** A filter is preloaded only if it takes at most this share of the cache. */
 const PRELOADED_SHARE_MAX = 1 / 8;
 
 const piece = new ByteSpan();

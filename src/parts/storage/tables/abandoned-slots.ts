@@ -8,7 +8,7 @@ import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import { SlotSet } from '../../../base/slot-set.ts';
 import { type DropMap, NO_DROPS } from '../drop-map.ts';
 
-/** Later than every entry. */
+/** A sequence greater than that of any entry, so that a drop with it hides all entries. */
 const LAST_SEQUENCE = Number.MAX_SAFE_INTEGER;
 
 export class AbandonedSlots {

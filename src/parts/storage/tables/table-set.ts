@@ -35,7 +35,7 @@ export interface Lookup {
 
 /** A table of the manifest, shared by all sets that contain it. */
 export class LiveTable {
-  /** It is replaced when the table moves to another level. Each set keeps its own `infos`. */
+  /** Replaced when the table moves to another level. Each TableSet keeps its own `infos`. */
   info: TableInfo;
   /**
    * Whether part of the table is unreadable. A change affects only sets created later, so users of
@@ -274,7 +274,7 @@ function lastTableFrom(level: readonly LiveTable[], key: TableKey): LiveTable | 
   return level[low - 1];
 }
 
-/** A received table may have a later entry below an ignored one (transfer/engine-transfers.ts). */
+/** Whether the entry exists and is later than `sequence`; see transfer/engine-transfers.ts. */
 function isAfter(entry: FoundEntry, sequence: number): boolean {
   return entry !== undefined && entry.sequence > sequence;
 }

@@ -47,7 +47,7 @@ export interface TableChange {
   readonly removed: readonly number[];
   /** The tables that were found to be partly unreadable. */
   readonly suspects?: readonly DamageFinding[];
-  /** If the change flushes writes, this returns the new state when its turn has come. */
+  /** Returns the manifest's new flushed state. Called when the change is installed, not queued. */
   readonly flushedState?: () => FlushedState;
   /** The tables that move up by one level. */
   readonly lifted?: readonly TableInfo[];

@@ -18,7 +18,7 @@ const VERIFY_BYTES = 256 * 1024;
  * page cache, so no memory is allocated for the attempt.
  */
 const SYNC_READ_BYTES_MAX = 64 * 1024;
-/** A larger value is read asynchronously even if its piece is short, so that readers share it. */
+/** A value above this size is always read asynchronously, so that readers share one read. */
 const LARGE_VALUE_BYTES = 256 * 1024;
 
 /**

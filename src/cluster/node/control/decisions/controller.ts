@@ -70,11 +70,11 @@ const MIGRATION_POLL = { share: 1 / 4, minMs: 50 };
  * node does not leave the others idle.
  */
 const WAIT_FOR_ALL_MS = 10_000;
-/** After this time, a tranche is finished although the next one is still being copied. */
+/** Topology age after which switching slots advance without waiting for the filling slots. */
 const OVERDUE_TRANCHE_MS = 60_000;
 /** A migration proceeds without a member that has been down this long. Most restarts take less. */
 const UNREACHABLE_MS = 10_000;
-/** A member counts as silent after this long. No heartbeat takes as long, however it is relayed. */
+/** Time without news after which a member counts as silent. It exceeds any heartbeat's delay. */
 const SILENT_MS = 6_000;
 /**
  * If a member has not been found silent within this time, some other member must still reach it.

@@ -13,7 +13,7 @@ import type { HealthCondition } from '../../conditions/condition.ts';
 import type { ServerLink } from '../../server-link.ts';
 import type { SurveyResult } from './keyspace-survey.ts';
 
-/** A request has the numbers of the keyspaces. */
+/** The calls that announce advice. Each request lists the numbers of the affected keyspaces. */
 export const ADVICE_CALLS = {
   order: new PeerCall('advise-order', { request: repeated(U8), response: EMPTY }),
   leader: new PeerCall('advise-leader', { request: repeated(U8), response: EMPTY }),

@@ -90,7 +90,7 @@ export class PartitionPolicy {
     return topology.movesAsOne(keyspace) && !this.#decisions.get(keyspace)?.isAboutToSpread;
   }
 
-  /** Whether more nodes would cost the clients of the keyspace more than they bring. */
+  /** Whether the last survey found that the keyspace performs better unpartitioned (`none`). */
   losesBySpreading(keyspace: KeyspaceNumber): boolean {
     const observed = this.#observed.get(keyspace);
     return observed !== undefined && findBetterMode(observed) === 'none';

@@ -336,7 +336,7 @@ function movesIn(topology: PlacedTopology): Move[] {
   return moves;
 }
 
-/** Returns the keyspaces on which progress is measured, each with the keyspaces it stands for. */
+/** Groups keyspaces that migrate alike, and picks one per group on which to measure progress. */
 function measuredKeyspaces({ configured, layouts, placement }: PlacedTopology) {
   const hasHome = ({ number }: Keyspace) =>
     layouts.some(({ homes }) => homes[number] !== undefined);

@@ -94,7 +94,7 @@ function reasonToStay(
   return isMoving ? 'slots are moving between nodes' : undefined;
 }
 
-/** Says why a running member does not count as a copy beside the members that stay. */
+/** Returns why a running member is not a usable replica: a reported fault or a broken link. */
 function findFault(
   map: ClusterMap,
   member: MemberIndex,

@@ -66,7 +66,7 @@ const REPORT_AGE_MS_MAX = 5_000;
 const SAMPLE_INTERVAL_MS = 1_000;
 /** The rate is an average over this time, because data arrives in large parts. */
 const RATE_WINDOW_MS = 30_000;
-/** The rate of a smaller transfer says more about its fixed costs than about the machines. */
+/** Minimum size of a transfer whose rate is recorded. Fixed costs dominate smaller transfers. */
 const MEASURED_BYTES_MIN = 128 * 1024 * 1024;
 
 interface Sample {
