@@ -40,7 +40,10 @@ const HEAP_SHARE_MAX = 1 / 6;
 const HEAP_FACTORS = [8, 4, 2];
 /** Traffic is heavy if it has reached this many bytes, about 3,000 small requests, in a second. */
 const HEAVY_BYTES_PER_SECOND = MIB;
-/** Replicas make garbage at the same rate, so each starts marking at a random share above this. */
+/**
+ * Marking starts at a random percentage of the old-garbage allowance, no lower than this, because
+ * replicas produce garbage at the same rate and would otherwise pause together.
+ */
 const MARKING_PERCENT_MIN = 75;
 /**
  * Minimum interval between markings. One takes about 25 ms of CPU time, and large values can fill
@@ -207,7 +210,7 @@ class HeapGovernor {
     else if (servesRequests && fillOf(current.oldBytes) > this.#markingShare) this.#startMarking();
   }
 
-  /** Counts the traffic since the last check, and judges this second and the previous one. */
+  /** Adds the traffic since the last check. True if this second or the previous one is heavy. */
   #isTrafficHeavy(): boolean {
     const nowMs = performance.now();
     if (nowMs >= this.#second.endMs) {

@@ -9,11 +9,13 @@ import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 const MIB = 1024 * 1024;
 
 const PERIOD_MS = 10_000;
-/** Gossip takes about half as many reads and writes in a period, and 20 requests a second more. */
+/**
+ * A period with more reads and writes than this is busy. Gossip alone causes about half as many.
+ */
 const IDLE_OPERATIONS_MAX = 1_000;
-/** The wait is random, so that replicas rarely pause together. */
+/** Idle periods before the heap shrinks; random, so that replicas rarely pause together. */
 const IDLE_PERIODS = { min: 12, max: 18 };
-/** A heap that has grown less since it was shrunk is left alone. */
+/** The heap is shrunk again only after it has grown by at least this many bytes. */
 const GROWTH_BYTES_MIN = 12 * MIB;
 /**
  * V8 starts incremental marking when buffers have grown by more than 64 MiB since the last full
@@ -48,7 +50,10 @@ export function startMarking(): void {
 
 export class HeapShrinker {
   #operations = 0;
-  /** A thread that has never been busy has no optimized code to lose. */
+  /**
+   * Idle periods until the heap may shrink. It starts low, because a thread that has never been
+   * busy has no optimized code to lose.
+   */
   #idlePeriodsLeft = 2;
   /** The lowest size of the heap and its buffers since the heap was shrunk. */
   #shrunkBytes = 0;

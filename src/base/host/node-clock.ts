@@ -52,7 +52,7 @@ export function nodeClock(): Clock {
  */
 const SCHEDULER_STATISTICS = '/proc/thread-self/schedstat';
 const statisticsBuffer = Buffer.alloc(64);
-/** The file stays open. It is null on systems without it. */
+/** Descriptor of SCHEDULER_STATISTICS, kept open; null if the file cannot be read. */
 let statisticsFile: number | null | undefined;
 
 function readRunnableMs(): number {

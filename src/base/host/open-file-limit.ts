@@ -4,7 +4,7 @@
 import { existsSync, openSync, readSync } from 'node:fs';
 import { badOption } from '../errors.ts';
 
-/** A node without data needs so many files for itself, its peers and a dozen clients. */
+/** The files that a node without data needs for itself, its peers and a dozen clients. */
 const OPEN_FILES_MIN = 128;
 
 export const RAISE_LIMIT_FIX =
@@ -12,7 +12,7 @@ export const RAISE_LIMIT_FIX =
   'in Docker, or ulimit -n in a shell.';
 
 const LIMITS = '/proc/self/limits';
-/** The file has about 1,300 bytes. */
+/** Buffer size for the limits file, which has about 1,300 bytes. */
 const LIMITS_BYTES_MAX = 4096;
 
 interface Report {
@@ -44,7 +44,7 @@ export function requireOpenFiles(): void {
   throw badOption(why, RAISE_LIMIT_FIX);
 }
 
-/** The permission model of Node.js may hide the file. */
+/** Whether the limits file exists and the permission model of Node.js allows reading it. */
 function hasLimitsFile(): boolean {
   return process.permission?.has('fs.read', LIMITS) !== false && existsSync(LIMITS);
 }

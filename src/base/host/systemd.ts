@@ -17,7 +17,10 @@ const ATTEMPTS_MAX = 60;
 
 export type Priority = keyof typeof PRIORITIES;
 
-/** The variable alone proves nothing, because children with other streams inherit it. */
+/**
+ * Whether the descriptor writes to the journal. The presence of JOURNAL_STREAM is not enough,
+ * because child processes with other streams inherit it.
+ */
 export function isJournal(descriptor: number): boolean {
   if (process.env.JOURNAL_STREAM === undefined) return false;
   const { dev, ino } = fstatSync(descriptor, { bigint: true });
@@ -63,7 +66,7 @@ export class ServiceNotifier {
     return this.#sent;
   }
 
-  /** A busy machine may fail to start the program, or to confirm the message in time. */
+  /** Runs systemd-notify, with retries because it may fail or time out on a busy machine. */
   async #send(flags: readonly string[]): Promise<void> {
     const env = { PATH: `${process.env.PATH}:/usr/bin:/bin`, NOTIFY_SOCKET: this.#socket };
     for (let attempt = 1; attempt <= ATTEMPTS_MAX; attempt++) {

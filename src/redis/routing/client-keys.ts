@@ -45,7 +45,7 @@ export interface ReceivedCommand
   extends Pick<ClientCall, 'command' | 'args' | 'session' | 'store' | 'server'> {
   /** Set if a pipeline runs the command. */
   readonly record?: ClientCommand | undefined;
-  /** The section of a command that runs without its record. */
+  /** The pipeline section of the command, for use when `record` is not set. */
   readonly section?: PipelineSection | undefined;
   /** Records the largest value that was read, so that the pipeline can limit its concurrency. */
   readonly usage?: { valueBytes: number } | undefined;

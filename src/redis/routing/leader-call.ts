@@ -58,9 +58,12 @@ export const WAITED: Reply = { kind: 'null-array' };
 
 /** The pause after repeated declines, during which a topology can arrive. */
 const DECLINE_PAUSE_MS = 100;
-/** The second attempt may wait, and the third has the replies of its trial run. */
+/**
+ * Attempts made without a pause when the leader declines. The second attempt may wait on the
+ * leader, and the third carries the replies of a trial run.
+ */
 const PROMPT_ATTEMPTS = 3;
-/** The first attempt of a blocking command is repeated as often as its waiter would be. */
+/** Maximum retries of a blocking command's first attempt after NOT_ENOUGH_REPLICAS. */
 const LATE_ATTEMPTS_MAX = 2;
 /** The pause after a leader has refused slots that this node would admit. */
 const TOPOLOGY_PAUSE_MS = 50;
@@ -350,7 +353,10 @@ class LeaderCall implements TransactionRequest, Replay, OpenCommand {
     return this.#isReadOnly ? leaderReadFailedReply(outcome) : writeFailedReply(outcome);
   }
 
-  /** Commands that have waited for their turn start in bursts, which can exceed the permits. */
+  /**
+   * Whether to retry after OVERLOADED. Commands that have waited for their turn start in bursts,
+   * which can exceed the admission permits.
+   */
   #mayAwaitPermit(outcome: FailedOutcome): boolean {
     if (outcome.kind !== 'failed' || !hasCode(outcome.error, 'OVERLOADED')) return false;
     const { proposal } = this.call;
@@ -358,7 +364,7 @@ class LeaderCall implements TransactionRequest, Replay, OpenCommand {
     return (isSequenced || this.#work.isLeaderOptional === true) && !this.#isOutOfTime();
   }
 
-  /** The command has not been submitted, so its place holds back the later commands. */
+  /** Pauses, then sends the command again. The later commands keep waiting behind it. */
   async #awaitPermit(outcome: FailedOutcome): Promise<Reply> {
     const { server, session, store } = this.call;
     await sleep(server.clock, OVERLOAD_PAUSE_MS);
@@ -393,7 +399,7 @@ class LeaderCall implements TransactionRequest, Replay, OpenCommand {
     return (this.#work.runDirectly as DirectRun)(this.call);
   }
 
-  /** A client that is ready to block also waits for a leader that is too busy. */
+  /** Whether to retry a blocking command whose leader was too busy. Counts the retry. */
   #mayOutwait({ why }: Extract<SubmittedOutcome, { kind: 'not-applied' }>): boolean {
     if (this.#work.blocking !== 'first' || why?.code !== 'NOT_ENOUGH_REPLICAS') return false;
     return this.call.session.unblocksAtOnce === undefined && ++this.#lateCount <= LATE_ATTEMPTS_MAX;
@@ -447,7 +453,10 @@ class LeaderCall implements TransactionRequest, Replay, OpenCommand {
     return this.#sendAgain();
   }
 
-  /** Only the leader has refused the slots, so one of the two nodes is about to get a topology. */
+  /**
+   * Pauses, then sends the command again. The leader has refused slots that this node accepts, so
+   * one of the two nodes is about to receive a newer topology.
+   */
   async #awaitTopology(): Promise<Reply> {
     if (this.#isOutOfTime()) {
       if (this.#work.isLeaderOptional) return this.#runDirectlyOrFail(STILL_MOVING);

@@ -35,7 +35,7 @@ function hasQueuedMessages(call: ClientCall, multi: QueuedWork): boolean {
   return false;
 }
 
-/** A script that this node does not know may publish. */
+/** Whether the command runs a script that may publish. An unknown script is assumed to publish. */
 function isPublishingScript({ server, store }: ClientCall, args: readonly Buffer[]): boolean {
   const { scriptSource } = commandOf(server, args).traits;
   if (scriptSource === undefined) return false;

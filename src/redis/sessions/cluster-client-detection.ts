@@ -25,7 +25,10 @@ const LATEST_SLOTS = 32;
 const SCATTERED_PARTS = 12;
 /** After this many consecutive commands for this node's slots, the client's map is current. */
 const CHECKED_COMMANDS = 1_000;
-/** Nodes that do not agree on the owners yet would send a client back and forth. */
+/**
+ * How long the slot owners must be unchanged to count as stable. Nodes that still disagree on the
+ * owners would redirect a client back and forth.
+ */
 const STABLE_MS_MIN = 1_000;
 
 /** The slots for which clients should contact this node. */
@@ -89,7 +92,10 @@ export class OwnSlots {
   }
 }
 
-/** A listing that begins in the middle of the slots changes its direction once. */
+/**
+ * Whether the accessed parts look random. They must rise and fall at least twice each, because an
+ * ordered listing that begins in the middle of the slots wraps around once.
+ */
 function areScattered(parts: readonly number[]): boolean {
   const steps = parts.slice(1).map((part, index) => part - (parts[index] as number));
   const rises = steps.filter((step) => step > 0).length;

@@ -103,7 +103,7 @@ export interface Session extends Listener, TransactionState {
   hasGivenUp: boolean;
   /** Set while the connection waits in a blocking command; ends that wait. */
   unblock: ((how: Unblocking) => void) | undefined;
-  /** Called when such a wait begins. */
+  /** Called when the connection begins to wait in a blocking command. */
   onBlocked: (() => void) | undefined;
   /**
    * Announces a message that a command of this connection has published, and that is delivered
@@ -123,7 +123,7 @@ export interface Session extends Listener, TransactionState {
   hasUndecidedWrite: boolean;
   /** The number of running commands that wait for the disk or for other nodes (slow-log.ts). */
   waitingCount: number;
-  /** The monotonic time at which the last such wait has ended. */
+  /** The monotonic time at which a command last finished waiting for the disk or other nodes. */
   waitEndedMs: number;
 }
 

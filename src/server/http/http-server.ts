@@ -26,7 +26,7 @@ const PROBES = ['/healthz', '/readyz', '/metrics', '/v1/status'];
 const DRAIN_MS = 2_000;
 /** The only target of CONNECT: the Redis server of this node. */
 const REDIS_TARGET = 'redis:0';
-/** The TCP keep-alive delay of such connections, as on the Redis port. */
+/** The TCP keep-alive delay of CONNECT tunnels, the same as on the Redis port. */
 const KEEP_ALIVE_MS = 300_000;
 
 export interface HttpServerOptions {

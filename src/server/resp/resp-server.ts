@@ -119,7 +119,10 @@ const TOO_MANY_CLIENTS = '-ERR max number of clients reached\r\n';
 const LINGERING_REJECTIONS_MAX = 128;
 /** Memory limit for the queued commands and watched keys of all connections. */
 const TRANSACTION_BYTES_MAX = 256 * 1024 * 1024;
-/** The Sentinel port may be open to anyone, who must not take the connections of applications. */
+/**
+ * The share of connections that Sentinel clients may take. Their port may need no login, so the
+ * limit keeps connections free for applications.
+ */
 const SENTINEL_CONNECTIONS_SHARE = 0.5;
 const DRAIN_MS = 2_000;
 /** A client that does not act on a maintenance notice is disconnected after this time. */

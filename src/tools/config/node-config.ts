@@ -100,7 +100,7 @@ export interface NodeConfig {
   readonly metricsBind: Address | undefined;
   /** The `host` setting. The node announces it if the topology has another host. */
   readonly hostName: string | undefined;
-  /** Names of the listed members whose host the list leaves open, if this node is not listed. */
+  /** Names of the members listed without a host; empty if this node is itself in the list. */
   readonly foundersWithoutHost: readonly string[];
   /** Host names accepted in HTTP requests, in addition to those of the members. */
   readonly httpNames: readonly string[];

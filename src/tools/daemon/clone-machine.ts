@@ -85,7 +85,7 @@ function shiftPorts(machine: Addresses, processNumber: number): Addresses {
   };
 }
 
-/** The user of the service could not open the files that root has written. */
+/** Gives the files that root has written to the directory's owner, so the service can open them. */
 async function restoreOwner(directory: string, disk: Disk): Promise<void> {
   if (process.getuid?.() !== 0) return;
   const { uid, gid } = await stat(directory);

@@ -180,7 +180,7 @@ export async function joinWhenAdmitted(config: NodeConfig, node: Node, parts: Jo
   await joinCluster(config, parts);
 }
 
-/** Returns the other nodes that the configuration names. A further process follows the first. */
+/** Returns the other nodes in the configuration. Only a machine's first process uses seeds. */
 export function listContacts({ join, member, topology }: NodeConfig): Contacts {
   const listed = topology.members.filter(({ name }) => name !== member.name);
   return { listed, seeds: isFirstProcess(member) ? join : [] };
@@ -238,7 +238,10 @@ export async function findMembers(config: NodeConfig, node: Node, isClosed: () =
   }
 }
 
-/** Tells a node at a new address whom a seed knows, and whether the seed is a running member. */
+/**
+ * For a node whose address has changed: passes the seed's members to the address guard, and
+ * confirms the seed if it is a serving member of the same cluster.
+ */
 async function helpMove({ addressGuard, cluster }: Node, seed: Endpoint): Promise<void> {
   try {
     const { clusterUuid, members, self } = await getJson<StatusPage>(seed, '/v1/status');

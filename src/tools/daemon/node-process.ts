@@ -123,7 +123,7 @@ export class NodeProcess implements LinkedNode {
   #sharedServer: Server | undefined;
   /** Unused if the process has a supervisor, which listens for it. */
   readonly #sentinelListeners: SentinelListeners;
-  /** The choice of the data directory; known only to the first process of a machine. */
+  /** Whether the Sentinel and replica ports open by default. Set only in the first process. */
   defaultPorts: DefaultPorts | undefined;
 
   constructor(config: NodeConfig, { dev, link, log: output, security }: NodeProcessParts) {

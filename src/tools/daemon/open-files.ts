@@ -13,18 +13,18 @@ import { DEFAULT_RESP_LIMITS } from '../../redis/sessions/limits.ts';
 
 /** Node.js, the listeners and the log take about 30 files, and up to six threads take 4 each. */
 const PROCESS_FILES = 64;
-/** The engine keeps only so many files open for reads. Its log and its jobs need the others. */
+/** The most files that the engine keeps open: its limit for reads, plus its log and its jobs. */
 const STORAGE_FILES_MAX = OPEN_FILES_MAX + 128;
 /** Two channels in each direction, and one connection that is being replaced or probed. */
 const FILES_PER_MEMBER = 5;
 /** The reserve grows in steps, so that `maxclients` does not change with every table. */
 const STEP = { min: 16, max: 256, shareOfLimit: 1 / 32 };
-/** These steps are for compactions, and for the files that appear between two measurements. */
+/** Extra steps of the reserve, for compactions and files created between two measurements. */
 const SPARE_STEPS = 2;
-/** Even a node whose data takes all files must let its operator in. */
+/** The minimum connection budget, so that an operator can connect even if data takes all files. */
 const CAPACITY_MIN = 16;
 const TICK_MS = 1_000;
-/** While less than half of the capacity is in use, the files are counted only at these ticks. */
+/** Ticks between two counts of the files, while at most half of the capacity is in use. */
 const TICKS_PER_MEASUREMENT = 10;
 const RECENT_MS = 60_000;
 
@@ -120,7 +120,7 @@ export class OpenFiles {
     });
   }
 
-  /** On a frozen disk, each further measurement would block another thread of the pool. */
+  /** Starts a measurement unless one is running: on a frozen disk, each would block a thread. */
   #measureInBackground(): void {
     this.#measuring ??= this.measure().finally(() => {
       this.#measuring = undefined;

@@ -11,7 +11,7 @@ import { type Defect, findDefects } from './certificate-defects.ts';
 import { verifyCertificate, verifyServer } from './certificate-trust.ts';
 import { type Credentials, type TlsPaths, tlsFileError } from './tls-files.ts';
 
-/** A server name that no host can have (RFC 2606). */
+/** The TLS server name that requests a node's next certificate. No host has it (RFC 2606). */
 const NEXT_CERTIFICATE = 'next-certificate.kvorum.invalid';
 
 const AUTHORITY_FIX =
@@ -29,7 +29,7 @@ export class CertificateRenewal {
   readonly #peers = new Set<Address>();
   /** The defects that the files in use had when the node took them. */
   #tolerated: readonly Defect['kind'][] = [];
-  /** The certificate with which this node waits for its peers. */
+  /** This node's next certificate, while it waits for its peers to get the new authorities. */
   #waiting: SecureContext | undefined;
 
   constructor(paths: TlsPaths) {
@@ -91,7 +91,10 @@ export class CertificateRenewal {
   }
 }
 
-/** A peer is unknown if it is down, or if its address belongs to another cluster by now. */
+/**
+ * Checks whether a peer is ready for the new authorities. The result is `unknown` if the peer is
+ * down, or if its address belongs to another cluster.
+ */
 async function judgePeer(
   peer: Address,
   { before, after, hasNewIssuer }: AuthorityChange,

@@ -66,7 +66,7 @@ function parseSecrets(text: string, file: TlsPath): Buffer[] {
   return secrets.map((secret) => Buffer.from(secret));
 }
 
-/** The prefix matters, because HMAC accepts the plain hash of a long key in place of that key. */
+/** Hashes a secret with a prefix, because HMAC accepts the plain hash of a long key as that key. */
 function computeFingerprint(secret: Buffer): string {
   return hash('sha256', Buffer.concat([Buffer.from('kvorum retired secret '), secret]));
 }

@@ -5,11 +5,11 @@
 // connections and strangers on the peer port, use whatever is free. When nothing is free, the
 // largest such group loses its oldest connections, so a flood of one port does not close another.
 
-/** The share of Redis clients. The following shares are parts of the rest. */
+/** Redis clients' share of the capacity. The HTTP and spool shares divide the remainder. */
 const REDIS_SHARE = 3 / 4;
 const HTTP_REQUESTS_SHARE = 5 / 8;
 const SPOOL_FILES_SHARE = 1 / 8;
-/** A full budget leaves so many new connections to each listener, for probes and for peers. */
+/** New connections that each listener may keep when the budget is full, for probes and peers. */
 export const NEWCOMERS_MIN = 4;
 
 export interface ConnectionGroup {
@@ -17,7 +17,7 @@ export interface ConnectionGroup {
   count(): number;
   /** The number of its open files that the budget never takes. */
   guaranteed(): number;
-  /** Closes so many connections, and stops counting them at once. */
+  /** Closes `count` connections, and stops counting them at once. */
   close(count: number): void;
 }
 

@@ -103,7 +103,10 @@ export async function readCredentials(
   return { cert, key, ca, clientCa, ...details };
 }
 
-/** Of several authorities that have signed the chain, the one that lasts longest counts. */
+/**
+ * Returns the certificate that expires first, among the chain and its authority. If several
+ * authorities have signed the chain, only the one that expires last is considered.
+ */
 function findFirstToEnd(chain: Chain, authorities: readonly X509Certificate[]): X509Certificate {
   const issuers = authorities.filter((authority) => {
     return chain.some((each) => each.checkIssued(authority) && each.verify(authority.publicKey));

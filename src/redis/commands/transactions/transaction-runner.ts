@@ -67,9 +67,9 @@ export interface RunnerDependencies {
   readonly runServerCommand: Transaction['runServerCommand'];
 }
 
-/** A larger transaction loads its keys first, because it would take too long to repeat. */
+/** A transaction with more words loads its keys first, because repeating it would be slow. */
 const REPEATED_WORDS_MAX = 1_000;
-/** A larger EXEC would hardly end within the time of a batch, so it does not begin there. */
+/** An EXEC with more words runs as a large transaction, because it is too slow for a batch. */
 const BATCHED_WORDS_MAX = 10_000;
 /** Number of keys that are loaded between two checks of the time slice. */
 const LOAD_BATCH_SIZE = 1_000;
@@ -270,7 +270,10 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
     });
   }
 
-  /** Lets the slow log tell a slow command from the commands that have only waited with it. */
+  /**
+   * Records the duration of the run, so that the slow log can tell a slow command from the commands
+   * that only waited for it.
+   */
   #recordDuration(): void {
     const tookMs = this.environment.clock.monotonicMs() - this.#startedMs;
     if (tookMs < RECORDED_MS_MIN) return;
@@ -300,7 +303,10 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
     return new TransactionResult('done', reply);
   }
 
-  /** A command that is too large then runs key by key, which the later commands must wait for. */
+  /**
+   * Whether a command that is too large must fail separately from the later commands. It then runs
+   * key by key, and they must wait for it.
+   */
   #mustFailAlone(thrown: unknown): boolean {
     const isFollowed = (this.#execution?.laterCommandCount ?? 0) > 0;
     return isFollowed && hasCode(thrown, 'VALUE_TOO_LARGE') && this.#isSeparable;
@@ -337,7 +343,7 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
     return new TransactionResult('across-slots');
   }
 
-  /** The fields have the order of withCommand(). */
+  /** Builds the call of a command, with its fields in the same order as in withCommand(). */
   callOf(command: CommandSpec, args: readonly Buffer[]): Call {
     return {
       command,
@@ -420,7 +426,7 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
     return thenOrNow(this.#load(request.key), () => this.onLeader().write(request, this.#isAlone));
   }
 
-  /** A slow transaction waits for the disk, because it would take too long to repeat. */
+  /** Loads a key from disk, for a transaction that waits because repeating it would be slow. */
   #load(key: Buffer): Promise<void> | undefined {
     this.firstSlot ??= slotOf(key);
     return this.onLeader().load([key]);
@@ -450,7 +456,7 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
     return this.#message.database ?? this.#keyspace;
   }
 
-  /** A trial run holds up nobody. */
+  /** Whether the run may wait for the disk. A trial run always may: it delays no other command. */
   get mayWait(): boolean {
     return this.#execution === undefined || this.#message.has(FLAG.mayWait);
   }

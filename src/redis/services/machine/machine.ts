@@ -111,7 +111,7 @@ function defineTopics(server: Server, store: Store, monitors: MonitorRelay) {
   };
 }
 
-/** Gives a change a result, by which the caller tells it from a lost request. */
+/** Makes `change` return true, so that the caller can tell success from a lost request. */
 function confirming<Argument = undefined>(change: (argument: Argument) => void) {
   return (argument: Argument) => {
     change(argument);

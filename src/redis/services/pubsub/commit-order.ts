@@ -19,11 +19,11 @@ interface Entry<Item> {
   readonly item: Item;
   /** Grows with the order of arrival. */
   readonly number: number;
-  /** The previous publication of the connection, until that has left. */
+  /** The previous publication of the same connection, until it has been delivered. */
   previous: Entry<Item> | undefined;
-  /** The number of its keys on which nothing precedes it any more. */
+  /** The number of this publication's keys on which it has no predecessor left to wait for. */
   freeKeyCount: number;
-  /** `following`: it waits on the path of release(), behind a key or behind its connection. */
+  /** `following-*`: release() is first delivering a predecessor on a key or on the connection. */
   state: 'queued' | 'following-key' | 'following-connection' | 'gone';
 }
 

@@ -71,7 +71,7 @@ export class Detours {
     return path;
   }
 
-  /** Takes the best path, or the path after a path that has failed. */
+  /** Chooses the best path to a node or, if `failedHop` is given, the next path after that hop. */
   #choosePath(node: number, failedHop?: number): Path | undefined {
     const isAlive = this.#servers.reachable.includes(node);
     const hops = [...(isAlive ? [node] : []), ...this.#servers.listRelays(node)];
@@ -82,7 +82,7 @@ export class Detours {
     return path;
   }
 
-  /** Ends a detour if the direct link works again. No message waits for that attempt. */
+  /** Ends a detour if the direct link works again. Messages do not wait for the probe. */
   async #probeIfDue(node: number, path: Path): Promise<void> {
     const nowMs = this.#clock.monotonicMs();
     if (nowMs < path.probeAtMs) return;

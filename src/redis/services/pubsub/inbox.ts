@@ -23,11 +23,11 @@ import { ReportedExpiries } from './reported-expiries.ts';
 import { type SourceListener, Sources } from './sources.ts';
 import { ALL_TOPICS, findTopicsOf, TOPIC } from './topics.ts';
 
-/** The time from the start of a round to the start of the next, for each node that it asks. */
+/** The minimum interval between the starts of two rounds, per other node in the cluster. */
 const ROUND_MS_PER_NODE = 2;
-/** Under a steady load, that time grows until the rounds cost little beside the commands. */
+/** Step and limit of the time added between rounds under a steady load, to reduce their cost. */
 const EXTRA_MS = { step: 0.5, max: 12 };
-/** With more waiting publications, the node does not wait for the end of the round. */
+/** If the waiting publications exceed this size, the round ends without further confirmations. */
 const WAITING_BYTES_MAX = 32 * 1024 * 1024;
 /** The memory of a waiting publication in addition to its message, and of each of its ranks. */
 const OVERHEAD_BYTES = 300;
@@ -167,7 +167,7 @@ export class Inbox implements SourceListener {
     this.#isInRound = false;
   }
 
-  /** Spaces the rounds, further apart while that lets more publications share each of them. */
+  /** Waits until the next round is due. The interval grows if publications arrive meanwhile. */
   async #awaitTurn(): Promise<void> {
     const { clock, servers } = this.#dependencies;
     await new Promise<void>((resolve) => clock.atTickEnd(resolve));

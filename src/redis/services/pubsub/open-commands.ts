@@ -24,11 +24,11 @@ export interface OpenCommand {
   listKeys(): Iterable<Buffer>;
 }
 
-/** A slower command must not hold up the messages of all other commands. */
+/** How long a confirmation waits for an open command, which delays other commands' messages. */
 export const COMMAND_WAIT_MS = 1_000;
-/** The same, for a script that has not declared the slot and is not expected to publish. */
+/** The wait for a script that has not declared the slot and is not expected to publish. */
 const UNLIKELY_WAIT_MS = 100;
-/** Later confirmations wait for a command again, for longer than an election takes. */
+/** Confirmations skip a command this long after the first wait for it. An election is shorter. */
 const OVERDUE_MS = 5_000;
 /** A topic stays active for one to two of these periods after its last use. */
 const REVIEW_MS = 500;
@@ -155,7 +155,11 @@ export class OpenCommands {
     return (this.#progressOf(command).closed ??= Promise.withResolvers()).promise;
   }
 
-  /** If the leader has served the command, its result arrives before that of a later read. */
+  /**
+   * Resolves when the command is known to be still blocked, or has closed. It reads from the
+   * leader, because the result of a command that has been served arrives before that of a later
+   * read.
+   */
   async #whenBlockedOrClosed(
     command: OpenCommand,
     slotId: number,

@@ -154,7 +154,7 @@ export class OutgoingStream {
     } else if (this.#isKept(batch) || this.#failureCount > 0) this.#pause();
   }
 
-  /** A batch also leaves the backlog when a later batch is accepted. */
+  /** Whether the batch is still in the backlog. Accepting a later batch also removes it. */
   #isKept({ number }: KeptBatch): boolean {
     return (this.#backlog[0]?.number ?? Number.POSITIVE_INFINITY) <= number;
   }
@@ -178,7 +178,10 @@ export class OutgoingStream {
     });
   }
 
-  /** The last batch is always kept, because its header tells the receiver of the others. */
+  /**
+   * Drops the oldest batches of an oversized backlog. The newest batch is always kept, because its
+   * header tells the receiver about the dropped batches.
+   */
   #limitBacklog(): void {
     while (this.#backlogBytes > BACKLOG_BYTES_MAX && this.#backlog.length > 1) {
       this.#lostCreatedMs = this.#removeOldest().createdMs;

@@ -140,7 +140,7 @@ export class Publisher {
     this.inbox.onLoss(topics, 'the outcome of a write is unknown');
   }
 
-  /** Tells the other nodes that the end of this node loses nothing. */
+  /** Sends the last batches, which tell the other nodes that this node stops without a loss. */
   async close(): Promise<void> {
     const endMs = this.#clock.monotonicMs() + FAREWELL_MS;
     this.#isStopping = true;

@@ -3,7 +3,10 @@
 
 import type { Message, Publication } from './publication.ts';
 
-/** The two reports are about 100 ms apart, in which a node reports far fewer keys than this. */
+/**
+ * Expiries remembered per generation. A node reports far fewer in the roughly 100 ms between two
+ * reports of the same expiry.
+ */
 const GENERATION_SIZE = 16_384;
 
 export class ReportedExpiries {

@@ -32,7 +32,7 @@ interface Source {
   heardMs: number;
   /** All batches from before this time have arrived. */
   confirmedMs: number;
-  /** Whether the end of the run can lose nothing further, because it was announced or reported. */
+  /** Whether the end of the sender's run is already handled: announced, or reported as a loss. */
   hasEnded: boolean;
   /**
    * Set if the last confirmation has not come in time, to how the node was seen then. Nothing waits
@@ -45,14 +45,17 @@ interface Source {
 const WATCH_MS = 500;
 /** A longer time between two watches means that this node was frozen. */
 const FROZEN_MS = WATCH_MS + 1_000;
-/** A node from which nothing has arrived for this long is asked. */
+/** A node that has sent nothing for this long is asked for a confirmation. */
 const QUIET_MS = 1_000;
 /** How long a confirmation is awaited from a node without active topics. */
 const INACTIVE_WAIT_MS = COMMAND_WAIT_MS + 200;
 /** How long the batches are awaited that a confirmation has overtaken. */
 const BATCH_WAIT_MS = 1_000;
 const BATCH_POLL_MS = 2;
-/** After a shorter separation, the subscribers get their messages late instead. */
+/**
+ * Subscribers are disconnected after this node has reached fewer than half of the members for this
+ * long. After a shorter partition, they get their messages late.
+ */
 export const MINORITY_MS = 5_000;
 
 export class Sources {
@@ -152,7 +155,7 @@ export class Sources {
     return { isAccepted: batch.number <= source.acceptedNumber, counts };
   }
 
-  /** Whether a current subscriber may have subscribed before this time ago. */
+  /** Whether this node has had subscribers without interruption for at least `ageMs`. */
   #wasListening(ageMs: number): boolean {
     const sinceMs = this.#listeningSinceMs;
     return sinceMs !== undefined && sinceMs <= this.#clock.monotonicMs() - ageMs;
@@ -179,7 +182,7 @@ export class Sources {
     if (topics !== 0 && this.#wasListening(quietMs - QUIET_MS)) this.#listener.onLoss(topics, why);
   }
 
-  /** Reports the batches that may have waited for this node in a run that has ended. */
+  /** Reports a loss if the sender's ended run may have had unsent batches for this node. */
   #reportBacklog(source: Source): void {
     if (source.run === undefined || !this.#mayHaveBacklog(source)) return;
     source.hasEnded = true;
@@ -190,13 +193,16 @@ export class Sources {
     return !hasEnded && confirmedMs < this.#separatedMs;
   }
 
-  /** After a freeze, a batch may be handled before the next watch. */
+  /** Records whether this node was frozen. A batch may arrive before the watch timer notices it. */
   #noteFreeze(): void {
     const nowMs = this.#clock.monotonicMs();
     if (nowMs - this.#watchedMs > FROZEN_MS) this.#separatedMs = nowMs;
   }
 
-  /** An active node is awaited until it fails, so that no subscriber sees a message after a gap. */
+  /**
+   * Asks a node for a confirmation. A node with active topics is awaited until it fails, so that no
+   * subscriber sees a message after a gap.
+   */
   #confirmWith(node: number, slotIds: readonly number[]): MaybePromise<boolean> {
     const source = this.#sourceOf(node);
     if (source.silence === 'down' && this.#findState(node) === 'alive') source.silence = undefined;

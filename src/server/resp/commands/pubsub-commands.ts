@@ -203,7 +203,7 @@ function confirm(
   return server.subscriptionLeases.whenAnnounced()?.then(() => reply) ?? reply;
 }
 
-/** A change of subscriptions does not apply to the messages that have arrived before it. */
+/** Changes subscriptions only after the messages that arrived earlier have been delivered. */
 function afterDelivery(call: ClientCall, change: () => MaybePromise<Reply>): MaybePromise<Reply> {
   const { server, session } = call;
   const { inbox } = server.publisher;

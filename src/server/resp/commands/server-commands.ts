@@ -122,7 +122,10 @@ function selectSections(call: ClientCall, names: readonly string[]): Section[] {
   return sections.filter(isShown);
 }
 
-/** A standalone server has the keys of all nodes. A script cannot wait for other nodes. */
+/**
+ * Returns the figures for INFO. In standalone mode, the key counts cover all nodes, except in a
+ * script or transaction, which cannot wait for other nodes.
+ */
 function measure(call: ClientCall, sections: readonly Section[]): MaybePromise<Figures> {
   const { machine, redisMode } = call.server;
   const figures = machine.measure(call);

@@ -49,7 +49,7 @@ export class OrderedReplies {
   #length = 0;
   /** The last command in order of arrival that has started, until its reply is written. */
   #lastStarted: ClientCommand | undefined;
-  /** For each own message in the inbox, the command after whose reply it belongs. */
+  /** For each of the client's own messages in the inbox, the command whose reply it must follow. */
   #awaitingMessages: ClientCommand[] = [];
   /** The total size of the messages that wait for a reply. */
   #heldBytes = 0;
@@ -199,7 +199,7 @@ export class OrderedReplies {
     return this.#lastStarted !== undefined;
   }
 
-  /** Ends the oldest wait. */
+  /** Ends the oldest wait that beginMessageWait() began, and writes the replies that it held. */
   endMessageWait(): void {
     this.#awaitingMessages.shift();
     if (!this.#isStreaming) this.writeFinished();

@@ -67,7 +67,7 @@ function echo(word: Buffer, bytesMax: number): string {
   return word.toString('latin1', 0, bytesMax);
 }
 
-/** Whether a command waits while the node starts. Other nodes can serve commands without keys. */
+/** Whether a command waits for the node to start. Only commands with keys do. */
 export function mayWait(command: ServerCommand | undefined): boolean {
   return command !== undefined && command.keys.first > 0;
 }

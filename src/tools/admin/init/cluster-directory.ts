@@ -51,7 +51,7 @@ export const FILES = {
 } as const;
 
 const PUBLIC_FILES: readonly string[] = [FILES.authority, FILES.unit, FILES.proxy];
-/** The files of the top level of which each folder has a copy. */
+/** The top-level files that are copied into each node's folder. */
 const COPIED_FILES = [FILES.password, FILES.secret, FILES.authority];
 const LOCK_FILE = '.kvorum-init.lock';
 const INVENTORY_HEADER = `# kvorum init --add and --renew read this file.
@@ -258,7 +258,7 @@ export class ClusterDirectory {
     if (after !== before) replaceFile(path, after);
   }
 
-  /** What root adds to the cluster of another user belongs to that user. */
+  /** Gives a file that root has added to the owner of the inventory. */
   #handOver(path: string): void {
     const inventory = join(this.path, FILES.inventory);
     if (existsSync(inventory)) handOverFile(path, inventory);

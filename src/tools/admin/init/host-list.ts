@@ -71,7 +71,7 @@ interface LocatedHost {
   readonly isRepeated: boolean;
 }
 
-/** Whether `address@dc` is rather the `user@host` of SSH. With a port, it never is. */
+/** Whether `address@dc` looks like an SSH login, `user@host`. An address with a port never does. */
 function isLogin({ address, dc, rack, isRepeated }: LocatedHost): boolean {
   if (address.includes(':') || isIP(address) !== 0) return false;
   if (isIP(dc) !== 0 || dc.includes(':')) return true;

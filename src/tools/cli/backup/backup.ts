@@ -221,7 +221,7 @@ function parseSchedule({ every, keep, retain }: BackupFlags): Schedule {
   };
 }
 
-/** Unlike the lock of a directory, a lock in object storage outlives its process for a while. */
+/** Releases the lock on a stop signal, because a lock in object storage outlives its process. */
 function releaseOnSignal(writer: StoreWriter): () => void {
   return onStopSignals({
     onStop: (signal) => void writer.release().finally(() => exitBySignal(signal)),

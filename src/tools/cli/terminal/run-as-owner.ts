@@ -70,7 +70,10 @@ function findExisting(path: string): string {
   return existsSync(path) || dirname(path) === path ? path : findExisting(dirname(path));
 }
 
-/** Returns undefined if the directory is root's. Its files say more than the root of a volume. */
+/**
+ * Returns the owner of the command's files in the directory, or else of the folder; undefined for
+ * root or a shared folder. The files take priority, because root often owns a volume's folder.
+ */
 function findOwner(existing: string, { directory, isOwnEntry }: DirectoryUse): Owner | undefined {
   const folder = statSync(existing);
   if (!folder.isDirectory()) return undefined;
@@ -83,7 +86,10 @@ function findOwner(existing: string, { directory, isOwnEntry }: DirectoryUse): O
   return entries[0] ?? (isShared ? undefined : folder);
 }
 
-/** The program loads further modules, threads and processes after the change. */
+/**
+ * Returns why the process cannot run as `owner`, if it cannot. The owner must be able to read the
+ * program, which loads further modules, threads and processes later.
+ */
 function findObstacle(owner: Owner, needed: readonly string[]): string | undefined {
   const paths = [fileURLToPath(import.meta.url), process.execPath, ...needed];
   try {

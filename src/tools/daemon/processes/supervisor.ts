@@ -66,7 +66,10 @@ export class Supervisor {
   #server: Server | undefined;
   readonly #sentinelListeners: SentinelListeners;
   readonly #waiting: Socket[] = [];
-  /** Each port has its own turn, because a client alternates between a sentinel and its master. */
+  /**
+   * Connections per port, for round-robin distribution. Each port is counted separately, because a
+   * client alternates between a sentinel and its master.
+   */
   readonly #connectionCounts = new Map<number | undefined, number>();
   readonly #openFilesMax = readOpenFileLimit();
   #hasStarted = false;

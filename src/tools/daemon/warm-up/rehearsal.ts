@@ -40,7 +40,7 @@ const OCCASIONAL: typeof COMMON = [
   (n) => [['MULTI'], ['HINCRBY', `rate:${n}`, 'n', 1], ['EXPIRE', `rate:${n}`, 60], ['EXEC']],
   () => [['PING']],
 ];
-/** One request in this many is an occasional one. */
+/** One request in this many comes from OCCASIONAL instead of COMMON. */
 const OCCASIONAL_PERIOD = 7;
 
 /** Lone commands, concurrent clients and pipelines take different branches. */

@@ -26,12 +26,12 @@ import { decodeTopology } from '../../../cluster/topology/topology-codec.ts';
 import { readIdentity } from '../../../parts/storage/open-engine.ts';
 import { rehearse } from './rehearsal.ts';
 
-/** Further rounds would gain little. A slow or throttled machine gets through fewer of them. */
+/** The maximum number of rehearsal rounds. More would gain little; a slow machine runs fewer. */
 const ROUNDS = 10;
 const REHEARSAL_MS_MAX = 3_500;
 /** The scratch nodes need about 0.2 s to close. */
 const CLOSING_MS_MAX = 500;
-/** A smaller node has no room for the scratch nodes. */
+/** A node with less memory skips the warm-up, because it has no room for the scratch nodes. */
 const MEMORY_BYTES_MIN = 128 * 1024 * 1024;
 /** The interval between searches for running members, and the timeout of each search. */
 const SEARCH_MS = 250;
