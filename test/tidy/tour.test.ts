@@ -2,7 +2,7 @@
 // the nodes, and checks with V8's coverage that the functions which each stop names have run.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
-import { globSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { Session } from 'node:inspector/promises';
 import { test } from 'node:test';
 import { SETTLE_MS, SplitScenario } from '../../sim/scenarios/test-split-scenario.ts';
@@ -135,7 +135,7 @@ function readTour(): Map<number, Reading[]> {
 
 /** Counts the lines of the header and of the functions. */
 function countLines({ file, functions }: Reading): number {
-  const source = readFileSync(globSync(`${ROOT}/src/{,*/}${file}`)[0] ?? file, 'utf8');
+  const source = readFileSync(`${ROOT}/${file}`, 'utf8');
   const bodies = functions.map((name) => {
     const declaration = `^( {0,2})(export )?(async )?(function\\*? )?${name}[(<]`;
     const body = new RegExp(`${declaration}.*?^\\1\\}$`, 'ms').exec(source)?.[0];

@@ -52,6 +52,7 @@ export const EMPTY_OBJECT: StoredObject = { context: EMPTY_VECTOR, siblings: [] 
  *
  * The result gives the write a time greater than that of every sibling, even if one of them was
  * written by a node whose clock is far ahead. So hybrid time never contradicts causality.
+ * A first reading can skip trimmed(), which only shortens the context.
  */
 export function writeSibling(
   object: StoredObject,

@@ -313,6 +313,10 @@ export class LogStructuredEngine implements Engine {
     return this.isBacklogged && !this.#memtables.hasRoomFor(bytes, changeCount);
   }
 
+  /**
+   * Returns the write's sequence number in the commit log, which is synced later. Returns 0 and
+   * changes nothing if the caller must use the slower write().
+   */
   put(change: ChangeView, time: number): number {
     if (change.suffix !== undefined) return 0;
     if (!this.#canAcceptImmediately(this.#memtables.active.bytesFor(change))) return 0;

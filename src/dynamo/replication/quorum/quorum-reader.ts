@@ -120,6 +120,10 @@ export class QuorumReader {
     return collector.run().then(() => this.#complete(collector));
   }
 
+  /**
+   * Turns the collected versions into the result. The _sources_ are the replicas with a write that
+   * the local copy lacks. If there are none, the local copy is the result.
+   */
   #complete(collector: VersionCollector): MaybePromise<ReadResult> {
     const { at, options, quorum, keyspace } = collector.task;
     if (!quorum.isDecided()) {
@@ -172,6 +176,7 @@ export class QuorumReader {
     return callPeer(peers, member, { ...at, kind }, deadlineMs - clock.monotonicMs());
   }
 
+  /** Sends the merged object to the primaries that have responded with an older version. */
   #repair({ keyspace, at, quorum, deadlineMs }: ReadTask, object: StoredObject): void {
     const { clock, peers, view } = this.#context;
     const primaries = view.primaries(keyspace, at.slot);

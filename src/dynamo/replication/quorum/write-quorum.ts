@@ -16,8 +16,8 @@
 //
 // Invariant: at least one of the copies that meet the requirement is on a primary, unless the
 // coordinator itself is a fallback. All primaries of a key together therefore know every
-// acknowledged write that a primary coordinated, whatever hints are still to be delivered. Purge
-// watermarks and closed incarnations (causality/pruning.ts) depend on this.
+// acknowledged write that a primary coordinated, whatever the fallbacks have yet to pass on. The
+// removal of deleted keys and of old metadata (causality/pruning.ts) depends on this.
 
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import {

@@ -1,7 +1,8 @@
 // Compares this node with another member over a range of slots of one keyspace. Both sides descend
 // a hash tree to find the slots whose digests differ, then `IncrementalRepair` exchanges the
 // objects that differ. If all shared slots are equal, the cost is one 300-byte request and a
-// response of a few bytes. The slots that end equal get a new sync point for their next repair.
+// response of a few bytes. A slot that ends equal gets a _sync point_, so that its next repair
+// compares only the keys that have changed since.
 //
 // A write in flight also makes digests differ for a moment. Each slot is therefore compared twice,
 // and only slots that differ both times are repaired. A continuously written slot always differs,

@@ -122,7 +122,11 @@ export class HintDelivery {
     return holders.filter((holder) => holder !== view.self);
   }
 
-  /** Delivers one hinted copy. Never rejects. */
+  /**
+   * Sends this node's copy of the key to `members`, which is usually just the primary that the hint
+   * names. The hint is removed only after all of them have stored the copy, so a later pass repeats
+   * a failed delivery. Never rejects.
+   */
   async #deliver(hint: Hint, members: readonly MemberIndex[]): Promise<void> {
     const { budget, hints, replica, view, log } = this.#context;
     const { at } = hint;
@@ -130,7 +134,7 @@ export class HintDelivery {
     try {
       const keyspace = view.keyspace(at.keyspace, at.slot);
       await replica.hinted.beginHintDelivery(hint);
-      // A put of the key that this node coordinates may still be repeated, and must end first.
+      // If this node is coordinating a write of the key, the delivery waits for its outcome.
       const object = await replica.tentative.settle(at, replica.read(keyspace, at));
       if (object === undefined) {
         await replica.hinted.removeDeliveredHint(hint, [EMPTY_VECTOR], undefined);

@@ -167,6 +167,10 @@ export class GetBatch extends ResponseCollector implements PendingWrite {
     this.#conclude();
   }
 
+  /**
+   * Releases the prepared replies once R primaries, including this node, have compared their
+   * versions. The unconfirmed reads are skipped, because they continue as quorum reads.
+   */
   #conclude(): void {
     const hasQuorum = this.receipt.members.length >= this.#set.r;
     if (this.isFinished || !this.#isLocalDurable || !hasQuorum) return;
