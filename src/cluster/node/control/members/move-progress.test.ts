@@ -21,11 +21,17 @@ const CLUSTER = 'c0ffee'.padEnd(32, '0') as ClusterId;
 
 function member(index: number): ClusterMember {
   const name = `n${index}`;
-  const where = { host: name, rack: 'r1', dataCenter: 'dc1', capacity: 1 };
   const address = (port: number) => `${name}:${port}` as Address;
   return {
-    ...{ id: String(index).repeat(40) as NodeId, name, ...where },
-    ...{ clientAddress: address(7), httpAddress: address(8), peerAddress: address(9) },
+    id: String(index).repeat(40) as NodeId,
+    name,
+    host: name,
+    rack: 'r1',
+    dataCenter: 'dc1',
+    capacity: 1,
+    clientAddress: address(7),
+    httpAddress: address(8),
+    peerAddress: address(9),
   };
 }
 
