@@ -13,7 +13,7 @@ import { ANCHOR, PAGE_KEY_BYTES, pageAt, pageKey, writePageKey } from '../../pro
 
 /** Fewer pages are looked up faster than a scan can position itself in all tables. */
 const SCANNED_PAGES_MIN = 8;
-/** A segment with its key and its metadata is smaller than this. */
+/** A chunk with its key and its metadata is smaller than this. */
 const PAGE_BYTES_MAX = 5 * 1024;
 
 /** Scratch objects that are reused for each page. */

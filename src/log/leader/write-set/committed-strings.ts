@@ -12,8 +12,8 @@ import {
   type StringValue,
 } from '../../../parts/datatypes/strings/excerpt.ts';
 import {
+  CHUNK_BYTES,
   type PagedString,
-  SEGMENT_BYTES,
   StringBuilder,
 } from '../../../parts/datatypes/strings/paged-string.ts';
 import type { Reads } from './reads.ts';
@@ -40,7 +40,7 @@ export function readCommittedString(string: PagedString, read: StringRead): Stri
   const { pages, ranges, writeSet } = read;
   const length = countBytes(resolveRanges(ranges, string.length));
   // An edit needs the records of the few pages that it reads.
-  if (length <= SEGMENT_BYTES) return string.read(ranges, pages);
+  if (length <= CHUNK_BYTES) return string.read(ranges, pages);
   const known = findKnownString(read);
   const { whole } = known;
   const isWhole = length === string.length;

@@ -6,15 +6,15 @@ import { mutants, readOrExpectedError } from '../../../../test/support/inputs/te
 import { type Edit, evaluateEdit, listReadRanges } from './edit.ts';
 import type { NextValue } from './edited.ts';
 import { cutExcerpt } from './excerpt.ts';
-import { PagedString, SEGMENT_BYTES, StringBuilder } from './paged-string.ts';
+import { CHUNK_BYTES, PagedString, StringBuilder } from './paged-string.ts';
 
-/** Offsets around the edges of segments and of index pages. */
+/** Offsets around the edges of chunks and of index pages. */
 const offset = fc
   .tuple(fc.constantFrom(0, 1, 2, 63, 64, 65, 128), fc.integer({ min: -9, max: 9 }))
-  .map(([segment, distance]) => Math.max(0, segment * SEGMENT_BYTES + distance));
+  .map(([chunk, distance]) => Math.max(0, chunk * CHUNK_BYTES + distance));
 const bit = fc.tuple(offset, fc.nat(7)).map(([byte, within]) => 8 * byte + within);
 const text = fc
-  .tuple(fc.constantFrom('\0', 'x', 'ab\0'), fc.constantFrom(1, 7, SEGMENT_BYTES))
+  .tuple(fc.constantFrom('\0', 'x', 'ab\0'), fc.constantFrom(1, 7, CHUNK_BYTES))
   .map(([unit, count]) => unit.repeat(count));
 const field = fc.tuple(
   fc.constantFrom('SET', 'INCRBY'),
@@ -84,7 +84,7 @@ test('a head rejects the pages of a later edit', () => {
   throws(() => first.read(undefined, pages), { code: 'CORRUPTION' });
 });
 
-test('zeros take no pages, apart from the first segment and its index page', (t) => {
+test('zeros take no pages, apart from the first chunk and its index page', (t) => {
   const pages = new MemoryPages();
   const write = t.mock.method(pages, 'write');
   PagedString.EMPTY.edit(1e6, (value) => value.set(Buffer.alloc(500_000), 0), pages);

@@ -2,10 +2,10 @@
 // fixed shape, so the number of a page follows from an offset:
 //
 //   root, in the head   a cell for each index page
-//   index page          a cell for each of its 64 segments
-//   segment             a leaf with one cell, whose value has up to 4 KiB of the string
+//   index page          a cell for each of its 64 chunks
+//   chunk               a leaf with one cell, whose value has up to 4 KiB of the string
 //
-// Bytes that no segment has are zero. The nodes have the format of tree/node.ts, so the code that
+// Bytes that no chunk has are zero. The nodes have the format of tree/node.ts, so the code that
 // copies, saves and frees collections handles them too.
 //
 // Each edit has the next _revision_. The key of a cell is the revision of the last edit in or below
@@ -36,16 +36,16 @@ import {
   type StringValue,
 } from './excerpt.ts';
 
-/** Smaller segments would make an edit little cheaper, and a GET much more expensive. */
-export const SEGMENT_BYTES = 4096;
+/** Smaller chunks would make an edit little cheaper, and a GET much more expensive. */
+export const CHUNK_BYTES = 4096;
 /** An index page, and the root of the longest string, then have less than 1 KiB. */
-const SEGMENTS_PER_INDEX = 64;
+const CHUNKS_PER_INDEX = 64;
 const REVISION_BYTES = 6;
 /** A shorter string costs little more to rewrite than its pages, and is faster to read whole. */
 export const LARGE_STRING_BYTES = 32 * 1024;
 
 const EMPTY_NODE = Buffer.of(INNER);
-const ZEROS = Buffer.alloc(SEGMENT_BYTES);
+const ZEROS = Buffer.alloc(CHUNK_BYTES);
 
 /** On a leader, the check nearly always finds the right page, and the batch then runs again. */
 const WRONG_REVISION = new KvorumError(
@@ -80,49 +80,49 @@ export class PagedString {
    * head. All reads come before the first write.
    */
   edit(length: number, patch: (target: PatchTarget) => void, pages: Pages): Buffer {
-    const patches = new SegmentPatches();
-    // The pages get their id with the first page, so even a string of zeros has a segment.
+    const patches = new ChunkPatches();
+    // The pages get their id with the first page, so even a string of zeros has a chunk.
     const isNew = this.root.length === FIRST_CELL;
     if (isNew) patches.set([0], 0);
     patch(patches);
-    const segments = patches.listSegments();
-    this.#prefetch(segments, pages);
-    const finder = new SegmentFinder(this.root, (page, wanted) => readExactly(pages, page, wanted));
+    const chunks = patches.listChunks();
+    this.#prefetch(chunks, pages);
+    const finder = new ChunkFinder(this.root, (page, wanted) => readExactly(pages, page, wanted));
     const revision = Buffer.allocUnsafe(REVISION_BYTES);
     revision.writeUIntBE(revisionOf(this.root) + 1, 0, REVISION_BYTES);
     const written = new Map<PageNumber, Buffer>();
     let { root } = this;
-    for (const segment of segments) {
-      const before = bytesOfLeaf(finder.find(segment));
-      const after = patches.applyTo(segment, before);
-      if (hasSameBytes(before, after) && !(isNew && segment === 0)) continue;
-      const index = indexPageOf(segment);
+    for (const chunk of chunks) {
+      const before = bytesOfLeaf(finder.find(chunk));
+      const after = patches.applyTo(chunk, before);
+      if (hasSameBytes(before, after) && !(isNew && chunk === 0)) continue;
+      const index = indexPageOf(chunk);
       if (!written.has(index)) root = withChild(root, index, revision);
-      written.set(pageOf(segment), encodeLeaf(revision, after));
-      written.set(index, withChild(written.get(index) ?? finder.index, pageOf(segment), revision));
+      written.set(pageOf(chunk), encodeLeaf(revision, after));
+      written.set(index, withChild(written.get(index) ?? finder.index, pageOf(chunk), revision));
     }
     for (const [page, node] of written) pages.write(page, node);
     return encodeStringHead({ length, root });
   }
 
   /** Starts to load all pages of a level, so that a command runs again only once for each level. */
-  #prefetch(segments: readonly number[], pages: Pages): void {
-    if (segments.length < 2) return;
-    const indexes = new Set(segments.map(indexPageOf));
+  #prefetch(chunks: readonly number[], pages: Pages): void {
+    if (chunks.length < 2) return;
+    const indexes = new Set(chunks.map(indexPageOf));
     for (const page of childrenOf(this.root).keys()) if (indexes.has(page)) pages.prefetch(page);
-    const finder = new SegmentFinder(this.root, prefetchFrom(pages));
-    for (const segment of segments) finder.find(segment);
+    const finder = new ChunkFinder(this.root, prefetchFrom(pages));
+    for (const chunk of chunks) finder.find(chunk);
   }
 }
 
-/** Copies the segments of a string into the result of a read, as their pages become available. */
+/** Copies the chunks of a string into the result of a read, as their pages become available. */
 export class StringBuilder {
   copiedBytes = 0;
   readonly #ranges: readonly ByteRange[] | undefined;
   #string: PagedString;
   #extents: readonly Extent[];
   #value: Buffer;
-  /** The revision in which each segment has been copied, in the order of listSegments(). */
+  /** The revision in which each chunk has been copied, in the order of listChunks(). */
   #copied: number[] = [];
   readonly #indexes = new Map<PageNumber, { revision: number; leaves: Map<PageNumber, number> }>();
 
@@ -134,7 +134,7 @@ export class StringBuilder {
     this.#value = target ?? Buffer.alloc(countBytes(this.#extents));
   }
 
-  /** Continues with another head of the same pages. Unchanged segments are not copied again. */
+  /** Continues with another head of the same pages. Unchanged chunks are not copied again. */
   follow(string: PagedString): void {
     const before = this.#string;
     const isLater =
@@ -151,7 +151,7 @@ export class StringBuilder {
   }
 
   /**
-   * Copies the segments that `lookUp` finds, and returns the first pages that are still missing. An
+   * Copies the chunks that `lookUp` finds, and returns the first pages that are still missing. An
    * index page leads to further pages. A page need only stay valid until the next look-up.
    */
   fill(lookUp: PageLookup, countMax = Number.POSITIVE_INFINITY): PageNumber[] {
@@ -162,21 +162,21 @@ export class StringBuilder {
       return node;
     };
     const indexes = childrenOf(this.#string.root);
-    const segments = listSegments(this.#extents);
+    const chunks = listChunks(this.#extents);
     const cursor = { extent: 0, offset: 0 };
     let indexPage: PageNumber | undefined;
     let leaves: ReadonlyMap<PageNumber, number> | undefined;
-    for (let at = 0; at < segments.length && missing.length < countMax; at++) {
-      const segment = segments[at] as number;
-      if (indexPageOf(segment) !== indexPage) {
-        indexPage = indexPageOf(segment);
+    for (let at = 0; at < chunks.length && missing.length < countMax; at++) {
+      const chunk = chunks[at] as number;
+      if (indexPageOf(chunk) !== indexPage) {
+        indexPage = indexPageOf(chunk);
         leaves = this.#findLeaves(indexPage, indexes.get(indexPage), find);
       }
-      const revision = leaves?.get(pageOf(segment));
+      const revision = leaves?.get(pageOf(chunk));
       if (revision === undefined || revision === this.#copied[at]) continue;
-      const leaf = find(pageOf(segment), revision);
+      const leaf = find(pageOf(chunk), revision);
       if (leaf === undefined) continue;
-      this.#copySegment(segment, leaf, cursor);
+      this.#copyChunk(chunk, leaf, cursor);
       this.#copied[at] = revision;
     }
     return missing;
@@ -191,7 +191,7 @@ export class StringBuilder {
   /** Like finish(), but first reads the missing pages. Throws like Pages.read(). */
   finishFrom(pages: Pages): StringValue {
     // All pages of a level begin to load, so that a command runs again only once for each level.
-    const indexes = new Set(listSegments(this.#extents).map(indexPageOf));
+    const indexes = new Set(listChunks(this.#extents).map(indexPageOf));
     for (const [page, revision] of childrenOf(this.#string.root)) {
       if (indexes.has(page) && this.#indexes.get(page)?.revision !== revision) pages.prefetch(page);
     }
@@ -211,11 +211,11 @@ export class StringBuilder {
     return leaves;
   }
 
-  /** `cursor` is an extent that does not follow the segment, and its offset in the result. */
-  #copySegment(segment: number, leaf: Buffer, cursor: { extent: number; offset: number }): void {
+  /** `cursor` is an extent that does not follow the chunk, and its offset in the result. */
+  #copyChunk(chunk: number, leaf: Buffer, cursor: { extent: number; offset: number }): void {
     const cell = openLeaf(leaf);
-    const start = segment * SEGMENT_BYTES;
-    const end = start + Math.min(cell.to - cell.valueFrom, SEGMENT_BYTES);
+    const start = chunk * CHUNK_BYTES;
+    const end = start + Math.min(cell.to - cell.valueFrom, CHUNK_BYTES);
     const shift = cell.valueFrom - start;
     for (; cursor.extent < this.#extents.length; cursor.extent++) {
       const extent = this.#extents[cursor.extent] as Extent;
@@ -240,9 +240,9 @@ function deduplicate(value: Buffer): Buffer {
   return value;
 }
 
-/** Finds the leaves of segments. For ascending segments it looks up each index page once. */
-class SegmentFinder {
-  /** The index page of the last segment. */
+/** Finds the leaves of chunks. For ascending chunks it looks up each index page once. */
+class ChunkFinder {
+  /** The index page of the last chunk. */
   index: Buffer = EMPTY_NODE;
   #indexPage: PageNumber | undefined;
   #leaves: ReadonlyMap<PageNumber, number> | undefined;
@@ -254,14 +254,14 @@ class SegmentFinder {
     this.#lookUp = lookUp;
   }
 
-  find(segment: number): Buffer | undefined {
-    const indexPage = indexPageOf(segment);
+  find(chunk: number): Buffer | undefined {
+    const indexPage = indexPageOf(chunk);
     if (indexPage !== this.#indexPage) {
       this.#indexPage = indexPage;
       this.index = this.#findChild(this.#indexes, indexPage) ?? EMPTY_NODE;
       this.#leaves = childrenOf(this.index);
     }
-    return this.#findChild(this.#leaves, pageOf(segment));
+    return this.#findChild(this.#leaves, pageOf(chunk));
   }
 
   #findChild(children: ReadonlyMap<PageNumber, number> | undefined, page: PageNumber) {
@@ -270,29 +270,29 @@ class SegmentFinder {
   }
 }
 
-/** Collects the bytes that an edit writes, by segment. */
-class SegmentPatches implements PatchTarget {
-  readonly #bySegment = new Map<number, { offset: number; bytes: Uint8Array }[]>();
+/** Collects the bytes that an edit writes, by chunk. */
+class ChunkPatches implements PatchTarget {
+  readonly #byChunk = new Map<number, { offset: number; bytes: Uint8Array }[]>();
 
   set(source: ArrayLike<number>, from: number): void {
     const all = source instanceof Uint8Array ? source : Uint8Array.from(source);
     for (let done = 0; done < all.length; ) {
-      const segment = segmentAt(from + done);
-      const offset = (from + done) % SEGMENT_BYTES;
-      const bytes = all.subarray(done, done + SEGMENT_BYTES - offset);
-      const patches = this.#bySegment.get(segment) ?? [];
+      const chunk = chunkAt(from + done);
+      const offset = (from + done) % CHUNK_BYTES;
+      const bytes = all.subarray(done, done + CHUNK_BYTES - offset);
+      const patches = this.#byChunk.get(chunk) ?? [];
       patches.push({ offset, bytes });
-      this.#bySegment.set(segment, patches);
+      this.#byChunk.set(chunk, patches);
       done += bytes.length;
     }
   }
 
-  listSegments(): number[] {
-    return [...this.#bySegment.keys()].sort((a, b) => a - b);
+  listChunks(): number[] {
+    return [...this.#byChunk.keys()].sort((a, b) => a - b);
   }
 
-  applyTo(segment: number, before: Buffer): Buffer {
-    const patches = this.#bySegment.get(segment) ?? [];
+  applyTo(chunk: number, before: Buffer): Buffer {
+    const patches = this.#byChunk.get(chunk) ?? [];
     const end = patches.reduce((max, { offset, bytes }) => Math.max(max, offset + bytes.length), 0);
     const after = Buffer.concat([before], Math.max(before.length, end));
     for (const { offset, bytes } of patches) after.set(bytes, offset);
@@ -359,11 +359,11 @@ function bytesOfLeaf(leaf: Buffer | undefined): Buffer {
 
 function openLeaf(leaf: Buffer): Cell {
   const cell = new Cell(leaf);
-  if (leaf[0] !== LEAF || !cell.next()) throw badBytes('a segment of a string has no bytes');
+  if (leaf[0] !== LEAF || !cell.next()) throw badBytes('a chunk of a string has no bytes');
   return cell;
 }
 
-/** Whether a segment has at most grown by zeros. */
+/** Whether a chunk has at most grown by zeros. */
 function hasSameBytes(before: Buffer, after: Buffer): boolean {
   const tail = after.subarray(before.length);
   return (
@@ -371,31 +371,31 @@ function hasSameBytes(before: Buffer, after: Buffer): boolean {
   );
 }
 
-function listSegments(extents: readonly Extent[]): number[] {
-  const segments: number[] = [];
+function listChunks(extents: readonly Extent[]): number[] {
+  const chunks: number[] = [];
   for (const { from, to } of extents) {
-    for (let segment = segmentAt(from); segment * SEGMENT_BYTES < to; segment++) {
-      if (segment !== segments.at(-1)) segments.push(segment);
+    for (let chunk = chunkAt(from); chunk * CHUNK_BYTES < to; chunk++) {
+      if (chunk !== chunks.at(-1)) chunks.push(chunk);
     }
   }
-  return segments;
+  return chunks;
 }
 
-function segmentAt(offset: number): number {
-  return Math.floor(offset / SEGMENT_BYTES);
+function chunkAt(offset: number): number {
+  return Math.floor(offset / CHUNK_BYTES);
 }
 
-/** The pages are numbered from 1, and each index page is followed by its segments. */
-function indexPageOf(segment: number): PageNumber {
-  return 1 + Math.floor(segment / SEGMENTS_PER_INDEX) * (SEGMENTS_PER_INDEX + 1);
+/** The pages are numbered from 1, and each index page is followed by its chunks. */
+function indexPageOf(chunk: number): PageNumber {
+  return 1 + Math.floor(chunk / CHUNKS_PER_INDEX) * (CHUNKS_PER_INDEX + 1);
 }
 
-function pageOf(segment: number): PageNumber {
-  return indexPageOf(segment) + 1 + (segment % SEGMENTS_PER_INDEX);
+function pageOf(chunk: number): PageNumber {
+  return indexPageOf(chunk) + 1 + (chunk % CHUNKS_PER_INDEX);
 }
 
 function isIndexPage(page: PageNumber): boolean {
-  return page % (SEGMENTS_PER_INDEX + 1) === 1;
+  return page % (CHUNKS_PER_INDEX + 1) === 1;
 }
 
 /** The error of a restore that meets a paged string while a node runs release 0.2.0. */

@@ -10,30 +10,30 @@ import { join } from 'node:path';
 import { KvorumError } from '../../../../base/errors.ts';
 import { noteTraffic } from '../../../../base/host/heap-governor.ts';
 
-const SEGMENT_BYTES = 256 * 1024 * 1024;
+const FILE_BYTES = 256 * 1024 * 1024;
 const READ_BYTES_MAX = 64 * 1024;
 
-interface Segment {
+interface SpoolFile {
   readonly descriptor: number;
   writtenBytes: number;
   readBytes: number;
 }
 
 export class Spool {
-  readonly #segmentBytes: number;
-  readonly #segments: Segment[] = [];
+  readonly #fileBytes: number;
+  readonly #files: SpoolFile[] = [];
 
-  constructor(segmentBytes = SEGMENT_BYTES) {
-    this.#segmentBytes = segmentBytes;
+  constructor(fileBytes = FILE_BYTES) {
+    this.#fileBytes = fileBytes;
   }
 
   /** Throws IO_ERROR. */
   append(bytes: Buffer): void {
     try {
-      const last = this.#segments.at(-1);
-      const segment = last && last.writtenBytes < this.#segmentBytes ? last : this.#addSegment();
-      writeFileSync(segment.descriptor, bytes);
-      segment.writtenBytes += bytes.length;
+      const last = this.#files.at(-1);
+      const file = last && last.writtenBytes < this.#fileBytes ? last : this.#addFile();
+      writeFileSync(file.descriptor, bytes);
+      file.writtenBytes += bytes.length;
       noteTraffic(bytes.length);
     } catch (error) {
       const fix = 'Set TMPDIR to a directory with room for twice its data, and start again.';
@@ -43,30 +43,30 @@ export class Spool {
 
   /** Removes and returns the next bytes. Returns undefined if the queue is empty. */
   take(): Buffer | undefined {
-    const [segment] = this.#segments;
-    if (segment === undefined || segment.readBytes === segment.writtenBytes) return undefined;
-    const { descriptor, readBytes, writtenBytes } = segment;
+    const [file] = this.#files;
+    if (file === undefined || file.readBytes === file.writtenBytes) return undefined;
+    const { descriptor, readBytes, writtenBytes } = file;
     const bytes = Buffer.allocUnsafe(Math.min(READ_BYTES_MAX, writtenBytes - readBytes));
     const length = readSync(descriptor, bytes, 0, bytes.length, readBytes);
-    segment.readBytes += length;
-    if (segment.readBytes === writtenBytes && writtenBytes >= this.#segmentBytes) {
+    file.readBytes += length;
+    if (file.readBytes === writtenBytes && writtenBytes >= this.#fileBytes) {
       closeSync(descriptor);
-      this.#segments.shift();
+      this.#files.shift();
     }
     noteTraffic(length);
     return bytes.subarray(0, length);
   }
 
   close(): void {
-    for (const { descriptor } of this.#segments.splice(0)) closeSync(descriptor);
+    for (const { descriptor } of this.#files.splice(0)) closeSync(descriptor);
   }
 
-  #addSegment(): Segment {
+  #addFile(): SpoolFile {
     // The default is that of the staging area, because /tmp is often kept in memory.
     const path = join(process.env.TMPDIR || '/var/tmp', `kvorum-import-${randomUUID()}`);
-    const segment = { descriptor: openSync(path, 'wx+', 0o600), writtenBytes: 0, readBytes: 0 };
-    this.#segments.push(segment);
+    const file = { descriptor: openSync(path, 'wx+', 0o600), writtenBytes: 0, readBytes: 0 };
+    this.#files.push(file);
     unlinkSync(path);
-    return segment;
+    return file;
   }
 }
