@@ -16,7 +16,7 @@ export type ClusterId = string & { readonly brand: 'ClusterId' };
 export type ClusterUuid = string & { readonly brand: 'ClusterUuid' };
 
 export const UUID_BYTES = 16;
-/** The first bytes of a UUID, which a cluster keeps when all its nodes move to new addresses. */
+/** The length of the prefix of its UUID that a cluster keeps when all nodes get new addresses. */
 export const ORIGIN_BYTES = 12;
 
 /** A hash slot, 0 … 16383: one of the equal partitions of the keys. */
@@ -80,7 +80,7 @@ export function splitAddress(address: string): { host: string; port: number } {
   return { host: address.slice(0, colon).replace(/^\[(.*)\]$/, '$1'), port: Number(port) };
 }
 
-/** A socket on `[::]` reports an IPv4 address as `::ffff:10.0.0.1`, which becomes `10.0.0.1`. */
+/** Formats `host:port`. An IPv4-mapped host such as `::ffff:10.0.0.1` becomes `10.0.0.1`. */
 export function joinAddress(host: string, port: number): Address {
   const plain = host.replace(/^::ffff:(?=\d+\.)/, '');
   return (plain.includes(':') ? `[${plain}]:${port}` : `${plain}:${port}`) as Address;

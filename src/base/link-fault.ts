@@ -31,7 +31,7 @@ export function isMismatch(cause: LinkCause): boolean {
   return !['closed-port', 'network', 'address', 'handshake'].includes(cause);
 }
 
-/** Precedes advice to give up nodes, wherever it may come from a node that is cut off. */
+/** The text that precedes advice to give up nodes, because the advising node may be cut off. */
 export const ASK_OTHER_NODES =
   'This node may be cut off, so first run kvorum status on the other nodes.';
 

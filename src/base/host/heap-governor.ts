@@ -154,11 +154,11 @@ export function noteTraffic(bytes: number): void {
 }
 
 class HeapGovernor {
-  /** Traffic between two checks. */
+  /** The bytes of socket and file traffic after which the heap is checked again. */
   readonly checkBytes: number;
   readonly shrinker = HeapShrinker.start();
   readonly #policy: Policy;
-  /** The policy whose young generation and start of marking apply unless traffic is heavy. */
+  /** The policy for light traffic. It sizes the young generation and says when marking starts. */
   readonly #lightPolicy: Policy;
   readonly #collect = runInNewContext('gc') as Collect;
   // V8 also collects on its own, so the two fields below are the lowest sizes seen since a

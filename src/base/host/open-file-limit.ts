@@ -19,12 +19,12 @@ interface Report {
   readonly userLimits?: { readonly open_files?: { readonly soft: number | 'unlimited' } };
 }
 
-/** The file stays open, because a limit that was lowered too far would not let it be opened. */
+/** The limits file. It stays open, because a very low limit would prevent opening it again. */
 let limitsDescriptor: number | undefined;
 /** The limit on systems without /proc, where it is slow to read and cannot change. */
 let reported: number | undefined;
 
-/** Returns Infinity if there is no limit. */
+/** Returns how many files this process may have open; Infinity if there is no limit. */
 export function readOpenFileLimit(): number {
   if (hasLimitsFile()) {
     limitsDescriptor ??= openSync(LIMITS, 'r');

@@ -106,7 +106,7 @@ export interface EventSink {
   readonly isOn: boolean;
   /** Whether this event is enabled. */
   wants(event: EventName): boolean;
-  /** `rank` orders the event of a write outside of a transaction. */
+  /** Publishes an event. Outside a transaction, `rank` orders it among the events of its key. */
   publish(event: EventName, keyspace: KeyspaceNumber, key: Buffer, rank?: Rank): void;
 }
 

@@ -98,7 +98,7 @@ export type InstantReply = 'value' | 'values' | 'count';
 /** The request to the store for a call on the fast path. A versioned request has a context. */
 export type FastPath = 'read' | 'write' | 'delete' | 'versioned-read' | 'versioned-write';
 
-/** No default is safe for these traits. */
+/** The traits that every command must state, because no default is safe for them. */
 interface EssentialTraits {
   readonly path: Path;
   readonly order: ByArguments<Order>;

@@ -71,17 +71,18 @@ interface CommandOwner {
 }
 
 export class ClientCommand extends Proposal implements ReplyReceiver {
-  /** Undefined if the command was rejected with `reply`. */
+  /** The command's row in the command table; undefined if it was rejected with `reply`. */
   readonly spec: ServerCommand | undefined;
   args: readonly Buffer[];
-  /** Grows with the order of arrival; 0 for a rejected command. */
+  /** The command's position in the order of arrival; 0 for a rejected command. */
   arrival = 0;
   /** The monotonic time at which the command began to wait for its start, or to run. */
   sinceMs = 0;
   /** What the handler sees of the command. It is set when the command has passed its checks. */
   call: ClientCall | undefined;
-  /** The bytes that it holds until it is answered: of the shared budget, and under `maxmemory`. */
+  /** The bytes of the shared budget that the command holds until it is answered. */
   reservedBytes = 0;
+  /** The bytes that it reserves under `maxmemory` for the same time. */
   roomBytes = 0;
 
   // These fields belong to command-order.ts.
@@ -89,14 +90,18 @@ export class ClientCommand extends Proposal implements ReplyReceiver {
   keys = NO_WORDS;
   groups: KeyGroup | KeyGroup[] | undefined;
   isBehindFastPath = false;
-  /** Whether a sequenced command is so only because of the commands before it. */
+  /** Whether the command is plain, and goes to the leader only to follow earlier commands. */
   isPlain = false;
-  /** Whether instant-reads.ts can serve it, and whether it goes to the leader nevertheless. */
+  /** Whether instant-reads.ts can serve the command. */
   isInstantRead = false;
+  /** Whether such a read goes to the leader nevertheless. */
   isBehindLeader = false;
   /** Set for an instant read of a collection; see findReadId(). */
   readId: number | undefined;
-  /** The number of its keys on which another group runs first, plus 1 behind the fast path. */
+  /**
+   * How many waits remain before the command may start: one for each key on which another group
+   * runs first, and one if it must wait for the fast path.
+   */
   waitsFor = 0;
 
   // These fields belong to deferred-commands.ts.

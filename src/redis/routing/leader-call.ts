@@ -168,7 +168,10 @@ class LeaderCall implements TransactionRequest, Replay, OpenCommand {
     return this.#work.isLeaderOptional;
   }
 
-  /** A command that may turn out to need another group could be overtaken on its keys there. */
+  /**
+   * Whether the command must keep its order only with commands on the same keys. It is false if the
+   * command may turn out to need another replica group, where it could be overtaken.
+   */
   get isOrderedByKey(): boolean {
     const { command, keyspace, store } = this.call;
     const { isPlain, multi, script } = this.#work;
@@ -280,7 +283,7 @@ class LeaderCall implements TransactionRequest, Replay, OpenCommand {
     return SENT;
   }
 
-  /** Makes the submitted transaction an open command until onPublished(), if it may publish. */
+  /** Registers a transaction that may publish with open-commands.ts, until onPublished(). */
   #open(): void {
     // Even a read can expire the fields of a hash.
     const hasEvents = this.#message.journal.eventClasses !== '';

@@ -40,7 +40,7 @@ export interface QueuedWork {
   readonly commands: CommandList;
   readonly watched: readonly KeyVersion[];
   readonly isReadOnly: boolean;
-  /** Whether the commands include a PUBLISH, and whether they include a script. */
+  /** Whether the commands include a PUBLISH. */
   readonly hasMessages: boolean;
   readonly hasScripts: boolean;
   /** Whether the commands list or flush their whole keyspace. */

@@ -107,7 +107,7 @@ async function replayInSlices(
   return reply;
 }
 
-/** Gives the ranks of the journal to all that it publishes. Returns whether it has any. */
+/** Orders the transaction's messages by the ranks in its journal. Returns false if it has none. */
 function beginPublishing(
   { server, session }: ClientCall,
   entries: readonly JournalEntry[],

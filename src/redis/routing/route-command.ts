@@ -80,7 +80,7 @@ function runOnCollections(call: ClientCall, receiver?: ReplyReceiver): MaybeProm
   return mayShare ? readOnLeader(call, proposal) : runOnLeader(call, ON_COLLECTIONS, receiver);
 }
 
-/** The log keeps the order of the connection meanwhile. */
+/** Runs the handler on this node. Meanwhile, the log keeps the connection's commands in order. */
 function runDirectly(call: ClientCall): MaybePromise<Reply> {
   const { args, command, server, session, store } = call;
   const section = call.proposal instanceof ClientCommand ? call.proposal.section : undefined;

@@ -50,7 +50,7 @@ export class OwnSlots {
     return this.findPart(slot) !== undefined;
   }
 
-  /** Returns undefined for the slots of other nodes. */
+  /** Returns which part of this node's slots has the slot; undefined if another node has it. */
   findPart(slot: Slot): number | undefined {
     this.#refresh();
     return this.#parts[slot] || undefined;

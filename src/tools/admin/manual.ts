@@ -124,7 +124,7 @@ export class Manual {
     return { name, path, text: anchor ? cutSection(name, text, anchor) : text };
   }
 
-  /** A section that the successor lacks is answered with all that replaces the former page. */
+  /** Finds the text that has replaced a former page: the section `anchor`, or else all of it. */
   #findSuccessor(file: string, anchor: string | undefined): Found | undefined {
     const [, , successor] =
       FORMER_PAGES.find(([name]) => hasEnding(`docs/${name}.md`, file)) ??
@@ -141,7 +141,7 @@ export class Manual {
     return this.listPages().find((page) => page.title.toLowerCase() === title.toLowerCase())?.name;
   }
 
-  /** The codes that occur only over HTTP share one section. */
+  /** Returns the section on the errors that occur only over HTTP, if it lists this code. */
   #findHttpCode(code: string): Found | undefined {
     if (!this.#names.includes(ERRORS_PAGE)) {
       const fix = 'Install the whole package, with its folder docs.';
@@ -152,7 +152,7 @@ export class Manual {
   }
 }
 
-/** `ending` is in lower case, and may leave out `.md`. */
+/** Whether a path ends with `ending`, which is in lower case and may leave out `.md`. */
 function hasEnding(name: string, ending: string): boolean {
   const path = `/${name.toLowerCase()}`;
   return path.endsWith(`/${ending}`) || path.endsWith(`/${ending}.md`);

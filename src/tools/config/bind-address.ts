@@ -9,7 +9,7 @@ import { type Address, joinAddress, splitAddress } from '../../base/ids.ts';
 import type { ConfigFile } from './config-schema.ts';
 import { parseAddressSetting, type Setting, type Settings } from './node-setting.ts';
 
-/** Throws BAD_OPTION. */
+/** Returns the address to listen on; undefined if the setting is absent. Throws BAD_OPTION. */
 export function bindAddress(
   setting: Setting | undefined,
   hasIpv6 = machineHasIpv6,

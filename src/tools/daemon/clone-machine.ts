@@ -58,7 +58,10 @@ export async function cloneMachines(
   }
 }
 
-/** Rejects with BAD_OPTION for a path without data, so that neither it nor a lock is created. */
+/**
+ * Returns the data directories of all processes. Rejects with BAD_OPTION for a path without data,
+ * before a directory or a lock is created there.
+ */
 async function listProcessDirectories(directories: readonly string[]): Promise<string[]> {
   const found: string[] = [];
   for (const directory of directories) {

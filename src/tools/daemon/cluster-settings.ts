@@ -25,7 +25,7 @@ function gossipSetting({ gossip }: NodeConfig, node: Node): ProcessSetting {
   };
 }
 
-/** Only a node that is configured to scale has the setting. */
+/** Returns the setting `scale` for CONFIG SET, or nothing if the node has no autoscaling. */
 function scaleSetting({ scaling }: NodeConfig, node: Node): ProcessSetting[] {
   if (scaling === undefined) return [];
   const rangeOf = (value: string) => parseRange({ value, from: 'scale' });

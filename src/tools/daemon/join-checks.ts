@@ -56,7 +56,7 @@ export async function refuseLoopback(
   }
 }
 
-/** A host name that does not resolve proves nothing, so the result is false for it. */
+/** Whether the address belongs to another machine; false if its host name does not resolve. */
 async function isOnOtherMachine(address: Address): Promise<boolean> {
   const { host } = splitAddress(address);
   if (isLoopback(host) || isWildcard(address)) return false;

@@ -12,7 +12,7 @@ const RETIRED_MAX = 16;
 
 /** The password hashes of the user `default`. */
 interface Hashes {
-  /** In the files, as the node last read them. */
+  /** The hashes of the passwords in the files, as the node last read them. */
   readonly configured: readonly string[];
   readonly retired: readonly string[];
 }

@@ -11,7 +11,7 @@ import { replaceWhole } from '../../parts/storage/files/whole-file.ts';
 
 export const RETIRED_SECRETS_NAME = 'retired-secrets';
 
-/** Never rejects, because a node works without this file. */
+/** Opens the file of retired secrets. Never rejects, because a node works without this file. */
 export async function openRetiredSecrets(directory: string, log: Log): Promise<RetiredSecrets> {
   const text = await readFile(join(directory, RETIRED_SECRETS_NAME), 'latin1').catch(() => '');
   return {

@@ -46,7 +46,7 @@ export class SentinelListeners {
     if (choice !== undefined) await this.applyDefaults(choice);
   }
 
-  /** Only the first call has an effect. Never rejects. */
+  /** Opens the chosen default ports. Only the first call has an effect. Never rejects. */
   applyDefaults(choice: DefaultPorts): Promise<void> {
     this.#defaultsApplied ??= this.#openDefaultPorts(choice);
     return this.#defaultsApplied;

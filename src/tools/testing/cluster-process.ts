@@ -41,7 +41,7 @@ export class ClusterProcess {
     this.#callHandles('unref');
   }
 
-  /** The message of an error includes the fix, because test runners print nothing else. */
+  /** Sends a request to the child. An error's message includes the fix, for test runners. */
   async request(request: ClusterRequest): Promise<DevResponse> {
     try {
       const response = await this.#send(request);
@@ -73,7 +73,10 @@ export class ClusterProcess {
     }
   }
 
-  /** The calls must alternate, because Bun counts them. Its channel lacks both methods. */
+  /**
+   * Sets whether the child keeps this process alive. The calls must alternate, because Bun counts
+   * them. Bun's IPC channel lacks both methods.
+   */
   #callHandles(method: 'ref' | 'unref'): void {
     const child = this.#child;
     for (const handle of [child, child.channel, child.stderr as Socket | null]) {

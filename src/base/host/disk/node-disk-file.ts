@@ -21,7 +21,7 @@ export interface OpenedFile {
   readonly reads: DiskReads;
 }
 
-/** The state of reading, which all files of a disk share. */
+/** The state that all files of a disk share for their reads. */
 export interface DiskReads {
   /** Undefined if the system or the file system cannot read without waiting. */
   readonly pageCache: PageCache | undefined;

@@ -99,7 +99,7 @@ class NodeDisk implements Disk {
   readonly #directory: string;
   readonly #fileMode: number;
   readonly #inlineReads = new InlineReads(deviceReads);
-  /** Set by the first open file, which shows what the file system supports. */
+  /** The shared state of reads. The first open file shows what the file system supports. */
   #reads: DiskReads | undefined;
 
   constructor(directory: string, fileMode: number) {

@@ -27,7 +27,7 @@ interface AuthorityChange {
 export class CertificateRenewal {
   readonly #paths: TlsPaths;
   readonly #peers = new Set<Address>();
-  /** The defects that the files in use had when the node took them. */
+  /** The defects that the current TLS files already had when the node loaded them. */
   #tolerated: readonly Defect['kind'][] = [];
   /** This node's next certificate, while it waits for its peers to get the new authorities. */
   #waiting: SecureContext | undefined;

@@ -17,7 +17,7 @@ export interface Secrets {
 /** Keeps the fingerprints of the retired secrets across restarts. */
 export interface RetiredSecrets {
   readonly atStart: readonly string[];
-  /** Never rejects. */
+  /** Stores the fingerprints. Never rejects. */
   save(fingerprints: readonly string[]): Promise<void>;
 }
 
@@ -31,7 +31,7 @@ const RETIRED_FIX =
   'Copy the file from another node. To return to the retired secret, rotate to it: ' +
   'docs/operating/tls.md';
 
-/** Returns `known` if the file is unchanged. Rejects with BAD_OPTION. */
+/** Reads the file of secrets. Returns `known` if it is unchanged. Rejects with BAD_OPTION. */
 export async function readSecrets(
   file: TlsPath,
   store: RetiredSecrets | undefined,

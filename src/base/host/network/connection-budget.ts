@@ -13,9 +13,9 @@ const SPOOL_FILES_SHARE = 1 / 8;
 export const NEWCOMERS_MIN = 4;
 
 export interface ConnectionGroup {
-  /** The number of its open files. */
+  /** Returns the number of files that the group has open. */
   count(): number;
-  /** The number of its open files that the budget never takes. */
+  /** Returns how many open files the group may keep even if the budget is exceeded. */
   guaranteed(): number;
   /** Closes `count` connections, and stops counting them at once. */
   close(count: number): void;
@@ -26,7 +26,7 @@ export class ConnectionBudget {
   refusals = 0;
   readonly #redisClientsWanted: number;
   readonly #groups: ConnectionGroup[] = [];
-  /** The budget is unlimited until it is resized. */
+  /** The most files that all groups may have open. It is unlimited until resize() is called. */
   #capacity = Number.MAX_SAFE_INTEGER;
 
   constructor(redisClientsWanted = Number.POSITIVE_INFINITY) {

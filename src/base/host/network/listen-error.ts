@@ -28,7 +28,7 @@ export function listenError(address: Address, flag: ListenFlag, cause: unknown):
   return new KvorumError('BAD_OPTION', message, fix, cause);
 }
 
-/** Returns undefined unless the cause is a host that is not, or not yet, this machine. */
+/** Explains an error of listen() if this machine lacks the address; else returns undefined. */
 export function explainMissingAddress(cause: unknown): string | undefined {
   const { code, syscall } = (cause ?? {}) as NodeJS.ErrnoException;
   if (syscall === 'getaddrinfo') return 'the host name does not resolve';

@@ -107,7 +107,10 @@ interface Files {
 const SHARE_LEFT = 1 / 5;
 const MS_LEFT = 14 * 86_400_000;
 
-/** In `problem`, "it" is this node. The kinds are those of node/conditions/condition.ts. */
+/**
+ * A problem with certificates or secrets, which the node reports as a condition
+ * (node/conditions/condition.ts). In `problem`, "it" is this node.
+ */
 export interface SecurityFault {
   readonly kind: 'certificate' | 'security';
   readonly problem: string;

@@ -43,7 +43,7 @@ export class KeyLoop implements KeyList {
   readonly #access: KeyAccess;
   readonly #slices: TimeSlices;
   readonly #task: KeyTask;
-  /** Undefined if the requests cannot join the batches of other clients. */
+  /** Adds the requests to the batches of other clients; undefined if they cannot join them. */
   readonly #batched: KeyRequests | undefined;
   #next = 0;
   #openCount = 0;

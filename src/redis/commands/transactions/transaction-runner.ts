@@ -95,7 +95,7 @@ export function runTransaction(
   return work.run(clock, new TransactionRun(dependencies, messageOf(payload), execution));
 }
 
-/** Throws BAD_BYTES. */
+/** Returns the transaction that a payload describes. Throws BAD_BYTES. */
 export function messageOf(payload: Payload): TransactionMessage {
   if (payload instanceof TransactionMessage) return payload;
   const bytes = encodePayload(payload);
@@ -118,14 +118,14 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
   readonly #dependencies: RunnerDependencies;
   readonly #message: TransactionMessage;
   readonly #keyspace: KeyspaceNumber;
-  /** Undefined in a trial run. */
+  /** The transaction's access to the keys on the leader; undefined in a trial run. */
   readonly #execution: Execution | undefined;
   /** See Execution.write(). */
   #isAlone = false;
   #startedMs = 0;
   #recordedReplies: ByteReader | undefined;
 
-  /** A trial run has only the number of its keyspace. */
+  /** For a trial run, `keys` is the number of the keyspace instead of an execution. */
   constructor(
     dependencies: RunnerDependencies,
     message: TransactionMessage,
@@ -141,7 +141,7 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
     this.#recordedReplies = message.recordedReplies && new ByteReader(message.recordedReplies);
   }
 
-  /** Throws or rejects only with a KvorumError. */
+  /** Runs the commands of the transaction. Throws or rejects only with a KvorumError. */
   run(): MaybePromise<TransactionResult> {
     this.#startedMs = this.environment.clock.monotonicMs();
     try {

@@ -17,7 +17,7 @@ type Ordered = Pick<Publication, 'connection' | 'ranks'>;
 
 interface Entry<Item> {
   readonly item: Item;
-  /** Grows with the order of arrival. */
+  /** The position of the publication in the order of arrival. */
   readonly number: number;
   /** The previous publication of the same connection, until it has been delivered. */
   previous: Entry<Item> | undefined;
@@ -39,7 +39,7 @@ export interface Unconfirmed {
 }
 
 export class CommitOrder<Item extends Ordered> {
-  /** In the order of arrival. The first entry has not left. */
+  /** The publications in the order of arrival, beginning with the oldest undelivered one. */
   readonly #entries: Entry<Item>[] = [];
   /** For each key, its publications in the order of their ranks. */
   readonly #places = new Map<number, Place<Item>[]>();

@@ -5,16 +5,19 @@
 import { compareRanks } from '../../../dynamo/causality/rank.ts';
 import type { KeyRank } from '../../commands/key-rank.ts';
 
-/** A prime number, so that the index depends on the slot and on the hash of a key. */
+/** The size of the table. It is prime, so that both the slot and the key's hash affect the row. */
 const ROW_COUNT = 65_521;
 const COLUMN = { keyId: 0, originTime: 1, originNode: 2, time: 3, wasUncertain: 4 } as const;
 const ROW_LENGTH = 5;
 
 export class DeliveredRanks {
-  /** Allocated on first use, because most nodes deliver nothing. */
+  /** The table of ranks. It is allocated on first use, because most nodes deliver nothing. */
   #rows: Float64Array | undefined;
 
-  /** `isUncertain` means that some node has not confirmed that it has sent all predecessors. */
+  /**
+   * Records the rank of a delivered publication. `isUncertain` means that some node has not
+   * confirmed that it has sent all earlier publications of the key.
+   */
   record({ keyId, rank }: KeyRank, isUncertain: boolean): void {
     const rows = (this.#rows ??= new Float64Array(ROW_COUNT * ROW_LENGTH));
     const at = offsetOf(keyId);

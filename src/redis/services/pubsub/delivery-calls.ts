@@ -5,12 +5,13 @@ import { PeerCall } from '../../../dynamo/protocol/calls/peer-call.ts';
 import { optional, record, U8, U32, VARINT } from '../../../dynamo/protocol/field-codec.ts';
 
 export interface Batch {
-  /** The node number of the sender, and a random number for this run of its process. */
+  /** The node number of the sender. */
   readonly sender: number;
+  /** A random number that identifies this run of the sender's process. */
   readonly run: number;
-  /** Counts the batches from this run to the receiver. */
+  /** The sequence number of the batch among those from this run to this receiver. */
   readonly number: number;
-  /** The oldest batch that the sender can still repeat. */
+  /** The number of the oldest batch that the sender can still repeat. */
   readonly firstKept: number;
   /** The age of the newest batch that the sender has given up, if it has given up any. */
   readonly lostAgeMs: number | undefined;
@@ -26,7 +27,7 @@ export interface Batch {
 }
 
 interface BatchReceipt {
-  /** False if an earlier batch is missing. */
+  /** Whether the receiver has taken the batch. It refuses if an earlier batch is missing. */
   readonly isAccepted: boolean;
   /** The number of receivers of each publication that is counted. */
   readonly counts: readonly number[];

@@ -15,16 +15,16 @@ export const RELAY = new PeerCall('relay-call', {
 
 /** A node counts as unreachable when the direct link and two detours have failed. */
 export const ATTEMPTS_MAX = 3;
-/** A busy node can stall for seconds without being down. */
+/** The timeout of one attempt. It is long, because a busy node can stall for seconds. */
 const BUDGET_MS = 5_000;
-/** A relay gives up before its requester does. */
+/** The timeout of a relay's own request, which must end before its requester gives up. */
 const RELAY_BUDGET_MS = 4_000;
 /** A link that has failed although its node counts as alive is probed at this interval. */
 export const DETOUR_MS = 30_000;
 const UNDECODED = { decodeResponse: (bytes: Buffer) => Buffer.from(bytes) };
 
 interface Path {
-  /** The relay, or the target itself. */
+  /** The node to which requests are sent: a relay, or the target itself. */
   readonly hop: number;
   /** Whether the target counted as alive when the path was chosen. */
   readonly isAlive: boolean;
@@ -45,7 +45,7 @@ export class Detours {
     });
   }
 
-  /** Resolves with undefined if the attempt has failed. */
+  /** Sends a request along the current path to a node. Resolves with undefined if that fails. */
   async request<Response>(
     node: number,
     request: PeerRequest<Response>,
@@ -95,7 +95,7 @@ export class Detours {
     return response && call.decodeResponse(response);
   }
 
-  /** Unlike a request to one node, a broadcast ends as soon as its recipient is down. */
+  /** Sends a request to one node as a broadcast, which ends as soon as that node is down. */
   #send<Response>(node: number, request: PeerRequest<Response>, budgetMs: number) {
     const responses = this.#servers.broadcast(request, { budgetMs, nodes: [node] });
     return responses?.then(([response]) => response);

@@ -110,7 +110,7 @@ export class Inbox implements SourceListener {
     return this.#order.isEmpty;
   }
 
-  /** Calls `onDelivered` right after the last publication that waits. The inbox is not empty. */
+  /** Calls `onDelivered` after the publications that now wait. The inbox must not be empty. */
   afterDelivery(onDelivered: () => void): void {
     assert(!this.isEmpty, 'a round is about to deliver publications');
     const empty = { ranks: NO_RANKS, message: undefined, isCounted: false };

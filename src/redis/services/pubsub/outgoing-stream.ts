@@ -54,7 +54,7 @@ export class OutgoingStream {
   #countListeners: CountListener[] = [];
   readonly #backlog: KeptBatch[] = [];
   #backlogBytes = 0;
-  /** When the newest batch that was given up had been created, until the receiver knows of it. */
+  /** The creation time of the newest dropped batch. It is kept until the receiver is told. */
   #lostCreatedMs: number | undefined;
   /** The number of attempts in a row that have failed; 0 while the stream flows. */
   #failureCount = 0;
@@ -121,7 +121,7 @@ export class OutgoingStream {
     }
   }
 
-  /** Ends the repetitions. */
+  /** Stops sending unaccepted batches again. */
   close(): void {
     this.#isClosed = true;
     this.#retryTimer?.cancel();

@@ -19,7 +19,7 @@ export interface Publication {
   readonly connection: number;
   /** The versions that the command has written or read. Empty if no key orders the publication. */
   readonly ranks: readonly KeyRank[];
-  /** Undefined in the publication that follows the several messages of a transaction. */
+  /** The message; undefined in the marker that ends a transaction with several messages. */
   readonly message: Message | undefined;
   /** Whether the publisher waits for the number of receivers. */
   readonly isCounted: boolean;

@@ -180,7 +180,7 @@ export class Publisher {
     return count;
   }
 
-  /** A client that has subscribed gets its own message before the replies to later commands. */
+  /** Delays the later replies to a subscribed client until it has received its own message. */
   #holdReplies(connection: number): void {
     const session = this.#dependencies.findSession(connection);
     const onDelivered = session && isListening(session) ? session.expectMessage?.() : undefined;

@@ -28,7 +28,7 @@ export class ReportedExpiries {
   }
 }
 
-/** Tells the channel of a key from the channel of an event. */
+/** Returns `__keyspace` or `__keyevent`, because an expiry is published on both channels. */
 function prefixOf({ channel }: Message): string {
   return channel.toString('latin1', 0, '__keyspace'.length);
 }

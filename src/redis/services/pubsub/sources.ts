@@ -18,14 +18,14 @@ import { PUBLICATION, type Publication } from './publication.ts';
 import { ALL_TOPICS } from './topics.ts';
 
 export interface SourceListener {
-  /** Returns the number of receivers, if the publication is counted. */
+  /** Takes a publication that has arrived. Returns its number of receivers, if it is counted. */
   onPublication(publication: Publication): number;
   countReceivers(publication: Publication): number;
   onLoss(topics: number, why: string): void;
 }
 
 interface Source {
-  /** Undefined until a batch has arrived. */
+  /** Identifies the current run of the sender's process; undefined until a batch has arrived. */
   run: number | undefined;
   acceptedNumber: number;
   activeTopics: number;
@@ -120,7 +120,7 @@ export class Sources {
     return source;
   }
 
-  /** Throws BAD_BYTES. */
+  /** Handles a batch of publications from another node. Throws BAD_BYTES. */
   #receive(batch: Batch) {
     const publications: Publication[] = [];
     // The publications may have to wait, and the bytes of a request are reused.

@@ -252,7 +252,7 @@ export class Sentinel {
     }
   }
 
-  /** The member counts as ready only when it has said so again. */
+  /** Treats the member as not ready until a new report says that it is. */
   #requireNewReport(id: NodeId): void {
     const report = this.#reports.get(id);
     if (report?.isReady) this.#reports.set(id, { ...report, isReady: false });

@@ -8,7 +8,7 @@ import { handOverFile } from '../file-owner.ts';
 
 export interface SavedCursor {
   readonly consumer: string;
-  /** Undefined after a reset, until the first page of the new copy is applied. */
+  /** The position in the feed. After a reset it is undefined until the first page is applied. */
   readonly cursor?: string | undefined;
   /** Identifies the database to which an import has applied the changes. */
   readonly target?: string | undefined;
@@ -30,7 +30,7 @@ export async function readCursorFile(path: string): Promise<SavedCursor | undefi
   throw badOption(`${path} cannot be read as a cursor file`, fix, cause);
 }
 
-/** Rejects with IO_ERROR. */
+/** Saves the cursor in the file. Rejects with IO_ERROR. */
 export async function writeCursorFile(path: string, saved: SavedCursor): Promise<void> {
   const part = `${path}.part`;
   try {

@@ -7,7 +7,7 @@ import { finishLastLine } from './last-line.ts';
 
 export class FeedOutput {
   readonly #name: string;
-  /** Undefined if standard output is a pipe or a terminal. */
+  /** The descriptor of the output file; undefined if the output is a pipe or a terminal. */
   readonly #file: number | undefined;
 
   /** The file stays open until the process ends. Throws BAD_OPTION or IO_ERROR. */

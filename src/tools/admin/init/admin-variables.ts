@@ -7,7 +7,10 @@ import { FILES, type Inventory, listMembers } from './cluster-directory.ts';
 const URL_LINE = /^export KVORUM_URL=.*$/m;
 const ADDRESSES_LINE = /^export KVORUM_ADDRESSES=.*$/m;
 
-/** The password is given as a file, because a node in the same shell refuses KVORUM_PASSWORD. */
+/**
+ * Returns the text of admin.env. It names the file of the password, because a node in the same
+ * shell refuses KVORUM_PASSWORD.
+ */
 export function formatVariables(out: string, inventory: Inventory): string {
   const lines = [
     formatUrl(listMembers(inventory)[0]?.listen),

@@ -197,7 +197,7 @@ function updateOtherFiles(directory: ClusterDirectory, prepared: Prepared): Prep
   return { ...prepared, warnings };
 }
 
-/** Returns a warning if it cannot update the file. Directories before 0.5.0 have no such file. */
+/** Updates the servers in haproxy.cfg, or creates the file. Returns a warning if it cannot. */
 function updateProxyFile(directory: ClusterDirectory, inventory: Inventory): string[] {
   if (!directory.list().includes(FILES.proxy)) {
     directory.addFile(FILES.proxy, formatProxyConfig([DEFAULT_PROXY_ADDRESS], inventory));
@@ -278,7 +278,7 @@ function readFirstConfig(out: string, nodes: readonly PlannedNode[]): ConfigFile
   return config;
 }
 
-/** Hexadecimal digits need no escaping in a URL or a shell. */
+/** Returns a random secret in hexadecimal digits, which need no escaping in a URL or a shell. */
 function generateSecret(): string {
   return `${randomBytes(32).toString('hex')}\n`;
 }

@@ -14,12 +14,12 @@ export const DEFAULT_PROXY_ADDRESS = '127.0.0.1:6379';
 
 /** A socket's path has at most 107 bytes, and HAProxy first binds it with a temporary suffix. */
 const SOCKET_PATH_LENGTH_MAX = 95;
-/** HAProxy would need quotes for other characters, and would split the path at a comma. */
+/** The allowed socket paths. HAProxy needs quotes for other characters, and splits at a comma. */
 const SOCKET_PATH = /^(\/[\w.+-]+)+$/;
 const ADDRESS_FIX = `Write ${DEFAULT_PROXY_ADDRESS}, or an absolute path: /run/haproxy/redis.sock`;
 /** The section of the nodes, up to the next line that begins a section. */
 const BACKEND = /^backend kvorum(?:\s*\n[ \t#].*)+\r?\n?/m;
-/** Captures the name of a node. */
+/** Matches a `server` line, and captures the name of its node. */
 const SERVER_LINE = /^[ \t]+server[ \t]+(\S+).*\r?\n?/gm;
 
 /** Parses the TCP addresses and Unix sockets at which the proxy listens. Throws BAD_OPTION. */

@@ -97,7 +97,10 @@ function findServices(
   );
 }
 
-/** The later of `[default]` and `[profile default]` counts. Other names may lack `profile` too. */
+/**
+ * Returns the section of a profile, whose title may lack the word `profile`. If a file has both
+ * `[default]` and `[profile default]`, the later one counts.
+ */
 function findProfile(config: Sections | undefined, name: string): Section | undefined {
   const titles = name === 'default' ? [name, `profile ${name}`] : [`profile ${name}`];
   return config?.get([...config.keys()].findLast((title) => titles.includes(title)) ?? name);

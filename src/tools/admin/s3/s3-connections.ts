@@ -21,9 +21,12 @@ const DOMAIN = /^([\w-]+\.)*[a-z][\w-]*$/i;
 const REFUSED = 'ECONNREFUSED';
 
 export class S3Connections extends NodeHttpHandler {
-  /** Exempts only the hosts of NO_PROXY. Undefined if that would make no difference. */
+  /**
+   * The handler that sends even loopback addresses through the proxy, unless NO_PROXY lists them.
+   * It is undefined if it would act like the first attempt.
+   */
   readonly #throughProxy: NodeHttpHandler | undefined;
-  /** The attempt by which each server has answered. If it refuses later, it is restarting. */
+  /** The route on which each server has answered. A later refusal there means a restart. */
   readonly #routes = new Map<string, 'first' | 'proxy'>();
 
   /** Throws BAD_OPTION. */
@@ -68,7 +71,10 @@ export class S3Connections extends NodeHttpHandler {
   }
 }
 
-/** Rejects like a refused connection unless the storage answers, which may yet start locally. */
+/**
+ * Sends a request through the proxy. Unless the storage itself answers, it rejects like a refused
+ * connection, because a local storage server may still be starting.
+ */
 async function tryProxy(handler: NodeHttpHandler, args: Parameters<Handle>): ReturnType<Handle> {
   let why: string;
   try {
@@ -85,7 +91,7 @@ async function tryProxy(handler: NodeHttpHandler, args: Parameters<Handle>): Ret
   });
 }
 
-/** A proxy may answer with an error, a login page or a redirect of its own. */
+/** Whether a response is the storage's, and not a proxy's own error, login page or redirect. */
 function isFromStorage({ headers, statusCode }: Response): boolean {
   if ('x-amz-request-id' in headers || 'x-amzn-requestid' in headers) return true;
   const type = headers['content-type'] ?? '';
@@ -101,13 +107,13 @@ export function describeTlsFailure(error: unknown): string | undefined {
   return tlsFault(code);
 }
 
-/** As in curl, a domain includes its subdomains. Node.js wants a leading dot for them. */
+/** Reads NO_PROXY. As in curl, a domain includes its subdomains, for which Node.js needs a dot. */
 function readExemptHosts(): string {
   const entries = (process.env.no_proxy || process.env.NO_PROXY || '').split(/[\s,]+/);
   return entries.flatMap((entry) => (DOMAIN.test(entry) ? [entry, `.${entry}`] : entry)).join();
 }
 
-/** Node.js would ignore a proxy without a scheme, which the AWS command line accepts. */
+/** Reads the URL of a proxy. It adds a missing scheme, without which Node.js ignores the proxy. */
 function readProxy(variable: string): string | undefined {
   const value = process.env[variable.toLowerCase()] || process.env[variable];
   if (!value) return undefined;

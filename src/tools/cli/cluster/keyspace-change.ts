@@ -248,7 +248,7 @@ async function drop(nameOrNumber: string, flags: ChangeFlags): Promise<void> {
   );
 }
 
-/** Returns undefined if there is no terminal to ask at. */
+/** Asks the user to confirm a drop by typing the name. Returns undefined without a terminal. */
 async function askForName(what: string): Promise<string | undefined> {
   if (!process.stdin.isTTY) return undefined;
   const terminal = createInterface({ input: process.stdin, output: process.stderr });

@@ -211,7 +211,10 @@ function formatStep(title: string, commands: readonly string[]): string {
   return [title, ...commands].join('\n  ');
 }
 
-/** With `./`, no program takes the path for a flag, a remote file or a name on the PATH. */
+/**
+ * Quotes a path for a shell. With `./`, no program takes a relative path for a flag, a remote file
+ * or a name on the PATH.
+ */
 function quotePath(...parts: readonly string[]): string {
   const path = join(...parts);
   return asShellWord(isAbsolute(path) ? path : `./${path}`);

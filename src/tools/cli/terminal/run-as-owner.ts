@@ -37,7 +37,7 @@ interface GroupFunctions {
   initgroups(user: number, extraGroup: number): void;
 }
 
-/** Changes the user of a process of root for the rest of its life. Throws BAD_OPTION. */
+/** If the process runs as root, it becomes the directory's owner for good. Throws BAD_OPTION. */
 export function runAsDirectoryOwner(use: DirectoryUse): void {
   if (process.geteuid?.() !== ROOT) return;
   const { directory, inputs = [], modules = [], needsRoot } = use;
@@ -100,7 +100,7 @@ function findObstacle(owner: Owner, needed: readonly string[]): string | undefin
   }
 }
 
-/** Unlike access(), opening a file applies the rights of the effective user. */
+/** Whether the effective user can open the file. access() would test the real user instead. */
 function isReadable(path: string): boolean {
   try {
     closeSync(openSync(path, 'r'));

@@ -43,7 +43,7 @@ export type Call =
   | { readonly topic: 'membership'; readonly name: string }
   | { readonly topic: 'metrics' };
 
-/** The fields of a message between two processes. Both are given by their numbers. */
+/** The fields of a message between two processes. `from` and `to` are process numbers. */
 interface Relayed {
   readonly from: number;
   readonly to: number;

@@ -21,7 +21,7 @@ const STABLE_RUN_MS = 30_000;
  * instead of time, so that a pause of the whole machine does not count.
  */
 const SILENT_INTERVALS = 3;
-/** After this many a process is killed. The liveness probe of the Helm chart waits as long. */
+/** A process that misses this many status messages is killed, as by the chart's liveness probe. */
 const HUNG_INTERVALS = 60;
 
 export interface ProcessExit {

@@ -66,7 +66,7 @@ export class SupervisorLink implements MachineView {
   readonly #stopDue = Promise.withResolvers<string>();
   readonly #calls = new Map<string, (result: ResultMessage) => void>();
   #running: LinkedNode | undefined;
-  /** Only the first process receives it. */
+  /** The status of the whole machine, which only the first process receives. */
   #machine: MachineStatus | undefined;
   /** Undefined until the process reads its users for the first time. */
   #loadUsers: UserLoader | undefined;

@@ -120,7 +120,7 @@ async function findNeed(
   return servedRequests(topology, view).hasQuorum ? 'none' : 'urgent';
 }
 
-/** Sends nothing, because a greeting would announce this node to the member. */
+/** Whether a member's port is open. It sends nothing, since a greeting would announce this node. */
 function isListening(address: Address, { lookup }: PeerNames): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connect({ ...splitAddress(address), lookup });
