@@ -118,7 +118,8 @@ export class Gossip {
 
   /**
    * Updates the failure detector and starts a round if one is due. `load` is called only for a new
-   * round.
+   * round. A node that has just started runs additional _eager_ rounds, until it has heard of
+   * every member.
    */
   tick({ nowMs, wallMs }: ClockReading, load: () => Load): Outgoing[] {
     this.#expireExchanges(nowMs);
