@@ -169,7 +169,7 @@ class LeaderCall implements TransactionRequest, Replay, OpenCommand {
   }
 
   /**
-   * Whether the command must keep its order only with commands on the same keys. It is false if the
+   * Whether the command may run beside adjacent such commands on other keys. It is false if the
    * command may turn out to need another replica group, where it could be overtaken.
    */
   get isOrderedByKey(): boolean {

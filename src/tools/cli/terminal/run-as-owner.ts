@@ -37,7 +37,7 @@ interface GroupFunctions {
   initgroups(user: number, extraGroup: number): void;
 }
 
-/** If the process runs as root, it becomes the directory's owner for good. Throws BAD_OPTION. */
+/** Switches a process of root permanently to the user who owns the directory. Throws BAD_OPTION. */
 export function runAsDirectoryOwner(use: DirectoryUse): void {
   if (process.geteuid?.() !== ROOT) return;
   const { directory, inputs = [], modules = [], needsRoot } = use;
