@@ -137,7 +137,7 @@ function readTour(): Map<number, Reading[]> {
 function countLines({ file, functions }: Reading): number {
   const source = readFileSync(`${ROOT}/${file}`, 'utf8');
   const bodies = functions.map((name) => {
-    const declaration = `^( {0,2})(export )?(async )?(function\\*? )?${name}[(<]`;
+    const declaration = `^( {0,2})(export |protected )?(async )?(function\\*? )?${name}[(<]`;
     const body = new RegExp(`${declaration}.*?^\\1\\}$`, 'ms').exec(source)?.[0];
     ok(body !== undefined, `the tour names ${name}(), which is not in ${file}`);
     return body;
