@@ -102,8 +102,8 @@ export class LargeSlot {
   }
 
   /**
-   * Recounts one portion from the start of a subrange, and passes its live keys to `visit`. Only one
-   * call may be in progress. Rejects if Engine.scan does.
+   * Recounts one portion from the start of a subrange, and passes its live keys to `visit`. Only
+   * one call may be in progress. Rejects if Engine.scan does.
    */
   async measure(index: number, visit: KeyVisitor | undefined) {
     const { engine, view } = this.#context;

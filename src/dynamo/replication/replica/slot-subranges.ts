@@ -1,7 +1,7 @@
 // Divides a large slot into subranges of consecutive keys, so that background work can keep state
 // for each subrange, and read only the subranges that need it. A slot begins as one subrange. Each
-// portion that is read from the start of a subrange becomes a subrange, so the boundaries follow the
-// keys as they come and go:
+// portion that is read from the start of a subrange becomes a subrange, so the boundaries follow
+// the keys as they come and go:
 //
 //   before   ├── a ──┼─ b ─┼─────── c ───────┤
 //   portion             ├───────────┤

@@ -1,7 +1,7 @@
 // The log as its leader uses it. The Raft core replicates the entries. This file decides when the
 // log is too long, and releases an applied entry for trimming once its objects have reached the
-// other side of a migration or are also in a later committed entry (unmigrated-entries.ts), and once
-// its records have ended or are also in a later entry (record-repeater.ts).
+// other side of a migration or are also in a later committed entry (unmigrated-entries.ts), and
+// once its records have ended or are also in a later entry (record-repeater.ts).
 
 import { KvorumError } from '../../../base/errors.ts';
 import { termOf } from '../../../dynamo/causality/position.ts';
