@@ -83,7 +83,7 @@ class Scenario {
     const [wallMs, erasableMs] = [() => this.nowMs, () => this.nowMs];
     const view = {
       self: 0,
-      leader: () => 0,
+      firstLivePrimary: () => 0,
       keyspace: () => undefined,
       wallMs,
       erasableMs,

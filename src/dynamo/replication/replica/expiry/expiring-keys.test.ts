@@ -29,7 +29,7 @@ const VIEW = {
   self: 0,
   keyspace: () => DEFAULT_KEYSPACE,
   primaries: (_: unknown, slot: Slot) => LISTS[slot % 2],
-  leader: (_: unknown, slot: Slot) => slot % 2,
+  firstLivePrimary: (_: unknown, slot: Slot) => slot % 2,
 } as unknown as ClusterView;
 
 /** A fake node with its keys in a map and a manually advanced clock. */

@@ -45,7 +45,9 @@ class FakeNode {
       return { entries, next: undefined };
     };
     const view = {
-      ...{ self: 0, keyspace: () => DEFAULT_KEYSPACE, leader: () => 0 },
+      self: 0,
+      keyspace: () => DEFAULT_KEYSPACE,
+      firstLivePrimary: () => 0,
       wallMs: () => this.nowMs,
     } as unknown as ClusterView;
     const slots = KEYS.map((key) => ({ keyspace, slot: slotOf(key) }) as DeadSlot);
