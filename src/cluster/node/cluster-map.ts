@@ -219,6 +219,10 @@ export class ClusterMap implements ClusterView {
     return this.time.wallMs();
   }
 
+  recentMs(): number {
+    return this.time.reachedMs;
+  }
+
   erasableMs(): number {
     return this.time.erasableMs();
   }

@@ -138,6 +138,8 @@ export interface ClusterView {
   memberNumbered(number: number): MemberIndex | undefined;
   /** Returns the cluster time in milliseconds since 1970, which decides what has expired. */
   wallMs(): number;
+  /** Returns a cluster time that is no older than the last frame, without reading a clock. */
+  recentMs(): number;
   /**
    * Returns the time before which expired values may be erased, or 0 while this node does not
    * know cluster time yet.

@@ -231,6 +231,7 @@ function viewOf(self: MemberIndex, clock: Clock): ClusterView {
     rejectsWrites: () => false,
     isRebuilding: () => false,
     wallMs: () => clock.wallMs(),
+    recentMs: () => clock.wallMs(),
     erasableMs: () => clock.wallMs(),
     firstLivePrimary: () => 0,
     dataCenterOf: () => 'dc1',

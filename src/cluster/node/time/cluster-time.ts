@@ -59,7 +59,6 @@ export class ClusterTime {
   /** The monotonic times at which a step became due, and a majority of clocks became known. */
   #stepDueMs: number | undefined;
   #majorityKnownMs: number | undefined;
-  /** The latest cluster time that this node has used or heard of. */
   #reachedMs = 0;
   #reachedUs = 0;
   /** Our own clock had passed this time before the node started. */
@@ -72,6 +71,11 @@ export class ClusterTime {
   /** Whether the node knows cluster time. Until then, wallMs() is a guess that may jump. */
   get isSynchronized(): boolean {
     return this.#offset !== undefined || this.#readings.isAlone;
+  }
+
+  /** The latest cluster time that this node has used or heard of, or 0 at its start. */
+  get reachedMs(): number {
+    return this.#reachedMs;
   }
 
   /** Sets the names of the other machines. The processes of a machine share one clock and vote. */

@@ -11,7 +11,7 @@ function createClock(ownMs: number): ReplicaClock {
   const context = {
     clock: { wallMs: () => ownMs },
     engine: { newestTime: () => 0 },
-    view: { wallMs: () => CLUSTER_MS },
+    view: { recentMs: () => CLUSTER_MS },
   };
   return new ReplicaClock(context as BaseContext);
 }

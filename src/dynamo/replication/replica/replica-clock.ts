@@ -41,6 +41,6 @@ export class ReplicaClock {
   }
 
   #wallMs(): number {
-    return limitLag(this.#clock.wallMs(), this.#view.wallMs());
+    return limitLag(this.#clock.wallMs(), this.#view.recentMs());
   }
 }
