@@ -1,8 +1,14 @@
 // Presents the verdict and the conditions that the queried node reports.
 
-import type { Member, StatusResponse } from '../../api/status.ts';
+import type { Member, StatusResponse, TransferProgress } from '../../api/status.ts';
 import type { Cluster } from '../shell/contexts.ts';
-import { capitalize, formatCount, formatList } from '../text/formatting.ts';
+import {
+  capitalize,
+  formatCount,
+  formatDuration,
+  formatList,
+  formatSize,
+} from '../text/formatting.ts';
 import { countMachines } from './machines.ts';
 
 export interface Advice {
@@ -45,7 +51,12 @@ export function collectAdvice({ conditions, members, moves }: StatusResponse): r
   if (moves !== undefined) {
     const done = moves.slotsTotal - moves.slotsLeft;
     const total = formatCount(moves.slotsTotal);
-    const what = `Slot migration in progress: ${formatCount(done)} of ${total} slots are done`;
+    // Slots change their owners in large batches, so only the bytes show steady progress.
+    const progress = [
+      `${formatCount(done)} of ${total} slots are done`,
+      ...describeTransfer(moves),
+    ];
+    const what = `Slot migration in progress: ${progress.join(' · ')}`;
     const { slotsWaiting, waitsFor } = moves;
     const remedy =
       slotsWaiting === 0
@@ -71,4 +82,14 @@ export function verdictOf({ status, isStale }: Cluster): keyof typeof VERDICTS {
 export function areAllKeysCounted({ nodes, status }: Cluster): boolean {
   const haveAllReported = nodes.every(({ missing }) => missing === undefined || missing === 'down');
   return haveAllReported && status.isServing && !status.isInMinority;
+}
+
+export function describeTransfer(progress: TransferProgress): string[] {
+  const { bytesDone, bytesLeft, bytesPerSecond, leftMs } = progress;
+  return [
+    bytesDone ? `${formatSize(bytesDone)} copied` : [],
+    bytesLeft === undefined ? [] : `${formatSize(bytesLeft)} left`,
+    bytesPerSecond ? `${formatSize(bytesPerSecond)}/s` : [],
+    leftMs === undefined ? [] : `about ${formatDuration(leftMs, 2)}`,
+  ].flat();
 }

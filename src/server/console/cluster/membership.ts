@@ -5,18 +5,12 @@ import { useState } from 'preact/hooks';
 import type { PlanResponse } from '../../api/members.ts';
 import type { Member, StatusResponse, TransferProgress } from '../../api/status.ts';
 import { NodeError, requestCluster, sendJson } from '../api/node-api.ts';
-import {
-  formatAmount,
-  formatCount,
-  formatDuration,
-  formatList,
-  formatSize,
-} from '../text/formatting.ts';
+import { formatAmount, formatCount, formatList, formatSize } from '../text/formatting.ts';
 import { action, card, field, meter, notice, whenLoaded } from '../ui/components.ts';
 import { confirm, dialog, openDialog, openForm } from '../ui/dialog.ts';
 import { useLoaded } from '../ui/hooks.ts';
 import { type Child, input, p } from '../ui/tags.ts';
-import { isDown, mayBeRunning } from './advice.ts';
+import { describeTransfer, isDown, mayBeRunning } from './advice.ts';
 
 interface Change {
   readonly name: string;
@@ -122,16 +116,6 @@ export function transferCards(status: StatusResponse, isAdmin: boolean): Child[]
     return card({ title: `${rebuild.node} is rebuilding its data`, note }, bytesMeter(rebuild));
   });
   return [migrationCard(status, isAdmin), ...rebuilds];
-}
-
-function describeTransfer(progress: TransferProgress): string[] {
-  const { bytesDone, bytesLeft, bytesPerSecond, leftMs } = progress;
-  return [
-    bytesDone ? `${formatSize(bytesDone)} copied` : [],
-    bytesLeft === undefined ? [] : `${formatSize(bytesLeft)} left`,
-    bytesPerSecond ? `${formatSize(bytesPerSecond)}/s` : [],
-    leftMs === undefined ? [] : `about ${formatDuration(leftMs, 2)}`,
-  ].flat();
 }
 
 function bytesMeter({ bytesDone = 0, bytesLeft }: TransferProgress): Child {
