@@ -1,11 +1,11 @@
-// Writes results into docs/reference/benchmarks.md. Each part of the standard run has a section
+// Writes results into docs/reference/benchmarks.md. A benchmark that accepts --write has a section
 // between two comments; the text around the sections is written by hand.
 //
 //   <!-- begin jobs -->
 //   The conditions and the tables
 //   <!-- end -->
 //
-// The page is the only record of the figures. The table of README.md and its chart are derived
+// The page is the only record of the figures. The figures of README.md and its chart are derived
 // from the page after each change, so that they agree with it after a repeated part too.
 
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -13,6 +13,7 @@ import { formatHeadlines, readHeadlines } from './headlines.ts';
 import { describeMachine } from './machine.ts';
 import { withSection } from './page-section.ts';
 import { drawRatioChart } from './ratio-chart.ts';
+import { formatOperation, formatServerDeath } from './readme-figures.ts';
 
 const PAGE = new URL('../docs/reference/benchmarks.md', import.meta.url);
 const README = new URL('../README.md', import.meta.url);
@@ -40,7 +41,9 @@ function save(page: string): void {
   writeFileSync(PAGE, page);
   const headlines = readHeadlines(page);
   writeFileSync(CHART, drawRatioChart(headlines));
-  const readme = readFileSync(README, 'utf8');
-  const section = `${CHART_IMAGE}\n\n${formatHeadlines(headlines)}`;
-  writeFileSync(README, withSection(readme, 'headline', section));
+  let readme = readFileSync(README, 'utf8');
+  readme = withSection(readme, 'headline', `${CHART_IMAGE}\n\n${formatHeadlines(headlines)}`);
+  readme = withSection(readme, 'server-death', formatServerDeath(page));
+  readme = withSection(readme, 'operation', formatOperation(page));
+  writeFileSync(README, readme);
 }

@@ -19,6 +19,7 @@ import { aging } from './cluster/aging.ts';
 import { applications } from './cluster/applications.ts';
 import { type ClusterBenchmark, runClusterBenchmark } from './cluster/benchmark-run.ts';
 import { collections } from './cluster/collections.ts';
+import { consolePicture } from './cluster/console-picture.ts';
 import { everyday, rollingRestart } from './cluster/everyday.ts';
 import { expiry } from './cluster/expiry.ts';
 import { keyCount } from './cluster/key-count.ts';
@@ -52,16 +53,10 @@ interface Benchmark {
   readonly usage?: string;
 }
 
-const STANDARD: Readonly<Record<string, Benchmark>> = Object.fromEntries(
-  PARTS.map((part): [string, Benchmark] => [
-    part.name,
-    { summary: part.summary, run: (print, options) => runPart(part, print, options) },
-  ]),
-);
+const STANDARD = withSections(PARTS);
+const SEPARATE = withSections([everyday, rollingRestart, transfer]);
 
 const ON_CLUSTER = [
-  everyday,
-  rollingRestart,
   keyCount,
   applications,
   collections,
@@ -70,8 +65,8 @@ const ON_CLUSTER = [
   expiry,
   growth,
   largeNode,
-  transfer,
   soak,
+  consolePicture,
 ];
 
 const OTHERS: Readonly<Record<string, Benchmark>> = {
@@ -122,7 +117,7 @@ const OTHERS: Readonly<Record<string, Benchmark>> = {
   ring: { run: ring, summary: 'the balance of planned rings', usage: '' },
 };
 
-const BENCHMARKS = new Map(Object.entries({ ...STANDARD, ...OTHERS }));
+const BENCHMARKS = new Map(Object.entries({ ...STANDARD, ...SEPARATE, ...OTHERS }));
 
 // The words after `cost` are kinds of commands.
 const firstOption = args.findIndex((arg, at) => arg.startsWith('-') || args[at - 1] === 'cost');
@@ -151,6 +146,16 @@ function cleanUpOnExit(): void {
   process.on('exit', () => rmSync(directory, { recursive: true, force: true, maxRetries: 5 }));
   // Exit handlers, which also kill the servers, do not run if a signal terminates the process.
   process.once('SIGINT', () => process.exit(130)).once('SIGTERM', () => process.exit(143));
+}
+
+/** Returns benchmarks that write their section of the benchmarks page if they get --write. */
+function withSections(parts: readonly ClusterBenchmark[]): Readonly<Record<string, Benchmark>> {
+  return Object.fromEntries(
+    parts.map((part): [string, Benchmark] => [
+      part.name,
+      { summary: part.summary, run: (print, options) => runPart(part, print, options) },
+    ]),
+  );
 }
 
 function onCluster(benchmark: ClusterBenchmark): Benchmark {
@@ -199,6 +204,8 @@ function help(): string {
     '\nThe parts of the standard run, which takes 35 minutes or more and runs if no name is given.',
     '--write puts their results into docs/reference/benchmarks.md and the pages that quote it.',
     ...list(STANDARD),
+    '\nSeparate runs, which also accept --write:',
+    ...list(SEPARATE),
     '\nOther benchmarks:',
     ...list(OTHERS),
   ].join('\n');

@@ -2,7 +2,7 @@
 
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtemp, rm } from 'node:fs/promises';
+import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { freePorts } from '../test/support/free-ports.ts';
@@ -75,7 +75,8 @@ export function findKvrocks(cacheBytes: number): RivalProgram | undefined {
   };
 }
 
-const READY = 'Ready to accept connections';
+/** The log line of a server, or of a Sentinel, that has opened its port. */
+const READY = /Ready to accept connections|\+monitor /;
 
 const running = new Set<ChildProcess>();
 process.on('exit', () => {
@@ -95,6 +96,17 @@ export class RivalServer {
     return new RivalServer(await freePorts(1), directory, command);
   }
 
+  /** Creates a Sentinel of Valkey with the given lines of configuration, without starting it. */
+  static async createSentinel(
+    program: RivalProgram,
+    settings: readonly string[],
+  ): Promise<RivalServer> {
+    const directory = await mkdtemp(join(tmpdir(), 'rival-bench-'));
+    const file = join(directory, 'sentinel.conf');
+    await writeFile(file, `${settings.join('\n')}\n`);
+    return new RivalServer(await freePorts(1), directory, [program.path, file, '--sentinel']);
+  }
+
   private constructor(port: number, directory: string, command: readonly string[]) {
     this.port = port;
     this.directory = directory;
@@ -109,16 +121,16 @@ export class RivalServer {
   async start(moreFlags: readonly string[] = []): Promise<void> {
     const [path = '', ...flags] = [...this.#command, ...moreFlags];
     const location = ['--port', `${this.port}`, '--bind', '127.0.0.1', '--dir', this.directory];
-    const server = spawn(path, [...location, ...flags], { stdio: ['ignore', 'pipe', 'inherit'] });
+    const server = spawn(path, [...flags, ...location], { stdio: ['ignore', 'pipe', 'inherit'] });
     this.#process = server;
     running.add(server);
     server.once('exit', () => running.delete(server));
     let log = '';
     for await (const chunk of server.stdout.iterator({ destroyOnReturn: false })) {
       log += chunk;
-      if (log.includes(READY)) break;
+      if (READY.test(log)) break;
     }
-    if (!log.includes(READY)) throw new Error(`${path} did not start:\n${log}`);
+    if (!READY.test(log)) throw new Error(`${path} did not start:\n${log}`);
     // The rest of the log is discarded. Kvrocks would complain about a closed pipe.
     server.stdout.resume();
   }

@@ -1,4 +1,4 @@
-// The standard run, which yields every figure of docs/reference/benchmarks.md. Each part runs in a
+// The standard run, which yields most figures of docs/reference/benchmarks.md. Each part runs in a
 // process of its own, so that a part that crashes or hangs does not take the others with it.
 
 import { spawn } from 'node:child_process';
@@ -18,6 +18,7 @@ import { linearizable } from './parts/linearizable.ts';
 import { processes } from './parts/processes.ts';
 import { scaling } from './parts/scaling.ts';
 import { scan } from './parts/scan.ts';
+import { serverDeath } from './server-death/server-death.ts';
 
 /**
  * Maps each part to the seconds after which it is stopped if it runs with its defaults: about twice
@@ -34,6 +35,7 @@ const SECONDS_MAX = new Map<ClusterBenchmark, number>([
   [processes, 210],
   [latency, 210],
   [failover, 210],
+  [serverDeath, 360],
   [scan, 540],
   [largeData, 840],
 ]);

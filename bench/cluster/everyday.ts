@@ -7,14 +7,20 @@ import { type OpenLoopOptions, runOpenLoop } from '../load/open-loop.ts';
 import type { Workload } from '../load/request.ts';
 import { createKeyIds, SHORT_COMMANDS, writePlainKeys } from '../workloads/short-commands.ts';
 import type { BenchmarkRun, ClusterBenchmark } from './benchmark-run.ts';
-import { fixed, megabytes, table } from './markdown.ts';
+import { watchHeaps } from './heap-trend.ts';
+import { fixed, joinCells, megabytes, table } from './markdown.ts';
 import { KvorumSystem, type System, systemStarters } from './systems.ts';
 
 const { get, set, incr, hset } = SHORT_COMMANDS;
 const MIXTURE = [...Array.from({ length: 8 }, () => get), set, incr, hset];
 const MIXTURE_TEXT = '`GET`, `SET`, `INCR` and `HSET` as 8:1:1:1';
 
-const DEFAULTS = { keys: '10000', memory: 'default', connections: '60', 'connect-to': 'all' };
+export const EVERYDAY_DEFAULTS = {
+  keys: '10000',
+  memory: 'default',
+  connections: '60',
+  'connect-to': 'all',
+};
 /** The periods that are reported separately begin at these seconds after the start. */
 const PERIOD_STARTS = [0, 10, 60];
 const LATENCY_COLUMNS = ['p50', 'p99', 'slowest'];
@@ -22,27 +28,50 @@ const LATENCY_COLUMNS = ['p50', 'p99', 'slowest'];
 export const everyday: ClusterBenchmark = {
   name: 'everyday',
   summary: 'CPU time and latency of a light load from a cold start, compared with Valkey',
-  defaults: { systems: '3,valkey', rates: '500,5000', seconds: '300', ...DEFAULTS, valkey: 'auto' },
+  defaults: {
+    systems: '3,valkey',
+    rates: '500,5000',
+    seconds: '300',
+    ...EVERYDAY_DEFAULTS,
+    valkey: 'auto',
+  },
   async measure(run) {
     const { options } = run;
     const rates = options.text('rates').split(',').map(Number);
     if (!rates.every((rate) => rate > 0)) throw options.invalid('rates', 'a list such as 500,5000');
     const starters = systemStarters(options);
-    const rows = [['system', 'per second', 'seconds', 'CPU µs', ...LATENCY_COLUMNS, 'resident MB']];
+    const seconds = options.positive('seconds');
+    const names = new Set<string>();
+    const rows = [['rate', 'seconds', 'µs', ...LATENCY_COLUMNS, 'resident MB']];
+    const heapLines: string[] = [];
     for (const perSecond of rates) {
+      const periods: Period[] = [];
       for (const start of starters) {
         const system = run.adopt(await start());
+        names.add(system.name);
         const workload = await prepareWorkload(run, system);
         if (system instanceof KvorumSystem) await system.restartAll();
-        rows.push(...(await measurePeriods(run, system, { workload, perSecond })));
+        const [measured, heaps] = await Promise.all([
+          measurePeriods(run, system, { workload, perSecond }),
+          system instanceof KvorumSystem ? watchHeaps(system.servers, seconds) : undefined,
+        ]);
+        periods.push(...measured);
+        if (heaps !== undefined) {
+          const sizes = heaps.map((bytes) => fixed(bytes / 2 ** 20, 1)).join(', ');
+          heapLines.push(`- ${system.name} at ${fixed(perSecond)}: ${sizes}`);
+        }
         await run.stopSystems();
       }
+      rows.push(...joinPeriods(periods).map((row) => [fixed(perSecond), ...row]));
     }
     return [
-      `${MIXTURE_TEXT}, from the moment that all nodes are ready after a restart. CPU time is ` +
-        'that of all servers for one request, and latencies are in milliseconds.',
+      `${MIXTURE_TEXT}. Latencies are in milliseconds. Cells show ${[...names].join('/')}.`,
       '',
-      ...table(rows),
+      ...table(rows, 2),
+      '',
+      "The largest heap's minimum in each minute, in MB, including uncollected garbage:",
+      '',
+      ...heapLines,
     ];
   },
 };
@@ -50,39 +79,64 @@ export const everyday: ClusterBenchmark = {
 export const rollingRestart: ClusterBenchmark = {
   name: 'rolling-restart',
   summary: 'latency of a light load while the nodes restart one at a time',
-  defaults: { systems: '3', rate: '500', 'warm-seconds': '20', seconds: '15', ...DEFAULTS },
+  defaults: {
+    systems: '3',
+    rate: '500',
+    'warm-seconds': '20',
+    seconds: '15',
+    ...EVERYDAY_DEFAULTS,
+  },
   async measure(run) {
     const perSecond = run.options.integer('rate');
-    const rows = [['system', 'period', 'seconds', ...LATENCY_COLUMNS, 'failed']];
+    const names: string[] = [];
+    const periods: Period[] = [];
     for (const start of systemStarters(run.options)) {
       const system = run.adopt(await start());
       if (!(system instanceof KvorumSystem) || system.servers.length < 3) {
         throw run.options.invalid('systems', 'a list of Kvorum clusters of three or more nodes');
       }
       const workload = await prepareWorkload(run, system);
-      const periods = await measureRestarts(run, system, { workload, perSecond });
-      for (const [period, figures] of Object.entries(periods)) {
-        const seconds = fixed(figures.due / perSecond, 1);
-        rows.push([system.name, period, seconds, ...latencyCells(figures), fixed(figures.failed)]);
+      const measured = await measureRestarts(run, system, { workload, perSecond });
+      names.push(system.name);
+      for (const [label, figures] of Object.entries(measured)) {
+        periods.push({ label, cells: [...latencyCells(figures), fixed(figures.failed)] });
       }
-      run.recordProblems(system.name, periods['whole restart']);
+      run.recordProblems(system.name, measured['whole restart']);
       await run.stopSystems();
     }
     return [
-      `${MIXTURE_TEXT}, ${fixed(perSecond)} requests a second. Clients leave a node before it ` +
-        'stops, and return when it is ready. Latencies are in milliseconds.',
+      `${names.join('/')} at ${fixed(perSecond)} requests a second. Clients leave a node before ` +
+        `it stops, and return ${run.options.text('seconds')} s before the next stops.`,
       '',
-      ...table(rows, 2),
+      ...table([['period', ...LATENCY_COLUMNS, 'failed'], ...joinPeriods(periods)]),
     ];
   },
 };
+
+/** The figures of one system in one period. */
+interface Period {
+  readonly label: string;
+  readonly cells: readonly string[];
+}
+
+/** Returns a row for each period, in which each cell has the figures of all systems. */
+function joinPeriods(periods: readonly Period[]): string[][] {
+  const byLabel = Map.groupBy(periods, ({ label }) => label);
+  return Array.from(byLabel, ([label, own]) => [
+    label,
+    ...joinCells(own.map(({ cells }) => cells)),
+  ]);
+}
 
 interface Load {
   readonly workload: Workload;
   readonly perSecond: number;
 }
 
-async function prepareWorkload({ options }: BenchmarkRun, system: System): Promise<Workload> {
+export async function prepareWorkload(
+  { options }: BenchmarkRun,
+  system: System,
+): Promise<Workload> {
   const ids = createKeyIds(options.integer('keys'));
   await writePlainKeys(system, ids);
   const anyOf = <Item>(items: readonly Item[]) => {
@@ -91,7 +145,6 @@ async function prepareWorkload({ options }: BenchmarkRun, system: System): Promi
   return () => anyOf(MIXTURE).create(anyOf(ids));
 }
 
-/** Returns a row for each period. */
 async function measurePeriods(run: BenchmarkRun, system: System, { workload, perSecond }: Load) {
   const seconds = run.options.positive('seconds');
   const starts = PERIOD_STARTS.filter((start) => start < seconds);
@@ -110,12 +163,12 @@ async function measurePeriods(run: BenchmarkRun, system: System, { workload, per
   });
   samples.push(sample());
   return periods.map((figures, index) => {
-    const period = `${starts[index]} to ${starts[index + 1] ?? seconds}`;
+    const period = `${starts[index]}–${starts[index + 1] ?? seconds}`;
     run.recordProblems(`${system.name}, seconds ${period}`, figures);
     const { cpuMs = Number.NaN, residentBytes = Number.NaN } = samples[index + 1] ?? {};
     const cpuUs = (1_000 * (cpuMs - (samples[index]?.cpuMs ?? Number.NaN))) / figures.done;
     const cells = [fixed(cpuUs), ...latencyCells(figures), megabytes(residentBytes)];
-    return [system.name, fixed(perSecond), period, ...cells];
+    return { label: period, cells };
   });
 }
 
@@ -143,12 +196,12 @@ async function measureRestarts(run: BenchmarkRun, system: KvorumSystem, load: Lo
     ]);
     await send(ports, back, { seconds });
   }
-  return { before, 'a node is away': away, 'it is back': back, 'whole restart': away.plus(back) };
+  return { before, 'node away': away, 'node back': back, 'whole restart': away.plus(back) };
 }
 
 type LoadEnd = Pick<OpenLoopOptions, 'seconds' | 'signal'>;
 
-function scheduleOf({ options }: BenchmarkRun, perSecond: number) {
+export function scheduleOf({ options }: BenchmarkRun, perSecond: number) {
   return { connections: options.integer('connections'), perSecond, tickMs: 1, drainMs: 5_000 };
 }
 

@@ -16,6 +16,12 @@ export function table(rows: readonly (readonly string[])[], textColumns = 1): st
   return [header, rule, ...body].map(line);
 }
 
+/** Combines rows of equal length into one row, whose cells have the form `a/b`. */
+export function joinCells(rows: readonly (readonly string[])[]): string[] {
+  const [first = []] = rows;
+  return first.map((_, column) => rows.map((row) => row[column]).join('/'));
+}
+
 /** Returns a dash for a figure that could not be measured. */
 export function fixed(value: number, digits = 0): string {
   if (!Number.isFinite(value)) return '–';

@@ -31,6 +31,7 @@ const DESCRIPTIONS = {
   'warm-seconds': 'the duration of the unmeasured load on a new cluster of three nodes',
   'age-seconds': 'the duration of the deletes, expiries, counters, transactions and scripts',
   'wait-seconds': 'the time between the event and the measurement',
+  'down-after-ms': "the down-after-milliseconds of Valkey's Sentinels",
   'ttl-seconds': 'the time to live of a value',
   minutes: 'the duration of the sustained load',
   rate: 'operations per second; "half" is half the measured peak rate',

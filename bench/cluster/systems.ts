@@ -215,12 +215,18 @@ export function systemStarters(options: Options): (() => Promise<System>)[] {
     if (name !== 'valkey' || !options.declares('valkey')) {
       throw options.invalid('systems', `a list such as ${options.defaultOf('systems')}`);
     }
-    const path = options.text('valkey');
-    const program = findValkey(path === 'auto' ? undefined : path);
-    if (program !== undefined) return () => RivalSystem.start(program);
-    const alternatives = 'Or pass --valkey PATH, or measure only Kvorum with --systems 3.';
-    throw new UsageError(`Valkey 9 was not found. ${INSTALL_VALKEY} ${alternatives}`);
+    const program = requireValkey(options);
+    return () => RivalSystem.start(program);
   });
+}
+
+/** Returns the program that --valkey names. */
+export function requireValkey(options: Options): RivalProgram {
+  const path = options.text('valkey');
+  const program = findValkey(path === 'auto' ? undefined : path);
+  if (program !== undefined) return program;
+  const alternatives = 'Or pass --valkey PATH, or measure only Kvorum with --systems 3.';
+  throw new UsageError(`Valkey 9 was not found. ${INSTALL_VALKEY} ${alternatives}`);
 }
 
 function otherBuildStarter(program: string, options: Options): () => Promise<System> {

@@ -126,7 +126,7 @@ async function runWrites(nodes: readonly RunningNode[], seconds: number): Promis
 }
 
 /** Returns undefined unless exactly one node leads. */
-async function findLeader(nodes: readonly RunningNode[]): Promise<RunningNode | undefined> {
+export async function findLeader(nodes: readonly RunningNode[]): Promise<RunningNode | undefined> {
   const metrics = await Promise.all(nodes.map((node) => metricsOf(node)));
   const leaders = nodes.filter((_, index) => metrics[index]?.('kvorum_groups_led', 0) !== 0);
   return leaders.length === 1 ? leaders[0] : undefined;

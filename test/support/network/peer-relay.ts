@@ -27,7 +27,7 @@ export class PeerRelay {
   /** Opens the relay of a node at RELAYED_SITE, until the end of its owner, such as a test. */
   static async open(
     owner: { after(close: () => void): void },
-    { peerPort, site }: RunningNode,
+    { peerPort, site }: Pick<RunningNode, 'peerPort' | 'site'>,
   ): Promise<PeerRelay> {
     const relay = new PeerRelay();
     const server = createServer({ noDelay: true }, (inbound) => {
