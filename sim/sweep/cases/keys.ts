@@ -74,7 +74,8 @@ export const KEY_CASES: readonly SweepCase[] = [
     'stored keys',
     `${DATABASE} | SCAN 0 => @k…`,
     `${DATABASE} | RANDOMKEY => @k…`,
-    `${DATABASE} | DBSIZE => $n`,
+    // The bystander's counter exists beforehand, so that its creation cannot race with the count.
+    `${DATABASE}; DEL @k1; INCR bystander | DBSIZE => $n`,
     `${DATABASE} | INFO keyspace => …`,
     `${DATABASE} | SWAPDB 0 1; SWAPDB 0 1 => OK`,
     `${SLOT} | SCAN 0 => $tag@k…`,
