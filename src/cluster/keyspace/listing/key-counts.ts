@@ -20,11 +20,11 @@ export async function countKeys(
   await context.replica.marks.whenAllApplied(keyspace);
   let total = 0;
   const pending: Promise<PeerResponse>[] = [];
-  for (const [leader, slots] of slotsByLeader(context, keyspace)) {
-    if (leader === view.self) total += countLocalKeys(context, keyspace, slots);
+  for (const [primary, slots] of slotsByFirstPrimary(context, keyspace)) {
+    if (primary === view.self) total += countLocalKeys(context, keyspace, slots);
     else {
       const request = { kind: 'count-keys', keyspace, slots: slots.toBits() } as const;
-      pending.push(callPeer(context.peers, leader, request, context.requestMs));
+      pending.push(callPeer(context.peers, primary, request, context.requestMs));
     }
   }
   for (const response of await Promise.all(pending)) {
@@ -70,22 +70,22 @@ function ownFigures(context: ReplicationContext, keyspace: Keyspace): LocalKeyCo
 }
 
 /** Maps each node to the slots of which it is the first live primary. */
-function slotsByLeader(
+function slotsByFirstPrimary(
   context: ReplicationContext,
   number: KeyspaceNumber,
 ): Map<MemberIndex, SlotSet> {
   const { view } = context;
   const keyspace = view.keyspace(number);
-  const led = new Map<MemberIndex, SlotSet>();
-  const ledBy = (member?: MemberIndex) =>
+  const slotsByMember = new Map<MemberIndex, SlotSet>();
+  const countedBy = (member?: MemberIndex) =>
     view.slotsWhere((slot) => view.firstLivePrimary(keyspace, slot) === member);
-  const [leaderless] = ledBy(undefined);
-  if (leaderless !== undefined) throw countError(`no node that holds slot ${leaderless} is alive`);
+  const [unserved] = countedBy(undefined);
+  if (unserved !== undefined) throw countError(`no node that holds slot ${unserved} is alive`);
   for (let member = 0; member < view.memberCount; member++) {
-    const slots = ledBy(member);
-    if (slots.size > 0) led.set(member, slots);
+    const slots = countedBy(member);
+    if (slots.size > 0) slotsByMember.set(member, slots);
   }
-  return led;
+  return slotsByMember;
 }
 
 function countError(why: string): KvorumError {
