@@ -60,6 +60,7 @@ const INVENTORY_HEADER = `# kvorum init --add and --renew read this file.
 # Each certificate is valid for its host and for all names.
 `;
 const RESTORE_FIX = 'Restore the file as kvorum init has written it.';
+const LOST_KEY_FIX = `${RESTORE_FIX} If it is lost: docs/operating/tls.md#replacing-the-authority`;
 
 export interface Inventory {
   /** All nodes that were ever prepared, in that order. */
@@ -170,7 +171,8 @@ export class ClusterDirectory {
       if (text.trim() === '') throw new Error('it is empty');
       return decode(text);
     } catch (error) {
-      throw badOption(`cannot use ${path}: ${messageOf(error)}`, RESTORE_FIX, error);
+      const fix = name === FILES.authorityKey ? LOST_KEY_FIX : RESTORE_FIX;
+      throw badOption(`cannot use ${path}: ${messageOf(error)}`, fix, error);
     }
   }
 
