@@ -53,6 +53,8 @@ export interface ClusterOptions extends NodeFlags {
   readonly dataCenters?: readonly string[];
   /** Text that is added to the configuration file, such as keyspaces. */
   readonly configuration?: string;
+  /** The program of nodes that join, if it differs from `program`. */
+  readonly joiningProgram?: string;
   /** The test after which the cluster is stopped. If omitted, the caller must call stop(). */
   readonly owner?: TestContext;
 }
@@ -308,6 +310,7 @@ export async function startCluster(options: ClusterOptions): Promise<RunningClus
       const where = ['--listen', addressOf(port), '--join', node(seedIndex).address];
       const newcomer = new RunningNode(`n${nodes.length + 1}`, port, directory, {
         ...options,
+        program: options.joiningProgram ?? options.program ?? PROGRAM,
         flags: [...flags, ...where, ...more],
       });
       newcomer.tls = node(seedIndex).tls;
