@@ -2,13 +2,12 @@
 // separate machines that have only Node.js and the packed package.
 
 import { deepEqual, doesNotMatch, equal, match, notEqual, ok, rejects } from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { installPackage } from '../support/install-package.ts';
 import { type Machine, MachineLab } from '../support/network/machine-lab.ts';
+import { LOGIN, readBlocks, untilHealthy, untilPrinted } from '../support/network/manual-steps.ts';
 import { requires, toolPath } from '../support/tools.ts';
-import { until } from '../support/until.ts';
 
 const TOOLS = requires(
   'process namespaces',
@@ -20,15 +19,6 @@ const TOOLS = requires(
   'redis-cli',
   'systemd-analyze',
 );
-const POLLING = { everyMs: 2_000, msMax: 120_000 };
-const LOGIN = '. cluster/admin.env\n';
-
-/** Returns the commands of a page, with addresses that are reserved for tests (RFC 2544). */
-function readBlocks(page: string): string[] {
-  const text = readFileSync(new URL(`../../docs/operating/${page}`, import.meta.url), 'utf8');
-  const blocks = text.replaceAll('10.0.', '198.18.').matchAll(/^```sh\n(.*?)^```/gms);
-  return [...blocks].map(([, block = '']) => block);
-}
 
 test('from the package to production', TOOLS, async (t) => {
   const packed = `'${dirname(await installPackage(t))}'/kvorum-*.tgz`;
@@ -84,7 +74,7 @@ async function followPage(t: TestContext, install: string): Promise<void> {
 
   const readSerial = 'openssl x509 -noout -serial';
   const oldSerial = await admin.run(`${readSerial} < cluster/n4/node.pem`);
-  await admin.run(readBlocks('tls.md').join(''));
+  await admin.run(readBlocks('tls.md', 'Renewing').join(''));
   const serial = await admin.run(`${readSerial} < cluster/n4/node.pem`);
   notEqual(serial, oldSerial);
   const served = `openssl s_client -connect 198.18.0.4:7001 </dev/null | ${readSerial}`;
@@ -129,26 +119,7 @@ async function followOutput(t: TestContext, install: string): Promise<void> {
   await untilPrinted(admin, `${LOGIN}kvorum keyspace list`, /default +3 +2 +2/);
 }
 
-function untilHealthy(admin: Machine, nodes: number): Promise<void> {
-  return untilPrinted(
-    admin,
-    `${LOGIN}kvorum status`,
-    new RegExp(`Healthy.*\\b${nodes} of ${nodes}\\b`),
-  );
-}
-
 function untilScraped(admin: Machine, nodes: number): Promise<void> {
   const query = "curl -s '127.0.0.1:9090/api/v1/query?query=sum(kvorum_serving)'";
   return untilPrinted(admin, query, new RegExp(`,"${nodes}"]`));
-}
-
-async function untilPrinted(machine: Machine, script: string, wanted: RegExp): Promise<void> {
-  let output = '';
-  const poll = async () => {
-    output = await machine.run(`(${script}) 2>&1 || true`);
-    return wanted.test(output);
-  };
-  await until(script, poll, POLLING).catch((cause) => {
-    throw new Error(`the last output does not match ${wanted}:\n${output}`, { cause });
-  });
 }

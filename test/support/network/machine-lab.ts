@@ -3,7 +3,8 @@
 //
 // No service manager or SSH server runs on them. So `systemctl` verifies and enables a unit with
 // the tools of systemd, but starts its command directly, with the unit's user and environment and
-// without its sandbox. `scp` becomes a `cp` on the target machine.
+// without its sandbox. It does not wait until the service is ready. `ssh` and `scp` print their
+// arguments; the lab then runs the command or a `cp` on the target, and replies with an exit code.
 
 import { ok } from 'node:assert/strict';
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
@@ -11,12 +12,16 @@ import { once } from 'node:events';
 import { mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import type { Readable } from 'node:stream';
 import type { TestContext } from 'node:test';
 import { promisify } from 'node:util';
 import { until } from '../until.ts';
 
 const execute = promisify(execFile);
 const ENVIRONMENT = { PATH: '/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin' };
+/** A script may restart all nodes of a cluster, one after another. */
+const SCRIPT_MS_MAX = 300_000;
 
 /** The first process of a machine. It ends, with all other processes, when its input is closed. */
 const BOOT = `
@@ -36,9 +41,18 @@ echo ready
 read`;
 
 const SHELL_FUNCTIONS = `
-scp() { echo "scp $*"; }
-systemctl() (
-  for name; do :; done
+ask_lab() {
+  echo "$*"
+  read -r code errors
+  printf %s "$errors" >&2
+  return $code
+}
+scp() { ask_lab scp "$@"; }
+ssh() { ask_lab ssh "$@"; }
+systemctl() {
+  for name in "\${@:2}"; do [ $name = --now ] || control_unit "$@"; done
+}
+control_unit() (
   unit=$(ls /{etc,lib}/systemd/system/$name.service 2>/dev/null | head -1) || true
   key() { sed -n "s/^$1=-\\?//p" $unit; }
   systemd-analyze verify --man=no --recursive-errors=no $unit
@@ -49,7 +63,9 @@ systemctl() (
   if [ -f /run/$name.pid ]; then
     kill $(cat /run/$name.pid)
     tail --pid=$(cat /run/$name.pid) -f /dev/null
+    rm /run/$name.pid
   fi
+  [ $1 != stop ] || exit 0
   user=$(key User | grep . || echo nobody)
   install -d -o $user -m 700 /var/lib/$(key StateDirectory | grep . || echo $name)
   variables="$(key Environment) $(cat /dev/null $(key EnvironmentFile) | sed '/^#/d; s/"//g')"
@@ -86,7 +102,7 @@ export class MachineLab {
     this.#node = node;
   }
 
-  /** Adds a machine that `scp` knows as `name`. Each address has the length of its prefix. */
+  /** Adds a machine that `ssh` knows as `name`. Each address has the length of its prefix. */
   async add(name: string, addresses: readonly string[]): Promise<Machine> {
     const machine = await this.#boot(name);
     const port = `port${this.#processes.length}`;
@@ -115,20 +131,26 @@ export class MachineLab {
       ok((child.exitCode ?? child.signalCode) === null, `${name} has stopped`);
       const shell = ['bash', '--norc', '-eo', 'pipefail', '-c', `cd; eval "$FUNCTIONS"\n${script}`];
       const env = { ...ENVIRONMENT, HOME: home, FUNCTIONS: SHELL_FUNCTIONS };
-      const { stdout } = await execute('nsenter', [...enter, ...shell], { env, timeout: 120_000 });
-      await this.#deliverFiles(home, stdout);
+      const running = execute('nsenter', [...enter, ...shell], { env, timeout: SCRIPT_MS_MAX });
+      const [{ stdout }] = await Promise.all([running, this.#serveRequests(running.child, home)]);
       return stdout;
     };
     this.#machines.set(name, { home, run });
     return { home, run };
   }
 
-  async #deliverFiles(home: string, output: string): Promise<void> {
-    const copies = output.matchAll(/^scp (-\w+ )?(\S+) (?:root@)?(\S+):(\S*)$/gm);
-    for (const [, flags = '', source, name = '', target] of copies) {
-      const machine = this.#machines.get(name);
-      ok(machine, `there is no machine ${name}`);
-      await machine.run(`cp ${flags}'${home}/${source}' ${target || '.'}`);
+  /** Carries out each `ssh` and `scp` of a script, which waits for the exit code. */
+  async #serveRequests({ stdin, stdout }: ChildProcess, home: string): Promise<void> {
+    for await (const line of createInterface(stdout as Readable)) {
+      const request = parseRequest(line, home);
+      if (request === undefined) continue;
+      const machine = this.#machines.get(request.name);
+      ok(machine, `there is no machine ${request.name}`);
+      const reply = await machine.run(request.command).then(
+        () => '0',
+        (error) => `1 ${JSON.stringify(error.stderr)}`,
+      );
+      stdin?.write(`${reply}\n`);
     }
   }
 
@@ -137,4 +159,14 @@ export class MachineLab {
     await Promise.all(killed.map((child) => once(child, 'exit')));
     await rm(this.#directory, { recursive: true });
   }
+}
+
+/** Returns the machine and the command that a line of `ssh` or `scp` asks for. */
+function parseRequest(line: string, home: string) {
+  const [, host, command] = /^ssh -n (\S+) (.+)$/.exec(line) ?? [];
+  if (host !== undefined && command !== undefined) return { name: host, command };
+  const copy = /^scp (-\w+ )?(\S+) (?:root@)?(\S+):(\S*)$/.exec(line);
+  if (copy === null) return undefined;
+  const [, flags = '', source, name = '', target] = copy;
+  return { name, command: `cp ${flags}'${home}/${source}' ${target || '.'}` };
 }
