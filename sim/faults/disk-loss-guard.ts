@@ -26,7 +26,8 @@
 //
 // A majority of the voters must keep their votes, which are stored on the same disks. Without a
 // majority, no topology can be decided until an operator names new voters (`kvorum recover`). This
-// also applies to a topology that voters have accepted but no node has adopted yet.
+// also applies to a topology that voters have accepted but no node has adopted yet. A node on an
+// old copy loses its vote when any other node reveals the rollback, which may happen much later.
 //
 // The guard reads what a power cut would leave on the disks at this moment, not what nodes report.
 // The node has been down for longer than any request lasts, so every write that was acknowledged
@@ -91,6 +92,8 @@ export class DiskLossGuard {
    * History.forgetful().
    */
   readonly #dataLossTimes = new Map<string, number>();
+  /** Names of nodes that run on an old copy, and have not been seen in touch with all members. */
+  readonly #restored = new Set<string>();
   #lastCheck: Promise<unknown> = Promise.resolve();
 
   constructor({ world, cluster, history, inspector }: GuardDependencies) {
@@ -154,6 +157,7 @@ export class DiskLossGuard {
     if (!isRedundant || !this.#canDecideWithout(images, name) || isFinished()) return false;
     if (returnsTo !== undefined && !this.#haveAllSeenLater(images, name, returnsTo)) return false;
     this.#incomplete.add(name);
+    if (fate === 'hidden') this.#restored.add(name);
     // The kinds of disk loss that are not recorded leave enough copies for every write quorum to
     // include a copy. A corrupt node loses its data at an unknown later time.
     if (fate === 'lost' || fate === 'old') this.#dataLossTimes.set(name, this.#world.nowMs);
@@ -214,10 +218,21 @@ export class DiskLossGuard {
     return [topology, ...open].every(({ members, voters }) => {
       const left = voters.filter(({ member, birth }) => {
         const name = members[member]?.name as string;
-        return birth === UNKNOWN_DISK_ID || (name !== lost && images.get(name)?.birth === birth);
+        if (birth === UNKNOWN_DISK_ID) return true;
+        return (
+          name !== lost && !this.#mayLearnOfRollback(name) && images.get(name)?.birth === birth
+        );
       });
       return left.length >= quorumOf(voters);
     });
+  }
+
+  #mayLearnOfRollback(name: string): boolean {
+    if (!this.#restored.has(name)) return false;
+    const metrics = this.#cluster.node(name)?.metrics();
+    const isInTouch = metrics !== undefined && metrics.membersAlive === metrics.members;
+    if (isInTouch && metrics.slotsRebuilding === 0) this.#restored.delete(name);
+    return this.#restored.has(name);
   }
 
   #hasCopiesOfAcknowledged(images: Images, lost: string, copiesMin: number, isCalm = false) {
