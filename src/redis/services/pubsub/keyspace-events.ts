@@ -27,9 +27,19 @@ interface KeyEvent {
   readonly rank: Rank | undefined;
 }
 
+/** The parts of an event's two messages that do not depend on its key. */
+interface EventTexts {
+  readonly database: number;
+  readonly name: Buffer;
+  readonly keyChannelPrefix: Buffer;
+  readonly eventChannel: Buffer;
+}
+
 export class KeyspaceEvents implements EventSink {
   readonly #publisher: Publisher;
   readonly #store: Pick<Store, 'keyspaces' | 'servers'>;
+  /** For each event, its texts in the database in which it last occurred. */
+  readonly #texts = new Map<EventName, EventTexts>();
   #classes = '';
   #isOn = false;
 
@@ -80,18 +90,30 @@ export class KeyspaceEvents implements EventSink {
 
   #send(connection: number, { event, key, keyspace, rank }: KeyEvent): void {
     if (!this.wants(event)) return;
-    const database = databaseAt(this.#store.keyspaces, keyspace);
+    const texts = this.#encodeTexts(event, databaseAt(this.#store.keyspaces, keyspace));
     const ranks = rank
       ? [{ keyId: toKeyId(toSlotId(keyspace, slotOf(key)), key), rank }]
       : NO_RANKS;
     if (this.#classes.includes('K')) {
-      const channel = Buffer.concat([Buffer.from(`__keyspace@${database}__:`), key]);
-      const text = Buffer.from(event);
-      this.#publisher.send(connection, { scope: 'channels', channel, text }, ranks);
+      const channel = Buffer.concat([texts.keyChannelPrefix, key]);
+      this.#publisher.send(connection, { scope: 'channels', channel, text: texts.name }, ranks);
     }
     if (this.#classes.includes('E')) {
-      const channel = Buffer.from(`__keyevent@${database}__:${event}`);
+      const channel = texts.eventChannel;
       this.#publisher.send(connection, { scope: 'channels', channel, text: key }, ranks);
     }
+  }
+
+  #encodeTexts(event: EventName, database: number): EventTexts {
+    const known = this.#texts.get(event);
+    if (known?.database === database) return known;
+    const texts = {
+      database,
+      name: Buffer.from(event),
+      keyChannelPrefix: Buffer.from(`__keyspace@${database}__:`),
+      eventChannel: Buffer.from(`__keyevent@${database}__:${event}`),
+    };
+    this.#texts.set(event, texts);
+    return texts;
   }
 }

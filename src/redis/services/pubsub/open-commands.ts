@@ -36,8 +36,8 @@ const REVIEW_MS = 500;
 const TAKEOVER_MS = { death: 5_000, stop: 500 };
 
 interface Progress {
-  /** Maps the declared slots to one of their keys. It is computed on first use. */
-  keys: Map<number, Buffer> | undefined;
+  /** The slot of each declared key. It is computed on first use. */
+  slotIds: number[] | undefined;
   awaitedSinceMs: number | undefined;
   closed: PromiseWithResolvers<void> | undefined;
 }
@@ -132,20 +132,20 @@ export class OpenCommands {
 
   #findDeclaredSlot(command: OpenCommand, wanted: ReadonlySet<number>): number | undefined {
     const progress = this.#progressOf(command);
-    if (progress.keys === undefined) {
-      progress.keys = new Map();
+    if (progress.slotIds === undefined) {
+      progress.slotIds = [];
       for (const key of command.listKeys()) {
-        progress.keys.set(toSlotId(command.keyspace, slotOf(key)), key);
+        progress.slotIds.push(toSlotId(command.keyspace, slotOf(key)));
       }
     }
-    for (const slotId of progress.keys.keys()) if (wanted.has(slotId)) return slotId;
+    for (const slotId of progress.slotIds) if (wanted.has(slotId)) return slotId;
     return undefined;
   }
 
   #progressOf(command: OpenCommand): Progress {
     let progress = this.#commands.get(command);
     if (progress === undefined) {
-      progress = { keys: undefined, awaitedSinceMs: undefined, closed: undefined };
+      progress = { slotIds: undefined, awaitedSinceMs: undefined, closed: undefined };
       this.#commands.set(command, progress);
     }
     return progress;
@@ -165,8 +165,13 @@ export class OpenCommands {
     slotId: number,
     reads: Map<number, Promise<void>>,
   ): Promise<void> {
-    const key = this.#progressOf(command).keys?.get(slotId) as Buffer;
-    if (!reads.has(slotId)) reads.set(slotId, this.#readOnLeader(command.keyspace, key));
+    if (!reads.has(slotId)) {
+      const { keyspace } = command;
+      const key = [...command.listKeys()].find(
+        (each) => toSlotId(keyspace, slotOf(each)) === slotId,
+      );
+      reads.set(slotId, this.#readOnLeader(keyspace, key as Buffer));
+    }
     await reads.get(slotId);
     if (this.#commands.has(command) && !command.isBlocked) await this.#whenClosed(command);
   }
