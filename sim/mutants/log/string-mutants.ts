@@ -12,9 +12,9 @@ export const STRING_MUTANTS: readonly Mutant[] = [
     becomes: 'found?.node ?? peek(page, revision)',
   },
   {
-    name: 'an edit of a string loses its second segment',
+    name: 'an edit of a string loses its second chunk',
     file: 'src/parts/datatypes/strings/paged-string.ts',
-    text: 'for (const segment of segments) {',
-    becomes: 'for (const segment of segments.slice(0, 1)) {',
+    text: 'for (const chunk of chunks) {',
+    becomes: 'for (const chunk of chunks.slice(0, 1)) {',
   },
 ];
