@@ -186,7 +186,8 @@ export class ClusterMap implements ClusterView {
 
   /** Returns 3 for members on one machine, 2 in one rack, 1 in one data center, or else 0. */
   nearnessOf(one: MemberIndex, other: MemberIndex): number {
-    const [a, b] = [this.members[one], this.members[other]] as [ClusterMember, ClusterMember];
+    const a = this.members[one] as ClusterMember;
+    const b = this.members[other] as ClusterMember;
     if (isSameMachine(a, b) || a.host === b.host) return 3;
     if (a.dataCenter !== b.dataCenter) return 0;
     return a.rack === b.rack ? 2 : 1;

@@ -26,8 +26,14 @@ async function startServer(t: TestContext) {
   Object.defineProperty(store.gate, 'resumption', { get: () => pauses.resumption });
   const resp = await startTestServer({ store, clock });
   const view = {
-    ...{ name: 'n1', store, resp, stage: () => 'serving' as const, running: () => undefined },
-    ...{ clusterName: 'test', events: { list: () => [] }, backups: { records: [], add() {} } },
+    name: 'n1',
+    store,
+    resp,
+    stage: () => 'serving' as const,
+    running: () => undefined,
+    clusterName: 'test',
+    events: { list: () => [] },
+    backups: { records: [], add() {} },
     keyspaceFormat: createKeyspaceFormat([]),
     security: { certificateEndsMs: undefined, connections: { tls: 0, plain: 0, refused: 0 } },
     logLines: () => ({ written: 0, dropped: 0, repeated: 0, waiting: 0 }),

@@ -39,8 +39,14 @@ before(async () => {
   resp = await startTestServer({ store, access, clock });
   const connections = { tls: 0, plain: 0, refused: 0 };
   const view = {
-    ...{ name: 'n1', store, resp, stage: () => 'serving' as const, running: () => undefined },
-    ...{ clusterName: 'test', events: { list: () => [] }, backups: { records: [], add() {} } },
+    name: 'n1',
+    store,
+    resp,
+    stage: () => 'serving' as const,
+    running: () => undefined,
+    clusterName: 'test',
+    events: { list: () => [] },
+    backups: { records: [], add() {} },
     keyspaceFormat: createKeyspaceFormat([]),
     security: { certificateEndsMs: undefined, connections },
     logLines: () => ({ written: 0, dropped: 0, repeated: 0, waiting: 0 }),

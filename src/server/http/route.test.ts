@@ -66,8 +66,13 @@ async function createApp(t: TestContext) {
   const resp = await startTestServer({ store });
   let node: RunningNode | undefined;
   const view: NodeView = {
-    ...{ name: 'n1', clusterName: 'test', store, resp, running: () => node },
-    ...{ events: { list: () => [] }, backups: { records: [], add() {} } },
+    name: 'n1',
+    clusterName: 'test',
+    store,
+    resp,
+    running: () => node,
+    events: { list: () => [] },
+    backups: { records: [], add() {} },
     stage: () => (node === undefined ? 'starting' : 'serving'),
     keyspaceFormat: createKeyspaceFormat([]),
     security: {

@@ -198,8 +198,16 @@ const SAMPLES = {
     DELIVER,
     [
       {
-        ...{ sender: 0, run: 0, number: 300, firstKept: 2, lostAgeMs: 3, ageMs: 4 },
-        ...{ activeTopics: 1, isLast: false, lostTopics: 2, publications: a },
+        sender: 0,
+        run: 0,
+        number: 300,
+        firstKept: 2,
+        lostAgeMs: 3,
+        ageMs: 4,
+        activeTopics: 1,
+        isLast: false,
+        lostTopics: 2,
+        publications: a,
       },
       '6e 00000000 00000000 ac02 02 0103 04 01 00 02 61',
     ],

@@ -23,7 +23,9 @@ function supervise(t: TestContext, command: string, ...words: readonly string[])
     return { cancel: () => void timers.delete(timer) };
   };
   const supervised = new SupervisedProcess({
-    ...{ name: 'n1', clock: { after, monotonicMs: () => nowMs }, log: silentLog },
+    name: 'n1',
+    clock: { after, monotonicMs: () => nowMs },
+    log: silentLog,
     spawn: () => (child = spawn(command, words, { stdio: ['ignore', 'ignore', 'inherit', 'ipc'] })),
     onMessage: () => undefined,
     shouldRestart: () => true,
