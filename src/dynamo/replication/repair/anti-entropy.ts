@@ -35,6 +35,12 @@ export interface AntiEntropyOptions extends TransferOptions {
 const CHECK_INTERVAL_MS = 1_000;
 
 /**
+ * A migration postpones a routine comparison by up to this many periods. It compares the moving
+ * slots itself, and would wait for a routine comparison, in which every filling slot differs.
+ */
+const MIGRATION_DELAY_PERIODS = 5;
+
+/**
  * First pause between attempts to rebuild slots. It doubles after each attempt without progress.
  */
 const REBUILD_PAUSE_MS = 200;
@@ -117,7 +123,8 @@ export class AntiEntropy {
     this.#timer = undefined;
     const { clock, rebuild, view } = this.#context;
     const comparison = this.#comparison;
-    const isDue = clock.monotonicMs() >= this.#dueMs;
+    const delayMs = view.isMigrating ? MIGRATION_DELAY_PERIODS * this.#periodMs : 0;
+    const isDue = clock.monotonicMs() >= this.#dueMs + delayMs;
     if (isDue) this.#dueMs = clock.monotonicMs() + this.#periodMs;
     this.#slotsRecovered = 0;
     let wasIdle = true;

@@ -23,10 +23,14 @@ import { listWatermarks, TableIngestion } from './table-ingestion.ts';
 
 const CHUNK_BYTES = 512 * 1024;
 /**
- * Maximum number of chunks requested at once. Client requests wait behind the chunks, but a link to
- * another data center needs more of them.
+ * Number of chunks requested at once. Client requests wait behind the chunks, but a link to another
+ * data center needs more of them. Within a data center the number is fixed: a slow chunk comes from
+ * a busy sender, whose budget already protects its clients.
  */
-const CHUNKS_IN_FLIGHT = { local: 4, remote: 12 };
+const CHUNKS_IN_FLIGHT = {
+  local: { atStart: 4, min: 4, max: 4 },
+  remote: { atStart: 1, min: 1, max: 12 },
+};
 /** If a chunk takes longer, the link is full, and fewer chunks are requested at once. */
 const SLOW_CHUNK_MS = 400;
 /**
@@ -75,8 +79,9 @@ export class TableFetcher {
     this.#observer = observer;
     const { view } = context;
     const isLocal = view.dataCenterOf(member) === view.dataCenterOf(view.self);
-    this.#chunksMax = CHUNKS_IN_FLIGHT[isLocal ? 'local' : 'remote'];
-    this.#chunks = new PacedWindow({ atStart: 1, max: this.#chunksMax });
+    const sizes = CHUNKS_IN_FLIGHT[isLocal ? 'local' : 'remote'];
+    this.#chunksMax = sizes.max;
+    this.#chunks = new PacedWindow(sizes);
   }
 
   /**
