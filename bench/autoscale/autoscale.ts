@@ -38,8 +38,8 @@ const NODES_MAX = 6;
 const INTERVAL_SECONDS = 2;
 const LOW_SHARE = 0.05;
 const DELAY_FLAGS = ['--scale-up-after', '8s', '--scale-down-after', '10s'];
-/** The run takes less than six minutes, even if the cluster reaches none of its goals. */
-const PHASE_SECONDS = { warmUp: 8, peak: 12, quiet: 14, steady: 24, growthMax: 120, allMax: 300 };
+/** The run takes less than nine minutes, even if the cluster reaches none of its goals. */
+const PHASE_SECONDS = { warmUp: 8, peak: 12, quiet: 14, steady: 40, growthMax: 210, allMax: 450 };
 const CHART = new URL('../../docs/autoscale.svg', import.meta.url);
 const CHART_IMAGE = '![The load, the nodes and the latency over time](../autoscale.svg)';
 

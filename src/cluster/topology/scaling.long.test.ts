@@ -183,6 +183,39 @@ test('rejections on all nodes speed up growth only if the nodes are busy', () =>
   equal(decisionIn({ nodes: 3, load: idle, forMs: HOUR }).wanted, 3);
 });
 
+/** Continues after a decision under a constant load, until the wanted count changes. */
+function decideAfter(
+  first: ScaleDecision,
+  { nodes, load, forMs, rules }: Situation,
+): ScaleDecision {
+  const { wanted } = first;
+  const cluster = { wanted, needed: 3, isMoving: false, members: membersWith(nodes, load) };
+  let decision = first;
+  for (let ms = SECOND; ms <= forMs && decision.wanted === wanted; ms += SECOND) {
+    const nowMs = first.memory.changedMs + ms;
+    decision = decideScale(decision.memory, { ...cluster, nowMs }, { ...RULES, ...rules });
+  }
+  return decision;
+}
+
+test('a step grows if the load rises further before its nodes have joined', () => {
+  const busy = { nodes: 3, load: { busyPercent: 72 }, forMs: 10 * MINUTE };
+  const first = decisionIn(busy);
+  equal(first.wanted, 4);
+  equal(decideAfter(first, busy).wanted, 4);
+  const load = { busyPercent: 90, refusedPerSecond: 200, requestsPerSecond: 500 };
+  equal(decideAfter(first, { nodes: 3, load, forMs: MINUTE }).wanted, 6);
+  equal(decideAfter(first, { nodes: 4, load, forMs: MINUTE }).wanted, 4);
+});
+
+test('a step is not judged while the nodes recover from its migration', () => {
+  const busy = { load: { busyPercent: 80 }, rules: { upAfterMs: 8 * SECOND } };
+  const first = decisionIn({ ...busy, nodes: 3, forMs: MINUTE });
+  const grown = { ...busy, nodes: first.wanted };
+  match(decideAfter(first, { ...grown, forMs: 28 * SECOND }).why, /still checks its last step$/);
+  match(decideAfter(first, { ...grown, forMs: 32 * SECOND }).why, /would not help$/);
+});
+
 test('a few rejections add no node', () => {
   const load = { busyPercent: 60, refusedPerSecond: 1, requestsPerSecond: 5_000 };
   const { wanted, why } = decisionIn({ nodes: 3, load, forMs: HOUR });

@@ -142,6 +142,11 @@ interface CalmState extends ScaleState {
  * Cooldown after a change, in units of `upAfterMs`. It lets the load spread over the new members.
  */
 const COOLDOWN_FACTOR = 2.5;
+/**
+ * Nodes with a low CPU quota stay slow for this long after a migration, while they compact tables
+ * and compile code again. The wait for them is at most this multiple of a short `upAfterMs`.
+ */
+const RECOVERY = { ms: 30_000, factorMax: 4 };
 /** Maximum growth factor of one step. It also bounds the effect of clients that retry at once. */
 export const GROWTH_MAX = 2;
 /**
@@ -215,7 +220,7 @@ export function decideScale(
   const isFresh = known !== undefined && nowMs - known.atMs < PAUSE_MS;
   const trend = updateTrend(isFresh ? known : undefined, cluster, rules);
   const count = countMachines(cluster.members);
-  const isSettled = isCooledDown && nowMs - trend.sinceMs >= rules.upAfterMs;
+  const isSettled = isCooledDown && nowMs - trend.sinceMs >= settlingMs(rules);
   const step = isSettled ? checkStep(lasting.step, trend, count) : lasting.step;
   // A step that passes late does so because the load is changing, which a new cooldown waits out.
   const changedMs = lasting.step?.hasFailed && step === undefined ? nowMs : lasting.changedMs;
@@ -244,7 +249,10 @@ function decideFromTrend(
     mayAddProcessors: !bottleneck?.isDominant && !isUnproven,
   });
   const within = Math.min(maxNodes, Math.max(minNodes, change?.nodes ?? wanted));
-  if (change !== undefined && within !== wanted && cooldownLeftMs(state, nowMs, rules) <= 0) {
+  // Until a node of the last step joins, the load is that of the same nodes, so the step may grow.
+  const enlargesStep = step?.nodes === count && count < wanted && wanted < within;
+  const mayChange = enlargesStep || cooldownLeftMs(state, nowMs, rules) <= 0;
+  if (change !== undefined && within !== wanted && mayChange) {
     const isForOverload = within > wanted && isOverloaded(trend, rules);
     const nodeRateMax = isForOverload ? measureNodeRate(trend, count) : state.nodeRateMax;
     const memory = { changedMs: nowMs, nodeRateMax, step: change.step, shrink: change.shrink };
@@ -268,6 +276,11 @@ function limitsOf({ needed }: ScaledCluster, { min, max }: ScaleRules) {
 
 function cooldownLeftMs({ changedMs }: ScaleState, nowMs: number, rules: ScaleRules): number {
   return changedMs + COOLDOWN_FACTOR * rules.upAfterMs - nowMs;
+}
+
+/** Returns how long after its migration a step of growth is judged. */
+function settlingMs({ upAfterMs }: ScaleRules): number {
+  return Math.max(upAfterMs, Math.min(RECOVERY.ms, RECOVERY.factorMax * upAfterMs));
 }
 
 function findObstacle({ members, isMoving }: ScaledCluster): string | undefined {

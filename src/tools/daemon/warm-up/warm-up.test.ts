@@ -92,6 +92,16 @@ test('a node with an empty disk starts its threads, but does not rehearse', asyn
   equal(onBegin.mock.callCount(), 1);
 });
 
+test('a node with an empty disk rehearses if its cluster scales itself', async (t) => {
+  const { options } = await prepareMember(t, 2);
+  const topology = new PlacedTopology({
+    ...options.topology,
+    keyspaces: options.topology.local,
+    wanted: 3,
+  });
+  equal(await warmUp({ ...options, topology, disk: new MemoryDisk() }), true);
+});
+
 test('the first client of a cluster that is down ends the rehearsal', async (t) => {
   const { options, lines, onBegin } = await prepareMember(t, 0);
   await warmUp({ ...options, hasClients: () => onBegin.mock.callCount() > 0 });

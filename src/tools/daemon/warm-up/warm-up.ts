@@ -8,7 +8,8 @@
 //
 // In the first case a restarting node rehearses before it opens its ports for clients, so that they
 // turn to another node instead of waiting for this one. A node with an empty disk does not rehearse
-// then: it takes on its load gradually, and the cluster is waiting for its capacity.
+// then, because it takes on its load gradually. The exception is a cluster that scales itself: it
+// adds a node when it is overloaded, and a cold node would slow down the migration.
 
 import { once } from 'node:events';
 import { connect } from 'node:net';
@@ -63,7 +64,8 @@ export async function warmUp(options: WarmUpOptions): Promise<boolean> {
     let need = await findNeed(topology, names, options);
     if (need === 'urgent') return false;
     options.onBegin();
-    if (need === 'none' && identity === undefined) return false;
+    const isAutoscaled = topology.wanted !== undefined;
+    if (need === 'none' && identity === undefined && !isAutoscaled) return false;
     const watch = async () => {
       while (need !== 'urgent' && !end.signal.aborted) {
         await sleep(SEARCH_MS);

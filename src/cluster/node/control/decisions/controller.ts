@@ -13,6 +13,7 @@
 
 import { messageOf } from '../../../../base/errors.ts';
 import { type Clock, type Log, sleep, type Timer } from '../../../../base/host/host.ts';
+import { countMachines } from '../../../../base/process-names.ts';
 import { SlotSet } from '../../../../base/slot-set.ts';
 import type { MemberIndex } from '../../../../dynamo/protocol/addressing.ts';
 import type { PeerResponse } from '../../../../dynamo/protocol/cluster-view.ts';
@@ -49,6 +50,7 @@ import {
 } from '../../../topology/steps.ts';
 import {
   type AgreedTopology,
+  type ClusterMember,
   isAwaited,
   isPresent,
   type Voter,
@@ -70,6 +72,11 @@ const MIGRATION_POLL = { share: 1 / 4, minMs: 50 };
  * node does not leave the others idle.
  */
 const WAIT_FOR_ALL_MS = 10_000;
+/**
+ * After a node has joined, a plan waits this long for the other nodes that autoscaling has ordered.
+ * A node that misses the plan stays idle until the migration ends, and many slots then move twice.
+ */
+const ORDERED_NODES_WAIT_MS = 15_000;
 /** Topology age after which switching slots advance without waiting for the filling slots. */
 const OVERDUE_TRANCHE_MS = 60_000;
 /** A migration proceeds without a member that has been down this long. Most restarts take less. */
@@ -358,6 +365,7 @@ export class Controller {
   }
 
   async #plan(topology: PlacedTopology): Promise<AgreedTopology | undefined> {
+    if (isPartlyGrown(topology) && this.#topologyAgeMs < ORDERED_NODES_WAIT_MS) return undefined;
     const inCopysets = isBalanced(topology) ? undefined : await this.planIfEmpty(topology);
     if (inCopysets !== undefined) return inCopysets;
     return await this.#dependencies.checkPlan(topology, withPlan(topology, topology.configured));
@@ -540,6 +548,14 @@ export function decidersOf({ voters }: AgreedTopology, next: AgreedTopology): re
 
 function isLostIn({ members }: AgreedTopology, member: MemberIndex): boolean {
   return members[member]?.membership === 'lost';
+}
+
+/** Whether some of the nodes that autoscaling has ordered have joined, but not all. */
+function isPartlyGrown({ members, slotHolders, wanted = 0 }: PlacedTopology): boolean {
+  const isNew = (member: ClusterMember, index: MemberIndex) => {
+    return isPresent(member) && !slotHolders.includes(index);
+  };
+  return members.some(isNew) && countMachines(members.filter(isPresent)) < wanted;
 }
 
 /** Whether a member is leaving, or slots are migrating or have to. */

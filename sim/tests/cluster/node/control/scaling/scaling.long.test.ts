@@ -82,6 +82,33 @@ test('the autoscaler counts and removes whole machines', async () => {
   deepEqual([gone.length, names.sort()], [1, [present[0], `${present[0]}~2`]]);
 });
 
+/** Returns a cluster of three nodes that has ordered two more, of which n4 has just joined. */
+async function startPartlyGrownCluster() {
+  const world = new SimWorld(1);
+  const rules = { min: 5, max: 5, upAfterMs: 60_000, downAfterMs: 600_000 };
+  const cluster = new SimCluster(world, 3, { scaling: { rules } });
+  await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
+  await world.runUntil(() => cluster.topology.wanted === 5, 60_000);
+  ok(await world.settle(cluster.join('n4')));
+  const countOwners = () => new Set(cluster.topology.placement.owners).size;
+  return { cluster, countOwners, world };
+}
+
+test('nodes that are ordered together get their slots in one migration', async () => {
+  const { cluster, countOwners, world } = await startPartlyGrownCluster();
+  await world.runFor(10_000);
+  deepEqual([countOwners(), cluster.topology.placement.moving], [3, undefined]);
+  ok(await world.settle(cluster.join('n5')));
+  await world.runUntil(() => countOwners() > 3, 60_000);
+  equal(countOwners(), 5);
+});
+
+test('a node gets its slots even if another ordered node never joins', async () => {
+  const { countOwners, world } = await startPartlyGrownCluster();
+  await world.runFor(40_000);
+  equal(countOwners(), 4);
+});
+
 const QUICK_RULES = { min: 3, max: 9, upAfterMs: 2_000, downAfterMs: 600_000 };
 
 /** Makes every event loop seem busy all the time, however many nodes there are. */
