@@ -116,8 +116,8 @@ export class AntiEntropy {
   }
 
   /**
-   * Runs one pass: compares with all members if the period has elapsed, otherwise only with the
-   * members needed for a rebuild.
+   * Runs one pass: compares with all members if that is due, otherwise only with the members needed
+   * for a rebuild or a handover.
    */
   async #run(): Promise<void> {
     this.#timer = undefined;

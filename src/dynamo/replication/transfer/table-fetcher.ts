@@ -23,16 +23,15 @@ import { listWatermarks, TableIngestion } from './table-ingestion.ts';
 
 const CHUNK_BYTES = 512 * 1024;
 /**
- * Number of chunks requested at once. Client requests wait behind the chunks, but a link to another
- * data center needs more of them. Within a data center the number is fixed: a slow chunk comes from
- * a busy sender, whose budget already protects its clients.
+ * Maximum number of chunks requested at once. Client requests wait behind the chunks, but a link to
+ * another data center needs more of them.
  */
-const CHUNKS_IN_FLIGHT = {
-  local: { atStart: 4, min: 4, max: 4 },
-  remote: { atStart: 1, min: 1, max: 12 },
-};
-/** If a chunk takes longer, the link is full, and fewer chunks are requested at once. */
-const SLOW_CHUNK_MS = 400;
+const CHUNKS_IN_FLIGHT = { local: 4, remote: 12 };
+/**
+ * If a chunk takes longer, the link is full, and fewer chunks are requested at once. Within a data
+ * center, a delay is more likely to come from a busy sender, whose budget protects its clients.
+ */
+const SLOW_CHUNK_MS = { local: 1_500, remote: 400 };
 /**
  * The timeout of a transfer request, as a multiple of the request timeout. The sender may wait for
  * one request timeout before it responds, and chunks are large.
@@ -70,6 +69,7 @@ export class TableFetcher {
   readonly #member: MemberIndex;
   readonly #observer: FetchObserver;
   readonly #chunksMax: number;
+  readonly #slowChunkMs: number;
   /** Limits the chunk requests in flight, across all tables fetched from the member. */
   readonly #chunks: PacedWindow;
 
@@ -79,9 +79,10 @@ export class TableFetcher {
     this.#observer = observer;
     const { view } = context;
     const isLocal = view.dataCenterOf(member) === view.dataCenterOf(view.self);
-    const sizes = CHUNKS_IN_FLIGHT[isLocal ? 'local' : 'remote'];
-    this.#chunksMax = sizes.max;
-    this.#chunks = new PacedWindow(sizes);
+    const link = isLocal ? 'local' : 'remote';
+    this.#chunksMax = CHUNKS_IN_FLIGHT[link];
+    this.#slowChunkMs = SLOW_CHUNK_MS[link];
+    this.#chunks = new PacedWindow({ atStart: 1, max: this.#chunksMax });
   }
 
   /**
@@ -169,7 +170,7 @@ export class TableFetcher {
     const { clock } = this.#context;
     const sentMs = clock.monotonicMs();
     const { bytes } = await this.ask(request, 'transfer-bytes');
-    this.#chunks.adapt(clock.monotonicMs() - sentMs < SLOW_CHUNK_MS);
+    this.#chunks.adapt(clock.monotonicMs() - sentMs < this.#slowChunkMs);
     return bytes;
   }
 

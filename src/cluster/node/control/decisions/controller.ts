@@ -50,7 +50,6 @@ import {
 } from '../../../topology/steps.ts';
 import {
   type AgreedTopology,
-  type ClusterMember,
   isAwaited,
   isPresent,
   type Voter,
@@ -550,12 +549,17 @@ function isLostIn({ members }: AgreedTopology, member: MemberIndex): boolean {
   return members[member]?.membership === 'lost';
 }
 
-/** Whether some of the nodes that autoscaling has ordered have joined, but not all. */
+/**
+ * Whether some of the nodes that autoscaling has ordered have joined, but not all. A new machine is
+ * expected to bring as many processes as the other machines have.
+ */
 function isPartlyGrown({ members, slotHolders, wanted = 0 }: PlacedTopology): boolean {
-  const isNew = (member: ClusterMember, index: MemberIndex) => {
-    return isPresent(member) && !slotHolders.includes(index);
-  };
-  return members.some(isNew) && countMachines(members.filter(isPresent)) < wanted;
+  const present = members.filter(isPresent);
+  const holders = members.filter(
+    (member, index) => isPresent(member) && slotHolders.includes(index),
+  );
+  const expected = wanted * Math.floor(holders.length / countMachines(holders));
+  return holders.length < present.length && present.length < expected;
 }
 
 /** Whether a member is leaving, or slots are migrating or have to. */

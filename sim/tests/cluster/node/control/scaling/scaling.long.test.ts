@@ -86,7 +86,12 @@ test('the autoscaler counts and removes whole machines', async () => {
 async function startPartlyGrownCluster() {
   const world = new SimWorld(1);
   const rules = { min: 5, max: 5, upAfterMs: 60_000, downAfterMs: 600_000 };
-  const cluster = new SimCluster(world, 3, { scaling: { rules } });
+  const cluster = new SimCluster(world, 3, {
+    keyspaces: [DEFAULT_KEYSPACE],
+    storage: {},
+    antiEntropyMs: 10_000,
+    scaling: { rules },
+  });
   await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
   await world.runUntil(() => cluster.topology.wanted === 5, 60_000);
   ok(await world.settle(cluster.join('n4')));
@@ -101,6 +106,19 @@ test('nodes that are ordered together get their slots in one migration', async (
   ok(await world.settle(cluster.join('n5')));
   await world.runUntil(() => countOwners() > 3, 60_000);
   equal(countOwners(), 5);
+});
+
+test('the processes of an ordered machine get their slots in one migration', async () => {
+  const { cluster, countOwners, world } = await startPartlyGrownCluster();
+  for (const name of ['n1~2', 'n2~2', 'n3~2', 'n4~2']) ok(await world.settle(cluster.join(name)));
+  const isAtRest = () => cluster.topology.placement.moving === undefined;
+  await world.runUntil(() => countOwners() === 8 && isAtRest(), 120_000);
+  ok(await world.settle(cluster.join('n5')));
+  await world.runFor(5_000);
+  deepEqual([countOwners(), isAtRest()], [8, true]);
+  ok(await world.settle(cluster.join('n5~2')));
+  await world.runUntil(() => countOwners() > 8, 60_000);
+  equal(countOwners(), 10);
 });
 
 test('a node gets its slots even if another ordered node never joins', async () => {
