@@ -20,10 +20,10 @@ const BACKGROUND = { antiEntropyMs: 10_000, purgePauseMs: 5_000 };
  * requests arrive at the node of the listener.
  */
 const GROWTH_MAX = 1.3;
-/** A single sync of background work may fall into the measurement of reads. */
+/** Periodic syncs of a few nodes that started together may fall into the measurement of reads. */
 const NOISE = 0.03;
 /** A smaller cluster repeats a load until it has had the connections of this many nodes. */
-const SAMPLE_NODES = 24;
+const SAMPLE_NODES = 48;
 
 const set = (key: string) => ['SET', key, 'value'];
 const COMMANDS = [set, (key: string) => ['GET', key], (key: string) => ['INCR', key]];
