@@ -95,6 +95,23 @@ test('nodes that are half busy at a low rate leave once an overload has shown th
   deepEqual(run({ node, load, minutes: 180 }).counts, [3, 6, 5, 4, 3]);
 });
 
+for (const [busyPercent, expected] of [
+  [78, [3, 6, 5, 4, 3]],
+  [98, [3, 6, 5, 4, 3, 6]],
+] as const) {
+  test(`nodes that become ${busyPercent} % busy at a low rate end as ${expected.at(-1)}`, () => {
+    let isSlowedDown = false;
+    const load = (minute: number) => {
+      isSlowedDown = minute >= 180;
+      return minute < 7 ? 3.9 : 0.15;
+    };
+    const node: NodeModel = (share) => {
+      return isSlowedDown ? { ...underQuota(share), busyPercent } : underQuota(share);
+    };
+    deepEqual(run({ node, load, minutes: 200 }).counts, expected);
+  });
+}
+
 test('a low rate of costly requests removes a needed node at most once', () => {
   const costly: NodeModel = (load) => {
     return { ...withoutQuota(load), requestsPerSecond: (NODE_RATE * load) / 20 };

@@ -127,10 +127,12 @@ const REJECTED_SHARE_MIN = 0.005;
 /** With a smaller share of rejecting members, the cause may lie in these members alone. */
 const REJECTING_SHARE_MIN = 0.4;
 
+/** A utilization above `busyMax` counts as high. */
 export function updateTrend(
   before: Trend | undefined,
   cluster: ClusterLoad,
   { upAfterMs, requestsMax }: TrendRules,
+  busyMax: number,
 ): Trend {
   const { nowMs, members } = cluster;
   assert(members.length > 0, 'a cluster must have at least one member');
@@ -139,7 +141,7 @@ export function updateTrend(
   const sample = takeSample(cluster, requestsMax);
   const busy = smooth(before?.busy, sample.busy, weight);
   const full = smooth(before?.full, sample.full, weight);
-  const isHigh = busy > UTILIZATION_THRESHOLDS.high || full > DISK_USAGE_THRESHOLDS.high;
+  const isHigh = busy > busyMax || full > DISK_USAGE_THRESHOLDS.high;
   const highSinceMs = isHigh ? (before?.highSinceMs ?? nowMs) : undefined;
   const highMs = nowMs - (highSinceMs ?? nowMs);
   const known = new Map(before?.members.map((member) => [member.name, member]));

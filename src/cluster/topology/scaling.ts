@@ -25,8 +25,9 @@
 // would be above these goals, so the direction reverses only when the load does. Under a CPU quota
 // it is not proportional, and two more rules apply:
 //
-// - Small batches keep nodes 40 % busy at a tenth of the rate that they can serve. So far below the
-//   rate that has overloaded its nodes, a cluster shrinks while no member is above 70 %.
+// - Small batches keep nodes 40 to 75 % busy at a tenth of the rate that they can serve. So far
+//   below the rate that has overloaded its nodes, a cluster shrinks while no member is above 70 %,
+//   and grows only above 90 %.
 // - Utilization can jump when a node leaves. If the same load overloads a cluster that has just
 //   shrunk, the cluster takes the node back, and keeps it until the load falls.
 
@@ -158,6 +159,8 @@ const RELIEF_MIN = 0.2;
 const REJECTIONS_LEFT_MAX = 0.5;
 /** Below this fraction of `nodeRateMax`, a node has room for more requests. */
 const LOW_RATE_SHARE = 1 / 3;
+/** At such a low rate, only a higher utilization shows that the requests have become costly. */
+const LOW_RATE_BUSY_MAX = 0.9;
 /** Request rates that differ by less than this factor count as the same load. */
 const SAME_LOAD_FACTOR = 1.25;
 /** An overload is blamed on a shrink for this long after its migration, in units of `upAfterMs`. */
@@ -218,9 +221,12 @@ export function decideScale(
   }
   if (!isCalm) return { wanted, why: `it waits while ${obstacle}`, isCalm, memory: lasting };
   const isFresh = known !== undefined && nowMs - known.atMs < PAUSE_MS;
-  const trend = updateTrend(isFresh ? known : undefined, cluster, rules);
+  const before = isFresh ? known : undefined;
   const count = countMachines(cluster.members);
-  const isSettled = isCooledDown && nowMs - trend.sinceMs >= settlingMs(rules);
+  const busyMax = chooseBusyMax({ ...lasting, trend: before }, count, rules);
+  const trend = updateTrend(before, cluster, rules, busyMax);
+  const settlingMs = Math.max(rules.upAfterMs, recoveryMs(rules));
+  const isSettled = isCooledDown && nowMs - trend.sinceMs >= settlingMs;
   const step = isSettled ? checkStep(lasting.step, trend, count) : lasting.step;
   // A step that passes late does so because the load is changing, which a new cooldown waits out.
   const changedMs = lasting.step?.hasFailed && step === undefined ? nowMs : lasting.changedMs;
@@ -278,9 +284,23 @@ function cooldownLeftMs({ changedMs }: ScaleState, nowMs: number, rules: ScaleRu
   return changedMs + COOLDOWN_FACTOR * rules.upAfterMs - nowMs;
 }
 
-/** Returns how long after its migration a step of growth is judged. */
-function settlingMs({ upAfterMs }: ScaleRules): number {
-  return Math.max(upAfterMs, Math.min(RECOVERY.ms, RECOVERY.factorMax * upAfterMs));
+function recoveryMs({ upAfterMs }: ScaleRules): number {
+  return Math.min(RECOVERY.ms, RECOVERY.factorMax * upAfterMs);
+}
+
+/** Returns the utilization above which the cluster grows, or takes back a node that has left. */
+function chooseBusyMax(
+  { nodeRateMax = 0, shrink, trend }: ScaleState,
+  count: number,
+  rules: ScaleRules,
+): number {
+  const { high } = UTILIZATION_THRESHOLDS;
+  if (trend === undefined || trend.requests / count >= LOW_RATE_SHARE * nodeRateMax) return high;
+  const calmMs = trend.atMs - trend.sinceMs;
+  // The trial ends early enough for hasShrunkTooFar() to blame the shrink.
+  const trialEndMs = (SHRINK_TRIAL_FACTOR - 1) * rules.upAfterMs;
+  const isOnTrial = shrink?.nodes === count && calmMs >= recoveryMs(rules) && calmMs < trialEndMs;
+  return isOnTrial ? high : LOW_RATE_BUSY_MAX;
 }
 
 function findObstacle({ members, isMoving }: ScaledCluster): string | undefined {
