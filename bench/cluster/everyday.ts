@@ -164,7 +164,7 @@ async function measurePeriods(run: BenchmarkRun, system: System, { workload, per
   samples.push(sample());
   return periods.map((figures, index) => {
     const period = `${starts[index]}–${starts[index + 1] ?? seconds}`;
-    run.recordProblems(`${system.name}, seconds ${period}`, figures);
+    run.recordProblems(`${system.name} at ${fixed(perSecond)}, seconds ${period}`, figures);
     const { cpuMs = Number.NaN, residentBytes = Number.NaN } = samples[index + 1] ?? {};
     const cpuUs = (1_000 * (cpuMs - (samples[index]?.cpuMs ?? Number.NaN))) / figures.done;
     const cells = [fixed(cpuUs), ...latencyCells(figures), megabytes(residentBytes)];
