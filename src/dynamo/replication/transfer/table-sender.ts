@@ -18,11 +18,8 @@ import type { ReplicationContext } from '../replica/context.ts';
 import type { SendRules } from './table-contents.ts';
 
 const LEASE_MS = 60_000;
-/**
- * A receiver has at most this many tables on their way, so a further one replaces its oldest. Each
- * of three senders can then write a table while its previous table is copied and verified.
- */
-export const TABLES_PER_RECEIVER = 6;
+/** A receiver has at most this many tables on their way, so a further one replaces its oldest. */
+export const TABLES_PER_RECEIVER = 3;
 const TABLES_MAX = 8;
 const FLUSH_POLL_MS = 10;
 const TURN_POLL_MS = 200;
