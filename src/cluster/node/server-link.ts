@@ -81,6 +81,8 @@ export class ServerLink {
   onFieldExpiry: FieldExpiryListener | undefined;
   /** The cluster time at which a client last asked this node for the owners of the slots. */
   slotMapSentAtMs = 0;
+  /** The commands that Kvorum's own client has sent since the last report to the autoscaler. */
+  kvorumClientCommands = 0;
   #node: NodeDependencies | undefined;
   #others: { readonly present: object; readonly numbers: readonly number[] } | undefined;
   #hasKeyspaceEvents = false;

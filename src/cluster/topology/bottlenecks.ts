@@ -47,6 +47,11 @@ const DOMINANT_SHARE = 0.75;
  * the work lies with the replicas and the leaders, which more nodes do relieve.
  */
 const ENTRY_BUSY_FACTOR = 1.1;
+/**
+ * Up to this number of members, Kvorum's own client sends its requests to one home node. Beyond it
+ * the client routes by key, so more nodes do relieve the home node.
+ */
+const HOME_NODE_MEMBERS_MAX = 3;
 /** A node stands out if it is this many times as busy as the other nodes. */
 const UNEVEN_BUSY_FACTOR = 1.5;
 
@@ -58,7 +63,8 @@ export function findBottleneck(
   const { high, rejecting } = UTILIZATION_THRESHOLDS;
   const { highSinceMs, overload } = trend;
   const busyMin = overload === undefined ? high : rejecting;
-  const found = findHotspot(trend, cluster, { ...rules, busyMin }) ?? findEntryNode(trend, busyMin);
+  const found =
+    findHotspot(trend, cluster, { ...rules, busyMin }) ?? findEntryNode(trend, cluster, busyMin);
   if (found !== undefined) return found;
   if (highSinceMs !== undefined || rejectsForProcessorTime(trend)) return undefined;
   const isLasting = overload !== undefined && timeUntilLasting(overload, rules) <= 0;
@@ -112,11 +118,17 @@ function describeHotspot({ isSpread, keyspace, slot }: Hotspot) {
   };
 }
 
-function findEntryNode({ members, requests }: Trend, busyMin: number): Bottleneck | undefined {
+function findEntryNode(
+  { members, requests }: Trend,
+  { kvorumClientRates = {} }: ClusterLoad,
+  busyMin: number,
+): Bottleneck | undefined {
   const machines = Map.groupBy(members, ({ name }) => machineOf(name));
   if (machines.size === 1 || requests === 0) return undefined;
+  const movableRates = members.length > HOME_NODE_MEMBERS_MAX ? {} : kvorumClientRates;
   for (const [name, processes] of machines) {
-    const share = sumOf(processes, (each) => each.requests) / requests;
+    const staying = sumOf(processes, (each) => each.requests - (movableRates[each.name] ?? 0));
+    const share = staying / requests;
     if (share < DOMINANT_SHARE) continue;
     const others = members.filter((member) => !processes.includes(member));
     const limit = Math.max(busyMin, ENTRY_BUSY_FACTOR * meanBusyOf(others));

@@ -38,6 +38,8 @@ export interface ClusterLoad {
   /** Members that hold slots and are not leaving. */
   readonly members: readonly ScaledMember[];
   readonly hotspot?: Hotspot | undefined;
+  /** The commands per second that each node gets from Kvorum's own client. */
+  readonly kvorumClientRates?: Readonly<Record<string, number>>;
   /** Whether one busy node leads a whole keyspace only because the cluster has just N nodes. */
   readonly lacksLeaders?: boolean;
 }

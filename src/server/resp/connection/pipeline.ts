@@ -267,9 +267,10 @@ export class Pipeline {
    * shared budget when the command finishes.
    */
   execute(args: readonly Buffer[], isOverdue: boolean, reservedBytes: number): void {
-    const { session, server } = this.#dependencies;
+    const { session, server, store } = this.#dependencies;
     server.counters.commands++;
     session.commandCount++;
+    if (session.isKvorumClient) store.servers.kvorumClientCommands++;
     this.#commandBytes = reservedBytes;
     const found = this.#find(args);
     const spec = found.kind === 'command' ? found.command : undefined;

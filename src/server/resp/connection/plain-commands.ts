@@ -191,6 +191,7 @@ export class PlainCommands {
     counts.calls += 1;
     server.counters.commands += 1;
     session.commandCount += 1;
+    if (session.isKvorumClient) store.servers.kvorumClientCommands += 1;
     session.lastCommand = command.name;
     return true;
   }

@@ -41,9 +41,13 @@ interface ScaleRequest {
   readonly summary: ScaleSummary;
 }
 
-interface ScaleResponse extends ScaleFindings {
+interface TrafficReport {
   readonly traffic: readonly KeyspaceTraffic[];
+  /** See ClusterLoad. A node reports only its own rate. */
+  readonly kvorumClientRates?: Readonly<Record<string, number>>;
 }
+
+type ScaleResponse = ScaleFindings & TrafficReport;
 
 interface ScaleExchangeDependencies {
   readonly clock: Clock;
@@ -57,13 +61,15 @@ export class ScaleExchange {
   #noticeEndMs = 0;
   #summary: ScaleSummary = {};
   #summaryEndMs = 0;
+  #reportedMs: number;
 
   constructor(dependencies: ScaleExchangeDependencies) {
     this.#dependencies = dependencies;
+    this.#reportedMs = dependencies.clock.monotonicMs();
     dependencies.servers.handle(EXCHANGE_SCALING, ({ notice, summary }) => {
       if (notice !== undefined) this.setNotice(notice);
       if (summary.why !== undefined) this.setSummary(summary);
-      return { traffic: dependencies.traffic.takeReport(), ...this.findings };
+      return { ...this.#takeReport(), ...this.findings };
     });
   }
 
@@ -100,11 +106,11 @@ export class ScaleExchange {
    * Sends the notice to all live nodes, and resolves with the traffic of the nodes that respond. A
    * node without a current notice, as after a restart, takes the findings from them instead.
    */
-  async run(): Promise<KeyspaceTraffic[]> {
-    const { servers, traffic } = this.#dependencies;
+  async run(): Promise<Required<TrafficReport>> {
+    const { servers } = this.#dependencies;
     const notice = this.#isCurrent ? this.#notice : undefined;
     const request = EXCHANGE_SCALING.encode({ notice, summary: this.summary });
-    const own = traffic.takeReport();
+    const own = this.#takeReport();
     // A node without autoscaling refuses the request.
     const responses = (await servers.broadcast(request)) ?? [];
     if (!this.#isCurrent && responses.length > 0) {
@@ -113,6 +119,23 @@ export class ScaleExchange {
         nodeRateMax: Math.max(...responses.map(({ nodeRateMax = 0 }) => nodeRateMax)),
       };
     }
-    return [...own, ...responses.flatMap((response) => response.traffic)];
+    const reports = [own, ...responses];
+    const rates = reports.flatMap(({ kvorumClientRates = {} }) =>
+      Object.entries(kvorumClientRates),
+    );
+    return {
+      traffic: reports.flatMap((report) => report.traffic),
+      kvorumClientRates: Object.fromEntries(rates),
+    };
+  }
+
+  #takeReport(): TrafficReport {
+    const { clock, servers } = this.#dependencies;
+    const traffic = this.#dependencies.traffic.takeReport();
+    const nowMs = clock.monotonicMs();
+    const rate = (1_000 * servers.kvorumClientCommands) / Math.max(1, nowMs - this.#reportedMs);
+    servers.kvorumClientCommands = 0;
+    this.#reportedMs = nowMs;
+    return rate === 0 ? { traffic } : { traffic, kvorumClientRates: { [servers.name]: rate } };
   }
 }

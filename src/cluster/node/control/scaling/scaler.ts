@@ -109,7 +109,7 @@ export class Scaler {
 
   async #decide(): Promise<void> {
     const { clock, exchange, log, map, options, controller, outlook } = this.#dependencies;
-    const traffic = await exchange.run();
+    const { traffic, kvorumClientRates } = await exchange.run();
     if (this.#isClosed || !controller.isController) return;
     const nowMs = clock.monotonicMs();
     const { members, topology } = map;
@@ -121,6 +121,7 @@ export class Scaler {
       {
         nowMs,
         hotspot: findHotspot(topology, traffic, outlook),
+        kvorumClientRates,
         lacksLeaders: outlook.lacksLeaders(),
         members: processes.map((member) => ({
           name: members[member]?.name ?? '',

@@ -212,6 +212,18 @@ test('clients that all use one node add no nodes, and all nodes say why', async 
   equal(scenario.cluster.topology.wanted, 3);
 });
 
+for (const command of ['GET', 'KV.GET']) {
+  test(`the ${command}s of Kvorum's client add nodes, although it uses one home node`, async () => {
+    const scenario = await startWithBusyNode(0.75);
+    const client = await scenario.connect('n2', 'KV.CLUSTER');
+    for (let n = 0; n < 400 && !(scenario.cluster.topology.wanted! > 3); n++) {
+      void client.send(command, `key${n}`);
+      await scenario.world.runFor(50);
+    }
+    ok(scenario.cluster.topology.wanted! > 3, adviceOf(scenario));
+  });
+}
+
 test('a cluster of N nodes grows if cluster clients overload its only leader', async () => {
   const scenario = await startWithBusyNode(0.3);
   const { cluster, world } = scenario;
