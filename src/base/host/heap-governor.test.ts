@@ -1,4 +1,4 @@
-import { ok } from 'node:assert/strict';
+import { deepEqual, ok } from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
@@ -10,6 +10,9 @@ const PROGRAM = fileURLToPath(
 const IDLE_PROGRAM = fileURLToPath(
   new URL('../../../test/support/host/test-idle-heap.ts', import.meta.url),
 );
+const MARKING_PROGRAM = fileURLToPath(
+  new URL('../../../test/support/host/test-marking.ts', import.meta.url),
+);
 
 async function measureGrowthMib(mode: string): Promise<number> {
   return Number((await promisify(execFile)(process.execPath, [PROGRAM, mode])).stdout);
@@ -18,6 +21,11 @@ async function measureGrowthMib(mode: string): Promise<number> {
 test('the heap governor frees unused buffers sooner than V8 does on its own', async () => {
   const [governed, alone] = [await measureGrowthMib('governed'), await measureGrowthMib('alone')];
   ok(governed < 0.75 * alone, `${governed} MiB with the governor, ${alone} MiB without it`);
+});
+
+test('the heap governor lets each marking finish without a forced pause', async () => {
+  const { stdout } = await promisify(execFile)(process.execPath, [MARKING_PROGRAM]);
+  deepEqual(new Set(JSON.parse(stdout)), new Set(['incremental']), stdout);
 });
 
 test('the heap is shrunk when a node has become idle, and never under a light load', async () => {

@@ -15,6 +15,10 @@
 // it works however the node was started. If a later V8 ignores them, the node takes more memory.
 // The governor can only stop the young generation from growing. Loading the modules leaves it at
 // 32 MiB (64 MiB when they run from source), until the heap is shrunk (heap-shrinker.ts).
+//
+// The governor lets a marking finish by itself. Any call of gc(), even for the young generation,
+// makes V8 mark the rest in one long pause. V8 then also drops the hidden classes that have no
+// instance at that moment, and with them the optimized code of the requests.
 
 import { randomInt } from 'node:crypto';
 import { constants, PerformanceObserver } from 'node:perf_hooks';
@@ -40,6 +44,8 @@ const HEAP_SHARE_MAX = 1 / 6;
 const HEAP_FACTORS = [8, 4, 2];
 /** Traffic is heavy if it has reached this many bytes, about 3,000 small requests, in a second. */
 const HEAVY_BYTES_PER_SECOND = MIB;
+/** Old garbage keeps its larger allowance for this long, so that a lull starts no marking. */
+const LULL_MS_MAX = 10_000;
 /**
  * Marking starts at a random percentage of the old-garbage allowance, no lower than this, because
  * replicas produce garbage at the same rate and would otherwise pause together.
@@ -50,6 +56,8 @@ const MARKING_PERCENT_MIN = 75;
  * the allowance faster.
  */
 const MARKING_INTERVAL_MS = 150;
+/** A marking that has not ended after this time is presumed not to have started. */
+const MARKING_MS_MAX = 3_000;
 /**
  * Marking runs on other threads, which a busy machine may starve. At this multiple of the allowance
  * the main thread stops to finish it.
@@ -132,9 +140,9 @@ export function shrinkHeap(): void {
   governor?.shrinker.shrink();
 }
 
-/** Collects the whole heap of a governed thread at once. Optimized code is kept. */
+/** Begins to collect the whole heap of a governed thread. Optimized code is kept. */
 export function collectGarbage(): void {
-  governor?.collectAll();
+  governor?.startMarking();
 }
 
 /** Starts the governor on the background job thread. It has no effect without governMainHeap(). */
@@ -168,10 +176,13 @@ class HeapGovernor {
   /** Bytes of buffers and old objects that survived the last full collection. */
   #liveBytes = Number.POSITIVE_INFINITY;
   #nextMarkingMs = 0;
+  /** The marking in progress, with the lowest size of the buffers since it has started. */
+  #marking: { readonly endMs: number; bufferBytes: number } | undefined;
   /** The share of the allowance for old garbage at which marking starts. */
   readonly #markingShare = randomInt(MARKING_PERCENT_MIN, 100) / 100;
   #second = { endMs: 0, trafficBytes: 0 };
   #wasHeavy = false;
+  #lullEndMs = 0;
   #mayYoungGrow = true;
   #totals = getHeapStatistics();
   #spaces = measureSpaces();
@@ -183,13 +194,16 @@ class HeapGovernor {
     const intervalMs = policy.servesRequests ? CHECK_INTERVAL_MS : JOB_CHECK_INTERVAL_MS;
     setInterval(() => this.check(), intervalMs).unref();
     new PerformanceObserver((list) => {
-      if (list.getEntries().some(isFullCollection)) this.#liveBytes = Number.POSITIVE_INFINITY;
+      if (list.getEntries().some(isFullCollection)) this.#noteFullCollection();
     }).observe({ entryTypes: ['gc'] });
   }
 
   check(): void {
     const { oldBytes, servesRequests } = this.#policy;
-    const current = this.#isTrafficHeavy() ? this.#policy : this.#lightPolicy;
+    const nowMs = performance.now();
+    const isHeavy = this.#isTrafficHeavy(nowMs);
+    if (isHeavy) this.#lullEndMs = nowMs + LULL_MS_MAX;
+    const current = isHeavy ? this.#policy : this.#lightPolicy;
     this.#measure();
     const bufferBytes = this.#totals.external_memory;
     const heap = this.#spaces;
@@ -197,7 +211,8 @@ class HeapGovernor {
     this.#survivingBytes = Math.min(this.#survivingBytes, bufferBytes);
     const retainedBytes = this.#survivingBytes + heap.oldBytes;
     this.#liveBytes = Math.min(this.#liveBytes, retainedBytes);
-    if (bufferBytes - this.#survivingBytes > current.youngBytes) {
+    const isMarking = this.#mayContinueMarking(bufferBytes, nowMs);
+    if (!isMarking && bufferBytes - this.#survivingBytes > current.youngBytes) {
       this.#collect({ type: 'minor' });
       this.#survivingBytes = getHeapStatistics().external_memory;
       return;
@@ -206,13 +221,24 @@ class HeapGovernor {
     const fillOf = (allowedBytes: number) => {
       return (retainedBytes - this.#liveBytes) / Math.max(allowedBytes, heap.oldBytes / 3);
     };
-    if (fillOf(oldBytes) > (servesRequests ? OVERDUE_FACTOR : 1)) this.collectAll();
-    else if (servesRequests && fillOf(current.oldBytes) > this.#markingShare) this.#startMarking();
+    const allowedBytes = nowMs < this.#lullEndMs ? oldBytes : current.oldBytes;
+    if (fillOf(oldBytes) > (servesRequests ? OVERDUE_FACTOR : 1)) this.#collectAll();
+    else if (servesRequests && fillOf(allowedBytes) > this.#markingShare) this.startMarking();
+  }
+
+  /** Whether a marking is in progress, and the new buffers are still within their allowance. */
+  #mayContinueMarking(bufferBytes: number, nowMs: number): boolean {
+    const marking = this.#marking;
+    if (marking === undefined) return false;
+    marking.bufferBytes = Math.min(marking.bufferBytes, bufferBytes);
+    const hasRoom = bufferBytes - marking.bufferBytes <= this.#policy.youngBytes;
+    if (hasRoom && nowMs < marking.endMs) return true;
+    this.#marking = undefined;
+    return false;
   }
 
   /** Adds the traffic since the last check. True if this second or the previous one is heavy. */
-  #isTrafficHeavy(): boolean {
-    const nowMs = performance.now();
+  #isTrafficHeavy(nowMs: number): boolean {
     if (nowMs >= this.#second.endMs) {
       this.#wasHeavy = this.#second.trafficBytes >= HEAVY_BYTES_PER_SECOND;
       this.#second = { endMs: nowMs + 1_000, trafficBytes: 0 };
@@ -241,16 +267,25 @@ class HeapGovernor {
     setFlagsFromString(`--semi-space-growth-factor=${mayGrow ? 2 : 1}`);
   }
 
-  collectAll(): void {
+  #collectAll(): void {
     this.#collect();
+    this.#noteFullCollection();
+  }
+
+  #noteFullCollection(): void {
+    this.#marking = undefined;
     this.#liveBytes = Number.POSITIVE_INFINITY;
   }
 
-  #startMarking(): void {
+  startMarking(): void {
     const nowMs = performance.now();
-    if (nowMs < this.#nextMarkingMs) return;
+    if (this.#marking !== undefined || nowMs < this.#nextMarkingMs) return;
     this.#nextMarkingMs = nowMs + MARKING_INTERVAL_MS;
+    // The young generation cannot be collected during the marking, so it begins empty.
+    this.#collect({ type: 'minor' });
     startMarking();
+    const bufferBytes = getHeapStatistics().external_memory;
+    this.#marking = { endMs: nowMs + MARKING_MS_MAX, bufferBytes };
   }
 }
 
