@@ -16,9 +16,10 @@
 // The governor can only stop the young generation from growing. Loading the modules leaves it at
 // 32 MiB (64 MiB when they run from source), until the heap is shrunk (heap-shrinker.ts).
 //
-// The governor lets a marking finish by itself. Any call of gc(), even for the young generation,
-// makes V8 mark the rest in one long pause. V8 then also drops the hidden classes that have no
-// instance at that moment, and with them the optimized code of the requests.
+// The governor lets its markings finish by themselves, unless the garbage exceeds its bounds. Any
+// call of gc(), even for the young generation, makes V8 mark the rest in one long pause. V8 then
+// also drops the hidden classes that have no instance at that moment, and with them the optimized
+// code of the requests. The shrinker's markings need no such care, because the thread is idle.
 
 import { randomInt } from 'node:crypto';
 import { constants, PerformanceObserver } from 'node:perf_hooks';
@@ -44,7 +45,7 @@ const HEAP_SHARE_MAX = 1 / 6;
 const HEAP_FACTORS = [8, 4, 2];
 /** Traffic is heavy if it has reached this many bytes, about 3,000 small requests, in a second. */
 const HEAVY_BYTES_PER_SECOND = MIB;
-/** Old garbage keeps its larger allowance for this long, so that a lull starts no marking. */
+/** After heavy traffic, old garbage keeps its larger allowance for this long. */
 const LULL_MS_MAX = 10_000;
 /**
  * Marking starts at a random percentage of the old-garbage allowance, no lower than this, because
@@ -56,7 +57,7 @@ const MARKING_PERCENT_MIN = 75;
  * the allowance faster.
  */
 const MARKING_INTERVAL_MS = 150;
-/** A marking that has not ended after this time is presumed not to have started. */
+/** The governor waits this long for a marking, which may be starved or may not have started. */
 const MARKING_MS_MAX = 3_000;
 /**
  * Marking runs on other threads, which a busy machine may starve. At this multiple of the allowance
@@ -140,7 +141,7 @@ export function shrinkHeap(): void {
   governor?.shrinker.shrink();
 }
 
-/** Begins to collect the whole heap of a governed thread. Optimized code is kept. */
+/** Starts a marking on a governed thread, unless a marking is recent. Optimized code is kept. */
 export function collectGarbage(): void {
   governor?.startMarking();
 }
@@ -176,7 +177,7 @@ class HeapGovernor {
   /** Bytes of buffers and old objects that survived the last full collection. */
   #liveBytes = Number.POSITIVE_INFINITY;
   #nextMarkingMs = 0;
-  /** The marking in progress, with the lowest size of the buffers since it has started. */
+  /** The marking in progress, with the lowest size of the buffers since it started. */
   #marking: { readonly endMs: number; bufferBytes: number } | undefined;
   /** The share of the allowance for old garbage at which marking starts. */
   readonly #markingShare = randomInt(MARKING_PERCENT_MIN, 100) / 100;
@@ -211,10 +212,9 @@ class HeapGovernor {
     this.#survivingBytes = Math.min(this.#survivingBytes, bufferBytes);
     const retainedBytes = this.#survivingBytes + heap.oldBytes;
     this.#liveBytes = Math.min(this.#liveBytes, retainedBytes);
-    const isMarking = this.#mayContinueMarking(bufferBytes, nowMs);
+    const isMarking = this.#reviewMarking(bufferBytes, nowMs);
     if (!isMarking && bufferBytes - this.#survivingBytes > current.youngBytes) {
-      this.#collect({ type: 'minor' });
-      this.#survivingBytes = getHeapStatistics().external_memory;
+      this.#collectYoung();
       return;
     }
     // A heap with many connections or subscriptions takes longer to mark, so it gets more room.
@@ -226,8 +226,8 @@ class HeapGovernor {
     else if (servesRequests && fillOf(allowedBytes) > this.#markingShare) this.startMarking();
   }
 
-  /** Whether a marking is in progress, and the new buffers are still within their allowance. */
-  #mayContinueMarking(bufferBytes: number, nowMs: number): boolean {
+  /** Stops waiting for a marking that is out of time or room. Returns whether the wait goes on. */
+  #reviewMarking(bufferBytes: number, nowMs: number): boolean {
     const marking = this.#marking;
     if (marking === undefined) return false;
     marking.bufferBytes = Math.min(marking.bufferBytes, bufferBytes);
@@ -267,6 +267,11 @@ class HeapGovernor {
     setFlagsFromString(`--semi-space-growth-factor=${mayGrow ? 2 : 1}`);
   }
 
+  #collectYoung(): void {
+    this.#collect({ type: 'minor' });
+    this.#survivingBytes = getHeapStatistics().external_memory;
+  }
+
   #collectAll(): void {
     this.#collect();
     this.#noteFullCollection();
@@ -281,8 +286,8 @@ class HeapGovernor {
     const nowMs = performance.now();
     if (this.#marking !== undefined || nowMs < this.#nextMarkingMs) return;
     this.#nextMarkingMs = nowMs + MARKING_INTERVAL_MS;
-    // The young generation cannot be collected during the marking, so it begins empty.
-    this.#collect({ type: 'minor' });
+    // The governor avoids gc() during the marking, so it frees the young buffers first.
+    this.#collectYoung();
     startMarking();
     const bufferBytes = getHeapStatistics().external_memory;
     this.#marking = { endMs: nowMs + MARKING_MS_MAX, bufferBytes };
