@@ -49,7 +49,7 @@ const DOMINANT_SHARE = 0.75;
 const ENTRY_BUSY_FACTOR = 1.1;
 /**
  * Up to this number of members, Kvorum's own client sends its requests to one home node. Beyond it
- * the client routes by key, so more nodes do relieve the home node.
+ * the client routes by key (client/cluster.ts), so more nodes do relieve the home node.
  */
 const HOME_NODE_MEMBERS_MAX = 3;
 /** A node stands out if it is this many times as busy as the other nodes. */
@@ -63,8 +63,7 @@ export function findBottleneck(
   const { high, rejecting } = UTILIZATION_THRESHOLDS;
   const { highSinceMs, overload } = trend;
   const busyMin = overload === undefined ? high : rejecting;
-  const found =
-    findHotspot(trend, cluster, { ...rules, busyMin }) ?? findEntryNode(trend, cluster, busyMin);
+  const found = findHotspot(trend, cluster, { ...rules, busyMin }) ?? findEntryNode(trend, busyMin);
   if (found !== undefined) return found;
   if (highSinceMs !== undefined || rejectsForProcessorTime(trend)) return undefined;
   const isLasting = overload !== undefined && timeUntilLasting(overload, rules) <= 0;
@@ -118,18 +117,14 @@ function describeHotspot({ isSpread, keyspace, slot }: Hotspot) {
   };
 }
 
-function findEntryNode(
-  { members, requests }: Trend,
-  { kvorumClientRates = {} }: ClusterLoad,
-  busyMin: number,
-): Bottleneck | undefined {
+function findEntryNode({ members, requests }: Trend, busyMin: number): Bottleneck | undefined {
   const machines = Map.groupBy(members, ({ name }) => machineOf(name));
   if (machines.size === 1 || requests === 0) return undefined;
-  const movableRates = members.length > HOME_NODE_MEMBERS_MAX ? {} : kvorumClientRates;
+  const hasHomeNodes = members.length <= HOME_NODE_MEMBERS_MAX;
   for (const [name, processes] of machines) {
-    const staying = sumOf(processes, (each) => each.requests - (movableRates[each.name] ?? 0));
-    const share = staying / requests;
-    if (share < DOMINANT_SHARE) continue;
+    const share = sumOf(processes, (each) => each.requests) / requests;
+    const movable = hasHomeNodes ? sumOf(processes, (each) => each.kvorumClientRequests) : 0;
+    if (share - movable / requests < DOMINANT_SHARE) continue;
     const others = members.filter((member) => !processes.includes(member));
     const limit = Math.max(busyMin, ENTRY_BUSY_FACTOR * meanBusyOf(others));
     if (busiestOf(processes).busy <= limit) return undefined;

@@ -39,7 +39,7 @@ export interface ClusterLoad {
   readonly members: readonly ScaledMember[];
   readonly hotspot?: Hotspot | undefined;
   /** The commands per second that each node gets from Kvorum's own client. */
-  readonly kvorumClientRates?: Readonly<Record<string, number>>;
+  readonly kvorumClientRates?: ReadonlyMap<string, number>;
   /** Whether one busy node leads a whole keyspace only because the cluster has just N nodes. */
   readonly lacksLeaders?: boolean;
 }
@@ -85,6 +85,8 @@ export interface MemberTrend {
   readonly busy: number;
   /** Requests per second of the clients that are connected to the member. */
   readonly requests: number;
+  /** The part of `requests` that Kvorum's own client is estimated to send. */
+  readonly kvorumClientRequests: number;
 }
 
 /** A period in which requests are rejected. Its figures are means over this period only. */
@@ -136,7 +138,7 @@ export function updateTrend(
   { upAfterMs, requestsMax }: TrendRules,
   busyMax: number,
 ): Trend {
-  const { nowMs, members } = cluster;
+  const { nowMs, members, kvorumClientRates } = cluster;
   assert(members.length > 0, 'a cluster must have at least one member');
   const passedMs = Math.min(SAMPLE_WEIGHT_MAX * upAfterMs, nowMs - (before?.atMs ?? nowMs));
   const weight = 1 - Math.exp(-passedMs / (upAfterMs / 2));
@@ -154,6 +156,11 @@ export function updateTrend(
       name,
       busy: smooth(known.get(name)?.busy, utilizationOf(load, requestsMax), weight),
       requests: smooth(known.get(name)?.requests, load.requestsPerSecond, weight),
+      kvorumClientRequests: smooth(
+        known.get(name)?.kvorumClientRequests,
+        Math.min(load.requestsPerSecond, kvorumClientRates?.get(name) ?? 0),
+        weight,
+      ),
     })),
     busy,
     full,

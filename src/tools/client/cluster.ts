@@ -4,7 +4,7 @@
 // In a small cluster every node usually has every key. A client then sends its fast-path requests
 // to one node, its home node, because requests that arrive together cost a third: they share
 // inter-node messages and syncs. Clients choose their home nodes at random, and a single client
-// cannot saturate a node. Read-modify-writes go to the slot's owner, where such requests of all
+// rarely saturates a node. Read-modify-writes go to the slot's owner, where such requests of all
 // clients meet. In a linearizable keyspace one node leads all slots of a small cluster, so that
 // node becomes the home node and gets all requests.
 

@@ -106,7 +106,7 @@ export class ScaleExchange {
    * Sends the notice to all live nodes, and resolves with the traffic of the nodes that respond. A
    * node without a current notice, as after a restart, takes the findings from them instead.
    */
-  async run(): Promise<Required<TrafficReport>> {
+  async run(): Promise<{ traffic: KeyspaceTraffic[]; kvorumClientRates: Map<string, number> }> {
     const { servers } = this.#dependencies;
     const notice = this.#isCurrent ? this.#notice : undefined;
     const request = EXCHANGE_SCALING.encode({ notice, summary: this.summary });
@@ -125,7 +125,7 @@ export class ScaleExchange {
     );
     return {
       traffic: reports.flatMap((report) => report.traffic),
-      kvorumClientRates: Object.fromEntries(rates),
+      kvorumClientRates: new Map(rates),
     };
   }
 
