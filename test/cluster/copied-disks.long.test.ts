@@ -37,7 +37,6 @@ test('copied disks are refused until kvorum clone makes them independent', async
     return new RunningNode(name, port + index, directory, { flags: list });
   });
   const [copy] = copies as [RunningNode];
-  t.after(() => Promise.all(copies.map((node) => node.kill('SIGKILL'))));
   for (const { directory: from, name, pid } of [original, second]) {
     process.kill(pid as number, 'SIGSTOP');
     await cp(from, join(directory, name), { recursive: true });
@@ -54,14 +53,12 @@ test('copied disks are refused until kvorum clone makes them independent', async
   const machine = new RunningNode('n2', port + 1, directory, {
     flags: ['--config', join(cluster.directory, 'kvorum.toml'), ...bindFlags(port + 1)],
   });
-  t.after(() => machine.kill('SIGKILL'));
   const neverReady = rejects(machine.start());
   await until('the clone suspends itself', () => machine.log.includes('another process answers'));
   match(await send(machine, 'GET', 'key'), /suspended.*kvorum clone/);
   const newcomer = new RunningNode('n4', port, directory, {
     flags: ['--listen', addressOf(port), '--join', machine.address],
   });
-  t.after(() => newcomer.kill('SIGKILL'));
   const neverJoined = rejects(newcomer.start());
   await until('the seed is refused', () => newcomer.log.includes('address of another node'));
   await Promise.all([machine.kill('SIGKILL'), newcomer.kill('SIGKILL'), neverReady, neverJoined]);

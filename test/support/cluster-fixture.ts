@@ -15,7 +15,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { join, sep } from 'node:path';
 import { text } from 'node:stream/consumers';
 import type { TestContext } from 'node:test';
 import { fileURLToPath } from 'node:url';
@@ -111,7 +111,7 @@ export interface RunningCluster {
   join(seedIndex?: number, ...flags: readonly string[]): Promise<RunningNode>;
   /** Opens a connection to the Redis port of a node. */
   connect(index: number, options?: ConnectionOptions): Promise<RespConnection>;
-  /** Kills every node and removes the data. */
+  /** Kills the members and any other node with data in `directory`, and removes the data. */
   stop(): Promise<void>;
 }
 
@@ -131,6 +131,7 @@ export function connectTo(
 // Scripts, and test files that are run directly, do not load test-process.ts.
 watchChildProcesses();
 
+const runningNodes = new Set<RunningNode>();
 const runningProcesses = new Set<ChildProcess>();
 process.on('exit', () => {
   for (const child of runningProcesses) child.kill('SIGKILL');
@@ -219,7 +220,11 @@ export class RunningNode {
     this.#isStopping = false;
     this.#log = '';
     runningProcesses.add(child);
-    child.once('close', () => runningProcesses.delete(child));
+    runningNodes.add(this);
+    child.once('close', () => {
+      runningProcesses.delete(child);
+      if (this.#process === child) runningNodes.delete(this);
+    });
     child.stderr?.setEncoding('utf8').on('data', (chunk: string) => {
       this.#log += chunk;
     });
@@ -320,7 +325,11 @@ export async function startCluster(options: ClusterOptions): Promise<RunningClus
     },
     connect: (index, connectionOptions) => node(index).connect(connectionOptions),
     async stop() {
-      await Promise.all(nodes.map((each) => each.kill('SIGKILL')));
+      // A node that still writes makes the removal fail, and node:test then skips the later hooks.
+      const writers = [...runningNodes].filter((each) =>
+        each.directory.startsWith(directory + sep),
+      );
+      await Promise.all([...new Set([...nodes, ...writers])].map((each) => each.kill('SIGKILL')));
       await rm(directory, { recursive: true, force: true });
     },
   };
@@ -396,7 +405,7 @@ export function addressOf(port: number): Address {
  * Returns the environment without the user's own settings for Kvorum, AWS and proxies. The AWS SDK
  * must not ask the machine's metadata service.
  */
-function cleanEnvironment(): NodeJS.ProcessEnv {
+export function cleanEnvironment(): NodeJS.ProcessEnv {
   const isSetting = (name: string) => /^(KVORUM_|AWS_|(https?|no)_proxy$)/i.test(name);
   const entries = Object.entries(process.env).filter(([name]) => !isSetting(name));
   return { ...Object.fromEntries(entries), NO_COLOR: '1', AWS_EC2_METADATA_DISABLED: 'true' };
