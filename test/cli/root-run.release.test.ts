@@ -15,7 +15,7 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { PROGRAM, READY_MS_MAX, runKvorum } from '../support/cluster-fixture.ts';
+import { cleanEnvironment, PROGRAM, READY_MS_MAX, runKvorum } from '../support/cluster-fixture.ts';
 import { freePorts } from '../support/free-ports.ts';
 import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
@@ -52,7 +52,10 @@ test('a killed node and a backup of root leave only files of the service', AS_RO
   const address = `127.0.0.1:${await freePorts(21)}`;
   equal((await runKvorum(['init', '--hosts', address, '--out', out])).code, 0);
   const flags = ['--config', join(out, 'n1/kvorum.toml'), '--data', data, '--processes', '2'];
-  const node = spawn(process.execPath, [PROGRAM, 'start', ...flags], { detached: true });
+  const node = spawn(process.execPath, [PROGRAM, 'start', ...flags], {
+    detached: true,
+    env: cleanEnvironment(),
+  });
   const closed = once(node, 'close');
   let output = '';
   for (const stream of [node.stdout, node.stderr]) {

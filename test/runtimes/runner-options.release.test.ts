@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { RespConnection } from '../../src/tools/client/resp-connection.ts';
 import { PORT_STEP } from '../../src/tools/config/process-count.ts';
-import { addressOf, PROGRAM, READY_MS_MAX } from '../support/cluster-fixture.ts';
+import { addressOf, cleanEnvironment, PROGRAM, READY_MS_MAX } from '../support/cluster-fixture.ts';
 import { freePorts } from '../support/free-ports.ts';
 import { until } from '../support/until.ts';
 import { SLOW_SCRIPT, SLOW_SCRIPT_RESULT } from './slow-script.ts';
@@ -36,7 +36,7 @@ for (const [name, listWords] of Object.entries(COMMANDS)) {
     const port = await freePorts(2 * PORT_STEP);
     const inspect = `--inspect=${addressOf(await freePorts(1))}`;
     const env = {
-      ...process.env,
+      ...cleanEnvironment(),
       NODE_OPTIONS: `${process.env.NODE_OPTIONS} ${inspect} --require ./setup.cjs`,
       NODE_TEST_CONTEXT: 'child-v8',
       NODE_V8_COVERAGE: coverage,
