@@ -8,6 +8,7 @@
 //   waiting nodes   they reject requests although they have processor time to spare
 
 import { machineOf } from '../../base/process-names.ts';
+import { HOME_NODE_MEMBERS_MAX } from '../../dynamo/ring/slot.ts';
 import {
   type ClusterLoad,
   type Hotspot,
@@ -47,11 +48,6 @@ const DOMINANT_SHARE = 0.75;
  * the work lies with the replicas and the leaders, which more nodes do relieve.
  */
 const ENTRY_BUSY_FACTOR = 1.1;
-/**
- * Up to this number of members, Kvorum's own client sends its requests to one home node. Beyond it
- * the client routes by key (client/cluster.ts), so more nodes do relieve the home node.
- */
-const HOME_NODE_MEMBERS_MAX = 3;
 /** A node stands out if it is this many times as busy as the other nodes. */
 const UNEVEN_BUSY_FACTOR = 1.5;
 

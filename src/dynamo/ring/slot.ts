@@ -7,6 +7,12 @@
 
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
 
+/**
+ * Up to this number of members, the default replication factor, Kvorum's own client sends its
+ * requests to one home node. Beyond it the client routes by slot, which the autoscaler relies on.
+ */
+export const HOME_NODE_MEMBERS_MAX = 3;
+
 const OPENING_BRACE = 0x7b;
 export const CLOSING_BRACE = 0x7d;
 

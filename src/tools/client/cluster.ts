@@ -9,7 +9,7 @@
 // node becomes the home node and gets all requests.
 
 import { type Address, asAddress, joinAddress, SLOT_COUNT, type Slot } from '../../base/ids.ts';
-import { slotOf } from '../../dynamo/ring/slot.ts';
+import { HOME_NODE_MEMBERS_MAX, slotOf } from '../../dynamo/ring/slot.ts';
 import { type Failure, failureOf, failureOfConnection, mayRetry } from './failure.ts';
 import { type Lease, NodePool, type PoolOptions } from './node-pool.ts';
 import { ReplyError, type RespValue } from './reply-parser.ts';
@@ -45,8 +45,6 @@ const PAUSE_MS_MAX = 500;
  * different leader.
  */
 const LEADER_SEARCH_MS = 1_000;
-/** The default replication factor. */
-const DEFAULT_REPLICATION_FACTOR = 3;
 
 export class Cluster {
   readonly #options: ClusterOptions;
@@ -247,7 +245,7 @@ export class Cluster {
  * every key. `random` is a random number below 1.
  */
 export function chooseHomeNode(nodes: readonly Address[], random: number): Address | undefined {
-  return nodes.length > DEFAULT_REPLICATION_FACTOR
+  return nodes.length > HOME_NODE_MEMBERS_MAX
     ? undefined
     : [...nodes].sort()[Math.floor(random * nodes.length)];
 }
