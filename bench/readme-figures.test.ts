@@ -26,8 +26,8 @@ test('the everyday latency is that of the last period at 500 requests a second',
     '| 5,000 | 60–300  | 5.0/6.0 |',
   ];
   const describe = (section: string) => formatOperation(withSection(PAGE, 'everyday', section));
-  match(describe(lines.join('\n')), /latency is 3\.0 ms \(Valkey: 4\.0\)/);
-  match(describe('Not measured.'), /latency is – ms \(Valkey: –\)/);
+  match(describe(lines.join('\n')), /latency of 3\.0 ms \(Valkey: 4\.0\)/);
+  match(describe('Not measured.'), /latency of – ms \(Valkey: –\)/);
 });
 
 test('the README agrees with the benchmarks page', () => {

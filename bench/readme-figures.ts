@@ -39,8 +39,9 @@ function describeEverydayLoad(page: string): string {
     return `${own} ${unit} (Valkey: ${rival})`;
   };
   return (
-    `- **At 500 requests a second,** the median latency is ${compare('p50', 'ms')}, and the p99 ` +
-    `${compare('p99', 'ms')}.\n  A request takes ${compare('µs', 'µs of CPU time')}.`
+    '- **At 500 requests a second,** warm nodes have a median latency of ' +
+    `${compare('p50', 'ms')}, and a p99 of ${compare('p99', 'ms')}.\n` +
+    `  A request takes ${compare('µs', 'µs of CPU time')}.`
   );
 }
 
