@@ -12,6 +12,7 @@ import { AntiEntropy } from '../../../../../src/dynamo/replication/repair/anti-e
 import { HintDelivery } from '../../../../../src/dynamo/replication/repair/hint-delivery.ts';
 import { type ClusterOptions, LATEST, SimCluster } from '../../../../cluster/cluster.ts';
 import { SimDataCenters } from '../../../../cluster/data-centers.ts';
+import { writeSetsOf } from '../../../../oracles/topology-history.ts';
 import { PlainPipeline, type PlainResponse } from '../../../../workloads/plain-pipeline.ts';
 import { SimWorld } from '../../../../world/sim-host.ts';
 
@@ -406,6 +407,31 @@ test('while slots move, batches need a quorum on both sides', async () => {
     moving > 200 && alone < moving / 4,
     `${alone} requests were unbatched, ${moving} puts were batched`,
   );
+});
+
+test('a batch of a moving slot waits for a quorum of its slow new primaries', async () => {
+  const fixture = await Fixture.start(3);
+  const { cluster, n1, world } = fixture;
+  await fixture.putAll('a');
+  await world.settle(cluster.join('n4'));
+  const movesFromN2 = (key: string) => {
+    const [, next] = writeSetsOf(n1.topology, `${LATEST}/${key}`);
+    return next?.toSorted().join() === 'n1,n3,n4';
+  };
+  await world.runUntil(() => cluster.wouldSendTo('n1', 'n4') && KEYS.some(movesFromN2));
+  // The first two copies, on n1 and n2, are a quorum of the old primaries only.
+  const slow = ['n3', 'n4'];
+  for (const name of slow) world.network.setLink('n1', name, { delayMsMin: 50 });
+  let copies: string[] = [];
+  const pipeline = new PlainPipeline(n1, (_, response) => {
+    copies = expectWritten(response).receipt.nodes.map((id) => cluster.nameOf(id));
+  });
+  await fixture.assertBatched(() => {
+    assert.ok(pipeline.put(LATEST, KEYS.find(movesFromN2) as string, 'b'));
+    return world.settle(pipeline.done());
+  });
+  const hasNewQuorum = slow.some((name) => copies.includes(name));
+  assert.ok(hasNewQuorum, `the put was acknowledged with copies on ${copies}`);
 });
 
 test('deletes of moving slots are batched, and only one of two finds the value', async () => {

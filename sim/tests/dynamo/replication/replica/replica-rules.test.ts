@@ -124,6 +124,8 @@ test('a write whose disk read outlasts its deadline is never applied', async () 
   await world.runFor(10_000);
   machine.resume();
   equal((await world.settle(writing)).kind, 'not-applied');
+  // The deadline ends the request while its disk read is still under way.
+  await world.runFor(1_000);
   equal(await scenario.read('n1'), old);
 });
 

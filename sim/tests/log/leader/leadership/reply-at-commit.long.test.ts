@@ -200,6 +200,15 @@ for (const name of ['n2', 'n3']) {
     deepEqual(found.kind === 'found' && found.values.map(({ value }) => `${value}`), ['10']);
   });
 
+  test(`a SET through ${name} is not merged with an unapplied command`, async () => {
+    // With a merge function, no write is exclusive, so a later time does not hide the command.
+    const merge = { name: 'max', module: undefined, limitMs: 100 };
+    const merged = { ...DEFAULT_KEYSPACE, conflictRule: 'merge', merge } as const;
+    const { run } = await acknowledgeAndCrash(['APPEND', 'k', '00'], merged);
+    equal(await run(name, ['SET', 'k', 10]), 'OK');
+    equal(await run(name, ['GET', 'k']), '10');
+  });
+
   test(`a pipeline through ${name} keeps its order behind a mark`, async () => {
     const { cluster, world } = await acknowledgeAndCrash();
     const client = cluster.connect(name);
