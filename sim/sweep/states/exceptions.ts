@@ -2,12 +2,15 @@
 // docs/reference/limits.md.
 
 import type { Comparison } from './comparisons.ts';
+import type { Counts } from './state-cluster.ts';
 
 interface Exception {
   readonly commands: string;
   /** Matches the state of a comparison, followed by its description. */
   readonly state: RegExp;
   readonly reason: string;
+  /** The counts that may exceed the limit; all by default. */
+  readonly counts?: readonly (keyof Counts)[];
   /** The error with which the command may give up. */
   readonly error?: string;
   /** Set if the measured cost depends on a race, so that some runs stay within the limit. */
@@ -32,9 +35,10 @@ export const EXCEPTIONS: readonly Exception[] = [
     isOccasional: true,
   },
   {
-    commands: 'SETEX, PSETEX',
+    commands: 'SET, SETEX, PSETEX, KV.PUT',
     state: /on edited keys: bytes/,
     reason: 'The pages are freed.',
+    counts: ['steps', 'heapBytes'],
     isOccasional: true,
   },
   {

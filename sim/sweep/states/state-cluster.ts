@@ -3,6 +3,7 @@
 // n2 is the leader.
 
 import { DEFAULT_KEYSPACE } from '../../../src/dynamo/protocol/keyspace.ts';
+import { HELD_MS_MAX } from '../../../src/log/leader/leadership/held-commit.ts';
 import type { RedisClient } from '../../cluster/redis-client.ts';
 import { RedisCluster } from '../../cluster/redis-cluster.ts';
 import { decideFirstTopology } from '../../runs/spread-keyspaces.ts';
@@ -37,6 +38,8 @@ const ROUND_TRIP_MS = 8;
 const APPLY_MS = 3 * ROUND_TRIP_MS;
 /** The time in which the nodes notice a crash, or purge tombstones. */
 const SETTLING_MS = 10_000;
+/** The time in which the nodes free the pages of a replaced string. */
+const FREEING_MS = 1_000;
 const HOUR_MS = 3_600_000;
 const WRITER_NODES = ['n1', 'n3', 'n3'];
 /** A new connection runs few commands at a time, until it has seen that their replies are small. */
@@ -91,7 +94,11 @@ export class StateCluster {
     const others = writers === 'other keys' ? await this.#findWrittenKeys(trial) : undefined;
     const { bindings, run } = await this.#prepare(trial);
     const written = others ?? (writers && (await this.#findWrittenKeys(trial, bindings)));
-    if (trial.past !== undefined) await this.#addPast(trial, bindings);
+    if (trial.past !== undefined) {
+      await this.#addPast(trial, bindings);
+      // Applying these writes and freeing their pages is not a cost of the measured commands.
+      await world.sleep(sweepCase.dimension === 'bytes' ? FREEING_MS : HELD_MS_MAX.sparse);
+    }
     await world.sleep(APPLY_MS);
     run.checkReplies([]);
     const stopWriters = written && (await this.#startWriters(written));

@@ -22,8 +22,11 @@ for (const exception of EXCEPTIONS) {
   test(`an exception: ${exception.reason}`, async (t) => {
     const findings = await sweep.runAll(byException.get(exception) ?? []);
     for (const finding of findings) t.diagnostic(finding);
-    const { error, isOccasional } = exception;
+    const { counts, error, isOccasional } = exception;
     ok(isOccasional || findings.length > 0, 'remove it from exceptions.ts and from the manual');
+    for (const [finding, name] of findings.join().matchAll(/(\w+) \d+ → \d+/g)) {
+      ok(counts?.some((each) => each === name) ?? true, `the exception does not cover ${finding}`);
+    }
     const failures = findings.filter((each) => each.includes('failed: '));
     deepEqual(
       failures.filter((each) => error === undefined || !each.includes(error)),
