@@ -89,6 +89,12 @@ export class PreparedKeys {
     return this.#send(['MSET {@# v}', 'DEL {@#}'].map((each) => expand(each, bindings)));
   }
 
+  /** The total size of the strings that write() sets. */
+  get writtenStringBytes(): number {
+    const written = this.#keys.slice(0, WRITTEN_KEYS_MAX);
+    return written.reduce((sum, { value }) => sum + (value?.length ?? 0), 0);
+  }
+
   /** Writes the first keys once: a string with a plain SET, and a collection in a transaction. */
   async write(client: RedisClient): Promise<void> {
     const commands = this.#keys.slice(0, WRITTEN_KEYS_MAX).flatMap((key) => {

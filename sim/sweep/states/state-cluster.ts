@@ -16,7 +16,10 @@ import { PreparedKeys } from './prepared-keys.ts';
 
 export interface Counts extends Totals {
   readonly roundTrips: number;
-  /** The bytes that the nodes have sent to each other. */
+  /**
+   * The bytes that the nodes have sent to each other. The strings of concurrent writers count for
+   * one write each, because a command that takes longer lets them write more often.
+   */
   readonly sentBytes: number;
   /** The longest wait of a concurrent writer. */
   readonly writerRoundTrips: number;
@@ -41,6 +44,7 @@ const SETTLING_MS = 10_000;
 /** The time in which the nodes free the pages of a replaced string. */
 const FREEING_MS = 1_000;
 const HOUR_MS = 3_600_000;
+const OTHER_REPLICAS = 2;
 const WRITER_NODES = ['n1', 'n3', 'n3'];
 /** A new connection runs few commands at a time, until it has seen that their replies are small. */
 const WARM_UP = parseActions('each MGET none');
@@ -50,6 +54,8 @@ export class StateCluster {
   readonly #client: RedisClient;
   #runCount = 0;
   #sentBytes = 0;
+  /** The number of writes that the concurrent writers have begun during the measurement. */
+  #writeCount = 0;
 
   private constructor(cluster: RedisCluster) {
     this.#cluster = cluster;
@@ -105,6 +111,7 @@ export class StateCluster {
     let roundTrips = 0;
     let writerRoundTrips = 0;
     this.#sentBytes = 0;
+    this.#writeCount = 0;
     const { steps, handlerRuns, heapBytes, loggedBytes } = await measureCost(
       this.#cluster,
       async () => {
@@ -115,7 +122,9 @@ export class StateCluster {
         await world.sleep(APPLY_MS);
       },
     );
-    const sentBytes = this.#sentBytes;
+    const furtherWrites = Math.max(0, this.#writeCount - WRITER_NODES.length);
+    const furtherBytes = furtherWrites * OTHER_REPLICAS * (written?.writtenStringBytes ?? 0);
+    const sentBytes = this.#sentBytes - furtherBytes;
     const expected = expand(sweepCase.expected, bindings);
     if (run.findMissing(expected) !== undefined && !writers) await world.sleep(SETTLING_MS);
     // A writer can restore what the case has changed, so only unexpected errors count beside it.
@@ -158,6 +167,7 @@ export class StateCluster {
       await world.sleep((at * ROUND_TRIP_MS) / WRITER_NODES.length);
       while (!isStopped) {
         const sinceMs = world.nowMs;
+        this.#writeCount += 1;
         await keys.write(client);
         longestMs = Math.max(longestMs, world.nowMs - sinceMs);
       }

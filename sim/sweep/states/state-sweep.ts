@@ -54,6 +54,8 @@ export class StateSweep {
     let suspects = COUNT_NAMES.filter((name) => !comparesOnlyRoundTrips || name === 'roundTrips');
     const allowance = findAllowance(trial);
     for (let attempt = 1; ; attempt++) {
+      // The background work for the data of earlier cases can outlast several attempts.
+      if (attempt === ATTEMPTS) this.#clusters.clear();
       for (const control of controls) {
         if (attempt === 1 && this.#controls.has(control)) continue;
         this.#controls.set(control, await this.#measure(control));

@@ -44,6 +44,11 @@ async function findCostlyStates(text: string): Promise<string[]> {
 
 test('canary: the sweep reports a command that is slow once its key has changed', async (t) => {
   const changed = new Set<string>();
+  // Each cluster of the sweep creates keys with the same names.
+  repeatHandler(t, 'rpush', ({ args }) => {
+    changed.delete(String(args[1]));
+    return 1;
+  });
   repeatHandler(t, 'lpop', ({ args }) => {
     changed.add(String(args[1]));
     return 1;
