@@ -40,7 +40,7 @@ test('plain reads see each acknowledged transfer while its slots move', async ()
   while (!isGathered()) {
     expectSuccess(await world.settle(scenario.transfer()));
     await scenario.expectTransfers(++count);
-    await world.runFor(100);
+    await world.runFor(10);
     ok(count < 300, 'the migration ends');
   }
   ok(count >= 10, `${count} transfers`);
