@@ -1,6 +1,6 @@
 // Responds to a node that fetches slots from this node as tables. A table is kept until its
-// receiver ends it, or has not asked for it during a lease. Nothing here survives a restart: the
-// receiver then orders the table again.
+// receiver ends it, has not asked for it during a lease, or is down while another receiver waits.
+// Nothing here survives a restart: the receiver then orders the table again.
 
 import { KvorumError } from '../../../base/errors.ts';
 import { sleep, type Timer } from '../../../base/host/host.ts';
@@ -27,7 +27,7 @@ const PENDING: TransferReply = { kind: 'transfer-pending' };
 
 const UNKNOWN_TABLE = new KvorumError(
   'NO_ANSWER',
-  'the table has been removed, because of a restart or an expired lease',
+  'the table has been removed, because its sender has restarted or its receiver was silent',
   'The receiver orders it again.',
 );
 
@@ -118,9 +118,19 @@ export class TableSender {
     };
     const [oldest, ...others] = [...this.#tables].filter(([, kept]) => kept.receiver === receiver);
     if (oldest !== undefined && others.length >= TABLES_PER_RECEIVER) this.#discard(oldest[0]);
+    if (this.#tables.size >= TABLES_MAX) this.#discardForDownReceivers();
     if (this.#tables.size >= TABLES_MAX) return false;
     this.#tables.set(name, { receiver, table: engine.transfers.send(range, order, rules) });
     return true;
+  }
+
+  #discardForDownReceivers(): void {
+    const { view } = this.#context;
+    for (const [name, { receiver }] of this.#tables) {
+      // A joining node can be ahead of this node's topology, so an unknown receiver counts as up.
+      const member = view.memberNumbered(receiver);
+      if (member !== undefined && !view.isAlive(member)) this.#discard(name);
+    }
   }
 
   async #read({ file, id, length, offset }: ReadRequest, receiver: number): Promise<TransferReply> {
