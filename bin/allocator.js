@@ -14,6 +14,9 @@ export const ALLOCATOR_SETTINGS = {
   UV_THREADPOOL_SIZE: '12',
 };
 
+/** The options of Node.js and V8 with which a thread samples the process by signals. */
+const PROFILER_OPTION = /(^|\s)--(cpu[-_])?prof(\s|$)/;
+
 /** Passes the settings to the processes that this process starts. Returns whether any was unset. */
 export function passAllocatorSettings() {
   const unset = Object.entries(ALLOCATOR_SETTINGS).filter(([name]) => !(name in process.env));
@@ -25,11 +28,13 @@ export function passAllocatorSettings() {
  * Replaces this process with the same command under the settings. The process ID and the standard
  * streams stay, but an IPC channel would be closed, so such a process is left to its parent. A
  * process with other inherited descriptors goes without the settings, because it may read them.
+ * So does a profiled process, because a pending signal of the profiler would end its replacement.
  */
 export function applyAllocatorSettings() {
   const mayReplace = process.platform === 'linux' && process.channel === undefined;
   if (!passAllocatorSettings() || !mayReplace || process.execve === undefined) return;
   if (process.permission?.has('child') === false || listInheritedDescriptors().length > 0) return;
   const { argv, execArgv, execPath } = process;
+  if (PROFILER_OPTION.test([...execArgv, process.env.NODE_OPTIONS].join(' '))) return;
   process.execve(execPath, [execPath, ...execArgv, ...argv.slice(1)], process.env);
 }

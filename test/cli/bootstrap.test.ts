@@ -211,6 +211,28 @@ test('a node gets the allocator settings, and keeps its process ID', requires('l
   }),
 );
 
+test('a profiled node is not replaced by another process', requires('linux'), () =>
+  withDirectory(async (directory) => {
+    const file = join(directory, 'program.mjs');
+    await writeFile(
+      file,
+      `import { applyAllocatorSettings } from '${BIN}/allocator.js';
+      console.log('started');
+      applyAllocatorSettings();`,
+    );
+    const countStarts = (flags: string[], env = {}) => {
+      const options = { cwd: directory, env, encoding: 'utf8' } as const;
+      const { status, stdout } = spawnSync(process.execPath, [...flags, file], options);
+      equal(status, 0);
+      return stdout.match(/started/g)?.length;
+    };
+    equal(countStarts([]), 2);
+    equal(countStarts(['--cpu-prof']), 1);
+    equal(countStarts(['--prof']), 1);
+    equal(countStarts([], { NODE_OPTIONS: '--no-addons --cpu-prof' }), 1);
+  }),
+);
+
 test('another runtime is told to use Node.js', async () => {
   for (const [runtime, command] of [
     ['deno', 'status'],
