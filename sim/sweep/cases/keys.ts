@@ -68,6 +68,7 @@ export const KEY_CASES: readonly SweepCase[] = [
     `${DATABASE} | KV.SCAN 0 COUNT $n => @k…`,
     `${DATABASE} | FLUSHDB => OK`,
     `${DATABASE} | FLUSHALL => OK`,
+    `${SLOT} | SCAN 0 => $tag@k…`,
     `${SLOT} | CLUSTER GETKEYSINSLOT 15495 $n => $tag@k…`,
   ),
   ...constant(
@@ -78,8 +79,8 @@ export const KEY_CASES: readonly SweepCase[] = [
     `${DATABASE}; DEL @k1; INCR bystander | DBSIZE => $n`,
     `${DATABASE} | INFO keyspace => …`,
     `${DATABASE} | SWAPDB 0 1; SWAPDB 0 1 => OK`,
-    `${SLOT} | SCAN 0 => $tag@k…`,
     // The first listing sorts the new keys of the slot.
+    `${SLOT}; KEYS * | SCAN 0 => $tag@k…`,
     `${SLOT}; KEYS * | RANDOMKEY => $tag@k…`,
     `${SLOT} | CLUSTER COUNTKEYSINSLOT 15495 => $n`,
     `${SLOT} | INCR $tag@counter => 1`,
