@@ -231,7 +231,9 @@ export class BenchmarkRun {
     this.#recordWrongReplies(label, figures);
     if (figures.failed === 0) return;
     const share = `${fixed(figures.failed)} of ${fixed(figures.due)}`;
-    this.problems.push(`- ${label}: ${share} failed, such as ${code(figures.lastError)}`);
+    // The advice in parentheses is for the client, and its end has been cut off.
+    const error = figures.lastError.replace(/ \(.*/, '');
+    this.problems.push(`- ${label}: ${share} failed, such as ${code(error)}`);
   }
 
   #recordWrongReplies(label: string, { wrong, lastWrongReply }: LoadFigures): void {
