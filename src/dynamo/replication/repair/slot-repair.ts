@@ -395,9 +395,12 @@ class ObjectExchange {
   }
 
   async #merge(keyspace: Keyspace, at: KeyAt, object: Buffer): Promise<boolean> {
-    await this.#context.budget.turn('repair');
+    const { budget, rebuild, replica } = this.#context;
+    // The keys that fill a slot count toward the limit on the rate of transfers, like its tables.
+    if (rebuild.isRebuilding(at)) await budget.turn('transfer', object.length);
+    else await budget.turn('repair');
     try {
-      await this.#context.replica.merge(keyspace, at, object);
+      await replica.merge(keyspace, at, object);
       this.counters.keysFetched += 1;
       return true;
     } catch {

@@ -9,6 +9,7 @@ import {
   WRITER,
 } from '../../../../test/support/replication/transfer-scenario.ts';
 import { SlotSet, type SlotSpan } from '../../../base/slot-set.ts';
+import { BackgroundBudget } from '../load/background-budget.ts';
 import { SlotTransfer } from './slot-transfer.ts';
 
 const SMALL_TABLES = { tableBytesTarget: 64 * 1024 };
@@ -347,4 +348,33 @@ test('a few keys are left to the comparison, and cost the sender no flush', asyn
   for (let pass = 0; pass < 2; pass++) await scenario.world.settle(transfer.run());
   equal(receiver.traffic.messages, 2);
   equal(sender.engine.stats().flushes, 0);
+});
+
+test('the limit on the rate holds for tables and single keys, but not for repairs', async () => {
+  const [count, bytes, bytesPerSecond] = [500, 10_000, 1_000_000];
+  const limitedMs = (1_000 * count * bytes) / bytesPerSecond;
+  for (const usesTables of [true, false]) {
+    const scenario = await TransferScenario.open();
+    const { receiver, sender, world } = scenario;
+    const budget = new BackgroundBudget(receiver.context.clock, bytesPerSecond);
+    Object.assign(receiver.context, { budget });
+    const copyKeys = async (prefix: string) => {
+      await scenario.putMany(sender, prefix, count, { bytes });
+      const sinceMs = world.nowMs;
+      if (usesTables) await scenario.run();
+      const compared = { ...WHOLE_KEYSPACE, keyspace: KEYSPACE, member: 1 };
+      await world.settle(receiver.comparison.run(compared));
+      const elapsedMs = world.nowMs - sinceMs;
+      await assertEqualSides(scenario);
+      return elapsedMs;
+    };
+    // A rebuild ends only when no request from before the start can be under way.
+    await world.runFor(3 * receiver.context.requestMs);
+    const rebuildMs = await copyKeys('lost');
+    equal(receiver.context.rebuild.slotsIn(KEYSPACE.number).size, 0);
+    equal(scenario.transfer.counters.tables > 0, usesTables);
+    ok(rebuildMs > 0.8 * limitedMs, `the rebuild took ${rebuildMs} ms of virtual time`);
+    const repairMs = await copyKeys('missed');
+    ok(repairMs < 0.4 * limitedMs, `the repair took ${repairMs} ms of virtual time`);
+  }
 });
