@@ -104,6 +104,9 @@ export class TableSender {
     try {
       const files = await Promise.race([this.#renew(name).written, timeout.promise]);
       return files === undefined ? PENDING : { kind: 'transfer-written', ...files };
+    } catch (error) {
+      // The job of a discarded table fails as if the engine were closed.
+      throw this.#tables.has(name) ? error : UNKNOWN_TABLE;
     } finally {
       timer.cancel();
     }
@@ -118,15 +121,17 @@ export class TableSender {
     };
     const [oldest, ...others] = [...this.#tables].filter(([, kept]) => kept.receiver === receiver);
     if (oldest !== undefined && others.length >= TABLES_PER_RECEIVER) this.#discard(oldest[0]);
-    if (this.#tables.size >= TABLES_MAX) this.#discardForDownReceivers();
+    if (this.#tables.size >= TABLES_MAX) this.#discardForDownReceivers(receiver);
     if (this.#tables.size >= TABLES_MAX) return false;
     this.#tables.set(name, { receiver, table: engine.transfers.send(range, order, rules) });
     return true;
   }
 
-  #discardForDownReceivers(): void {
+  /** The request shows that the requester is up, whatever the failure detector says. */
+  #discardForDownReceivers(requester: number): void {
     const { view } = this.#context;
     for (const [name, { receiver }] of this.#tables) {
+      if (receiver === requester) continue;
       // A joining node can be ahead of this node's topology, so an unknown receiver counts as up.
       const member = view.memberNumbered(receiver);
       if (member !== undefined && !view.isAlive(member)) this.#discard(name);
