@@ -2,6 +2,7 @@
 // own, and keeps freed buffers of up to 32 MiB in them, which adds about 35 MB to a busy node. The
 // allocator reads its settings only when a process starts, and so does the thread pool.
 
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { listInheritedDescriptors } from './descriptors.js';
 
 /** Settings of the user take precedence. Other C libraries ignore these variables. */
@@ -14,8 +15,9 @@ export const ALLOCATOR_SETTINGS = {
   UV_THREADPOOL_SIZE: '12',
 };
 
-/** The options of Node.js and V8 with which a thread samples the process by signals. */
-const PROFILER_OPTION = /(^|\s)--(cpu[-_])?prof(\s|$)/;
+const THREADS = '/proc/self/task';
+/** The names of the threads with which V8 samples the process by signals. */
+const PROFILER_THREAD = /^(v8:ProfEvntProc|SamplingThread)$/m;
 
 /** Passes the settings to the processes that this process starts. Returns whether any was unset. */
 export function passAllocatorSettings() {
@@ -34,7 +36,22 @@ export function applyAllocatorSettings() {
   const mayReplace = process.platform === 'linux' && process.channel === undefined;
   if (!passAllocatorSettings() || !mayReplace || process.execve === undefined) return;
   if (process.permission?.has('child') === false || listInheritedDescriptors().length > 0) return;
+  if (isProfiled()) return;
   const { argv, execArgv, execPath } = process;
-  if (PROFILER_OPTION.test([...execArgv, process.env.NODE_OPTIONS].join(' '))) return;
   process.execve(execPath, [execPath, ...execArgv, ...argv.slice(1)], process.env);
+}
+
+/** An option, a configuration file or a preloaded module may have started the profiler. */
+function isProfiled() {
+  if (!existsSync(THREADS)) return false;
+  return readdirSync(THREADS).some((id) => PROFILER_THREAD.test(readThreadName(id)));
+}
+
+function readThreadName(id) {
+  try {
+    return readFileSync(`${THREADS}/${id}/comm`, 'latin1');
+  } catch {
+    // The thread has ended.
+    return '';
+  }
 }

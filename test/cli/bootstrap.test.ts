@@ -230,6 +230,15 @@ test('a profiled node is not replaced by another process', requires('linux'), ()
     equal(countStarts(['--cpu-prof']), 1);
     equal(countStarts(['--prof']), 1);
     equal(countStarts([], { NODE_OPTIONS: '--no-addons --cpu-prof' }), 1);
+    const agent = join(directory, 'agent.cjs');
+    await writeFile(
+      agent,
+      `const session = new (require('node:inspector').Session)();
+      session.connect();
+      session.post('Profiler.enable');
+      session.post('Profiler.start');`,
+    );
+    equal(countStarts(['--require', agent]), 1);
   }),
 );
 
