@@ -25,7 +25,7 @@ interface SelectedRow {
 const SELECTION: readonly SelectedRow[] = [
   { part: 'in-memory', label: '`SET`, P=16', title: '`SET`, pipelined' },
   { part: 'in-memory', label: '`GET`, P=16', title: '`GET`, pipelined' },
-  { part: 'in-memory', label: '`HSET`', title: '`HSET`' },
+  { part: 'in-memory', label: '`HSET`, P=16', title: '`HSET`, pipelined' },
   { part: 'jobs', label: 'BullMQ', title: 'BullMQ jobs' },
   { part: 'large-data', label: '`SET`, P=16', title: '`SET` beyond memory, pipelined' },
   { part: 'large-data', label: '`GET`, P=16', title: '`GET` beyond memory, pipelined' },
