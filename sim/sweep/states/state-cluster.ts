@@ -2,6 +2,7 @@
 // takes no time, so the duration of a command is a count of round trips. The client is on n1, and
 // n2 is the leader.
 
+import { ok } from 'node:assert/strict';
 import { DEFAULT_KEYSPACE } from '../../../src/dynamo/protocol/keyspace.ts';
 import { HELD_MS_MAX } from '../../../src/log/leader/leadership/held-commit.ts';
 import type { RedisClient } from '../../cluster/redis-client.ts';
@@ -125,6 +126,7 @@ export class StateCluster {
     const furtherWrites = Math.max(0, this.#writeCount - WRITER_NODES.length);
     const furtherBytes = furtherWrites * OTHER_REPLICAS * (written?.writtenStringBytes ?? 0);
     const sentBytes = this.#sentBytes - furtherBytes;
+    ok(sentBytes >= 0, 'the discount for concurrent writers is at most what the nodes have sent');
     const expected = expand(sweepCase.expected, bindings);
     if (run.findMissing(expected) !== undefined && !writers) await world.sleep(SETTLING_MS);
     // A writer can restore what the case has changed, so only unexpected errors count beside it.
