@@ -83,6 +83,8 @@ export class CoordinatedBatch implements KeyGuard {
   readonly #options: CoordinatedOptions;
   readonly #reads: RemoteReads;
   readonly #commit: BatchCommit;
+  /** The earliest departure of a recallable proposal. */
+  readonly #departedMs: number;
   #proposals: readonly Proposal[];
   /** By the name of a reserved key, when its blocked commands have been served. */
   readonly #waitersServed = new Map<string, Promise<unknown>>();
@@ -107,6 +109,9 @@ export class CoordinatedBatch implements KeyGuard {
     this.#dependencies = dependencies;
     this.#options = options;
     this.#proposals = proposals;
+    this.#departedMs = proposals
+      .filter(isRecallable)
+      .reduce((ms, each) => Math.min(ms, each.departedMs), Infinity);
     this.#reads = new RemoteReads(dependencies, {
       keyspace: view.keyspace(first.keyspace, (first.command as TransactionCommand).slot),
       owner: options.lockWait === 'never' ? { id, sinceMs, neverWaits: true } : { id, sinceMs },
@@ -331,10 +336,7 @@ export class CoordinatedBatch implements KeyGuard {
   /** After a pause of the process, the clients may have given up and written elsewhere. */
   get #hasBeenPaused(): boolean {
     const { admission } = this.#dependencies.context;
-    if (admission.afterStop !== undefined) return true;
-    return this.#proposals.some((proposal) => {
-      return isRecallable(proposal) && admission.pauses.hasPausedSince(proposal.departedMs);
-    });
+    return admission.afterStop !== undefined || admission.pauses.hasPausedSince(this.#departedMs);
   }
 
   #retry(proposal: Proposal, cause: RetryCause): void {
