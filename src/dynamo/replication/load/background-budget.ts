@@ -110,7 +110,7 @@ export class BackgroundBudget {
   /** The virtual time of the latest step. A kind that was idle cannot save up beyond it. */
   #virtualMs = 0;
 
-  /** `bytesPerSecond` limits the bytes that are passed to turn(). */
+  /** `bytesPerSecond` limits the bytes that are passed to turn() or charge(). */
   constructor(clock: Clock, bytesPerSecond = Number.POSITIVE_INFINITY) {
     this.#clock = clock;
     this.#bytesPerSecond = bytesPerSecond;
@@ -143,12 +143,29 @@ export class BackgroundBudget {
    */
   async turn(kind: WorkKind, bytes = 0): Promise<void> {
     const account = this.#accountOf(kind);
-    if (bytes > 0 && Number.isFinite(this.#bytesPerSecond)) await this.#payFor(account, bytes);
+    if (bytes > 0 && Number.isFinite(this.#bytesPerSecond)) {
+      const paying = this.whenPaid(kind);
+      this.charge(kind, bytes);
+      await paying;
+    }
     account.virtualMs = Math.max(account.virtualMs, this.#virtualMs);
     await new Promise<void>((resolve) => {
       account.waiting.push(resolve);
       if (!this.#isDispatching) void this.#dispatch();
     });
+  }
+
+  /** Counts bytes toward the rate limit, for work that learns its size only afterwards. */
+  charge(kind: WorkKind, bytes: number): void {
+    const account = this.#accountOf(kind);
+    const fromMs = Math.max(account.allowedMs, this.#clock.monotonicMs());
+    account.allowedMs = fromMs + (1_000 * bytes) / this.#bytesPerSecond;
+  }
+
+  /** Resolves when the rate limit allows the bytes that have been charged so far. */
+  whenPaid(kind: WorkKind): Promise<void> {
+    const account = this.#accountOf(kind);
+    return this.#wait(account, Math.max(0, account.allowedMs - this.#clock.monotonicMs()));
   }
 
   /**
@@ -209,14 +226,6 @@ export class BackgroundBudget {
 
   #accountOf(kind: WorkKind): Account {
     return this.#accounts.get(kind) as Account;
-  }
-
-  /** Waits until the bytes of the earlier steps are paid for. */
-  async #payFor(account: Account, bytes: number): Promise<void> {
-    const nowMs = this.#clock.monotonicMs();
-    const waitMs = Math.max(0, account.allowedMs - nowMs);
-    account.allowedMs = nowMs + waitMs + (1_000 * bytes) / this.#bytesPerSecond;
-    await this.#wait(account, waitMs);
   }
 
   async #wait(account: Account, ms: number): Promise<void> {

@@ -363,6 +363,10 @@ class ObjectExchange {
   ): Promise<void> {
     slot.keys += 1;
     if (difference.missingLocally) {
+      const { budget, rebuild } = this.#context;
+      // The keys that fill a slot count toward the rate limit of transfers, like its tables. The
+      // wait is outside of the window, which other repairs share.
+      if (rebuild.isRebuilding(difference)) await budget.whenPaid('transfer');
       await this.#window.begin(() => this.#fetch(member, keyspace, difference, slot));
     }
     if (difference.missingRemotely) {
@@ -380,12 +384,8 @@ class ObjectExchange {
     { slot, key }: KeyAt,
     exchanged: SlotRepairOutcome,
   ): Promise<void> {
-    const { clock, peers, requestMs } = this.#context;
     const at = { keyspace: keyspace.number, slot, key };
-    const fromMs = clock.monotonicMs();
-    const response = await callPeer(peers, member, { ...at, kind: 'read-object' }, requestMs);
-    const object = response.kind === 'object' ? response.object : undefined;
-    this.#window.adapt(object !== undefined && !isSlowCopy(object, clock.monotonicMs() - fromMs));
+    const object = this.#holds(keyspace, slot) ? await this.#read(member, at) : undefined;
     if (object !== undefined && (await this.#merge(keyspace, at, object))) {
       exchanged.bytes += object.length;
       return;
@@ -394,11 +394,26 @@ class ObjectExchange {
     exchanged.isInSync = false;
   }
 
+  /** A comparison can outlast a topology, for example if a migration is cancelled. */
+  #holds(keyspace: Keyspace, slot: Slot): boolean {
+    const { view } = this.#context;
+    return view.holders(keyspace, slot).includes(view.self);
+  }
+
+  async #read(member: MemberIndex, at: KeyAt): Promise<Buffer | undefined> {
+    const { budget, clock, peers, rebuild, requestMs } = this.#context;
+    const fromMs = clock.monotonicMs();
+    const response = await callPeer(peers, member, { ...at, kind: 'read-object' }, requestMs);
+    const object = response.kind === 'object' ? response.object : undefined;
+    this.#window.adapt(object !== undefined && !isSlowCopy(object, clock.monotonicMs() - fromMs));
+    if (object !== undefined && rebuild.isRebuilding(at)) budget.charge('transfer', object.length);
+    return object;
+  }
+
   async #merge(keyspace: Keyspace, at: KeyAt, object: Buffer): Promise<boolean> {
-    const { budget, rebuild, replica } = this.#context;
-    // The keys that fill a slot count toward the limit on the rate of transfers, like its tables.
-    if (rebuild.isRebuilding(at)) await budget.turn('transfer', object.length);
-    else await budget.turn('repair');
+    const { budget, replica } = this.#context;
+    await budget.turn('repair');
+    if (!this.#holds(keyspace, at.slot)) return false;
     try {
       await replica.merge(keyspace, at, object);
       this.counters.keysFetched += 1;

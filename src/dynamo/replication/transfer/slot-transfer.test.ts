@@ -378,3 +378,19 @@ test('the limit on the rate holds for tables and single keys, but not for repair
     ok(repairMs < 0.4 * limitedMs, `the repair took ${repairMs} ms of virtual time`);
   }
 });
+
+test('a node fetches and stores no further keys of the slots that it has given up', async (t) => {
+  const scenario = await TransferScenario.open();
+  const { receiver, sender, world } = scenario;
+  await scenario.putMany(sender, 'key', 500);
+  let fetchCount = 0;
+  let storedCount = 0;
+  scenario.beforeRequest(({ kind }) => {
+    if (kind !== 'read-object' || ++fetchCount !== 100) return;
+    t.mock.method(receiver.context.view, 'holders', () => [1]);
+    storedCount = receiver.engine.countIn(WHOLE_KEYSPACE);
+  });
+  await world.settle(receiver.comparison.run({ ...WHOLE_KEYSPACE, keyspace: KEYSPACE, member: 1 }));
+  equal(fetchCount, 100);
+  equal(receiver.engine.countIn(WHOLE_KEYSPACE), storedCount);
+});
