@@ -46,7 +46,7 @@ export interface NodeMetrics {
    * Number of slots, over all keyspaces, that are excluded from read quorums while being rebuilt.
    */
   readonly slotsRebuilding: number;
-  /** Bytes of whole slots that this node has received from other nodes. */
+  /** Bytes of the tables that this node has received from other nodes. */
   readonly transferredBytes: number;
   /** Number of snapshots that this node holds for backups and exports. */
   readonly snapshots: number;
