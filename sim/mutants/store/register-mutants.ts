@@ -178,7 +178,13 @@ export const REGISTER_MUTANTS: readonly Mutant[] = [
     becomes: 'false',
   },
   {
-    name: 'a put is repeated after a pause',
+    name: 'a put that has waited for its key is written after its client has given up',
+    file: 'src/dynamo/replication/replica/replica.ts',
+    text: 'if (isAbandoned) return TOO_LATE;',
+    becomes: '',
+  },
+  {
+    name: 'a forwarded put is written after a pause of its coordinator',
     file: 'src/dynamo/replication/coordinator/coordinated-writes.ts',
     text: 'admission.pauses.hasPausedSince(beganMs)',
     becomes: 'false',

@@ -482,8 +482,15 @@ export class CoordinatedWrites {
     options: CoordinatedWriteOptions,
   ): MaybePromise<WriteOutcome> {
     const { deadlineMs } = options;
-    const { replica, stalls } = this.#context;
-    const write = () => replica.write(located.keyspace, located.at, request, options);
+    const { admission, replica, stalls } = this.#context;
+    const { client } = request;
+    // Only the client's own node can learn whether the client has waited through a pause.
+    const isAbandoned = () => {
+      if (client === undefined) return this.#mayBeAbandoned(request, options);
+      return admission.resumption ?? client.hasGivenUp;
+    };
+    const writeOptions = { ...options, isAbandoned };
+    const write = () => replica.write(located.keyspace, located.at, request, writeOptions);
     const writing = stalls.run(carriedBytesOf(request), write);
     const applied =
       writing instanceof Promise ? this.#beforeDeadline(writing, deadlineMs) : writing;

@@ -69,7 +69,7 @@ export interface LocallyAppliedWrite {
   readonly durable: Promise<void>;
 }
 
-/** The write reached the head of the queue for its key after the deadline. Nothing was written. */
+/** The write got its turn after the deadline, or was abandoned. Nothing was written. */
 export interface TooLate {
   readonly kind: 'too-late';
 }
@@ -90,6 +90,11 @@ export interface ReplicaWriteOptions extends VersionOptions {
   readonly deadlineMs: number;
   /** Node numbers for which hints are stored together with the object. */
   readonly targets: readonly number[];
+  /**
+   * A write gets its time after all its waits, so it would overwrite what its client has written
+   * elsewhere after giving up. Returns a promise while that is unknown, and is then called again.
+   */
+  readonly isAbandoned?: () => boolean | Promise<void>;
 }
 
 /** Identifies the write that makes a local copy durable: see Replica.whenKept(). */
@@ -217,16 +222,20 @@ export class Replica {
     writeOptions: ReplicaWriteOptions,
   ): MaybePromise<LocallyAppliedWrite | Refusal | TooLate> {
     if (request.context !== undefined) this.learnContext(request.context);
-    if (this.#actor.isStale) return this.#writeRenewed(keyspace, at, request, writeOptions);
+    const again = () => this.#write(keyspace, at, request, writeOptions);
+    if (this.#actor.isStale) return this.#actor.renewed().then(again);
     const result = this.#withKeyLockAndHints(writeOptions.targets, at, (before, neededHints) => {
       // While the old value was read, another node may have shown that this actor is stale.
       if (this.#actor.isStale) return undefined;
       if (this.#clock.monotonicMs() >= writeOptions.deadlineMs) return TOO_LATE;
+      const isAbandoned = writeOptions.isAbandoned?.() ?? false;
+      if (isAbandoned instanceof Promise) return undefined;
+      if (isAbandoned) return TOO_LATE;
       return this.#applyWrite(keyspace, at, request, before, neededHints, writeOptions);
     });
-    const renewed = () => this.#writeRenewed(keyspace, at, request, writeOptions);
-    if (!(result instanceof Promise)) return result ?? renewed();
-    return result.then((each) => each ?? renewed());
+    return thenOrNow(result, (each) => {
+      return each ?? Promise.resolve(writeOptions.isAbandoned?.()).then(again);
+    });
   }
 
   /**
@@ -524,15 +533,6 @@ export class Replica {
   #put(keyspace: Keyspace, at: KeyAt, step: ObjectChange, neededHints = NO_HINTS): Written {
     this.observers.noteDecoded(keyspace, at, step);
     return this.#writer.put(at, step, this.time, neededHints);
-  }
-
-  #writeRenewed(
-    keyspace: Keyspace,
-    at: KeyAt,
-    request: WriteRequest,
-    writeOptions: ReplicaWriteOptions,
-  ) {
-    return this.#actor.renewed().then(() => this.#write(keyspace, at, request, writeOptions));
   }
 }
 

@@ -100,6 +100,60 @@ for (const [size, roles] of Object.entries(ROLES)) {
   });
 }
 
+test('a put that awaits a marked key during a freeze runs only if its client waits', async () => {
+  for (const isAbandoned of [true, false]) {
+    const s = await start(3);
+    const setDelay = (delayMsMin: number) => s.world.network.setLink('n1', 'n2', { delayMsMin });
+    await s.run('n1', 'SET k first');
+    const client = await s.connect('n2', 'GET k');
+    // A steady load makes the leader hold its commit, for which n2 must then ask.
+    for (let count = 0; count < 20; count++) await s.send(client, 'APPEND', 'k', '!');
+    setDelay(50);
+    const replies = Promise.all(['older', 'old'].map((value) => client.send('SET', 'k', value)));
+    await s.world.runFor(5);
+    setDelay(0.1);
+    s.world.node('n2').pause();
+    await s.world.runFor(TIMEOUT_MS);
+    if (isAbandoned) client.close();
+    equal(await s.run('n3', 'SET k new'), 'OK');
+    await s.world.runFor(FREEZE_MS - TIMEOUT_MS);
+    s.world.node('n2').resume();
+    await s.world.runFor(2_500);
+    if (!isAbandoned) deepEqual(await replies, ['OK', 'OK']);
+    equal(await s.run('n3', 'GET k'), isAbandoned ? 'new' : 'old');
+  }
+});
+
+test('a forwarded put that awaits a marked key during a freeze is dropped', async () => {
+  const s = await start(5);
+  const primaries = s.cluster.holders('0/k');
+  const entry = s.cluster.names.find((name) => !primaries.includes(name))!;
+  const setDelay = (delayMsMin: number) => {
+    for (const from of primaries) {
+      for (const to of primaries) s.world.network.setLink(from, to, { delayMsMin });
+    }
+  };
+  const [frozen, elsewhere] = primaries as [string, string];
+  // The coordinator is also the leader, which has no mark, until its first freeze.
+  for (const role of ['leader', 'follower']) {
+    await s.run(entry, 'SET k first');
+    const client = await s.connect(entry, 'GET k');
+    for (let count = 0; count < 20; count++) await s.send(client, 'APPEND', 'k', '!');
+    setDelay(50);
+    void client.send('SET', 'k', 'old');
+    await s.world.runFor(5);
+    setDelay(0.1);
+    s.world.node(frozen).pause();
+    await s.world.runFor(TIMEOUT_MS);
+    client.close();
+    equal(await s.run(elsewhere, 'SET k new'), 'OK');
+    await s.world.runFor(FREEZE_MS - TIMEOUT_MS);
+    s.world.node(frozen).resume();
+    await s.world.runFor(2_500);
+    equal(await s.run(elsewhere, 'GET k'), 'new', role);
+  }
+});
+
 test('a client that closes its side is served, but told if its writes are dropped', async () => {
   const s = await start(3);
   const sendAndEnd = async (pauseMs: number) => {
