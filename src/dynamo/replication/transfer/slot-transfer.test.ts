@@ -351,7 +351,9 @@ test('a few keys are left to the comparison, and cost the sender no flush', asyn
 });
 
 test('the limit on the rate holds for tables and single keys, but not for repairs', async () => {
-  const [count, bytes, bytesPerSecond] = [500, 10_000, 1_000_000];
+  const count = 500;
+  const bytes = 10_000;
+  const bytesPerSecond = 1_000_000;
   const limitedMs = (1_000 * count * bytes) / bytesPerSecond;
   for (const usesTables of [true, false]) {
     const scenario = await TransferScenario.open();
