@@ -180,7 +180,7 @@ export const REGISTER_MUTANTS: readonly Mutant[] = [
   {
     name: 'a put that has waited for its key is written after its client has given up',
     file: 'src/dynamo/replication/replica/replica.ts',
-    text: 'if (isAbandoned) return TOO_LATE;',
+    text: 'if (isAbandoned?.()) return TOO_LATE;',
     becomes: '',
   },
   {

@@ -485,11 +485,11 @@ export class CoordinatedWrites {
     const { admission, replica, stalls } = this.#context;
     const { client } = request;
     // Only the client's own node can learn whether the client has waited through a pause.
+    const whenResumed = () => (client === undefined ? undefined : admission.resumption);
     const isAbandoned = () => {
-      if (client === undefined) return this.#mayBeAbandoned(request, options);
-      return admission.resumption ?? client.hasGivenUp;
+      return client === undefined ? this.#mayBeAbandoned(request, options) : client.hasGivenUp;
     };
-    const writeOptions = { ...options, isAbandoned };
+    const writeOptions = { ...options, isAbandoned, whenResumed };
     const write = () => replica.write(located.keyspace, located.at, request, writeOptions);
     const writing = stalls.run(carriedBytesOf(request), write);
     const applied =

@@ -92,9 +92,11 @@ export interface ReplicaWriteOptions extends VersionOptions {
   readonly targets: readonly number[];
   /**
    * A write gets its time after all its waits, so it would overwrite what its client has written
-   * elsewhere after giving up. Returns a promise while that is unknown, and is then called again.
+   * elsewhere after giving up.
    */
-  readonly isAbandoned?: () => boolean | Promise<void>;
+  readonly isAbandoned?: () => boolean;
+  /** Returns a promise while a node that was paused does not know whether the client has left. */
+  readonly whenResumed?: () => Promise<void> | undefined;
 }
 
 /** Identifies the write that makes a local copy durable: see Replica.whenKept(). */
@@ -222,20 +224,18 @@ export class Replica {
     writeOptions: ReplicaWriteOptions,
   ): MaybePromise<LocallyAppliedWrite | Refusal | TooLate> {
     if (request.context !== undefined) this.learnContext(request.context);
-    const again = () => this.#write(keyspace, at, request, writeOptions);
-    if (this.#actor.isStale) return this.#actor.renewed().then(again);
-    const result = this.#withKeyLockAndHints(writeOptions.targets, at, (before, neededHints) => {
-      // While the old value was read, another node may have shown that this actor is stale.
-      if (this.#actor.isStale) return undefined;
-      if (this.#clock.monotonicMs() >= writeOptions.deadlineMs) return TOO_LATE;
-      const isAbandoned = writeOptions.isAbandoned?.() ?? false;
-      if (isAbandoned instanceof Promise) return undefined;
-      if (isAbandoned) return TOO_LATE;
+    const { deadlineMs, isAbandoned, targets, whenResumed } = writeOptions;
+    const writeAgain = () => this.#write(keyspace, at, request, writeOptions);
+    const waiting = this.#actor.isStale ? this.#actor.renewed() : whenResumed?.();
+    if (waiting !== undefined) return waiting.then(writeAgain);
+    const result = this.#withKeyLockAndHints(targets, at, (before, neededHints) => {
+      // While the old value was read, the actor may have become stale, or the node been paused.
+      if (this.#actor.isStale || whenResumed?.() !== undefined) return undefined;
+      if (this.#clock.monotonicMs() >= deadlineMs) return TOO_LATE;
+      if (isAbandoned?.()) return TOO_LATE;
       return this.#applyWrite(keyspace, at, request, before, neededHints, writeOptions);
     });
-    return thenOrNow(result, (each) => {
-      return each ?? Promise.resolve(writeOptions.isAbandoned?.()).then(again);
-    });
+    return thenOrNow(result, (each) => each ?? writeAgain());
   }
 
   /**

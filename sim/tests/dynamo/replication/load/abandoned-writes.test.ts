@@ -124,8 +124,11 @@ test('a put that awaits a marked key during a freeze runs only if its client wai
   }
 });
 
-test('a forwarded put that awaits a marked key during a freeze is dropped', async () => {
-  const s = await start(5);
+/**
+ * Freezes the coordinator of a forwarded put that awaits a marked key, and writes `new` elsewhere.
+ * Returns the reply to the put and the final value.
+ */
+async function freezeForwardedPut(s: QueueScenario, { isAbandoned }: { isAbandoned: boolean }) {
   const primaries = s.cluster.holders('0/k');
   const entry = s.cluster.names.find((name) => !primaries.includes(name))!;
   const setDelay = (delayMsMin: number) => {
@@ -134,23 +137,40 @@ test('a forwarded put that awaits a marked key during a freeze is dropped', asyn
     }
   };
   const [frozen, elsewhere] = primaries as [string, string];
-  // The coordinator is also the leader, which has no mark, until its first freeze.
-  for (const role of ['leader', 'follower']) {
-    await s.run(entry, 'SET k first');
-    const client = await s.connect(entry, 'GET k');
-    for (let count = 0; count < 20; count++) await s.send(client, 'APPEND', 'k', '!');
-    setDelay(50);
-    void client.send('SET', 'k', 'old');
-    await s.world.runFor(5);
-    setDelay(0.1);
-    s.world.node(frozen).pause();
-    await s.world.runFor(TIMEOUT_MS);
-    client.close();
-    equal(await s.run(elsewhere, 'SET k new'), 'OK');
-    await s.world.runFor(FREEZE_MS - TIMEOUT_MS);
-    s.world.node(frozen).resume();
-    await s.world.runFor(2_500);
-    equal(await s.run(elsewhere, 'GET k'), 'new', role);
+  await s.run(entry, 'SET k first');
+  const client = await s.connect(entry, 'GET k');
+  for (let count = 0; count < 20; count++) await s.send(client, 'APPEND', 'k', '!');
+  setDelay(50);
+  const reply = client.send('SET', 'k', 'old');
+  await s.world.runFor(5);
+  setDelay(0.1);
+  s.world.node(frozen).pause();
+  await s.world.runFor(TIMEOUT_MS);
+  if (isAbandoned) client.close();
+  equal(await s.run(elsewhere, 'SET k new'), 'OK');
+  await s.world.runFor(FREEZE_MS - TIMEOUT_MS);
+  s.world.node(frozen).resume();
+  await s.world.runFor(2_500);
+  return { reply: await s.world.settle(reply), value: await s.run(elsewhere, 'GET k') };
+}
+
+/** The coordinator is also the leader, which has no mark, until its first freeze. */
+const COORDINATOR_ROLES = ['leader', 'follower'];
+
+test('a forwarded put that awaits a marked key during a freeze is dropped', async () => {
+  const s = await start(5);
+  for (const role of COORDINATOR_ROLES) {
+    const { value } = await freezeForwardedPut(s, { isAbandoned: true });
+    equal(value, 'new', role);
+  }
+});
+
+test('a forwarded put that a freeze has dropped is sent again if its client waits', async () => {
+  const s = await start(5);
+  for (const role of COORDINATOR_ROLES) {
+    const { reply, value } = await freezeForwardedPut(s, { isAbandoned: false });
+    equal(reply, 'OK', role);
+    if (role === 'follower') equal(value, 'old');
   }
 });
 
