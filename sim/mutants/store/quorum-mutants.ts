@@ -80,7 +80,7 @@ export const QUORUM_MUTANTS: readonly Mutant[] = [
   {
     name: 'a write is carried out after its deadline',
     file: 'src/dynamo/replication/replica/replica.ts',
-    text: 'if (this.#clock.monotonicMs() >= writeOptions.deadlineMs) return TOO_LATE;',
+    text: 'if (this.#clock.monotonicMs() >= deadlineMs) return TOO_LATE;',
     becomes: '',
   },
   {

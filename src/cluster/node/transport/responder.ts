@@ -15,6 +15,7 @@ import { EMPTY_OBJECT, type ObjectVersion } from '../../../dynamo/causality/sibl
 import type { StoredObject } from '../../../dynamo/causality/stored-object.ts';
 import type { KeyAt, MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
+import { LATE_WRITE, LATE_WRITE_REFUSAL } from '../../../dynamo/protocol/late-write.ts';
 import type {
   ConsensusReply,
   ConsensusRequest,
@@ -431,8 +432,9 @@ function gotReply(outcome: GetOutcome | undefined): Reply {
 }
 
 function wroteReply(outcome: WriteOutcome | undefined): Reply {
-  const isUndecided = outcome?.kind === 'not-applied' && outcome.why === UNDECIDED_WRITE;
-  if (isUndecided) return refusal(UNDECIDED_TRANSACTION);
+  const why = outcome?.kind === 'not-applied' ? outcome.why : undefined;
+  if (why === UNDECIDED_WRITE) return refusal(UNDECIDED_TRANSACTION);
+  if (why === LATE_WRITE) return LATE_WRITE_REFUSAL;
   return outcome === undefined
     ? notPrimaryReply()
     : { kind: 'wrote', outcome: withFixedReceipt(outcome) };

@@ -13,6 +13,7 @@ import { covers } from '../../causality/version-vector.ts';
 import type { Merger } from '../../merge/merger.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
+import { LATE_WRITE } from '../../protocol/late-write.ts';
 import {
   type Clause,
   fromAny,
@@ -64,6 +65,8 @@ interface CoordinatedWriteOptions
     VersionOptions {
   /** Node numbers of all replicas if this node is a fallback coordinator, otherwise empty. */
   readonly targets: readonly number[];
+  /** The monotonic time at which the write began on this node. */
+  readonly beganMs: number;
 }
 
 interface SentPut extends Pick<ReplicatedWriteOptions, 'holders' | 'need' | 'deadlineMs'> {
@@ -111,9 +114,10 @@ export class CoordinatedWrites {
     located: LocatedKey,
     need: QuorumRequirement,
   ): MaybePromise<WriteOutcome> {
-    const { primarySwitch } = this.#context;
-    const deadlineMs = this.#placement.deadline() + extraMs(request);
-    const write = () => this.#write(request, located, { need, deadlineMs });
+    const { clock, primarySwitch, requestMs } = this.#context;
+    const beganMs = clock.monotonicMs();
+    const deadlineMs = beganMs + requestMs + extraMs(request);
+    const write = () => this.#write(request, located, { need, beganMs, deadlineMs });
     if (located.holders === located.primaries) return write();
     // A write that waits for the switch is not registered, because the switch would wait for it.
     const switching = primarySwitch.whenCompleted(located.at);
@@ -126,7 +130,7 @@ export class CoordinatedWrites {
   #write(
     request: WriteRequest,
     located: LocatedKey,
-    { need, deadlineMs }: Pick<CoordinatedWriteOptions, 'need' | 'deadlineMs'>,
+    { need, beganMs, deadlineMs }: Pick<CoordinatedWriteOptions, 'need' | 'beganMs' | 'deadlineMs'>,
   ): MaybePromise<WriteOutcome> {
     for (const clause of need) {
       const available = availableFor(this.#context.view, located, clause);
@@ -137,9 +141,9 @@ export class CoordinatedWrites {
         return { kind: 'not-applied', ...noProgress(need), why: NO_PRIMARY };
       }
       const targets = located.holders.map((member) => this.#context.view.nodeNumber(member));
-      return this.#put(request, located, { need, deadlineMs, targets });
+      return this.#put(request, located, { need, beganMs, deadlineMs, targets });
     }
-    const options = { need, deadlineMs, targets: NO_TARGETS };
+    const options = { need, beganMs, deadlineMs, targets: NO_TARGETS };
     if (!needsRead(request)) {
       const isExclusive = this.#placement.isExclusivePut(located, need);
       return this.#put(request, located, { ...options, isExclusive });
@@ -164,7 +168,8 @@ export class CoordinatedWrites {
   ): { write: ReplicatedWrite; outcome: Promise<WriteOutcome> } {
     // The slot may have migrated away from this node in the meantime.
     const located = { ...this.#placement.locate(request, true), primaries, holders };
-    const baseOptions = { need, deadlineMs, targets: NO_TARGETS, isExclusive };
+    const beganMs = deadlineMs - this.#context.requestMs - extraMs(request);
+    const baseOptions = { need, beganMs, deadlineMs, targets: NO_TARGETS, isExclusive };
     const options = isAcknowledged
       ? baseOptions
       : this.#withRepeatOnMiss(request, located, baseOptions);
@@ -291,9 +296,8 @@ export class CoordinatedWrites {
   }
 
   /** Whether the client may have timed out, and written a newer value through another node. */
-  #mayBeAbandoned(request: WriteRequest, { deadlineMs }: CoordinatedWriteOptions): boolean {
-    const { admission, requestMs } = this.#context;
-    const beganMs = deadlineMs - requestMs - extraMs(request);
+  #mayBeAbandoned(request: WriteRequest, { beganMs }: CoordinatedWriteOptions): boolean {
+    const { admission } = this.#context;
     return request.client?.hasGivenUp || admission.pauses.hasPausedSince(beganMs);
   }
 
@@ -418,8 +422,10 @@ export class CoordinatedWrites {
         change,
         condition: 'unchanged',
         context: object.context,
+        client: request.client,
       } as const;
-      await this.#writeAndReplicate(rewrite, located, { ...options, assembled });
+      const outcome = await this.#writeAndReplicate(rewrite, located, { ...options, assembled });
+      if (outcome.kind === 'not-applied') return outcome;
     }
     return await this.#writeOver(request, located, assembled, options);
   }
@@ -494,7 +500,10 @@ export class CoordinatedWrites {
     const writing = stalls.run(carriedBytesOf(request), write);
     const applied =
       writing instanceof Promise ? this.#beforeDeadline(writing, deadlineMs) : writing;
-    return thenOrNow(applied, (each) => this.#replicate(each, located, options));
+    return thenOrNow(applied, (each) => {
+      if (each?.kind === 'too-late' && isAbandoned()) return lateOutcome(options.need);
+      return this.#replicate(each, located, options);
+    });
   }
 
   /** Resolves with undefined if the deadline passes first. */
@@ -551,6 +560,10 @@ function asPutOf(request: WriteRequest, { value }: LiveValue): WriteRequest {
 function asDeleteOutcome(outcome: WriteOutcome): WriteOutcome {
   const isMiss = outcome.kind === 'ok' && outcome.previous === undefined;
   return isMiss ? { kind: 'condition-failed', previous: undefined } : outcome;
+}
+
+function lateOutcome(need: QuorumRequirement): WriteOutcome {
+  return { kind: 'not-applied', ...noProgress(need), why: LATE_WRITE };
 }
 
 /**

@@ -5,6 +5,7 @@ import type { KeyspaceNumber } from '../../../base/ids.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { ClusterView, PeerResponse, RequestSender } from '../../protocol/cluster-view.ts';
 import { DEFAULT_KEYSPACE, type Keyspace, SIBLINGS_KEYSPACE } from '../../protocol/keyspace.ts';
+import { LATE_WRITE_REFUSAL } from '../../protocol/late-write.ts';
 import { fromAny } from '../../protocol/quorum-requirement.ts';
 import type { WriteOutcome, WriteRequest } from '../../protocol/request.ts';
 import { Forwarder } from './forwarder.ts';
@@ -258,7 +259,9 @@ test('if the leader is overloaded, only blind writes go to another primary', asy
  */
 const LIVE_LEADERS: readonly (readonly [what: string, PeerResponse[], outcome: string])[] = [
   ['has restarted since its clock was read', [CLOCK, CLOCK, WRITTEN], 'ok'],
-  ['rejects the write as late twice', [CLOCK, CLOCK, CLOCK], 'OVERLOADED'],
+  ['was paused before the write arrived', [CLOCK, CLOCK, CLOCK, WRITTEN], 'ok'],
+  ['was paused while the write waited there', [CLOCK, LATE_WRITE_REFUSAL, WRITTEN], 'ok'],
+  ['keeps rejecting the write as late', [CLOCK, CLOCK, CLOCK, CLOCK, CLOCK], 'OVERLOADED'],
   ['does not report its clock', [LOST], 'NO_ANSWER'],
 ];
 

@@ -6,10 +6,12 @@
 // request that has failed in a batch continues there.
 
 import { formatErrorWithFix, KvorumError } from '../../../base/errors.ts';
+import { sleep } from '../../../base/host/host.ts';
 import { tick } from '../../causality/hybrid-clock.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { PeerResponse } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
+import { reportsLateWrite } from '../../protocol/late-write.ts';
 import type { Refused, RemoteWriteOutcome, Request } from '../../protocol/messages/messages.ts';
 import { noProgress, type QuorumRequirement } from '../../protocol/quorum-requirement.ts';
 import type {
@@ -35,6 +37,9 @@ export interface ForwardedOptions {
 
 /** Milliseconds added to the coordinator's timeout to allow for the transit of its response. */
 export const GRACE_MS = 200;
+
+/** The time of a write is rounded down, so an earlier retry could seem to precede the pause. */
+const RESEND_DELAY_MS = 5;
 
 const NO_ANSWER = {
   code: 'NO_ANSWER',
@@ -89,20 +94,14 @@ export class Forwarder {
     request: WriteRequest,
     primaries: readonly MemberIndex[],
   ): Promise<WriteOutcome> {
-    const { admission, clock, replica, requestMs, view } = this.#context;
+    const { clock, replica, requestMs, view } = this.#context;
     const deadlineMs = clock.monotonicMs() + requestMs + extraMs(request);
     const before = request.before ?? tick(replica.time, clock.wallMs());
     let unwritten: NotApplied = { kind: 'not-applied', ...noProgress(options.need) };
     const members = this.#candidates(request, primaries);
-    const writes: ForwardedWrites = {
-      waitedMs: 0,
-      extraMs: extraMs(request),
-      createRequest: (sentMs) => ({ kind: 'coordinate-write', sentMs, ...request }),
-    };
     for (const [index, member] of members.entries()) {
-      if (admission.resumption !== undefined) await admission.resumption;
-      if (request.client?.hasGivenUp) break;
-      const response = await this.sendWrites(member, writes);
+      const response = await this.#sendWhileClientWaits(member, request, deadlineMs);
+      if (response === undefined) break;
       const isLate = clock.monotonicMs() >= deadlineMs;
       if (reportsUndecided(response)) return { ...unwritten, why: UNDECIDED_WRITE };
       if (response.kind === 'wrote') {
@@ -122,6 +121,32 @@ export class Forwarder {
       }
     }
     return unwritten;
+  }
+
+  /**
+   * Sends a write to a member, and once more if the member has dropped it after a pause. Returns
+   * undefined if the client has given up, in which case the write has not run.
+   */
+  async #sendWhileClientWaits(
+    member: MemberIndex,
+    request: WriteRequest,
+    deadlineMs: number,
+  ): Promise<PeerResponse | undefined> {
+    const { admission, clock } = this.#context;
+    const send = async () => {
+      if (admission.resumption !== undefined) await admission.resumption;
+      if (request.client?.hasGivenUp) return undefined;
+      return await this.sendWrites(member, {
+        waitedMs: 0,
+        extraMs: extraMs(request),
+        createRequest: (sentMs) => ({ kind: 'coordinate-write', sentMs, ...request }),
+      });
+    };
+    const response = await send();
+    const isDropped = response !== undefined && reportsLateWrite(response);
+    if (!isDropped || clock.monotonicMs() + RESEND_DELAY_MS >= deadlineMs) return response;
+    await sleep(clock, RESEND_DELAY_MS);
+    return await send();
   }
 
   /**

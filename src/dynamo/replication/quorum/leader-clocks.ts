@@ -11,7 +11,8 @@
 
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { type CallOptions, callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
-import type { Refused, Request } from '../../protocol/messages/messages.ts';
+import { LATE_WRITE_REFUSAL } from '../../protocol/late-write.ts';
+import type { Request } from '../../protocol/messages/messages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 
 /** Upper bound on the relative drift rate of two clocks. */
@@ -22,13 +23,6 @@ const DRIFT_RATE_MAX = 500e-6;
  */
 const READ_AGAIN_MS = 10_000;
 const LATENCY_FACTOR = 100;
-
-const TOO_LATE: Refused = {
-  kind: 'refused',
-  code: 'OVERLOADED',
-  why: 'the node that coordinates the key received the write too late to run it',
-  fix: 'Send it again.',
-};
 
 interface Reading {
   readonly theirMs: number;
@@ -82,7 +76,7 @@ export class LeaderClocks {
       const ownMs = clock.monotonicMs();
       this.#readings.set(member, { theirMs: response.ms, ownMs, tookMs: ownMs - requestedMs });
     }
-    return TOO_LATE;
+    return LATE_WRITE_REFUSAL;
   }
 
   /**

@@ -174,6 +174,26 @@ test('a forwarded put that a freeze has dropped is sent again if its client wait
   }
 });
 
+test('the only primary of a key serves a forwarded write after its freeze', async () => {
+  const s = await start(3, { keyspaces: [{ ...DEFAULT_KEYSPACE, n: 1, r: 1, w: 1 }] });
+  const [primary] = s.cluster.holders('0/k') as [string];
+  const entry = s.cluster.names.find((name) => name !== primary)!;
+  const at = { keyspace: DEFAULT_KEYSPACE.number, key: Buffer.from('k') };
+  await s.run(entry, 'SET k first');
+  for (const delayMs of [0, 0.1, 0.2, 0.3, 0.4, 0.6]) {
+    const change = { kind: 'put', value: Buffer.from(`${delayMs}`), expiresAt: 0 } as const;
+    const writing = s.cluster.node(entry)!.write({ ...at, change, client: { hasGivenUp: false } });
+    await s.world.runFor(delayMs);
+    s.world.node(primary).pause();
+    await s.world.runFor(FREEZE_MS);
+    s.world.node(primary).resume();
+    const outcome = await s.world.settle(writing);
+    equal(outcome.kind, 'ok', JSON.stringify({ delayMs, outcome }));
+    await s.world.runFor(2_500);
+    equal(await s.run(entry, 'GET k'), `${delayMs}`);
+  }
+});
+
 test('a client that closes its side is served, but told if its writes are dropped', async () => {
   const s = await start(3);
   const sendAndEnd = async (pauseMs: number) => {

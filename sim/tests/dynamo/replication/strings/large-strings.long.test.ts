@@ -301,6 +301,36 @@ test('a string survives a change of the conflict rule, and is whole as a sibling
   deepEqual(await checkPagesAtRest(s.cluster), []);
 });
 
+test('a pause of the coordinator leaves no sibling beside a string in pages', async () => {
+  const s = await KeyspaceScenario.start(3, { requestMs: 3_000 });
+  for (const name of s.cluster.names) await s.send('n1', 'SETRANGE', `{k}${name}`, 40_000, 'x');
+  await s.alter('default', { 'conflict-rule': 'siblings' });
+  await s.untilAtRest();
+  const [primary] = s.cluster.holders('0/k') as [string];
+  const change = { kind: 'put', value: Buffer.from('new'), expiresAt: 0 } as const;
+  const client = { hasGivenUp: false };
+  const setDelay = (delayMsMin: number) => {
+    for (const to of s.cluster.names) s.world.network.setLink(primary, to, { delayMsMin });
+  };
+  for (const entry of s.cluster.names) {
+    await s.world.runFor(6_000);
+    const at = { keyspace: DEFAULT_KEYSPACE.number, key: Buffer.from(`{k}${entry}`) };
+    // The pause begins during the quorum read.
+    setDelay(50);
+    const writing = s.node(entry).write({ ...at, change, context: [], client });
+    await s.world.runFor(5);
+    setDelay(0.1);
+    s.world.node(primary).pause();
+    await s.world.runFor(1_100);
+    s.world.node(primary).resume();
+    const outcome = await s.world.settle(writing);
+    equal(outcome.kind, 'ok', JSON.stringify({ entry, primary, outcome }));
+    const { objects } = await s.world.settle(s.cluster.durableContents(primary));
+    const values = objects.get(`0/{k}${entry}`)?.siblings.map(({ value }) => value);
+    expectText(String(values), `${'x'.padStart(40_001, '\0')},new`);
+  }
+});
+
 test('concurrent reads share an assembly, and other types are refused', async (t) => {
   const s = await PageScenario.begin(1);
   await fill(s, 'k');
