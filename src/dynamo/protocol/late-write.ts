@@ -11,7 +11,7 @@ const ERROR = new KvorumError(
   'Send it again.',
 );
 
-/** The cause in the outcome of a write. Between nodes, it travels as LATE_WRITE_REFUSAL. */
+/** The `why` of a write that was not applied. Between nodes, it travels as LATE_WRITE_REFUSAL. */
 export const LATE_WRITE = { code: ERROR.code, message: formatErrorWithFix(ERROR) };
 
 export const LATE_WRITE_REFUSAL: Refused = {
@@ -21,6 +21,7 @@ export const LATE_WRITE_REFUSAL: Refused = {
   fix: ERROR.fix,
 };
 
+/** The text identifies the refusal, so all releases that run together must have the same text. */
 export function reportsLateWrite(response: PeerResponse): boolean {
   return response.kind === 'refused' && response.why === ERROR.message;
 }

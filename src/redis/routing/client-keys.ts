@@ -98,6 +98,10 @@ class ClientKeys implements Keys, Effects {
     return this.#received.server.counters;
   }
 
+  get client(): KeyList['client'] {
+    return this.#received.session;
+  }
+
   get isTracking(): boolean {
     return this.#received.session.tracking !== undefined;
   }

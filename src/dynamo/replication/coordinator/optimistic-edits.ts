@@ -18,7 +18,7 @@ export interface KeyAccess {
 
 /** Rejects with MERGE_FAILED, VALUE_TOO_LARGE, and the errors of `access`. */
 export async function editOptimistically(
-  { keyspace, key, home, w }: WriteRequest,
+  { keyspace, key, client, home, w }: WriteRequest,
   edit: Edit,
   access: KeyAccess,
 ): Promise<WriteOutcome> {
@@ -35,7 +35,8 @@ export async function editOptimistically(
     if (change === undefined) return { kind: 'condition-failed', previous };
     const { context } = read;
     const condition = 'unchanged';
-    const outcome = await access.write({ keyspace, key, change, condition, context, home, w });
+    const request: WriteRequest = { keyspace, key, change, client, condition, context, home, w };
+    const outcome = await access.write(request);
     if (outcome.kind === 'ok') return { ...outcome, previous };
     if (outcome.kind !== 'condition-failed') return outcome;
     if (access.isPastDeadline()) return { kind: 'not-applied', needed: 1, got: 0 };

@@ -38,7 +38,7 @@ export interface ForwardedOptions {
 /** Milliseconds added to the coordinator's timeout to allow for the transit of its response. */
 export const GRACE_MS = 200;
 
-/** The time of a write is rounded down, so an earlier retry could seem to precede the pause. */
+/** `sentMs` is a lower bound, so an immediate retry could seem to precede the end of a pause. */
 const RESEND_DELAY_MS = 5;
 
 const NO_ANSWER = {
@@ -124,8 +124,8 @@ export class Forwarder {
   }
 
   /**
-   * Sends a write to a member, and once more if the member has dropped it after a pause. Returns
-   * undefined if the client has given up, in which case the write has not run.
+   * Sends a write to a member, and once more if the member rejects it as late, as it does after a
+   * pause. Returns undefined if the client has given up, in which case the write has not run.
    */
   async #sendWhileClientWaits(
     member: MemberIndex,

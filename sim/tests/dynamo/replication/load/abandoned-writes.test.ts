@@ -100,6 +100,19 @@ for (const [size, roles] of Object.entries(ROLES)) {
   });
 }
 
+test('an abandoned MSET that works key by key overwrites no newer value', async () => {
+  const s = await start(5, { keyspaces: [{ ...DEFAULT_KEYSPACE, order: 'key' }] });
+  const command = WRITES['write of two keys'];
+  const overwritten: Trial[] = [];
+  for (const role of ROLES[5]) {
+    for (const delayMs of DELAYS_MS) {
+      const trial = { ...role, command, delayMs };
+      if ((await abandon(s, trial)) !== 'new') overwritten.push(trial);
+    }
+  }
+  deepEqual(overwritten, []);
+});
+
 test('a put that awaits a marked key during a freeze runs only if its client waits', async () => {
   for (const isAbandoned of [true, false]) {
     const s = await start(3);
