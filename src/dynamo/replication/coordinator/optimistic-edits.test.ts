@@ -59,6 +59,18 @@ test('concurrent optimistic increments are each applied exactly once', async () 
   assert.equal(new Set(before).size, 30, 'each client saw a different previous value');
 });
 
+test('the write of an optimistic edit names the client of the request', async () => {
+  const access = oneKey();
+  const client = { hasGivenUp: false };
+  const clients: WriteRequest['client'][] = [];
+  const write = (request: WriteRequest) => {
+    clients.push(request.client);
+    return access.write(request);
+  };
+  await editOptimistically({ ...KEY, change: ADD, client }, ADD, { ...access, write });
+  assert.deepEqual(clients, [client]);
+});
+
 test('a failed attempt returns the value, and a timeout reports not-applied', async () => {
   const access = oneKey();
   await access.write({ ...KEY, change: { kind: 'put', value: Buffer.from('x'), expiresAt: 0 } });
