@@ -180,8 +180,11 @@ function falseSiblings(name: string, writes: WriteRecord[], object: StoredObject
     if (isTwice) findings.push(`false siblings: ${name} = ${describe(sibling)}, twice`);
     const write = findWriteOf(writes, sibling);
     if (write?.seen === undefined || (sibling.isTombstone && write.dot === undefined)) continue;
+    // A stub has no value, so without a known dot it may stem from any of several expiring writes.
+    const origins = write.dot === undefined ? findPossibleWrites(writes, sibling) : [write];
     for (const other of object.siblings) {
-      if (other === sibling || !covers(write.seen, other.dot)) continue;
+      const wasSeen = origins.every(({ seen }) => seen !== undefined && covers(seen, other.dot));
+      if (other === sibling || !wasSeen) continue;
       const pair = `${describe(sibling)} and ${describe(other)}`;
       findings.push(`false siblings: ${name} = ${pair}, which the first had replaced`);
     }
@@ -350,7 +353,7 @@ function mayBePurged(write: WriteRecord, object: StoredObject, history: History)
  */
 function findWriteOf(writes: readonly WriteRecord[], sibling: Sibling): WriteRecord | undefined {
   const tried = writes.filter((write) => write.outcome !== 'not-applied');
-  const possible = tried.filter((write) => isValueOf(write, sibling));
+  const possible = findPossibleWrites(writes, sibling);
   return (
     possible.find((write) => write.dot !== undefined) ??
     possible[0] ??
@@ -359,6 +362,10 @@ function findWriteOf(writes: readonly WriteRecord[], sibling: Sibling): WriteRec
       return sibling.isTombstone && value === undefined && isSecond;
     })
   );
+}
+
+function findPossibleWrites(writes: readonly WriteRecord[], sibling: Sibling): WriteRecord[] {
+  return writes.filter((write) => write.outcome !== 'not-applied' && isValueOf(write, sibling));
 }
 
 /**
