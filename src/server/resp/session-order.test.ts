@@ -33,14 +33,19 @@ class SlowStore extends NodeStore {
   }
 }
 
-/** Sends all lines in one write and returns the replies, joined by spaces. */
+/**
+ * Sends all lines in one write and returns the replies, joined by spaces. The client leaves with
+ * QUIT. If it closed its side, and a fake clock advanced before the server had read that end, the
+ * client would seem to have timed out, and its writes would be dropped.
+ */
 async function talk(lines: string, options: Partial<RespServerOptions> = {}): Promise<string> {
   const server = await startTestServer({ store: new SlowStore(), ...options });
   const socket = connect(server.info.port, '127.0.0.1');
-  socket.end(`${lines.replaceAll('; ', '\r\n')}\r\n`);
-  const received = await text(socket);
+  socket.write(`${lines.replaceAll('; ', '\r\n')}\r\nQUIT\r\n`);
+  const replies = (await text(socket)).trim().split('\r\n');
   await server.close();
-  return received.trim().replaceAll('\r\n', ' ');
+  assert.equal(replies.pop(), '+OK');
+  return replies.join(' ');
 }
 
 const SET = `EVAL "return redis.call('SET', KEYS[1], ARGV[1])" 1`;
