@@ -103,7 +103,7 @@ function findLostAcknowledgedWrites(
     const known = reasonToSurvive(write, evidence);
     if (known === undefined || dot === undefined) continue;
     const successors = writes.filter(
-      (other) => other.outcome !== 'not-applied' && other.seen && covers(other.seen, dot),
+      (other) => mayBeApplied(other) && other.seen && covers(other.seen, dot),
     );
     if (
       [write, ...successors].some(
@@ -352,12 +352,11 @@ function mayBePurged(write: WriteRecord, object: StoredObject, history: History)
  * (replication/quorum/retry-rules.ts).
  */
 function findWriteOf(writes: readonly WriteRecord[], sibling: Sibling): WriteRecord | undefined {
-  const tried = writes.filter((write) => write.outcome !== 'not-applied');
   const possible = findPossibleWrites(writes, sibling);
   return (
     possible.find((write) => write.dot !== undefined) ??
     possible[0] ??
-    tried.find(({ value, dot }) => {
+    writes.filter(mayBeApplied).find(({ value, dot }) => {
       const isSecond = dot !== undefined && !isSameNode(dot, sibling.dot);
       return sibling.isTombstone && value === undefined && isSecond;
     })
@@ -365,7 +364,11 @@ function findWriteOf(writes: readonly WriteRecord[], sibling: Sibling): WriteRec
 }
 
 function findPossibleWrites(writes: readonly WriteRecord[], sibling: Sibling): WriteRecord[] {
-  return writes.filter((write) => write.outcome !== 'not-applied' && isValueOf(write, sibling));
+  return writes.filter((write) => mayBeApplied(write) && isValueOf(write, sibling));
+}
+
+function mayBeApplied({ outcome }: WriteRecord): boolean {
+  return outcome !== 'not-applied';
 }
 
 /**
