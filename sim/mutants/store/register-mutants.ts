@@ -196,6 +196,18 @@ export const REGISTER_MUTANTS: readonly Mutant[] = [
     becomes: 'false',
   },
   {
+    name: 'a later write of a command is batched after its client has given up',
+    file: 'src/dynamo/replication/fast-path/batched-requests.ts',
+    text: 'client.hasGivenUp ||',
+    becomes: '',
+  },
+  {
+    name: 'a later write of a command is batched during a resumption',
+    file: 'src/dynamo/replication/fast-path/batched-requests.ts',
+    text: 'this.#target.gate.resumption !== undefined',
+    becomes: 'false',
+  },
+  {
     name: 'a quorum read takes a tentative local copy',
     file: 'src/dynamo/replication/quorum/quorum-reader.ts',
     text: 'replica.tentative.settle(at, reading)',

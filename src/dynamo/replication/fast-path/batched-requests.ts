@@ -28,10 +28,12 @@ import {
   type WriteRequest,
   type WrittenPut,
 } from '../../protocol/request.ts';
+import type { Gate } from '../load/admission.ts';
 import { NO_VALUE, UnversionedOutcomes } from './unversioned-outcomes.ts';
 
 /** The part of Store that runs requests. */
 export interface RequestTarget {
+  readonly gate: Pick<Gate, 'resumption'>;
   readonly plain: FastPathRequests;
   get(request: GetRequest): MaybePromise<GetOutcome>;
   write(request: WriteRequest): MaybePromise<WriteOutcome>;
@@ -156,6 +158,7 @@ export class BatchedRequests implements KeyRequests, PreparedReplies {
   #offer(index: number, change: Change | undefined): boolean {
     keySpan.pointAt(this.#keys.keyAt(index));
     if (keySpan.length > SMALL_PART_BYTES_MAX) return false;
+    if (change !== undefined && this.#mayBeAbandoned()) return false;
     this.#index = index;
     this.#isFinal = false;
     try {
@@ -166,6 +169,16 @@ export class BatchedRequests implements KeyRequests, PreparedReplies {
     }
     if (this.#isFinal) this.confirm(index);
     return true;
+  }
+
+  /**
+   * A write may start long after its command, behind other keys or a read from disk. Only the
+   * coordinator waits for the end of a resumption, and drops the write if its client has left.
+   */
+  #mayBeAbandoned(): boolean {
+    const { client } = this;
+    if (client === undefined) return false;
+    return client.hasGivenUp || this.#target.gate.resumption !== undefined;
   }
 
   #start(change: Change | undefined): boolean {

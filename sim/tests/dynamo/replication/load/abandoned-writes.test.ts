@@ -100,18 +100,35 @@ for (const [size, roles] of Object.entries(ROLES)) {
   });
 }
 
-test('an abandoned MSET that works key by key overwrites no newer value', async () => {
-  const s = await start(5, { keyspaces: [{ ...DEFAULT_KEYSPACE, order: 'key' }] });
-  const command = WRITES['write of two keys'];
-  const overwritten: Trial[] = [];
-  for (const role of ROLES[5]) {
-    for (const delayMs of DELAYS_MS) {
-      const trial = { ...role, command, delayMs };
-      if ((await abandon(s, trial)) !== 'new') overwritten.push(trial);
+for (const keyCount of [2, 300]) {
+  test(`an abandoned key-by-key MSET of ${keyCount} keys overwrites no newer value`, async () => {
+    const s = await start(5, { keyspaces: [{ ...DEFAULT_KEYSPACE, order: 'key' }] });
+    // The first key is written last, so in the large command it waits for the writes of other keys.
+    const pairs = Array.from({ length: keyCount - 1 }, (_, index) => `other${index} old`);
+    const command = `MSET KEY old ${pairs.join(' ')}`;
+    const overwritten: Omit<Trial, 'command'>[] = [];
+    for (const role of ROLES[5]) {
+      for (const delayMs of DELAYS_MS) {
+        const trial = { ...role, delayMs };
+        if ((await abandon(s, { ...trial, command })) !== 'new') overwritten.push(trial);
+      }
     }
-  }
-  deepEqual(overwritten, []);
-});
+    deepEqual(overwritten, []);
+  });
+
+  test(`a key-by-key MSET of ${keyCount} keys is completed for a client that waits`, async () => {
+    const s = await start(5, { keyspaces: [{ ...DEFAULT_KEYSPACE, order: 'key' }] });
+    const keys = ['k', ...Array.from({ length: keyCount - 1 }, (_, index) => `other${index}`)];
+    for (const delayMs of DELAYS_MS) {
+      const value = `after${delayMs}`;
+      const command = `MSET ${keys.map((key) => `${key} ${value}`).join(' ')}`;
+      const { reply, elsewhere } = await freezeDuring(s, { entry: 4, frozen: 4, command, delayMs });
+      equal(await s.world.settle(reply), 'OK', value);
+      await s.world.runFor(2_500);
+      deepEqual(await s.run(elsewhere, `MGET ${keys.join(' ')}`), Array(keyCount).fill(value));
+    }
+  });
+}
 
 test('a put that awaits a marked key during a freeze runs only if its client waits', async () => {
   for (const isAbandoned of [true, false]) {
