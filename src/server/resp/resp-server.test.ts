@@ -306,7 +306,8 @@ describe('RespServer replies', () => {
   });
 
   test('10,000 pipelined commands, with at most inFlightMax at once', async () => {
-    const server = await start();
+    // With a real clock, the client would seem to have timed out if the process stalled.
+    const server = await start({ clock: { ...nodeClock(), monotonicMs: () => 0 } });
     const raw = new RawClient(server);
     const numbers = Array.from({ length: 5_000 }, (_, i) => `k${i % 100}`);
     raw.send(numbers.map((key) => array('SET', key, key) + array('GET', key)).join(''));
