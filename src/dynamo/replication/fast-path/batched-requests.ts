@@ -140,17 +140,18 @@ export class BatchedRequests implements KeyRequests, PreparedReplies {
     const isAccepted = this.#offer(index, change);
     this.#mayWaitForKey = false;
     if (isAccepted) return;
-    const loading = this.#target.plain.load(this.#keyspace, keySpan);
-    if (loading === undefined) this.#runUnbatched(index, change);
-    else void this.#writeAfter(loading, index, change);
+    const { gate, plain } = this.#target;
+    const waiting = gate.resumption ?? plain.load(this.#keyspace, keySpan);
+    if (waiting === undefined) this.#runUnbatched(index, change);
+    else void this.#writeAfter(waiting, index, change);
   }
 
   waitForKey(): boolean {
     return this.#mayWaitForKey;
   }
 
-  async #writeAfter(loading: Promise<void>, index: number, change: Change): Promise<void> {
-    await loading;
+  async #writeAfter(waiting: Promise<void>, index: number, change: Change): Promise<void> {
+    await waiting;
     if (!this.#offer(index, change)) this.#runUnbatched(index, change);
   }
 
@@ -172,8 +173,9 @@ export class BatchedRequests implements KeyRequests, PreparedReplies {
   }
 
   /**
-   * A write may start long after its command, behind other keys or a read from disk. Only the
-   * coordinator waits for the end of a resumption, and drops the write if its client has left.
+   * A write may start long after its command, behind other keys or a read from disk. A batch does
+   * not check the client. So the write awaits the end of a resumption, and if the client has left,
+   * it goes to the coordinator, which drops it.
    */
   #mayBeAbandoned(): boolean {
     const { client } = this;

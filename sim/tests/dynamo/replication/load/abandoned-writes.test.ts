@@ -13,6 +13,8 @@ const TIMEOUT_MS = 1_000;
 const FREEZE_MS = 1_100;
 /** The times from the sending of a command to the freeze. A write takes about a millisecond. */
 const DELAYS_MS = isThorough ? [0, 0.1, 0.2, 0.3, 0.4, 0.6, 0.8, 1.2] : [0, 0.1];
+/** A command with 300 keys takes several rounds of writes, and the freeze may fall into any. */
+const LARGE_DELAYS_MS = [0.1, 0.4, 0.8, 1, 1.1, 1.2, 1.3, 1.5];
 
 const WRITES = {
   put: 'SET KEY old',
@@ -100,35 +102,50 @@ for (const [size, roles] of Object.entries(ROLES)) {
   });
 }
 
-for (const keyCount of [2, 300]) {
-  test(`an abandoned key-by-key MSET of ${keyCount} keys overwrites no newer value`, async () => {
-    const s = await start(5, { keyspaces: [{ ...DEFAULT_KEYSPACE, order: 'key' }] });
-    // The first key is written last, so in the large command it waits for the writes of other keys.
-    const pairs = Array.from({ length: keyCount - 1 }, (_, index) => `other${index} old`);
-    const command = `MSET KEY old ${pairs.join(' ')}`;
-    const overwritten: Omit<Trial, 'command'>[] = [];
-    for (const role of ROLES[5]) {
-      for (const delayMs of DELAYS_MS) {
-        const trial = { ...role, delayMs };
-        if ((await abandon(s, { ...trial, command })) !== 'new') overwritten.push(trial);
-      }
-    }
-    deepEqual(overwritten, []);
-  });
-
-  test(`a key-by-key MSET of ${keyCount} keys is completed for a client that waits`, async () => {
-    const s = await start(5, { keyspaces: [{ ...DEFAULT_KEYSPACE, order: 'key' }] });
-    const keys = ['k', ...Array.from({ length: keyCount - 1 }, (_, index) => `other${index}`)];
-    for (const delayMs of DELAYS_MS) {
-      const value = `after${delayMs}`;
-      const command = `MSET ${keys.map((key) => `${key} ${value}`).join(' ')}`;
-      const { reply, elsewhere } = await freezeDuring(s, { entry: 4, frozen: 4, command, delayMs });
-      equal(await s.world.settle(reply), 'OK', value);
-      await s.world.runFor(2_500);
-      deepEqual(await s.run(elsewhere, `MGET ${keys.join(' ')}`), Array(keyCount).fill(value));
-    }
-  });
+/** Returns an MSET of these keys. The first key is written last. */
+function msetOf(keys: readonly string[], value: string): string {
+  return `MSET ${keys.map((key) => `${key} ${value}`).join(' ')}`;
 }
+
+const KEY_BY_KEY: RedisClusterOptions = { keyspaces: [{ ...DEFAULT_KEYSPACE, order: 'key' }] };
+const MANY_KEYS = ['k', ...Array.from({ length: 299 }, (_, index) => `other${index}`)];
+
+test('an abandoned MSET that works key by key overwrites no newer value', async () => {
+  const s = await start(5, KEY_BY_KEY);
+  const command = WRITES['write of two keys'];
+  const overwritten: Trial[] = [];
+  for (const role of ROLES[5]) {
+    for (const delayMs of DELAYS_MS) {
+      const trial = { ...role, command, delayMs };
+      if ((await abandon(s, trial)) !== 'new') overwritten.push(trial);
+    }
+  }
+  deepEqual(overwritten, []);
+});
+
+test('the later keys of an abandoned MSET overwrite no newer value', async () => {
+  const s = await start(5, KEY_BY_KEY);
+  const command = msetOf(MANY_KEYS, 'old');
+  const overwritten: number[] = [];
+  for (const delayMs of LARGE_DELAYS_MS) {
+    const value = await abandon(s, { entry: 4, frozen: 4, command, delayMs });
+    if (value !== 'new') overwritten.push(delayMs);
+  }
+  deepEqual(overwritten, []);
+});
+
+test('the later keys of an MSET are written for a client that waits through a freeze', async () => {
+  const s = await start(5, KEY_BY_KEY);
+  for (const delayMs of LARGE_DELAYS_MS) {
+    const value = `after${delayMs}`;
+    const command = msetOf(MANY_KEYS, value);
+    const { reply, elsewhere } = await freezeDuring(s, { entry: 4, frozen: 4, command, delayMs });
+    equal(await s.world.settle(reply), 'OK', value);
+    await s.world.runFor(2_500);
+    const values = await s.run(elsewhere, `MGET ${MANY_KEYS.join(' ')}`);
+    deepEqual(values, Array(MANY_KEYS.length).fill(value));
+  }
+});
 
 test('a put that awaits a marked key during a freeze runs only if its client waits', async () => {
   for (const isAbandoned of [true, false]) {
