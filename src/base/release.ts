@@ -5,7 +5,7 @@
 //
 // Source: `metadata.version` of Kafka (KIP-778).
 
-export const OWN_RELEASE = 5;
+export const OWN_RELEASE = 6;
 
 /** The oldest release that can share a cluster with this release. */
 export const OLDEST_RELEASE = 4;
