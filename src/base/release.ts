@@ -13,9 +13,6 @@ export const OLDEST_RELEASE = 4;
 /** Stands for 0.3.0 and earlier releases, whose frames and topologies name no release. */
 export const UNNUMBERED_RELEASE = 3;
 
-/** The first release that reads introductions (protocol/wire/introduction.ts). */
-export const INTRODUCTIONS_RELEASE = 5;
-
 /** The first release that answers node/control/members/transfer-survey.ts. */
 export const TRANSFER_REPORTS_RELEASE = 5;
 

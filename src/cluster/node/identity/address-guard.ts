@@ -7,16 +7,13 @@
 // - A node whose place or address another process has serves no clients.
 //
 // The guard asks and answers with introductions (protocol/wire/introduction.ts), whose frames have
-// no other effect on this release. Release 0.4.0 sees only the request for its clock that follows a
-// question. Its reply reaches the asker only if it has accepted the asker's address.
+// no other effect.
 
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { type KvorumError, messageOf } from '../../../base/errors.ts';
 import type { Host, Sender, Timer } from '../../../base/host/host.ts';
 import { type Address, uuidFromBytes, uuidToBytes } from '../../../base/ids.ts';
-import { INTRODUCTIONS_RELEASE } from '../../../base/release.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
-import { NO_DISK_STATE } from '../../../dynamo/protocol/disk-state.ts';
 import {
   decodeIntroduction,
   encodeIntroduction,
@@ -28,7 +25,6 @@ import {
   readHeader,
   readMessage,
   writeHeader,
-  writeMessage,
 } from '../../../dynamo/protocol/wire/wire.ts';
 import type { RollbackDetector } from '../../../dynamo/replication/replica/recovery/rollback-detector.ts';
 import type { ClusterMap } from '../cluster-map.ts';
@@ -162,17 +158,13 @@ export class AddressGuard {
   }
 
   /** Sees every frame first, and returns whether it has no further effect. Throws BAD_BYTES. */
-  intercept(header: FrameHeader, messages: ByteReader, from: Sender): boolean {
+  intercept(header: FrameHeader, from: Sender): boolean {
     this.#ownAddress.isReachable = true;
     if (header.suffix === undefined && this.#move === undefined) return false;
     const { map } = this.#dependencies;
     if (header.clusterTag !== map.clusterTag) return false;
     const introduction = header.suffix && decodeIntroduction(header.suffix);
-    if (introduction === undefined) {
-      if (this.#move === undefined) return false;
-      if (header.release < INTRODUCTIONS_RELEASE) this.#readOldReply(header, messages, from);
-      return true;
-    }
+    if (introduction === undefined) return this.#move !== undefined;
     const isOwn = header.sender === map.selfNumber && introduction.process === this.#process;
     if (!isOwn) this.#handle(header, introduction, from);
     return true;
@@ -192,7 +184,7 @@ export class AddressGuard {
         return false;
       }
       // An empty node gets the addresses of the members, and takes the UUID if they fit its list.
-      const isEmpty = !hasUuid && identity.bytes !== undefined && this.#understands(header);
+      const isEmpty = !hasUuid && identity.bytes !== undefined;
       if (isEmpty || map.isRunning(member)) {
         this.#notify(header, from.address, 'member');
         return false;
@@ -336,15 +328,6 @@ export class AddressGuard {
     else this.#refuseUnlisted(header, from);
   }
 
-  #readOldReply(header: FrameHeader, messages: ByteReader, { address }: Sender): void {
-    if (messages.left === 0 || this.#dependencies.identity.conflictsWith(header.clusterUuid))
-      return;
-    const { kind, requestId } = readMessage(messages);
-    if (kind !== 'reply' || requestId !== this.#process) return;
-    const seen = header.diskStates?.receiver ?? NO_DISK_STATE;
-    this.#move?.recordMember(header, { address, seen, takenAt: undefined, hasDiverged: false });
-  }
-
   #refuseUnlisted(header: FrameHeader, { address }: Sender): void {
     const text = describeUnlistedCluster(this.#name, address);
     this.#refused.record({ kind: 'other-cluster', name: address, address, ...text });
@@ -369,17 +352,13 @@ export class AddressGuard {
     this.#refused.record({ kind: 'copied-disk', name, address, ...text });
   }
 
-  #understands({ release }: FrameHeader): boolean {
-    return release >= INTRODUCTIONS_RELEASE;
-  }
-
   /** Responds to a refused frame. */
   #notify(header: FrameHeader, address: Address, standing: Standing): void {
     const { clock, map } = this.#dependencies;
     const nowMs = clock.monotonicMs();
     const key = map.memberNumbered(header.sender) ?? -1;
     const isDue = nowMs - (this.#noticeMs.get(key) ?? Number.NEGATIVE_INFINITY) >= ROUND_MS;
-    if (!isDue || !this.#understands(header)) return;
+    if (!isDue) return;
     this.#noticeMs.set(key, nowMs);
     this.#send(address, { standing });
   }
@@ -411,8 +390,6 @@ export class AddressGuard {
       release: map.releases.own,
     };
     writeHeader(w, { ...sender, epoch: 0, clusterUuid: identity.bytes, suffix });
-    const request = { kind: 'read-clock' } as const;
-    if (parts.isQuestion) writeMessage(w, { kind: 'request', requestId: this.#process, request });
     send(to, w.view());
   }
 }

@@ -126,19 +126,18 @@ export class OwnMove {
     if (standing === 'member') {
       const isTaken = own?.isUp && own.peerAddress !== map.members[map.self]?.peerAddress;
       const takenAt = isTaken ? own.peerAddress : undefined;
-      this.recordMember(header, { address, seen, takenAt, hasDiverged });
+      this.#recordMember(header, { address, seen, takenAt, hasDiverged });
     } else if (header.sender !== map.selfNumber) this.#recordMover(header.sender, address, seen);
     this.addCandidates(members.filter(({ number }) => this.#mayBePresent(number)));
   }
 
   /** Records the answer of a running member. */
-  recordMember(
+  #recordMember(
     { clusterUuid: uuid, sender }: FrameHeader,
     answer: Pick<HeardMember, 'address' | 'seen' | 'takenAt' | 'hasDiverged'>,
   ): void {
     const map = this.#map;
     const { address, seen } = answer;
-    this.#tried.add(address);
     if (sender === map.selfNumber) {
       this.#originalAt = address;
       return;

@@ -384,7 +384,7 @@ export class RemotePeers implements Peers, Receiver {
       let isDetached = false;
       const header = readHeader(r);
       const guard = this.#handlers?.addressGuard;
-      if (guard === undefined || guard.intercept(header, r, from)) return;
+      if (guard === undefined || guard.intercept(header, from)) return;
       const member = this.#memberOf(header, from);
       if (member === 'unknown' && this.#unknownMembers.handleFrame(header, r, from)) return;
       if (typeof member === 'string')

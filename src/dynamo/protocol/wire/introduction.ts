@@ -1,6 +1,6 @@
 // An introduction, by which two processes find out whether they belong together before they
 // exchange messages (node/identity/address-guard.ts). It is the suffix of the release field in a
-// frame's header, which release 0.4.0 skips.
+// frame's header.
 //
 //   u8 1 │ u8 is a question │ u8 standing │ u32 process │ u8 has diverged │ bytes parent UUID
 //   varint count │ member*
