@@ -1,6 +1,7 @@
 // The clocks of a simulated machine. The hardware clock may run fast or slow (drift), and the wall
 // time may be off (skew) or jump; tests can change these at run time. Monotonic time has the same
-// drift, never jumps, and continues across crashes.
+// drift, never jumps, and continues across crashes. As on Linux, a slew by NTP changes the speed of
+// both clocks, and only the wall time counts the time for which the machine was suspended.
 
 import { withDistinctTimes } from '../../src/base/host/distinct-times.ts';
 import type { Clock, Timer } from '../../src/base/host/host.ts';
@@ -14,14 +15,20 @@ export const WALL_MS_AT_START = 1_767_225_600_000;
 /** Monotonic clocks start at a value that is neither round nor 0. */
 const MONOTONIC_MS_AT_START = 12_345.678;
 
+/** The greatest rate at which chrony slews a clock by default. */
+const NTP_SLEW_RATE = 1 / 12;
+
 /** The hardware clock and CPU utilization of a machine. This state survives crashes. */
 export class SimQuartz {
   readonly #events: SimEvents;
   #rate = 1;
+  #slewRate = 0;
+  #slewEnd: Timer | undefined;
+  #isSuspended = false;
   #skewMs = 0;
   /**
-   * Local time was `#anchorLocalMs` at world time `#anchorMs`, and has advanced at `#rate` since
-   * then.
+   * Local time was `#anchorLocalMs` at world time `#anchorMs`, and has advanced at `#rate` plus
+   * `#slewRate` since then, unless the machine is suspended.
    */
   #anchorLocalMs = 0;
   #anchorMs = 0;
@@ -36,7 +43,9 @@ export class SimQuartz {
 
   /** Milliseconds since the world began, as this clock counts them. */
   localMs(): number {
-    return this.#anchorLocalMs + (this.#events.nowMs - this.#anchorMs) * this.#rate;
+    if (this.#isSuspended) return this.#anchorLocalMs;
+    const rate = this.#rate + this.#slewRate;
+    return this.#anchorLocalMs + (this.#events.nowMs - this.#anchorMs) * rate;
   }
 
   monotonicMs(): number {
@@ -53,7 +62,7 @@ export class SimQuartz {
 
   /** Converts a duration on this clock to a duration in world time. */
   worldMs(localMs: number): number {
-    return localMs / this.#rate;
+    return localMs / (this.#rate + this.#slewRate);
   }
 
   /**
@@ -61,9 +70,42 @@ export class SimQuartz {
    * at most 200 ppm.
    */
   setDrift(ppm: number): void {
-    this.#anchorLocalMs = this.localMs();
-    this.#anchorMs = this.#events.nowMs;
+    this.#anchor();
     this.#rate = 1 + ppm / 1e6;
+  }
+
+  /**
+   * Lets both clocks gain `ms`, or lose it if it is negative, by running faster or slower by `rate`.
+   * It replaces an unfinished slew, and returns its duration in world time.
+   */
+  slew(ms: number, rate = NTP_SLEW_RATE): number {
+    const durationMs = Math.abs(ms) / rate;
+    this.#anchor();
+    this.#slewRate = Math.sign(ms) * rate;
+    this.#slewEnd?.cancel();
+    this.#slewEnd = this.#events.after(durationMs, 'slew ends', () => {
+      this.#anchor();
+      this.#slewRate = 0;
+    });
+    return durationMs;
+  }
+
+  /** Stops both clocks. See SimMachine.suspend(). */
+  suspend(): void {
+    this.#anchor();
+    this.#isSuspended = true;
+  }
+
+  /** Starts both clocks again, and moves the wall time forwards by the time of the suspension. */
+  wake(): void {
+    if (this.#isSuspended) this.jump(this.#events.nowMs - this.#anchorMs);
+    this.#anchor();
+    this.#isSuspended = false;
+  }
+
+  /** How far the wall time is ahead of the true time. */
+  get errorMs(): number {
+    return this.localMs() + this.#skewMs - this.#events.nowMs;
   }
 
   /** Sets the wall time to the local time plus `ms`. */
@@ -88,6 +130,11 @@ export class SimQuartz {
     this.#busyBeforeMs = this.busyMs();
     this.#busySinceMs = this.localMs();
     this.#busyShare = share;
+  }
+
+  #anchor(): void {
+    this.#anchorLocalMs = this.localMs();
+    this.#anchorMs = this.#events.nowMs;
   }
 }
 

@@ -126,6 +126,33 @@ test('skew, drift and jumps move wall time; monotonic time never goes back', asy
   equal(Math.round(clock.monotonicMs() - from), 2100);
 });
 
+test('a slew changes the speed of both clocks, and ends by itself', async () => {
+  const world = new SimWorld(1);
+  const { quartz } = world.node('n1');
+  const fromMs = quartz.monotonicMs();
+  equal(Math.round(quartz.slew(-1_000)), 12_000);
+  await world.runFor(6_000);
+  equal(Math.round(quartz.errorMs), -500);
+  await world.runFor(24_000);
+  equal(Math.round(quartz.errorMs), -1_000);
+  equal(Math.round(quartz.monotonicMs() - fromMs), 29_000);
+});
+
+test('only the wall clock counts the time for which a machine was suspended', async () => {
+  const world = new SimWorld(1);
+  const machine = world.node('n1');
+  const { clock } = machine.boot();
+  let firedMs = 0;
+  clock.after(1_000, () => {
+    firedMs = clock.wallMs();
+  });
+  machine.suspend();
+  await world.runFor(60_000);
+  machine.wake();
+  await world.runFor(2_000);
+  ok(Math.abs(firedMs - WALL_MS_AT_START - 61_000) <= 1, `${firedMs}`);
+});
+
 test("a timer follows its machine's clock, even when that clock is slowed", async () => {
   const world = new SimWorld(1);
   const { clock } = world.node('n1').boot();

@@ -121,6 +121,18 @@ export class SimMachine {
     this.#process?.resume();
   }
 
+  /** Puts the machine to sleep: its node is paused, and its monotonic clock stands still. */
+  suspend(): void {
+    this.pause();
+    this.quartz.suspend();
+  }
+
+  /** Ends a suspension. The wall clock has counted it, so it jumps against the monotonic clock. */
+  wake(): void {
+    this.quartz.wake();
+    this.resume();
+  }
+
   /** Replaces the disk with an empty disk. The machine must be down. */
   wipeDisk(): void {
     assert(this.#process === undefined, `${this.name} is down when its disk is replaced`);
