@@ -31,9 +31,6 @@ export const PRIMARY_SWITCH_RELEASE = 5;
 /** The first release that reads exclusive writes (unhiddenSiblings() in causality/siblings.ts). */
 export const EXCLUSIVE_WRITES_RELEASE = 5;
 
-/** The first release that reads the ranks of writes, and orders messages by them. */
-export const ORDERED_MESSAGES_RELEASE = 5;
-
 export function formatRelease(release: number): string {
   return `0.${release}.0`;
 }

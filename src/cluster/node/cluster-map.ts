@@ -12,7 +12,6 @@ import {
 } from '../../base/ids.ts';
 import type { LinkFault } from '../../base/link-fault.ts';
 import { isSameMachine, machineOf } from '../../base/process-names.ts';
-import { ORDERED_MESSAGES_RELEASE } from '../../base/release.ts';
 import type { SlotSet, SlotSpan } from '../../base/slot-set.ts';
 import { actorOf, compareDots } from '../../dynamo/causality/dot.ts';
 import type { VectorEntry, VersionVector } from '../../dynamo/causality/version-vector.ts';
@@ -50,7 +49,7 @@ const JOINT_START_WINDOW_MS = 2_000;
 
 export class ClusterMap implements ClusterView {
   /** Whether the server of this node publishes keyspace events. */
-  hasKeyspaceEvents = false;
+  ranksWrites = false;
   topology: PlacedTopology;
   readonly self: MemberIndex;
   readonly clusterTag: number;
@@ -119,10 +118,6 @@ export class ClusterMap implements ClusterView {
   get release(): number {
     const isAlone = this.present.length === 1 && this.present[0] === this.self;
     return isAlone ? this.releases.own : this.topology.release;
-  }
-
-  get ranksWrites(): boolean {
-    return this.hasKeyspaceEvents && this.hasRelease(ORDERED_MESSAGES_RELEASE);
   }
 
   hasRelease(release: number): boolean {

@@ -94,7 +94,7 @@ export class ServerLink {
   /** Opens the link. The node calls this when it can reach other nodes. */
   open(dependencies: NodeDependencies): void {
     this.#node = dependencies;
-    dependencies.map.hasKeyspaceEvents = this.#hasKeyspaceEvents;
+    dependencies.map.ranksWrites = this.#hasKeyspaceEvents;
     dependencies.ended.setListener(this.#onKeyExpired);
     dependencies.ended.setCopyListener(this.#onCopyExpired);
     dependencies.observers.onChange = this.#onChange;
@@ -124,7 +124,7 @@ export class ServerLink {
 
   set hasKeyspaceEvents(isOn: boolean) {
     this.#hasKeyspaceEvents = isOn;
-    if (this.#node !== undefined) this.#node.map.hasKeyspaceEvents = isOn;
+    if (this.#node !== undefined) this.#node.map.ranksWrites = isOn;
   }
 
   /** Sets the listener for keys that expire in the slots that this node leads. */

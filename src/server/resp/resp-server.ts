@@ -235,7 +235,7 @@ class ListeningServer implements RespServer, RespServerInfo {
     this.tracking = new Tracking(options.store, options, (id) => this.findSession(id));
     this.settings = new SharedSettings(this, options.store, options.clock);
     this.oversizedMessages = new OversizedMessages(servers);
-    handleChannelCalls(servers, this.channels, this.publisher.inbox);
+    handleChannelCalls(servers, this.channels);
     handleScriptCalls(servers, this.scripts);
     handleClientCalls(servers, this);
     options.store.transactions.setRunner(runnerOf(this, options.store));

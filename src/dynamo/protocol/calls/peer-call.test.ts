@@ -20,8 +20,6 @@ import { RELAY } from '../../../redis/services/pubsub/detours.ts';
 import {
   COUNT_SUBSCRIBERS,
   LIST_SUBSCRIPTIONS,
-  PUBLISH,
-  PUBLISH_EVENTS,
 } from '../../../redis/services/pubsub/server-requests.ts';
 import {
   ACQUIRE,
@@ -82,11 +80,6 @@ function sample<Request, Response>(
 
 /** Release 0.4.0 sends and expects these bytes for the calls that it has. */
 const SAMPLES = {
-  publish: sample(
-    PUBLISH,
-    [{ scope: 'shardChannels', channel: a, message: b }, '00 02 0161 0162'],
-    [300, 'ac02'],
-  ),
   'count-subscribers': sample(
     COUNT_SUBSCRIBERS,
     [{ scope: 'channels', names: [a, b] }, '01 00 02 0161 0162'],
@@ -96,11 +89,6 @@ const SAMPLES = {
     LIST_SUBSCRIPTIONS,
     ['patterns', '02 01'],
     [Buffer.of(1, 1, 0x61), '01 0161'],
-  ),
-  'publish-events': sample(
-    PUBLISH_EVENTS,
-    [[{ channel: a, message: b }], '03 00 0161 0162'],
-    [null, ''],
   ),
   'watch-writes': sample(
     WATCH_WRITES,

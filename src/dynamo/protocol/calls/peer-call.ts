@@ -14,10 +14,8 @@ import type { Codec } from '../field-codec.ts';
 
 /** A new call takes a number above 91, because earlier releases have used some of the gaps. */
 export const CALL_KINDS = {
-  publish: 0,
   'count-subscribers': 1,
   'list-subscriptions': 2,
-  'publish-events': 3,
   'watch-writes': 5,
   'report-writes': 6,
   'exchange-settings': 7,

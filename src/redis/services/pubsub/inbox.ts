@@ -18,7 +18,7 @@ import { CommitOrder } from './commit-order.ts';
 import { DeliveredRanks } from './delivered-ranks.ts';
 import type { Detours } from './detours.ts';
 import type { OpenCommands } from './open-commands.ts';
-import { type Message, NO_CONNECTION, NO_RANKS, type Publication } from './publication.ts';
+import { NO_CONNECTION, NO_RANKS, type Publication } from './publication.ts';
 import { ReportedExpiries } from './reported-expiries.ts';
 import { type SourceListener, Sources } from './sources.ts';
 import { ALL_TOPICS, findTopicsOf, TOPIC } from './topics.ts';
@@ -76,11 +76,6 @@ export class Inbox implements SourceListener {
     const { channel, scope, text } = message;
     const copy = { scope, channel: Buffer.from(channel), text: Buffer.from(text) };
     return this.onPublication({ ...publication, message: copy });
-  }
-
-  /** Like addLocal(), for a message in the form of an earlier release. */
-  addUnordered(message: Message): number {
-    return this.addLocal({ connection: NO_CONNECTION, ranks: NO_RANKS, message, isCounted: true });
   }
 
   onPublication(publication: Publication): number {

@@ -6,7 +6,6 @@
 
 import { type Clock, type Host, sleep } from '../../../base/host/host.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
-import { ORDERED_MESSAGES_RELEASE } from '../../../base/release.ts';
 import { TickEndQueue } from '../../../base/tick-end-queue.ts';
 import type { ServerLink } from '../../../cluster/node/server-link.ts';
 import type { Store } from '../../../cluster/node/store.ts';
@@ -21,11 +20,8 @@ import { OpenCommands } from './open-commands.ts';
 import { type CountListener, OutgoingStream, type StreamDependencies } from './outgoing-stream.ts';
 import { type Message, NO_RANKS, type Publication } from './publication.ts';
 import type { RemoteSubscribers } from './remote-subscribers.ts';
-import { PUBLISH } from './server-requests.ts';
 import { toDestination } from './subscription-summary.ts';
 
-/** A busy node can stall for seconds without being down, and its subscribers still count. */
-export const AWAITING_SLOW_NODES = { budgetMs: 5_000 };
 /** How long a node that stops waits for its last batches to be accepted. */
 const FAREWELL_MS = 1_000;
 const FAREWELL_POLL_MS = 1;
@@ -90,10 +86,6 @@ export class Publisher {
   /** Publishes a message whose receivers nobody counts. */
   send(connection: number, message: Message, ranks = NO_RANKS): void {
     const nodes = this.#route(message);
-    if (!this.#isOrdering) {
-      void this.#sendUnordered(message, nodes);
-      return;
-    }
     const publication = { connection, ranks, message, isCounted: false };
     for (const node of nodes) this.#addRemote(node, publication);
     this.#addLocal(publication);
@@ -102,7 +94,6 @@ export class Publisher {
   /** Publishes a message, and returns the number of its receivers on the nodes that respond. */
   sendAndCount(connection: number, message: Message): MaybePromise<number> {
     const nodes = this.#route(message);
-    if (!this.#isOrdering) return this.#sendUnordered(message, nodes);
     const publication = { connection, ranks: NO_RANKS, message, isCounted: true };
     let total = this.#addLocal(publication);
     let missingCount = nodes.length;
@@ -135,7 +126,7 @@ export class Publisher {
 
   /** Disconnects the subscribers of these topics, because a write has no known outcome. */
   reportLoss(topics: number): void {
-    if (topics === 0 || !this.#isOrdering) return;
+    if (topics === 0) return;
     for (const stream of this.#listStreams()) stream.reportLoss(topics);
     this.inbox.onLoss(topics, 'the outcome of a write is unknown');
   }
@@ -153,10 +144,6 @@ export class Publisher {
       await sleep(this.#clock, FAREWELL_POLL_MS);
     }
     for (const stream of this.#streams.values()) stream.close();
-  }
-
-  get #isOrdering(): boolean {
-    return this.#servers.hasRelease(ORDERED_MESSAGES_RELEASE);
   }
 
   #route({ channel, scope }: Message): number[] {
@@ -196,17 +183,8 @@ export class Publisher {
     return count === 0 ? { ...publication, ranks: transaction.ranks } : publication;
   }
 
-  /** Sends a message in the form that the members of an earlier release understand. */
-  #sendUnordered(message: Message, nodes: readonly number[]): MaybePromise<number> {
-    const { channel, scope, text } = message;
-    const request = PUBLISH.encode({ scope, channel, message: text });
-    const forwarded = this.#servers.broadcast(request, { ...AWAITING_SLOW_NODES, nodes });
-    const local = this.inbox.addUnordered(message);
-    return forwarded?.then((counts) => counts.reduce((sum, count) => sum + count, local)) ?? local;
-  }
-
   #listStreams(): OutgoingStream[] {
-    return this.#isOrdering ? this.#servers.others.map((node) => this.#streamTo(node)) : [];
+    return this.#servers.others.map((node) => this.#streamTo(node));
   }
 
   #streamTo(node: number): OutgoingStream {

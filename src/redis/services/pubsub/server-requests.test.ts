@@ -13,8 +13,6 @@ import {
   COUNT_SUBSCRIBERS,
   handleChannelCalls,
   LIST_SUBSCRIPTIONS,
-  PUBLISH,
-  PUBLISH_EVENTS,
   sumOf,
 } from './server-requests.ts';
 
@@ -35,26 +33,18 @@ function listening(...topics: readonly (readonly [Scope, Buffer])[]) {
   const listener = new RecordingListener();
   for (const [scope, name] of topics) channels.join(listener, scope, name);
   const link = new ServerLink();
-  handleChannelCalls(link, channels, {
-    addUnordered: ({ channel, scope, text }) => channels.publish(scope, channel, text),
-  });
+  handleChannelCalls(link, channels);
   return { link, channels, listener };
 }
 
 const REQUESTS = {
-  publish: PUBLISH.encode({ scope: 'channels', channel: news, message: other }),
-  sharded: PUBLISH.encode({ scope: 'shardChannels', channel: other, message: news }),
   count: COUNT_SUBSCRIBERS.encode({ scope: 'channels', names: [other, news] }),
   names: LIST_SUBSCRIPTIONS.encode('patterns'),
-  events: PUBLISH_EVENTS.encode([{ channel: news, message: other }]),
 };
 
 it('a message is delivered for each channel and pattern that it matches', () => {
-  const { link, channels, listener } = listening(
-    ['channels', news],
-    ['patterns', Buffer.from('n*')],
-  );
-  assert.equal(callLink(link, REQUESTS.publish), 2);
+  const { channels, listener } = listening(['channels', news], ['patterns', Buffer.from('n*')]);
+  assert.equal(channels.publish('channels', news, other), 2);
   assert.deepEqual(listener.received, [
     ['message', news, other],
     ['pmessage', Buffer.from('n*'), news, other],
@@ -70,12 +60,6 @@ it('counts are added up, and names are collected', () => {
   assert.equal(names.toString('hex'), '0102ff00');
   assert.deepEqual(sumOf([1, 1], [counts, counts]), [1, 3]);
   assert.deepEqual([...allNames(['news'], [names, names])], [news, other, other]);
-});
-
-it('events are delivered', () => {
-  const { link, listener } = listening(['channels', news]);
-  callLink(link, REQUESTS.events);
-  assert.deepEqual(listener.received, [['message', news, other]]);
 });
 
 it('a malformed request is rejected', () => {

@@ -1,14 +1,8 @@
-// The calls between nodes that describe subscriptions, and the calls that deliver messages while a
-// member has a release before ORDERED_MESSAGES_RELEASE.
+// The calls between nodes that describe subscriptions.
 
 import { ByteReader, storeVarint, VARINT_BYTES_MAX } from '../../../base/bytes.ts';
 import type { ServerLink } from '../../../cluster/node/server-link.ts';
-import {
-  EMPTY,
-  prefixed,
-  REMAINING_BYTES,
-  repeated,
-} from '../../../dynamo/protocol/calls/call-codecs.ts';
+import { REMAINING_BYTES, repeated } from '../../../dynamo/protocol/calls/call-codecs.ts';
 import { PeerCall } from '../../../dynamo/protocol/calls/peer-call.ts';
 import {
   BYTES,
@@ -21,7 +15,6 @@ import {
 } from '../../../dynamo/protocol/field-codec.ts';
 import { type ChannelScope, SCOPES } from '../../sessions/listener.ts';
 import type { Channels } from './channels.ts';
-import type { Inbox } from './inbox.ts';
 
 const SCOPE = enumCodec(SCOPES, 'subscription');
 export const CHANNEL_SCOPE = checked(
@@ -29,17 +22,7 @@ export const CHANNEL_SCOPE = checked(
   (scope) => scope !== 'patterns',
   'a message published to a pattern',
 ) as Codec<ChannelScope>;
-const EVENT = record({ channel: BYTES, message: BYTES });
 
-/** Returns how often the message was delivered. */
-export const PUBLISH = new PeerCall('publish', {
-  request: record({ scope: CHANNEL_SCOPE, channel: BYTES, message: BYTES }),
-  response: VARINT,
-});
-export const PUBLISH_EVENTS = new PeerCall('publish-events', {
-  request: prefixed(SCOPES.indexOf('channels'), repeated(EVENT)),
-  response: EMPTY,
-});
 /** Returns the number of subscribers for each name. */
 export const COUNT_SUBSCRIBERS = new PeerCall('count-subscribers', {
   request: record({ scope: SCOPE, names: list(BYTES) }),
@@ -54,19 +37,7 @@ export const LIST_SUBSCRIPTIONS = new PeerCall('list-subscriptions', {
   response: REMAINING_BYTES,
 });
 
-export function handleChannelCalls(
-  servers: ServerLink,
-  channels: Channels,
-  inbox: Pick<Inbox, 'addUnordered'>,
-): void {
-  servers.handle(PUBLISH, ({ scope, channel, message }) => {
-    return inbox.addUnordered({ scope, channel, text: message });
-  });
-  servers.handle(PUBLISH_EVENTS, (events) => {
-    for (const { channel, message } of events) {
-      inbox.addUnordered({ scope: 'channels', channel, text: message });
-    }
-  });
+export function handleChannelCalls(servers: ServerLink, channels: Channels): void {
   servers.handle(COUNT_SUBSCRIBERS, ({ scope, names }) => {
     return names.map((name) => channels.count(scope, name));
   });

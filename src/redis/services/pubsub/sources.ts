@@ -9,7 +9,6 @@
 import { ByteReader } from '../../../base/bytes.ts';
 import { type Clock, sleep, type Timer } from '../../../base/host/host.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
-import { ORDERED_MESSAGES_RELEASE } from '../../../base/release.ts';
 import type { ServerLink } from '../../../cluster/node/server-link.ts';
 import { type Batch, CONFIRM, type Confirmation, DELIVER } from './delivery-calls.ts';
 import { ATTEMPTS_MAX, type Detours } from './detours.ts';
@@ -260,7 +259,6 @@ export class Sources {
   }
 
   #askQuietNodes(): void {
-    if (!this.#servers.hasRelease(ORDERED_MESSAGES_RELEASE)) return;
     for (const node of this.#servers.others) this.#sourceOf(node);
     const quietSinceMs = this.#clock.monotonicMs() - QUIET_MS;
     for (const [node, source] of this.#sources) {

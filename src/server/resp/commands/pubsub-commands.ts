@@ -29,7 +29,6 @@ import {
   checkChannelName,
   DEFAULT_SUBSCRIPTION_LIMITS,
 } from '../../../redis/services/pubsub/channels.ts';
-import { AWAITING_SLOW_NODES } from '../../../redis/services/pubsub/publisher.ts';
 import {
   allNames,
   COUNT_SUBSCRIBERS,
@@ -57,6 +56,8 @@ const SUBSCRIPTION: RowTraits = {
 };
 
 const LISTENING_FLAGS = 'pubsub noscript loading stale';
+/** A busy node can stall for seconds without being down, and its subscribers still count. */
+const AWAITING_SLOW_NODES = { budgetMs: 5_000 };
 /** Number of names per part of a long reply. */
 const PIECE_NAMES = 10_000;
 const CATEGORIES = '@pubsub @slow';

@@ -3,7 +3,6 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { withNextEpoch } from '../../../../../src/cluster/topology/steps.ts';
 import { DEFAULT_KEYSPACE } from '../../../../../src/dynamo/protocol/keyspace.ts';
 import { type RedisClient, ReplyError, type Word } from '../../../../cluster/redis-client.ts';
 import type { RedisClusterOptions } from '../../../../cluster/redis-cluster.ts';
@@ -261,18 +260,4 @@ test('a message that has arrived precedes the confirmation of an UNSUBSCRIBE', a
   });
   await s.world.runFor(DELIVERY_MS);
   equal(countAtReply, 1);
-});
-
-test('messages are ordered once all members of an earlier release are upgraded', async () => {
-  const s = await start(3, { release: 4 });
-  const subscribers = await subscribe(s, 'SUBSCRIBE news');
-  equal(await s.run('n2', 'PUBLISH news plain'), 2);
-  await s.send('n2', 'EVAL', COUNT, 1, 'old');
-  deepEqual(await collect(s, subscribers), Array(2).fill(['plain', '1']));
-  s.cluster.release = 5;
-  for (const name of s.cluster.names) await s.restart(name);
-  equal((await s.world.settle(s.cluster.change(withNextEpoch))).kind, 'decided');
-  const isUpgraded = () => s.cluster.running().every((node) => node.topology.release === 5);
-  await s.world.pollUntil(isUpgraded, CHANGE_MS);
-  await expectCounting(s, { rounds: 20, commandsOf: () => [['EVAL', COUNT, 1, 'new']] });
 });
