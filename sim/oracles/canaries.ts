@@ -5,7 +5,6 @@
 import { ByteReader, ByteWriter } from '../../src/base/bytes.ts';
 import type { DiskFile, Endpoint, Host, Receiver, Sender } from '../../src/base/host/host.ts';
 import { type Address, SLOT_COUNT, type Slot } from '../../src/base/ids.ts';
-import { EXCLUSIVE_WRITES_RELEASE } from '../../src/base/release.ts';
 import { SlotSet } from '../../src/base/slot-set.ts';
 import { EMPTY_VECTOR } from '../../src/dynamo/causality/version-vector.ts';
 import {
@@ -156,9 +155,8 @@ export const CANARIES: readonly Canary[] = [
     caughtAs: /^(came back|stale): .*1\/blind/,
     options: {
       saboteur: (host) => tampering(host, { say: withoutContexts }),
-      // An exclusive put hides an earlier put even without a report, so the defect would not show.
-      release: EXCLUSIVE_WRITES_RELEASE - 1,
-      faultProfile: onlyFaults('hasSlowNetwork'),
+      // An exclusive put hides an earlier put without a report, unless its clock is behind.
+      faultProfile: onlyFaults('hasSlowNetwork', 'hasSkewedClocks'),
       load: { pipelines: 6, thinkMs: [5, 30] },
     },
   },

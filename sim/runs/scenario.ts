@@ -87,8 +87,6 @@ export interface ScenarioOptions {
   readonly stopsAt?: RegExp | undefined;
   /** Overrides for `DEFAULT_LOAD`. */
   readonly load?: Partial<Load> | undefined;
-  /** The release that the nodes act as; this release by default. */
-  readonly release?: number;
   /** Overrides the randomly chosen number of nodes. */
   readonly nodes?: number | undefined;
   /** Overrides parts of the randomly generated fault profile. */

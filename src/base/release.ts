@@ -8,28 +8,10 @@
 export const OWN_RELEASE = 6;
 
 /** The oldest release that can share a cluster with this release. */
-export const OLDEST_RELEASE = 4;
+export const OLDEST_RELEASE = 5;
 
 /** Stands for 0.3.0 and earlier releases, whose frames and topologies name no release. */
 export const UNNUMBERED_RELEASE = 3;
-
-/** The first release that answers node/control/members/transfer-survey.ts. */
-export const TRANSFER_REPORTS_RELEASE = 5;
-
-/** The first release that compares only the keys that have changed since a sync point. */
-export const SYNC_POINTS_RELEASE = 5;
-
-/** The first release that sends slots as tables (replication/transfer/). */
-export const TABLE_TRANSFER_RELEASE = 5;
-
-/** The first release that replicates the size limit like any other setting. */
-export const LIMIT_SETTINGS_RELEASE = 5;
-
-/** The first release that answers `finish-writes` (replication/replica/primary-switch.ts). */
-export const PRIMARY_SWITCH_RELEASE = 5;
-
-/** The first release that reads exclusive writes (unhiddenSiblings() in causality/siblings.ts). */
-export const EXCLUSIVE_WRITES_RELEASE = 5;
 
 export function formatRelease(release: number): string {
   return `0.${release}.0`;
@@ -47,7 +29,7 @@ export function explainOldRelease(node: string, clusterRelease: number) {
   const fix =
     clusterRelease >= OLDEST_RELEASE
       ? `Start it with release ${needed}, which all members have run.`
-      : `Stop all nodes and start them with release ${formatRelease(OWN_RELEASE)}, ` +
+      : 'Stop all nodes and start them with the release of the newest node, ' +
         `or upgrade the older nodes to ${needed} first.`;
   return { why, fix };
 }

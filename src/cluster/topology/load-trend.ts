@@ -122,7 +122,7 @@ export const DISK_USAGE_THRESHOLDS = { high: 0.75, goal: 0.6, low: 0.6 } as cons
 const SATURATED_LATE_MS = { rejecting: 25, serving: 100 } as const;
 /** Maximum time that one sample counts for, however late it is, in units of `upAfterMs`. */
 const SAMPLE_WEIGHT_MAX = 1 / 12;
-/** An overload ends after this time without rejections. Release 0.4.0 reports them only briefly. */
+/** An overload ends after this time without rejections. */
 const OVERLOAD_GAP_MS = 3_000;
 /** Rejections count as lasting after this time, in units of `upAfterMs`. */
 const OVERLOAD_DURATION = 1 / 4;
@@ -253,8 +253,8 @@ export function diskUsageFraction(loads: readonly Load[]): number {
 }
 
 /**
- * The delay stands in for the time that a node waits for a processor, which release 0.4.0 and
- * some systems leave out of `busyPercent`. For `requestsMax`, see TrendRules.
+ * The delay stands in for the time that a node waits for a processor, which some systems
+ * leave out of `busyPercent`. For `requestsMax`, see TrendRules.
  */
 export function utilizationOf(load: Load, requestsMax: number | undefined): number {
   const { busyPercent = 0, lateMs, refusedPerSecond, requestsPerSecond } = load;

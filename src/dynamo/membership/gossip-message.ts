@@ -91,8 +91,8 @@ export interface Load {
   /** Rate of reads and writes that the member has coordinated since its previous round. */
   readonly requestsPerSecond: number;
   /**
-   * Event-loop utilization in per cent, including the wait for a processor, which release 0.4.0
-   * leaves out. Undefined if no heartbeat was received yet.
+   * Event-loop utilization in per cent, including the wait for a processor. Undefined if no
+   * heartbeat was received yet.
    */
   readonly busyPercent: number | undefined;
   /**
@@ -107,7 +107,7 @@ export interface Load {
   readonly hints: number;
   /** Number of replica groups that the member leads without making progress. */
   readonly stalledGroups: number;
-  /** Absent if no heartbeat was received yet, or if the member runs release 0.4.0 or earlier. */
+  /** Absent if no heartbeat was received yet. */
   readonly report?: SelfReport;
 }
 

@@ -104,7 +104,7 @@ export class MemberTable {
       this.refute(heartbeat);
       return undefined;
     }
-    this.#heartbeats[index] = withLatestReport(heartbeat, this.of(index));
+    this.#heartbeats[index] = heartbeat;
     return index;
   }
 
@@ -189,14 +189,6 @@ export class MemberTable {
 interface Gap {
   readonly index: number;
   readonly gap: number;
-}
-
-/** A node of release 0.4.0 relays heartbeats without their reports. */
-function withLatestReport(heartbeat: Heartbeat, known: Heartbeat): Heartbeat {
-  const { report } = known.load;
-  const isStripped = heartbeat.load.report === undefined && report !== undefined;
-  if (!isStripped || heartbeat.generation !== known.generation) return heartbeat;
-  return { ...heartbeat, load: { ...heartbeat.load, report } };
 }
 
 function stampOf({ member, generation, version, hasLeft }: Heartbeat): Stamp {

@@ -1,18 +1,11 @@
 // The size limit of the Redis databases among the settings that CONFIG SET has changed.
 //
-// Releases up to 0.4.0 keep these three settings apart, as numbers: in the file `size-limit`, and
-// in the messages of usage-exchange.ts. This file also converts from and to that form.
+// Releases up to 0.4.0 have stored these three settings apart, as numbers, in the file
+// `size-limit`. This file also converts from that form.
 
-import {
-  LIMIT_FIELDS,
-  type LimitRegister,
-} from '../../../dynamo/protocol/messages/usage-messages.ts';
+import type { LimitRegister } from '../../../dynamo/protocol/messages/usage-messages.ts';
 import type { Register, SettingRegisters } from '../../../dynamo/protocol/setting-registers.ts';
-import {
-  EVICTION_POLICIES,
-  type EvictionPolicy,
-  type SizeLimit,
-} from '../../../dynamo/protocol/size-limit.ts';
+import { EVICTION_POLICIES, type SizeLimit } from '../../../dynamo/protocol/size-limit.ts';
 
 const NAMES = { bytes: 'maxmemory', policy: 'maxmemory-policy', samples: 'maxmemory-samples' };
 
@@ -33,14 +26,4 @@ export function readLimit(settings: SettingRegisters, configured: SizeLimit): Si
 export function fromLimitRegister({ field, value, timeMs }: LimitRegister): Register {
   const text = String(field === 'policy' ? EVICTION_POLICIES[value] : value);
   return { name: NAMES[field], value: text, timeMs };
-}
-
-export function listLimitRegisters(settings: SettingRegisters): LimitRegister[] {
-  return LIMIT_FIELDS.flatMap((field) => {
-    const register = settings.get(NAMES[field]);
-    if (register === undefined) return [];
-    const policyIndex = EVICTION_POLICIES.indexOf(register.value as EvictionPolicy);
-    const value = field === 'policy' ? policyIndex : Number(register.value);
-    return { field, value, timeMs: register.timeMs };
-  });
 }

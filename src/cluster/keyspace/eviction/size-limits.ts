@@ -10,7 +10,6 @@
 import type { KvorumError } from '../../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
-import { LIMIT_SETTINGS_RELEASE } from '../../../base/release.ts';
 import type { PlainObject } from '../../../dynamo/causality/plain-object.ts';
 import type { Rank } from '../../../dynamo/causality/rank.ts';
 import type { StoredObject } from '../../../dynamo/causality/stored-object.ts';
@@ -19,7 +18,6 @@ import { sharesSizeLimit } from '../../../dynamo/protocol/keyspace.ts';
 import {
   type KeyAccesses,
   LIMIT_FIELDS,
-  type LimitRegister,
   SHARED_SCOPE,
   type Usage,
   type UsageReply,
@@ -36,12 +34,7 @@ import { AccessTable, hashKey, type KeyBytes, withWrite } from './access-table.t
 import { KeyEvictor } from './evict-key.ts';
 import { KeyMetadata, type ListBudget } from './key-lists.ts';
 import { describeObject, describePlain } from './key-sizes.ts';
-import {
-  fromLimitRegister,
-  isLimitSetting,
-  listLimitRegisters,
-  readLimit,
-} from './limit-settings.ts';
+import { isLimitSetting, readLimit } from './limit-settings.ts';
 import { LimitedKeys, type LimitedKeysDependencies } from './limited-keys.ts';
 import { LEDGER_BYTES } from './slot-ledger.ts';
 import { UsageExchange } from './usage-exchange.ts';
@@ -68,8 +61,6 @@ export interface Limits {
   limitOf(keyspace: KeyspaceNumber): SizeLimit;
   /** Resolves when statuses() is up to date. Returns undefined if there is no limit. */
   refresh(): Promise<void> | undefined;
-  /** Exchanges the settings of the shared limit with the members of release 0.4.0, if any. */
-  informEarlierRelease(): Promise<void> | undefined;
   /**
    * Records a client's access to a key. A SET needs no record, because the copy stores its write
    * time.
@@ -112,7 +103,6 @@ export const NO_LIMITS: Limits = {
   statuses: () => [{ ...NO_SIZE_LIMIT, keyspace: undefined, usedBytes: 0, evictedKeys: 0 }],
   limitOf: () => NO_SIZE_LIMIT,
   refresh: () => undefined,
-  informEarlierRelease: () => undefined,
   touch: () => undefined,
   accessesOf: async (_, __, ageMs) => withWrite(undefined, ageMs),
   withRoom: (_, __, write) => write(undefined),
@@ -149,9 +139,8 @@ export class SizeLimits implements Limits, SizeListener {
     this.#configured = configured;
     this.#budget = { usedBytes: 0, bytesMax: context.engine.memory.indexBytesMax / 2 };
     this.#exchange = new UsageExchange(context, {
-      registers: () => this.#listRegistersToSend(),
       beginPoll: () => this.#beginPoll(),
-      onReply: (reply) => this.#merge(reply),
+      onReply: (reply) => this.#recordAccesses(reply),
     });
     this.#dependencies = {
       context,
@@ -228,15 +217,6 @@ export class SizeLimits implements Limits, SizeListener {
   refresh(): Promise<void> | undefined {
     const isLimited = this.#all.some(({ limit }) => limit.bytes > 0);
     return isLimited ? this.#refreshWithin(STATUS_TIMEOUT_MS) : undefined;
-  }
-
-  informEarlierRelease(): Promise<void> | undefined {
-    return this.#listRegistersToSend().length > 0 ? this.#exchange.refresh() : undefined;
-  }
-
-  #listRegistersToSend(): LimitRegister[] {
-    const isUpgraded = this.#context.view.hasRelease(LIMIT_SETTINGS_RELEASE);
-    return isUpgraded ? [] : listLimitRegisters(this.#settings);
   }
 
   touch(keyspace: KeyspaceNumber, key: KeyBytes): void {
@@ -326,11 +306,10 @@ export class SizeLimits implements Limits, SizeListener {
   /** Handles a usage request from the node numbered `sender`. */
   respond(request: UsageRequest, sender: number): UsageReply {
     const { clock, view } = this.#context;
-    this.#merge(request);
+    this.#recordAccesses(request);
     this.#update();
     return {
       kind: 'usage',
-      registers: this.#listRegistersToSend(),
       accesses: this.#exchange.takeAccesses(view.memberNumbered(sender)),
       usages: this.#all.filter(({ limit }) => limit.bytes > 0).map((keys) => keys.report()),
       probed: request.probe ? this.#table?.lookUp(request.probe, clock.monotonicMs()) : undefined,
@@ -356,8 +335,7 @@ export class SizeLimits implements Limits, SizeListener {
     });
   }
 
-  #merge({ registers, accesses }: UsageRequest | UsageReply): void {
-    this.#settings.merge(registers.map(fromLimitRegister));
+  #recordAccesses({ accesses }: UsageRequest | UsageReply): void {
     const nowMs = this.#context.clock.monotonicMs();
     for (let at = 0; at < accesses.length; at += 4) {
       this.#table?.record(accesses.readUInt32BE(at), nowMs);

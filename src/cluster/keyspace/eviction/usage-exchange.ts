@@ -6,21 +6,16 @@
 import { ByteWriter } from '../../../base/bytes.ts';
 import type { Timer } from '../../../base/host/host.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
-import type {
-  LimitRegister,
-  Usage,
-  UsageReply,
-} from '../../../dynamo/protocol/messages/usage-messages.ts';
+import type { Usage, UsageReply } from '../../../dynamo/protocol/messages/usage-messages.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 
 export interface ExchangeListener {
-  registers(): readonly LimitRegister[];
   /**
    * Called when a poll begins. The returned callback receives the usage of the other nodes when
    * the poll ends.
    */
   beginPoll(): (usages: readonly Usage[]) => void;
-  /** Merges the settings and the accesses of a response. */
+  /** Merges the accesses of a response. */
   onReply(reply: UsageReply): void;
 }
 
@@ -104,9 +99,8 @@ export class UsageExchange {
    */
   async exchangeWith(member: MemberIndex, probe = 0): Promise<UsageReply | undefined> {
     const { peers } = this.#context;
-    const registers = this.#listener.registers();
     const accesses = this.takeAccesses(member);
-    const request = { kind: 'exchange-usage', registers, accesses, probe } as const;
+    const request = { kind: 'exchange-usage', accesses, probe } as const;
     return await new Promise((resolve) => {
       peers.sendRequest([member], {
         request,

@@ -1,5 +1,4 @@
-// Lists the objects of a range of slots for a backup or an export. A node of release 0.4.0 also
-// fills its slots with these requests.
+// Lists the objects of a range of slots for a backup or an export.
 
 import { BatchItems } from '../../../dynamo/protocol/messages/batch-items.ts';
 import type { CopiesReply, CopyRequest } from '../../../dynamo/protocol/messages/messages.ts';

@@ -132,7 +132,7 @@ function readReport(map: ClusterMap, member: MemberIndex): HealthCondition[] {
   const reported = listReported(load).map((kind) => describeReported(kind, name));
   if (load.report !== undefined) return reported;
   const problem = `${name} has not reported whether its disk and its links work`;
-  const advice = 'if it runs an earlier release, upgrade it';
+  const advice = 'wait for its next heartbeat';
   return [...reported, { kind: 'unreported', name, problem, advice }];
 }
 

@@ -95,16 +95,9 @@ export function encodeKinds(kinds: readonly ReportedKind[]): number {
   return kinds.reduce((bits, kind) => bits | (1 << REPORTED_KINDS.indexOf(kind)), 0);
 }
 
-const DISK_FULL_BIT = encodeKinds(['disk-full']);
-
-/** A member of release 0.4.0 reports only a full disk. */
-function bitsOf({ rejectsWrites, report }: Load): number {
-  return report?.conditions ?? (rejectsWrites ? DISK_FULL_BIT : 0);
-}
-
 /** Returns the kinds that a member reports. Kinds of later releases are left out. */
 export function listReported(load: Load): ReportedKind[] {
-  const bits = bitsOf(load);
+  const bits = load.report?.conditions ?? 0;
   return bits === 0 ? [] : REPORTED_KINDS.filter((_, bit) => (bits & (1 << bit)) !== 0);
 }
 

@@ -16,8 +16,6 @@
 // A probe is an `is-alive` call with trailing bytes, and its echo has the same bytes:
 //
 //   u8 kind of call │ varint 0 │ u8 channel: 0 data, 1 probe │ padding
-//
-// Release 0.4.0 ignores the trailing bytes. Its short reply proves only the way there.
 
 import type { Channel, Endpoint, Log } from '../../../base/host/host.ts';
 import { TICK_MS_MAX } from '../../../dynamo/membership/failure-detector.ts';

@@ -198,7 +198,6 @@ const REQUESTS: Request[] = [
   { kind: 'read-clock' },
   {
     kind: 'exchange-usage',
-    registers: [{ field: 'bytes', value: 2 ** 40, timeMs: 2 ** 41 }],
     accesses: Buffer.alloc(8, 7),
     probe: 2 ** 32 - 1,
   },
@@ -360,7 +359,6 @@ const REPLIES: Reply[] = [
   { kind: 'read-copies', entries: Buffer.from('any entries') },
   {
     kind: 'usage',
-    registers: [{ field: 'policy', value: 7, timeMs: 1 }],
     accesses: Buffer.alloc(0),
     usages: [{ scope: 255, slots: 16_384, bytes: 2 ** 40, volatileBytes: 5 }],
     probed: { idleMs: 70_000, frequency: 255 },

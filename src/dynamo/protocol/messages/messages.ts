@@ -101,7 +101,7 @@ export type Request =
   | CopyRequest
   /** Exchanges topology state between the sender and the receiver. Reply: `topology`. */
   | TopologyRequest
-  /** Awaits the receiver's earlier writes. It needs PRIMARY_SWITCH_RELEASE. Reply: `topology`. */
+  /** Awaits the receiver's earlier writes. Reply: `topology`. */
   | FinishWritesRequest
   /** A request from one node's Redis server to another's. Reply: `server-says`. */
   | { readonly kind: 'ask-server'; readonly call: Buffer }

@@ -1,5 +1,5 @@
 // The messages with which a node fetches slots as tables (replication/transfer/). The node that
-// sends the requests receives the tables. They need TABLE_TRANSFER_RELEASE.
+// sends the requests receives the tables.
 //
 //   transfer-survey   How much do you have in these slots?
 //   transfer-plan     Flush, and tell me how much of this range makes one table.

@@ -4,6 +4,7 @@
 import { SLOT_COUNT } from '../../../base/ids.ts';
 import {
   BYTES,
+  type Codec,
   checked,
   enumCodec,
   list,
@@ -53,16 +54,11 @@ export interface KeyAccesses {
 }
 
 interface SharedUsageFields {
-  /** Empty once the cluster has LIMIT_SETTINGS_RELEASE. */
-  readonly registers: readonly LimitRegister[];
   /** For each access to a key that the receiver holds, the u32 hash of the key. */
   readonly accesses: Buffer;
 }
 
-/**
- * Sends limit settings and key accesses for the receiver to merge, and requests its usage. Reply:
- * `usage`.
- */
+/** Sends key accesses for the receiver to merge, and requests its usage. Reply: `usage`. */
 export interface UsageRequest extends SharedUsageFields {
   readonly kind: 'exchange-usage';
   /** Hash of a key whose accesses the sender wants to know; 0 for none. */
@@ -97,15 +93,24 @@ const USAGE = checked(
   'the values in a usage report are inconsistent',
 );
 
-const SHARED_FIELDS = {
-  registers: LIMIT_REGISTERS,
-  accesses: checked(BYTES, ({ length }) => length % 4 === 0, 'the hash of a key is truncated'),
+const HASHES = checked(BYTES, ({ length }) => length % 4 === 0, 'the hash of a key is truncated');
+
+/** Both messages begin with a list of registers, which is sent empty and ignored. */
+const ACCESSES: Codec<Buffer> = {
+  write(w, accesses) {
+    LIMIT_REGISTERS.write(w, []);
+    HASHES.write(w, accesses);
+  },
+  read(r) {
+    LIMIT_REGISTERS.read(r);
+    return HASHES.read(r);
+  },
 };
 
-export const USAGE_REQUEST = record<Omit<UsageRequest, 'kind'>>({ ...SHARED_FIELDS, probe: U32 });
+export const USAGE_REQUEST = record<Omit<UsageRequest, 'kind'>>({ accesses: ACCESSES, probe: U32 });
 
 export const USAGE_REPLY = record<Omit<UsageReply, 'kind'>>({
-  ...SHARED_FIELDS,
+  accesses: ACCESSES,
   usages: list(USAGE),
   probed: optional(record<KeyAccesses>({ idleMs: VARINT, frequency: U8 })),
 });

@@ -107,7 +107,7 @@ test('any release survives a frame, in any epoch', () => {
 });
 
 test('the frames of earlier and later releases are recognized', () => {
-  throws(() => read(frameEndingIn(13, '03')), { message: /older nodes to 0.4.0 first/ });
+  throws(() => read(frameEndingIn(13, '03')), { message: /older nodes to 0.5.0 first/ });
   const releaseOf = (hex: string) => read(frameEndingIn(14, hex)).header.release;
   for (const hex of ['0300', '0304ffdf0057', '0305ffdfa9d73f', '0306ffdfa9d7ffe7']) {
     equal(releaseOf(hex), UNNUMBERED_RELEASE);
@@ -131,7 +131,7 @@ test('a frame has the bytes of its example', () => {
   writeHeader(w, { ...HEADER, clusterUuid: undefined });
   setTime(w, HEADER.time);
   writeMessage(w, counted);
-  const example = '0e 000d18c2e2800005 fedcba98 00000007 03 08 ffdfa9d7ffefb717 02 00000102 06 05';
+  const example = '0e 000d18c2e2800005 fedcba98 00000007 03 08 ffdfa9d7ffefb71f 02 00000102 06 05';
   deepEqual(read(Buffer.from(example.replaceAll(' ', ''), 'hex')), read(w.copy()));
 });
 

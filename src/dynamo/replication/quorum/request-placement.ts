@@ -1,7 +1,6 @@
 // Finds the replicas of a key, the nodes that may coordinate a request for it, and the quorum that
 // the request needs. All of it follows from this node's view of the cluster, without I/O.
 
-import { EXCLUSIVE_WRITES_RELEASE } from '../../../base/release.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import { coordinators, fallbackDataCenter } from '../../protocol/cluster-view.ts';
 import { majority } from '../../protocol/consistency-level.ts';
@@ -154,7 +153,6 @@ export class RequestPlacement {
     need: QuorumRequirement,
   ): boolean {
     const { view } = this.#context;
-    if (!view.hasRelease(EXCLUSIVE_WRITES_RELEASE)) return false;
     return isExclusivePut(keyspace, need, (clause) => countAlive(view, holders, clause));
   }
 

@@ -39,7 +39,7 @@ const PAUSES_MS = [2, 20, 150];
  * For a slot with more keys than this, a longer wait for a lagging replica is worthwhile because it
  * saves a scan.
  */
-export const LARGE_SLOT_KEYS = 1_000;
+const LARGE_SLOT_KEYS = 1_000;
 const LARGE_SLOT_PAUSE_MS = 800;
 /**
  * If more slots differ, as after an outage, waiting LARGE_SLOT_PAUSE_MS is cheaper than checking

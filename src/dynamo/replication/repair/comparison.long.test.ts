@@ -436,12 +436,3 @@ test('a peer that rejects the changes does not make a repair read their slot', a
   await compareChanges(pair);
   deepEqual(await pair.contents(pair.two), await pair.contents(pair.one));
 });
-
-test('a member of release 0.4.0 gets only the requests that it knows', async () => {
-  const pair = await pairInSync();
-  Object.assign(pair.one.context.view, { hasRelease: (release: number) => release <= 4 });
-  await pair.put(pair.one, '{tag}-1', 2);
-  const { traffic } = await pair.compare();
-  equal(traffic.bytesOf('read-sync-points', 'compare-changes'), 0);
-  deepEqual(await pair.contents(pair.two), await pair.contents(pair.one));
-});

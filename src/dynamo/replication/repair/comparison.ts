@@ -16,7 +16,6 @@ import { assert } from '../../../base/assert.ts';
 import { sleep } from '../../../base/host/host.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
-import { SYNC_POINTS_RELEASE } from '../../../base/release.ts';
 import { SlotSet } from '../../../base/slot-set.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { callPeer } from '../../protocol/cluster-view.ts';
@@ -41,8 +40,7 @@ import type {
 } from '../../protocol/messages/range-messages.ts';
 import { PacedWindow } from '../load/paced-window.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { findLargeSlots } from '../replica/local-pages.ts';
-import { BaselineComparison, LARGE_SLOT_KEYS } from './baseline-comparison.ts';
+import { BaselineComparison } from './baseline-comparison.ts';
 import { DigestBaselines } from './digest-baselines.ts';
 import { Handover } from './handover.ts';
 import { IncrementalRepair, SLOTS_PER_REPAIR } from './incremental-repair.ts';
@@ -278,7 +276,7 @@ export class Comparison {
 
   /**
    * Returns the slots that differ only by writes in flight. Examines the slots written since the
-   * `first` comparison, and the large slots that a repair would have to read whole.
+   * `first` comparison.
    */
   async #findInSyncDespiteWrites(
     { keyspace, member }: ComparisonScope,
@@ -287,16 +285,7 @@ export class Comparison {
   ): Promise<ReadonlySet<Slot>> {
     const context = this.#context;
     const agreed = new Set<Slot>();
-    const slots: Slot[] = [];
-    const unwritten: Slot[] = [];
-    for (const [slot, digests] of differing) {
-      if (first.get(slot) === digests) unwritten.push(slot);
-      else slots.push(slot);
-    }
-    const search = { keyspace: keyspace.number, slots: unwritten, keysMax: LARGE_SLOT_KEYS };
-    if (!context.view.hasRelease(SYNC_POINTS_RELEASE)) {
-      for await (const slot of findLargeSlots(context, search)) slots.push(slot);
-    }
+    const slots = differing.flatMap(([slot, digests]) => (first.get(slot) === digests ? [] : slot));
     slots.sort((a, b) => a - b);
     const dependencies = { context, baselines: this.baselines, repair: this.#repair };
     for (const batch of groupsOf(slots, SLOTS_PER_REQUEST_MAX)) {

@@ -14,7 +14,6 @@
 
 import { fanOut } from '../../../base/fan-out.ts';
 import type { Slot } from '../../../base/ids.ts';
-import { SYNC_POINTS_RELEASE } from '../../../base/release.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { callPeer } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
@@ -95,7 +94,7 @@ export class IncrementalRepair {
     const used = slots
       .filter((slot) => !isSame(digestOfCopy(engine, { keyspace: number, slot }), EMPTY_DIGEST))
       .sort((a, b) => a - b);
-    if (used.length === 0 || !view.hasRelease(SYNC_POINTS_RELEASE)) return points;
+    if (used.length === 0) return points;
     const from = view.nodeNumber(view.self);
     const request = { kind: 'read-sync-points', keyspace: number, from, slots: used } as const;
     const response = await callPeer(peers, member, request, requestMs);

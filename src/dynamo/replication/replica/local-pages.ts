@@ -1,23 +1,15 @@
 // Estimates how many pages of collections this node stores in a slot, for repair.
 
 import { KvorumError } from '../../../base/errors.ts';
-import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import type { Engine, ScanRange } from '../../../parts/storage/engine.ts';
 import type { SlotAt } from '../../protocol/addressing.ts';
 import { isPage, keyBeforePages } from '../../protocol/page-keys.ts';
-import type { ReplicationContext } from './context.ts';
 import { PAGE_MARK } from './entry-marks.ts';
 
 /** A slot with more bytes in its pages is large. */
 const BYTES_MAX = 8 * 1024 * 1024;
 /** Reading a page takes about as long as reading this many small keys. */
 const KEYS_PER_PAGE = 10;
-
-interface LargeSlotSearch {
-  readonly keyspace: KeyspaceNumber;
-  readonly slots: Iterable<Slot>;
-  readonly keysMax: number;
-}
 
 /** Whether the slot has pages, or so many erased pages that this is not known at once. */
 export async function mayHavePages(engine: Engine, at: SlotAt): Promise<boolean> {
@@ -48,17 +40,6 @@ export async function isLargeSlot(engine: Engine, at: SlotAt, keysMax: number): 
   } catch (error) {
     if (!(error instanceof KvorumError)) throw error;
     return false;
-  }
-}
-
-/** Yields the slots for which isLargeSlot() holds. After an outage, all slots may be examined. */
-export async function* findLargeSlots(
-  { budget, engine }: ReplicationContext,
-  { keyspace, slots, keysMax }: LargeSlotSearch,
-): AsyncGenerator<Slot> {
-  for (const slot of slots) {
-    await budget.turn('repair');
-    if (await isLargeSlot(engine, { keyspace, slot }, keysMax)) yield slot;
   }
 }
 

@@ -11,7 +11,6 @@
 // Reads need not finish. A read whose primaries have changed under it begins again.
 
 import type { Slot } from '../../../base/ids.ts';
-import { PRIMARY_SWITCH_RELEASE } from '../../../base/release.ts';
 import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { BaseContext } from './base-context.ts';
@@ -88,7 +87,7 @@ export class PrimarySwitch {
   /** Returns the live old primaries of the slots that have switched to this node. */
   #findOldPrimaries(): MemberIndex[] {
     const { view } = this.#context;
-    if (!view.isMigrating || !view.hasRelease(PRIMARY_SWITCH_RELEASE)) return [];
+    if (!view.isMigrating) return [];
     const members = new Set<MemberIndex>();
     for (const keyspace of view.keyspaces) {
       if (view.twinOf(keyspace.number) !== keyspace.number) continue;

@@ -29,7 +29,6 @@
 
 import { assert } from '../../../base/assert.ts';
 import type { Slot } from '../../../base/ids.ts';
-import { SYNC_POINTS_RELEASE } from '../../../base/release.ts';
 import { type Dot, nodeNumberOf } from '../../causality/dot.ts';
 import { contextUpTo } from '../../causality/position.ts';
 import {
@@ -233,7 +232,7 @@ export class Purge {
     const hasPoint = (member: MemberIndex) => {
       return member === view.self || syncPoints.find(member, at.keyspace, [at.slot])[0];
     };
-    if (view.hasRelease(SYNC_POINTS_RELEASE) && this.#task.primaries.every(hasPoint)) {
+    if (this.#task.primaries.every(hasPoint)) {
       return engine.countOf(at.keyspace, at.slot) > SMALL_SLOT_KEYS_MAX;
     }
     await budget.turn('sweep');

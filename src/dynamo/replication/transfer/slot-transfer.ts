@@ -10,7 +10,6 @@
 import { hasCode, KvorumError } from '../../../base/errors.ts';
 import { sleep } from '../../../base/host/host.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
-import { TABLE_TRANSFER_RELEASE } from '../../../base/release.ts';
 import { SlotSet } from '../../../base/slot-set.ts';
 import {
   type RangeSize,
@@ -78,7 +77,7 @@ export class SlotTransfer {
   async run(): Promise<void> {
     const { clock, log, view } = this.#context;
     for (let pauseMs = RETRY_MS.first; pauseMs <= RETRY_MS.last; ) {
-      if (this.#window.isClosed || !view.hasRelease(TABLE_TRANSFER_RELEASE)) return;
+      if (this.#window.isClosed) return;
       const assignments = view.keyspaces.flatMap(({ number }) => this.#assign(number));
       if (assignments.length === 0) return;
       const { tables } = this.counters;

@@ -3,7 +3,6 @@
 
 import { KvorumError } from '../../../base/errors.ts';
 import type { Slot } from '../../../base/ids.ts';
-import { EXCLUSIVE_WRITES_RELEASE } from '../../../base/release.ts';
 import { encodeObject } from '../../../dynamo/causality/object-format.ts';
 import { LOG, positionIn } from '../../../dynamo/causality/position.ts';
 import { type Rank, rankOf } from '../../../dynamo/causality/rank.ts';
@@ -400,9 +399,7 @@ export class BatchKeys {
 
   /** A logged write has a majority, so it is exclusive if it replaces all siblings. */
   #isExclusive(known: StoredObject, { seen }: DecidedWrite): boolean {
-    const { keyspace, reads } = this.writeSet;
-    if (keyspace.conflictRule !== 'siblings' || !descends(seen, known.context)) return false;
-    return reads.context.view.hasRelease(EXCLUSIVE_WRITES_RELEASE);
+    return this.writeSet.keyspace.conflictRule === 'siblings' && descends(seen, known.context);
   }
 
   /**

@@ -68,7 +68,7 @@ export interface ProcessSetting extends Omit<TuningParameter, 'limit'> {
   apply(value: string): void;
 }
 
-type SettingsStore = Pick<Store, 'limits' | 'servers' | 'wallMs'>;
+type SettingsStore = Pick<Store, 'servers' | 'wallMs'>;
 
 /** Returns the registers of the receiver once it has merged and saved those of the sender. */
 export const EXCHANGE_SETTINGS = new PeerCall('exchange-settings', {
@@ -164,8 +164,7 @@ export class SharedSettings {
       return { name, value, timeMs: Math.max(nowMs, (this.#registers.get(name)?.timeMs ?? 0) + 1) };
     });
     this.#registers.merge(registers);
-    const informed = this.#store.limits.informEarlierRelease();
-    await Promise.all([this.#registers.save(), this.sync(), informed]);
+    await Promise.all([this.#registers.save(), this.sync()]);
   }
 
   /** Exchanges the registers with the live members; resolves when they respond or time out. */

@@ -4,10 +4,8 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Host } from '../../../../../src/base/host/host.ts';
 import type { Node } from '../../../../../src/cluster/node/node.ts';
-import type { Message } from '../../../../../src/dynamo/protocol/wire/wire.ts';
 import type { ClusterOptions } from '../../../../cluster/cluster.ts';
 import { RedisCluster } from '../../../../cluster/redis-cluster.ts';
-import { tampering } from '../../../../oracles/canaries.ts';
 import { SimWorld } from '../../../../world/sim-host.ts';
 
 const NOTICED_MS = 20_000;
@@ -130,27 +128,6 @@ test('a connection with a long transfer is neither stalled nor replaced', async 
   for (const send of transfer.queued) send();
   await world.runFor(CLEARED_MS);
   deepEqual([takeVerdicts(), transfer.replacements], [[], 0]);
-});
-
-test('the short reply of a member that does not know probes proves the way to it', async () => {
-  const isProbe = (message: Message) => {
-    const { request } = message.kind === 'request' ? message : {};
-    return request?.kind === 'ask-server' && request.call.length > 9_000 ? request : undefined;
-  };
-  // With one more byte, a probe reaches the handler of `is-alive`, as in release 0.4.0.
-  const hear = (message: Message): Message => {
-    const probe = isProbe(message);
-    if (probe === undefined) return message;
-    const request = { ...probe, call: Buffer.concat([probe.call, Buffer.of(0)]) };
-    return { kind: 'request', requestId: message.requestId, request };
-  };
-  const saboteur = (host: Host, name: string) => (name === 'n3' ? tampering(host, { hear }) : host);
-  const { world, takeVerdicts } = await startIdle(3, { saboteur });
-  await world.runFor(NOTICED_MS);
-  deepEqual(takeVerdicts(), []);
-  world.network.loseLargeFrames('n1', 'n3');
-  await world.runFor(NOTICED_MS);
-  ok(takeVerdicts().includes('n1: n3 stalled'));
 });
 
 test('an idle pair of nodes exchanges one probe and one echo in 12 seconds', async () => {

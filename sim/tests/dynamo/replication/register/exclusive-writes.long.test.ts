@@ -3,7 +3,6 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { EXCLUSIVE_WRITES_RELEASE } from '../../../../../src/base/release.ts';
 import {
   DEFAULT_KEYSPACE,
   SIBLINGS_KEYSPACE,
@@ -96,13 +95,6 @@ test('racing SETs of large values can be read, extended and replaced', async () 
 test('a value that may become a sibling keeps the lower limit', async () => {
   const reply = await s.send('n1', 'KV.PUT', 'sibling', 'x'.repeat(8 * MIB), 'W', 1);
   match(errorOf(reply), /VALUE_TOO_LARGE/);
-});
-
-test('no write is exclusive while a member may run an earlier release', async () => {
-  const release = EXCLUSIVE_WRITES_RELEASE - 1;
-  const old = await QueueScenario.start(3, { keyspaces: [KEYSPACE], release });
-  match(errorOf(await old.send('n1', 'SET', 'key', 'x'.repeat(8 * MIB))), /VALUE_TOO_LARGE/);
-  match(errorOf(await old.run('n1', `SETRANGE key ${8 * MIB} x`)), /VALUE_TOO_LARGE/);
 });
 
 const PUTS = { batched: 'SET ? minority', unbatched: 'KV.PUT ? minority W 2' };

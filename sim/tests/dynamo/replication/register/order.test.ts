@@ -4,7 +4,6 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { EXCLUSIVE_WRITES_RELEASE, OWN_RELEASE } from '../../../../../src/base/release.ts';
 import type { Keyspace } from '../../../../../src/dynamo/protocol/keyspace.ts';
 import {
   DEFAULT_KEYSPACE,
@@ -26,7 +25,6 @@ interface Case {
   readonly steps: readonly [first: Step, second: Step];
   readonly keyspaces?: readonly Keyspace[];
   readonly number?: typeof LATEST | typeof SIBLINGS;
-  readonly release?: number;
 }
 
 const SKEWS = isThorough ? [-60_000, 0, 50, 5_000, 59_000, 3_600_000] : [-60_000, 50, 59_000];
@@ -58,10 +56,9 @@ for (const each of CASES) {
   });
 }
 
-const RULES: Readonly<Record<string, Pick<Case, 'number' | 'release'>>> = {
+const RULES: Readonly<Record<string, Pick<Case, 'number'>>> = {
   '': {},
   ' as an exclusive write': { number: SIBLINGS },
-  ' in siblings': { number: SIBLINGS, release: EXCLUSIVE_WRITES_RELEASE - 1 },
 };
 
 for (const [where, rule] of Object.entries(RULES)) {
@@ -117,9 +114,9 @@ async function findMisorderedPairs(options: Case) {
 }
 
 async function start(options: Omit<Case, 'steps'>) {
-  const { aheadMs, delayMs, keyspaces, number = LATEST, release = OWN_RELEASE } = options;
+  const { aheadMs, delayMs, keyspaces, number = LATEST } = options;
   const world = new SimWorld(1);
-  const cluster = new SimCluster(world, 3, { keyspaces, release });
+  const cluster = new SimCluster(world, 3, { keyspaces });
   world.node('n1').quartz.setSkew(aheadMs);
   await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
   const nodes = cluster.running();

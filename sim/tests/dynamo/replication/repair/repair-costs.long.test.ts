@@ -238,8 +238,8 @@ test('the comparisons after a transfer list only changes, whoever has missed the
   deepEqual(new Set(await scenario.redis.read('n3', keys)), new Set(['changed']));
 });
 
-test('an empty slot is filled from members of 0.4.0 in few frames, and only once', async (t) => {
-  const scenario = await Scenario.begin(t, { release: 4 });
+test('a slot that is too small for a table is filled in few frames, and only once', async (t) => {
+  const scenario = await Scenario.begin(t, { transferEntriesMin: Infinity });
   const { cluster, world } = scenario.redis;
   cluster.crash('n3');
   world.node('n3').directory.wipe();

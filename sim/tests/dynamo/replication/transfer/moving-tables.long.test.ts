@@ -143,14 +143,3 @@ test('slots return in tables to nodes that have just given them up', async () =>
     before,
   );
 });
-
-test('slots move as single keys while a member may run release 0.4.0', async () => {
-  const scenario = await beginWithKeys({ release: 4 });
-  await scenario.world.settle(scenario.cluster.join('n4', { replaces: 'n3' }));
-  await untilAtRest(scenario);
-  deepEqual(listSenders(scenario, 'n4'), []);
-  equal(
-    (await scenario.world.settle(scenario.cluster.durableContents('n4'))).objects.size,
-    KEYS.length,
-  );
-});

@@ -5,7 +5,6 @@
 // from what a node stores, so it survives restarts, and includes keys that repairs have brought.
 
 import type { KeyspaceNumber } from '../../../../base/ids.ts';
-import { TRANSFER_REPORTS_RELEASE } from '../../../../base/release.ts';
 import { SlotSet } from '../../../../base/slot-set.ts';
 import { EMPTY, json } from '../../../../dynamo/protocol/calls/call-codecs.ts';
 import { PeerCall } from '../../../../dynamo/protocol/calls/peer-call.ts';
@@ -107,9 +106,8 @@ export class TransferSurvey {
 
   /** Asks the other nodes for their reports. Never rejects. */
   refresh(): Promise<void> {
-    const { context, map } = this.#dependencies;
-    const nowMs = context.clock.monotonicMs();
-    if (map.hasRelease(TRANSFER_REPORTS_RELEASE) && nowMs - this.#survey.startedMs >= REUSE_MS) {
+    const nowMs = this.#dependencies.context.clock.monotonicMs();
+    if (nowMs - this.#survey.startedMs >= REUSE_MS) {
       this.#survey = { startedMs: nowMs, finished: this.#askOthers() };
     }
     return this.#survey.finished;

@@ -67,24 +67,26 @@ test('a member that is down holds the release back until it is declared lost', a
   s.expectRelease(OWN_RELEASE);
 });
 
-test('a cluster that has recorded no release refuses 0.3.0, and admits 0.4.0', async () => {
-  const s = await startCluster(3, UNNUMBERED_RELEASE);
-  const countAlive = () =>
-    s.cluster
-      .node('n1')!
-      .cluster.status()
-      .members.filter((each) => each.isAlive).length;
-  await s.upgrade('n1', 'n2');
-  equal(countAlive(), 2);
-  match(JSON.stringify(s.world.logLines()), /or upgrade the older nodes to 0.4.0 first/);
-  s.expectRelease(UNNUMBERED_RELEASE);
-  s.cluster.release = OLDEST_RELEASE;
-  s.cluster.crash('n3');
-  await s.start('n3');
-  equal(countAlive(), 3);
-  await s.decide();
-  s.expectRelease(OLDEST_RELEASE);
-});
+for (const recorded of [UNNUMBERED_RELEASE, OLDEST_RELEASE - 1]) {
+  test(`a cluster that has recorded release ${recorded} refuses it, and admits 0.5.0`, async () => {
+    const s = await startCluster(3, recorded);
+    const countAlive = () =>
+      s.cluster
+        .node('n1')!
+        .cluster.status()
+        .members.filter((each) => each.isAlive).length;
+    await s.upgrade('n1', 'n2');
+    equal(countAlive(), 2);
+    match(JSON.stringify(s.world.logLines()), /or upgrade the older nodes to 0.5.0 first/);
+    s.expectRelease(recorded);
+    s.cluster.release = OLDEST_RELEASE;
+    s.cluster.crash('n3');
+    await s.start('n3');
+    equal(countAlive(), 3);
+    await s.decide();
+    s.expectRelease(OLDEST_RELEASE);
+  });
+}
 
 test('a single node has its release without a decision, and keeps it when it grows', async () => {
   const s = await startCluster(1, OLDEST_RELEASE);
@@ -105,9 +107,9 @@ test('a node of the previous release may join only until the upgrade is finished
   };
   await s.upgrade('n1');
   equal((await join(OLDEST_RELEASE)).kind, 'decided');
-  await rejects(join(OLDEST_RELEASE - 1), { fix: /Start it with release 0.4.0/ });
+  await rejects(join(OLDEST_RELEASE - 1), { fix: /Start it with release 0.5.0/ });
   await s.upgrade('n2');
-  await rejects(join(OLDEST_RELEASE), { code: 'BAD_OPTION', fix: /Start it with release 0.5.0/ });
+  await rejects(join(OLDEST_RELEASE), { code: 'BAD_OPTION', fix: /Start it with release 0.6.0/ });
 });
 
 test('a peer gets no reply while its release is too old', async () => {
@@ -125,5 +127,5 @@ test('a peer gets no reply while its release is too old', async () => {
   deepEqual(replyCounts, [1, 0, 1]);
   const [condition] = cluster.node('n1')!.conditions();
   match(condition?.problem ?? '', /cannot reach n3 .* release that is too old/);
-  match(JSON.stringify(world.logLines()), /Start it with release 0.5.0/);
+  match(JSON.stringify(world.logLines()), /Start it with release 0.6.0/);
 });

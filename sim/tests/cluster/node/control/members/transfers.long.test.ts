@@ -3,7 +3,6 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { test } from 'node:test';
-import { OWN_RELEASE } from '../../../../../../src/base/release.ts';
 import {
   MoveProgress,
   type TransferProgress,
@@ -17,8 +16,8 @@ const KEYS_PER_COMMAND = 100;
 /** Most of the data is in tables. */
 const STORAGE = { memtableBytesMax: 256 * 1024, releasedWaitMs: 100 };
 
-async function startFilled(size: number, release = OWN_RELEASE): Promise<KeyspaceScenario> {
-  const scenario = await KeyspaceScenario.start(size, { release, storage: STORAGE });
+async function startFilled(size: number): Promise<KeyspaceScenario> {
+  const scenario = await KeyspaceScenario.start(size, { storage: STORAGE });
   for (let first = 0; first < KEYS; first += KEYS_PER_COMMAND) {
     const words = Array.from({ length: KEYS_PER_COMMAND }, (_, offset) => {
       const key = `key:${first + offset}`;
@@ -94,13 +93,6 @@ test('any node reports the rebuild of a lost disk, and nothing afterwards', asyn
   for (const { members } of cluster.running()) {
     deepEqual(members.progress, { moves: undefined, rebuilds: [] });
   }
-});
-
-test('beside an earlier release, a node estimates from its own slots', async () => {
-  const scenario = await startFilled(3, OWN_RELEASE - 1);
-  await scenario.world.settle(scenario.cluster.join('n4'));
-  const [first] = await watch(scenario, 'n1');
-  assertBytesOf(0.75 * KEYS, first?.bytesLeft);
 });
 
 test('each tranche takes one topology, and waits for no timeout', async (t) => {
