@@ -296,6 +296,27 @@ test('the data of ab6cbc09, without the file `address`, moves to other ports', a
   }
 });
 
+test('the data of d85715b5, with tables of format 6 and exclusive writes', async (t) => {
+  const release = await openRelease(t, 'd85715b5');
+  const [first, second] = release.connections as [RespConnection, RespConnection];
+  const backedUp: Reads = [
+    ...range(200).map((i) => [`GET k:${i}`, [`value-${i}`]] as const),
+    ['HGETALL order', ['state', 'paid']],
+    ['EXISTS removed', [0]],
+    ['EXPIRETIME timed', [EXPIRES_AT]],
+    ['SELECT siblings', ['OK']],
+    ['GET exclusive', ['second']],
+    ['SELECT default', ['OK']],
+  ];
+  await expectReads(first, [
+    ...backedUp,
+    ['GET logged', ['yes']],
+    ['CONFIG GET maxmemory', ['maxmemory', 1e9]],
+  ]);
+  await restoreIntoEmptied(release);
+  await expectReads(second, backedUp);
+});
+
 async function expectOnlyRedisPorts({ connections }: OpenRelease): Promise<void> {
   const ports = connections.map(({ address }) => splitAddress(address).port);
   for (const port of ports.flatMap((each) => [each + SENTINEL_OFFSET, each + REPLICA_OFFSET])) {

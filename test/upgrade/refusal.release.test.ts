@@ -1,32 +1,44 @@
-// Starts this release beside a node of release 0.3.0, and then follows the advice in its log.
-// sim/tests/cluster/node/control/members/releases.test.ts has the simulated counterpart.
+// Starts this release beside nodes of releases that it refuses, and then follows the advice in its
+// log. sim/tests/cluster/node/control/members/releases.test.ts has the simulated counterpart.
 
 import { equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import { PROGRAM, type RunningNode, startCluster } from '../support/cluster-fixture.ts';
-import { installRelease } from '../support/earlier-release.ts';
+import { installRelease, PREVIOUS_RELEASE } from '../support/earlier-release.ts';
 import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
 
-const ADVICE = 'Stop all nodes and start them with release 0.5.0, or upgrade the older nodes';
+const PREREQUISITES = requires('the git history');
+const ADVICE = 'the release of the newest node, or upgrade the older nodes to 0.5.0 first';
+const CASES = [
+  { name: '0.3.0', commit: 'af0b58be', upgradesTo: 'this release' },
+  { name: '0.4.0', commit: 'ab6cbc09', upgradesTo: 'this release' },
+  { name: '0.4.0', commit: 'ab6cbc09', upgradesTo: '0.5.0' },
+] as const;
 
-test('a node of 0.3.0 is refused until it is upgraded', requires('the git history'), async (t) => {
-  const program = await installRelease('af0b58be', t);
-  const cluster = await startCluster({ nodes: 2, program, owner: t });
-  const [first] = cluster.nodes as [RunningNode];
-  const send = async (...words: readonly string[]) => {
-    const connection = await first.connect();
-    return await connection.sendWords(words).finally(() => connection.close());
-  };
-  equal(await send('SET', 'key', 'value'), 'OK');
-  for (const node of cluster.nodes) node.program = PROGRAM;
-  const upgradeSecond = async () => {
-    await until('the log names the way', () => first.log.includes(ADVICE));
-    await cluster.kill(1, 'SIGTERM');
-    await cluster.restart(1);
-  };
-  await cluster.kill(0, 'SIGTERM');
-  await Promise.all([cluster.restart(0), upgradeSecond()]);
-  await first.sees(2);
-  equal(String(await send('GET', 'key')), 'value');
-});
+for (const { name, commit, upgradesTo } of CASES) {
+  test(`a node of ${name} is refused until it runs ${upgradesTo}`, PREREQUISITES, async (t) => {
+    const program = await installRelease(commit, t);
+    const cluster = await startCluster({ nodes: 2, program, owner: t });
+    const [first, second] = cluster.nodes as [RunningNode, RunningNode];
+    equal(await send(first, 'SET', 'key', 'value'), 'OK');
+    first.program = PROGRAM;
+    second.program = upgradesTo === '0.5.0' ? await installRelease(PREVIOUS_RELEASE, t) : PROGRAM;
+    const upgradeSecond = async () => {
+      await until('the log names the way', () => first.log.includes(ADVICE));
+      await cluster.kill(1, 'SIGTERM');
+      await cluster.restart(1);
+    };
+    await cluster.kill(0, 'SIGTERM');
+    await Promise.all([cluster.restart(0), upgradeSecond()]);
+    for (const node of cluster.nodes) {
+      await node.sees(2);
+      equal(String(await send(node, 'GET', 'key')), 'value');
+    }
+  });
+}
+
+async function send(node: RunningNode, ...words: readonly string[]) {
+  const connection = await node.connect();
+  return await connection.sendWords(words).finally(() => connection.close());
+}

@@ -28,14 +28,21 @@ const TOOLS = requires(
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 const CLIENTS = fileURLToPath(new URL('counting-clients.ts', import.meta.url));
 const HOSTS = ['198.18.0.1', '198.18.0.2', '198.18.0.3'];
-const NEW_PACKAGE = 'kvorum-0.5.0.tgz';
+const NEW_PACKAGE = 'kvorum.tgz';
 const READ_PID = 'cat /run/kvorum.pid';
 /** Starts HAProxy, or reloads it, with the current authorities. */
 const LOAD_PROXY = `cp cluster/ca.pem proxy/
 haproxy -D -f proxy/haproxy.cfg -p proxy/pid -sf $(cat proxy/pid)`;
 
-const [LOOP = '', RESTART, UPGRADE = '', UPGRADE_ADMIN, PACK = '', ...OTHER_BLOCKS] =
-  readBlocks('upgrade.md');
+const [
+  LOOP = '',
+  RESTART,
+  UPGRADE = '',
+  UPGRADE_ADMIN,
+  PACK = '',
+  ADD_ADDRESSES = '',
+  ...OTHER_BLOCKS
+] = readBlocks('upgrade.md');
 
 interface Site {
   readonly admin: Machine;
@@ -47,10 +54,14 @@ test('the upgrade page, on a cluster of the previous release', TOOLS, async (t) 
   const project = await installPackage(t);
   const site = await installPreviousRelease(t);
   const { admin } = site;
-  // The previous release writes no configuration for HAProxy.
-  await admin.run(`'${project}/node_modules/.bin/kvorum' init --hosts ${HOSTS} --out proxy`);
+  await admin.run('mkdir proxy\ncp cluster/haproxy.cfg proxy/');
   await admin.run(LOAD_PROXY);
 
+  await t.test('the backup service gets the addresses that it lacks', async () => {
+    await admin.run('sed -i /KVORUM_ADDRESSES/d cluster/admin.env /etc/kvorum-backup.env');
+    await admin.run(ADD_ADDRESSES);
+    match(await admin.run('cat /etc/kvorum-backup.env'), /^KVORUM_ADDRESSES=.*198\.18\.0\.3/m);
+  });
   await t.test('a damaged package stops no node', async () => {
     const pids = await runOnServers(site, READ_PID);
     await admin.run(`echo damaged > ${NEW_PACKAGE}`);
@@ -62,7 +73,7 @@ test('the upgrade page, on a cluster of the previous release', TOOLS, async (t) 
     await serveDuring(t, admin, () => admin.run(LOOP + UPGRADE + UPGRADE_ADMIN));
     const login = '--cacert cluster/ca.pem -u default:$(cat cluster/password)';
     for (const host of HOSTS) {
-      await untilPrinted(admin, `curl ${login} https://${host}:8001/v1/topology`, /"release":5/);
+      await untilPrinted(admin, `curl ${login} https://${host}:8001/v1/topology`, /"release":6/);
     }
     await untilHealthy(admin, HOSTS.length);
     await untilPrinted(admin, 'curl -s 127.0.0.1:9090/api/v1/rules', /kvorum_condition/);
@@ -126,7 +137,6 @@ async function replaceAuthority(t: TestContext, site: Site): Promise<void> {
   }
   equal(await admin.run('grep -c BEGIN cluster/ca.pem'), '1\n');
   await admin.run('cmp cluster/haproxy.cfg proxy/haproxy.cfg');
-  match(await admin.run('cat cluster/admin.env'), /KVORUM_ADDRESSES/);
 }
 
 /** Runs a script on the admin machine, and waits until every node has taken new files. */

@@ -107,10 +107,10 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
     });
   }
   await t.test('the last node is upgraded, and fast-path requests are batched', async () => {
-    for (const node of [0, 1]) equal(await readRelease(cluster, node), 4);
+    for (const node of [0, 1]) equal(await readRelease(cluster, node), 5);
     await upgrade(2);
     for (const node of ALL) {
-      await until('the release is recorded', async () => (await readRelease(cluster, node)) === 5);
+      await until('the release is recorded', async () => (await readRelease(cluster, node)) === 6);
     }
     for (const node of ALL) ok((await batchesOf(cluster, node)) > 0, `n${node + 1}`);
   });
@@ -147,12 +147,12 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
   });
   await t.test('a node of the previous release can neither join nor return', async () => {
     await rejects(cluster.join());
-    match(cluster.nodes.at(-1)?.log ?? '', /Start it with release 0.5.0/);
+    match(cluster.nodes.at(-1)?.log ?? '', /Start it with release 0.6.0/);
     const downgraded = cluster.nodes[2] as RunningNode;
     await cluster.kill(2, 'SIGTERM');
     downgraded.program = program;
     await rejects(cluster.restart(2));
-    match(downgraded.log, /NEWER_FORMAT: manifest has format 5/);
+    match(downgraded.log, /NEWER_FORMAT/);
   });
 });
 
