@@ -16,6 +16,8 @@
 //   npm run sim -- --serial             strict serializability under all faults; with --moves too
 //   npm run sim -- --serial --spread    transactions across groups, on six nodes; also with --trees
 //   npm run sim -- --slow               computation takes time; with all of the above but --short
+//   npm run sim -- --routine            only routine events, which no client may notice
+//   npm run sim -- --routine --events join,pause
 //   npm run sim -- --raft               random schedules of the Raft model, on one core
 //   npm run sim -- --mutants            puts each known bug into the code; a test or one of --seeds
 //                                       seeds (40) must notice it
@@ -55,6 +57,9 @@ interface Options {
   readonly trees?: boolean;
   readonly spread?: boolean;
   readonly slow?: boolean;
+  readonly routine?: boolean;
+  readonly events?: string;
+  readonly log?: boolean;
   readonly raft?: boolean;
   readonly mutant?: string;
   readonly mutants?: boolean;
@@ -92,6 +97,9 @@ const program = new Command('sim')
       'raft',
     ]),
   )
+  .option('--routine', 'no faults, but restarts, joins and the like, which no client may notice')
+  .option('--events <names>', 'with --routine: these events, separated by commas, in this order')
+  .option('--log', 'with --routine and --seed: print the log lines of the nodes')
   .option('--raft', 'check only the Raft core, in its model, and print a short trace of a failure')
   .option('--mutant <name>', 'inject this known bug into the code first')
   .option('--mutants', 'try all known bugs, and print what detected each')
@@ -104,6 +112,7 @@ const options = program.opts<Options>();
 const isHunt = options.mutants || options.refresh || options.mutant !== undefined;
 const count = Number(options.seeds ?? (isHunt ? 40 : 500));
 const from = Number(options.from ?? Date.now() % 1_000_000_000);
+const [first, seeds] = options.seed === undefined ? [from, count] : [Number(options.seed), 1];
 const huntsFrom = Number(options.from ?? 1);
 const preset = options.powerCuts
   ? POWER_CUTS
@@ -129,6 +138,7 @@ const order: WorkerRequest = {
   ...(options.mutant === undefined ? {} : workerRequestFor(mutantNamed(options.mutant))),
 };
 if (options.raft) runRaftModel();
+else if (options.routine) await runRoutineSeeds();
 else if (options.mutants) await runMutants(MUTANTS);
 else if (options.refresh) await runMutants(MUTANTS.filter(needsRefresh));
 else if (options.seed !== undefined) await runOne(Number(options.seed));
@@ -136,12 +146,12 @@ else if (options.mutant !== undefined) await runMutants([mutantNamed(options.mut
 else await runMany();
 
 async function runOne(seed: number): Promise<void> {
-  const seeds = [seed];
+  const left = [seed];
   const done = (report: Report) => {
     for (const line of report.tail) console.log(line);
     print(report);
   };
-  await runWorkers({ order, take: () => seeds.pop(), done }, 1);
+  await runWorkers({ order, take: () => left.pop(), done }, 1);
 }
 
 async function runMany(): Promise<void> {
@@ -160,8 +170,14 @@ async function runMany(): Promise<void> {
   for (const line of [...tally.coverage(), ...tally.summary(seconds())]) console.log(line);
 }
 
+async function runRoutineSeeds(): Promise<void> {
+  const { runRoutineCommand } = await import('./routine/routine-command.ts');
+  const nodes = options.nodes === undefined ? undefined : Number(options.nodes);
+  const choices = { nodes, events: options.events?.split(','), printsLog: options.log };
+  process.exitCode = await runRoutineCommand({ first, count: seeds }, choices);
+}
+
 function runRaftModel(): void {
-  const [first, seeds] = options.seed === undefined ? [from, count] : [Number(options.seed), 1];
   let states = 0;
   for (let seed = first; seed < first + seeds; seed++) {
     const run = searchRandomly(seed);

@@ -13,6 +13,7 @@ import type { Outcome } from '../../src/cluster/node/control/decisions/controlle
 import type { ScalingOptions } from '../../src/cluster/node/control/scaling/machines.ts';
 import { beginRejoin, finishRejoin, type Rejoin } from '../../src/cluster/node/identity/rejoin.ts';
 import type { Node } from '../../src/cluster/node/node.ts';
+import type { NodeOptions } from '../../src/cluster/node/node-options.ts';
 import { startNode } from '../../src/cluster/node/start-node.ts';
 import { PlacedTopology } from '../../src/cluster/topology/placed-topology.ts';
 import { withJoinedMember, withReplacedMember } from '../../src/cluster/topology/steps.ts';
@@ -35,6 +36,7 @@ import type { UserRecord } from '../../src/parts/access/user.ts';
 import type { EngineOptions } from '../../src/parts/storage/open-engine.ts';
 import { readSetsOf, replicasOf, TopologyHistory } from '../oracles/topology-history.ts';
 import type { SimWorld } from '../world/sim-host.ts';
+import type { SimMachine } from '../world/sim-machine.ts';
 import { type DiskImage, type DiskOwner, readImage } from './disk-image.ts';
 
 export const LATEST = DEFAULT_KEYSPACE.number;
@@ -84,6 +86,8 @@ export interface ClusterOptions {
   readonly requestMs?: number;
   /** Interval between anti-entropy passes in milliseconds; 700 by default. */
   readonly antiEntropyMs?: number;
+  /** Rate limit for copying whole slots; by default there is none. */
+  readonly moveBytesPerSecond?: number;
   /** The fewest keys that move as a table; 1 by default. */
   readonly transferEntriesMin?: number;
   /** Idle time in milliseconds before a slot is purged; 200 by default. */
@@ -231,6 +235,11 @@ export class SimCluster {
     return this.#nodes.get(name);
   }
 
+  /** Returns the machine that has the node's disk. */
+  machineOf(name: string): SimMachine {
+    return this.#world.node(name);
+  }
+
   /** The nodes that are up. */
   running(): Node[] {
     return this.names.flatMap((name) => this.#nodes.get(name) ?? []);
@@ -264,7 +273,7 @@ export class SimCluster {
     }, viaNode);
     // An earlier join request for the same member may also have been decided and may have started
     // the node already.
-    if (outcome.kind !== 'decided' || this.#world.node(name).isUp) return false;
+    if (outcome.kind !== 'decided' || this.machineOf(name).isUp) return false;
     const { configured: keyspaces } = this.#topology;
     this.#joined.set(name, new PlacedTopology({ ...outcome.topology, keyspaces }));
     if (!this.names.includes(name)) this.names.push(name);
@@ -282,7 +291,7 @@ export class SimCluster {
    * reject its disk.
    */
   async start(name: string): Promise<boolean> {
-    const machine = this.#world.node(name);
+    const machine = this.machineOf(name);
     const host = this.#saboteur(machine.boot(), name);
     const keyspaces = this.#options.strayKeyspaces?.[name];
     const options = {
@@ -293,6 +302,7 @@ export class SimCluster {
       release: this.release,
       requestMs: this.#options.requestMs ?? REQUEST_MS,
       antiEntropyMs: this.#antiEntropyMs,
+      moveBytesPerSecond: this.#options.moveBytesPerSecond,
       storage: this.#storage,
       transferEntriesMin: this.#options.transferEntriesMin ?? 1,
       purgePauseMs: this.#options.purgePauseMs ?? PURGE_PAUSE_MS,
@@ -312,9 +322,7 @@ export class SimCluster {
       await finishRejoin(host, options.self, async (names) => {
         for (const file of names) await host.disk.remove(file);
       });
-      const node = await startNode(host, options);
-      if (this.#options.onStart !== undefined) await this.#options.onStart(node, name, host);
-      this.#nodes.set(name, node);
+      this.#nodes.set(name, await this.openNode(name, host, options));
       this.recordTopologies();
       return true;
     } catch (error) {
@@ -324,11 +332,18 @@ export class SimCluster {
     }
   }
 
+  /** Starts the node on its booted machine. It receives no client request before this resolves. */
+  protected async openNode(name: string, host: Host, options: NodeOptions): Promise<Node> {
+    const node = await startNode(host, options);
+    if (this.#options.onStart !== undefined) await this.#options.onStart(node, name, host);
+    return node;
+  }
+
   /** Restarts a node with an empty directory, as `kvorum start` does. */
   async #rejoin(name: string, host: Host, rejoin: Rejoin): Promise<void> {
     await this.#detach(name)?.close();
     await beginRejoin(host, rejoin, 'set-aside');
-    this.#world.node(name).crash();
+    this.machineOf(name).crash();
     await this.start(name);
   }
 
@@ -339,7 +354,7 @@ export class SimCluster {
 
   crash(name: string): void {
     this.#detach(name);
-    this.#world.node(name).crash();
+    this.machineOf(name).crash();
   }
 
   /** Closes the node. Returns whether it closed without an error of the disk. */
@@ -350,7 +365,7 @@ export class SimCluster {
     } catch {
       return false;
     } finally {
-      this.#world.node(name).crash();
+      this.machineOf(name).crash();
     }
   }
 
@@ -389,7 +404,7 @@ export class SimCluster {
 
   /** Reads the disk of a node that is down. */
   async contents(name: string): Promise<DiskImage> {
-    const machine = this.#world.node(name);
+    const machine = this.machineOf(name);
     const image = await readImage(machine.boot(), this.#ownerOf(name));
     machine.crash();
     return image;
@@ -400,7 +415,7 @@ export class SimCluster {
    * that is not synced.
    */
   async durableContents(name: string): Promise<DiskImage> {
-    const backup = this.#world.node(name).directory.backup();
+    const backup = this.machineOf(name).directory.backup();
     this.#copies += 1;
     const machine = this.#world.node(`${name}${COPY_MARK}${this.#copies}`);
     machine.directory.restore(backup);

@@ -12,6 +12,7 @@ import type { Socket } from 'node:net';
 import { type Host, sleep } from '../../src/base/host/host.ts';
 import type { Address } from '../../src/base/ids.ts';
 import type { Node } from '../../src/cluster/node/node.ts';
+import type { NodeOptions } from '../../src/cluster/node/node-options.ts';
 import { encodePayload } from '../../src/dynamo/protocol/payload.ts';
 import { AccessControl } from '../../src/redis/auth/access-control.ts';
 import { Passwords } from '../../src/redis/auth/passwords.ts';
@@ -57,6 +58,7 @@ export class RedisCluster extends SimCluster {
   readonly world: SimWorld;
   /** Called for each new connection. */
   onConnect: ((client: RedisClient) => void) | undefined;
+  readonly #options: RedisClusterOptions;
   readonly #random: SimRandom;
   readonly #servers = new Map<string, RunningServer>();
   #connectionCount = 0;
@@ -64,7 +66,6 @@ export class RedisCluster extends SimCluster {
   constructor(world: SimWorld, size: number, options: RedisClusterOptions = {}) {
     super(world, size, {
       ...options,
-      onStart: (node, name, host) => this.#startServer({ node, name, host }, options),
       onUsers: (users, name) => this.server(name)?.info.access.follow(users),
       onEnd: (node, name) => {
         this.#servers.get(name)?.listener.resetAll();
@@ -73,6 +74,7 @@ export class RedisCluster extends SimCluster {
       },
     });
     this.world = world;
+    this.#options = options;
     this.#random = world.random.fork('sockets');
   }
 
@@ -116,23 +118,34 @@ export class RedisCluster extends SimCluster {
     return await super.stop(name, node);
   }
 
-  async #startServer(
-    { node, name, host }: { readonly node: Node; readonly name: string; readonly host: Host },
-    { runMsOf, server: options }: RedisClusterOptions,
-  ): Promise<void> {
+  protected override async openNode(name: string, host: Host, options: NodeOptions): Promise<Node> {
+    const node = await super.openNode(name, host, options);
+    const { runMsOf } = this.#options;
+    if (runMsOf !== undefined) slowDownRunner(node, host, runMsOf);
+    const server = await this.startServer(name, host, { store: node });
+    server.info.access.follow(node.topology.users ?? []);
+    return node;
+  }
+
+  protected async startServer(
+    name: string,
+    host: Host,
+    options: Pick<RespServerOptions, 'store' | 'isReady'>,
+  ): Promise<RespServer> {
     const { clock, random, log } = host;
     const access = new AccessControl({
       ...{ catalog: CATALOG, passwords: new Passwords(), ...fixedSettings([]), clock, log },
-      changeUsers: (change) => node.members.changeUsers(change),
+      changeUsers: (change) => (this.node(name) as Node).members.changeUsers(change),
     });
-    access.follow(node.topology.users ?? []);
-    if (runMsOf !== undefined) slowDownRunner(node, host, runMsOf);
     const listener = new SimListener(`${name}:${REDIS_PORT}` as Address, host);
     const server = await startRespServer({
-      ...{ address: listener.address, store: node, access, clock, random, log, ...options },
+      ...{ address: listener.address, access, clock, random, log },
+      ...this.#options.server,
+      ...options,
       listen: async (_, accept) => listener.open(accept),
     });
     this.#servers.set(name, { server, listener, host });
+    return server;
   }
 }
 

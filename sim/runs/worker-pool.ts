@@ -19,18 +19,21 @@ export const CHILD_ENV = {
  * The work for the pool: `take` returns the next seed, or undefined if none is left; `done`
  * receives each report.
  */
-export interface Work {
+export interface Work<Result = Report> {
   readonly order: WorkerRequest;
   readonly take: () => number | undefined;
-  readonly done: (report: Report) => void;
+  readonly done: (report: Result) => void;
 }
 
 /** Resolves when all seeds are done; rejects when a process crashes. */
-export async function runWorkers(work: Work, processes = availableParallelism()): Promise<void> {
+export async function runWorkers<Result = Report>(
+  work: Work<Result>,
+  processes = availableParallelism(),
+): Promise<void> {
   await Promise.all(Array.from({ length: processes }, () => runWorker(work)));
 }
 
-function runWorker({ order, take, done }: Work): Promise<void> {
+function runWorker<Result>({ order, take, done }: Work<Result>): Promise<void> {
   const worker = fork(WORKER, [JSON.stringify(order)], {
     env: CHILD_ENV,
     execArgv: SIMULATION_FLAGS,
@@ -41,8 +44,8 @@ function runWorker({ order, take, done }: Work): Promise<void> {
       if (seed !== undefined) worker.send(seed);
       else worker.disconnect();
     };
-    worker.on('message', (report: Report) => {
-      done(report);
+    worker.on('message', (report) => {
+      done(report as Result);
       sendNextSeed();
     });
     worker.on('exit', (code, signal) => {

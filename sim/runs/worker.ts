@@ -5,6 +5,7 @@
 import { takeInternalErrors } from '../../test/support/internal-errors/internal-errors.ts';
 import { loadWithMutant } from '../mutants/mutant-loader.ts';
 import { mutantNamed } from '../mutants/mutants.ts';
+import type { RoutineChoices } from '../routine/routine-run.ts';
 import type { Report, ScenarioOptions } from './scenario.ts';
 
 export interface WorkerRequest {
@@ -23,6 +24,8 @@ export interface WorkerRequest {
   readonly isBackups?: boolean | undefined;
   /** Whether to use the runs of runs/tree-run.ts. */
   readonly isTrees?: boolean | undefined;
+  /** Selects the runs of routine/routine-run.ts. */
+  readonly routine?: RoutineChoices;
   /** Overrides the time for which a Redis run or a tree run injects faults. */
   readonly faultsMs?: number | undefined;
   /** See SerialRunOptions. */
@@ -35,8 +38,12 @@ const mutant = workerRequest.mutant === undefined ? undefined : mutantNamed(work
 if (mutant !== undefined) loadWithMutant(mutant);
 const run = await loadRun();
 
-async function loadRun(): Promise<(seed: number) => Promise<Report>> {
-  const { faultsMs, isReadingReplicas, isSpread } = workerRequest;
+async function loadRun(): Promise<(seed: number) => Promise<Pick<Report, 'findings'>>> {
+  const { faultsMs, isReadingReplicas, isSpread, routine } = workerRequest;
+  if (routine !== undefined) {
+    const { runRoutine } = await import('../routine/routine-run.ts');
+    return (seed) => runRoutine(seed, routine);
+  }
   if (workerRequest.isRedis) {
     const { runRedis } = await import('./redis-run.ts');
     return (seed) => runRedis(seed, { ...workerRequest.scenario, faultsMs });

@@ -59,6 +59,8 @@ export class SimDirectory {
   readonly #readCounts = new Map<string, number>();
   readonly #readBytes = new Map<string, number>();
   #capacityBytes = DEFAULT_CAPACITY_BYTES;
+  /** The space that other programs take on the same disk. */
+  foreignBytes = 0;
   #pace = SSD;
   #fault: LastingFault | undefined;
   /** The operations that wait for the end of a freeze, oldest first. */
@@ -239,7 +241,7 @@ export class SimDirectory {
   }
 
   freeBytes(): number {
-    return Math.max(0, this.#capacityBytes - this.usedBytes());
+    return Math.max(0, this.#capacityBytes - this.foreignBytes - this.usedBytes());
   }
 
   /** Unlike freeBytes(), this looks at no file unless the capacity is limited. */

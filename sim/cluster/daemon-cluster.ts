@@ -1,0 +1,179 @@
+// A simulated cluster whose nodes start as `kvorum start` starts them: the Redis server listens
+// first, and the node is ready when the daemon's rules say so. The first nodes have a member list,
+// and later nodes have those nodes as their seeds. A node may move to another machine or port.
+
+import { messageOf } from '../../src/base/errors.ts';
+import { type Host, sleep } from '../../src/base/host/host.ts';
+import { type Address, haveSameOrigin } from '../../src/base/ids.ts';
+import type { Node } from '../../src/cluster/node/node.ts';
+import type { NodeOptions } from '../../src/cluster/node/node-options.ts';
+import { startNode } from '../../src/cluster/node/start-node.ts';
+import { PlacedTopology } from '../../src/cluster/topology/placed-topology.ts';
+import type { Addresses } from '../../src/cluster/topology/topology.ts';
+import { decideStart } from '../../src/tools/daemon/start-decision.ts';
+import { StartingStore } from '../../src/tools/daemon/starting-store.ts';
+import type { SimWorld } from '../world/sim-host.ts';
+import type { SimMachine } from '../world/sim-machine.ts';
+import { member } from './cluster.ts';
+import { RedisCluster, type RedisClusterOptions } from './redis-cluster.ts';
+
+/** Where a node listens. Its ports are 7000, 8000 and 9000, plus the offset. */
+export interface Location {
+  readonly machine: string;
+  readonly portOffset: number;
+}
+
+const POLL_MS = 10;
+const SEARCH_MS = 1_000;
+
+export class DaemonCluster extends RedisCluster {
+  /** The names in the member list. */
+  readonly founders: readonly string[];
+  /** The errors with which nodes have ended, because they took their disks for copies. */
+  readonly refusals: string[] = [];
+  /** Called for each node that has opened its data, before it is ready. */
+  onOpen: ((name: string, node: Node) => void) | undefined;
+  /** The locations in the configuration, which each node reads at its next start. */
+  readonly #configured = new Map<string, Location>();
+  /** The locations of the disks, which are those of the running nodes. */
+  readonly #actual = new Map<string, Location>();
+  /** What the time server adds to the time of the world. A machine sets its clock at each boot. */
+  #clockOffsetMs = 0;
+  readonly #ready = new WeakSet<Node>();
+
+  constructor(world: SimWorld, size: number, options: RedisClusterOptions) {
+    super(world, size, options);
+    this.founders = [...this.names];
+  }
+
+  isReady(name: string): boolean {
+    const node = this.node(name);
+    return node !== undefined && this.#ready.has(node) && !node.foreignClusters.isSuspended;
+  }
+
+  locationOf(name: string): Location {
+    return this.#actual.get(name) ?? { machine: name, portOffset: 0 };
+  }
+
+  override machineOf(name: string): SimMachine {
+    return this.world.node(this.locationOf(name).machine);
+  }
+
+  /** Changes the configuration of all nodes. The node and its disk move at its next start. */
+  relocate(name: string, location: Location): void {
+    this.#configured.set(name, location);
+  }
+
+  /** Corrects the time server, and with it the clocks of all machines. */
+  stepAllClocks(byMs: number): void {
+    this.#clockOffsetMs += byMs;
+    for (const name of this.names) this.machineOf(name).quartz.jump(byMs);
+  }
+
+  override start(name: string): Promise<boolean> {
+    const previous = this.machineOf(name);
+    this.#actual.set(name, this.#configured.get(name) ?? this.locationOf(name));
+    const machine = this.machineOf(name);
+    if (machine !== previous) {
+      machine.directory.restore(previous.directory.backup());
+      previous.wipeDisk();
+    }
+    machine.quartz.jump(this.#clockOffsetMs - machine.quartz.errorMs);
+    return super.start(name);
+  }
+
+  protected override async openNode(name: string, host: Host, given: NodeOptions): Promise<Node> {
+    const options = this.#configure(name, given);
+    const store = new StartingStore(options.topology, member(name), () => host.clock.wallMs());
+    await this.startServer(name, host, { store, isReady: () => this.isReady(name) });
+    const node = await startNode(host, { ...options, servers: store.servers });
+    store.node = node;
+    this.onOpen?.(name, node);
+    node.firstDecision.start();
+    node.partitionPolicy.start();
+    if (this.founders.includes(name) && node.topology.epoch === 2) {
+      node.members.learnAddresses(options.topology);
+    }
+    void this.#searchMembers(node, host);
+    void this.#becomeReady(name, node, host);
+    return node;
+  }
+
+  #configure(name: string, options: NodeOptions): NodeOptions {
+    const addressesOf = (each: string) => {
+      return addressesAt(this.#configured.get(each) ?? this.locationOf(each));
+    };
+    const onRefused = (error: unknown) => this.refusals.push(`${name}: ${messageOf(error)}`);
+    const common = { ...options, addresses: addressesOf(name), onRefused };
+    if (!this.founders.includes(name)) {
+      const seeds = this.founders.map((each) => addressesOf(each).httpAddress);
+      const clusterUuid = this.running()[0]?.cluster.status().clusterUuid;
+      const isNew = this.machineOf(name).directory.names().length === 0;
+      return { ...common, contacts: { listed: [], seeds }, ...(isNew && { clusterUuid }) };
+    }
+    const { clusterId, configured: keyspaces, epoch, release } = options.topology;
+    const members = this.founders.map((each) => ({ ...member(each), ...addressesOf(each) }));
+    const topology = new PlacedTopology({ clusterId, epoch, members, keyspaces, release });
+    const listed = members.filter((each) => each.name !== name);
+    return { ...common, topology, contacts: { listed, seeds: [] } };
+  }
+
+  /** Asks the founders for the addresses of members, as findMembers() does over HTTP. */
+  async #searchMembers(node: Node, { clock }: Host): Promise<void> {
+    for (; ; await sleep(clock, SEARCH_MS)) {
+      for (const founder of this.founders) {
+        const other = this.node(founder);
+        if (other === undefined || other === node) continue;
+        const { move } = node.addressGuard;
+        if (move === undefined) {
+          if (node.members.isAnyMissing) node.members.learnAddresses(other.members.report());
+          continue;
+        }
+        const { clusterUuid, members } = other.cluster.status();
+        const own = node.cluster.status().clusterUuid;
+        if (own !== undefined && !haveSameOrigin(clusterUuid, own)) continue;
+        move.addCandidates(members);
+        if ((own === undefined || own === clusterUuid) && this.isReady(founder)) move.confirmSeed();
+      }
+    }
+  }
+
+  async #becomeReady(name: string, node: Node, { clock }: Host): Promise<void> {
+    for (let openedMs = clock.monotonicMs(); ; await sleep(clock, POLL_MS)) {
+      node.startProgress.advance();
+      if (node.addressGuard.delaysStart) openedMs = clock.monotonicMs();
+      else if (mayServe(name, node, clock.monotonicMs() - openedMs)) break;
+    }
+    const info = this.server(name)?.info;
+    await node.servers.untilSeenAlive();
+    await info?.subscriptionLeases.whenAnnounced();
+    await info?.settings.sync();
+    this.#ready.add(node);
+    node.announceConditions();
+  }
+}
+
+function mayServe(name: string, node: Node, waitedMs: number): boolean {
+  const { membersAlive, members, slotsRebuilding } = node.metrics();
+  const status = node.cluster.status();
+  const decision = decideStart({
+    waitedMs,
+    isBehind: node.isBehind,
+    knowsClusterTime: node.knowsClusterTime,
+    isInFirstMigration: node.firstDecision.isInProgress,
+    isFounded: status.clusterUuid !== undefined && !node.firstDecision.isDue,
+    membersMissing: members - membersAlive,
+    hasQuorum: node.served().hasQuorum,
+    isRebuilding: slotsRebuilding > 0,
+    isOtherRebuilding: status.members.some((each) => {
+      return each.name !== name && each.health.load.isRebuilding;
+    }),
+    isEmpty: node.topology.placement.moving === undefined && !node.foreignClusters.hasKeys(),
+  });
+  return decision !== undefined;
+}
+
+function addressesAt({ machine, portOffset }: Location): Addresses {
+  const at = (port: number) => `${machine}:${port + portOffset}` as Address;
+  return { clientAddress: at(7_000), httpAddress: at(8_000), peerAddress: at(9_000) };
+}
