@@ -118,6 +118,8 @@ export class CommitLog {
   #preallocatedDuring: number | undefined;
   /** Segments before the current one, oldest first. */
   #closed: ClosedSegment[];
+  /** The segments before this number are obsolete, and their files may be gone at any time. */
+  #firstNeeded = 0;
   /** Whether the next batch begins a new segment. */
   #nextStartsSegment = false;
   #bytesWritten = 0;
@@ -213,10 +215,11 @@ export class CommitLog {
     };
   }
 
-  /** All segments, oldest first, with the number of bytes that are durable. */
+  /** The needed segments, oldest first, with the number of bytes that are durable. */
   get segments(): readonly Pick<ClosedSegment, 'number' | 'bytes'>[] {
     const { number, size } = this.#segment;
-    return [...this.#closed, { number, bytes: size }];
+    const needed = this.#closed.filter((each) => each.number >= this.#firstNeeded);
+    return [...needed, { number, bytes: size }];
   }
 
   /** Puts all later writes into a new segment, so that the segments before it can be dropped. */
@@ -238,6 +241,7 @@ export class CommitLog {
 
   /** Removes the segments before `number`. If a removal fails, the next call retries it. */
   async dropBefore(number: number): Promise<void> {
+    this.#firstNeeded = Math.max(this.#firstNeeded, number);
     for (const segment of this.#closed.filter((each) => each.number < number)) {
       await this.#host.disk.remove(segmentName(segment.number));
       this.#closed = this.#closed.filter((each) => each !== segment);

@@ -1,5 +1,6 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { SimDisk } from '../../../../sim/world/sim-disk.ts';
 import { put, TestServer, textAt } from '../../../../test/support/storage/test-engine.ts';
 import { hasCode } from '../../../base/errors.ts';
 import type { Engine } from '../engine.ts';
@@ -206,6 +207,29 @@ test('a corrupt log is repaired by flushing its writes to a table', async () => 
   ok(!scrubbed.files('.kvlog').includes(segment));
   scrubbed.engine = await scrubbed.server.restart(OPTIONS);
   deepEqual(await scrubbed.read(), { right: 60, damaged: 0 });
+});
+
+test('a log segment that a flush is removing is not reported as missing', async (t) => {
+  const scrubbed = await Scrubbed.filled(NO_IDLE_FLUSH);
+  const { engine } = scrubbed;
+  await scrubbed.write('key 1');
+  const [segment = ''] = scrubbed.files('.kvlog');
+  const { remove } = SimDisk.prototype;
+  const acknowledged = Promise.withResolvers<void>();
+  t.mock.method(SimDisk.prototype, 'remove', async function (this: SimDisk, name: string) {
+    await remove.call(this, name);
+    if (name === segment) await acknowledged.promise;
+  });
+  engine.snapshot().release();
+  await scrubbed.write('key 2');
+  await scrubbed.periods(0.01);
+  engine.snapshot().release();
+  await scrubbed.periods(0.01);
+  ok(!scrubbed.files('.kvlog').includes(segment));
+  await scrubbed.periods(1);
+  acknowledged.resolve();
+  equal(engine.stats().scrub.passes, 1);
+  equal(engine.stats().scrub.damageFound, 0);
 });
 
 test('a corrupt manifest is rewritten', async () => {

@@ -164,9 +164,8 @@ export class Scrubber {
     knownDamage?: string,
   ): Promise<void> {
     const { onSuspects, tables } = this.#dependencies;
-    const why = knownDamage ?? damageOf(await this.#check(file));
-    // A compaction may have removed the file meanwhile.
-    if (why === undefined || !this.#files().some(({ number }) => number === file.number)) return;
+    const why = knownDamage ?? (await this.#findDamage(file));
+    if (why === undefined || !this.#isInUse(file)) return;
     if (file.kind === 'values') return tables.values.quarantine(file.number, { why, foundBy });
     const suspects = [{ file: scrubbedName(file), why, foundBy }];
     await tables.install({ added: [], removed: [], suspects }, onSuspects);
@@ -187,9 +186,8 @@ export class Scrubber {
   async #checkLog(): Promise<void> {
     for (const { number, bytes } of this.#dependencies.segments()) {
       const order = { kind: 'log', number, bytes } as const;
-      const why = damageOf(await this.#check(order));
-      const isNeeded = this.#dependencies.segments().some((each) => each.number === number);
-      if (why === undefined || !isNeeded) continue;
+      const why = await this.#findDamage(order);
+      if (why === undefined || !this.#isInUse(order)) continue;
       this.#dependencies.tables.findings.record({
         file: scrubbedName(order),
         why,
@@ -200,14 +198,27 @@ export class Scrubber {
     }
   }
 
-  async #check(order: ScrubRequest): Promise<ScrubVerdict> {
+  /**
+   * A flush or a compaction may remove a file while it is being verified, and the outcome then
+   * says nothing about the disk. They stop listing a file before they remove it.
+   */
+  #isInUse({ kind, number }: ScrubRequest): boolean {
+    const files = kind === 'log' ? this.#dependencies.segments() : this.#files();
+    return files.some((each) => each.number === number);
+  }
+
+  /** Verifies a file, and returns what is wrong with it. */
+  async #findDamage(order: ScrubRequest): Promise<string | undefined> {
     this.#loop.throwIfStopped();
     this.#current = startPacedJob(this.#dependencies.host, { name: 'scrub', kind: 'scrub', order });
     try {
       const verdict = (await this.#current.done) as ScrubVerdict;
       this.#filesChecked += 1;
       if (verdict.kind !== 'missing') this.#bytesRead += verdict.bytesRead;
-      return verdict;
+      return damageOf(verdict);
+    } catch (error) {
+      if (this.#isInUse(order)) throw error;
+      return undefined;
     } finally {
       this.#current = undefined;
     }
