@@ -162,8 +162,13 @@ export class AntiEntropy {
     const { epoch } = view;
     const startedMs = clock.wallMs();
     const shared = this.#keyspacesFor(member);
+    if (shared.length === 0) {
+      // The two nodes may have shared slots before a migration.
+      this.#states.delete(member);
+      return;
+    }
     let slotsDiffering = 0;
-    let isComplete = shared.length > 0;
+    let isComplete = true;
     const limit = this.#comparison.handOver.needsMember(member) ? KEYSPACE_CONCURRENCY : 1;
     await fanOut(shared, limit, async (keyspace) => {
       // Slots that this node has gained meanwhile are fetched as tables first.

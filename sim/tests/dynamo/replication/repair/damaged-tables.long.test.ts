@@ -184,6 +184,24 @@ for (const [what, prefix, damage] of DAMAGES) {
   });
 }
 
+test('a bad footer is reported as damage, even in the table with the history', async (t) => {
+  const scenario = await Scenario.begin(t, 400);
+  await scenario.restart();
+  await scenario.redis.world.runFor(3_000);
+  const before = scenario.directory.names();
+  await scenario.flush();
+  scenario.newest = scenario.directory.names().filter((name) => !before.includes(name));
+  const file = scenario.newestFile('table-');
+  await scenario.restart(() => flipFooter(scenario.directory, file));
+  await scenario.waitForRepair(file);
+  const events = scenario.redis.world.logLines().map(({ event }) => event);
+  ok(events.includes('damage-found'));
+  ok(!events.includes('data directory rolled back'));
+  ok(events.includes('all slots are compared with other replicas'));
+  equal(scenario.metrics.rollbacks, 0);
+  await scenario.assertEqualCopies();
+});
+
 for (const piece of ['index', 'filter', 'directory'] as const) {
   test(`a table with a bad ${piece} is replaced, and nothing old returns`, async (t) => {
     const scenario = await Scenario.begin(t, 400);

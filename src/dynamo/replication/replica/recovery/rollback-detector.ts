@@ -74,6 +74,8 @@ export class RollbackDetector {
   /** The write that recorded the current run; Infinity while it is not recorded. */
   #runSequence = Number.POSITIVE_INFINITY;
   #hasHistoryRecord = false;
+  /** Whether the start has found damaged files in place of the history. */
+  #isHistoryDamaged = false;
   /** The earliest sequence since which changes can be listed; see invalidatePositions(). */
   #validFrom = 0;
   /** The highest run that a rollback has lost, until the rollback is recorded; otherwise 0. */
@@ -112,6 +114,7 @@ export class RollbackDetector {
   /** Begins a new run. Call it after load(), and before anything else is written. */
   start(): void {
     const { engine } = this.#context;
+    this.#isHistoryDamaged = !this.#hasHistoryRecord && engine.condition().damageFound > 0;
     // A used directory without a history ends with run 0, so that it lacks every other run.
     if (this.#hasHistoryRecord || engine.identity.incarnationBefore > 0) {
       this.#history = [...this.#history, this.state].slice(-RUNS_MAX);
@@ -257,8 +260,13 @@ export class RollbackDetector {
     const isKnown = this.#lostRun > 0;
     this.#lostRun = Math.max(this.#lostRun, run);
     if (isKnown) return;
-    this.detected += 1;
-    log.warn('data directory rolled back', { witness: view.nodeId(witness) });
+    if (this.#isHistoryDamaged) {
+      const why = 'a damaged file has the history of the data directory';
+      log.warn('all slots are compared with other replicas', { why });
+    } else {
+      this.detected += 1;
+      log.warn('data directory rolled back', { witness: view.nodeId(witness) });
+    }
     void this.#recordRollback();
   }
 
@@ -268,6 +276,7 @@ export class RollbackDetector {
     try {
       await this.onRollback();
       this.#history = [];
+      this.#isHistoryDamaged = false;
       this.#beginRunAfter(Math.max(this.#run, this.#lostRun));
       this.#lostRun = 0;
     } catch (error) {
