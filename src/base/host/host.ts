@@ -113,6 +113,8 @@ export interface DiskSpace {
   readonly freeBytes: number;
   /** Size of the whole disk, used space included. */
   readonly totalBytes: number;
+  /** How many more files may be created; absent if the file system has no such limit. */
+  readonly freeInodes?: number;
 }
 
 export interface DiskLock {

@@ -75,9 +75,11 @@ export async function openExistingNodeDisk(directory: string): Promise<Disk> {
  * the same on most file systems, but 256 times as much on virtiofs. Older versions of Node.js have
  * only `bsize`.
  */
-export function spaceOf(stats: Pick<StatsFs, 'bavail' | 'blocks' | 'bsize' | 'frsize'>): DiskSpace {
-  const { bavail, blocks, bsize, frsize = bsize } = stats;
-  return { freeBytes: bavail * frsize, totalBytes: blocks * frsize };
+export function spaceOf(stats: Omit<StatsFs, 'bfree' | 'type'>): DiskSpace {
+  const { bavail, blocks, bsize, ffree, files, frsize = bsize } = stats;
+  const space = { freeBytes: bavail * frsize, totalBytes: blocks * frsize };
+  // A file system that allocates inodes on demand, such as btrfs, reports none.
+  return files > 0 ? { ...space, freeInodes: ffree } : space;
 }
 
 /**

@@ -23,6 +23,8 @@ const DISK_KINDS: Readonly<Record<DiskFault, ReportedKind>> = {
 
 /** A disk is nearly full with less free space than this multiple of its reserve. */
 const LOW_SPACE_FACTOR = 2;
+/** A flush and a compaction create about this many files before they remove any. */
+const LOW_INODES = 32;
 /** A repair may take less than a second, so the finding stays in the list for a day. */
 const DAMAGE_SHOWN_MS = 86_400_000;
 /** The other sources check certificates and directories, which is too costly for every round. */
@@ -78,7 +80,7 @@ export class OwnConditions {
     const kinds: ReportedKind[] = [];
     const isLow = disk !== undefined && disk.freeBytes < LOW_SPACE_FACTOR * diskReservedBytes;
     if (diskFault !== undefined) kinds.push(DISK_KINDS[diskFault]);
-    else if (isLow) kinds.push('disk-low');
+    else if (isLow || (disk?.freeInodes ?? LOW_INODES) < LOW_INODES) kinds.push('disk-low');
     if (isDamaged) kinds.push('damage');
     else if (nowMs - this.#lastDamage.atMs < DAMAGE_SHOWN_MS) kinds.push('repaired-damage');
     return kinds;

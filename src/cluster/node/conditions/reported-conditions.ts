@@ -38,7 +38,7 @@ const TEXTS = {
   }),
   'disk-low': (name) => ({
     problem: `the disk of ${name} is nearly full`,
-    advice: 'enlarge the disk, or add a node',
+    advice: 'enlarge the disk, or add a node; if df -i shows few free inodes, delete other files',
   }),
   damage: (name) => ({
     problem: `${name} has damaged files`,

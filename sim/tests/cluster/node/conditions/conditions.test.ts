@@ -7,6 +7,7 @@ import type { Node } from '../../../../../src/cluster/node/node.ts';
 import { ACCIDENTS, type AccidentName } from '../../../../faults/accidents.ts';
 import { NOTICED_MS } from '../../../../oracles/health-oracle.ts';
 import { RedisScenario } from '../../../../scenarios/test-scenario.ts';
+import { SimDisk } from '../../../../world/sim-disk.ts';
 
 /** Lets the accident happen at each of the named nodes. An accident of one link concerns n2. */
 async function beginWith(accident: AccidentName, ...names: readonly string[]) {
@@ -110,4 +111,16 @@ test('a member that was stopped is down, and a node in a minority does not say s
     'unreachable n2',
     'unreachable n3',
   ]);
+});
+
+test('a disk without free inodes is listed before a write fails', async (t) => {
+  const s = await RedisScenario.begin({});
+  const space = { freeBytes: 2 ** 36, totalBytes: 2 ** 36, freeInodes: 0 };
+  const listKinds = () => (s.cluster.node('n1') as Node).conditions().map(({ kind }) => kind);
+  t.mock.method(SimDisk.prototype, 'space', async () => ({ ...space }));
+  await s.world.runFor(NOTICED_MS);
+  deepEqual(listKinds(), ['disk-low', 'disk-low', 'disk-low']);
+  space.freeInodes = 1_000;
+  await s.world.runFor(NOTICED_MS);
+  deepEqual(listKinds(), []);
 });
