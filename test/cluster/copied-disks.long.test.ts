@@ -2,8 +2,9 @@
 // own. sim/tests/cluster/node/identity/ has the other cases.
 
 import { equal, match, notEqual, rejects } from 'node:assert/strict';
-import { cp } from 'node:fs/promises';
-import { join } from 'node:path';
+import { cp, mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
 import { test } from 'node:test';
 import { ReplyError } from '../../src/tools/client/reply-parser.ts';
 import { HTTP_OFFSET, PEER_OFFSET } from '../../src/tools/config/member-list.ts';
@@ -23,7 +24,11 @@ function bindFlags(port: number): string[] {
 }
 
 test('copied disks are refused until kvorum clone makes them independent', async (t) => {
-  const cluster = await startCluster({ nodes: 3, owner: t });
+  const aclFile = join(await mkdtemp(join(tmpdir(), 'kvorum-clone-')), 'users.acl');
+  t.after(() => rm(dirname(aclFile), { recursive: true }));
+  await writeFile(aclFile, 'user shop on >secret ~shop:* +@all\n');
+  const users = ['--acl-file', aclFile];
+  const cluster = await startCluster({ nodes: 3, flags: users, owner: t });
   const [original, second] = cluster.nodes as [RunningNode, RunningNode];
   equal((await runKvorum(['keyspace', 'create', 'mail', '--url', original.url])).code, 0);
   equal(await send(original, 'ACL', 'SETUSER', 'ann', 'on'), 'OK');
@@ -34,7 +39,7 @@ test('copied disks are refused until kvorum clone makes them independent', async
   const wholeList = ['--cluster', `${list[1]},n3=${cluster.nodes[2]?.address}`];
   const directory = join(cluster.directory, 'copies');
   const copies = ['n1', 'n2'].map((name, index) => {
-    return new RunningNode(name, port + index, directory, { flags: list });
+    return new RunningNode(name, port + index, directory, { flags: [...list, ...users] });
   });
   const [copy] = copies as [RunningNode];
   for (const { directory: from, name, pid } of [original, second]) {
@@ -43,7 +48,7 @@ test('copied disks are refused until kvorum clone makes them independent', async
     process.kill(pid as number, 'SIGCONT');
   }
 
-  const refused = new RunningNode('n1', port, directory, { flags: wholeList });
+  const refused = new RunningNode('n1', port, directory, { flags: [...wholeList, ...users] });
   await rejects(refused.start());
   equal(refused.exitCode, 2);
   match(refused.log, /is a copy of n1: its original runs at .*kvorum clone/s);
@@ -51,7 +56,7 @@ test('copied disks are refused until kvorum clone makes them independent', async
 
   // A cloned machine has the unchanged list, and only listens elsewhere.
   const machine = new RunningNode('n2', port + 1, directory, {
-    flags: ['--config', join(cluster.directory, 'kvorum.toml'), ...bindFlags(port + 1)],
+    flags: ['--config', join(cluster.directory, 'kvorum.toml'), ...users, ...bindFlags(port + 1)],
   });
   const neverReady = rejects(machine.start());
   await until('the clone suspends itself', () => machine.log.includes('another process answers'));
@@ -66,7 +71,12 @@ test('copied disks are refused until kvorum clone makes them independent', async
   const inUse = await runKvorum(['clone', copy.directory, second.directory, ...list]);
   match(inUse.stderr, /DIRECTORY_LOCKED/);
   for (const node of copies) equal((await runKvorum(['clone', node.directory, ...list])).code, 0);
+  const unprotected = new RunningNode('n1', port, directory, { flags: list });
+  await rejects(unprotected.start());
+  equal(unprotected.exitCode, 2);
+  match(unprotected.log, /is a clone.*the user shop would be missing.*--acl-file/s);
   await Promise.all(copies.map((node) => node.start()));
+  equal(await send(copy, 'AUTH', 'shop', 'secret'), 'OK');
   const readState = (node: RunningNode) => send(node, 'HGET', 'order', 'state');
   await until('the clone has the key', async () => (await readState(copy)) === 'paid');
   match(await send(copy, 'ACL', 'USERS'), /ann/);

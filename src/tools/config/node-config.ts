@@ -561,8 +561,12 @@ const PEER_PORT_TEXTS = {
  * leave `default` without a password. Throws BAD_OPTION.
  */
 export function refuseOpenClients(config: NodeConfig, isOpen: boolean): void {
-  if (!config.security.isOpen && config.security.tls?.clientCa === undefined)
+  if (!config.security.isOpen && !requiresClientCertificates(config))
     rejectUnauthenticatedPorts(config, { clients: !isOpen, peers: true });
+}
+
+export function requiresClientCertificates({ security }: NodeConfig): boolean {
+  return security.tls?.clientCa !== undefined;
 }
 
 export type StorageOptions = NonNullable<NodeOptions['storage']>;

@@ -2,7 +2,8 @@
 // with hashes instead of passwords. The next start compares its settings with this file to find out
 // what has changed (access/user-precedence.ts).
 //
-//   { "format": 1, "users": [{ "name": "app", "rules": "on #scrypt:… ~app:* …" }], "retired": […] }
+//   { "format": 1, "users": [{ "name": "app", "rules": "on #scrypt:… ~app:* …" }], "retired": […],
+//     "requiresCertificates": false }
 
 import { existsSync } from 'node:fs';
 import { KvorumError } from '../../base/errors.ts';
@@ -18,6 +19,8 @@ export interface SavedUsers {
   readonly users: readonly UserRecord[];
   /** The hashes of the passwords that a rotation has removed from the password file. */
   readonly retired: readonly string[];
+  /** Whether clients needed a certificate, which can take the place of a password. */
+  readonly requiresCertificates: boolean;
 }
 
 /**
@@ -28,7 +31,7 @@ export async function readSavedUsers(directory: string): Promise<SavedUsers | un
   if (!existsSync(directory)) return undefined;
   const bytes = await readWhole(await openNodeDisk(directory), SAVED_USERS_NAME);
   if (bytes === undefined) return undefined;
-  const { format, users, retired = [] } = JSON.parse(bytes.toString());
+  const { format, users, retired = [], requiresCertificates } = JSON.parse(bytes.toString());
   const hasUsers = Array.isArray(users) && users.every(isRecord);
   if (format !== FORMAT || !hasUsers || !Array.isArray(retired)) {
     throw new KvorumError(
@@ -39,7 +42,7 @@ export async function readSavedUsers(directory: string): Promise<SavedUsers | un
   }
   for (const { name, rules } of users) parseUserRules(name, rules);
   for (const hash of retired) parseUserRules(DEFAULT_USER, `#${hash}`);
-  return { users, retired };
+  return { users, retired, requiresCertificates: requiresCertificates === true };
 }
 
 export async function saveUsers(directory: string, saved: SavedUsers): Promise<void> {

@@ -8,11 +8,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { until } from '../../../test/support/until.ts';
+import { openNodeDisk } from '../../base/host/disk/node-disk.ts';
 import { nodeClock } from '../../base/host/node-clock.ts';
 import { silentLog } from '../../base/host/node-log.ts';
+import { type Address, UUID_BYTES, uuidFromBytes } from '../../base/ids.ts';
 import type { ChangeOutcome } from '../../cluster/node/control/members/member-changes.ts';
 import type { Node } from '../../cluster/node/node.ts';
 import type { UserRecord } from '../../parts/access/user.ts';
+import { writeAddressRecord } from '../../parts/storage/open-engine.ts';
 import type { AccessControl } from '../../redis/auth/access-control.ts';
 import { tokenHash } from '../../redis/auth/passwords.ts';
 import type { NodeConfig } from '../config/node-config.ts';
@@ -26,6 +29,7 @@ class Cluster {
   /** The value of KVORUM_PASSWORD. */
   password: string | undefined;
   passwordFile: string | undefined;
+  security: { tls?: { clientCa: string } } = {};
   readonly #directory = mkdtempSync(join(tmpdir(), 'kvorum-users-'));
   readonly #nodes = new Map<string, AccessControl>();
   #records: readonly UserRecord[] = [];
@@ -49,7 +53,8 @@ class Cluster {
         passwordFile: this.passwordFile,
       },
       dataDirectory: this.path(name),
-      ...{ clientBind: `${host}:1`, httpBind: `${host}:2`, peerBind: '127.0.0.1:3', security: {} },
+      ...{ clientBind: `${host}:1`, httpBind: `${host}:2`, peerBind: '127.0.0.1:3' },
+      security: this.security,
     } as NodeConfig;
     const node = { members: { changeUsers: this.#changeUsers } } as Node;
     const clock = nodeClock();
@@ -60,6 +65,13 @@ class Cluster {
     access.follow(this.#records);
     await access.publishSettings();
     return access;
+  }
+
+  /** Marks the directory of a node as `kvorum clone` does. */
+  async clone(name: string): Promise<void> {
+    const clonedAs = uuidFromBytes(Buffer.alloc(UUID_BYTES, 1));
+    const record = { peerAddress: '127.0.0.1:3' as Address, configured: [], clonedAs };
+    await writeAddressRecord(await openNodeDisk(this.path(name)), record);
   }
 
   /** Writes the password file, which all nodes share. */
@@ -242,4 +254,59 @@ test('a password that only the file has changed is restored with the file', asyn
     cluster.writePassword(password);
     deepEqual(await listLogins(await cluster.start('n1', '')), [password]);
   }
+});
+
+const SHOP = `user shop on ${hashed('secret')} ~shop:* +@all`;
+
+for (const [original, clone, loss] of [
+  [SHOP, '', /shop would be missing/],
+  [SHOP, 'user shop on nopass ~shop:* +@all', /shop would need no password/],
+  [`${SHOP}\nuser default off`, SHOP, /default would need no password/],
+  ['user default on nopass ~public:* +get', '', /default would gain all permissions/],
+] as const) {
+  test(`a clone does not start if ${loss.source}, also after it has run`, async (t) => {
+    const cluster = new Cluster(t);
+    await cluster.start('n1', original);
+    await cluster.clone('n1');
+    for (let round = 0; round < 2; round++) {
+      await rejects(cluster.start('n1', clone), loss);
+      await cluster.start('n1', original);
+    }
+  });
+}
+
+test('a clone needs a password if its original has one, but not the same password', async (t) => {
+  const cluster = new Cluster(t);
+  cluster.password = 'production';
+  await cluster.start('n1', '');
+  await cluster.clone('n1');
+  cluster.password = undefined;
+  await rejects(cluster.start('n1', ''), /default would need no password/);
+  cluster.password = 'test';
+  await cluster.start('n1', '');
+  cluster.password = undefined;
+  writeFileSync(cluster.path('n1', 'users'), 'damaged');
+  await rejects(cluster.start('n1', ''), /unreadable/);
+});
+
+test('a clone needs certificates or a password if its original has certificates', async (t) => {
+  const cluster = new Cluster(t);
+  await cluster.start('n1', '');
+  cluster.security = { tls: { clientCa: 'clients.pem' } };
+  await cluster.start('n1', '');
+  await cluster.clone('n1');
+  cluster.security = {};
+  await rejects(cluster.start('n1', ''), /would need no certificate/);
+  cluster.password = 'test';
+  await cluster.start('n1', '');
+});
+
+test('ACL LOAD removes a user from a clone for good', async (t) => {
+  const cluster = new Cluster(t);
+  await cluster.start('n1', SHOP);
+  await cluster.clone('n1');
+  const access = await cluster.start('n1', SHOP);
+  writeFileSync(cluster.path('users.acl'), '');
+  await access.reload();
+  equal((await cluster.start('n1', '')).findUser('shop'), undefined);
 });

@@ -16,9 +16,14 @@ import { Passwords } from '../../redis/auth/passwords.ts';
 import { settingsAtStart } from '../../redis/auth/user-settings.ts';
 import { CATALOG } from '../../server/resp/command-table.ts';
 import { readConfiguredUsers } from '../config/configured-users.ts';
-import { type NodeConfig, refuseOpenClients } from '../config/node-config.ts';
+import {
+  type NodeConfig,
+  refuseOpenClients,
+  requiresClientCertificates,
+} from '../config/node-config.ts';
 import { readSavedUsers, type SavedUsers } from '../config/saved-users.ts';
 import { readPassword } from '../config/user-sources.ts';
+import { isClone, refuseWeakerAccess } from './clone-access.ts';
 import { findRecordedHashes, RetiredPasswords } from './retired-passwords.ts';
 import { UserFiles, type UserFilesParts } from './user-files.ts';
 
@@ -46,11 +51,16 @@ export async function openAccessControl(
   // The first process of the machine knows the changes that a new or restarted process has missed.
   if ((parts.link?.place.number ?? 1) > 1) directories.push(dirname(config.dataDirectory));
   const decided = await readDecidedUsers(directories);
+  let isUnreadable = false;
   const saved = await readSavedUsers(config.dataDirectory).catch((error) => {
+    isUnreadable = true;
     parts.log.warn('changes of users are not detected: send ACL LOAD', { why: messageOf(error) });
     return undefined;
   });
   const access = await createAccessControl(config, parts, { decided, saved });
+  if (await isClone(config.dataDirectory)) {
+    refuseWeakerAccess(config, access.users, { decided, saved, isUnreadable });
+  }
   refuseOpenClients(config, access.initialAccount.mayAll);
   return access;
 }
@@ -109,12 +119,15 @@ export async function createAccessControl(
   const matchesFile = async (hashes: readonly string[]) => {
     return (await passwords.findMatchingSecret(password, hashes)) !== undefined;
   };
+  const settings = settingsAtStart(users, saved?.users);
+  const isSaved = saved?.requiresCertificates === requiresClientCertificates(config);
   const access: AccessControl = new AccessControl({
     catalog: CATALOG,
     passwords,
     clock,
     log,
-    settings: settingsAtStart(users, saved?.users),
+    // Settings that count as unsaved are saved once the node is open.
+    settings: isSaved ? settings : { ...settings, saved: undefined },
     source,
     async changeUsers(change) {
       const node = running();

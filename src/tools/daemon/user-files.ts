@@ -21,7 +21,11 @@ import { toRecord } from '../../parts/access/user-precedence.ts';
 import type { Passwords } from '../../redis/auth/passwords.ts';
 import type { LoadedUsers, UserSettingsSource } from '../../redis/auth/user-settings.ts';
 import { readConfiguredUsers } from '../config/configured-users.ts';
-import { type NodeConfig, refuseOpenClients } from '../config/node-config.ts';
+import {
+  type NodeConfig,
+  refuseOpenClients,
+  requiresClientCertificates,
+} from '../config/node-config.ts';
 import { saveUsers } from '../config/saved-users.ts';
 import { captureFile, listUserFiles } from '../config/user-sources.ts';
 import type { SupervisorLink } from './processes/supervisor-link.ts';
@@ -85,7 +89,9 @@ export class UserFiles implements UserSettingsSource {
   }
 
   save(users: readonly UserRecord[]): Promise<void> {
-    return saveUsers(this.#config.dataDirectory, { users, retired: this.#parts.retired.hashes });
+    const retired = this.#parts.retired.hashes;
+    const requiresCertificates = requiresClientCertificates(this.#config);
+    return saveUsers(this.#config.dataDirectory, { users, retired, requiresCertificates });
   }
 
   async #readCurrentFiles(known: readonly UserRecord[]) {

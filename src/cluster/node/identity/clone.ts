@@ -108,7 +108,8 @@ function deriveUuid(parent: ClusterUuid | undefined, { machines }: CloneOptions)
 /**
  * The next epoch voids the votes that were under way. Snapshots of different instants cost voters
  * their votes, and may have different epochs, so the next decision needs all machines, whatever
- * their disks are, as the first decision of a cluster does.
+ * their disks are, as the first decision of a cluster does. The backups and the readers of the feed
+ * stay with the original, so the clone retains no removals for them.
  */
 function cloneTopology(original: AgreedTopology, options: CloneOptions): AgreedTopology {
   const present = original.members.filter(isPresent);
@@ -131,7 +132,7 @@ function cloneTopology(original: AgreedTopology, options: CloneOptions): AgreedT
   const voters = topology.members.flatMap((each, member) => {
     return isPresent(each) && isFirstProcess(each) ? { member, birth: UNKNOWN_DISK_ID } : [];
   });
-  return { ...topology, epoch: original.epoch + 1, voters };
+  return { ...topology, epoch: original.epoch + 1, voters, consumers: undefined };
 }
 
 function refuseMissingKeys(original: AgreedTopology, clone: AgreedTopology): void {

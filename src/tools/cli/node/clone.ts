@@ -16,8 +16,9 @@ Examples:
 The clone keeps all keys, keyspaces and users, and gets its own UUID, so it and its original refuse
 each other. Members that the list leaves out are declared lost in the clone. The directories must
 not be in use. This cannot be undone, so never name a directory of the original cluster.
+A clone does not start without the original's --password-file and --acl-file, if it has them.
 
-Next: kvorum start --node-id n1 --data DIRECTORY --cluster LIST`;
+Next: kvorum start --node-id n1 --data DIRECTORY --cluster LIST --password-file FILE`;
 
 interface CloneFlags {
   readonly cluster: string;
@@ -47,5 +48,6 @@ function formatResult(cloned: readonly ClonedDirectory[], list: string): string 
   });
   if (leftOut.length > 0) lines.push(`Left out, and declared lost: ${leftOut.join(', ')}.`);
   lines.push(`Start all listed nodes with --cluster ${list}, and without --join.`);
+  lines.push("Give them the original's --password-file and --acl-file, if it has them.");
   return lines.join('\n');
 }

@@ -223,6 +223,8 @@ test('a new node does not replace a dead member of a cluster at a listed address
 
 async function cloneSnapshots(list: string): Promise<void> {
   const s = await AddressScenario.begin();
+  await s.world.settle(s.node('a').feed.consumers.register({ name: 'nightly', user: 'default' }));
+  await s.world.runFor(1_000);
   for (const [index, machine] of list.split(' ').entries()) {
     s.copy('abc'[index] as string, machine);
     await s.write('a', `state ${index}`);
@@ -232,6 +234,8 @@ async function cloneSnapshots(list: string): Promise<void> {
   await s.startAll(list);
   await s.expectCluster(list);
   notEqual(s.uuidOf('x'), s.uuidOf('a'));
+  equal(s.node('x').feed.consumers.find('nightly'), undefined);
+  ok(s.node('a').feed.consumers.find('nightly'));
   ok(s.node('x').topology.voters.every(({ birth }) => birth > 0));
   await s.join('n9', 'w', 'x');
   await s.flush('x');
