@@ -281,6 +281,13 @@ function rejectInvalidUtf8(words: readonly string[]): void {
   throw badOption(`"${lost}" on the command line is not UTF-8`, fix);
 }
 
+/** A shell keeps the carriage returns if it reads a file of variables with CRLF line ends. */
+function trimCarriageReturns(environment: NodeJS.ProcessEnv): void {
+  for (const [name, value] of Object.entries(environment)) {
+    if (name.startsWith('KVORUM_') && value?.endsWith('\r')) environment[name] = value.slice(0, -1);
+  }
+}
+
 async function main(): Promise<void> {
   // The cache path is set in the environment so that child processes use the cache from their first
   // module on.
@@ -289,6 +296,7 @@ async function main(): Promise<void> {
   process.stdout.on('error', handleOutputError);
   // An error that cannot be printed still determines the exit code.
   process.stderr.on('error', () => undefined);
+  trimCarriageReturns(process.env);
   const root = program();
   if (process.argv.length <= 2) {
     root.outputHelp();
