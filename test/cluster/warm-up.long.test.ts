@@ -7,7 +7,7 @@ import { type RunningNode, startCluster } from '../support/cluster-fixture.ts';
 import { until } from '../support/until.ts';
 
 test('a warm-up leaves no keys, files, statistics or log lines', async (t) => {
-  const cluster = await startCluster({ nodes: 1, flags: ['--log-level', 'debug'], owner: t });
+  const cluster = await startCluster({ nodes: 3, flags: ['--log-level', 'debug'], owner: t });
   const node = cluster.nodes[0] as RunningNode;
   const restart = async (skip: string) => {
     await cluster.kill(0, 'SIGTERM');
@@ -26,6 +26,15 @@ test('a warm-up leaves no keys, files, statistics or log lines', async (t) => {
   deepEqual(await restart(''), cold);
   match(node.log, /"errorReplies":0,.*"warmed up"/);
   equal(node.log.match(/"node started"/g)?.length, 1);
+});
+
+test('a single node does not warm up, because nobody serves its clients meanwhile', async (t) => {
+  const cluster = await startCluster({ nodes: 1, flags: ['--log-level', 'debug'], owner: t });
+  const node = cluster.nodes[0] as RunningNode;
+  await cluster.kill(0, 'SIGTERM');
+  node.env = { SKIP_KVORUM_WARM_UP: '' };
+  await cluster.restart(0);
+  doesNotMatch(node.log, /warmed up/);
 });
 
 test('a node warms up behind closed ports while the others serve the clients', async (t) => {

@@ -5,7 +5,10 @@ import type { Server, Socket } from 'node:net';
 import type { FastifyInstance } from 'fastify';
 import { messageOf } from '../../base/errors.ts';
 import type { Log } from '../../base/host/host.ts';
-import { ConnectionBudget } from '../../base/host/network/connection-budget.ts';
+import {
+  CONNECTING_CLIENTS_MAX,
+  ConnectionBudget,
+} from '../../base/host/network/connection-budget.ts';
 import { listenError } from '../../base/host/network/listen-error.ts';
 import { type Address, joinAddress, splitAddress } from '../../base/ids.ts';
 import type { MetricsPage } from '../reports/metrics/metrics-page.ts';
@@ -88,7 +91,7 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
   options.guard?.(app.server);
   const { host, port } = splitAddress(options.address);
   try {
-    await app.listen({ host, port });
+    await app.listen({ host, port, backlog: CONNECTING_CLIENTS_MAX });
   } catch (cause) {
     throw listenError(options.address, '--http', cause);
   }

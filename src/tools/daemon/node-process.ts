@@ -33,6 +33,7 @@ import { readIdentity } from '../../parts/storage/open-engine.ts';
 import type { AccessControl } from '../../redis/auth/access-control.ts';
 import { requireClientCertificates } from '../../server/http/client-certificates.ts';
 import { type HttpServer, startHttpServer } from '../../server/http/http-server.ts';
+import { answerPlainProbe } from '../../server/http/plain-probe.ts';
 import { EventLog } from '../../server/reports/events.ts';
 import type { Stage } from '../../server/reports/process-view.ts';
 import { SOCKET_OPTIONS } from '../../server/resp/connection/tcp-listener.ts';
@@ -218,7 +219,7 @@ export class NodeProcess implements LinkedNode {
     const existing = await openExistingNodeDisk(dataDirectory).catch(() => undefined);
     if (existing !== undefined) {
       const configured = new PlacedTopology(topology);
-      await this.#warmUp({ topology: configured, disk: existing, hasClients: undefined });
+      await this.#warmUp({ topology: configured, disk: existing });
     }
     await this.#startServers(access);
     const disk = await openNodeDisk(dataDirectory);
@@ -227,9 +228,7 @@ export class NodeProcess implements LinkedNode {
       const moveFiles = fileMoverFor(dataDirectory);
       await finishRejoin({ disk, log: this.#log }, this.#config.member.id, moveFiles);
       const { placed, self, clusterUuid } = await this.#initialTopology(disk);
-      const { counters } = (this.#resp as RespServer).info;
-      const hasClients = () => counters.connectionsAccepted > 0;
-      await this.#warmUp({ topology: placed, disk, hasClients });
+      await this.#warmUp({ topology: placed, disk });
       const scaling = this.#scaling();
       const pace = { antiEntropyMs, moveBytesPerSecond, relieveAfterMs, scaling };
       const { servers } = this.#store;
@@ -284,7 +283,7 @@ export class NodeProcess implements LinkedNode {
     }
   }
 
-  async #warmUp(node: Pick<WarmUpOptions, 'topology' | 'disk' | 'hasClients'>): Promise<void> {
+  async #warmUp(node: Pick<WarmUpOptions, 'topology' | 'disk'>): Promise<void> {
     this.#isWarm ||= await warmUp({
       ...node,
       name: this.#config.member.name,
@@ -508,7 +507,8 @@ export class NodeProcess implements LinkedNode {
       budget,
       acceptRedis: (socket) => resp.accept(socket),
       guard: (server) => {
-        security.guardClients(server, HTTP_PORT, budget);
+        const answerProbe = (request: Buffer) => answerPlainProbe(view, request);
+        security.guardClients(server, { ...HTTP_PORT, answerProbe }, budget);
         if (!security.requiresClientCertificates) return;
         requireClientCertificates(server, (socket) => security.refuseClient(socket));
       },

@@ -8,6 +8,7 @@ import { once } from 'node:events';
 import type { Server } from 'node:net';
 import { messageOf } from '../../base/errors.ts';
 import type { Log } from '../../base/host/host.ts';
+import { CONNECTING_CLIENTS_MAX } from '../../base/host/network/connection-budget.ts';
 import { listenError } from '../../base/host/network/listen-error.ts';
 import { joinAddress, splitAddress } from '../../base/ids.ts';
 import type { NodeConfig } from '../config/node-config.ts';
@@ -76,7 +77,7 @@ export class SentinelListeners {
     const { host } = splitAddress(this.#config.clientBind);
     const server = createServer();
     try {
-      await once(server.listen({ host, port }), 'listening');
+      await once(server.listen({ host, port, backlog: CONNECTING_CLIENTS_MAX }), 'listening');
     } catch (cause) {
       const error = listenError(joinAddress(host, port), `--${role}-port`, cause);
       if (isRequired) throw error;

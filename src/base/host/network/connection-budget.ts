@@ -5,6 +5,11 @@
 // connections and strangers on the peer port, use whatever is free. When nothing is free, the
 // largest such group loses its oldest connections, so a flood of one port does not close another.
 
+/**
+ * The length of the queues in which new connections wait to be served. It equals `maxclients`,
+ * because all clients of a process may connect at once, as they do after its restart.
+ */
+export const CONNECTING_CLIENTS_MAX = 10_000;
 /** Redis clients' share of the capacity. The HTTP and spool shares divide the remainder. */
 const REDIS_SHARE = 3 / 4;
 const HTTP_REQUESTS_SHARE = 5 / 8;

@@ -26,10 +26,10 @@ import { findHostMismatch } from './certificate-defects.ts';
 import { checkCertificateHost } from './certificate-host.ts';
 import { CertificateRenewal } from './certificate-renewal.ts';
 import { type RetiredSecrets, readSecrets, type Secrets } from './cluster-secrets.ts';
-import type { ConnectionBudget } from './connection-budget.ts';
+import { CONNECTING_CLIENTS_MAX, type ConnectionBudget } from './connection-budget.ts';
 import type { PeerSecurity } from './peer-security.ts';
 import { type Credentials, readCredentials, type TlsPath, type TlsPaths } from './tls-files.ts';
-import { addTlsListener } from './tls-listener.ts';
+import { addTlsListener, type TlsListenerOptions } from './tls-listener.ts';
 
 export interface SecurityOptions {
   /** Paths of the TLS files; undefined if the node does not use TLS. */
@@ -83,9 +83,13 @@ export async function openSecurity(
   return security;
 }
 
+/** The unfinished handshakes on the peer port. Each member opens only a few connections. */
+const PENDING_PEERS_MAX = 1_024;
+
 export interface ClientPort {
   /** The message sent to plaintext clients if TLS is required. */
   readonly plainRefusal: string;
+  readonly answerProbe?: TlsListenerOptions['answerProbe'];
   /**
    * Formats the message sent to clients without a required certificate. If it is omitted, these
    * clients are accepted, and the server must check each request with refuseClient().
@@ -200,12 +204,14 @@ export class NodeSecurity implements PeerSecurity {
 
   /** Enables TLS on the Redis or HTTP port. */
   guardClients(server: Server, port: ClientPort, budget?: ConnectionBudget): void {
-    const { plainRefusal, certificateRefusal, tls } = port;
+    const { answerProbe, plainRefusal, certificateRefusal, tls } = port;
     const { credentials } = this.#files;
     if (credentials === undefined) return;
     addTlsListener(server, {
       credentials,
       budget,
+      answerProbe,
+      pendingMax: CONNECTING_CLIENTS_MAX,
       authorities: 'clientCa',
       tls: { ...tls, requestCert: this.requiresClientCertificates, rejectUnauthorized: false },
       plainRefusal: this.mayBePlain ? undefined : plainRefusal,
@@ -240,6 +246,7 @@ export class NodeSecurity implements PeerSecurity {
     addTlsListener(server, {
       credentials,
       budget,
+      pendingMax: PENDING_PEERS_MAX,
       // Certificates are checked in refusalOf(), which reports a reason; OpenSSL would only close
       // the connection.
       tls: {

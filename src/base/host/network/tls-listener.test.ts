@@ -24,13 +24,13 @@ const credentials = {
 async function startServer(
   t: TestContext,
   plainRefusal: string | undefined,
-  budget?: ConnectionBudget,
+  options: Partial<TlsListenerOptions> = {},
 ) {
   t.mock.timers.enable({ apis: ['setTimeout'] });
   const refusals: string[] = [];
   const server = createServer((socket) => socket.on('error', () => undefined).pipe(socket));
   const onRefused = (_: string, why: string) => refusals.push(why);
-  addTlsListener(server, { budget, credentials, plainRefusal, onRefused });
+  addTlsListener(server, { credentials, plainRefusal, onRefused, pendingMax: 100, ...options });
   await once(server.listen(0, '127.0.0.1'), 'listening');
   t.after(() => server.close());
   const { port } = server.address() as AddressInfo;
@@ -58,7 +58,7 @@ test('the deadline closes silent and trickling connections, and no others', asyn
   await once(trickling.accepted, 'data');
   t.mock.timers.tick(1);
   await Promise.all([silent, trickling].map(({ client }) => once(client.resume(), 'close')));
-  deepEqual(refusals, Array(2).fill('it did not complete a TLS handshake in 10000 ms'));
+  deepEqual(refusals, Array(2).fill('it did not complete a TLS handshake in 60000 ms'));
   equal(await echo(established), 'hello');
 });
 
@@ -73,9 +73,31 @@ test('with optional TLS, a silent connection is plaintext at the deadline', asyn
 test('unfinished handshakes count towards the connection budget', async (t) => {
   const budget = new ConnectionBudget();
   budget.resize(5);
-  const { open } = await startServer(t, 'TLS, please', budget);
+  const { open } = await startServer(t, 'TLS, please', { budget });
   const connections = [];
   for (let count = 0; count < 7; count++) connections.push(await open());
   const closed = connections.map(({ accepted }) => accepted.destroyed);
   deepEqual(closed, [true, true, false, false, false, false, false]);
+});
+
+test('idle connections give way to a client', async (t) => {
+  const { open } = await startServer(t, 'TLS, please', { pendingMax: 2 });
+  const idle = [await open(), await open()];
+  const client = connectTls({ socket: (await open()).client, rejectUnauthorized: false });
+  equal(await echo(client), 'hello');
+  deepEqual(
+    idle.map(({ accepted }) => accepted.destroyed),
+    [true, false],
+  );
+});
+
+test('a plaintext probe gets its response, and is no refused client', async (t) => {
+  const answerProbe = (request: Buffer) => (String(request) === 'ready?' ? 'yes' : undefined);
+  const { open, refusals } = await startServer(t, 'TLS, please', { answerProbe });
+  const { client } = await open();
+  client.write('ready?');
+  equal(String(await once(client, 'data')), 'yes');
+  deepEqual(refusals, []);
+  equal(await echo((await open()).client), 'TLS, please');
+  equal(refusals.length, 1);
 });

@@ -5,7 +5,7 @@
 // clients a helpful error.
 //
 //   connection ──first byte──▶ 0x16 ──handshake──▶ listener
-//                            └▶ other ──▶ listener, or refused
+//                            └▶ other ──▶ listener, or answered if it is a probe, or refused
 //
 // One deadline covers the first byte and the handshake, however slowly the bytes trickle in.
 
@@ -25,6 +25,16 @@ export interface TlsListenerOptions {
    */
   readonly plainRefusal: string | undefined;
   /**
+   * Returns the response if the first bytes of a plaintext connection are a health check. It is
+   * sent in place of `plainRefusal`.
+   */
+  readonly answerProbe?: ((request: Buffer) => string | undefined) | undefined;
+  /**
+   * Maximum number of pending connections, which have sent nothing yet or are in their handshake.
+   * The oldest gives way to a new connection, so idle connections lock nobody out.
+   */
+  readonly pendingMax: number;
+  /**
    * Returns why a client is rejected after its handshake, and the message that it is sent;
    * undefined if the client is accepted.
    */
@@ -40,12 +50,13 @@ export interface TlsListenerOptions {
 }
 
 export const TLS_FIRST_BYTE = 0x16;
-/** Maximum time from accepting the TCP connection to the end of the TLS handshake. */
-export const HANDSHAKE_MS_MAX = 10_000;
-/** Maximum number of pending connections, which have sent nothing yet or are in their handshake. */
-const PENDING_MAX = 1_024;
-/** How long a rejected client has to read the error message. */
-const REJECT_LINGER_MS = 1_000;
+/**
+ * Maximum time from accepting the TCP connection to the end of the TLS handshake. Ten thousand
+ * simultaneous handshakes keep a process, or a client with such a pool, busy for tens of seconds.
+ */
+export const HANDSHAKE_MS_MAX = 60_000;
+/** How long a client has to read the last message. */
+const LINGER_MS = 1_000;
 const NO_TLS = 'it does not speak TLS';
 
 /**
@@ -121,9 +132,12 @@ class TlsListener {
       socket.pause();
       socket.unshift(chunk);
       if (chunk[0] === TLS_FIRST_BYTE) this.#tlsServer.emit('connection', socket);
-      else if (plainRefusal !== undefined)
-        this.#reject(socket, { why: NO_TLS, message: plainRefusal });
-      else acceptPlaintext();
+      else if (plainRefusal === undefined) acceptPlaintext();
+      else {
+        const response = this.#options.answerProbe?.(chunk);
+        if (response === undefined) this.#reject(socket, { why: NO_TLS, message: plainRefusal });
+        else sendAndClose(socket, response);
+      }
     };
     socket.once('data', onFirstChunk);
     const deadline = setTimeout(() => {
@@ -153,20 +167,24 @@ class TlsListener {
       if (this.#pending.get(from) === socket) this.#pending.delete(from);
     });
     this.#options.budget?.makeRoom();
-    if (this.#pending.size <= PENDING_MAX) return;
+    if (this.#pending.size <= this.#options.pendingMax) return;
     const [oldest] = this.#pending.values();
     oldest?.destroy();
   }
 
   #reject(socket: Socket, { why, message }: { why: string; message: string }): void {
     this.#options.onRefused(addressOf(socket), why);
-    socket.end(message);
-    // Discard the input, because closing with unread input sends a reset and the client might miss
-    // the error message.
-    socket.resume();
-    const timer = setTimeout(() => socket.destroy(), REJECT_LINGER_MS).unref();
-    socket.on('close', () => clearTimeout(timer));
+    sendAndClose(socket, message);
   }
+}
+
+function sendAndClose(socket: Socket, message: string): void {
+  socket.end(message);
+  // Discard the input, because closing with unread input sends a reset and the client might miss
+  // the message.
+  socket.resume();
+  const timer = setTimeout(() => socket.destroy(), LINGER_MS).unref();
+  socket.on('close', () => clearTimeout(timer));
 }
 
 /** Returns the remote address and port, which are unique among the connections of one server. */

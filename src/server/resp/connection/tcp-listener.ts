@@ -5,6 +5,7 @@ import { createServer, type Server, type Socket } from 'node:net';
 import { messageOf } from '../../../base/errors.ts';
 import type { Log } from '../../../base/host/host.ts';
 import { withCheapReads } from '../../../base/host/network/cheap-sockets.ts';
+import { CONNECTING_CLIENTS_MAX } from '../../../base/host/network/connection-budget.ts';
 import { listenError } from '../../../base/host/network/listen-error.ts';
 import { type Address, joinAddress, splitAddress } from '../../../base/ids.ts';
 
@@ -38,7 +39,7 @@ export function tcpListener(log: Log, guard?: (server: Server) => void): Listen 
     const { host, port } = splitAddress(address);
     await new Promise<void>((resolve, reject) => {
       server.once('error', (cause) => reject(listenError(address, '--listen', cause)));
-      server.listen({ host, port }, resolve);
+      server.listen({ host, port, backlog: CONNECTING_CLIENTS_MAX }, resolve);
     });
     server.removeAllListeners('error');
     server.on('error', (thrown) => log.warn('accept-failed', { reason: messageOf(thrown) }));

@@ -17,6 +17,7 @@ import { createServer, type Server, type Socket } from 'node:net';
 import { messageOf } from '../../../base/errors.ts';
 import type { Clock, Log } from '../../../base/host/host.ts';
 import { keepInputFiles } from '../../../base/host/input-files.ts';
+import { CONNECTING_CLIENTS_MAX } from '../../../base/host/network/connection-budget.ts';
 import { listenError } from '../../../base/host/network/listen-error.ts';
 import { readOpenFileLimit } from '../../../base/host/open-file-limit.ts';
 import { splitAddress } from '../../../base/ids.ts';
@@ -38,8 +39,6 @@ import {
 import { removeProcessDirectory } from './process-directories.ts';
 import { type ProcessExit, SupervisedProcess } from './supervised-process.ts';
 
-/** Maximum number of connections that wait for a process to listen. Further ones are closed. */
-const WAITING_MAX = 4_096;
 /** The supervisor keeps these files for itself and for each process, so that it can restart one. */
 const RESERVED_FILES = { own: 48, perProcess: 4 };
 
@@ -221,14 +220,17 @@ export class Supervisor {
     for (const { unconfirmedCount } of this.#processes.values()) {
       files += RESERVED_FILES.perProcess + unconfirmedCount;
     }
-    return this.#waiting.length < WAITING_MAX && files < this.#openFilesMax;
+    return this.#waiting.length < CONNECTING_CLIENTS_MAX && files < this.#openFilesMax;
   }
 
   async #listen(): Promise<void> {
     const { config, log } = this.#options;
     const server = this.#createServer();
     try {
-      await once(server.listen(splitAddress(config.clientBind)), 'listening');
+      await once(
+        server.listen({ ...splitAddress(config.clientBind), backlog: CONNECTING_CLIENTS_MAX }),
+        'listening',
+      );
     } catch (cause) {
       throw listenError(config.clientBind, '--listen', cause);
     }

@@ -1,6 +1,7 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { once } from 'node:events';
-import { type AddressInfo, createServer } from 'node:net';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { type TestContext, test } from 'node:test';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
@@ -15,12 +16,17 @@ import { rehearse } from './rehearsal.ts';
 import { ScratchNode } from './scratch-node.ts';
 import { type WarmUpOptions, warmUp } from './warm-up.ts';
 
-/** Returns the options of the first of three members, of which `running` others listen. */
-async function prepareMember(t: TestContext, running: number) {
+/**
+ * Returns the options of the first of three members, of which `running` others listen, and answer
+ * /readyz with `status`.
+ */
+async function prepareMember(t: TestContext, running: number, status = 200) {
   const { SKIP_KVORUM_WARM_UP: skip = '' } = process.env;
   process.env.SKIP_KVORUM_WARM_UP = '';
   t.after(() => Object.assign(process.env, { SKIP_KVORUM_WARM_UP: skip }));
-  const servers = [0, 1, 2].map(() => createServer().listen(0, '127.0.0.1'));
+  const servers = [0, 1, 2].map(() => {
+    return createServer((_, response) => response.writeHead(status).end()).listen(0, '127.0.0.1');
+  });
   await Promise.all(servers.map((server) => once(server, 'listening')));
   const ports = servers.map((server) => (server.address() as AddressInfo).port);
   for (const [index, server] of servers.entries()) {
@@ -30,7 +36,8 @@ async function prepareMember(t: TestContext, running: number) {
   const cluster = 'n1=127.0.0.1:7001,n2=127.0.0.1:7002,n3=127.0.0.1:7003';
   const { member, topology } = await readNodeConfig({ nodeId: 'n1', cluster }, {});
   const members = topology.members.map((each, index) => {
-    return { ...each, peerAddress: `127.0.0.1:${ports[index]}` as typeof each.peerAddress };
+    const address = `127.0.0.1:${ports[index]}` as typeof each.peerAddress;
+    return { ...each, peerAddress: address, httpAddress: address };
   });
   const disk = new MemoryDisk();
   const owner = { clusterId: topology.clusterId, nodeId: member.id };
@@ -43,7 +50,6 @@ async function prepareMember(t: TestContext, running: number) {
     disk,
     log: { ...silentLog, debug: (_, fields) => lines.push(fields) },
     memoryBytes: undefined,
-    hasClients: () => false,
     onBegin,
   };
   return { options, lines, onBegin, servers };
@@ -75,8 +81,7 @@ test('every command of a rehearsal succeeds, and its nodes leave nothing behind'
 
 for (const [situation, running, change] of [
   ['the running members lack a quorum without it', 1, {}],
-  ['a client waits, and no member runs', 0, { hasClients: () => true }],
-  ['its ports for clients are closed, and no member runs', 0, { hasClients: undefined }],
+  ['no other member runs', 0, {}],
   ['it has little memory', 2, { memoryBytes: 64 * 2 ** 20 }],
 ] as const) {
   test(`a node does not rehearse if ${situation}`, async (t) => {
@@ -102,16 +107,15 @@ test('a node with an empty disk rehearses if its cluster scales itself', async (
   equal(await warmUp({ ...options, topology, disk: new MemoryDisk() }), true);
 });
 
-test('the first client of a cluster that is down ends the rehearsal', async (t) => {
-  const { options, lines, onBegin } = await prepareMember(t, 0);
-  await warmUp({ ...options, hasClients: () => onBegin.mock.callCount() > 0 });
-  equal(lines[0]?.isCutShort, true);
+test('a node does not rehearse while the other members are starting too', async (t) => {
+  const { options } = await prepareMember(t, 2, 503);
+  equal(await warmUp(options), false);
 });
 
 test('the loss of the quorum ends the rehearsal', async (t) => {
   const { options, lines, onBegin, servers } = await prepareMember(t, 2);
   onBegin.mock.mockImplementation(() => void servers[2]?.close());
-  await warmUp({ ...options, hasClients: undefined });
+  await warmUp(options);
   equal(lines[0]?.isCutShort, true);
 });
 
@@ -119,6 +123,6 @@ test('a node rehearses beside a quorum, and starts even if that fails', async (t
   const { options } = await prepareMember(t, 2);
   t.mock.method(ScratchNode, 'start', () => Promise.reject(new Error('out of memory')));
   const info = t.mock.fn<typeof silentLog.info>();
-  await warmUp({ ...options, hasClients: () => true, log: { ...silentLog, info } });
+  await warmUp({ ...options, log: { ...silentLog, info } });
   ok(info.mock.calls.some(({ arguments: [, fields] }) => fields?.why === 'out of memory'));
 });

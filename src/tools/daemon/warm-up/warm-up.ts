@@ -1,31 +1,27 @@
 // Decides how long a starting node rehearses (rehearsal.ts) before it opens its data and its port
 // for other nodes. A cold node answers its first thousands of requests ten times as slowly, but the
-// rehearsal must not keep clients from a cluster that has no quorum without this node:
+// rehearsal must not prolong an outage. So it lasts only while the other members serve the clients
+// with a quorum.
 //
-//   the members that run have a quorum    rehearse, while they serve the clients
-//   some run, but they lack a quorum      stop: they are waiting for this node
-//   none runs                             rehearse until a client connects or a member runs
-//
-// In the first case a restarting node rehearses before it opens its ports for clients, so that they
-// turn to another node instead of waiting for this one. A node with an empty disk does not rehearse
-// then, because it takes on its load gradually. The exception is a cluster that scales itself: it
-// adds a node when it is overloaded, and a cold node would slow down the migration.
+// A restarting node rehearses before it opens its ports for clients, so that they turn to another
+// node instead of waiting for this one. A node with an empty disk does not rehearse, because it
+// takes on its load gradually. The exception is a cluster that scales itself: it adds a node when
+// it is overloaded, and a cold node would slow down the migration.
 
 import { once } from 'node:events';
-import { connect } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { messageOf } from '../../../base/errors.ts';
 import { collectGarbage, shrinkHeap } from '../../../base/host/heap-governor.ts';
 import type { Disk, Log } from '../../../base/host/host.ts';
 import { PeerNames } from '../../../base/host/network/peer-names.ts';
 import { silentLog } from '../../../base/host/node-log.ts';
-import { type Address, splitAddress } from '../../../base/ids.ts';
 import { servedRequests } from '../../../cluster/node/served-requests.ts';
 import { PlacedTopology } from '../../../cluster/topology/placed-topology.ts';
-import { type ClusterMember, isPresent } from '../../../cluster/topology/topology.ts';
+import type { ClusterMember } from '../../../cluster/topology/topology.ts';
 import { decodeTopology } from '../../../cluster/topology/topology-codec.ts';
 import { readIdentity } from '../../../parts/storage/open-engine.ts';
 import { rehearse } from './rehearsal.ts';
+import { filterListening, listServingMembers } from './serving-members.ts';
 
 /** The maximum number of rehearsal rounds. More would gain little; a slow machine runs fewer. */
 const ROUNDS = 10;
@@ -34,7 +30,7 @@ const REHEARSAL_MS_MAX = 3_500;
 const CLOSING_MS_MAX = 500;
 /** A node with less memory skips the warm-up, because it has no room for the scratch nodes. */
 const MEMORY_BYTES_MIN = 128 * 1024 * 1024;
-/** The interval between searches for running members, and the timeout of each search. */
+/** The interval between searches for running members. */
 const SEARCH_MS = 250;
 
 export interface WarmUpOptions {
@@ -44,8 +40,6 @@ export interface WarmUpOptions {
   readonly disk: Disk;
   readonly log: Log;
   readonly memoryBytes: number | undefined;
-  /** Whether a client has connected. Undefined while the ports for clients are closed. */
-  readonly hasClients: (() => boolean) | undefined;
   /** Starts other threads. It is called unless the node is needed at once. */
   onBegin(): void;
 }
@@ -61,17 +55,20 @@ export async function warmUp(options: WarmUpOptions): Promise<boolean> {
     const identity = await readIdentity(options.disk);
     const topology = latestTopology(identity?.topology, options.topology);
     const names = new PeerNames(silentLog);
-    let need = await findNeed(topology, names, options);
-    if (need === 'urgent') return false;
+    const others = topology.members.filter(({ name }) => name !== options.name);
+    const serving = await listServingMembers(others, names);
+    if (!hasQuorum(topology, serving, options.name)) return false;
     options.onBegin();
     const isAutoscaled = topology.wanted !== undefined;
-    if (need === 'none' && identity === undefined && !isAutoscaled) return false;
+    if (identity === undefined && !isAutoscaled) return false;
+    let isCutShort = false;
     const watch = async () => {
-      while (need !== 'urgent' && !end.signal.aborted) {
+      while (!isCutShort && !end.signal.aborted) {
         await sleep(SEARCH_MS);
-        need = await findNeed(topology, names, options);
+        const running = await filterListening(serving, names);
+        isCutShort = !hasQuorum(topology, running, options.name);
       }
-      if (need === 'urgent') end.abort();
+      end.abort();
     };
     watch().catch(() => end.abort());
     // Loading the modules has left a large young generation, which a light load does not need.
@@ -80,10 +77,9 @@ export async function warmUp(options: WarmUpOptions): Promise<boolean> {
     const rehearsal = rehearse({ rounds: ROUNDS, signal: end.signal, counts });
     // The scratch nodes finish closing in the background if the cluster cannot wait for that.
     const timeIsUp = once(end.signal, 'abort').then(() => {
-      return need === 'urgent' ? undefined : sleep(CLOSING_MS_MAX);
+      return isCutShort ? undefined : sleep(CLOSING_MS_MAX);
     });
     await Promise.race([rehearsal, timeIsUp]);
-    const isCutShort = need !== 'none' && need !== 'unknown';
     if (!isCutShort) collectGarbage();
     log.debug('warmed up', { ...counts, isCutShort, ms: Math.round(performance.now() - startMs) });
     return true;
@@ -101,37 +97,16 @@ function latestTopology(stored: Buffer | undefined, initial: PlacedTopology): Pl
   return new PlacedTopology({ ...decodeTopology(stored), keyspaces: initial.local });
 }
 
-/** Returns how much the cluster needs this node; see the table at the top. */
-async function findNeed(
+function hasQuorum(
   topology: PlacedTopology,
-  names: PeerNames,
-  { name, hasClients }: WarmUpOptions,
-): Promise<'none' | 'urgent' | 'unknown'> {
+  running: readonly ClusterMember[],
+  ownName: string,
+): boolean {
   const { members } = topology;
-  const isRunning = await Promise.all(
-    members.map((member) => {
-      return member.name !== name && isPresent(member) && isListening(member.peerAddress, names);
-    }),
-  );
-  // Behind closed ports, nobody can tell whether clients are waiting.
-  if (!isRunning.includes(true)) return (hasClients?.() ?? true) ? 'urgent' : 'unknown';
+  const isRunning = members.map((member) => running.includes(member));
   const dataCenterOf = (index: number) => (members[index] as ClusterMember).dataCenter;
   const isAlive = (index: number) => isRunning[index] === true;
-  const home = members.find((member) => member.name === name)?.dataCenter ?? '';
+  const home = members.find(({ name }) => name === ownName)?.dataCenter ?? '';
   const view = { home, dataCenterOf, isAlive, acceptsWrites: isAlive };
-  return servedRequests(topology, view).hasQuorum ? 'none' : 'urgent';
-}
-
-/** Whether a member's port is open. It sends nothing, since a greeting would announce this node. */
-function isListening(address: Address, { lookup }: PeerNames): Promise<boolean> {
-  return new Promise((resolve) => {
-    const socket = connect({ ...splitAddress(address), lookup });
-    const finish = (hasConnected: boolean) => {
-      clearTimeout(timer);
-      socket.destroy();
-      resolve(hasConnected);
-    };
-    const timer = setTimeout(finish, SEARCH_MS, false);
-    socket.once('connect', () => finish(true)).on('error', () => finish(false));
-  });
+  return running.length > 0 && servedRequests(topology, view).hasQuorum;
 }
