@@ -191,7 +191,7 @@ test('the sidecar has the rules of the proxy of kvorum init', requires('helm', '
   const config = readConfig('replicas=3');
   const initial = formatProxyConfig(['127.0.0.1:6379'], { nodes: [], gone: [], names: [] });
   const rules = initial.slice(initial.indexOf('\ndefaults')).split('\n');
-  for (const rule of rules.filter((line) => !/#|ssl|init-addr/.test(line))) {
+  for (const rule of rules.filter((line) => !/#|ssl|init-addr|timeout resolve/.test(line))) {
     ok(config.includes(`${rule}\n`), rule);
   }
   const secured = readConfig('tls.enabled=true,tls.existingSecret=tls');

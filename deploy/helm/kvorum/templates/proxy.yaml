@@ -24,8 +24,9 @@ data:
       timeout connect 2s
       retries 3
       option redispatch 1
+      timeout check 1500ms
 
-    resolvers kubernetes
+    resolvers dns
       parse-resolv-conf
       accepted_payload_size 8192
       # While DNS is down, the proxy keeps the addresses that it knows.
@@ -39,10 +40,11 @@ data:
 
     backend kvorum
       balance random(1)
-      option httpchk GET /readyz
-      default-server check inter 1s fastinter 3s fall 2 rise 1 on-marked-down shutdown-sessions
+      option httpchk HEAD /readyz
+      http-check expect status 200,400
+      default-server check inter 1s fastinter 2s fall 2 rise 1 on-marked-down shutdown-sessions
       {{- if $.Values.tls.enabled }}
-      default-server ssl check-ssl verify required ca-file /run/secrets/kvorum/ca.crt verifyhost {{ $name }}.{{ $.Release.Namespace }}.svc
+      default-server ssl verify required ca-file /run/secrets/kvorum/ca.crt verifyhost {{ $name }}.{{ $.Release.Namespace }}.svc
       {{- end }}
-      server-template node 64 {{ $name }}-nodes.{{ $.Release.Namespace }}.svc.{{ $.Values.clusterDomain }}:7001 port 8001 resolvers kubernetes init-addr none
+      server-template node 64 {{ $name }}-nodes.{{ $.Release.Namespace }}.svc.{{ $.Values.clusterDomain }}:7001 port 8001 resolvers dns init-addr none
 {{- end }}

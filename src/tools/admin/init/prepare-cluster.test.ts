@@ -400,9 +400,15 @@ test('haproxy.cfg lists the current members, and keeps the lines of the operator
   const inventory = join(out, 'inventory.toml');
   writeFileSync(inventory, readFileSync(inventory, 'utf8').replace('gone = []', 'gone = ["n1"]'));
   await addNodes('c', options);
-  const added = '  server n3 c:7001 port 8001 verifyhost c\n';
+  const dns = 'init-addr none resolvers dns resolve-prefer ipv4 resolve-opts allow-dup-ip';
+  const target = 'c:7001 port 8001 verifyhost c';
+  const added = `  server n3 ${target}\n  server n3:dns ${target} ${dns}\n`;
   const servers = `  server n2 [2001:db8::2]:7005 ${edits}\n${added}`;
   equal(read(), `${created.slice(0, created.indexOf('  server n1'))}${servers}${other}`);
+
+  writeFileSync(path, 'backend kvorum\n  balance random(1)\n');
+  await renewCertificates(options);
+  ok(read().endsWith(`  server n3 ${target}\n`), 'a file without resolvers stays valid');
 
   writeFileSync(path, other);
   match((await renewCertificates(options)).warnings.join(), /update its servers yourself/);

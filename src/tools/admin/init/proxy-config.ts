@@ -20,7 +20,10 @@ const ADDRESS_FIX = `Write ${DEFAULT_PROXY_ADDRESS}, or an absolute path: /run/h
 /** The section of the nodes, up to the next line that begins a section. */
 const BACKEND = /^backend kvorum(?:\s*\n[ \t#].*)+\r?\n?/m;
 /** Matches a `server` line, and captures the name of its node. */
-const SERVER_LINE = /^[ \t]+server[ \t]+(\S+).*\r?\n?/gm;
+const SERVER_LINE = /^[ \t]+server[ \t]+([^\s:]+).*\r?\n?/gm;
+const RESOLVERS = /^resolvers dns\s/m;
+/** Several nodes may have one host. */
+const DNS_OPTIONS = 'init-addr none resolvers dns resolve-prefer ipv4 resolve-opts allow-dup-ip';
 
 /** Parses the TCP addresses and Unix sockets at which the proxy listens. Throws BAD_OPTION. */
 export function parseProxyAddresses(list: string): string[] {
@@ -52,7 +55,7 @@ export function listProxyWarnings(addresses: readonly string[]): string[] {
 export function formatProxyConfig(addresses: readonly string[], inventory: Inventory): string {
   // Like a loopback port, the socket is open to all local users, who still need the password.
   const binds = addresses.map((each) => `  bind ${each}${isSocket(each) ? ' mode 666' : ''}\n`);
-  const servers = listMembers(inventory).map(formatServer);
+  const servers = listMembers(inventory).map((node) => formatServer(node, true));
   return `# One address for the whole cluster; see docs/guides/one-address.md.
 # Run HAProxy 2.4 or newer beside the application, and keep ${FILES.authority} beside this file.
 # kvorum init --add and --renew add and remove server lines, and keep your changes.
@@ -78,6 +81,16 @@ defaults
   timeout connect 2s
   retries 3
   option redispatch 1
+  # A busy node has this long to answer a check.
+  timeout check 1500ms
+
+resolvers dns
+  parse-resolv-conf
+  timeout resolve 5s
+  # While DNS is down, the proxy keeps the addresses that it knows.
+  hold timeout 24d
+  hold refused 24d
+  hold other 24d
 
 frontend redis
 ${binds.join('')}  default_backend kvorum
@@ -85,12 +98,16 @@ ${binds.join('')}  default_backend kvorum
 backend kvorum
   # Otherwise the first connection of every application would go to the same node.
   balance random(1)
-  option httpchk GET /readyz
-  # A node that stops has three seconds to finish its requests. After the second failed check, the
+  # Nodes answer this check without TLS, which would cost a handshake each time. A node that insists
+  # on TLS answers 400, and is alive.
+  option httpchk HEAD /readyz
+  http-check expect status 200,400
+  # A node that stops has two seconds to finish its requests. After the second failed check, the
   # proxy closes the connections of a node, so that its clients do not wait for a lost machine.
-  default-server check inter 1s fastinter 3s fall 2 rise 1 on-marked-down shutdown-sessions
-  default-server ssl check-ssl verify required ca-file ${FILES.authority}
-  # The proxy also starts if the name of a node does not resolve.
+  default-server check inter 1s fastinter 2s fall 2 rise 1 on-marked-down shutdown-sessions
+  default-server ssl verify required ca-file ${FILES.authority}
+  # The proxy also starts if a name does not resolve. A node with a host name has two lines: the
+  # first is resolved at the start, also from /etc/hosts, and the second follows DNS.
   default-server init-addr libc,none
 ${servers.join('')}`;
 }
@@ -107,17 +124,25 @@ export function updateProxyConfig(text: string, inventory: Inventory): string | 
   const kept = backend.replace(SERVER_LINE, (line, name) => {
     return inventory.gone.includes(name) ? '' : line;
   });
-  return text.replace(BACKEND, () => `${kept.trimEnd()}\n${added.map(formatServer).join('')}`);
+  const servers = added.map((node) => formatServer(node, RESOLVERS.test(text)));
+  return text.replace(BACKEND, () => `${kept.trimEnd()}\n${servers.join('')}`);
 }
 
 /**
  * The checks go to the HTTP port, so that a node at `maxclients` keeps its clients. HAProxy can
  * verify the host name in a certificate, but not an IP address.
+ *
+ * HAProxy asks the system for an address only at its start. Its own resolver keeps asking, but
+ * reads neither /etc/hosts nor the search domains, and disables a server that DNS does not know. So
+ * neither way suffices alone.
  */
-function formatServer({ listen, name }: PlannedNode): string {
+function formatServer({ listen, name }: PlannedNode, hasResolvers: boolean): string {
   const { host, port } = splitAddress(listen);
-  const verification = isIP(host) === 0 ? ` verifyhost ${host}` : '';
-  return `  server ${name} ${listen} port ${port + HTTP_OFFSET}${verification}\n`;
+  const target = `${listen} port ${port + HTTP_OFFSET}`;
+  if (isIP(host) !== 0) return `  server ${name} ${target}\n`;
+  const verified = `${target} verifyhost ${host}`;
+  const followed = hasResolvers ? `  server ${name}:dns ${verified} ${DNS_OPTIONS}\n` : '';
+  return `  server ${name} ${verified}\n${followed}`;
 }
 
 function isSocket(address: string): boolean {
