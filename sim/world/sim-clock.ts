@@ -75,7 +75,7 @@ export class SimQuartz {
   }
 
   /**
-   * Lets both clocks gain `ms`, or lose it if it is negative, by running faster or slower by `rate`.
+   * Lets both clocks gain `ms`, or lose it if it is negative, by changing their speed by `rate`.
    * It replaces an unfinished slew, and returns its duration in world time.
    */
   slew(ms: number, rate = NTP_SLEW_RATE): number {

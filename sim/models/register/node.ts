@@ -68,8 +68,9 @@ export class ModelNode {
     this.#clusterTime.observe(senderMs);
   }
 
-  /** Takes a gossip digest. */
+  /** Takes the answer to a gossip exchange, without its cluster time. */
   readClockOf(sender: ModelNode): void {
+    this.#clusterTime.recordAnswer(sender.name, { askedMs: this.monotonicMs, clusterMs: 0 });
     this.#clusterTime.recordReading(sender.name, sender.clockMs);
   }
 

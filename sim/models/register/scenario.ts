@@ -4,7 +4,7 @@
 // The history is checked against real time, which no step moves. So a time to live must last as
 // long as it says, less the drift of cluster time and the initial difference between the nodes.
 
-import { SLEW_RATE } from '../../../src/cluster/node/time/cluster-time.ts';
+import { GAIN_RATE } from '../../../src/cluster/node/time/cluster-time.ts';
 import {
   END_OF_TIME,
   formatCommand,
@@ -175,7 +175,7 @@ export class Scenario {
 
   #now(): Instant {
     const elapsedMs = this.cluster.nodes[0]!.monotonicMs;
-    const driftMs = Math.ceil(SLEW_RATE * elapsedMs);
+    const driftMs = Math.ceil(GAIN_RATE * elapsedMs);
     return {
       order: ++this.#order,
       slowestMs: Math.min(...this.#startClocksMs) + elapsedMs - driftMs,

@@ -148,15 +148,15 @@ export const REGISTER_MUTANTS: readonly Mutant[] = [
     becomes: 'if (reachedMs <= this.#reachedMs || this.isSynchronized) return;',
   },
   {
-    name: 'a frame undoes a step back of cluster time',
+    name: 'cluster time follows a frame that is far ahead of the clocks',
     file: 'src/cluster/node/time/cluster-time.ts',
-    text: 'offset > this.#readings.findLatest(this.#ownOffset) + STEP_BACK_MS_MIN',
+    text: '!this.#isBackedByClocks(offset)',
     becomes: 'false',
   },
   {
     name: 'cluster time jumps to the median',
     file: 'src/cluster/node/time/cluster-time.ts',
-    text: 'SLEW_RATE * (nowMs - this.#steeredMs)',
+    text: 'nowMs - this.#steeredMs',
     becomes: 'Number.POSITIVE_INFINITY',
   },
   {

@@ -1,15 +1,22 @@
 // Runs gossip on this host: drives the pure core (membership/gossip.ts) with a timer and the load
-// of this node, sends its messages, and logs changes in the health of the members.
+// of this node, sends its messages, and logs changes in the health of the members. The messages
+// also carry the clocks that steer cluster time.
 
 import type { Clock, Log, Timer } from '../../base/host/host.ts';
 import type { Outgoing } from '../../dynamo/membership/gossip.ts';
-import type { GossipMessage, Load, SelfReport } from '../../dynamo/membership/gossip-message.ts';
+import {
+  ANSWER_CLOCK_RELEASE,
+  type GossipMessage,
+  type Load,
+  type SelfReport,
+} from '../../dynamo/membership/gossip-message.ts';
 import type { MemberIndex } from '../../dynamo/protocol/addressing.ts';
 import { memberHealth } from './cluster-info.ts';
 import type { ClusterMap } from './cluster-map.ts';
 import { LoadMeter } from './load-meter.ts';
 import { findOutage } from './reachability.ts';
 import type { MemberHealth } from './status.ts';
+import { ClockInquiry } from './time/clock-inquiry.ts';
 
 /**
  * Weight of a new sample in the smoothed timer lag, so that a lasting delay shows but one pause
@@ -46,6 +53,7 @@ export interface LoadFigures
 }
 
 export class GossipAgent {
+  readonly clockInquiry: ClockInquiry;
   readonly #dependencies: GossipAgentDependencies;
   /** The health that was last logged, by member. */
   readonly #loggedHealth: MemberHealth[] = [];
@@ -56,6 +64,8 @@ export class GossipAgent {
   constructor(dependencies: GossipAgentDependencies) {
     this.#dependencies = dependencies;
     this.#meter = new LoadMeter(dependencies.clock);
+    const { map, clock } = dependencies;
+    this.clockInquiry = new ClockInquiry(map.time, clock, () => this.#askAll());
   }
 
   start(): void {
@@ -80,8 +90,23 @@ export class GossipAgent {
     const { map, clock, send } = this.#dependencies;
     if (this.#timer === undefined) return;
     for (const outgoing of map.gossip.receive(member, exchange, message, clock.monotonicMs())) {
-      send(outgoing);
+      send(this.#withClock(outgoing));
     }
+    void this.clockInquiry.check();
+  }
+
+  #withClock(outgoing: Outgoing): Outgoing {
+    const { map, clock } = this.#dependencies;
+    const { message } = outgoing;
+    if (message.kind !== 'answer' || !map.hasRelease(ANSWER_CLOCK_RELEASE)) return outgoing;
+    return { ...outgoing, message: { ...message, sentMs: clock.wallMs() } };
+  }
+
+  #askAll(): void {
+    const { map, clock, send } = this.#dependencies;
+    if (this.#timer === undefined) return;
+    const moment = { nowMs: clock.monotonicMs(), wallMs: clock.wallMs() };
+    for (const outgoing of map.gossip.askAll(moment)) send(outgoing);
   }
 
   #tick(): void {
@@ -91,6 +116,9 @@ export class GossipAgent {
     const moment = { nowMs, wallMs: clock.wallMs() };
     const messages = map.gossip.tick(moment, () => this.#load(nowMs));
     for (const outgoing of messages) send(outgoing);
+    const alive = map.present.filter((member) => map.isAlive(member));
+    map.time.setLiveMachines(new Set(alive.map((member) => map.machineOf(member))));
+    void this.clockInquiry.check();
     for (let member = 0; member < map.members.length; member++) {
       if (member !== map.self) this.#logChange(member);
     }

@@ -103,6 +103,15 @@ const message: fc.Arbitrary<GossipMessage> = fc.oneof(
     },
     plain,
   ),
+  fc.record(
+    {
+      kind: fc.constant('answer' as const),
+      sentMs: fc.nat({ max: 2 ** 45 }),
+      heartbeats: fc.array(heartbeat),
+      wanted: fc.array(stamp),
+    },
+    plain,
+  ),
   fc.record({ kind: fc.constant('closing' as const), heartbeats: fc.array(heartbeat) }, plain),
 );
 
@@ -134,6 +143,7 @@ test('gossip has the bytes of its examples', () => {
   const hex = (each: GossipMessage) => encode(each).toString('hex');
   equal(hex({ kind: 'digest', sentMs: 5, stamps }), '010501' + '07c0843dd804');
   equal(hex({ kind: 'answer', heartbeats: [], wanted: stamps }), '020001' + '07c0843dd804');
+  equal(hex({ kind: 'answer', sentMs: 5, heartbeats: [], wanted: [] }), '04050000');
   equal(hex({ kind: 'closing', heartbeats: [N7] }), '0301' + '07c0843dd804' + '03010402c801');
   const extended = { ...N7, load: { ...N7.load, ...LOAD_EXTENSION } };
   equal(

@@ -10,9 +10,9 @@
 // B, and is left out if B asked for nothing. A node that stops sends a closing without a preceding
 // exchange.
 //
-// Bytes:  u8 kind: 1 digest, 2 answer, 3 closing
+// Bytes:  u8 kind: 1 digest, 2 answer, 3 closing, 4 answer with a clock
 //   digest   varint wall clock of the sender │ stamps
-//   answer   heartbeats │ stamps
+//   answer   varint wall clock of the sender, only in kind 4 │ heartbeats │ stamps
 //   closing  heartbeats
 //
 //   stamps      varint count │ stamp*
@@ -33,15 +33,20 @@
 
 import { type ByteReader, type ByteWriter, badBytes } from '../../base/bytes.ts';
 
+/** The first release that reads the clock in an answer. */
+export const ANSWER_CLOCK_RELEASE = 6;
+
 export type GossipMessage =
   | {
       readonly kind: 'digest';
-      /** The sender's wall clock, which receivers use to estimate how late other messages are. */
+      /** The sender's wall clock, which steers cluster time (node/time/clock-readings.ts). */
       readonly sentMs: number;
       readonly stamps: readonly Stamp[];
     }
   | {
       readonly kind: 'answer';
+      /** The sender's wall clock, from ANSWER_CLOCK_RELEASE on. */
+      readonly sentMs?: number;
       readonly heartbeats: readonly Heartbeat[];
       /** The members whose heartbeats the sender wants, each with the stamp that the sender has. */
       readonly wanted: readonly Stamp[];
@@ -141,7 +146,7 @@ export const IDLE: Load = {
   ...NO_LOAD_EXTENSION,
 };
 
-const KINDS = ['digest', 'answer', 'closing'] as const;
+const KINDS = ['digest', 'answer', 'closing', 'answer with a clock'] as const;
 const REJECTS_WRITES = 1;
 /** Offsets that are added to a member's node number to mark its load extension and its report. */
 const EXTENSION_OFFSET = 2 ** 21;
@@ -155,13 +160,15 @@ const GENERATION_MAX = 2 ** 48;
 export const MESSAGE_OVERHEAD_BYTES = 20;
 
 export function writeGossip(w: ByteWriter, message: GossipMessage): void {
-  w.u8(KINDS.indexOf(message.kind) + 1);
+  const hasClock = message.kind === 'answer' && message.sentMs !== undefined;
+  w.u8(KINDS.indexOf(hasClock ? 'answer with a clock' : message.kind) + 1);
   switch (message.kind) {
     case 'digest':
       w.varint(message.sentMs);
       writeStamps(w, message.stamps);
       return;
     case 'answer':
+      if (message.sentMs !== undefined) w.varint(message.sentMs);
       writeHeartbeats(w, message.heartbeats);
       writeStamps(w, message.wanted);
       return;
@@ -180,6 +187,11 @@ export function readGossip(r: ByteReader): GossipMessage {
       return { kind, sentMs: r.varint(), stamps: readAll(r, readStamp) };
     case 'answer':
       return { kind, heartbeats: readHeartbeats(r), wanted: readAll(r, readStamp) };
+    case 'answer with a clock': {
+      const sentMs = r.varint();
+      const heartbeats = readHeartbeats(r);
+      return { kind: 'answer', sentMs, heartbeats, wanted: readAll(r, readStamp) };
+    }
     case 'closing':
       return { kind, heartbeats: readHeartbeats(r) };
     default:

@@ -151,13 +151,25 @@ export class Gossip {
       return [{ to: from, exchange, message: { kind: 'answer', ...compared } }];
     }
     for (const heartbeat of message.heartbeats) this.#merge(heartbeat, nowMs);
-    const pending = message.kind === 'answer' ? this.#pendingExchanges.get(exchange) : undefined;
-    const tookMs = pending?.to === from ? nowMs - pending.startedMs : undefined;
+    const startedMs = message.kind === 'answer' ? this.startOf(from, exchange) : undefined;
+    const tookMs = startedMs === undefined ? undefined : nowMs - startedMs;
     if (tookMs !== undefined) this.#pendingExchanges.delete(exchange);
     this.detector.recordResponse(from, nowMs, tookMs);
     if (message.kind === 'closing' || message.wanted.length === 0) return [];
     const heartbeats = this.#table.toSend(message.wanted);
     return [{ to: from, exchange, message: { kind: 'closing', heartbeats } }];
+  }
+
+  /** Returns the monotonic time at which an exchange began, if it still awaits its answer. */
+  startOf(member: number, exchange: number): number | undefined {
+    const pending = this.#pendingExchanges.get(exchange);
+    return pending?.to === member ? pending.startedMs : undefined;
+  }
+
+  /** Starts an exchange with every member that has not stopped, outside of the rounds. */
+  askAll(moment: ClockReading): Outgoing[] {
+    const members = this.#listOthers((member) => this.detector.state(member) !== 'left');
+    return members.map((to) => this.#beginExchange(to, moment));
   }
 
   /** Number of exchanges started by this node that timed out. */

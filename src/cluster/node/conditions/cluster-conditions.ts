@@ -13,7 +13,7 @@ import { isPresent } from '../../topology/topology.ts';
 import { memberStatus } from '../cluster-info.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import type { MemberStatus } from '../status.ts';
-import { isClockOff } from '../time/cluster-time.ts';
+import { estimateReturnMs, isClockOff } from '../time/cluster-time.ts';
 import { formatNames, type HealthCondition } from './condition.ts';
 
 /** Time after startup within which the nodes of a new cluster compare their replicas. */
@@ -34,6 +34,7 @@ export function findClusterConditions(map: ClusterMap): HealthCondition[] {
     ...members.flatMap(findOverload),
     ...runningLost.map(([index]) => describeLostNode(map.nameOf(index))),
     ...findDisagreements({ self: map.self, members, keyspaces: map.topology.keyspaces }),
+    ...findDistantClusterTime(map.time.lastingDistanceMs()),
     ...findMissingCopies(map),
     ...findRebuilds(map),
     ...findMissingProcesses(map, members),
@@ -147,6 +148,19 @@ function findWrongClock(name: string, aheadMs: number | undefined): HealthCondit
   const problem = `the clock of ${name} is ${apart}`;
   const advice = 'correct it and keep it synchronized with NTP';
   return { kind: 'clock', name, problem, advice };
+}
+
+function findDistantClusterTime(aheadMs: number | undefined): HealthCondition[] {
+  if (aheadMs === undefined) return [];
+  const distance = formatDuration(Math.abs(aheadMs));
+  const cause =
+    aheadMs > 0
+      ? `${distance} ahead of the clocks, because a step back would revive expired keys`
+      : `${distance} behind the clocks, because a step would end locks early`;
+  const problem = `cluster time, which TIME and EXPIREAT use, is ${cause}`;
+  const wait = `wait about ${formatDuration(estimateReturnMs(aheadMs))} for it to return`;
+  const advice = `${wait}, or stop all nodes and start them again, which takes that step`;
+  return [{ kind: 'clock', name: 'the cluster', problem, advice }];
 }
 
 function describeKeyspace(

@@ -1,156 +1,92 @@
-// What a node knows of the wall clocks of the other machines. Every gossip digest contains the wall
-// clock of its sender. A clock is kept as its _offset_ from our monotonic clock, so it keeps
-// counting while its machine is silent.
+// What a node knows of the wall clocks of the other machines. Gossip digests and answers contain
+// the wall clock of their sender. A clock is kept as its offset from our monotonic clock, so it
+// keeps counting while its machine is silent.
 //
-// A digest that shows less than expected was delayed, or its clock was set back. So each clock has
-// two estimates: it has reached the offset of its last digest, and has hardly passed the offset of
-// its fastest recent digest.
+// A clock was read before its message arrived, and after we began the last exchange that its
+// machine had answered by then. These two times bound the offset, so a delayed message widens the
+// interval, and is never mistaken for a clock that is behind.
+//
+// Source: Cristian: "Probabilistic clock synchronization" (Distributed Computing, 1989).
 
-/** Length of a measurement window. Clocks can be adjusted, so only two windows count. */
-const WINDOW_MS = 10_000;
+import { ClockVotes, type Interval } from './clock-votes.ts';
 
-/**
- * A sender's clock counts as set back if, for STEP_PROOF_MS, its digests lag behind the estimate by
- * more than a window and by the same amount (within STEP_SPREAD_MS). Digests that were merely
- * delayed arrive together, and each lags by a different amount.
- */
-const STEP_SPREAD_MS = 200;
-const STEP_PROOF_MS = 500;
-
-interface Reading {
-  lastOffset: number;
-  lastReceivedMs: number;
-  /** The greatest offset in the current and in the previous measurement window. */
-  maxOffset: number;
-  previousMaxOffset: number;
-  windowStartMs: number;
-  /** The first of the recent digests that all suggest the same backward step. */
-  stepBack?: { readonly offset: number; readonly receivedMs: number } | undefined;
+interface Reading extends Interval {
+  /** The clock was read after this monotonic time. */
+  readonly askedMs: number;
 }
 
 export class ClockReadings {
+  /** The votes of all clocks that have ever been read. */
+  known = new ClockVotes([], 0);
+  /** The votes without the machines that are down, whose readings miss every slew and sleep. */
+  live = this.known;
   /** The names of the other machines. */
   #machines: ReadonlySet<string> = new Set();
+  #down: ReadonlySet<string> = new Set();
   readonly #readings = new Map<string, Reading>();
-  /** The latest offset and the estimated offset of each known clock, both in ascending order. */
-  #lastOffsets: readonly number[] = [];
-  #offsets: readonly number[] = [];
+  /** The monotonic time at which the last answered exchange began, by machine. */
+  readonly #askedMs = new Map<string, number>();
 
   get isAlone(): boolean {
     return this.#machines.size === 0;
   }
 
-  /** Whether the known clocks, including our own, are a majority. */
-  get hasMajority(): boolean {
-    return this.#offsets.length >= this.#othersInMajority;
-  }
-
-  /** The number of other clocks that form a majority with our own. */
-  get #othersInMajority(): number {
-    return Math.ceil(this.#machines.size / 2);
-  }
-
   /** Sets the other machines of the cluster, and forgets the machines that have left. */
   setMachines(machines: ReadonlySet<string>): void {
     this.#machines = machines;
-    for (const machine of this.#readings.keys()) {
-      if (!machines.has(machine)) this.#readings.delete(machine);
+    for (const byMachine of [this.#readings, this.#askedMs]) {
+      for (const machine of byMachine.keys()) if (!machines.has(machine)) byMachine.delete(machine);
     }
-    this.#sort();
+    this.#countVotes();
   }
 
-  /** Records the wall clock in a digest, and the monotonic time of its arrival. */
+  setLiveMachines(live: ReadonlySet<string>): void {
+    this.#down = new Set([...this.#machines].filter((machine) => !live.has(machine)));
+    this.#countVotes();
+  }
+
+  /** Records that a machine has answered an exchange that began at this monotonic time. */
+  recordAnswer(machine: string, askedMs: number): void {
+    if (this.#machines.has(machine)) this.#askedMs.set(machine, askedMs);
+  }
+
+  /** Records the wall clock in a message, and the monotonic time of its arrival. */
   record(machine: string, { receivedMs, sentMs }: { sentMs: number; receivedMs: number }): void {
     if (!this.#machines.has(machine)) return;
-    const offset = sentMs - receivedMs;
-    const reading = this.#readings.get(machine) ?? {
-      lastOffset: offset,
-      lastReceivedMs: receivedMs,
-      maxOffset: offset,
-      previousMaxOffset: offset,
-      windowStartMs: receivedMs,
-    };
-    if (receivedMs - reading.windowStartMs > WINDOW_MS) {
-      reading.previousMaxOffset = reading.maxOffset;
-      reading.maxOffset = offset;
-      reading.windowStartMs = receivedMs;
-    }
-    reading.lastOffset = offset;
-    reading.lastReceivedMs = receivedMs;
-    reading.maxOffset = Math.max(reading.maxOffset, offset);
-    detectStepBack(reading, offset, receivedMs);
+    const askedMs = this.#askedMs.get(machine) ?? Number.NEGATIVE_INFINITY;
+    // The wall clock is rounded down to whole milliseconds.
+    const reading = { min: sentMs - receivedMs, max: sentMs + 1 - askedMs, askedMs };
+    const last = this.#readings.get(machine);
+    // The first reading after an answer is the most exact, unless the clock has jumped since.
+    const isLastBetter = last?.askedMs === askedMs && reading.min <= last.max;
+    if (isLastBetter && Number.isFinite(askedMs)) return;
     this.#readings.set(machine, reading);
-    this.#sort();
+    this.#countVotes();
   }
 
-  /** Forgets the clocks of the machines that have been silent since this monotonic time. */
-  forgetSilent(sinceMs: number): void {
-    for (const [machine, { lastReceivedMs }] of this.#readings) {
-      if (lastReceivedMs < sinceMs) this.#readings.delete(machine);
-    }
-    if (this.#readings.size < this.#offsets.length) this.#sort();
+  offsetOf(machine: string): Interval | undefined {
+    return this.#readings.get(machine);
   }
 
-  offsetOf(machine: string): number | undefined {
-    const reading = this.#readings.get(machine);
-    return reading && offsetOf(reading);
+  /** Returns the votes of the clocks that were read after this monotonic time. */
+  readSince(sinceMs: number): ClockVotes {
+    const recent = [...this.#readings.values()].filter(({ askedMs }) => askedMs >= sinceMs);
+    return new ClockVotes(recent, this.#machines.size);
   }
 
-  /**
-   * Returns the greatest offset that a majority of all clocks has reached, given our own offset. It
-   * is -Infinity if too few clocks are known.
-   */
-  findEarliest(own: number): number {
-    return select(this.#lastOffsets, own, this.#offsets.length - this.#othersInMajority);
+  /** Whether the clocks of all live machines were read after this monotonic time. */
+  hasReadAllSince(sinceMs: number): boolean {
+    return [...this.#machines].every((machine) => {
+      const reading = this.#readings.get(machine);
+      return this.#down.has(machine) || (reading !== undefined && reading.askedMs >= sinceMs);
+    });
   }
 
-  /**
-   * Returns the smallest offset that a majority of all clocks has not passed, or Infinity. With an
-   * odd number of clocks that are all known, this and findEarliest() are the median.
-   */
-  findLatest(own: number): number {
-    return select(this.#offsets, own, this.#othersInMajority);
+  #countVotes(): void {
+    const { size } = this.#machines;
+    const live = [...this.#readings].flatMap(([name, each]) => (this.#down.has(name) ? [] : each));
+    this.live = new ClockVotes(live, size);
+    const isAllLive = live.length === this.#readings.size;
+    this.known = isAllLive ? this.live : new ClockVotes([...this.#readings.values()], size);
   }
-
-  /** Returns the median of the known clocks, or the earlier of the two in the middle. */
-  findMedian(own: number): number {
-    return select(this.#offsets, own, Math.floor(this.#offsets.length / 2));
-  }
-
-  /** Whether a majority of all clocks is within `toleranceMs` of our own. */
-  confirms(own: number, toleranceMs: number): boolean {
-    const close = this.#offsets.filter((offset) => Math.abs(offset - own) <= toleranceMs);
-    return close.length >= this.#othersInMajority;
-  }
-
-  #sort(): void {
-    const readings = [...this.#readings.values()];
-    this.#lastOffsets = readings.map(({ lastOffset }) => lastOffset).sort((a, b) => a - b);
-    this.#offsets = readings.map(offsetOf).sort((a, b) => a - b);
-  }
-}
-
-/** Returns the offset that would have this index if `own` were inserted into `sorted`. */
-function select(sorted: readonly number[], own: number, index: number): number {
-  if (index < 0) return Number.NEGATIVE_INFINITY;
-  if (index > sorted.length) return Number.POSITIVE_INFINITY;
-  const atLeast = index === 0 ? own : Math.max(own, sorted[index - 1] as number);
-  return index === sorted.length ? atLeast : Math.min(atLeast, sorted[index] as number);
-}
-
-/** Detects a large, lasting backward step of a clock, and then discards its earlier readings. */
-function detectStepBack(reading: Reading, offset: number, receivedMs: number): void {
-  const { stepBack } = reading;
-  if (offset > offsetOf(reading) - WINDOW_MS) reading.stepBack = undefined;
-  else if (stepBack === undefined || Math.abs(offset - stepBack.offset) > STEP_SPREAD_MS) {
-    reading.stepBack = { offset, receivedMs };
-  } else if (receivedMs - stepBack.receivedMs >= STEP_PROOF_MS) {
-    reading.maxOffset = offset;
-    reading.previousMaxOffset = offset;
-    reading.stepBack = undefined;
-  }
-}
-
-function offsetOf({ maxOffset, previousMaxOffset }: Reading): number {
-  return Math.max(maxOffset, previousMaxOffset);
 }

@@ -1,6 +1,6 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { ClusterTime, isClockOff, SLEW_RATE } from './cluster-time.ts';
+import { ClusterTime, GAIN_RATE, isClockOff } from './cluster-time.ts';
 
 const HOUR_MS = 3_600_000;
 const TRUE_MS = 1_700_000_000_000;
@@ -11,7 +11,7 @@ class Observer {
   nowMs = 5_000;
   readonly off: number[];
   readonly time: ClusterTime;
-  /** The other machines whose digests arrive, and the delay of these digests. */
+  /** The other machines that are up, and the delay of their answers. */
   senders: number[];
   delayMs = 1;
 
@@ -40,13 +40,20 @@ class Observer {
   gossip(durationMs = ROUND_MS): this {
     for (let ms = 0; ms < durationMs; ms += ROUND_MS) {
       for (const sender of this.senders) {
-        this.time.recordReading(String(sender), this.#clockOf(sender) - this.delayMs);
+        this.hear(sender);
       }
+      this.time.setLiveMachines(new Set(this.senders.map(String)));
       this.time.synchronizeByClocks();
       this.time.wallMs();
       this.nowMs += ROUND_MS;
     }
     return this;
+  }
+
+  /** Takes the answer to an exchange, whose question has arrived at once. */
+  hear(sender: number, clusterMs = 0): void {
+    this.time.recordAnswer(String(sender), { askedMs: this.nowMs - this.delayMs, clusterMs });
+    this.time.recordReading(String(sender), this.#clockOf(sender) - this.delayMs);
   }
 
   get trueMs(): number {
@@ -89,47 +96,76 @@ test('no step of a minority of the clocks moves cluster time', () => {
   }
 });
 
-test('a small correction of all clocks is approached gradually', () => {
-  for (const stepMs of [2_500, -5_000]) {
-    const node = Observer.synchronized(3);
-    node.off.fill(stepMs);
-    equal(node.aheadSeconds, 0);
-    const expectedMs = Math.sign(stepMs) * SLEW_RATE * 100_000;
-    ok(Math.abs(node.gossip(100_000).aheadMs - expectedMs) <= 25, `${node.aheadMs}`);
-    equal(node.gossip(2 * HOUR_MS).aheadMs, stepMs);
+test('cluster time approaches clocks that are a little ahead slowly', () => {
+  const node = Observer.synchronized(3);
+  node.off.fill(2_500);
+  equal(node.aheadSeconds, 0);
+  ok(Math.abs(node.gossip(100_000).aheadMs - GAIN_RATE * 100_000) <= 2, `${node.aheadMs}`);
+  ok(Math.abs(node.time.lastingDistanceMs()! + 2_400) <= 2);
+  equal(node.gossip(HOUR_MS).aheadMs, 2_500);
+  equal(node.time.lastingDistanceMs(), undefined);
+});
+
+test('cluster time waits for clocks that step back, and never goes back itself', () => {
+  for (const size of [1, 2, 3]) {
+    const node = Observer.synchronized(size);
+    node.off.fill(-30_000);
+    for (let round = 0; round < 1_000; round++) {
+      const beforeMs = node.time.wallMs();
+      ok(node.gossip().time.wallMs() > beforeMs);
+    }
+    equal(node.aheadMs, -30_000);
   }
 });
 
-test('a large correction of a majority is followed within seconds', () => {
+test('a majority that is far ahead is followed as soon as its clocks are read again', () => {
   for (const off of [
     [HOUR_MS, HOUR_MS, HOUR_MS],
     [0, HOUR_MS, HOUR_MS],
-    [-HOUR_MS, -HOUR_MS, 0],
-    [-HOUR_MS, -HOUR_MS],
+    [HOUR_MS, HOUR_MS, 0],
+    [HOUR_MS, HOUR_MS],
   ]) {
     const node = Observer.synchronized(off.length);
     node.off.splice(0, off.length, ...off);
-    equal(node.gossip(4_000).aheadSeconds, off[1]! / 1_000, off.join());
+    equal(node.gossip(3 * ROUND_MS).aheadSeconds, 3_600, off.join());
+    equal(node.time.isInDoubt, false);
   }
 });
 
-test('a node follows the time in a frame, unless the clocks have stepped back since', () => {
+test('an answer from before a jump of the own clock does not end the doubt', () => {
+  const node = Observer.synchronized(3);
+  node.off[0] = HOUR_MS;
+  equal(node.time.isInDoubt, true);
+  for (const sender of [1, 2]) node.hear(sender);
+  equal(node.time.isInDoubt, true);
+  node.nowMs += 5;
+  node.hear(1);
+  equal(node.time.isInDoubt, true, 'the third clock decides');
+  node.hear(2);
+  deepEqual([node.time.isInDoubt, node.aheadMs], [false, 0]);
+});
+
+test('a node follows the time in a frame, unless that is far ahead of the clocks', () => {
   const node = Observer.synchronized(3);
   node.time.observe(node.trueMs + 2_900);
   equal(node.aheadMs, 2_900);
+  node.time.observe(node.trueMs + HOUR_MS);
+  equal(node.aheadMs, 2_900);
+});
+
+test('a node steps back only to a member that is as far behind as the clocks', () => {
+  const node = Observer.synchronized(3);
   node.off.fill(-HOUR_MS);
-  node.gossip(4_000).time.observe(node.trueMs + 2_900);
+  node.gossip(4_000).hear(1, node.time.wallMs());
+  ok(node.aheadMs > -1_000);
+  node.hear(2, node.trueMs - HOUR_MS);
   equal(node.aheadSeconds, -3_600);
 });
 
-test('a single machine follows its clock, except for a small step back', () => {
+test('a single machine follows its clock forward at once', () => {
   const node = Observer.synchronized(1);
   node.off[0] = 2_500;
   equal(node.aheadMs, 2_500);
-  node.off[0] = 0;
-  equal(node.aheadMs, 2_500);
-  node.off[0] = -HOUR_MS;
-  equal(node.aheadMs, -HOUR_MS);
 });
 
 test('a single machine keeps its time when a machine with a wrong clock joins', () => {
@@ -230,25 +266,28 @@ test('the clock of a stopped machine does not form a majority for a step', () =>
   }
 });
 
-test('late digests do not make a clock seem wrong', () => {
+test('late answers do not make a clock seem wrong, and do not slow cluster time', () => {
   const node = Observer.synchronized(3);
+  node.nowMs += 10_000;
   node.delayMs = 8_000;
-  equal(node.gossip(5_000).aheadMs, 0);
-  equal(isClockOff(node.time.aheadMs('1')), false);
+  equal(node.gossip(30_000).aheadMs, 0);
+  equal(node.time.aheadMs('1'), 0);
 });
 
 test('delayed digests are not mistaken for a clock that was set back', () => {
   const node = Observer.synchronized(3);
-  for (node.delayMs = 60_000; node.delayMs > 10_000; node.delayMs -= 1_000) {
-    equal(node.gossip().aheadSeconds, 0);
+  for (let round = 0; round < 100; round++) {
+    for (const sender of ['1', '2']) node.time.recordReading(sender, node.trueMs - 60_000);
+    node.nowMs += ROUND_MS;
+    equal(node.aheadMs, 0);
   }
 });
 
-test('a corrected clock is recognized within half a minute', () => {
+test('a corrected clock is recognized with its next answer', () => {
   const node = new Observer(0, 0, 5_000).gossip();
   equal(isClockOff(node.time.aheadMs('2')), true);
   node.off[2] = 0;
-  equal(isClockOff(node.gossip(30_000).time.aheadMs('2')), false);
+  equal(isClockOff(node.gossip().time.aheadMs('2')), false);
 });
 
 test('the microseconds lie within the millisecond of cluster time, and never repeat', () => {

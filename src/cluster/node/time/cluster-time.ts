@@ -1,44 +1,60 @@
 // Cluster time decides when keys expire, and clients see it in TIME and in stream ids. It runs on
 // the monotonic clock, so a step of a wall clock does not move it. The wall clocks only steer it:
 //
-// - It approaches the median of the machines' clocks by SLEW_RATE, as NTP slews a clock. An even
-//   number of clocks has two medians, and the nearer counts. So one of two clocks moves nothing.
-// - It steps only if a majority of all clocks is far from it, as after a common correction.
+// - It approaches the median of the machines' clocks. It gains slowly, because that shortens every
+//   time to live, and loses quickly. An even number of clocks has two medians, and the nearer
+//   counts. So one of two clocks moves nothing.
+// - It steps forward if a majority of all clocks is far ahead, as after a sleep. If that seems so,
+//   or when the own clock jumps, an _inquiry_ reads the clocks again (clock-inquiry.ts).
+// - It does not follow a step back, which would revive expired keys. Only a node that is far ahead
+//   of the clocks and of another member steps back, because the others ignore its time.
 // - It never stays behind the time in a frame, so that a key which has expired on one node is not
-//   live on another (replication/register/expiry-rules.ts). The sender obeys the same rate, so the
-//   time of the foremost node never runs faster than that.
+//   live on another (replication/register/expiry-rules.ts). All nodes thus follow the foremost,
+//   which stops gaining as soon as it is ahead of the median, even if its monotonic clock is fast.
 // - A starting node adopts the time of the first frame that has one. If no member has a time, the
 //   clocks decide, and cluster time has thus run on while the cluster was stopped.
 //
-// A time to live therefore lasts as long as it says, less SLEW_RATE, and less the lag of the node
-// that has set it, which is at most the delay of a message. The clock of a cluster on one machine
-// is its own majority. Cluster time follows it at once, except for a small step back.
+// A time to live therefore lasts as long as it says, less GAIN_RATE, and less the error with which
+// the clocks are read. The clock of a cluster on one machine is its own majority, and cluster time
+// follows it forward at once.
 
 import type { Clock } from '../../../base/host/host.ts';
 import { type HybridTime, MAX_AHEAD_MS, millisOf } from '../../../dynamo/causality/hybrid-clock.ts';
 import { ClockReadings } from './clock-readings.ts';
+import { type ClockVotes, clamp, type Interval } from './clock-votes.ts';
 
-/** The most by which cluster time runs faster or slower than the monotonic clock. */
-export const SLEW_RATE = 0.001;
+/** The most by which cluster time runs faster than the monotonic clock. */
+export const GAIN_RATE = 0.001;
+
+/** The most by which it runs slower. That outweighs a clock which chrony speeds up by a twelfth. */
+const LOSS_RATE = 1 / 8;
 
 /** Tolerated clock deviation. Beyond it, a clock is reported, or cluster time steps forward. */
 const CLOCK_TOLERANCE_MS = 3_000;
 
-/** A step back revives expired keys, so it takes a majority that is this far behind. */
-const STEP_BACK_MS_MIN = 6_000;
+/** The time of a node is ignored if it is this far ahead of the clocks and of the other nodes. */
+const LEAD_MS_MAX = 6_000;
+
+/** A node steps back only if it has been apart from the clocks for this long. */
+const STEP_BACK_DELAY_MS = 2_000;
+
+/** A distance between cluster time and the clocks is reported if it is this large for this long. */
+const DISTANCE_MS_MAX = 500;
+const DISTANCE_REPORT_DELAY_MS = 10_000;
+
+/** If the wall clock gains this much on the monotonic clock at once, the machine may have slept. */
+const JUMP_MS_MIN = 20;
+
+/** How long commands wait for an inquiry. A frozen member counts as down after about this time. */
+const INQUIRY_MS_MAX = 2_000;
 
 /**
- * How long a majority must demand a step. Meanwhile each clock is read again, so that a clock which
- * has just been corrected forms no majority with the next clock that goes wrong.
+ * The earlier of two medians counts unless the later is nearer by this much, which is more than a
+ * fast clock gains between two readings.
  */
-const STEP_DELAY_MS = 2_000;
+const EARLIER_MEDIAN_BIAS_MS = 100;
 
-/** The clock of a machine that has been silent for longer has no vote on a step. */
-const SILENCE_MS_MAX = 60_000;
-
-/**
- * Assumed maximum delay of a digest. Our own clock is preferred if it is at most this far ahead.
- */
+/** A starting node takes its own clock if that is at most this far ahead of a reading. */
 const READING_DELAY_MS_MAX = 100;
 
 /** The wall clock has whole milliseconds. Within this distance, cluster time is that clock. */
@@ -47,17 +63,33 @@ const ROUNDING_MS = 2;
 /** How long a starting cluster waits for further clocks if the known majority disagrees. */
 const AGREEMENT_WAIT_MS = 3_000;
 
+const ANY_OFFSET: Interval = { min: Number.NEGATIVE_INFINITY, max: Number.POSITIVE_INFINITY };
+
 export type TimeSource = Pick<Clock, 'monotonicMs' | 'wallMs' | 'wallUs'>;
+
+/** The answer of a member to a gossip exchange. */
+export interface TimedAnswer {
+  /** The monotonic time at which the exchange began. */
+  readonly askedMs: number;
+  /** The cluster time in the frame of the answer, or 0 if the member has none. */
+  readonly clusterMs: number;
+}
 
 export class ClusterTime {
   readonly #clock: TimeSource;
   readonly #readings = new ClockReadings();
   /** Cluster time minus the monotonic clock. It is undefined until the node is synchronized. */
   #offset: number | undefined;
+  /** The offsets that agree with the clocks, and the offset of our clock when they were chosen. */
+  #target = ANY_OFFSET;
+  #reviewedOwn = Number.POSITIVE_INFINITY;
   /** The monotonic time of the last adjustment of the offset. */
   #steeredMs = 0;
-  /** The monotonic times at which a step became due, and a majority of clocks became known. */
-  #stepDueMs: number | undefined;
+  /** The monotonic time at which the open inquiry began. */
+  #inquiryMs: number | undefined;
+  /** The monotonic time since which the distance from the clocks has exceeded DISTANCE_MS_MAX. */
+  #apartSinceMs: number | undefined;
+  /** The monotonic time at which a majority of clocks became known. */
   #majorityKnownMs: number | undefined;
   #reachedMs = 0;
   #reachedUs = 0;
@@ -73,6 +105,13 @@ export class ClusterTime {
     return this.#offset !== undefined || this.#readings.isAlone;
   }
 
+  /** Whether cluster time may be about to step forward, so that commands should wait. */
+  get isInDoubt(): boolean {
+    if (this.#readings.isAlone) return false;
+    this.wallMs();
+    return this.#inquiryMs !== undefined && this.#elapsedMs(this.#inquiryMs) < INQUIRY_MS_MAX;
+  }
+
   /** The latest cluster time that this node has used or heard of, or 0 at its start. */
   get reachedMs(): number {
     return this.#reachedMs;
@@ -80,8 +119,15 @@ export class ClusterTime {
 
   /** Sets the names of the other machines. The processes of a machine share one clock and vote. */
   setMachines(machines: ReadonlySet<string>): void {
-    if (this.#readings.isAlone && this.#reachedMs > 0) this.#begin(this.#offsetOf(this.wallMs()));
+    if (this.#offset !== undefined) this.wallMs();
     this.#readings.setMachines(machines);
+    this.#review(this.#ownOffset);
+  }
+
+  /** Sets the machines that are up. Call it at every tick of gossip. */
+  setLiveMachines(machines: ReadonlySet<string>): void {
+    this.#readings.setLiveMachines(machines);
+    this.#review(this.#ownOffset);
   }
 
   /** Records the time of the newest stored write, which another clock may have pulled ahead. */
@@ -89,22 +135,34 @@ export class ClusterTime {
     this.#pastMs = millisOf(time) - MAX_AHEAD_MS;
   }
 
-  /** Records the wall clock `sentMs` of a digest that has just arrived from `machine`. */
+  /** Records an answer that has just arrived from `machine`, before the clock in that answer. */
+  recordAnswer(machine: string, { askedMs, clusterMs }: TimedAnswer): void {
+    this.#readings.recordAnswer(machine, askedMs);
+    if (clusterMs === 0 || this.#offset === undefined) return;
+    if (this.#elapsedMs(this.#apartSinceMs) < STEP_BACK_DELAY_MS) return;
+    const clocks = this.#readings.live.findLatest(this.#ownOffset).max;
+    if (this.#offset <= Math.max(clocks, clusterMs - askedMs) + LEAD_MS_MAX) return;
+    this.#offset = Math.max(clocks, this.#offsetOf(clusterMs));
+    this.#reachedMs = 0;
+    this.#reachedUs = 0;
+  }
+
+  /** Records the wall clock `sentMs` of a message that has just arrived from `machine`. */
   recordReading(machine: string, sentMs: number): void {
     const receivedMs = this.#clock.monotonicMs();
     this.#readings.record(machine, { sentMs, receivedMs });
-    if (this.#readings.hasMajority) this.#majorityKnownMs ??= receivedMs;
+    if (this.#readings.known.hasMajority) this.#majorityKnownMs ??= receivedMs;
+    this.#review(this.#ownOffset);
   }
 
   /** Records the cluster time in a frame, before the messages of that frame are handled. */
   observe(reachedMs: number): void {
     if (reachedMs <= this.#reachedMs) return;
     const offset = this.#offsetOf(reachedMs);
-    // After a step back, the frames of the nodes that have not taken it yet must not undo it.
-    if (offset > this.#readings.findLatest(this.#ownOffset) + STEP_BACK_MS_MIN) return;
-    this.#reachedMs = reachedMs;
     if (this.#offset === undefined) this.#begin(offset);
+    else if (offset > this.#offset + LEAD_MS_MAX && !this.#isBackedByClocks(offset)) return;
     else this.#offset = Math.max(this.#offset, offset);
+    this.#reachedMs = reachedMs;
   }
 
   /**
@@ -113,10 +171,9 @@ export class ClusterTime {
    */
   synchronizeByClocks(): void {
     if (this.isSynchronized || this.#majorityKnownMs === undefined) return;
-    const nowMs = this.#clock.monotonicMs();
     const own = this.#ownOffset;
-    const isConfirmed = this.#readings.confirms(own, READING_DELAY_MS_MAX);
-    if (!isConfirmed && nowMs - this.#majorityKnownMs < AGREEMENT_WAIT_MS) return;
+    const isConfirmed = this.#readings.known.confirms(own, READING_DELAY_MS_MAX);
+    if (!isConfirmed && this.#elapsedMs(this.#majorityKnownMs) < AGREEMENT_WAIT_MS) return;
     const offset = isConfirmed ? own : this.#guessOffset(own);
     // Either the earlier clock was set back, or ours was ahead when we wrote. The node with the
     // earlier clock can tell from its own writes, so it decides, and its frame brings the time.
@@ -127,16 +184,15 @@ export class ClusterTime {
   /** Returns the cluster time in Unix milliseconds. */
   wallMs(): number {
     const wallMs = this.#clock.wallMs();
-    if (this.#readings.isAlone) {
-      if (this.#reachedMs - wallMs > STEP_BACK_MS_MIN) this.#forgetReachedTime();
-      return this.#reach(wallMs);
-    }
     const nowMs = this.#clock.monotonicMs();
     const own = wallMs - nowMs;
-    if (this.#offset === undefined) return Math.round(nowMs + this.#guessOffset(own));
-    const target = this.#steer(this.#offset, { nowMs, own });
-    const isOwnClock = target === own && Math.abs(this.#offset - own) < ROUNDING_MS;
-    return this.#reach(isOwnClock ? wallMs : Math.floor(nowMs + this.#offset));
+    if (!this.isSynchronized) return Math.round(nowMs + this.#guessOffset(own));
+    if (this.#offset === undefined) this.#begin(own);
+    if (Math.abs(own - this.#reviewedOwn) >= ROUNDING_MS) this.#review(own);
+    const offset = this.#slew(this.#offset as number, nowMs);
+    const timeMs = Math.abs(offset - own) < ROUNDING_MS ? wallMs : Math.floor(nowMs + offset);
+    if (timeMs > this.#reachedMs) this.#reachedMs = timeMs;
+    return this.#reachedMs;
   }
 
   /** Returns the cluster time in Unix microseconds. Like Clock.wallUs(), it never repeats. */
@@ -164,18 +220,31 @@ export class ClusterTime {
    * clocks are known.
    */
   majorityMs(): number {
-    const clocksMs = this.#clock.monotonicMs() + this.#readings.findEarliest(this.#ownOffset);
-    return Math.max(0, Math.min(this.wallMs(), Math.floor(clocksMs)));
+    const { min } = this.#readings.known.findEarliest(this.#ownOffset);
+    return Math.max(0, Math.min(this.wallMs(), Math.floor(this.#clock.monotonicMs() + min)));
   }
 
   /**
    * Returns the milliseconds by which the clock of `machine` (by default our own) is ahead of the
-   * median; negative if it is behind. Returns undefined if no digest of the machine has arrived.
+   * median; negative if it is behind. Returns undefined if the clock has not been read, or is being
+   * read again.
    */
   aheadMs(machine?: string): number | undefined {
     const own = this.#ownOffset;
-    const offset = machine === undefined ? own : this.#readings.offsetOf(machine);
-    return offset === undefined ? undefined : Math.round(offset - this.#readings.findMedian(own));
+    const clock = machine === undefined ? { min: own, max: own } : this.#readings.offsetOf(machine);
+    if (clock === undefined || this.isInDoubt) return undefined;
+    const median = clamp(own, this.#readings.live.findMedian(own));
+    return Math.round(clamp(median, clock) - median);
+  }
+
+  /**
+   * Returns the milliseconds by which cluster time is ahead of the clocks of a majority; negative
+   * if it is behind. Returns undefined unless the distance is large and has lasted.
+   */
+  lastingDistanceMs(): number | undefined {
+    if (this.#offset === undefined) return undefined;
+    if (this.#elapsedMs(this.#apartSinceMs) < DISTANCE_REPORT_DELAY_MS) return undefined;
+    return Math.round(this.#measureDistance(this.#offset, this.#ownOffset));
   }
 
   get #ownOffset(): number {
@@ -186,8 +255,19 @@ export class ClusterTime {
     return timeMs - this.#clock.monotonicMs();
   }
 
+  #elapsedMs(sinceMs: number | undefined): number {
+    return sinceMs === undefined ? 0 : this.#clock.monotonicMs() - sinceMs;
+  }
+
   #isPast(offset: number): boolean {
     return offset < this.#offsetOf(this.#pastMs);
+  }
+
+  /** After a sleep, our own clock backs the time of the others before their clocks are read. */
+  #isBackedByClocks(offset: number): boolean {
+    const own = this.#ownOffset;
+    const { max } = this.#readings.known.findLatest(own);
+    return offset <= max + LEAD_MS_MAX || Math.abs(offset - own) <= LEAD_MS_MAX;
   }
 
   /**
@@ -195,44 +275,72 @@ export class ClusterTime {
    * ignores our own clock if that was set back.
    */
   #guessOffset(own: number): number {
-    if (!this.#readings.hasMajority) return own;
-    const vote = this.#isPast(own) ? Number.POSITIVE_INFINITY : own;
-    return preferOwn(this.#readings.findEarliest(vote), own);
+    const { known } = this.#readings;
+    if (!known.hasMajority) return own;
+    const { min } = known.findEarliest(this.#isPast(own) ? Number.POSITIVE_INFINITY : own);
+    return own > min - ROUNDING_MS && own <= min + READING_DELAY_MS_MAX ? own : min;
   }
 
   #begin(offset: number): void {
     this.#offset = offset;
     this.#steeredMs = this.#clock.monotonicMs();
+    this.#review(this.#ownOffset);
   }
 
-  /** Moves the offset towards the clocks of the majority, and returns its target. */
-  #steer(offset: number, { nowMs, own }: { nowMs: number; own: number }): number {
-    if (this.#stepDueMs !== undefined) this.#readings.forgetSilent(nowMs - SILENCE_MS_MAX);
-    const earliest = this.#readings.findEarliest(own);
-    const latest = this.#readings.findLatest(own);
-    const median = offset - earliest < latest - offset ? earliest : latest;
-    const target = preferOwn(this.#readings.hasMajority ? median : offset, own);
-    const isFar = offset < earliest - CLOCK_TOLERANCE_MS || offset > latest + STEP_BACK_MS_MIN;
-    this.#stepDueMs = isFar ? (this.#stepDueMs ?? nowMs) : undefined;
-    const slewMs = SLEW_RATE * (nowMs - this.#steeredMs);
+  /** Moves the offset towards its target, and returns it. */
+  #slew(offset: number, nowMs: number): number {
+    const elapsedMs = nowMs - this.#steeredMs;
+    const target = clamp(offset, this.#target);
     this.#steeredMs = nowMs;
-    if (nowMs - (this.#stepDueMs ?? nowMs) < STEP_DELAY_MS) {
-      this.#offset = Math.min(Math.max(target, offset - slewMs), offset + slewMs);
-    } else {
-      if (target < offset) this.#forgetReachedTime();
-      this.#offset = target;
+    this.#offset =
+      target > offset
+        ? Math.min(target, offset + GAIN_RATE * elapsedMs)
+        : Math.max(target, offset - LOSS_RATE * elapsedMs);
+    return this.#offset;
+  }
+
+  /** Draws the conclusions from a change of any clock. */
+  #review(own: number): void {
+    if (this.#offset === undefined) return;
+    const nowMs = this.#clock.monotonicMs();
+    const { isAlone, live } = this.#readings;
+    const slewed = this.#slew(this.#offset, nowMs);
+    if (own > this.#reviewedOwn + JUMP_MS_MIN) this.#inquiryMs = nowMs;
+    else if (isFarAhead(live, { offset: slewed, own })) this.#inquiryMs ??= nowMs;
+    const offset = this.#concludeInquiry(isAlone ? Math.max(slewed, own) : slewed, own);
+    this.#offset = offset;
+    this.#reviewedOwn = own;
+    this.#target = chooseTarget(live, { offset, own });
+    const isApart = Math.abs(this.#measureDistance(offset, own)) > DISTANCE_MS_MAX;
+    const isSettled = this.#inquiryMs === undefined;
+    this.#apartSinceMs = isApart && isSettled ? (this.#apartSinceMs ?? nowMs) : undefined;
+  }
+
+  /**
+   * Ends the inquiry if its answers suffice, and returns the offset, which steps if they demand it.
+   * Earlier readings do not count, so that a clock which has just been corrected forms no majority
+   * with the next clock that goes wrong.
+   */
+  #concludeInquiry(offset: number, own: number): number {
+    const sinceMs = this.#inquiryMs;
+    if (sinceMs === undefined) return offset;
+    const answers = this.#readings.readSince(sinceMs);
+    if (isFarAhead(answers, { offset, own })) {
+      this.#inquiryMs = undefined;
+      return clamp(own, answers.findEarliest(own));
     }
-    return target;
+    const isRefuted = answers.findLatest(own).min <= offset + CLOCK_TOLERANCE_MS;
+    const isComplete = answers.hasMajority && this.#readings.hasReadAllSince(sinceMs);
+    const isOverdue = this.#elapsedMs(sinceMs) >= INQUIRY_MS_MAX;
+    const isPointless = isOverdue && !isFarAhead(this.#readings.live, { offset, own });
+    if (isRefuted || isComplete || isPointless) this.#inquiryMs = undefined;
+    return offset;
   }
 
-  #reach(timeMs: number): number {
-    if (timeMs > this.#reachedMs) this.#reachedMs = timeMs;
-    return this.#reachedMs;
-  }
-
-  #forgetReachedTime(): void {
-    this.#reachedMs = 0;
-    this.#reachedUs = 0;
+  #measureDistance(offset: number, own: number): number {
+    const { live } = this.#readings;
+    const medians = { min: live.findEarliest(own).min, max: live.findLatest(own).max };
+    return offset - clamp(offset, medians);
   }
 }
 
@@ -241,7 +349,29 @@ export function isClockOff(aheadMs: number | undefined): boolean {
   return aheadMs !== undefined && Math.abs(aheadMs) > CLOCK_TOLERANCE_MS;
 }
 
-/** Returns our own offset if only the delay of a digest may separate it from `offset`. */
-function preferOwn(offset: number, own: number): number {
-  return own > offset - ROUNDING_MS && own <= offset + READING_DELAY_MS_MAX ? own : offset;
+/** Returns how long cluster time takes to return to the clocks if it is this far ahead of them. */
+export function estimateReturnMs(aheadMs: number): number {
+  return aheadMs > 0 ? aheadMs / LOSS_RATE : -aheadMs / GAIN_RATE;
+}
+
+/** The offsets of cluster time and of our own clock. */
+interface Offsets {
+  readonly offset: number;
+  readonly own: number;
+}
+
+/** Whether a majority of all clocks is far ahead of cluster time. */
+function isFarAhead(votes: ClockVotes, { offset, own }: Offsets): boolean {
+  return votes.findEarliest(own).min > offset + CLOCK_TOLERANCE_MS;
+}
+
+/** Returns the nearer median, or exactly our own clock if that may be this median. */
+function chooseTarget(votes: ClockVotes, { offset, own }: Offsets): Interval {
+  if (!votes.hasMajority) return ANY_OFFSET;
+  const earliest = votes.findEarliest(own);
+  const latest = votes.findLatest(own);
+  const downMs = offset - clamp(offset, earliest);
+  const upMs = clamp(offset, latest) - offset;
+  const median = downMs < upMs + EARLIER_MEDIAN_BIAS_MS ? earliest : latest;
+  return Math.abs(own - clamp(own, median)) < ROUNDING_MS ? { min: own, max: own } : median;
 }

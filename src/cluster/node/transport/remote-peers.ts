@@ -24,7 +24,6 @@ import type { LinkFault } from '../../../base/link-fault.ts';
 import { explainOldRelease, isTooOld } from '../../../base/release.ts';
 import { prepareLastInTick, WorkList } from '../../../base/tick-end-queue.ts';
 import type { Outgoing } from '../../../dynamo/membership/gossip.ts';
-import type { GossipMessage } from '../../../dynamo/membership/gossip-message.ts';
 import { OwnPauses } from '../../../dynamo/membership/own-pauses.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import type {
@@ -491,7 +490,7 @@ export class RemotePeers implements Peers, Receiver {
   #handleMessage(member: MemberIndex, header: FrameHeader, message: Message): void {
     const { requestId } = message;
     if (message.kind === 'reply') this.#settle(requestId, member, message.reply);
-    else if (message.kind === 'gossip') this.#handleGossip(member, requestId, message.gossip);
+    else if (message.kind === 'gossip') this.#handleGossip(member, header, message);
     else this.#handleRequest(member, header, message);
   }
 
@@ -570,10 +569,19 @@ export class RemotePeers implements Peers, Receiver {
     this.#silentPeers.recordResponse(member, 'data');
   }
 
-  #handleGossip(member: MemberIndex, exchange: number, message: GossipMessage): void {
+  #handleGossip(
+    member: MemberIndex,
+    { clusterMs = 0 }: FrameHeader,
+    { gossip: message, requestId: exchange }: Extract<Message, { kind: 'gossip' }>,
+  ): void {
     const { map } = this.#dependencies;
+    const machine = map.machineOf(member);
+    const askedMs = message.kind === 'answer' ? map.gossip.startOf(member, exchange) : undefined;
+    if (askedMs !== undefined) map.time.recordAnswer(machine, { askedMs, clusterMs });
+    if (message.kind !== 'closing' && message.sentMs !== undefined) {
+      map.time.recordReading(machine, message.sentMs);
+    }
     if (message.kind === 'digest') {
-      map.time.recordReading(map.machineOf(member), message.sentMs);
       map.fingerprints.recordDigest(member, message.stamps);
     } else {
       map.time.synchronizeByClocks();

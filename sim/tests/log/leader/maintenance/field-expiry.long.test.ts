@@ -163,9 +163,11 @@ test('canary: the oracle notices a majority of wrong clocks, and a returning fie
   await run.run(async () => {
     await world.sleep(1_500);
     stepAll(20_000);
-    // Cluster time takes a few seconds to follow a step.
     await world.sleep(3_500);
+    // Cluster time follows a step back only when all nodes restart.
+    for (const name of cluster.names) cluster.crash(name);
     stepAll(-80_000);
+    await Promise.all(cluster.names.map((name) => cluster.start(name)));
     await world.sleep(3_500);
     const [name, { key }] = [...oracle.fields].find(([, each]) => each.missedMs < Infinity)!;
     await cluster.connect('n1').send('HSET', key, name, 'again');

@@ -222,7 +222,9 @@ test('a new field survives a step of the clock that cluster time follows', async
   await scenario.send('n1', ...setFields('h', 30, 'early', 2_000));
   await scenario.world.runFor(35);
   equal(await scenario.send('n1', 'HLEN', 'h'), 1);
+  await scenario.world.settle(scenario.cluster.stop('n1'));
   scenario.world.node('n1').quartz.jump(-60_000);
+  await scenario.world.settle(scenario.cluster.start('n1'));
   equal(await scenario.send('n1', ...setFields('h', 1_000, 'new')), 1);
   deepEqual(await scenario.send('n1', 'HKEYS', 'h'), ['new0', 'late0']);
 });
