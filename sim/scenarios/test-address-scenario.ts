@@ -16,6 +16,7 @@ import { withJoinedMember } from '../../src/cluster/topology/steps.ts';
 import type { ClusterMember } from '../../src/cluster/topology/topology.ts';
 import { DEFAULT_KEYSPACE } from '../../src/dynamo/protocol/keyspace.ts';
 import { member } from '../cluster/cluster.ts';
+import { WALL_MS_AT_START } from '../world/sim-clock.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
 const CLUSTER_ID = 'c0ffee'.padEnd(32, '0') as ClusterId;
@@ -42,16 +43,18 @@ export class AddressScenario {
   readonly refusals = new Map<string, string>();
   readonly #nodes = new Map<string, Node>();
   readonly #advertised = new Map<string, Address>();
+  /** The wall time at which each machine has got a copied directory. */
+  readonly #copiedMs = new Map<string, number | undefined>();
 
-  private constructor(seed: number) {
+  constructor(seed: number) {
     this.world = new SimWorld(seed);
   }
 
-  /** Starts production, and writes its keys. */
-  static async begin(seed = 1): Promise<AddressScenario> {
+  /** Starts production on the listed machines, and writes its keys. */
+  static async begin(seed = 1, list = 'a b c'): Promise<AddressScenario> {
     const scenario = new AddressScenario(seed);
-    await scenario.startAll('a b c');
-    await scenario.waitUntilWhole('a b c');
+    await scenario.startAll(list);
+    await scenario.waitUntilWhole(list);
     await scenario.write('a', 'paid');
     return scenario;
   }
@@ -93,6 +96,7 @@ export class AddressScenario {
         self: own.id,
         addresses: { clientAddress, httpAddress, peerAddress },
         contacts: { listed, seeds: [] },
+        directoryCreatedMs: this.#copiedMs.get(machine),
         requestMs: 1_000,
         antiEntropyMs: 700,
         onRefused: refuse,
@@ -135,13 +139,30 @@ export class AddressScenario {
     const disks = from.split(' ').map((machine) => this.world.node(machine).directory.backup());
     for (const [index, machine] of to.split(' ').entries()) {
       this.world.node(machine).directory.restore(disks[index] as (typeof disks)[number]);
+      this.#copiedMs.set(machine, WALL_MS_AT_START + this.world.nowMs);
     }
   }
 
-  /** Kills nodes, and attaches their disks to other machines. */
+  /** Kills nodes, and copies their files to other machines. */
   move(from: string, to: string): void {
     this.crash(...from.split(' '));
     this.copy(from, to);
+  }
+
+  /** Kills a node, and gives its machine another name. Its directory stays in place. */
+  rename(from: string, to: string): void {
+    const copiedMs = this.#copiedMs.get(from);
+    this.move(from, to);
+    this.#copiedMs.set(to, copiedMs);
+  }
+
+  /** Waits until each of these machines has a quorum, and serves clients. */
+  async waitUntilServing(machines: string, limitMs = 15_000): Promise<void> {
+    const serves = (machine: string) => {
+      const node = this.node(machine);
+      return !node.foreignClusters.isSuspended && node.served().hasQuorum;
+    };
+    await this.world.pollUntil(() => machines.split(' ').every(serves), limitMs);
   }
 
   /** Does what `kvorum clone` does on one machine. */
@@ -204,6 +225,13 @@ export class AddressScenario {
       await this.world.settle(Promise.all(counts)),
       machines.map(() => count),
     );
+  }
+
+  /** Like expectCluster(), and asserts that no node was refused or warns of another. */
+  async expectNoSuspicion(list: string): Promise<void> {
+    await this.expectCluster(list);
+    deepEqual([...this.refusals], []);
+    for (const machine of list.split(' ')) equal(this.warningsOf(machine), '');
   }
 
   uuidOf(machine: string): string | undefined {

@@ -8,12 +8,14 @@ import { fstatSync } from 'node:fs';
 import { promisify } from 'node:util';
 import { messageOf } from '../errors.ts';
 import { errnoOf } from './disk/node-disk-file.ts';
-import { type Clock, type Log, sleep } from './host.ts';
+import { type Clock, type Log, sleep, type Timer } from './host.ts';
 
 /** The priorities of syslog. The journal gives `info` to lines without a priority. */
 const PRIORITIES = { error: 3, warn: 4, info: 6, debug: 7 } as const;
 const RETRY_MS = 1_000;
 const ATTEMPTS_MAX = 60;
+/** Each change of the status starts a program, so shorter waits are not shown. */
+const STATUS_INTERVAL_MS = 1_000;
 
 export type Priority = keyof typeof PRIORITIES;
 
@@ -43,6 +45,8 @@ export class ServiceNotifier {
   readonly #clock: Clock;
   readonly #log: Log;
   #sent: Promise<void> = Promise.resolve();
+  #status = '';
+  #timer: Timer | undefined;
 
   constructor({ clock, log }: { readonly clock: Clock; readonly log: Log }) {
     this.#clock = clock;
@@ -53,11 +57,24 @@ export class ServiceNotifier {
 
   /** Sets the line that `systemctl status` shows. */
   showStatus(status: string): Promise<void> {
+    if (status === this.#status) return this.#sent;
+    this.#status = status;
     return this.#notify([`--status=${status}`]);
+  }
+
+  /** Keeps showing why the service waits, if it does. A later call replaces the function. */
+  followWaits(describeWait: () => string | undefined): void {
+    if (this.#socket === undefined) return;
+    this.#timer?.cancel();
+    this.#timer = this.#clock.after(STATUS_INTERVAL_MS, () => {
+      void this.showStatus(describeWait() ?? '');
+      this.followWaits(describeWait);
+    });
   }
 
   /** Lets `systemctl start` return, and clears the status. */
   reportStarted(): Promise<void> {
+    this.#status = '';
     return this.#notify(['--ready', '--status=']);
   }
 

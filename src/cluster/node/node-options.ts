@@ -28,6 +28,8 @@ export interface NodeOptions {
   readonly onRefused?: ((error: KvorumError) => void) | undefined;
   /** The other nodes that the configuration names. */
   readonly contacts?: Contacts | undefined;
+  /** The wall time at which the directory was created or copied, if the file system records it. */
+  readonly directoryCreatedMs?: number | undefined;
   /** Address to listen on for other nodes, if it differs from the peer address in the topology. */
   readonly peerBind?: Address | undefined;
   /** The node's current addresses, if they may differ from those in the topology. */

@@ -1,7 +1,7 @@
 // Tells the entries that a node writes into its data directory from other files. `--data` may name
 // a directory that also serves other purposes, or the wrong directory.
 
-import { open } from 'node:fs/promises';
+import { open, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { KvorumError } from '../../base/errors.ts';
 import { LOCK_FILE_NAME, LOCK_NAME_PREFIX } from '../../base/host/disk/node-disk.ts';
@@ -58,6 +58,15 @@ export async function refuseForeignFiles(directory: string, disk: Disk): Promise
     const fix = 'Give the node its own directory with --data, or move that file away.';
     throw new KvorumError('FOREIGN_DIRECTORY', why, fix);
   }
+}
+
+/**
+ * Returns when a directory was first used or copied, or undefined if the file system does not say.
+ * The lock file tells that, because nodes never replace it, and a copy cannot keep its birth time.
+ */
+export async function readCreationTime(directory: string): Promise<number | undefined> {
+  const stats = await stat(join(directory, LOCK_FILE_NAME)).catch(() => undefined);
+  return stats?.birthtimeMs || undefined;
 }
 
 function findSignature(name: string): RegExp | undefined {

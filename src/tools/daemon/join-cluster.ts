@@ -22,6 +22,7 @@ import {
   asClusterUuid,
   type ClusterUuid,
   haveSameOrigin,
+  uuidToBytes,
 } from '../../base/ids.ts';
 import { isFirstProcess } from '../../base/process-names.ts';
 import { OWN_RELEASE } from '../../base/release.ts';
@@ -73,6 +74,8 @@ interface JoinParts {
   readonly log: Log;
   readonly security: PeerSecurity;
   readonly budget?: ConnectionBudget;
+  /** Called with the reason whenever an attempt to join has failed, and another follows. */
+  readonly onRetry?: (why: string) => void;
 }
 
 /**
@@ -99,7 +102,7 @@ export async function joinCluster(config: NodeConfig, parts: JoinParts): Promise
 async function requestUntilJoined(
   config: NodeConfig,
   { body, canStart, known, uuid }: Awaited<ReturnType<typeof readJoinRequest>>,
-  { log, security }: JoinParts,
+  { log, onRetry, security }: JoinParts,
 ): Promise<JoinedCluster> {
   const { keyspaces } = config.topology;
   // A member of release 0.3.0 refuses this request, because it lacks the parameter `copysets`.
@@ -133,6 +136,7 @@ async function requestUntilJoined(
         throw error;
       if (why !== loggedReason) log.warn('not joined yet', { why });
       loggedReason = why;
+      onRetry?.(why);
       await sleep(RETRY_MS);
     }
   }
@@ -249,8 +253,13 @@ async function helpMove({ addressGuard, cluster }: Node, seed: Endpoint): Promis
     if (own !== undefined && !haveSameOrigin(clusterUuid, own)) return;
     const present = members.map(({ peerAddress }) => ({ peerAddress: asAddress(peerAddress) }));
     addressGuard.move?.addCandidates(present);
-    const isOwnCluster = own === undefined || clusterUuid === own;
-    if (isOwnCluster && self.stage === 'serving') addressGuard.move?.confirmSeed();
+    if (self.stage !== 'serving') return;
+    const member = members.find(({ id }) => id === self.id);
+    if (own === undefined || clusterUuid === own) addressGuard.move?.confirmSeed();
+    else if (member !== undefined && clusterUuid !== undefined) {
+      const uuid = uuidToBytes(asClusterUuid(clusterUuid));
+      addressGuard.move?.recordBranch(asAddress(member.peerAddress), uuid);
+    }
   } catch (error) {
     // A user may have the right to add nodes without the right to read the status.
     if (!hasCode(error, 'NOT_PERMITTED')) throw error;

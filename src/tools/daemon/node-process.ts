@@ -47,7 +47,7 @@ import { findSharedPort } from '../config/process-config.ts';
 import { BackupHistoryFile } from './backup-history-file.ts';
 import { listProcessSettings } from './cluster-settings.ts';
 import { type DefaultPorts, decideDefaultPorts } from './default-ports-file.ts';
-import { refuseForeignFiles } from './directory-entries.ts';
+import { readCreationTime, refuseForeignFiles } from './directory-entries.ts';
 import { refuseLoopback, requireLink } from './join-checks.ts';
 import {
   findMembers,
@@ -103,6 +103,8 @@ export interface NodeProcessParts {
 
 export class NodeProcess implements LinkedNode {
   #stage: Exclude<Stage, 'suspended'> = 'starting';
+  /** What the start is waiting for. */
+  #awaited = 'its ports and settings';
   readonly #rejoinDue = Promise.withResolvers<Rejoin>();
   /** Whether the node had keys, users or functions when its servers were closed. */
   #hadData = true;
@@ -182,6 +184,12 @@ export class NodeProcess implements LinkedNode {
     return this.#stage === 'serving';
   }
 
+  /** Says why the node serves no clients, unless it serves them or stops. */
+  describeWait(): string | undefined {
+    if (this.stage === 'suspended') return `Suspended: ${this.node?.foreignClusters.suspension}`;
+    return this.stage === 'starting' ? `Waiting for ${this.#awaited}` : undefined;
+  }
+
   /**
    * Resolves if the node must be closed, to rejoin its cluster with an empty directory. Rejects if
    * its directory is a copy.
@@ -242,7 +250,11 @@ export class NodeProcess implements LinkedNode {
         : undefined;
       const parts = { topology: placed, self, addresses, peerBind, storage, gossip, sizeLimit };
       const onRejoin = this.#rejoinDue.resolve;
-      const guard = { contacts: listContacts(this.#config), onRefused: this.#rejoinDue.reject };
+      const guard = {
+        contacts: listContacts(this.#config),
+        directoryCreatedMs: await readCreationTime(dataDirectory),
+        onRefused: this.#rejoinDue.reject,
+      };
       const options = {
         ...parts,
         ...guard,
@@ -255,6 +267,7 @@ export class NodeProcess implements LinkedNode {
       };
       const onDirectoryOpen = (opened: OpenedDirectory) => this.#decideDefaultPorts(disk, opened);
       const hooks = { onDirectoryOpen, listProcessConditions: () => this.#listConditions() };
+      this.#awaited = 'its data to be recovered';
       const node = await startNode({ ...this.#host, disk }, { ...options, ...hooks });
       await this.#inspectDirectory();
       await this.#backups.open(disk);
@@ -284,6 +297,7 @@ export class NodeProcess implements LinkedNode {
   }
 
   async #warmUp(node: Pick<WarmUpOptions, 'topology' | 'disk'>): Promise<void> {
+    this.#awaited = 'its warm-up';
     this.#isWarm ||= await warmUp({
       ...node,
       name: this.#config.member.name,
@@ -335,10 +349,14 @@ export class NodeProcess implements LinkedNode {
     const config = this.#config;
     const link = this.#link;
     const log = this.#log;
+    this.#awaited = 'the cluster to admit it';
+    const onRetry = (why: string) => {
+      this.#awaited = `the cluster to admit it: ${why}`;
+    };
     if (link !== undefined && link.place.number > 1)
-      return joinMachine(config, { disk, link, log });
+      return joinMachine(config, { disk, link, log, onRetry });
     const ports = { security: this.#security, budget: this.#openFiles.budget };
-    if (config.join.length > 0) return joinCluster(config, { disk, log, ...ports });
+    if (config.join.length > 0) return joinCluster(config, { disk, log, onRetry, ...ports });
     if (link !== undefined && !config.isListed) await refuseUnreachableMachine(config, disk);
     return { topology: await firstTopology(config, disk) };
   }
@@ -390,15 +408,18 @@ export class NodeProcess implements LinkedNode {
     while (this.#stage === 'starting') {
       this.node?.startProgress.advance();
       if (this.node?.foreignClusters.isClaimed) return;
-      if (this.node?.addressGuard.delaysStart) openedMs = clock.monotonicMs();
-      else if (this.#mayServe(clock.monotonicMs() - openedMs)) break;
+      if (this.node?.addressGuard.delaysStart) {
+        this.#awaited = 'a check that no other process has its address';
+        openedMs = clock.monotonicMs();
+      } else if (this.#mayServe(clock.monotonicMs() - openedMs)) break;
       await sleep(clock, POLL_MS);
     }
-    if (this.stage === 'starting') await this.#store.servers.untilSeenAlive();
-    if (this.stage === 'starting') await this.#resp?.info.subscriptionLeases.whenAnnounced();
-    if (this.stage === 'starting') await this.#resp?.info.settings.sync();
-    if (this.stage === 'starting') await this.#resp?.info.machine.catchUp();
-    if (this.stage === 'starting') await this.#openFiles.measure();
+    const info = this.#resp?.info;
+    await this.#waitFor('the other members to see it', () => this.#store.servers.untilSeenAlive());
+    await this.#waitFor('the subscriptions', () => info?.subscriptionLeases.whenAnnounced());
+    await this.#waitFor('the settings of the cluster', () => info?.settings.sync());
+    await this.#waitFor('the other processes of its machine', () => info?.machine.catchUp());
+    await this.#waitFor('the count of its open files', () => this.#openFiles.measure());
     if (this.#stage !== 'starting') return;
     this.#stage = 'serving';
     this.node?.announceConditions();
@@ -427,6 +448,13 @@ export class NodeProcess implements LinkedNode {
     }
   }
 
+  /** Runs a step of the start, unless the node is suspended or stops. */
+  async #waitFor(awaited: string, step: () => Promise<unknown> | undefined): Promise<void> {
+    if (this.stage !== 'starting') return;
+    this.#awaited = awaited;
+    await step();
+  }
+
   #mayServe(waitedMs: number): boolean {
     const node = this.#store.node;
     if (node === undefined) return false;
@@ -447,8 +475,9 @@ export class NodeProcess implements LinkedNode {
       }),
       isEmpty: node.topology.placement.moving === undefined && !node.foreignClusters.hasKeys(),
     });
-    if (decision?.warning !== undefined) this.#host.log.warn(decision.warning, { missing });
-    return decision !== undefined;
+    if (decision.kind === 'wait') this.#awaited = decision.awaited;
+    else if (decision.warning !== undefined) this.#host.log.warn(decision.warning, { missing });
+    return decision.kind === 'serve';
   }
 
   async #startServers(access: AccessControl): Promise<void> {

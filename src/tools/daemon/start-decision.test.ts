@@ -18,7 +18,8 @@ const COMPLETE: StartState = {
 /** Returns the seconds after which a node serves if its state does not change. */
 function secondsToServe(state: Partial<StartState>): number {
   let seconds = 0;
-  while (!decideStart({ ...COMPLETE, ...state, waitedMs: 1_000 * seconds })) seconds += 1;
+  const decide = () => decideStart({ ...COMPLETE, ...state, waitedMs: 1_000 * seconds });
+  while (decide().kind === 'wait') seconds += 1;
   return seconds;
 }
 

@@ -31,23 +31,35 @@ export interface StartState {
   readonly isEmpty: boolean;
 }
 
-/** Returns undefined if the node must go on waiting. Otherwise it serves, and logs any warning. */
-export function decideStart(state: StartState): { readonly warning?: string } | undefined {
+export type StartDecision =
+  | { readonly kind: 'wait'; readonly awaited: string }
+  | { readonly kind: 'serve'; readonly warning?: string };
+
+export function decideStart(state: StartState): StartDecision {
   const { waitedMs, isRebuilding } = state;
-  if (state.isBehind && waitedMs < QUORUM_WAIT_MS) return undefined;
-  if (!state.knowsClusterTime && waitedMs < QUORUM_WAIT_MS) return undefined;
-  if (state.isInFirstMigration && waitedMs < FIRST_MIGRATION_WAIT_MS) return undefined;
+  if (state.isBehind && waitedMs < QUORUM_WAIT_MS) return waitFor('the latest topology');
+  if (!state.knowsClusterTime && waitedMs < QUORUM_WAIT_MS) return waitFor('the cluster time');
+  if (state.isInFirstMigration && waitedMs < FIRST_MIGRATION_WAIT_MS) {
+    return waitFor('the first placement of the slots');
+  }
   if (state.membersMissing > 0) {
-    if (waitedMs < (state.hasQuorum ? ALL_MEMBERS_WAIT_MS : QUORUM_WAIT_MS)) return undefined;
-    if (state.hasQuorum) return { warning: 'serving while members are missing' };
-    return { warning: 'serving without a quorum for every slot' };
+    const limitMs = state.hasQuorum ? ALL_MEMBERS_WAIT_MS : QUORUM_WAIT_MS;
+    if (waitedMs < limitMs) return waitFor('the other members');
+    if (state.hasQuorum) return { kind: 'serve', warning: 'serving while members are missing' };
+    return { kind: 'serve', warning: 'serving without a quorum for every slot' };
   }
   // A new cluster survives the loss of a node only when all nodes have compared their empty copies.
   // The last node waits for the others too, because they may have begun to serve without it.
   if (state.isEmpty && (isRebuilding || state.isOtherRebuilding)) {
-    if (waitedMs < EMPTY_COPIES_WAIT_MS) return undefined;
-    return { warning: 'serving before all copies are compared' };
+    if (waitedMs < EMPTY_COPIES_WAIT_MS) return waitFor('the members to compare their copies');
+    return { kind: 'serve', warning: 'serving before all copies are compared' };
   }
   // Rebuilding real data may take hours, during which the other nodes answer the reads.
-  return (state.isFounded && !isRebuilding) || waitedMs >= ALL_MEMBERS_WAIT_MS ? {} : undefined;
+  if (waitedMs >= ALL_MEMBERS_WAIT_MS) return { kind: 'serve' };
+  if (!state.isFounded) return waitFor('the first decision of the cluster');
+  return isRebuilding ? waitFor('its copies to be rebuilt') : { kind: 'serve' };
+}
+
+function waitFor(awaited: string): StartDecision {
+  return { kind: 'wait', awaited };
 }

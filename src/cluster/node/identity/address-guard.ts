@@ -2,6 +2,7 @@
 // says which member it is, but not which copy of it, so the guard goes by addresses:
 //
 // - A node that starts at a new address must be admitted before it takes part (own-move.ts).
+// - A member that has kept its address follows a moved majority (left-behind.ts).
 // - A member that responds at one address is not accepted at another.
 // - A node without a UUID takes one only from the cluster that its list describes.
 // - A node whose place or address another process has serves no clients.
@@ -12,8 +13,9 @@
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { type KvorumError, messageOf } from '../../../base/errors.ts';
 import type { Host, Sender, Timer } from '../../../base/host/host.ts';
-import { type Address, uuidFromBytes, uuidToBytes } from '../../../base/ids.ts';
+import { type Address, uuidFromBytes } from '../../../base/ids.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
+import { NO_DISK_STATE } from '../../../dynamo/protocol/disk-state.ts';
 import {
   decodeIntroduction,
   encodeIntroduction,
@@ -41,6 +43,8 @@ import {
   refusedCopyError,
 } from './copy-advice.ts';
 import type { LastAddress } from './last-address.ts';
+import { LeftBehind } from './left-behind.ts';
+import { Lineage } from './lineage.ts';
 import { isListedCluster } from './listed-cluster.ts';
 import type { MoveVerdict } from './move-verdict.ts';
 import { OwnAddress } from './own-address.ts';
@@ -67,6 +71,8 @@ export interface AddressGuardDependencies extends Pick<Host, 'clock' | 'log'> {
 export class AddressGuard {
   readonly #dependencies: AddressGuardDependencies;
   readonly #refused: RefusedNodes;
+  readonly #lineage: Lineage;
+  readonly #leftBehind: LeftBehind;
   readonly #ownAddress = new OwnAddress();
   /** The address from which the latest accepted frame of each member came. */
   readonly #acceptedAddresses: Address[] = [];
@@ -77,6 +83,7 @@ export class AddressGuard {
   #twin: { readonly address: Address; readonly atMs: number } | undefined;
   #loggedSuspension: string | undefined;
   #timer: Timer | undefined;
+  /** The write of a refusal or of an admission, while it is under way. A refusal stays. */
   #ending: Promise<void> | undefined;
   #isClosed = false;
   readonly #admitted = Promise.withResolvers<void>();
@@ -91,13 +98,19 @@ export class AddressGuard {
     this.#refused = new RefusedNodes(map, log);
     this.#address = lastAddress.current;
     this.#process = rollback.state.run % 2 ** 32;
-    const { contacts, movedFrom: previous } = lastAddress;
+    const lineage = new Lineage({ identity, lastAddress, map });
+    this.#lineage = lineage;
+    this.#leftBehind = new LeftBehind({ lastAddress, lineage, map });
+    const { contacts, directoryCreatedMs, movedFrom: previous } = lastAddress;
     if (previous === undefined) this.#admitted.resolve();
-    else this.#move = new OwnMove({ map, identity, rollback }, { ...contacts, previous });
+    else {
+      const options = { ...contacts, directoryCreatedMs, previous };
+      this.#move = new OwnMove({ identity, lineage, map, rollback }, options);
+    }
   }
 
   /** The move of this node, until it is admitted. */
-  get move(): Pick<OwnMove, 'addCandidates' | 'confirmSeed'> | undefined {
+  get move(): Pick<OwnMove, 'addCandidates' | 'confirmSeed' | 'recordBranch'> | undefined {
     return this.#move;
   }
 
@@ -199,6 +212,11 @@ export class AddressGuard {
     this.#notify(header, address, 'stranger');
   }
 
+  /** Asks a node of another branch about itself, if that branch may have left this node behind. */
+  askBranch(address: Address): void {
+    if (!this.isSuspended && !this.#leftBehind.mayReachMajority) this.#ask(address);
+  }
+
   get #name(): string {
     const { map } = this.#dependencies;
     return map.nameOf(map.self);
@@ -247,7 +265,7 @@ export class AddressGuard {
     this.#verdict = verdict;
     if (verdict.kind === 'refuse') this.#ending = this.#refuse(verdict.why);
     else if (verdict.kind === 'join' || verdict.kind === 'branch') {
-      this.#ending = this.#admit(move, verdict.kind);
+      this.#runAdmission(this.#admit(move, verdict.kind));
     }
   }
 
@@ -259,15 +277,9 @@ export class AddressGuard {
   }
 
   async #admit(move: OwnMove, how: 'join' | 'branch'): Promise<void> {
-    const { identity, lastAddress, log } = this.#dependencies;
+    const { identity, log } = this.#dependencies;
     const uuid = how === 'branch' ? identity.generateBranch() : move.uuid;
-    try {
-      await lastAddress.recordAdmission(uuid && uuidFromBytes(uuid));
-    } catch (error) {
-      log.warn('address not recorded', { why: messageOf(error) });
-      this.#ending = undefined;
-      return;
-    }
+    if (!(await this.#recordAdmission(uuid))) return;
     move.finish();
     this.#move = undefined;
     this.#ownAddress.isReachable = true;
@@ -275,30 +287,78 @@ export class AddressGuard {
     this.#admitted.resolve();
   }
 
+  async #follow(uuid: Buffer, peer: Address): Promise<void> {
+    const { identity, log } = this.#dependencies;
+    if (!(await this.#recordAdmission(uuid))) return;
+    log.info('following the members that have moved', { peer, uuid: identity.uuid });
+  }
+
+  #runAdmission(admission: Promise<void>): void {
+    this.#ending = admission.finally(() => {
+      this.#ending = undefined;
+    });
+  }
+
+  /** Resolves with whether this node has the UUID. */
+  async #recordAdmission(uuid: Buffer | undefined): Promise<boolean> {
+    const { lastAddress, log } = this.#dependencies;
+    try {
+      await lastAddress.recordAdmission(uuid && uuidFromBytes(uuid));
+      return true;
+    } catch (error) {
+      log.warn('address not recorded', { why: messageOf(error) });
+      return false;
+    }
+  }
+
   #handle(header: FrameHeader, introduction: Introduction, from: Sender): void {
-    const { identity, lastAddress, map } = this.#dependencies;
+    const { identity } = this.#dependencies;
     if (introduction.standing === 'stranger') {
       this.#reportLostAddress(from.address);
       return;
     }
-    // A member that was down while all others moved follows them when it has moved too.
-    const isBranch = this.#move !== undefined && isSame(introduction.parent, identity.bytes);
-    const parent = lastAddress.parent && uuidToBytes(lastAddress.parent);
-    const isLate = introduction.standing !== 'member' && isSame(parent, header.clusterUuid);
-    if (identity.conflictsWith(header.clusterUuid) && !isBranch && !isLate) return;
+    const isBranch = this.#lineage.isBranch(header.clusterUuid);
+    if (identity.conflictsWith(header.clusterUuid) && !isBranch) return;
+    this.#lineage.record(header, introduction);
     if (this.#move !== undefined) this.#move.recordIntroduction(header, introduction, from.address);
     else if (identity.bytes === undefined) {
       // A node without a UUID knows nothing of its cluster yet, so it cannot admit anybody.
       if (introduction.standing === 'member') this.#considerCluster(header, introduction, from);
       return;
-    } else this.#observe(header, introduction, from);
+    } else if (!isBranch || introduction.standing === 'copy')
+      this.#observe(header, introduction, from);
+    else this.#considerBranch(header, introduction, from);
     if (introduction.isQuestion && from.address !== this.#address) {
-      const seen = introduction.members.find(({ number }) => number === map.selfNumber)?.seen;
-      const lacksRun = !this.#dependencies.rollback.contains({ run: seen?.run ?? 0, sequence: 0 });
-      this.#send(from.address, { standing: this.#standing, hasDiverged: lacksRun });
+      this.#answer(header, introduction, from);
     }
     // A refusal waits for the next round, which tells the others of it.
     if (this.#move?.judge().kind === 'join') this.#judge(this.#move);
+  }
+
+  #answer({ sender }: FrameHeader, { members }: Introduction, { address }: Sender): void {
+    const { lastAddress, map, rollback } = this.#dependencies;
+    const seen = members.find(({ number }) => number === map.selfNumber)?.seen ?? NO_DISK_STATE;
+    const asker = map.memberNumbered(sender);
+    const name = asker !== undefined && map.isPresent(asker) ? map.nameOf(asker) : undefined;
+    const listed = lastAddress.contacts.listed.find((member) => member.name === name);
+    const isInPlace = name !== undefined && (listed?.peerAddress ?? address) === address;
+    // A directory contains every state before its history, but that proves nothing.
+    const isContinued = seen.run >= rollback.historyStart.run && rollback.contains(seen);
+    this.#send(address, {
+      standing: this.#standing,
+      hasDiverged: !rollback.contains({ run: seen.run, sequence: 0 }),
+      expectsReceiver: isInPlace && isContinued,
+    });
+  }
+
+  /** Handles an introduction from another branch to this node while it is a member. */
+  #considerBranch(header: FrameHeader, introduction: Introduction, { address }: Sender): void {
+    const sender = this.#dependencies.map.memberNumbered(header.sender);
+    const isAnswer = introduction.standing === 'member' && !introduction.isQuestion;
+    if (!isAnswer || sender === undefined || this.#ending !== undefined || this.#isClosed) return;
+    const uuid = Buffer.from(header.clusterUuid as Buffer);
+    if (!this.#leftBehind.shouldFollow({ sender, address, uuid, introduction })) return;
+    this.#runAdmission(this.#follow(uuid, address));
   }
 
   /** Handles an introduction to this node while it is a member. */
@@ -379,7 +439,8 @@ export class AddressGuard {
       isQuestion: false,
       process: this.#process,
       hasDiverged: false,
-      parent: lastAddress.parent && uuidToBytes(lastAddress.parent),
+      expectsReceiver: false,
+      parent: lastAddress.parent,
       members: parts.standing === 'stranger' ? [] : members,
       ...parts,
     });
@@ -389,7 +450,8 @@ export class AddressGuard {
       sender: map.selfNumber,
       release: map.releases.own,
     };
-    writeHeader(w, { ...sender, epoch: 0, clusterUuid: identity.bytes, suffix });
+    const clusterUuid = parts.isQuestion && this.#move ? this.#move.uuidFor(to) : identity.bytes;
+    writeHeader(w, { ...sender, epoch: 0, clusterUuid, suffix });
     send(to, w.view());
   }
 }
@@ -397,8 +459,4 @@ export class AddressGuard {
 function isGossipAnswer(messages: ByteReader): boolean {
   const message = messages.left > 0 ? readMessage(messages) : undefined;
   return message?.kind === 'gossip' && message.gossip.kind === 'answer';
-}
-
-function isSame(one: Buffer | undefined, other: Buffer | undefined): boolean {
-  return one !== undefined && other !== undefined && one.equals(other);
 }

@@ -8,8 +8,8 @@
 // A majority would not be enough, because the missing member may be the only one that has kept its
 // disk.
 //
-// The UUID has version 7 (RFC 9562), so it also records when it was generated. When all nodes move
-// to new addresses, they may be copies, so they replace its last bytes (move-verdict.ts).
+// The UUID has version 7 (RFC 9562), so it also records when it was generated. When most nodes
+// move to new addresses, they may be copies, so they replace its last bytes (move-verdict.ts).
 
 import { messageOf } from '../../../base/errors.ts';
 import type { Host } from '../../../base/host/host.ts';

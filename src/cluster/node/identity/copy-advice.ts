@@ -19,7 +19,7 @@ export function refusedCopyError(name: string, why: string): KvorumError {
 
 export function describeMove(name: string, why: string): ConditionText {
   const remedy =
-    'start the other members and give it their current addresses, or run kvorum clone with the ' +
+    'start most members and give it their current addresses, or run kvorum clone with the ' +
     'survivors if most members are lost';
   return {
     problem: `${name} serves no clients, because it has a new address and may be a copy (${why})`,
@@ -74,6 +74,7 @@ export function describeBranch(name: string, address: string): ConditionText {
       `the node at ${address} has the same origin as ${name}, but one of the two has gone on ` +
       'with members at new addresses, so they refuse each other',
     advice:
-      'stop the copies, or start a member that was left behind with an empty directory and --join',
+      'stop the copies; a member that was left behind follows within 20 s, or else needs a list ' +
+      'with the new addresses, or an empty directory and --join',
   };
 }

@@ -121,7 +121,7 @@ export class ForeignClusters {
     if (this.#suspension !== undefined) {
       return [{ kind: 'other-cluster', name, ...this.#suspension }];
     }
-    this.#forgetSilent();
+    this.#forgetEnded();
     const reported = [...this.#callers].filter(([, { isReported }]) => isReported);
     const callers = reported.map(([address, caller]): OwnCondition => {
       return { kind: 'other-cluster', name: address, ...this.#describe(caller, address) };
@@ -163,6 +163,7 @@ export class ForeignClusters {
     const isCandidate = !caller.isBranch && mayBeReplacement(this.#compareWith(caller, header));
     if (!isCandidate || nowMs - caller.firstContactMs > REPLY_TIMEOUT_MS)
       this.#report(caller, from);
+    if (caller.isBranch) addressGuard.askBranch(from);
     if (caller.isReported) addressGuard.notifyStranger(header, from);
     if (!isCandidate || nowMs - caller.requestedMs < REQUEST_PERIOD_MS) return;
     caller.requestedMs = nowMs;
@@ -224,7 +225,7 @@ export class ForeignClusters {
   }
 
   #track(address: Address, nowMs: number): Caller | undefined {
-    this.#forgetSilent();
+    this.#forgetEnded();
     if (this.#callers.size >= CALLERS_MAX) return undefined;
     const caller = {
       firstContactMs: nowMs,
@@ -239,10 +240,14 @@ export class ForeignClusters {
     return caller;
   }
 
-  #forgetSilent(): void {
-    const sinceMs = this.#dependencies.clock.monotonicMs() - FORGET_AFTER_MS;
-    for (const [address, { lastContactMs }] of this.#callers) {
-      if (lastContactMs < sinceMs) this.#callers.delete(address);
+  /** Forgets the callers that are silent, and the branches that have become this node's cluster. */
+  #forgetEnded(): void {
+    const { clock, map } = this.#dependencies;
+    const sinceMs = clock.monotonicMs() - FORGET_AFTER_MS;
+    for (const [address, { isBranch, lastContactMs }] of this.#callers) {
+      const member = isBranch ? map.memberAt(address) : undefined;
+      const isUnited = member !== undefined && map.isRunning(member);
+      if (isUnited || lastContactMs < sinceMs) this.#callers.delete(address);
     }
   }
 }

@@ -47,6 +47,10 @@ export class LastAddress {
   /** The peer address with which the node has started. */
   readonly current: Address;
   readonly contacts: Contacts;
+  /** See NodeOptions. */
+  readonly directoryCreatedMs: number | undefined;
+  /** The peer addresses in the member list that the previous start did not have. */
+  newlyListed: readonly Address[] = [];
   /** Where the directory has last worked; undefined unless the node has moved. */
   movedFrom: AddressRecord | undefined;
   readonly #host: RecordHost;
@@ -58,6 +62,7 @@ export class LastAddress {
     this.#identity = identity;
     this.current = (options.addresses ?? (map.members[map.self] as ClusterMember)).peerAddress;
     this.contacts = options.contacts ?? { listed: [], seeds: [] };
+    this.directoryCreatedMs = options.directoryCreatedMs;
   }
 
   /** Rejects with BAD_OPTION for a known copy, and with IO_ERROR or NEWER_FORMAT. */
@@ -73,6 +78,9 @@ export class LastAddress {
     const isUsed = directory.incarnationBefore > 0;
     const record = isUsed ? await readAddressRecord(host) : undefined;
     last.#record = record;
+    const listed = last.contacts.listed.map(({ peerAddress }) => peerAddress);
+    const known = record?.configured ?? map.members.map(({ peerAddress }) => peerAddress);
+    last.newlyListed = listed.filter((address) => !known.includes(address));
     if (record?.uuid !== undefined && record.parent !== undefined) {
       // A crash has interrupted the change of the UUID.
       if (record.parent === identity.uuid) identity.adopt(uuidToBytes(record.uuid));
@@ -85,10 +93,12 @@ export class LastAddress {
     return last;
   }
 
-  /** The UUID that the cluster had before all its nodes moved. */
-  get parent(): ClusterUuid | undefined {
+  /** The UUID that the cluster had before most of its nodes moved, as frames carry it. */
+  get parent(): Buffer | undefined {
     const { clonedAs, parent, uuid } = this.#record ?? {};
-    return uuid !== clonedAs && uuid === this.#identity.uuid ? parent : undefined;
+    return uuid !== clonedAs && uuid === this.#identity.uuid
+      ? parent && uuidToBytes(parent)
+      : undefined;
   }
 
   /**

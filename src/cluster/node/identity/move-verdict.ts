@@ -2,18 +2,23 @@
 // member, or a copy of its disk. Until the verdict it serves no client and sends no message, so it
 // has written nothing that its cluster could ever receive.
 //
-// A node joins running members only if nothing speaks against it. If none runs, the moved nodes go
-// on together under a new UUID: they may be copies that cannot reach their originals, and the two
-// groups then refuse each other for ever.
+// A node joins running members only if nothing speaks against it. If none runs, a majority of moved
+// nodes goes on under a new UUID: they may be copies that cannot reach their originals, and the two
+// groups then refuse each other. The other members follow later (lineage.ts, left-behind.ts).
 
 /** Members that neither answer nor refuse the connection are awaited for this long. */
 const ANSWERS_MS = 1_500;
-/** How long a node with outdated data waits for the node it may be a copy of to restart. */
-const ORIGINAL_MS = 20_000;
+/** How long the original of a node that may be a copy has to restart. */
+export const ORIGINAL_MS = 20_000;
 /** How long members may still reach another process as this node before this node is refused. */
 const TAKEN_MS = 20_000;
 /** How long the set of moved machines must be unchanged before they continue as a cluster. */
 const STEADY_MS = 2_000;
+/**
+ * The same time if a member may still start at its old address and admit them, or if the first of
+ * them may found the branch itself.
+ */
+const LONG_STEADY_MS = 6_000;
 
 /** The latest answer of a running member. */
 export interface Answer {
@@ -34,6 +39,8 @@ export interface MoveFacts {
   readonly originalAt: string | undefined;
   /** Describes a running member to which the member list gives a new address. */
   readonly misplaced: string | undefined;
+  /** Whether the directory was created after the latest start that the members have seen. */
+  readonly isCopied: boolean;
   readonly answers: readonly Answer[];
   /** Whether a member, or the previous address of this node, may still answer. */
   readonly isAnswerDue: boolean;
@@ -46,10 +53,10 @@ export interface MoveFacts {
   readonly moving: number;
   /** The names of the silent machines that may still have their addresses. */
   readonly missing: readonly string[];
-  /**
-   * Whether this is the first of the moving machines, and how long their set has been unchanged.
-   */
+  /** Whether this is the first of the moving machines, and the first that may found a branch. */
   readonly isFirst: boolean;
+  readonly isFounder: boolean;
+  /** How long the set of moving machines has been unchanged. */
   readonly steadyMs: number;
 }
 
@@ -70,7 +77,12 @@ export function judgeMove(facts: MoveFacts): MoveVerdict {
     return { kind: 'refuse', why: 'it has worked with copies of the other members' };
   }
   const isOutdated = answers.some(({ isAhead }) => isAhead);
-  if (misplaced !== undefined) return { kind: isOutdated ? 'refuse' : 'hold', why: misplaced };
+  // A configuration for other addresses is also the first step of a rolling change. So it counts
+  // only against a directory that is not the one with which the member has last run.
+  const isOtherDirectory = isOutdated || facts.isCopied;
+  if (misplaced !== undefined && isOtherDirectory) {
+    return { kind: isOutdated ? 'refuse' : 'hold', why: misplaced };
+  }
   if (facts.awaitsFirstProcess) return { kind: 'wait', why: 'its first process is not admitted' };
   if (answers.length === 0) return judgeWithoutMembers(facts);
   const takenAt = answers.find((answer) => answer.takenAt !== undefined)?.takenAt;
@@ -79,7 +91,7 @@ export function judgeMove(facts: MoveFacts): MoveVerdict {
     return { kind: facts.answeredMs < TAKEN_MS ? 'wait' : 'refuse', why };
   }
   if (answers.some(({ isFellow }) => isFellow)) return { kind: 'join' };
-  if (facts.hasUnknownSeeds) {
+  if (facts.hasUnknownSeeds && isOtherDirectory) {
     return { kind: 'hold', why: 'its cluster runs, but --join names none of the running members' };
   }
   if (facts.isAnswerDue && facts.answeredMs < ANSWERS_MS) {
@@ -93,9 +105,10 @@ export function judgeMove(facts: MoveFacts): MoveVerdict {
 }
 
 function judgeWithoutMembers(facts: MoveFacts): MoveVerdict {
-  const { isFirst, machines, missing, moving, steadyMs } = facts;
-  if (missing.length > 0) return { kind: 'wait', why: `it has not found ${missing.join(', ')}` };
+  const { isFirst, isFounder, machines, missing, moving, steadyMs } = facts;
   if (2 * moving <= machines) return { kind: 'wait', why: 'most members have not started' };
-  if (isFirst && steadyMs >= STEADY_MS) return { kind: 'branch' };
+  const dueMs = isFirst && missing.length === 0 ? STEADY_MS : LONG_STEADY_MS;
+  if (isFounder && steadyMs >= dueMs) return { kind: 'branch' };
+  if (missing.length > 0) return { kind: 'wait', why: `it has not found ${missing.join(', ')}` };
   return { kind: 'wait', why: 'the moved members are still gathering' };
 }

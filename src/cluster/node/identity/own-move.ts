@@ -2,7 +2,7 @@
 // (move-verdict.ts). They come from the introductions of every process at an address that the node
 // has heard of.
 
-import type { Address } from '../../../base/ids.ts';
+import { type Address, INCARNATION_EPOCH_MS } from '../../../base/ids.ts';
 import { isFirstProcess, machineOf } from '../../../base/process-names.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import { type DiskState, NO_DISK_STATE } from '../../../dynamo/protocol/disk-state.ts';
@@ -13,10 +13,13 @@ import type { AddressRecord } from '../../../parts/storage/open-engine.ts';
 import { type ClusterMember, numberOf } from '../../topology/topology.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import type { ClusterIdentity } from './cluster-identity.ts';
+import type { Lineage } from './lineage.ts';
 import { type Answer, judgeMove, type MoveVerdict } from './move-verdict.ts';
 
 /** A process that has not introduced itself for this long is gone. */
 const FRESH_MS = 2_000;
+/** The first release whose moved nodes go on without the members that have kept their addresses. */
+const MOVED_MAJORITY_RELEASE = 6;
 
 /** The other nodes that the configuration names. */
 export interface Contacts {
@@ -32,6 +35,11 @@ interface Heard {
   readonly seen: DiskState;
 }
 
+interface HeardMover extends Heard {
+  /** False if it has an ancestor of this node's UUID, or would wait for every unmoved member. */
+  readonly mayFound: boolean;
+}
+
 interface HeardMember extends Heard, Answer {
   readonly uuid: Buffer | undefined;
 }
@@ -39,14 +47,22 @@ interface HeardMember extends Heard, Answer {
 interface OwnMoveDependencies {
   readonly map: ClusterMap;
   readonly identity: ClusterIdentity;
+  readonly lineage: Lineage;
   readonly rollback: RollbackDetector;
+}
+
+interface MoveOptions extends Contacts {
+  readonly previous: AddressRecord;
+  readonly directoryCreatedMs: number | undefined;
 }
 
 export class OwnMove {
   readonly #map: ClusterMap;
   readonly #identity: ClusterIdentity;
+  readonly #lineage: Lineage;
   readonly #rollback: RollbackDetector;
   readonly #previousAddress: Address;
+  readonly #directoryCreatedMs: number;
   readonly #candidates = new Set<Address>();
   /** The addresses that have answered or have refused a connection. */
   readonly #tried = new Set<Address>();
@@ -54,19 +70,25 @@ export class OwnMove {
   readonly #expected = new Map<number, Address>();
   readonly #misplaced = new Map<number, string>();
   readonly #members = new Map<number, HeardMember>();
-  readonly #movers = new Map<number, Heard>();
+  readonly #movers = new Map<number, HeardMover>();
+  /** The addresses of processes with a descendant of this node's UUID, which they may replace. */
+  readonly #descendants = new Set<Address>();
+  /** The UUIDs of the seeds that serve in other branches, by peer address. */
+  readonly #seedBranches = new Map<Address, Buffer>();
   #originalAt: Address | undefined;
   #hasUnknownSeeds: boolean;
   #place = { state: 'unknown', sinceMs: 0 };
   #steady = { movers: '', sinceMs: 0 };
 
   constructor(
-    { identity, map, rollback }: OwnMoveDependencies,
-    { listed, seeds, previous }: Contacts & { readonly previous: AddressRecord },
+    { identity, lineage, map, rollback }: OwnMoveDependencies,
+    { directoryCreatedMs = 0, listed, previous, seeds }: MoveOptions,
   ) {
     this.#map = map;
     this.#identity = identity;
+    this.#lineage = lineage;
     this.#rollback = rollback;
+    this.#directoryCreatedMs = directoryCreatedMs;
     this.#previousAddress = previous.peerAddress;
     const { members } = map.topology;
     for (const { name, peerAddress } of listed) {
@@ -93,14 +115,20 @@ export class OwnMove {
     return this.#members.size > 0;
   }
 
-  /** The UUID of the members to join. Those that have moved with this node come first. */
+  /**
+   * The UUID of the members to join: that of a member that has moved with this node, or else the
+   * most frequent. In a tie, this node keeps its own.
+   */
   get uuid(): Buffer | undefined {
     const members = this.#listFresh(this.#members).map(([, member]) => member);
-    const chosen =
-      members.find(({ isFellow }) => isFellow) ??
-      members.find(({ uuid }) => this.#hasOwnUuid(uuid)) ??
-      members[0];
-    return chosen?.uuid;
+    const countEqual = ({ uuid }: HeardMember) => {
+      return members.filter((other) => uuid !== undefined && other.uuid?.equals(uuid)).length;
+    };
+    const rankOwn = ({ uuid }: HeardMember) => Number(this.#hasOwnUuid(uuid));
+    const [mostFrequent] = members.toSorted((one, other) => {
+      return countEqual(other) - countEqual(one) || rankOwn(other) - rankOwn(one);
+    });
+    return (members.find(({ isFellow }) => isFellow) ?? mostFrequent)?.uuid;
   }
 
   addCandidates(members: readonly { readonly peerAddress: Address }[]): void {
@@ -112,22 +140,44 @@ export class OwnMove {
     this.#hasUnknownSeeds = false;
   }
 
+  /** Records that a seed serves in another branch of this node's cluster. */
+  recordBranch(peerAddress: Address, uuid: Buffer): void {
+    this.#seedBranches.set(peerAddress, uuid);
+  }
+
+  /** The UUID for a question. Release 0.5.0 answers only its own UUID and the parent of that. */
+  uuidFor(address: Address): Buffer | undefined {
+    return this.#seedBranches.get(address) ?? this.#identity.bytes;
+  }
+
   recordFailure(address: Address): void {
     this.#tried.add(address);
   }
 
-  /** Records the introduction of a process with data of this node's cluster. */
+  /** Records the introduction of a process with data of this node's cluster, or of a branch. */
   recordIntroduction(header: FrameHeader, introduction: Introduction, address: Address): void {
     const map = this.#map;
     const { hasDiverged, members, standing } = introduction;
     const own = members.find(({ number }) => number === map.selfNumber);
     const seen = own?.seen ?? NO_DISK_STATE;
+    const { clusterUuid: uuid, release, sender } = header;
+    const isBranch = this.#lineage.isBranch(uuid);
     this.#tried.add(address);
+    if (isBranch && this.#lineage.isDescendant(uuid, introduction)) {
+      this.#descendants.add(address);
+      this.#candidates.add(address);
+    }
     if (standing === 'member') {
+      if (isBranch && !this.#descendants.has(address)) return;
       const isTaken = own?.isUp && own.peerAddress !== map.members[map.self]?.peerAddress;
       const takenAt = isTaken ? own.peerAddress : undefined;
       this.#recordMember(header, { address, seen, takenAt, hasDiverged });
-    } else if (header.sender !== map.selfNumber) this.#recordMover(header.sender, address, seen);
+    } else if (sender !== map.selfNumber) {
+      // Of moved nodes with different UUIDs, the latest founds the branch, and the others follow.
+      if (isBranch && !this.#lineage.isAncestor(uuid, introduction)) return;
+      const mayFound = !isBranch && release >= MOVED_MAJORITY_RELEASE;
+      this.#recordMover(sender, { address, seen, mayFound });
+    }
     this.addCandidates(members.filter(({ number }) => this.#mayBePresent(number)));
   }
 
@@ -180,10 +230,13 @@ export class OwnMove {
     });
     const awaited = silent.map((member) => (map.members[member] as ClusterMember).peerAddress);
     const first = machines.find((each) => map.nameOf(each) === machineOf(map.nameOf(map.self)));
+    const founder = moving.find((member) => movers.get(map.nodeNumber(member))?.mayFound ?? true);
+    const seenRun = Math.max(0, ...members.values().map(({ seen }) => seen.run));
     return judgeMove({
       answeredMs: nowMs - this.#place.sinceMs,
       originalAt: this.#originalAt,
       misplaced: this.#misplaced.values().next().value,
+      isCopied: seenRun > 0 && this.#directoryCreatedMs > INCARNATION_EPOCH_MS + seenRun,
       answers: [...members.values()],
       isAnswerDue: [this.#previousAddress, ...awaited].some((each) => !this.#tried.has(each)),
       hasUnknownSeeds: this.#hasUnknownSeeds && hasOriginals,
@@ -195,6 +248,7 @@ export class OwnMove {
         .filter((member) => !isMoving(member) && !this.#expected.has(map.nodeNumber(member)))
         .map((member) => map.nameOf(member)),
       isFirst: moving[0] === map.self,
+      isFounder: founder === map.self,
       steadyMs: nowMs - this.#steady.sinceMs,
     });
   }
@@ -215,11 +269,12 @@ export class OwnMove {
     }
   }
 
-  #recordMover(sender: number, address: Address, seen: DiskState): void {
+  #recordMover(sender: number, mover: Omit<HeardMover, 'atMs'>): void {
     const map = this.#map;
+    const { address } = mover;
     const member = map.memberNumbered(sender);
     if (member === undefined) return;
-    this.#movers.set(sender, { address, seen, atMs: map.clock.monotonicMs() });
+    this.#movers.set(sender, { ...mover, atMs: map.clock.monotonicMs() });
     this.#candidates.add(address);
     // The introductions of this node pass the address on to the other moved members.
     map.recordAddresses(member, { peerAddress: address });

@@ -3,7 +3,7 @@
 // frame's header.
 //
 //   u8 1 │ u8 is a question │ u8 standing │ u32 process │ u8 has diverged │ bytes parent UUID
-//   varint count │ member*
+//   varint count │ member* │ u8 expects the receiver, which release 0.5.0 neither writes nor reads
 //   member   u32 node number │ text peer address │ u8 is up │ varint run │ varint sequence
 
 import { ByteReader, ByteWriter, badBytes } from '../../../base/bytes.ts';
@@ -29,7 +29,12 @@ export interface Introduction {
   readonly process: number;
   /** Whether the question has named a run of the answering node that this node has never had. */
   readonly hasDiverged: boolean;
-  /** The UUID that the sender's cluster had before all its nodes moved. */
+  /**
+   * Whether the answering node takes the asker for a member: its list has no other address for it,
+   * and its directory is known to continue the state that the question has named.
+   */
+  readonly expectsReceiver: boolean;
+  /** The UUID that the sender's cluster had before most of its nodes moved. */
   readonly parent: Buffer | undefined;
   readonly members: readonly KnownMember[];
 }
@@ -60,6 +65,7 @@ export function encodeIntroduction(introduction: Introduction): Buffer {
     w.varint(seen.run);
     w.varint(seen.sequence);
   }
+  w.u8(Number(introduction.expectsReceiver));
   return w.view();
 }
 
@@ -74,7 +80,9 @@ export function decodeIntroduction(suffix: Buffer): Introduction | undefined {
   const hasDiverged = r.u8() === 1;
   const uuid = r.bytes();
   const parent = uuid.length === UUID_BYTES ? Buffer.from(uuid) : undefined;
-  return { isQuestion, standing, process, hasDiverged, parent, members: readMany(r, readMember) };
+  const members = readMany(r, readMember);
+  const expectsReceiver = r.left > 0 && r.u8() === 1;
+  return { isQuestion, standing, process, hasDiverged, expectsReceiver, parent, members };
 }
 
 function readMember(r: ByteReader): KnownMember {

@@ -140,6 +140,7 @@ const INTRODUCTION: Introduction = {
   standing: 'moving',
   process: 0xfffffffe,
   hasDiverged: false,
+  expectsReceiver: true,
   parent: Buffer.alloc(16, 0x5c),
   members: [
     { number: 7, peerAddress: 'b:9001' as Address, isUp: true, seen: { run: 300, sequence: 9 } },
@@ -153,6 +154,11 @@ test('an introduction travels in the header, before the messages', () => {
   const { header, messages } = read(w.copy());
   deepEqual(header.suffix && decodeIntroduction(header.suffix), INTRODUCTION);
   deepEqual([header.clusterUuid, messages], [HEADER.clusterUuid, MESSAGES]);
+});
+
+test('an introduction of release 5 ends after its members', () => {
+  const bytes = encodeIntroduction(INTRODUCTION).subarray(0, -1);
+  deepEqual(decodeIntroduction(bytes), { ...INTRODUCTION, expectsReceiver: false });
 });
 
 test('the relay and the relayed request have the bytes of their examples', () => {

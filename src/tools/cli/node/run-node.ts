@@ -50,6 +50,7 @@ export async function runNode(
   try {
     for (;;) {
       const running = new NodeProcess(config, { link, log, security, dev: options.dev });
+      server.service.followWaits(() => running.describeWait());
       const ended = Promise.race([stopped, running.rejoinDue]);
       // A copy may be refused while it is still being opened. The error is thrown below.
       ended.catch(() => undefined);

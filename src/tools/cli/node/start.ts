@@ -179,6 +179,7 @@ async function runMachine(
   const stopped = untilStopped(log, options.stopsWithParent);
   await waitForMachine(config, server, { isAttended: options.isAttended, stopped });
   void stopped.then(() => supervisor.stop());
+  service.followWaits(() => supervisor.describeWait());
   await finishRemovals(config.dataDirectory);
   // The timer of a restart does not keep this process alive, so this timer does.
   const awake = setInterval(() => undefined, 60_000);

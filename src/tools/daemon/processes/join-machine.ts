@@ -30,10 +30,18 @@ const RETRY_MS = 100;
 /** Errors that a retry may change. */
 const TRANSIENT_ERRORS: readonly ErrorCode[] = ['UNREACHABLE', 'NO_ANSWER', 'INDETERMINATE'];
 
+interface MachineJoinParts {
+  readonly disk: Disk;
+  readonly link: SupervisorLink;
+  readonly log: Log;
+  /** Called with the reason whenever an attempt to join has failed, and another follows. */
+  readonly onRetry: (why: string) => void;
+}
+
 /** Joins the cluster of the first process. Rejects like MemberChanges.join(). */
 export async function joinMachine(
   config: NodeConfig,
-  { disk, link, log }: { disk: Disk; link: SupervisorLink; log: Log },
+  { disk, link, log, onRetry }: MachineJoinParts,
 ): Promise<JoinedCluster> {
   const { keyspaces } = config.topology;
   const { body, isMember, known, uuid, whileMoving } = await readJoinRequest(config, disk, log);
@@ -66,6 +74,7 @@ export async function joinMachine(
       if (isLate && !hasWarned) log.warn('not joined yet', { why });
       hasWarned = isLate;
       link.isWaitingToJoin = isLate;
+      onRetry(why);
       await sleep(RETRY_MS);
     }
   }

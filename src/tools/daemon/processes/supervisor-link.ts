@@ -43,6 +43,7 @@ export interface LinkedNode {
   readonly node: Node | undefined;
   readonly isListening: boolean;
   readonly defaultPorts: DefaultPorts | undefined;
+  describeWait(): string | undefined;
   acceptClient(socket: Socket): void;
   renderMetrics(): Promise<string>;
 }
@@ -124,7 +125,8 @@ export class SupervisorLink implements MachineView {
   reportStatus(): void {
     const { defaultPorts, hasStarted = false, isListening = false } = this.#running ?? {};
     const membership = { isWaitingToJoin: this.isWaitingToJoin, hasLeft: this.#hasLeft };
-    this.#send({ kind: 'status', isListening, isServing: hasStarted, ...membership, defaultPorts });
+    const progress = { isListening, isServing: hasStarted, wait: this.#running?.describeWait() };
+    this.#send({ kind: 'status', ...progress, ...membership, defaultPorts });
   }
 
   /** Asks the first process for membership. Rejects with NO_ANSWER, or like members.join(). */

@@ -119,6 +119,15 @@ export class Supervisor {
     return this.#exitCode;
   }
 
+  /** Says why the first of the processes that serve no clients waits. */
+  describeWait(): string | undefined {
+    for (const { name, status } of this.#processes.values()) {
+      if (status === undefined) return `${name}: Starting`;
+      if (status.wait !== undefined) return `${name}: ${status.wait}`;
+    }
+    return undefined;
+  }
+
   stop(): void {
     this.#isStopping = true;
     this.#closeServers();

@@ -1,15 +1,9 @@
 // Tests that members change their addresses, and get older or empty disks, without an operator.
 
-import { deepEqual, equal, match, notEqual, ok } from 'node:assert/strict';
+import { equal, match, notEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { haveSameOrigin } from '../../../../../src/base/ids.ts';
-import { AddressScenario } from '../../../../scenarios/test-address-scenario.ts';
-
-async function expectNoSuspicion(s: AddressScenario, list: string): Promise<void> {
-  await s.expectCluster(list);
-  deepEqual([...s.refusals], []);
-  for (const machine of list.split(' ')) equal(s.warningsOf(machine), '');
-}
+import { type Address, haveSameOrigin } from '../../../../../src/base/ids.ts';
+import { AddressScenario, memberOn } from '../../../../scenarios/test-address-scenario.ts';
 
 test('pods restart at new addresses, in a crash loop and with outdated lists', async () => {
   const s = await AddressScenario.begin();
@@ -23,13 +17,13 @@ test('pods restart at new addresses, in a crash loop and with outdated lists', a
     await s.start(previous, `${previous} b c`);
     await s.world.runFor(upMs);
   }
-  await expectNoSuspicion(s, 'p5 b c');
+  await s.expectNoSuspicion('p5 b c');
   s.move('b', 'y');
   await s.start('y', 'a y c');
-  await expectNoSuspicion(s, 'p5 y c');
+  await s.expectNoSuspicion('p5 y c');
   s.move('c', 'z');
   await s.start('z', 'a b z');
-  await expectNoSuspicion(s, 'p5 y z');
+  await s.expectNoSuspicion('p5 y z');
   equal(s.uuidOf('z'), uuid);
 });
 
@@ -37,18 +31,20 @@ test('two nodes swap their addresses', async () => {
   const s = await AddressScenario.begin();
   s.move('a b', 'b a');
   await s.startAll('b a c', 'b a');
-  await expectNoSuspicion(s, 'b a c');
+  await s.expectNoSuspicion('b a c');
 });
 
-test('two nodes that move while the third is down wait for it', async () => {
+test('two nodes that move keep their UUID if the third starts soon after them', async () => {
   const s = await AddressScenario.begin();
+  const uuid = s.uuidOf('a');
   s.crash('c');
   s.move('a b', 'x y');
   await s.startAll('x y c', 'x y');
-  await s.world.runFor(15_000);
+  await s.world.runFor(4_000);
   match(s.warningsOf('x'), /it has not found n3/);
   await s.start('c', 'a b c');
-  await expectNoSuspicion(s, 'x y c');
+  await s.expectNoSuspicion('x y c');
+  equal(s.uuidOf('x'), uuid);
 });
 
 test('all nodes move at once, twice, and one of them is late', async () => {
@@ -56,13 +52,13 @@ test('all nodes move at once, twice, and one of them is late', async () => {
   const uuid = s.uuidOf('a');
   s.move('a b c', 'b c a');
   await s.startAll('b c a');
-  await expectNoSuspicion(s, 'b c a');
+  await s.expectNoSuspicion('b c a');
   s.move('b c a', 'x y z');
   await s.startAll('x y z', 'y z');
   await s.world.pollUntil(() => s.node('z').served().hasQuorum, 20_000);
   await s.write('z', 'sent');
   await s.start('x', 'x y z');
-  await expectNoSuspicion(s, 'x y z');
+  await s.expectNoSuspicion('x y z');
   notEqual(s.uuidOf('x'), uuid);
   ok(haveSameOrigin(s.uuidOf('x'), uuid));
 });
@@ -77,21 +73,43 @@ test('nodes move one after the other to the addresses of a new list', async () =
   await s.expectCluster('x y z');
 });
 
+test('nodes restart one after the other with one new list, and each serves at once', async () => {
+  const s = await AddressScenario.begin();
+  const uuid = s.uuidOf('a');
+  for (const [from, to] of ['ax', 'by', 'cz', 'xp', 'yq', 'zr'] as const) {
+    const machine = to as string;
+    s.rename(from as string, machine);
+    await s.start(machine, 'xyz'.includes(machine) ? 'x y z' : 'p q r');
+    await s.waitUntilServing(machine, 5_000);
+    await s.write(machine, `from ${machine}`);
+  }
+  await s.expectNoSuspicion('p q r');
+  equal(s.uuidOf('p'), uuid);
+});
+
+test('a node restarts with a seed that gets its new address only later', async () => {
+  const s = await AddressScenario.begin();
+  s.rename('b', 'y');
+  const contacts = { listed: [], seeds: ['x:7000' as Address] };
+  await s.startAs('y', memberOn('n2', 'y'), { contacts });
+  await s.expectNoSuspicion('a y c');
+});
+
 test('a restored disk and an empty disk start at new addresses', async () => {
   const s = await AddressScenario.begin();
   s.copy('a', 'x');
   await s.write('a', 'sent');
   s.crash('a');
   await s.start('x', 'x b c');
-  await expectNoSuspicion(s, 'x b c');
+  await s.expectNoSuspicion('x b c');
   ok(s.world.logLines().some(({ event }) => event === 'data directory rolled back'));
   s.crash('b');
   await s.start('y', 'x y c');
-  await expectNoSuspicion(s, 'x y c');
+  await s.expectNoSuspicion('x y c');
   s.crash('c');
   s.world.node('c').wipeDisk();
   await s.start('c', 'a y c');
-  await expectNoSuspicion(s, 'x y c');
+  await s.expectNoSuspicion('x y c');
 });
 
 for (const list of ['a b c', 'x y z']) {
@@ -102,7 +120,7 @@ for (const list of ['a b c', 'x y z']) {
     s.crash('a', 'b', 'c');
     s.copy('p q r', list);
     await s.startAll(list);
-    await expectNoSuspicion(s, list);
+    await s.expectNoSuspicion(list);
   });
 }
 

@@ -124,6 +124,88 @@ test('three copies that have worked in isolation stay apart when connected', () 
   return connectIsolatedCopies('x y z');
 });
 
+/** Lets copies of n1 and n2 go on under this list while production is down, and flushes them. */
+async function startCopiesAlone(s: AddressScenario, list: string): Promise<void> {
+  s.crash('a', 'b', 'c');
+  await s.startAll(list, 'x y');
+  await s.waitUntilServing('x y');
+  await s.world.runFor(3_000);
+  await s.flush('x');
+}
+
+/** Starts n3 of production, and its other nodes after a pause. */
+async function restartProduction(s: AddressScenario, pauseMs: number): Promise<void> {
+  await s.start('c', 'a b c');
+  await s.world.runFor(pauseMs);
+  match(s.warningsOf('c'), /x:9000 has the same origin as n3/);
+  await s.startAll('a b c', 'a b');
+  await s.world.runFor(30_000);
+  await s.expectCluster('a b c');
+}
+
+test('a member does not follow copies whose list has it elsewhere', async () => {
+  const s = await AddressScenario.begin();
+  s.move('a b', 'x y');
+  await startCopiesAlone(s, 'x y z');
+  await restartProduction(s, 45_000);
+});
+
+test('a member waits for the originals of copies whose list has its address', async () => {
+  const s = await AddressScenario.begin();
+  s.move('a b', 'x y');
+  await startCopiesAlone(s, 'x y c');
+  await restartProduction(s, 15_000);
+});
+
+test('a member does not follow copies whose originals have gone on', async () => {
+  const s = await AddressScenario.begin();
+  s.copy('a b', 'x y');
+  await s.write('a', 'sent');
+  await startCopiesAlone(s, 'x y c');
+  await restartProduction(s, 45_000);
+});
+
+test('a member of five does not follow copies while it reaches one original', async () => {
+  const s = await AddressScenario.begin(1, 'a b c d e');
+  s.crash('a', 'b', 'c', 'd', 'e');
+  s.copy('a b c', 'x y z');
+  await s.startAll('x y z d e', 'x y z');
+  await s.world.runFor(15_000);
+  s.world.network.partition(['x'], ['a', 'e']);
+  await s.startAll('a b c d e', 'a e');
+  await s.world.runFor(45_000);
+  notEqual(s.uuidOf('e'), s.uuidOf('y'));
+  equal(s.uuidOf('e'), s.uuidOf('a'));
+});
+
+test('copies that move again and again neither join their original nor yield to it', async () => {
+  const s = await AddressScenario.begin();
+  s.copy('a b', 'x y');
+  s.world.network.partition(['a', 'b', 'c'], ['x', 'y', 'p', 'q']);
+  await s.startAll('x y z', 'x y');
+  await s.waitUntilServing('x y');
+  await s.world.runFor(3_000);
+  await s.flush('x');
+  s.move('x y', 'p q');
+  await s.startAll('p q z', 'p q');
+  await s.waitUntilServing('p q');
+  s.world.network.healAll();
+  s.move('p q', 'u v');
+  await s.startAll('u v z', 'u v');
+  await s.waitUntilServing('u v');
+  // Only n3 answers the copy of n1, and no copy of n3 has ever run.
+  s.crash('a', 'b', 'v');
+  s.move('u', 'w');
+  await s.start('w', 'w b c');
+  await s.world.runFor(30_000);
+  ok(s.node('w').foreignClusters.isSuspended);
+  await s.start('b', 'a b c');
+  await s.world.runFor(30_000);
+  ok(s.node('w').foreignClusters.isSuspended);
+  await s.start('a', 'a b c');
+  await s.expectCluster('a b c');
+});
+
 test('a node that has joined the copies does not suspend a member that they lack', async () => {
   const s = await AddressScenario.begin();
   s.copy('a b', 'x y');
