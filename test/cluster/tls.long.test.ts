@@ -3,10 +3,13 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { copyFileSync, readFileSync, writeFileSync } from 'node:fs';
+import { connect as connectTcp } from 'node:net';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, type TestContext, test } from 'node:test';
+import { connect as connectTls, createSecureContext } from 'node:tls';
 import { connect } from '../../src/tools/client/kvorum-client.ts';
 import { CLIENT_KINDS, type ConnectedClient } from '../support/clients/client-kinds.ts';
 import { Ledger } from '../support/clients/ledger.ts';
@@ -25,6 +28,7 @@ import { requires, toolPath } from '../support/tools.ts';
 import { until } from '../support/until.ts';
 
 const ALL = [0, 1, 2];
+const BURST_CLIENTS = 1_200;
 /** A TLS record holds at most 16 KiB. */
 const LARGE_VALUE_BYTES = (isThorough ? 1024 : 128) * 1024;
 
@@ -68,9 +72,12 @@ test('clients on a cluster with TLS', async (t) => {
   tests.push(
     t.test('the TypeScript client', () => testKvorumClient(cluster)),
     t.test('the command line', () => testCli(cluster)),
+    t.test('variables from a file with CRLF', () => testCrlfVariables(cluster)),
     t.test('redis-py, redis-cli and curl', (t) => testTools(t, cluster)),
   );
   await Promise.all(tests);
+  await t.test('clients that connect at once are all served', () => testBurst(cluster));
+  await t.test('only the readiness check needs no TLS', () => testPlainProbe(cluster));
   await t.test('a certificate is renewed while connections are open', () => testRenewal(cluster));
   await t.test('another node joins', async () => {
     const newcomer = await cluster.join();
@@ -119,6 +126,12 @@ async function testCli({ nodes }: RunningCluster): Promise<void> {
   match(plain.stderr, /This port speaks TLS: use https/);
 }
 
+async function testCrlfVariables({ nodes }: RunningCluster): Promise<void> {
+  const env = { KVORUM_URL: `${nodes[0]?.httpUrl}\r`, KVORUM_CA: `${authority.ca}\r` };
+  const { code, stderr } = await runKvorum(['keyspace', 'list'], { env });
+  equal(code, 0, stderr);
+}
+
 async function testTools(t: TestContext, { nodes }: RunningCluster): Promise<void> {
   const [{ port, httpUrl }] = nodes as [RunningNode];
   const ports = nodes.map((node) => String(node.port));
@@ -148,6 +161,26 @@ async function testTools(t: TestContext, { nodes }: RunningCluster): Promise<voi
       match(output.join(''), says);
     });
   }
+}
+
+async function testBurst({ nodes }: RunningCluster): Promise<void> {
+  const [{ port }] = nodes as [RunningNode];
+  const sockets = Array.from({ length: BURST_CLIENTS }, () => connectTcp(port, '127.0.0.1'));
+  // No handshake begins before all connections are open.
+  await Promise.all(sockets.map((socket) => once(socket, 'connect')));
+  await (await (nodes[0] as RunningNode).connect()).close();
+  const secureContext = createSecureContext({ ca });
+  const replies = sockets.map((socket) => {
+    return text(connectTls({ socket, secureContext, host: '127.0.0.1' }).end('PING\r\n'));
+  });
+  deepEqual(new Set(await Promise.all(replies)), new Set(['+PONG\r\n']));
+}
+
+async function testPlainProbe({ nodes }: RunningCluster): Promise<void> {
+  const url = (nodes[0] as RunningNode).httpUrl.replace('https:', 'http:');
+  equal((await fetch(`${url}/readyz`, { method: 'HEAD' })).status, 200);
+  equal((await fetch(`${url}/readyz`)).status, 400);
+  equal((await fetch(`${url}/metrics`, { method: 'HEAD' })).status, 400);
 }
 
 async function testRenewal(cluster: RunningCluster): Promise<void> {
