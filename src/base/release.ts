@@ -13,6 +13,9 @@ export const OLDEST_RELEASE = 5;
 /** Stands for 0.3.0 and earlier releases, whose frames and topologies name no release. */
 export const UNNUMBERED_RELEASE = 3;
 
+/** The first release in which all replicas report an expiry (expiry/expiry-reporters.ts). */
+export const EXPIRY_QUORUM_RELEASE = 6;
+
 export function formatRelease(release: number): string {
   return `0.${release}.0`;
 }

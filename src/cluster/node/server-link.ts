@@ -7,8 +7,9 @@
 import { assert } from '../../base/assert.ts';
 import { badBytes } from '../../base/bytes.ts';
 import { sleep } from '../../base/host/host.ts';
-import type { NodeId } from '../../base/ids.ts';
+import type { KeyspaceNumber, NodeId } from '../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
+import type { Rank } from '../../dynamo/causality/rank.ts';
 import type { MemberIndex } from '../../dynamo/protocol/addressing.ts';
 import { BOOLEAN } from '../../dynamo/protocol/calls/call-codecs.ts';
 import { PeerCall, type PeerRequest } from '../../dynamo/protocol/calls/peer-call.ts';
@@ -35,13 +36,15 @@ const LIVENESS_WAIT_MS_MAX = 3_000;
 /** Asks whether the receiver counts the node with this number as alive. */
 export const IS_ALIVE = new PeerCall('is-alive', { request: VARINT, response: BOOLEAN });
 
+type ExpiryReports = Pick<
+  ExpiryNotifier,
+  'countNeededReports' | 'expectsExpiry' | 'isNeededWithin' | 'reportDue'
+>;
+
 interface NodeDependencies {
   readonly map: ClusterMap;
   readonly peers: Peers;
-  readonly ended: Pick<
-    ExpiryNotifier,
-    'setListener' | 'setCopyListener' | 'reportDue' | 'expectsExpiry'
-  >;
+  readonly ended: ExpiryReports & Pick<ExpiryNotifier, 'setListener' | 'setCopyListener'>;
   readonly observers: Pick<CopyObservers, 'onChange'>;
 }
 
@@ -76,7 +79,7 @@ export class ServerLink {
   readonly settings = new SettingRegisters();
   databaseUsers: DatabaseUsers | undefined;
   /** Called for each key that this node evicts. */
-  onEvicted: ExpiryListener | undefined;
+  onEvicted: ((keyspace: KeyspaceNumber, key: Buffer, rank: Rank) => void) | undefined;
   /** Called for each hash whose fields this node has expired as the leader. */
   onFieldExpiry: FieldExpiryListener | undefined;
   /** The cluster time at which a client last asked this node for the owners of the slots. */
@@ -127,14 +130,14 @@ export class ServerLink {
     if (this.#node !== undefined) this.#node.map.ranksWrites = isOn;
   }
 
-  /** Sets the listener for keys that expire in the slots that this node leads. */
+  /** Sets the listener for the expiries that this node reports. */
   setExpiryListener(listener: ExpiryListener | undefined): void {
     this.#onKeyExpired = listener;
     this.#node?.ended.setListener(listener);
   }
 
   /** The source of the listener's reports; undefined while the node is starting. */
-  get expiries(): Pick<ExpiryNotifier, 'reportDue' | 'expectsExpiry'> | undefined {
+  get expiries(): ExpiryReports | undefined {
     return this.#node?.ended;
   }
 

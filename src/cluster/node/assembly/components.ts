@@ -186,6 +186,7 @@ export class Components {
     this.purges = new PurgeMember(context, this.log);
     this.corruptionRepairer = new CorruptionRepairer(context, this.purges);
     this.learner = this.#createLearner();
+    loaded.expiring.ended.start(replica, loaded.rebuild);
     this.servers.open({ map, peers, observers: replica.observers, ended: loaded.expiring.ended });
     this.limits = new SizeLimits(context, {
       coordinator,

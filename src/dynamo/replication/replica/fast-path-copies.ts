@@ -283,13 +283,15 @@ export class FastPathCopies implements FoundCopy {
     after: PlainObject,
     excerpt?: Excerpt,
   ): number {
-    const { dead } = this.#context;
+    const { dead, expiring } = this.#context;
     const before = known === this.#watermark ? undefined : known;
     const { expiresAt, isTombstone } = after;
     const dies = isTombstone || expiresAt !== 0;
     // Replica must write the first dead or expiring object of a slot, because the slot's flag is
     // written with it.
     if (dies && dead.missingFlag(key).length > 0) return 0;
+    if (before?.expiresAt && expiring.ended.needsDecoded(before)) return 0;
+    if (dies && expiring.ended.needsDecoded(after)) return 0;
     const change = this.#change;
     change.kind = VALUE;
     change.setExcerpt(excerpt);
@@ -312,7 +314,7 @@ export class FastPathCopies implements FoundCopy {
     this.#replica.observers.noteWritten(key, before, after);
     if (dies) dead.note(key, isTombstone ? 0 : expiresAt);
     if (dies || (before !== undefined && before.expiresAt !== 0)) {
-      this.#context.expiring.note(key, versionBefore.read(before), versionAfter.read(after));
+      expiring.note(key, versionBefore.read(before), versionAfter.read(after));
     }
     return sequence;
   }

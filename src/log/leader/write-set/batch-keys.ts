@@ -3,6 +3,7 @@
 
 import { KvorumError } from '../../../base/errors.ts';
 import type { Slot } from '../../../base/ids.ts';
+import { fromMillis } from '../../../dynamo/causality/hybrid-clock.ts';
 import { encodeObject } from '../../../dynamo/causality/object-format.ts';
 import { LOG, positionIn } from '../../../dynamo/causality/position.ts';
 import { type Rank, rankOf } from '../../../dynamo/causality/rank.ts';
@@ -51,6 +52,7 @@ import {
   nextObject,
   replacement,
 } from '../../../dynamo/replication/replica/next-object.ts';
+import { deadFrom } from '../../../dynamo/replication/replica/purge-watermarks.ts';
 import {
   hasOnlyExpiredFields,
   isPagedString,
@@ -376,6 +378,7 @@ export class BatchKeys {
     const isDiskFull = this.writeSet.isDiskFullIn(record.slot);
     if (isDiskFull && needsSpace(decision)) this.writeSet.checkSpace(record.slot);
     const known = this.#current(record);
+    if (this.writeSet.context.view.ranksWrites) this.#followExpiry(known);
     const hasOrder = !keyspace.isLinearizable && mayOrder(keyspace, known, true);
     const next = nextObject(keyspace, known, decision, {
       author: author ?? this.writeSet,
@@ -395,6 +398,16 @@ export class BatchKeys {
       throw error;
     }
     return next;
+  }
+
+  /**
+   * Makes a write over an expired value later than the expiry, even if this node's clock is behind.
+   * The replicas see from its time that the key has expired (expiry/expiry-notifier.ts).
+   */
+  #followExpiry(known: StoredObject): void {
+    const { context, nowMs } = this.writeSet;
+    const expiredAtMs = deadFrom(known);
+    if (expiredAtMs <= nowMs) context.replica.hybridClock.observe(fromMillis(expiredAtMs));
   }
 
   /** A logged write has a majority, so it is exclusive if it replaces all siblings. */

@@ -51,7 +51,7 @@ export class Inbox implements SourceListener {
   readonly #sources: Sources;
   readonly #order = new CommitOrder<Waiting>();
   readonly #delivered = new DeliveredRanks();
-  readonly #expiries = new ReportedExpiries();
+  readonly #expiries: ReportedExpiries;
   #waitingBytes = 0;
   #isInRound = false;
   /** Resolves with whether all nodes have confirmed the current round. */
@@ -63,6 +63,9 @@ export class Inbox implements SourceListener {
 
   constructor(dependencies: InboxDependencies) {
     this.#dependencies = dependencies;
+    this.#expiries = new ReportedExpiries(dependencies, () => {
+      this.onLoss(TOPIC.events, 'the replicas are too far apart in reporting expiries');
+    });
     this.#sources = new Sources(dependencies, this);
     dependencies.channels.onListeningChange = (isListening) => {
       this.#sources.isListening = isListening;
@@ -78,9 +81,10 @@ export class Inbox implements SourceListener {
     return this.onPublication({ ...publication, message: copy });
   }
 
-  onPublication(publication: Publication): number {
-    if (this.#isDue(publication)) return this.#publish(publication);
-    if (isExpiry(publication) && !this.#expiries.add(publication)) return 0;
+  onPublication(arrived: Publication): number {
+    if (this.#isDue(arrived)) return this.#publish(arrived);
+    const publication = isExpiry(arrived) ? this.#expiries.add(arrived) : arrived;
+    if (publication === undefined) return 0;
     if (this.#isOvertaken(publication)) return 0;
     const count = this.countReceivers(publication);
     this.#add(publication);

@@ -6,8 +6,10 @@
 // subscribers on all nodes.
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
+import { EXPIRY_QUORUM_RELEASE } from '../../../base/release.ts';
 import type { Store } from '../../../cluster/node/store.ts';
 import type { Rank } from '../../../dynamo/causality/rank.ts';
+import type { Expiry } from '../../../dynamo/protocol/expiry.ts';
 import { databaseAt } from '../../../dynamo/protocol/keyspace.ts';
 import { slotOf } from '../../../dynamo/ring/slot.ts';
 import { toKeyId, toSlotId } from '../../commands/key-rank.ts';
@@ -17,7 +19,7 @@ import {
   isEventEnabled,
   publishFieldExpiry,
 } from '../../commands/keyspace-events.ts';
-import { NO_CONNECTION, NO_RANKS } from './publication.ts';
+import { type ExpiryReport, NO_CONNECTION, NO_RANKS } from './publication.ts';
 import type { Publisher } from './publisher.ts';
 
 interface KeyEvent {
@@ -25,6 +27,7 @@ interface KeyEvent {
   readonly keyspace: KeyspaceNumber;
   readonly key: Buffer;
   readonly rank: Rank | undefined;
+  readonly expiry?: ExpiryReport | undefined;
 }
 
 /** The parts of an event's two messages that do not depend on its key. */
@@ -62,10 +65,8 @@ export class KeyspaceEvents implements EventSink {
     this.#classes = classes;
     this.#isOn = /[KE]/.test(classes) && /[^KE]/.test(classes);
     this.#store.servers.hasKeyspaceEvents = this.#isOn;
-    const publishExpired = (keyspace: KeyspaceNumber, key: Buffer, rank: Rank) => {
-      this.publish('expired', keyspace, key, rank);
-    };
-    this.#store.servers.setExpiryListener(this.wants('expired') ? publishExpired : undefined);
+    const report = (expiry: Expiry) => this.#reportExpiry(expiry);
+    this.#store.servers.setExpiryListener(this.wants('expired') ? report : undefined);
     this.#publisher.openCommands.reportsExpiries = this.wants('expired');
   }
 
@@ -88,7 +89,14 @@ export class KeyspaceEvents implements EventSink {
     };
   }
 
-  #send(connection: number, { event, key, keyspace, rank }: KeyEvent): void {
+  #reportExpiry({ expiredAtMs, key, keyspace, rank }: Expiry): void {
+    const { servers } = this.#store;
+    const report = { expiredAtMs, reporter: servers.number };
+    const expiry = servers.hasRelease(EXPIRY_QUORUM_RELEASE) ? report : undefined;
+    this.#send(NO_CONNECTION, { event: 'expired', keyspace, key, rank, expiry });
+  }
+
+  #send(connection: number, { event, expiry, key, keyspace, rank }: KeyEvent): void {
     if (!this.wants(event)) return;
     const texts = this.#encodeTexts(event, databaseAt(this.#store.keyspaces, keyspace));
     const ranks = rank
@@ -96,11 +104,16 @@ export class KeyspaceEvents implements EventSink {
       : NO_RANKS;
     if (this.#classes.includes('K')) {
       const channel = Buffer.concat([texts.keyChannelPrefix, key]);
-      this.#publisher.send(connection, { scope: 'channels', channel, text: texts.name }, ranks);
+      this.#publisher.send(
+        connection,
+        { scope: 'channels', channel, text: texts.name },
+        ranks,
+        expiry,
+      );
     }
     if (this.#classes.includes('E')) {
       const channel = texts.eventChannel;
-      this.#publisher.send(connection, { scope: 'channels', channel, text: key }, ranks);
+      this.#publisher.send(connection, { scope: 'channels', channel, text: key }, ranks, expiry);
     }
   }
 

@@ -88,7 +88,9 @@ export class OpenCommands {
   stop(): void {
     this.#isStopped = true;
     this.#timer?.cancel();
-    this.#setActive(this.#findOpenTopics(TAKEOVER_MS.stop));
+    this.#setActive(
+      this.#findOpenTopics(this.#store.servers.expiries?.isNeededWithin(TAKEOVER_MS.stop)),
+    );
   }
 
   /**
@@ -198,9 +200,9 @@ export class OpenCommands {
     return new Promise((resolve) => this.#clock.atTickEnd(resolve));
   }
 
-  /** Returns the topics of the open commands, and of the keys that expire within `takeoverMs`. */
-  #findOpenTopics(takeoverMs: number): number {
-    const ofExpiries = this.#store.servers.expiries?.expectsExpiry(takeoverMs) ? TOPIC.events : 0;
+  /** Returns the topics of the open commands, and of expiries if they depend on this node. */
+  #findOpenTopics(hasExpiries = false): number {
+    const ofExpiries = hasExpiries ? TOPIC.events : 0;
     return this.#commands.keys().reduce((topics, command) => topics | command.topics, ofExpiries);
   }
 
@@ -208,7 +210,8 @@ export class OpenCommands {
     if (this.#timer !== undefined || this.#isStopped) return;
     this.#timer = this.#clock.after(REVIEW_MS, () => {
       this.#timer = undefined;
-      this.#setActive(this.#usedTopics | this.#findOpenTopics(TAKEOVER_MS.death));
+      const hasExpiries = this.#store.servers.expiries?.expectsExpiry(TAKEOVER_MS.death);
+      this.#setActive(this.#usedTopics | this.#findOpenTopics(hasExpiries));
       this.#usedTopics = 0;
       if (this.activeTopics !== 0 || this.#reportsExpiries) this.#reviewLater();
     });

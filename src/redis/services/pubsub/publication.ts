@@ -1,7 +1,10 @@
 // A message on its way to the subscribers, with what is needed to put it in order.
 //
 //   publication   u8 kind │ varint connection │ varint count │ (varint key id │ rank)* │ message
-//   kind          0 no message, 1 channel, 2 sharded channel; plus 4 if the receivers are counted
+//                 │ expiry
+//   kind          0 no message, 1 channel, 2 sharded channel; plus 4 if the receivers are counted,
+//                 and 8 if there is an expiry
+//   expiry        varint time │ varint reporter
 //   message       bytes channel │ bytes text
 
 import { type Codec, list, oneOf, RANK, VARINT } from '../../../dynamo/protocol/field-codec.ts';
@@ -14,6 +17,13 @@ export interface Message {
   readonly text: Buffer;
 }
 
+/** The report of one replica that a key has expired (reported-expiries.ts). */
+export interface ExpiryReport {
+  readonly expiredAtMs: number;
+  /** The node number of the replica. */
+  readonly reporter: number;
+}
+
 export interface Publication {
   /** The id of the client, whose publications keep their order, or NO_CONNECTION. */
   readonly connection: number;
@@ -23,6 +33,7 @@ export interface Publication {
   readonly message: Message | undefined;
   /** Whether the publisher waits for the number of receivers. */
   readonly isCounted: boolean;
+  readonly expiry?: ExpiryReport | undefined;
 }
 
 /** The connection of an event that no client has caused. */
@@ -31,6 +42,7 @@ export const NO_RANKS: readonly KeyRank[] = [];
 
 const KINDS = [undefined, 'channels', 'shardChannels'] as const;
 const IS_COUNTED = 4;
+const HAS_EXPIRY = 8;
 
 const KEY_RANKS = list<KeyRank>({
   write(w, { keyId, rank }) {
@@ -41,20 +53,25 @@ const KEY_RANKS = list<KeyRank>({
 });
 
 export const PUBLICATION: Codec<Publication> = {
-  write(w, { connection, isCounted, message, ranks }) {
-    w.u8(KINDS.indexOf(message?.scope) | (isCounted ? IS_COUNTED : 0));
+  write(w, { connection, expiry, isCounted, message, ranks }) {
+    w.u8(KINDS.indexOf(message?.scope) | (isCounted ? IS_COUNTED : 0) | (expiry ? HAS_EXPIRY : 0));
     w.varint(connection);
     KEY_RANKS.write(w, ranks);
     if (message === undefined) return;
     w.bytes(message.channel);
     w.bytes(message.text);
+    if (expiry === undefined) return;
+    w.varint(expiry.expiredAtMs);
+    w.varint(expiry.reporter);
   },
   read(r) {
     const kind = r.u8();
-    const scope = oneOf(KINDS, kind & ~IS_COUNTED, 'publication');
+    const scope = oneOf(KINDS, kind & ~(IS_COUNTED | HAS_EXPIRY), 'publication');
     const connection = r.varint();
     const ranks = KEY_RANKS.read(r);
     const message = scope && { scope, channel: r.bytes(), text: r.bytes() };
-    return { connection, ranks, message, isCounted: (kind & IS_COUNTED) !== 0 };
+    const publication = { connection, ranks, message, isCounted: (kind & IS_COUNTED) !== 0 };
+    if (message === undefined || (kind & HAS_EXPIRY) === 0) return publication;
+    return { ...publication, expiry: { expiredAtMs: r.varint(), reporter: r.varint() } };
   },
 };

@@ -18,7 +18,7 @@ import { Detours } from './detours.ts';
 import { Inbox } from './inbox.ts';
 import { OpenCommands } from './open-commands.ts';
 import { type CountListener, OutgoingStream, type StreamDependencies } from './outgoing-stream.ts';
-import { type Message, NO_RANKS, type Publication } from './publication.ts';
+import { type ExpiryReport, type Message, NO_RANKS, type Publication } from './publication.ts';
 import type { RemoteSubscribers } from './remote-subscribers.ts';
 import { toDestination } from './subscription-summary.ts';
 
@@ -84,9 +84,9 @@ export class Publisher {
   }
 
   /** Publishes a message whose receivers nobody counts. */
-  send(connection: number, message: Message, ranks = NO_RANKS): void {
+  send(connection: number, message: Message, ranks = NO_RANKS, expiry?: ExpiryReport): void {
     const nodes = this.#route(message);
-    const publication = { connection, ranks, message, isCounted: false };
+    const publication = { connection, ranks, message, isCounted: false, expiry };
     for (const node of nodes) this.#addRemote(node, publication);
     this.#addLocal(publication);
   }

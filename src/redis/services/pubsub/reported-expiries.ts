@@ -1,34 +1,96 @@
-// Recognizes the second report of an expiry. Two primaries report the same keys while a cut link
-// makes one of them take the other for dead.
+// Turns the reports that several replicas send for an expiry into one event. The event is due when
+// enough replicas have reported it (replica/expiry/expiry-reporters.ts). A report that stays alone
+// is from a replica that has missed a write, and is forgotten.
 
-import type { Message, Publication } from './publication.ts';
+import { crc32 } from '../../../base/checksum.ts';
+import type { Clock } from '../../../base/host/host.ts';
+import type { ServerLink } from '../../../cluster/node/server-link.ts';
+import { compareRanks } from '../../../dynamo/causality/rank.ts';
+import { type KeyRank, slotIdOf } from '../../commands/key-rank.ts';
+import type { Publication } from './publication.ts';
 
-/**
- * Expiries remembered per generation. A node reports far fewer in the roughly 100 ms between two
- * reports of the same expiry.
- */
-const GENERATION_SIZE = 16_384;
+/** An expiry is remembered for one to two of these periods. */
+export const GENERATION_MS = 60_000;
+/** The replicas may be this many expiries apart when many keys expire at once. */
+export const GENERATION_SIZE = 2 ** 18;
+/** A name has 53 bits, of which the checksum of the message takes 32. */
+const NAME_FACTOR = 2 ** 21;
+
+interface Dependencies {
+  readonly clock: Pick<Clock, 'monotonicMs'>;
+  readonly servers: Pick<ServerLink, 'expiries'>;
+}
+
+/** The reports of an expiry that are too few so far. */
+interface Tally {
+  readonly reporters: readonly number[];
+  /** The highest rank. A replica may have missed the last write before the expiry. */
+  readonly expired: KeyRank;
+}
+
+interface Generation {
+  readonly tallies: Map<number, Tally>;
+  readonly delivered: Set<number>;
+  readonly sinceMs: number;
+}
 
 export class ReportedExpiries {
-  #recent = new Set<string>();
-  #earlier = new Set<string>();
+  readonly #dependencies: Dependencies;
+  readonly #onLoss: () => void;
+  #recent = beginGeneration(Number.NEGATIVE_INFINITY);
+  #earlier = beginGeneration(Number.NEGATIVE_INFINITY);
 
-  /** Records the event of an expiry. Returns false if the same event has arrived before. */
-  add({ message, ranks: [expired] }: Publication): boolean {
-    if (message === undefined || expired === undefined) return true;
-    const { originNode, originTime, time } = expired.rank;
-    const name = `${expired.keyId} ${originTime} ${originNode} ${time} ${prefixOf(message)}`;
-    if (this.#recent.has(name) || this.#earlier.has(name)) return false;
-    if (this.#recent.size === GENERATION_SIZE) {
-      this.#earlier = this.#recent;
-      this.#recent = new Set();
+  /** `onLoss` is called if reports are forgotten that the other replicas may still confirm. */
+  constructor(dependencies: Dependencies, onLoss: () => void) {
+    this.#dependencies = dependencies;
+    this.#onLoss = onLoss;
+  }
+
+  /** Counts a report. Returns the event if this report completes it. */
+  add(report: Publication): Publication | undefined {
+    const [reported] = report.ranks;
+    if (reported === undefined) return report;
+    this.#forgetOldReports();
+    const name = nameOf(report, reported);
+    if (this.#recent.delivered.has(name) || this.#earlier.delivered.has(name)) return undefined;
+    const known = this.#recent.tallies.get(name) ?? this.#earlier.tallies.get(name);
+    this.#earlier.tallies.delete(name);
+    const isLower = known !== undefined && compareRanks(reported.rank, known.expired.rank) < 0;
+    const expired = isLower ? known.expired : reported;
+    if (report.expiry !== undefined) {
+      const reporters = [...new Set(known?.reporters).add(report.expiry.reporter)];
+      const { expiries } = this.#dependencies.servers;
+      if (reporters.length < (expiries?.countNeededReports(slotIdOf(expired.keyId)) ?? 1)) {
+        this.#recent.tallies.set(name, { reporters, expired });
+        return undefined;
+      }
     }
-    this.#recent.add(name);
-    return true;
+    this.#recent.tallies.delete(name);
+    this.#recent.delivered.add(name);
+    return { ...report, ranks: [expired] };
+  }
+
+  #forgetOldReports(): void {
+    const nowMs = this.#dependencies.clock.monotonicMs();
+    const { delivered, sinceMs, tallies } = this.#recent;
+    const ageMs = nowMs - sinceMs;
+    if (ageMs < GENERATION_MS && delivered.size + tallies.size < GENERATION_SIZE) return;
+    if (ageMs < GENERATION_MS && this.#earlier.tallies.size > 0) this.#onLoss();
+    this.#earlier = ageMs < 2 * GENERATION_MS ? this.#recent : beginGeneration(nowMs);
+    this.#recent = beginGeneration(nowMs);
   }
 }
 
-/** Returns `__keyspace` or `__keyevent`, because an expiry is published on both channels. */
-function prefixOf({ channel }: Message): string {
-  return channel.toString('latin1', 0, '__keyspace'.length);
+function beginGeneration(sinceMs: number): Generation {
+  return { tallies: new Map(), delivered: new Set(), sinceMs };
+}
+
+/**
+ * Returns a hash of the message and the time of the expiry. A report in the form of 0.5.0 lacks
+ * that time, so the time of the expired write stands for it.
+ */
+function nameOf({ expiry, message }: Publication, { keyId, rank }: KeyRank): number {
+  const checksum = message === undefined ? 0 : crc32(message.text, crc32(message.channel));
+  const time = expiry?.expiredAtMs ?? rank.time % (NAME_FACTOR - 1);
+  return checksum * NAME_FACTOR + (((keyId % NAME_FACTOR) + time) % NAME_FACTOR);
 }

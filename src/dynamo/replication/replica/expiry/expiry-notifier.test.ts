@@ -5,7 +5,7 @@ import { testContext } from '../../../../../test/support/replication/test-contex
 import { nodeClock } from '../../../../base/host/node-clock.ts';
 import type { KeyspaceNumber, Slot } from '../../../../base/ids.ts';
 import type { Engine, Entry } from '../../../../parts/storage/engine.ts';
-import type { Dot } from '../../../causality/dot.ts';
+import { actorOf } from '../../../causality/dot.ts';
 import { encodeObject } from '../../../causality/object-format.ts';
 import { EMPTY_OBJECT } from '../../../causality/siblings.ts';
 import type { StoredObject } from '../../../causality/stored-object.ts';
@@ -47,7 +47,9 @@ class FakeNode {
     const view = {
       self: 0,
       keyspace: () => DEFAULT_KEYSPACE,
-      firstLivePrimary: () => 0,
+      hasRelease: () => true,
+      holders: () => [0],
+      rejectsWrites: () => false,
       wallMs: () => this.nowMs,
     } as unknown as ClusterView;
     const slots = KEYS.map((key) => ({ keyspace, slot: slotOf(key) }) as DeadSlot);
@@ -59,10 +61,12 @@ class FakeNode {
       view,
     });
     this.ended = new ExpiryNotifier(context, dead as unknown as DeadSlots);
+    const replica = { marks: { isMarked: () => false }, expiryMarks: { has: () => false } };
+    this.ended.start(replica, { isRebuilding: () => false });
   }
 
   start(): void {
-    this.ended.setListener((_, key) => this.reported.push(String(key)));
+    this.ended.setListener(({ key }) => this.reported.push(String(key)));
   }
 
   put(key: Buffer, after: StoredObject): void {
@@ -81,7 +85,7 @@ class FakeNode {
 }
 
 function objectOf(expiresAt: number): StoredObject {
-  const dot = { actor: 1, counter: 1 } as unknown as Dot;
+  const dot = { actor: actorOf(1, 1), counter: 1 };
   const value = Buffer.from('v');
   return {
     context: [dot],

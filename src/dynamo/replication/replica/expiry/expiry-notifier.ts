@@ -1,34 +1,42 @@
-// Reports expired keys. The first live primary reports each key once, and only while there is a
+// Reports the expiries of this node's copies (expiry-reporters.ts), but only while there is a
 // listener. Nothing is written when a key expires, so expiry has to be polled. For each slot, this
 // file tracks when the next key expires, and then reads the keys that the slot's index lists for
 // that time (dead-slots.ts). If the index is incomplete, as after startup, it reads the
 // subranges of the slot that are due (expiry-schedule.ts).
 //
-// Client-side caching needs the expiry of every local copy, so that no expiry is missed when the
-// leader changes. While client caches are listening, a node also reads the slots that it does not
-// lead.
+// Client-side caching needs the expiry of every local copy. While client caches are listening, a
+// node also reads the slots for which it does not report.
 //
 // An expired key that is overwritten or erased before its slot is read is reported at the time of
-// that write.
+// that write, unless the write was made while the key was live.
 
+import { assert } from '../../../../base/assert.ts';
 import { ByteReader } from '../../../../base/bytes.ts';
 import { KvorumError } from '../../../../base/errors.ts';
 import { hasExpired } from '../../../../base/expiry.ts';
 import type { Timer } from '../../../../base/host/host.ts';
-import { type KeyspaceNumber, SLOT_COUNT } from '../../../../base/ids.ts';
+import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../../base/ids.ts';
 import { KeySpan } from '../../../../parts/storage/engine.ts';
-import { readVersion } from '../../../causality/object-format.ts';
+import { millisOf } from '../../../causality/hybrid-clock.ts';
+import { decodeObject, isCountedFormat, readVersion } from '../../../causality/object-format.ts';
+import type { PlainObject } from '../../../causality/plain-object.ts';
+import { LOG } from '../../../causality/position.ts';
 import { type Rank, rankOf } from '../../../causality/rank.ts';
-import type { ObjectVersion } from '../../../causality/siblings.ts';
+import { latestOf, type ObjectVersion } from '../../../causality/siblings.ts';
 import { STUB_EXPIRY } from '../../../causality/stub.ts';
 import type { KeyAt, SlotAt } from '../../../protocol/addressing.ts';
+import type { Expiry } from '../../../protocol/expiry.ts';
 import type { BaseContext } from '../base-context.ts';
 import { DYING_MARK } from '../entry-marks.ts';
 import { deadFrom } from '../purge-watermarks.ts';
+import type { RebuildState } from '../recovery/rebuild-state.ts';
 import type { DeadSlots, SlotIndex } from './dead-slots.ts';
+import { ExpiryReporters } from './expiry-reporters.ts';
 import { ExpirySchedule } from './expiry-schedule.ts';
+import { type ReplicaMarks, UndecidedExpiries } from './undecided-expiries.ts';
 
-export type ExpiryListener = (keyspace: KeyspaceNumber, key: Buffer, rank: Rank) => void;
+/** The key's buffer is valid only during the call. */
+export type ExpiryListener = (expiry: Expiry) => void;
 export type CopyExpiryListener = (
   keyspace: KeyspaceNumber,
   key: Buffer,
@@ -42,10 +50,7 @@ interface WatchedSlot extends SlotAt {
   reportedUntilMs: number;
   /** The value of `nextMs` before the current read of the slot began; undefined between reads. */
   dueMs?: number;
-  /**
-   * The keys that have already been reported during the current read of the slot; undefined between
-   * reads.
-   */
+  /** The expiries that the current read of the slot must skip; undefined between reads. */
   reported: Set<string> | undefined;
   /** The current scan has reported all keys up to `key` that expired up to `untilMs`. */
   scanned?: { readonly key: Buffer; readonly untilMs: number };
@@ -61,6 +66,13 @@ const CHECK_INTERVAL_MS = 100;
 const STEP_KEYS = 500;
 /** Delay before a slot is read again after a read error. */
 const RETRY_MS = 10_000;
+/**
+ * A copy that arrives after its expiry is reported within this time, in which the nodes of
+ * subscribers still know the reports of the other replicas.
+ */
+const LATE_MS_MAX = 20_000;
+/** A copy that the fast path finds live may expire before it is overwritten. */
+const WRITE_MS_MAX = 50;
 
 export class ExpiryNotifier {
   readonly #context: BaseContext;
@@ -69,20 +81,29 @@ export class ExpiryNotifier {
   #listener: ExpiryListener | undefined;
   #copyListener: CopyExpiryListener | undefined;
   #timer: Timer | undefined;
+  #started:
+    | { readonly reporters: ExpiryReporters; readonly undecided: UndecidedExpiries }
+    | undefined;
 
   constructor(context: BaseContext, dead: DeadSlots) {
     this.#context = context;
     this.#dead = dead;
   }
 
-  /** Sets the listener for keys that expire in slots that this node leads; undefined removes it. */
+  /** Must be called before a listener is set. */
+  start(replica: ReplicaMarks, rebuild: Pick<RebuildState, 'isRebuilding'>): void {
+    this.#started = {
+      reporters: new ExpiryReporters(this.#context.view, rebuild),
+      undecided: new UndecidedExpiries(this.#context, replica, (expiry) => this.#report(expiry)),
+    };
+  }
+
+  /** Sets the listener for the expiries that this node reports; undefined removes it. */
   setListener(listener: ExpiryListener | undefined): void {
     this.#listen(listener, this.#copyListener);
   }
 
-  /**
-   * Sets the listener for every local copy that expires, regardless of which node leads its slot.
-   */
+  /** Sets the listener for every local copy that expires, whether this node reports it or not. */
   setCopyListener(copyListener: CopyExpiryListener | undefined): void {
     this.#listen(this.#listener, copyListener);
   }
@@ -105,17 +126,51 @@ export class ExpiryNotifier {
    * its number among the slots of all keyspaces. Returns undefined if nothing is due.
    */
   reportDue(slotId: number): Promise<void> | undefined {
-    const slot = this.#listener && this.#slots.get(slotId);
+    if (this.#listener === undefined) return undefined;
+    const slot = this.#slots.get(slotId);
     if (slot?.reading !== undefined) return slot.reading.then(() => this.reportDue(slotId));
-    if (slot === undefined || slot.nextMs > this.#context.view.wallMs()) return undefined;
-    return this.#leads(slot) ? this.#readOnce(slot) : undefined;
+    const whenDecided = () => this.#undecided.whenDecided(slotAt(slotId));
+    const isDue = slot !== undefined && slot.nextMs <= this.#context.view.wallMs();
+    if (!isDue || !this.#reporters.includesSelf(slot)) return whenDecided();
+    return this.#readOnce(slot).then(whenDecided);
   }
 
   /** Whether this node is about to report a key that expires within this time. */
   expectsExpiry(withinMs: number): boolean {
-    if (this.#listener === undefined) return false;
+    return this.#listDueSlots(withinMs).some((at) => this.#reporters.includesSelf(at));
+  }
+
+  /** Whether an expiry within this time would have too few reports without this node. */
+  isNeededWithin(withinMs: number): boolean {
+    return this.#listDueSlots(withinMs).some((at) => this.#reporters.needsSelf(at));
+  }
+
+  /** Returns how many replicas must report an expiry in the slot. */
+  countNeededReports(slotId: number): number {
+    return this.#reporters.countNeededReports(slotAt(slotId));
+  }
+
+  /** Whether note() needs the decoded object of a copy, which it does for the rank of an expiry. */
+  needsDecoded({ expiresAt, hasOrigins }: PlainObject): boolean {
+    if (this.#listener === undefined || !hasOrigins) return false;
+    return hasExpired(expiresAt, this.#context.view.wallMs() + WRITE_MS_MAX);
+  }
+
+  *#listDueSlots(withinMs: number): Generator<SlotAt, void> {
+    if (this.#listener === undefined) return;
+    yield* this.#undecided.list();
     const untilMs = this.#context.view.wallMs() + withinMs;
-    return this.#slots.values().some((slot) => slot.nextMs <= untilMs && this.#leads(slot));
+    for (const slot of this.#slots.values()) if (slot.nextMs <= untilMs) yield slot;
+  }
+
+  get #reporters(): ExpiryReporters {
+    assert(this.#started !== undefined, 'the notifier has been started');
+    return this.#started.reporters;
+  }
+
+  get #undecided(): UndecidedExpiries {
+    assert(this.#started !== undefined, 'the notifier has been started');
+    return this.#started.undecided;
   }
 
   get #isOn(): boolean {
@@ -142,6 +197,7 @@ export class ExpiryNotifier {
     this.#copyListener = undefined;
     this.#timer?.cancel();
     this.#slots.clear();
+    this.#started?.undecided.clear();
   }
 
   /** Records a change to a local copy. */
@@ -150,15 +206,42 @@ export class ExpiryNotifier {
     const oldExpiryMs = deadFrom(before);
     const newExpiryMs = deadFrom(after);
     const nowMs = this.#context.view.wallMs();
-    if (hasExpired(oldExpiryMs, nowMs)) {
-      const slot = this.#slots.get(numberOf(at));
-      if (slot !== undefined) this.#reportOnce(slot, keyOf(at), before);
-    }
-    if (newExpiryMs > STUB_EXPIRY && newExpiryMs !== Number.POSITIVE_INFINITY) {
-      // The key may already have expired by the time it is stored.
-      this.#watch(at, newExpiryMs, Math.min(nowMs, newExpiryMs - 1));
+    if (hasExpired(oldExpiryMs, nowMs)) this.#noteOverwrite(toKeyAt(at), before, after);
+    if (newExpiryMs <= STUB_EXPIRY || newExpiryMs === Number.POSITIVE_INFINITY) return;
+    if (newExpiryMs > nowMs) {
+      this.#watch(at, newExpiryMs, nowMs);
       this.#slots.get(numberOf(at))?.schedule?.note(keyOf(at), newExpiryMs);
+    } else if (newExpiryMs !== oldExpiryMs) {
+      const writtenMs = millisOf(latestOf(after)?.time ?? 0);
+      const isRecent = Math.max(newExpiryMs, writtenMs) > nowMs - LATE_MS_MAX;
+      if (isRecent) this.#announce(this.#expiryOf(toKeyAt(at), after));
     }
+  }
+
+  /** Handles a change of a copy that has expired. */
+  #noteOverwrite(at: KeyAt, before: ObjectVersion, after: ObjectVersion): void {
+    const expiredAtMs = deadFrom(before);
+    const slot = this.#slots.get(numberOf(at));
+    const wasUndecided = this.#undecided.remove(at);
+    if (deadFrom(after) === expiredAtMs) {
+      // A write that keeps the expiry, such as INCR, belongs before it.
+      if (wasUndecided) this.#undecided.add(this.#expiryOf(at, after));
+      return;
+    }
+    const isUnread = slot !== undefined && claimExpiry(slot, at.key, expiredAtMs);
+    if (!(isUnread || wasUndecided) || this.#wasLoggedBefore(at, after, expiredAtMs)) return;
+    if (isUnread) this.#copyListener?.(at.keyspace, at.key, expiredAtMs);
+    this.#report(this.#expiryOf(at, before));
+  }
+
+  /**
+   * Whether a leader has made the version before this time, so that it is only applied late. A
+   * write over an expired value follows the expiry on every clock (write-set/batch-keys.ts).
+   */
+  #wasLoggedBefore(at: SlotAt, version: ObjectVersion, timeMs: number): boolean {
+    const latest = latestOf(version);
+    if (latest?.dot.actor !== LOG || this.#isLinearizable(at)) return false;
+    return millisOf(latest.time) < timeMs;
   }
 
   /** Records that a slot has received keys in a table, of which the first dies at `fromMs`. */
@@ -175,22 +258,29 @@ export class ExpiryNotifier {
     else this.#slots.set(number, { keyspace, slot, nextMs, reportedUntilMs, reported: undefined });
   }
 
-  #reportOnce(slot: WatchedSlot, key: Buffer, version: ObjectVersion): void {
-    const expiredAtMs = deadFrom(version);
-    if (expiredAtMs <= slot.reportedUntilMs) return;
-    const { scanned } = slot;
-    if (scanned && expiredAtMs <= scanned.untilMs && key.compare(scanned.key) <= 0) return;
-    const name = key.toString('latin1');
-    if (slot.reported?.has(name)) return;
-    slot.reported?.add(name);
-    if (this.#leads(slot)) this.#listener?.(slot.keyspace, key, rankOf(version, 'read'));
-    this.#copyListener?.(slot.keyspace, key, expiredAtMs);
+  #announce(expiry: Expiry): void {
+    this.#copyListener?.(expiry.keyspace, expiry.key, expiry.expiredAtMs);
+    if (this.#listener !== undefined) this.#undecided.add(expiry);
   }
 
-  #leads({ keyspace: number, slot }: SlotAt): boolean {
-    const { view } = this.#context;
-    const isConfigured = view.keyspaces.some((keyspace) => keyspace.number === number);
-    return isConfigured && view.firstLivePrimary(view.keyspace(number), slot) === view.self;
+  #report(expiry: Expiry): void {
+    if (this.#listener !== undefined && this.#reporters.includesSelf(expiry))
+      this.#listener(expiry);
+  }
+
+  /** The version of a counter must have its table, which holds the origins of the increments. */
+  #expiryOf({ key, keyspace, slot }: KeyAt, version: ObjectVersion): Expiry {
+    const read = rankOf(version, 'read');
+    // The leader of a linearizable keyspace ranks by positions (write-set/batch-keys.ts).
+    const byPosition: Rank = { ...read, originTime: read.time, originNode: 0 };
+    const rank = this.#isLinearizable({ keyspace, slot }) ? byPosition : read;
+    return { keyspace, slot, key, rank, expiredAtMs: deadFrom(version) };
+  }
+
+  #isLinearizable({ keyspace }: SlotAt): boolean {
+    return this.#context.view.keyspaces.some((each) => {
+      return each.number === keyspace && each.isLinearizable;
+    });
   }
 
   #scheduleCheck(ms: number): void {
@@ -202,11 +292,11 @@ export class ExpiryNotifier {
     const { view } = this.#context;
     for (const slot of this.#slots.values()) {
       if (slot.nextMs > view.wallMs()) continue;
-      if (this.#copyListener !== undefined || this.#leads(slot)) {
+      if (this.#copyListener !== undefined || this.#reporters.includesSelf(slot)) {
         await this.#readOnce(slot);
         await this.#context.budget.turn('expiry');
       }
-      // The first live primary reports the expiries, so this node skips them.
+      // The other replicas report the expiries, so this node skips them.
       else slot.reportedUntilMs = view.wallMs();
       if (!this.#isOn) return;
     }
@@ -247,36 +337,70 @@ export class ExpiryNotifier {
   async #scan(slot: WatchedSlot, untilMs: number): Promise<void> {
     const wanted = { marks: DYING_MARK, isPrefixEnough: true };
     const schedule = (slot.schedule ??= new ExpirySchedule(this.#context, slot, wanted));
-    await schedule.readDue(untilMs, (entries) => {
+    await schedule.readDue(untilMs, async (entries) => {
       for (const { key, value } of entries) {
         const version = readVersion(new ByteReader(value));
         const endMs = deadFrom(version);
         if (endMs > untilMs) schedule.note(key, endMs);
-        else this.#reportOnce(slot, key, version);
+        // The table of a counter follows its value, of which the scan may have only a prefix.
+        else if (isCountedFormat(value[0] as number)) await this.#readKey(slot, key, untilMs);
+        else this.#announceOnce(slot, key, version);
         // The position stands for the key, so that the set does not grow with the slot.
         slot.scanned = { key, untilMs };
-        if (slot.reported?.size) slot.reported.delete(key.toString('latin1'));
+        if (slot.reported?.size) slot.reported.delete(nameOf(key, endMs));
       }
     });
     slot.nextMs = Math.min(slot.nextMs, schedule.nextMs);
   }
 
   async #readIndexed(slot: WatchedSlot, index: SlotIndex, untilMs: number): Promise<void> {
-    const { budget, engine } = this.#context;
+    const { budget } = this.#context;
     const { keys, nextMs } = index.keys.between(slot.reportedUntilMs, untilMs);
     slot.nextMs = Math.min(slot.nextMs, nextMs, index.unindexedFromMs);
     let count = 0;
     for (const key of keys) {
       count += 1;
       if (count % STEP_KEYS === 0) await budget.turn('expiry');
-      const stored = await engine.get({ keyspace: slot.keyspace, slot: slot.slot, key });
-      if (stored === undefined) continue;
-      const version = readVersion(new ByteReader(stored.value));
-      const endMs = deadFrom(version);
-      if (endMs > untilMs) slot.nextMs = Math.min(slot.nextMs, endMs);
-      else this.#reportOnce(slot, key, version);
+      await this.#readKey(slot, key, untilMs);
     }
   }
+
+  async #readKey(slot: WatchedSlot, key: Buffer, untilMs: number): Promise<void> {
+    const stored = await this.#context.engine.get({
+      keyspace: slot.keyspace,
+      slot: slot.slot,
+      key,
+    });
+    if (stored === undefined) return;
+    const object = decodeObject(stored.value);
+    const endMs = deadFrom(object);
+    if (endMs > untilMs) slot.nextMs = Math.min(slot.nextMs, endMs);
+    else this.#announceOnce(slot, key, object);
+  }
+
+  #announceOnce(slot: WatchedSlot, key: Buffer, version: ObjectVersion): void {
+    if (!claimExpiry(slot, key, deadFrom(version))) return;
+    this.#announce(this.#expiryOf({ keyspace: slot.keyspace, slot: slot.slot, key }, version));
+  }
+}
+
+/** Returns whether no read has handled the expiry yet, and makes the current read skip it. */
+function claimExpiry(slot: WatchedSlot, key: Buffer, expiredAtMs: number): boolean {
+  if (expiredAtMs <= slot.reportedUntilMs) return false;
+  const { reported, scanned } = slot;
+  if (scanned && expiredAtMs <= scanned.untilMs && key.compare(scanned.key) <= 0) return false;
+  const name = nameOf(key, expiredAtMs);
+  if (reported?.has(name)) return false;
+  reported?.add(name);
+  return true;
+}
+
+function nameOf(key: Buffer, expiredAtMs: number): string {
+  return `${expiredAtMs} ${key.toString('latin1')}`;
+}
+
+function toKeyAt(at: KeyAt | KeySpan): KeyAt {
+  return { keyspace: at.keyspace, slot: at.slot, key: keyOf(at) };
 }
 
 function keyOf(at: KeyAt | KeySpan): Buffer {
@@ -285,4 +409,9 @@ function keyOf(at: KeyAt | KeySpan): Buffer {
 
 function numberOf({ keyspace, slot }: SlotAt): number {
   return keyspace * SLOT_COUNT + slot;
+}
+
+function slotAt(number: number): SlotAt {
+  const keyspace = Math.floor(number / SLOT_COUNT) as KeyspaceNumber;
+  return { keyspace, slot: (number % SLOT_COUNT) as Slot };
 }

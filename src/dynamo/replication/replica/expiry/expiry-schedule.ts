@@ -4,6 +4,7 @@
 //
 // Invariant: the time of a subrange is no later than any time noted for its keys since it was read.
 
+import type { MaybePromise } from '../../../../base/maybe-promise.ts';
 import {
   type Entry,
   isCorruption,
@@ -54,7 +55,10 @@ export class ExpirySchedule {
    * Reads the subranges that are due at `nowMs`, in the order of their keys. `visit` must note the
    * keys that it needs to see again. Only one call may be in progress. Rejects if Engine.scan does.
    */
-  async readDue(nowMs: number, visit: (entries: readonly Entry[]) => void): Promise<void> {
+  async readDue(
+    nowMs: number,
+    visit: (entries: readonly Entry[]) => MaybePromise<void>,
+  ): Promise<void> {
     const { budget } = this.#context;
     if (this.#subranges.length > this.#subrangesMax)
       this.#subranges = [{ after: undefined, dueMs: 0 }];
@@ -75,7 +79,7 @@ export class ExpirySchedule {
         last: portion.next?.after,
       });
       for (const { key, dueMs: notedMs } of concurrent) this.note(key, notedMs);
-      visit(portion.entries);
+      await visit(portion.entries);
       await budget.turn('expiry');
     }
     if (isFullPass) this.#subrangesMax = 4 * subranges.length;

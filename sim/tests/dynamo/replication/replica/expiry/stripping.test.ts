@@ -68,14 +68,14 @@ test('values are stripped while a replica is down; its old copies do not return'
   await world.runFor(500);
   const expired: string[] = [];
   for (const node of cluster.running())
-    node.servers.setExpiryListener((_, key) => expired.push(`${key}`));
+    node.servers.setExpiryListener(({ key }) => expired.push(`${key}`));
   await scene.putAll('new', 3_000);
   const [renewed, ...others] = KEYS as [string, ...string[]];
   await scene.write(renewed, { kind: 'expire', expiresAt: scene.node('n1').wallMs() + HOUR_MS });
   const half = (KEYS.length * VALUE_BYTES) / 2;
   await world.runUntil(() => ['n1', 'n2'].every((n) => scene.strippedBytes(n) > half), 30_000);
   assert.deepEqual(await scene.found('n2'), [renewed]);
-  assert.deepEqual(expired.toSorted(), others.toSorted());
+  assert.deepEqual(expired.toSorted(), [...others, ...others].toSorted(), 'both replicas report');
   assert.equal(await world.settle(scene.node('n1').countKeys(LATEST)), 1);
 
   await world.settle(cluster.start('n3'));
@@ -85,7 +85,7 @@ test('values are stripped while a replica is down; its old copies do not return'
   await world.runUntil(() => erased().every((count) => count >= others.length), 60_000);
   assert.deepEqual(await scene.found('n3'), [renewed]);
   assert.equal(await world.settle(scene.node('n3').countKeys(LATEST)), 1);
-  assert.equal(expired.length, others.length, 'a stub causes no second event');
+  assert.equal(expired.length, 2 * others.length, 'a stub causes no further report');
 });
 
 test('a node whose clock is ahead strips nothing, even if it restarts alone', async () => {

@@ -1,0 +1,76 @@
+// Decides which replicas report the expiries of a slot, and how many of their reports make an event
+// (services/pubsub/reported-expiries.ts).
+//
+// One replica cannot know that a key has expired, because it may have missed the write that
+// extended the key's life. But a majority has such a write. So all replicas report, and the reports
+// of half of them prove the expiry. No replica has a duty that it must hand over, and no expiry
+// depends on a replica that is slow or stops.
+//
+// Members of 0.5.0 take each report for an event. Beside them, only the first live primary reports.
+
+import { EXPIRY_QUORUM_RELEASE } from '../../../../base/release.ts';
+import type { MemberIndex, SlotAt } from '../../../protocol/addressing.ts';
+import type { ClusterView } from '../../../protocol/cluster-view.ts';
+import type { Keyspace } from '../../../protocol/keyspace.ts';
+import type { RebuildState } from '../recovery/rebuild-state.ts';
+
+export class ExpiryReporters {
+  readonly #view: ClusterView;
+  readonly #rebuild: Pick<RebuildState, 'isRebuilding'>;
+
+  constructor(view: ClusterView, rebuild: Pick<RebuildState, 'isRebuilding'>) {
+    this.#view = view;
+    this.#rebuild = rebuild;
+  }
+
+  /** Whether this node reports. A replica that may lack writes does so only if all replicas may. */
+  includesSelf(at: SlotAt): boolean {
+    const view = this.#view;
+    const keyspace = this.#findKeyspace(at);
+    if (keyspace === undefined) return false;
+    if (!view.hasRelease(EXPIRY_QUORUM_RELEASE)) {
+      return view.firstLivePrimary(keyspace, at.slot) === view.self;
+    }
+    if (!view.holders(keyspace, at.slot).includes(view.self)) return false;
+    return this.#isFit(view.self, at) || this.#listFitPrimaries(keyspace, at).length === 0;
+  }
+
+  /** Whether the other replicas would send too few reports without this node. */
+  needsSelf(at: SlotAt): boolean {
+    const view = this.#view;
+    const keyspace = this.#findKeyspace(at);
+    if (keyspace === undefined || !this.includesSelf(at)) return false;
+    if (!view.hasRelease(EXPIRY_QUORUM_RELEASE)) return true;
+    const others = this.#listFitPrimaries(keyspace, at).filter((each) => each !== view.self);
+    return others.length < quorumOf(keyspace);
+  }
+
+  /** Returns how many reports make an event. Fewer suffice if fewer replicas can report. */
+  countNeededReports(at: SlotAt): number {
+    const keyspace = this.#findKeyspace(at);
+    if (keyspace === undefined) return 1;
+    return Math.max(1, Math.min(quorumOf(keyspace), this.#listFitPrimaries(keyspace, at).length));
+  }
+
+  #findKeyspace({ keyspace, slot }: SlotAt): Keyspace | undefined {
+    const isConfigured = this.#view.keyspaces.some(({ number }) => number === keyspace);
+    return isConfigured ? this.#view.keyspace(keyspace, slot) : undefined;
+  }
+
+  #listFitPrimaries(keyspace: Keyspace, at: SlotAt): MemberIndex[] {
+    return this.#view.primaries(keyspace, at.slot).filter((member) => this.#isFit(member, at));
+  }
+
+  /** Whether the member runs, has the data of the slot, and can store its writes. */
+  #isFit(member: MemberIndex, at: SlotAt): boolean {
+    const view = this.#view;
+    if (view.rejectsWrites(member)) return false;
+    if (member === view.self) return !this.#rebuild.isRebuilding(at);
+    return view.isAlive(member) && !view.isRebuilding(member);
+  }
+}
+
+/** Returns the smallest number of replicas that includes a member of every majority. */
+function quorumOf({ n }: Keyspace): number {
+  return Math.ceil(n / 2);
+}
