@@ -10,6 +10,7 @@ import type { NodeOptions } from '../../src/cluster/node/node-options.ts';
 import { startNode } from '../../src/cluster/node/start-node.ts';
 import { PlacedTopology } from '../../src/cluster/topology/placed-topology.ts';
 import type { Addresses } from '../../src/cluster/topology/topology.ts';
+import type { RespServerInfo } from '../../src/redis/server-state/server-state.ts';
 import { decideStart } from '../../src/tools/daemon/start-decision.ts';
 import { StartingStore } from '../../src/tools/daemon/starting-store.ts';
 import type { SimWorld } from '../world/sim-host.ts';
@@ -32,7 +33,7 @@ export class DaemonCluster extends RedisCluster {
   /** The errors with which nodes have ended, because they took their disks for copies. */
   readonly refusals: string[] = [];
   /** Called for each node that has opened its data, before it is ready. */
-  onOpen: ((name: string, node: Node) => void) | undefined;
+  onOpen: ((node: Node, server: RespServerInfo) => void) | undefined;
   /** The locations in the configuration, which each node reads at its next start. */
   readonly #configured = new Map<string, Location>();
   /** The locations of the disks, which are those of the running nodes. */
@@ -85,10 +86,13 @@ export class DaemonCluster extends RedisCluster {
   protected override async openNode(name: string, host: Host, given: NodeOptions): Promise<Node> {
     const options = this.#configure(name, given);
     const store = new StartingStore(options.topology, member(name), () => host.clock.wallMs());
-    await this.startServer(name, host, { store, isReady: () => this.isReady(name) });
+    const { info } = await this.startServer(name, host, {
+      store,
+      isReady: () => this.isReady(name),
+    });
     const node = await startNode(host, { ...options, servers: store.servers });
     store.node = node;
-    this.onOpen?.(name, node);
+    this.onOpen?.(node, info);
     node.firstDecision.start();
     node.partitionPolicy.start();
     if (this.founders.includes(name) && node.topology.epoch === 2) {

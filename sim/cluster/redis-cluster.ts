@@ -34,7 +34,13 @@ export interface RedisClusterOptions extends Omit<ClusterOptions, 'onStart' | 'o
   /** The configuration of every Redis server. */
   readonly server?: Pick<
     RespServerOptions,
-    'limits' | 'redirect' | 'redisMode' | 'notifyKeyspaceEvents' | 'sentinel' | 'machine'
+    | 'commands'
+    | 'limits'
+    | 'redirect'
+    | 'redisMode'
+    | 'notifyKeyspaceEvents'
+    | 'sentinel'
+    | 'machine'
   >;
   /**
    * Returns how long a leader takes to run a transaction, half before and half after its commands.

@@ -11,6 +11,7 @@
 
 import { OWN_RELEASE } from '../../src/base/release.ts';
 import { DEFAULT_KEYSPACE } from '../../src/dynamo/protocol/keyspace.ts';
+import type { CommandSet } from '../../src/server/resp/connection/pipeline.ts';
 import { DaemonCluster } from '../cluster/daemon-cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import type { LogLine } from '../world/sim-machine.ts';
@@ -30,6 +31,12 @@ export interface RoutineChoices {
   readonly nodes?: number | undefined;
   readonly events?: readonly string[] | undefined;
   readonly printsLog?: boolean | undefined;
+}
+
+/** How a canary breaks the nodes. */
+export interface Defect {
+  readonly commands?: CommandSet;
+  readonly onOpen?: DaemonCluster['onOpen'];
 }
 
 export interface RoutineReport {
@@ -68,12 +75,16 @@ const CLUSTER_OPTIONS = {
   balancesLeaders: true,
 };
 
-export function runRoutine(seed: number, choices: RoutineChoices = {}): Promise<RoutineReport> {
-  return new RoutineRun(seed, choices).run();
+export function runRoutine(
+  seed: number,
+  choices: RoutineChoices = {},
+  defect: Defect = {},
+): Promise<RoutineReport> {
+  return new RoutineRun(seed, choices, defect).run();
 }
 
-export class RoutineRun {
-  readonly cluster: DaemonCluster;
+class RoutineRun {
+  readonly #cluster: DaemonCluster;
   readonly #world: SimWorld;
   readonly #plan: Pick<RoutineReport, 'nodes' | 'events' | 'eventClasses'>;
   readonly #completedEvents: string[] = [];
@@ -84,7 +95,7 @@ export class RoutineRun {
   readonly #operator: Operator;
   readonly #application: Application;
 
-  constructor(seed: number, choices: RoutineChoices) {
+  constructor(seed: number, choices: RoutineChoices, { commands, onOpen }: Defect) {
     const hear = choices.printsLog ? printLogLine : undefined;
     const world = new SimWorld(seed, { linesKept: 0, hear });
     world.network.setQuality({ isLikeTcp: true });
@@ -95,18 +106,19 @@ export class RoutineRun {
     const events = choices.events ?? random.shuffle(Object.keys(EVENTS)).slice(0, EVENTS_PER_RUN);
     this.#plan = { nodes: choices.nodes ?? nodes, events, eventClasses };
     this.#world = world;
-    this.cluster = new DaemonCluster(world, FOUNDERS, {
+    this.#cluster = new DaemonCluster(world, FOUNDERS, {
       ...CLUSTER_OPTIONS,
       release: events.includes('upgrade') ? OWN_RELEASE - 1 : OWN_RELEASE,
-      server: { notifyKeyspaceEvents: eventClasses },
+      server: { notifyKeyspaceEvents: eventClasses, commands },
     });
+    this.#cluster.onOpen = onOpen;
     const findings = new Findings(world);
-    const clients = new Clients(this.cluster, findings);
+    const clients = new Clients(this.#cluster, findings);
     this.#findings = findings;
     this.#clients = clients;
     this.#subscribers = new Subscribers(world, clients, findings);
     this.#lifetimes = new Lifetimes(world, findings);
-    this.#operator = new Operator(this.cluster, clients, this.#subscribers);
+    this.#operator = new Operator(this.#cluster, clients, this.#subscribers);
     this.#application = new Application({
       ...{ world, clients, findings, subscribers: this.#subscribers, lifetimes: this.#lifetimes },
       random: world.random.fork('application'),
@@ -145,10 +157,10 @@ export class RoutineRun {
   }
 
   async #growCluster(): Promise<void> {
-    await this.#operator.start(...this.cluster.names);
+    await this.#operator.start(...this.#cluster.names);
     await writeRecords(this.#clients);
-    while (this.cluster.names.length < this.#plan.nodes) await this.#operator.join();
-    await this.#operator.waitUntilHealthy();
+    while (this.#cluster.names.length < this.#plan.nodes) await this.#operator.join();
+    await this.#checkClusterAtRest();
   }
 
   async #playEvent(name: string): Promise<void> {
@@ -157,14 +169,19 @@ export class RoutineRun {
     await (EVENTS[name] as RoutineEvent)({
       world,
       random: world.random,
-      cluster: this.cluster,
+      cluster: this.#cluster,
       operator: this.#operator,
       application: this.#application,
       lifetimes: this.#lifetimes,
     });
-    await Promise.all([this.#waitForTime(), this.#operator.waitUntilHealthy()]);
+    await this.#checkClusterAtRest();
     await world.sleep(QUIET_MS);
     this.#completedEvents.push(name);
+  }
+
+  /** What must hold after each event, as soon as the cluster has had time for it. */
+  async #checkClusterAtRest(): Promise<void> {
+    await Promise.all([this.#waitForTime(), this.#operator.waitUntilHealthy()]);
   }
 
   /** Waits until TIME on each node is near the clock of its machine. All clocks are right. */
@@ -176,7 +193,7 @@ export class RoutineRun {
         const [time] = await this.#clients.sendOn(client, [['TIME']]);
         const [seconds, micros] = (time as string[]).map(Number) as [number, number];
         const aheadMs =
-          seconds * 1_000 + micros / 1_000 - this.cluster.machineOf(name).quartz.wallMs();
+          seconds * 1_000 + micros / 1_000 - this.#cluster.machineOf(name).quartz.wallMs();
         if (Math.abs(aheadMs) <= TIME_TOLERANCE_MS) break;
         if (this.#world.nowMs < endMs) continue;
         return this.#findings.add(
