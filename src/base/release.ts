@@ -16,6 +16,9 @@ export const UNNUMBERED_RELEASE = 3;
 /** The first release in which all replicas report an expiry (expiry/expiry-reporters.ts). */
 export const EXPIRY_QUORUM_RELEASE = 6;
 
+/** The first release that names the channels of lost messages (services/pubsub/topics.ts). */
+export const CHANNEL_TOPICS_RELEASE = 6;
+
 export function formatRelease(release: number): string {
   return `0.${release}.0`;
 }

@@ -34,7 +34,7 @@ export const MESSAGE_MUTANTS: readonly Mutant[] = [
     name: 'the death of a publishing node disconnects no subscriber',
     file: 'src/redis/services/pubsub/sources.ts',
     text: 'const topics = source.activeTopics;',
-    becomes: 'const topics = 0;',
+    becomes: 'const topics = NO_TOPICS;',
   },
   {
     name: 'a late event is delivered after its successor',

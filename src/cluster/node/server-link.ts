@@ -10,6 +10,7 @@ import { sleep } from '../../base/host/host.ts';
 import type { KeyspaceNumber, NodeId } from '../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import type { Rank } from '../../dynamo/causality/rank.ts';
+import type { Absence } from '../../dynamo/membership/failure-detector.ts';
 import type { MemberIndex } from '../../dynamo/protocol/addressing.ts';
 import { BOOLEAN } from '../../dynamo/protocol/calls/call-codecs.ts';
 import { PeerCall, type PeerRequest } from '../../dynamo/protocol/calls/peer-call.ts';
@@ -202,6 +203,16 @@ export class ServerLink {
   get reachable(): readonly number[] {
     const map = this.#node?.map;
     return map === undefined ? [] : this.#reachable().map((each) => map.nodeNumber(each));
+  }
+
+  /**
+   * Returns why a member is not running: it has announced its stop, its connection has broken, or
+   * it has only fallen silent. Returns undefined for a member that runs, or was never heard.
+   */
+  findAbsence(number: number): Absence | undefined {
+    const map = this.#node?.map;
+    const member = map?.memberNumbered(number);
+    return member === undefined ? undefined : map?.gossip.detector.findAbsence(member);
   }
 
   /**

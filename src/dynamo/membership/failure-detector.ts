@@ -30,6 +30,9 @@ export const MEMBER_STATES = ['unheard', 'alive', 'suspect', 'down', 'left'] as 
 
 export type MemberState = (typeof MEMBER_STATES)[number];
 
+/** Why a member that was running is not alive. Only a silent member may merely be paused. */
+export type Absence = 'stopped' | 'disconnected' | 'silent';
+
 const SUSPECT_PHI = 4;
 /**
  * Threshold for `down`: one false alarm in 10^8 heartbeats if the network stays equally regular, or
@@ -168,6 +171,13 @@ export class FailureDetector {
     const { state, arrivedMs, downSinceMs } = this.#recordOf(member);
     if (state !== 'down' || arrivedMs === undefined) return false;
     return arrivedMs - downSinceMs > SPREAD_MS && nowMs - arrivedMs < SPREAD_MS;
+  }
+
+  findAbsence(member: number): Absence | undefined {
+    const { isBroken, state } = this.#recordOf(member);
+    if (state === 'left') return 'stopped';
+    if (state !== 'down') return undefined;
+    return isBroken ? 'disconnected' : 'silent';
   }
 
   isSilent(member: number): boolean {

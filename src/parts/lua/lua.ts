@@ -33,6 +33,7 @@ export {
   callFunction,
   compile,
   newGlobals,
+  parse,
   runSandboxed,
   STRICT_METATABLE,
   setGlobal,
@@ -40,3 +41,10 @@ export {
   switchGlobals,
   UncaughtError,
 } from './sandbox.ts';
+export type {
+  Call,
+  Expression,
+  FunctionDefinition,
+  Statement,
+  Variable,
+} from './syntax/syntax-tree.ts';

@@ -23,6 +23,9 @@ import { RunState, setState, state } from './runtime/run-state.ts';
 import { truncateAtNul } from './runtime/strings.ts';
 import type { LuaTable } from './runtime/table.ts';
 import { type LuaValue, NO_VALUES, type Results, type Values } from './runtime/values.ts';
+import { Lexer } from './syntax/lexer.ts';
+import { parseChunk } from './syntax/parser.ts';
+import type { FunctionDefinition } from './syntax/syntax-tree.ts';
 
 const STRING_LIBRARY = readOnlyLibrary(STRING_FUNCTIONS);
 const STRING_METATABLE = readOnlyLibrary({ __index: STRING_LIBRARY });
@@ -136,6 +139,11 @@ export function compile(
   options: RunOptions,
 ): Prototype | LuaError {
   return runSandboxed(options, () => loadChunk(text, chunkName));
+}
+
+/** Returns the syntax tree of a chunk, or its syntax error. */
+export function parse(text: string, options: RunOptions): FunctionDefinition | LuaError {
+  return runSandboxed(options, () => parseChunk(new Lexer(text, ''), 0));
 }
 
 /** An error that no `pcall` has caught, with the position at which it was raised. */

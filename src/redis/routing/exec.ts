@@ -91,8 +91,8 @@ class ClosedTransaction implements QueuedWork, ReplyReceiver {
     return !this.#transaction.usedCommands.some(mayWrite);
   }
 
-  get hasMessages(): boolean {
-    return this.#transaction.usedCommands.some(isMessage);
+  get localCommands(): OpenTransaction['localCommands'] {
+    return this.#transaction.localCommands;
   }
 
   get hasScripts(): boolean {

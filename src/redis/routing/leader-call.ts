@@ -46,6 +46,7 @@ import { SINGLE_SLOT_ONLY } from '../commands/transactions/transaction-runner.ts
 import { runTrial } from '../commands/transactions/trial-run.ts';
 import { type ClientCall, SENT } from '../server-state/client-call.ts';
 import type { OpenCommand } from '../services/pubsub/open-commands.ts';
+import type { Topics } from '../services/pubsub/topics.ts';
 import { recordWrite } from '../sessions/session.ts';
 import { ClientCommand, SILENCE } from './client-command.ts';
 import { describeWork, extraMsOf, type LeaderWork, type SubmitWaiter } from './leader-work.ts';
@@ -108,7 +109,7 @@ type FailedOutcome = Exclude<SubmittedOutcome, { kind: 'executed' | 'direct' }>;
 
 class LeaderCall implements TransactionRequest, Replay, OpenCommand {
   readonly call: ClientCall;
-  readonly topics: number;
+  readonly topics: Topics;
   readonly #work: LeaderWork;
   #message: TransactionMessage;
   /** Stands for a message that is too large to be sent (oversized-messages.ts). */
@@ -287,7 +288,7 @@ class LeaderCall implements TransactionRequest, Replay, OpenCommand {
   #open(): void {
     // Even a read can expire the fields of a hash.
     const hasEvents = this.#message.journal.eventClasses !== '';
-    this.#isOpen = this.topics !== 0 || this.computesKeys || hasEvents;
+    this.#isOpen = this.topics.length > 0 || this.computesKeys || hasEvents;
     if (this.#isOpen) this.call.server.publisher.openCommands.open(this);
   }
 

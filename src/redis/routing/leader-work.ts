@@ -14,6 +14,7 @@ import type { KeyVersion } from '../commands/transactions/key-version.ts';
 import { FLAG, TransactionMessage } from '../commands/transactions/transaction-message.ts';
 import type { TransactionResult } from '../commands/transactions/transaction-result.ts';
 import type { ClientCall } from '../server-state/client-call.ts';
+import type { QueuedCommand } from '../sessions/open-transaction.ts';
 
 /** What a transaction needs besides its call. A single command needs none of it. */
 export interface LeaderWork {
@@ -40,8 +41,8 @@ export interface QueuedWork {
   readonly commands: CommandList;
   readonly watched: readonly KeyVersion[];
   readonly isReadOnly: boolean;
-  /** Whether the commands include a PUBLISH. */
-  readonly hasMessages: boolean;
+  /** The commands for which `commands` has only placeholders, such as PUBLISH. */
+  readonly localCommands: readonly QueuedCommand[];
   readonly hasScripts: boolean;
   /** Whether the commands list or flush their whole keyspace. */
   readonly hasListing: boolean;

@@ -17,12 +17,20 @@ import type { TransactionResult } from '../commands/transactions/transaction-res
 import { callsOf, countError, countTime } from '../diagnostics/counters.ts';
 import type { ClientCall } from '../server-state/client-call.ts';
 import { logDenial } from '../server-state/client-rights.ts';
-import { TOPIC } from '../services/pubsub/topics.ts';
+import {
+  coversTopic,
+  MESSAGE_TOPICS,
+  NO_TOPICS,
+  type Topics,
+  topicOfMessage,
+} from '../services/pubsub/topics.ts';
 import type { ChannelScope } from '../sessions/listener.ts';
 import type { LocalRunner } from './leader-work.ts';
 
 export interface Replay {
   readonly call: ClientCall;
+  /** The topics on which the transaction was expected to publish. */
+  readonly topics: Topics;
   /** Whether client tracking knew of the key before it was read. */
   wasTracked(key: Buffer): boolean;
   readonly localRunner: LocalRunner | undefined;
@@ -56,7 +64,8 @@ export function replayJournal(replay: Replay, result: TransactionResult): MaybeP
 /** Performs the effects of a read without the leader, after those of the earlier commands. */
 export function replayRead(call: ClientCall, journal: JournalContent): void {
   countReads(call, journal);
-  for (const entry of journal.entries) perform({ call, wasTracked: () => true }, entry);
+  for (const entry of journal.entries)
+    perform({ call, topics: NO_TOPICS, wasTracked: () => true }, entry);
 }
 
 /** Whether the transaction has inspected keys without naming them. */
@@ -178,8 +187,11 @@ function perform(
     case 'message': {
       const scope = commandOf(server, entry[1]).traits.publishesTo as ChannelScope;
       const [, channel, text] = entry[1] as readonly [Buffer, Buffer, Buffer];
-      server.publisher.openCommands.noteUse(TOPIC.messages);
-      server.publisher.send(session.id, { scope, channel, text });
+      const message = { scope, channel, text };
+      // A script that has published unexpectedly may do so again, on any channel.
+      const isExpected = coversTopic(replay.topics, topicOfMessage(message));
+      server.publisher.openCommands.noteUse(isExpected ? replay.topics : MESSAGE_TOPICS);
+      server.publisher.send(session.id, message);
       break;
     }
     case 'read': {

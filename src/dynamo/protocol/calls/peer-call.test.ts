@@ -15,7 +15,11 @@ import { IS_ALIVE, ServerLink } from '../../../cluster/node/server-link.ts';
 import { MACHINE_CALL } from '../../../redis/services/machine/machine.ts';
 import { MONITOR_CALL } from '../../../redis/services/machine/monitor-relay.ts';
 import { FETCH_PART } from '../../../redis/services/oversized-messages.ts';
-import { CONFIRM, DELIVER } from '../../../redis/services/pubsub/delivery-calls.ts';
+import {
+  CONFIRM,
+  DELIVER,
+  DELIVER_WITH_TOPIC_BITS,
+} from '../../../redis/services/pubsub/delivery-calls.ts';
 import { RELAY } from '../../../redis/services/pubsub/detours.ts';
 import {
   COUNT_SUBSCRIBERS,
@@ -27,6 +31,7 @@ import {
   RELEASE,
   REVOKE,
 } from '../../../redis/services/pubsub/subscription-leases.ts';
+import { ALL_TOPICS, EVENT_TOPICS, MESSAGE_TOPICS } from '../../../redis/services/pubsub/topics.ts';
 import {
   FIND_SCRIPTS,
   FORGET_SCRIPTS,
@@ -183,7 +188,7 @@ const SAMPLES = {
     ],
   ),
   'deliver-messages': sample(
-    DELIVER,
+    DELIVER_WITH_TOPIC_BITS,
     [
       {
         sender: 0,
@@ -192,12 +197,33 @@ const SAMPLES = {
         firstKept: 2,
         lostAgeMs: 3,
         ageMs: 4,
-        activeTopics: 1,
+        droppedTopics: ALL_TOPICS,
+        activeTopics: EVENT_TOPICS,
         isLast: false,
-        lostTopics: 2,
+        lostTopics: MESSAGE_TOPICS,
         publications: a,
       },
       '6e 00000000 00000000 ac02 02 0103 04 01 00 02 61',
+    ],
+    [{ isAccepted: true, counts: [0, 300] }, '01 00 ac02'],
+  ),
+  'deliver-batch': sample(
+    DELIVER,
+    [
+      {
+        sender: 0,
+        run: 0,
+        number: 300,
+        firstKept: 2,
+        lostAgeMs: 3,
+        droppedTopics: [{ family: 'keys', text: 'b', isPrefix: true }],
+        ageMs: 4,
+        activeTopics: [{ family: 'channels', text: 'a', isPrefix: false }],
+        isLast: false,
+        lostTopics: [],
+        publications: a,
+      },
+      '71 00000000 00000000 ac02 02 0103 0102016201 04 0100016100 00 00 61',
     ],
     [{ isAccepted: true, counts: [0, 300] }, '01 00 ac02'],
   ),

@@ -50,6 +50,7 @@ export const CALL_KINDS = {
   'deliver-messages': 110,
   'confirm-messages': 111,
   'relay-call': 112,
+  'deliver-batch': 113,
 } as const;
 
 export type CallName = keyof typeof CALL_KINDS;

@@ -26,8 +26,6 @@ export interface Script {
   overrunCount: number;
   /** How many further runs are expected to compute a key of another replica group. */
   runsAcrossGroups?: number;
-  /** Whether the text names a command that publishes; undefined until that is first asked. */
-  mentionsPublish?: boolean;
 }
 
 /**

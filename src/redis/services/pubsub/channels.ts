@@ -11,6 +11,7 @@ import type { Reply } from '../../commands/replies/reply.ts';
 import { fitToHeap } from '../../sessions/limits.ts';
 import { countOf, type Listener, SCOPES, type Scope } from '../../sessions/listener.ts';
 import { type SubscriberChange, SummaryBuilder } from './subscription-summary.ts';
+import { CHANNEL_SCOPES, coversChannel, mayMatch, scopeOf, type Topics } from './topics.ts';
 
 export const LISTENING_COMMANDS: Readonly<Record<Scope, string>> = {
   channels: 'subscribe',
@@ -154,6 +155,25 @@ export class Channels {
     return new Set(this.#usages.keys());
   }
 
+  /** Returns the listeners that a message on one of the topics may be for. */
+  findListeners(topics: Topics): ReadonlySet<Listener> {
+    const found = new Set<Listener>();
+    const addSubscribers = (scope: Scope, key: string) => {
+      for (const listener of this.#listSubscribers(scope, key)) found.add(listener);
+    };
+    for (const scope of CHANNEL_SCOPES) {
+      const own = topics.filter((topic) => scopeOf(topic) === scope);
+      const hasPrefix = own.some(({ isPrefix }) => isPrefix);
+      for (const key of hasPrefix ? this.#subscribers[scope].keys() : own.map(({ text }) => text)) {
+        if (coversChannel(own, scope, key)) addSubscribers(scope, key);
+      }
+    }
+    for (const pattern of this.#patterns.values()) {
+      if (topics.some((topic) => mayMatch(pattern, topic))) addSubscribers('patterns', pattern.key);
+    }
+    return found;
+  }
+
   /** Sends a message to the subscribers on this node and returns the number of deliveries. */
   publish(scope: 'channels' | 'shardChannels', channel: Buffer, message: Buffer): number {
     const kind = scope === 'channels' ? 'message' : 'smessage';
@@ -208,6 +228,12 @@ export class Channels {
     return subscribers instanceof Set ? subscribers.size : Number(subscribers !== undefined);
   }
 
+  #listSubscribers(scope: Scope, key: string): Listener[] {
+    const subscribers = this.#subscribers[scope].get(key);
+    if (subscribers === undefined) return [];
+    return subscribers instanceof Set ? [...subscribers] : [subscribers];
+  }
+
   #matchingPatterns(scope: Scope, channel: Buffer): Pattern[] {
     const matching: Pattern[] = [];
     if (scope === 'shardChannels') return matching;
@@ -218,9 +244,7 @@ export class Channels {
   }
 
   #send(scope: Scope, key: string, message: readonly Reply[], keyspace?: number): number {
-    const subscribers = this.#subscribers[scope].get(key);
-    if (subscribers === undefined) return 0;
-    let all = subscribers instanceof Set ? [...subscribers] : [subscribers];
+    let all = this.#listSubscribers(scope, key);
     if (keyspace !== undefined) {
       const use = { command: LISTENING_COMMANDS[scope], keyspaces: [keyspace] };
       all = all.filter((listener) => listener.account?.rights.denial(use) === undefined);

@@ -1,8 +1,30 @@
 // The calls that carry publications to another node, and confirm that none is missing.
 
-import { BOOLEAN, REMAINING_BYTES, repeated } from '../../../dynamo/protocol/calls/call-codecs.ts';
+import {
+  BOOLEAN,
+  LATIN1,
+  REMAINING_BYTES,
+  repeated,
+} from '../../../dynamo/protocol/calls/call-codecs.ts';
 import { PeerCall } from '../../../dynamo/protocol/calls/peer-call.ts';
-import { optional, record, U8, U32, VARINT } from '../../../dynamo/protocol/field-codec.ts';
+import {
+  type Codec,
+  enumCodec,
+  list,
+  optional,
+  record,
+  U8,
+  U32,
+  VARINT,
+} from '../../../dynamo/protocol/field-codec.ts';
+import {
+  ALL_TOPICS,
+  EVENT_TOPICS,
+  FAMILIES,
+  MESSAGE_TOPICS,
+  type Topic,
+  type Topics,
+} from './topics.ts';
 
 export interface Batch {
   /** The node number of the sender. */
@@ -15,13 +37,15 @@ export interface Batch {
   readonly firstKept: number;
   /** The age of the newest batch that the sender has given up, if it has given up any. */
   readonly lostAgeMs: number | undefined;
+  /** The topics of the batches that the sender has given up. */
+  readonly droppedTopics: Topics;
   readonly ageMs: number;
   /** The topics on which the sender's death could lose a message (open-commands.ts). */
-  readonly activeTopics: number;
+  readonly activeTopics: Topics;
   /** Whether the sender is stopping, and has sent all that it has published. */
   readonly isLast: boolean;
   /** The topics of the writes that may have been committed without their messages. */
-  readonly lostTopics: number;
+  readonly lostTopics: Topics;
   /** The encoded publications (publication.ts). */
   readonly publications: Buffer;
 }
@@ -41,21 +65,50 @@ export interface Confirmation {
   readonly isComplete: boolean;
 }
 
-export const DELIVER = new PeerCall('deliver-messages', {
-  request: record<Batch>({
+const TOPICS = list(
+  record<Topic>({ family: enumCodec(FAMILIES, 'topic'), text: LATIN1, isPrefix: BOOLEAN }),
+);
+
+/** Topics in the format of release 5: bit 0 stands for all events, and bit 1 for all messages. */
+const TOPIC_BITS: Codec<Topics> = {
+  write(w, topics) {
+    const overlaps = (all: Topics) => {
+      return topics.some(({ family }) => all.some((each) => each.family === family));
+    };
+    w.u8((overlaps(EVENT_TOPICS) ? 1 : 0) | (overlaps(MESSAGE_TOPICS) ? 2 : 0));
+  },
+  read(r) {
+    const bits = U8.read(r);
+    return [...(bits & 1 ? EVENT_TOPICS : []), ...(bits & 2 ? MESSAGE_TOPICS : [])];
+  },
+};
+/** Release 5 does not name the topics of dropped batches. */
+const UNNAMED_TOPICS: Codec<Topics> = { write: () => undefined, read: () => ALL_TOPICS };
+
+export const DELIVER = new PeerCall('deliver-batch', createCodecs(TOPICS, TOPICS));
+/** The same call in a cluster that has not reached CHANNEL_TOPICS_RELEASE. */
+export const DELIVER_WITH_TOPIC_BITS = new PeerCall(
+  'deliver-messages',
+  createCodecs(TOPIC_BITS, UNNAMED_TOPICS),
+);
+
+function createCodecs(topics: Codec<Topics>, droppedTopics: Codec<Topics>) {
+  const request = record<Batch>({
     sender: U32,
     run: U32,
     number: VARINT,
     firstKept: VARINT,
     lostAgeMs: optional(VARINT),
+    droppedTopics,
     ageMs: VARINT,
-    activeTopics: U8,
+    activeTopics: topics,
     isLast: BOOLEAN,
-    lostTopics: U8,
+    lostTopics: topics,
     publications: REMAINING_BYTES,
-  }),
-  response: record<BatchReceipt>({ isAccepted: BOOLEAN, counts: repeated(VARINT) }),
-});
+  });
+  const response = record<BatchReceipt>({ isAccepted: BOOLEAN, counts: repeated(VARINT) });
+  return { request, response };
+}
 
 /** Responds when the commands that are open in these slots have sent their publications. */
 export const CONFIRM = new PeerCall('confirm-messages', {

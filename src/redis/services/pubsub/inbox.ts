@@ -6,11 +6,12 @@
 // node asks all nodes to confirm that the commands which are open in the same slots have published.
 // One such _round_ serves all publications that have arrived before it.
 //
-// A round ends without the nodes that do not respond. If a predecessor arrives from them later, its
-// subscribers have seen a gap, and are disconnected.
+// A round ends without the nodes that do not respond. If a predecessor arrives from them later, the
+// subscribers of its channel may have seen a gap, and are disconnected.
 
 import { assert } from '../../../base/assert.ts';
 import { type Clock, type Log, sleep } from '../../../base/host/host.ts';
+import { CHANNEL_TOPICS_RELEASE } from '../../../base/release.ts';
 import type { ServerLink } from '../../../cluster/node/server-link.ts';
 import type { Listener } from '../../sessions/listener.ts';
 import type { Channels } from './channels.ts';
@@ -21,7 +22,7 @@ import type { OpenCommands } from './open-commands.ts';
 import { NO_CONNECTION, NO_RANKS, type Publication } from './publication.ts';
 import { ReportedExpiries } from './reported-expiries.ts';
 import { type SourceListener, Sources } from './sources.ts';
-import { ALL_TOPICS, findTopicsOf, TOPIC } from './topics.ts';
+import { ALL_TOPICS, EXPIRY_TOPICS, type Topics, topicOfMessage } from './topics.ts';
 
 /** The minimum interval between the starts of two rounds, per other node in the cluster. */
 const ROUND_MS_PER_NODE = 2;
@@ -31,6 +32,9 @@ const EXTRA_MS = { step: 0.5, max: 12 };
 const WAITING_BYTES_MAX = 32 * 1024 * 1024;
 /** The memory of a waiting publication in addition to its message, and of each of its ranks. */
 const OVERHEAD_BYTES = 300;
+/** Connections are remembered as late until they publish again, which they may never do. */
+const LATE_CONNECTIONS_MAX = 10_000;
+const LATE = 'a message has arrived after a later message of its key';
 
 export interface InboxDependencies {
   readonly channels: Channels;
@@ -52,6 +56,8 @@ export class Inbox implements SourceListener {
   readonly #order = new CommitOrder<Waiting>();
   readonly #delivered = new DeliveredRanks();
   readonly #expiries: ReportedExpiries;
+  /** The connections whose last publication with ranks has been overtaken, oldest first. */
+  readonly #lateConnections = new Set<number>();
   #waitingBytes = 0;
   #isInRound = false;
   /** Resolves with whether all nodes have confirmed the current round. */
@@ -64,7 +70,7 @@ export class Inbox implements SourceListener {
   constructor(dependencies: InboxDependencies) {
     this.#dependencies = dependencies;
     this.#expiries = new ReportedExpiries(dependencies, () => {
-      this.onLoss(TOPIC.events, 'the replicas are too far apart in reporting expiries');
+      this.onLoss(EXPIRY_TOPICS, 'the replicas are too far apart in reporting expiries');
     });
     this.#sources = new Sources(dependencies, this);
     dependencies.channels.onListeningChange = (isListening) => {
@@ -82,6 +88,10 @@ export class Inbox implements SourceListener {
   }
 
   onPublication(arrived: Publication): number {
+    if (arrived.isContinuation && this.#lateConnections.has(arrived.connection)) {
+      this.#reportLate(arrived);
+      return 0;
+    }
     if (this.#isDue(arrived)) return this.#publish(arrived);
     const publication = isExpiry(arrived) ? this.#expiries.add(arrived) : arrived;
     if (publication === undefined) return 0;
@@ -96,11 +106,11 @@ export class Inbox implements SourceListener {
     return this.#dependencies.channels.reach(message.scope, message.channel);
   }
 
-  onLoss(topics: number, why: string): void {
+  onLoss(topics: Topics, why: string): void {
     const { channels, disconnect, log } = this.#dependencies;
-    const affected = [...channels.listeners()].filter((each) => findTopicsOf(each) & topics);
-    if (affected.length === 0) return;
-    log.warn('subscribers disconnected', { count: affected.length, why });
+    const affected = channels.findListeners(topics);
+    if (affected.size === 0) return;
+    log.warn('subscribers disconnected', { count: affected.size, why });
     for (const listener of affected) disconnect(listener);
   }
 
@@ -126,21 +136,39 @@ export class Inbox implements SourceListener {
 
   /** Returns whether the publication must be dropped, because a successor has been delivered. */
   #isOvertaken(publication: Publication): boolean {
-    for (const keyRank of publication.ranks) {
-      const successor = this.#delivered.findSuccessor(keyRank);
+    const { connection, ranks } = publication;
+    if (ranks.length === 0) return false;
+    const nowMs = this.#dependencies.clock.monotonicMs();
+    this.#lateConnections.delete(connection);
+    for (const keyRank of ranks) {
+      const successor = this.#delivered.findSuccessor(keyRank, nowMs);
       if (successor === undefined) continue;
       if (isExpiry(publication)) {
         // After a confirmation, the reporter has merely missed the write that came in time.
-        if (successor === 'uncertain') this.onLoss(TOPIC.events, 'an expiry was reported late');
+        if (successor === 'uncertain') this.#reportLate(publication);
         return true;
       }
       if (successor === 'confirmed') continue;
-      this.#delivered.forget(keyRank);
-      // The further messages of a transaction follow without ranks, and may have any topic.
-      this.onLoss(ALL_TOPICS, 'a message has arrived after a later message of its key');
+      this.#delivered.noteLateArrival(keyRank, nowMs);
+      this.#reportLate(publication);
+      this.#dropContinuations(connection);
       return true;
     }
     return false;
+  }
+
+  /** Treats the further messages of the connection's transaction as overtaken too. */
+  #dropContinuations(connection: number): void {
+    if (!this.#dependencies.servers.hasRelease(CHANNEL_TOPICS_RELEASE)) {
+      // The members do not mark continuations yet, and these may have any channel.
+      this.onLoss(ALL_TOPICS, LATE);
+    }
+    const late = this.#lateConnections.add(connection);
+    if (late.size > LATE_CONNECTIONS_MAX) late.delete(late.values().next().value as number);
+  }
+
+  #reportLate({ message }: Publication): void {
+    if (message !== undefined) this.onLoss([topicOfMessage(message)], LATE);
   }
 
   #add(waiting: Waiting): void {

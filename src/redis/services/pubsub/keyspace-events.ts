@@ -21,6 +21,14 @@ import {
 } from '../../commands/keyspace-events.ts';
 import { type ExpiryReport, NO_CONNECTION, NO_RANKS } from './publication.ts';
 import type { Publisher } from './publisher.ts';
+import {
+  addTopic,
+  EXPIRY_TOPICS,
+  NO_TOPICS,
+  type Topics,
+  topicOfChannel,
+  topicOfPrefix,
+} from './topics.ts';
 
 interface KeyEvent {
   readonly event: EventName;
@@ -67,11 +75,30 @@ export class KeyspaceEvents implements EventSink {
     this.#store.servers.hasKeyspaceEvents = this.#isOn;
     const report = (expiry: Expiry) => this.#reportExpiry(expiry);
     this.#store.servers.setExpiryListener(this.wants('expired') ? report : undefined);
-    this.#publisher.openCommands.reportsExpiries = this.wants('expired');
+    this.#publisher.openCommands.expiryTopics = EXPIRY_TOPICS.filter(({ family }) => {
+      return this.wants('expired') && classes.includes(family === 'keys' ? 'K' : 'E');
+    });
   }
 
   wants(event: EventName): boolean {
     return this.#isOn && isEventEnabled(this.#classes, event);
+  }
+
+  /** Returns the topics of the events that a write may cause. It may use any key without `keys`. */
+  findTopics(keyspace: KeyspaceNumber, keys: Iterable<Buffer> | undefined): Topics {
+    // Commands cause the events of all classes except expiries and evictions.
+    if (!this.#isOn || !/[^KExe]/.test(this.#classes)) return NO_TOPICS;
+    const database = databaseAt(this.#store.keyspaces, keyspace);
+    let topics = NO_TOPICS;
+    if (this.#classes.includes('E'))
+      topics = [topicOfPrefix('channels', `__keyevent@${database}__:`)];
+    if (!this.#classes.includes('K')) return topics;
+    const prefix = `__keyspace@${database}__:`;
+    if (keys === undefined) return [...topics, topicOfPrefix('channels', prefix)];
+    for (const key of keys) {
+      topics = addTopic(topics, topicOfChannel('channels', prefix + key.toString('latin1')));
+    }
+    return topics;
   }
 
   /** Publishes an event that belongs to no connection. */

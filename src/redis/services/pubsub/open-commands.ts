@@ -11,12 +11,12 @@ import { callAsPromise, type MaybePromise } from '../../../base/maybe-promise.ts
 import type { Store } from '../../../cluster/node/store.ts';
 import { slotOf } from '../../../dynamo/ring/slot.ts';
 import { toSlotId } from '../../commands/key-rank.ts';
-import { TOPIC } from './topics.ts';
+import { addTopics, coversTopic, NO_TOPICS, type Topics } from './topics.ts';
 
 export interface OpenCommand {
   readonly keyspace: KeyspaceNumber;
   /** The topics on which the command is expected to publish. */
-  readonly topics: number;
+  readonly topics: Topics;
   /** Whether the command may use keys that it has not declared. */
   readonly computesKeys: boolean;
   /** Whether the command waits on its leader for an element, which may take forever. */
@@ -24,8 +24,11 @@ export interface OpenCommand {
   listKeys(): Iterable<Buffer>;
 }
 
-/** How long a confirmation waits for an open command, which delays other commands' messages. */
-export const COMMAND_WAIT_MS = 1_000;
+/**
+ * How long messages wait for an open command that may publish before them. It outlasts a command
+ * whose leader or replica pauses for two seconds.
+ */
+export const COMMAND_WAIT_MS = 3_000;
 /** The wait for a script that has not declared the slot and is not expected to publish. */
 const UNLIKELY_WAIT_MS = 100;
 /** Confirmations skip a command this long after the first wait for it. An election is shorter. */
@@ -35,6 +38,9 @@ const REVIEW_MS = 500;
 /** The time within which the other nodes take over the reports of expired keys. */
 const TAKEOVER_MS = { death: 5_000, stop: 500 };
 
+/** Called when the active topics have changed, with `used` if they have only grown to cover it. */
+type ActivityListener = (used?: Topics) => void;
+
 interface Progress {
   /** The slot of each declared key. It is computed on first use. */
   slotIds: number[] | undefined;
@@ -43,27 +49,31 @@ interface Progress {
 }
 
 export class OpenCommands {
-  activeTopics = 0;
+  activeTopics = NO_TOPICS;
   readonly #store: Pick<Store, 'get' | 'servers'>;
   readonly #clock: Clock;
-  readonly #onActivity: () => void;
+  readonly #onActivity: ActivityListener;
   readonly #commands = new Map<OpenCommand, Progress | undefined>();
   /** The topics that have been used since the last review. */
-  #usedTopics = 0;
+  #usedTopics = NO_TOPICS;
   #timer: Timer | undefined;
-  #reportsExpiries = false;
+  #expiryTopics = NO_TOPICS;
   #isStopped = false;
 
-  /** `onActivity` is called when `activeTopics` has changed. */
-  constructor(store: Pick<Store, 'get' | 'servers'>, clock: Clock, onActivity: () => void) {
+  constructor(store: Pick<Store, 'get' | 'servers'>, clock: Clock, onActivity: ActivityListener) {
     this.#store = store;
     this.#clock = clock;
     this.#onActivity = onActivity;
   }
 
-  set reportsExpiries(isOn: boolean) {
-    this.#reportsExpiries = isOn;
-    if (isOn) this.#reviewLater();
+  /** Sets the topics on which this node reports expired keys. */
+  set expiryTopics(topics: Topics) {
+    this.#expiryTopics = topics;
+    if (topics.length > 0) this.#reviewLater();
+  }
+
+  get isEmpty(): boolean {
+    return this.#commands.size === 0;
   }
 
   open(command: OpenCommand): void {
@@ -77,10 +87,10 @@ export class OpenCommands {
     if (this.#isStopped && this.#commands.size === 0) this.stop();
   }
 
-  noteUse(topics: number): void {
-    this.#usedTopics |= topics;
-    if ((this.activeTopics & topics) === topics || this.#isStopped) return;
-    this.#setActive(this.activeTopics | topics);
+  noteUse(topics: Topics): void {
+    if (topics.length === 0) return;
+    this.#usedTopics = addTopics(this.#usedTopics, topics);
+    this.#setActive(addTopics(this.activeTopics, topics), topics);
     this.#reviewLater();
   }
 
@@ -107,7 +117,7 @@ export class OpenCommands {
     for (const command of this.#commands.keys()) {
       const slotId = this.#findDeclaredSlot(command, wanted);
       if (slotId === undefined && !command.computesKeys) continue;
-      const isLikely = slotId !== undefined || command.topics !== 0;
+      const isLikely = slotId !== undefined || command.topics.length > 0;
       const waitMs = isLikely ? COMMAND_WAIT_MS : UNLIKELY_WAIT_MS;
       if (slotId !== undefined && command.isBlocked) {
         likely.push(this.#whenBlockedOrClosed(command, slotId, reads));
@@ -201,9 +211,10 @@ export class OpenCommands {
   }
 
   /** Returns the topics of the open commands, and of expiries if they depend on this node. */
-  #findOpenTopics(hasExpiries = false): number {
-    const ofExpiries = hasExpiries ? TOPIC.events : 0;
-    return this.#commands.keys().reduce((topics, command) => topics | command.topics, ofExpiries);
+  #findOpenTopics(hasExpiries = false): Topics {
+    let topics = hasExpiries ? this.#expiryTopics : NO_TOPICS;
+    for (const command of this.#commands.keys()) topics = addTopics(topics, command.topics);
+    return topics;
   }
 
   #reviewLater(): void {
@@ -211,15 +222,20 @@ export class OpenCommands {
     this.#timer = this.#clock.after(REVIEW_MS, () => {
       this.#timer = undefined;
       const hasExpiries = this.#store.servers.expiries?.expectsExpiry(TAKEOVER_MS.death);
-      this.#setActive(this.#usedTopics | this.#findOpenTopics(hasExpiries));
-      this.#usedTopics = 0;
-      if (this.activeTopics !== 0 || this.#reportsExpiries) this.#reviewLater();
+      this.#setActive(addTopics(this.#usedTopics, this.#findOpenTopics(hasExpiries)));
+      this.#usedTopics = NO_TOPICS;
+      if (this.activeTopics.length > 0 || this.#expiryTopics.length > 0) this.#reviewLater();
     });
   }
 
-  #setActive(topics: number): void {
-    if (topics === this.activeTopics) return;
+  #setActive(topics: Topics, used?: Topics): void {
+    const active = this.activeTopics;
+    if (topics === active || (coversAll(topics, active) && coversAll(active, topics))) return;
     this.activeTopics = topics;
-    this.#onActivity();
+    this.#onActivity(used);
   }
+}
+
+function coversAll(wide: Topics, narrow: Topics): boolean {
+  return narrow.every((topic) => coversTopic(wide, topic));
 }

@@ -5,13 +5,15 @@
 //                                   ▲───────────┘ it fails again
 //
 // While the stream does not flow, no publisher waits for it, and its backlog is limited. The
-// receiver learns of the batches that were given up, and disconnects its subscribers (sources.ts).
+// receiver learns of the batches that were given up, and disconnects the subscribers of their
+// channels (sources.ts).
 
 import { ByteWriter } from '../../../base/bytes.ts';
 import type { Clock, Timer } from '../../../base/host/host.ts';
-import { DELIVER } from './delivery-calls.ts';
+import { DELIVER, DELIVER_WITH_TOPIC_BITS } from './delivery-calls.ts';
 import { ATTEMPTS_MAX, type Detours } from './detours.ts';
-import { PUBLICATION, type Publication } from './publication.ts';
+import { decodePublications, PUBLICATION, type Publication } from './publication.ts';
+import { addTopic, addTopics, NO_TOPICS, type Topics, topicOfMessage } from './topics.ts';
 
 /** A batch of this size is sent before the end of the tick. */
 const BATCH_BYTES = 64 * 1024;
@@ -26,7 +28,9 @@ export interface StreamDependencies {
   readonly detours: Detours;
   readonly run: number;
   getSender(): number;
-  getActiveTopics(): number;
+  getActiveTopics(): Topics;
+  /** Whether the cluster has reached CHANNEL_TOPICS_RELEASE. */
+  hasChannelTopics(): boolean;
   isStopping(): boolean;
   /** Asks for a call of flush() at the end of the tick. */
   flushLater(stream: OutgoingStream): void;
@@ -40,7 +44,7 @@ export type CountListener = (count: number) => void;
 interface KeptBatch {
   readonly number: number;
   readonly createdMs: number;
-  readonly lostTopics: number;
+  readonly lostTopics: Topics;
   readonly publications: Buffer;
   readonly countListeners: CountListener[];
 }
@@ -50,12 +54,13 @@ export class OutgoingStream {
   readonly #dependencies: StreamDependencies;
   #lastNumber = 0;
   #filling: ByteWriter | undefined;
-  #lostTopics = 0;
+  #lostTopics = NO_TOPICS;
   #countListeners: CountListener[] = [];
   readonly #backlog: KeptBatch[] = [];
   #backlogBytes = 0;
   /** The creation time of the newest dropped batch. It is kept until the receiver is told. */
   #lostCreatedMs: number | undefined;
+  #droppedTopics = NO_TOPICS;
   /** The number of attempts in a row that have failed; 0 while the stream flows. */
   #failureCount = 0;
   /** Grows with each failure, so that the other requests in flight do not count as failures too. */
@@ -87,9 +92,9 @@ export class OutgoingStream {
     if (filling.length >= BATCH_BYTES) this.flush();
   }
 
-  reportLoss(topics: number): void {
+  reportLoss(topics: Topics): void {
     this.requireBatch();
-    this.#lostTopics |= topics;
+    this.#lostTopics = addTopics(this.#lostTopics, topics);
   }
 
   /** Ensures that a batch leaves in this tick, if only for its header. */
@@ -110,7 +115,7 @@ export class OutgoingStream {
       countListeners: this.#countListeners,
     };
     this.#filling = undefined;
-    this.#lostTopics = 0;
+    this.#lostTopics = NO_TOPICS;
     this.#countListeners = [];
     this.#backlog.push(batch);
     this.#backlogBytes += sizeOf(batch);
@@ -133,12 +138,14 @@ export class OutgoingStream {
     const nowMs = clock.monotonicMs();
     const lostMs = this.#lostCreatedMs;
     const firstKept = (this.#backlog[0] as KeptBatch).number;
-    const request = DELIVER.encode({
+    const call = this.#dependencies.hasChannelTopics() ? DELIVER : DELIVER_WITH_TOPIC_BITS;
+    const request = call.encode({
       sender: getSender(),
       run,
       number: batch.number,
       firstKept,
       lostAgeMs: lostMs === undefined ? undefined : Math.floor(nowMs - lostMs),
+      droppedTopics: this.#droppedTopics,
       ageMs: Math.floor(nowMs - batch.createdMs),
       activeTopics: getActiveTopics(),
       isLast: isStopping() && batch.number === this.#lastNumber,
@@ -149,7 +156,10 @@ export class OutgoingStream {
     reportCounts(batch, receipt?.counts ?? []);
     if (attempt !== this.#attempt) return;
     if (receipt?.isAccepted) {
-      if (lostMs === this.#lostCreatedMs) this.#lostCreatedMs = undefined;
+      if (firstKept === this.#backlog[0]?.number) {
+        this.#lostCreatedMs = undefined;
+        this.#droppedTopics = NO_TOPICS;
+      }
       this.#noteAccepted(batch);
     } else if (this.#isKept(batch) || this.#failureCount > 0) this.#pause();
   }
@@ -184,7 +194,12 @@ export class OutgoingStream {
    */
   #limitBacklog(): void {
     while (this.#backlogBytes > BACKLOG_BYTES_MAX && this.#backlog.length > 1) {
-      this.#lostCreatedMs = this.#removeOldest().createdMs;
+      const { createdMs, lostTopics, publications } = this.#removeOldest();
+      this.#lostCreatedMs = createdMs;
+      this.#droppedTopics = addTopics(this.#droppedTopics, lostTopics);
+      for (const { message } of decodePublications(publications)) {
+        if (message) this.#droppedTopics = addTopic(this.#droppedTopics, topicOfMessage(message));
+      }
     }
   }
 

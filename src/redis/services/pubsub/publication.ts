@@ -3,10 +3,11 @@
 //   publication   u8 kind │ varint connection │ varint count │ (varint key id │ rank)* │ message
 //                 │ expiry
 //   kind          0 no message, 1 channel, 2 sharded channel; plus 4 if the receivers are counted,
-//                 and 8 if there is an expiry
+//                 8 if there is an expiry, and 16 for a continuation
 //   expiry        varint time │ varint reporter
 //   message       bytes channel │ bytes text
 
+import { ByteReader } from '../../../base/bytes.ts';
 import { type Codec, list, oneOf, RANK, VARINT } from '../../../dynamo/protocol/field-codec.ts';
 import type { KeyRank } from '../../commands/key-rank.ts';
 import type { ChannelScope } from '../../sessions/listener.ts';
@@ -34,6 +35,8 @@ export interface Publication {
   /** Whether the publisher waits for the number of receivers. */
   readonly isCounted: boolean;
   readonly expiry?: ExpiryReport | undefined;
+  /** Whether it is a further message of a transaction, whose first message had the ranks. */
+  readonly isContinuation?: boolean;
 }
 
 /** The connection of an event that no client has caused. */
@@ -43,6 +46,7 @@ export const NO_RANKS: readonly KeyRank[] = [];
 const KINDS = [undefined, 'channels', 'shardChannels'] as const;
 const IS_COUNTED = 4;
 const HAS_EXPIRY = 8;
+const IS_CONTINUATION = 16;
 
 const KEY_RANKS = list<KeyRank>({
   write(w, { keyId, rank }) {
@@ -53,8 +57,9 @@ const KEY_RANKS = list<KeyRank>({
 });
 
 export const PUBLICATION: Codec<Publication> = {
-  write(w, { connection, expiry, isCounted, message, ranks }) {
-    w.u8(KINDS.indexOf(message?.scope) | (isCounted ? IS_COUNTED : 0) | (expiry ? HAS_EXPIRY : 0));
+  write(w, { connection, expiry, isContinuation, isCounted, message, ranks }) {
+    const flags = (isCounted ? IS_COUNTED : 0) | (isContinuation ? IS_CONTINUATION : 0);
+    w.u8(KINDS.indexOf(message?.scope) | flags | (expiry ? HAS_EXPIRY : 0));
     w.varint(connection);
     KEY_RANKS.write(w, ranks);
     if (message === undefined) return;
@@ -66,12 +71,20 @@ export const PUBLICATION: Codec<Publication> = {
   },
   read(r) {
     const kind = r.u8();
-    const scope = oneOf(KINDS, kind & ~(IS_COUNTED | HAS_EXPIRY), 'publication');
+    const scope = oneOf(KINDS, kind & ~(IS_COUNTED | HAS_EXPIRY | IS_CONTINUATION), 'publication');
     const connection = r.varint();
     const ranks = KEY_RANKS.read(r);
     const message = scope && { scope, channel: r.bytes(), text: r.bytes() };
     const publication = { connection, ranks, message, isCounted: (kind & IS_COUNTED) !== 0 };
+    if ((kind & IS_CONTINUATION) !== 0) return { ...publication, isContinuation: true };
     if (message === undefined || (kind & HAS_EXPIRY) === 0) return publication;
     return { ...publication, expiry: { expiredAtMs: r.varint(), reporter: r.varint() } };
   },
 };
+
+/** Decodes the publications of a batch, whose buffers are views of `bytes`. Throws BAD_BYTES. */
+export function decodePublications(bytes: Buffer): Publication[] {
+  const publications: Publication[] = [];
+  for (const r = new ByteReader(bytes); r.left > 0; ) publications.push(PUBLICATION.read(r));
+  return publications;
+}

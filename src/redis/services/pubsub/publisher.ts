@@ -6,6 +6,7 @@
 
 import { type Clock, type Host, sleep } from '../../../base/host/host.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
+import { CHANNEL_TOPICS_RELEASE } from '../../../base/release.ts';
 import { TickEndQueue } from '../../../base/tick-end-queue.ts';
 import type { ServerLink } from '../../../cluster/node/server-link.ts';
 import type { Store } from '../../../cluster/node/store.ts';
@@ -16,11 +17,12 @@ import type { Channels } from './channels.ts';
 import { CONFIRM, type Confirmation } from './delivery-calls.ts';
 import { Detours } from './detours.ts';
 import { Inbox } from './inbox.ts';
-import { OpenCommands } from './open-commands.ts';
+import { COMMAND_WAIT_MS, OpenCommands } from './open-commands.ts';
 import { type CountListener, OutgoingStream, type StreamDependencies } from './outgoing-stream.ts';
 import { type ExpiryReport, type Message, NO_RANKS, type Publication } from './publication.ts';
 import type { RemoteSubscribers } from './remote-subscribers.ts';
 import { toDestination } from './subscription-summary.ts';
+import type { Topics } from './topics.ts';
 
 /** How long a node that stops waits for its last batches to be accepted. */
 const FAREWELL_MS = 1_000;
@@ -60,10 +62,12 @@ export class Publisher {
     const { servers } = store;
     const detours = new Detours(servers, clock);
     const tickEnd = new TickEndQueue<OutgoingStream>(clock, (stream) => stream.flush());
-    const openCommands = new OpenCommands(store, clock, () => {
-      for (const stream of this.#listStreams()) stream.requireBatch();
+    const { channels, remoteSubscribers } = dependencies;
+    const openCommands = new OpenCommands(store, clock, (used) => {
+      const nodes = used === undefined ? servers.others : remoteSubscribers.routeTopics(used);
+      for (const node of nodes) this.#streamTo(node).requireBatch();
     });
-    const { channels } = dependencies;
+    remoteSubscribers.onRevocation = (node) => this.#announceTopics(this.#streamTo(node));
     const disconnect = (listener: Listener) => dependencies.disconnectSubscriber(listener);
     this.inbox = new Inbox({ channels, clock, detours, disconnect, log, openCommands, servers });
     this.openCommands = openCommands;
@@ -73,9 +77,10 @@ export class Publisher {
     this.#streamDependencies = {
       clock,
       detours,
-      run: dependencies.remoteSubscribers.run,
+      run: remoteSubscribers.run,
       getSender: () => servers.number,
       getActiveTopics: () => openCommands.activeTopics,
+      hasChannelTopics: () => servers.hasRelease(CHANNEL_TOPICS_RELEASE),
       isStopping: () => this.#isStopping,
       flushLater: (stream) => tickEnd.add(stream),
       dropIfGone: (node) => !servers.others.includes(node) && this.#streams.delete(node),
@@ -125,25 +130,30 @@ export class Publisher {
   }
 
   /** Disconnects the subscribers of these topics, because a write has no known outcome. */
-  reportLoss(topics: number): void {
-    if (topics === 0) return;
-    for (const stream of this.#listStreams()) stream.reportLoss(topics);
+  reportLoss(topics: Topics): void {
+    if (topics.length === 0) return;
+    for (const node of this.#servers.others) this.#streamTo(node).reportLoss(topics);
     this.inbox.onLoss(topics, 'the outcome of a write is unknown');
   }
 
   /** Sends the last batches, which tell the other nodes that this node stops without a loss. */
   async close(): Promise<void> {
-    const endMs = this.#clock.monotonicMs() + FAREWELL_MS;
+    // The commands of clients that have disconnected may still be committed.
+    await this.#waitUntil(() => this.openCommands.isEmpty, COMMAND_WAIT_MS);
     this.#isStopping = true;
     // Each node with subscribers has a stream, because it asks for confirmations.
     for (const stream of this.#streams.values()) stream.requireBatch();
     this.openCommands.stop();
     this.inbox.close();
-    while (this.#clock.monotonicMs() < endMs) {
-      if (!this.#streams.values().some((stream) => stream.isSending)) break;
-      await sleep(this.#clock, FAREWELL_POLL_MS);
-    }
+    const isSent = () => !this.#streams.values().some((stream) => stream.isSending);
+    await this.#waitUntil(isSent, FAREWELL_MS);
     for (const stream of this.#streams.values()) stream.close();
+  }
+
+  async #waitUntil(isDone: () => boolean, limitMs: number): Promise<void> {
+    const endMs = this.#clock.monotonicMs() + limitMs;
+    while (!isDone() && this.#clock.monotonicMs() < endMs)
+      await sleep(this.#clock, FAREWELL_POLL_MS);
   }
 
   #route({ channel, scope }: Message): number[] {
@@ -180,11 +190,13 @@ export class Publisher {
     if (transaction === undefined || publication.ranks.length > 0) return publication;
     const count = transaction.counts.get(receiver) ?? 0;
     transaction.counts.set(receiver, count + 1);
-    return count === 0 ? { ...publication, ranks: transaction.ranks } : publication;
+    if (count === 0) return { ...publication, ranks: transaction.ranks };
+    return { ...publication, isContinuation: this.#streamDependencies.hasChannelTopics() };
   }
 
-  #listStreams(): OutgoingStream[] {
-    return this.#servers.others.map((node) => this.#streamTo(node));
+  /** Repeats the active topics for a node that is new, or may have new subscribers. */
+  #announceTopics(stream: OutgoingStream): void {
+    if (this.openCommands.activeTopics.length > 0) stream.requireBatch();
   }
 
   #streamTo(node: number): OutgoingStream {
@@ -192,8 +204,7 @@ export class Publisher {
     if (stream === undefined) {
       stream = new OutgoingStream(node, this.#streamDependencies);
       this.#streams.set(node, stream);
-      // A node that has just joined must learn which topics are active.
-      if (this.openCommands.activeTopics !== 0) stream.requireBatch();
+      this.#announceTopics(stream);
     }
     return stream;
   }
@@ -201,6 +212,7 @@ export class Publisher {
   async #confirm(requester: number, slotIds: readonly number[]): Promise<Confirmation> {
     const isComplete = await this.openCommands.whenPublished(slotIds);
     const stream = this.#streamTo(requester);
+    if (slotIds.length === 0) this.#announceTopics(stream);
     stream.flush();
     return { run: this.#streamDependencies.run, number: stream.unacceptedNumber, isComplete };
   }

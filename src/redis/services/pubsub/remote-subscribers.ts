@@ -9,6 +9,7 @@ import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { ServerLink } from '../../../cluster/node/server-link.ts';
 import { ACQUIRE, COUNT, LEASE_MS, RELEASE, REVOKE } from './subscription-leases.ts';
 import { type Destination, SubscriptionSummary } from './subscription-summary.ts';
+import type { Topics } from './topics.ts';
 
 /** A lease is renewed early enough for a round trip between continents. */
 const RENEW_AFTER_MS = LEASE_MS - 400;
@@ -30,6 +31,8 @@ interface Lease {
 }
 
 export class RemoteSubscribers {
+  /** Called when the subscriptions of a node have changed during a lease. */
+  onRevocation: ((node: number) => void) | undefined;
   readonly #servers: ServerLink;
   readonly #clock: Clock;
   /** Distinguishes this process from the node's earlier and later runs. */
@@ -47,15 +50,18 @@ export class RemoteSubscribers {
       if (lease === undefined) return;
       invalidate(lease);
       lease.renewAtMs = clock.monotonicMs() + PAUSE_MS;
+      this.onRevocation?.(grantor);
     });
   }
 
   /** Returns the other nodes that may have a receiver, including those that seem to be down. */
   route(destination: Destination): number[] {
-    const nowMs = this.#clock.monotonicMs();
-    return this.#servers.others.filter((node) => {
-      return findValidSummary(this.#useLease(node, nowMs), nowMs)?.mayReceive(destination) ?? true;
-    });
+    return this.#selectNodes((summary) => summary.mayReceive(destination));
+  }
+
+  /** Like route(), for a message on any of the topics. */
+  routeTopics(topics: Topics): number[] {
+    return this.#selectNodes((summary) => summary.mayReceiveAny(topics));
   }
 
   /**
@@ -89,6 +95,15 @@ export class RemoteSubscribers {
       invalidate(lease);
       this.#servers.requestFromNode(node, request);
     }
+  }
+
+  /** Returns the other nodes whose summaries match or are unknown. */
+  #selectNodes(matches: (summary: SubscriptionSummary) => boolean): number[] {
+    const nowMs = this.#clock.monotonicMs();
+    return this.#servers.others.filter((node) => {
+      const summary = findValidSummary(this.#useLease(node, nowMs), nowMs);
+      return summary === undefined || matches(summary);
+    });
   }
 
   /** Returns the state of a node's lease, and renews it if that is due. */

@@ -2,32 +2,38 @@
 // (outgoing-stream.ts), asks them for confirmations, and notices when a message may be lost:
 //
 // - A sender has given up batches, or does not know whether a command was committed.
-// - A sender has restarted or become unreachable while a topic was active there.
+// - A sender has restarted or become unreachable while a topic was active there. A sender that is
+//   silent, but whose connection is open, may only be paused, and gets time to return.
 // - A sender has ended while this node was frozen or cut off, so batches may have waited there.
-// - This node has reached fewer than half of the members for a while.
+// - This node has reached fewer than half of the members for a while, unless the others have all
+//   stopped in order.
 
-import { ByteReader } from '../../../base/bytes.ts';
 import { type Clock, sleep, type Timer } from '../../../base/host/host.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { ServerLink } from '../../../cluster/node/server-link.ts';
-import { type Batch, CONFIRM, type Confirmation, DELIVER } from './delivery-calls.ts';
+import {
+  type Batch,
+  CONFIRM,
+  type Confirmation,
+  DELIVER,
+  DELIVER_WITH_TOPIC_BITS,
+} from './delivery-calls.ts';
 import { ATTEMPTS_MAX, type Detours } from './detours.ts';
-import { COMMAND_WAIT_MS } from './open-commands.ts';
-import { PUBLICATION, type Publication } from './publication.ts';
-import { ALL_TOPICS } from './topics.ts';
+import { decodePublications, type Publication } from './publication.ts';
+import { ALL_TOPICS, NO_TOPICS, type Topics } from './topics.ts';
 
 export interface SourceListener {
   /** Takes a publication that has arrived. Returns its number of receivers, if it is counted. */
   onPublication(publication: Publication): number;
   countReceivers(publication: Publication): number;
-  onLoss(topics: number, why: string): void;
+  onLoss(topics: Topics, why: string): void;
 }
 
 interface Source {
   /** Identifies the current run of the sender's process; undefined until a batch has arrived. */
   run: number | undefined;
   acceptedNumber: number;
-  activeTopics: number;
+  activeTopics: Topics;
   heardMs: number;
   /** All batches from before this time have arrived. */
   confirmedMs: number;
@@ -47,7 +53,10 @@ const FROZEN_MS = WATCH_MS + 1_000;
 /** A node that has sent nothing for this long is asked for a confirmation. */
 const QUIET_MS = 1_000;
 /** How long a confirmation is awaited from a node without active topics. */
-const INACTIVE_WAIT_MS = COMMAND_WAIT_MS + 200;
+const INACTIVE_WAIT_MS = 1_200;
+/** Gossip reports a node as down after about two seconds of silence, but it may only be paused. */
+const RESUMPTION_WAIT_MS = 1_500;
+const RESUMPTION_POLL_MS = 20;
 /** How long the batches are awaited that a confirmation has overtaken. */
 const BATCH_WAIT_MS = 1_000;
 const BATCH_POLL_MS = 2;
@@ -80,7 +89,9 @@ export class Sources {
     this.#clock = clock;
     this.#detours = detours;
     this.#listener = listener;
-    servers.handle(DELIVER, (batch) => this.#receive(batch));
+    for (const call of [DELIVER, DELIVER_WITH_TOPIC_BITS]) {
+      servers.handle(call, (batch) => this.#receive(batch));
+    }
   }
 
   set isListening(isListening: boolean) {
@@ -107,7 +118,7 @@ export class Sources {
       source = {
         run: undefined,
         acceptedNumber: 0,
-        activeTopics: 0,
+        activeTopics: NO_TOPICS,
         heardMs: Number.NEGATIVE_INFINITY,
         confirmedMs: Number.NEGATIVE_INFINITY,
         hasEnded: false,
@@ -121,17 +132,17 @@ export class Sources {
 
   /** Handles a batch of publications from another node. Throws BAD_BYTES. */
   #receive(batch: Batch) {
-    const publications: Publication[] = [];
     // The publications may have to wait, and the bytes of a request are reused.
-    for (const r = new ByteReader(Buffer.from(batch.publications)); r.left > 0; ) {
-      publications.push(PUBLICATION.read(r));
-    }
+    const publications = decodePublications(Buffer.from(batch.publications));
     const source = this.#sourceOf(batch.sender);
     this.#noteRun(source, batch.run);
     if (batch.firstKept > source.acceptedNumber + 1) {
       source.acceptedNumber = batch.firstKept - 1;
       if (batch.lostAgeMs !== undefined && this.#wasListening(batch.lostAgeMs)) {
-        this.#listener.onLoss(ALL_TOPICS, 'another node has given up messages for this node');
+        this.#listener.onLoss(
+          batch.droppedTopics,
+          'another node has given up messages for this node',
+        );
       }
     }
     const isNext = batch.number === source.acceptedNumber + 1;
@@ -139,7 +150,7 @@ export class Sources {
       source.acceptedNumber = batch.number;
       source.activeTopics = batch.activeTopics;
       source.hasEnded = batch.isLast;
-      if (batch.lostTopics !== 0 && this.#wasListening(batch.ageMs)) {
+      if (batch.lostTopics.length > 0 && this.#wasListening(batch.ageMs)) {
         this.#listener.onLoss(batch.lostTopics, 'the outcome of a write is unknown');
       }
     }
@@ -175,10 +186,11 @@ export class Sources {
 
   #noteEnd(source: Source, why: string): void {
     const topics = source.activeTopics;
-    source.activeTopics = 0;
+    source.activeTopics = NO_TOPICS;
     // Each node is asked regularly, so an older state is from before the subscribers.
     const quietMs = this.#clock.monotonicMs() - source.heardMs;
-    if (topics !== 0 && this.#wasListening(quietMs - QUIET_MS)) this.#listener.onLoss(topics, why);
+    if (topics.length > 0 && this.#wasListening(quietMs - QUIET_MS))
+      this.#listener.onLoss(topics, why);
   }
 
   /** Reports a loss if the sender's ended run may have had unsent batches for this node. */
@@ -205,10 +217,13 @@ export class Sources {
   #confirmWith(node: number, slotIds: readonly number[]): MaybePromise<boolean> {
     const source = this.#sourceOf(node);
     if (source.silence === 'down' && this.#findState(node) === 'alive') source.silence = undefined;
-    if (source.silence !== undefined && source.activeTopics === 0) return false;
+    if (source.activeTopics.length === 0) {
+      if (this.#hasStopped(node)) return true;
+      if (source.silence !== undefined) return false;
+    }
     return new Promise((resolve) => {
       const timer = this.#clock.after(INACTIVE_WAIT_MS, () => {
-        if (source.activeTopics !== 0) return;
+        if (source.activeTopics.length > 0) return;
         source.silence = this.#findState(node);
         resolve(false);
       });
@@ -223,20 +238,44 @@ export class Sources {
     return this.#servers.reachable.includes(node) ? 'alive' : 'down';
   }
 
-  async #ask(node: number, source: Source, slotIds: readonly number[]): Promise<boolean> {
+  #hasStopped(node: number): boolean {
+    return this.#servers.findAbsence(node) === 'stopped';
+  }
+
+  /** Asks a node on each path. Resolves with undefined if it is unreachable. */
+  async #request(node: number, slotIds: readonly number[]): Promise<Confirmation | undefined> {
     const request = CONFIRM.encode({ requester: this.#servers.number, slotIds });
+    for (let count = 0; count < ATTEMPTS_MAX; count++) {
+      const confirmation = await this.#detours.request(node, request);
+      if (confirmation !== undefined) return confirmation;
+    }
+    return undefined;
+  }
+
+  /** Resolves with whether a node that may be paused has resumed in time. */
+  async #awaitResumption(node: number): Promise<boolean> {
+    const endMs = this.#clock.monotonicMs() + RESUMPTION_WAIT_MS;
+    while (this.#servers.findAbsence(node) === 'silent' && this.#clock.monotonicMs() < endMs) {
+      await sleep(this.#clock, RESUMPTION_POLL_MS);
+      if (this.#findState(node) === 'alive') return true;
+    }
+    return false;
+  }
+
+  async #ask(node: number, source: Source, slotIds: readonly number[]): Promise<boolean> {
     const startMs = this.#clock.monotonicMs();
-    let confirmation: Confirmation | undefined;
+    const wasResponding = source.silence === undefined;
     source.openRequestCount += 1;
-    for (let count = 0; confirmation === undefined && count < ATTEMPTS_MAX; count++) {
-      confirmation = await this.#detours.request(node, request);
+    let confirmation = await this.#request(node, slotIds);
+    if (confirmation === undefined && wasResponding && (await this.#awaitResumption(node))) {
+      confirmation = await this.#request(node, slotIds);
     }
     source.openRequestCount -= 1;
     if (confirmation === undefined) {
       source.silence = this.#findState(node);
       if (startMs > this.#separatedMs) this.#reportBacklog(source);
       this.#noteEnd(source, 'another node has become unreachable while it was publishing');
-      return false;
+      return this.#hasStopped(node);
     }
     this.#noteRun(source, confirmation.run);
     const endMs = this.#clock.monotonicMs() + BATCH_WAIT_MS;
@@ -263,7 +302,7 @@ export class Sources {
     const quietSinceMs = this.#clock.monotonicMs() - QUIET_MS;
     for (const [node, source] of this.#sources) {
       const isDue = source.heardMs <= quietSinceMs || this.#mayHaveBacklog(source);
-      if (source.activeTopics === 0 && !this.#servers.others.includes(node)) {
+      if (source.activeTopics.length === 0 && !this.#servers.others.includes(node)) {
         this.#sources.delete(node);
       } else if (isDue && source.openRequestCount === 0) {
         void this.#ask(node, source, []);
@@ -273,7 +312,12 @@ export class Sources {
 
   #checkMajority(): void {
     const nowMs = this.#clock.monotonicMs();
-    const { others, reachable } = this.#servers;
+    const { others } = this.#servers;
+    // No message is missing if all unreachable members have stopped.
+    const isComplete = others.every(
+      (node) => this.#findState(node) === 'alive' || this.#hasStopped(node),
+    );
+    const reachable = isComplete ? others : this.#servers.reachable;
     if (2 * (reachable.length + 1) <= others.length + 1) this.#separatedMs = nowMs;
     if (2 * (reachable.length + 1) >= others.length + 1) this.#minorityEndMs = undefined;
     else if (nowMs >= (this.#minorityEndMs ??= nowMs + MINORITY_MS)) {

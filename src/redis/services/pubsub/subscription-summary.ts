@@ -11,6 +11,7 @@ import { ByteReader, ByteWriter, badBytes } from '../../../base/bytes.ts';
 import { type Glob, parseClientGlob } from '../../../base/glob.ts';
 import { keyspaceOfEventChannel } from '../../commands/keyspace-events.ts';
 import { type ChannelScope, SCOPES, type Scope } from '../../sessions/listener.ts';
+import { CHANNEL_SCOPES, coversChannel, mayMatch, type Topics } from './topics.ts';
 
 const FILTER_TAG = SCOPES.length;
 const FILTER_BITS = 16_384;
@@ -94,7 +95,7 @@ export class SummaryBuilder {
 /** The decoded summary of another node. */
 export class SubscriptionSummary {
   readonly #listed = createCounts();
-  readonly #patterns: { readonly glob: Glob; readonly count: number }[] = [];
+  readonly #patterns: { readonly name: Buffer; readonly glob: Glob; readonly count: number }[] = [];
   readonly #filter: Buffer | undefined;
 
   /** Keeps views of `encoded`. Throws BAD_BYTES, or VALUE_TOO_LARGE for an oversized pattern. */
@@ -104,7 +105,8 @@ export class SubscriptionSummary {
       const bytes = r.bytes();
       const count = r.varint();
       const scope = SCOPES[tag];
-      if (scope === 'patterns') this.#patterns.push({ glob: parseClientGlob(bytes), count });
+      if (scope === 'patterns')
+        this.#patterns.push({ name: bytes, glob: parseClientGlob(bytes), count });
       else if (scope !== undefined) this.#listed[scope].set(bytes.toString('latin1'), count);
       else if (tag === FILTER_TAG && bytes.length === FILTER_BITS / 8) this.#filter = bytes;
       else throw badBytes('an unknown entry in a summary of subscriptions');
@@ -127,6 +129,16 @@ export class SubscriptionSummary {
 
   mayReceive(destination: Destination): boolean {
     return !this.listsAll(destination) || this.countListed(destination) > 0;
+  }
+
+  /** Whether a message on one of the topics may have a receiver. */
+  mayReceiveAny(topics: Topics): boolean {
+    if (this.#filter !== undefined) return true;
+    for (const scope of CHANNEL_SCOPES) {
+      if (this.#listed[scope].keys().some((name) => coversChannel(topics, scope, name)))
+        return true;
+    }
+    return this.#patterns.some((pattern) => topics.some((topic) => mayMatch(pattern, topic)));
   }
 
   #hasBit(bit: number): boolean {

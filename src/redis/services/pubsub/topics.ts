@@ -1,33 +1,149 @@
-// A node that may have lost messages seldom knows their channels. It only knows whether they are
-// keyspace events or the messages of clients, and the subscribers of the other topic are spared.
+// Describes the channels on which messages may have been lost, so that the subscribers of all other
+// channels stay connected. A _topic_ is the name of a channel, or a prefix of names.
+//
+// A list of topics has a bounded size, because similar topics are replaced by their common prefix.
+// So it may cover too many channels, but never too few. A prefix covers only the channels of its
+// _family_, so that many keys, for example, never widen to the channels of clients.
 
+import { type Glob, literalPrefix } from '../../../base/glob.ts';
 import { keyspaceOfEventChannel } from '../../commands/keyspace-events.ts';
-import type { Listener } from '../../sessions/listener.ts';
+import type { ChannelScope } from '../../sessions/listener.ts';
+import type { Message } from './publication.ts';
 
-/** The topics are the bits of a set. */
-export const TOPIC = { events: 1, messages: 2 } as const;
-export const ALL_TOPICS = TOPIC.events | TOPIC.messages;
+/**
+ * `keys` are the channels `__keyspace@…`. The channels `__keyevent@…` are `expiries` if they report
+ * expired keys, and otherwise `events`. The index of a family is its number between nodes.
+ */
+export const FAMILIES = ['channels', 'shardChannels', 'keys', 'events', 'expiries'] as const;
+export type Family = (typeof FAMILIES)[number];
 
+export interface Topic {
+  readonly family: Family;
+  /** The bytes of the name or the prefix, as a latin1 string. */
+  readonly text: string;
+  readonly isPrefix: boolean;
+}
+
+export type Topics = readonly Topic[];
+
+/** Each batch of messages lists the active topics, so their number and length are limited. */
+export const FAMILY_TOPICS_MAX = 32;
+const TEXT_LENGTH_MAX = 200;
 const EVENT_PREFIX = '__key';
+const KEY_PREFIX = '__keyspace@';
+const EXPIRY_SUFFIX = '__:expired';
+/** The channels of expired keys, for every possible database number. */
+const EXPIRY_CHANNELS = Array.from({ length: 256 }, (_, database) => {
+  return Buffer.from(`__keyevent@${database}${EXPIRY_SUFFIX}`);
+});
 /** Client tracking sends its invalidations itself, and notices its own losses. */
 const INVALIDATION_CHANNEL = '__redis__:invalidate';
 
-export function findTopicsOf({ listening }: Listener): number {
-  if (listening === undefined) return 0;
-  let topics = listening.shardChannels.size > 0 ? TOPIC.messages : 0;
-  for (const channel of listening.channels) {
-    if (channel !== INVALIDATION_CHANNEL) topics |= topicOfChannel(channel);
+export const CHANNEL_SCOPES: readonly ChannelScope[] = ['channels', 'shardChannels'];
+
+export const NO_TOPICS: Topics = [];
+export const MESSAGE_TOPICS: Topics = [
+  { family: 'channels', text: '', isPrefix: true },
+  { family: 'shardChannels', text: '', isPrefix: true },
+];
+export const EXPIRY_TOPICS: Topics = [
+  { family: 'keys', text: KEY_PREFIX, isPrefix: true },
+  { family: 'expiries', text: '__keyevent@', isPrefix: true },
+];
+export const EVENT_TOPICS: Topics = [
+  ...EXPIRY_TOPICS,
+  { family: 'events', text: '__keyevent@', isPrefix: true },
+];
+export const ALL_TOPICS: Topics = [...MESSAGE_TOPICS, ...EVENT_TOPICS];
+
+export function topicOfChannel(scope: ChannelScope, name: string): Topic {
+  const family = familyOf(scope, name);
+  const isPrefix = name.length > TEXT_LENGTH_MAX;
+  return { family, text: isPrefix ? name.slice(0, TEXT_LENGTH_MAX) : name, isPrefix };
+}
+
+export function topicOfPrefix(scope: ChannelScope, prefix: string): Topic {
+  return { ...topicOfChannel(scope, prefix), isPrefix: true };
+}
+
+export function topicOfMessage({ channel, scope }: Message): Topic {
+  return topicOfChannel(scope, channel.toString('latin1'));
+}
+
+export function scopeOf({ family }: Topic): ChannelScope {
+  return family === 'shardChannels' ? family : 'channels';
+}
+
+/** Returns topics that also cover `added`. The result is `topics` itself if they already do. */
+export function addTopic(topics: Topics, added: Topic): Topics {
+  if (coversTopic(topics, added)) return topics;
+  const all = [...topics.filter((each) => !covers(added, each)), added];
+  const family = all.filter((each) => each.family === added.family);
+  if (family.length <= FAMILY_TOPICS_MAX) return all;
+  return [...all.filter((each) => each.family !== added.family), ...halve(family)];
+}
+
+export function addTopics(topics: Topics, added: Topics): Topics {
+  return added.reduce(addTopic, topics);
+}
+
+export function coversTopic(topics: Topics, topic: Topic): boolean {
+  return topics.some((each) => covers(each, topic));
+}
+
+/** Whether a message on one of the topics may be for a subscriber of this channel. */
+export function coversChannel(topics: Topics, scope: ChannelScope, name: string): boolean {
+  if (name === INVALIDATION_CHANNEL) return false;
+  return coversTopic(topics, { family: familyOf(scope, name), text: name, isPrefix: false });
+}
+
+/** Whether a pattern may match a channel of the topic. */
+export function mayMatch({ name, glob }: { name: Buffer; glob: Glob }, topic: Topic): boolean {
+  const { family, isPrefix, text } = topic;
+  if (family === 'shardChannels') return false;
+  if (!isPrefix) return glob.matches(Buffer.from(text, 'latin1'));
+  const literal = literalPrefix(name).toString('latin1');
+  if (literal.length === name.length) return coversChannel([topic], 'channels', literal);
+  if (!literal.startsWith(text) && !text.startsWith(literal)) return false;
+  if (family === 'channels') return !literal.startsWith(EVENT_PREFIX);
+  if (family === 'expiries') return EXPIRY_CHANNELS.some((channel) => glob.matches(channel));
+  return family === 'keys' || !name.toString('latin1').endsWith(EXPIRY_SUFFIX);
+}
+
+function familyOf(scope: ChannelScope, name: string): Family {
+  if (scope === 'shardChannels' || keyspaceOfEventChannel(name) === undefined) return scope;
+  if (name.startsWith(KEY_PREFIX)) return 'keys';
+  return name.endsWith(EXPIRY_SUFFIX) ? 'expiries' : 'events';
+}
+
+function covers(wide: Topic, narrow: Topic): boolean {
+  if (wide.family !== narrow.family) return false;
+  if (wide.isPrefix) return narrow.text.startsWith(wide.text);
+  return !narrow.isPrefix && narrow.text === wide.text;
+}
+
+/**
+ * Reduces the topics of one family to at most half as many. In sorted order, it merges the
+ * neighbors whose common prefix is at least as long as the median.
+ */
+function halve(topics: Topics): Topics {
+  const sorted = topics.toSorted((a, b) => (a.text < b.text ? -1 : 1));
+  const lengths = sorted.slice(1).map((each, at) => countCommon(sorted[at] as Topic, each));
+  const median = lengths.toSorted((a, b) => a - b)[(lengths.length >> 1) - 1] as number;
+  const merged = sorted.slice(0, 1);
+  for (const [at, length] of lengths.entries()) {
+    if (length < median) merged.push(sorted[at + 1] as Topic);
+    else {
+      const { family, text } = merged.pop() as Topic;
+      merged.push({ family, text: text.slice(0, length), isPrefix: true });
+    }
   }
-  for (const pattern of listening.patterns) topics |= topicsOfPattern(pattern);
-  return topics;
+  return merged;
 }
 
-function topicOfChannel(channel: string): number {
-  return keyspaceOfEventChannel(channel) === undefined ? TOPIC.messages : TOPIC.events;
-}
-
-function topicsOfPattern(pattern: string): number {
-  if (pattern.startsWith(EVENT_PREFIX)) return TOPIC.events;
-  const [literal = ''] = pattern.split(/[*?[\\]/, 1);
-  return EVENT_PREFIX.startsWith(literal) ? ALL_TOPICS : TOPIC.messages;
+/** Returns the length of the common prefix of two topics. */
+function countCommon({ text }: Topic, other: Topic): number {
+  let length = 0;
+  while (length < text.length && text[length] === other.text[length]) length++;
+  return length;
 }

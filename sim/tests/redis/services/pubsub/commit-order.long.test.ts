@@ -4,6 +4,7 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { DEFAULT_KEYSPACE } from '../../../../../src/dynamo/protocol/keyspace.ts';
+import { COMMAND_WAIT_MS } from '../../../../../src/redis/services/pubsub/open-commands.ts';
 import { type RedisClient, ReplyError, type Word } from '../../../../cluster/redis-client.ts';
 import type { RedisClusterOptions } from '../../../../cluster/redis-cluster.ts';
 import { defineKeyspace } from '../../../../scenarios/test-order-scenario.ts';
@@ -231,23 +232,36 @@ test('the order holds while the leader stops and slots move', async () => {
   for (const texts of await collect(s, subscribers)) deepEqual(texts, countUpTo(count));
 });
 
-test('a slow script with an undeclared key is awaited for a second', async () => {
-  for (const delayMs of [300, 1_500]) {
-    const s = await start(3, { requestMs: 5_000 });
+test('a slow script with an undeclared key is awaited, up to a limit', async () => {
+  for (const delayMs of [2_000, COMMAND_WAIT_MS + 500]) {
+    const s = await start(3);
     const subscriber = await s.connect('n3', 'SUBSCRIBE news');
     await s.send('n2', 'EVAL', COUNT_UNDECLARED, 1, 'own', 'shared');
     await s.world.runFor(DELIVERY_MS);
-    s.world.network.setLink('n1', 'n2', { delayMsMin: delayMs });
+    delayNextOutcome(s, 'n2', delayMs);
     void s.cluster.connect('n2').send('EVAL', COUNT_UNDECLARED, 1, 'own', 'shared');
     await s.world.runFor(30);
     equal(await s.send('n3', 'EVAL', COUNT_UNDECLARED, 1, 'other', 'shared'), 3);
-    await s.world.runFor(3_000);
+    await s.world.runFor(2 * COMMAND_WAIT_MS);
     deepEqual(
       [subscriber.isClosed, subscriber.pushes.map((push) => push.at(-1))],
-      delayMs < 1_000 ? [false, ['1', '2', '3']] : [true, ['1', '3']],
+      delayMs < COMMAND_WAIT_MS ? [false, ['1', '2', '3']] : [true, ['1', '3']],
     );
   }
 });
+
+/** Lets a node learn the outcome of its next transaction late. */
+function delayNextOutcome({ cluster, world }: QueueScenario, node: string, delayMs: number): void {
+  const transactions = cluster.node(node)?.transactions;
+  ok(transactions !== undefined);
+  const submit = transactions.submit.bind(transactions);
+  transactions.submit = (request) => {
+    transactions.submit = submit;
+    const onOutcome = request.onOutcome.bind(request);
+    request.onOutcome = (outcome) => void world.sleep(delayMs).then(() => onOutcome(outcome));
+    submit(request);
+  };
+}
 
 test('a message that has arrived precedes the confirmation of an UNSUBSCRIBE', async () => {
   const s = await start(3);

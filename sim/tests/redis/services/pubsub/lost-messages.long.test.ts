@@ -339,3 +339,92 @@ for (const separation of ['frozen', 'cut off']) {
     });
   }
 }
+
+/** Subscribes on n3, and returns a function that lists the commands of the closed connections. */
+async function subscribeEach(s: RedisScenario, commands: readonly string[]) {
+  const subscribers: RedisClient[] = [];
+  for (const command of commands) subscribers.push(await s.connect('n3', command));
+  return () => commands.filter((_, index) => subscribers[index]?.isClosed);
+}
+
+test('a node that dies disconnects only the subscribers of the channels that it used', async () => {
+  const s = await RedisScenario.begin({ server: { notifyKeyspaceEvents: 'KEA' } });
+  const affected = [
+    ...['SUBSCRIBE lock:7', 'PSUBSCRIBE l*7', 'SUBSCRIBE room:any', 'SSUBSCRIBE orders'],
+    ...['SUBSCRIBE __keyspace@0__:user:77', 'SUBSCRIBE __keyevent@0__:set'],
+  ];
+  const listClosed = await subscribeEach(s, [
+    ...affected,
+    ...['SUBSCRIBE lock:8', 'PSUBSCRIBE chat*', 'SUBSCRIBE orders', 'SSUBSCRIBE lock:7'],
+    ...['SUBSCRIBE __keyspace@0__:config', 'PSUBSCRIBE __keyspace@1__:*'],
+    'PSUBSCRIBE __keyevent@*__:expired',
+  ]);
+  const script = `redis.call('PUBLISH', 'lock:' .. ARGV[1], 1)
+    redis.call('PUBLISH', 'room:' .. redis.call('STRLEN', KEYS[1]), 1)`;
+  await s.send('n2', 'DEL', 'user:0');
+  await s.send('n2', 'EVAL_RO', script, 1, 'user:0', 7);
+  const writes = countUpTo(100).map((id) => ['SET', `user:${id}`, 1]);
+  const transaction = [['MULTI'], ['INCR', 'user:1'], ['SPUBLISH', 'orders', 1], ['EXEC']];
+  await s.world.settle(s.cluster.connect('n2').sendTogether([...writes, ...transaction]));
+  await s.world.runFor(20);
+  s.cluster.crash('n2');
+  await s.world.runFor(RECOVERY_MS);
+  deepEqual(listClosed(), affected);
+});
+
+test('a publishing node that stays frozen counts as dead', async () => {
+  const s = await RedisScenario.begin();
+  const listClosed = await subscribeEach(s, ['SUBSCRIBE news', 'SUBSCRIBE chat']);
+  keepCounting(s, 'n2');
+  await s.world.runFor(1_000);
+  s.world.node('n2').pause();
+  await s.world.runFor(RECOVERY_MS);
+  deepEqual(listClosed(), ['SUBSCRIBE news']);
+});
+
+test('a backlog that overflows disconnects only the subscribers of its channels', async () => {
+  const s = await RedisScenario.begin();
+  const listClosed = await subscribeEach(s, ['SUBSCRIBE news', 'SUBSCRIBE chat']);
+  s.world.node('n3').pause();
+  await s.world.runUntil(() => !s.cluster.wouldSendTo('n1', 'n3'));
+  for (const letter of 'abc')
+    await s.send('n1', 'PUBLISH', 'news', letter.repeat(BACKLOG_BYTES_MAX / 2));
+  s.world.node('n3').resume();
+  await s.world.runFor(RECOVERY_MS);
+  deepEqual(listClosed(), ['SUBSCRIBE news']);
+});
+
+test('an overtaken transaction disconnects the subscribers of all its channels only', async () => {
+  const s = await RedisScenario.begin();
+  const script = `${COUNT.replace('return n', '')} redis.call('PUBLISH', 'second', n)`;
+  await s.send('n1', 'EVAL', script, 1, 'counter');
+  await s.send('n2', 'EVAL', script, 1, 'counter');
+  await s.world.runFor(2_000);
+  const listClosed = await subscribeEach(s, [
+    'SUBSCRIBE news',
+    'SUBSCRIBE second',
+    'SUBSCRIBE chat',
+  ]);
+  await s.world.runFor(100);
+  // The script is committed, but n2 freezes before n3 hears of it.
+  s.world.network.cut('n2', 'n3');
+  equal(await s.send('n2', 'EVAL', script, 1, 'counter'), null);
+  s.world.node('n2').pause();
+  await s.send('n1', 'EVAL', script, 1, 'counter');
+  await s.world.runFor(3_000);
+  deepEqual(listClosed(), []);
+  s.world.network.healAll();
+  s.world.node('n2').resume();
+  await s.world.runFor(RECOVERY_MS);
+  deepEqual(listClosed(), ['SUBSCRIBE news', 'SUBSCRIBE second']);
+});
+
+test('a cluster of the previous release tells only events from messages', async () => {
+  const s = await RedisScenario.begin({ release: 5 });
+  const listClosed = await subscribeEach(s, ['SUBSCRIBE news', 'PSUBSCRIBE __keyspace@*']);
+  await s.send('n2', 'EVAL', COUNT, 1, 'counter');
+  await s.world.runFor(20);
+  s.cluster.crash('n2');
+  await s.world.runFor(RECOVERY_MS);
+  deepEqual(listClosed(), ['SUBSCRIBE news']);
+});

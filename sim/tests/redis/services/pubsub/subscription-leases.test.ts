@@ -43,7 +43,7 @@ test('messages and events go only to the nodes with a matching subscription', as
     deepEqual(await findRecipients(s, 'news', 'PUBLISH news text'), ['n2']);
     deepEqual(await findRecipients(s, 'news', 'SPUBLISH news text'), ['n3']);
     deepEqual(await findRecipients(s, 'other', 'PUBLISH other text'), []);
-    deepEqual(await findRecipients(s, '__keyevent', 'SET key value'), ['n3']);
+    deepEqual(await findRecipients(s, '__keyevent@0__:set', 'SET key value'), ['n3']);
     await s.world.runFor(LEASE_MS / 10);
   }
   equal(listener.pushes.length, 40);
