@@ -115,3 +115,39 @@ test('after any history, a message reaches its subscribers and all quota is rele
     }),
   );
 });
+
+const ROOMY = { count: 100, bytes: 1_000 };
+const numbered = (format: string, count: number) => {
+  return Array.from({ length: count }, (_, index) => format.replace('#', String(index)));
+};
+/** For each limit of a node, a value that nine names of the format `*#*` reach. */
+const NODE_LIMITS: Readonly<Record<string, Partial<SubscriptionLimits>>> = {
+  subscriptions: { node: { ...ROOMY, count: 9 } },
+  bytes: { node: { ...ROOMY, bytes: 27 } },
+  patterns: { patterns: { ...ROOMY, count: 9 } },
+  'bytes of patterns': { patterns: { ...ROOMY, bytes: 27 } },
+  'work of patterns': { stepsPerByteMax: 9 },
+};
+
+for (const [name, limit] of Object.entries(NODE_LIMITS)) {
+  test(`the client with the most ${name} is refused, and makes room for a small client`, () => {
+    const roomy = { connection: ROOMY, node: ROOMY, patterns: ROOMY, stepsPerByteMax: 100 };
+    const channels = new Channels({ ...roomy, ...limit });
+    channels.evict = (listener) => channels.leaveAll(listener);
+    const listeners = [newListener(), newListener(), newListener()] as const;
+    const [medium, large, small] = listeners;
+    const names = buffers(numbered('*#*', 10));
+    channels.joinAll(medium, 'patterns', names.slice(0, 3));
+    channels.joinAll(large, 'patterns', names.slice(3, 9));
+    for (const listener of [medium, large]) {
+      throws(() => channels.joinAll(listener, 'patterns', names.slice(9)), {
+        code: 'VALUE_TOO_LARGE',
+      });
+    }
+    channels.joinAll(small, 'patterns', names.slice(9));
+    deepEqual(
+      listeners.map((listener) => countOf(listener, 'patterns')),
+      [3, 0, 1],
+    );
+  });
+}

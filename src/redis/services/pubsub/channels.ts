@@ -3,7 +3,11 @@
 //
 // A message is compared with every pattern, and neither a message from another node nor a keyspace
 // event can be rejected. So the work per message is bounded at the time a pattern is subscribed to.
+//
+// When a limit of the node is reached, the connection that uses the most of it bears the cost: it
+// is refused, or disconnected to make room for a connection that uses less than half as much.
 
+import { assert } from '../../../base/assert.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import { type Glob, parseClientGlob } from '../../../base/glob.ts';
 import { keyspaceOfEventChannel } from '../../commands/keyspace-events.ts';
@@ -25,6 +29,21 @@ interface Usage {
   bytes: number;
 }
 
+/** What a listener uses of each limit of the node. Shared patterns count for each subscriber. */
+interface ListenerUsage {
+  readonly subscriptions: Usage;
+  readonly patterns: Usage;
+  stepsPerByte: number;
+}
+
+/** A limit of the node that leaves no room for a new subscription. */
+interface Shortage {
+  readonly error: KvorumError;
+  /** How much of the limit the subscription needs. */
+  readonly needed: number;
+  measure(usage: ListenerUsage): number;
+}
+
 export interface SubscriptionLimits {
   readonly connection: Readonly<Usage>;
   readonly node: Readonly<Usage>;
@@ -41,14 +60,14 @@ const SUBSCRIPTION_OVERHEAD_BYTES = 160;
 export const CHANNEL_BYTES_MAX = 17 * 1024;
 
 export const DEFAULT_SUBSCRIPTION_LIMITS: SubscriptionLimits = {
-  connection: { count: 100_000, bytes: 8 * MIB },
+  connection: { count: 250_000, bytes: 16 * MIB },
   // All names must fit into the single frame in which another node receives them for PUBSUB
   // CHANNELS.
   node: {
     count: Math.floor(
       fitToHeap(500_000 * SUBSCRIPTION_OVERHEAD_BYTES) / SUBSCRIPTION_OVERHEAD_BYTES,
     ),
-    bytes: 16 * MIB,
+    bytes: 22 * MIB,
   },
   // The pattern limit: matching a message against this many patterns takes a millisecond or two.
   patterns: { count: 25_000, bytes: MIB },
@@ -73,6 +92,8 @@ export class Channels {
   onSummaryChange: (() => void) | undefined;
   /** Called after the first subscription of this node, and after the end of its last. */
   onListeningChange: ((isListening: boolean) => void) | undefined;
+  /** Must remove all subscriptions of a listener. Without it, no listener makes room for others. */
+  evict: ((listener: Listener) => void) | undefined;
   readonly #limits: SubscriptionLimits;
   readonly #subscribers: Readonly<Record<Scope, Map<string, Subscribers>>> = {
     channels: new Map(),
@@ -84,7 +105,7 @@ export class Channels {
   /**
    * The usage of each listener. Invariant: every count is above 0, and they add up to `#nodeUsage`.
    */
-  readonly #usages = new Map<Listener, Usage>();
+  readonly #usages = new Map<Listener, ListenerUsage>();
   readonly #nodeUsage: Usage = { count: 0, bytes: 0 };
   readonly #patternUsage: Usage = { count: 0, bytes: 0 };
   #stepsPerByte = 0;
@@ -113,24 +134,26 @@ export class Channels {
 
   /**
    * Subscribes and returns whether the subscription is new. Throws VALUE_TOO_LARGE without changing
-   * anything.
+   * the listener's subscriptions.
    */
   join(listener: Listener, scope: Scope, name: Buffer): boolean {
     checkChannelName(name);
     const key = name.toString('latin1');
     if (listener.listening?.[scope].has(key)) return false;
-    const usage = this.#usages.get(listener) ?? { count: 0, bytes: 0 };
-    checkRoom(usage, key, this.#limits.connection, 'subscriptions of a connection');
-    checkRoom(this.#nodeUsage, key, this.#limits.node, 'subscriptions on a node');
+    const usage = this.#usages.get(listener) ?? createUsage();
+    const own = findShortage(usage.subscriptions, key, this.#limits.connection);
+    if (own !== undefined) throw refuse(this.#limits.connection, 'subscriptions of a connection');
+    const pattern = scope === 'patterns' ? (this.#patterns.get(key) ?? compile(key)) : undefined;
+    this.#makeRoom(usage, key, pattern);
     const subscribers = this.#subscribers[scope].get(key);
-    if (subscribers === undefined && scope === 'patterns') this.#addPattern(key);
+    if (subscribers === undefined && pattern !== undefined) this.#addPattern(pattern);
     if (subscribers instanceof Set) subscribers.add(listener);
     else
       this.#subscribers[scope].set(key, subscribers ? new Set([subscribers, listener]) : listener);
     listener.listening ??= { channels: new Set(), patterns: new Set(), shardChannels: new Set() };
     listener.listening[scope].add(key);
     this.#usages.set(listener, usage);
-    account(usage, key, 1);
+    accountListener(usage, { key, pattern }, 1);
     account(this.#nodeUsage, key, 1);
     if (this.#nodeUsage.count === 1) this.onListeningChange?.(true);
     this.#updateSummary(scope, key, { change: 1, count: this.#countByKey(scope, key) });
@@ -253,37 +276,100 @@ export class Channels {
     return all.length;
   }
 
-  #addPattern(key: string): void {
-    checkRoom(this.#patternUsage, key, this.#limits.patterns, 'distinct patterns on a node');
-    const name = Buffer.from(key, 'latin1');
-    const glob = parseClientGlob(name);
-    const { stepsPerByteMax } = this.#limits;
-    if (this.#stepsPerByte + glob.stepsPerByte > stepsPerByteMax) {
-      const what = `a node accepts at most ${stepsPerByteMax} patterns with text between two stars`;
-      const fix = 'Nothing was subscribed to. Use patterns with a single star.';
-      throw new KvorumError('VALUE_TOO_LARGE', `${what}, and fewer if that text is long`, fix);
+  /** Evicts the listeners that use the most, until a subscription fits. Throws VALUE_TOO_LARGE. */
+  #makeRoom(own: ListenerUsage, key: string, pattern: Pattern | undefined): void {
+    for (;;) {
+      const shortage = this.#findNodeShortage(key, pattern);
+      if (shortage === undefined) return;
+      const { error, measure, needed } = shortage;
+      // The margin keeps clients of a similar size from evicting each other in turn.
+      let most = 2 * (measure(own) + needed);
+      let largest: Listener | undefined;
+      for (const [listener, usage] of this.#usages) {
+        if (measure(usage) <= most) continue;
+        most = measure(usage);
+        largest = listener;
+      }
+      if (largest === undefined || this.evict === undefined) throw error;
+      this.evict(largest);
+      assert(!this.#usages.has(largest), 'an evicted listener has no subscriptions');
     }
-    this.#patterns.set(key, { key, name, glob });
-    this.#stepsPerByte += glob.stepsPerByte;
-    account(this.#patternUsage, key, 1);
+  }
+
+  #findNodeShortage(key: string, pattern: Pattern | undefined): Shortage | undefined {
+    const { node, patterns, stepsPerByteMax } = this.#limits;
+    const unit = findShortage(this.#nodeUsage, key, node);
+    if (unit !== undefined) {
+      const error = refuse(node, 'subscriptions on a node');
+      return { error, needed: sizeOf(key)[unit], measure: (usage) => usage.subscriptions[unit] };
+    }
+    if (pattern === undefined || this.#patterns.has(key)) return undefined;
+    const patternUnit = findShortage(this.#patternUsage, key, patterns);
+    if (patternUnit !== undefined) {
+      const error = refuse(patterns, 'distinct patterns on a node');
+      const needed = sizeOf(key)[patternUnit];
+      return { error, needed, measure: (usage) => usage.patterns[patternUnit] };
+    }
+    const needed = pattern.glob.stepsPerByte;
+    if (this.#stepsPerByte + needed <= stepsPerByteMax) return undefined;
+    const what = `a node accepts at most ${stepsPerByteMax} patterns with text between two stars`;
+    const fix = 'Nothing was subscribed to. Use patterns with a single star.';
+    const error = new KvorumError(
+      'VALUE_TOO_LARGE',
+      `${what}, and fewer if that text is long`,
+      fix,
+    );
+    return { error, needed, measure: (usage) => usage.stepsPerByte };
+  }
+
+  #addPattern(pattern: Pattern): void {
+    this.#patterns.set(pattern.key, pattern);
+    this.#stepsPerByte += pattern.glob.stepsPerByte;
+    account(this.#patternUsage, pattern.key, 1);
   }
 
   #leave(listener: Listener, scope: Scope, key: string): void {
     if (!listener.listening?.[scope].delete(key)) return;
-    const usage = this.#usages.get(listener) as Usage;
-    account(usage, key, -1);
+    const usage = this.#usages.get(listener) as ListenerUsage;
+    const pattern = scope === 'patterns' ? this.#patterns.get(key) : undefined;
+    accountListener(usage, { key, pattern }, -1);
     account(this.#nodeUsage, key, -1);
     if (this.isEmpty) this.onListeningChange?.(false);
     this.#updateSummary(scope, key, { change: -1, count: this.#countByKey(scope, key) - 1 });
-    if (usage.count === 0) this.#usages.delete(listener);
+    if (usage.subscriptions.count === 0) this.#usages.delete(listener);
     const subscribers = this.#subscribers[scope].get(key);
     if (subscribers instanceof Set && subscribers.delete(listener) && subscribers.size > 0) return;
     this.#subscribers[scope].delete(key);
-    if (scope !== 'patterns') return;
-    this.#stepsPerByte -= (this.#patterns.get(key) as Pattern).glob.stepsPerByte;
+    if (pattern === undefined) return;
+    this.#stepsPerByte -= pattern.glob.stepsPerByte;
     this.#patterns.delete(key);
     account(this.#patternUsage, key, -1);
   }
+}
+
+function compile(key: string): Pattern {
+  const name = Buffer.from(key, 'latin1');
+  return { key, name, glob: parseClientGlob(name) };
+}
+
+function createUsage(): ListenerUsage {
+  const createEmpty = () => ({ count: 0, bytes: 0 });
+  return { subscriptions: createEmpty(), patterns: createEmpty(), stepsPerByte: 0 };
+}
+
+function sizeOf(key: string): Usage {
+  return { count: 1, bytes: key.length };
+}
+
+function accountListener(
+  usage: ListenerUsage,
+  { key, pattern }: { key: string; pattern: Pattern | undefined },
+  sign: 1 | -1,
+): void {
+  account(usage.subscriptions, key, sign);
+  if (pattern === undefined) return;
+  account(usage.patterns, key, sign);
+  usage.stepsPerByte += sign * pattern.glob.stepsPerByte;
 }
 
 function account(usage: Usage, key: string, sign: 1 | -1): void {
@@ -291,11 +377,16 @@ function account(usage: Usage, key: string, sign: 1 | -1): void {
   usage.bytes += sign * key.length;
 }
 
-function checkRoom(usage: Usage, key: string, limit: Readonly<Usage>, what: string): void {
-  if (usage.count < limit.count && usage.bytes + key.length <= limit.bytes) return;
+/** Returns the part of the limit that leaves no room for a further name. */
+function findShortage(usage: Usage, key: string, limit: Readonly<Usage>): keyof Usage | undefined {
+  if (usage.count >= limit.count) return 'count';
+  return usage.bytes + key.length > limit.bytes ? 'bytes' : undefined;
+}
+
+function refuse(limit: Readonly<Usage>, what: string): KvorumError {
   const message = `the ${what} are limited to ${limit.count}, with ${limit.bytes} bytes of names`;
   const fix = 'Nothing was subscribed to. Unsubscribe first, or use another node.';
-  throw new KvorumError('VALUE_TOO_LARGE', message, fix);
+  return new KvorumError('VALUE_TOO_LARGE', message, fix);
 }
 
 /** Throws VALUE_TOO_LARGE if the name of a channel or a pattern is too long. */

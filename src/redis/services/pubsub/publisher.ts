@@ -69,6 +69,11 @@ export class Publisher {
     });
     remoteSubscribers.onRevocation = (node) => this.#announceTopics(this.#streamTo(node));
     const disconnect = (listener: Listener) => dependencies.disconnectSubscriber(listener);
+    channels.evict = (listener) => {
+      const why = 'it has the most subscriptions, and another client needs room';
+      log.warn('subscribers disconnected', { count: 1, why });
+      disconnect(listener);
+    };
     this.inbox = new Inbox({ channels, clock, detours, disconnect, log, openCommands, servers });
     this.openCommands = openCommands;
     this.#dependencies = dependencies;
