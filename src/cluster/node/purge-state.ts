@@ -58,9 +58,29 @@ export async function loadPurgeState(context: BaseContext): Promise<PurgeState> 
     else if (record.kind === 'flag') dead.load(record, record.sinceMs);
     else watermarks.loadKeyspace(record.keyspace, record.watermark);
   }
+  for (const at of listSlotsWithLostFlags(context, unreadable)) {
+    if (dead.at(at) === undefined) dead.load(at, context.clock.wallMs());
+    fieldExpirer.loadFlag(at);
+  }
   const expiring = new ExpiringKeys(context, dead);
   const liveIndex = new LiveIndex(context);
   return { watermarks, dead, liveIndex, expiring, ...owners, unreadable };
+}
+
+/**
+ * Lists the slots with keys whose flags a damaged file may have held. Any of these keys may expire,
+ * so the slots count as flagged, and the repair of the file stores their flags again.
+ */
+function* listSlotsWithLostFlags(
+  { engine, view }: BaseContext,
+  unreadable: ReadonlySet<Slot>,
+): Generator<SlotAt, void> {
+  for (const slot of unreadable.union(engine.damagedSlots(PURGE_KEYSPACE))) {
+    if (engine.countOf(PURGE_KEYSPACE, slot) <= 0) continue;
+    for (const { number: keyspace } of view.keyspaces) {
+      if (engine.countOf(keyspace, slot) > 0) yield { keyspace, slot };
+    }
+  }
 }
 
 /**

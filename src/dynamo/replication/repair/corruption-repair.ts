@@ -206,7 +206,7 @@ export class CorruptionRepairer {
 
   /** Takes step 4 for slots that the other replicas can restore. Returns how many it repaired. */
   async #keepConfirmed(keyspace: Keyspace, slots: readonly Slot[], checked: KnownDamage) {
-    const { engine, expiring, rebuild, syncPoints, view, watermarks } = this.#context;
+    const { engine, rebuild, syncPoints, view, watermarks } = this.#context;
     // Entries of a file that was found later may be newer than the renewal of the actor.
     const damage = await engine.damage.list();
     if (!damage.files.isSubsetOf(checked.files)) return 0;
@@ -239,7 +239,6 @@ export class CorruptionRepairer {
       const corrections = kept.flatMap((survey) => survey.corrections());
       this.#abandon(damage, keyspace, keptSlots, corrections);
       syncPoints.forget(keyspace.number, SlotSet.of(keptSlots));
-      expiring.recount(keyspace.number);
       repaired = kept.length;
       this.counters.slotsDropped += repaired;
     });
@@ -288,8 +287,11 @@ export class CorruptionRepairer {
     changes?: readonly Change[],
   ): void {
     if (slots.length === 0 || this.#isClosed) return;
-    this.#context.engine.damage.abandon(damage, keyspace.number, slots, changes);
+    const { engine, expiring, fieldExpirer } = this.#context;
+    engine.damage.abandon(damage, keyspace.number, slots, changes);
+    expiring.noteRepaired(keyspace.number, slots);
     for (const slot of slots) {
+      fieldExpirer.rescan({ keyspace: keyspace.number, slot });
       this.#incomplete.delete(nameOf(keyspace, slot));
       this.#toDrop.delete(nameOf(keyspace, slot));
     }

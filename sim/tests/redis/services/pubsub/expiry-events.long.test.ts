@@ -14,7 +14,7 @@ const HOME = 'n3';
 const TTL_MS = 230;
 const SESSION_MS = 1_500;
 const KEYS_PER_PATTERN = 2;
-const SETTLED_MS_MAX = 60_000;
+const SETTLED_MS_MAX = 20_000;
 
 /** Uses a key once more, and returns the events that this causes. */
 type Pattern = (client: RedisClient, key: string) => Promise<string[]>;
@@ -122,6 +122,12 @@ async function pause({ world }: QueueScenario, node: string, ms: number): Promis
   await world.runFor(1_000);
 }
 
+async function fillDisk({ cluster, world }: QueueScenario, node: string): Promise<void> {
+  const { directory } = world.node(node);
+  directory.setCapacity(directory.usedBytes());
+  await world.pollUntil(() => cluster.node(node)?.metrics().engine.state !== 'open', 30_000);
+}
+
 async function awaitMoves({ cluster, world }: QueueScenario): Promise<void> {
   const isSettled = () => {
     const { layouts, members } = cluster.topology;
@@ -132,11 +138,12 @@ async function awaitMoves({ cluster, world }: QueueScenario): Promise<void> {
 }
 
 const ROUTINES: Record<string, Routine> = {
-  'nothing happens': { run: (s) => s.world.runFor(4_000) },
+  'nothing happens': { run: (s) => s.world.runFor(2_000) },
   'the keyspace is linearizable': {
     keyspaces: [{ ...DEFAULT_KEYSPACE, isLinearizable: true, isSloppy: false }],
     run: (s) => s.world.runFor(2_000),
   },
+  'the cluster runs the previous release': { release: 5, run: (s) => s.world.runFor(2_000) },
   "the leader's clock is behind": {
     async run({ world }) {
       world.node('n1').quartz.jump(-2_000);
@@ -161,13 +168,11 @@ const ROUTINES: Record<string, Routine> = {
     },
   },
   'a disk is full': {
-    async run({ cluster, world }) {
-      const { directory } = world.node('n1');
-      directory.setCapacity(directory.usedBytes());
-      await world.runUntil(() => cluster.node('n1')?.metrics().engine.state !== 'open');
-      await world.runFor(3_000);
-      directory.setCapacity(undefined);
-      await world.runFor(2_000);
+    async run(s) {
+      await fillDisk(s, 'n1');
+      await s.world.runFor(3_000);
+      s.world.node('n1').directory.setCapacity(undefined);
+      await s.world.runFor(2_000);
     },
   },
   'a node joins': {
@@ -197,3 +202,13 @@ for (const [name, { run, size = 3, ...options }] of Object.entries(ROUTINES)) {
     await workload.check();
   });
 }
+
+test('fields expire on time although their first primary has missed them', async () => {
+  const s = await QueueScenario.start(3, { server: { notifyKeyspaceEvents: 'Eh' } });
+  const subscriber = await s.connect(HOME, 'SUBSCRIBE __keyevent@0__:hexpired');
+  await fillDisk(s, 'n2');
+  const keys = Array.from({ length: 20 }, (_, at) => `hash:${at}`);
+  for (const key of keys) await s.run(HOME, `HSETEX ${key} PX 500 FIELDS 1 name value`);
+  await s.world.runFor(2_500);
+  deepEqual(subscriber.pushes.map((push) => push[2]).sort(), keys.sort());
+});

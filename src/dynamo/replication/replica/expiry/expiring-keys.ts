@@ -152,6 +152,14 @@ export class ExpiringKeys {
     for (const slot of this.#dead.allIn(keyspace)) this.#uncounted.add(numberOf(slot));
   }
 
+  /** Looks for the expiring keys that a damaged file has kept from being counted and reported. */
+  noteRepaired(keyspace: KeyspaceNumber, slots: readonly Slot[]): void {
+    for (const slot of slots) {
+      if (this.#dead.at({ keyspace, slot })) this.ended.noteUnindexed({ keyspace, slot }, 0);
+    }
+    this.recount(keyspace);
+  }
+
   /**
    * Moves the counts to the current topology. Only a keyspace whose slots are grouped differently
    * than `before` is counted again.
@@ -271,7 +279,7 @@ export class ExpiringKeys {
       try {
         await this.#countPortion(number);
       } catch (error) {
-        // Unreadable keys are not counted now. They are counted when a repair rewrites them.
+        // Unreadable keys are not counted now. They are counted after their repair.
         if (!(error instanceof KvorumError)) throw error;
         this.#endCount(number);
       }

@@ -6,7 +6,9 @@ import { nodeClock } from '../../../../base/host/node-clock.ts';
 import type { KeyspaceNumber, Slot } from '../../../../base/ids.ts';
 import type { Engine, Entry } from '../../../../parts/storage/engine.ts';
 import { actorOf } from '../../../causality/dot.ts';
+import { fromMillis } from '../../../causality/hybrid-clock.ts';
 import { encodeObject } from '../../../causality/object-format.ts';
+import { LOG } from '../../../causality/position.ts';
 import { EMPTY_OBJECT } from '../../../causality/siblings.ts';
 import type { StoredObject } from '../../../causality/stored-object.ts';
 import type { ClusterView } from '../../../protocol/cluster-view.ts';
@@ -25,6 +27,8 @@ class FakeNode {
   nowMs = START_MS;
   readonly stored = new Map<string, StoredObject>();
   readonly reported: string[] = [];
+  /** Whether the node has logged an entry for the keys, and not applied it yet. */
+  isMarked = false;
   readonly ended: ExpiryNotifier;
   #later: (() => void)[] = [];
 
@@ -33,7 +37,7 @@ class FakeNode {
       ...nodeClock(),
       monotonicMs: () => this.nowMs,
       after: (_: number, run: () => void) => {
-        this.#later = [run];
+        this.#later.push(run);
         return { cancel: () => undefined };
       },
     };
@@ -61,7 +65,7 @@ class FakeNode {
       view,
     });
     this.ended = new ExpiryNotifier(context, dead as unknown as DeadSlots);
-    const replica = { marks: { isMarked: () => false }, expiryMarks: { has: () => false } };
+    const replica = { marks: { isMarked: () => this.isMarked }, expiryMarks: { has: () => false } };
     this.ended.start(replica, { isRebuilding: () => false });
   }
 
@@ -84,12 +88,14 @@ class FakeNode {
   }
 }
 
-function objectOf(expiresAt: number): StoredObject {
-  const dot = { actor: actorOf(1, 1), counter: 1 };
+/** Returns the result of a plain write, or of a write that a leader has made at `loggedMs`. */
+function objectOf(expiresAt: number, loggedMs?: number): StoredObject {
+  const dot = { actor: loggedMs === undefined ? actorOf(1, 1) : LOG, counter: 1 };
+  const time = fromMillis(loggedMs ?? START_MS);
   const value = Buffer.from('v');
   return {
     context: [dot],
-    siblings: [{ dot, time: START_MS * 2048, expiresAt, isTombstone: false, value }],
+    siblings: [{ dot, time, expiresAt, isTombstone: false, value }],
   };
 }
 
@@ -158,4 +164,39 @@ test('a key counts as published only when its slot has been read', async () => {
   deepEqual(node.ended.publishedUntilMs, START_MS + 49);
   await node.runCheck(() => deepEqual(node.ended.publishedUntilMs, START_MS + 49));
   deepEqual([node.reported, node.ended.publishedUntilMs], [['{a}1'], Number.POSITIVE_INFINITY]);
+});
+
+const END_MS = START_MS + 50;
+const LATE_ENTRIES: [what: string, object: StoredObject, reports: string[]][] = [
+  ['extends the life of the key', objectOf(END_MS + 60_000, END_MS - 1), []],
+  ['keeps the expiry', objectOf(END_MS, END_MS - 1), ['{a}1']],
+  ['creates the key again', objectOf(0, END_MS), ['{a}1']],
+];
+
+for (const [what, object, reports] of LATE_ENTRIES) {
+  test(`an expiry waits for an unapplied entry that ${what}`, async () => {
+    const node = new FakeNode();
+    node.start();
+    node.put(KEYS[0] as Buffer, objectOf(END_MS));
+    node.isMarked = true;
+    node.nowMs += 1_000;
+    await node.runCheck();
+    deepEqual(node.reported, []);
+    node.put(KEYS[0] as Buffer, object);
+    node.isMarked = false;
+    await node.runCheck();
+    deepEqual(node.reported, reports);
+  });
+}
+
+test('a copy that arrives after its expiry is reported unless that is long ago', async () => {
+  const node = new FakeNode();
+  node.start();
+  node.put(KEYS[0] as Buffer, objectOf(START_MS + 3_600_000));
+  node.nowMs += 60_000;
+  await node.runCheck();
+  node.put(KEYS[1] as Buffer, objectOf(START_MS + 1_000));
+  node.put(KEYS[2] as Buffer, objectOf(node.nowMs - 1_000));
+  await node.runCheck();
+  deepEqual(node.reported, ['{a}3']);
 });

@@ -244,7 +244,7 @@ export class ExpiryNotifier {
     return millisOf(latest.time) < timeMs;
   }
 
-  /** Records that a slot has received keys in a table, of which the first dies at `fromMs`. */
+  /** Records that a slot has keys that note() has not seen, of which the first dies at `fromMs`. */
   noteUnindexed(at: SlotAt, fromMs: number): void {
     if (!this.#isOn) return;
     this.#watch(at, fromMs, this.#context.view.wallMs());

@@ -93,7 +93,7 @@ export class ExpirySchedule {
     try {
       return await scanClientKeys(engine, range, limits);
     } catch (error) {
-      // The keys of a corrupt file are noted again when a repair rewrites them.
+      // The slot is scanned again after its repair.
       if (!isCorruption(error)) throw error;
       return await scanClientKeys(engine, range, { ...limits, skipsCorrupt: true });
     }

@@ -1,6 +1,6 @@
 // Finds the hashes whose fields are due, and has the leader expire and free those fields
 // (expire-fields.ts). The first live primary of a slot does this. The other replicas keep the same
-// schedule, so that they can take over at once.
+// schedule, and ask the leader for a hash that stays due, which that primary may lack.
 //
 // Each write of a head with expiring fields puts its key and its next time into the index of its
 // slot. The index is bounded, and empty after a start. So the engine stores a flag for each slot
@@ -70,8 +70,12 @@ export class FieldExpirer {
 
   /** Takes note of an entry of the purge keyspace, if it is a flag. */
   load({ key, slot }: Entry): void {
-    if (key[0] !== FLAG) return;
-    this.#flag({ keyspace: key[1] as KeyspaceNumber, slot }).index.unindexedFromMs = 0;
+    if (key[0] === FLAG) this.loadFlag({ keyspace: key[1] as KeyspaceNumber, slot });
+  }
+
+  /** Takes note of a slot that was flagged before the start. */
+  loadFlag(at: SlotAt): void {
+    this.#flag(at).index.unindexedFromMs = 0;
   }
 
   /** Returns the records of all flags, so that they can be rewritten. */
@@ -125,6 +129,13 @@ export class FieldExpirer {
     const slot = this.#slots.get(numberOf(at));
     if (!slot?.expectsTable) return;
     slot.expectsTable = false;
+    this.rescan(at);
+  }
+
+  /** Makes a flagged slot due for a scan, because it has keys that no earlier scan could read. */
+  rescan(at: SlotAt): void {
+    const slot = this.#slots.get(numberOf(at));
+    if (slot === undefined) return;
     slot.schedule = undefined;
     slot.index.unindexedFromMs = 0;
   }
@@ -185,8 +196,11 @@ export class FieldExpirer {
   }
 
   #removeFlag(slot: FlaggedSlot): void {
+    const { engine } = this.#context;
+    // A repair may make further keys readable.
+    if (engine.condition().isDamaged) return;
     try {
-      this.#context.engine.write([{ ...flagKey(slot), kind: 'removal', growth: -1 }], 0, 'drop');
+      engine.write([{ ...flagKey(slot), kind: 'removal', growth: -1 }], 0, 'drop');
     } catch (error) {
       // The next check tries again.
       if (error instanceof KvorumError) return;
@@ -210,7 +224,7 @@ export class FieldExpirer {
       // The entry replaces that of a write during the read, whose time may be earlier.
       if (dueMs > nowMs) return this.#add(slot, key, slot.writes === writes ? dueMs : nowMs);
       // noteHead() lists the key again when the leader's write arrives.
-      if (await this.#expire(at)) return;
+      if (await this.#expire(at, dueMs)) return;
     } catch (error) {
       if (!(error instanceof KvorumError)) throw error;
       log.debug('fields not expired', { slot: slot.slot, why: error.message });
@@ -219,12 +233,17 @@ export class FieldExpirer {
   }
 
   /** Returns whether the leader has written the key. */
-  async #expire(at: KeyAt): Promise<boolean> {
+  async #expire(at: KeyAt, dueMs: number): Promise<boolean> {
     const { view } = this.#context;
     const { key, keyspace, slot } = at;
     const leader = this.#leader;
-    const isResponsible = view.firstLivePrimary(view.keyspace(keyspace, slot), slot) === view.self;
-    if (leader === undefined || !isResponsible) return false;
+    const configured = view.keyspace(keyspace, slot);
+    // A time of 0 stands for fields that have expired already, and only wait to be freed.
+    const isOverdue = dueMs !== 0 && dueMs + RETRY_MS <= view.wallMs();
+    const isFirst = view.firstLivePrimary(configured, slot) === view.self;
+    const isCurrent =
+      view.primaries(configured, slot).includes(view.self) && !view.rejectsWrites(view.self);
+    if (leader === undefined || !(isFirst || (isOverdue && isCurrent))) return false;
     const command = { kind: 'pages', slot, task: { kind: 'expire', key } } as const;
     const [result] = await leader.submit(keyspace, command);
     return FIELD_EXPIRIES[result as number] !== 'unchanged';
