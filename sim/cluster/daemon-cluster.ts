@@ -4,14 +4,15 @@
 
 import { messageOf } from '../../src/base/errors.ts';
 import { type Host, sleep } from '../../src/base/host/host.ts';
-import { type Address, haveSameOrigin } from '../../src/base/ids.ts';
+import type { Address } from '../../src/base/ids.ts';
 import type { Node } from '../../src/cluster/node/node.ts';
 import type { NodeOptions } from '../../src/cluster/node/node-options.ts';
 import { startNode } from '../../src/cluster/node/start-node.ts';
 import { PlacedTopology } from '../../src/cluster/topology/placed-topology.ts';
 import type { Addresses } from '../../src/cluster/topology/topology.ts';
 import type { RespServerInfo } from '../../src/redis/server-state/server-state.ts';
-import { decideStart } from '../../src/tools/daemon/start-decision.ts';
+import { type Seed, type SeedStatus, searchMembers } from '../../src/tools/daemon/member-search.ts';
+import { waitForStart } from '../../src/tools/daemon/start-wait.ts';
 import { StartingStore } from '../../src/tools/daemon/starting-store.ts';
 import type { SimWorld } from '../world/sim-host.ts';
 import type { SimMachine } from '../world/sim-machine.ts';
@@ -22,10 +23,9 @@ import { RedisCluster, type RedisClusterOptions } from './redis-cluster.ts';
 export interface Location {
   readonly machine: string;
   readonly portOffset: number;
+  /** The wall time at which the files were copied here, unless the disk itself has moved. */
+  readonly copiedMs?: number | undefined;
 }
-
-const POLL_MS = 10;
-const SEARCH_MS = 1_000;
 
 export class DaemonCluster extends RedisCluster {
   /** The names in the member list. */
@@ -98,8 +98,12 @@ export class DaemonCluster extends RedisCluster {
     if (this.founders.includes(name) && node.topology.epoch === 2) {
       node.members.learnAddresses(options.topology);
     }
-    void this.#searchMembers(node, host);
-    void this.#becomeReady(name, node, host);
+    void searchMembers(node, {
+      listSeeds: async () => this.#listSeeds(node),
+      sleep: (ms) => sleep(host.clock, ms),
+      isClosed: () => this.node(name) !== node,
+    });
+    void this.#becomeReady(node, info, host);
     return node;
   }
 
@@ -108,7 +112,8 @@ export class DaemonCluster extends RedisCluster {
       return addressesAt(this.#configured.get(each) ?? this.locationOf(each));
     };
     const onRefused = (error: unknown) => this.refusals.push(`${name}: ${messageOf(error)}`);
-    const common = { ...options, addresses: addressesOf(name), onRefused };
+    const directoryCreatedMs = this.locationOf(name).copiedMs;
+    const common = { ...options, addresses: addressesOf(name), directoryCreatedMs, onRefused };
     if (!this.founders.includes(name)) {
       const seeds = this.founders.map((each) => addressesOf(each).httpAddress);
       const clusterUuid = this.running()[0]?.cluster.status().clusterUuid;
@@ -122,59 +127,26 @@ export class DaemonCluster extends RedisCluster {
     return { ...common, topology, contacts: { listed, seeds: [] } };
   }
 
-  /** Asks the founders for the addresses of members, as findMembers() does over HTTP. */
-  async #searchMembers(node: Node, { clock }: Host): Promise<void> {
-    for (; ; await sleep(clock, SEARCH_MS)) {
-      for (const founder of this.founders) {
-        const other = this.node(founder);
-        if (other === undefined || other === node) continue;
-        const { move } = node.addressGuard;
-        if (move === undefined) {
-          if (node.members.isAnyMissing) node.members.learnAddresses(other.members.report());
-          continue;
-        }
-        const { clusterUuid, members } = other.cluster.status();
-        const own = node.cluster.status().clusterUuid;
-        if (own !== undefined && !haveSameOrigin(clusterUuid, own)) continue;
-        move.addCandidates(members);
-        if ((own === undefined || own === clusterUuid) && this.isReady(founder)) move.confirmSeed();
-      }
-    }
+  /** Returns the running founders, as a node reaches them over HTTP. */
+  #listSeeds(asking: Node): Seed[] {
+    return this.founders.flatMap((name) => {
+      const node = this.node(name);
+      if (node === undefined || node === asking) return [];
+      const readStatus = async (): Promise<SeedStatus> => {
+        const status = node.cluster.status();
+        const stage = this.isReady(name) ? 'serving' : 'starting';
+        return { ...status, self: { id: status.self, stage } };
+      };
+      return { readStatus, readTopology: async () => node.members.report() };
+    });
   }
 
-  async #becomeReady(name: string, node: Node, { clock }: Host): Promise<void> {
-    for (let openedMs = clock.monotonicMs(); ; await sleep(clock, POLL_MS)) {
-      node.startProgress.advance();
-      if (node.addressGuard.delaysStart) openedMs = clock.monotonicMs();
-      else if (mayServe(name, node, clock.monotonicMs() - openedMs)) break;
-    }
-    const info = this.server(name)?.info;
-    await node.servers.untilSeenAlive();
-    await info?.subscriptionLeases.whenAnnounced();
-    await info?.settings.sync();
+  async #becomeReady(node: Node, server: RespServerInfo, host: Host): Promise<void> {
+    const isStopping = () => false;
+    if (!(await waitForStart({ ...host, node, server, isStopping, onWait() {} }))) return;
     this.#ready.add(node);
     node.announceConditions();
   }
-}
-
-function mayServe(name: string, node: Node, waitedMs: number): boolean {
-  const { membersAlive, members, slotsRebuilding } = node.metrics();
-  const status = node.cluster.status();
-  const decision = decideStart({
-    waitedMs,
-    isBehind: node.isBehind,
-    knowsClusterTime: node.knowsClusterTime,
-    isInFirstMigration: node.firstDecision.isInProgress,
-    isFounded: status.clusterUuid !== undefined && !node.firstDecision.isDue,
-    membersMissing: members - membersAlive,
-    hasQuorum: node.served().hasQuorum,
-    isRebuilding: slotsRebuilding > 0,
-    isOtherRebuilding: status.members.some((each) => {
-      return each.name !== name && each.health.load.isRebuilding;
-    }),
-    isEmpty: node.topology.placement.moving === undefined && !node.foreignClusters.hasKeys(),
-  });
-  return decision !== undefined;
 }
 
 function addressesAt({ machine, portOffset }: Location): Addresses {

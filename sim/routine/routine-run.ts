@@ -57,7 +57,9 @@ const EVENTS_PER_RUN = 4;
 /** Clients work for this long before the first event, and after each event. */
 const QUIET_MS = 3_000;
 const RUN_MS_MAX = 3_600_000;
-const TIME_TOLERANCE_MS = 500;
+/** Cluster time may gain only 0.1 %, because a time to live would otherwise end early. */
+const TIME_BEHIND_MS_MAX = 500;
+const TIME_AHEAD_MS_MAX = 10;
 const TIME_POLL_MS = 500;
 
 /**
@@ -194,7 +196,7 @@ class RoutineRun {
         const [seconds, micros] = (time as string[]).map(Number) as [number, number];
         const aheadMs =
           seconds * 1_000 + micros / 1_000 - this.#cluster.machineOf(name).quartz.wallMs();
-        if (Math.abs(aheadMs) <= TIME_TOLERANCE_MS) break;
+        if (aheadMs <= TIME_AHEAD_MS_MAX && aheadMs >= -TIME_BEHIND_MS_MAX) break;
         if (this.#world.nowMs < endMs) continue;
         return this.#findings.add(
           'wrong time',

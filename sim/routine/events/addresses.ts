@@ -1,23 +1,24 @@
 // Events in which nodes return at new addresses.
 
-import type { DaemonCluster } from '../../cluster/daemon-cluster.ts';
 import type { EventContext } from './event.ts';
 
 /** How long a moved majority serves its clients alone. */
 const SERVING_MS = 3_000;
 
-export async function moveNode({ cluster, operator, random }: EventContext) {
+export async function moveNode(context: EventContext) {
+  const { cluster, operator, random } = context;
   const name = random.pick(cluster.names);
-  assignNewMachines(cluster, [name]);
-  await operator.restart(name);
+  await operator.stopWhenSafe(name);
+  assignNewMachines(context, [name]);
+  await operator.start(name);
 }
 
 /** All nodes get a list with other ports, and then restart one at a time. */
 export async function changeMemberList({ cluster, operator, random }: EventContext) {
   const listed = cluster.names.filter((name) => cluster.founders.includes(name));
   for (const name of listed) {
-    const { machine, portOffset } = cluster.locationOf(name);
-    cluster.relocate(name, { machine, portOffset: portOffset + 1 });
+    const location = cluster.locationOf(name);
+    cluster.relocate(name, { ...location, portOffset: location.portOffset + 1 });
   }
   for (const name of random.shuffle(listed)) await operator.restart(name);
 }
@@ -40,15 +41,18 @@ export function moveMajority(times: number) {
   };
 }
 
-async function moveTogether({ cluster, operator }: EventContext, names: readonly string[]) {
-  await operator.stop(...names);
-  assignNewMachines(cluster, names);
-  await operator.start(...names);
+async function moveTogether(context: EventContext, names: readonly string[]) {
+  await context.operator.stop(...names);
+  assignNewMachines(context, names);
+  await context.operator.start(...names);
 }
 
-function assignNewMachines(cluster: DaemonCluster, names: readonly string[]): void {
+/** Either the disks of the stopped nodes are attached to the machines, or their files copied. */
+function assignNewMachines({ cluster, random, world }: EventContext, names: readonly string[]) {
+  const isCopy = random.chance(0.5);
   for (const name of names) {
-    const machine = `m${cluster.world.nodes().length + 1}`;
-    cluster.relocate(name, { machine: cluster.world.node(machine).name, portOffset: 0 });
+    const machine = world.node(`m${world.nodes().length + 1}`).name;
+    const copiedMs = isCopy ? cluster.machineOf(name).quartz.wallMs() : undefined;
+    cluster.relocate(name, { machine, portOffset: 0, copiedMs });
   }
 }

@@ -16,14 +16,7 @@ import type { ConnectionBudget } from '../../base/host/network/connection-budget
 import type { PeerSecurity } from '../../base/host/network/peer-security.ts';
 import { tcpNetwork } from '../../base/host/network/tcp-network.ts';
 import { readAuthorities, readTlsFile } from '../../base/host/network/tls-files.ts';
-import {
-  type Address,
-  asAddress,
-  asClusterUuid,
-  type ClusterUuid,
-  haveSameOrigin,
-  uuidToBytes,
-} from '../../base/ids.ts';
+import { type Address, asAddress, asClusterUuid, type ClusterUuid } from '../../base/ids.ts';
 import { isFirstProcess } from '../../base/process-names.ts';
 import { OWN_RELEASE } from '../../base/release.ts';
 import type { TopologyReport } from '../../cluster/node/control/members/member-changes.ts';
@@ -47,6 +40,7 @@ import { RespConnection } from '../client/resp-connection.ts';
 import type { NodeConfig } from '../config/node-config.ts';
 import { readPassword } from '../config/user-sources.ts';
 import { refuseLoopback, requireLink } from './join-checks.ts';
+import { type Seed, searchMembers } from './member-search.ts';
 
 /** Timeout for joining. It is long enough for seed nodes that start at the same time. */
 const JOIN_TIMEOUT_MS = 30_000;
@@ -55,9 +49,6 @@ const RETRY_MS = 500;
 const JOIN_REQUEST_TIMEOUT_MS = 15_000;
 /** Request timeout for a node that can start without a response. */
 const SHORT_REQUEST_TIMEOUT_MS = 2_000;
-/** Initial and maximum interval between searches for members that do not respond. */
-const SEARCH_MS = 1_000;
-const SEARCH_MS_MAX = 15_000;
 /** How long a new node lets running founders announce their hosts; they try every 2 seconds. */
 const FOUNDER_HOSTS_MS = 8_000;
 /** Errors that a retry would not change. */
@@ -213,58 +204,23 @@ function newFounderCheck({ hostName, foundersWithoutHost, replace }: NodeConfig)
   };
 }
 
-/**
- * Searches for unreachable members until the node is closed. If all nodes of a cluster got new
- * addresses while they were stopped, they find each other through the addresses in `--join` or the
- * member list.
- */
+/** Runs the search of member-search.ts over HTTP. */
 export async function findMembers(config: NodeConfig, node: Node, isClosed: () => boolean) {
   const { join, isListed, member, topology } = config;
   const listed = isListed ? topology.members.filter(({ name }) => name !== member.name) : [];
   const addresses = [...join, ...listed.map(({ httpAddress }) => httpAddress)];
   if (addresses.length === 0) return;
   // The files are read for each search, because the certificate may have been renewed.
-  const search = async () => {
-    const endpoints = await listEndpoints(addresses, config);
-    const learnFrom = async (endpoint: Endpoint) => {
-      if (node.addressGuard.move !== undefined) return await helpMove(node, endpoint);
-      node.members.learnAddresses(await getJson<TopologyReport>(endpoint, '/v1/topology'));
-    };
-    await Promise.allSettled(endpoints.map(learnFrom));
-  };
-  if (node.addressGuard.move !== undefined) await Promise.allSettled([search()]);
-  for (let pauseMs = SEARCH_MS; ; pauseMs = Math.min(2 * pauseMs, SEARCH_MS_MAX)) {
-    if (node.addressGuard.move !== undefined) pauseMs = SEARCH_MS;
-    await sleep(pauseMs, undefined, { ref: false });
-    if (isClosed()) return;
-    if (!node.members.isAnyMissing) pauseMs = SEARCH_MS;
-    else await Promise.allSettled([search()]);
-  }
+  const listSeeds = async () => (await listEndpoints(addresses, config)).map(seedAt);
+  const sleepUnreferenced = (ms: number) => sleep(ms, undefined, { ref: false });
+  await searchMembers(node, { listSeeds, sleep: sleepUnreferenced, isClosed });
 }
 
-/**
- * For a node whose address has changed: passes the seed's members to the address guard, and
- * confirms the seed if it is a serving member of the same cluster.
- */
-async function helpMove({ addressGuard, cluster }: Node, seed: Endpoint): Promise<void> {
-  try {
-    const { clusterUuid, members, self } = await getJson<StatusPage>(seed, '/v1/status');
-    const own = cluster.status().clusterUuid;
-    if (own !== undefined && !haveSameOrigin(clusterUuid, own)) return;
-    const present = members.map(({ peerAddress }) => ({ peerAddress: asAddress(peerAddress) }));
-    addressGuard.move?.addCandidates(present);
-    if (self.stage !== 'serving') return;
-    const member = members.find(({ id }) => id === self.id);
-    if (own === undefined || clusterUuid === own) addressGuard.move?.confirmSeed();
-    else if (member !== undefined && clusterUuid !== undefined) {
-      const uuid = uuidToBytes(asClusterUuid(clusterUuid));
-      addressGuard.move?.recordBranch(asAddress(member.peerAddress), uuid);
-    }
-  } catch (error) {
-    // A user may have the right to add nodes without the right to read the status.
-    if (!hasCode(error, 'NOT_PERMITTED')) throw error;
-    addressGuard.move?.confirmSeed();
-  }
+function seedAt(endpoint: Endpoint): Seed {
+  return {
+    readStatus: () => getJson<StatusPage>(endpoint, '/v1/status'),
+    readTopology: () => getJson<TopologyReport>(endpoint, '/v1/topology'),
+  };
 }
 
 async function getJson<Body>(

@@ -7,7 +7,7 @@ import { hasCode, KvorumError, messageOf } from '../../base/errors.ts';
 import { openExistingNodeDisk, openNodeDisk } from '../../base/host/disk/node-disk.ts';
 import { findReadFallback } from '../../base/host/disk/read-fallback.ts';
 import { chargedHeapBytes } from '../../base/host/heap-governor.ts';
-import { type Disk, type Host, sleep } from '../../base/host/host.ts';
+import type { Disk, Host } from '../../base/host/host.ts';
 import { withCheapReads } from '../../base/host/network/cheap-sockets.ts';
 import type { NodeSecurity } from '../../base/host/network/security.ts';
 import { tcpNetwork } from '../../base/host/network/tcp-network.ts';
@@ -66,11 +66,9 @@ import type { LinkedNode, SupervisorLink } from './processes/supervisor-link.ts'
 import { firstTopology, warnOfOverriddenKeyspaces } from './recorded-keyspaces.ts';
 import { SentinelListeners } from './sentinel-listeners.ts';
 import { fileMoverFor, nameSetAsideFolder, watchSetAside } from './set-aside.ts';
-import { decideStart } from './start-decision.ts';
+import { waitForStart } from './start-wait.ts';
 import { StartingStore } from './starting-store.ts';
 import { type WarmUpOptions, warmUp } from './warm-up/warm-up.ts';
-
-const POLL_MS = 10;
 
 /** Responses to plaintext clients on ports that require TLS. */
 const TLS_REQUIRED_REDIS = '-ERR this port speaks TLS: use rediss://, or --tls with redis-cli\r\n';
@@ -402,24 +400,20 @@ export class NodeProcess implements LinkedNode {
     return { rules, machines: provider && new MachineDriver({ provider, ...parts }) };
   }
 
+  /** Must be called after open(). */
   async untilServing(): Promise<void> {
-    const { clock } = this.#host;
-    let openedMs = clock.monotonicMs();
-    while (this.#stage === 'starting') {
-      this.node?.startProgress.advance();
-      if (this.node?.foreignClusters.isClaimed) return;
-      if (this.node?.addressGuard.delaysStart) {
-        this.#awaited = 'a check that no other process has its address';
-        openedMs = clock.monotonicMs();
-      } else if (this.#mayServe(clock.monotonicMs() - openedMs)) break;
-      await sleep(clock, POLL_MS);
-    }
-    const info = this.#resp?.info;
-    await this.#waitFor('the other members to see it', () => this.#store.servers.untilSeenAlive());
-    await this.#waitFor('the subscriptions', () => info?.subscriptionLeases.whenAnnounced());
-    await this.#waitFor('the settings of the cluster', () => info?.settings.sync());
-    await this.#waitFor('the other processes of its machine', () => info?.machine.catchUp());
-    await this.#waitFor('the count of its open files', () => this.#openFiles.measure());
+    const mayServe = await waitForStart({
+      ...this.#host,
+      node: this.node as Node,
+      server: (this.#resp as RespServer).info,
+      isStopping: () => this.#stage === 'stopping',
+      onWait: (awaited) => {
+        this.#awaited = awaited;
+      },
+    });
+    if (!mayServe) return;
+    this.#awaited = 'the count of its open files';
+    await this.#openFiles.measure();
     if (this.#stage !== 'starting') return;
     this.#stage = 'serving';
     this.node?.announceConditions();
@@ -446,38 +440,6 @@ export class NodeProcess implements LinkedNode {
     } finally {
       clearInterval(awake);
     }
-  }
-
-  /** Runs a step of the start, unless the node is suspended or stops. */
-  async #waitFor(awaited: string, step: () => Promise<unknown> | undefined): Promise<void> {
-    if (this.stage !== 'starting') return;
-    this.#awaited = awaited;
-    await step();
-  }
-
-  #mayServe(waitedMs: number): boolean {
-    const node = this.#store.node;
-    if (node === undefined) return false;
-    const { membersAlive, members, slotsRebuilding } = node.metrics();
-    const status = node.cluster.status();
-    const missing = members - membersAlive;
-    const decision = decideStart({
-      waitedMs,
-      isBehind: node.isBehind,
-      knowsClusterTime: node.knowsClusterTime,
-      isInFirstMigration: node.firstDecision.isInProgress,
-      isFounded: status.clusterUuid !== undefined && !node.firstDecision.isDue,
-      membersMissing: missing,
-      hasQuorum: node.served().hasQuorum,
-      isRebuilding: slotsRebuilding > 0,
-      isOtherRebuilding: status.members.some(({ name, health }) => {
-        return name !== this.#config.member.name && health.load.isRebuilding;
-      }),
-      isEmpty: node.topology.placement.moving === undefined && !node.foreignClusters.hasKeys(),
-    });
-    if (decision.kind === 'wait') this.#awaited = decision.awaited;
-    else if (decision.warning !== undefined) this.#host.log.warn(decision.warning, { missing });
-    return decision.kind === 'serve';
   }
 
   async #startServers(access: AccessControl): Promise<void> {
