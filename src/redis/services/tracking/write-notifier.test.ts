@@ -65,6 +65,7 @@ class TestNode {
       watchChanges: (onChange: TestNode['onChange']) => {
         this.onChange = onChange;
       },
+      findAbsence: () => undefined,
       setCopyExpiryListener: () => undefined,
       requestFromNode: (
         to: number,
@@ -133,12 +134,26 @@ it('while a node is unreachable, everything is invalidated periodically', async 
   deepEqual(a.received, ['missed']);
   await net.pass(30_000);
   deepEqual(a.received, Array(4).fill('missed'));
+  b.write('lost');
+  await net.pass(100);
   net.isLosing = () => false;
   await net.pass(1_000);
   equal(a.received.length, 5);
   b.write('heard');
   await net.pass(30_000);
   deepEqual(a.received.slice(5), ['heard']);
+});
+
+it('a node that returns without a missed change invalidates nothing further', async () => {
+  const net = new Net();
+  const a = net.add();
+  net.add();
+  await a.news.start();
+  net.isLosing = () => true;
+  await net.pass(2_000);
+  net.isLosing = () => false;
+  await net.pass(2_000);
+  deepEqual(a.received, ['missed']);
 });
 
 it('a malformed message is rejected', async () => {

@@ -3,7 +3,7 @@
 //
 // Each message is numbered, and each response to a watch request gives the number of messages so
 // far. Both travel in order on one connection. So the watcher knows whether it has missed messages,
-// or that it cannot tell.
+// or that it cannot tell. A node that has stopped in order changes nothing until it returns.
 //
 //   changes   (u8 keyspace │ bytes key │ varint actor │ varint counter)*
 //
@@ -67,9 +67,13 @@ interface Source {
   run: number;
   messages: number;
   isSure: boolean;
+  /** When the node last confirmed the number of its messages, or was found to be stopped. */
+  confirmedMs: number;
 }
 
 const RENEW_MS = 500;
+/** A stop is trusted if the node has confirmed its messages within this time before. */
+const RECENT_MS = 3 * RENEW_MS;
 /** A watcher that has not renewed its request for this long is dropped and must start a new run. */
 const LEASE_MS = 5_000;
 /**
@@ -159,7 +163,7 @@ export class WriteNotifier {
   #handleReport({ sender: number, run, message, changes }: WriteReport): void {
     const source = this.#sources.get(number);
     const isNext = source?.run === run && source.messages + 1 === message;
-    this.#sources.set(number, { run, messages: message, isSure: source?.isSure ?? false });
+    this.#sources.set(number, { isSure: false, confirmedMs: 0, ...source, run, messages: message });
     if (!isNext) this.#miss();
     const r = new ByteReader(changes);
     while (r.left > 0) {
@@ -252,7 +256,7 @@ export class WriteNotifier {
     if (this.#isReading) this.#reader.missed();
   }
 
-  /** Renews all watches. Returns whether the same nodes report as before and nothing was missed. */
+  /** Renews all watches. Returns false if changes may have been missed since the last renewal. */
   async #renewAll(): Promise<boolean> {
     const request = WATCH_WRITES.encode({
       watcher: this.#servers.number,
@@ -266,17 +270,31 @@ export class WriteNotifier {
     return new Promise((resolve) => {
       // Process the response synchronously, because the next message may be in the same frame.
       this.#servers.requestFromNode(number, request, (response) => {
-        const source = this.#sources.get(number);
-        const wasSure = source?.isSure ?? false;
-        if (response === undefined) {
-          if (source !== undefined) source.isSure = false;
-          resolve(!wasSure);
-          return;
-        }
-        const { run, messages } = response;
-        this.#sources.set(number, { run, messages, isSure: true });
-        resolve(wasSure && source?.run === run && source.messages === messages);
+        resolve(this.#noteRenewal(number, response));
       });
     });
+  }
+
+  /** Returns false if the outcome of a renewal calls for an invalidation of all keys. */
+  #noteRenewal(number: number, progress: Progress | undefined): boolean {
+    const source = this.#sources.get(number);
+    const nowMs = this.#clock.monotonicMs();
+    if (progress !== undefined) {
+      this.#sources.set(number, { ...progress, isSure: true, confirmedMs: nowMs });
+      return source?.run === progress.run && source.messages === progress.messages;
+    }
+    if (this.#servers.findAbsence(number) === 'stopped') {
+      this.#sources.set(number, {
+        run: 0,
+        messages: 0,
+        ...source,
+        isSure: true,
+        confirmedMs: nowMs,
+      });
+      return source?.isSure === true && nowMs - source.confirmedMs <= RECENT_MS;
+    }
+    if (!source?.isSure) return true;
+    source.isSure = false;
+    return false;
   }
 }

@@ -95,6 +95,20 @@ test('a cache is reset when a node fails, and works again while that node is dow
   await world.runUntil(() => client.cache.size === 0, 10);
 });
 
+test('a cache is kept while a node is stopped, and reset when it returns', async () => {
+  const scenario = await RedisScenario.begin();
+  const { cluster, world } = scenario;
+  const client = new CachingClient(cluster, { node: 'n1' });
+  await scenario.send('n2', 'SET', 'k', 'old');
+  await world.runFor(100);
+  await world.settle(client.fill(['k']));
+  await world.settle(cluster.stop('n3'));
+  await world.runFor(12_000);
+  equal(client.cache.get('k'), 'old');
+  await world.settle(cluster.start('n3'));
+  await world.runUntil(() => client.cache.size === 0, 2_000);
+});
+
 test('BCAST reports the keys of a transaction in one message for each prefix', async () => {
   const scenario = await RedisScenario.begin();
   const listener = await scenario.connect('n1', 'HELLO 3', `${BROADCAST[1]} PREFIX b:`);
