@@ -15,6 +15,7 @@ import type {
   TransactionRequest,
 } from '../../src/dynamo/protocol/execution.ts';
 import type { CommandStream } from '../../src/dynamo/protocol/request.ts';
+import { WAITING_CLIENT } from '../../src/dynamo/protocol/write-guard.ts';
 import { slotOf } from '../../src/dynamo/ring/slot.ts';
 
 export type Item = readonly [key: string, value?: string] | number | string;
@@ -34,10 +35,10 @@ export async function registerRunner(node: Node, _name?: string, host?: Host): P
 
 export async function submit(
   node: Node,
-  request: Omit<TransactionRequest, 'onOutcome'>,
+  request: Omit<TransactionRequest, 'issuer' | 'onOutcome'>,
 ): Promise<TransactionOutcome> {
   const outcome = await new Promise<SubmittedOutcome>((onOutcome) => {
-    node.transactions.submit({ ...request, onOutcome });
+    node.transactions.submit({ ...request, issuer: WAITING_CLIENT, onOutcome });
   });
   if (outcome.kind === 'failed') throw outcome.error;
   ok(outcome.kind !== 'direct');

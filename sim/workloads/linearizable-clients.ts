@@ -5,6 +5,7 @@ import type { KeyspaceNumber } from '../../src/base/ids.ts';
 import type { Node } from '../../src/cluster/node/node.ts';
 import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/dynamo/protocol/keyspace.ts';
 import type { WriteOutcome, WriteRequest } from '../../src/dynamo/protocol/request.ts';
+import { WAITING_CLIENT } from '../../src/dynamo/protocol/write-guard.ts';
 import {
   getBatched,
   writeBatched,
@@ -154,7 +155,9 @@ export class LinearClients {
     const outcome = await this.#withTimeout(async () => {
       if (kind !== 'plain write') return node.write(request);
       const change = { kind: 'put', value, expiresAt: 'default' } as const;
-      return this.#countBatched(node, () => writeBatched(node, { keyspace, key, change }));
+      return this.#countBatched(node, () =>
+        writeBatched(node, { keyspace, key, change, issuer: WAITING_CLIENT }),
+      );
     });
     if (record !== undefined) history?.recordOutcome(record, outcome, this.#world.nowMs);
     this.#recordWriteOutcome(operation, outcome, end);

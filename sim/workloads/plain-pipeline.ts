@@ -18,6 +18,7 @@ import {
   type WriteOutcome,
   type WriteReceipt,
 } from '../../src/dynamo/protocol/request.ts';
+import { WAITING_CLIENT } from '../../src/dynamo/protocol/write-guard.ts';
 
 /**
  * The response to a fast-path request. `corrected` means that the provisional response turned out
@@ -41,6 +42,7 @@ export interface ResponseMetadata {
 }
 
 export class PlainPipeline implements PreparedReplies {
+  readonly issuer = WAITING_CLIENT;
   /** The responses in request order. Only requests that the fast path accepted have an entry. */
   readonly replies: PlainResponse[] = [];
   readonly mayForward = true;

@@ -51,6 +51,8 @@ export const ERROR_CODES = [
   'NOT_UPGRADED',
   'SNAPSHOT_LOST',
   'CURSOR_EXPIRED',
+  'LATE_WRITE',
+  'STALE_WRITE',
 ] as const;
 
 export type ErrorCode = (typeof ERROR_CODES)[number];

@@ -85,7 +85,6 @@ const NODE_INTERFACE = [
   'src/dynamo/membership/failure-detector.ts',
   'src/dynamo/replication/fast-path/batched-requests.ts',
   'src/dynamo/replication/load/admission.ts',
-  'src/dynamo/replication/load/pause-detector.ts',
   'src/dynamo/replication/replica/copy-observers.ts',
   'src/log/leader/proposals/client-queue.ts',
   'src/log/leader/proposals/proposal.ts',

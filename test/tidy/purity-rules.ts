@@ -44,6 +44,7 @@ const PURE: readonly string[] = [
   'src/dynamo/protocol/keyspace.ts',
   'src/dynamo/protocol/messages/messages.ts',
   'src/dynamo/protocol/quorum-requirement.ts',
+  'src/dynamo/protocol/write-guard.ts',
   'src/log/leader/leadership/batch-size.ts',
   'src/log/leader/check/check-quorum.ts',
   'src/base/lists/short-lists.ts',

@@ -168,7 +168,7 @@ export const REGISTER_MUTANTS: readonly Mutant[] = [
   {
     name: 'a leader runs a write that has waited through its pause',
     file: 'src/log/leader/execution/batch-admission.ts',
-    text: 'context.admission.pauses.hasPausedSince(departedMs)',
+    text: 'pauses.hasPausedSince(departedMs)',
     becomes: 'false',
   },
   {
@@ -179,26 +179,26 @@ export const REGISTER_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a put that has waited for its key is written after its client has given up',
-    file: 'src/dynamo/replication/replica/replica.ts',
-    text: 'if (isAbandoned?.()) return TOO_LATE;',
-    becomes: '',
+    file: 'src/dynamo/replication/replica/write-builder.ts',
+    text: 'issuer?.cutoff === undefined',
+    becomes: 'true',
   },
   {
     name: 'a forwarded put is written after a pause of its coordinator',
     file: 'src/dynamo/replication/coordinator/coordinated-writes.ts',
-    text: 'admission.pauses.hasPausedSince(beganMs)',
+    text: 'admission.pauses.hasPausedSince(options.beganMs)',
     becomes: 'false',
   },
   {
     name: 'a forwarded put is repeated for a client that has given up',
     file: 'src/dynamo/replication/quorum/forwarder.ts',
-    text: 'request.client?.hasGivenUp',
-    becomes: 'false',
+    text: 'const { cutoff } = issuer;',
+    becomes: 'const cutoff = undefined;',
   },
   {
     name: 'a later write of a command is batched after its client has given up',
     file: 'src/dynamo/replication/fast-path/batched-requests.ts',
-    text: 'client.hasGivenUp ||',
+    text: ', overwrittenTime: UNKNOWN_TIME',
     becomes: '',
   },
   {
@@ -206,6 +206,12 @@ export const REGISTER_MUTANTS: readonly Mutant[] = [
     file: 'src/dynamo/replication/fast-path/batched-requests.ts',
     text: 'this.#target.gate.resumption !== undefined',
     becomes: 'false',
+  },
+  {
+    name: 'a write with a cutoff is not backdated',
+    file: 'src/dynamo/replication/replica/stale-writes.ts',
+    text: 'latestTime > cutoff || keyspace.isLinearizable',
+    becomes: 'true',
   },
   {
     name: 'a quorum read takes a tentative local copy',

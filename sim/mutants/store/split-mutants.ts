@@ -30,8 +30,8 @@ export const SPLIT_MUTANTS: readonly Mutant[] = [
   {
     name: 'a direct expiry change is ordered by the present time',
     file: 'src/dynamo/replication/replica/write-builder.ts',
-    text: 'yieldsToLeader ? this.#successorAuthor : this.#author',
-    becomes: 'this.#author',
+    text: 'yieldsToLeader ? this.#successorAuthor : author',
+    becomes: 'author',
   },
   {
     name: 'RENAME writes its target although its source cannot be deleted',

@@ -6,8 +6,8 @@ import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type {
   GetOutcome,
   GetRequest,
+  IssuedWrite,
   WriteOutcome,
-  WriteRequest,
 } from '../../dynamo/protocol/request.ts';
 import type { Coordinator } from '../../dynamo/replication/coordinator/coordinator.ts';
 import { carriedBytesOf, valueBytesOf } from '../../dynamo/replication/load/admission.ts';
@@ -46,7 +46,7 @@ export class KeyRequests {
     return this.meters.gets.measure(0, () => this.#coordinator.get(request));
   }
 
-  write(request: WriteRequest): MaybePromise<WriteOutcome> {
+  write(request: IssuedWrite): MaybePromise<WriteOutcome> {
     const carried = carriedBytesOf(request);
     const bytes = valueBytesOf(request);
     return this.meters.puts.measure(carried, () => {

@@ -5,6 +5,7 @@ import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { SlotSet } from '../../base/slot-set.ts';
 import { refuseDropped } from '../../dynamo/protocol/keyspace.ts';
 import type { GetRequest, KeyPage, ListRequest } from '../../dynamo/protocol/request.ts';
+import { type Issuer, judgeWrite, UNKNOWN_TIME } from '../../dynamo/protocol/write-guard.ts';
 import type { Coordinator } from '../../dynamo/replication/coordinator/coordinator.ts';
 import type { SendRequest } from '../../dynamo/replication/tombstone-gc/purge.ts';
 import type { LogContext } from '../../log/leader/log/log-context.ts';
@@ -50,12 +51,22 @@ export class KeyspaceRequests {
     return this.#context.admission.run('scan', 0, () => countKeys(this.#context, keyspace));
   }
 
-  async flush(keyspace: KeyspaceNumber): Promise<boolean> {
+  async flush(keyspace: KeyspaceNumber, issuer: Issuer): Promise<boolean> {
     refuseDropped(this.#map.keyspace(keyspace));
     // A linearizable keyspace is deleted key by key, because nodes would not all flush it at the
     // same instant.
     if (this.#map.keyspace(keyspace).isLinearizable) return false;
-    return await this.#flushOnAll(keyspace, this.#sendRequest);
+    const { admission } = this.#context;
+    // A flush knows no cutoff, and would remove the newer values too. So each step is judged.
+    const judge = () => {
+      const isResuming = admission.resumption !== undefined;
+      return judgeWrite(issuer, { isResuming, overwrittenTime: UNKNOWN_TIME });
+    };
+    return await this.#flushOnAll(keyspace, async (member, request) => {
+      while (judge() === 'wait') await admission.resumption;
+      if (judge() === 'run') return await this.#sendRequest(member, request);
+      return { kind: 'lost', wasSent: false };
+    });
   }
 
   /** Flushes a dropped keyspace. No further request is sent once `isWanted` returns false. */

@@ -28,6 +28,8 @@ export interface NodeMetrics {
   readonly writeLatency: Histogram;
   readonly reads: ReadCounters;
   readonly fastPath: FastPathCounters;
+  /** Number of writes that this node has dropped in favor of a newer value. */
+  readonly staleWrites: number;
   readonly hedges: HedgeCounters;
   readonly log: LogCounters;
   readonly groupsLed: number;

@@ -12,12 +12,14 @@ import type { Keyspace } from '../../dynamo/protocol/keyspace.ts';
 import type {
   GetOutcome,
   GetRequest,
+  IssuedWrite,
   KeyPage,
   KeyPosition,
   ListRequest,
   WriteOutcome,
   WriteRequest,
 } from '../../dynamo/protocol/request.ts';
+import { WAITING_CLIENT } from '../../dynamo/protocol/write-guard.ts';
 import type { FastPath } from '../../dynamo/replication/fast-path/fast-path.ts';
 import type { Gate } from '../../dynamo/replication/load/admission.ts';
 import { slotOf } from '../../dynamo/ring/slot.ts';
@@ -182,8 +184,10 @@ export class Node implements Store {
     return this.#components.keyRequests.get(request);
   }
 
-  write(request: WriteRequest): MaybePromise<WriteOutcome> {
-    return this.#components.keyRequests.write(request);
+  /** A caller that holds the node itself, as the simulator does, has no connection to close. */
+  write(request: WriteRequest | IssuedWrite): MaybePromise<WriteOutcome> {
+    const issued = 'issuer' in request ? request : { ...request, issuer: WAITING_CLIENT };
+    return this.#components.keyRequests.write(issued);
   }
 
   listKeys(request: ListRequest): Promise<KeyPage> {
@@ -198,8 +202,8 @@ export class Node implements Store {
     return this.#components.keyspaceRequests.countKeys(keyspace);
   }
 
-  flush(keyspace: KeyspaceNumber): Promise<boolean> {
-    return this.#components.keyspaceRequests.flush(keyspace);
+  flush(keyspace: KeyspaceNumber, issuer = WAITING_CLIENT): Promise<boolean> {
+    return this.#components.keyspaceRequests.flush(keyspace, issuer);
   }
 
   saveCursor(keyspace: KeyspaceNumber, position: KeyPosition, previous: number): number {

@@ -12,12 +12,13 @@ import type {
   FastPathRequests,
   GetOutcome,
   GetRequest,
+  IssuedWrite,
   KeyPage,
   KeyPosition,
   ListRequest,
   WriteOutcome,
-  WriteRequest,
 } from '../../dynamo/protocol/request.ts';
+import type { Issuer } from '../../dynamo/protocol/write-guard.ts';
 import type { Gate } from '../../dynamo/replication/load/admission.ts';
 import type { Limits } from '../keyspace/eviction/size-limits.ts';
 import type { KeyStatistics } from '../keyspace/listing/key-counts.ts';
@@ -34,7 +35,7 @@ export interface Store {
   /** Reads a key; synchronous if all data is in memory. Throws or rejects like Coordinator.get. */
   get(request: GetRequest): MaybePromise<GetOutcome>;
   /** Writes a key. Throws or rejects like Coordinator.write. */
-  write(request: WriteRequest): MaybePromise<WriteOutcome>;
+  write(request: IssuedWrite): MaybePromise<WriteOutcome>;
   /** Transactions and scripts, which the leader of their keys runs. */
   readonly transactions: Transactions;
   /** Decides whether a transaction or script may span slots. */
@@ -71,7 +72,7 @@ export interface Store {
    * if everything written earlier is durably gone from all nodes. Returns false if a node was down
    * or did not respond: then some keys may be gone, and the rest must be deleted one by one.
    */
-  flush(keyspace: KeyspaceNumber): Promise<boolean>;
+  flush(keyspace: KeyspaceNumber, issuer: Issuer): Promise<boolean>;
   /**
    * Returns key statistics for the slots of which this node is the first live primary, so that the
    * counts of all nodes add up.

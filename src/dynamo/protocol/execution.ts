@@ -26,11 +26,11 @@ import type {
   LiveValue,
   NoResponse,
   NotApplied,
-  WaitingClient,
   WriteOutcome,
   WriteReceipt,
   WriteRequest,
 } from './request.ts';
+import type { Issuer } from './write-guard.ts';
 
 /** Maximum size of a transaction, and of the encoded objects that one transaction writes. */
 export const TRANSACTION_BYTES_MAX = 21 * 1024 * 1024;
@@ -68,8 +68,8 @@ export interface ProposalRequest {
   /** The command's Proposal, if it has a place in a client queue. Otherwise the log makes one. */
   readonly proposal?: object | undefined;
   readonly stream?: CommandStream | undefined;
-  /** The client of a command that may write. */
-  readonly client?: WaitingClient | undefined;
+  /** Absent if the command is no write or transaction. */
+  readonly issuer?: Issuer | undefined;
   /** Whether the command needs no order towards the adjacent such commands on other keys. */
   readonly isOrderedByKey?: boolean | undefined;
   /**
@@ -96,6 +96,7 @@ export interface TransactionRequest extends ProposalRequest {
   /** The slot of the first key, which selects the leader. */
   readonly slot: Slot;
   readonly transaction: Payload;
+  readonly issuer: Issuer;
   /** Whether the transaction is one command that only reads. */
   readonly isSingleRead?: boolean | undefined;
   /** Whether its connection is known to follow the slot map. */
@@ -251,6 +252,8 @@ export interface Execution extends KeyView {
   isAdmitted?: boolean;
   /** The runner sets this before each command. */
   waiterRule?: WaiterRule;
+  /** The runner sets this before each command that overwrites nothing, such as a push. */
+  onlyAdds?: boolean;
   /** The runner may set this to learn of each use of a key. The key is valid during the call. */
   onKey?: ((key: Buffer) => void) | undefined;
   /**

@@ -1,27 +1,27 @@
-// The error of a write that its coordinator has not run, because the client may have given up
-// (replication/load/pause-detector.ts). Only the client's node knows whether it still waits.
+// The refusal of a forwarded write that must wait (write-guard.ts), because only the node of its
+// client knows whether that client still waits.
 
-import { formatErrorWithFix, KvorumError } from '../../base/errors.ts';
-import type { PeerResponse } from './cluster-view.ts';
+import { type ErrorCode, formatErrorWithFix, KvorumError } from '../../base/errors.ts';
 import type { Refused } from './messages/messages.ts';
+import { CUTOFF_RELEASE, type Releases } from './write-guard.ts';
 
-const ERROR = new KvorumError(
-  'OVERLOADED',
+const LATE_WRITE = new KvorumError(
+  'LATE_WRITE',
   'the node that coordinates the key could not run the write in time',
   'Send it again.',
 );
 
-/** The `why` of a write that was not applied. Between nodes, it travels as LATE_WRITE_REFUSAL. */
-export const LATE_WRITE = { code: ERROR.code, message: formatErrorWithFix(ERROR) };
-
 export const LATE_WRITE_REFUSAL: Refused = {
   kind: 'refused',
-  code: ERROR.code,
-  why: ERROR.message,
-  fix: ERROR.fix,
+  code: LATE_WRITE.code,
+  why: LATE_WRITE.message,
+  fix: LATE_WRITE.fix,
 };
 
-/** The text identifies the refusal, so all releases that run together must have the same text. */
-export function reportsLateWrite(response: PeerResponse): boolean {
-  return response.kind === 'refused' && response.why === ERROR.message;
+/** Returns the code of that refusal which all members understand. */
+export function lateWriteCodeIn(view: Releases): ErrorCode {
+  return view.hasRelease(CUTOFF_RELEASE) ? LATE_WRITE.code : 'OVERLOADED';
 }
+
+/** The `why` of a write that was not applied. Between nodes, it travels as LATE_WRITE_REFUSAL. */
+export const LATE_WRITE_CAUSE = { code: LATE_WRITE.code, message: formatErrorWithFix(LATE_WRITE) };

@@ -16,6 +16,7 @@ import type { FastPathCounters } from './fast-path-counters.ts';
 import type { Durability } from './keyspace.ts';
 import type { EntryRange } from './messages/log-messages.ts';
 import type { Progress } from './quorum-requirement.ts';
+import type { Issuer } from './write-guard.ts';
 
 /**
  * Identifies a client connection; any object will do. The leader executes the commands of a stream
@@ -102,12 +103,6 @@ export interface LiveValue {
   readonly excerpt?: Excerpt | undefined;
 }
 
-/** The client that waits for a write on this node. */
-export interface WaitingClient {
-  /** Whether it has left after a long wait. Its writes must then not be sent, or sent again. */
-  readonly hasGivenUp: boolean;
-}
-
 /** A change of one key. The coordinator checks its condition after a quorum read. */
 export interface WriteRequest {
   readonly keyspace: KeyspaceNumber;
@@ -139,7 +134,11 @@ export interface WriteRequest {
   readonly before?: HybridTime;
   /** If set, the leader executes even a plain put, after the earlier commands of the stream. */
   readonly stream?: CommandStream | undefined;
-  readonly client?: WaitingClient | undefined;
+}
+
+/** A write on its way to the node that gives it a time or a log position. */
+export interface IssuedWrite extends WriteRequest {
+  readonly issuer: Issuer;
 }
 
 /**
@@ -280,7 +279,7 @@ export interface PreparedReplies {
   readonly mayForward: boolean;
   /** Whether the requests come from another node, which counts them in its metrics. */
   readonly isForwarded: boolean;
-  readonly client?: WaitingClient | undefined;
+  readonly issuer: Issuer;
   /** Maximum value size for the fast path. A larger value must be read with a GetRequest. */
   readonly valueBytesMax: number;
   /** Whether expectValue() uses only the length of the value, whose bytes may then be absent. */
@@ -448,7 +447,6 @@ export interface KeyList {
    * the call of onOutcome().
    */
   readonly needsVersions: boolean;
-  readonly client?: WaitingClient | undefined;
   /** The ranges of all reads. */
   readonly ranges?: GetRequest['ranges'];
   /** Whether the keys have been admitted together, so that batches take them at any load. */

@@ -39,6 +39,7 @@ import type {
   Failure,
   GetOutcome,
   GetRequest,
+  IssuedWrite,
   NotApplied,
   WriteOutcome,
   WriteRequest,
@@ -381,7 +382,7 @@ export class ReplicatedLog implements LeaderPath {
   }
 
   /** Writes a key on its leader. Rejects with errors in the request, and like `routing.direct`. */
-  write(request: WriteRequest, routing: Routing<WriteOutcome>): Promise<WriteOutcome> {
+  write(request: IssuedWrite, routing: Routing<WriteOutcome>): Promise<WriteOutcome> {
     return new Promise((resolve, reject) => {
       this.proposeWrite(request, routing, (outcome) => {
         if (outcome.kind === 'failed') reject(outcome.error);
@@ -392,11 +393,11 @@ export class ReplicatedLog implements LeaderPath {
 
   /** Like write(), but reports to a callback, in the middle of a step. */
   proposeWrite(
-    request: WriteRequest,
+    request: IssuedWrite,
     { direct, lateMs = 0, slot }: Routing<WriteOutcome>,
     onOutcome: (outcome: WriteOutcome | Failure) => void,
   ): void {
-    const { client, keyspace, home, stream } = request;
+    const { issuer, keyspace, home, stream } = request;
     const command = { kind: 'write', slot, request } as const;
     const runDirectly =
       direct &&
@@ -412,7 +413,7 @@ export class ReplicatedLog implements LeaderPath {
     };
     this.submit(
       command,
-      { client, keyspace, home, stream, runDirectly, extraMs: moreMs },
+      { issuer, keyspace, home, stream, runDirectly, extraMs: moreMs },
       { onResult },
     );
   }

@@ -64,8 +64,6 @@ export interface Keys {
    * undefined if they must go to the leader. Absent in a transaction.
    */
   batch?(keyspace: KeyspaceNumber, keys: KeyList): KeyRequests | undefined;
-  /** The client of the batched writes. Absent in a transaction. */
-  readonly client?: KeyList['client'];
   /** Whether client tracking needs the dots of the batched requests. */
   readonly isTracking?: boolean;
   /**

@@ -20,7 +20,7 @@ import { sampleElements } from './random-elements.ts';
 import { type Elements, elementsReply } from './replies/elements-reply.ts';
 import { encodeEntries, type ListedPart } from './replies/encoded-entries.ts';
 import { map, OK, type Reply } from './replies/reply.ts';
-import { ELEMENT_LISTING, ONE_KEY_ON_LEADER, RANDOM_READ } from './trait-families.ts';
+import { ADDITION, ELEMENT_LISTING, ONE_KEY_ON_LEADER, RANDOM_READ } from './trait-families.ts';
 
 type Args = readonly [name: Buffer, key: Buffer, field: Buffer, value: Buffer];
 
@@ -210,14 +210,14 @@ export const HASH_COMMANDS = commandGroup('hash', [
   {
     ...INCREMENT,
     name: 'hincrby',
-    traits: ONE_KEY_ON_LEADER,
+    traits: ADDITION,
     summary: 'Adds to the integer in a field, and returns the sum.',
     run: onLeader(addInteger),
   },
   {
     ...INCREMENT,
     name: 'hincrbyfloat',
-    traits: ONE_KEY_ON_LEADER,
+    traits: ADDITION,
     summary: 'Adds to the float in a field, and returns the sum.',
     since: '2.6.0',
     run: onLeader(addFloat),

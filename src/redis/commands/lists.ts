@@ -19,7 +19,7 @@ import { commandGroup, type Row } from './command.ts';
 import { oneKey } from './key-specs.ts';
 import { elementsReply } from './replies/elements-reply.ts';
 import { OK, type Reply } from './replies/reply.ts';
-import { ELEMENT_LISTING, ONE_KEY_ON_LEADER } from './trait-families.ts';
+import { ADDITION, ELEMENT_LISTING, ONE_KEY_ON_LEADER } from './trait-families.ts';
 
 type Words = readonly [name: Buffer, key: Buffer, Buffer, Buffer, Buffer];
 
@@ -56,7 +56,7 @@ function pushRow(name: string, end: ListEnd): Row {
     arity: -3,
     flags: 'write denyoom fast',
     keys: oneKey('RW insert'),
-    traits: { ...ONE_KEY_ON_LEADER, waiterEffect: creates ? 'adds' : 'any' },
+    traits: { ...ADDITION, waiterEffect: creates ? 'adds' : 'any' },
     categories: '@write @list @fast',
     syntax: 'key element [element ...]',
     summary: `${where} a list${creates ? '' : ' that exists'}.`,

@@ -19,6 +19,7 @@ import { randomIndexesOf, sampleElements } from './random-elements.ts';
 import { elementsOf, elementsReply } from './replies/elements-reply.ts';
 import type { Reply } from './replies/reply.ts';
 import {
+  ADDITION,
   ELEMENT_LISTING,
   KEYS_ON_LEADER,
   ONE_KEY_ON_LEADER,
@@ -164,7 +165,7 @@ export const SET_COMMANDS = commandGroup('set', [
     arity: -3,
     flags: 'write denyoom fast',
     keys: oneKey('RW insert'),
-    traits: ONE_KEY_ON_LEADER,
+    traits: ADDITION,
     syntax: 'key member [member ...]',
     summary: 'Adds members to a set, and returns how many are new.',
     run: onLeader((call, keys) => addMembers(call, keys, call.args[1]!, call.args.slice(2))),

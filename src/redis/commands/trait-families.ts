@@ -41,6 +41,9 @@ export const ONE_KEY_ON_LEADER: RowTraits = {
   argumentsMax: QUEUED_WORDS_MAX,
 };
 
+/** Adds to one key on the leader without overwriting anything, like RPUSH. */
+export const ADDITION: RowTraits = { ...ONE_KEY_ON_LEADER, onlyAdds: true };
+
 /** Lists the elements of one collection, like HGETALL. */
 export const ELEMENT_LISTING: RowTraits = { ...ONE_KEY_ON_LEADER, hasCacheableReply: true };
 

@@ -134,6 +134,8 @@ interface SpecialTraits {
   readonly isClusterWide: boolean;
 
   // Writes
+  /** It adds to a collection or a counter, so it runs even if its client may have given up. */
+  readonly onlyAdds: boolean;
   /** It can write the largest value with a few bytes. */
   readonly growsValue: boolean;
   /** It may write in several steps, which a snapshot must not separate. */
@@ -215,6 +217,7 @@ export function completeTraits(row: RowTraits): Traits {
     hasCacheableReply: row.hasCacheableReply ?? false,
     listsKeys: row.listsKeys ?? false,
     isClusterWide: row.isClusterWide ?? false,
+    onlyAdds: row.onlyAdds ?? false,
     growsValue: row.growsValue ?? false,
     writesInSteps: row.writesInSteps ?? false,
     readsDestination: row.readsDestination,

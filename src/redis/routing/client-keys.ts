@@ -98,10 +98,6 @@ class ClientKeys implements Keys, Effects {
     return this.#received.server.counters;
   }
 
-  get client(): KeyList['client'] {
-    return this.#received.session;
-  }
-
   get isTracking(): boolean {
     return this.#received.session.tracking !== undefined;
   }
@@ -120,7 +116,7 @@ class ClientKeys implements Keys, Effects {
 
   write(request: WriteRequest): MaybePromise<WriteOutcome> {
     const { server, session, store } = this.#received;
-    const ofClient = { ...request, client: session };
+    const ofClient = { ...request, issuer: session.issuer };
     if (!server.events.isOn) return writeBatched(store, ofClient);
     return writeWithEvents({ server, store }, ofClient, this.#section);
   }
@@ -141,7 +137,8 @@ class ClientKeys implements Keys, Effects {
   }
 
   batch(keyspace: KeyspaceNumber, keys: KeyList): BatchedRequests {
-    return new BatchedRequests(this.#received.store, keyspace, keys);
+    const { session, store } = this.#received;
+    return new BatchedRequests(store, keyspace, keys, session.issuer);
   }
 
   beforeRead({ keyspace }: AccessingCall, key: Buffer): void {

@@ -27,6 +27,7 @@ import {
 } from '../../dynamo/protocol/execution.ts';
 import { keyspaceAt } from '../../dynamo/protocol/keyspace.ts';
 import type { Payload } from '../../dynamo/protocol/payload.ts';
+import { type Issuer, WAITING_CLIENT } from '../../dynamo/protocol/write-guard.ts';
 import { NULL_ARRAY } from '../commands/access/blocking.ts';
 import type { ReplyReceiver } from '../commands/command.ts';
 import { isSeparable, tracksReads } from '../commands/command-keys.ts';
@@ -140,8 +141,8 @@ class LeaderCall implements TransactionRequest, Replay, OpenCommand {
     return this.call.proposal;
   }
 
-  get client(): TransactionRequest['client'] {
-    return this.#isReadOnly ? undefined : this.call.session;
+  get issuer(): Issuer {
+    return this.#isReadOnly ? WAITING_CLIENT : this.call.session.issuer;
   }
 
   get slot(): Slot {
@@ -396,10 +397,7 @@ class LeaderCall implements TransactionRequest, Replay, OpenCommand {
       const isLate = outcome.kind !== 'failed' && server.clock.monotonicMs() > endMs;
       if (isLate || proposal.isOvertaken()) return this.#replyOfFailure(outcome);
     }
-    // The client may have given up and written elsewhere.
-    await store.gate.resumption;
-    const isStale = session.isClosed || session.hasGivenUp || store.gate.afterStop;
-    if (isStale) return this.#replyOfFailure(outcome);
+    if (session.isClosed || store.gate.afterStop) return this.#replyOfFailure(outcome);
     return (this.#work.runDirectly as DirectRun)(this.call);
   }
 

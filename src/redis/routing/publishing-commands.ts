@@ -2,7 +2,7 @@
 // have published (services/pubsub/open-commands.ts).
 
 import type { MaybePromise } from '../../base/maybe-promise.ts';
-import type { WriteOutcome, WriteRequest } from '../../dynamo/protocol/request.ts';
+import type { IssuedWrite, WriteOutcome } from '../../dynamo/protocol/request.ts';
 import { writeBatched } from '../../dynamo/replication/fast-path/batched-requests.ts';
 import { readCommands } from '../commands/command-list.ts';
 import { commandOf, declaredKeys } from '../commands/run-commands.ts';
@@ -83,7 +83,7 @@ function findLuaStart(text: Buffer): number {
  */
 export function writeWithEvents(
   { server: { events, publisher }, store }: Pick<ClientCall, 'server' | 'store'>,
-  request: WriteRequest,
+  request: IssuedWrite,
   section?: PipelineSection,
 ): MaybePromise<WriteOutcome> {
   const outcome = writeBatched(store, request);

@@ -216,7 +216,7 @@ export class StringRead implements KeyList {
 
   look(): void {
     const { call } = this;
-    const requests = new BatchedRequests(call.store, call.keyspace, this);
+    const requests = new BatchedRequests(call.store, call.keyspace, this, call.session.issuer);
     this.#requests = requests;
     this.#lookCount += 1;
     this.#unproven = undefined;

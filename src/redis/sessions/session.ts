@@ -2,6 +2,7 @@
 
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { WriteReceipt } from '../../dynamo/protocol/request.ts';
+import { type Issuer, WAITING_CLIENT } from '../../dynamo/protocol/write-guard.ts';
 import type { Account } from '../auth/access-control.ts';
 import { error, type Reply } from '../commands/replies/reply.ts';
 import { ClusterClientDetector } from './cluster-client-detection.ts';
@@ -96,11 +97,8 @@ export interface Session extends Listener, TransactionState {
   switchToHttp?: () => void;
   /** Whether the connection is closed, in which case long-running commands may stop. */
   isClosed: boolean;
-  /**
-   * Whether the connection has ended after so long a wait that the client has probably timed out.
-   * Its remaining writes are dropped, because it may have written newer values elsewhere.
-   */
-  hasGivenUp: boolean;
+  /** The client, as the guard for abandoned writes sees it. */
+  issuer: Issuer;
   /** Set while the connection waits in a blocking command; ends that wait. */
   unblock: ((how: Unblocking) => void) | undefined;
   /** Called when the connection begins to wait in a blocking command. */
@@ -193,7 +191,7 @@ export function newSession(
     isQuitting: false,
     isKilled: false,
     isClosed: false,
-    hasGivenUp: false,
+    issuer: WAITING_CLIENT,
     unblock: undefined,
     onBlocked: undefined,
     expectMessage: undefined,

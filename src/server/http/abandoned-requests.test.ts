@@ -1,4 +1,4 @@
-import { deepEqual, equal } from 'node:assert/strict';
+import { equal, ok } from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { type TestContext, test } from 'node:test';
@@ -7,7 +7,7 @@ import { TestStore } from '../../../test/support/server/test-store.ts';
 import { nodeClock } from '../../base/host/node-clock.ts';
 import { silentLog } from '../../base/host/node-log.ts';
 import { type Address, splitAddress } from '../../base/ids.ts';
-import type { WriteRequest } from '../../dynamo/protocol/request.ts';
+import type { IssuedWrite } from '../../dynamo/protocol/request.ts';
 import { PauseDetector } from '../../dynamo/replication/load/pause-detector.ts';
 import { createKeyspaceFormat } from '../../tools/config/keyspace-options.ts';
 import { startHttpServer } from './http-server.ts';
@@ -16,7 +16,7 @@ const HEADERS = 'HTTP/1.1\r\nHost: n1\r\nAuthorization: Bearer any\r\nConnection
 const PUT = `PUT /v1/keyspaces/default/keys/k ${HEADERS}Content-Length: 3\r\n`;
 const REQUESTS = [`${PUT}\r\nold`, `GET /redis/set/k/old ${HEADERS}\r\n`];
 
-/** Starts a server whose monotonic clock advances only in freeze(). */
+/** Starts a server whose monotonic clock advances only in freeze() and wait(). */
 async function startServer(t: TestContext) {
   let nowMs = 0;
   const clock = { ...nodeClock(), monotonicMs: () => nowMs };
@@ -24,6 +24,7 @@ async function startServer(t: TestContext) {
   for (let tick = 0; tick < 20; tick++) pauses.recordTick(nowMs, { hasPeers: true });
   const store = new TestStore();
   Object.defineProperty(store.gate, 'resumption', { get: () => pauses.resumption });
+  Object.defineProperty(store.gate, 'pausedMs', { get: () => pauses.pausedMs });
   const resp = await startTestServer({ store, clock });
   const view = {
     name: 'n1',
@@ -49,48 +50,58 @@ async function startServer(t: TestContext) {
   const freeze = () => {
     nowMs += 1_100;
   };
-  return { store, send, freeze };
-}
-
-test('after a pause, only the write of a client that still waits is executed', async (t) => {
-  for (const request of REQUESTS) {
-    const { freeze, send, store } = await startServer(t);
-    const write = t.mock.method(store, 'write');
-    freeze();
-    await once(send(request).end(), 'close');
-    await once(send(request.replace('old', 'new')), 'close');
-    const values = write.mock.calls.map(({ arguments: [{ change }] }) => {
-      return change.kind === 'put' && String(change.value);
-    });
-    deepEqual(values, ['new'], request);
-  }
-});
-
-test('a write is dropped if its body arrives during a pause, and its client leaves', async (t) => {
-  const { freeze, send, store } = await startServer(t);
-  const write = t.mock.method(store, 'write');
-  const socket = send(`${PUT}Expect: 100-continue\r\n\r\n`);
-  await once(socket, 'data');
-  freeze();
-  await once(socket.end('old'), 'close');
-  await once(send(`GET /healthz ${HEADERS}\r\n`), 'close');
-  equal(write.mock.callCount(), 0);
-});
-
-test('a running write learns that its client has left after a long wait', async (t) => {
-  for (const request of REQUESTS) {
-    const { freeze, send, store } = await startServer(t);
-    const started = Promise.withResolvers<WriteRequest>();
-    t.mock.method(store, 'write', (write: WriteRequest) => {
+  /** Lets the same time pass while the process keeps running. */
+  const wait = () => {
+    for (let tick = 0; tick < 11; tick++) pauses.recordTick((nowMs += 100), { hasPeers: true });
+  };
+  const catchWrite = () => {
+    const started = Promise.withResolvers<IssuedWrite>();
+    t.mock.method(store, 'write', (write: IssuedWrite) => {
       started.resolve(write);
       return new Promise(() => undefined);
     });
-    const socket = send(request);
-    const { client } = await started.promise;
-    freeze();
-    equal(client?.hasGivenUp, false, request);
-    await once(socket.end(), 'close');
-    await once(send(`GET /healthz ${HEADERS}\r\n`), 'close');
-    equal(client?.hasGivenUp, true, request);
+    return started.promise;
+  };
+  return { catchWrite, send, freeze, wait };
+}
+
+test('after a pause, only the write of a client that has left gets a cutoff', async (t) => {
+  for (const request of REQUESTS) {
+    for (const hasLeft of [true, false]) {
+      const { catchWrite, freeze, send } = await startServer(t);
+      const writing = catchWrite();
+      freeze();
+      const socket = send(request);
+      if (hasLeft) socket.end();
+      const { issuer } = await writing;
+      equal(issuer.cutoff !== undefined, hasLeft, request);
+      socket.destroy();
+    }
+  }
+});
+
+test('a write gets a cutoff if its body and its end arrive during a pause', async (t) => {
+  const { catchWrite, freeze, send } = await startServer(t);
+  const writing = catchWrite();
+  const socket = send(`${PUT}Expect: 100-continue\r\n\r\n`);
+  await once(socket, 'data');
+  freeze();
+  socket.end('old');
+  ok((await writing).issuer.cutoff !== undefined);
+});
+
+test('a running write gets a cutoff only if its client leaves after a long wait', async (t) => {
+  for (const request of REQUESTS) {
+    for (const isLong of [true, false]) {
+      const { catchWrite, send, wait } = await startServer(t);
+      const writing = catchWrite();
+      const socket = send(request);
+      const { issuer } = await writing;
+      if (isLong) wait();
+      equal(issuer.cutoff, undefined, request);
+      await once(socket.end(), 'close');
+      await once(send(`GET /healthz ${HEADERS}\r\n`), 'close');
+      equal(issuer.cutoff !== undefined, isLong, request);
+    }
   }
 });

@@ -1,33 +1,47 @@
-// Keeps the writes of HTTP clients that have timed out from overwriting newer values
-// (replication/load/pause-detector.ts). Node.js ends its side of a connection as soon as the client
-// has ended its own, so a socket that is not writable has no client that waits.
+// Gives the writes of HTTP clients that may have timed out their cutoff (protocol/write-guard.ts).
 
+import type { Socket } from 'node:net';
 import type { FastifyInstance, FastifyRequest } from 'fastify';
-import { CLIENT_PATIENCE_MS } from '../../dynamo/replication/load/pause-detector.ts';
+import { type ConnectionEnd, findCutoff, type Issuer } from '../../dynamo/protocol/write-guard.ts';
 import type { NodeView } from './node-view.ts';
-import { badRequest } from './problem.ts';
 
-/** Holds requests while the node resumes from a pause, and drops them if their client has left. */
-export function dropAbandonedRequests(app: FastifyInstance, view: NodeView): void {
-  const check = async ({ socket }: FastifyRequest) => {
-    const { resumption } = view.store.gate;
-    if (resumption === undefined) return;
-    await resumption;
-    if (socket.writable) return;
-    throw badRequest('the connection has ended while this node was paused', 'Send it again.');
+interface SocketEnd extends Omit<ConnectionEnd, 'waitedMs'> {
+  readonly monotonicMs: number;
+}
+
+/** The value is undefined while the socket is open. */
+const endsBySocket = new WeakMap<Socket, SocketEnd | undefined>();
+
+/** Records when each connection ends, which may be before the handler of its request starts. */
+export function watchConnections(app: FastifyInstance, view: NodeView): void {
+  app.addHook('onRequest', ({ socket }, _reply, done) => {
+    if (!endsBySocket.has(socket)) {
+      endsBySocket.set(socket, undefined);
+      const noteEnd = () => endsBySocket.set(socket, endsBySocket.get(socket) ?? describeEnd(view));
+      socket.once('end', noteEnd).once('close', noteEnd);
+    }
+    done();
+  });
+}
+
+function describeEnd({ resp, store }: NodeView): SocketEnd {
+  const { clock } = resp.info;
+  return {
+    monotonicMs: clock.monotonicMs(),
+    ownWallMs: clock.wallMs(),
+    clusterMs: store.wallMs(),
+    pausedMs: store.gate.pausedMs,
   };
-  app.addHook('onRequest', check);
-  // The pause may also fall between the headers and the body.
-  app.addHook('preHandler', check);
 }
 
 /** Returns the client of a request that starts to run. */
-export function watchClient({ socket }: FastifyRequest, view: NodeView) {
-  const { clock } = view.resp.info;
-  const startMs = clock.monotonicMs();
+export function issuerOf({ socket }: FastifyRequest, view: NodeView): Issuer {
+  const startMs = view.resp.info.clock.monotonicMs();
   return {
-    get hasGivenUp(): boolean {
-      return !socket.writable && clock.monotonicMs() - startMs >= CLIENT_PATIENCE_MS;
+    kind: 'client',
+    get cutoff() {
+      const end = endsBySocket.get(socket);
+      return end && findCutoff({ ...end, waitedMs: end.monotonicMs - startMs });
     },
   };
 }

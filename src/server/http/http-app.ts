@@ -13,7 +13,7 @@ import type { Log } from '../../base/host/host.ts';
 import type { MetricsPage } from '../reports/metrics/metrics-page.ts';
 import { Reporter } from '../reports/reporter.ts';
 import { SharedTimeSlice } from '../shared-time-slice.ts';
-import { dropAbandonedRequests } from './abandoned-requests.ts';
+import { watchConnections } from './abandoned-requests.ts';
 import { BACKUP_ROUTES } from './admin/backup-routes.ts';
 import { DEFINITION_ROUTES } from './admin/definition-routes.ts';
 import { keyspaceRoutes } from './admin/keyspace-routes.ts';
@@ -109,7 +109,7 @@ export async function newHttpApp(options: HttpAppOptions): Promise<FastifyInstan
   limitPipelining(app, shared);
   handleErrors(app, log);
   const methods = methodsByPath(app);
-  dropAbandonedRequests(app, view);
+  watchConnections(app, view);
   app.addHook('onRequest', async (request, reply) => {
     // Every response may change, so caches must revalidate it.
     reply.header('cache-control', 'no-cache');

@@ -20,11 +20,12 @@ import type { Topology } from '../../cluster/topology/topology.ts';
 import type { TransactionRequest, TransactionRunner } from '../../dynamo/protocol/execution.ts';
 import {
   type GetRequest,
+  type IssuedWrite,
   type KeyPosition,
   type ListRequest,
   NO_FAST_PATH,
-  type WriteRequest,
 } from '../../dynamo/protocol/request.ts';
+import type { Issuer } from '../../dynamo/protocol/write-guard.ts';
 import type { Gate } from '../../dynamo/replication/load/admission.ts';
 
 /** A gate that admits everything, because every request gets a LOADING reply anyway. */
@@ -129,7 +130,7 @@ export class StartingStore implements Store {
     return this.#requireNode().get(request);
   }
 
-  write(request: WriteRequest) {
+  write(request: IssuedWrite) {
     return this.#requireNode().write(request);
   }
 
@@ -153,8 +154,8 @@ export class StartingStore implements Store {
     return this.#requireNode().countKeys(keyspace);
   }
 
-  async flush(keyspace: KeyspaceNumber) {
-    return this.#requireNode().flush(keyspace);
+  async flush(keyspace: KeyspaceNumber, issuer: Issuer) {
+    return this.#requireNode().flush(keyspace, issuer);
   }
 
   async explain(keyspace: KeyspaceNumber, key: Buffer) {

@@ -19,6 +19,7 @@ import {
   SMALL_PART_BYTES_MAX,
   type WriteOutcome,
 } from '../../../dynamo/protocol/request.ts';
+import { BACKGROUND } from '../../../dynamo/protocol/write-guard.ts';
 import type { LocalRequests } from '../../../dynamo/replication/fast-path/forward-responder.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import { FastPathCopies } from '../../../dynamo/replication/replica/fast-path-copies.ts';
@@ -137,6 +138,7 @@ export function unconfirmedWriteError(): KvorumError {
 class PutOutcomes implements PreparedReplies {
   readonly mayForward = false;
   readonly isForwarded = false;
+  readonly issuer = BACKGROUND;
   readonly valueBytesMax = 0;
   readonly before: HybridTime;
   readonly declined: number[] = [];

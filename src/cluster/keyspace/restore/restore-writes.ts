@@ -8,13 +8,14 @@ import type { StoredObject } from '../../../dynamo/causality/stored-object.ts';
 import type { KeyAt } from '../../../dynamo/protocol/addressing.ts';
 import type { ClusterView } from '../../../dynamo/protocol/cluster-view.ts';
 import type { Load, RunOnPages } from '../../../dynamo/protocol/messages/page-commands.ts';
-import type { WriteOutcome, WriteRequest } from '../../../dynamo/protocol/request.ts';
+import type { IssuedWrite, WriteOutcome, WriteRequest } from '../../../dynamo/protocol/request.ts';
+import { BACKGROUND } from '../../../dynamo/protocol/write-guard.ts';
 import { mayLoadOver } from '../../../log/leader/maintenance/chunks.ts';
 import type { QuorumCopies } from '../slot-reads/quorum-copies.ts';
 import { type RestoreBatches, type SavedKey, unconfirmedWriteError } from './restore-batches.ts';
 
 export interface Writers {
-  readonly write: (request: WriteRequest) => MaybePromise<WriteOutcome>;
+  readonly write: (request: IssuedWrite) => MaybePromise<WriteOutcome>;
   readonly runOnPages: RunOnPages;
 }
 
@@ -33,7 +34,7 @@ export interface RestoreWrites {
 export function createClusterWrites(batches: RestoreBatches, writers: Writers): RestoreWrites {
   return {
     putMany: (keys, before) => batches.write(keys, before),
-    write: async (request) => isDone(await writers.write(request)),
+    write: async (request) => isDone(await writers.write({ ...request, issuer: BACKGROUND })),
     async load({ keyspace, slot }, task) {
       const [isWritten] = await writers.runOnPages(keyspace, { kind: 'pages', slot, task });
       return isWritten === 1;

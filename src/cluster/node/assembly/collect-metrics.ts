@@ -18,6 +18,7 @@ export function collectMetrics(node: Components): NodeMetrics {
     writeLatency: puts.latency,
     reads: node.coordinator.reader.counters,
     hedges: node.coordinator.hedges,
+    staleWrites: node.context.replica.staleWrites.count,
     fastPath: node.plain.counters,
     log: node.log.counters,
     groupsLed: node.log.groupsLed,

@@ -7,11 +7,9 @@
 
 import type { Clock } from '../../../base/host/host.ts';
 import type { Reply, Request, Sent } from '../../../dynamo/protocol/messages/messages.ts';
+import { CLIENT_PATIENCE_MS, judgeWrite, PEER } from '../../../dynamo/protocol/write-guard.ts';
 import { transferMs } from '../../../dynamo/replication/load/admission.ts';
-import {
-  CLIENT_PATIENCE_MS,
-  type PauseDetector,
-} from '../../../dynamo/replication/load/pause-detector.ts';
+import type { PauseDetector } from '../../../dynamo/replication/load/pause-detector.ts';
 
 /** After a restart, the clock that other nodes read differs by a random multiple of this step. */
 const CLOCK_STEP_MS = 100_000;
@@ -53,15 +51,13 @@ export class LateWrites {
     const nowMs = this.clockMs();
     const lateMs = nowMs - request.sentMs;
     const isInTime = lateMs >= 0 && lateMs <= this.#dependencies.requestMs;
-    if (isInTime && !this.#mayBeAbandoned(request, lateMs)) return { lateMs };
+    const isHeldUp = this.#isHeldUp(request, lateMs);
+    if (isInTime && judgeWrite(PEER, { isHeldUp }) === 'run') return { lateMs };
     return { lateMs, refusal: { kind: 'clock', ms: Math.floor(nowMs) } };
   }
 
-  /**
-   * Whether the sender may have given up. For log commands, see
-   * leader/execution/batch-admission.ts.
-   */
-  #mayBeAbandoned(request: Request & Sent, lateMs: number): boolean {
+  /** Log commands are judged one by one, in leader/execution/batch-admission.ts. */
+  #isHeldUp(request: Request & Sent, lateMs: number): boolean {
     if (request.kind !== 'coordinate-write' && request.kind !== 'coordinate-many') return false;
     if (this.#dependencies.pauses.hasPausedSince(request.sentMs - this.#clockStartMs)) return true;
     // The sender may have been paused too. It repeats the writes of a batch with a new time.

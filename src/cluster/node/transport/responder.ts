@@ -14,8 +14,13 @@ import {
 import { EMPTY_OBJECT, type ObjectVersion } from '../../../dynamo/causality/siblings.ts';
 import type { StoredObject } from '../../../dynamo/causality/stored-object.ts';
 import type { KeyAt, MemberIndex } from '../../../dynamo/protocol/addressing.ts';
+import type { ClusterView } from '../../../dynamo/protocol/cluster-view.ts';
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
-import { LATE_WRITE, LATE_WRITE_REFUSAL } from '../../../dynamo/protocol/late-write.ts';
+import {
+  LATE_WRITE_CAUSE,
+  LATE_WRITE_REFUSAL,
+  lateWriteCodeIn,
+} from '../../../dynamo/protocol/late-write.ts';
 import type {
   ConsensusReply,
   ConsensusRequest,
@@ -48,6 +53,7 @@ import { isTransferRequest } from '../../../dynamo/protocol/messages/transfer-me
 import type { UsageRequest } from '../../../dynamo/protocol/messages/usage-messages.ts';
 import type { GetOutcome, WriteOutcome } from '../../../dynamo/protocol/request.ts';
 import { UNDECIDED_TRANSACTION, UNDECIDED_WRITE } from '../../../dynamo/protocol/undecided.ts';
+import { peerWith } from '../../../dynamo/protocol/write-guard.ts';
 import type { Coordinator } from '../../../dynamo/replication/coordinator/coordinator.ts';
 import { BatchResponder } from '../../../dynamo/replication/fast-path/batch-responder.ts';
 import {
@@ -224,9 +230,7 @@ export class Responder {
           return thenOrNow(coordinator.getForwarded(request), gotReply);
         });
       case 'coordinate-write':
-        return admission.run('write', carriedBytesOf(request), () => {
-          return thenOrNow(coordinator.writeForwarded(request, lateMs), wroteReply);
-        });
+        return admission.run('write', carriedBytesOf(request), () => this.#write(request, lateMs));
       case 'scan-keys':
         return admission.run('scan', 0, () => this.#list(request));
       case 'pick-key':
@@ -288,6 +292,12 @@ export class Responder {
         if (isFeedRequest(request)) return this.#services.feed.respond(request, senderNode);
         return this.#services.snapshots.respond(request);
     }
+  }
+
+  #write(request: Extract<Request, { kind: 'coordinate-write' }>, lateMs: number) {
+    const write = { ...request, issuer: peerWith(request.cutoff) };
+    const writing = this.#services.coordinator.writeForwarded(write, lateMs);
+    return thenOrNow(writing, (outcome) => wroteReply(outcome, this.#context.view));
   }
 
   #voteForLeader(
@@ -431,10 +441,10 @@ function gotReply(outcome: GetOutcome | undefined): Reply {
   return outcome === undefined ? notPrimaryReply() : { kind: 'got', outcome };
 }
 
-function wroteReply(outcome: WriteOutcome | undefined): Reply {
+function wroteReply(outcome: WriteOutcome | undefined, view: ClusterView): Reply {
   const why = outcome?.kind === 'not-applied' ? outcome.why : undefined;
   if (why === UNDECIDED_WRITE) return refusal(UNDECIDED_TRANSACTION);
-  if (why === LATE_WRITE) return LATE_WRITE_REFUSAL;
+  if (why === LATE_WRITE_CAUSE) return { ...LATE_WRITE_REFUSAL, code: lateWriteCodeIn(view) };
   return outcome === undefined
     ? notPrimaryReply()
     : { kind: 'wrote', outcome: withFixedReceipt(outcome) };

@@ -57,8 +57,9 @@ const COMMANDS = (
   const termMax = index === 0 ? Number.POSITIVE_INFINITY : index - 1;
   const attempt = { sender: 2 ** 48, number: index + 1, ageMs: 3 };
   const isLarge = index % 2 === 1;
+  const cutoff = index % 3 === 0 ? 2 ** 51 : undefined;
   const home = index < 2 ? 'east' : '';
-  return { command, stream: index, leftMs: 3_000, termMax, home, isLarge, attempt };
+  return { command, stream: index, leftMs: 3_000, termMax, home, isLarge, cutoff, attempt };
 });
 
 const entries = {

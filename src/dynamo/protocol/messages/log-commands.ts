@@ -4,6 +4,7 @@
 import { ByteReader, ByteWriter, badBytes } from '../../../base/bytes.ts';
 import { ERROR_CODES, KvorumError } from '../../../base/errors.ts';
 import type { Slot } from '../../../base/ids.ts';
+import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { readVector, writeVector } from '../../causality/vector-format.ts';
 import type { MemberIndex } from '../addressing.ts';
 import type { TransactionOutcome, WaitedKey } from '../execution.ts';
@@ -134,6 +135,8 @@ export interface ForwardedCommand {
   readonly home: string;
   /** Whether the command has had the result `large`. */
   readonly isLarge: boolean;
+  /** See Issuer. */
+  readonly cutoff?: HybridTime | undefined;
   /** Identifies this transmission of the command, which left its first node `ageMs` earlier. */
   readonly attempt: { readonly sender: number; readonly number: number; readonly ageMs: number };
 }
@@ -171,6 +174,7 @@ const RESULTS = [
 /** The flags of a command. The value 2 is reserved, and ignored. */
 const HAS_HOME = 1;
 const IS_LARGE = 4;
+const HAS_CUTOFF = 8;
 const HAS_RECEIPT = 1;
 const IS_DECLINED = 2;
 /** Precedes a receipt in place of 0, for the previous receipt, or 1, for a new receipt. */
@@ -186,7 +190,7 @@ export function encodeCommands(commands: readonly ForwardedCommand[]): Buffer {
   const w = new ByteWriter(128 * commands.length);
   w.varint(commands.length);
   let lastHome = '';
-  for (const { command, stream, leftMs, termMax, home, isLarge, attempt } of commands) {
+  for (const { command, stream, leftMs, termMax, home, isLarge, cutoff, attempt } of commands) {
     w.varint(attempt.sender);
     w.varint(attempt.number);
     w.varint(attempt.ageMs);
@@ -194,8 +198,10 @@ export function encodeCommands(commands: readonly ForwardedCommand[]): Buffer {
     w.varint(leftMs);
     w.varint(termMax === Number.POSITIVE_INFINITY ? 0 : termMax + 1);
     // Nearly all commands of a message have the same home.
-    w.u8((home === lastHome ? 0 : HAS_HOME) | (isLarge ? IS_LARGE : 0));
+    const flags = (home === lastHome ? 0 : HAS_HOME) | (isLarge ? IS_LARGE : 0);
+    w.u8(cutoff === undefined ? flags : flags | HAS_CUTOFF);
     if (home !== lastHome) w.text(home);
+    if (cutoff !== undefined) w.varint(cutoff);
     lastHome = home;
     writeCommand(w, command);
   }
@@ -213,9 +219,10 @@ export function decodeCommands(bytes: Buffer): ForwardedCommand[] {
     const term = r.varint();
     const flags = r.u8();
     if (flags & HAS_HOME) home = r.text();
+    const cutoff = flags & HAS_CUTOFF ? r.varint() : undefined;
     const isLarge = (flags & IS_LARGE) !== 0;
     const termMax = term === 0 ? Number.POSITIVE_INFINITY : term - 1;
-    return { stream, leftMs, termMax, home, isLarge, attempt, command: readCommand(r) };
+    return { stream, leftMs, termMax, home, isLarge, cutoff, attempt, command: readCommand(r) };
   });
   r.end();
   return commands;

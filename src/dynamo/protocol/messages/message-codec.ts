@@ -42,6 +42,7 @@ import {
   type NodeDigests,
 } from '../hash-tree.ts';
 import type { Change, GetRequest, KeyPosition, PutExpiry, WriteRequest } from '../request.ts';
+import type { Issuer } from '../write-guard.ts';
 import { ACCEPTED, BALLOT } from './consensus-messages.ts';
 import {
   FEED_LIST,
@@ -581,11 +582,19 @@ const PUT_EXPIRIES = ['given', 'keep', 'default'] as const;
  *           3 edit: u8 name │ varint count │ bytes word*
  *   expiry  0 │ varint milliseconds since 1970, or 0 for never;  1 unchanged;  2 the default
  */
-export function writeWriteRequest(w: ByteWriter, request: WriteRequest): void {
+/** The log sends the cutoff with its command instead (log-commands.ts). */
+type EncodedWrite = WriteRequest & Partial<Pick<Issuer, 'cutoff'>>;
+
+/** This bit of the options announces a cutoff. The lower bits say which old value is returned. */
+const HAS_CUTOFF = 4;
+
+export function writeWriteRequest(w: ByteWriter, request: EncodedWrite): void {
   w.u8(request.keyspace);
   w.bytes(request.key);
   w.u8(CONDITIONS.indexOf(request.condition));
-  w.u8(request.returnPrevious ? (request.replacesAnyType ? 2 : 1) : 0);
+  const mode = request.returnPrevious ? (request.replacesAnyType ? 2 : 1) : 0;
+  w.u8(request.cutoff === undefined ? mode : mode | HAS_CUTOFF);
+  if (request.cutoff !== undefined) w.varint(request.cutoff);
   writeLevel(w, request.w);
   w.text(request.home ?? '');
   w.varint(request.before ?? 0);
@@ -604,12 +613,12 @@ export function writeWriteRequest(w: ByteWriter, request: WriteRequest): void {
   }
 }
 
-export function readWriteRequest(r: ByteReader): WriteRequest {
+export function readWriteRequest(r: ByteReader): EncodedWrite {
   return {
     keyspace: readKeyspace(r),
     key: r.bytes(),
     condition: oneOf(CONDITIONS, r.u8(), 'condition'),
-    ...readReturnPrevious(r),
+    ...readWriteOptions(r),
     w: readLevel(r),
     home: r.text() || undefined,
     before: r.varint() || undefined,
@@ -618,13 +627,16 @@ export function readWriteRequest(r: ByteReader): WriteRequest {
   };
 }
 
-function readReturnPrevious(
+function readWriteOptions(
   r: ByteReader,
-): Pick<WriteRequest, 'returnPrevious' | 'replacesAnyType'> {
-  const mode = r.u8();
-  return mode === 2
-    ? { returnPrevious: true, replacesAnyType: true }
-    : { returnPrevious: mode === 1 };
+): Pick<EncodedWrite, 'returnPrevious' | 'replacesAnyType' | 'cutoff'> {
+  const byte = r.u8();
+  const mode = byte & ~HAS_CUTOFF;
+  return {
+    returnPrevious: mode === 1 || mode === 2,
+    ...(mode === 2 && { replacesAnyType: true }),
+    ...(byte !== mode && { cutoff: r.varint() }),
+  };
 }
 
 function readChange(r: ByteReader): Change {

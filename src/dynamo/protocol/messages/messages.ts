@@ -19,6 +19,7 @@ import type {
   WriteOutcome,
   WriteRequest,
 } from '../request.ts';
+import type { Issuer } from '../write-guard.ts';
 import type { ConsensusReply, ConsensusRequest } from './consensus-messages.ts';
 import type { FeedReply, FeedRequest } from './feed-messages.ts';
 import type { ListingReply, ListingRequest } from './listing-messages.ts';
@@ -81,7 +82,7 @@ export type Request =
    * Forwards a write to a coordinator, because the sender is not a primary of the key. Reply:
    * `wrote` or `refused`.
    */
-  | (WriteRequest & Sent & { readonly kind: 'coordinate-write' })
+  | (WriteRequest & Sent & Partial<Pick<Issuer, 'cutoff'>> & { readonly kind: 'coordinate-write' })
   /** Counts the receiver's live keys in a set of slots. Reply: `count`. */
   | CountRequest
   | ListingRequest

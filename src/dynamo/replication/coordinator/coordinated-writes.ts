@@ -13,7 +13,7 @@ import { covers } from '../../causality/version-vector.ts';
 import type { Merger } from '../../merge/merger.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import { LATE_WRITE } from '../../protocol/late-write.ts';
+import { LATE_WRITE_CAUSE } from '../../protocol/late-write.ts';
 import {
   type Clause,
   fromAny,
@@ -22,13 +22,14 @@ import {
   type QuorumRequirement,
 } from '../../protocol/quorum-requirement.ts';
 import type {
+  IssuedWrite,
   LiveValue,
   NoResponse,
   WriteOk,
   WriteOutcome,
-  WriteRequest,
 } from '../../protocol/request.ts';
 import { UNDECIDED_WRITE } from '../../protocol/undecided.ts';
+import { judgeWrite } from '../../protocol/write-guard.ts';
 import { carriedBytesOf, extraMs } from '../load/admission.ts';
 import type { DeadlineSweep } from '../quorum/deadline-sweep.ts';
 import { availableFor, type LocatedKey } from '../quorum/located-key.ts';
@@ -110,7 +111,7 @@ export class CoordinatedWrites {
    * replicated.
    */
   write(
-    request: WriteRequest,
+    request: IssuedWrite,
     located: LocatedKey,
     need: QuorumRequirement,
   ): MaybePromise<WriteOutcome> {
@@ -128,7 +129,7 @@ export class CoordinatedWrites {
   }
 
   #write(
-    request: WriteRequest,
+    request: IssuedWrite,
     located: LocatedKey,
     { need, beganMs, deadlineMs }: Pick<CoordinatedWriteOptions, 'need' | 'beganMs' | 'deadlineMs'>,
   ): MaybePromise<WriteOutcome> {
@@ -162,7 +163,7 @@ export class CoordinatedWrites {
    * a batch. The caller passes the responses of the other replicas to `write`.
    */
   resumePut(
-    request: WriteRequest,
+    request: IssuedWrite,
     minted: LocallyAppliedWrite,
     { holders, primaries, need, deadlineMs, isAcknowledged, isExclusive }: SentPut,
   ): { write: ReplicatedWrite; outcome: Promise<WriteOutcome> } {
@@ -183,7 +184,7 @@ export class CoordinatedWrites {
    * missed writes are its siblings, and its own first attempt would become a sibling too.
    */
   #withRepeatOnMiss(
-    request: WriteRequest,
+    request: IssuedWrite,
     located: LocatedKey,
     options: CoordinatedWriteOptions,
   ): CoordinatedWriteOptions {
@@ -203,7 +204,7 @@ export class CoordinatedWrites {
       return { ...options, firstAttempt: { verdicts, repeat } };
     }
     const putSibling = () => this.#put(request, located, { ...options, isExclusive: false });
-    const repeatAsSibling = () => this.#repeat(request, options, putSibling);
+    const repeatAsSibling = () => this.#repeat(options, putSibling);
     return { ...options, firstAttempt: { verdicts, repeat, repeatAsSibling } };
   }
 
@@ -214,7 +215,7 @@ export class CoordinatedWrites {
 
   /** Runs an attempt of a put. Readers of the local copy wait for its outcome. */
   #attempt(
-    request: WriteRequest,
+    request: IssuedWrite,
     located: LocatedKey,
     options: CoordinatedWriteOptions,
   ): MaybePromise<WriteOutcome> {
@@ -230,7 +231,7 @@ export class CoordinatedWrites {
    * that the put missed.
    */
   #put(
-    request: WriteRequest,
+    request: IssuedWrite,
     located: LocatedKey,
     options: CoordinatedWriteOptions,
   ): MaybePromise<WriteOutcome> {
@@ -257,7 +258,7 @@ export class CoordinatedWrites {
    * 2W > N, one of the W replicas that stored the put had each such write, and has reported it.
    */
   async #repeatPut(
-    request: WriteRequest,
+    request: IssuedWrite,
     located: LocatedKey,
     options: CoordinatedWriteOptions,
     put: MissedPut,
@@ -267,11 +268,10 @@ export class CoordinatedWrites {
     // A restore yields to later writes, so it must see them.
     const afterTime = request.before === undefined ? put.verdicts.verdict : undefined;
     if (!intersects(need, need, keyspace)) return put.written;
-    return await this.#repeat(request, options, async () => {
+    return await this.#repeat(options, async () => {
       if (afterTime === undefined) {
         const outcome = await this.#readMissed(located, options, put);
         if (outcome !== undefined) return outcome;
-        if (this.#mayBeAbandoned(request, options)) return indeterminateOutcome(need);
       }
       return await this.#attempt(request, located, { ...options, afterTime });
     });
@@ -279,12 +279,10 @@ export class CoordinatedWrites {
 
   /** Runs a further attempt of a put, whose first attempt is stored. */
   async #repeat(
-    request: WriteRequest,
     options: CoordinatedWriteOptions,
     attempt: () => MaybePromise<WriteOutcome>,
   ): Promise<WriteOutcome> {
     const { need } = options;
-    if (this.#mayBeAbandoned(request, options)) return indeterminateOutcome(need);
     try {
       const again = await attempt();
       return again.kind === 'not-applied' ? indeterminateOutcome(need) : again;
@@ -293,12 +291,6 @@ export class CoordinatedWrites {
       if (!(error instanceof KvorumError)) throw error;
       return indeterminateOutcome(need);
     }
-  }
-
-  /** Whether the client may have timed out, and written a newer value through another node. */
-  #mayBeAbandoned(request: WriteRequest, { beganMs }: CoordinatedWriteOptions): boolean {
-    const { admission } = this.#context;
-    return request.client?.hasGivenUp || admission.pauses.hasPausedSince(beganMs);
   }
 
   /** Fetches the writes that a put has missed. Returns undefined if it must be written again. */
@@ -337,7 +329,7 @@ export class CoordinatedWrites {
   }
 
   async #readAndWrite(
-    request: WriteRequest,
+    request: IssuedWrite,
     located: LocatedKey,
     baseOptions: CoordinatedWriteOptions,
   ): Promise<WriteOutcome> {
@@ -370,7 +362,7 @@ export class CoordinatedWrites {
 
   /** Runs a write after its read has found `object`. */
   #writeOver(
-    request: WriteRequest,
+    request: IssuedWrite,
     located: LocatedKey,
     object: StoredObject,
     options: CoordinatedWriteOptions,
@@ -390,7 +382,7 @@ export class CoordinatedWrites {
    * strings only after a change of its conflict rule or a restore.
    */
   #leavesPagedSibling(
-    { condition, context }: WriteRequest,
+    { condition, context }: IssuedWrite,
     { keyspace }: LocatedKey,
     object: StoredObject,
   ): boolean {
@@ -405,7 +397,7 @@ export class CoordinatedWrites {
    * merged and saved whole.
    */
   async #writeBesidePages(
-    request: WriteRequest,
+    request: IssuedWrite,
     located: LocatedKey,
     object: StoredObject,
     options: CoordinatedWriteOptions,
@@ -422,7 +414,7 @@ export class CoordinatedWrites {
         change,
         condition: 'unchanged',
         context: object.context,
-        client: request.client,
+        issuer: request.issuer,
       } as const;
       const outcome = await this.#writeAndReplicate(rewrite, located, { ...options, assembled });
       if (outcome.kind === 'not-applied') return outcome;
@@ -432,7 +424,7 @@ export class CoordinatedWrites {
 
   /** Only the log writes pages, so a direct write stores a paged string as one value again. */
   async #writeOverPages(
-    request: WriteRequest,
+    request: IssuedWrite,
     located: LocatedKey,
     object: StoredObject,
     options: CoordinatedWriteOptions,
@@ -446,13 +438,13 @@ export class CoordinatedWrites {
 
   /** Runs a write that uses the merged value of `object`, which no replica has stored. */
   async #writeOverMerged(
-    request: WriteRequest,
+    request: IssuedWrite,
     located: LocatedKey,
     object: StoredObject,
     options: CoordinatedWriteOptions,
   ): Promise<WriteOutcome> {
     const value = await this.#mergedValue(located, object);
-    let plain: WriteRequest;
+    let plain: IssuedWrite;
     if (request.change.kind === 'edit') {
       const nowMs = this.#context.view.wallMs();
       const change = resolveEdit(located.keyspace, request.change, value, nowMs);
@@ -483,25 +475,29 @@ export class CoordinatedWrites {
 
   /** Writes the local copy, which may have to wait for the old value from disk; then replicates. */
   #writeAndReplicate(
-    request: WriteRequest,
+    request: IssuedWrite,
     located: LocatedKey,
     options: CoordinatedWriteOptions,
   ): MaybePromise<WriteOutcome> {
     const { deadlineMs } = options;
     const { admission, replica, stalls } = this.#context;
-    const { client } = request;
-    // Only the client's own node can learn whether the client has waited through a pause.
-    const whenResumed = () => (client === undefined ? undefined : admission.resumption);
-    const isAbandoned = () => {
-      return client === undefined ? this.#mayBeAbandoned(request, options) : client.hasGivenUp;
+    const { issuer } = request;
+    const mustWait = () => {
+      const isResuming = admission.resumption !== undefined;
+      const isHeldUp = admission.pauses.hasPausedSince(options.beganMs);
+      return judgeWrite(issuer, { isHeldUp, isResuming }) === 'wait';
     };
-    const writeOptions = { ...options, isAbandoned, whenResumed };
+    // The write of a peer waits on that peer.
+    const isRefused = () => issuer.kind === 'peer' && mustWait();
+    const whenResumed = () =>
+      issuer.kind !== 'peer' && mustWait() ? admission.resumption : undefined;
+    const writeOptions = { ...options, issuer, isRefused, whenResumed };
     const write = () => replica.write(located.keyspace, located.at, request, writeOptions);
     const writing = stalls.run(carriedBytesOf(request), write);
     const applied =
       writing instanceof Promise ? this.#beforeDeadline(writing, deadlineMs) : writing;
     return thenOrNow(applied, (each) => {
-      if (each?.kind === 'too-late' && isAbandoned()) return lateOutcome(options.need);
+      if (each?.kind === 'too-late' && isRefused()) return lateOutcome(options.need);
       return this.#replicate(each, located, options);
     });
   }
@@ -549,7 +545,7 @@ export class CoordinatedWrites {
  * Turns an expiry change on a merged value into a put of that value, because no replica has stored
  * the merged value yet.
  */
-function asPutOf(request: WriteRequest, { value }: LiveValue): WriteRequest {
+function asPutOf(request: IssuedWrite, { value }: LiveValue): IssuedWrite {
   const { change } = request;
   if (change.kind !== 'expire') return request;
   const put = { kind: 'put', value, expiresAt: change.expiresAt } as const;
@@ -563,7 +559,7 @@ function asDeleteOutcome(outcome: WriteOutcome): WriteOutcome {
 }
 
 function lateOutcome(need: QuorumRequirement): WriteOutcome {
-  return { kind: 'not-applied', ...noProgress(need), why: LATE_WRITE };
+  return { kind: 'not-applied', ...noProgress(need), why: LATE_WRITE_CAUSE };
 }
 
 /**

@@ -39,9 +39,9 @@ import type {
   Failure,
   GetOutcome,
   GetRequest,
+  IssuedWrite,
   Receipt,
   WriteOutcome,
-  WriteRequest,
 } from '../../protocol/request.ts';
 import { narrowToRanges } from '../../protocol/string-values.ts';
 import { carriedBytesOf, extraMs } from '../load/admission.ts';
@@ -245,7 +245,7 @@ export class Coordinator {
    * A write whose outcome depends on the old value goes through the log while a majority of the
    * primaries seems alive.
    */
-  write(request: WriteRequest, endMs?: number): MaybePromise<WriteOutcome> {
+  write(request: IssuedWrite, endMs?: number): MaybePromise<WriteOutcome> {
     const located = this.#placement.locate(request);
     const { clock } = this.#context;
     if (request.context !== undefined) rejectFutureIncarnations(request.context, clock.wallMs());
@@ -263,14 +263,14 @@ export class Coordinator {
    * Like write(), for a write that needs the log and has neither a context nor a consistency level.
    * See ReplicatedLog.proposeWrite().
    */
-  proposeWrite(request: WriteRequest, onOutcome: (outcome: WriteOutcome | Failure) => void): void {
+  proposeWrite(request: IssuedWrite, onOutcome: (outcome: WriteOutcome | Failure) => void): void {
     const { at, keyspace } = this.#placement.locate(request);
     const direct = keyspace.isLinearizable ? undefined : () => this.#writeWithoutMajority(request);
     this.#log.proposeWrite(request, { slot: at.slot, direct }, onOutcome);
   }
 
   async #writeLogged(
-    request: WriteRequest,
+    request: IssuedWrite,
     { keyspace, at: { slot } }: LocatedKey,
     { direct, lateMs }: Pick<Routing<WriteOutcome>, 'direct' | 'lateMs'>,
   ): Promise<WriteOutcome> {
@@ -288,7 +288,7 @@ export class Coordinator {
    * first offers the write to that fallback, which logs it if it sees a majority. Otherwise a node
    * that is just losing or regaining its links could overwrite what the majority has acknowledged.
    */
-  async #writeWithoutMajority(request: WriteRequest): Promise<WriteOutcome> {
+  async #writeWithoutMajority(request: IssuedWrite): Promise<WriteOutcome> {
     const { view } = this.#context;
     const located = this.#placement.locate(request, true);
     const { at, keyspace, primaries } = located;
@@ -310,7 +310,7 @@ export class Coordinator {
    * which of them are alive.
    */
   #writeUnlogged(
-    request: WriteRequest,
+    request: IssuedWrite,
     located: LocatedKey,
     endMs?: number,
   ): MaybePromise<WriteOutcome> {
@@ -336,7 +336,7 @@ export class Coordinator {
   }
 
   #editOptimistically(
-    request: WriteRequest,
+    request: IssuedWrite,
     change: Edit,
     { keyspace }: LocatedKey,
   ): Promise<WriteOutcome> {
@@ -354,7 +354,7 @@ export class Coordinator {
    * Runs a write that another node forwarded, `lateMs` after its client began to wait. Returns
    * undefined if this node may not coordinate it.
    */
-  writeForwarded(request: WriteRequest, lateMs: number): MaybePromise<WriteOutcome | undefined> {
+  writeForwarded(request: IssuedWrite, lateMs: number): MaybePromise<WriteOutcome | undefined> {
     const located = this.#placement.locate(request);
     const { keyspace, at } = located;
     const need = this.#placement.needOfWrite(request, located);
@@ -397,7 +397,7 @@ export class Coordinator {
   }
 
   async #forward(
-    request: WriteRequest,
+    request: IssuedWrite,
     located: LocatedKey,
     need: QuorumRequirement,
   ): Promise<WriteOutcome> {
@@ -423,7 +423,7 @@ export class Coordinator {
    * anything.
    */
   async #writeAtAnotherNode(
-    request: WriteRequest,
+    request: IssuedWrite,
     located: LocatedKey,
     need: QuorumRequirement,
     error: unknown,
@@ -452,7 +452,7 @@ export class Coordinator {
  * Whether a write needs the leader. One that only replaces the siblings of its context does not,
  * because concurrent writes remain as siblings.
  */
-function isLogged(request: WriteRequest, { conflictRule, isLinearizable }: Keyspace): boolean {
+function isLogged(request: IssuedWrite, { conflictRule, isLinearizable }: Keyspace): boolean {
   if (isLinearizable || request.stream !== undefined) return true;
   const isSiblingWrite = conflictRule !== 'latest' && isUnconditionalPut(request);
   return needsRead(request) && !isSiblingWrite;

@@ -8,8 +8,8 @@ import type {
   Failure,
   GetOutcome,
   GetRequest,
+  IssuedWrite,
   WriteOutcome,
-  WriteRequest,
 } from '../../protocol/request.ts';
 
 /** How a single-key request runs. */
@@ -25,13 +25,13 @@ export interface LeaderPath {
   /** Reads a key on its leader. */
   get(request: GetRequest, at: Pick<SlotAt, 'slot'>): Promise<GetOutcome>;
   /** Writes a key on its leader. */
-  write(request: WriteRequest, routing: Routing<WriteOutcome>): Promise<WriteOutcome>;
+  write(request: IssuedWrite, routing: Routing<WriteOutcome>): Promise<WriteOutcome>;
   /** Like write(), but reports to a callback. */
   proposeWrite(
-    request: WriteRequest,
+    request: IssuedWrite,
     routing: Routing<WriteOutcome>,
     onOutcome: (outcome: WriteOutcome | Failure) => void,
   ): void;
   /** Whether enough members seem alive to log the write. */
-  isAvailableFor(request: WriteRequest, slot: Slot): boolean;
+  isAvailableFor(request: IssuedWrite, slot: Slot): boolean;
 }

@@ -5,11 +5,12 @@ import type { Edit } from '../../../parts/datatypes/strings/edit.ts';
 import { actorOf } from '../../causality/dot.ts';
 import { EMPTY_OBJECT, liveSiblings, writeSibling } from '../../causality/siblings.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
-import type { WriteReceipt, WriteRequest } from '../../protocol/request.ts';
+import type { IssuedWrite, WriteReceipt } from '../../protocol/request.ts';
+import { WAITING_CLIENT } from '../../protocol/write-guard.ts';
 import { decide } from '../replica/change.ts';
 import { editOptimistically, type KeyAccess } from './optimistic-edits.ts';
 
-const KEY = { keyspace: 0 as KeyspaceNumber, key: Buffer.from('n') };
+const KEY = { keyspace: 0 as KeyspaceNumber, key: Buffer.from('n'), issuer: WAITING_CLIENT };
 const ADD: Edit = { kind: 'edit', name: 'add', words: [Buffer.from('1')] };
 const RECEIPT: WriteReceipt = {
   nodes: [],
@@ -23,7 +24,7 @@ const RECEIPT: WriteReceipt = {
 function oneKey(): KeyAccess & { readonly value: () => string | undefined } {
   let object = EMPTY_OBJECT;
   let counter = 0;
-  const write = async (request: WriteRequest) => {
+  const write = async (request: IssuedWrite) => {
     await new Promise(setImmediate);
     const decision = decide(DEFAULT_KEYSPACE, object, request, 1);
     if (decision.kind === 'condition-failed') return decision;
@@ -61,14 +62,14 @@ test('concurrent optimistic increments are each applied exactly once', async () 
 
 test('the write of an optimistic edit names the client of the request', async () => {
   const access = oneKey();
-  const client = { hasGivenUp: false };
-  const clients: WriteRequest['client'][] = [];
-  const write = (request: WriteRequest) => {
-    clients.push(request.client);
+  const issuer = { kind: 'client', cutoff: 7 } as const;
+  const clients: IssuedWrite['issuer'][] = [];
+  const write = (request: IssuedWrite) => {
+    clients.push(request.issuer);
     return access.write(request);
   };
-  await editOptimistically({ ...KEY, change: ADD, client }, ADD, { ...access, write });
-  assert.deepEqual(clients, [client]);
+  await editOptimistically({ ...KEY, change: ADD, issuer }, ADD, { ...access, write });
+  assert.deepEqual(clients, [issuer]);
 });
 
 test('a failed attempt returns the value, and a timeout reports not-applied', async () => {

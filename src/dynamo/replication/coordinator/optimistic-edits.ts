@@ -4,21 +4,21 @@
 
 import type { Edit } from '../../../parts/datatypes/strings/edit.ts';
 import { consistentReadLevel, type Keyspace } from '../../protocol/keyspace.ts';
-import type { GetOutcome, GetRequest, WriteOutcome, WriteRequest } from '../../protocol/request.ts';
+import type { GetOutcome, GetRequest, IssuedWrite, WriteOutcome } from '../../protocol/request.ts';
 import { mergeFailed } from '../quorum/merged-values.ts';
 import { resolveEdit } from '../replica/change.ts';
 
 export interface KeyAccess {
   readonly keyspace: Keyspace;
   readonly get: (request: GetRequest) => Promise<GetOutcome>;
-  readonly write: (request: WriteRequest) => Promise<WriteOutcome>;
+  readonly write: (request: IssuedWrite) => Promise<WriteOutcome>;
   readonly nowMs: () => number;
   readonly isPastDeadline: () => boolean;
 }
 
 /** Rejects with MERGE_FAILED, VALUE_TOO_LARGE, and the errors of `access`. */
 export async function editOptimistically(
-  { keyspace, key, client, home, w }: WriteRequest,
+  { keyspace, key, issuer, home, w }: IssuedWrite,
   edit: Edit,
   access: KeyAccess,
 ): Promise<WriteOutcome> {
@@ -35,7 +35,7 @@ export async function editOptimistically(
     if (change === undefined) return { kind: 'condition-failed', previous };
     const { context } = read;
     const condition = 'unchanged';
-    const request: WriteRequest = { keyspace, key, change, client, condition, context, home, w };
+    const request: IssuedWrite = { keyspace, key, change, issuer, condition, context, home, w };
     const outcome = await access.write(request);
     if (outcome.kind === 'ok') return { ...outcome, previous };
     if (outcome.kind !== 'condition-failed') return outcome;

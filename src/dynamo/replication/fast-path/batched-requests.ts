@@ -20,14 +20,20 @@ import {
   type FoundCopy,
   type GetOutcome,
   type GetRequest,
+  type IssuedWrite,
   type PreparedReplies,
   type Receipt,
   SMALL_PART_BYTES_MAX,
   type WriteOutcome,
   type WriteReceipt,
-  type WriteRequest,
   type WrittenPut,
 } from '../../protocol/request.ts';
+import {
+  type Issuer,
+  judgeWrite,
+  UNKNOWN_TIME,
+  WAITING_CLIENT,
+} from '../../protocol/write-guard.ts';
 import type { Gate } from '../load/admission.ts';
 import { NO_VALUE, UnversionedOutcomes } from './unversioned-outcomes.ts';
 
@@ -36,7 +42,7 @@ export interface RequestTarget {
   readonly gate: Pick<Gate, 'resumption'>;
   readonly plain: FastPathRequests;
   get(request: GetRequest): MaybePromise<GetOutcome>;
-  write(request: WriteRequest): MaybePromise<WriteOutcome>;
+  write(request: IssuedWrite): MaybePromise<WriteOutcome>;
 }
 
 /** A command starts no further read while its unconfirmed copies have this size. */
@@ -54,6 +60,7 @@ const valueSpan = new FastPathValue();
 export class BatchedRequests implements KeyRequests, PreparedReplies {
   readonly mayForward = true;
   readonly isForwarded = false;
+  readonly issuer: Issuer;
   /** A batch copies the value for each request, while unbatched reads of a key share its value. */
   readonly valueBytesMax = 64 * 1024;
   readonly #target: RequestTarget;
@@ -78,7 +85,8 @@ export class BatchedRequests implements KeyRequests, PreparedReplies {
   #unbatchedReadCount = 0;
   #unbatchedReadsMax = UNBATCHED_READS_MIN;
 
-  constructor(target: RequestTarget, keyspace: KeyspaceNumber, keys: KeyList) {
+  constructor(target: RequestTarget, keyspace: KeyspaceNumber, keys: KeyList, issuer: Issuer) {
+    this.issuer = issuer;
     this.#unversioned = keys.needsVersions ? undefined : new UnversionedOutcomes();
     this.#target = target;
     this.#keyspace = keyspace;
@@ -113,10 +121,6 @@ export class BatchedRequests implements KeyRequests, PreparedReplies {
 
   get ranges(): KeyList['ranges'] {
     return this.#keys.ranges;
-  }
-
-  get client(): KeyList['client'] {
-    return this.#keys.client;
   }
 
   read(index: number): void {
@@ -159,7 +163,7 @@ export class BatchedRequests implements KeyRequests, PreparedReplies {
   #offer(index: number, change: Change | undefined): boolean {
     keySpan.pointAt(this.#keys.keyAt(index));
     if (keySpan.length > SMALL_PART_BYTES_MAX) return false;
-    if (change !== undefined && this.#mayBeAbandoned()) return false;
+    if (change !== undefined && !this.#mayBatchWrite()) return false;
     this.#index = index;
     this.#isFinal = false;
     try {
@@ -173,14 +177,12 @@ export class BatchedRequests implements KeyRequests, PreparedReplies {
   }
 
   /**
-   * A write may start long after its command, behind other keys or a read from disk. A batch does
-   * not check the client. So the write awaits the end of a resumption, and if the client has left,
-   * it goes to the coordinator, which drops it.
+   * A write may start long after its command, behind other keys or a read from disk. A batch knows
+   * no cutoff, so a write that has a cutoff goes to the coordinator.
    */
-  #mayBeAbandoned(): boolean {
-    const { client } = this;
-    if (client === undefined) return false;
-    return client.hasGivenUp || this.#target.gate.resumption !== undefined;
+  #mayBatchWrite(): boolean {
+    const isResuming = this.#target.gate.resumption !== undefined;
+    return judgeWrite(this.issuer, { isResuming, overwrittenTime: UNKNOWN_TIME }) === 'run';
   }
 
   #start(change: Change | undefined): boolean {
@@ -223,7 +225,7 @@ export class BatchedRequests implements KeyRequests, PreparedReplies {
     try {
       if (change === undefined)
         outcome = this.#target.get({ keyspace, key, ranges: this.rangesOf(index) });
-      else outcome = this.#target.write({ keyspace, key, change, client: this.client });
+      else outcome = this.#target.write({ keyspace, key, change, issuer: this.issuer });
     } catch (error) {
       outcome = { kind: 'failed', error };
     }
@@ -300,20 +302,20 @@ export class BatchedRequests implements KeyRequests, PreparedReplies {
 export function getBatched(target: RequestTarget, request: GetRequest): MaybePromise<GetOutcome> {
   if ((request.r ?? request.after) !== undefined) return target.get(request);
   const single = new SingleKey(request);
-  new BatchedRequests(target, request.keyspace, single).read(0);
+  new BatchedRequests(target, request.keyspace, single, WAITING_CLIENT).read(0);
   return single.result() as MaybePromise<GetOutcome>;
 }
 
 /** Like Store.write(), but in a batch unless the request has options. */
 export function writeBatched(
   target: RequestTarget,
-  request: WriteRequest,
+  request: IssuedWrite,
 ): MaybePromise<WriteOutcome> {
   const { change, condition, context, returnPrevious, w } = request;
   const hasOptions = (condition ?? context ?? returnPrevious ?? w) !== undefined;
   if (hasOptions || !isBatchable(change)) return target.write(request);
   const single = new SingleKey(request);
-  new BatchedRequests(target, request.keyspace, single).write(0, change);
+  new BatchedRequests(target, request.keyspace, single, request.issuer).write(0, change);
   return single.result() as MaybePromise<WriteOutcome>;
 }
 
@@ -321,14 +323,12 @@ export function writeBatched(
 class SingleKey implements KeyList {
   readonly count = 1;
   readonly needsVersions = true;
-  readonly client: KeyList['client'];
   readonly ranges: KeyList['ranges'];
   readonly #key: Buffer;
   #outcome: KeyOutcome | undefined;
   #completion: PromiseWithResolvers<KeyOutcome> | undefined;
 
-  constructor({ client, key, ranges }: { key: Buffer } & Pick<KeyList, 'client' | 'ranges'>) {
-    this.client = client;
+  constructor({ key, ranges }: { key: Buffer } & Pick<KeyList, 'ranges'>) {
     this.ranges = ranges;
     this.#key = key;
   }

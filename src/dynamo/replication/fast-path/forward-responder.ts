@@ -34,6 +34,7 @@ import {
   type Receipt,
   type WriteOutcome,
 } from '../../protocol/request.ts';
+import { PEER } from '../../protocol/write-guard.ts';
 import type { Admission } from '../load/admission.ts';
 
 /**
@@ -136,6 +137,7 @@ function execute(
 class ForwardedResults implements PreparedReplies {
   readonly mayForward = false;
   readonly isForwarded = true;
+  readonly issuer = PEER;
   count = 0;
   readonly #reportsTimes: boolean;
   readonly #results = new ByteWriter(INITIAL_BUFFER_BYTES);

@@ -200,7 +200,7 @@ export class ForwardedBatch implements OrderedBatch {
       if (context.clock.monotonicMs() >= endMs) {
         return { kind: 'not-applied', ...noProgress(this.#rules.w ?? []) };
       }
-      return coordinator.write({ ...keyed, change, client: request.replies.client }, endMs);
+      return coordinator.write({ ...keyed, change, issuer: request.replies.issuer }, endMs);
     };
     return async () => {
       this.#end(request, await run().catch((error): Failure => ({ kind: 'failed', error })));

@@ -37,13 +37,13 @@ export class LoggedRequests {
     const { context, coordinator, meters } = this.#dependencies;
     if (!this.#mayServe(keyspace, key, replies)) return false;
     const stream = keyspace.isLinearizable ? replies : undefined;
-    const { client } = replies;
+    const { issuer } = replies;
     const request = {
       keyspace: key.keyspace,
       key: Buffer.from(key.view()),
       change,
       stream,
-      client,
+      issuer,
     };
     const number = replies.expectWritten(NO_RECEIPT, NO_DOT, NO_CONTEXT);
     const bytes = change.kind === 'put' ? change.value.length : 0;

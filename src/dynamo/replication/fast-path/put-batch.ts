@@ -75,7 +75,7 @@ export type WrittenCopy = Pick<
 
 /** Receives the outcomes of the writes in a batch. */
 export interface WriteReplies
-  extends Pick<PreparedReplies, 'isForwarded' | 'before' | 'client' | 'expectWritten' | 'confirm'> {
+  extends Pick<PreparedReplies, 'isForwarded' | 'before' | 'issuer' | 'expectWritten' | 'confirm'> {
   correct(response: number, outcome: WriteOutcome | Failure): void;
 }
 
@@ -498,8 +498,8 @@ export class PutBatch extends SloppyQuorumWrite<BatchReport> {
     const { context } = decoded;
     const { dot, value: put, expiresAt } = firstSibling(decoded);
     const change: Change = { kind: 'put', value: put, expiresAt };
-    const { before, client } = this.#responses[index] as WriteReplies;
-    const blind = { keyspace: key.keyspace, key: Buffer.from(key.view()), change, client };
+    const { before, issuer } = this.#responses[index] as WriteReplies;
+    const blind = { keyspace: key.keyspace, key: Buffer.from(key.view()), change, issuer };
     const request = before === undefined ? blind : { ...blind, before };
     const durable = this.#durable ?? this.#whenDurable();
     const applied = { kind: 'minted', dot, context, object, previous: undefined, durable } as const;

@@ -83,6 +83,8 @@ export interface Gate {
   readonly afterStop: KvorumError | undefined;
   /** Defined while no command may start, because the node is resuming from a pause. */
   readonly resumption?: Promise<void> | undefined;
+  /** See PauseDetector.pausedMs. */
+  readonly pausedMs?: number | undefined;
   /** Whether flushes are behind. If so, a connection should run one write at a time. */
   readonly isBacklogged: boolean;
   /** Whether less than half of the permits are in use, so that one client may take many. */
@@ -310,6 +312,10 @@ export class Admission implements Gate {
 
   get resumption(): Promise<void> | undefined {
     return this.pauses.resumption;
+  }
+
+  get pausedMs(): number | undefined {
+    return this.pauses.pausedMs;
   }
 
   get isRejecting(): boolean {

@@ -3,17 +3,14 @@
 // written newer values through other nodes, which the old writes must not overwrite.
 //
 // A client that times out closes its connection. So after a pause the node first reads its sockets
-// and starts no command; this is the _resumption_. It then drops the writes of the connections that
-// have ended, and serves the others. A write that had already left its connection goes back to the
-// node of its client, which sends it again if that client still waits.
+// and starts no command; this is the _resumption_. The clients whose connections end meanwhile get
+// a cutoff, by which protocol/write-guard.ts judges their writes.
 //
 // After a long pause, all writes are rejected for a moment. Some clients time out without closing,
 // and a suspended machine receives the end of a connection late.
 
 import { type Clock, sleep } from '../../../base/host/host.ts';
-
-/** A client that has waited this long may have given up. The manual advises 1 s or more. */
-export const CLIENT_PATIENCE_MS = 900;
+import { CLIENT_PATIENCE_MS } from '../../protocol/write-guard.ts';
 
 /** A longer gap between two ticks is a long pause. */
 const LONG_PAUSE_MS = 3_000;
@@ -49,6 +46,8 @@ export class PauseDetector {
   #wokeMs = Number.NEGATIVE_INFINITY;
   #wokeFromLongPauseMs = Number.NEGATIVE_INFINITY;
   #resumption: Promise<void> | undefined;
+  /** The last sign of life before the pause that has led to the resumption. */
+  #pausedSinceMs = 0;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -76,6 +75,11 @@ export class PauseDetector {
     return this.#resumption;
   }
 
+  /** How long ago the pause began, at most. Defined during the resumption. */
+  get pausedMs(): number | undefined {
+    return this.resumption && this.#clock.monotonicMs() - this.#pausedSinceMs;
+  }
+
   get isAfterLongPause(): boolean {
     const nowMs = this.#clock.monotonicMs();
     this.#detectPause(nowMs);
@@ -96,6 +100,7 @@ export class PauseDetector {
     const gapMs = nowMs - this.#awakeMs;
     if (gapMs > 0 && nowMs - this.#tickMs <= IDLE_TICK_MS) this.#awakeMs = nowMs;
     if (gapMs <= this.#gapMsMax) return;
+    if (this.#resumption === undefined) this.#pausedSinceMs = nowMs - gapMs;
     this.#awakeMs = nowMs;
     this.#wokeMs = nowMs;
     if (gapMs > LONG_PAUSE_MS) this.#wokeFromLongPauseMs = nowMs;

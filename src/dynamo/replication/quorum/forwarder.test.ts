@@ -7,7 +7,8 @@ import type { ClusterView, PeerResponse, RequestSender } from '../../protocol/cl
 import { DEFAULT_KEYSPACE, type Keyspace, SIBLINGS_KEYSPACE } from '../../protocol/keyspace.ts';
 import { LATE_WRITE_REFUSAL } from '../../protocol/late-write.ts';
 import { fromAny } from '../../protocol/quorum-requirement.ts';
-import type { WriteOutcome, WriteRequest } from '../../protocol/request.ts';
+import type { IssuedWrite, WriteOutcome } from '../../protocol/request.ts';
+import { WAITING_CLIENT } from '../../protocol/write-guard.ts';
 import { Forwarder } from './forwarder.ts';
 import { noHedges } from './hedger.ts';
 import { LeaderClocks } from './leader-clocks.ts';
@@ -20,6 +21,7 @@ const REJECTION = { kind: 'refused', why: 'no', fix: 'Wait.' } as const;
 const REFUSED: PeerResponse = { ...REJECTION, code: 'NOT_ENOUGH_REPLICAS' };
 const CONDITION_FAILED = wrote({ kind: 'condition-failed', previous: undefined });
 const CLOCK: PeerResponse = { kind: 'clock', ms: 5_000_000 };
+const issuer = WAITING_CLIENT;
 const REPLICA = { time: 7 };
 const OPTIONS = { keyspace: DEFAULT_KEYSPACE, need: fromAny(2) };
 const PUT = { kind: 'put', value: Buffer.from('v'), expiresAt: 0 } as const;
@@ -45,7 +47,15 @@ function forwarderOf(context: ReturnType<typeof testContext>): Forwarder {
 function viewOf(parts: Partial<ClusterView> = {}): ClusterView {
   const well = { isAlive: () => true, isSlow: () => false, rejectsWrites: () => false };
   const dataCenterOf = () => 'here';
-  return { memberCount: 3, epoch: 1, dataCenterOf, ...well, ...parts } as unknown as ClusterView;
+  const hasRelease = () => true;
+  return {
+    memberCount: 3,
+    epoch: 1,
+    dataCenterOf,
+    hasRelease,
+    ...well,
+    ...parts,
+  } as unknown as ClusterView;
 }
 
 /**
@@ -78,10 +88,11 @@ for (const [what, answers, asked, kind] of WRITES) {
     };
     const view = viewOf();
     const forwarder = forwarderOf(contextWith({ view, peers, replica: REPLICA }));
-    const request: WriteRequest = {
+    const request: IssuedWrite = {
       keyspace: 0 as KeyspaceNumber,
       key: Buffer.from('a'),
       change: PUT,
+      issuer,
     };
     const outcome = await forwarder.write(OPTIONS, request, [0, 1]);
     assert.equal(outcome.kind, kind);
@@ -96,7 +107,7 @@ for (const [what, answers, asked, kind] of WRITES) {
 const SECOND_ATTEMPTS: readonly (readonly [
   what: string,
   keyspace: Keyspace,
-  request: Pick<WriteRequest, 'change' | 'returnPrevious'>,
+  request: Pick<IssuedWrite, 'change' | 'returnPrevious'>,
   second: PeerResponse,
   kind: WriteOutcome['kind'],
   asked: number,
@@ -148,16 +159,16 @@ const SECOND_ATTEMPTS: readonly (readonly [
 
 for (const [what, keyspace, wanted, second, kind, asked] of SECOND_ATTEMPTS) {
   test(`the first primary fails during ${wanted.change.kind}: ${what}`, async () => {
-    const sent: WriteRequest[] = [];
+    const sent: IssuedWrite[] = [];
     const peers: RequestSender = {
       sendRequest: ([member = -1], { request, onResponse }) => {
-        sent.push(request as unknown as WriteRequest);
+        sent.push(request as unknown as IssuedWrite);
         queueMicrotask(() => onResponse(member, member === 0 ? LOST : second));
       },
     };
     const view = viewOf();
     const forwarder = forwarderOf(contextWith({ view, peers, replica: REPLICA }));
-    const request = { keyspace: keyspace.number, key: Buffer.from('a'), ...wanted };
+    const request = { keyspace: keyspace.number, key: Buffer.from('a'), issuer, ...wanted };
     const outcome = await forwarder.write({ ...OPTIONS, keyspace }, request, [0, 1]);
     assert.equal(outcome.kind, kind);
     if (outcome.kind === 'indeterminate') assert.equal(outcome.needed, 2);
@@ -176,7 +187,7 @@ test('a write that was not applied reports the full disk', async () => {
   };
   const view = viewOf();
   const forwarder = forwarderOf(contextWith({ view, peers, replica: REPLICA }));
-  const request = { change: { kind: 'delete' } } as unknown as WriteRequest;
+  const request = { change: { kind: 'delete' }, issuer } as unknown as IssuedWrite;
   const why = { code: 'DISK_FULL', message: 'no (Wait.)' };
   const outcome = await forwarder.write(OPTIONS, request, [0, 1]);
   assert.deepEqual(outcome, { kind: 'not-applied', needed: 2, got: 0, why });
@@ -188,7 +199,7 @@ test("a write that was not applied reports the last node's missing quorum", asyn
   };
   const view = viewOf();
   const forwarder = forwarderOf(contextWith({ view, peers, replica: REPLICA }));
-  const request = { change: { kind: 'delete' } } as unknown as WriteRequest;
+  const request = { change: { kind: 'delete' }, issuer } as unknown as IssuedWrite;
   assert.deepEqual(await forwarder.write(OPTIONS, request, [0]), {
     kind: 'not-applied',
     needed: 2,
@@ -203,7 +214,7 @@ test("a write that was not applied reports the last node's missing quorum", asyn
 const ORDERS: readonly (readonly [
   what: string,
   view: Partial<ClusterView>,
-  request: Partial<WriteRequest>,
+  request: Partial<IssuedWrite>,
   asked: readonly MemberIndex[],
 ])[] = [
   ['all nodes are healthy', {}, { change: PUT }, [0, 1, 2]],
@@ -228,7 +239,7 @@ for (const [what, unfit, request, asked] of ORDERS) {
       },
     };
     const forwarder = forwarderOf(contextWith({ view: viewOf(unfit), peers, replica: REPLICA }));
-    await forwarder.write(OPTIONS, request as WriteRequest, [0, 1, 2]);
+    await forwarder.write(OPTIONS, { ...request, issuer } as IssuedWrite, [0, 1, 2]);
     assert.deepEqual(contacted, asked);
   });
 }
@@ -247,7 +258,7 @@ test('if the leader is overloaded, only blind writes go to another primary', asy
       },
     };
     const context = contextWith({ view: viewOf(), peers, replica: REPLICA });
-    const request = { change: PUT, condition } as unknown as WriteRequest;
+    const request = { change: PUT, condition, issuer } as unknown as IssuedWrite;
     await forwarderOf(context).write(OPTIONS, request, [0, 1]);
     assert.deepEqual(contacted, asked);
   }
@@ -275,7 +286,7 @@ for (const [what, answers, expected] of LIVE_LEADERS) {
       },
     } satisfies RequestSender;
     const context = testContext({ view: viewOf(), peers, replica: REPLICA, requestMs: 60_000 });
-    const request = { change: PUT, condition: 'absent' } as unknown as WriteRequest;
+    const request = { change: PUT, condition: 'absent', issuer } as unknown as IssuedWrite;
     const outcome = await forwarderOf(context).write(OPTIONS, request, [0, 1]);
     assert.equal(outcome.kind === 'not-applied' ? outcome.why?.code : outcome.kind, expected);
     assert.deepEqual(contacted, Array(answers.length).fill(0));

@@ -5,23 +5,25 @@
 // get() and write() take one request from primary to primary, as far as retry-rules.ts allows. A
 // request that has failed in a batch continues there.
 
-import { formatErrorWithFix, KvorumError } from '../../../base/errors.ts';
+import { formatErrorWithFix, hasCode, KvorumError } from '../../../base/errors.ts';
 import { sleep } from '../../../base/host/host.ts';
 import { tick } from '../../causality/hybrid-clock.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { PeerResponse } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import { reportsLateWrite } from '../../protocol/late-write.ts';
+import { lateWriteCodeIn } from '../../protocol/late-write.ts';
 import type { Refused, RemoteWriteOutcome, Request } from '../../protocol/messages/messages.ts';
 import { noProgress, type QuorumRequirement } from '../../protocol/quorum-requirement.ts';
 import type {
   GetOutcome,
   GetRequest,
+  IssuedWrite,
   NotApplied,
   WriteOutcome,
   WriteRequest,
 } from '../../protocol/request.ts';
 import { reportsUndecided, UNDECIDED_WRITE } from '../../protocol/undecided.ts';
+import { judgeDeparture, STALE_WRITE } from '../../protocol/write-guard.ts';
 import { extraMs } from '../load/admission.ts';
 import { needsRead } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
@@ -91,7 +93,7 @@ export class Forwarder {
   /** Forwards a write. Rejects if the request itself is invalid. */
   async write(
     options: ForwardedOptions,
-    request: WriteRequest,
+    request: IssuedWrite,
     primaries: readonly MemberIndex[],
   ): Promise<WriteOutcome> {
     const { clock, replica, requestMs, view } = this.#context;
@@ -100,8 +102,7 @@ export class Forwarder {
     let unwritten: NotApplied = { kind: 'not-applied', ...noProgress(options.need) };
     const members = this.#candidates(request, primaries);
     for (const [index, member] of members.entries()) {
-      const response = await this.#sendWhileClientWaits(member, request, deadlineMs);
-      if (response === undefined) break;
+      const response = await this.#sendWrite(member, request, deadlineMs);
       const isLate = clock.monotonicMs() >= deadlineMs;
       if (reportsUndecided(response)) return { ...unwritten, why: UNDECIDED_WRITE };
       if (response.kind === 'wrote') {
@@ -125,28 +126,37 @@ export class Forwarder {
 
   /**
    * Sends a write to a member, and once more if the member rejects it as late, as it does after a
-   * pause. Returns undefined if the client has given up, in which case the write has not run.
+   * pause. Rejects with STALE_WRITE.
    */
-  async #sendWhileClientWaits(
+  async #sendWrite(
     member: MemberIndex,
-    request: WriteRequest,
+    request: IssuedWrite,
     deadlineMs: number,
-  ): Promise<PeerResponse | undefined> {
-    const { admission, clock } = this.#context;
+  ): Promise<PeerResponse> {
+    const { admission, clock, view } = this.#context;
+    const { issuer } = request;
     const send = async () => {
-      if (admission.resumption !== undefined) await admission.resumption;
-      if (request.client?.hasGivenUp) return undefined;
+      const judge = () => judgeDeparture(issuer, admission.resumption !== undefined, view);
+      while (judge() === 'wait') await admission.resumption;
+      if (judge() === 'drop') throw STALE_WRITE;
+      const { cutoff } = issuer;
       return await this.sendWrites(member, {
         waitedMs: 0,
         extraMs: extraMs(request),
-        createRequest: (sentMs) => ({ kind: 'coordinate-write', sentMs, ...request }),
+        createRequest: (sentMs) => ({ ...request, sentMs, cutoff, kind: 'coordinate-write' }),
       });
     };
-    const response = await send();
-    const isDropped = response !== undefined && reportsLateWrite(response);
-    if (!isDropped || clock.monotonicMs() + RESEND_DELAY_MS >= deadlineMs) return response;
-    await sleep(clock, RESEND_DELAY_MS);
-    return await send();
+    const isLate = (response: PeerResponse): response is Refused => {
+      if (response.kind !== 'refused') return false;
+      return response.code === 'LATE_WRITE' || response.code === lateWriteCodeIn(view);
+    };
+    let response = await send();
+    if (isLate(response) && clock.monotonicMs() + RESEND_DELAY_MS < deadlineMs) {
+      await sleep(clock, RESEND_DELAY_MS);
+      response = await send();
+    }
+    // For the client, a member that stays late is a busy member.
+    return isLate(response) ? { ...response, code: 'OVERLOADED' } : response;
   }
 
   /**
@@ -155,11 +165,16 @@ export class Forwarder {
    */
   async #repeat(
     options: ForwardedOptions,
-    request: WriteRequest,
+    request: IssuedWrite,
     members: readonly MemberIndex[],
   ): Promise<WriteOutcome> {
-    const outcome = await this.write(options, request, members);
-    if (outcome.kind === 'ok') return outcome;
+    try {
+      const outcome = await this.write(options, request, members);
+      if (outcome.kind === 'ok') return outcome;
+    } catch (error) {
+      // The newer value may be that of the first attempt.
+      if (!hasCode(error, 'STALE_WRITE')) throw error;
+    }
     return { kind: 'indeterminate', ...noProgress(options.need) };
   }
 

@@ -107,7 +107,7 @@ export class RequestPlacement {
   /**
    * Adds this node's data center to the request, because that is what `local` means to the client.
    */
-  withHome(request: WriteRequest): WriteRequest {
+  withHome<Write extends WriteRequest>(request: Write): Write {
     return { home: this.home, ...request };
   }
 

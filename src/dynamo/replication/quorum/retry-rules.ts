@@ -23,11 +23,16 @@ const REQUEST_ERRORS: readonly ErrorCode[] = [
   'LEVEL_IMPOSSIBLE',
   'MERGE_FAILED',
   'NO_SUCH_KEYSPACE',
+  'STALE_WRITE',
   'TOO_MANY_SIBLINGS',
   'VALUE_TOO_LARGE',
 ];
 /** The errors with which a coordinator rejects a batch before it runs the first request. */
-const EARLY_BATCH_ERRORS: readonly ErrorCode[] = ['NOT_ENOUGH_REPLICAS', 'OVERLOADED'];
+const EARLY_BATCH_ERRORS: readonly ErrorCode[] = [
+  'LATE_WRITE',
+  'NOT_ENOUGH_REPLICAS',
+  'OVERLOADED',
+];
 
 export function isRequestError(code: ErrorCode): boolean {
   return REQUEST_ERRORS.includes(code);

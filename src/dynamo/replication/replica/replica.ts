@@ -48,6 +48,7 @@ import type { OwnActor } from './own-actor.ts';
 import { isErasable, type PurgeWatermarks } from './purge-watermarks.ts';
 import { ReplicaClock } from './replica-clock.ts';
 import type { ReplicaContext } from './replica-context.ts';
+import { StaleWrites } from './stale-writes.ts';
 import { TentativePuts } from './tentative-puts.ts';
 import {
   type PreparedWrite,
@@ -69,7 +70,7 @@ export interface LocallyAppliedWrite {
   readonly durable: Promise<void>;
 }
 
-/** The write got its turn after the deadline, or was abandoned. Nothing was written. */
+/** The write got its turn after the deadline, or was refused. Nothing was written. */
 export interface TooLate {
   readonly kind: 'too-late';
 }
@@ -90,11 +91,8 @@ export interface ReplicaWriteOptions extends VersionOptions {
   readonly deadlineMs: number;
   /** Node numbers for which hints are stored together with the object. */
   readonly targets: readonly number[];
-  /**
-   * A write gets its time after all its waits, so it would overwrite what its client has written
-   * elsewhere after giving up.
-   */
-  readonly isAbandoned?: () => boolean;
+  /** Asked after all waits, just before the write gets its time (protocol/write-guard.ts). */
+  readonly isRefused?: () => boolean;
   /** Returns a promise while a node that was paused does not know whether the client has left. */
   readonly whenResumed?: () => Promise<void> | undefined;
 }
@@ -126,6 +124,7 @@ export class Replica {
   readonly hinted: HintedCopies;
   readonly writtenSlots: WrittenSlots;
   readonly observers: CopyObservers;
+  readonly staleWrites = new StaleWrites();
   readonly #engine: Engine;
   readonly #clock: Clock;
   readonly #view: ClusterView;
@@ -155,7 +154,7 @@ export class Replica {
     this.hybridClock = new ReplicaClock(context);
     this.writtenSlots = new WrittenSlots(this.#keyLocks);
     this.observers = new CopyObservers(context.log, this.#writer, this.writtenSlots);
-    this.#builder = new WriteBuilder(context, this.hybridClock, this.writtenSlots);
+    this.#builder = new WriteBuilder(context, this);
     this.hinted = new HintedCopies(context, {
       keyLocks: this.#keyLocks,
       writer: this.#writer,
@@ -224,7 +223,7 @@ export class Replica {
     writeOptions: ReplicaWriteOptions,
   ): MaybePromise<LocallyAppliedWrite | Refusal | TooLate> {
     if (request.context !== undefined) this.learnContext(request.context);
-    const { deadlineMs, isAbandoned, targets, whenResumed } = writeOptions;
+    const { deadlineMs, isRefused, targets, whenResumed } = writeOptions;
     const writeAgain = () => this.#write(keyspace, at, request, writeOptions);
     const waiting = this.#actor.isStale ? this.#actor.renewed() : whenResumed?.();
     if (waiting !== undefined) return waiting.then(writeAgain);
@@ -232,7 +231,7 @@ export class Replica {
       // While the old value was read, the actor may have become stale, or the node been paused.
       if (this.#actor.isStale || whenResumed?.() !== undefined) return undefined;
       if (this.#clock.monotonicMs() >= deadlineMs) return TOO_LATE;
-      if (isAbandoned?.()) return TOO_LATE;
+      if (isRefused?.()) return TOO_LATE;
       return this.#applyWrite(keyspace, at, request, before, neededHints, writeOptions);
     });
     return thenOrNow(result, (each) => each ?? writeAgain());

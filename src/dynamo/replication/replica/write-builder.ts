@@ -24,6 +24,7 @@ import type { KeyAt } from '../../protocol/addressing.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { LiveValue, WriteRequest } from '../../protocol/request.ts';
+import type { Issuer } from '../../protocol/write-guard.ts';
 import { readsMajority } from '../register/split-rules.ts';
 import {
   type Decision,
@@ -47,6 +48,7 @@ import type { OwnActor } from './own-actor.ts';
 import type { PurgeWatermarks } from './purge-watermarks.ts';
 import type { ReplicaClock } from './replica-clock.ts';
 import type { ReplicaContext } from './replica-context.ts';
+import type { StaleWrites } from './stale-writes.ts';
 import type { PendingPut } from './tentative-puts.ts';
 import type { WrittenSlots } from './written-slots.ts';
 
@@ -76,6 +78,14 @@ export interface VersionOptions {
   readonly isExclusive?: boolean;
   /** The local copy is tentative until this outcome is known. */
   readonly tentativeUntil?: PendingPut;
+  /** Absent on the fast path, which takes no write that has a cutoff. */
+  readonly issuer?: Issuer;
+}
+
+interface ReplicaParts {
+  readonly hybridClock: ReplicaClock;
+  readonly staleWrites: StaleWrites;
+  readonly writtenSlots: WrittenSlots;
 }
 
 const NEEDS_MAJORITY = new KvorumError(
@@ -95,6 +105,7 @@ export class WriteBuilder {
   readonly #actor: OwnActor;
   readonly #watermarks: PurgeWatermarks;
   readonly #clock: ReplicaClock;
+  readonly #staleWrites: StaleWrites;
   readonly #writtenSlots: WrittenSlots;
   readonly #author: Author = {
     nextDot: () => this.#actor.nextDot(),
@@ -103,15 +114,16 @@ export class WriteBuilder {
   /** Gives the successor of a version the smallest time that follows that version. */
   readonly #successorAuthor: Author = { nextDot: this.#author.nextDot, nextTime: () => 0 };
 
-  constructor(context: ReplicaContext, clock: ReplicaClock, writtenSlots: WrittenSlots) {
+  constructor(context: ReplicaContext, { hybridClock, staleWrites, writtenSlots }: ReplicaParts) {
     this.#view = context.view;
     this.#actor = context.actor;
     this.#watermarks = context.watermarks;
-    this.#clock = clock;
+    this.#clock = hybridClock;
+    this.#staleWrites = staleWrites;
     this.#writtenSlots = writtenSlots;
   }
 
-  /** Decides a write and builds the resulting object without storing it. */
+  /** Decides a write and builds the resulting object without storing it. Throws STALE_WRITE. */
   prepare(
     keyspace: Keyspace,
     at: KeyAt,
@@ -143,6 +155,17 @@ export class WriteBuilder {
         ? liveSiblings(rewritten, this.#view.wallMs()).some((each) => each.isCollection)
         : previous?.isCollection && !isPaged;
     if (isHeadUsed && request.change.kind !== 'put') throw NEEDS_MAJORITY;
+    // An expiry change carries the old value, so it must lose to whatever a leader has written.
+    const yieldsToLeader = decision.effect === 'expire' && readsMajority(keyspace);
+    const { issuer } = options;
+    const purgedTime = this.#watermarks.coveredTime(at);
+    const author =
+      issuer?.cutoff === undefined
+        ? this.#author
+        : this.#staleWrites.admit(
+            { keyspace, request, issuer, known, afterTime, purgedTime },
+            this.#author,
+          );
     // The client has read a version that this copy is missing, and a derived write would lose to
     // that version.
     const isInputMissing = effect === undefined && isVersionMissing(known, request.context);
@@ -152,15 +175,13 @@ export class WriteBuilder {
       this.#writtenSlots.noteDerivedWrite(at.keyspace);
     }
     const write = effect === decision.effect ? decision : { ...decision, effect };
-    // An expiry change carries the old value, so it must lose to whatever a leader has written.
-    const yieldsToLeader = decision.effect === 'expire' && readsMajority(keyspace);
     const { dot, object } = nextObject(keyspace, replaced, write, {
       afterTime,
-      author: yieldsToLeader ? this.#successorAuthor : this.#author,
+      author: yieldsToLeader ? this.#successorAuthor : author,
       order: mayOrder(keyspace, known, mayDerive) ? order : undefined,
       mayCount,
       isExclusive: options.isExclusive,
-      purgedTime: this.#watermarks.coveredTime(at),
+      purgedTime,
       nowMs: this.#view.wallMs(),
     });
     if (yieldsToLeader) for (const { time } of object.siblings) this.#clock.observe(time);

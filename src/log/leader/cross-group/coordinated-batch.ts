@@ -207,8 +207,7 @@ export class CoordinatedBatch implements KeyGuard {
     for (;;) {
       const isFull = reads.bytes >= BATCH_READ_BYTES;
       await reads.load(isFull ? commandLimits().heldBytesMax : BATCH_READ_BYTES);
-      const isAbandoned = this.#proposals.some(({ request }) => request.client?.hasGivenUp);
-      if (isAbandoned || this.#hasBeenPaused) reads.loss ??= 'failure';
+      if (this.#hasBeenPaused) reads.loss ??= 'failure';
       if (reads.loss !== undefined) return undefined;
       const keys = this.#beginRun();
       const { writeSet } = keys;
@@ -263,7 +262,7 @@ export class CoordinatedBatch implements KeyGuard {
         this.#sendBack(proposal, LARGE_EXTRA_MS);
         continue;
       }
-      writeSet.beginCommand();
+      writeSet.beginCommand(proposal.issuer);
       reserved.beginTransaction(proposal);
       const running = this.#start(execution, proposal);
       const result = running instanceof Promise ? await running.catch(failureOf) : running;

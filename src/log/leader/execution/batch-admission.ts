@@ -2,7 +2,7 @@
 
 import type { Slot } from '../../../base/ids.ts';
 import type { Barrier, Command } from '../../../dynamo/protocol/messages/log-commands.ts';
-import { CLIENT_PATIENCE_MS } from '../../../dynamo/replication/load/pause-detector.ts';
+import { CLIENT_PATIENCE_MS, judgeWrite } from '../../../dynamo/protocol/write-guard.ts';
 import { epochOf } from '../../raft/log-state.ts';
 import { isRecallable, type Proposal } from '../proposals/proposal.ts';
 import type { LeaderState } from './leader-state.ts';
@@ -25,7 +25,7 @@ export class BatchAdmission {
     const isAdmitted =
       !queue.isBehindRefusal(proposal) &&
       !this.isFenced(proposal) &&
-      !this.#mayBeAbandoned(proposal, nowMs) &&
+      !this.#mustWait(proposal, nowMs) &&
       (termMax === undefined || term <= termMax) &&
       (command.kind !== 'transaction' || runner() !== undefined) &&
       (command.kind === 'barrier' ? this.#mayPass(command) : this.#mayRun(command));
@@ -52,14 +52,17 @@ export class BatchAdmission {
    * A write that has waited through a pause of this process, or long for this leadership, returns
    * to the node of its client, which knows whether the client still waits.
    */
-  #mayBeAbandoned(proposal: Proposal, nowMs: number): boolean {
-    const { beganMs, context } = this.#leader;
-    const { deadlineMs, departedMs, from, request } = proposal;
-    if (request.client?.hasGivenUp) return true;
+  #mustWait(proposal: Proposal, nowMs: number): boolean {
     if (!isRecallable(proposal)) return false;
+    const { beganMs, context } = this.#leader;
+    const { pauses } = context.admission;
+    const { deadlineMs, departedMs, from, issuer } = proposal;
     const waitedMs = context.requestMs - (deadlineMs - nowMs);
-    if (from !== undefined && departedMs < beganMs && waitedMs >= CLIENT_PATIENCE_MS) return true;
-    return context.admission.pauses.hasPausedSince(departedMs);
+    const hasAwaitedElection =
+      from !== undefined && departedMs < beganMs && waitedMs >= CLIENT_PATIENCE_MS;
+    const hasPaused = pauses.hasPausedSince(departedMs);
+    const isResuming = hasPaused && pauses.resumption !== undefined;
+    return judgeWrite(issuer, { isHeldUp: hasAwaitedElection || hasPaused, isResuming }) === 'wait';
   }
 
   /**

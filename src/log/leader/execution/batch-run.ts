@@ -206,7 +206,7 @@ export class BatchRun implements Reservations {
     const { leader, runsAlone } = this.#batch;
     const { keys, writeSet } = this;
     const { command } = proposal;
-    writeSet.beginCommand();
+    writeSet.beginCommand(proposal.issuer);
     this.#recordCountBefore = writeSet.reads.records.size;
     if (command.kind === 'barrier') return PASSED;
     if (command.kind !== 'commit') this.#execution.begin(proposal, command.slot);

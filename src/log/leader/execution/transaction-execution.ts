@@ -158,6 +158,10 @@ export class TransactionExecution implements Execution {
     this.#writeSet.onFieldExpiry = listener;
   }
 
+  set onlyAdds(onlyAdds: boolean) {
+    this.#writeSet.onlyAdds = onlyAdds;
+  }
+
   get(key: Buffer) {
     const slot = this.#enter(key);
     if (hasExpiringHead(this.#keys.objectOf(slot, key))) {

@@ -130,8 +130,7 @@ export class ClientQueue implements ProposalQueue {
       if (advancedMs !== undefined) {
         proposal.deadlineMs = Math.max(proposal.deadlineMs, advancedMs + proposal.budgetMs);
       }
-      const isWanted = !this.isDropped(proposal) && !proposal.request.client?.hasGivenUp;
-      if (isWanted && proposal.deadlineMs > nowMs) return proposal;
+      if (!this.isDropped(proposal) && proposal.deadlineMs > nowMs) return proposal;
       // A coordinated window may wait for locks. If it is served, this proposal gets more time.
       if (this.isCoordinated && !this.isIdle) break;
       proposal.finish(LATE);

@@ -15,6 +15,7 @@ import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import type { ProposalRequest } from '../../../dynamo/protocol/execution.ts';
 import { isDeciding } from '../../../dynamo/protocol/messages/commit-messages.ts';
 import type { Command, Result, Wait } from '../../../dynamo/protocol/messages/log-commands.ts';
+import { BACKGROUND, type Issuer } from '../../../dynamo/protocol/write-guard.ts';
 import type { Group } from '../log/group.ts';
 import type { Attempt } from '../log/remembered-replies.ts';
 import type { Lease } from './wait-leases.ts';
@@ -49,6 +50,7 @@ export interface Origin {
   readonly lease: Lease | undefined;
   /** The highest term in which the proposal may be executed. */
   readonly termMax: number;
+  readonly issuer: Issuer;
 }
 
 /**
@@ -177,6 +179,10 @@ export class Proposal {
 
   get keyspace(): KeyspaceNumber {
     return this.request.keyspace;
+  }
+
+  get issuer(): Issuer {
+    return this.origin?.issuer ?? this.request.issuer ?? BACKGROUND;
   }
 
   get from(): MemberIndex | undefined {

@@ -140,7 +140,8 @@ export class Forwarding {
         const ownMax =
           proposal.termMax ??
           (command.kind === 'get' || command.kind === 'barrier' ? Infinity : termMax);
-        return { command, stream, leftMs, termMax: ownMax, home, isLarge, attempt };
+        const { cutoff } = proposal.issuer;
+        return { command, stream, leftMs, termMax: ownMax, home, isLarge, cutoff, attempt };
       }),
     );
     const { keyspace, members } = group.id;

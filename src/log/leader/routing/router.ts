@@ -18,8 +18,14 @@ import type { ExecuteRequest } from '../../../dynamo/protocol/messages/log-messa
 import type { Reply } from '../../../dynamo/protocol/messages/messages.ts';
 import { sizeOfTask } from '../../../dynamo/protocol/messages/page-commands.ts';
 import type { CommandStream } from '../../../dynamo/protocol/request.ts';
+import {
+  CLIENT_PATIENCE_MS,
+  judgeDeparture,
+  judgeWrite,
+  peerWith,
+  STALE_WRITE,
+} from '../../../dynamo/protocol/write-guard.ts';
 import { carriedBytesOf, transferMs } from '../../../dynamo/replication/load/admission.ts';
-import { CLIENT_PATIENCE_MS } from '../../../dynamo/replication/load/pause-detector.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import type { Coordination } from '../cross-group/coordination.ts';
 import { findRefusalOfEntries } from '../execution/disk-health.ts';
@@ -159,7 +165,7 @@ export class Router implements QueueRouter {
     let queue: ClientQueue;
     let lastStream: number | undefined;
     const proposals = commands.map(
-      ({ attempt, command, home, isLarge, leftMs, stream, termMax }) => {
+      ({ attempt, command, cutoff, home, isLarge, leftMs, stream, termMax }) => {
         if (stream !== lastStream) queue = new ClientQueue('forwarded');
         lastStream = stream;
         queue.router = this;
@@ -180,14 +186,18 @@ export class Router implements QueueRouter {
           },
           lease: waitOf(proposal)?.isHeld ? forwarding.leaseOf(from) : undefined,
           termMax,
+          issuer: peerWith(cutoff),
         };
         proposal.markQueued();
         return proposal;
       },
     );
     // The sender may have been paused before the message left.
-    const isLate = lateMs >= CLIENT_PATIENCE_MS + transferMs(request.commands.length);
-    if (isLate && proposals.some(isRecallable)) {
+    const isHeldUp = lateMs >= CLIENT_PATIENCE_MS + transferMs(request.commands.length);
+    const mustWait = (proposal: Proposal) => {
+      return isRecallable(proposal) && judgeWrite(proposal.issuer, { isHeldUp }) === 'wait';
+    };
+    if (isHeldUp && proposals.some(mustWait)) {
       for (const proposal of proposals) proposal.refuse();
     }
     this.#send(group, proposals, from);
@@ -353,10 +363,6 @@ export class Router implements QueueRouter {
     all: readonly Proposal[],
     sender?: MemberIndex,
   ): void {
-    // The search for a leader may have taken longer than a client waits.
-    for (const proposal of all) {
-      if (proposal.request.client?.hasGivenUp) proposal.finish({ kind: 'late' });
-    }
     const proposals = all.some(isDone) ? all.filter((proposal) => !proposal.isDone) : all;
     if (proposals.length === 0) return;
     if (destination instanceof Executor) {
@@ -371,7 +377,15 @@ export class Router implements QueueRouter {
 
   #forward(group: Group, member: MemberIndex, proposals: readonly Proposal[]): void {
     const { forwarding } = this.#dependencies;
+    const { admission, view } = this.#dependencies.context;
+    // The node may have been paused during the search for a leader.
+    const isResuming = admission.resumption !== undefined;
     const together = proposals.filter((proposal) => {
+      const ruling = judgeDeparture(proposal.issuer, isResuming, view);
+      if (ruling === 'drop') proposal.finish({ kind: 'failed', error: STALE_WRITE });
+      else if (ruling === 'wait' || (isResuming && proposal.queue.isBehindRefusal(proposal)))
+        proposal.refuse();
+      if (!proposal.isOpen) return false;
       proposal.queue.executor = undefined;
       // The results of a message return together, so each proposal that waits has its own.
       const mayWait = proposal.isLarge || isWaiter(proposal) || mayWaitForLock(proposal);

@@ -143,7 +143,8 @@ export class BatchKeys {
   /**
    * Applies a write. The writes of a transaction depend on everything that it has read, so none of
    * them is blind. A `command` has not read the key before its write. The value of a `request` is
-   * not copied. Throws the errors of decide() and nextObject(), and has then changed nothing.
+   * not copied. Throws STALE_WRITE and the errors of decide() and nextObject(), and has then
+   * changed nothing.
    */
   write(
     slot: Slot,
@@ -164,6 +165,7 @@ export class BatchKeys {
     const whole = paged ? shown : this.strings.withNeededBytes(shown, request);
     const decision = paged ?? decideOn(keyspace, whole, request, this.writeSet.nowMs);
     if (decision.kind === 'condition-failed') return decision;
+    const author = this.#authorOf(record, request, isInTransaction);
     const { previous } = decision;
     const isMiss = request.change.kind === 'delete' && previous === undefined;
     // A conditional write must also replace a version that only its client has seen.
@@ -196,6 +198,7 @@ export class BatchKeys {
         isCollection,
       },
       order,
+      author,
     );
     // A delete that found no value has deleted nothing, even if it has written a tombstone.
     if (isMiss) return { kind: 'condition-failed', previous };
@@ -206,6 +209,22 @@ export class BatchKeys {
     const isRanked = source === 'request' && this.writeSet.context.view.ranksWrites;
     const rank = isRanked ? this.#rankOf(record, 'write') : undefined;
     return { kind: 'ok', dot, context: object.context, previous, receipt, rank };
+  }
+
+  /** A transaction with a stale write fails as a whole, even if a script catches the error. */
+  #authorOf(record: KeyRecord, request: WriteRequest, isInTransaction: boolean): Author {
+    const { writeSet } = this;
+    const { context, issuer, keyspace, onlyAdds, reads } = writeSet;
+    if (issuer.cutoff === undefined || writeSet.isIncomplete) return writeSet;
+    const known = this.#current(record);
+    const purgedTime = reads.purgedTimeOf(record);
+    try {
+      const write = { keyspace, request, issuer, known, onlyAdds, purgedTime };
+      return context.replica.staleWrites.admit(write, writeSet);
+    } catch (error) {
+      if (isInTransaction && error instanceof KvorumError) writeSet.failure ??= error;
+      throw error;
+    }
   }
 
   /** Returns the rank of a key for the command that has begun at `startPosition`. */

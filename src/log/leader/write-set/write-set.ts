@@ -21,6 +21,7 @@ import {
 } from '../../../dynamo/protocol/execution.ts';
 import type { Keyspace } from '../../../dynamo/protocol/keyspace.ts';
 import type { RepeatedValue } from '../../../dynamo/protocol/messages/repeated-values.ts';
+import { BACKGROUND, type Issuer } from '../../../dynamo/protocol/write-guard.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import type { Author } from '../../../dynamo/replication/replica/next-object.ts';
 import { commandLimits } from '../../../parts/datatypes/command-memory.ts';
@@ -107,6 +108,9 @@ export class WriteSet implements Author {
   /** The field expiries that the leader reports at the commit. */
   readonly fieldExpiries: Parameters<FieldExpiryListener>[] = [];
 
+  issuer: Issuer = BACKGROUND;
+  /** See Execution.onlyAdds. */
+  onlyAdds = false;
   /** Why the current command must fail as a whole, even if it goes on. */
   failure: KvorumError | undefined;
   /** Why the current command must run again later, in spite of its failure. */
@@ -175,7 +179,9 @@ export class WriteSet implements Author {
     return this.undo.length > 0;
   }
 
-  beginCommand(): void {
+  beginCommand(issuer = BACKGROUND): void {
+    this.issuer = issuer;
+    this.onlyAdds = false;
     // In a complete run, a command that could not save a collection has been undone.
     if (!this.isIncomplete) this.#halfSaved = undefined;
     this.dirtyNodes.keepEdits();

@@ -67,10 +67,6 @@ export class KeyLoop implements KeyList {
     return this.#task.ranges;
   }
 
-  get client(): KeyList['client'] {
-    return this.#call.keys.client;
-  }
-
   get needsVersions(): boolean {
     return this.#call.keys.isTracking === true;
   }

@@ -60,7 +60,7 @@ export class ManyKeys {
       changeAt: (index) => changeAt(positionOf(index)),
       isWanted(index) {
         if (seen?.add(keyAt(index)) === false) return false;
-        if (summary.thrown === undefined) return true;
+        if (!summary.isStopped) return true;
         summary.skip();
         return false;
       },
@@ -142,6 +142,7 @@ export class ManyKeys {
 export class WriteSummary {
   #keys = 0;
   #written = 0;
+  #isStopped = false;
   #failed = 0;
   #worst: FailedWrite | undefined;
   #thrown: KvorumError | undefined;
@@ -151,9 +152,9 @@ export class WriteSummary {
     return this.#written;
   }
 
-  /** The error after which no further key was tried. */
-  get thrown(): KvorumError | undefined {
-    return this.#thrown;
+  /** Whether an error has ended the command, so that no further key is tried. */
+  get isStopped(): boolean {
+    return this.#isStopped;
   }
 
   add(outcome: WriteOutcome): void {
@@ -164,9 +165,10 @@ export class WriteSummary {
     } else if (outcome.kind === 'ok') this.#written += 1;
   }
 
-  /** Records a key whose write threw. No further key will be tried. */
+  /** Records a key whose write threw. Only a stale write says nothing about the other keys. */
   fail(thrown: KvorumError): void {
-    this.#thrown ??= thrown;
+    if (!this.#isStopped) this.#thrown = thrown;
+    this.#isStopped ||= thrown.code !== 'STALE_WRITE';
     this.skip();
   }
 

@@ -26,7 +26,7 @@ import { scanElements } from '../element-scan.ts';
 import { oneKey } from '../key-specs.ts';
 import { sampleElements } from '../random-elements.ts';
 import type { Reply } from '../replies/reply.ts';
-import { ONE_KEY_ON_LEADER, RANDOM_READ } from '../trait-families.ts';
+import { ADDITION, ONE_KEY_ON_LEADER, RANDOM_READ } from '../trait-families.ts';
 import { OPERATION_ROWS } from './algebra.ts';
 import { POP_ROWS } from './pops.ts';
 import { RANGE_ROWS } from './ranges.ts';
@@ -175,7 +175,7 @@ export const SORTED_SET_COMMANDS = commandGroup('sorted-set', [
     arity: 4,
     flags: 'write denyoom fast',
     keys: oneKey('RW access update'),
-    traits: ONE_KEY_ON_LEADER,
+    traits: ADDITION,
     syntax: 'key increment member',
     summary: 'Adds to the score of a member, and returns the sum.',
     since: '1.2.0',

@@ -25,7 +25,7 @@ import { commandGroup, type Row } from '../command.ts';
 import { oneKey } from '../key-specs.ts';
 import { elementsReply } from '../replies/elements-reply.ts';
 import { OK, type Reply } from '../replies/reply.ts';
-import { ELEMENT_LISTING, ONE_KEY_ON_LEADER } from '../trait-families.ts';
+import { ADDITION, ELEMENT_LISTING, ONE_KEY_ON_LEADER } from '../trait-families.ts';
 import { mayTrimNewEntries } from '../transactions/waiter-rules.ts';
 import { POLICY_SYNTAX } from './deletions.ts';
 import { messageOf, type Producer, parseProducer } from './producers.ts';
@@ -257,7 +257,7 @@ export const STREAM_COMMANDS = commandGroup('stream', [
     flags: 'write denyoom fast',
     keys: oneKey('RW update', 'The command may also remove entries.'),
     traits: {
-      ...ONE_KEY_ON_LEADER,
+      ...ADDITION,
       waiterEffect: (args) => (mayTrimNewEntries(args) ? 'any' : 'adds'),
     },
     categories: '@write @stream @fast',

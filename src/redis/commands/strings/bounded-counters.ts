@@ -18,7 +18,7 @@ import type { Call } from '../call.ts';
 import { commandGroup } from '../command.ts';
 import { oneKey } from '../key-specs.ts';
 import type { Reply } from '../replies/reply.ts';
-import { ONE_KEY_ON_LEADER } from '../trait-families.ts';
+import { ADDITION } from '../trait-families.ts';
 import { EXPIRIES, parseSetExpiry, UNITS } from './strings.ts';
 
 /** The operations on integers, or on floats. */
@@ -163,7 +163,7 @@ export const BOUNDED_COUNTER_COMMANDS = commandGroup('string', [
     arity: -2,
     flags: 'write denyoom fast',
     keys: oneKey('RW access update'),
-    traits: ONE_KEY_ON_LEADER,
+    traits: ADDITION,
     categories: '@write @string @fast',
     syntax:
       'key [BYINT integer | BYFLOAT float] [LBOUND bound] [UBOUND bound] [SATURATE] ' +

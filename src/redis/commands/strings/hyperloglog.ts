@@ -18,7 +18,7 @@ import type { Call } from '../call.ts';
 import { commandGroup, NO_KEYS } from '../command.ts';
 import { allKeys, oneKey } from '../key-specs.ts';
 import { error, errorWithBytes, OK, type Reply, simple } from '../replies/reply.ts';
-import { KEYLESS, KEYS_ON_LEADER, ONE_KEY_ON_LEADER } from '../trait-families.ts';
+import { ADDITION, KEYLESS, KEYS_ON_LEADER, ONE_KEY_ON_LEADER } from '../trait-families.ts';
 
 const NOT_A_HYPERLOGLOG = error('WRONGTYPE Key is not a valid HyperLogLog string value.');
 const CORRUPT = error('INVALIDOBJ Corrupted HLL object detected');
@@ -35,7 +35,7 @@ export const HYPERLOGLOG_COMMANDS = commandGroup('hyperloglog', [
     arity: -2,
     flags: 'write denyoom fast',
     keys: oneKey('RW insert'),
-    traits: ONE_KEY_ON_LEADER,
+    traits: ADDITION,
     categories: '@write @hyperloglog @fast',
     syntax: 'key [element [element ...]]',
     summary: 'Adds elements to a HyperLogLog; returns 1 if its estimate may have changed.',

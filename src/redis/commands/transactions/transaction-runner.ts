@@ -362,6 +362,7 @@ export class TransactionRun implements Transaction, TransactionKeys, Caller {
   beginCommand(call: Call): void {
     if (this.#execution === undefined) return;
     this.#execution.waiterRule = waiterRuleOf(call);
+    this.#execution.onlyAdds = call.command.traits.onlyAdds;
     this.#execution.noteCommand?.();
   }
 

@@ -33,7 +33,7 @@ import { DEFAULT_RESP_LIMITS } from '../../../redis/sessions/limits.ts';
 import { ExplanationResponse, SiblingsResponse } from '../../api/keys.ts';
 import { text } from '../../api/schema.ts';
 import { dataCenterCounts } from '../../reports/explanation-text.ts';
-import { watchClient } from '../abandoned-requests.ts';
+import { issuerOf } from '../abandoned-requests.ts';
 import {
   conditionFailed,
   noSuchKey,
@@ -251,10 +251,10 @@ async function write(call: KeyCall<{ w?: string }>, change: Change): Promise<Fas
   const seen = parseWriteGuard(request.headers, at.keyspace);
   const w = parseLevelParameter('w', query.w);
   const keyed = { keyspace: at.keyspace.number, key: at.key };
-  const client = watchClient(request, view);
+  const issuer = issuerOf(request, view);
   const run = (refusal?: Error) => {
     if (refusal !== undefined) throw refusal;
-    const written = { ...keyed, change, w, client, ...seen };
+    const written = { ...keyed, change, w, issuer, ...seen };
     return events.isOn ? writeWithEvents({ server, store }, written) : writeBatched(store, written);
   };
   const outcome = await (change.kind === 'put'

@@ -25,7 +25,7 @@ import {
   type ReplyPart,
   WORDS_IN_FLIGHT_MAX,
 } from '../../resp/connection/http-session.ts';
-import { watchClient } from '../abandoned-requests.ts';
+import { issuerOf } from '../abandoned-requests.ts';
 import type { NodeView } from '../node-view.ts';
 import { badRequest, Problem, problemBody, STATUSES } from '../problem.ts';
 import { FREE_BYTES, memoryExhausted, onResponseFinished } from '../request-memory.ts';
@@ -342,11 +342,8 @@ class RedisRoutes {
       ...addressesOf(request),
       ...(stream && { onMessage: (each) => stream.add(each), onDisconnect: () => stream.close() }),
     });
-    const client = watchClient(request, this.#view);
-    onResponseFinished(reply, () => {
-      httpSession.session.hasGivenUp = client.hasGivenUp;
-      httpSession.end();
-    });
+    httpSession.session.issuer = issuerOf(request, this.#view);
+    onResponseFinished(reply, () => httpSession.end());
     return httpSession;
   }
 }

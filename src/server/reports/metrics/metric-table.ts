@@ -217,6 +217,10 @@ const NODE_ROWS = defineMetrics((_, node) => node, {
     'Fast-path reads and writes that ran alone because a batch declined or abandoned them.',
     (node) => node.fastPath.unbatched,
   ],
+  kvorum_stale_writes_total: [
+    'Writes of clients that may have timed out, which this node dropped for a newer value.',
+    (node) => node.staleWrites,
+  ],
   'kvorum_replica_reads_total{outcome}': [
     'Reads of collections that a majority confirmed without the leader, or that then needed it.',
     (node) => node.fastPath.replicaReads,

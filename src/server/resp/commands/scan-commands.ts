@@ -9,6 +9,7 @@
 import { randomInt } from 'node:crypto';
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { COLLECTION_TYPES } from '../../../base/data-types.ts';
+import { hasCode } from '../../../base/errors.ts';
 import { fanOut } from '../../../base/fan-out.ts';
 import { parseClientGlob } from '../../../base/glob.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
@@ -17,10 +18,12 @@ import { SlotSet } from '../../../base/slot-set.ts';
 import { positionBefore, startOfSlot } from '../../../cluster/keyspace/listing/key-positions.ts';
 import { DATABASES } from '../../../dynamo/protocol/keyspace.ts';
 import type {
+  IssuedWrite,
   KeyPage,
   KeyPosition,
   ListRequest,
   LiveValue,
+  WriteOutcome,
 } from '../../../dynamo/protocol/request.ts';
 import { typeOfValue } from '../../../parts/datatypes/envelope.ts';
 import { ManyKeys } from '../../../redis/commands/access/many-keys.ts';
@@ -394,9 +397,9 @@ export function keySelector(
 }
 
 /**
- * Flushes keyspaces. If all nodes are reachable, a keyspace is dropped as a whole. Otherwise every
- * key that is found gets a tombstone, and a key that is written meanwhile may remain. ASYNC and
- * SYNC behave the same: the reply is sent when the work is done.
+ * Flushes keyspaces. If all nodes are reachable and the client has no cutoff, a keyspace is dropped
+ * as a whole. Otherwise every key that is found gets a tombstone, and a key that is written
+ * meanwhile may remain. ASYNC and SYNC behave the same: the reply is sent when the work is done.
  */
 async function flush(call: ClientCall, all: readonly KeyspaceNumber[]): Promise<Reply> {
   if (isInTransaction(call)) return await flushInTransaction(call, all);
@@ -406,7 +409,8 @@ async function flush(call: ClientCall, all: readonly KeyspaceNumber[]): Promise<
     `flush of ${all.length === 1 ? `keyspace ${session.database}` : 'all keyspaces'}`,
   );
   const counts = { deleted: 0, unknown: 0 };
-  const areFlushed = await Promise.all(all.map((keyspace) => store.flush(keyspace)));
+  const { issuer } = session;
+  const areFlushed = await Promise.all(all.map((keyspace) => store.flush(keyspace, issuer)));
   for (const keyspace of all.filter((_, index) => !areFlushed[index])) {
     let from: KeyPosition | undefined = startOfSlot(0);
     while (from !== undefined) {
@@ -418,7 +422,7 @@ async function flush(call: ClientCall, all: readonly KeyspaceNumber[]): Promise<
         return flushStopped(counts, { code: 'NOT_ENOUGH_REPLICAS', message });
       }
       const outcomes = await fanOut(page.keys, server.limits.inFlightMax, (key) => {
-        return deleteOnMajority(store, keyspace, key);
+        return deleteOnMajority(store, { keyspace, key, issuer }).catch(keepNewerValue);
       });
       counts.deleted += outcomes.filter(({ kind }) => kind === 'ok').length;
       counts.unknown += outcomes.filter(({ kind }) => kind === 'indeterminate').length;
@@ -435,12 +439,21 @@ async function flush(call: ClientCall, all: readonly KeyspaceNumber[]): Promise<
  * replica, the delete may find nothing and write nothing. An expired value then replaces the stale
  * copies.
  */
-async function deleteOnMajority(store: ClientCall['store'], keyspace: KeyspaceNumber, key: Buffer) {
-  const deleted = await store.write({ keyspace, key, change: { kind: 'delete' } });
+async function deleteOnMajority(
+  store: ClientCall['store'],
+  at: Pick<IssuedWrite, 'keyspace' | 'key' | 'issuer'>,
+) {
+  const deleted = await store.write({ ...at, change: { kind: 'delete' } });
   if (deleted.kind !== 'condition-failed') return deleted;
   const change = { kind: 'put', value: Buffer.alloc(0), expiresAt: 1 } as const;
-  const replaced = await store.write({ keyspace, key, change, condition: 'absent' });
+  const replaced = await store.write({ ...at, change, condition: 'absent' });
   return isFailedWrite(replaced) ? replaced : deleted;
+}
+
+/** A value that is newer than the cutoff counts as written after the flush. */
+function keepNewerValue(error: unknown): WriteOutcome {
+  if (!hasCode(error, 'STALE_WRITE')) throw error;
+  return { kind: 'condition-failed', previous: undefined };
 }
 
 function checkFlushSyntax({ args }: ClientCall): Reply | undefined {

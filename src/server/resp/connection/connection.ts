@@ -11,8 +11,7 @@
 // may send only short commands.
 //
 // A client may close its side and still expect its replies, and a client that has timed out looks
-// the same. It counts as having given up if it has ended during a pause of the process
-// (replication/load/pause-detector.ts), or after a long wait for a reply.
+// the same. Its commands run in either case, under the guard of protocol/write-guard.ts.
 //
 // Replies are sent in one write: at the end of the chunk if all of them were ready immediately,
 // otherwise at the end of the event-loop tick, together with all other replies finished in that
@@ -20,7 +19,8 @@
 
 import type { Socket } from 'node:net';
 import { joinAddress } from '../../../base/ids.ts';
-import { CLIENT_PATIENCE_MS } from '../../../dynamo/replication/load/pause-detector.ts';
+import type { HybridTime } from '../../../dynamo/causality/hybrid-clock.ts';
+import { findCutoff } from '../../../dynamo/protocol/write-guard.ts';
 import type { Reply } from '../../../redis/commands/replies/reply.ts';
 import { newSession, type Session, stopBlocking } from '../../../redis/sessions/session.ts';
 import { type CommandNameCache, RespParser } from '../protocol/resp-parser.ts';
@@ -68,6 +68,7 @@ export class Connection {
   readonly session: Session;
   readonly #socket: Socket;
   readonly #dependencies: ConnectionDependencies;
+  readonly #issuer = { kind: 'client' as const, cutoff: undefined as HybridTime | undefined };
   readonly #state = new ConnectionState();
   readonly #input: RequestInput;
   readonly #starter: CommandStarter;
@@ -100,6 +101,7 @@ export class Connection {
       connectedAtMs: dependencies.clock.monotonicMs(),
       account: access.initialAccount,
     });
+    this.session.issuer = this.#issuer;
     this.session.push = (message) => this.#push(message);
     this.session.afterReplies = (run) => this.#pipeline.afterReplies(run);
     this.session.expectMessage = () => this.#pipeline.expectMessage();
@@ -262,9 +264,13 @@ export class Connection {
     if (this.#input.hasClientEnded) return;
     const awaitsReply =
       this.#hasCommandsInFlight && session.replyMode === 'on' && !this.#isWaitingForClient();
-    const waitedMs = clock.monotonicMs() - Math.max(this.#busySinceMs, this.#output.sentMs);
-    session.hasGivenUp =
-      store.gate.resumption !== undefined || (awaitsReply && waitedMs >= CLIENT_PATIENCE_MS);
+    const waitingSinceMs = Math.max(this.#busySinceMs, this.#output.sentMs);
+    this.#issuer.cutoff = findCutoff({
+      ownWallMs: clock.wallMs(),
+      clusterMs: store.wallMs(),
+      waitedMs: awaitsReply ? clock.monotonicMs() - waitingSinceMs : 0,
+      pausedMs: store.gate.pausedMs,
+    });
   }
 
   #receive(chunk: Buffer): void {

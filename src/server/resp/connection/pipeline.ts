@@ -122,11 +122,6 @@ const TOO_LATE = replyOf(
   `the command waited for more than ${QUEUED_MS_MAX} ms behind commands that failed; nothing ` +
     'was done',
 );
-const ABANDONED = replyOf(
-  'NOT_ENOUGH_REPLICAS',
-  'the connection has ended while this node was held up, so the write may be stale; nothing was ' +
-    'done. Send it again if it is still valid',
-);
 /** Number of commands that may run concurrently while the size of their replies is unknown. */
 const INITIAL_WINDOW = 4;
 /** A commit across replica groups costs about as much as this many commits within a group. */
@@ -550,9 +545,8 @@ export class Pipeline {
     const { session, store, server, commands } = this.#dependencies;
     // The command was parsed while a QUIT before it was waiting.
     if (session.isQuitting && command !== undefined) return SILENCE;
-    const isAbandoned = session.hasGivenUp && command?.flags.includes('write');
-    const reply = isAbandoned ? ABANDONED : record.reply;
-    if (command === undefined || reply === TOO_LATE || isAbandoned) {
+    const { reply } = record;
+    if (command === undefined || reply === TOO_LATE) {
       if (command !== undefined) callsOf(server.counters, command).rejected += 1;
       recordRejection(session, reply);
       return reply;

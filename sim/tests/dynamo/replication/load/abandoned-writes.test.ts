@@ -1,11 +1,11 @@
-// A node is frozen for a little more than the timeout of a client (src/dynamo/replication/load/
-// pause-detector.ts). The freeze begins at various stages of a write, on each node that takes part.
+// A node is frozen for a little more than the timeout of a client (src/dynamo/protocol/
+// write-guard.ts). The freeze begins at various stages of a write, on each node that takes part.
 
-import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { DEFAULT_KEYSPACE } from '../../../../../src/dynamo/protocol/keyspace.ts';
 import { isThorough } from '../../../../../test/support/inputs/test-repeats.ts';
-import { CONNECTION_LOST, ReplyError, type Value } from '../../../../cluster/redis-client.ts';
+import { CONNECTION_LOST, type Value } from '../../../../cluster/redis-client.ts';
 import type { RedisClusterOptions } from '../../../../cluster/redis-cluster.ts';
 import { QueueScenario } from '../../../../scenarios/test-queue-scenario.ts';
 
@@ -22,6 +22,8 @@ const WRITES = {
   delete: 'DEL KEY',
   'write of two keys': 'MSET KEY old other old',
   script: "EVAL redis.call('SET',KEYS[1],'old') 1 KEY",
+  expiry: 'PEXPIRE KEY 1',
+  flush: 'FLUSHDB',
 };
 
 interface Trial {
@@ -38,6 +40,10 @@ async function start(size: number, options: RedisClusterOptions = {}): Promise<Q
   return s;
 }
 
+function countDrops({ cluster }: QueueScenario): number {
+  return cluster.running().reduce((sum, node) => sum + node.metrics().staleWrites, 0);
+}
+
 /** Sends the command, and freezes a node. Returns the client, and a node that keeps running. */
 async function freezeDuring(s: QueueScenario, { command, delayMs, entry, frozen }: Trial) {
   await s.run('n1', 'SET k first');
@@ -45,7 +51,7 @@ async function freezeDuring(s: QueueScenario, { command, delayMs, entry, frozen 
   await s.world.runFor(100);
   const names = [...new Set([...s.cluster.holders('0/k'), ...s.cluster.names])];
   const client = await s.connect(names[entry]!, 'APPEND k !');
-  const reply = client.send(...command.replace('KEY', 'k').split(' '));
+  const reply = client.send(...command.replace(/\bKEY\b/, 'k').split(' '));
   await s.world.runFor(delayMs);
   const machine = s.world.node(names[frozen]!);
   machine.pause();
@@ -79,6 +85,7 @@ for (const [size, roles] of Object.entries(ROLES)) {
     test(`an abandoned ${name} overwrites no newer value on ${size} nodes`, async () => {
       s ??= await start(Number(size));
       const overwritten: Trial[] = [];
+      const dropsBefore = countDrops(s);
       for (const role of roles) {
         for (const delayMs of DELAYS_MS) {
           const trial = { ...role, command, delayMs };
@@ -86,6 +93,7 @@ for (const [size, roles] of Object.entries(ROLES)) {
         }
       }
       deepEqual(overwritten, []);
+      ok(countDrops(s) > dropsBefore);
     });
   }
 
@@ -121,6 +129,7 @@ test('an abandoned MSET that works key by key overwrites no newer value', async 
     }
   }
   deepEqual(overwritten, []);
+  ok(countDrops(s) > 0);
 });
 
 test('the later keys of an abandoned MSET overwrite no newer value', async () => {
@@ -132,6 +141,7 @@ test('the later keys of an abandoned MSET overwrite no newer value', async () =>
     if (value !== 'new') overwritten.push(delayMs);
   }
   deepEqual(overwritten, []);
+  ok(countDrops(s) > 0);
 });
 
 test('the later keys of an MSET are written for a client that waits through a freeze', async () => {
@@ -168,6 +178,7 @@ test('a put that awaits a marked key during a freeze runs only if its client wai
     await s.world.runFor(2_500);
     if (!isAbandoned) deepEqual(await replies, ['OK', 'OK']);
     equal(await s.run('n3', 'GET k'), isAbandoned ? 'new' : 'old');
+    equal(countDrops(s) > 0, isAbandoned);
   }
 });
 
@@ -210,6 +221,7 @@ test('a forwarded put that awaits a marked key during a freeze is dropped', asyn
     const { value } = await freezeForwardedPut(s, { isAbandoned: true });
     equal(value, 'new', role);
   }
+  ok(countDrops(s) > 0);
 });
 
 test('a forwarded put that a freeze has dropped is sent again if its client waits', async () => {
@@ -229,7 +241,7 @@ test('the only primary of a key serves a forwarded write after its freeze', asyn
   await s.run(entry, 'SET k first');
   for (const delayMs of [0, 0.1, 0.2, 0.3, 0.4, 0.6]) {
     const change = { kind: 'put', value: Buffer.from(`${delayMs}`), expiresAt: 0 } as const;
-    const writing = s.cluster.node(entry)!.write({ ...at, change, client: { hasGivenUp: false } });
+    const writing = s.cluster.node(entry)!.write({ ...at, change });
     await s.world.runFor(delayMs);
     s.world.node(primary).pause();
     await s.world.runFor(FREEZE_MS);
@@ -239,31 +251,6 @@ test('the only primary of a key serves a forwarded write after its freeze', asyn
     await s.world.runFor(2_500);
     equal(await s.run(entry, 'GET k'), `${delayMs}`);
   }
-});
-
-test('a client that closes its side is served, but told if its writes are dropped', async () => {
-  const s = await start(3);
-  const sendAndEnd = async (pauseMs: number) => {
-    const client = await s.connect('n2', 'SET k first');
-    s.world.node('n2').pause();
-    const replies = client.sendTogether([
-      ['SET', 'k', 'last'],
-      ['INCR', 'n'],
-      ['GET', 'k'],
-    ]);
-    client.endInput();
-    await s.world.runFor(pauseMs);
-    s.world.node('n2').resume();
-    return await s.world.settle(replies);
-  };
-  deepEqual(await sendAndEnd(350), ['OK', 1, 'last']);
-  const [set, increment, read] = await sendAndEnd(FREEZE_MS);
-  for (const reply of [set, increment]) {
-    ok(reply instanceof ReplyError);
-    match(reply.text, /may be stale; nothing was done/);
-  }
-  equal(read, 'first');
-  deepEqual(await sendAndEnd(0), ['OK', 2, 'last']);
 });
 
 test('an abandoned write in the middle of its batch overwrites no newer value', async () => {
@@ -284,6 +271,7 @@ test('an abandoned write in the middle of its batch overwrites no newer value', 
   s.world.node('n1').resume();
   await s.world.runFor(2_500);
   equal(await s.run('n2', 'GET k'), 'new');
+  ok(countDrops(s) > 0);
 });
 
 test('an abandoned write that has waited for an election overwrites no newer value', async () => {
@@ -306,6 +294,7 @@ test('an abandoned write that has waited for an election overwrites no newer val
   equal(await s.run('n2', 'SET k new'), 'OK');
   await s.world.runFor(4_000);
   equal(await s.run('n2', 'GET k'), 'new');
+  ok(countDrops(s) > 0);
 });
 
 test('a put that a frozen peer outranks is repeated only for a client that waits', async () => {
@@ -328,5 +317,6 @@ test('a put that a frozen peer outranks is repeated only for a client that waits
     await s.world.runFor(2_500);
     if (isAbandoned) equal(await s.run('n2', 'GET k'), 'new');
     else equal(await reply, 'OK');
+    equal(countDrops(s), 1);
   }
 });

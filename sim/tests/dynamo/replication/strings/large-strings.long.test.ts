@@ -308,7 +308,6 @@ test('a pause of the coordinator leaves no sibling beside a string in pages', as
   await s.untilAtRest();
   const [primary] = s.cluster.holders('0/k') as [string];
   const change = { kind: 'put', value: Buffer.from('new'), expiresAt: 0 } as const;
-  const client = { hasGivenUp: false };
   const setDelay = (delayMsMin: number) => {
     for (const to of s.cluster.names) s.world.network.setLink(primary, to, { delayMsMin });
   };
@@ -317,7 +316,7 @@ test('a pause of the coordinator leaves no sibling beside a string in pages', as
     const at = { keyspace: DEFAULT_KEYSPACE.number, key: Buffer.from(`{k}${entry}`) };
     // The pause begins during the quorum read.
     setDelay(50);
-    const writing = s.node(entry).write({ ...at, change, context: [], client });
+    const writing = s.node(entry).write({ ...at, change, context: [] });
     await s.world.runFor(5);
     setDelay(0.1);
     s.world.node(primary).pause();

@@ -91,8 +91,8 @@ export class ExpectedReplies implements PreparedReplies {
     this.#onFinal = parts.onFinal;
   }
 
-  get client(): Session {
-    return this.#dependencies.session;
+  get issuer(): Session['issuer'] {
+    return this.#dependencies.session.issuer;
   }
 
   /** Estimated size of the values that are still to come from other nodes. */

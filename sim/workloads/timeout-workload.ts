@@ -1,0 +1,170 @@
+// Clients that end their connections while nodes freeze (src/dynamo/protocol/write-guard.ts). Each
+// client is the only writer of its keys.
+//
+//   overwritten  A client that has timed out closes its connection, and writes a newer value
+//                through another node. The key must keep that value.
+//   unserved     A client that closes its side after a pipeline gets every write executed.
+
+import { type RedisClient, ReplyError, type Value, type Word } from '../cluster/redis-client.ts';
+import type { RedisCluster } from '../cluster/redis-cluster.ts';
+import type { SimRandom } from '../world/sim-random.ts';
+
+const TIMEOUT_MS = 1_000;
+const FREEZE_MS = { min: 1_100, max: 2_000 };
+/** By this time after a timeout, the freeze has ended and the abandoned write has had its turn. */
+const SETTLING_MS = 2_500;
+const IMPATIENT_CLIENTS = 12;
+const HALF_CLOSING_CLIENTS = 2;
+const THINK_MS_MAX = 500;
+/** A write takes about a millisecond, so a freeze within this time meets it at any stage. */
+const FREEZE_DELAY_MS_MAX = 1.5;
+
+type Pipeline = readonly (readonly Word[])[];
+type Write = (key: string, value: number) => Pipeline;
+
+interface KeyType {
+  readonly read: (key: string) => readonly Word[];
+  /** The first write sets the value whatever the key holds. */
+  readonly writes: readonly [Write, ...Write[]];
+}
+
+const STRING: KeyType = {
+  read: (key) => ['GET', key],
+  writes: [
+    (key, value) => [['SET', key, value]],
+    (key, value) => [['SET', key, value, 'XX']],
+    (key, value) => [['MSET', key, value, `${key}:other`, value]],
+    (key, value) => [['MULTI'], ['SET', key, value], ['INCR', `${key}:count`], ['EXEC']],
+    (key, value) => [['EVAL', "redis.call('SET', KEYS[1], ARGV[1])", 1, key, value]],
+    (key) => [['DEL', key]],
+    (key) => [['PEXPIRE', key, 1]],
+  ],
+};
+
+const HASH: KeyType = {
+  read: (key) => ['HGET', key, 'field'],
+  writes: [
+    (key, value) => [['HSET', key, 'field', value]],
+    (key) => [['HDEL', key, 'field']],
+    (key) => [['DEL', key]],
+  ],
+};
+
+export interface TimeoutOptions {
+  /** The canary: a client that times out leaves its connection open, so no node can know. */
+  readonly keepsConnections?: boolean;
+}
+
+export class TimeoutWorkload {
+  /** Violated guarantees, each beginning with the name of its oracle. */
+  readonly findings: string[] = [];
+  readonly counts = { timeouts: 0, frozenPipelines: 0 };
+  readonly #cluster: RedisCluster;
+  readonly #random: SimRandom;
+  readonly #options: TimeoutOptions;
+  #isFinished = false;
+  #frozen: string | undefined;
+  #onWrite: (() => void) | undefined;
+
+  constructor(cluster: RedisCluster, options: TimeoutOptions = {}) {
+    this.#cluster = cluster;
+    this.#random = cluster.world.random.fork('timeouts');
+    this.#options = options;
+  }
+
+  /** Runs the clients while nodes freeze, one at a time. */
+  async run(freezeCount: number): Promise<void> {
+    const clients = [
+      ...Array.from({ length: IMPATIENT_CLIENTS }, (_, index) => {
+        return this.#runImpatientClient(`impatient${index}`, index % 3 === 0 ? HASH : STRING);
+      }),
+      ...Array.from({ length: HALF_CLOSING_CLIENTS }, (_, index) => {
+        return this.#runHalfClosingClient(`half${index}`);
+      }),
+    ];
+    for (let count = 0; count < freezeCount; count++) await this.#freeze();
+    this.#isFinished = true;
+    await Promise.all(clients);
+  }
+
+  async #freeze(): Promise<void> {
+    const { names, world } = this.#cluster;
+    await new Promise<void>((resolve) => {
+      this.#onWrite = resolve;
+    });
+    await this.#sleep(0, FREEZE_DELAY_MS_MAX);
+    this.#frozen = this.#random.pick(names);
+    world.node(this.#frozen).pause();
+    await this.#sleep(FREEZE_MS.min, FREEZE_MS.max);
+    world.node(this.#frozen).resume();
+    this.#frozen = undefined;
+    await world.sleep(SETTLING_MS + TIMEOUT_MS);
+  }
+
+  async #runImpatientClient(key: string, { read, writes }: KeyType): Promise<void> {
+    const { world } = this.#cluster;
+    for (let value = 0; !this.#isFinished; value += 2) {
+      const client = this.#connect();
+      await this.#sleep(0, THINK_MS_MAX);
+      const pipeline = this.#random.pick(writes)(key, value);
+      const replies = client.sendTogether(pipeline);
+      this.#onWrite?.();
+      const isAnswered = (await Promise.race([replies, world.sleep(TIMEOUT_MS)])) !== undefined;
+      if (isAnswered || !this.#options.keepsConnections) client.close();
+      if (isAnswered) continue;
+      this.counts.timeouts += 1;
+      const newer = value + 1;
+      const [written] = await this.#sendElsewhere(client, writes[0](key, newer));
+      await world.sleep(SETTLING_MS);
+      const [found] = await this.#sendElsewhere(client, [read(key)]);
+      client.close();
+      if (written instanceof ReplyError || found === `${newer}`) continue;
+      const sent = `${pipeline.flat().join(' ')} through ${client.node}`;
+      this.findings.push(`overwritten: ${key} is ${found} instead of ${newer} after ${sent}`);
+    }
+  }
+
+  async #runHalfClosingClient(name: string): Promise<void> {
+    for (let value = 0; !this.#isFinished; value++) {
+      const client = this.#connect();
+      await this.#sleep(0, THINK_MS_MAX);
+      if (client.node === this.#frozen) this.counts.frozenPipelines += 1;
+      // The previous pipeline may have run during the freeze, and its values would count as newer.
+      const key = `${name}:${value}`;
+      const pipeline = [
+        ['SET', key, -1],
+        ['SET', key, value],
+        ['INCR', key],
+        ['HSET', `{${key}}hash`, 'field', -1],
+        ['HSET', `{${key}}hash`, 'field', value],
+        ['GET', key],
+      ];
+      const replying = client.sendTogether(pipeline);
+      client.endInput();
+      const replies = await replying;
+      if (replies.at(-1) === `${value + 1}` && !replies.some(isError)) continue;
+      this.findings.push(`unserved: ${key} has got ${JSON.stringify(replies)} from ${client.node}`);
+    }
+  }
+
+  async #sendElsewhere({ node }: RedisClient, pipeline: Pipeline): Promise<Value[]> {
+    const client = this.#connect(node);
+    const replies = await client.sendTogether(pipeline);
+    client.close();
+    return replies;
+  }
+
+  /** A simulated node accepts a connection at once, which a frozen process could not do. */
+  #connect(avoided?: string): RedisClient {
+    const names = this.#cluster.names.filter((name) => name !== avoided && name !== this.#frozen);
+    return this.#cluster.connect(this.#random.pick(names));
+  }
+
+  #sleep(minMs: number, maxMs: number): Promise<void> {
+    return this.#cluster.world.sleep(minMs + this.#random.unit() * (maxMs - minMs));
+  }
+}
+
+function isError(reply: Value): boolean {
+  return reply instanceof ReplyError;
+}
