@@ -11,6 +11,8 @@ import { startNode } from '../../src/cluster/node/start-node.ts';
 import { PlacedTopology } from '../../src/cluster/topology/placed-topology.ts';
 import type { Addresses } from '../../src/cluster/topology/topology.ts';
 import type { RespServerInfo } from '../../src/redis/server-state/server-state.ts';
+import type { Stage } from '../../src/server/reports/process-view.ts';
+import { readinessOf } from '../../src/server/reports/readiness.ts';
 import { type Seed, type SeedStatus, searchMembers } from '../../src/tools/daemon/member-search.ts';
 import { waitForStart } from '../../src/tools/daemon/start-wait.ts';
 import { StartingStore } from '../../src/tools/daemon/starting-store.ts';
@@ -40,16 +42,23 @@ export class DaemonCluster extends RedisCluster {
   readonly #actual = new Map<string, Location>();
   /** What the time server adds to the time of the world. A machine sets its clock at each boot. */
   #clockOffsetMs = 0;
-  readonly #ready = new WeakSet<Node>();
+  readonly #started = new WeakSet<Node>();
 
   constructor(world: SimWorld, size: number, options: RedisClusterOptions) {
     super(world, size, options);
     this.founders = [...this.names];
   }
 
+  /** Whether `/readyz` asks for clients. */
   isReady(name: string): boolean {
+    return readinessOf({ stage: () => this.#stageOf(name), running: () => this.node(name) })
+      .isReady;
+  }
+
+  #stageOf(name: string): Stage {
     const node = this.node(name);
-    return node !== undefined && this.#ready.has(node) && !node.foreignClusters.isSuspended;
+    if (node?.foreignClusters.isSuspended) return 'suspended';
+    return node !== undefined && this.#started.has(node) ? 'serving' : 'starting';
   }
 
   locationOf(name: string): Location {
@@ -88,7 +97,7 @@ export class DaemonCluster extends RedisCluster {
     const store = new StartingStore(options.topology, member(name), () => host.clock.wallMs());
     const { info } = await this.startServer(name, host, {
       store,
-      isReady: () => this.isReady(name),
+      isReady: () => this.#stageOf(name) !== 'starting',
     });
     const node = await startNode(host, { ...options, servers: store.servers });
     store.node = node;
@@ -103,7 +112,7 @@ export class DaemonCluster extends RedisCluster {
       sleep: (ms) => sleep(host.clock, ms),
       isClosed: () => this.node(name) !== node,
     });
-    void this.#becomeReady(node, info, host);
+    void this.#finishStart(node, info, host);
     return node;
   }
 
@@ -134,17 +143,16 @@ export class DaemonCluster extends RedisCluster {
       if (node === undefined || node === asking) return [];
       const readStatus = async (): Promise<SeedStatus> => {
         const status = node.cluster.status();
-        const stage = this.isReady(name) ? 'serving' : 'starting';
-        return { ...status, self: { id: status.self, stage } };
+        return { ...status, self: { id: status.self, stage: this.#stageOf(name) } };
       };
       return { readStatus, readTopology: async () => node.members.report() };
     });
   }
 
-  async #becomeReady(node: Node, server: RespServerInfo, host: Host): Promise<void> {
+  async #finishStart(node: Node, server: RespServerInfo, host: Host): Promise<void> {
     const isStopping = () => false;
     if (!(await waitForStart({ ...host, node, server, isStopping, onWait() {} }))) return;
-    this.#ready.add(node);
+    this.#started.add(node);
     node.announceConditions();
   }
 }

@@ -52,13 +52,13 @@ export class Operator {
     await this.waitUntil(`${names} has stopped`, () => names.every(isDown));
   }
 
-  /** Starts the nodes at the same time. Each gets clients as soon as it is ready. */
+  /** Starts the nodes at the same time, and gives them clients when they are ready. */
   async start(...names: readonly string[]): Promise<void> {
     for (const name of names) {
       this.#clients.withdraw(name);
       void this.#cluster.start(name);
     }
-    await Promise.all(names.map((name) => this.#admitWhenReady(name)));
+    await this.#admitWhenReady(...names);
   }
 
   async restart(name: string): Promise<void> {
@@ -107,10 +107,18 @@ export class Operator {
     });
   }
 
-  async #admitWhenReady(name: string): Promise<void> {
-    await this.waitUntil(`${name} is ready`, () => this.#cluster.isReady(name));
-    this.#clients.admit(name);
-    this.#subscribers.subscribeOn(name);
+  /** Several nodes start together only after an outage, which lasts until they see each other. */
+  async #admitWhenReady(...names: readonly string[]): Promise<void> {
+    const cluster = this.#cluster;
+    const isBack = (name: string) => {
+      const others = names.filter((other) => other !== name);
+      return cluster.isReady(name) && others.every((other) => cluster.wouldSendTo(name, other));
+    };
+    await this.waitUntil(`${names} is ready`, () => names.every(isBack));
+    for (const name of names) {
+      this.#clients.admit(name);
+      this.#subscribers.subscribeOn(name);
+    }
   }
 
   #askOtherThan(name?: string): Node {

@@ -20,7 +20,7 @@ const NOTHING_SERVED = { reads: 'none', writes: 'none', hasQuorum: false } as co
  * have begun to serve, so that a rolling restart waits for them.
  */
 export function readinessOf(
-  view: ProcessView,
+  view: Pick<ProcessView, 'machine' | 'running' | 'stage'>,
   kinds: readonly RequestKind[] = REQUEST_KINDS,
 ): ReadinessResponse {
   const own = view.stage();
