@@ -66,7 +66,8 @@ export class ExpiryReporters {
     const view = this.#view;
     if (view.rejectsWrites(member)) return false;
     if (member === view.self) return !this.#rebuild.isRebuilding(at);
-    return view.isAlive(member) && !view.isRebuilding(member);
+    // A member also announces a rebuild while it fetches slots of which it is no primary yet.
+    return view.isAlive(member) && (view.isMigrating || !view.isRebuilding(member));
   }
 }
 
