@@ -46,7 +46,9 @@ const NodeReport = Type.Object({
   tableBytes: integer(),
   valueFileBytes: integer(),
   logBytes: integer(),
-  disk: optional(Type.Object({ freeBytes: integer(), totalBytes: integer() })),
+  disk: optional(
+    Type.Object({ freeBytes: integer(), totalBytes: integer(), freeInodes: optional(integer()) }),
+  ),
   memoryBytes: integer('Resident memory of the process.'),
   clients: integer('Redis connections.'),
   groupsLed: integer('Replica groups whose log this node leads.'),
