@@ -21,7 +21,7 @@ import { millisOf } from '../../../causality/hybrid-clock.ts';
 import { decodeObject, isCountedFormat, readVersion } from '../../../causality/object-format.ts';
 import type { PlainObject } from '../../../causality/plain-object.ts';
 import { LOG } from '../../../causality/position.ts';
-import { type Rank, rankOf } from '../../../causality/rank.ts';
+import { rankOf } from '../../../causality/rank.ts';
 import { latestOf, type ObjectVersion } from '../../../causality/siblings.ts';
 import { STUB_EXPIRY } from '../../../causality/stub.ts';
 import type { KeyAt, SlotAt } from '../../../protocol/addressing.ts';
@@ -214,7 +214,7 @@ export class ExpiryNotifier {
     } else if (newExpiryMs !== oldExpiryMs) {
       const writtenMs = millisOf(latestOf(after)?.time ?? 0);
       const isRecent = Math.max(newExpiryMs, writtenMs) > nowMs - LATE_MS_MAX;
-      if (isRecent) this.#announce(this.#expiryOf(toKeyAt(at), after));
+      if (isRecent) this.#announce(toExpiry(toKeyAt(at), after));
     }
   }
 
@@ -225,13 +225,13 @@ export class ExpiryNotifier {
     const wasUndecided = this.#undecided.remove(at);
     if (deadFrom(after) === expiredAtMs) {
       // A write that keeps the expiry, such as INCR, belongs before it.
-      if (wasUndecided) this.#undecided.add(this.#expiryOf(at, after));
+      if (wasUndecided) this.#undecided.add(toExpiry(at, after));
       return;
     }
     const isUnread = slot !== undefined && claimExpiry(slot, at.key, expiredAtMs);
     if (!(isUnread || wasUndecided) || this.#wasLoggedBefore(at, after, expiredAtMs)) return;
     if (isUnread) this.#copyListener?.(at.keyspace, at.key, expiredAtMs);
-    this.#report(this.#expiryOf(at, before));
+    this.#report(toExpiry(at, before));
   }
 
   /**
@@ -240,7 +240,9 @@ export class ExpiryNotifier {
    */
   #wasLoggedBefore(at: SlotAt, version: ObjectVersion, timeMs: number): boolean {
     const latest = latestOf(version);
-    if (latest?.dot.actor !== LOG || this.#isLinearizable(at)) return false;
+    const keyspace = this.#context.view.keyspaces.find(({ number }) => number === at.keyspace);
+    // The times of a linearizable keyspace are positions in the log.
+    if (latest?.dot.actor !== LOG || keyspace?.isLinearizable) return false;
     return millisOf(latest.time) < timeMs;
   }
 
@@ -264,23 +266,7 @@ export class ExpiryNotifier {
   }
 
   #report(expiry: Expiry): void {
-    if (this.#listener !== undefined && this.#reporters.includesSelf(expiry))
-      this.#listener(expiry);
-  }
-
-  /** The version of a counter must have its table, which holds the origins of the increments. */
-  #expiryOf({ key, keyspace, slot }: KeyAt, version: ObjectVersion): Expiry {
-    const read = rankOf(version, 'read');
-    // The leader of a linearizable keyspace ranks by positions (write-set/batch-keys.ts).
-    const byPosition: Rank = { ...read, originTime: read.time, originNode: 0 };
-    const rank = this.#isLinearizable({ keyspace, slot }) ? byPosition : read;
-    return { keyspace, slot, key, rank, expiredAtMs: deadFrom(version) };
-  }
-
-  #isLinearizable({ keyspace }: SlotAt): boolean {
-    return this.#context.view.keyspaces.some((each) => {
-      return each.number === keyspace && each.isLinearizable;
-    });
+    if (this.#reporters.includesSelf(expiry)) this.#listener?.(expiry);
   }
 
   #scheduleCheck(ms: number): void {
@@ -366,11 +352,8 @@ export class ExpiryNotifier {
   }
 
   async #readKey(slot: WatchedSlot, key: Buffer, untilMs: number): Promise<void> {
-    const stored = await this.#context.engine.get({
-      keyspace: slot.keyspace,
-      slot: slot.slot,
-      key,
-    });
+    const { engine } = this.#context;
+    const stored = await engine.get({ keyspace: slot.keyspace, slot: slot.slot, key });
     if (stored === undefined) return;
     const object = decodeObject(stored.value);
     const endMs = deadFrom(object);
@@ -380,7 +363,7 @@ export class ExpiryNotifier {
 
   #announceOnce(slot: WatchedSlot, key: Buffer, version: ObjectVersion): void {
     if (!claimExpiry(slot, key, deadFrom(version))) return;
-    this.#announce(this.#expiryOf({ keyspace: slot.keyspace, slot: slot.slot, key }, version));
+    this.#announce(toExpiry({ keyspace: slot.keyspace, slot: slot.slot, key }, version));
   }
 }
 
@@ -393,6 +376,11 @@ function claimExpiry(slot: WatchedSlot, key: Buffer, expiredAtMs: number): boole
   if (reported?.has(name)) return false;
   reported?.add(name);
   return true;
+}
+
+/** The version of a counter must have its table, which holds the origins of the increments. */
+function toExpiry({ key, keyspace, slot }: KeyAt, version: ObjectVersion): Expiry {
+  return { keyspace, slot, key, rank: rankOf(version, 'read'), expiredAtMs: deadFrom(version) };
 }
 
 function nameOf(key: Buffer, expiredAtMs: number): string {
