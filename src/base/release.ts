@@ -19,6 +19,9 @@ export const EXPIRY_QUORUM_RELEASE = 6;
 /** The first release that names the channels of lost messages (services/pubsub/topics.ts). */
 export const CHANNEL_TOPICS_RELEASE = 6;
 
+/** The first release whose moved nodes go on without the members that have kept their addresses. */
+export const MOVED_MAJORITY_RELEASE = 6;
+
 export function formatRelease(release: number): string {
   return `0.${release}.0`;
 }

@@ -2,6 +2,7 @@
 
 import type { Mutant } from '../mutant.ts';
 
+const LEFT_BEHIND = 'src/cluster/node/identity/left-behind.ts';
 const VERDICT = 'src/cluster/node/identity/move-verdict.ts';
 
 export const ADDRESS_MUTANTS: readonly Mutant[] = [
@@ -34,6 +35,36 @@ export const ADDRESS_MUTANTS: readonly Mutant[] = [
     file: VERDICT,
     text: 'hasDiverged && isAhead',
     becomes: 'false',
+  },
+  {
+    name: 'copied files pass for a member in a rolling change of the list',
+    file: VERDICT,
+    text: 'isOutdated || facts.isCopied',
+    becomes: 'isOutdated',
+  },
+  {
+    name: 'a moved node follows any branch with its origin',
+    file: 'src/cluster/node/identity/lineage.ts',
+    text: 'if (isSame(parent, identity.bytes)) return true;',
+    becomes: 'return true;',
+  },
+  {
+    name: 'a member follows copies that do not expect it',
+    file: LEFT_BEHIND,
+    text: 'if (!introduction.expectsReceiver) return false;',
+    becomes: '',
+  },
+  {
+    name: 'a member follows copies without waiting for their originals',
+    file: LEFT_BEHIND,
+    text: 'return nowMs >= this.#dueMs;',
+    becomes: 'return true;',
+  },
+  {
+    name: 'a member follows copies while it reaches an original',
+    file: LEFT_BEHIND,
+    text: ' || this.#mayReachOriginal(answer)',
+    becomes: '',
   },
   {
     name: 'a branch of a cluster claims a member of its original',

@@ -182,9 +182,12 @@ export class NodeProcess implements LinkedNode {
     return this.#stage === 'serving';
   }
 
-  /** Says why the node serves no clients, unless it serves them or stops. */
+  /** Says why the node waits, if it does. */
   describeWait(): string | undefined {
     if (this.stage === 'suspended') return `Suspended: ${this.node?.foreignClusters.suspension}`;
+    if (this.node?.addressGuard.isAwaitingOriginals) {
+      return 'Waiting for members at their old addresses, before it follows them to new addresses';
+    }
     return this.stage === 'starting' ? `Waiting for ${this.#awaited}` : undefined;
   }
 

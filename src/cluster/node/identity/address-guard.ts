@@ -128,12 +128,17 @@ export class AddressGuard {
   }
 
   /**
-   * Whether this node may be a copy beside its running cluster, and must not announce that it has
-   * started. A moved node that finds nobody starts like any node without a quorum.
+   * Whether this node must not announce that it has started: it may be a copy beside its running
+   * cluster, or its admission is near. A moved minority starts like any nodes without a quorum.
    */
   get delaysStart(): boolean {
-    if (this.#move !== undefined) return this.#move.hasFoundMembers;
+    if (this.#move !== undefined) return this.#move.hasFoundCluster;
     return this.isSuspended || this.#ownAddress.isInDoubt;
+  }
+
+  /** Whether this node waits before it follows members that have moved (left-behind.ts). */
+  get isAwaitingOriginals(): boolean {
+    return this.#leftBehind.isAwaitingOriginals;
   }
 
   /** Why this node serves no clients, and what to do; undefined if it serves them. */

@@ -4,13 +4,15 @@
 // would have admitted them, and it serves as usual until then.
 
 import type { Address } from '../../../base/ids.ts';
-import { isFirstProcess } from '../../../base/process-names.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import type { Introduction } from '../../../dynamo/protocol/wire/introduction.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import type { LastAddress } from './last-address.ts';
-import type { Lineage } from './lineage.ts';
+import { type Lineage, listMachines } from './lineage.ts';
 import { ORIGINAL_MS } from './move-verdict.ts';
+
+/** The members of a running branch answer more often than this, because they gossip. */
+const ANSWER_MS_MAX = 10_000;
 
 interface LeftBehindDependencies {
   readonly map: ClusterMap;
@@ -28,18 +30,22 @@ export interface BranchAnswer {
 
 export class LeftBehind {
   readonly #dependencies: LeftBehindDependencies;
-  /** When the answers began to come while no original was running, and when the latest came. */
-  #alone: { readonly sinceMs: number; readonly lastMs: number } | undefined;
+  /** The monotonic time from which this node follows a branch that expects it. */
+  #dueMs = Number.NEGATIVE_INFINITY;
 
   constructor(dependencies: LeftBehindDependencies) {
     this.#dependencies = dependencies;
   }
 
-  /** Whether this node has a majority without any branch, and so need not ask. */
+  /** Whether most machines may be running with this node's UUID, so that no branch matters. */
   get mayReachMajority(): boolean {
-    const { map } = this.#dependencies;
-    const machines = map.present.filter((member) => isFirstProcess({ name: map.nameOf(member) }));
+    const machines = listMachines(this.#dependencies.map);
     return 2 * machines.filter((member) => this.#mayRun(member)).length > machines.length;
+  }
+
+  /** Whether this node will follow a branch unless the originals of its members start soon. */
+  get isAwaitingOriginals(): boolean {
+    return this.#dependencies.map.clock.monotonicMs() < this.#dueMs && !this.mayReachMajority;
   }
 
   /** Records an answer, and returns whether this node must take its UUID. */
@@ -47,20 +53,20 @@ export class LeftBehind {
     const { lastAddress, lineage, map } = this.#dependencies;
     const { address, introduction, uuid } = answer;
     if (this.mayReachMajority || this.#mayReachOriginal(answer)) {
-      this.#alone = undefined;
+      this.#dueMs = Number.NEGATIVE_INFINITY;
       return false;
     }
-    const nowMs = map.clock.monotonicMs();
-    const isRecent = this.#alone !== undefined && nowMs - this.#alone.lastMs < ORIGINAL_MS;
-    const sinceMs = (isRecent ? this.#alone?.sinceMs : undefined) ?? nowMs;
-    this.#alone = { sinceMs, lastMs: nowMs };
     if (lineage.hasDiverged(uuid) || !lineage.isDescendant(uuid, introduction)) return false;
     // The operator has just sent this node to the branch.
     if (lastAddress.newlyListed.includes(address)) return true;
-    return introduction.expectsReceiver && nowMs - sinceMs >= ORIGINAL_MS;
+    if (!introduction.expectsReceiver) return false;
+    const nowMs = map.clock.monotonicMs();
+    // An earlier wait that has ended without an answer says nothing about the originals today.
+    if (nowMs > this.#dueMs + ANSWER_MS_MAX) this.#dueMs = nowMs + ORIGINAL_MS;
+    return nowMs >= this.#dueMs;
   }
 
-  /** Whether a member that runs in the branch may also run elsewhere with this node's UUID. */
+  /** Whether a member that runs in the branch has left this cluster, or may also run in it. */
   #mayReachOriginal({ introduction, sender }: BranchAnswer): boolean {
     const { map } = this.#dependencies;
     if (sender === map.self || !map.isPresent(sender)) return true;

@@ -7,11 +7,13 @@
 //    └─── V1           A node with V1 may follow neither of them.
 //
 // A node records only the parent of its UUID, so the members' disks must prove a longer descent. A
-// majority has founded this node's UUID, and this node has seen runs of them. Half of all machines
-// includes one of that majority, and in any other branch it has never had those runs.
+// majority of the machines has founded this node's UUID, and this node has seen their runs since.
+// Any half of the machines includes such a founder, which lacks those runs in every other branch.
+// The first UUID has no parent, and needs no such proof.
 
 import { ORIGIN_BYTES } from '../../../base/ids.ts';
 import { isFirstProcess } from '../../../base/process-names.ts';
+import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import type { Introduction } from '../../../dynamo/protocol/wire/introduction.ts';
 import type { FrameHeader } from '../../../dynamo/protocol/wire/wire.ts';
 import type { ClusterMap } from '../cluster-map.ts';
@@ -54,7 +56,7 @@ export class Lineage {
     const member = map.memberNumbered(sender);
     const isAnswer = standing === 'member' && !isQuestion;
     if (member === undefined || !isAnswer || !this.isBranch(clusterUuid)) return;
-    const isMachine = map.isPresent(member) && isFirstProcess({ name: map.nameOf(member) });
+    const isMachine = listMachines(map).includes(member);
     this.#witnesses.set(sender, { uuid: Buffer.from(clusterUuid), hasDiverged, isMachine });
   }
 
@@ -65,8 +67,7 @@ export class Lineage {
     if (isSame(uuid, lastAddress.parent) || this.hasDiverged(uuid)) return false;
     const witnesses = this.#listWitnesses(uuid);
     if (lastAddress.parent === undefined) return witnesses.length > 0;
-    const machines = map.present.filter((member) => isFirstProcess({ name: map.nameOf(member) }));
-    return 2 * witnesses.filter(({ isMachine }) => isMachine).length >= machines.length;
+    return 2 * witnesses.filter(({ isMachine }) => isMachine).length >= listMachines(map).length;
   }
 
   /** Whether this node's UUID descends from that of the sender of an introduction. */
@@ -83,6 +84,11 @@ export class Lineage {
   #listWitnesses(uuid: Buffer): Witness[] {
     return [...this.#witnesses.values()].filter((witness) => witness.uuid.equals(uuid));
   }
+}
+
+/** Returns the first process of each present machine. */
+export function listMachines(map: ClusterMap): MemberIndex[] {
+  return map.present.filter((member) => isFirstProcess({ name: map.nameOf(member) }));
 }
 
 function isSame(one: Buffer | undefined, other: Buffer | undefined): boolean {

@@ -48,9 +48,8 @@ export interface MoveFacts {
   readonly hasUnknownSeeds: boolean;
   /** Whether this is a further process of a machine whose first process is not admitted. */
   readonly awaitsFirstProcess: boolean;
-  /** The number of machines in the cluster, and of those that are moving, including this one. */
-  readonly machines: number;
-  readonly moving: number;
+  /** Whether most machines of the cluster are moving, including this machine. */
+  readonly isMajorityMoving: boolean;
   /** The names of the silent machines that may still have their addresses. */
   readonly missing: readonly string[];
   /** Whether this is the first of the moving machines, and the first that may found a branch. */
@@ -105,8 +104,8 @@ export function judgeMove(facts: MoveFacts): MoveVerdict {
 }
 
 function judgeWithoutMembers(facts: MoveFacts): MoveVerdict {
-  const { isFirst, isFounder, machines, missing, moving, steadyMs } = facts;
-  if (2 * moving <= machines) return { kind: 'wait', why: 'most members have not started' };
+  const { isFirst, isFounder, isMajorityMoving, missing, steadyMs } = facts;
+  if (!isMajorityMoving) return { kind: 'wait', why: 'most members have not started' };
   const dueMs = isFirst && missing.length === 0 ? STEADY_MS : LONG_STEADY_MS;
   if (isFounder && steadyMs >= dueMs) return { kind: 'branch' };
   if (missing.length > 0) return { kind: 'wait', why: `it has not found ${missing.join(', ')}` };

@@ -3,7 +3,8 @@
 // has heard of.
 
 import { type Address, INCARNATION_EPOCH_MS } from '../../../base/ids.ts';
-import { isFirstProcess, machineOf } from '../../../base/process-names.ts';
+import { machineOf } from '../../../base/process-names.ts';
+import { MOVED_MAJORITY_RELEASE } from '../../../base/release.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
 import { type DiskState, NO_DISK_STATE } from '../../../dynamo/protocol/disk-state.ts';
 import type { Introduction } from '../../../dynamo/protocol/wire/introduction.ts';
@@ -13,13 +14,11 @@ import type { AddressRecord } from '../../../parts/storage/open-engine.ts';
 import { type ClusterMember, numberOf } from '../../topology/topology.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import type { ClusterIdentity } from './cluster-identity.ts';
-import type { Lineage } from './lineage.ts';
+import { type Lineage, listMachines } from './lineage.ts';
 import { type Answer, judgeMove, type MoveVerdict } from './move-verdict.ts';
 
 /** A process that has not introduced itself for this long is gone. */
 const FRESH_MS = 2_000;
-/** The first release whose moved nodes go on without the members that have kept their addresses. */
-const MOVED_MAJORITY_RELEASE = 6;
 
 /** The other nodes that the configuration names. */
 export interface Contacts {
@@ -77,6 +76,7 @@ export class OwnMove {
   readonly #seedBranches = new Map<Address, Buffer>();
   #originalAt: Address | undefined;
   #hasUnknownSeeds: boolean;
+  #isMajorityMoving = false;
   #place = { state: 'unknown', sinceMs: 0 };
   #steady = { movers: '', sinceMs: 0 };
 
@@ -110,9 +110,9 @@ export class OwnMove {
     return [...this.#candidates].filter((address) => address !== own);
   }
 
-  /** Whether a running member has answered. */
-  get hasFoundMembers(): boolean {
-    return this.#members.size > 0;
+  /** Whether a running member has answered, or most machines are moving. */
+  get hasFoundCluster(): boolean {
+    return this.#members.size > 0 || this.#isMajorityMoving;
   }
 
   /**
@@ -216,8 +216,9 @@ export class OwnMove {
     const isMoving = (member: MemberIndex) => {
       return member === map.self || movers.has(map.nodeNumber(member));
     };
-    const machines = map.present.filter((member) => isFirstProcess({ name: map.nameOf(member) }));
+    const machines = listMachines(map);
     const moving = machines.filter(isMoving);
+    this.#isMajorityMoving = 2 * moving.length > machines.length;
     if (moving.join() !== this.#steady.movers) {
       this.#steady = { movers: moving.join(), sinceMs: nowMs };
     }
@@ -242,8 +243,7 @@ export class OwnMove {
       hasUnknownSeeds: this.#hasUnknownSeeds && hasOriginals,
       awaitsFirstProcess:
         first !== undefined && first !== map.self && !members.has(map.nodeNumber(first)),
-      machines: machines.length,
-      moving: moving.length,
+      isMajorityMoving: this.#isMajorityMoving,
       missing: machines
         .filter((member) => !isMoving(member) && !this.#expected.has(map.nodeNumber(member)))
         .map((member) => map.nameOf(member)),

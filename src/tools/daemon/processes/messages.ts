@@ -16,7 +16,7 @@ export interface ProcessStatus {
   /** Whether the Redis server takes connections. It replies LOADING until the node serves. */
   readonly isListening: boolean;
   readonly isServing: boolean;
-  /** Why the process serves no clients; undefined if it serves them. */
+  /** Why the process waits, if it does. */
   readonly wait?: string | undefined;
   /** Whether the process is no member yet, and has asked in vain for some time. */
   readonly isWaitingToJoin: boolean;

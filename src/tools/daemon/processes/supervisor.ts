@@ -119,7 +119,7 @@ export class Supervisor {
     return this.#exitCode;
   }
 
-  /** Says why the first of the processes that serve no clients waits. */
+  /** Says why a process waits, if any does. */
   describeWait(): string | undefined {
     for (const { name, status } of this.#processes.values()) {
       if (status === undefined) return `${name}: Starting`;

@@ -42,6 +42,7 @@ test('two nodes that move keep their UUID if the third starts soon after them', 
   await s.startAll('x y c', 'x y');
   await s.world.runFor(4_000);
   match(s.warningsOf('x'), /it has not found n3/);
+  ok(s.node('x').addressGuard.delaysStart);
   await s.start('c', 'a b c');
   await s.expectNoSuspicion('x y c');
   equal(s.uuidOf('x'), uuid);

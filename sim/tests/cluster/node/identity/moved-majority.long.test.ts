@@ -25,7 +25,10 @@ for (const list of ['x y c', 'a b c']) {
     await moveMajority(s, 'a b', 'x y c');
     await s.write('x', 'sent');
     await s.start('c', list);
-    await s.waitUntilServing('c', list === 'x y c' ? 3_000 : 25_000);
+    await s.world.runFor(3_000);
+    const isOutdated = list !== 'x y c';
+    equal(s.node('c').addressGuard.isAwaitingOriginals, isOutdated);
+    await s.waitUntilServing('c', isOutdated ? 22_000 : 1_000);
     await s.expectNoSuspicion('x y c');
     notEqual(s.uuidOf('c'), uuid);
     s.crash('c');
