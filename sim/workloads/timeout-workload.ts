@@ -58,11 +58,12 @@ export interface TimeoutOptions {
 export class TimeoutWorkload {
   /** Violated guarantees, each beginning with the name of its oracle. */
   readonly findings: string[] = [];
-  readonly counts = { timeouts: 0, frozenPipelines: 0 };
+  timeoutCount = 0;
   readonly #cluster: RedisCluster;
   readonly #random: SimRandom;
   readonly #options: TimeoutOptions;
   #isFinished = false;
+  #pipelineCount = 0;
   #frozen: string | undefined;
   #onWrite: (() => void) | undefined;
 
@@ -78,9 +79,7 @@ export class TimeoutWorkload {
       ...Array.from({ length: IMPATIENT_CLIENTS }, (_, index) => {
         return this.#runImpatientClient(`impatient${index}`, index % 3 === 0 ? HASH : STRING);
       }),
-      ...Array.from({ length: HALF_CLOSING_CLIENTS }, (_, index) => {
-        return this.#runHalfClosingClient(`half${index}`);
-      }),
+      ...Array.from({ length: HALF_CLOSING_CLIENTS }, () => this.#runHalfClosingClient()),
     ];
     for (let count = 0; count < freezeCount; count++) await this.#freeze();
     this.#isFinished = true;
@@ -94,10 +93,13 @@ export class TimeoutWorkload {
     });
     await this.#sleep(0, FREEZE_DELAY_MS_MAX);
     this.#frozen = this.#random.pick(names);
+    const client = this.#cluster.connect(this.#frozen);
     world.node(this.#frozen).pause();
+    const pipeline = this.#sendAndEnd(client);
     await this.#sleep(FREEZE_MS.min, FREEZE_MS.max);
     world.node(this.#frozen).resume();
     this.#frozen = undefined;
+    await pipeline;
     await world.sleep(SETTLING_MS + TIMEOUT_MS);
   }
 
@@ -112,7 +114,7 @@ export class TimeoutWorkload {
       const isAnswered = (await Promise.race([replies, world.sleep(TIMEOUT_MS)])) !== undefined;
       if (isAnswered || !this.#options.keepsConnections) client.close();
       if (isAnswered) continue;
-      this.counts.timeouts += 1;
+      this.timeoutCount += 1;
       const newer = value + 1;
       const [written] = await this.#sendElsewhere(client, writes[0](key, newer));
       await world.sleep(SETTLING_MS);
@@ -124,27 +126,28 @@ export class TimeoutWorkload {
     }
   }
 
-  async #runHalfClosingClient(name: string): Promise<void> {
-    for (let value = 0; !this.#isFinished; value++) {
+  async #runHalfClosingClient(): Promise<void> {
+    while (!this.#isFinished) {
       const client = this.#connect();
       await this.#sleep(0, THINK_MS_MAX);
-      if (client.node === this.#frozen) this.counts.frozenPipelines += 1;
-      // The previous pipeline may have run during the freeze, and its values would count as newer.
-      const key = `${name}:${value}`;
-      const pipeline = [
-        ['SET', key, -1],
-        ['SET', key, value],
-        ['INCR', key],
-        ['HSET', `{${key}}hash`, 'field', -1],
-        ['HSET', `{${key}}hash`, 'field', value],
-        ['GET', key],
-      ];
-      const replying = client.sendTogether(pipeline);
-      client.endInput();
-      const replies = await replying;
-      if (replies.at(-1) === `${value + 1}` && !replies.some(isError)) continue;
-      this.findings.push(`unserved: ${key} has got ${JSON.stringify(replies)} from ${client.node}`);
+      await this.#sendAndEnd(client);
     }
+  }
+
+  async #sendAndEnd(client: RedisClient): Promise<void> {
+    // An earlier pipeline may have run during the freeze, and its values would count as newer.
+    const key = `half${this.#pipelineCount++}`;
+    const replying = client.sendTogether([
+      ['SET', key, 1],
+      ['SET', key, 2],
+      ['INCR', key],
+      ['HSET', `{${key}}hash`, 'field', 1],
+      ['HSET', `{${key}}hash`, 'field', 2],
+    ]);
+    client.endInput();
+    const replies = JSON.stringify(await replying);
+    if (replies === JSON.stringify(['OK', 'OK', 3, 1, 0])) return;
+    this.findings.push(`unserved: ${key} has got ${replies} from ${client.node}`);
   }
 
   async #sendElsewhere({ node }: RedisClient, pipeline: Pipeline): Promise<Value[]> {
@@ -163,8 +166,4 @@ export class TimeoutWorkload {
   #sleep(minMs: number, maxMs: number): Promise<void> {
     return this.#cluster.world.sleep(minMs + this.#random.unit() * (maxMs - minMs));
   }
-}
-
-function isError(reply: Value): boolean {
-  return reply instanceof ReplyError;
 }

@@ -239,8 +239,8 @@ export class Coordinator {
 
   /**
    * Writes a key. Throws or rejects only with NO_SUCH_KEYSPACE, BAD_OPTION and LEVEL_IMPOSSIBLE
-   * (for W), BAD_CONTEXT, TOO_MANY_SIBLINGS, VALUE_TOO_LARGE and MERGE_FAILED (for changes that use
-   * the old value).
+   * (for W), BAD_CONTEXT, STALE_WRITE, TOO_MANY_SIBLINGS, VALUE_TOO_LARGE and MERGE_FAILED (for
+   * changes that use the old value).
    *
    * A write whose outcome depends on the old value goes through the log while a majority of the
    * primaries seems alive.

@@ -31,7 +31,7 @@ async function run(
   const workload = new TimeoutWorkload(cluster, options);
   await world.settle(workload.run(FREEZES));
   const drops = cluster.running().reduce((sum, node) => sum + node.metrics().staleWrites, 0);
-  return { ...workload.counts, drops, findings: workload.findings };
+  return { timeouts: workload.timeoutCount, drops, findings: workload.findings };
 }
 
 for (const shape of SHAPES) {
