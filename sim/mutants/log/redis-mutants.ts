@@ -60,7 +60,8 @@ const MUTANTS: readonly Mutant[] = [
     text: 'let total = this.#addLocal(publication);',
     becomes: `const channel = Buffer.from(message.channel);
       const kept = { ...message, channel, text: Buffer.from(message.text) };
-      this.#clock.after(2 * (kept.text.at(-1) % 2), () => this.inbox.addUnordered(kept));
+      const late = { ...publication, message: kept };
+      this.#clock.after(2 * (kept.text.at(-1) % 2), () => this.inbox.addLocal(late));
       let total = 1;`,
   },
   {

@@ -72,8 +72,9 @@ export class OpenCommands {
     if (topics.length > 0) this.#reviewLater();
   }
 
-  get isEmpty(): boolean {
-    return this.#commands.size === 0;
+  /** Whether an open command is expected to publish. */
+  get mayPublish(): boolean {
+    return this.#commands.keys().some(({ topics }) => topics.length > 0);
   }
 
   open(command: OpenCommand): void {
@@ -84,11 +85,11 @@ export class OpenCommands {
   close(command: OpenCommand): void {
     this.#commands.get(command)?.closed?.resolve();
     this.#commands.delete(command);
-    if (this.#isStopped && this.#commands.size === 0) this.stop();
+    if (this.#isStopped && !this.mayPublish) this.stop();
   }
 
   noteUse(topics: Topics): void {
-    if (topics.length === 0) return;
+    if (topics.length === 0 || this.#isStopped) return;
     this.#usedTopics = addTopics(this.#usedTopics, topics);
     this.#setActive(addTopics(this.activeTopics, topics), topics);
     this.#reviewLater();

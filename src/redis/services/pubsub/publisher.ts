@@ -144,7 +144,7 @@ export class Publisher {
   /** Sends the last batches, which tell the other nodes that this node stops without a loss. */
   async close(): Promise<void> {
     // The commands of clients that have disconnected may still be committed.
-    await this.#waitUntil(() => this.openCommands.isEmpty, COMMAND_WAIT_MS);
+    await this.#waitUntil(() => !this.openCommands.mayPublish, COMMAND_WAIT_MS);
     this.#isStopping = true;
     // Each node with subscribers has a stream, because it asks for confirmations.
     for (const stream of this.#streams.values()) stream.requireBatch();

@@ -195,6 +195,18 @@ test('the expiry of a key precedes the next SET, although its reporter lags', as
   }
 });
 
+test('the expiry of a key precedes the next INCR, which followers apply late', async () => {
+  for (let count = 0; count < 12; count++) {
+    const key = `key${keyCount++}`;
+    const subscribers = await subscribe(three, `SUBSCRIBE __keyspace@0__:${key}`);
+    await three.run('n1', `SET ${key} 1 PX 100`);
+    await three.world.runFor(101);
+    equal(await three.run('n1', `INCR ${key}`), 1);
+    const expected = ['set', 'expire', 'expired', 'incrby'];
+    deepEqual(await collect(three, subscribers), [expected, expected]);
+  }
+});
+
 test('the event of a blocked command precedes that of the next push', async () => {
   const s = await start(3, withEvents);
   await s.run('n1', 'DEL jobs');
@@ -248,6 +260,21 @@ test('a slow script with an undeclared key is awaited, up to a limit', async () 
       delayMs < COMMAND_WAIT_MS ? [false, ['1', '2', '3']] : [true, ['1', '3']],
     );
   }
+});
+
+test('a node that stops publishes for a client that is already disconnected', async () => {
+  const s = await start(3);
+  const subscribers = await subscribe(s, 'SUBSCRIBE news', ['n3']);
+  const client = s.cluster.connect('n2');
+  const id = Number(await s.send(client, 'CLIENT', 'ID'));
+  await s.send(client, 'EVAL', COUNT, 1, 'counter');
+  delayNextOutcome(s, 'n2', 1_000);
+  void client.send('EVAL', COUNT, 1, 'counter');
+  await s.world.runFor(30);
+  equal(await s.send('n2', 'CLIENT', 'KILL', 'ID', id), 1);
+  await s.world.settle(s.cluster.stop('n2'));
+  await s.world.runFor(COMMAND_WAIT_MS);
+  deepEqual(await collect(s, subscribers), [['1', '2']]);
 });
 
 /** Lets a node learn the outcome of its next transaction late. */
