@@ -52,9 +52,11 @@ export interface RoutineReport {
   readonly findings: readonly string[];
 }
 
+/** A run with this event begins with it, on nodes that pass for the previous release. */
+const UPGRADE = 'upgrade';
 const FOUNDERS = 3;
 const EVENTS_PER_RUN = 4;
-/** Clients work for this long before the first event, and after each event. */
+/** Clients work for this long before and after each event. */
 const QUIET_MS = 3_000;
 const RUN_MS_MAX = 3_600_000;
 /** Cluster time may gain only 0.1 %, because a time to live would otherwise end early. */
@@ -105,12 +107,13 @@ class RoutineRun {
     const nodes = random.pick([3, 6]);
     // With the events of all writes, SET needs a leader. With expiries alone, it stays plain.
     const eventClasses = random.pick(['AK', 'xK']);
-    const events = choices.events ?? random.shuffle(Object.keys(EVENTS)).slice(0, EVENTS_PER_RUN);
+    const chosen = choices.events ?? random.shuffle(Object.keys(EVENTS)).slice(0, EVENTS_PER_RUN);
+    const events = chosen.toSorted((a, b) => Number(b === UPGRADE) - Number(a === UPGRADE));
     this.#plan = { nodes: choices.nodes ?? nodes, events, eventClasses };
     this.#world = world;
     this.#cluster = new DaemonCluster(world, FOUNDERS, {
       ...CLUSTER_OPTIONS,
-      release: events.includes('upgrade') ? OWN_RELEASE - 1 : OWN_RELEASE,
+      release: events.includes(UPGRADE) ? OWN_RELEASE - 1 : OWN_RELEASE,
       server: { notifyKeyspaceEvents: eventClasses, commands },
     });
     this.#cluster.onOpen = onOpen;
@@ -153,8 +156,12 @@ class RoutineRun {
   async #playAll(): Promise<void> {
     await this.#growCluster();
     this.#application.start();
+    const { events } = this.#plan;
+    // A node of 0.5.0 disconnects the subscribers of its expiries when it stops.
+    if (events[0] === UPGRADE) await this.#playEvent(UPGRADE);
+    this.#subscribers.followKeyspaceEvents();
+    for (const name of events.filter((each) => each !== UPGRADE)) await this.#playEvent(name);
     await this.#world.sleep(QUIET_MS);
-    for (const name of this.#plan.events) await this.#playEvent(name);
     await this.#finish();
   }
 
@@ -167,6 +174,7 @@ class RoutineRun {
 
   async #playEvent(name: string): Promise<void> {
     const world = this.#world;
+    await world.sleep(QUIET_MS);
     this.#findings.beginEvent(name);
     await (EVENTS[name] as RoutineEvent)({
       world,
@@ -177,7 +185,6 @@ class RoutineRun {
       lifetimes: this.#lifetimes,
     });
     await this.#checkClusterAtRest();
-    await world.sleep(QUIET_MS);
     this.#completedEvents.push(name);
   }
 

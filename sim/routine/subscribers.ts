@@ -49,6 +49,7 @@ export class Subscribers {
   readonly #world: SimWorld;
   readonly #clients: Clients;
   readonly #findings: Findings;
+  readonly #topics: Topic[] = ['messages', 'an unused channel', 'an unused pattern'];
   readonly #subscribers: Subscriber[] = [];
   readonly #streams: (Stream & { readonly untilMs: number })[] = [];
 
@@ -59,7 +60,13 @@ export class Subscribers {
   }
 
   subscribeOn(node: string): void {
-    for (const topic of Object.keys(SUBSCRIPTIONS)) void this.#subscribe(node, topic as Topic);
+    for (const topic of this.#topics) void this.#subscribe(node, topic);
+  }
+
+  /** Subscribes to keyspace events too, on the nodes that serve and on those that start later. */
+  followKeyspaceEvents(): void {
+    this.#topics.push('events');
+    for (const node of this.#clients.nodes) void this.#subscribe(node, 'events');
   }
 
   expect(stream: Stream): void {

@@ -23,7 +23,6 @@ export async function restartEachNode({ cluster, operator, random, world }: Even
   }
 }
 
-/** A run that has this event begins with nodes that pass for the previous release. */
 export async function upgradeEachNode(context: EventContext) {
   const { cluster, operator } = context;
   cluster.release = OWN_RELEASE;
