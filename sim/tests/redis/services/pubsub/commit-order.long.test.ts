@@ -196,15 +196,24 @@ test('the expiry of a key precedes the next SET, although its reporter lags', as
 });
 
 test('the expiry of a key precedes the next INCR, which followers apply late', async () => {
+  const { cluster, world } = six;
+  const holders = cluster.holders('0/limit');
+  const node = cluster.names.find((name) => !holders.includes(name)) as string;
+  const delayHolders = (delayMsMin: number) => {
+    for (const from of holders)
+      for (const to of holders) world.network.setLink(from, to, { delayMsMin });
+  };
+  delayHolders(15);
+  await six.run(node, 'INCR limit');
   for (let count = 0; count < 12; count++) {
-    const key = `key${keyCount++}`;
-    const subscribers = await subscribe(three, `SUBSCRIBE __keyspace@0__:${key}`);
-    await three.run('n1', `SET ${key} 1 PX 100`);
-    await three.world.runFor(101);
-    equal(await three.run('n1', `INCR ${key}`), 1);
-    const expected = ['set', 'expire', 'expired', 'incrby'];
-    deepEqual(await collect(three, subscribers), [expected, expected]);
+    await six.run(node, 'SET limit 1 PX 100');
+    await world.runFor(50);
+    const subscribers = await subscribe(six, 'SUBSCRIBE __keyspace@0__:limit', [node]);
+    await world.runFor(50);
+    equal(await six.run(node, 'INCR limit'), 1);
+    deepEqual(await collect(six, subscribers), [['expired', 'incrby']]);
   }
+  delayHolders(0.2);
 });
 
 test('the event of a blocked command precedes that of the next push', async () => {
