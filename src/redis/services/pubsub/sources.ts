@@ -245,9 +245,12 @@ export class Sources {
   /** Asks a node on each path. Resolves with undefined if it is unreachable. */
   async #request(node: number, slotIds: readonly number[]): Promise<Confirmation | undefined> {
     const request = CONFIRM.encode({ requester: this.#servers.number, slotIds });
-    for (let count = 0; count < ATTEMPTS_MAX; count++) {
+    for (let failureCount = 0; failureCount < ATTEMPTS_MAX; ) {
+      const wasDown = this.#findState(node) === 'down';
       const confirmation = await this.#detours.request(node, request);
       if (confirmation !== undefined) return confirmation;
+      // A node may have returned while a relay still counted it as down.
+      if (!wasDown || this.#findState(node) === 'down') failureCount += 1;
     }
     return undefined;
   }
