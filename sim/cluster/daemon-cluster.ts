@@ -104,7 +104,7 @@ export class DaemonCluster extends RedisCluster {
     this.onOpen?.(node, info);
     node.firstDecision.start();
     node.partitionPolicy.start();
-    if (this.founders.includes(name) && node.topology.epoch === 2) {
+    if (this.founders.includes(name) && node.topology.epoch === 2 && !node.addressGuard.hasMoved) {
       node.members.learnAddresses(options.topology);
     }
     void searchMembers(node, {

@@ -283,7 +283,9 @@ export class NodeProcess implements LinkedNode {
       node.firstDecision.start();
       node.partitionPolicy.start();
       // The first decision changes no member, so the list may have newer addresses than it.
-      if (isListed && node.topology.epoch === 2) node.members.learnAddresses(placed);
+      // A moved node has asked the members instead, which may not have followed the list yet.
+      const followsList = isListed && node.topology.epoch === 2 && !node.addressGuard.hasMoved;
+      if (followsList) node.members.learnAddresses(placed);
       const joining = { disk, log: this.#log, security: this.#security };
       joinWhenAdmitted(this.#config, node, joining).catch((error) => {
         this.#log.warn('started without news of the cluster', { why: messageOf(error) });

@@ -114,6 +114,11 @@ export class AddressGuard {
     return this.#move;
   }
 
+  /** Whether this node has started at a new address, even if it is admitted by now. */
+  get hasMoved(): boolean {
+    return this.#dependencies.lastAddress.movedFrom !== undefined;
+  }
+
   get whenAdmitted(): Promise<void> {
     return this.#admitted.promise;
   }
