@@ -180,6 +180,10 @@ export class Node implements Store {
     return this.#context.admission;
   }
 
+  get clockInquiry(): Promise<void> | undefined {
+    return this.#components.gossip.clockInquiry.check();
+  }
+
   get(request: GetRequest): MaybePromise<GetOutcome> {
     return this.#components.keyRequests.get(request);
   }

@@ -32,6 +32,8 @@ export interface Store {
   readonly keyspaces: readonly Keyspace[];
   /** Reports whether admission control currently allows get() and write() to be called. */
   readonly gate: Gate;
+  /** Defined while no command may start, because cluster time may be about to step forward. */
+  readonly clockInquiry?: Promise<void> | undefined;
   /** Reads a key; synchronous if all data is in memory. Throws or rejects like Coordinator.get. */
   get(request: GetRequest): MaybePromise<GetOutcome>;
   /** Writes a key. Throws or rejects like Coordinator.write. */

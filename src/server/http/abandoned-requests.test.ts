@@ -62,7 +62,7 @@ async function startServer(t: TestContext) {
     });
     return started.promise;
   };
-  return { catchWrite, send, freeze, wait };
+  return { catchWrite, send, freeze, store, wait };
 }
 
 test('after a pause, only the write of a client that has left gets a cutoff', async (t) => {
@@ -103,5 +103,26 @@ test('a running write gets a cutoff only if its client leaves after a long wait'
       await once(send(`GET /healthz ${HEADERS}\r\n`), 'close');
       equal(issuer.cutoff !== undefined, isLong, request);
     }
+  }
+});
+
+test('the time in which a request is held for a clock inquiry counts as a wait', async (t) => {
+  for (const request of REQUESTS) {
+    const { catchWrite, send, store, wait } = await startServer(t);
+    const writing = catchWrite();
+    const held = Promise.withResolvers<void>();
+    const inquiry = Promise.withResolvers<void>();
+    const get = () => {
+      held.resolve();
+      return inquiry.promise;
+    };
+    Object.defineProperty(store, 'clockInquiry', { get });
+    const socket = send(request);
+    await held.promise;
+    wait();
+    inquiry.resolve();
+    const { issuer } = await writing;
+    await once(socket.end(), 'close');
+    ok(issuer.cutoff !== undefined, request);
   }
 });

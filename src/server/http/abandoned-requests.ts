@@ -12,6 +12,9 @@ interface SocketEnd extends Omit<ConnectionEnd, 'waitedMs'> {
 /** The value is undefined while the socket is open. */
 const endsBySocket = new WeakMap<Socket, SocketEnd | undefined>();
 
+/** The monotonic time since which a request has waited for a clock inquiry. */
+const heldSinceMs = new WeakMap<FastifyRequest, number>();
+
 /** Records when each connection ends, which may be before the handler of its request starts. */
 export function watchConnections(app: FastifyInstance, view: NodeView): void {
   app.addHook('onRequest', ({ socket }, _reply, done) => {
@@ -21,6 +24,16 @@ export function watchConnections(app: FastifyInstance, view: NodeView): void {
       socket.once('end', noteEnd).once('close', noteEnd);
     }
     done();
+  });
+}
+
+/** Holds requests while cluster time is in doubt. Their clients may time out meanwhile. */
+export function awaitClockInquiries(app: FastifyInstance, view: NodeView): void {
+  app.addHook('preHandler', (request, _reply, done) => {
+    const { clockInquiry } = view.store;
+    if (clockInquiry === undefined) return done();
+    heldSinceMs.set(request, view.resp.info.clock.monotonicMs());
+    void clockInquiry.then(() => done());
   });
 }
 
@@ -35,8 +48,9 @@ function describeEnd({ resp, store }: NodeView): SocketEnd {
 }
 
 /** Returns the client of a request that starts to run. */
-export function issuerOf({ socket }: FastifyRequest, view: NodeView): Issuer {
-  const startMs = view.resp.info.clock.monotonicMs();
+export function issuerOf(request: FastifyRequest, view: NodeView): Issuer {
+  const { socket } = request;
+  const startMs = heldSinceMs.get(request) ?? view.resp.info.clock.monotonicMs();
   return {
     kind: 'client',
     get cutoff() {

@@ -13,7 +13,7 @@ import type { Log } from '../../base/host/host.ts';
 import type { MetricsPage } from '../reports/metrics/metrics-page.ts';
 import { Reporter } from '../reports/reporter.ts';
 import { SharedTimeSlice } from '../shared-time-slice.ts';
-import { watchConnections } from './abandoned-requests.ts';
+import { awaitClockInquiries, watchConnections } from './abandoned-requests.ts';
 import { BACKUP_ROUTES } from './admin/backup-routes.ts';
 import { DEFINITION_ROUTES } from './admin/definition-routes.ts';
 import { keyspaceRoutes } from './admin/keyspace-routes.ts';
@@ -110,6 +110,7 @@ export async function newHttpApp(options: HttpAppOptions): Promise<FastifyInstan
   handleErrors(app, log);
   const methods = methodsByPath(app);
   watchConnections(app, view);
+  awaitClockInquiries(app, view);
   app.addHook('onRequest', async (request, reply) => {
     // Every response may change, so caches must revalidate it.
     reply.header('cache-control', 'no-cache');

@@ -102,6 +102,10 @@ export class StartingStore implements Store {
     return this.node?.gate ?? OPEN_GATE;
   }
 
+  get clockInquiry(): Promise<void> | undefined {
+    return this.node?.clockInquiry;
+  }
+
   get limits(): Store['limits'] {
     return this.node?.limits ?? NO_LIMITS;
   }

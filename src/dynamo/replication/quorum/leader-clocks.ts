@@ -87,6 +87,14 @@ export class LeaderClocks {
     this.#readings.delete(member);
   }
 
+  /**
+   * Reads the member's clock again. Call this when the member may have found a write too old: if
+   * our monotonic clock has stood still or run slow, all our writes seem older than they are.
+   */
+  refresh(member: MemberIndex): void {
+    void this.#read(member);
+  }
+
   #read(member: MemberIndex, onUnanswered?: () => void): Promise<void> {
     const pending = this.#pendingReads.get(member);
     if (pending !== undefined) return pending;

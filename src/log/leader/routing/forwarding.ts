@@ -74,7 +74,7 @@ export class Forwarding {
    * is refused.
    */
   async send(group: Group, member: MemberIndex, proposals: readonly Proposal[]): Promise<void> {
-    const { context, leaders, replyFinder, replies } = this.#dependencies;
+    const { clocks, context, leaders, replyFinder, replies } = this.#dependencies;
     const { isLinearizable } = context.view.keyspace(group.id.keyspace);
     const termMax = isLinearizable ? group.term : Infinity;
     const sent = proposals.map((proposal) => {
@@ -92,6 +92,7 @@ export class Forwarding {
     const results = response.kind === 'log-executed' && (await this.#resultsOf(member, response));
     if (response.kind === 'log-executed' && results && results.length === proposals.length) {
       this.#learn(group, member, response);
+      if (results.some(({ kind }) => kind === 'refused' || kind === 'late')) clocks.refresh(member);
       for (let index = 0; index < results.length; index++) {
         const result = results[index] as Result;
         if (result.kind === 'refused') proposals[index]?.refuse();

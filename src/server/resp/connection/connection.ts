@@ -262,8 +262,8 @@ export class Connection {
     const { clock, store } = this.#dependencies;
     const { session } = this;
     if (this.#input.hasClientEnded) return;
-    const awaitsReply =
-      this.#hasCommandsInFlight && session.replyMode === 'on' && !this.#isWaitingForClient();
+    const hasCommands = this.#hasCommandsInFlight || this.#awaitsResumption;
+    const awaitsReply = hasCommands && session.replyMode === 'on' && !this.#isWaitingForClient();
     const waitingSinceMs = Math.max(this.#busySinceMs, this.#output.sentMs);
     this.#issuer.cutoff = findCutoff({
       ownWallMs: clock.wallMs(),
@@ -303,9 +303,10 @@ export class Connection {
     return this.#fastPath.count + this.#pipeline.inFlight > 0;
   }
 
-  /** Returns whether the node is resuming from a pause. If so, the input is executed afterwards. */
+  /** Returns whether the node is resuming from a pause or a sleep. If so, the input runs later. */
   #awaitResumption(): boolean {
-    const { resumption } = this.#dependencies.store.gate;
+    const { store } = this.#dependencies;
+    const resumption = store.gate.resumption ?? store.clockInquiry;
     if (resumption === undefined) return false;
     if (this.#awaitsResumption) return true;
     this.#awaitsResumption = true;
