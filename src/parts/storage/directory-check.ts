@@ -14,7 +14,7 @@ import { type TableInfo, tableName } from './table-entry.ts';
 import { EMPTY_MANIFEST, MANIFEST_NAME, type Manifest, readManifest } from './tables/manifest.ts';
 import { expectationOf, fileNumberOf, leftoversOf } from './tables/table-recovery.ts';
 import { openValueFile, valuesName } from './values/value-file.ts';
-import { liveBytesByFile } from './values/value-pointer.ts';
+import { sumBytesByFile } from './values/value-pointer.ts';
 
 export interface DirectoryFinding {
   /** Name of the file, or `log` for all log segments. */
@@ -78,7 +78,7 @@ class DirectoryCheck {
     }
     const shown = (manifest?.tables ?? []).filter(({ info }) => !drops.hidesTable(info));
     const uses = shown.flatMap(({ info }) => info.values);
-    for (const [number, bytes] of liveBytesByFile(uses)) await this.#checkValueFile(number, bytes);
+    for (const [number, bytes] of sumBytesByFile(uses)) await this.#checkValueFile(number, bytes);
     const isSound = this.#findings.every(({ verdict }) => verdict !== 'damaged');
     return { identity, findings: this.#findings, isSound };
   }

@@ -98,16 +98,6 @@ test('a table is hidden when all its slots were dropped after its last write', (
   equal(map.firstKept({ from: 12, to: 20 }, 9), 12);
 });
 
-test('the hidden share of a table counts slots dropped since it was written', () => {
-  const map = NO_DROPS.with([drop(0, 0, 9, 7), drop(0, 10, 14, 9), drop(1, 0, 4, 9)]);
-  equal(map.hiddenShare(table([0, 0, 0, 19])), 15 / 20);
-  equal(map.hiddenShare(table([0, 0, 0, 19], 7)), 5 / 20);
-  equal(map.hiddenShare(table([0, 0, 0, 19], 9)), 0);
-  equal(map.hiddenShare(table([0, 16_380, 1, 5])), 5 / 10);
-  equal(map.hiddenShare(table([3, 0, 3, 5])), 0);
-  equal(map.hiddenShare(table([0, 16_380, 5, 9])), 5 / (4 + 16_384 + 10));
-});
-
 test('a drop is needed while an overlapping table has not applied it', () => {
   const map = NO_DROPS.with([drop(0, 0, 9, 10), drop(1, 0, 9, 20)]);
   const needed = (...tables: readonly TableInfo[]) => {

@@ -96,27 +96,6 @@ export class DropMap {
   }
 
   /**
-   * Returns the fraction of the table's slots that were dropped since it was written. Keyspaces
-   * without drops in the middle of the table's range are ignored, because the table may have no
-   * entries there.
-   */
-  hiddenShare(table: TableInfo): number {
-    const span = spanOf(table);
-    let hidden = 0;
-    this.#visitWithin(span, table.droppedUpTo, (_, from, to) => {
-      hidden += to - from;
-    });
-    if (hidden === 0) return 0;
-    let counted = 0;
-    for (let keyspace = keyspaceOf(span.from); keyspace * SLOT_COUNT < span.to; keyspace++) {
-      const { from, to } = partIn(span, keyspace);
-      const isAtEnd = from === span.from || to === span.to;
-      if (isAtEnd || this.#hasDropsIn(keyspace)) counted += to - from;
-    }
-    return hidden / counted;
-  }
-
-  /**
    * Returns a map with the drops added. Each drop must be later than all previous drops of the same
    * slots.
    */
@@ -173,11 +152,6 @@ export class DropMap {
   #sequenceOf(slotIndex: number): number {
     const run = this.#runs[firstEndingAfter(this.#runs, slotIndex)];
     return run !== undefined && run.from <= slotIndex ? run.sequence : 0;
-  }
-
-  #hasDropsIn(keyspace: KeyspaceNumber): boolean {
-    const next = this.#runs[firstEndingAfter(this.#runs, keyspace * SLOT_COUNT)];
-    return next !== undefined && keyspaceOf(next.from) === keyspace;
   }
 
   /**

@@ -103,15 +103,15 @@ test('slots released in tranches share one flush, at a different time on each no
     const before = tables(server);
     for (const tranche of [slots(0, 499), slots(500, 999), slots(1_000, 16_383)]) {
       await server.settle(engine.giveUp(tranche).durable);
-      await server.world.runFor(8_000);
+      await server.world.runFor(2_000);
     }
     equal(await keysOf(server, engine), '');
     deepEqual(tables(server), before);
-    let waitedMs = 24_000;
-    for (; tables(server).length > 0 && waitedMs < 70_000; waitedMs += 1_000) {
-      await server.world.runFor(1_000);
+    let waitedMs = 6_000;
+    for (; tables(server).length > 0 && waitedMs < 20_000; waitedMs += 100) {
+      await server.world.runFor(100);
     }
-    ok(waitedMs > 30_000 && waitedMs <= 63_000, `${waitedMs} ms`);
+    ok(waitedMs > 7_000 && waitedMs <= 13_000, `${waitedMs} ms`);
     freedMs.add(waitedMs);
   }
   equal(freedMs.size, 3);
@@ -128,7 +128,7 @@ test('released slots are flushed early after a drop or when disk space is low', 
     await fill(server, engine, 20);
     await server.settle(engine.giveUp(EVERYTHING).durable);
     trigger(server, engine);
-    await server.world.runFor(15_000);
+    await server.world.runFor(5_000);
     deepEqual(tables(server), []);
   }
 });

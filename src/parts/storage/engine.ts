@@ -200,6 +200,11 @@ export interface Engine extends Reader {
    */
   giveUp(...ranges: readonly SlotRange[]): Written;
   /**
+   * Says whether further calls of giveUp() will follow. Until they have, no file is rewritten to
+   * free dropped slots, unless space is short. A start resets this to false.
+   */
+  expectReleases(areExpected: boolean): void;
+  /**
    * Atomically drops the range and writes the changes, so a crash leaves both or neither. Throws
    * like write() with the SpaceUse `drop`, in which case nothing has changed.
    */
@@ -413,8 +418,10 @@ export interface EngineStats {
    * tables refer to.
    */
   readonly compactionBytesFreed: number;
-  /** Estimated bytes of tables and large values that have expired or were replaced. */
+  /** Estimated bytes of tables and value files that have expired, or were replaced or dropped. */
   readonly deadBytes: number;
+  /** The part of `deadBytes` that is in dropped slots. Up to a twentieth of a file may stay. */
+  readonly droppedBytes: number;
   /** Number of failed flush, compaction and scrub attempts. Each failure is retried. */
   readonly backgroundFailures: number;
   /** Number of writes whose acknowledgement was delayed, and of writes rejected with OVERLOADED. */

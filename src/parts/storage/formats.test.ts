@@ -98,20 +98,21 @@ test('the manifest has the bytes of its example', () => {
   const drops = [{ ...EVERYTHING, sequence: 4 }];
   const reach = { flushedSequence: 5, firstSegment: 2, summary: summary.sealed() };
   const valueFileSizes = new Map([[2, 16_421]]);
-  const manifest = encodeManifest({ ...reach, nextTable: 2, tables, valueFileSizes, drops });
+  const values = { valueFileSizes, droppedValueBytes: new Map([[2, 20]]) };
+  const manifest = encodeManifest({ ...reach, nextTable: 2, tables, ...values, drops });
   // One table at level 0 has 195 bytes and 3 entries, `a` to `c` of slot 7, from writes 1 to 3. One
   // entry is a removal, and one points into value file 2. Sequence 4 dropped all slots of keyspace
   // 0. Since then, slot 7 has two live keys, and slot 9 has one key and a digest. The newest time
   // is 2^40, and the log continues in segment 2 with write 6. The table has the marks 5 and the
-  // first expiry 300, and the value file has 16,421 bytes.
+  // first expiry 300, and the value file has 16,421 bytes, of which 20 were dropped.
   const expected = `
-    4b564d46 00000005  05 02 02 01
+    4b564d46 00000006  05 02 02 01
                        01 00 02 c301 03 01  04 00000761  04 00000763  01 03  01 02 01 898001  00
                        05 ac02
-                       01  02 a58001
+                       01  02 a58001 14
                        01  00 0000 3fff 04
                        808080808020  01  00 02  07 02  01 01  01  00 01  09 00000102ffffffff
-                       2159e14c`;
+                       e216aff8`;
   equal(manifest.toString('hex'), toHex(expected));
 });
 

@@ -186,6 +186,7 @@ export class LogStructuredEngine implements Engine {
       nodeId: this.identity.nodeId,
       tables: this.#tables,
       memtables: this.#memtables,
+      space: recovered.space,
       options: limits.compaction,
       logStats: () => this.#log.stats(),
       horizonMs,
@@ -204,8 +205,9 @@ export class LogStructuredEngine implements Engine {
       horizonMs,
       retention: () => this.#retention,
       bytesMax: () => recovered.space.compactionBytesMax,
+      freeingBytesMax: () => recovered.space.freeingBytesMax,
       isSpaceLow: () => recovered.space.isLow,
-      leastPace: () => Math.max(compactionPace(), this.#reclaimer.leastPace),
+      leastPace: compactionPace,
       onCompacted: () => this.#renewView(),
     });
     this.#scrubber = new Scrubber({
@@ -336,8 +338,15 @@ export class LogStructuredEngine implements Engine {
     // Stagger the flush by node id. Nodes release slots at the same time, and if they also flushed
     // together, every quorum would wait.
     const spread = crc32(Buffer.from(this.identity.nodeId)) / 2 ** 32;
-    const waitMs = this.#recovered.space.isLow ? 0 : this.#limits.releasedWaitMs * (1 + spread);
-    return this.#drop(ranges, waitMs);
+    const isUrgent = this.#recovered.space.isNearlyLowAfter(0);
+    const waitMs = isUrgent ? 0 : this.#limits.releasedWaitMs * (1 + spread);
+    const written = this.#drop(ranges, waitMs);
+    this.#reclaimer.drops.releasedUpTo = written.sequence;
+    return written;
+  }
+
+  expectReleases(areExpected: boolean): void {
+    this.#reclaimer.drops.expectsReleases = areExpected;
   }
 
   #drop(ranges: readonly SlotRange[], waitMs: number): Written {
@@ -509,7 +518,8 @@ export class LogStructuredEngine implements Engine {
       ...compactor.counts,
       expiredBytesStripped:
         flusher.counts.expiredBytesStripped + compactor.counts.expiredBytesStripped,
-      deadBytes: this.#reclaimer.estimator.totals().dead,
+      deadBytes: this.#reclaimer.deadBytes,
+      droppedBytes: this.#reclaimer.drops.droppedBytes,
       backgroundFailures: flusher.loop.failures + compactor.loop.failures + this.#scrubber.failures,
       ...this.#counts,
       blockCacheBytes: cache.bytes,

@@ -73,7 +73,7 @@ const DEFAULTS = {
   heapBytes: 0,
   sealedMax: 3,
   scrubPeriodMs: 7 * 86_400_000,
-  releasedWaitMs: 30_000,
+  releasedWaitMs: 5_000,
   tableBytesTarget: PLAN_DEFAULTS.tableBytesTarget,
   largeValueBytes: 16 * 1024,
 };
@@ -133,7 +133,7 @@ export interface EngineOptions {
   /**
    * Minimum time for which the flush that frees released slots waits for further slots to be
    * released. The actual wait is up to twice as long, so that the replicas are not all busy at
-   * once. Defaults to 30 s.
+   * once. Defaults to 5 s.
    */
   readonly releasedWaitMs?: number;
   /** Returns the removals that are retained until Engine.retainRemovals(); none by default. */

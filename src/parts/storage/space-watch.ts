@@ -70,9 +70,19 @@ export class SpaceWatch {
     return (this.#freeBytes - this.#reservedBytes / 4) / 2;
   }
 
+  /** Space for a step that frees dropped slots. Nothing else may be able to end a lack of space. */
+  get freeingBytesMax(): number {
+    return this.#isLow ? this.#freeBytes / 2 : this.compactionBytesMax;
+  }
+
   /** Whether `bytes` of disk space can be spared for an optional optimization. */
   hasRoomFor(bytes: number): boolean {
     return this.#freeBytes - bytes >= resumesAtBytes(this.#reservedBytes);
+  }
+
+  /** Whether the free space would be near the reserve with `bytes` less. */
+  isNearlyLowAfter(bytes: number): boolean {
+    return this.#freeBytes - bytes < NEARLY_LOW_FACTOR * this.#reservedBytes;
   }
 
   get stats(): SpaceStats {
@@ -83,8 +93,7 @@ export class SpaceWatch {
   async start(): Promise<void> {
     await this.#check();
     if (this.#isStopped) return;
-    const isNearlyLow = this.#freeBytes < NEARLY_LOW_FACTOR * this.#reservedBytes;
-    const checkMs = isNearlyLow ? CHECK_NEARLY_LOW_MS : CHECK_INTERVAL_MS;
+    const checkMs = this.isNearlyLowAfter(0) ? CHECK_NEARLY_LOW_MS : CHECK_INTERVAL_MS;
     this.#timer = this.#host.clock.about(checkMs, () => void this.start());
   }
 

@@ -43,6 +43,11 @@ const NodeReport = Type.Object({
     Type.Object({ name: text(), keys: integer(), storedKeys: StoredKeys, expiring: integer() }),
   ),
   dataBytes: integer('Size of all replicas on this node: tables, value files and commit log.'),
+  deadBytes: optional(
+    integer(
+      'Estimated part of the data that has expired, or was replaced or given to other nodes.',
+    ),
+  ),
   tableBytes: integer(),
   valueFileBytes: integer(),
   logBytes: integer(),

@@ -94,6 +94,7 @@ export function reportNode(
     slotsHeld: metrics.slotsHeld,
     keyspaces,
     dataBytes: dataBytesOf(metrics),
+    deadBytes: engine.deadBytes,
     tableBytes: engine.tableBytes,
     valueFileBytes: engine.valueFileBytes,
     logBytes: engine.logBytes,

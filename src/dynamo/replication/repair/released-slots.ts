@@ -21,15 +21,19 @@ export async function dropReleased(
   context: ReplicationContext,
   purges: OpenPurges,
 ): Promise<boolean> {
-  const { log } = context;
+  const { engine, log, view } = context;
+  const wasMigrating = view.isMigrating;
+  if (wasMigrating) engine.expectReleases(true);
   let isDone = true;
-  for (const keyspace of context.view.keyspaces) {
+  for (const keyspace of view.keyspaces) {
     const givenUp = findReleasedSlots(context, keyspace);
     if (givenUp.length === 0) continue;
     const dropped = await dropInKeyspace(context, purges, keyspace, givenUp);
     if (dropped < givenUp.length) isDone = false;
     if (dropped > 0) log.info('given-up slots dropped', { keyspace: keyspace.name, dropped });
   }
+  // Only the call after the end of a migration is sure to have seen its last tranche.
+  if (!wasMigrating && !view.isMigrating) engine.expectReleases(false);
   return isDone;
 }
 

@@ -55,7 +55,7 @@ function bytesOfEach(names: string, bytes: number): Record<string, number> {
 }
 
 function planOf(sound: readonly TableInfo[], others: Partial<TablesToPlan> = {}) {
-  return planCompaction({ sound, suspects: [], drops: NO_DROPS, ...others }, OPTIONS);
+  return planCompaction({ sound, suspects: [], ...others }, OPTIONS);
 }
 
 function inputsOf(plan: CompactionPlan | undefined): string {
@@ -265,7 +265,7 @@ class Model {
     const drops = this.#drops;
     const plan =
       roomBytes === undefined
-        ? planCompaction({ sound, suspects, drops }, this.#options)
+        ? planCompaction({ sound, suspects }, this.#options)
         : planFreeing({ sound, suspects }, this.#options, roomBytes);
     if (plan === undefined) return false;
     const merged = new Map<number, number>();
@@ -504,39 +504,6 @@ test('when space is low, small steps reclaim the space of removed keys', () => {
     ok(model.stepBytesMax <= roomBytes, `${model.stepBytesMax} bytes in a step`);
     ok(model.bytes < 0.93 * before, `${before} bytes, then ${model.bytes}`);
   }
-});
-
-test('a largely dropped table is rewritten, at level 0 together with the whole level', () => {
-  const dropped = (columns: number) =>
-    NO_DROPS.with([
-      {
-        keyspace: 0 as KeyspaceNumber,
-        fromSlot: 0 as Slot,
-        toSlot: (columns * EIGHTH - 1) as Slot,
-        sequence: 9,
-      },
-    ]);
-  const deep = parseTables(`4 aaaabbbb
-                      5 ABCDEFGH`);
-  equal(planOf(deep, { drops: NO_DROPS })?.kind, 'bottom', 'without drops, a bottom step is due');
-  const runs = parseTables('5 AAAABBBB');
-  equal(planOf(runs, { drops: dropped(0.9) }), undefined);
-  const plan = planOf(runs, { drops: dropped(1) });
-  equal(plan?.kind, 'dropped');
-  equal(inputsOf(plan), 'A');
-  const rewritten = runs.map((info) => ({ ...info, droppedUpTo: 9 }));
-  equal(
-    planOf(rewritten, { drops: dropped(3) }),
-    undefined,
-    'tables written after the drop have no dropped entries',
-  );
-  const flushed = parseTables(
-    `0 aaaaaaaa
-     0 bbbbbbbb
-     5 ABCDEFGH`,
-    bytesOfEach('ABCDEFGH', 30),
-  ).map((info) => (info.level === 0 ? info : { ...info, droppedUpTo: 9 }));
-  equal(inputsOf(planOf(flushed, { drops: dropped(2) })), 'ab');
 });
 
 test('dropped keys never reappear despite suspect tables, and drops are forgotten', () => {

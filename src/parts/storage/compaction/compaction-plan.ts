@@ -8,7 +8,7 @@
 //   level 19     [  ][  ][ ][  ]                     an older one, merged from fanOut such runs
 //   level 20     [][][][][][][][][][][][][][][][]    the last level: one run with most of the data
 //
-// There are five kinds of steps. Each works within one region, so it needs free space for only a
+// There are four kinds of steps. Each works within one region, so it needs free space for only a
 // few tables:
 //
 //   flushed   level 0 has fanOut tables: all of them are merged into one run
@@ -16,8 +16,6 @@
 //             fanOut times as dense
 //   bottom    the levels above the last one have 1/fanOut of its size: the region where most of
 //             that data lies over the least data is merged into it; a small store is merged whole
-//   dropped   1/fanOut of a table was dropped since it was written: it is rewritten, alone or, at
-//             level 0, with all other tables of that level
 //   split     a tier or bottom step would exceed STEP_TABLES_MAX: a wide table is divided first
 //
 // Each byte is therefore written once per tier, and finally once more together with about fanOut
@@ -38,7 +36,6 @@
 // counts each removal as an average last-level entry, because that is what the removal may free.
 
 import { assert } from '../../../base/assert.ts';
-import type { DropMap } from '../drop-map.ts';
 import type { TableInfo, TableKey } from '../table-entry.ts';
 import { type Level, TableLevels } from '../table-levels.ts';
 import { bytesOfUses } from '../values/value-pointer.ts';
@@ -82,8 +79,8 @@ export const PLAN_DEFAULTS: PlanOptions = {
 
 export interface CompactionPlan {
   /**
-   * The kind of step. `relocation` is planned in relocation.ts, `reclaim` in reclaim-plan.ts, and
-   * the other kinds in this file.
+   * The kind of step. `relocation` is planned in relocation.ts, `reclaim` in reclaim-plan.ts,
+   * `dropped` in drop-plan.ts, and the other kinds in this file.
    */
   readonly kind: 'flushed' | 'tier' | 'bottom' | 'dropped' | 'split' | 'relocation' | 'reclaim';
   readonly inputs: readonly TableInfo[];
@@ -135,7 +132,6 @@ export interface TablesToPlan {
   readonly sound: readonly TableInfo[];
   /** Corrupt tables. They are not compacted and may have older entries at any level. */
   readonly suspects: readonly TableInfo[];
-  readonly drops: DropMap;
   /** The index of `sound`, if the caller has one. */
   readonly levels?: TableLevels;
 }
@@ -152,7 +148,6 @@ export function planCompaction(
     flushedStep(stacks, options),
     tierStep(stacks, options),
     bottomStep(stacks, options),
-    droppedStep(stacks, tables.drops, options),
   ];
   let maximum: Step | undefined;
   for (const step of steps) {
@@ -252,29 +247,6 @@ function firstBottomStep(stacks: TableStacks, { fanOut }: PlanOptions): Step | u
 }
 
 /**
- * Returns the step that rewrites the table with the largest dropped fraction, which costs the least
- * and frees the most.
- */
-function droppedStep(
-  { all, flushed }: TableStacks,
-  drops: DropMap,
-  { fanOut }: PlanOptions,
-): Step | undefined {
-  if (drops.isEmpty) return undefined;
-  let best: { readonly table: TableInfo; readonly share: number } | undefined;
-  for (const table of all) {
-    const share = drops.hiddenShare(table);
-    if (share > (best?.share ?? 0)) best = { table, share };
-  }
-  if (best === undefined) return undefined;
-  // Rewrite all level-0 tables together, because a single table would move below the other level-0
-  // tables even if it is newer.
-  const inputs = best.table.level === 0 ? flushed : [best.table];
-  const urgency = best.share * fanOut;
-  return urgency >= 1 ? { kind: 'dropped', inputs, urgency } : undefined;
-}
-
-/**
  * Returns the split that must precede a step that is too large. It divides the oldest table that
  * spans both halves of the step's region, because no newer table there can be merged without it.
  */
@@ -363,7 +335,7 @@ export class TableStacks {
   readonly #suspectSpans: readonly Span[];
 
   /** The corrupt tables in `suspects` are not part of any level. */
-  constructor(tables: Omit<TablesToPlan, 'drops'>, lastLevel: number) {
+  constructor(tables: TablesToPlan, lastLevel: number) {
     const { sound, suspects, levels = TableLevels.of(sound) } = tables;
     this.all = sound;
     this.#suspectSpans = suspects.map(spanOf);

@@ -13,7 +13,8 @@
 // space from the log and flushes, and then fail anyway. While space is low, or if no planned step
 // fits, the compactor runs small steps that free space instead (freeing-plan.ts). Tables with many
 // dead bytes are rewritten (reclaim-plan.ts) when nothing else is due, before a small store is
-// merged, or with top priority while space is low.
+// merged, or with top priority while space is low. The steps that free dropped slots
+// (drop-reclaimer.ts) come before these.
 
 import { hasCode } from '../../../base/errors.ts';
 import type { Host, Job } from '../../../base/host/host.ts';
@@ -60,6 +61,8 @@ export interface CompactorDependencies {
   readonly retention: () => RemovalRetention;
   /** Disk space that one compaction may use, in bytes. */
   readonly bytesMax: () => number;
+  /** The same for a step that frees dropped slots. */
+  readonly freeingBytesMax: () => number;
   /** Whether freeing space has priority. */
   readonly isSpaceLow: () => boolean;
   /** Returns the minimum rate of the compaction job, in bytes per second (see PacedJobRequest). */
@@ -73,6 +76,8 @@ export interface CompactorOptions extends PlanOptions {
   readonly verifies: CompactionJob['verifies'];
 }
 
+/** While space is short, dropped slots are freed before merges that are less urgent than this. */
+const DEFERRABLE_URGENCY = 2;
 const SPACE_RETRY_MS = 1_000;
 /** While space is low, conversions may use up this share of the room of one compaction in total. */
 const CONVERSION_GROWTH_SHARE = 1 / 8;
@@ -189,9 +194,11 @@ export class Compactor {
     return true;
   }
 
-  get #leastPace(): number {
+  #leastPaceOf({ kind }: CompactionPlan): number {
+    const { leastPace, reclaimer } = this.#dependencies;
     const awaitedPace = this.#waitingWork.length > 0 ? AWAITED_JOB_PACE : 0;
-    return Math.max(this.#dependencies.leastPace(), awaitedPace);
+    // A drop may cause the rewrite of all data, which must give way to reads too.
+    return Math.max(leastPace(), awaitedPace, kind === 'dropped' ? 0 : reclaimer.leastPace);
   }
 
   get #hasManyTables(): boolean {
@@ -210,11 +217,11 @@ export class Compactor {
   async #removeDropped(): Promise<boolean> {
     const { host, onCompacted, tables } = this.#dependencies;
     const dropped = tables.droppedTables.slice(0, DROPPED_TABLES_MAX);
-    const removed = (dropped.length > 0 ? dropped : tables.abandonedTables).map(
-      ({ number }) => number,
-    );
-    if (removed.length === 0) return false;
-    await tables.install({ added: [], removed }, onCompacted);
+    const unneeded = dropped.length > 0 ? dropped : tables.abandonedTables;
+    if (unneeded.length === 0) return false;
+    const removed = unneeded.map(({ number }) => number);
+    const droppedValues = dropped.flatMap(({ values }) => values);
+    await tables.install({ added: [], removed, droppedValues }, onCompacted);
     host.log.info('dropped', { tables: removed.length });
     return true;
   }
@@ -229,7 +236,7 @@ export class Compactor {
     // suspect overlaps it, so no suspect may be missing from the list.
     const { infos } = tables.set;
     const { sound, suspects } = infos;
-    const plan = planCompaction({ ...infos, drops: tables.drops.settled }, options);
+    const plan = planCompaction(infos, options);
     const files = tables.values.readable;
     const mayRelocate = tables.isDamaged || hasMuchGarbage(sound, files);
     const relocation = mayRelocate ? planRelocation(sound, suspects, files) : undefined;
@@ -237,7 +244,13 @@ export class Compactor {
     const release = planRelease({ sound, suspects }, retention(), options.lastLevel);
     const reclaim = stepsOf(reclaimer.plan() ?? release, undefined);
     const repair = stepsOf(this.#planRepair(), undefined);
-    return isSpaceLow() ? [...reclaim, ...usual, ...repair] : [...usual, ...repair, ...reclaim];
+    const dropStep = reclaimer.drops.plan();
+    const dropped = dropStep === undefined ? [] : [dropStep];
+    if (isSpaceLow()) return [...dropped, ...reclaim, ...usual, ...repair];
+    const goesFirst = reclaimer.drops.isSpaceShort && (plan?.urgency ?? 0) < DEFERRABLE_URGENCY;
+    return goesFirst
+      ? [...dropped, ...usual, ...repair, ...reclaim]
+      : [...usual, ...repair, ...dropped, ...reclaim];
   }
 
   /** Plans to remove references to a damaged value file, which is deleted with the last of them. */
@@ -262,6 +275,7 @@ export class Compactor {
       return this.#hasRoomFor(each) && (mayConvert || !isConversion(each.plan));
     });
     if (!isSpaceLow() && (usual !== undefined || steps.length === 0)) return usual;
+    if (usual?.plan.kind === 'dropped') return usual;
     if (usual?.plan.kind === 'reclaim' && !isConversion(usual.plan)) return usual;
     const plan = planFreeing(tables.set.infos, options, bytesMax());
     return plan === undefined ? usual : { plan, filesToEvacuate: new Set() };
@@ -273,7 +287,9 @@ export class Compactor {
    */
   #hasRoomFor({ plan, filesToEvacuate }: CompactionStep): boolean {
     const { inputs, neededBytes = bytesOf(inputs) } = plan;
-    return neededBytes + bytesToMove(inputs, filesToEvacuate) <= this.#dependencies.bytesMax();
+    const { bytesMax, freeingBytesMax } = this.#dependencies;
+    const roomBytes = plan.kind === 'dropped' ? freeingBytesMax() : bytesMax();
+    return neededBytes + bytesToMove(inputs, filesToEvacuate) <= roomBytes;
   }
 
   /**
@@ -296,7 +312,7 @@ export class Compactor {
     const { host, tables } = this.#dependencies;
     const job = this.#jobOf(plan, filesToEvacuate);
     const { flushedSequence } = tables.manifest;
-    const compaction = startCompaction(host, job, () => this.#leastPace);
+    const compaction = startCompaction(host, job, () => this.#leastPaceOf(plan));
     this.#current = { compaction, plan };
     try {
       const result = await compaction.done;
@@ -340,7 +356,7 @@ export class Compactor {
   async #install({ plan, job, result, flushedSequence }: FinishedCompaction): Promise<void> {
     const { host, onCompacted, reclaimer, tables } = this.#dependencies;
     const removed = plan.inputs.map(({ number }) => number);
-    const change = { added: result.tables, removed };
+    const change = { added: result.tables, removed, droppedValues: result.droppedValues };
     const installed = (isInstalled: boolean) => {
       this.#finished = undefined;
       if (isInstalled && plan.masks?.length) {

@@ -1,6 +1,7 @@
 // Estimates the dead bytes of each table from its sample (sstable/table-sample.ts), without reading
 // its entries and without any work on the path of a write. A sampled entry is
 //
+//   dropped    if its slot has been dropped since the table was written,
 //   expired    if its expiry is not after the horizon,
 //   obsolete   if the filter of a newer table contains its key,
 //   unflushed  if only a memtable has its key: it becomes obsolete with the next flush.
@@ -9,8 +10,8 @@
 // to be persisted across restarts.
 //
 // An estimate reads the table's sample and the filters of newer tables. A large store therefore
-// renews it only when values expire, or when enough newer entries have arrived in the table's range
-// to replace a noticeable share of it.
+// renews it only when values expire, when slots are dropped, or when enough newer entries have
+// arrived in the table's range to replace a noticeable share of it.
 
 import { KvorumError } from '../../../base/errors.ts';
 import { SLOT_COUNT } from '../../../base/ids.ts';
@@ -30,7 +31,7 @@ import { fileOf, isCorruption } from '../storage-errors.ts';
 import { engineKeyOf, hasEarlierFormat, StoredSpan, type TableInfo } from '../table-entry.ts';
 import type { LiveTable, TableSet } from '../tables/table-set.ts';
 import type { TableStore } from '../tables/table-store.ts';
-import { valueBytesOf } from './compaction-plan.ts';
+import { bytesWithValuesOf, valueBytesOf } from './compaction-plan.ts';
 import { bytesWithin, spanOf } from './key-region.ts';
 import type { DeadBytes } from './reclaim-plan.ts';
 
@@ -45,11 +46,26 @@ interface Estimate extends DeadBytes {
   readonly nextExpiryMs: number;
   /** The lowest number of newer entries in the table's range since the sums were computed. */
   readonly newerEntries: number;
+  /** The result of findLastDrop() when the sums were computed. */
+  readonly lastDrop: number;
 }
 
-type Sums = Omit<Estimate, 'lastSequence' | 'flushedSequence' | 'newerEntries'>;
+type Sums = Omit<Estimate, 'lastSequence' | 'flushedSequence' | 'newerEntries' | 'lastDrop'>;
 
-const NOTHING_DEAD: Sums = { expired: 0, obsolete: 0, unflushed: 0, nextExpiryMs: NEVER };
+interface Totals {
+  /** The expired and the obsolete bytes. */
+  readonly dead: number;
+  readonly dropped: number;
+  readonly unflushed: number;
+}
+
+const NOTHING_DEAD: Sums = {
+  dropped: 0,
+  expired: 0,
+  obsolete: 0,
+  unflushed: 0,
+  nextExpiryMs: NEVER,
+};
 
 /** With at most this many tables, every change renews the estimates. */
 const SMALL_STORE_TABLES_MAX = 16;
@@ -82,16 +98,18 @@ export class DeadBytesEstimator {
   }
 
   /** Returns the sums of the estimates of all intact tables. */
-  totals(): { readonly dead: number; readonly unflushed: number } {
+  totals(): Totals {
     let dead = 0;
+    let dropped = 0;
     let unflushed = 0;
     for (const { info } of this.#tables.set.sound) {
       const estimate = this.#estimates.get(info.number);
       if (estimate === undefined || estimate === 'unsampled') continue;
       dead += estimate.expired + estimate.obsolete;
+      dropped += estimate.dropped;
       if (estimate.flushedSequence === this.#flushedSequence) unflushed += estimate.unflushed;
     }
-    return { dead, unflushed };
+    return { dead, dropped, unflushed };
   }
 
   /** Records that the tables no longer contain any entry that a write up to `sequence` replaced. */
@@ -145,10 +163,12 @@ export class DeadBytesEstimator {
       .filter(({ sequenceMax }) => sequenceMax > maskedUpTo)
       .map((each) => set.tableOf(each));
     const { lastSequence } = this.#memtables.active;
-    const asOf = { lastSequence, flushedSequence: this.#flushedSequence };
+    const lastDrop = this.#findLastDrop(table.info);
+    const asOf = { lastSequence, flushedSequence: this.#flushedSequence, lastDrop };
     const newerEntries = this.#entriesAbove(table.info, newer);
     const known = this.#knownEstimate(table.info);
-    if (this.#isStillValid(table.info, known, newerEntries) && known.nextExpiryMs > horizonMs) {
+    const isCurrent = known.nextExpiryMs > horizonMs && known.lastDrop === lastDrop;
+    if (isCurrent && this.#isStillValid(table.info, known, newerEntries)) {
       const lowest = Math.min(known.newerEntries, newerEntries);
       this.#estimates.set(number, { ...known, ...asOf, newerEntries: lowest });
       return;
@@ -175,8 +195,14 @@ export class DeadBytesEstimator {
   #knownEstimate({ number, firstExpiryMs }: TableInfo): Estimate {
     const known = this.#estimates.get(number);
     if (known !== undefined && known !== 'unsampled') return known;
-    const asOf = { lastSequence: 0, flushedSequence: 0, newerEntries: 0 };
+    const asOf = { lastSequence: 0, flushedSequence: 0, newerEntries: 0, lastDrop: 0 };
     return { ...NOTHING_DEAD, ...asOf, nextExpiryMs: firstExpiryMs as number };
+  }
+
+  /** Returns the sequence of the last drop that the table has not applied, or 0. */
+  #findLastDrop(info: TableInfo): number {
+    const sequence = this.#tables.drops.visible.findLastIn(spanOf(info));
+    return sequence > info.droppedUpTo ? sequence : 0;
   }
 
   /** Whether the writes since the estimate cannot have changed it much. */
@@ -208,11 +234,19 @@ export class DeadBytesEstimator {
     horizonMs: number,
   ): MaybePromise<Sums> {
     const nextExpiryMs = info.firstExpiryMs as number;
+    if (this.#tables.isDropped(info))
+      return { ...NOTHING_DEAD, dropped: bytesWithValuesOf([info]) };
     const isUnchanged =
-      newer.length === 0 && this.#memtables.newestFirst().every(({ isEmpty }) => isEmpty);
+      this.#findLastDrop(info) === 0 &&
+      newer.length === 0 &&
+      this.#memtables.newestFirst().every(({ isEmpty }) => isEmpty);
     if (isUnchanged && nextExpiryMs > horizonMs) return { ...NOTHING_DEAD, nextExpiryMs };
     return thenOrNow((content as Table).readSample(), (sample) => {
-      const points = decodeSample(sample);
+      const { visible } = this.#tables.drops;
+      const isDropped = ({ key }: SamplePoint) => visible.hides(key, info.droppedUpTo);
+      const all = decodeSample(sample);
+      const dropped = all.filter(isDropped).reduce((sum, { bytes }) => sum + bytes, 0);
+      const points = all.filter((point) => !isDropped(point));
       const obsolete = mapInTurn(points, ({ key }) => {
         const hash = hashOfTableKey(key);
         return someInTurn(
@@ -220,7 +254,9 @@ export class DeadBytesEstimator {
           (each) => each.covers(key) && (each.content as Table).mayHave(hash),
         );
       });
-      return thenOrNow(obsolete, (isObsolete) => this.#sum(points, isObsolete, horizonMs));
+      return thenOrNow(obsolete, (isObsolete) => {
+        return { ...this.#sum(points, isObsolete, horizonMs), dropped };
+      });
     });
   }
 

@@ -57,7 +57,7 @@ const OUTPUTS_MAX = 128;
  * enabling later steps. Returns undefined if there is no such step.
  */
 export function planFreeing(
-  tables: Omit<TablesToPlan, 'drops'>,
+  tables: TablesToPlan,
   options: PlanOptions,
   roomBytes: number,
 ): CompactionPlan | undefined {

@@ -8,13 +8,16 @@ import type { RemovalRetention } from '../engine.ts';
 import type { ExpiryStripper } from '../expiry-filter.ts';
 import { TableWriter } from '../sstable/table-writer.ts';
 import {
+  POINTER,
   REMOVAL,
   type TableEntry,
   type TableInfo,
   type TableKey,
   tableName,
+  type ValueUse,
 } from '../table-entry.ts';
 import { type MovedValues, ValueMover, type ValueMoves } from '../values/value-mover.ts';
+import { decodePointer, UseCounter } from '../values/value-pointer.ts';
 import type { PlannedOutput } from './compaction-plan.ts';
 import { isRetained } from './removal-retention.ts';
 
@@ -49,6 +52,8 @@ export interface Outputs {
   /** The output tables, in key order. */
   readonly tables: readonly TableInfo[];
   readonly moved: MovedValues;
+  /** The large values of the entries that a drop hid. */
+  readonly droppedValues: readonly ValueUse[];
 }
 
 export class OutputTables {
@@ -58,6 +63,7 @@ export class OutputTables {
   readonly #mover: ValueMover;
   readonly #stripper: ExpiryStripper;
   readonly #expectedEntries: number;
+  readonly #droppedValues = new UseCounter();
   readonly #names: string[] = [];
   readonly #infos: TableInfo[] = [];
   /** Index in `job.outputs` of the range that is being written. */
@@ -95,6 +101,7 @@ export class OutputTables {
     const isUnneeded = isDone && !isRetained(this.#job.retention ?? {}, entry);
     if (isUnneeded || this.#drops.hides(entry.key, entry.sequence)) {
       this.dropped += 1;
+      if (entry.kind === POINTER) this.#droppedValues.add(decodePointer(entry.value));
       return;
     }
     if (this.#mover.needsRewrite(entry)) return this.#move(entry);
@@ -146,7 +153,7 @@ export class OutputTables {
     const moved = await this.#mover.finish();
     await this.#finishTable();
     await this.#disk.syncDirectory();
-    return { tables: this.#infos, moved };
+    return { tables: this.#infos, moved, droppedValues: this.#droppedValues.uses() };
   }
 
   /** Deletes all outputs on a best-effort basis. */

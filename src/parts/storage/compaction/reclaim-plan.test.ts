@@ -17,7 +17,7 @@ function tableOf(number: number, level: number, rest: Partial<TableInfo> = {}): 
 }
 
 function planFor(sound: TableInfo[], first: Partial<DeadBytes>, isIdle = false) {
-  const dead = new Map([[1, { expired: 0, obsolete: 0, ...first }]]);
+  const dead = new Map([[1, { expired: 0, obsolete: 0, dropped: 0, ...first }]]);
   return planReclaim({ sound, dead, isIdle }, OPTIONS);
 }
 

@@ -25,6 +25,8 @@ import { bytesWithin, spanOf } from './key-region.ts';
 
 /** Estimated dead bytes of a table, its large values included. No byte is counted twice. */
 export interface DeadBytes {
+  /** Bytes of slots that have been dropped since the table was written (drop-plan.ts). */
+  readonly dropped: number;
   readonly expired: number;
   /** Bytes that have not expired but are superseded by an entry in a newer table. */
   readonly obsolete: number;
@@ -68,6 +70,15 @@ const ERROR_SHARE = 1 / 8;
 /** Once a step is due, the masks of at most this many tables are searched for a better one. */
 const SEARCHES_MAX = 1_000;
 
+/** Estimates the free space for the rewrite of a table that has `freedBytes` of dead data. */
+export function estimateNeededBytes(table: TableInfo, freedBytes: number): number {
+  return Math.min(table.bytes, estimateWrittenBytes(table, freedBytes) + ERROR_SHARE * table.bytes);
+}
+
+function estimateWrittenBytes(table: TableInfo, freedBytes: number): number {
+  return Math.min(table.bytes, Math.max(1, bytesWithValuesOf([table]) - freedBytes));
+}
+
 /** Returns the step that frees the most bytes for its cost, or undefined if no step is due. */
 export function planReclaim(
   { sound, levels = TableLevels.of(sound), dead, isIdle }: TablesToReclaim,
@@ -78,7 +89,7 @@ export function planReclaim(
   let best: CompactionPlan | undefined;
   const consider = (table: TableInfo, freed: number, masksOf: () => readonly TableInfo[]) => {
     if (freed < freedMin) return;
-    const written = Math.min(table.bytes, Math.max(1, bytesWithValuesOf([table]) - freed));
+    const written = estimateWrittenBytes(table, freed);
     const urgencyAt = (cost: number) => (costMax * freed) / cost;
     // Finding the masks takes a search in every level, so the step must be the best without them.
     if (urgencyAt(written) < (best?.urgency ?? 1)) return;
@@ -87,7 +98,7 @@ export function planReclaim(
     const read = masks.reduce((sum, mask) => sum + bytesWithin(mask, span), 0);
     const urgency = urgencyAt(written + READ_COST * read);
     if (urgency < (best?.urgency ?? 1)) return;
-    const neededBytes = Math.min(table.bytes, written + ERROR_SHARE * table.bytes);
+    const neededBytes = estimateNeededBytes(table, freed);
     best = { ...planRewrite('reclaim', table), masks, urgency, neededBytes };
   };
   let searches = 0;

@@ -13,8 +13,9 @@ import type { Clock, Timer } from '../../../base/host/host.ts';
 import type { MemtableStack } from '../memtable/memtable-stack.ts';
 import { firstMix } from '../sstable/filter.ts';
 import type { TableStore } from '../tables/table-store.ts';
-import type { CompactionPlan, PlanOptions } from './compaction-plan.ts';
+import { type CompactionPlan, type PlanOptions, valueBytesOf } from './compaction-plan.ts';
 import { DeadBytesEstimator } from './dead-bytes.ts';
+import { DropReclaimer, type DropReclaimerDependencies } from './drop-reclaimer.ts';
 import { FREED_SHARE_MIN, planReclaim } from './reclaim-plan.ts';
 
 export interface ReclaimerDependencies {
@@ -22,6 +23,7 @@ export interface ReclaimerDependencies {
   readonly nodeId: string;
   readonly tables: TableStore;
   readonly memtables: MemtableStack;
+  readonly space: DropReclaimerDependencies['space'];
   readonly options: PlanOptions;
   /** Returns the current size of the commit log and the total bytes written to it. */
   readonly logStats: () => { readonly logBytes: number; readonly logBytesWritten: number };
@@ -29,7 +31,7 @@ export interface ReclaimerDependencies {
   readonly horizonMs: () => number;
   /** Flushes the active memtable and frees the log. */
   readonly flush: () => void;
-  /** Called when plan() would return a step. */
+  /** Called when plan() or `drops.plan()` would return a step. */
   readonly onDue: () => void;
 }
 
@@ -85,6 +87,7 @@ const PACE_MAX = 32 * 1024 * 1024;
 
 export class Reclaimer {
   readonly estimator: DeadBytesEstimator;
+  readonly drops: DropReclaimer;
   readonly #dependencies: ReclaimerDependencies;
   #timer: Timer;
   #window: { readonly startMs: number; readonly logBytesWritten: number };
@@ -101,6 +104,7 @@ export class Reclaimer {
   constructor(parts: ReclaimerDependencies) {
     this.#dependencies = parts;
     this.estimator = new DeadBytesEstimator(parts.tables, parts.memtables);
+    this.drops = new DropReclaimer({ ...parts, estimator: this.estimator });
     this.#spread = drawSpread(parts.nodeId, 0);
     // The windows of nodes that start together end at different times.
     const startMs = parts.clock.monotonicMs() + this.#spread * WINDOW_MS;
@@ -111,6 +115,15 @@ export class Reclaimer {
   /** Minimum compaction rate in bytes per second, regardless of CPU load. */
   get leastPace(): number {
     return this.#leastPace;
+  }
+
+  /** Estimated bytes of tables and value files that no reader of the current data needs. */
+  get deadBytes(): number {
+    const { set, values } = this.#dependencies.tables;
+    const { dead, dropped } = this.estimator.totals();
+    const recordsBytes = values.readable.reduce((sum, { bytes }) => sum + bytes, 0);
+    const usedBytes = valueBytesOf(set.infos.sound) + valueBytesOf(set.infos.suspects);
+    return dead + dropped + Math.max(0, recordsBytes - usedBytes);
   }
 
   /** Returns the step that is due according to the latest estimates. */
@@ -179,7 +192,7 @@ export class Reclaimer {
     const isDue = this.plan() !== undefined;
     const pace = isDue ? Math.min(PACE_MAX, dead / RECLAIM_SECONDS) : 0;
     this.#leastPace = this.#isIdle ? PACE_MAX : pace;
-    if (isDue) onDue();
+    if (isDue || this.drops.isDue) onDue();
   }
 
   /**

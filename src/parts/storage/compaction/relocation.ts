@@ -20,7 +20,7 @@
 
 import type { TableInfo } from '../table-entry.ts';
 import type { ValueMoves } from '../values/value-mover.ts';
-import { liveBytesByFile } from '../values/value-pointer.ts';
+import { sumBytesByFile } from '../values/value-pointer.ts';
 import { bytesOf, type CompactionPlan, planRewrite, valueBytesOf } from './compaction-plan.ts';
 
 /** A value file that tables refer to. */
@@ -46,7 +46,8 @@ export interface CompactionStep {
   readonly filesToEvacuate: ReadonlySet<number>;
 }
 
-interface Candidate extends ValueFileInfo {
+/** A value file from which all live values can be moved. */
+export interface MovableFile extends ValueFileInfo {
   readonly liveBytes: number;
 }
 
@@ -71,29 +72,47 @@ export function hasMuchGarbage(
 
 /**
  * Plans a relocation of large values. Returns undefined if relocation is not due. `files` are the
- * readable value files. Files that a suspect table refers to are kept, because suspect tables are
- * never rewritten.
+ * readable value files.
  */
 export function planRelocation(
   sound: readonly TableInfo[],
   suspects: readonly TableInfo[],
   files: readonly ValueFileInfo[],
 ): Relocation | undefined {
-  const held = liveBytesIn(suspects);
-  const live = liveBytesIn(sound);
-  const candidates = files
-    .filter(({ number }) => live.has(number) && !held.has(number))
-    .map((file) => ({ ...file, liveBytes: live.get(file.number) as number }));
+  const candidates = findMovableFiles(sound, suspects, files);
   const liveBytes = liveBytesOf(candidates);
   const garbageBytes = garbageBytesOf(candidates);
   if (garbageBytes <= GARBAGE_SHARE_MAX * (liveBytes + garbageBytes)) return undefined;
-  const filesToEvacuate = smallestLiveShare(candidates, ROOM_SHARE * (liveBytes + bytesOf(sound)));
+  const sparse = candidates.filter((file) => liveShareOf(file) < 1 - GARBAGE_SHARE_MAX);
+  const filesToEvacuate = takeEmptiest(sparse, ROOM_SHARE * (liveBytes + bytesOf(sound)));
   const numbers = new Set(filesToEvacuate.map(({ number }) => number));
-  const users = sound.filter(({ values }) => values.some(({ file }) => numbers.has(file)));
+  const users = findUsers(sound, filesToEvacuate);
   const isWorthIt =
     garbageBytesOf(filesToEvacuate) >= liveBytesOf(filesToEvacuate) + bytesOf(users);
   const urgency = garbageBytes / liveBytes / (GARBAGE_SHARE_MAX / (1 - GARBAGE_SHARE_MAX));
   return { files: numbers, plan: isWorthIt ? planOf(users, numbers, urgency) : undefined };
+}
+
+/** Omits the files that a suspect table refers to, because suspect tables are never rewritten. */
+export function findMovableFiles(
+  sound: readonly TableInfo[],
+  suspects: readonly TableInfo[],
+  files: readonly ValueFileInfo[],
+): MovableFile[] {
+  const held = liveBytesIn(suspects);
+  const live = liveBytesIn(sound);
+  return files
+    .filter(({ number }) => live.has(number) && !held.has(number))
+    .map((file) => ({ ...file, liveBytes: live.get(file.number) as number }));
+}
+
+/** Returns the tables that refer to any of the files. */
+export function findUsers(
+  tables: readonly TableInfo[],
+  files: readonly ValueFileInfo[],
+): TableInfo[] {
+  const numbers = new Set(files.map(({ number }) => number));
+  return tables.filter(({ values }) => values.some(({ file }) => numbers.has(file)));
 }
 
 /**
@@ -135,11 +154,8 @@ export function bytesToMove(tables: readonly TableInfo[], files: ReadonlySet<num
  * Returns the files with the smallest live fraction: as many as fit in `roomBytes`, but at least
  * one.
  */
-function smallestLiveShare(candidates: readonly Candidate[], roomBytes: number): Candidate[] {
-  const share = ({ bytes, liveBytes }: Candidate) => liveBytes / bytes;
-  const sorted = candidates
-    .filter((file) => share(file) < 1 - GARBAGE_SHARE_MAX)
-    .sort((one, other) => share(one) - share(other));
+export function takeEmptiest(files: readonly MovableFile[], roomBytes: number): MovableFile[] {
+  const sorted = files.toSorted((one, other) => liveShareOf(one) - liveShareOf(other));
   let room = roomBytes;
   const fit = sorted.findIndex(({ liveBytes }) => {
     room -= liveBytes;
@@ -166,14 +182,18 @@ function planOf(
 /** Maps each value file to the size of its values that the tables refer to. */
 function liveBytesIn(tables: readonly TableInfo[]): Map<number, number> {
   const live = new Map<number, number>();
-  for (const { values } of tables) liveBytesByFile(values, live);
+  for (const { values } of tables) sumBytesByFile(values, live);
   return live;
 }
 
-function liveBytesOf(files: readonly Candidate[]): number {
+function liveShareOf({ bytes, liveBytes }: MovableFile): number {
+  return liveBytes / bytes;
+}
+
+export function liveBytesOf(files: readonly MovableFile[]): number {
   return files.reduce((sum, { liveBytes }) => sum + liveBytes, 0);
 }
 
-function garbageBytesOf(files: readonly Candidate[]): number {
+function garbageBytesOf(files: readonly MovableFile[]): number {
   return files.reduce((sum, { bytes, liveBytes }) => sum + bytes - liveBytes, 0);
 }

@@ -39,3 +39,11 @@ test('a manifest of format 4 lists tables of earlier formats, and no value files
   equal(valueFileSizes?.size, 0);
   equal(drops.length, 1);
 });
+
+test('a manifest of format 5 has the sizes of value files, and no dropped values', () => {
+  const hex =
+    '4b564d460000000505020201010002c30103010400000761040000076301030102018980010005ac020102a5' +
+    '8001010000003fff04808080808020010002070201010100010900000102ffffffff2159e14c';
+  const { droppedValueBytes, valueFileSizes } = decodeManifest(Buffer.from(hex, 'hex'));
+  deepEqual([valueFileSizes, droppedValueBytes], [new Map([[2, 16_421]]), new Map()]);
+});

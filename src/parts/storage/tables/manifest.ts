@@ -4,7 +4,7 @@
 //
 //   file     magic "KVMF" u32 · format u32 · flushed sequence varint · first segment varint ·
 //            next table varint · number of tables varint · table* ·
-//            number of value files varint · (number varint · bytes varint)* ·
+//            number of value files varint · value file* ·
 //            number of drops varint · drop* · summary · crc32 u32 of everything before
 //   table    number varint · level varint · flags u8 · bytes varint · entries varint ·
 //            removals varint · first key bytes · last key bytes · lowest sequence varint ·
@@ -12,13 +12,15 @@
 //            drops applied up to sequence varint · (marks u8 · first expiry varint)?
 //   flags    1: suspect, a part of the table could not be read (table-set.ts)
 //            2: the table has format 6 or later, and the last two fields are present
+//   value file  number varint · bytes varint · bytes of dropped values varint
 //   drop     keyspace u8 · first slot u16 · last slot u16 · sequence varint   (drop-map.ts)
 //   summary  newest time varint · counts · digests                            (slot-summary.ts)
 //            A count is a varint, and a digest a u64.
 //
-// Format 4 lacks the value files and the flag 2. Every future format must keep the checksum at the
-// end. The file is replaced as a whole after each flush and compaction. It takes about 80 bytes for
-// each table, plus up to 192 KB for the counts and digests of each keyspace.
+// Format 5 lacks the bytes of dropped values, and format 4 also the value files and the flag 2.
+// Every future format must keep the checksum at the end. The file is replaced as a whole after each
+// flush and compaction. It takes about 80 bytes for each table, plus up to 192 KB for the counts
+// and digests of each keyspace.
 //
 // These invariants make a crash at any time harmless:
 //
@@ -39,7 +41,7 @@ import { FOOTER_BYTES } from '../values/value-file.ts';
 import { decodeUses, encodeUses } from '../values/value-pointer.ts';
 
 export const MANIFEST_NAME = 'manifest';
-const FRAME = { name: MANIFEST_NAME, magic: 'KVMF', format: 5, earlierFormats: [4] };
+const FRAME = { name: MANIFEST_NAME, magic: 'KVMF', format: 6, earlierFormats: [4, 5] };
 const SUSPECT = 1;
 const HAS_FACTS = 2;
 /** The file is encoded and written in parts of this size, which take about a millisecond. */
@@ -61,6 +63,8 @@ export interface Manifest {
   readonly tables: readonly ManifestTable[];
   /** The sizes of value files, by number. A start opens the files that are missing here. */
   readonly valueFileSizes?: ReadonlyMap<number, number>;
+  /** For each value file, the bytes that tables have stopped referring to because of drops. */
+  readonly droppedValueBytes?: ReadonlyMap<number, number>;
   /**
    * The slot-range drops up to `flushedSequence` that still apply to some table. They do not
    * overlap.
@@ -119,6 +123,7 @@ function* encodeBody(writer: ByteWriter, manifest: Manifest): Generator<void, vo
   for (const [number, bytes] of manifest.valueFileSizes ?? []) {
     writer.varint(number);
     writer.varint(bytes);
+    writer.varint(manifest.droppedValueBytes?.get(number) ?? 0);
     if (writer.length >= PART_BYTES) yield;
   }
   writer.varint(manifest.drops.length);
@@ -166,18 +171,22 @@ function decodeBody(reader: ByteReader, format: number): Manifest {
     tables.push(table);
   }
   const valueFileSizes = new Map<number, number>();
-  for (let left = format === FRAME.format ? reader.varint() : 0; left > 0; left--) {
+  const droppedValueBytes = new Map<number, number>();
+  for (let left = format >= 5 ? reader.varint() : 0; left > 0; left--) {
     const number = reader.varint();
     const bytes = reader.varint();
     if (bytes < FOOTER_BYTES) throw badBytes(`value file ${number} has an invalid size`);
     valueFileSizes.set(number, bytes);
+    const droppedBytes = format >= 6 ? reader.varint() : 0;
+    if (droppedBytes > 0) droppedValueBytes.set(number, droppedBytes);
   }
   const drops: Drop[] = [];
   for (let left = reader.varint(); left > 0; left--) {
     drops.push(decodeDrop(reader, flushedSequence));
   }
   const summary = Summary.readFrom(reader).sealed();
-  return { flushedSequence, firstSegment, nextTable, tables, valueFileSizes, drops, summary };
+  const files = { nextTable, tables, valueFileSizes, droppedValueBytes };
+  return { flushedSequence, firstSegment, ...files, drops, summary };
 }
 
 function decodeTable(reader: ByteReader): ManifestTable {

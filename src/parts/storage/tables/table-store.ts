@@ -21,10 +21,17 @@ import { Summary } from '../slot-summary.ts';
 import type { BlockCache } from '../sstable/block-cache.ts';
 import { damageOf, Table, type TableResources } from '../sstable/table-reader.ts';
 import { corruption, isCorruption, openOrCorruption } from '../storage-errors.ts';
-import { engineKeyOf, hasEarlierFormat, type TableInfo, tableName } from '../table-entry.ts';
+import {
+  engineKeyOf,
+  hasEarlierFormat,
+  type TableInfo,
+  tableName,
+  type ValueUse,
+} from '../table-entry.ts';
 import type { Installation } from '../table-transfer.ts';
 import { valuesName } from '../values/value-file.ts';
 import { type Damage, type KnownFiles, ValueFiles } from '../values/value-files.ts';
+import { sumBytesByFile } from '../values/value-pointer.ts';
 import { AbandonedSlots } from './abandoned-slots.ts';
 import {
   MANIFEST_NAME,
@@ -45,6 +52,8 @@ export interface TableChange {
   readonly added: readonly TableInfo[];
   /** Numbers of the tables that the added tables replace. */
   readonly removed: readonly number[];
+  /** The large values that the removed tables referred to in dropped slots. */
+  readonly droppedValues?: readonly ValueUse[];
   /** The tables that were found to be partly unreadable. */
   readonly suspects?: readonly DamageFinding[];
   /** Returns the manifest's new flushed state. Called when the change is installed, not queued. */
@@ -290,7 +299,18 @@ export class TableStore {
     return new Set(slots.sort((one, other) => one - other));
   }
 
-  /** Returns the tables whose entries are all dropped. */
+  /** Whether a reader keeps replaced tables, and so their value files, on the disk. */
+  get hasPinnedObsoleteTables(): boolean {
+    for (const { isObsolete } of this.#open) if (isObsolete) return true;
+    return false;
+  }
+
+  /** Whether readers see no entry of the table. Its drops may be unsettled. */
+  isDropped(info: TableInfo): boolean {
+    return this.#hidesTable(this.drops.visible, info);
+  }
+
+  /** Returns the tables whose entries are all hidden by settled drops. */
   get droppedTables(): TableInfo[] {
     return infosOf(this.#set).filter((info) => this.#hidesTable(this.drops.settled, info));
   }
@@ -375,12 +395,17 @@ export class TableStore {
     before.unpin();
   }
 
-  #manifestOf(set: TableSet, { flushedState }: TableChange): Manifest {
+  #manifestOf(set: TableSet, { droppedValues = [], flushedState }: TableChange): Manifest {
     const tables: ManifestTable[] = set.all.map(({ info, isSuspect }) => ({ info, isSuspect }));
     const reached = { ...this.#manifest, ...flushedState?.() };
     const drops = this.drops.upTo(reached.flushedSequence).neededBy(infosOf(set)).drops();
     const valueFileSizes = this.values.sizes();
-    return { ...reached, nextTable: this.#nextTable, tables, valueFileSizes, drops };
+    const known = [...(reached.droppedValueBytes ?? [])].filter(([file]) =>
+      valueFileSizes.has(file),
+    );
+    const droppedValueBytes = sumBytesByFile(droppedValues, new Map(known));
+    const nextTable = this.#nextTable;
+    return { ...reached, nextTable, tables, valueFileSizes, droppedValueBytes, drops };
   }
 
   /** Opens the new tables. Rejects with CORRUPTION if a table differs from what was written. */

@@ -157,13 +157,13 @@ export function bytesOfUses(uses: readonly ValueUse[]): number {
   return uses.reduce((sum, { bytes }) => sum + bytes, 0);
 }
 
-/** Sums up the bytes in use for each value file. */
-export function liveBytesByFile(
+/** Adds the bytes of the uses to the sum of each value file. */
+export function sumBytesByFile(
   uses: readonly ValueUse[],
-  live = new Map<number, number>(),
+  sums = new Map<number, number>(),
 ): Map<number, number> {
-  for (const { file, bytes } of uses) live.set(file, (live.get(file) ?? 0) + bytes);
-  return live;
+  for (const { file, bytes } of uses) sums.set(file, (sums.get(file) ?? 0) + bytes);
+  return sums;
 }
 
 export function encodeUses(writer: ByteWriter, uses: readonly ValueUse[]): void {

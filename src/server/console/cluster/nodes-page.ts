@@ -170,6 +170,7 @@ function memberFacts(member: Member, report: NodeReport | undefined, processes: 
 function storageFacts({
   tableBytes,
   valueFileBytes,
+  deadBytes,
   logBytes,
   disk,
   keyspaces,
@@ -179,6 +180,7 @@ function storageFacts({
   return facts([
     ['Tables', formatSize(tableBytes)],
     ['Large values', formatSize(valueFileBytes)],
+    ['Dead data in these files', deadBytes === undefined ? undefined : formatSize(deadBytes)],
     ['Commit log', formatSize(logBytes)],
     ['Block cache', cache && formatSize(cache.bytes)],
     [

@@ -112,7 +112,7 @@ export const ENGINE_ROWS = defineMetrics((_, node) => node?.engine, {
     'valueBytesMoved',
   ],
   kvorum_engine_dead_bytes: [
-    'Estimated bytes of tables and large values that have expired or were replaced.',
+    'Estimated bytes of files whose data has expired, or was replaced or given to other nodes.',
     'deadBytes',
   ],
   kvorum_engine_stripped_bytes_total: [

@@ -15,6 +15,7 @@ type Figures = Pick<
   | 'storedKeys'
   | 'slotsHeld'
   | 'dataBytes'
+  | 'deadBytes'
   | 'memoryBytes'
   | 'cache'
   | 'largeCommands'
@@ -31,11 +32,18 @@ const COLUMNS: readonly Column<MemberRow>[] = [
   { title: 'Address', text: ({ clientAddress }) => clientAddress },
   { title: 'Release', text: ({ release }) => release ?? UNKNOWN },
   { title: 'Keys', align: 'right', text: ({ storedKeys }) => formatCount(storedKeys) },
-  {
-    title: 'Data on disk',
-    align: 'right',
-    text: ({ dataBytes }) => (dataBytes === undefined ? UNKNOWN : formatByteSize(dataBytes)),
-  },
+  { title: 'Data on disk', align: 'right', text: ({ dataBytes }) => formatSize(dataBytes) },
+];
+
+/** This column is shown only if a node has at least this share and size of dead data. */
+const DEAD_MIN = { share: 1 / 20, bytes: 1024 * 1024 };
+const DEAD_COLUMN: Column<MemberRow> = {
+  title: 'Dead',
+  align: 'right',
+  text: ({ deadBytes }) => formatSize(deadBytes),
+};
+
+const LOAD_COLUMNS: readonly Column<MemberRow>[] = [
   { title: 'Busy', align: 'right', text: formatBusy },
   {
     title: 'Slots held',
@@ -64,7 +72,17 @@ export function memberTable(members: readonly MemberRow[]): string {
   const locations = LOCATION_COLUMNS.filter(({ text }) => new Set(members.map(text)).size > 1);
   const hosts = members.some(({ name, host }) => machineOf(name) !== host) ? [HOST_COLUMN] : [];
   const caches = members.some(({ cache }) => cache?.hitPercent !== undefined) ? CACHE_COLUMNS : [];
-  return textTable([...COLUMNS, ...caches, ...locations, ...hosts], sorted);
+  const dead = members.some(hasMuchDeadData) ? [DEAD_COLUMN] : [];
+  const columns = [...COLUMNS, ...dead, ...LOAD_COLUMNS, ...caches, ...locations, ...hosts];
+  return textTable(columns, sorted);
+}
+
+function hasMuchDeadData({ dataBytes = 0, deadBytes = 0 }: MemberRow): boolean {
+  return deadBytes >= Math.max(DEAD_MIN.bytes, DEAD_MIN.share * dataBytes);
+}
+
+function formatSize(bytes: number | undefined): string {
+  return bytes === undefined ? UNKNOWN : formatByteSize(bytes);
 }
 
 /** Returns the line with the totals; there is none unless every live node has reported. */

@@ -43,6 +43,20 @@ test('a rebuilding node is marked, and a node that is down shows no load', () =>
   deepEqual(totalLines([...members, N1]), [], 'a total without a live node would be too low');
 });
 
+test('dead data has a column while a node has much of it', () => {
+  const MB = 1024 * 1024;
+  const cellsWith = (deadBytes: number) => {
+    const members = [
+      { ...N1, dataBytes: 100 * MB, deadBytes },
+      { ...N1, name: 'n1~2', dataBytes: 100 * MB },
+    ];
+    const rows = memberTable(members).split('\n');
+    return rows.map((row) => row.split(/ {2,}/).slice(5, 7).join('|'));
+  };
+  deepEqual(cellsWith(25 * MB), ['Data on disk|Dead', '100 MB|25 MB', '100 MB|–']);
+  deepEqual(cellsWith(2 * MB), ['Data on disk|Busy', '100 MB|40%', '100 MB|40%']);
+});
+
 test('reads from disk and large commands are shown, also beside an early build', () => {
   const earlier = { release: '0.1.0', keys: 5, dataBytes: 0 };
   const cache = { bytes: 1, diskReads: 1_234.4, hitPercent: 87.5 };

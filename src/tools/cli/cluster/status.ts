@@ -46,6 +46,7 @@ Examples:
   $ kvorum status --json
 
 "Keys" and "Slots held" count every replica on a node; the slots are those of the first keyspace.
+"Dead" appears while a node has much data that is expired, replaced or given to other nodes.
 If nodes have read their tables in the last minute, two more columns show the reads that missed
 the block cache, and its hit rate. Large commands and the autoscaler have lines of their own:
   Large command on n2: ZUNIONSTORE in slot 866 of keyspace default, for 4 s; 3 commands wait
@@ -96,9 +97,9 @@ function withFigures(page: StatusPage, nodes: NodesResponse['nodes']): StatusPag
   const members = page.members.map((member): MemberRow => {
     const report = nodes.find(({ name }) => name === member.name)?.report;
     if (report === undefined) return member;
-    const { release, uptimeMs, keys, dataBytes, memoryBytes } = report;
+    const { release, uptimeMs, keys, dataBytes, deadBytes, memoryBytes } = report;
     const { storedKeys, slotsHeld, cache, largeCommands } = report;
-    const sizes = { keys, storedKeys, slotsHeld, dataBytes, memoryBytes };
+    const sizes = { keys, storedKeys, slotsHeld, dataBytes, deadBytes, memoryBytes };
     return { ...member, release, uptimeMs, ...sizes, cache, largeCommands };
   });
   return { ...page, members };
