@@ -36,7 +36,7 @@ const FOUND_BY: Partial<Record<Rule, readonly [ShapeName, number]>> = {
   'owners too': ['W=1, R=N', 718],
   watermark: ['W=N, R=1', 64],
   'lost unheard': ['one lost', 1],
-  'copies refused': ['all replaced', 2],
+  'copies refused': ['all replaced', 19],
 };
 
 const [A, B, C] = [0, 1, 2];

@@ -66,6 +66,8 @@ interface Message {
 }
 
 export class SlotMoves {
+  /** A full owner that keeps the slot takes nothing over, unless the list shrinks. */
+  areOwnersFull = false;
   readonly nodes: readonly ModelNode[];
   readonly messages: Message[] = [];
   /** All decided topologies, in epoch order. */
@@ -186,7 +188,9 @@ export class SlotMoves {
   #isHandedOver(controller: ModelNode): boolean {
     if (!this.#isRuleEnabled('handed over')) return true;
     const { owners, next, lost, since } = controller.topology;
-    const needed = next & ~lost & (this.#isRuleEnabled('owners too') ? next : ~owners);
+    const isExcused = this.areOwnersFull && sizeOf(next) >= sizeOf(owners);
+    const needed =
+      next & ~lost & (this.#isRuleEnabled('owners too') && !isExcused ? next : ~owners);
     return this.nodes.every(({ index, bit }) => {
       return (needed & bit) === 0 || (controller.heard[index] as Heartbeat).filledSince === since;
     });

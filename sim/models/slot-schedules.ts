@@ -15,6 +15,7 @@ export interface Shape {
   readonly quorums: Quorums;
   /** Whether one member is declared lost while it is still running. */
   readonly hasLost?: boolean;
+  readonly areOwnersFull?: boolean;
 }
 
 const MAJORITY: Quorums = { read: 2, write: 2 };
@@ -32,6 +33,14 @@ export const SHAPES = {
     quorums: { read: 'majority', write: 'majority' },
   },
   'one lost': { lists: [0b00111, 0b01110, 0b11100], quorums: MAJORITY, hasLost: true },
+  'full owners': { lists: ONE_BY_ONE, quorums: MAJORITY, areOwnersFull: true },
+  'full owners, which grow and shrink': { lists: GROWING, quorums: MAJORITY, areOwnersFull: true },
+  'full owners, of which one is lost': {
+    lists: [0b00111, 0b01110, 0b11100],
+    quorums: MAJORITY,
+    hasLost: true,
+    areOwnersFull: true,
+  },
 } as const satisfies Record<string, Shape>;
 
 export type ShapeName = keyof typeof SHAPES;
@@ -85,6 +94,7 @@ class Schedule {
     this.#shape = shape;
     const first = firstTopology(shape.lists[0] as NodeSet);
     this.#model = new SlotMoves(NODES, first, shape.quorums, without);
+    this.#model.areOwnersFull = shape.areOwnersFull ?? false;
     this.#rates = new EventRates(random, RATES);
     this.#lossRate = random.pick([0, 0.1, 0.3, 0.5]);
     this.#repeatRate = random.pick([0.02, 0.1, 0.5]);

@@ -26,6 +26,8 @@ interface Placement {
   readonly stage: Stage;
   /** Members that were declared dead. */
   readonly lost: NodeSet;
+  /** Whether the current migration was planned, and is not the reversal of another. */
+  readonly isOriginal?: boolean;
 }
 
 export interface SlotTopology extends Placement {
@@ -55,7 +57,7 @@ export function isMoving({ owners, next }: SlotTopology): boolean {
 
 /** Returns a topology that plans the slot's migration to `next`. */
 export function planned(topology: SlotTopology, next: NodeSet): SlotTopology {
-  return changed(topology, { next });
+  return changed(topology, { next, isOriginal: true });
 }
 
 /** Advances the slot by one stage. After the last stage, the next list becomes the owner list. */
@@ -67,11 +69,12 @@ export function advanced(topology: SlotTopology): SlotTopology {
 
 /**
  * Cancels the migration by swapping the lists. The slot then returns to its owners through the
- * usual stages.
+ * usual stages, or at once if it has only been filling.
  */
-export function cancelled({ owners, next, stage, ...rest }: SlotTopology): SlotTopology {
-  const back = (ARRIVED - stage) as Stage;
-  return changed({ owners, next, stage, ...rest }, { owners: next, next: owners, stage: back });
+export function cancelled(topology: SlotTopology): SlotTopology {
+  const { isOriginal, next, owners, stage } = topology;
+  const back = stage === FILLING && isOriginal ? ARRIVED : ((ARRIVED - stage) as Stage);
+  return changed(topology, { owners: next, next: owners, stage: back, isOriginal: false });
 }
 
 /** Returns the next epoch for a change that affects only another slot. */
@@ -90,5 +93,5 @@ function topologyOf(epoch: number, since: number, placement: Placement): SlotTop
   const writeLists = stage === FILLING || stage === SWITCHING ? [owners, next] : [readers];
   const writers = writeLists.reduce((one, other) => one | other);
   const awaited = owners === next ? 0 : (owners | next) & ~lost;
-  return { owners, next, stage, lost, epoch, since, readers, writeLists, writers, awaited };
+  return { ...placement, epoch, since, readers, writeLists, writers, awaited };
 }

@@ -64,9 +64,9 @@ export class ArrivalWatch {
       const passed = cluster.topologyHistory.between(epoch, latest);
       if (!passed.some((each) => hasSlots(each, node))) continue;
       for (const name of names) {
-        const steps = passed.map((each) => describeStage(each, name));
-        const taken = steps.filter((step, place) => place > 0 && step !== steps[place - 1]);
-        if (taken.length < 2) continue;
+        // A cancellation may return to the previous stage, which is adjacent too.
+        const stages = new Set(passed.map((each) => describeStage(each, name)));
+        if (stages.size <= 2) continue;
         const what = `${name} in epochs ${epoch} and ${latest}`;
         history.violations.push(`two steps apart: running nodes route ${what}`);
         return;

@@ -22,6 +22,9 @@ export const CHANNEL_TOPICS_RELEASE = 6;
 /** The first release whose moved nodes go on without the members that have kept their addresses. */
 export const MOVED_MAJORITY_RELEASE = 6;
 
+/** The first release that sends tables from a full disk (replication/transfer/table-sender.ts). */
+export const FULL_SENDERS_RELEASE = 6;
+
 export function formatRelease(release: number): string {
   return `0.${release}.0`;
 }

@@ -56,6 +56,7 @@ export const CONDITION_CASES: readonly AlertCase[] = [
   ),
   caseOf('disk-full', 'KvorumDiskFull', critical),
   caseOf('disk-low', 'KvorumDiskNearlyFull', warning),
+  caseOf('move-paused', 'KvorumMovePaused', warning),
   ...casesOf(['damage', 'repaired-damage'], 'KvorumDataDamaged', warning),
   ...casesOf(['rebuilding', 'copies-given-up'], 'KvorumCopiesMissing', warning),
   caseOf('copies', 'KvorumTooFewHosts', warning),

@@ -141,7 +141,7 @@ export class Acceptor {
 
   /** Resolves when the vote is durable. */
   async #save(vote: Vote): Promise<void> {
-    const { durable } = this.#engine.write([votePut(vote, !this.#isStored)], 0, 'upkeep');
+    const { durable } = this.#engine.write([votePut(vote, !this.#isStored)], 0, 'drop');
     this.#vote = vote;
     this.#isStored = true;
     await durable;

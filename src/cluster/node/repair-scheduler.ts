@@ -61,6 +61,15 @@ export class RepairScheduler {
     if (this.#map.isMigrating) this.#antiEntropy.wake();
   }
 
+  tick(): void {
+    this.#antiEntropy.checkRoom();
+  }
+
+  /** See AntiEntropy.isPaused. */
+  get isPaused(): boolean {
+    return this.#antiEntropy.isPaused;
+  }
+
   close(): void {
     this.#antiEntropy.close();
     this.tableSender.close();

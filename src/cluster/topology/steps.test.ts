@@ -283,6 +283,31 @@ test('with much data slots migrate in tranches, and the first ones arrive early'
   equal(steps.at(-1)?.placement.moving, undefined);
 });
 
+test('a cancellation returns filling slots at once, unless they had switched before', () => {
+  const tranche = 1_000;
+  const underway = migrationSteps({ tranche }).find((each) => slotsIn(SWITCHING, each) > 0);
+  const back = withCancelledMigration(decodeTopology(encodeTopology(underway as AgreedTopology)));
+  equal(slotsIn(FILLING, back), tranche);
+  equal(slotsIn(ARRIVED, back), SLOT_COUNT - tranche);
+  equal(slotsIn(SWITCHING, withCancelledMigration(back)), tranche);
+});
+
+test('a tranche relieves all members that are short of space, and spares a paused receiver', () => {
+  const range = (from: number) => SlotSet.ALL.first(from + 2_000).without(SlotSet.ALL.first(from));
+  const relieving = [range(0), range(8_000)];
+  const progress = { heldUp: SlotSet.NONE, handedOver: SlotSet.NONE, lastOf: () => 1, relieving };
+  const step = (topology: AgreedTopology, crowded: SlotSet) => {
+    return nextMigrationStep(topology, { ...progress, crowded, tranche: 1_000 }) as AgreedTopology;
+  };
+  const countFilling = ({ placement }: AgreedTopology) => {
+    const isFilling = (slot: Slot) => placement.moving?.stages[slot] === FILLING;
+    return relieving.map((slots) => [...slots].filter(isFilling).length);
+  };
+  const first = step(joining(), SlotSet.NONE);
+  deepEqual(countFilling(first), [500, 500]);
+  deepEqual(countFilling(step(first, range(0))), [500, 1_000]);
+});
+
 test('slots advance, and others start, when half of the filling slots are handed over', () => {
   const tranche = 1_000;
   let handedOver = 0;

@@ -6,8 +6,9 @@
 // plan is made only while no slots are migrating. Slots start filling in tranches, so that a new
 // node serves its first slots early and few slots are stored on both sides at a time.
 //
-// A plan is cancelled by swapping its two layouts: a slot that was filling in one direction is
-// switching back in the other.
+// A plan is cancelled by swapping its two layouts: a slot that was switching in one direction is
+// filling in the other. A slot that was only filling is back at once, because its old primaries
+// have served all its reads, and have taken part in all its writes.
 
 import { KvorumError } from '../../base/errors.ts';
 import { type NodeId, SLOT_COUNT } from '../../base/ids.ts';
@@ -62,6 +63,10 @@ export interface Progress {
   readonly waitsForAll?: boolean;
   /** Whether the switching slots go on without the filling slots, which may need their space. */
   readonly isOverdue?: boolean;
+  /** Slots whose receivers have no room. Other slots go first, because they may free some. */
+  readonly crowded?: SlotSet;
+  /** For each member that is short of disk space, the slots that it gives up. */
+  readonly relieving?: readonly SlotSet[];
 }
 
 /** Maximum number of tranches. Each costs a topology and a comparison beside the copying. */
@@ -81,8 +86,13 @@ interface PlanSize {
 
 /** Returns how many slots should be copied at the same time; with little data, that is all. */
 export function computeTrancheSize({ slots, slotBytes }: PlanSize): number {
-  const count = Math.min(TRANCHES_MAX, Math.round((slots * slotBytes) / TRANCHE_BYTES));
-  return count > 1 ? Math.ceil(slots / count) : SLOT_COUNT;
+  const count = Math.round((slots * slotBytes) / TRANCHE_BYTES);
+  return count > 1 ? Math.max(Math.ceil(slots / count), computeSmallestTranche(slots)) : SLOT_COUNT;
+}
+
+/** Returns the size of the tranches that free disk space soonest, for a plan of so many slots. */
+export function computeSmallestTranche(slots: number): number {
+  return Math.ceil(slots / TRANCHES_MAX);
 }
 
 /**
@@ -122,8 +132,9 @@ function listDueStages(stages: Uint8Array, progress: Progress): number[] {
 
 /** Returns the slots of a stage that change and are not blocked. */
 function findActiveSlots(stages: Uint8Array, stage: number, progress: Progress): SlotSet {
-  const { heldUp, unchanged = SlotSet.NONE } = progress;
-  return slotsAt(stages, stage).without(heldUp).without(unchanged);
+  const { crowded = SlotSet.NONE, handedOver, heldUp, unchanged = SlotSet.NONE } = progress;
+  const paused = stage === FILLING ? crowded.without(handedOver) : SlotSet.NONE;
+  return slotsAt(stages, stage).without(heldUp).without(unchanged).without(paused);
 }
 
 /** Returns the placement that is in effect once the current migration, if any, has finished. */
@@ -137,12 +148,20 @@ export function finalPlacement({ placement }: AgreedTopology): Placement {
   };
 }
 
-/** Starts filling the next slots in the order of the ring, if there is room for half a tranche. */
+/**
+ * Starts filling the next slots, if there is room for half a tranche. The members that are short of
+ * disk space get equal shares of it, and the rest follows the order of the ring.
+ */
 function beginToFill(stages: Uint8Array, progress: Progress): void {
-  const { heldUp, tranche, unchanged = SlotSet.NONE } = progress;
-  const room = tranche - findActiveSlots(stages, FILLING, progress).size;
-  if (room < tranche / 2) return;
-  setStage(stages, findActiveSlots(stages, RESTING, progress).first(room), FILLING);
+  const { crowded = SlotSet.NONE, heldUp, relieving = [], unchanged = SlotSet.NONE } = progress;
+  const countRoom = () => progress.tranche - findActiveSlots(stages, FILLING, progress).size;
+  if (countRoom() < progress.tranche / 2) return;
+  const resting = () => findActiveSlots(stages, RESTING, progress).without(crowded);
+  const needy = relieving.filter((slots) => slots.intersection(resting()).size > 0);
+  const share = Math.floor(countRoom() / needy.length);
+  for (const slots of needy) setStage(stages, resting().intersection(slots).first(share), FILLING);
+  const room = countRoom();
+  setStage(stages, resting().first(room), FILLING);
   setStage(stages, slotsAt(stages, RESTING).without(heldUp).intersection(unchanged), FILLING);
 }
 
@@ -213,7 +232,8 @@ export function withMigrationTo(
 ): AgreedTopology {
   const { homes } = finalPlacement(topology);
   const stages = new Uint8Array(SLOT_COUNT);
-  const moving = { owners, ...(copysets && { copysets }), ...(homes && { homes }), stages };
+  const layout = { owners, ...(copysets && { copysets }), ...(homes && { homes }) };
+  const moving: Migration = { ...layout, stages, isOriginal: true };
   return next(topology, { placement: { ...topology.placement, moving } });
 }
 
@@ -260,7 +280,9 @@ export function withCancelledMigration(topology: AgreedTopology): AgreedTopology
     const fix = 'Run `kvorum status` to see which node owns which slots.';
     throw new KvorumError('BAD_OPTION', 'no slots are moving, so there is nothing to cancel', fix);
   }
-  const stages = moving.stages.map((stage) => ARRIVED - stage);
+  const stages = moving.stages.map((stage) => {
+    return stage === FILLING && moving.isOriginal ? ARRIVED : ARRIVED - stage;
+  });
   const members = topology.members.map((member, index) => {
     if (!isPresent(member)) return member;
     return withMembership(member, owners.includes(index) ? 'in' : 'leaving');

@@ -88,6 +88,7 @@ export function encodeTopology(topology: AgreedTopology): Buffer {
     copysets: copysets && encodeCopysets(copysets),
     nextCopysets: moving?.copysets && encodeCopysets(moving.copysets),
     stages: moving && encodeRuns(moving.stages),
+    isOriginal: moving?.isOriginal,
   });
   return Buffer.from(text);
 }
@@ -135,7 +136,8 @@ export function decodeTopology(bytes: Buffer): AgreedTopology {
     const stages = decodeRuns(json, 'stages', (stage) => stage <= ARRIVED);
     const owners = decodeRuns(json, 'next', isMember);
     const next = { ...parseAssignment(owners, json.nextCopysets), ...parseHomes(json.nextHomes) };
-    return { ...next, ...parsePins(json.nextQuorums), stages: new Uint8Array(stages) };
+    const origin = json.isOriginal === true && { isOriginal: true as const };
+    return { ...next, ...parsePins(json.nextQuorums), ...origin, stages: new Uint8Array(stages) };
   }
 }
 

@@ -97,6 +97,8 @@ export interface Migration extends SlotAssignment {
   readonly homes?: Homes | undefined;
   readonly quorums?: PinnedQuorums | undefined;
   readonly stages: Uint8Array;
+  /** Set by a plan, but not by a cancellation: no filling slot has been read on its next side. */
+  readonly isOriginal?: true;
 }
 
 /** Maps the number of each unpartitioned keyspace to the slot whose replicas all its slots use. */

@@ -13,6 +13,7 @@ import { SlotTraffic } from '../../../src/dynamo/replication/load/slot-traffic.t
 import { WriteStalls } from '../../../src/dynamo/replication/load/write-stalls.ts';
 import type { ReplicationContext } from '../../../src/dynamo/replication/replica/context.ts';
 import { PrimarySwitch } from '../../../src/dynamo/replication/replica/primary-switch.ts';
+import { TransferRoom } from '../../../src/dynamo/replication/replica/recovery/transfer-room.ts';
 import { watchLog } from '../internal-errors/internal-errors.ts';
 
 /**
@@ -36,6 +37,7 @@ export function testContext(
     ...context,
     stalls: new WriteStalls(context),
     primarySwitch: new PrimarySwitch(context),
+    transferRoom: new TransferRoom(context),
   };
 }
 

@@ -87,6 +87,14 @@ groups:
           summary: "{{ $labels.name }} is low on disk space and will soon reject writes."
           remedy: Make the disk larger, or add a node.
           docs: docs/operating/troubleshoot.md#a-full-disk
+      - alert: KvorumMovePaused
+        expr: max by (job, name) (kvorum_condition{kind="move-paused"})
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.name }} has paused copying slots, because its disk has no room."
+          remedy: Make the disk larger, delete keys or other files, or cancel the move.
+          docs: docs/operating/troubleshoot.md#a-full-disk
       - alert: KvorumDataDamaged
         expr: max by (job, name, kind) (kvorum_condition{kind=~"damage|repaired-damage"})
         labels: { severity: warning }

@@ -20,6 +20,7 @@ import { CorruptionRepairer } from '../../../dynamo/replication/repair/corruptio
 import { HintDelivery } from '../../../dynamo/replication/repair/hint-delivery.ts';
 import { PrimarySwitch } from '../../../dynamo/replication/replica/primary-switch.ts';
 import { FirstContacts } from '../../../dynamo/replication/replica/recovery/first-contacts.ts';
+import { TransferRoom } from '../../../dynamo/replication/replica/recovery/transfer-room.ts';
 import { Replica } from '../../../dynamo/replication/replica/replica.ts';
 import type { SendRequest } from '../../../dynamo/replication/tombstone-gc/purge.ts';
 import { PurgeMember } from '../../../dynamo/replication/tombstone-gc/purge-member.ts';
@@ -71,6 +72,7 @@ import type { ServerLink } from '../server-link.ts';
 import { StartProgress } from '../start-progress.ts';
 import type { ClusterInfo } from '../status.ts';
 import type { Store } from '../store.ts';
+import { FullDiskNotice } from '../transport/full-disk-notice.ts';
 import { RemotePeers } from '../transport/remote-peers.ts';
 import { Responder } from '../transport/responder.ts';
 
@@ -251,10 +253,14 @@ export class Components {
 
   #createContext(
     loaded: LoadedContext,
-    services: Omit<LogContext, keyof LoadedContext | 'partitioning' | 'primarySwitch'>,
+    services: Omit<
+      LogContext,
+      keyof LoadedContext | 'partitioning' | 'primarySwitch' | 'transferRoom'
+    >,
   ): LogContext {
     const primarySwitch = new PrimarySwitch(loaded);
-    return { ...loaded, ...services, partitioning: this.partitioning, primarySwitch };
+    const transferRoom = new TransferRoom(loaded);
+    return { ...loaded, ...services, partitioning: this.partitioning, primarySwitch, transferRoom };
   }
 
   #createAddressGuard({ loaded, ...state }: LoadedState, { onRefused }: NodeOptions): AddressGuard {
@@ -299,6 +305,7 @@ export class Components {
   ): Responder {
     return new Responder(this.context, {
       cursors: this.cursors,
+      fullDisk: new FullDiskNotice(this.context.engine, () => this.gossip.announce()),
       feed: this.feed.member,
       reservations,
       servers: this.servers,
@@ -320,6 +327,7 @@ export class Components {
     return new OwnConditions({
       map: this.map,
       engine: this.context.engine,
+      isMovePaused: () => this.repairScheduler.isPaused,
       listOthers: () => [
         ...this.foreignClusters.listConditions(),
         ...(listProcessConditions?.() ?? []),
@@ -353,6 +361,8 @@ export class Components {
     this.peers.tick(nowMs);
     this.control.tick(nowMs);
     this.identity.tick(nowMs);
+    this.responder.tick();
+    this.repairScheduler.tick();
     this.conditions.tick(nowMs);
     this.feed.consumers.tick(nowMs);
     this.context.rollback.save();

@@ -47,6 +47,7 @@ const RULES = {
   // Reads and deletes work on a full disk, so the member keeps its clients.
   'disk-full': { severity: 'critical', isNoCopy: true },
   'disk-low': { severity: 'warning' },
+  'move-paused': { severity: 'warning' },
   damage: { severity: 'warning', isNoCopy: true },
   'repaired-damage': { severity: 'note' },
   rebuilding: { severity: 'warning' },

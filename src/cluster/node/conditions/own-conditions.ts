@@ -33,6 +33,7 @@ const OTHER_SOURCES_INTERVAL_MS = 2_000;
 export interface OwnConditionSources {
   readonly map: ClusterMap;
   readonly engine: Pick<Engine, 'condition'>;
+  readonly isMovePaused: () => boolean;
   /** Returns the conditions of the node's identity, and of the process around the node. */
   readonly listOthers: () => readonly OwnCondition[];
 }
@@ -81,6 +82,7 @@ export class OwnConditions {
     const isLow = disk !== undefined && disk.freeBytes < LOW_SPACE_FACTOR * diskReservedBytes;
     if (diskFault !== undefined) kinds.push(DISK_KINDS[diskFault]);
     else if (isLow || (disk?.freeInodes ?? LOW_INODES) < LOW_INODES) kinds.push('disk-low');
+    if (this.#sources.isMovePaused()) kinds.push('move-paused');
     if (isDamaged) kinds.push('damage');
     else if (nowMs - this.#lastDamage.atMs < DAMAGE_SHOWN_MS) kinds.push('repaired-damage');
     return kinds;

@@ -76,6 +76,10 @@ const TEXTS = {
     problem: `${name} has met a copy of a member's disk, or may be one`,
     advice: referTo(name),
   }),
+  'move-paused': (name) => ({
+    problem: `${name} has paused copying slots, because its disk has no room for them`,
+    advice: 'enlarge its disk, delete keys or other files, or cancel a move: kvorum plan --cancel',
+  }),
 } as const satisfies Partial<Record<ConditionKind, (name: string) => ConditionText>>;
 
 export type ReportedKind = keyof typeof TEXTS;

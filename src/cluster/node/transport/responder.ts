@@ -85,6 +85,7 @@ import type { SavedCursors } from '../../keyspace/listing/saved-cursors.ts';
 import { restoreMany } from '../../keyspace/restore/restore-batches.ts';
 import { listCopies } from '../../keyspace/slot-reads/local-copies.ts';
 import type { SnapshotMember } from '../../keyspace/snapshot/snapshot-member.ts';
+import type { FullDiskNotice } from './full-disk-notice.ts';
 
 const TOPOLOGY_CHANGED = new KvorumError(
   'NOT_ENOUGH_REPLICAS',
@@ -104,6 +105,7 @@ export interface Services {
   readonly flushes: FlushMember;
   readonly snapshots: SnapshotMember;
   readonly cursors: SavedCursors;
+  readonly fullDisk: FullDiskNotice;
   readonly feed: { respond(request: FeedRequest, senderNode: number): Promise<Reply> };
   readonly voter: ConsensusVoter;
   readonly topologies: Topologies;
@@ -131,6 +133,10 @@ export class Responder {
     this.#context = context;
     this.#services = services;
     this.#batches = new BatchResponder(context, (request, sender) => this.#store(request, sender));
+  }
+
+  tick(): void {
+    this.#services.fullDisk.check();
   }
 
   /**
@@ -390,7 +396,10 @@ export class Responder {
   #merge(keyspace: Keyspace, request: StoreRequest): MaybePromise<Reply> {
     const { replica, stalls } = this.#context;
     const { object } = request;
-    const merging = stalls.run(object.length, () => replica.merge(keyspace, request, object));
+    const merging = stalls.run(object.length, () => {
+      const use = this.#services.fullDisk.admitCopy(object.length);
+      return replica.merge(keyspace, request, object, use && { use });
+    });
     return this.#replyWhenStored(keyspace, merging);
   }
 

@@ -12,6 +12,7 @@ import type { StoredObject } from '../../causality/stored-object.ts';
 import { covers } from '../../causality/version-vector.ts';
 import type { Merger } from '../../merge/merger.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
+import { DISK_FULL } from '../../protocol/full-disks.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import { LATE_WRITE_CAUSE } from '../../protocol/late-write.ts';
 import {
@@ -32,7 +33,7 @@ import { UNDECIDED_WRITE } from '../../protocol/undecided.ts';
 import { judgeWrite } from '../../protocol/write-guard.ts';
 import { carriedBytesOf, extraMs } from '../load/admission.ts';
 import type { DeadlineSweep } from '../quorum/deadline-sweep.ts';
-import { availableFor, type LocatedKey } from '../quorum/located-key.ts';
+import { availableFor, type LocatedKey, lacksRoom } from '../quorum/located-key.ts';
 import { mergedValues, mergeFailed } from '../quorum/merged-values.ts';
 import { type OverdueVerdicts, PutVerdicts } from '../quorum/put-verdicts.ts';
 import type { QuorumReader, QuorumReadOptions, ReadResult } from '../quorum/quorum-reader.ts';
@@ -133,15 +134,17 @@ export class CoordinatedWrites {
     located: LocatedKey,
     { need, beganMs, deadlineMs }: Pick<CoordinatedWriteOptions, 'need' | 'beganMs' | 'deadlineMs'>,
   ): MaybePromise<WriteOutcome> {
+    const { view } = this.#context;
     for (const clause of need) {
-      const available = availableFor(this.#context.view, located, clause);
+      const available = availableFor(view, located, clause);
       if (available.got < available.needed) return { kind: 'not-applied', ...available };
+      if (request.change.kind !== 'delete' && lacksRoom(view, located, clause)) throw DISK_FULL;
     }
     if (!this.#placement.isPrimary(located)) {
       if (!isUnconditionalPut(request)) {
         return { kind: 'not-applied', ...noProgress(need), why: NO_PRIMARY };
       }
-      const targets = located.holders.map((member) => this.#context.view.nodeNumber(member));
+      const targets = located.holders.map((member) => view.nodeNumber(member));
       return this.#put(request, located, { need, beganMs, deadlineMs, targets });
     }
     const options = { need, beganMs, deadlineMs, targets: NO_TARGETS };

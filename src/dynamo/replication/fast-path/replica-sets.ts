@@ -26,7 +26,7 @@ import {
 import type { Receipt } from '../../protocol/request.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
 import type { Hedger } from '../quorum/hedger.ts';
-import { availableFor } from '../quorum/located-key.ts';
+import { availableFor, lacksRoom } from '../quorum/located-key.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { BatchQueue, BatchScheduler, SendWindow } from './batch-scheduler.ts';
 import type { PutBatchOptions } from './put-batch.ts';
@@ -273,7 +273,10 @@ export class ReplicaSets {
     const { view } = this.#context;
     const at = { keyspace: keyspace.number, slot, key: NO_BYTES };
     const located = { keyspace, at, primaries, holders };
-    return need.every((clause) => availableFor(view, located, clause).got >= clause.needed);
+    return need.every((clause) => {
+      const isReachable = availableFor(view, located, clause).got >= clause.needed;
+      return isReachable && !lacksRoom(view, located, clause);
+    });
   }
 
   /**

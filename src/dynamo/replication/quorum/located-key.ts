@@ -34,6 +34,18 @@ export function availableFor(view: ClusterView, located: LocatedKey, clause: Cla
   return { ...clause, got: countAvailable(view, located, clause) };
 }
 
+/** Whether too many of the nodes that `clause` counts have announced that they reject writes. */
+export function lacksRoom(view: ClusterView, located: LocatedKey, clause: Clause): boolean {
+  const hasRoom = (member: MemberIndex) => member === view.self || !view.rejectsWrites(member);
+  const holders = located.holders.filter((member) => countsTowardClause(clause, view, member));
+  const able = holders.filter((member) => view.isAlive(member) && hasRoom(member));
+  if (able.length >= clause.needed) return false;
+  const { at, keyspace } = located;
+  const fallbacks = availableFallbacks(view, keyspace, at.slot, clause.dataCenter).filter(hasRoom);
+  const own = !located.holders.includes(view.self) && isInDataCenter(clause, view) ? 1 : 0;
+  return able.length + own + [...fallbacks].length < clause.needed;
+}
+
 /** Returns the first of the fallbacks that is not among `tried`, and adds it there. */
 export function takeFallback(fallbacks: IteratorObject<MemberIndex>, tried: MemberIndex[]) {
   const fallback = fallbacks.find((member) => !tried.includes(member));

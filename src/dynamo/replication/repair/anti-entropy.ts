@@ -66,6 +66,7 @@ export class AntiEntropy {
   #timer: Timer | undefined;
   /** Whether the next pass follows the running pass without a pause. */
   #isWoken = false;
+  #wasPaused = false;
 
   constructor(context: ReplicationContext, comparison: Comparison, pace: AntiEntropyOptions) {
     this.#context = context;
@@ -105,6 +106,18 @@ export class AntiEntropy {
   /** Begins a pass as soon as possible, because a migration waits for it. */
   wake(): void {
     this.#isWoken = !this.runPassEarly();
+  }
+
+  /** Whether a migration or a rebuild waits for disk space on this node. */
+  get isPaused(): boolean {
+    return this.#context.transferRoom.isPaused || this.#comparison.handOver.isHeldUpByDisk;
+  }
+
+  /** Resumes the work that has waited for disk space. Call it regularly. */
+  checkRoom(): void {
+    const { isPaused } = this;
+    if (this.#wasPaused && !isPaused) this.wake();
+    this.#wasPaused = isPaused;
   }
 
   #scheduleNextPass(): void {

@@ -344,16 +344,18 @@ export class Comparison {
   }
 
   /**
-   * Repairs a group of slots. The result omits slots that could not be compared completely, and is
-   * empty once this comparison is closed.
+   * Repairs a group of slots. The result omits slots that could not be compared completely, or
+   * that wait for disk space. It is empty once this comparison is closed.
    */
   async #repairGroup(
     compared: ComparisonScope,
     group: readonly [Slot, string][],
   ): Promise<ReadonlyMap<Slot, SlotRepairOutcome>> {
-    if (this.#isClosed) return NO_OUTCOMES;
-    const slots = group.map(([slot]) => slot);
+    const { rebuild, transferRoom } = this.#context;
     const { member, keyspace } = compared;
+    const paused = transferRoom.isPaused ? rebuild.slotsIn(keyspace.number) : SlotSet.NONE;
+    const slots = group.map(([slot]) => slot).filter((slot) => !paused.has(slot));
+    if (this.#isClosed || slots.length === 0) return NO_OUTCOMES;
     const needsAll = this.#isAwaited(compared);
     const outcomes = await this.#incremental.run({ member, keyspace, slots, needsAll });
     for (const [slot, digests] of group) {

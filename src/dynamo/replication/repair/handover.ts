@@ -10,6 +10,10 @@
 // that is in sync with the old primary may adopt it. Without the watermark, a late copy would
 // resurrect a key that was deleted before the migration.
 //
+// A primary that keeps the slot cannot take anything over while its disk is full. It need not, if a
+// new primary replaces each that leaves: the new primaries get everything, so no write is missing
+// on more primaries than before.
+//
 // A primary that lost its disk hands nothing over until it has been rebuilt.
 //
 // Handover progress is kept only in memory, so the comparisons are repeated after a restart.
@@ -28,6 +32,8 @@ import type { ComparedSlots } from './shared-slots.ts';
 interface PendingHandover {
   readonly filling: SlotSet;
   readonly switching: SlotSet;
+  /** The slots that advance without this node while its disk is full. */
+  readonly optional: SlotSet;
   /** Maps each old primary to the slots that it still has to hand over. */
   readonly owed: Map<MemberIndex, SlotSet>;
 }
@@ -64,6 +70,19 @@ function sidesOf(
   return view.isFilling(keyspace, slot)
     ? { receivers: others, sources: reading }
     : { receivers: reading, sources: others };
+}
+
+/** Whether this node keeps the slot, and new primaries replace all that leave. */
+function isKeptAmongReplacements(view: ClusterView, keyspace: Keyspace, slot: Slot): boolean {
+  const { receivers, sources } = sidesOf(view, keyspace, slot);
+  const other = view.otherSide(keyspace, slot)?.keyspace;
+  if (other === undefined || !haveSameLevels(other, keyspace)) return false;
+  if (!sources.includes(view.self)) return false;
+  // A quorum may count the copies of one data center.
+  return sources.every((source) => {
+    const isNear = (member: MemberIndex) => view.dataCenterOf(member) === view.dataCenterOf(source);
+    return receivers.filter(isNear).length >= sources.filter(isNear).length;
+  });
 }
 
 /**
@@ -143,7 +162,10 @@ export class Handover {
       if (source !== view.self)
         owed.set(source, slotsToTakeOver(view, keyspace, view.self, source));
     }
-    return { filling, switching: slots.without(filling), owed };
+    const optional = view.slotsWhere((slot) => {
+      return isKeptAmongReplacements(view, view.keyspace(keyspace, slot), slot);
+    });
+    return { filling, switching: slots.without(filling), optional, owed };
   }
 
   /**
@@ -170,7 +192,23 @@ export class Handover {
   }
 
   needsMemberIn({ number }: Pick<Keyspace, 'number'>, member: MemberIndex): boolean {
-    return (this.#slotsPendingFrom(member, number)?.size ?? 0) > 0;
+    const pending = this.#slotsPendingFrom(member, number);
+    if (pending === undefined || pending.size === 0) return false;
+    return pending.without(this.#findExcusedSlots(number)).size > 0;
+  }
+
+  /** Whether a migration waits for data that the full disk of this node cannot store. */
+  get isHeldUpByDisk(): boolean {
+    return this.#isDiskFull && this.isWaiting;
+  }
+
+  get #isDiskFull(): boolean {
+    return this.#context.engine.state === 'disk-full';
+  }
+
+  #findExcusedSlots(keyspace: KeyspaceNumber): SlotSet {
+    const optional = this.#isDiskFull ? this.#expected.get(keyspace)?.optional : undefined;
+    return optional ?? SlotSet.NONE;
   }
 
   /**
@@ -185,7 +223,10 @@ export class Handover {
     for (const [keyspace, { filling, owed, switching }] of this.#expected) {
       const slots = filling.union(switching);
       let open = slots.intersection(rebuild.slotsIn(keyspace));
-      for (const [member, of] of owed) if (view.isPresent(member)) open = open.union(of);
+      const excused = this.#findExcusedSlots(keyspace);
+      for (const [member, of] of owed) {
+        if (view.isPresent(member)) open = open.union(of.without(excused));
+      }
       due = due.union(slotsWaitingFor(view, keyspace, slots));
       unfinished = unfinished.union(slotsWaitingFor(view, keyspace, open));
     }

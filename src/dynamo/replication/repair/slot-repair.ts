@@ -385,7 +385,7 @@ class ObjectExchange {
     exchanged: SlotRepairOutcome,
   ): Promise<void> {
     const at = { keyspace: keyspace.number, slot, key };
-    const object = this.#holds(keyspace, slot) ? await this.#read(member, at) : undefined;
+    const object = this.#mayStore(keyspace, at, 1) ? await this.#read(member, at) : undefined;
     if (object !== undefined && (await this.#merge(keyspace, at, object))) {
       exchanged.bytes += object.length;
       return;
@@ -394,10 +394,11 @@ class ObjectExchange {
     exchanged.isInSync = false;
   }
 
-  /** A comparison can outlast a topology, for example if a migration is cancelled. */
-  #holds(keyspace: Keyspace, slot: Slot): boolean {
-    const { view } = this.#context;
-    return view.holders(keyspace, slot).includes(view.self);
+  #mayStore(keyspace: Keyspace, at: KeyAt, bytes: number): boolean {
+    const { rebuild, transferRoom, view } = this.#context;
+    // A comparison can outlast a topology, for example if a migration is cancelled.
+    if (!view.holders(keyspace, at.slot).includes(view.self)) return false;
+    return !rebuild.isRebuilding(at) || transferRoom.admit(at, bytes);
   }
 
   async #read(member: MemberIndex, at: KeyAt): Promise<Buffer | undefined> {
@@ -411,9 +412,10 @@ class ObjectExchange {
   }
 
   async #merge(keyspace: Keyspace, at: KeyAt, object: Buffer): Promise<boolean> {
-    const { budget, replica } = this.#context;
+    const { budget, replica, transferRoom } = this.#context;
     await budget.turn('repair');
-    if (!this.#holds(keyspace, at.slot)) return false;
+    if (!this.#mayStore(keyspace, at, object.length)) return false;
+    transferRoom.noteAdded(object.length);
     try {
       await replica.merge(keyspace, at, object);
       this.counters.keysFetched += 1;

@@ -10,6 +10,7 @@ import type { SlotTraffic } from '../load/slot-traffic.ts';
 import type { WriteStalls } from '../load/write-stalls.ts';
 import type { PrimarySwitch } from './primary-switch.ts';
 import type { FirstContacts } from './recovery/first-contacts.ts';
+import type { TransferRoom } from './recovery/transfer-room.ts';
 import type { Replica } from './replica.ts';
 import type { ReplicaContext } from './replica-context.ts';
 
@@ -19,6 +20,7 @@ export interface ReplicationContext extends ReplicaContext {
   readonly peers: Peers;
   readonly contacts: FirstContacts;
   readonly primarySwitch: PrimarySwitch;
+  readonly transferRoom: TransferRoom;
   readonly intents: PendingIntents;
   readonly admission: Admission;
   readonly partitioning: Partitioning;

@@ -216,7 +216,7 @@ export class PurgeWatermarks {
     if (!isKnown && !this.#unreadable.has(slot)) return;
     // Only decrement the entry count for a known record, because a count that is too low would hide
     // the slot's other records (readable-entries.ts).
-    this.#engine.write([{ ...watermarkRemoval(at), growth: isKnown ? -1 : 0 }], 0, 'upkeep');
+    this.#engine.write([{ ...watermarkRemoval(at), growth: isKnown ? -1 : 0 }], 0, 'drop');
     if (!isKnown) return;
     this.#slotsOf(keyspace).delete(slot);
     put(this.#objects, at, undefined);

@@ -5,6 +5,8 @@
 // It fetches single keys: the writes that this node has missed, ranges that are too small for a
 // table, and everything if no transfer succeeds. So no guarantee depends on this file.
 //
+// Tables and single keys both wait while this node has no room for them (see TransferRoom).
+//
 // No progress is stored. After a restart, this node recognizes the parts that it has by their size.
 
 import { hasCode, KvorumError } from '../../../base/errors.ts';
@@ -38,6 +40,8 @@ const PRESENT_SHARE = { entries: 1 / 3, bytes: 1 / 6 };
 const RETRY_MS = { first: 250, last: 8_000 };
 /** The error codes with which a retry would fail again. */
 const LASTING_ERRORS = ['CORRUPTION', 'NO_SUCH_KEYSPACE'] as const;
+/** These errors last too, if the sender has announced that it rejects writes. */
+const DISK_ERRORS = ['DISK_FULL', 'IO_ERROR', 'LOG_POISONED'] as const;
 
 /** The slots of a keyspace that one member is to send. */
 interface Assignment {
@@ -73,11 +77,14 @@ export class SlotTransfer {
     this.#window.close();
   }
 
-  /** Resolves when no live member has slots left to send, or many rounds in a row have failed. */
+  /**
+   * Resolves when no live member has slots left to send, this node has no room, or many rounds in a
+   * row have failed.
+   */
   async run(): Promise<void> {
-    const { clock, log, view } = this.#context;
+    const { clock, log, transferRoom, view } = this.#context;
     for (let pauseMs = RETRY_MS.first; pauseMs <= RETRY_MS.last; ) {
-      if (this.#window.isClosed) return;
+      if (this.#window.isClosed || transferRoom.isPaused) return;
       const assignments = view.keyspaces.flatMap(({ number }) => this.#assign(number));
       if (assignments.length === 0) return;
       const { tables } = this.counters;
@@ -133,7 +140,11 @@ export class SlotTransfer {
     const isNear = (member: MemberIndex) => {
       return view.dataCenterOf(member) === view.dataCenterOf(view.self);
     };
-    return [live.filter(isNear), live.filter((member) => !isNear(member))];
+    const groups = [live.filter(isNear), live.filter((member) => !isNear(member))];
+    // A full disk has room only for small tables, and a failing disk for none.
+    return [false, true].flatMap((rejectsWrites) => {
+      return groups.map((group) => group.filter((at) => view.rejectsWrites(at) === rejectsWrites));
+    });
   }
 
   /** Resolves with false if some slots must be tried again. Rejects only because of a bug. */
@@ -243,7 +254,8 @@ export class SlotTransfer {
     if (!(error instanceof KvorumError)) throw error;
     const { log, view } = this.#context;
     const { member } = assignment;
-    const isLasting = LASTING_ERRORS.some((code) => hasCode(error, code));
+    const codes = [...LASTING_ERRORS, ...(view.rejectsWrites(member) ? DISK_ERRORS : [])];
+    const isLasting = codes.some((code) => hasCode(error, code));
     if (isLasting) this.#exclude(member, assignment);
     const isOrdinary = hasCode(error, 'NO_SUCH_KEYSPACE') || hasCode(error, 'CLOSED');
     const fields = { member: view.nameOf(member), why: error.message };

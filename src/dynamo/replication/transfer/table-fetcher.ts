@@ -2,6 +2,7 @@
 // in chunks, has them verified, and adds the table to the local replica.
 
 import { hasCode, KvorumError, messageOf } from '../../../base/errors.ts';
+import { FULL_SENDERS_RELEASE } from '../../../base/release.ts';
 import {
   type IncomingTable,
   rangeAfterPart,
@@ -9,7 +10,7 @@ import {
   TRANSFER_FILES,
   type TransferRange,
 } from '../../../parts/storage/table-transfer.ts';
-import type { MemberIndex } from '../../protocol/addressing.ts';
+import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
 import { type ClusterView, callPeer } from '../../protocol/cluster-view.ts';
 import type {
   ReadRequest,
@@ -19,7 +20,7 @@ import type {
 import { PacedWindow } from '../load/paced-window.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { ReceiveRules, TableContents } from './table-contents.ts';
-import { listWatermarks, TableIngestion } from './table-ingestion.ts';
+import { listWatermarks, TableIngestion, type VerifiedTable } from './table-ingestion.ts';
 
 const CHUNK_BYTES = 512 * 1024;
 /**
@@ -51,6 +52,13 @@ const NOT_WANTED = new KvorumError(
   'this node is stopping, or does not need the slots',
   'No action is needed.',
 );
+const NO_ROOM = new KvorumError(
+  'OVERLOADED',
+  'the table would take the disk space that the writes of clients need',
+  'It is fetched when there is room.',
+);
+
+type UnverifiedTable = Omit<VerifiedTable, 'contents'>;
 
 export interface FetchObserver {
   readonly isClosed: boolean;
@@ -59,9 +67,10 @@ export interface FetchObserver {
   onAdded(added: { range: TransferRange; contents: TableContents; sequence: number }): void;
 }
 
-/** A sender flushes and writes the tables, so its disk must be neither full nor failing. */
+/** A sender refuses if its disk cannot write the tables. An earlier release would hang instead. */
 export function canSendTables(view: ClusterView, member: MemberIndex): boolean {
-  return view.isAlive(member) && !view.rejectsWrites(member);
+  if (!view.isAlive(member)) return false;
+  return !view.rejectsWrites(member) || view.hasRelease(FULL_SENDERS_RELEASE);
 }
 
 export class TableFetcher {
@@ -109,9 +118,10 @@ export class TableFetcher {
 
   /** Rejects like ask(), and with the errors of the engine. */
   async fetchPart(part: TransferRange): Promise<void> {
-    const { engine, peers, random, requestMs } = this.#context;
+    const { engine, peers, random, requestMs, transferRoom } = this.#context;
     for (let rest: TransferRange | undefined = part; rest !== undefined; ) {
       if (!this.#isWanted(rest)) throw NOT_WANTED;
+      if (!transferRoom.admit(startOf(rest), 1)) throw NO_ROOM;
       const table = engine.transfers.receive(rest);
       const id = random.u32();
       const end = () => callPeer(peers, this.#member, { kind: 'transfer-end', id }, requestMs);
@@ -126,24 +136,37 @@ export class TableFetcher {
 
   /** Resolves with the beginning of the range that the table covers. */
   async #fetchTable(id: number, rest: TransferRange, table: IncomingTable): Promise<TransferRange> {
-    const { digestSeed, engine, view } = this.#context;
+    const { transferRoom } = this.#context;
     const watermarks = listWatermarks(this.#context, rest);
     const ordered = { id, range: rest, order: table.order, watermarks };
     const files = await this.ask({ kind: 'transfer-write', ...ordered }, 'transfer-written');
     const { end } = files;
     const range = end ? { ...rest, toSlot: end.slot, last: Buffer.from(end.key) } : rest;
     if (files.table === 0) return range;
-    await this.#copyFiles(id, files, table);
-    const rules: ReceiveRules = { digestSeed, nodeNumber: view.nodeNumber(view.self) };
-    const contents = (await table.verify(range, rules).catch(throwAsTransient)) as TableContents;
-    const isWanted = () => this.#isWanted(range);
-    const received = { table, range, contents, watermarks, isWanted };
-    if (!(await new TableIngestion(this.#context, received).run())) throw NOT_ADDED;
-    this.#observer.onAdded({ range, contents, sequence: engine.lastSequence() });
+    const incoming = { table, range, watermarks, isWanted: () => this.#isWanted(range) };
+    const bytes = files.table + files.values;
+    if (!transferRoom.claim(startOf(range), bytes)) throw NO_ROOM;
+    try {
+      await this.#copyFiles(id, files, incoming);
+    } finally {
+      transferRoom.release(bytes);
+    }
+    await this.#add(incoming);
     return range;
   }
 
-  async #copyFiles(id: number, files: TableFiles, table: IncomingTable): Promise<void> {
+  async #add(incoming: UnverifiedTable): Promise<void> {
+    const { digestSeed, engine, view } = this.#context;
+    const { range, table } = incoming;
+    const rules: ReceiveRules = { digestSeed, nodeNumber: view.nodeNumber(view.self) };
+    const contents = (await table.verify(range, rules).catch(throwAsTransient)) as TableContents;
+    const ingestion = new TableIngestion(this.#context, { ...incoming, contents });
+    if (!(await ingestion.run())) throw NOT_ADDED;
+    this.#observer.onAdded({ range, contents, sequence: engine.lastSequence() });
+  }
+
+  async #copyFiles(id: number, files: TableFiles, incoming: UnverifiedTable): Promise<void> {
+    const { isWanted, table } = incoming;
     for (const file of TRANSFER_FILES) {
       const requested: Promise<Buffer>[] = [];
       const storeOldest = async () => {
@@ -155,6 +178,7 @@ export class TableFetcher {
         if (requested.length === this.#chunksMax) await storeOldest();
         const length = Math.min(CHUNK_BYTES, files[file] - offset);
         await this.#context.budget.turn('transfer', length);
+        if (!isWanted()) throw NOT_WANTED;
         await this.#chunks.begin(() => {
           const chunk = this.#readChunk({ kind: 'transfer-read', id, file, offset, length });
           requested.push(chunk);
@@ -179,6 +203,10 @@ export class TableFetcher {
     const rebuilding = this.#context.rebuild.slotsIn(keyspace).within({ fromSlot, toSlot });
     return !this.#observer.isClosed && rebuilding.size === toSlot + 1 - fromSlot;
   }
+}
+
+function startOf({ keyspace, fromSlot }: TransferRange): SlotAt {
+  return { keyspace, slot: fromSlot };
 }
 
 /**

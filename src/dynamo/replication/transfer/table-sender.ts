@@ -1,5 +1,6 @@
 // Responds to a node that fetches slots from this node as tables. A table is kept until its
 // receiver ends it, has not asked for it during a lease, or is down while another receiver waits.
+// A full disk keeps its tables in the reserve, because sending them is how it gets room again.
 // Nothing here survives a restart: the receiver then orders the table again.
 
 import { KvorumError } from '../../../base/errors.ts';
@@ -52,6 +53,9 @@ export class TableSender {
 
   /** Rejects with NO_ANSWER, NO_SUCH_KEYSPACE, or the errors of the engine. */
   async respond(request: TransferRequest, receiver: number): Promise<TransferReply> {
+    const isWritten = request.kind === 'transfer-read' || request.kind === 'transfer-end';
+    const refusal = isWritten ? undefined : this.#context.engine.refusalFor('upkeep');
+    if (refusal !== undefined) throw refusal;
     switch (request.kind) {
       case 'transfer-survey':
         return await this.#survey(request);

@@ -15,6 +15,7 @@ import {
   TRANSACTION_BYTES_MAX,
   type TransactionRunner,
 } from '../../../dynamo/protocol/execution.ts';
+import { DISK_FULL } from '../../../dynamo/protocol/full-disks.ts';
 import type { SlotKey, TransactionId } from '../../../dynamo/protocol/messages/commit-messages.ts';
 import type { Command, Result } from '../../../dynamo/protocol/messages/log-commands.ts';
 import { pageAt } from '../../../dynamo/protocol/page-keys.ts';
@@ -22,7 +23,6 @@ import type { ReadCoverage } from '../../../dynamo/replication/replica/change.ts
 import { slotOf } from '../../../dynamo/ring/slot.ts';
 import { commandLimits } from '../../../parts/datatypes/command-memory.ts';
 import { BATCH_READ_BYTES } from '../execution/batch-run.ts';
-import { DISK_FULL } from '../execution/disk-health.ts';
 import type { BatchDependencies } from '../execution/leader-state.ts';
 import { TransactionExecution } from '../execution/transaction-execution.ts';
 import { needsFinalPositions, renumberResult } from '../locking/result-positions.ts';

@@ -276,7 +276,7 @@ export class Batch implements RunningBatch {
   }
 
   #beginRun(): BatchRun {
-    const { freezes, group, hotPages, ids } = this.leader;
+    const { freezes, group, handOver, hotPages, ids } = this.leader;
     const { guard, reads } = this;
     this.#enter('running');
     this.runs += 1;
@@ -285,7 +285,8 @@ export class Batch implements RunningBatch {
     this.#run?.writeSet.discard();
     this.#coverage = undefined;
     const start = lastOf(group.log);
-    const writeSet = new WriteSet({ reads, guard, start, ids, diskFullIn: () => this.#diskFull });
+    const diskFullIn = (slot: Slot) => this.#diskFull ?? handOver.findDiskRefusal(group, slot);
+    const writeSet = new WriteSet({ reads, guard, start, ids, diskFullIn });
     const pages = new BatchPages(writeSet, hotPages, freezes);
     this.#run = new BatchRun(this, new BatchKeys(pages, this.leader.merger, this));
     return this.#run;

@@ -1,19 +1,13 @@
 // Tells whether the disks of a group can store its writes, and whether a leader's own disk hangs.
 
-import { KvorumError } from '../../../base/errors.ts';
+import type { KvorumError } from '../../../base/errors.ts';
+import { DISK_FULL } from '../../../dynamo/protocol/full-disks.ts';
 import { transferMs } from '../../../dynamo/replication/load/admission.ts';
 import type { ReplicationContext } from '../../../dynamo/replication/replica/context.ts';
 import { bytesOf, lastOf } from '../../raft/log-state.ts';
 import type { Group } from '../log/group.ts';
 import type { Batch } from './batch.ts';
 import type { LeaderState } from './leader-state.ts';
-
-export const DISK_FULL = new KvorumError(
-  'DISK_FULL',
-  'too few replicas of the key have free disk space and a working disk',
-  'Nothing was written. Delete keys, or give the nodes more disk space; "kvorum status" shows ' +
-    'the state of each disk.',
-);
 
 /** Returns the error for writes that need space, or `only-here` if another leader would do. */
 export function diskFullErrorOf({ context, group }: LeaderState) {

@@ -16,6 +16,7 @@ import { appendTo } from '../../../base/lists/short-lists.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import { firstPositionOf, POSITIONS_PER_TERM, termOf } from '../../../dynamo/causality/position.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
+import { DISK_FULL } from '../../../dynamo/protocol/full-disks.ts';
 import type { CommitRecord } from '../../../dynamo/protocol/messages/commit-messages.ts';
 import { usesKeys } from '../../../dynamo/protocol/messages/log-commands.ts';
 import type { LogEntry } from '../../../dynamo/protocol/messages/log-messages.ts';
@@ -29,12 +30,7 @@ import { Waiters } from '../blocking/waiters.ts';
 import { Checker } from '../check/check.ts';
 import { Batch, type BatchFailure } from '../execution/batch.ts';
 import { SlowReads } from '../execution/batch-loads.ts';
-import {
-  DISK_FULL,
-  diskFullErrorOf,
-  findHungWork,
-  isHeldUpByDisks,
-} from '../execution/disk-health.ts';
+import { diskFullErrorOf, findHungWork, isHeldUpByDisks } from '../execution/disk-health.ts';
 import { LargeTransactions } from '../execution/large-transactions.ts';
 import {
   type BatchDependencies,

@@ -12,9 +12,11 @@
 //    entries are applied, and when the slot has arrived, rule 2 holds without being checked.
 
 import { ByteWriter } from '../../../base/bytes.ts';
+import type { KvorumError } from '../../../base/errors.ts';
 import type { Slot } from '../../../base/ids.ts';
 import { lastPositionOf, termOf } from '../../../dynamo/causality/position.ts';
 import type { MemberIndex } from '../../../dynamo/protocol/addressing.ts';
+import { DISK_FULL } from '../../../dynamo/protocol/full-disks.ts';
 import { ItemReader } from '../../../dynamo/protocol/messages/batch-items.ts';
 import type { Barrier } from '../../../dynamo/protocol/messages/log-commands.ts';
 import type { LogEntry } from '../../../dynamo/protocol/messages/log-messages.ts';
@@ -160,6 +162,17 @@ export class HandOver {
       return (await this.#store(side, part.slot, part.items.view())) ? [] : [side];
     });
     return Promise.all(copying).then((unreached) => unreached.flat());
+  }
+
+  /** Returns the error for a write whose objects the other side has no room for. */
+  findDiskRefusal(group: Group, slot: Slot): KvorumError | undefined {
+    const { view } = this.#context;
+    if (!view.isMigrating) return undefined;
+    const isFull = (member: MemberIndex) => view.isAlive(member) && view.rejectsWrites(member);
+    const lacksRoom = ({ id, majority }: Group) => {
+      return id.members.filter((member) => !isFull(member)).length < majority;
+    };
+    return this.sidesOf(group, slot).some(lacksRoom) ? DISK_FULL : undefined;
   }
 
   /** Returns the other groups that hold the slot. */

@@ -56,6 +56,7 @@ import {
 } from '../../../topology/topology.ts';
 import { decodeTopology, encodeTopology } from '../../../topology/topology-codec.ts';
 import type { ClusterMap } from '../../cluster-map.ts';
+import { withDiskSpace } from './space-progress.ts';
 import type { TopologyLearner } from './topology-learner.ts';
 
 /** Interval between two polls. */
@@ -338,7 +339,7 @@ export class Controller {
     const next =
       isIdle && needsPlan(topology, topology.configured)
         ? await this.#plan(topology)
-        : nextMigrationStep(topology, this.#progressOf(states));
+        : nextMigrationStep(topology, withDiskSpace(this.#progressOf(states), map));
     const step = next?.consumers?.length
       ? await this.#addHistories(next, [...states.keys()])
       : next;

@@ -291,7 +291,7 @@ export class RebuildState {
   #save(keyspace: KeyspaceNumber, progress: RebuildProgress): void {
     if (progress.isSaved) return;
     const put = rebuiltPut(keyspace, this.#completeIn(keyspace), progress.isFirst);
-    this.#savedSequence = this.#context.engine.write([put], 0, 'upkeep').sequence;
+    this.#savedSequence = this.#context.engine.write([put], 0, 'drop').sequence;
     progress.isSaved = true;
     progress.isFirst = false;
   }
