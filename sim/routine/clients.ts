@@ -1,6 +1,6 @@
 // The connections of an application behind a load balancer, which sends each request to any ready
 // node. An error reply, a missing reply and a closed connection are findings. The one exception is
-// a connection to a node that the operator is stopping, which may close at any moment.
+// a connection to a node that is stopping or has left the cluster, which may close at any moment.
 
 import type { DaemonCluster } from '../cluster/daemon-cluster.ts';
 import {
@@ -58,7 +58,8 @@ export class Clients {
   connect(name: string, purpose: string, onClose?: () => void): RedisClient {
     const client = this.#cluster.connect(name);
     client.onClose = () => {
-      if (!this.isWithdrawn(name)) this.#findings.add('closed connection', `${purpose} on ${name}`);
+      const stays = !this.isWithdrawn(name) && !this.#cluster.node(name)?.servers.hasLeft;
+      if (stays) this.#findings.add('closed connection', `${purpose} on ${name}`);
       onClose?.();
     };
     return client;

@@ -187,6 +187,12 @@ export class ServerLink {
     return map?.nameOf(map.self) ?? '';
   }
 
+  /** Whether this node has left its cluster, so that it is not among the `others` of any node. */
+  get hasLeft(): boolean {
+    const map = this.#node?.map;
+    return map !== undefined && !map.isPresent(map.self);
+  }
+
   /** The other members, whether reachable or not. */
   get peers(): readonly Peer[] {
     const map = this.#node?.map;

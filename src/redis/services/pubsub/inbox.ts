@@ -219,6 +219,7 @@ export class Inbox implements SourceListener {
 
   #publish({ message }: Publication): number {
     if (message === undefined) return 0;
+    this.#sources.checkMembership();
     return this.#dependencies.channels.publish(message.scope, message.channel, message.text);
   }
 }

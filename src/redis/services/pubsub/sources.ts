@@ -7,6 +7,7 @@
 // - A sender has ended while this node was frozen or cut off, so batches may have waited there.
 // - This node has reached fewer than half of the members for a while, unless the others have all
 //   stopped in order.
+// - This node has left its cluster, so that no sender has it as a receiver.
 
 import { type Clock, sleep, type Timer } from '../../../base/host/host.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
@@ -110,6 +111,11 @@ export class Sources {
   async confirm(slotIds: readonly number[]): Promise<boolean> {
     const confirmations = this.#servers.others.map((node) => this.#confirmWith(node, slotIds));
     return (await Promise.all(confirmations)).every((isComplete) => isComplete);
+  }
+
+  /** Reports a loss on all topics if this node has left its cluster. */
+  checkMembership(): void {
+    if (this.#servers.hasLeft) this.#listener.onLoss(ALL_TOPICS, 'this node has left its cluster');
   }
 
   #sourceOf(node: number): Source {
@@ -295,6 +301,7 @@ export class Sources {
     this.#timer = this.#clock.after(WATCH_MS, () => {
       this.#noteFreeze();
       this.#watchLater();
+      this.checkMembership();
       this.#checkMajority();
       this.#askQuietNodes();
     });

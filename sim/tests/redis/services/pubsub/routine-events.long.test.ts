@@ -162,3 +162,19 @@ test('a subscriber stays connected while all other nodes are stopped', async () 
   await s.world.runFor(10_000);
   deepEqual([await s.run('n1', 'PUBLISH news text'), subscriber.isClosed], [1, false]);
 });
+
+test('a node that has left disconnects its subscribers, which no other node sends to', async () => {
+  const s = await QueueScenario.start(3);
+  const idle = await s.connect('n3', 'SUBSCRIBE unused');
+  const subscriber = await s.connect('n3', 'SUBSCRIBE news');
+  await s.world.settle(s.cluster.join('n4', { replaces: 'n3' }));
+  const hasLeft = (node: string) => {
+    const { members } = s.cluster.node(node)!.topology;
+    return members.some(({ membership }) => membership === 'gone');
+  };
+  await s.world.runUntil(() => hasLeft('n1') && hasLeft('n3'), CHANGE_MS);
+  await s.run('n1', 'PUBLISH news first');
+  await s.run('n3', 'PUBLISH news second');
+  await s.world.runFor(1_000);
+  deepEqual([subscriber.pushes, subscriber.isClosed, idle.isClosed], [[], true, true]);
+});
