@@ -35,7 +35,8 @@ export async function runRoutineCommand(
 
 export function formatReport(report: RoutineReport): string {
   const { eventClasses, events, findings, hash, nodes, rounds, seed, streams, virtualMs } = report;
-  const setting = `${nodes} nodes, notifications ${eventClasses}, ${events.join(' ')}`;
+  const layout = `${nodes} nodes${report.isSpread ? ', spread' : ''}`;
+  const setting = `${layout}, notifications ${eventClasses}, ${events.join(' ')}`;
   const work = `${rounds} rounds and ${streams} streams in ${Math.round(virtualMs / 1_000)} s`;
   const result = findings.length === 0 ? 'ok' : 'FAILED';
   const title = `seed ${seed} ${result} hash ${hash} (${setting}; ${work})`;

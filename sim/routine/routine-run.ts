@@ -44,6 +44,7 @@ export interface RoutineReport {
   readonly hash: string;
   readonly nodes: number;
   readonly eventClasses: string;
+  readonly isSpread: boolean;
   readonly events: readonly string[];
   readonly completedEvents: readonly string[];
   readonly rounds: number;
@@ -69,7 +70,6 @@ const TIME_POLL_MS = 500;
  * scrubbed, and a move or a rebuild takes seconds.
  */
 const CLUSTER_OPTIONS = {
-  keyspaces: [DEFAULT_KEYSPACE],
   storage: { memtableBytesMax: 64 * 1024, scrubPeriodMs: 4_000 },
   requestMs: 3_000,
   antiEntropyMs: 10_000,
@@ -90,7 +90,7 @@ export function runRoutine(
 class RoutineRun {
   readonly #cluster: DaemonCluster;
   readonly #world: SimWorld;
-  readonly #plan: Pick<RoutineReport, 'nodes' | 'events' | 'eventClasses'>;
+  readonly #plan: Pick<RoutineReport, 'nodes' | 'events' | 'eventClasses' | 'isSpread'>;
   readonly #completedEvents: string[] = [];
   readonly #findings: Findings;
   readonly #clients: Clients;
@@ -107,12 +107,15 @@ class RoutineRun {
     const nodes = random.pick([3, 6]);
     // With the events of all writes, SET needs a leader. With expiries alone, it stays plain.
     const eventClasses = random.pick(['AK', 'xK']);
+    // By default, the cluster keeps so small a keyspace on three nodes.
+    const isSpread = seed % 4 !== 0;
     const chosen = choices.events ?? random.shuffle(Object.keys(EVENTS)).slice(0, EVENTS_PER_RUN);
     const events = chosen.toSorted((a, b) => Number(b === UPGRADE) - Number(a === UPGRADE));
-    this.#plan = { nodes: choices.nodes ?? nodes, events, eventClasses };
+    this.#plan = { nodes: choices.nodes ?? nodes, events, eventClasses, isSpread };
     this.#world = world;
     this.#cluster = new DaemonCluster(world, FOUNDERS, {
       ...CLUSTER_OPTIONS,
+      keyspaces: [isSpread ? { ...DEFAULT_KEYSPACE, partition: 'slots' } : DEFAULT_KEYSPACE],
       release: events.includes(UPGRADE) ? OWN_RELEASE - 1 : OWN_RELEASE,
       server: { notifyKeyspaceEvents: eventClasses, commands },
     });

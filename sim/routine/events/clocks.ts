@@ -11,6 +11,7 @@ const COMMON_STEP_BACK_MS = 2_000;
 const COMMON_STEPS_FORWARD_MS = [10_000, 3_600_000];
 const LAPTOP_SLEEP_MS = 120_000;
 const MIGRATION_MS = 2_000;
+const BETWEEN_MIGRATIONS_MS = 3_000;
 
 /** One clock is slow or fast, and chrony corrects it by changing its rate. */
 export function slewClock(sign: 1 | -1) {
@@ -48,12 +49,18 @@ export async function suspendAllMachines({ application, cluster, world }: EventC
   application.isSuspended = false;
 }
 
-/** One virtual machine stands still with its monotonic clock, as in a live migration. */
-export async function suspendMachine({ cluster, random, world }: EventContext) {
-  const machine = cluster.machineOf(random.pick(cluster.names));
-  machine.suspend();
-  await world.sleep(MIGRATION_MS);
-  machine.wake();
+/**
+ * A virtual machine stands still with its monotonic clock, as in a live migration. Two machines do
+ * so in turn, so that one of them has forwarded its commands to a leader.
+ */
+export async function migrateMachines({ cluster, random, world }: EventContext) {
+  for (const name of random.shuffle(cluster.names).slice(0, 2)) {
+    const machine = cluster.machineOf(name);
+    machine.suspend();
+    await world.sleep(MIGRATION_MS);
+    machine.wake();
+    await world.sleep(BETWEEN_MIGRATIONS_MS);
+  }
 }
 
 function stepAllClocks({ cluster, lifetimes }: EventContext, byMs: number): void {

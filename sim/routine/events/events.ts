@@ -2,12 +2,12 @@
 
 import { changeMemberList, moveAllNodes, moveMajority, moveNode } from './addresses.ts';
 import {
+  migrateMachines,
   slewClock,
   stepAllClocksBack,
   stepAllClocksForward,
   stepClock,
   suspendAllMachines,
-  suspendMachine,
 } from './clocks.ts';
 import { damageTable, fillDisks, rebuildNode } from './disks.ts';
 import type { RoutineEvent } from './event.ts';
@@ -37,5 +37,5 @@ export const EVENTS: Readonly<Record<string, RoutineEvent>> = {
   'all-step-back': stepAllClocksBack,
   'all-step-forward': stepAllClocksForward,
   'wake-up': suspendAllMachines,
-  'live-migration': suspendMachine,
+  'live-migration': migrateMachines,
 };
