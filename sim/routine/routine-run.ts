@@ -115,7 +115,8 @@ class RoutineRun {
     this.#world = world;
     this.#cluster = new DaemonCluster(world, FOUNDERS, {
       ...CLUSTER_OPTIONS,
-      keyspaces: [isSpread ? { ...DEFAULT_KEYSPACE, partition: 'slots' } : DEFAULT_KEYSPACE],
+      keyspaces: [DEFAULT_KEYSPACE],
+      ...(isSpread && { gatherBytesMax: 0 }),
       release: events.includes(UPGRADE) ? OWN_RELEASE - 1 : OWN_RELEASE,
       server: { notifyKeyspaceEvents: eventClasses, commands },
     });
