@@ -239,6 +239,7 @@ export class LogStructuredEngine implements Engine {
       options: limits.compaction,
       largeValueBytes: limits.largeValueBytes,
       horizonMs,
+      estimator: this.#reclaimer.estimator,
       writeNothing: () => this.write([]),
       seal: () => this.#sealEvenIfEmpty(),
       onReadError: this.#reportError,
@@ -246,12 +247,14 @@ export class LogStructuredEngine implements Engine {
     });
     this.#tables.onDamage = (file, why) => this.#scrubber.suspect(file, why);
     if (this.#memtables.sealedCount > 0) this.#flusher.loop.poke();
-    recovered.space.onLow = () => {
-      this.#compactor.poke();
-      if (this.#pendingFlush?.isLate) this.#flushSoon();
-    };
+    recovered.space.onLow = () => this.#freeSpace();
     this.#flushDrops();
     this.#compactor.poke();
+  }
+
+  #freeSpace(): void {
+    this.#compactor.poke();
+    if (this.#pendingFlush?.isLate) this.#flushSoon();
   }
 
   /** The changes are readable at once, and durable when the log has synced their batch. */

@@ -15,9 +15,11 @@ export interface TransferRange extends ScanRange {
   readonly last?: Buffer;
 }
 
-/** An estimate of what the tables hold in a range. Replaced entries and large values count. */
+/** An estimate of what the tables hold in a range. */
 export interface RangeSize {
+  /** Replaced entries count. */
   readonly entries: number;
+  /** The live bytes on disk, with those of large values. */
   readonly bytes: number;
 }
 
@@ -101,14 +103,17 @@ export interface IncomingTable {
 }
 
 export interface TableTransfers {
-  /** Rejects like Engine.scan(). */
-  measure(range: TransferRange): Promise<RangeSize>;
   /**
-   * Like measure(), but only for the tables since the last drop of any slot in the range. A node
-   * drops only its used slots, so measure() may include the entries of a given-up range.
+   * Estimates the live bytes of the slots in tables, value files and memtables. It reads a few
+   * blocks of each table that the slots cover in part. Rejects like Engine.scan().
+   */
+  measureBytes(range: Omit<ScanRange, 'after'>): Promise<number>;
+  /**
+   * Measures the tables since the last drop of any slot in the range. A node drops only its used
+   * slots, so earlier tables may have the entries of a given-up range. Rejects like Engine.scan().
    */
   measureSinceDrop(range: TransferRange): Promise<RangeSize>;
-  /** Returns the beginning of the range that makes about one table. Rejects like measure(). */
+  /** Returns the beginning of the range that makes about one table. Rejects like measureBytes(). */
   findPart(range: TransferRange): Promise<RangePart>;
   /** Starts a flush if the writes up to `sequence` need one. Returns whether they are in tables. */
   flushUpTo(sequence: number): boolean;

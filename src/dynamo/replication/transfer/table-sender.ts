@@ -78,7 +78,7 @@ export class TableSender {
     let bytes = 0;
     for (const span of engine.digests(keyspace) === undefined ? [] : slots.spans()) {
       keys += engine.countIn({ keyspace, ...span });
-      bytes += (await engine.transfers.measure({ keyspace, ...span })).bytes;
+      bytes += await engine.transfers.measureBytes({ keyspace, ...span });
     }
     const isRebuilding = rebuild.slotsIn(keyspace).intersection(slots).size > 0;
     const sequence = engine.lastSequence();

@@ -19,7 +19,15 @@
 import { assert } from '../../../base/assert.ts';
 import { SLOT_COUNT } from '../../../base/ids.ts';
 import type { ChangeView } from '../change-view.ts';
-import type { SampledKey, SampleRequest, ScanLimits, ScanRange, StoredSpan } from '../engine.ts';
+import type { DropMap } from '../drop-map.ts';
+import type {
+  SampledKey,
+  SampleRequest,
+  ScanLimits,
+  ScanRange,
+  SlotRange,
+  StoredSpan,
+} from '../engine.ts';
 import type { CommonSuffix, EngineKey } from '../engine-key.ts';
 import { KeySpan, SUFFIX_BYTES_MIN } from '../engine-key.ts';
 import {
@@ -35,6 +43,8 @@ import { SlotLists, SlotOrders } from './slot-orders.ts';
 import { SuffixBlocks, type SuffixPut } from './suffix-blocks.ts';
 
 const SHARED_COPY_BYTES_MIN = 256 * 1024;
+/** The keys of a slot that estimateBytesIn() looks at. All slots then take a few milliseconds. */
+const MEASURED_KEYS_MAX = 8;
 
 export class Memtable {
   readonly #seed: number;
@@ -254,6 +264,25 @@ export class Memtable {
       }
     }
     return { entries, next: undefined };
+  }
+
+  /** Estimates the size of the keys and values that no drop hides, from a few keys of each slot. */
+  estimateBytesIn({ keyspace, fromSlot, toSlot }: SlotRange, drops: DropMap): number {
+    const arena = this.#arena;
+    let bytes = 0;
+    for (let slot = fromSlot; slot <= toSlot; slot++) {
+      const count = this.#lists.countOf(keyspace, slot);
+      if (count === 0) continue;
+      const droppedUpTo = drops.sequenceAt({ keyspace, slot });
+      const measured = Math.min(count, MEASURED_KEYS_MAX);
+      let key = this.#lists.headOf(keyspace, slot);
+      for (let left = measured; left > 0; left--, key = arena.previousOf(key)) {
+        const value = arena.valueOf(key);
+        if (arena.sequenceAt(value) <= droppedUpTo) continue;
+        bytes += ((arena.keyLengthAt(key) + arena.valueLengthAt(value)) * count) / measured;
+      }
+    }
+    return Math.min(bytes, this.memoryBytes);
   }
 
   /** Returns the addresses of the slot's keys before, and after, the excluded keys. */

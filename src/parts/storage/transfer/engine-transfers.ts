@@ -16,6 +16,7 @@ import { hasCode } from '../../../base/errors.ts';
 import { type Host, sleep } from '../../../base/host/host.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import type { Compactor, CompactorOptions } from '../compaction/compactor.ts';
+import type { DeadBytesEstimator } from '../compaction/dead-bytes.ts';
 import { intersects, spanOfSlots } from '../compaction/key-region.ts';
 import type { SlotRange, Written } from '../engine.ts';
 import type { CommitLog } from '../log/commit-log.ts';
@@ -58,6 +59,7 @@ export interface TransferDependencies {
   readonly options: CompactorOptions;
   readonly largeValueBytes: number;
   readonly horizonMs: () => number;
+  readonly estimator: Pick<DeadBytesEstimator, 'estimates'>;
   /** Takes a sequence for a write without changes. Throws like Engine.write(). */
   readonly writeNothing: () => Written;
   /** Seals the active memtable, even if it is empty. */
@@ -111,8 +113,14 @@ export class EngineTransfers implements TableTransfers {
     await Promise.all([...this.#open].map((table) => table.discard()));
   }
 
-  measure(range: TransferRange): Promise<RangeSize> {
-    return this.#read((data) => measureRange(data, range));
+  measureBytes(range: SlotRange): Promise<number> {
+    return this.#read(async (data) => {
+      const unflushed = this.#dependencies.memtables.newestFirst().map((memtable) => {
+        return memtable.estimateBytesIn(range, data.drops);
+      });
+      const { bytes } = await measureRange(data, range);
+      return Math.round(unflushed.reduce((sum, each) => sum + each, bytes));
+    });
   }
 
   measureSinceDrop(range: TransferRange): Promise<RangeSize> {
@@ -212,11 +220,11 @@ export class EngineTransfers implements TableTransfers {
 
   async #read<Result>(read: (data: FlushedData) => Promise<Result>): Promise<Result> {
     if (this.#isStopped) throw engineClosed();
-    const { onReadError, tables } = this.#dependencies;
+    const { estimator, onReadError, tables } = this.#dependencies;
     const { set } = tables;
     set.pin();
     try {
-      return await read({ set, drops: tables.drops.visible });
+      return await read({ set, drops: tables.drops.visible, dead: estimator.estimates });
     } catch (error) {
       onReadError(error);
       throw error;

@@ -1,21 +1,24 @@
-// Estimates what the tables hold in a range of keys, from their indexes, and divides a range into
-// parts of about one table.
+// Estimates what the tables hold in a range of keys, and divides a range into parts of about one
+// table.
 
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { bytesWithValuesOf } from '../compaction/compaction-plan.ts';
 import { intersection, spanOf, spanOfSlots } from '../compaction/key-region.ts';
-import type { DropMap } from '../drop-map.ts';
+import type { DeadBytes } from '../compaction/reclaim-plan.ts';
+import { type DropMap, NO_DROPS } from '../drop-map.ts';
 import { boundsOf, type KeyBounds } from '../scan-merge.ts';
-import type { Table } from '../sstable/table-reader.ts';
-import { engineKeyOf, tableKeyOf } from '../table-entry.ts';
+import { engineKeyOf, type TableInfo, tableKeyOf } from '../table-entry.ts';
 import { tablesWithin } from '../table-sources.ts';
 import type { RangePart, RangeSize, TransferRange } from '../table-transfer.ts';
 import type { LiveTable, TableSet } from '../tables/table-set.ts';
+import { measureTable } from './table-share.ts';
 
 /** The tables of an engine at one moment. The caller pins them. */
 export interface FlushedData {
   readonly set: TableSet;
   readonly drops: DropMap;
+  /** The estimates by table number. */
+  readonly dead: ReadonlyMap<number, DeadBytes | 'unsampled'>;
 }
 
 const NUL = Buffer.alloc(1);
@@ -30,7 +33,10 @@ export function boundsOfTransfer(range: TransferRange): KeyBounds {
 }
 
 /** Returns the intact tables that may have visible entries in the range. */
-export function findTablesIn({ set, drops }: FlushedData, range: TransferRange): LiveTable[] {
+export function findTablesIn(
+  { set, drops }: Pick<FlushedData, 'set' | 'drops'>,
+  range: TransferRange,
+): LiveTable[] {
   const bounds = boundsOfTransfer(range);
   const runs = [...set.level0.map((table) => [table]), ...set.levels];
   return runs
@@ -51,28 +57,21 @@ export async function measureRange(
   let entries = 0;
   let bytes = 0;
   for (const table of findTablesIn(data, range)) {
-    if (table.info.sequenceMax < since) continue;
-    const share = await measureShare(table, bounds);
-    entries += share * table.info.entries;
-    bytes += share * bytesWithValuesOf([table.info]);
+    const { info } = table;
+    if (info.sequenceMax < since) continue;
+    const lastDrop = data.drops.findLastIn(intersection(spanOf(info), spanOfSlots(range)));
+    const drops = lastDrop > info.droppedUpTo ? data.drops : NO_DROPS;
+    const size = await measureTable(table, bounds, drops);
+    entries += size.entries;
+    bytes += size.bytes * liveShareOf(info, data);
   }
   return { entries: Math.round(entries), bytes: Math.round(bytes) };
 }
 
-/** Returns the share of the table's entries that lies within the bounds. */
-async function measureShare({ content, info }: LiveTable, bounds: KeyBounds): Promise<number> {
-  const isWithin = (key: Buffer) => key.compare(bounds.from) >= 0 && key.compare(bounds.to) < 0;
-  if (isWithin(info.firstKey) && isWithin(info.lastKey)) return 1;
-  const table = content as Table;
-  const first = await table.findBlock(bounds.from);
-  const last = await table.findBlock(bounds.to);
-  if (last - first > 1) return (last - first) / ((await table.findBlock(info.lastKey)) + 1);
-  // A table often spans a range in which it has nothing.
-  let entries = 0;
-  for (let block = first; block <= last; block++) {
-    entries += (await table.readBlock(block)).filter(({ key }) => isWithin(key)).length;
-  }
-  return entries / info.entries;
+function liveShareOf(table: TableInfo, { dead }: FlushedData): number {
+  const estimate = dead.get(table.number);
+  if (estimate === undefined || estimate === 'unsampled') return 1;
+  return Math.max(0, 1 - (estimate.expired + estimate.obsolete) / bytesWithValuesOf([table]));
 }
 
 /**
