@@ -111,6 +111,7 @@ spec:
           imagePullPolicy: IfNotPresent
           env:
             - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
+            - { name: POD_UID, valueFrom: { fieldRef: { fieldPath: metadata.uid } } }
             - { name: KVORUM_NODE_ID, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: KVORUM_HOST, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
             - name: KVORUM_CLUSTER

@@ -159,6 +159,7 @@ test('each process of a pod gets its own ports', HELM, async () => {
   const { spec } = objects.find(({ kind }) => kind === 'StatefulSet');
   const fields = {
     'metadata.name': 'kvorum-0',
+    'metadata.uid': 'a1',
     'metadata.namespace': 'shop',
     'spec.nodeName': 'a',
   };

@@ -130,6 +130,7 @@ export async function startLocalKubelet(t: TestContext, kubernetes: Kubernetes) 
     const { metadata, spec } = pod;
     const [container] = spec.containers;
     const ip = `127.0.1.${++count}`;
+    const uid = String(count);
     const root = mkdtempSync(join(directory, 'pod-'));
     const disk = spec.hostname === undefined ? root : await smallDisk(t, DISK_MIB);
     if (spec.hostname !== undefined) publish(`${spec.hostname}.${spec.subdomain}`, ip);
@@ -144,6 +145,7 @@ export async function startLocalKubelet(t: TestContext, kubernetes: Kubernetes) 
     };
     const variables = resolveEnv(container.env, {
       ...{ 'metadata.name': metadata.name, 'metadata.namespace': NAMESPACE },
+      'metadata.uid': uid,
       'spec.nodeName': spec.nodeName as string,
     });
     const env = Object.fromEntries(

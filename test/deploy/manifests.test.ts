@@ -97,6 +97,7 @@ test('the pods of the StatefulSet form one cluster, which later pods join', asyn
   const configOf = (pod: string) => {
     const fields = {
       'metadata.name': pod,
+      'metadata.uid': 'a1',
       'metadata.namespace': 'shop',
       'spec.nodeName': 'machine',
     };

@@ -57,7 +57,7 @@ undefined as unknown as
   | Undescribed<StopAdvice, Json<typeof StopResponse>>
   | Undescribed<MovePreview, PlanResponse>
   | Undescribed<ProposedChange, Json<typeof PlanBody>>
-  | Undescribed<Omit<JoiningNode, 'clusterUuid' | 'release'>, JoinBody>
+  | Undescribed<Omit<JoiningNode, 'clusterUuid' | 'inNewPod' | 'release'>, JoinBody>
   | Undescribed<Explanation, ExplanationResponse> satisfies never;
 
 /** Returns the app of a node that is starting, and a function that completes the start. */

@@ -13,6 +13,7 @@ import { parseProcessDirectory } from '../config/process-config.ts';
 import { SAVED_USERS_NAME } from '../config/saved-users.ts';
 import { BACKUP_HISTORY_NAME } from './backup-history-file.ts';
 import { DEFAULT_PORTS_NAME } from './default-ports-file.ts';
+import { POD_NAME } from './pod-file.ts';
 import { RETIRED_SECRETS_NAME } from './retired-secrets-file.ts';
 
 /** Maps the name of each text file to the way in which the file begins. */
@@ -20,6 +21,7 @@ const TEXT_SIGNATURES = new Map([
   [SAVED_USERS_NAME, /^\{"format":/],
   [BACKUP_HISTORY_NAME, /^\[[{\]]/],
   [DEFAULT_PORTS_NAME, /^\s*(open|closed)/],
+  [POD_NAME, /^[0-9a-f-]+\s*$/],
   [RETIRED_SECRETS_NAME, /^[0-9a-f]+$/],
 ]);
 const BINARY_SIGNATURE = /^KV[A-Z]{2}/;

@@ -19,6 +19,10 @@ import { readAuthorities, readTlsFile } from '../../base/host/network/tls-files.
 import { type Address, asAddress, asClusterUuid, type ClusterUuid } from '../../base/ids.ts';
 import { isFirstProcess } from '../../base/process-names.ts';
 import { OWN_RELEASE } from '../../base/release.ts';
+import {
+  findLeftMember,
+  leftMemberError,
+} from '../../cluster/node/control/members/left-members.ts';
 import type { TopologyReport } from '../../cluster/node/control/members/member-changes.ts';
 import { readIntactRecord } from '../../cluster/node/identity/cluster-identity.ts';
 import { findMove } from '../../cluster/node/identity/last-address.ts';
@@ -41,6 +45,7 @@ import type { NodeConfig } from '../config/node-config.ts';
 import { readPassword } from '../config/user-sources.ts';
 import { refuseLoopback, requireLink } from './join-checks.ts';
 import { type Seed, searchMembers } from './member-search.ts';
+import { isNewPod } from './pod-file.ts';
 
 /** Timeout for joining. It is long enough for seed nodes that start at the same time. */
 const JOIN_TIMEOUT_MS = 30_000;
@@ -92,12 +97,12 @@ export async function joinCluster(config: NodeConfig, parts: JoinParts): Promise
 
 async function requestUntilJoined(
   config: NodeConfig,
-  { body, canStart, known, uuid }: Awaited<ReturnType<typeof readJoinRequest>>,
+  { body, canStart, known, uuid, inNewPod }: Awaited<ReturnType<typeof readJoinRequest>>,
   { log, onRetry, security }: JoinParts,
 ): Promise<JoinedCluster> {
   const { keyspaces } = config.topology;
   // A member of release 0.3.0 refuses this request, because it lacks the parameter `copysets`.
-  const query = { release: String(OWN_RELEASE), clusterUuid: uuid, probe: !canStart };
+  const query = { release: String(OWN_RELEASE), clusterUuid: uuid, probe: !canStart, inNewPod };
   const path = `/v1/members${queryOf(query)}`;
   const stored = await listEndpoints(otherMemberAddresses(known, body.name), config);
   const endpoints = [
@@ -164,7 +169,26 @@ export async function readJoinRequest(config: NodeConfig, disk: Disk, log: Log) 
   const uuid = identity && (await readIntactRecord({ disk, log }))?.uuid;
   const hasMoved = known && findMove(known, body, await readAddressRecord({ disk, log }));
   const whileMoving = hasMoved && { ...known, keyspaces: config.topology.keyspaces };
-  return { body, isMember, canStart: isMember || config.isListed, known, uuid, whileMoving };
+  const inNewPod = await isNewPod(disk, member.peerAddress);
+  const hasLeft = known !== undefined && findLeftMember(known, body.id) !== undefined;
+  const canStart = isMember || (config.isListed && !hasLeft);
+  return { body, isMember, canStart, known, uuid, whileMoving, inNewPod };
+}
+
+/**
+ * Rejects with BAD_OPTION if the directory says that the node has left, unless the cluster may want
+ * it back. The cluster decides that case, and that of a node which has stopped before it learned.
+ */
+export async function refuseLeftNode(config: NodeConfig, disk: Disk): Promise<void> {
+  // The engine reports an unreadable identity when it opens the directory.
+  const identity = await readIdentity(disk).catch(() => undefined);
+  if (identity?.topology === undefined) return;
+  const known = decodeTopology(identity.topology);
+  const left = findLeftMember(known, identity.nodeId);
+  if (left === undefined) return;
+  const isAutoscaling = config.scaling !== undefined || known.wanted !== undefined;
+  const mayBeWanted = isAutoscaling || (await isNewPod(disk, config.member.peerAddress));
+  if (config.join.length === 0 || !mayBeWanted) throw leftMemberError(left);
 }
 
 /** Makes the request that joinCluster() has put off, for a change of the capacity or the like. */

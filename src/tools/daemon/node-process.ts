@@ -55,10 +55,12 @@ import {
   joinCluster,
   joinWhenAdmitted,
   listContacts,
+  refuseLeftNode,
 } from './join-cluster.ts';
 import { checkMergeFunctions, createUserModuleJobs } from './merge-candidates.ts';
 import { applyUserSettings, openAccessControl } from './node-access.ts';
 import { OpenFiles } from './open-files.ts';
+import { recordPod } from './pod-file.ts';
 import { makePrivate } from './private-directory.ts';
 import { findProcessConditions } from './process-conditions.ts';
 import { joinMachine, refuseUnreachableMachine } from './processes/join-machine.ts';
@@ -270,6 +272,7 @@ export class NodeProcess implements LinkedNode {
       const hooks = { onDirectoryOpen, listProcessConditions: () => this.#listConditions() };
       this.#awaited = 'its data to be recovered';
       const node = await startNode({ ...this.#host, disk }, { ...options, ...hooks });
+      await recordPod({ disk, log: this.#log });
       await this.#inspectDirectory();
       await this.#backups.open(disk);
       (this.#resp as RespServer).spools.disk = disk;
@@ -358,6 +361,7 @@ export class NodeProcess implements LinkedNode {
     };
     if (link !== undefined && link.place.number > 1)
       return joinMachine(config, { disk, link, log, onRetry });
+    await refuseLeftNode(config, disk);
     const ports = { security: this.#security, budget: this.#openFiles.budget };
     if (config.join.length > 0) return joinCluster(config, { disk, log, onRetry, ...ports });
     if (link !== undefined && !config.isListed) await refuseUnreachableMachine(config, disk);

@@ -78,6 +78,7 @@ export const MEMBER_ROUTES = [
     query: Type.Object({
       clusterUuid: optional(text('As recorded in the data directory.')),
       release: optional(integer('The release of the node: 4 stands for 0.4.0.')),
+      inNewPod: optional(boolean('Add the node even if it has left with this data directory.')),
       probe: optional(boolean('Add the node only if it responds at its peer address.')),
     }),
     body: JoinBody,
@@ -90,7 +91,12 @@ export const MEMBER_ROUTES = [
       // Nodes send no User-Agent, unlike the scripts that use this route.
       const isNode = headers['user-agent'] === undefined;
       const release = query.release ?? (isNode ? UNNUMBERED_RELEASE : undefined);
-      const request = { ...parseJoinRequest(body), clusterUuid: uuid, release };
+      const request = {
+        ...parseJoinRequest(body),
+        clusterUuid: uuid,
+        release,
+        inNewPod: query.inNewPod,
+      };
       await view.checkJoiningNode?.(request, query.probe === true);
       const outcome = await node.members.join(request);
       const topology = JSON.parse(requireDecided(outcome).toString());

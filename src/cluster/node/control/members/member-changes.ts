@@ -61,6 +61,7 @@ import {
   withProposedChange,
 } from './change-preview.ts';
 import { describeCopyLoss, refuseCopyLoss } from './copy-guard.ts';
+import { checkRestartedMember } from './left-members.ts';
 import type {
   MigrationProgress,
   MovePreview,
@@ -119,6 +120,8 @@ export interface JoiningNode extends MemberDescription {
   readonly keyspaces: readonly KeyspaceCopies[];
   /** The node's release; undefined if a script or a process of this machine sends the request. */
   readonly release?: number | undefined;
+  /** Whether Kubernetes has created the node's pod anew, as it does when it scales up. */
+  readonly inNewPod?: boolean | undefined;
   /** Name of the member that the joining node replaces. */
   readonly replace?: string | undefined;
 }
@@ -252,7 +255,7 @@ export class MemberChanges {
    * FOREIGN_DIRECTORY, NO_ANSWER, PLACEMENT_IMPOSSIBLE or LEVEL_IMPOSSIBLE.
    */
   async join(request: JoiningNode): Promise<ChangeOutcome> {
-    const { clusterId, clusterUuid, keyspaces, release, replace, ...newcomer } = request;
+    const { clusterId, clusterUuid, inNewPod, keyspaces, release, replace, ...newcomer } = request;
     const { members, topology } = this.#map;
     if (clusterId !== undefined && clusterId !== topology.clusterId) {
       const why = `the directory of "${newcomer.name}" belongs to another cluster (${clusterId})`;
@@ -281,14 +284,14 @@ export class MemberChanges {
     const replacedIndex = replace === undefined ? index : this.#indexOfMachine(replace);
     if (isMember || replacedIndex === index || !this.#map.isPresent(replacedIndex)) {
       return await this.#change((latest) => {
-        this.#checkRelease(request);
+        this.#checkAdmission(latest, request);
         return withJoinedMember(latest, member);
       });
     }
     const to = (await this.#isMachineSilent(replacedIndex)) ? 'lost' : 'leaving';
     const left = { id: (members[replacedIndex] as ClusterMember).id, to } as const;
     return await this.#change((latest) => {
-      this.#checkRelease(request);
+      this.#checkAdmission(latest, request);
       const old = latest.members.find((each) => each.id === left.id);
       return old !== undefined && isPresent(old)
         ? withReplacedMember(latest, member, left)
@@ -296,7 +299,14 @@ export class MemberChanges {
     });
   }
 
-  /** Runs before each attempt of a join, because a concurrent decision may raise the release. */
+  /** Runs before each attempt of a join, because a concurrent decision may change the outcome. */
+  #checkAdmission(latest: AgreedTopology, request: JoiningNode): void {
+    this.#checkRelease(request);
+    if (request.clusterId !== undefined && !request.inNewPod) {
+      checkRestartedMember(latest, request.id);
+    }
+  }
+
   #checkRelease({ name, release }: JoiningNode): void {
     if (release === undefined || !isTooOld(release, this.#map.release)) return;
     const { why, fix } = explainOldRelease(`"${name}"`, this.#map.release);
